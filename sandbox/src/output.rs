@@ -3,9 +3,14 @@
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::time::Duration;
 
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::unistd::pipe2;
+
+use crate::clock;
+use crate::outcome::Stream;
 
 /// Maximum size of one read, and so of the data read beyond the limit, which is discarded.
 const CHUNK: usize = 16 * 1024;
@@ -168,9 +173,52 @@ impl StdinFeed {
     }
 }
 
+/// Reads what remains in the pipes of a job that has ended, and returns the first stream that exceeds its limit.
+///
+/// `timeout` limits only the wait for a stream to close. Data that is there already is always read, so a busy host
+/// does not truncate an output.
+pub(crate) fn drain(
+    stdout: &mut OutputCapture,
+    stderr: &mut OutputCapture,
+    timeout: Duration,
+) -> Option<Stream> {
+    let deadline = clock::now() + timeout;
+    let mut exceeded = None;
+    loop {
+        let open = [stdout.fd(), stderr.fd()].into_iter().flatten();
+        let mut fds: Vec<_> = open.map(|fd| PollFd::new(fd, PollFlags::POLLIN)).collect();
+        let left = deadline.saturating_duration_since(clock::now());
+        let left = PollTimeout::try_from(left).unwrap_or(PollTimeout::ZERO);
+        if fds.is_empty() || matches!(poll(&mut fds, left), Ok(0) | Err(_)) {
+            return exceeded;
+        }
+        drop(fds);
+        for (capture, stream) in [
+            (&mut *stdout, Stream::Stdout),
+            (&mut *stderr, Stream::Stderr),
+        ] {
+            if capture.read() == ReadStatus::LimitExceeded {
+                exceeded.get_or_insert(stream);
+            }
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn buffered_output_is_drained_after_the_timeout() {
+        let (mut stdout, stdout_end) = OutputCapture::new(1 << 20).unwrap();
+        let (mut stderr, stderr_end) = OutputCapture::new(1000).unwrap();
+        let mut ends = [stdout_end, stderr_end].map(File::from);
+        for end in &mut ends {
+            end.write_all(&[7u8; 3 * CHUNK]).unwrap();
+        }
+        let exceeded = drain(&mut stdout, &mut stderr, Duration::ZERO);
+        assert_eq!((stdout.len(), exceeded), (3 * CHUNK, Some(Stream::Stderr)));
+    }
 
     #[test]
     fn a_flood_stops_at_the_limit_exactly() {

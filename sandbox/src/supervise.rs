@@ -16,7 +16,7 @@ use crate::cgroup::{CgroupUsage, SlotCgroup};
 use crate::clock;
 use crate::collect::collect;
 use crate::outcome::{ProcessExit, RunFacts, RunOutcome, Stream};
-use crate::output::{OutputCapture, ReadStatus, StdinFeed};
+use crate::output::{OutputCapture, ReadStatus, StdinFeed, drain};
 use crate::report::{RunReport, Usage};
 use crate::slot::kill;
 use crate::spec::{Profile, RunSpec};
@@ -26,7 +26,7 @@ use crate::wire::{
     self, JobEnd, LimitedBy, Reply, Request, SpareConfig, StageTimes, StartJob, WireError,
 };
 
-/// Maximum time to read the remaining output of a job that has ended.
+/// Maximum time to wait for more output of a job that has ended.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(100);
 /// Maximum time until the launcher reports the end of a job that was killed or has exited.
 const LAUNCHER_REPLY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -127,7 +127,10 @@ impl SupervisedRun {
             self.kill_job();
         }
         let wall = clock::now().saturating_duration_since(self.started);
-        self.read_remaining_output();
+        if let Some(stream) = drain(&mut self.stdout, &mut self.stderr, DRAIN_TIMEOUT) {
+            self.stop_cause
+                .get_or_insert(RunOutcome::OutputLimit { stream });
+        }
         let cgroup_usage = cgroup.finish_job();
         self.report(wall, cgroup_usage, tier)
     }
@@ -319,38 +322,6 @@ impl SupervisedRun {
     fn expect_end_within(&mut self, timeout: Duration) {
         if self.launcher_deadline.is_none() {
             self.launcher_deadline = Some(clock::now() + timeout);
-        }
-    }
-
-    /// Reads the output that remains in the pipes after the end of the job.
-    fn read_remaining_output(&mut self) {
-        let deadline = clock::now() + DRAIN_TIMEOUT;
-        loop {
-            let left = deadline.saturating_duration_since(clock::now());
-            let open = [self.stdout.fd(), self.stderr.fd()];
-            let mut fds: Vec<PollFd<'_>> = open
-                .into_iter()
-                .flatten()
-                .map(|fd| PollFd::new(fd, PollFlags::POLLIN))
-                .collect();
-            let timeout = PollTimeout::try_from(left).unwrap_or(PollTimeout::ZERO);
-            let quiet = fds.is_empty() || matches!(poll(&mut fds, timeout), Ok(0) | Err(_));
-            drop(fds);
-            if quiet || left.is_zero() {
-                return;
-            }
-            let streams = [
-                (&mut self.stdout, Stream::Stdout),
-                (&mut self.stderr, Stream::Stderr),
-            ];
-            for (capture, stream) in streams {
-                if capture.fd().is_some()
-                    && capture.read() == ReadStatus::LimitExceeded
-                    && self.stop_cause.is_none()
-                {
-                    self.stop_cause = Some(RunOutcome::OutputLimit { stream });
-                }
-            }
         }
     }
 
