@@ -157,7 +157,9 @@ fn is_evicted(storage: &StorageHandle, root: Digest) -> bool {
 
 fn manifest(storage: &StorageHandle, root: Digest) -> Option<ModelManifest> {
     let bytes = actors::blobs::manifest(storage, root)?;
-    decode_canonical(&bytes).ok()
+    let model: ModelManifest = decode_canonical(&bytes).ok()?;
+    // Storage also returns an uploaded chunk whose SHA-256 is `root`.
+    (model.root() == root).then_some(model)
 }
 
 /// `GET /v1/models`: a page of the models of this node, ordered by root.

@@ -80,3 +80,13 @@ fn only_models_are_listed() {
         assert_eq!(text.contains("\"kind\":\"model\""), is_model, "{text}");
     }
 }
+
+/// A chunk may hold the bytes of a manifest. Its hash is no model root, so it does not show them to everybody.
+#[test]
+fn a_chunk_is_no_model() {
+    let client = client("client-3");
+    let chunk = model(FileDigest::of(b"a file that nobody has"));
+    put(&client, &chunk);
+    let (status, text) = client.ask("GET", &format!("/v1/models/{}", sha256(&chunk)), b"");
+    assert!(status == 404 && text.contains("model.unknown"), "{text}");
+}
