@@ -126,3 +126,13 @@ impl Budget {
         self.live_bytes.set(bytes);
     }
 }
+
+/// Collects results without spare capacity, which no budget counts. `collect` into a `Result` does not know the
+/// length, and can allocate twice as much.
+pub(crate) fn collect_exact<T>(items: impl ExactSizeIterator<Item = Result<T>>) -> Result<Vec<T>> {
+    let mut all = Vec::with_capacity(items.len());
+    for item in items {
+        all.push(item?);
+    }
+    Ok(all)
+}

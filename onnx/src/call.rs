@@ -1,5 +1,7 @@
 //! The argument of an operator's function: one node's inputs and attributes, and the budget of the run.
 
+use std::fmt::Display;
+
 use crate::attributes::{AttributeValue, Attributes};
 use crate::budget::Budget;
 use crate::convert::Number;
@@ -65,17 +67,29 @@ impl Call<'_> {
     /// Fails for a longer one, because callers copy the list and quote it in errors without counting the memory.
     pub(crate) fn short_list(&self, at: usize) -> Result<&Tensor> {
         let list = self.input(at)?;
-        let (length, most) = (list.len(), self.node.outputs.len().max(2 * RANK_MAX));
+        self.check_short(list.len(), format_args!("input {at}"))?;
+        Ok(list)
+    }
+
+    /// As [`Call::short_list`], for an attribute that lists integers.
+    pub(crate) fn short_int_list(&self, name: &str) -> Result<Option<&[i64]>> {
+        let list = self.int_list(name);
+        self.check_short(list.map_or(0, <[i64]>::len), name)?;
+        Ok(list)
+    }
+
+    fn check_short(&self, length: usize, list: impl Display) -> Result<()> {
+        let most = self.node.outputs.len().max(2 * RANK_MAX);
         if length > most {
-            let why = format!("input {at} has {length} elements, at most {most} allowed");
+            let why = format!("{list} has {length} elements, at most {most} allowed");
             return Err(ModelError::new(ErrorKind::LimitExceeded, why));
         }
-        Ok(list)
+        Ok(())
     }
 
     /// A short list of integers that is an attribute in older operator sets and an optional input in newer ones.
     pub(crate) fn ints_of(&self, name: &str, at: usize) -> Result<Option<Vec<i64>>> {
-        if let Some(list) = self.int_list(name) {
+        if let Some(list) = self.short_int_list(name)? {
             return Ok(Some(list.to_vec()));
         }
         if self.optional(at).is_none() {
@@ -137,6 +151,11 @@ impl Call<'_> {
     pub(crate) fn reserve_scratch(&self, elements: usize, dtype: Dtype) -> Result<()> {
         let bytes = (elements as u64).saturating_mul(dtype.width() as u64);
         self.budget().claim(bytes)
+    }
+
+    /// As [`Call::reserve_scratch`], for a list of anything, such as slices.
+    pub(crate) fn reserve_list<T>(&self, length: usize) -> Result<()> {
+        self.reserve_scratch(length.saturating_mul(size_of::<T>()), Dtype::U8)
     }
 
     /// Charges for work beyond the operator's price for each element read and written.

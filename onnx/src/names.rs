@@ -5,10 +5,10 @@ use std::collections::{BTreeSet, HashMap};
 use crate::error::{ErrorKind, ModelError, Result};
 use crate::proto;
 
-/// Names that can be read for each node that a model may have.
+/// Loading a model may visit at most `limits.nodes * NAMES_PER_NODE` value names in total.
 ///
-/// Those of a graph are read again for every graph around it, and those of a function for every call. Without a limit,
-/// a file of a megabyte could take many seconds to load.
+/// The names in a subgraph are visited again for every enclosing graph, and those in a function for every call.
+/// Without a limit, a file of a megabyte could take many seconds to load.
 pub(crate) const NAMES_PER_NODE: usize = 64;
 
 /// Counts names that are read; `left` is how many still can be.
@@ -21,8 +21,8 @@ pub(crate) fn count_names(left: &mut usize, names: usize) -> Result<()> {
     Ok(())
 }
 
-/// Collects the free names of a graph: those that it uses but that an outer graph defines. `left` is for
-/// [`count_names`].
+/// Adds to `free` the names that a graph uses but does not define. `nesting` is the number of graph levels still
+/// allowed, and `left` the number of names that may still be visited.
 pub(crate) fn free_names<'m>(
     graph: &'m proto::Graph,
     nesting: usize,

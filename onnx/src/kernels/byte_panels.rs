@@ -134,6 +134,11 @@ pub(crate) fn byte_rows(steps: usize, columns: usize) -> usize {
     panels.saturating_mul(steps.div_ceil(2))
 }
 
+/// The number of rows that [`ByteColumns::panels`] needs as scratch memory if the panels are not packed.
+pub(crate) fn scratch_rows(steps: usize) -> usize {
+    BYTE_PANELS.saturating_mul(steps.div_ceil(2) + 1)
+}
+
 /// Packs a matrix for [`BytePanels`] into [`byte_rows`] rows. In the last panel, sums of missing columns are dropped.
 pub(crate) fn pack_bytes<B: Byte>(matrix: Matrix<'_, B>, rows: &mut [ByteRow]) {
     let rows_per_panel = matrix.rows.div_ceil(2).max(1);

@@ -1,9 +1,10 @@
 //! Products of matrices of 8-bit integers, for quantised models.
 //!
-//! Sums have 32 bits and wrap around, so the order of additions does not matter. One instruction adds the products
-//! of two steps; vector lanes hold different columns.
+//! Sums have 32 bits and wrap around, so the order of additions does not matter. A step is one index of the inner
+//! dimension (k in `left[i][k] * right[k][j]`). One instruction adds the products of two steps; vector lanes hold
+//! different columns. A strip is up to four rows of the left matrix, a panel sixteen columns of the right one.
 
-use super::byte_panels::{BYTE_PANELS, ByteColumns, ByteRow};
+use super::byte_panels::{BYTE_PANELS, ByteColumns, ByteRow, scratch_rows};
 use super::byte_strips::{BYTE_STRIP, ByteStrips};
 use super::instructions::{PairSums, Sums256, Sums512, vectorised_with, widest_with};
 use super::packed::PANEL_WIDTH;
@@ -69,7 +70,7 @@ impl<C: ByteColumns> ByteProduct<'_, C> {
         let room = if C::IS_PACKED {
             0
         } else {
-            BYTE_PANELS * (self.left.pairs + 1)
+            scratch_rows(2 * self.left.pairs)
         };
         let mut scratch = vec![[0; PANEL_WIDTH]; room];
         let mut sums = [[0; BYTE_PANELS * PANEL_WIDTH]; BYTE_STRIP];
@@ -170,6 +171,7 @@ fn add<S: PairSums, const R: usize, const P: usize>(
         let rows = panels.map(|panel| panel[step]);
         let mut columns = [zeros; P];
         for (columns, row) in columns.iter_mut().zip(&rows) {
+            // `pairs` ignores the value of `zeros`, which only proves that the processor has the instructions.
             *columns = zeros.pairs(row);
         }
         for (factors, sums) in factors.iter().zip(&mut sums) {

@@ -21,7 +21,7 @@ mod threads;
 mod tile;
 mod windows;
 
-pub(crate) use byte_panels::{Byte, BytePanels, ByteRow, byte_rows, pack_bytes};
+pub(crate) use byte_panels::{Byte, BytePanels, ByteRow, byte_rows, pack_bytes, scratch_rows};
 pub(crate) use byte_product::{ByteProduct, ConvertSums};
 pub(crate) use byte_strips::{ByteStrips, subtract_zero_point};
 pub(crate) use instructions::{Instructions, vectorised, vectorised_with};

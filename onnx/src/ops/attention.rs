@@ -38,6 +38,8 @@ pub(super) const OPERATORS: &[Operator] =
 /// Prices of scaling a score, adding masks to it and of its exponential; and of limiting it.
 const SCORE_MILLIFUEL: u64 = 2_000;
 const CAP_MILLIFUEL: u64 = 1_000;
+/// Price of converting a boolean of a mask, which is done even if there are no scores.
+const TRUTH_MILLIFUEL: u64 = 250;
 
 /// What an operator of the family computes.
 pub(super) struct Attention<'a> {
@@ -251,6 +253,7 @@ fn numbers<'a, T: Real>(
     let Data::Bool(truths) = mask.data() else {
         return Ok((Cow::Borrowed(mask.elements()?), steps));
     };
+    call.charge(truths.len(), TRUTH_MILLIFUEL)?;
     call.reserve_scratch(truths.len(), T::DTYPE)?;
     let lowest = T::from_f64(f64::NEG_INFINITY);
     let number = |truth: &bool| if *truth { T::default() } else { lowest };

@@ -76,6 +76,7 @@ fn scale_channels<T: Number>(
     let slope = |(scale, variance): (&T, &T)| {
         T::from_f64(scale.to_f64() / (variance.to_f64() + epsilon).sqrt())
     };
+    call.reserve_scratch(channels, T::DTYPE)?;
     let slopes: Vec<T> = scale.iter().zip(&variance).map(slope).collect();
     vectorised(
         #[inline(always)]
@@ -100,6 +101,9 @@ fn scale_channels<T: Number>(
     Ok(())
 }
 
+/// Price of converting a parameter of a channel, and its share of computing the slope.
+const PARAMETER_MILLIFUEL: u64 = 500;
+
 /// Reads an input with one number for each channel, converted to the element type.
 fn statistics<T: Number>(call: &Call<'_>, at: usize, channels: usize) -> Result<Vec<T>> {
     let input = call.input(at)?;
@@ -109,6 +113,8 @@ fn statistics<T: Number>(call: &Call<'_>, at: usize, channels: usize) -> Result<
             "input {at} has {given} elements for {channels} channels"
         )));
     }
+    call.charge(channels, PARAMETER_MILLIFUEL)?;
+    call.reserve_scratch(channels, T::DTYPE)?;
     by_type!(input.data(), [F32 F64 F16 BF16], elements => {
         Ok(elements.iter().map(|element| T::from_f64(element.to_f64())).collect())
     })
@@ -134,6 +140,8 @@ fn local_response_normalization(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         SQUARE_MILLIFUEL,
     )?;
     let inner = Lines::along(dims, 1).inner;
+    // The sums of squares for one channel.
+    call.reserve_scratch(inner.min(elements), input.dtype())?;
     let around = (size.saturating_sub(1) / 2, size / 2);
     by_type!(input.data(), [F32 F64], elements => {
         let normalised = divide_by_neighbours(call, elements, (channels, inner), around);

@@ -1,5 +1,6 @@
 //! Conversions between element types, also from and to text.
 
+use crate::budget::collect_exact;
 use crate::call::Call;
 use crate::constant::from_raw;
 use crate::convert::{Number, cast};
@@ -103,14 +104,14 @@ fn read(dims: &[usize], texts: &[String], to: Dtype) -> Result<Tensor> {
             .map_err(|_| trap("a string is not a number"))
     };
     if !SIGNED.union(UNSIGNED).contains(to) {
-        return Tensor::new(dims, texts.iter().map(number).collect::<Result<Vec<_>>>()?);
+        return Tensor::new(dims, collect_exact(texts.iter().map(number))?);
     }
     let integer = |text: &String| match (text.trim().parse::<i64>(), text.trim().parse::<u64>()) {
         (Ok(value), _) => Ok(value),
         (_, Ok(value)) => Ok(value.cast_signed()),
         _ => number(text).map(i64::from_f64),
     };
-    Tensor::new(dims, texts.iter().map(integer).collect::<Result<Vec<_>>>()?)
+    Tensor::new(dims, collect_exact(texts.iter().map(integer))?)
 }
 
 /// Formats numbers as Python does.

@@ -1,16 +1,17 @@
 //! Comparisons, `IsNaN` and `IsInf`.
 
 use super::pairs::{Pair, combine};
-use crate::call::Call;
+use crate::call::{BYTE_MILLIFUEL, Call};
 use crate::convert::Number;
 use crate::dtype::{ANY, NUMBERS, Types};
 use crate::error::Result;
 use crate::operator::{Kind, Operator, OperatorFn, attribute, operator};
+use crate::shape::{broadcast, volume};
 use crate::tensor::{Data, by_type};
 use crate::{Dtype, Tensor};
 
 pub(super) const OPERATORS: &[Operator] = &[
-    comparison("Equal", ANY, |call| combine(call, Some(Dtype::Bool), equal)),
+    comparison("Equal", ANY, run_equal),
     comparison("Less", NUMBERS, less),
     comparison("Greater", NUMBERS, |call| less(swap_inputs(call))),
     comparison("LessOrEqual", NUMBERS, less_or_equal).since(12),
@@ -38,6 +39,21 @@ macro_rules! compared {
         }
         by_type!(pair.left.data(), [F64 I8 I16 I32 I64 U8 U16 U32 U64], left => pair.map_each(left, $f))
     }};
+}
+
+fn run_equal(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
+    let (left, right) = (call.input(0)?, call.input(1)?);
+    if let (Data::String(one), Data::String(other)) = (left.data(), right.data()) {
+        // Only texts of equal length are compared byte by byte.
+        let mut length = usize::MAX;
+        for texts in [one, other] {
+            call.budget().charge_lengths(texts)?;
+            length = length.min(texts.iter().map(String::len).max().unwrap_or(0));
+        }
+        let pairs = volume(&broadcast(left.dims(), right.dims())?)?;
+        call.charge(pairs.saturating_mul(length), BYTE_MILLIFUEL)?;
+    }
+    combine(call, Some(Dtype::Bool), equal)
 }
 
 fn equal(pair: Pair) -> Result<Tensor> {

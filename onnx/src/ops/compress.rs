@@ -1,5 +1,6 @@
 //! `Compress`, `NonZero` and `ReverseSequence`.
 
+use crate::budget::collect_exact;
 use crate::call::{Call, to_i64, to_usize};
 use crate::dtype::ANY;
 use crate::error::{Result, trap, unsupported};
@@ -30,11 +31,13 @@ pub(super) const OPERATORS: &[Operator] = &[
         ]),
 ];
 
+/// Price of reading a condition or a length, which is done even if the output is empty.
+const SCAN_MILLIFUEL: u64 = 1_000;
+
 fn compress(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let (input, chosen) = (call.input(0)?, call.elements::<bool>(1)?);
-    call.reserve_scratch(chosen.len(), Dtype::I64)?;
-    let chosen = chosen.iter().enumerate().filter(|(_, chosen)| **chosen);
-    let indices: Vec<usize> = chosen.map(|(index, _)| index).collect();
+    call.charge(chosen.len(), SCAN_MILLIFUEL)?;
+    let indices = non_zero_indices(call, chosen)?;
     let within = |length: usize| match indices.last() {
         Some(last) if *last >= length => Err(trap(format!(
             "element {last} is out of range for {length} elements"
@@ -81,7 +84,9 @@ fn non_zero_indices<T: Element>(call: &Call<'_>, elements: &[T]) -> Result<Vec<u
     call.reserve_scratch(count, Dtype::I64)?;
     let others = elements.iter().enumerate();
     let others = others.filter(|(_, element)| **element != zero);
-    Ok(others.map(|(index, _)| index).collect())
+    let mut indices = Vec::with_capacity(count);
+    indices.extend(others.map(|(index, _)| index));
+    Ok(indices)
 }
 
 fn reverse_sequence(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
@@ -104,9 +109,10 @@ fn reverse_sequence(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     } else {
         (columns, rows)
     };
+    call.charge(lengths.len(), SCAN_MILLIFUEL)?;
     call.reserve_scratch(lengths.len(), Dtype::I64)?;
     let lengths = lengths.iter().map(|length| to_usize(*length));
-    let lengths = lengths.collect::<Result<Vec<_>>>()?;
+    let lengths = collect_exact(lengths)?;
     if lengths.len() != batches || lengths.iter().any(|length| *length > steps) {
         return Err(trap(format!(
             "sequence_lens do not fit an input of {:?}",

@@ -6,7 +6,7 @@
 
 use std::ops::Range;
 
-use super::product_cost::charge_products;
+use super::product_cost::reserve_products;
 use super::window::{Axis, Row, Window, kernel_of, lengths};
 use crate::Tensor;
 use crate::call::{Call, to_usize};
@@ -75,7 +75,7 @@ fn transposed<T: MatrixElement>(call: &Call<'_>, elements: &[T]) -> Result<Vec<T
     };
     let added = elements
         .len()
-        .saturating_mul(shape.channels[1] * shape.kernel);
+        .saturating_mul(shape.channels[1].saturating_mul(shape.kernel));
     call.charge(added / shape.channels[0].max(1), ADD_MILLIFUEL)?;
     if added > 0 {
         shape.charge(call, elements.len())?;
@@ -135,13 +135,16 @@ impl Shape {
     }
 
     /// Charges for the products of an input with `input` elements, and for adding them to the output.
+    /// Counts the memory that both need.
     fn charge(&self, call: &Call<'_>, input: usize) -> Result<()> {
         let ([together, row], [channels, outputs]) = (self.block(), self.channels);
         let groups = input / (channels * self.input);
         let blocks = groups * self.window.axes[0].output.div_ceil(together);
         let sizes = [outputs * self.kernel, channels, together * row];
-        charge_products(call, call.input(0)?.dtype(), blocks, sizes)?;
+        reserve_products(call, call.input(0)?.dtype(), blocks, sizes)?;
         let last = self.window.axes[self.window.axes.len() - 1];
+        // `scatter` lists each tap of the last axis with its range of windows.
+        call.reserve_list::<(Range<usize>, usize)>(last.kernel)?;
         let rows = self.rows.len().saturating_mul(last.kernel);
         let rows = groups.saturating_mul(outputs).saturating_mul(rows);
         call.charge(rows, ROW_MILLIFUEL)

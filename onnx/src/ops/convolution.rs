@@ -31,6 +31,8 @@ pub(super) const OPERATORS: &[Operator] = &[operator("Conv", |call| call.run_wid
 
 /// Fewest filters over a single channel that are computed as a matrix product.
 const PRODUCT_FILTERS: usize = 4;
+/// Memory of a group's packed filters besides their elements, in units of four bytes: the struct and its allocations.
+pub(super) const GROUP_OVERHEAD: usize = 32;
 
 /// The number of filters and channels in each group.
 #[derive(Clone, Copy)]
@@ -63,6 +65,12 @@ impl Group {
         self.channels > 1 || self.filters >= PRODUCT_FILTERS
     }
 
+    /// Elements of f32 that [`Group::pack`] takes for this many groups.
+    fn packed_elements(self, groups: usize, steps: usize) -> usize {
+        let group = Strips::elements(self.filters, steps).saturating_add(GROUP_OVERHEAD);
+        group.saturating_mul(groups)
+    }
+
     /// Packs the filters of each group as the left side of a product with this many steps.
     fn pack(self, weights: &[f32], steps: usize) -> Vec<Strips<'_>> {
         let groups = weights.chunks_exact((self.filters * steps).max(1));
@@ -87,8 +95,7 @@ fn pack_filters(node: &Node, constants: &mut [Option<Tensor>], claim: Claim<'_>)
         return None;
     }
     let steps = volume(&given.dims()[1..]).ok()?;
-    let packed = Strips::elements(group.filters, steps).saturating_mul(groups);
-    claim(packed, Dtype::F32).ok()?;
+    claim(group.packed_elements(groups, steps), Dtype::F32).ok()?;
     let groups = group.pack(elements, steps);
     let groups = groups.into_iter().map(Strips::into_owned).collect();
     let dims = given.dims().to_vec();
@@ -164,7 +171,7 @@ fn conv(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     }
     let product = group.is_product() && input.dtype() == Dtype::F32;
     // Sliding reads elements after the last window, for which only a copy has room.
-    let layout = WindowLayout::new(&window, group.channels, !product)?;
+    let layout = WindowLayout::new(call, &window, group.channels, !product)?;
     call.reserve_scratch(layout.copy_elements(), input.dtype())?;
     let count = input.dims()[0].saturating_mul(groups);
     layout.charge(call, count)?;
@@ -230,10 +237,14 @@ impl Convolution<'_> {
         let filters = match self.call.prepared::<Filters>() {
             Ok(packed) => &packed.groups,
             Err(_) => {
+                let packed = self.group.packed_elements(self.groups, self.steps);
+                self.call.reserve_scratch(packed, Dtype::F32)?;
                 own = self.group.pack(self.call.elements(1)?, self.steps);
                 &own
             }
         };
+        // The kernel keeps a slice for each row of a group's output.
+        self.call.reserve_list::<&[f32]>(self.group.filters)?;
         let input = self.call.elements(0)?;
         let threads = self.call.budget().threads();
         let mut copy = vec![0.0; self.layout.copy_elements()];
@@ -252,6 +263,8 @@ impl Convolution<'_> {
         let mut out = vec![T::default(); elements];
         let windows = self.layout.count();
         let outs = out.chunks_exact_mut(self.group.filters * windows);
+        self.call
+            .reserve_list::<(Inputs<'_, T>, &[T])>(outs.len())?;
         let groups: Vec<_> = self.inputs(input)?.zip(outs).collect();
         let (layout, filters, steps) = (&self.layout, self.group.filters, self.steps);
         share_pieces(groups, self.call.budget().threads(), |groups| {

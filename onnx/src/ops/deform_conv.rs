@@ -8,8 +8,7 @@ use std::ops::Range;
 
 use super::conv_transpose::add_bias;
 use super::convolution::Sizes;
-use super::product_cost::charge_products;
-use crate::Tensor;
+use super::product_cost::reserve_products;
 use crate::call::{Call, to_usize};
 use crate::convert::Number;
 use crate::error::{Result, trap};
@@ -19,6 +18,7 @@ use crate::operator::{Kind, Operator, attribute, operator};
 use crate::run::RANK_MAX;
 use crate::shape::volume;
 use crate::tensor::by_type;
+use crate::{Dtype, Tensor};
 
 pub(super) const OPERATORS: &[Operator] = &[operator("DeformConv", |call| call.run_widened(run))
     .since(19)
@@ -57,11 +57,13 @@ fn convolve<T: Real + MatrixElement>(call: &Call<'_>, elements: &[T]) -> Result<
         let count = sizes.dims[0].saturating_mul(sizes.groups);
         let count = count.saturating_mul(taps.windows.div_ceil(together));
         let product = [sizes.group.filters, sizes.steps, together];
-        charge_products(call, T::DTYPE, count, product)?;
+        reserve_products(call, T::DTYPE, count, product)?;
         call.reserve_scratch(
             together.saturating_mul(sizes.steps + sizes.group.filters),
             T::DTYPE,
         )?;
+        // A corner takes two words.
+        call.reserve_scratch(taps.corners(together).saturating_mul(2), Dtype::I64)?;
         taps.convolve(call, elements, weights.elements()?, &mut out, together);
     }
     if call.optional(BIAS).is_some() {
@@ -131,6 +133,12 @@ impl<'a, T: Real + MatrixElement> Taps<'a, T> {
         })
     }
 
+    /// The number of corners around all taps of this many windows.
+    fn corners(&self, windows: usize) -> usize {
+        let taps = self.kernel.saturating_mul(windows);
+        taps.saturating_mul(1 << self.sizes.window.axes.len())
+    }
+
     /// Convolves each group block by block: interpolates the input of some windows, then multiplies by the filters.
     fn convolve(
         &self,
@@ -150,7 +158,7 @@ impl<'a, T: Real + MatrixElement> Taps<'a, T> {
         let own = groups * group.channels / self.groups;
         let mut read = vec![T::default(); steps * together];
         let mut products = vec![T::default(); group.filters * together];
-        let mut corners = Vec::new();
+        let mut corners = Vec::with_capacity(self.corners(together));
         for (at, out) in out
             .chunks_exact_mut(group.filters * self.windows)
             .enumerate()

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use crate::Tensor;
 use crate::call::Call;
 use crate::dtype::NUMBERS;
 use crate::error::{Result, bad_model, trap};
 use crate::operator::{Kind, Operator, VARIADIC, attribute, operator};
 use crate::shape::strides;
+use crate::{Dtype, Tensor};
 
 use super::contraction::{Axis, View, product};
 
@@ -19,6 +19,12 @@ pub(super) const OPERATORS: &[Operator] = &[operator("Einsum", |call| call.run_w
 
 /// Price of parsing a term.
 const TERM_MILLIFUEL: u64 = 1_500_000;
+/// Price of reading a character of the equation.
+const CHARACTER_MILLIFUEL: u64 = 10_000;
+/// Most memory for a character of the equation (its copy, and a term or label in a growing list), and for the labels
+/// and the view of an input.
+const CHARACTER_BYTES: usize = 64;
+const INPUT_BYTES: usize = 512;
 
 /// A named axis, or one that `...` stands for; the last of those has the largest number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -55,6 +61,9 @@ fn einsum(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let equation = call
         .text("equation")
         .ok_or_else(|| bad_model("equation is missing"))?;
+    call.charge(equation.len(), CHARACTER_MILLIFUEL)?;
+    call.reserve_scratch(equation.len().saturating_mul(CHARACTER_BYTES), Dtype::U8)?;
+    call.reserve_scratch(call.inputs.len().saturating_mul(INPUT_BYTES), Dtype::U8)?;
     let equation = equation.replace(' ', "");
     let (terms, output) = terms_of(&equation);
     if terms.len() != call.inputs.len() {
@@ -95,10 +104,13 @@ fn einsum(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let mut result = views
         .next()
         .ok_or_else(|| bad_model("the inputs are missing"))?;
-    for (at, view) in views.enumerate() {
-        let later = labels.get(at + 2..).unwrap_or_default();
-        let keep =
-            |label| output.contains(&label) || later.iter().any(|term| term.contains(&label));
+    // The last term that has each label; the output follows all inputs.
+    let mut last_terms = BTreeMap::new();
+    for (at, term) in labels.iter().chain([&output]).enumerate() {
+        last_terms.extend(term.iter().map(|label| (*label, at)));
+    }
+    for (at, view) in (1_usize..).zip(views) {
+        let keep = |label: Label| last_terms.get(&label).is_some_and(|last| *last > at);
         result = product(call, result, view, keep)?;
     }
     let result = result.summed(call, |label| output.contains(&label))?;

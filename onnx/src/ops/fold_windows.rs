@@ -51,7 +51,7 @@ pub(super) fn fold_windows<T: Number>(
         call.charge(joins.saturating_add(axis.output), JOIN_MILLIFUEL)?;
         // The indices of a window or tap take up to four words.
         let indices = if at == last {
-            axis.kernel.min(axis.input)
+            axis.kernel.min(axis.reads())
         } else {
             axis.output
         };
@@ -127,11 +127,12 @@ fn fold_axis<T: Copy>(
 fn taps(axis: &Axis) -> Vec<(Range<usize>, usize)> {
     let taps = (0..axis.kernel).map(|tap| (axis.windows(tap), tap * axis.dilation));
     let taps = taps.filter(|(windows, _)| !windows.is_empty());
-    taps.map(|(windows, offset)| {
+    let mut all = Vec::with_capacity(axis.kernel.min(axis.reads()));
+    all.extend(taps.map(|(windows, offset)| {
         let index = windows.start * axis.stride + offset - axis.before;
         (windows, index)
-    })
-    .collect()
+    }));
+    all
 }
 
 /// Folds windows along the last axis.

@@ -7,6 +7,7 @@ use super::attention::{Attention, attend, cached};
 use super::heads::{Heads, appended, count};
 use super::rotary::Angles;
 use super::view::copy_strided;
+use crate::budget::collect_exact;
 use crate::call::{Call, to_i64, to_usize};
 use crate::convert::Number;
 use crate::dtype::Types;
@@ -244,7 +245,8 @@ fn lengths(call: &Call<'_>, new: [&Tensor; 3]) -> Result<Vec<usize>> {
         true => Ok(0),
         false => to_usize(last.saturating_add(1).saturating_sub(added)),
     };
-    last.iter().map(before).collect()
+    call.reserve_scratch(last.len(), Dtype::I64)?;
+    collect_exact(last.iter().map(before))
 }
 
 #[cfg(test)]

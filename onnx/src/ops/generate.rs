@@ -91,15 +91,16 @@ fn one_hot(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let elements = call.reserve_copies(&dims, values)?;
     call.reserve_scratch(indices.len(), Dtype::I64)?;
     let Lines { length, inner, .. } = Lines::along(&dims, at);
-    let hot: Vec<usize> = by_type!(indices.data(), numbers, indices => {
-        let hot = indices.iter().enumerate().filter_map(|(index, class)| {
+    let mut hot = Vec::with_capacity(indices.len());
+    by_type!(indices.data(), numbers, indices => {
+        let offsets = indices.iter().enumerate().filter_map(|(index, class)| {
             let class = class.to_i64();
             let class = if class < 0 { class + depth } else { class };
             // A class out of range has no hot element.
             let class = usize::try_from(class).ok().filter(|class| *class < length)?;
             Some((index / inner * length + class) * inner + index % inner)
         });
-        hot.collect()
+        hot.extend(offsets);
     });
     by_type!(values.data(), any, values => {
         Ok(vec![Tensor::new(dims, marked(values, elements, hot)?)?])

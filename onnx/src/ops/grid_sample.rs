@@ -171,7 +171,7 @@ impl Sampler<'_> {
         self.call
             .reserve_scratch(self.samples.saturating_mul(2), Dtype::I64)?;
         self.call.charge(self.grid.len(), FIND_MILLIFUEL)?;
-        let mut out = Vec::new();
+        let mut out = Vec::with_capacity(self.grid.len() / self.lengths.len() * self.channels);
         for (image, grid) in elements
             .chunks_exact(self.channels * plane)
             .zip(self.images())

@@ -61,8 +61,10 @@ fn grouped(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
             let right = &call.elements(1)?[at * steps * columns..][..steps * columns];
             let right = Matrix::new(right, height, width);
             let right = if transposed { right.transposed() } else { right };
-            let left = places.iter().flat_map(|place| &input[place / each * steps..][..steps]);
-            let left: Vec<_> = left.copied().collect();
+            let mut left = Vec::with_capacity(places.len() * steps);
+            for place in places {
+                left.extend_from_slice(&input[place / each * steps..][..steps]);
+            }
             let mut products = vec![Default::default(); places.len() * columns];
             let left = Matrix::new(&left, places.len(), steps);
             multiply(left, right, &mut products, call.budget().threads());

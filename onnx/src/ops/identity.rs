@@ -60,8 +60,10 @@ const MASK_MILLIFUEL: u64 = 500;
 
 fn is_ratio_zero(call: &Call<'_>) -> Result<bool> {
     match call.optional(1) {
-        Some(ratio) => Ok(cast(ratio.clone(), Dtype::F64)?.elements::<f64>()? == [0.0]),
-        None => Ok(false),
+        Some(ratio) if ratio.len() == 1 => {
+            Ok(cast(ratio.clone(), Dtype::F64)?.elements::<f64>()? == [0.0])
+        }
+        _ => Ok(false),
     }
 }
 

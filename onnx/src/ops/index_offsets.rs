@@ -1,5 +1,6 @@
 //! Converts the indices of gathering and scattering operators to offsets.
 
+use crate::budget::collect_exact;
 use crate::call::Call;
 use crate::convert::Number;
 use crate::error::{Result, trap};
@@ -35,7 +36,7 @@ pub(super) fn normalize_indices(
     call.reserve_scratch(indices.len(), Dtype::I64)?;
     call.charge(indices.len(), INDEX_MILLIFUEL)?;
     by_type!(indices.data(), [I64 I32], indices => {
-        indices.iter().map(|index| normalize_index(index.to_i64(), length)).collect()
+        collect_exact(indices.iter().map(|index| normalize_index(index.to_i64(), length)))
     })
 }
 
@@ -92,6 +93,6 @@ pub(super) fn offsets_of_tuples(
                 Ok(sum.wrapping_add(index.wrapping_mul(*stride)))
             })
         });
-        offsets.collect()
+        collect_exact(offsets)
     })
 }

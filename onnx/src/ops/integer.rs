@@ -17,7 +17,7 @@ use crate::kernels::{
     subtract_zero_point,
 };
 use crate::operator::{AttributeSpec, Claim, Kind, Operator, Prepared, attribute, operator};
-use crate::shape::{Run, volume, walk};
+use crate::shape::{Run, Runs, volume};
 use crate::tensor::by_type;
 use crate::{Dtype, Tensor};
 use convolution::{convolve, pack_filters, quantized_convolve};
@@ -264,6 +264,9 @@ fn scaled_and_added<T: Number>(call: &Call<'_>, sizes: [usize; 2]) -> Result<imp
     let mut requantization = Requantization::new(call, GEMM_SCALES, sizes)?;
     requantization.multiply(call.float("alpha").unwrap_or(1.0));
     if let Some(addend) = call.optional(GEMM_ADDEND) {
+        call.charge(addend.len(), requantize::PARAMETER_MILLIFUEL)?;
+        // A bias and a scale for each column.
+        call.reserve_scratch(addend.len().saturating_mul(2), Dtype::I32)?;
         requantization.add_to_columns(addend.elements()?, sizes[1])?;
     }
     Ok(
@@ -308,7 +311,7 @@ fn multiply<T: Number, F: ConvertSums<T>>(
     call.reserve_scratch(packed, Dtype::I32)?;
     call.charge((elements / columns).saturating_mul(steps), PACK_MILLIFUEL)?;
     let outs = out.chunks_exact_mut(rows * columns);
-    for ([left_row, matrix], out) in matrices(&batch).into_iter().zip(outs) {
+    for ([left_row, matrix], out) in matrices(&batch).zip(outs) {
         let strips = strips(left, left_row, [rows, steps], &zeros)?;
         let product = ByteProduct {
             left: &strips,
@@ -329,26 +332,21 @@ fn multiply<T: Number, F: ConvertSums<T>>(
 }
 
 /// For every product of a batch: the first row of the left side, and the index of the right side's matrix.
-fn matrices(batch: &Batch<'_>) -> Vec<[usize; 2]> {
-    let mut matrices = Vec::new();
+fn matrices(batch: &Batch<'_>) -> impl Iterator<Item = [usize; 2]> {
     let steps = [
         batch.left.steps(&batch.outer),
         batch.right.steps(&batch.outer),
     ];
     let matrix = batch.right.rows * batch.right.columns;
-    walk(
-        &batch.outer,
-        [&steps[0], &steps[1]],
-        |Run { at, step, len }| {
-            let element = |side: usize, nth: usize| at[side] + nth * step[side];
-            matrices.extend((0..len).map(|nth| {
-                let row = element(0, nth).checked_div(batch.left.columns);
-                let matrix = element(1, nth).checked_div(matrix);
-                [row.unwrap_or(0), matrix.unwrap_or(0)]
-            }));
-        },
-    );
-    matrices
+    let columns = batch.left.columns;
+    let runs = Runs::new(&batch.outer, [&steps[0][..], &steps[1][..]]);
+    runs.flat_map(move |Run { at, step, len }| {
+        (0..len).map(move |nth| {
+            let row = (at[0] + nth * step[0]).checked_div(columns);
+            let matrix = (at[1] + nth * step[1]).checked_div(matrix);
+            [row.unwrap_or(0), matrix.unwrap_or(0)]
+        })
+    })
 }
 
 /// Packs rows of the left side.
@@ -378,6 +376,8 @@ fn own_right(call: &Call<'_>, operands: Operands) -> Result<Right> {
     let transposed = is_transposed(&call.node.attributes);
     let columns = columns(right.dims(), transposed);
     let zeros = zeros(call, operands.right_zero_point, columns, right.dtype())?;
+    // The zero points as they are stored.
+    call.reserve_scratch(zeros.len(), Dtype::I32)?;
     Right::new(right, &zeros, transposed, &mut packing(call))
 }
 

@@ -73,6 +73,8 @@ const fn quantized(name: &'static str, run: OperatorFn) -> Operator {
 
 /// Price of computing a table of all 256 values.
 const TABLE_MILLIFUEL: u64 = 2_000_000;
+/// Price of converting an element of an input that may be larger than the output.
+const READ_MILLIFUEL: u64 = 200;
 
 /// The scale and zero point of a quantised tensor, whose values are `(x - zero) · scale`.
 #[derive(Clone, Copy, Debug)]
@@ -86,10 +88,8 @@ impl Quantization {
     fn new(call: &Call<'_>, scale_at: usize) -> Result<Self> {
         let scale = call.scalar(scale_at)?;
         let zero = match call.optional(scale_at + 1) {
-            Some(zero) => match cast(zero.clone(), Dtype::I32)?.elements()? {
-                [zero] => *zero,
-                _ => return Err(trap("a tensor must have a single zero point")),
-            },
+            Some(zero) if zero.len() == 1 => cast(zero.clone(), Dtype::I32)?.elements::<i32>()?[0],
+            Some(_) => return Err(trap("a tensor must have a single zero point")),
             None => 0,
         };
         Ok(Self { scale, zero })
@@ -183,6 +183,7 @@ fn run_dequantized(
     let (from, to) = (Quantization::new(call, 1)?, Quantization::new(call, 3)?);
     let input = call.take(0)?;
     call.reserve_scratch(input.len(), Dtype::F32)?;
+    call.charge(input.len(), READ_MILLIFUEL)?;
     let values: Vec<f32> = by_type!(input.data(), [I8 U8], elements => {
         elements.iter().map(|element| from.value(*element)).collect()
     });
@@ -226,6 +227,7 @@ fn select_quantized(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     // `select` takes the tensors as its inputs 1 and 2.
     for (from, select_input) in [(1, 1), (4, 2)] {
         call.reserve_scratch(call.input(from)?.len(), Dtype::U8)?;
+        call.charge(call.input(from)?.len(), READ_MILLIFUEL)?;
         let requantized = map_by_table(call, from, to, |value| value)?;
         call.inputs[select_input] = Some(requantized);
     }

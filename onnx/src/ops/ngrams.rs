@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use crate::attributes::Attributes;
-use crate::call::{Call, to_usize};
+use crate::call::{BYTE_MILLIFUEL, Call, to_usize};
 use crate::dtype::{STRING, Types};
 use crate::error::{Result, bad_model, trap, unsupported};
 use crate::graph::Node;
@@ -144,10 +144,20 @@ fn count(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     };
     let total = call.reserve_output(&dims, Dtype::F32)?;
     call.reserve_scratch(input.len().saturating_mul(2), Dtype::I64)?;
+    // The counts of a row, and the current n-gram.
+    call.reserve_scratch(known.columns.len(), Dtype::U32)?;
+    call.reserve_scratch(known.longest(), Dtype::U64)?;
+    if input.dtype() == Dtype::String {
+        // Each text is hashed.
+        let bytes = call.budget().bytes_of(input)?;
+        call.budget().charge(bytes, BYTE_MILLIFUEL)?;
+    }
+    // Every start and distance is visited, even if no n-gram has a wanted length.
     let steps = known
         .lengths
         .iter()
         .sum::<usize>()
+        .max(1)
         .saturating_mul(known.reach.min(len));
     call.charge(input.len().saturating_mul(steps), ITEM_MILLIFUEL)?;
     call.charge(rows.saturating_mul(known.columns.len()), ITEM_MILLIFUEL)?;
@@ -169,10 +179,15 @@ fn count(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 }
 
 impl Vocabulary {
+    /// The most items of a known n-gram.
+    fn longest(&self) -> usize {
+        self.lengths.last().copied().unwrap_or(0)
+    }
+
     /// The occurrences of each n-gram. Its items may be adjacent, or skip the same number of items each time.
     fn counts(&self, items: &[Option<usize>]) -> Vec<u32> {
         let mut counts = vec![0_u32; self.columns.len()];
-        let mut ngram = Vec::new();
+        let mut ngram = Vec::with_capacity(self.longest());
         for distance in 1..=self.reach.min(items.len()) {
             for start in 0..items.len() {
                 ngram.clear();

@@ -68,7 +68,8 @@ fn non_max_suppression(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         for class in 0..classes {
             let scores = &scores[(batch * classes + class) * count..][..count];
             let of_class = settings.select(call, &boxes, scores)?;
-            call.reserve_scratch(of_class.len() * 3, Dtype::I64)?;
+            // Rows of three numbers, in a list that doubles its capacity.
+            call.reserve_scratch(of_class.len() * 6, Dtype::I64)?;
             for index in of_class {
                 selected.extend([to_i64(batch)?, to_i64(class)?, i64::from(index)]);
             }
@@ -76,6 +77,7 @@ fn non_max_suppression(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     }
     let dims = [selected.len() / 3, 3];
     call.reserve_output(&dims, Dtype::I64)?;
+    selected.shrink_to_fit();
     Ok(vec![Tensor::new(dims, selected)?])
 }
 
@@ -146,10 +148,13 @@ impl NmsSettings {
         };
         let candidates = (0..).zip(scores).filter(|(_, score)| above(**score));
         let candidates = candidates.map(|(index, score)| (sort_key(*score), Reverse(index)));
-        let mut candidates: BinaryHeap<(u32, Reverse<u32>)> = candidates.collect();
-        let mut selected = Vec::new();
+        let mut keys: Vec<(u32, Reverse<u32>)> = Vec::with_capacity(scores.len());
+        keys.extend(candidates);
+        let mut candidates = BinaryHeap::from(keys);
+        let most = candidates.len().min(self.max_output_boxes_per_class);
+        let mut selected = Vec::with_capacity(most);
         // One list for each number in `BoxEdges`, for vectorised comparisons.
-        let mut selected_edges: [Vec<f32>; 5] = Default::default();
+        let mut selected_edges: [Vec<f32>; 5] = std::array::from_fn(|_| Vec::with_capacity(most));
         while selected.len() < self.max_output_boxes_per_class {
             let doublings = candidates.len().checked_ilog2().unwrap_or(0);
             call.budget().charge(doublings.into(), POP_MILLIFUEL)?;

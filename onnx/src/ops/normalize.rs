@@ -130,7 +130,11 @@ fn layer(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let scale = parameter(call, 1, &dims, axis)?;
     let bias = match call.optional(2) {
         Some(_) => parameter(call, 2, &dims, axis)?,
-        None => vec![0.0; scale.len()],
+        None => {
+            // A bias of zeros.
+            call.reserve_scratch(scale.len(), Dtype::F32)?;
+            vec![0.0; scale.len()]
+        }
     };
     call.reserve_output(&dims, Dtype::F32)?;
     let mut single = dims.clone();
@@ -173,7 +177,8 @@ fn parameter(call: &Call<'_>, at: usize, dims: &[usize], axis: usize) -> Result<
     }
     let steps = broadcast_strides(input.dims(), dims);
     let varies = steps[..axis].iter().any(|step| *step != 0);
-    let from = if varies { 0 } else { axis };
+    // An empty tensor needs no row, however long its rows would be.
+    let from = if varies || dims.contains(&0) { 0 } else { axis };
     call.reserve_scratch(volume(&dims[from..])?, Dtype::F32)?;
     Ok(gather(input.elements()?, &dims[from..], 0, &steps[from..]))
 }
@@ -264,7 +269,7 @@ fn by_group(call: &mut Call<'_>, groups: usize) -> Result<Vec<Tensor>> {
 /// `(x − mean) / (√variance + epsilon)` over any axes.
 fn mean_variance(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let input = call.take(0)?;
-    let axes = call.int_list("axes").unwrap_or(&[0, 2, 3]);
+    let axes = call.short_int_list("axes")?.unwrap_or(&[0, 2, 3]);
     let marked = match axes {
         [] => vec![true; input.rank()],
         _ => marked_axes(axes, input.rank())?,

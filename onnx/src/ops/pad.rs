@@ -116,7 +116,7 @@ fn pad(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 
 fn center_crop_pad(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let (input, lengths) = (call.input(0)?, call.ints(1)?);
-    let axes = match call.int_list("axes") {
+    let axes = match call.short_int_list("axes")? {
         Some(axes) => axes.to_vec(),
         None => (0..to_i64(input.rank())?).collect(),
     };
@@ -214,12 +214,17 @@ fn continued(
     if dims.contains(&0) {
         return view::empty(call, input, &dims);
     }
+    // Offsets along the other axes of an empty tensor could overflow.
+    if input.is_empty() {
+        return Err(trap("an empty tensor has no elements to repeat"));
+    }
     let mut tables = Vec::new();
     for (at, stride) in strides(input.dims()).into_iter().enumerate() {
         let (first, length) = pads[at].kept(input.dims()[at]);
         let (kept, start) = (to_i64(length)?, to_i64(pads[at].start())?);
         call.reserve_scratch(dims[at], Dtype::I64)?;
-        let table = (0..to_i64(dims[at])?).map(|at| {
+        let mut table = Vec::with_capacity(dims[at]);
+        for at in 0..to_i64(dims[at])? {
             let index = if kept == 0 {
                 None
             } else {
@@ -227,9 +232,9 @@ fn continued(
             };
             let index =
                 index.ok_or_else(|| trap(format!("{length} elements are too few to repeat")))?;
-            Ok((first + to_usize(index)?) * stride)
-        });
-        tables.push(table.collect::<Result<Vec<_>>>()?);
+            table.push((first + to_usize(index)?) * stride);
+        }
+        tables.push(table);
     }
     offset_tables::copy_blocks(call, input, &dims, &tables, 1)
 }

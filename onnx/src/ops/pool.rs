@@ -5,6 +5,7 @@
 
 use super::fold_windows::fold_windows;
 use super::window::{Axis, Window, kernel_shape};
+use crate::budget::collect_exact;
 use crate::call::{Call, to_i64};
 use crate::convert::Number;
 use crate::dtype::{FLOATS, Types};
@@ -129,7 +130,8 @@ fn indices_of_largest<T: Number>(
     if planes == 0 {
         return Ok(Vec::new());
     }
-    let reads = window.axes.iter().map(Axis::reads);
+    // Windows within the padding of one axis are still searched along the axes before it.
+    let reads = window.axes.iter().map(|axis| axis.reads().max(axis.output));
     let reads = reads.fold(planes, usize::saturating_mul);
     call.charge(reads.saturating_add(largest.len()), SEARCH_MILLIFUEL)?;
 
@@ -153,7 +155,7 @@ fn indices_of_largest<T: Number>(
             None => Ok(-1),
         }
     };
-    largest.iter().enumerate().map(index_of).collect()
+    collect_exact(largest.iter().enumerate().map(index_of))
 }
 
 /// Finds the first index of a value among the elements of a window, in row-major order.
@@ -214,12 +216,12 @@ fn counts<T: Number>(call: &Call<'_>, window: &Window) -> Result<Vec<T>> {
             true => axis.padded_taps(window).len(),
             false => axis.taps(window).len(),
         });
-        let taps = taps.map(|taps| to_i64(taps).map(T::from_i64));
-        let taps = taps.collect::<Result<Vec<_>>>()?;
-        let products = counts
-            .iter()
-            .flat_map(|count| taps.iter().map(|taps| count.times(*taps)));
-        counts = products.collect();
+        let taps: Vec<T> = taps.map(|taps| T::from_u64(taps as u64)).collect();
+        let mut products = Vec::with_capacity(counts.len() * taps.len());
+        for count in &counts {
+            products.extend(taps.iter().map(|taps| count.times(*taps)));
+        }
+        counts = products;
     }
     Ok(counts)
 }

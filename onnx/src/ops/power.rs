@@ -24,6 +24,8 @@ pub(super) const OPERATORS: &[Operator] = &[
 
 /// Price of a power computed by `libm`.
 const POWER_MILLIFUEL: u64 = 60_000;
+/// Price of converting an exponent.
+const CAST_MILLIFUEL: u64 = 1_000;
 
 fn power(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let exponent = call.take(1)?;
@@ -35,6 +37,14 @@ fn power(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         Dtype::F64
     };
     call.reserve_scratch(exponent.len(), wide)?;
+    if matches!(exponent.dtype(), Dtype::F16 | Dtype::BF16) {
+        // By way of f32.
+        call.reserve_scratch(exponent.len(), Dtype::F32)?;
+    }
+    if call.input(0)?.is_empty() {
+        // The price of an empty output does not cover the cast.
+        call.charge(exponent.len(), CAST_MILLIFUEL)?;
+    }
     let exponent = cast(exponent, wide)?;
     // The square of a 16-bit number is exact in 32 bits, which is faster.
     let wide = match exponent.elements::<f64>() {

@@ -67,7 +67,7 @@ pub(super) fn reserve_products(
     // Without columns, there may be any number of rows.
     if dtype == Dtype::F32 && columns > 0 {
         call.reserve_scratch(Strips::elements(rows, steps), dtype)?;
-        call.reserve_scratch(rows.saturating_mul(2), Dtype::U64)?;
+        call.reserve_list::<&[f32]>(rows)?;
     }
     charge_products(call, dtype, count, [rows, steps, columns])
 }

@@ -42,20 +42,22 @@ pub(super) fn read_scales(
 ) -> Result<(Vec<usize>, Vec<ScaleAndZero>)> {
     let scale = call.input(1)?;
     call.reserve_scratch(scale.len().saturating_mul(3), Dtype::F64)?;
+    if dims.contains(&0) {
+        // The price of an empty output does not cover the scales.
+        call.charge(scale.len(), REPEAT_MILLIFUEL)?;
+    }
     let scales = cast(cast(scale.clone(), precision)?, Dtype::F32)?;
-    let zeros = match call.optional(2) {
-        Some(zeros) => cast(zeros.clone(), Dtype::I32)?,
-        None => Tensor::new(scale.dims(), vec![0_i32; scale.len()])?,
-    };
     let misfit = || {
         trap(format!(
             "scales of {:?} do not fit a tensor of {dims:?}",
             scale.dims()
         ))
     };
-    if zeros.len() != scales.len() {
-        return Err(misfit());
-    }
+    let zeros = match call.optional(2) {
+        Some(zeros) if zeros.len() != scales.len() => return Err(misfit()),
+        Some(zeros) => cast(zeros.clone(), Dtype::I32)?,
+        None => Tensor::new(scale.dims(), vec![0_i32; scale.len()])?,
+    };
     let steps = scales
         .elements::<f32>()?
         .iter()

@@ -58,7 +58,7 @@ fn number(call: &Call<'_>, name: &str, default: f32) -> f64 {
 /// the element's position.
 fn draw(call: &Call<'_>, f: impl Fn(u64, u64) -> f64) -> Result<Vec<Tensor>> {
     let like = call.optional(0);
-    let dims = match (like, call.int_list("shape")) {
+    let dims = match (like, call.short_int_list("shape")?) {
         (Some(like), _) => like.dims().to_vec(),
         (None, Some(shape)) => shape
             .iter()

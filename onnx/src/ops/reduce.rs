@@ -34,8 +34,8 @@ pub(super) const OPERATORS: &[Operator] = &[
     axes_as_input("ReduceProd", |call| call.run_widened(product)),
     axes_as_attribute("ReduceL1", |call| call.run_widened(l1)),
     axes_as_input("ReduceL1", |call| call.run_widened(l1)),
-    axes_as_attribute("ReduceL2", |call| call.run_widened(l2)),
-    axes_as_input("ReduceL2", |call| call.run_widened(l2)),
+    axes_as_attribute("ReduceL2", |call| call.run_widened_to(Dtype::F64, l2)),
+    axes_as_input("ReduceL2", |call| call.run_widened_to(Dtype::F64, l2)),
     axes_as_attribute("ReduceSumSquare", |call| call.run_widened(sum_square)),
     axes_as_input("ReduceSumSquare", |call| call.run_widened(sum_square)),
     // The standard lists integer types, too, but a logarithm is not defined for them.
@@ -151,10 +151,11 @@ fn l2(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         let sums = fold_lines(elements, lines, 0.0, square, f64::plus);
         wrap(sums.iter().map(|sum| T::from_f64(sum.sqrt())).collect())
     }
-    reduce(
-        call,
-        |data, lines| by_type!(data, [F32 F64 I32 I64 U32 U64], elements => l2(elements, lines)),
-    )
+    reduce(call, |data, lines| {
+        // The sums of squares.
+        call.reserve_scratch(lines.count(), Dtype::F64)?;
+        by_type!(data, [F32 F64 I32 I64 U32 U64], elements => l2(elements, lines))
+    })
 }
 
 fn sum_square(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
@@ -225,7 +226,7 @@ fn reduce(call: &Call<'_>, f: impl FnOnce(&Data, Lines) -> Result<Data>) -> Resu
 fn reduced_axes(call: &Call<'_>, rank: usize) -> Result<Vec<bool>> {
     let axes = match call.optional(1) {
         Some(_) => call.ints(1)?,
-        None => call.int_list("axes").unwrap_or_default().to_vec(),
+        None => call.short_int_list("axes")?.unwrap_or_default().to_vec(),
     };
     if axes.is_empty() {
         return Ok(vec![!call.flag("noop_with_empty_axes", false); rank]);

@@ -40,6 +40,9 @@ fn taps<T: Number>(call: &Call<'_>, axis: &Axis, filter: Filter) -> Result<Vec<T
     let all = axis.to.saturating_mul(count);
     call.reserve_scratch(all, Dtype::I64)?;
     call.reserve_scratch(all, T::DTYPE)?;
+    // For each tap its two lists with the least size of an allocation, and its weight for the current element.
+    let each = size_of::<Tap<T>>() + 2 * 32 + size_of::<f64>();
+    call.reserve_scratch(count.saturating_mul(each), Dtype::U8)?;
     call.charge(all, WEIGHT_MILLIFUEL)?;
     let last = axis.from as f64 - 1.0;
     let mut taps = Vec::new();

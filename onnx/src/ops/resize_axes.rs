@@ -1,8 +1,8 @@
 //! The axes of `Resize`: their new lengths, and the coordinates in the input for each element of the output.
 //!
-//! Rounding decides which element is the nearest to a coordinate half-way between two. So the ratio of two lengths is
-//! not rounded before it is applied. A scale that the node gives is a rounded number itself: the quotient is rounded to
-//! 32 bits, as in onnxruntime, which undoes that in most cases.
+//! In nearest mode, a rounding error can change which element is chosen for a coordinate half-way between two. With
+//! `sizes`, coordinates are therefore computed as `x * from / to` in f64, without rounding the ratio first. With
+//! `scales`, `x / scale` is computed in f32, as in onnxruntime; this usually cancels the rounding error of the scale.
 
 use crate::call::{Call, to_usize};
 use crate::convert::Number;
@@ -120,7 +120,7 @@ fn coordinates(call: &Call<'_>) -> Result<Coordinates> {
 /// The axes that the node resizes, by default all.
 pub(super) fn axes(call: &Call<'_>) -> Result<Vec<Axis>> {
     let input = call.input(0)?;
-    let resized = match call.int_list("axes") {
+    let resized = match call.short_int_list("axes")? {
         Some(resized) => resized
             .iter()
             .map(|at| normalize_axis(*at, input.rank()))

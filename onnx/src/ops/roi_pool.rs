@@ -140,6 +140,8 @@ fn roi_align_typed<T: Real>(call: &Call<'_>, elements: &[T]) -> Result<Vec<Tenso
         };
         let (rows, columns) = (line(0, top, bottom)?, line(1, left, right)?);
         let samples = rows.samples.len().saturating_mul(columns.samples.len());
+        // Bins without samples are written, too.
+        let samples = samples.max(maps.dims[2].saturating_mul(maps.dims[3]));
         call.charge(samples.saturating_mul(maps.channels), SAMPLE_MILLIFUEL)?;
         for plane in maps.image(*image)? {
             for row in 0..maps.dims[2] {
@@ -180,7 +182,7 @@ impl<T: Real> Line<T> {
             grid => grid,
         };
         let all = each.saturating_mul(count);
-        call.charge(all, FIND_MILLIFUEL)?;
+        call.charge(all.max(1), FIND_MILLIFUEL)?;
         // A sample takes five words: two indices, two weights, and whether it lies in the image.
         call.reserve_scratch(all.saturating_mul(5), Dtype::F64)?;
         let half = T::from_f64(0.5);
@@ -267,9 +269,15 @@ fn max_roi_pool_typed<T: Real>(call: &Call<'_>, elements: &[T]) -> Result<Vec<Te
             let [from, to] = [from, to].map(|edge| (edge * scale).to_f64().round().to_i64());
             parts([from, to], maps.dims[2 + axis], maps.sizes[axis])
         };
-        call.reserve_scratch((maps.dims[2] + maps.dims[3]).saturating_mul(2), Dtype::U64)?;
+        let bins = maps.dims[2] + maps.dims[3];
+        call.reserve_scratch(bins.saturating_mul(2), Dtype::U64)?;
+        call.charge(bins.max(1), FIND_MILLIFUEL)?;
         let (rows, columns) = (part(0, *top, *bottom), part(1, *left, *right));
-        let length = |parts: &[Range<usize>]| parts.iter().map(Range::len).sum::<usize>();
+        // The rows of a bin are visited even if it has no columns.
+        let length = |parts: &[Range<usize>]| {
+            let lengths = parts.iter().map(|part| part.len().max(1));
+            lengths.fold(0, usize::saturating_add)
+        };
         let reads = length(&rows).saturating_mul(length(&columns));
         call.charge(reads.saturating_mul(maps.channels), SAMPLE_MILLIFUEL)?;
         for plane in maps.image(image.to_i64())? {

@@ -42,6 +42,9 @@ pub(super) const OPERATORS: &[Operator] = &[
         .prepare(prepare_plan),
 ];
 
+/// Price of each further run of contiguous elements in a slice.
+const RUN_MILLIFUEL: u64 = 4_000;
+
 /// The attributes of a node, checked and completed.
 struct Plan {
     /// Number of loop-carried states.
@@ -223,6 +226,7 @@ fn slice(call: &Call<'_>, tensor: &Tensor, axis: usize, at: usize) -> Result<Ten
         .reserve_copies(&dims, tensor)?
         .checked_div(inner)
         .unwrap_or(0);
+    call.charge(outer.saturating_sub(1), RUN_MILLIFUEL)?;
     by_type!(tensor.data(), any, elements => {
         let mut out = Vec::with_capacity(outer * inner);
         for start in (0..outer).map(|outer| (outer * length + at) * inner) {
@@ -238,9 +242,10 @@ fn lengthened(call: &Call<'_>, tensor: &Tensor, length: usize) -> Result<Tensor>
     dims[0] = length;
     let len = call.reserve_copies(&dims, tensor)?;
     fn resized<T: Element>(elements: &[T], len: usize) -> Vec<T> {
-        let mut elements = elements.to_vec();
-        elements.resize(len, T::default());
-        elements
+        let mut out = Vec::with_capacity(len);
+        out.extend_from_slice(elements);
+        out.resize(len, T::default());
+        out
     }
     by_type!(tensor.data(), any, elements => Tensor::new(dims, resized(elements, len)))
 }

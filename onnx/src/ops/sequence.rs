@@ -146,6 +146,9 @@ fn map(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let length = call.input(0)?.len();
     let mut outputs = vec![Vec::new(); call.node.outputs.len()];
     call.reserve_output(&[length, outputs.len()], Dtype::Sequence)?;
+    for output in &mut outputs {
+        output.reserve_exact(length);
+    }
     for at in 0..length {
         let inputs = call.inputs.iter().flatten();
         let inputs = inputs.map(|input| match input.data() {

@@ -1,6 +1,7 @@
 //! Parts of tensors: `Slice` and `Split`.
 
 use crate::Tensor;
+use crate::budget::collect_exact;
 use crate::call::{Call, to_i64, to_usize};
 use crate::dtype::ANY;
 use crate::error::{Result, bad_model, trap};
@@ -147,7 +148,7 @@ pub(super) fn parts(
         first += length;
         view::copy_strided(call, tensor, &dims, from, &strides)
     });
-    parts.collect()
+    collect_exact(parts)
 }
 
 /// Equal lengths. With `num_outputs` the last one may be smaller.

@@ -59,7 +59,12 @@ fn spectra(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let signal = call.input(0)?;
     let (batch, length) = match *signal.dims() {
         [batch, length] | [batch, length, 1] => (batch, length),
-        _ => return Err(unsupported("a complex signal")),
+        [_, _, 2] => return Err(unsupported("a complex signal")),
+        ref dims => {
+            return Err(trap(format!(
+                "an input of {dims:?} is not a batch of signals"
+            )));
+        }
     };
     let (step, window) = (size(call, 1)?, call.optional(2));
     let frame = match (call.optional(3), window) {
@@ -88,6 +93,8 @@ fn spectra(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     }
     let waves = frame.saturating_mul(2 * bins);
     call.reserve_scratch(waves, signal.dtype())?;
+    // A cosine and a sine for each element of a frame.
+    call.reserve_scratch(2 * frame, Dtype::F64)?;
     call.charge(waves, WAVE_MILLIFUEL)?;
     reserve_products(call, signal.dtype(), batch, [frames, frame, 2 * bins])?;
     by_type!(signal.data(), [F32 F64], all => {
@@ -182,7 +189,8 @@ fn transform(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     Ok(vec![spectrum.in_order(call, &order)?.tensor])
 }
 
-/// For each element of a signal and each of its parts, what it adds to each part of each bin.
+/// The DFT matrix, with the shape `[steps, parts, bins, kept]`: input samples, components of a sample (1 if real,
+/// 2 if complex), output positions, and components of an output (1 if real, 2 if complex).
 fn factors_of<T: Number>(
     [steps, parts, bins, kept]: [usize; 4],
     length: usize,
@@ -192,7 +200,7 @@ fn factors_of<T: Number>(
     let scale = if inverse { 1.0 / length as f64 } else { 1.0 };
     let mut factors = Vec::with_capacity(steps * parts * bins * kept);
     for step in 0..steps {
-        // The other half of the spectrum of a real signal adds as much.
+        // A one-sided spectrum omits the conjugate bins, so all bins except 0 and the Nyquist bin count twice.
         let is_double = kept == 1 && step > 0 && 2 * step < length;
         let scale = if is_double { 2.0 * scale } else { scale };
         for part in 0..parts {
@@ -221,7 +229,7 @@ fn hamming(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     cosines(call, [alpha, -beta, 0.0])
 }
 
-/// A window as the sum of a number and of the cosines of one and two turns, times these factors.
+/// The cosine-sum window `a0 + a1 * cos(t) + a2 * cos(2 * t)`, where `factors` is `[a0, a1, a2]` and `t = 2πn / N`.
 fn cosines(call: &Call<'_>, factors: [f64; 3]) -> Result<Vec<Tensor>> {
     let size = size(call, 0)?;
     let to = call.dtype("output_datatype")?.unwrap_or(Dtype::F32);
@@ -230,7 +238,7 @@ fn cosines(call: &Call<'_>, factors: [f64; 3]) -> Result<Vec<Tensor>> {
     }
     let elements = call.reserve_output(&[size], to)?;
     call.reserve_scratch(elements, Dtype::F64)?;
-    // A symmetric window ends as it begins.
+    // N is `size` for a periodic window and `size - 1` for a symmetric one.
     let ends = f64::from(!call.flag("periodic", true));
     let number = |at: usize| {
         let turn = TAU * at as f64 / (size as f64 - ends);

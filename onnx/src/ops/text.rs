@@ -35,7 +35,8 @@ fn concat(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let len = call.reserve_output(&dims, Dtype::String)?;
     let spread = |side: &Tensor| {
         call.reserve_texts(len, side)?;
-        call.reserve_scratch(len, Dtype::I64)?;
+        // A reference to each text, before and after broadcasting.
+        call.reserve_scratch(side.len() + len, Dtype::I64)?;
         Ok(broadcast_strides(side.dims(), &dims))
     };
     let (left_steps, right_steps) = (spread(left)?, spread(right)?);
@@ -91,8 +92,8 @@ fn normalize(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     };
     call.budget().charge(input.bytes(), BYTE_MILLIFUEL)?;
     call.reserve_output(&[input.len().max(1)], Dtype::String)?;
-    // Changing the case can triple the bytes of a character.
-    call.reserve_texts(input.len().saturating_mul(3), input)?;
+    // Changing the case can triple the bytes of a character, and the buffer of one text can grow to four times.
+    call.reserve_texts(input.len().saturating_mul(3).saturating_add(4), input)?;
     let stops = |text: &&String| match exact {
         true => words.contains(*text),
         false => !words.is_empty() && words.contains(&text.to_lowercase()),
@@ -103,8 +104,16 @@ fn normalize(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         "UPPER" => |text| text.to_uppercase(),
         other => return Err(unsupported(format!("the case_change_action {other:?}"))),
     };
-    let kept = input.elements()?.iter().filter(|text| !stops(text));
-    let mut kept: Vec<String> = kept.map(change).collect();
+    let texts = input
+        .elements::<String>()?
+        .iter()
+        .filter(|text| !stops(text));
+    // Spare capacity would not be counted after the node has run.
+    let mut kept = Vec::with_capacity(texts.clone().count());
+    for mut text in texts.map(change) {
+        text.shrink_to_fit();
+        kept.push(text);
+    }
     if kept.is_empty() {
         kept.push(String::new());
     }

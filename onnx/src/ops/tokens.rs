@@ -1,6 +1,6 @@
 //! Splitting of text: `StringSplit` and `Tokenizer`.
 
-use crate::call::{Call, to_i64, to_usize};
+use crate::call::{Call, TEXT_MILLIFUEL, to_i64, to_usize};
 use crate::dtype::STRING;
 use crate::error::{Result, bad_model, unsupported};
 use crate::graph::Node;
@@ -43,13 +43,13 @@ fn split_texts<'t>(
 ) -> Result<(Tensor, Vec<i64>)> {
     let texts = input.elements::<String>()?;
     let bytes = texts.iter().map(String::len).sum::<usize>();
-    call.charge(bytes, BYTE_MILLIFUEL)?;
-    // Two words for each part, which can be as short as a byte, and one for each count.
-    call.reserve_scratch(
-        bytes.saturating_mul(2).saturating_add(texts.len()),
-        Dtype::I64,
-    )?;
-    let (mut parts, mut counts) = (Vec::new(), Vec::with_capacity(texts.len()));
+    // A text has at most one more part than bytes.
+    let parts_max = bytes + texts.len();
+    call.charge(parts_max, BYTE_MILLIFUEL)?;
+    // Two words for each part, and one for each count.
+    call.reserve_scratch(2 * parts_max + texts.len(), Dtype::I64)?;
+    let mut parts = Vec::with_capacity(parts_max);
+    let mut counts = Vec::with_capacity(texts.len());
     for text in texts {
         let before = parts.len();
         cut(text, &mut parts);
@@ -60,11 +60,15 @@ fn split_texts<'t>(
     dims.push(most);
     let len = call.reserve_output(&dims, Dtype::String)?;
     call.reserve_scratch(bytes, Dtype::U8)?;
-    call.reserve_scratch((len - parts.len()).saturating_mul(filler.len()), Dtype::U8)?;
+    let fillers = len - parts.len();
+    let filler_bytes = fillers.saturating_mul(filler.len());
+    call.reserve_scratch(filler_bytes, Dtype::U8)?;
+    call.charge(fillers, TEXT_MILLIFUEL)?;
+    call.charge(filler_bytes, crate::call::BYTE_MILLIFUEL)?;
     let (mut out, mut parts) = (Vec::with_capacity(len), parts.into_iter());
     for count in &counts {
         out.extend(parts.by_ref().take(*count).map(str::to_owned));
-        out.resize(out.len() + most - count, filler.to_owned());
+        out.resize_with(out.len() + most - count, || filler.to_owned());
     }
     let counts = counts.into_iter().map(to_i64).collect::<Result<_>>()?;
     Ok((Tensor::new(dims, out)?, counts))
@@ -80,8 +84,11 @@ fn split(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let (parts, counts) = match call.text("delimiter").unwrap_or_default() {
         "" => split_texts(call, input, "", |text, parts| words(text, most, parts))?,
         delimiter => split_texts(call, input, "", |text, parts| {
-            if !text.is_empty() {
+            // Starting a search reads the whole delimiter, which is charged for only as part of a longer text.
+            if text.len() >= delimiter.len() {
                 parts.extend(text.splitn(most, delimiter));
+            } else if !text.is_empty() {
+                parts.push(text);
             }
         })?,
     };

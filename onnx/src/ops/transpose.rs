@@ -31,7 +31,7 @@ pub(super) const OPERATORS: &[Operator] = &[
 
 fn transpose(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let rank = call.input(0)?.rank();
-    let order = match call.int_list("perm") {
+    let order = match call.short_int_list("perm")? {
         Some(order) => order
             .iter()
             .map(|at| to_usize(*at))

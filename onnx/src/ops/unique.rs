@@ -68,8 +68,8 @@ impl Groups {
     /// Groups are in ascending order or, unless `sorted`, in the order of their first slices.
     fn new(call: &Call<'_>, input: &Tensor, lines: Lines, sorted: bool) -> Result<Self> {
         let length = lines.length;
-        // At most four lists with an entry for each slice.
-        call.reserve_scratch(length.saturating_mul(4), Dtype::I64)?;
+        // Four lists with at most a word for each slice, and two words for each group.
+        call.reserve_scratch(length.saturating_mul(6), Dtype::I64)?;
         let passes = u64::from(length.max(1).ilog2() + 1);
         call.budget()
             .charge(input.bytes(), passes * BYTE_MILLIFUEL)?;
@@ -79,7 +79,8 @@ impl Groups {
             let compare = |one: usize, other: usize| compare(elements, lines, one, other);
             slices.sort_unstable_by(|one, other| compare(*one, *other).then(one.cmp(other)));
             let same = |one: &usize, other: &usize| compare(*one, *other).is_eq();
-            let mut groups: Vec<&[usize]> = slices.chunk_by(same).collect();
+            let mut groups: Vec<&[usize]> = Vec::with_capacity(length);
+            groups.extend(slices.chunk_by(same));
             if !sorted {
                 groups.sort_unstable_by_key(|group| group[0]);
             }

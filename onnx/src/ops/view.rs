@@ -34,7 +34,8 @@ pub(super) fn copy_strided(
     // In a transpose, reads are contiguous along another axis than writes.
     let crossed = joined[inner][0] > 1 && joined[inner][0] < tensor.len();
     let near = joined.iter().position(|step| *step == [1]);
-    if crossed {
+    // Reads are not contiguous either for a step below -1.
+    if joined[inner][0].min(joined[inner][0].wrapping_neg()) > 1 {
         call.charge(elements, CROSSED_MILLIFUEL)?;
     }
     let steps: Vec<usize> = joined.into_iter().flatten().collect();

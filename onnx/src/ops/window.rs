@@ -205,7 +205,7 @@ impl Window {
     pub(super) fn rows(&self, call: &Call<'_>) -> Result<Vec<Row>> {
         let mut rows = vec![Row::default()];
         for axis in &self.axes[..self.axes.len() - 1] {
-            call.charge(rows.len().saturating_mul(axis.output), ROW_MILLIFUEL)?;
+            call.charge(rows.len().max(1).saturating_mul(axis.output), ROW_MILLIFUEL)?;
             let count = rows.len().saturating_mul(axis.reads());
             call.charge(count, ROW_MILLIFUEL)?;
             call.reserve_scratch(count.saturating_mul(3), Dtype::I64)?;
@@ -221,7 +221,9 @@ impl Window {
                         - axis.before,
                 })
             });
-            rows = longer.collect();
+            let mut all = Vec::with_capacity(count);
+            all.extend(longer);
+            rows = all;
         }
         Ok(rows)
     }
@@ -240,7 +242,7 @@ impl Window {
 
 /// Reads the attribute `kernel_shape`, which pools require.
 pub(super) fn kernel_shape(call: &Call<'_>) -> Result<Vec<usize>> {
-    let rank = call.int_list("kernel_shape").map_or(0, <[i64]>::len);
+    let rank = call.short_int_list("kernel_shape")?.map_or(0, <[i64]>::len);
     lengths(call, "kernel_shape", rank, 1)
 }
 

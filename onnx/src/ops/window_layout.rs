@@ -1,5 +1,6 @@
 //! Lays out the inputs of convolutions so that adjacent windows read adjacent elements.
 
+use crate::Dtype;
 use crate::call::Call;
 use crate::error::{Result, trap};
 use crate::kernels::{SLACK, Windows};
@@ -23,8 +24,14 @@ pub(super) struct WindowLayout {
 }
 
 impl WindowLayout {
-    /// Needs at least one window. `copied` forces a copy even if the input could be read in place.
-    pub(super) fn new(window: &Window, channels: usize, copied: bool) -> Result<Self> {
+    /// Needs at least one window. `copied` forces a copy even if the input could be read in place. Counts the
+    /// memory of the offsets, but not that of the copy.
+    pub(super) fn new(
+        call: &Call<'_>,
+        window: &Window,
+        channels: usize,
+        copied: bool,
+    ) -> Result<Self> {
         let split = window.axes.split_last();
         let (last, outer) = split.ok_or_else(|| trap("the input has no spatial axes"))?;
         let inside = |axis: &Axis| axis.before == 0 && reach(axis) <= axis.input;
@@ -49,18 +56,39 @@ impl WindowLayout {
         volume(&[channels, channel])?;
         let steps = strides(&lengths);
 
+        let across = |length: fn(&Axis) -> usize| {
+            let lengths = outer.iter().map(length);
+            lengths.fold(1, usize::saturating_mul)
+        };
+        let tap_count = across(|axis| axis.kernel).saturating_mul(last.kernel);
+        let copied_count = if copied && last.input > 0 {
+            across(|axis| axis.input)
+        } else {
+            0
+        };
+        // Each list is built from a shorter one, so it counts twice. A copied line has two offsets.
+        for (count, offsets) in [
+            (tap_count.saturating_mul(channels), 2),
+            (across(|axis| axis.output), 2),
+            (copied_count, 4),
+        ] {
+            call.reserve_scratch(count.saturating_mul(offsets), Dtype::U64)?;
+        }
+
         let mut taps: Vec<usize> = (0..channels).map(|at| at * channel).collect();
         let mut lines = vec![0];
         for (axis, step) in outer.iter().zip(&steps) {
-            taps = spread(&taps, axis.kernel, axis.dilation * step);
-            lines = spread(&lines, axis.output, axis.stride * step);
+            taps = spread(&taps, axis.kernel, |tap, at| {
+                tap + at * axis.dilation * step
+            });
+            lines = spread(&lines, axis.output, |line, at| {
+                line + at * axis.stride * step
+            });
         }
-        let tap = |tap: usize| {
-            let distance = tap * last.dilation;
-            distance % last.stride * phase_length + distance / last.stride
-        };
-        let line = |start: usize| (0..last.kernel).map(move |at| start + tap(at));
-        taps = taps.into_iter().flat_map(line).collect();
+        taps = spread(&taps, last.kernel, |tap, at| {
+            let distance = at * last.dilation;
+            tap + distance % last.stride * phase_length + distance / last.stride
+        });
         let mut width = last.output;
         if lines
             .iter()
@@ -211,16 +239,13 @@ fn copied_lines(window: &Window, steps: &[usize]) -> Vec<(usize, usize)> {
     let mut lines = vec![(0, 0)];
     for (at, axis) in window.axes[..lengths.len() - 1].iter().enumerate() {
         // Lines that no window reads are not copied.
-        let read = 0..axis.input.min(reach(axis).saturating_sub(axis.before));
-        let offsets = read.map(|index| (index * own[at], (index + axis.before) * steps[at]));
-        let offsets: Vec<_> = offsets.collect();
-        let line = |(from, to): &(usize, usize)| {
-            let lines = offsets
-                .iter()
-                .map(|(input, copy)| (from + input, to + copy));
-            lines.collect::<Vec<_>>()
-        };
-        lines = lines.iter().flat_map(line).collect();
+        let read = axis.input.min(reach(axis).saturating_sub(axis.before));
+        lines = spread(&lines, read, |(from, to), index| {
+            (
+                from + index * own[at],
+                to + (index + axis.before) * steps[at],
+            )
+        });
     }
     lines
 }
@@ -230,11 +255,11 @@ fn reach(axis: &Axis) -> usize {
     (axis.output - 1) * axis.stride + (axis.kernel - 1) * axis.dilation + 1
 }
 
-/// Every start plus each of `count` multiples of `step`.
-fn spread(starts: &[usize], count: usize, step: usize) -> Vec<usize> {
-    let offsets = |start: &usize| {
-        let start = *start;
-        (0..count).map(move |at| start + at * step)
-    };
-    starts.iter().flat_map(offsets).collect()
+/// `offset` of every start and each index below `count`.
+fn spread<T: Copy>(starts: &[T], count: usize, offset: impl Fn(T, usize) -> T) -> Vec<T> {
+    let mut offsets = Vec::with_capacity(starts.len() * count);
+    for start in starts {
+        offsets.extend((0..count).map(|at| offset(*start, at)));
+    }
+    offsets
 }

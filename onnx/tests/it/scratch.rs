@@ -1,6 +1,10 @@
 //! A run allocates no more than its budget counts, or the sandbox would kill it where the engine ends it with a result.
 
-use onnx::{Budget, Limits, Model, Tensor};
+mod failures;
+mod growth;
+mod tables;
+
+use onnx::{Budget, Element, ErrorKind, Limits, Model, ModelError, Tensor};
 use prost::Message;
 
 use crate::allocation::measured;
@@ -9,12 +13,69 @@ use crate::proto;
 
 /// Buffers for parts of a product, lists of dimensions and the like.
 const SMALL_BYTES: u64 = 1 << 19;
+/// One more than a power of two: a list that doubles its capacity takes twice this length.
+const ODD: usize = (1 << 18) + 1;
 
-fn floats(dims: &[usize]) -> Tensor {
-    Tensor::new(dims, vec![0.5_f32; dims.iter().product()]).unwrap()
+fn filled<T: Element>(dims: &[usize], value: T) -> Tensor {
+    Tensor::new(dims, vec![value; dims.iter().product()]).unwrap()
 }
 
-fn assert_counted(node: proto::Node, inputs: Vec<Tensor>) {
+fn floats(dims: &[usize]) -> Tensor {
+    filled(dims, 0.5_f32)
+}
+
+fn bytes(dims: &[usize]) -> Tensor {
+    filled(dims, 1_u8)
+}
+
+fn texts(dims: &[usize], text: &str) -> Tensor {
+    filled(dims, text.to_owned())
+}
+
+fn list(values: &[i64]) -> Tensor {
+    Tensor::new([values.len()], values.to_vec()).unwrap()
+}
+
+fn ml_node(operator: &str) -> proto::Node {
+    proto::Node {
+        domain: "ai.onnx.ml".to_owned(),
+        ..node(operator, &["x"], &["y"])
+    }
+}
+
+/// Adds an attribute to a node; `set` gives it its value.
+fn with_attribute(
+    mut node: proto::Node,
+    name: &str,
+    set: impl FnOnce(&mut proto::Attribute),
+) -> proto::Node {
+    let mut attribute = proto::Attribute {
+        name: name.to_owned(),
+        ..Default::default()
+    };
+    set(&mut attribute);
+    node.attribute.push(attribute);
+    node
+}
+
+fn with_int(node: proto::Node, name: &str, value: i64) -> proto::Node {
+    with_attribute(node, name, |attribute| attribute.i = value)
+}
+
+fn with_ints(node: proto::Node, name: &str, values: &[i64]) -> proto::Node {
+    with_attribute(node, name, |attribute| attribute.ints = values.to_vec())
+}
+
+fn with_text(node: proto::Node, name: &str, text: &'static str) -> proto::Node {
+    with_attribute(node, name, |attribute| attribute.s = text.into())
+}
+
+/// Runs a node, and checks that it has allocated no more than it has counted.
+fn run_counted(
+    node: proto::Node,
+    opset: i64,
+    inputs: Vec<Tensor>,
+) -> Result<Vec<Tensor>, ModelError> {
     let operator = node.op_type.clone();
     let values = |names: &[String]| {
         let names = names.iter().filter(|name| !name.is_empty()).cloned();
@@ -28,45 +89,28 @@ fn assert_counted(node: proto::Node, inputs: Vec<Tensor>) {
         node: vec![node],
         ..Default::default()
     });
-    file.opset_import[0].version = 23;
+    let opsets = [("", opset), ("ai.onnx.ml", 3), ("com.microsoft", 1)];
+    let opsets = opsets.map(|(domain, version)| proto::OperatorSet {
+        domain: domain.to_owned(),
+        version,
+    });
+    file.opset_import = opsets.into();
     let model = Model::load(file.encode_to_vec(), &Limits::default()).unwrap();
-    let mut budget = Budget::new(1 << 40, 1 << 30);
+    let mut budget = Budget::new(1 << 34, 1 << 30);
     let (outputs, peak) = measured(|| model.run(inputs, &mut budget));
-    assert!(outputs.is_ok(), "{operator}: {outputs:?}");
     let (peak, counted) = (peak as u64, budget.peak_bytes());
     assert!(
         peak < counted + SMALL_BYTES,
         "{operator}: {peak} bytes, {counted} counted"
     );
+    outputs
 }
 
-#[test]
-fn products_count_their_packed_side() {
-    let narrow = vec![floats(&[1 << 18, 1]), floats(&[1, 2])];
-    assert_counted(node("MatMul", &["a", "b"], &["y"]), narrow);
-    // Frames overlap in the signal, but not in the packed matrix.
-    let signal = vec![
-        floats(&[1, 1 << 14]),
-        Tensor::scalar(1_i64),
-        Tensor::scalar(64_i64),
-    ];
-    let inputs = ["signal", "step", "", "length"];
-    assert_counted(node("STFT", &inputs, &["y"]), signal);
+fn assert_counted(node: proto::Node, inputs: Vec<Tensor>) {
+    run_counted(node, 23, inputs).unwrap();
 }
 
-#[test]
-fn the_smallest_elements_are_counted_with_their_allocations() {
-    let text = Tensor::new([1], vec!["a".to_owned()]).unwrap();
-    let length = Tensor::new([1], vec![1_i64 << 16]).unwrap();
-    let expand = node("Expand", &["x", "length"], &["y"]);
-    assert_counted(expand, vec![text, length]);
-    let bytes = Tensor::new([1 << 16, 1, 1, 1, 1, 1, 1], vec![0_u8; 1 << 16]).unwrap();
-    assert_counted(node("SplitToSequence", &["x"], &["y"]), vec![bytes]);
-}
-
-#[test]
-fn attention_counts_the_scores_that_it_keeps() {
-    let heads = vec![floats(&[1, 1, 1_025, 2]); 3];
-    let outputs = ["y", "", "", "scores"];
-    assert_counted(node("Attention", &["q", "k", "v"], &outputs), heads);
+/// As [`assert_counted`], for a node that must fail.
+fn counted_failure(node: proto::Node, opset: i64, inputs: Vec<Tensor>) -> ErrorKind {
+    run_counted(node, opset, inputs).unwrap_err().kind
 }

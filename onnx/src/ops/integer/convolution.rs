@@ -7,11 +7,11 @@ use crate::convert::Number;
 use crate::error::{Result, unsupported_type};
 use crate::graph::Node;
 use crate::kernels::{
-    Byte, ByteProduct, ByteStrips, ConvertSums, share_pieces, slide, subtract_zero_point,
-    vectorised,
+    Byte, ByteProduct, ByteRow, ByteStrips, ConvertSums, scratch_rows, share_pieces, slide,
+    subtract_zero_point, vectorised,
 };
 use crate::operator::{Claim, Prepared};
-use crate::ops::convolution::{Group, Sizes};
+use crate::ops::convolution::{GROUP_OVERHEAD, Group, Sizes};
 use crate::ops::product_cost::{charge_slides, charge_windows};
 use crate::ops::window_layout::WindowLayout;
 use crate::shape::volume;
@@ -42,7 +42,9 @@ impl Filters {
         let (groups, Group { filters, .. }) = Group::new(groups, &dims)?;
         let steps = volume(&dims[1..])?;
         let packed = ByteStrips::elements(filters, steps).saturating_add(filters);
-        claim(packed.saturating_mul(groups), Dtype::I32)?;
+        let packed = packed.saturating_add(GROUP_OVERHEAD).saturating_mul(groups);
+        // One more row is held while it is packed.
+        claim(packed.saturating_add(steps.div_ceil(2)), Dtype::I32)?;
         let groups = by_type!(weights.data(), [I8 U8], elements => {
             let strips = |group: usize| {
                 ByteStrips::new(filters, steps, |row, to| {
@@ -93,6 +95,7 @@ pub(super) fn quantized_convolve(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 fn scaled<T: Number>(call: &Call<'_>, filters: usize) -> Result<impl ConvertSums<T>> {
     let mut requantization = Requantization::new(call, SCALES, [filters, 1])?;
     if call.optional(BIAS).is_some() {
+        call.reserve_scratch(filters, Dtype::I32)?;
         requantization.add_to_rows(call.elements(BIAS)?, filters)?;
     }
     Ok(
@@ -193,11 +196,12 @@ fn multiply<T: Number>(
         channels,
         filters: each,
     } = sizes.group;
-    let layout = WindowLayout::new(&sizes.window, channels, false)?;
+    let layout = WindowLayout::new(call, &sizes.window, channels, false)?;
     let count = sizes.dims[0].saturating_mul(sizes.groups);
     layout.charge(call, count)?;
     charge_windows(call, count, [each, sizes.steps], &layout)?;
     call.reserve_scratch(layout.copy_elements(), Dtype::U8)?;
+    call.reserve_list::<ByteRow>(scratch_rows(sizes.steps))?;
     // Padding has the value of the zero point.
     let padding = u8::try_from(zeros[0]).unwrap_or_default();
     let mut copy = vec![padding; layout.copy_elements()];
@@ -235,7 +239,7 @@ fn slide_over<B: Copy + Sync, T: Number>(
 where
     i32: From<B>,
 {
-    let layout = WindowLayout::new(&sizes.window, 1, true)?;
+    let layout = WindowLayout::new(call, &sizes.window, 1, true)?;
     let count = sizes.dims[0].saturating_mul(sizes.groups);
     layout.charge(call, count)?;
     charge_slides(
@@ -251,6 +255,7 @@ where
     let threads = call.budget().threads();
     let room = (layout.copy_elements() + plane).saturating_add(windows);
     call.reserve_scratch(room, Dtype::I32)?;
+    call.reserve_list::<(usize, &[T])>(count)?;
     let groups: Vec<_> = out.chunks_exact_mut(each * windows).enumerate().collect();
     share_pieces(groups, threads, |groups| {
         let mut copy = vec![0; layout.copy_elements()];

@@ -2,9 +2,13 @@
 
 use crate::call::Call;
 use crate::convert::{Number, cast};
+use crate::dtype::FLOATS;
 use crate::error::{Result, trap, unsupported, unsupported_type};
 use crate::math::nearest;
 use crate::{Dtype, Tensor};
+
+/// Price of converting a scale, zero point or bias, which is done even if the output is empty.
+pub(super) const PARAMETER_MILLIFUEL: u64 = 500;
 
 /// Converts a sum to an element of the output:
 /// `round((sum + bias) · (row · column / output)) + zero`, clamped to the range of the output's type.
@@ -43,13 +47,16 @@ impl Requantization {
             Dtype::I8 => [-128, 127],
             other => return Err(unsupported_type(other)),
         };
-        let &[zero] = cast(zero.clone(), Dtype::I32)?.elements()? else {
+        if zero.len() != 1 {
             return Err(trap("the output must have a single zero point"));
-        };
+        }
+        let zero = cast(zero.clone(), Dtype::I32)?.elements::<i32>()?[0];
         let [output] = scales(call, inputs.output, 1)?[..] else {
             return Err(trap("the output must have a single scale"));
         };
         let columns = scales(call, inputs.columns, column_count)?;
+        // The biases of the columns.
+        call.reserve_scratch(columns.len(), Dtype::I32)?;
         Ok(Self {
             rows: scales(call, inputs.rows, row_count)?,
             row_biases: Vec::new(),
@@ -120,6 +127,10 @@ impl Requantization {
 /// Reads one scale for all rows or columns, or `count` scales.
 fn scales(call: &Call<'_>, at: usize, count: usize) -> Result<Vec<f32>> {
     let scales = call.input(at)?;
+    if !FLOATS.contains(scales.dtype()) {
+        return Err(unsupported_type(scales.dtype()));
+    }
+    call.charge(scales.len(), PARAMETER_MILLIFUEL)?;
     call.reserve_scratch(scales.len(), Dtype::F32)?;
     if scales.len() != 1 && scales.len() != count {
         return Err(trap(format!(
@@ -135,6 +146,7 @@ pub(super) fn zeros(call: &Call<'_>, at: usize, count: usize, of: Dtype) -> Resu
     let Some(zeros) = call.optional(at) else {
         return Ok(vec![0]);
     };
+    call.charge(zeros.len(), PARAMETER_MILLIFUEL)?;
     call.reserve_scratch(zeros.len(), Dtype::I16)?;
     zeros_of(zeros, count, of)
 }

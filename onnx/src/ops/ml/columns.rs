@@ -5,7 +5,6 @@ use crate::convert::Number;
 use crate::dtype::{STRING, Types};
 use crate::error::{Result, bad_model, trap};
 use crate::operator::{Kind, Operator, VARIADIC, attribute, operator};
-use crate::ops::ml::scores::labels_of;
 use crate::ops::ml::{NUMBERS, matrix};
 use crate::tensor::by_type;
 use crate::{Dtype, Tensor};
@@ -29,9 +28,13 @@ pub(in crate::ops) const OPERATORS: &[Operator] = &[
         ]),
 ];
 
+/// Price of checking an index, or of starting a row of a table.
+const STEP_MILLIFUEL: u64 = 1_000;
+
 /// Selects columns: indices of the last axis. A tensor with one axis counts as one row.
 fn select_columns(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let input = call.input(0)?;
+    call.charge(call.input(1)?.len(), STEP_MILLIFUEL)?;
     let selected = call
         .ints(1)?
         .into_iter()
@@ -51,7 +54,8 @@ fn select_columns(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let len = call.reserve_copies(&dims, input)?;
     by_type!(input.data(), [F32 F64 I32 I64 String], elements => {
         let mut chosen = Vec::with_capacity(len);
-        for row in elements.chunks(columns.max(1)) {
+        // No row is visited if no column is selected.
+        for row in elements.chunks(columns.max(1)).take(len) {
             chosen.extend(selected.iter().map(|column| Clone::clone(&row[*column])));
         }
         Tensor::new(dims, chosen).map(|chosen| vec![chosen])
@@ -64,10 +68,6 @@ fn concat_columns(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         .map(|at| call.input(at))
         .collect::<Result<Vec<_>>>()?;
     let widths = call.int_list("inputdimensions").unwrap_or_default();
-    let widths = widths
-        .iter()
-        .map(|width| to_usize(*width))
-        .collect::<Result<Vec<_>>>()?;
     let rows = matrix(tables[0])?[0];
     if widths.len() != tables.len() {
         return Err(bad_model(format!(
@@ -76,6 +76,10 @@ fn concat_columns(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
             tables.len()
         )));
     }
+    let widths = widths
+        .iter()
+        .map(|width| to_usize(*width))
+        .collect::<Result<Vec<_>>>()?;
     let width = widths.iter().copied().fold(0, usize::saturating_add);
     let len = call.reserve_output(&[rows, width], Dtype::F32)?;
     let mut out = vec![0.0; len];
@@ -85,6 +89,7 @@ fn concat_columns(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         if own_rows != rows {
             return Err(trap(format!("tables have {rows} and {own_rows} rows")));
         }
+        call.charge(rows.min(len), STEP_MILLIFUEL)?;
         let kept = width_of_table.min(columns);
         by_type!(table.data(), [F32 F64 I32 I64], elements => {
             let lines = out.chunks_mut(width.max(1)).zip(elements.chunks(columns.max(1)));
@@ -103,19 +108,16 @@ fn concat_columns(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 /// The standard's `ZipMap` returns a map from labels to numbers for each row, which is not a tensor. The engine
 /// returns the input `[row, label]`, whose columns are in the order of the labels.
 fn zip_map(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let labels = labels_of(
-        &call.node.attributes,
-        "classlabels_int64s",
-        "classlabels_strings",
-    )?;
+    let numbers = call.int_list("classlabels_int64s").unwrap_or_default();
+    let texts = call.text_list("classlabels_strings").unwrap_or_default();
+    if numbers.is_empty() == texts.is_empty() {
+        return Err(bad_model("one list of class labels is needed"));
+    }
+    let labels = numbers.len() + texts.len();
     let input = call.take(0)?;
     let dims = matrix(&input)?;
-    if dims[1] != labels.len() {
-        return Err(trap(format!(
-            "{} labels for {} columns",
-            labels.len(),
-            dims[1]
-        )));
+    if dims[1] != labels {
+        return Err(trap(format!("{labels} labels for {} columns", dims[1])));
     }
     call.reserve_scratch(input.len(), input.dtype())?;
     Ok(vec![input.reshaped(dims)?])

@@ -197,12 +197,13 @@ fn encode(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         .ok_or_else(|| unsupported_type(input.dtype()))?;
     call.budget().charge(input.bytes(), BYTE_MILLIFUEL)?;
     call.reserve_copies(input.dims(), values)?;
-    call.reserve_scratch(input.len(), Dtype::I64)?;
+    call.reserve_list::<Option<usize>>(input.len())?;
     let indices = keys.indices_of(input)?;
     by_type!(values.data(), any, values => {
         // The default value is the last one.
         let value = |index: Option<usize>| Clone::clone(&values[index.unwrap_or(values.len() - 1)]);
-        let encoded = indices.into_iter().map(value).collect::<Vec<_>>();
+        // Collecting in place would keep the larger allocation of the indices.
+        let encoded = indices.iter().copied().map(value).collect::<Vec<_>>();
         Ok(vec![Tensor::new(input.dims(), encoded)?])
     })
 }
@@ -228,8 +229,8 @@ fn one_hot(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     dims.push(*count);
     call.budget().charge(input.bytes(), BYTE_MILLIFUEL)?;
     let len = call.reserve_output(&dims, Dtype::F32)?;
-    // An optional index takes two words.
-    call.reserve_scratch(input.len().saturating_mul(2), Dtype::I64)?;
+    // An optional index takes two words, and a number as an integer one.
+    call.reserve_scratch(input.len().saturating_mul(3), Dtype::I64)?;
     let categories = match input.data() {
         Data::String(_) => keys.indices_of(input)?,
         _ => by_type!(input.data(), [F32 F64 I32 I64], numbers => {

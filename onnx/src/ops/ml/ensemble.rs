@@ -95,6 +95,8 @@ pub(in crate::ops) const OPERATORS: &[Operator] = &[
 
 /// Price of one row at one node of a tree.
 const STEP_MILLIFUEL: u64 = 1_500;
+/// Price of converting a feature or a score.
+const ELEMENT_MILLIFUEL: u64 = 500;
 
 /// Aggregates the votes of all trees, in f64 for f64 inputs and in f32 for others.
 pub(super) fn scores(
@@ -111,7 +113,13 @@ pub(super) fn scores(
             "the input has {columns} features, {needed} are needed"
         )));
     }
-    call.charge(rows.saturating_mul(forest.row_work()), STEP_MILLIFUEL)?;
+    // `row_work` reads all trees, even if there are no rows.
+    call.charge(
+        rows.max(1).saturating_mul(forest.row_work()),
+        STEP_MILLIFUEL,
+    )?;
+    call.charge(input.len(), ELEMENT_MILLIFUEL)?;
+    call.charge(rows.saturating_mul(forest.targets), ELEMENT_MILLIFUEL)?;
     call.reserve_scratch(input.len(), Dtype::F64)?;
     call.reserve_scratch(
         rows.saturating_mul(forest.targets).saturating_mul(2),

@@ -117,15 +117,22 @@ fn impute(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 /// which is that of the input.
 fn read_imputation<T: Number>(call: &Call<'_>, _: T) -> Result<(T, Vec<T>)> {
     let missing = || bad_model("the imputed values are missing");
+    // The converted replacements; there can be more of them than elements.
+    let reserve = |count: usize| {
+        call.reserve_scratch(count, T::DTYPE)?;
+        call.charge(count, call.node.operator.millifuel_per_write)
+    };
     Ok(if T::IS_FLOAT {
         let fill = call
             .float_list("imputed_value_floats")
             .ok_or_else(missing)?;
+        reserve(fill.len())?;
         let fill = fill.iter().map(|fill| T::from_f64((*fill).into()));
         let replaced_value = call.float("replaced_value_float").unwrap_or(0.0);
         (T::from_f64(replaced_value.into()), fill.collect())
     } else {
         let fill = call.int_list("imputed_value_int64s").ok_or_else(missing)?;
+        reserve(fill.len())?;
         let replaced_value = call.int("replaced_value_int64").unwrap_or(0);
         (
             T::from_i64(replaced_value),

@@ -7,6 +7,8 @@ use crate::error::{ErrorKind, ModelError, Result, bad_model};
 
 /// Rows or trees that are evaluated together, to hide the memory latency of each.
 pub(super) const LANES: usize = 8;
+/// What a step counts as in a forest with sets, because it may take a hash lookup and a binary search.
+const SET_STEPS: usize = 4;
 
 /// A node of a tree in the file.
 pub(super) enum NodeSpec {
@@ -199,7 +201,8 @@ impl Forest {
             .trees
             .chunks(LANES)
             .map(|trees| LANES * (deepest(trees) + 1));
-        steps.sum::<usize>() + self.row_votes
+        let weight = if self.sets.is_empty() { 1 } else { SET_STEPS };
+        weight * steps.sum::<usize>() + self.row_votes
     }
 }
 

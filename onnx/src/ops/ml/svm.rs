@@ -131,6 +131,9 @@ fn classify(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     };
     let len = call.reserve_output(&[rows, width], Dtype::F32)?;
     call.reserve_scratch(rows, Dtype::I64)?;
+    // The scores and votes of one row.
+    call.reserve_scratch(pairs, Dtype::F32)?;
+    call.reserve_scratch(classes, Dtype::I64)?;
     let additions = machine.coefficients.len() + pairs;
     call.charge(rows, ROW_MILLIFUEL)?;
     call.charge(rows.saturating_mul(additions), ADD_MILLIFUEL)?;

@@ -29,11 +29,11 @@ impl<T: Real> Activation<T> {
     /// Reads `activations` for every direction, or takes `default`. Functions with parameters take the next
     /// of `activation_alpha` and `activation_beta`, or else the defaults of the operators of the same name.
     pub(super) fn read(call: &Call<'_>, directions: usize, default: &[&str]) -> Result<Vec<Self>> {
+        let count = default.len() * directions;
         let names = match call.text_list("activations") {
-            Some(names) => names.iter().map(String::as_str).collect(),
+            Some(names) => names.iter().take(count).map(String::as_str).collect(),
             None => default.repeat(directions),
         };
-        let count = default.len() * directions;
         if names.len() < count {
             return Err(trap(format!(
                 "{} activations are given, {count} needed",

@@ -7,7 +7,7 @@ use crate::Dtype;
 use crate::call::{Call, to_usize};
 use crate::error::{Result, trap};
 use crate::kernels::{Matrix, vectorised};
-use crate::ops::product_cost::{charge_products, reserve_products};
+use crate::ops::product_cost::reserve_products;
 use crate::shape::volume;
 
 /// Price of a gate, besides the products.
@@ -55,17 +55,22 @@ impl<'a, T: StateElement> Layer<'a, T> {
         let rows = volume(&[steps, batch])?;
         let all = rows.saturating_mul(gates).saturating_mul(directions);
         call.charge(all, GATE_MILLIFUEL)?;
-        call.charge(rows.saturating_mul(directions), STATE_MILLIFUEL)?;
+        // The states are initialised even if there are no steps.
+        call.charge(rows.max(batch).saturating_mul(directions), STATE_MILLIFUEL)?;
         reserve_products(call, T::DTYPE, directions, [rows, sizes.inputs, gates])?;
         let all_steps = steps.saturating_mul(directions);
         let [_, parts] = cell.parts();
         for part in parts {
             let columns = gates / parts.iter().sum::<usize>() * part;
-            charge_products(call, T::DTYPE, all_steps, [batch, hidden, columns])?;
+            reserve_products(call, T::DTYPE, all_steps, [batch, hidden, columns])?;
         }
         let states = batch.saturating_mul(hidden);
         let room = rows.saturating_add(batch).saturating_mul(gates);
         call.reserve_scratch(room.saturating_add(states.saturating_mul(3)), T::DTYPE)?;
+        // For each sequence its length, and its entry in `Self::rows`.
+        call.reserve_scratch(batch.saturating_mul(3), Dtype::U64)?;
+        // A quantised product keeps the sum of each row.
+        call.reserve_scratch(rows, Dtype::I32)?;
         let given = |at: usize, dims: &[usize]| match call.optional(at) {
             Some(input) if input.dims() == dims => input.elements::<T>(),
             Some(input) => Err(trap(format!(
@@ -170,7 +175,9 @@ impl<'a, T: StateElement> Layer<'a, T> {
             let time = if reverse { length - 1 - step } else { step };
             (sequence, self.sizes.row(time, sequence) * self.sizes.gates)
         });
-        rows.collect()
+        let mut list = Vec::with_capacity(self.lengths.len());
+        list.extend(rows);
+        list
     }
 
     /// Computes the next state of every sequence that is long enough for this step.
@@ -270,12 +277,12 @@ fn lengths(call: &Call<'_>, steps: usize, batch: usize) -> Result<Vec<usize>> {
     if call.optional(SEQUENCE_LENS).is_none() {
         return Ok(vec![steps; batch]);
     }
-    let lengths = call.elements::<i32>(SEQUENCE_LENS)?.iter();
-    call.reserve_scratch(lengths.len(), Dtype::I64)?;
-    let lengths = lengths
-        .map(|length| to_usize((*length).into()))
-        .collect::<Result<Vec<_>>>()?;
-    if lengths.len() != batch || lengths.iter().any(|length| *length > steps) {
+    let given = call.elements::<i32>(SEQUENCE_LENS)?;
+    let mut lengths = Vec::with_capacity(batch);
+    for length in given.iter().take(batch) {
+        lengths.push(to_usize((*length).into())?);
+    }
+    if given.len() != batch || lengths.iter().any(|length| *length > steps) {
         return Err(trap(format!(
             "sequence_lens do not fit {batch} sequences of {steps} steps"
         )));

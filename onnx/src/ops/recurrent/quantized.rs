@@ -62,9 +62,9 @@ pub(super) fn quantized(
 ) -> Result<Weights<f32>> {
     let scale_at = if at == W { W_SCALE } else { W_SCALE + 2 };
     let (weights, scales, zeros) = (inputs(at)?, inputs(scale_at)?, inputs(scale_at + 1)?);
-    let &[directions, steps, gates] = weights.dims() else {
+    let &[directions @ 0..=2, steps, gates] = weights.dims() else {
         return Err(trap(format!(
-            "weights must have 3 axes, not the shape {:?}",
+            "weights must have 3 axes and at most 2 directions, not the shape {:?}",
             weights.dims()
         )));
     };
@@ -84,6 +84,9 @@ pub(super) fn quantized(
     if weights.is_empty() {
         return Ok(Weights { dims, matrices });
     }
+    // The zero points as i16, and the copies of them and of the scales that the matrices keep.
+    claim(zeros.len(), Dtype::I16)?;
+    claim(zeros.len() + scales.len(), Dtype::I32)?;
     let (scales, zeros) = (scales.elements::<f32>()?, cast(zeros.clone(), Dtype::I16)?);
     let scales = scales.chunks_exact(scales.len() / directions);
     let zeros = zeros.elements::<i16>()?;

@@ -58,7 +58,9 @@ impl StateElement for f64 {
         let lines = lines.take(matrix.rows);
         let steps = 0..matrix.columns;
         let rows = steps.flat_map(|step| lines.clone().map(move |line| line[step]));
-        let (data, columns) = (rows.collect(), matrix.rows);
+        let columns = matrix.rows;
+        let mut data = Vec::with_capacity(matrix.columns * columns);
+        data.extend(rows);
         Ok(Box::new(Rows { data, columns }))
     }
 }
@@ -102,9 +104,9 @@ impl<T: StateElement> Weights<T> {
     ) -> Result<Self> {
         let weights = inputs(at)?;
         let elements = weights.elements::<T>()?;
-        let &[directions, gates, steps] = weights.dims() else {
+        let &[directions @ 0..=2, gates, steps] = weights.dims() else {
             return Err(trap(format!(
-                "weights must have 3 axes, not the shape {:?}",
+                "weights must have 3 axes and at most 2 directions, not the shape {:?}",
                 weights.dims()
             )));
         };
