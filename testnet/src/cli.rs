@@ -13,6 +13,7 @@ pub use crate::demo::DemoCommand;
 #[cfg(not(feature = "byzantine"))]
 pub use crate::demo_unavailable::DemoCommand;
 use crate::home::NodeServices;
+use crate::terminal::print_progress;
 
 /// How results are printed. stdout carries data only.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -33,6 +34,17 @@ pub struct Context<'a> {
     /// Writes homes and derives development keys.
     pub services: &'a dyn NodeServices,
     pub output: Output,
+    /// Whether progress messages are left out.
+    pub quiet: bool,
+}
+
+impl Context<'_> {
+    /// Prints a progress message on stderr, unless `--quiet` was given.
+    pub(crate) fn progress(&self, text: &str) {
+        if !self.quiet {
+            print_progress(text);
+        }
+    }
 }
 
 /// Number of nodes without `--nodes` and `--file`.

@@ -53,6 +53,7 @@ fn testnet_context(context: &Context) -> testnet::cli::Context<'static> {
     testnet::cli::Context {
         services: &TestnetHost,
         output,
+        quiet: context.output.quiet,
     }
 }
 

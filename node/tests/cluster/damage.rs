@@ -48,8 +48,9 @@ fn two_at_once() -> Cluster {
 
 fn jobs_go_to_a_node_that_is_ready(net: &Cluster) {
     net.testnet("fault", &["kill", "alice"]);
-    let said = net.testnet("submit", &["--model", "demo/echo"]);
-    assert_eq!(list(&said["jobs"]).len(), 1, "{said}");
+    let quiet = net.try_testnet("submit", &["--model", "demo/echo", "--quiet"]);
+    assert_eq!((quiet.code, quiet.stderr.as_str()), (0, ""));
+    assert_eq!(list(&quiet.document["jobs"]).len(), 1, "{}", quiet.document);
     let unknown = net.try_testnet("submit", &["--model", "demo/nope"]);
     assert!(unknown.code != 0 && unknown.code != 1, "{}", unknown.stderr);
     assert_ne!(unknown.problem["code"], "internal", "{}", unknown.stderr);

@@ -19,7 +19,7 @@ use serde::Serialize;
 use crate::cli::{Context, Output};
 use crate::error::CommandError;
 use crate::quantity::duration_ms;
-use crate::terminal::{print_data, print_progress};
+use crate::terminal::print_data;
 
 /// Prints a document as JSON, or the text of `human`, depending on `--output`.
 fn print_document(

@@ -10,7 +10,7 @@ use anyhow::Result;
 use serde_json::{Value, json};
 
 use self::expectations::{RunResult, check_expectations};
-use super::{print_document, print_progress};
+use super::print_document;
 use crate::address_slot::{AddressSlot, SLOTS};
 use crate::cli::Context;
 use crate::clock::Stopwatch;
@@ -35,7 +35,7 @@ pub(crate) fn run(file: &Path, keep: bool, name: &str, context: &Context<'_>) ->
     drop(net_lock);
     let result = check_expectations(&net, &manifest);
     if keep {
-        print_progress(&format!(
+        context.progress(&format!(
             "the testnet keeps running: see `palisade testnet status --name {name}`"
         ));
     } else {

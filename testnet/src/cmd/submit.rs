@@ -25,7 +25,7 @@ pub(crate) fn run(args: &SubmitArgs, context: &Context<'_>) -> Result<()> {
     for number in 1..=args.count {
         let run = client.submit(&model, &inputs, args.watch)?;
         let id = if args.watch { &run["id"] } else { &run["job"] };
-        super::print_progress(&format!(
+        context.progress(&format!(
             "job {number}/{}: {}",
             args.count,
             id.as_str().unwrap_or_default()

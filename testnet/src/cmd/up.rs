@@ -8,7 +8,7 @@ use anyhow::Result;
 use protocol::digest::Address;
 use protocol::units::Amount;
 
-use super::{print_document, print_progress};
+use super::print_document;
 use crate::address_slot::{AddressSlot, SLOTS};
 use crate::cli::{Context, DEFAULT_NODES, Output, UpArgs};
 use crate::clock::Stopwatch;
@@ -38,13 +38,13 @@ pub(crate) fn run(args: &UpArgs, context: &Context<'_>) -> Result<()> {
     };
     let endpoints = net.start(lifetime)?;
     drop(net_lock);
-    print_progress(&format!(
+    context.progress(&format!(
         "first block on every node after {:.1} s",
         clock.seconds()
     ));
     if args.monitoring {
         let command = write_prometheus_config(&net.dir)?;
-        print_progress(&format!("to monitor the testnet: {command}"));
+        context.progress(&format!("to monitor the testnet: {command}"));
     }
     write_targets(&net.dir, &endpoints)?;
     print_document(context, &endpoints, || describe(&net, &endpoints))?;
@@ -92,7 +92,7 @@ impl<'a> UpRequest<'a> {
 /// Opens the existing testnet, or creates a new one.
 fn prepare(request: &UpRequest<'_>, net_lock: &NetLock, context: &Context<'_>) -> Result<Net> {
     if !request.args.fresh && request.dir.file("plan.json").exists() {
-        return resume(request.args, &request.dir);
+        return resume(request.args, &request.dir, context);
     }
     // The check needs any slot; the testnet gets a free one below.
     request.setup(*SLOTS.start()).check(context.services)?;
@@ -101,16 +101,16 @@ fn prepare(request: &UpRequest<'_>, net_lock: &NetLock, context: &Context<'_>) -
     }
     let nodes = request.manifest.node.len();
     if nodes > NODES_COMFORTABLE {
-        print_progress(&format!(
+        context.progress(&format!(
             "{nodes} nodes: more than {NODES_COMFORTABLE} overload a machine with two cores"
         ));
     }
-    print_progress(&format!("new testnet in {}", request.dir.path().display()));
+    context.progress(&format!("new testnet in {}", request.dir.path().display()));
     let slot = AddressSlot::allocate(&request.dir)?;
     net_lock.create_net(&request.setup(slot.number()), context.services)
 }
 
-fn resume(args: &UpArgs, dir: &NetDir) -> Result<Net> {
+fn resume(args: &UpArgs, dir: &NetDir, context: &Context<'_>) -> Result<Net> {
     let mut net = Net::open(dir.clone())?;
     // With the default number, it is unknown whether the user asked for it, so it changes nothing.
     let changes_nodes = args.nodes != DEFAULT_NODES && args.nodes != net.plan.nodes.len();
@@ -123,7 +123,7 @@ fn resume(args: &UpArgs, dir: &NetDir) -> Result<Net> {
         return Err(CommandError::config(detail, "`--fresh` replaces the testnet").into());
     }
     net.require_down()?;
-    print_progress(&format!("resuming the net in {}", dir.path().display()));
+    context.progress(&format!("resuming the net in {}", dir.path().display()));
     net.plan.api_port = args.api_port;
     net.plan.metrics_port = args.metrics_port;
     if args.netns {
@@ -224,14 +224,14 @@ fn watch(net: &Net, context: &Context<'_>) -> Result<()> {
     for signal in [signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM] {
         signal_hook::flag::register(signal, Arc::clone(&stop))?;
     }
-    print_progress("running; press Ctrl-C to stop");
+    context.progress("running; press Ctrl-C to stop");
     let mut last = None;
     while !stop.load(Ordering::Relaxed) && net.supervisor()?.is_some() {
         let report = super::status::collect_status(net)?;
         if last.as_ref() != Some(&report.height) {
             last = Some(report.height);
             if context.output == Output::Human {
-                print_progress(&report.summary_line());
+                context.progress(&report.summary_line());
             }
         }
         std::thread::park_timeout(Duration::from_millis(250));

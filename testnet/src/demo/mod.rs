@@ -31,7 +31,7 @@ use crate::net::Lifetime;
 use crate::net_lock::NetLock;
 use crate::quantity::duration_ms;
 use crate::setup::Setup;
-use crate::terminal::{print_data, print_progress};
+use crate::terminal::print_data;
 use demo_net::DemoNet;
 
 /// Names of the validators.
@@ -276,7 +276,7 @@ fn print_fact(
         Output::Human | Output::Json => {
             let mark = if fact.ok { "ok   " } else { "FALSE" };
             let seconds = clock.seconds();
-            print_progress(&format!(
+            context.progress(&format!(
                 "[{number}/{count}] {mark} {:<24} {seconds:>5.1} s  {}",
                 fact.name, fact.detail
             ));
