@@ -43,7 +43,7 @@ fn split_texts<'t>(
 ) -> Result<(Tensor, Vec<i64>)> {
     let texts = input.elements::<String>()?;
     let bytes = texts.iter().map(String::len).sum::<usize>();
-    // A text has at most one more part than bytes.
+    // A text of n bytes has at most n + 1 parts.
     let parts_max = bytes + texts.len();
     call.charge(parts_max, BYTE_MILLIFUEL)?;
     // Two words for each part, and one for each count.
@@ -84,7 +84,7 @@ fn split(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let (parts, counts) = match call.text("delimiter").unwrap_or_default() {
         "" => split_texts(call, input, "", |text, parts| words(text, most, parts))?,
         delimiter => split_texts(call, input, "", |text, parts| {
-            // Starting a search reads the whole delimiter, which is charged for only as part of a longer text.
+            // A search first reads the whole delimiter. Only the text is charged for, so shorter texts skip the search.
             if text.len() >= delimiter.len() {
                 parts.extend(text.splitn(most, delimiter));
             } else if !text.is_empty() {
@@ -115,7 +115,7 @@ fn words<'t>(text: &'t str, most: usize, parts: &mut Vec<&'t str>) {
 /// The settings of a `Tokenizer`.
 struct TokenizerSettings {
     letters: CharSet,
-    /// Runs of `letters` are tokens only if they have no others than these.
+    /// A maximal run of characters from `letters` is a token only if all of them are also in this set.
     allowed: CharSet,
     /// Whether adjacent characters form one token.
     joined: bool,
@@ -160,7 +160,7 @@ fn prepare_tokenizer(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
     })))
 }
 
-/// The set that an expression repeats, and how often at least; `None` if it is no repetition.
+/// Parses `X+`, `X{n,}` or `\w\w+` into the character class and its minimum count; `None` for other expressions.
 fn repetition(expression: &str) -> Option<(&str, usize)> {
     if expression == r"\w\w+" {
         return Some((r"\w", 2));
@@ -173,8 +173,8 @@ fn repetition(expression: &str) -> Option<(&str, usize)> {
     Some((letters, fewest))
 }
 
-/// What `\b[a-z]+\b` repeats: the characters of words that have no others. `None` for other expressions, and for sets
-/// with which a token could be more than a word.
+/// Parses a repetition between word boundaries, such as `\b[a-z]+\b`, into its character class and minimum count.
+/// `None` for other expressions, and if the class contains characters outside `\w`.
 fn word(expression: &str) -> Option<(CharSet, usize)> {
     let inside = expression.strip_prefix(r"\b")?.strip_suffix(r"\b")?;
     let (letters, fewest) = repetition(inside)?;
@@ -193,7 +193,7 @@ fn tokenize(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
                 let is_long = run.chars().count() >= tokens.fewest;
                 let fits = is_long && run.chars().all(|letter| tokens.allowed.contains(letter));
                 parts.extend(fits.then_some(run));
-            } else {
+            } else if tokens.fewest <= 1 {
                 let ends = run
                     .char_indices()
                     .map(|(at, letter)| &run[at..at + letter.len_utf8()]);
@@ -251,6 +251,8 @@ mod tests {
             parts(tokenizer().text("tokenexp", "."), &["é\n"]).unwrap(),
             ["é", "\n"]
         );
+        let too_short = tokenizer().text("tokenexp", "[a-z]").int("mincharnum", 2);
+        assert!(parts(too_short, &["ab"]).unwrap().is_empty());
         let tokens = |expression: &str| {
             let case = tokenizer().text("tokenexp", expression);
             parts(case, &["ab a-b ab1 éab"]).unwrap()

@@ -1,6 +1,7 @@
-//! Lays out the inputs of convolutions so that adjacent windows read adjacent elements.
+//! Lays out the inputs of convolutions so that adjacent windows read adjacent elements. A line is a row along the last
+//! spatial axis, and a tap is one kernel position in one channel. For tap `t`, window `x` of line `l` reads the element
+//! at `taps[t] + lines[l] + x`.
 
-use crate::Dtype;
 use crate::call::Call;
 use crate::error::{Result, trap};
 use crate::kernels::{SLACK, Windows};
@@ -55,25 +56,7 @@ impl WindowLayout {
         let channel = volume(&lengths)?;
         volume(&[channels, channel])?;
         let steps = strides(&lengths);
-
-        let across = |length: fn(&Axis) -> usize| {
-            let lengths = outer.iter().map(length);
-            lengths.fold(1, usize::saturating_mul)
-        };
-        let tap_count = across(|axis| axis.kernel).saturating_mul(last.kernel);
-        let copied_count = if copied && last.input > 0 {
-            across(|axis| axis.input)
-        } else {
-            0
-        };
-        // Each list is built from a shorter one, so it counts twice. A copied line has two offsets.
-        for (count, offsets) in [
-            (tap_count.saturating_mul(channels), 2),
-            (across(|axis| axis.output), 2),
-            (copied_count, 4),
-        ] {
-            call.reserve_scratch(count.saturating_mul(offsets), Dtype::U64)?;
-        }
+        reserve_offsets(call, window, channels, copied)?;
 
         let mut taps: Vec<usize> = (0..channels).map(|at| at * channel).collect();
         let mut lines = vec![0];
@@ -161,15 +144,30 @@ impl WindowLayout {
     }
 }
 
+/// Counts the offsets of a layout. Each list is built from a shorter one, so its memory counts twice.
+fn reserve_offsets(call: &Call<'_>, window: &Window, channels: usize, copied: bool) -> Result<()> {
+    let product = |axes: &[Axis], length: fn(&Axis) -> usize| {
+        axes.iter().map(length).fold(2, usize::saturating_mul)
+    };
+    let outer = &window.axes[..window.axes.len() - 1];
+    let taps = product(&window.axes, |axis| axis.kernel).saturating_mul(channels);
+    call.reserve_list::<usize>(taps)?;
+    call.reserve_list::<usize>(product(outer, |axis| axis.output))?;
+    if copied && window.input_elements() > 0 {
+        call.reserve_list::<(usize, usize)>(product(outer, |axis| axis.input))?;
+    }
+    Ok(())
+}
+
 /// How channels are copied to the padded layout.
 struct Padded {
-    /// The elements of a channel in the copy.
+    /// Number of elements of a channel in the copy.
     channel: usize,
-    /// The elements of a channel in the input.
+    /// Number of elements of a channel in the input.
     input: usize,
     /// Start of each line in the input and in the copy.
     lines: Vec<(usize, usize)>,
-    /// The axis along the lines.
+    /// The last spatial axis, along which the lines run.
     axis: Axis,
     /// Number of offsets within a stride that are read; the elements of each are adjacent in the copy.
     phases: usize,
@@ -210,7 +208,7 @@ impl Padded {
         }
     }
 
-    /// Copies the elements of a line whose index is `at` modulo the stride.
+    /// Copies the elements of a line whose index, including the padding, is `at` modulo the stride.
     #[inline(always)]
     fn copy_phase<T: Copy>(&self, line: &[T], at: usize, phase: &mut [T]) {
         let Axis { stride, before, .. } = self.axis;
@@ -255,7 +253,7 @@ fn reach(axis: &Axis) -> usize {
     (axis.output - 1) * axis.stride + (axis.kernel - 1) * axis.dilation + 1
 }
 
-/// `offset` of every start and each index below `count`.
+/// Returns `offset(start, i)` for every start and every `i` in `0..count`, with `i` varying fastest.
 fn spread<T: Copy>(starts: &[T], count: usize, offset: impl Fn(T, usize) -> T) -> Vec<T> {
     let mut offsets = Vec::with_capacity(starts.len() * count);
     for start in starts {
