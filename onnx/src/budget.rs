@@ -12,7 +12,7 @@ use crate::{Data, Tensor};
 pub(crate) const MILLIFUEL: u64 = 1_000;
 /// Every price is multiplied by this: they were measured on a core this many times as fast as the reference host.
 const REFERENCE_HOST_FACTOR: u64 = 2;
-/// The lengths of texts are charged for in groups of this size. The price of a node covers those of fewer texts.
+/// Reading string lengths is charged per full group of this many strings; the node's base price covers the rest.
 const TEXTS: usize = 64;
 /// Price of reading the lengths of a group of texts.
 const TEXTS_MILLIFUEL: u64 = 128_000;
@@ -26,7 +26,7 @@ pub struct Budget {
     peak_bytes: Cell<u64>,
     memory_limit: u64,
     threads: usize,
-    /// Finished iterations of all loops; each draws other random numbers.
+    /// Finished iterations of all loops. Random operators use it to draw different numbers in each iteration.
     iterations: Cell<u64>,
 }
 
@@ -58,7 +58,7 @@ impl Budget {
         self.millifuel.get().div_ceil(MILLIFUEL)
     }
 
-    /// The most bytes that tensors took at one time, as counted.
+    /// The peak of the counted memory in bytes: live tensors, constants and scratch buffers.
     #[must_use]
     pub fn peak_bytes(&self) -> u64 {
         self.peak_bytes.get()
@@ -127,8 +127,8 @@ impl Budget {
     }
 }
 
-/// Collects results without spare capacity, which no budget counts. `collect` into a `Result` does not know the
-/// length, and can allocate twice as much.
+/// Collects results into a vector of exact capacity. `collect` into a `Result` does not know the length and can
+/// allocate twice as much, which the budget would not count.
 pub(crate) fn collect_exact<T>(items: impl ExactSizeIterator<Item = Result<T>>) -> Result<Vec<T>> {
     let mut all = Vec::with_capacity(items.len());
     for item in items {

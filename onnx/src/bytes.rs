@@ -1,7 +1,7 @@
 //! Tensors as bytes, for files and messages.
 //!
-//! Elements are in row-major order and little-endian. A truth value is one byte; a text is its length in
-//! bytes as a u32, then its UTF-8.
+//! Elements are in row-major order and little-endian. A boolean is one byte; a string is its length in bytes as a
+//! u32, then its UTF-8.
 
 use crate::constant::{from_raw, text_of};
 use crate::error::{ErrorKind, ModelError, Result};

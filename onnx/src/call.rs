@@ -62,7 +62,8 @@ impl Call<'_> {
         })
     }
 
-    /// An input with an element or two for each axis, such as a shape, or one for each output.
+    /// An input that must be short, such as a shape, pads or split sizes: at most two elements per possible axis, or
+    /// one per output of the node.
     ///
     /// Fails for a longer one, because callers copy the list and quote it in errors without counting the memory.
     pub(crate) fn short_list(&self, at: usize) -> Result<&Tensor> {
@@ -115,7 +116,7 @@ impl Call<'_> {
         self.node.outputs.get(output).is_some_and(Option::is_some)
     }
 
-    /// Charges and counts an output before it is allocated, and returns its number of elements.
+    /// Charges fuel and reserves memory for an output before it is allocated, and returns its number of elements.
     ///
     /// Call it for every tensor that the function returns, even one that reuses an input's memory: the count
     /// must follow from the graph alone, not from the implementation.
@@ -133,8 +134,8 @@ impl Call<'_> {
         Ok(elements)
     }
 
-    /// Charges and counts the characters of copied texts, each at the length of the longest in `source`;
-    /// does nothing for other types.
+    /// Charges fuel and reserves memory for `copies` strings, each assumed as long as the longest in `source`. Does
+    /// nothing for other types.
     pub(crate) fn reserve_texts(&self, copies: usize, source: &Tensor) -> Result<()> {
         let Data::String(texts) = source.data() else {
             return Ok(());
@@ -153,7 +154,7 @@ impl Call<'_> {
         self.budget().claim(bytes)
     }
 
-    /// As [`Call::reserve_scratch`], for a list of anything, such as slices.
+    /// As [`Call::reserve_scratch`], for a `Vec<T>` of any type `T`.
     pub(crate) fn reserve_list<T>(&self, length: usize) -> Result<()> {
         self.reserve_scratch(length.saturating_mul(size_of::<T>()), Dtype::U8)
     }
@@ -206,13 +207,13 @@ macro_rules! attributes {
 }
 
 attributes! {
-    /// An attribute that is a whole number.
+    /// The value of an `INT` attribute.
     int: Int -> i64, value => *value;
-    /// An attribute that lists whole numbers.
+    /// The values of an `INTS` attribute.
     int_list: Ints -> &[i64], value => value;
-    /// An attribute that is a number.
+    /// The value of a `FLOAT` attribute.
     float: Float -> f32, value => *value;
-    /// An attribute that lists numbers.
+    /// The values of a `FLOATS` attribute.
     float_list: Floats -> &[f32], value => value;
     /// An attribute that is text.
     text: String -> &str, value => value;

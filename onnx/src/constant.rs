@@ -58,7 +58,7 @@ pub(crate) fn tensor_of(proto: &proto::Tensor) -> Result<Tensor> {
     let data = match data {
         Data::U8(bytes) if is_narrow(proto) => {
             let mut halves = halves(&bytes, proto.data_type == INT4);
-            // An odd number of elements leaves half of the last byte unused.
+            // An odd number of elements (every dimension is odd) leaves half of the last byte unused.
             if dims.iter().all(|dim| dim % 2 == 1) {
                 halves.pop();
             }
@@ -75,7 +75,7 @@ pub(crate) fn tensor_of(proto: &proto::Tensor) -> Result<Tensor> {
     Tensor::from_data(dims, data)
 }
 
-/// The integers of 4 bits in these bytes, of which the lower half comes first.
+/// Unpacks two 4-bit integers from each byte, the low nibble first.
 fn halves(bytes: &[u8], signed: bool) -> Vec<i8> {
     let halves = bytes.iter().flat_map(|byte| [*byte & 15, *byte >> 4]);
     let number = |half: u8| match signed {
@@ -100,7 +100,7 @@ macro_rules! from_le {
 /// Elements from their little-endian bytes.
 ///
 /// # Errors
-/// If the bytes are no whole number of elements, or the type is text.
+/// If the length is not a multiple of the element size, or the type is string or sequence.
 pub(crate) fn from_raw(bytes: &[u8], dtype: Dtype) -> Result<Data> {
     if !bytes.len().is_multiple_of(dtype.width()) {
         return Err(bad_model(format!(

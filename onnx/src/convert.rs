@@ -53,8 +53,8 @@ pub(crate) trait Number: Element + Copy + PartialOrd {
 
 /// Returns `value`, or a NaN if `compared` is one.
 ///
-/// The NaN is a constant: with `compared` itself, writing results over an operand compiles to masked stores,
-/// which take ten times as long on some processors.
+/// Returns a constant NaN, not `compared`: otherwise in-place loops compile to masked stores, which take ten times as
+/// long on some processors.
 #[inline(always)]
 fn unless_nan<T: Number>(value: T, compared: T) -> T {
     if compared.is_nan() {
@@ -148,7 +148,7 @@ macro_rules! halves {
     ($($type:ty)+) => {
         $(impl Number for $type {
             const IS_FLOAT: bool = true;
-            // One operation in 32 bits, rounded once more, is the correctly rounded result.
+            // Computing in f32 and then rounding to 16 bits gives the correctly rounded result of one operation.
             fn plus(self, other: Self) -> Self {
                 Self::from_f32(self.to_f32() + other.to_f32())
             }
@@ -176,7 +176,7 @@ macro_rules! halves {
                 if value < 0 { -size } else { size }
             }
             fn from_u64(value: u64) -> Self {
-                // An f64 has room for 53 bits. Of the 11 lowest, only whether they are all zero matters.
+                // An f64 has 53 significant bits. Fold the low 11 into a sticky bit to avoid double rounding.
                 let (kept, lost) = (value & !0x7ff, value & 0x7ff);
                 let exact = value < 1 << 53 || lost == 0;
                 <Self as Number>::from_f64(if exact { value } else { kept | 0x800 } as f64)
@@ -301,7 +301,7 @@ mod tests {
 
     #[test]
     fn numbers_are_rounded_to_16_bits_once() {
-        // Between two neighbours of 16 bits, and above by less than 32 bits can tell.
+        // Halfway between two f16 values, then above that by less than f32 can represent.
         let tie = 1.0 + libm::exp2(-11.0);
         assert_eq!(<f16 as Number>::from_f64(tie).to_f64(), 1.0);
         let above = <f16 as Number>::from_f64(tie + libm::exp2(-40.0));

@@ -57,8 +57,8 @@ impl Dtype {
         self as i64
     }
 
-    /// Bytes of one element in memory. A text or tensor counts with its headers and the smallest allocations; its
-    /// characters or elements are counted in addition, see [`Tensor::bytes`](crate::Tensor::bytes).
+    /// Bytes counted for one element. For a string, or a tensor in a sequence, this is a fixed overhead for headers and
+    /// minimal allocations; the content is counted in addition, see [`Tensor::bytes`](crate::Tensor::bytes).
     #[must_use]
     pub const fn width(self) -> usize {
         match self {
@@ -129,5 +129,5 @@ pub(crate) const BOOL: Types = Types::of(&[Dtype::Bool]);
 pub(crate) const STRING: Types = Types::of(&[Dtype::String]);
 /// Every type of a tensor's elements.
 pub(crate) const ANY: Types = NUMBERS.union(BOOL).union(STRING);
-/// Only a row with this type takes sequences, as any of its inputs.
+/// An operator accepts sequences, at any input, only if its types include this one.
 pub(crate) const SEQUENCE: Types = Types::of(&[Dtype::Sequence]);

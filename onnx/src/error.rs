@@ -11,7 +11,7 @@ pub enum ErrorKind {
     UnsupportedOperator,
     /// An element type that the engine, or this operator, does not take.
     UnsupportedType,
-    /// The file needs too much memory, or it has too many nodes, axes or nested graphs, or a length beyond any tensor.
+    /// The file needs too much memory, or exceeds a limit on nodes, axes, nesting, or the size of a list or axis.
     LimitExceeded,
     /// Inputs that do not fit the model.
     BadInput,

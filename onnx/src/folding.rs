@@ -6,15 +6,15 @@ use crate::run::run_alone;
 use crate::{Budget, Tensor};
 
 impl Builder<'_> {
-    /// The outputs of a node that reads only constants, as far as [`Limits::folding_fuel`] goes.
+    /// Computes the outputs of a node whose inputs are all constants, while [`Limits::folding_fuel`] lasts.
     ///
-    /// A node that fails, or for which fuel or memory do not suffice, stays in the graph, and runs report
-    /// its errors. So do all nodes if the processor lacks the instructions that runs need.
+    /// Returns `None` if the node fails, fuel or memory run out, or the processor lacks the required vector
+    /// instructions. The node then stays in the graph, and any error is reported at run time.
     ///
     /// [`Limits::folding_fuel`]: crate::Limits::folding_fuel
     pub(crate) fn folded(&mut self, node: &Node, constants: &[Tensor]) -> Option<Vec<Tensor>> {
         let has_subgraphs = node.attributes.subgraphs().next().is_some();
-        // Each iteration of a loop draws other numbers.
+        // Random operators must return different numbers in each iteration of a loop.
         let is_random = node.operator.name.starts_with("Random");
         let runs = !has_subgraphs && !is_random && Instructions::available().next().is_some();
         if self.fuel == 0 || !runs {

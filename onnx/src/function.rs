@@ -16,7 +16,7 @@ use crate::proto;
 
 /// Most nested calls of functions. It also stops functions that call themselves.
 const DEPTH_MAX: usize = 64;
-/// Bytes of a function whose copying counts as reading one name, see [`count_names`].
+/// Copying this many bytes of a function costs as much as visiting one name, see [`count_names`].
 const NAME_BYTES: usize = 16;
 
 /// The functions of a model by domain, name and overload.
@@ -32,7 +32,7 @@ pub(crate) struct Function<'m> {
     proto: &'m proto::Function,
     /// Its length in the file, counted against the memory limit for every call.
     bytes: u64,
-    /// The work of a call, in names: all but the elements of constants is copied.
+    /// The cost of inlining one call, in units of `NAME_BYTES`. Raw tensor data is shared, so it does not count.
     names: usize,
 }
 

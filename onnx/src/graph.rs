@@ -1,4 +1,5 @@
-//! Builds the executable graph from a decoded file: names become slots and operators rows of the table.
+//! Builds the executable graph from a decoded file. Value names are resolved to slots (indices into the array of a
+//! run's values), and operator names to rows of the operator table.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -12,7 +13,7 @@ use crate::operator::{Domain, Kind, Operator, Prepared};
 use crate::ops::{constant_of, operator_of};
 use crate::{Limits, Tensor, ValueInfo, proto};
 
-/// Operators that may read constants of 4 bits (`INT4`, `UINT4`): the type of their result does not depend on these.
+/// Operators that may read 4-bit constants (`INT4`, `UINT4`), because their outputs never take that type.
 const WIDENING: [&str; 4] = ["Cast", "DequantizeLinear", "GatherBlockQuantized", "Shape"];
 
 /// Where a node's input or a graph's output is read from.
@@ -26,7 +27,7 @@ pub(crate) enum ValueSource {
     LastRead(usize),
 }
 
-/// One use of an operator.
+/// A node of the executable graph, with its operator, attributes and slots resolved.
 #[derive(Debug)]
 pub(crate) struct Node {
     pub(crate) operator: &'static Operator,
@@ -74,7 +75,7 @@ pub(crate) struct Builder<'m> {
     pub(crate) functions: Functions<'m>,
     pub(crate) opsets: HashMap<Domain, i64>,
     pub(crate) nodes: usize,
-    /// How many names can still be read, see [`count_names`](crate::names::count_names).
+    /// Remaining budget of name visits, which bounds load time, see [`count_names`](crate::names::count_names).
     pub(crate) names: usize,
     /// Bytes of the constants, packed or not, and of the attributes read so far.
     pub(crate) bytes: u64,
@@ -86,7 +87,7 @@ pub(crate) struct Builder<'m> {
 pub(crate) struct Scope {
     graph: Graph,
     pub(crate) names: HashMap<String, ValueSource>,
-    /// Constants that have 4 bits in the file. Here they are wider, so no result can have their type.
+    /// Indices of the constants that have 4 bits in the file. They are stored as i8, so no output may take their type.
     narrow: BTreeSet<usize>,
 }
 
@@ -235,7 +236,7 @@ impl Builder<'_> {
             name => scope.resolve(name).map(Some),
         });
         let inputs = inputs.collect::<Result<_>>()?;
-        // The slots follow below, if the node is not folded.
+        // Slot 0 is a placeholder; the real slots are assigned below unless the node is folded.
         let outputs = proto.output.iter();
         let outputs = outputs.map(|name| (!name.is_empty()).then_some(0));
         let mut node = Node {
@@ -349,7 +350,7 @@ impl Builder<'_> {
 }
 
 fn narrow_result() -> ModelError {
-    unsupported("a result of 4 bits")
+    unsupported("an output or attribute of type INT4 or UINT4")
 }
 
 /// A graph's inputs. Old files list constants among them, too; these are left out.
@@ -360,7 +361,7 @@ pub(crate) fn inputs_of(graph: &proto::Graph) -> impl Iterator<Item = &proto::Va
     inputs.filter(move |input| !constants.contains(input.name.as_str()))
 }
 
-/// A node's inputs, cut after the first `most` if the others are left out. Exporters write empty names for inputs that
+/// A node's inputs, truncated to `most` if all further names are empty. Exporters write empty names for inputs that
 /// only newer versions of an operator have.
 pub(crate) fn inputs_within(node: &proto::Node, most: usize) -> &[String] {
     let (own, others) = node.input.split_at(most.min(node.input.len()));
@@ -388,7 +389,8 @@ fn mark_last_reads(graph: &mut Graph) {
             read[*slot] = true;
         }
     }
-    // For the current node: 1 for a slot that it touches once and that nothing reads later.
+    // Per slot, for the current node: exactly 1 if the node uses the slot once and nothing reads it later, so that it
+    // may be overwritten. A repeated use, or a read by a later node or a graph output, adds 2 to rule this out.
     let mut touches = vec![0_usize; graph.slots];
     for node in graph.nodes.iter_mut().rev() {
         let inputs = node.inputs.iter().flatten();

@@ -22,7 +22,7 @@ use std::f32::consts::{FRAC_1_SQRT_2, LN_2, LOG2_E};
 
 pub(crate) use real::Real;
 
-/// The nearest `f32` to ln 2, less ln 2.
+/// The rounding error of the f32 constant: `LN_2 - ln 2`.
 const LN_2_EXCESS: f32 = 1.904_654_3e-9;
 /// 1.5 · 2²³: adding it rounds a number below 2²² to an integer.
 const ROUNDER: f32 = 12_582_912.0;
@@ -43,7 +43,7 @@ fn exp_parts(x: f32) -> (f32, i32) {
     let shifted = x.mul_add(LOG2_E, ROUNDER);
     let power = shifted.to_bits().wrapping_sub(ROUNDER.to_bits());
     let whole = shifted - ROUNDER;
-    // The first step is exact.
+    // Range reduction: `rest = x - whole · ln 2`. The inner multiply-add is exact.
     let rest = whole.mul_add(LN_2_EXCESS, whole.mul_add(-LN_2, x));
     let tail = polynomial(
         rest,
@@ -58,7 +58,7 @@ fn exp_parts(x: f32) -> (f32, i32) {
     (tail.mul_add(rest * rest, rest), power.cast_signed())
 }
 
-/// `2^power`, for a normal result.
+/// `2^power` for -126 ≤ power ≤ 127, built from its exponent bits.
 #[inline(always)]
 fn power_of_two(power: i32) -> f32 {
     f32::from_bits((power.wrapping_add(127) << 23).cast_unsigned())
@@ -71,10 +71,10 @@ pub(crate) fn clamp(x: f32, low: f32, high: f32) -> f32 {
     if x > high { high } else { x }
 }
 
-/// The nearest whole number, ties to even, between -2²² and 2²² - 1; the least one for a NaN.
+/// Rounds to the nearest integer, ties to even, clamped to the range from -2²² to 2²² - 1. A NaN gives -2²².
 #[inline(always)]
 pub(crate) fn nearest(x: f32) -> i32 {
-    // 2²², up to which adding `ROUNDER` rounds.
+    // 2²²: adding `ROUNDER` rounds correctly only up to this magnitude.
     const LIMIT: f32 = 4_194_304.0;
     let x = if x > -LIMIT { x } else { -LIMIT };
     let x = if x < LIMIT - 1.0 { x } else { LIMIT - 1.0 };
@@ -194,7 +194,7 @@ pub(crate) fn log1p(x: f32) -> f32 {
 mod tests {
     use super::*;
 
-    /// Its name, the function, the same in 64 bits, its range and its largest error.
+    /// Name, f32 function, f64 reference, range of inputs, and largest allowed error in ULP.
     type Case = (
         &'static str,
         fn(f32) -> f32,
@@ -217,7 +217,7 @@ mod tests {
     /// The distance from the exact value in units of the last place of an `f32` of its size.
     fn error(value: f32, exact: f64) -> f64 {
         let same = f64::from(value) == exact || value.is_nan() && exact.is_nan();
-        // From half a unit above the largest number on, the nearest one is infinite.
+        // Values at least half a ULP (2¹⁰³) above `f32::MAX` round to infinity.
         let beyond = exact.abs() >= f64::from(f32::MAX) + libm::exp2(103.0);
         if same || beyond && value.is_infinite() && f64::from(value) * exact > 0.0 {
             return 0.0;
@@ -244,7 +244,7 @@ mod tests {
         }
     }
 
-    /// Asks for a sample of all inputs. `EVERY=1 cargo test --release -p onnx errors_are` asks for all 2³²,
+    /// Checks a sample of the inputs. `EVERY=1 cargo test --release -p onnx errors_are` checks all 2³²,
     /// which takes some minutes.
     #[test]
     fn errors_are_as_documented() {

@@ -25,7 +25,7 @@ pub struct Limits {
     pub nodes: usize,
     /// Depth of graphs within graphs, such as the body of a `Loop`.
     pub nesting: usize,
-    /// Bytes of memory for the decoded file and, counted on their own, for the constants and attributes of all nodes.
+    /// Memory limit in bytes. It applies separately to the decoded file and to the constants and attributes.
     pub memory: u64,
     /// Fuel for constant folding: what depends on constants alone is computed when the model is loaded, and no run
     /// does it or is charged for it. 0, the default, is right for a model that runs once.
@@ -55,7 +55,7 @@ pub enum Dim {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ValueInfo {
     pub name: String,
-    /// The type of its elements; `None` if the file declares none, or a type that is no tensor.
+    /// The type of its elements; `None` if it is undeclared or unsupported, or the value is not a tensor.
     pub dtype: Option<Dtype>,
     /// Its shape, if the file declares one.
     pub dims: Option<Vec<Dim>>,
@@ -120,8 +120,8 @@ impl Model {
     /// The same model and inputs give the same bits, fuel and error on every processor and with any
     /// number of threads. A NaN in an output is always the positive quiet one without payload.
     ///
-    /// A sequence becomes one tensor with a new first axis. Only if it is empty, or its tensors differ in shape, it
-    /// stays [`Data::Sequence`](crate::Data::Sequence).
+    /// An output that is a sequence is stacked into one tensor along a new first axis. If it is empty, or its tensors
+    /// differ in shape, it stays [`Data::Sequence`](crate::Data::Sequence).
     ///
     /// # Errors
     /// If the inputs do not fit, a node cannot compute, or the budget is exhausted.

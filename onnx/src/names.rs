@@ -1,4 +1,4 @@
-//! The names that nodes read, and the order that follows from them.
+//! Finds the value names that nodes and subgraphs read, and sorts nodes topologically.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -11,7 +11,7 @@ use crate::proto;
 /// Without a limit, a file of a megabyte could take many seconds to load.
 pub(crate) const NAMES_PER_NODE: usize = 64;
 
-/// Counts names that are read; `left` is how many still can be.
+/// Subtracts `names` from `left`, the remaining budget of name visits; fails if it is exceeded.
 pub(crate) fn count_names(left: &mut usize, names: usize) -> Result<()> {
     let rest = left.checked_sub(names);
     *left = rest.ok_or_else(|| {
@@ -66,10 +66,10 @@ fn names_read<'m>(
     Ok(read)
 }
 
-/// The nodes in an order in which they can run: each behind those whose outputs it reads.
+/// Sorts the nodes topologically: each comes after those whose outputs it reads.
 ///
-/// The standard wants files to have it, but some converters append nodes that earlier ones need. Nodes that are in
-/// order keep it. Nodes that form a cycle have no such order, and building the graph fails.
+/// The standard requires this order, but some converters violate it. Nodes that are already sorted keep their order. A
+/// cycle is not reported here: building the graph fails later on an undefined name.
 pub(crate) fn in_order<'m>(
     nodes: &'m [proto::Node],
     nesting: usize,

@@ -87,10 +87,10 @@ pub(crate) type PrepareFn = fn(node: &mut Node, constants: &[Tensor]) -> Result<
 pub(crate) type PackFn =
     fn(node: &Node, constants: &mut [Option<Tensor>], claim: Claim<'_>) -> Prepared;
 
-/// Counts elements that packing takes, before they are allocated; fails if there is no memory for them.
+/// Reserves memory for packed elements (count, type) before they are allocated; fails beyond the memory limit.
 pub(crate) type Claim<'a> = &'a mut dyn FnMut(usize, Dtype) -> Result<()>;
 
-/// The nodes that a node stands for, as the body of a function with the node's inputs and outputs.
+/// Expands a node into other operators, returned as the body of a function with the node's inputs and outputs.
 pub(crate) type ExpandFn =
     fn(node: &proto::Node, attributes: &Attributes) -> Result<proto::Function>;
 
@@ -140,7 +140,7 @@ pub(crate) const fn operator(name: &'static str, run: OperatorFn) -> Operator {
     }
 }
 
-/// A row for an operator of `com.microsoft` that stands for other operators.
+/// A row for an operator of `com.microsoft` that is expanded into other operators at load time.
 pub(crate) const fn expanded(name: &'static str, expand: ExpandFn) -> Operator {
     let mut row = operator(name, unexpanded).microsoft();
     row.expand = Some(expand);
@@ -166,13 +166,13 @@ impl Operator {
         self
     }
 
-    /// The row holds from this operator set on.
+    /// The row applies from this operator set on.
     pub(crate) const fn since(mut self, opset: i64) -> Self {
         self.opsets.0 = opset;
         self
     }
 
-    /// The row holds up to this operator set.
+    /// The row applies up to and including this operator set.
     pub(crate) const fn until(mut self, opset: i64) -> Self {
         self.opsets.1 = opset;
         self

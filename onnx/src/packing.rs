@@ -1,4 +1,4 @@
-//! Replaces constants by packed ones when a model is loaded.
+//! Weight prepacking: converts constants to the memory layout of the kernels once, when a model is loaded.
 
 use crate::graph::{Builder, Graph, ValueSource};
 use crate::kernels::Instructions;
@@ -7,9 +7,8 @@ use crate::{Dtype, Tensor};
 impl Builder<'_> {
     /// Lets every node with a `pack` function pack the constants that only it reads, and drops the originals.
     ///
-    /// Constants with several readers stay unpacked: packed copies would take memory besides them.
-    /// Packing may need the instructions that runs need. A processor without them can still load a model, to
-    /// describe it.
+    /// Constants with several readers stay unpacked, because the original would have to be kept as well. Packing is
+    /// skipped on a processor without the required vector instructions, so that a model can still be inspected there.
     pub(crate) fn pack_constants(&mut self, graph: &mut Graph) {
         if Instructions::available().next().is_none() {
             return;
@@ -25,7 +24,7 @@ impl Builder<'_> {
             }
         }
         let constants = &mut graph.constants;
-        // What only folded nodes have read is needed no longer.
+        // Free the constants that nothing reads any more, such as the inputs of folded nodes.
         for (constant, readers) in constants.iter_mut().zip(&readers) {
             if *readers == 0 {
                 let unread = std::mem::replace(constant, Tensor::scalar(0_u8));

@@ -9,7 +9,7 @@ use crate::graph::{Graph, Node, Subgraph, ValueSource};
 /// The most axes a tensor may have.
 pub(crate) const RANK_MAX: usize = 8;
 
-/// Price of a slot, charged at the start of each run: a subgraph with many may run often.
+/// Price per value slot, charged each time a graph runs: a large subgraph in a loop sets up its slots every time.
 const SLOT_MILLIFUEL: u64 = 20 * MILLIFUEL;
 
 /// Called with every node's outputs, in the order in which the nodes run.

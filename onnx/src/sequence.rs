@@ -1,4 +1,4 @@
-//! Sequences: tensors of one element type in an order, as a value between nodes.
+//! ONNX sequences: ordered lists of tensors of one element type, passed between nodes as one value.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use crate::{Data, Dtype, Tensor};
 #[derive(PartialEq, Debug, Default)]
 pub struct Sequence {
     tensors: Vec<Tensor>,
-    /// Kept, because the budget asks for it after every node that passes the sequence on.
+    /// Cached total size of the tensors, which the budget needs after every node that outputs the sequence.
     bytes: u64,
 }
 

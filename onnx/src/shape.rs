@@ -18,7 +18,7 @@ pub(crate) fn volume(dims: &[usize]) -> Result<usize> {
             .filter(|volume| *volume <= ELEMENTS_MAX)
     });
     volume.ok_or_else(|| {
-        // An attribute can have more lengths than any tensor.
+        // A shape from an attribute can be arbitrarily long, so the message shows only its start.
         let shown = &dims[..dims.len().min(RANK_MAX)];
         let why = format!("a tensor of the shape {shown:?} is too large");
         ModelError::new(ErrorKind::MemoryExceeded, why)
@@ -102,7 +102,7 @@ impl Lines {
     pub(crate) fn over(dims: &[usize], marked: &[bool]) -> Option<Self> {
         let (mut lengths, mut part) = ([1_usize; 3], 0);
         for (dim, marked) in dims.iter().zip(marked).filter(|(dim, _)| **dim != 1) {
-            // Marked axes belong to the second part, others to the first or third.
+            // `part` is 0 (outer), 1 (length) or 2 (inner), and advances whenever `marked` changes.
             part += usize::from(*marked != (part == 1));
             let length = lengths.get_mut(part)?;
             *length = length.saturating_mul(*dim);
@@ -121,7 +121,7 @@ impl Lines {
     }
 }
 
-/// One run of a [`walk`]: elements of constant step in each of `N` tensors.
+/// One innermost loop of a [`walk`], called a run: `len` elements at a constant stride in each of `N` tensors.
 ///
 /// Negative steps are two's complements: indices are added with wrapping arithmetic.
 #[derive(Clone, Copy)]
@@ -134,8 +134,8 @@ pub(crate) struct Run<const N: usize> {
     pub(crate) len: usize,
 }
 
-/// Merges axes that are contiguous in all `N` tensors and drops those of length 1. Returns the remaining
-/// lengths with the strides of each, at least one.
+/// Merges axes that are contiguous in all `N` tensors and drops those of length 1. Returns the lengths of the remaining
+/// axes (at least one), and for each axis its stride in every tensor.
 pub(crate) fn joined<const N: usize>(
     dims: &[usize],
     strides: [&[usize]; N],

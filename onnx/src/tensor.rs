@@ -18,7 +18,7 @@ pub trait Element: Clone + Default + PartialEq + Send + Sync + 'static {
     /// The elements, if they have this type; else the data again.
     ///
     /// # Errors
-    /// The data, unchanged.
+    /// Returns `data` unchanged if its elements have another type.
     fn owned(data: Data) -> std::result::Result<Arc<Vec<Self>>, Data>;
 }
 

@@ -49,7 +49,7 @@ impl Call<'_> {
         let Some(half) = floats.clone().find(is_half) else {
             return Ok(None);
         };
-        // Once converted, they could not be told from one another.
+        // Reject mixed floating-point types now: after the conversion, the operator could not detect the mismatch.
         if let Some(other) = floats.find(|dtype| *dtype != half) {
             return Err(unsupported_type(other));
         }
@@ -60,7 +60,7 @@ impl Call<'_> {
             self.charge(input.len(), WIDEN_MILLIFUEL)?;
             self.reserve_scratch(input.len(), Dtype::F32)?;
             if wide != Dtype::F32 {
-                // By way of f32.
+                // The conversion goes through f32, so both copies exist at the same time.
                 self.reserve_scratch(input.len(), wide)?;
             }
             self.inputs[at] = Some(cast(input, wide)?);

@@ -25,7 +25,7 @@ const FIXED_32: u64 = 5;
 struct Layout {
     bytes: usize,
     messages: &'static [(u64, &'static Layout)],
-    /// Lists of integers: the field, and the bytes of one integer.
+    /// Repeated integer fields: the field number, and the bytes of one decoded integer.
     lists: &'static [(u64, u64)],
 }
 
@@ -39,7 +39,7 @@ macro_rules! layouts {
     };
 }
 
-// The fields that `proto` reads, by its numbers.
+// Mirrors `proto`. Syntax: `{ field number: nested message } [field number: bytes per decoded integer]`.
 layouts! {
     MODEL: Model { 7: GRAPH, 8: OPERATOR_SET, 25: FUNCTION } []
     OPERATOR_SET: OperatorSet {} []
@@ -105,8 +105,8 @@ fn decoded_bytes(mut message: &[u8], layout: &Layout, depth: usize) -> Result<u6
     Ok(bytes)
 }
 
-/// Whether a file can be a model, judged by its first bytes: they are fields of a model, and the one with the
-/// graph fits into the file. The graph itself is not read.
+/// Whether a file of `file_bytes` bytes that begins with `start` may be a model: `start` must parse as fields of
+/// `ModelProto` up to the graph field, whose length must fit in the file. The graph itself is not read.
 #[must_use]
 pub fn begins_like_model(start: &[u8], file_bytes: u64) -> bool {
     let mut rest = start;

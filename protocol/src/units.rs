@@ -78,7 +78,7 @@ quantity! {
     Amount(u64)
 }
 quantity! {
-    /// Work of a run. One unit is about a nanosecond of the reference host (ADR 47).
+    /// Computational cost of running a model. One unit is about a nanosecond on the reference host (ADR 47).
     Fuel(u64)
 }
 quantity! {

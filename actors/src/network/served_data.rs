@@ -22,10 +22,11 @@ const SYNC_BYTES_MAX: usize = 4 << 20;
 pub(crate) struct ServedData {
     /// The validators that genesis names.
     genesis_set: TrustedSet,
+    /// The current consensus messages and in-memory chain state, not the state-sync snapshots in `storage`.
     views: ChainViews,
     storage: StorageHandle,
     public: PublicBlobs,
-    /// Set after the network has started, because the profiles need the network.
+    /// Fault injection that makes this node misbehave. Set after the network has started, because it uses the network.
     pub(crate) byzantine: OnceLock<ByzantineSwitch>,
 }
 
@@ -118,6 +119,7 @@ impl net::Chain for ServedData {
 
 impl net::Blobs for ServedData {
     fn chunk(&self, request: BlobRequest, access: BlobAccess) -> Option<Chunk> {
+        // Chunks of state-sync snapshots are public and always sent whole, so only offset 0 is valid.
         if let Some(bytes) = self.storage.snapshots().chunk(&request.key) {
             let size = u64::try_from(bytes.len()).unwrap_or(u64::MAX);
             return (request.offset == 0).then_some(Chunk { size, bytes });

@@ -31,7 +31,7 @@ pub(crate) enum AccountCommand {
         /// Maximum number of transactions, up to 100.
         #[arg(long, default_value_t = 20)]
         limit: u8,
-        /// List only transactions before this one.
+        /// Continue the list after this transaction, that is, show only older ones.
         #[arg(long, value_name = "ID")]
         after: Option<TxId>,
     },

@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::markup::{Html, html};
 use super::table::{fields, rows, table};
 
-/// Number of peers in the drawing; the table has all.
+/// Maximum number of peers in the drawing.
 const DRAWN_MAX: usize = 64;
 
 pub(crate) fn show(network: &Value, peers: &Value) -> Html {
@@ -25,6 +25,7 @@ pub(crate) fn show(network: &Value, peers: &Value) -> Html {
         table("peer-rows", columns, &peers, &alone),
         table(
             "ban-rows",
+            // `until_ms=until` shows the JSON field `until` in the format of a time.
             "peer_id reason level until_ms=until",
             &bans,
             &html!("None.")

@@ -1,4 +1,5 @@
-//! The right side of products of 8-bit integers: panels of sixteen columns, in which two steps of a sum are one row.
+//! The right operand of 8-bit matrix products, in panels of sixteen columns. A step is one index of the inner
+//! dimension, that is, one row of the matrix. Each row of a panel interleaves two consecutive steps.
 
 use std::ops::Range;
 
@@ -11,7 +12,7 @@ pub(super) const BYTE_PANELS: usize = 4;
 /// One row of a panel: the low byte of each number belongs to the first of two steps, the high one to the second.
 pub(crate) type ByteRow = [u16; PANEL_WIDTH];
 
-/// An 8-bit integer. It is stored without a sign, and signed ones therefore with an offset.
+/// An 8-bit integer, packed as the unsigned byte `value + OFFSET`.
 pub(crate) trait Byte: Copy {
     const OFFSET: i16;
     fn stored(self) -> u8;
@@ -33,13 +34,13 @@ impl Byte for i8 {
     }
 }
 
-/// The right side of a product of bytes.
+/// The right operand of an 8-bit matrix product.
 pub(crate) trait ByteColumns: Sync {
     /// Whether the panels are already packed, so that `panels` needs no scratch memory.
     const IS_PACKED: bool;
 
-    /// Up to [`BYTE_PANELS`] panels, borrowed or written to `scratch`. That has one more row for each panel, because
-    /// copies in full width may overrun.
+    /// Returns up to [`BYTE_PANELS`] panels, borrowed or packed into `scratch`. `scratch` needs one spare row per
+    /// panel, because copies of 16 elements may overrun a panel.
     fn panels<'s>(
         &'s self,
         panels: Range<usize>,
@@ -55,7 +56,7 @@ pub(crate) struct BytePanels<'a> {
 }
 
 impl<'a> BytePanels<'a> {
-    /// `steps` are the rows of the matrix.
+    /// `steps` is the number of rows of the matrix before packing.
     pub(crate) fn new(rows: &'a [ByteRow], steps: usize) -> Self {
         let rows_per_panel = steps.div_ceil(2);
         Self {
@@ -99,7 +100,7 @@ impl ByteColumns for Windows<'_, u8> {
             scratch,
             #[inline(always)]
             |row, start, to| {
-                // The last of an odd number of taps is its own partner, whose factor is 0.
+                // With an odd number of taps (kernel elements), the last is read twice; the second weight is 0.
                 let last = (2 * row + 1).min(self.taps.len() - 1);
                 let taps = [self.taps[2 * row], self.taps[last]];
                 let [first, second] = taps.map(|tap| &self.input[tap + start..]);
@@ -139,7 +140,7 @@ pub(crate) fn scratch_rows(steps: usize) -> usize {
     BYTE_PANELS.saturating_mul(steps.div_ceil(2) + 1)
 }
 
-/// Packs a matrix for [`BytePanels`] into [`byte_rows`] rows. In the last panel, sums of missing columns are dropped.
+/// Packs a matrix for [`BytePanels`] into [`byte_rows`] rows. Padding columns of the last panel are not written.
 pub(crate) fn pack_bytes<B: Byte>(matrix: Matrix<'_, B>, rows: &mut [ByteRow]) {
     let rows_per_panel = matrix.rows.div_ceil(2).max(1);
     for (panel, rows) in rows.chunks_exact_mut(rows_per_panel).enumerate() {

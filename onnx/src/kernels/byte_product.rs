@@ -15,7 +15,7 @@ pub(crate) trait ConvertSums<T>: Fn([usize; 2], &[i32], &mut [T]) + Sync {}
 
 impl<T, F: Fn([usize; 2], &[i32], &mut [T]) + Sync> ConvertSums<T> for F {}
 
-/// The sums of a strip and a group of panels.
+/// The accumulators of one strip and one group of panels, indexed as `[row][column]`.
 type TileSums = [[i32; BYTE_PANELS * PANEL_WIDTH]; BYTE_STRIP];
 
 /// A product of packed matrices: `left · (right - zeros)`.
@@ -58,7 +58,7 @@ impl<C: ByteColumns> ByteProduct<'_, C> {
         });
     }
 
-    /// Writes the rows from `first` on.
+    /// Computes the output rows that `out` holds; `first` is the index of the first of them.
     fn write_rows<T>(
         &self,
         instructions: Instructions,
@@ -101,7 +101,7 @@ impl<C: ByteColumns> ByteProduct<'_, C> {
         }
     }
 
-    /// Subtracts what the zero points have added to the sums of a row.
+    /// Corrects a row for the zero points: `Σ left · (right - zero) = Σ left · right - zero · Σ left`.
     #[inline(always)]
     fn subtract_zeros(&self, row: usize, column: usize, sums: &mut [i32]) {
         let total = self.left.totals[row];
@@ -204,7 +204,8 @@ mod tests {
         i16::try_from((row * 131 + step * 57) % 511).unwrap() - 255
     }
 
-    /// The product by every set of instructions and number of threads, and an element of its definition.
+    /// Checks the product for every instruction set and several numbers of threads. `element(step, column)` is the
+    /// expected value of the right operand.
     fn check(
         [rows, steps, columns]: [usize; 3],
         right: &impl ByteColumns,

@@ -1,4 +1,5 @@
-//! The left side of products of 8-bit integers: numbers minus their zero points, in strips of up to four rows.
+//! The left operand of 8-bit matrix products: values minus their zero points, in strips of up to four rows. A step is
+//! one index of the inner dimension.
 
 use super::vectorised;
 use crate::convert::Number;
@@ -6,12 +7,12 @@ use crate::convert::Number;
 /// Most rows of a strip.
 pub(super) const BYTE_STRIP: usize = 4;
 
-/// Rows of 16-bit factors. Two steps of a row are one element: the low half is the factor of the first step, the high
-/// half that of the second.
+/// A matrix of i16, with each strip in column-major order. One i32 holds two consecutive steps of a row: the first in
+/// its low half, the second in its high half.
 #[derive(Debug)]
 pub(crate) struct ByteStrips {
     pub(super) rows: usize,
-    /// Elements of a row.
+    /// The number of i32 per row: half the steps, rounded up.
     pub(super) pairs: usize,
     data: Vec<i32>,
     /// The sum of each row's factors.
@@ -19,7 +20,7 @@ pub(crate) struct ByteStrips {
 }
 
 impl ByteStrips {
-    /// `fill` writes the factors of a row.
+    /// Packs a `[rows, steps]` matrix; `fill(row, to)` writes the values of one row.
     pub(crate) fn new(rows: usize, steps: usize, mut fill: impl FnMut(usize, &mut [i16])) -> Self {
         let pairs = steps.div_ceil(2);
         let mut data = vec![0; Self::elements(rows, steps)];
@@ -46,7 +47,7 @@ impl ByteStrips {
         }
     }
 
-    /// Elements that the strips take.
+    /// The number of i32 in the packed form of a `[rows, steps]` matrix, including padding.
     pub(crate) fn elements(rows: usize, steps: usize) -> usize {
         let whole = rows / BYTE_STRIP * BYTE_STRIP;
         let rows = whole.saturating_add(height(rows - whole));

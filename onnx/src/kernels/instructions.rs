@@ -48,20 +48,20 @@ impl Instructions {
     }
 }
 
-/// Sixteen sums of products of 8-bit integers, by the instruction `pmaddwd`, which the compiler does not find in every
-/// loop. A value of such a type proves that the processor supports its instructions.
+/// Sixteen i32 accumulators for 8-bit products. They use `pmaddwd` through intrinsics, because the compiler does not
+/// reliably emit it. A value of such a type proves that the processor supports its instructions.
 pub(super) trait PairSums: Copy {
-    /// Sums of zero.
+    /// Returns accumulators that are all zero.
     ///
     /// # Panics
     /// If the processor lacks the instructions.
     fn zeros() -> Self;
 
-    /// Sixteen pairs of bytes as factors for [`PairSums::add`].
+    /// Zero-extends sixteen pairs of bytes to pairs of 16-bit integers, for [`PairSums::add`].
     fn pairs(self, bytes: &[u16; 16]) -> Self;
 
-    /// Adds to each sum the low half of `factors` times the low byte of its pair, and the same of the high ones,
-    /// wrapping around.
+    /// Computes `sum[i] += factors.low · pairs[i].low + factors.high · pairs[i].high` with wrapping addition; `low` and
+    /// `high` are the signed 16-bit halves.
     fn add(self, factors: i32, pairs: Self) -> Self;
 
     fn to_array(self) -> [i32; 16];

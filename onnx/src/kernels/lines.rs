@@ -1,4 +1,4 @@
-//! Applies functions to the lines of a tensor along any axis, as contiguous slices.
+//! Applies functions to the lines of a tensor (its 1-D slices along one axis), copied if they are not contiguous.
 
 use crate::shape::Lines;
 

@@ -36,7 +36,7 @@ pub(crate) trait MatrixElement: Number {
     }
 }
 
-/// Adds a multiple of every `step`-th element to the sums.
+/// Computes `sums[i] += factor · elements[i * step]` with fused multiply-adds.
 #[inline(always)]
 fn add_scaled<T: MatrixElement>(factor: T, elements: &[T], step: usize, sums: &mut [T]) {
     if step == 1 {

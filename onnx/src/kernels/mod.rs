@@ -1,9 +1,13 @@
 //! Vectorised loops for matrix products, convolutions and sums. A formula defines the bits of each result.
 //!
-//! In products, vector lanes hold different outputs; other sums of floating-point numbers have eight lanes on
-//! every processor (`sum`). So neither the width of vectors nor the number of threads changes a result. The
-//! compiler vectorises plain loops, once for each instruction set; only products of bytes use intrinsics.
-//! All `unsafe` code of the crate is in `instructions`.
+//! In matrix products, each vector lane holds a different output element. Other floating-point sums use eight
+//! accumulators on every processor (`sum`). So neither the vector width nor the number of threads changes a result. The
+//! compiler vectorises plain loops, once for each instruction set; only 8-bit products use intrinsics. All `unsafe`
+//! code of the crate is in `instructions`.
+//!
+//! Terms, for `out[i][j] = Σ left[i][k] · right[k][j]`: a step is one index k of the inner dimension, a strip is a few
+//! adjacent rows of `left`, a panel is 16 adjacent columns of `right`, and a tile is the block of `out` that one strip
+//! and a few panels produce.
 
 mod byte_panels;
 mod byte_product;

@@ -1,12 +1,13 @@
-//! The sides of a matrix product, packed in the order in which the innermost loop reads them. The layout is the
-//! same on every processor; instruction sets differ in how many panels they process at a time.
+//! The operands of a matrix product, packed in the order in which the innermost loop reads them: the left one in strips
+//! of rows, the right one in panels of columns. A step is one index of the inner dimension. The layout is the same on
+//! every processor; instruction sets differ in how many panels they process at a time.
 
 use std::borrow::Cow;
 use std::ops::Range;
 
 use super::Matrix;
 
-/// Columns of a panel.
+/// Columns of a panel: 16 f32 fill one cache line, or one 512-bit vector.
 pub(super) const PANEL_WIDTH: usize = 16;
 /// Most rows of a strip.
 pub(super) const STRIP_HEIGHT: usize = 6;
@@ -45,7 +46,7 @@ impl AlignedRows {
     }
 }
 
-/// The left side: strips of up to six rows, each in column-major order. Its columns are the steps of each sum.
+/// The left operand, a `[rows, steps]` matrix, in strips of up to six rows. Each strip is in column-major order.
 #[derive(Debug)]
 pub(crate) struct Strips<'a> {
     pub(super) rows: usize,
@@ -54,7 +55,7 @@ pub(crate) struct Strips<'a> {
 }
 
 impl<'a> Strips<'a> {
-    /// Elements that the strips of a matrix take.
+    /// The number of f32 in the packed form of a `[rows, steps]` matrix, including padding.
     pub(crate) fn elements(rows: usize, steps: usize) -> usize {
         padded_rows(rows).saturating_mul(steps)
     }
@@ -87,7 +88,7 @@ impl<'a> Strips<'a> {
         Strips { rows, steps, data }
     }
 
-    /// The height of a strip, and its elements for a range of steps.
+    /// The padded height of strip `at`, and its elements for a range of steps, with the shape `[steps, height]`.
     #[inline(always)]
     pub(super) fn strip(&self, at: usize, steps: &Range<usize>) -> (usize, &[f32]) {
         let height = height(self.rows - at * STRIP_HEIGHT);
@@ -107,12 +108,12 @@ fn height(rows: usize) -> usize {
     }
 }
 
-/// Rows of a matrix with those for padding.
+/// The number of rows after the last strip has been padded.
 fn padded_rows(rows: usize) -> usize {
     (rows / STRIP_HEIGHT * STRIP_HEIGHT).saturating_add(height(rows % STRIP_HEIGHT))
 }
 
-/// Multiplications for each step of a product of this size, including those for padding.
+/// Multiplications per index of the inner dimension for a `[rows, columns]` output, including those for padding.
 pub(crate) fn padded_multiplications(rows: usize, columns: usize) -> usize {
     // A product with one column is computed as its transpose, which has one row.
     let (rows, columns) = if columns == 1 {
@@ -124,7 +125,7 @@ pub(crate) fn padded_multiplications(rows: usize, columns: usize) -> usize {
 }
 
 fn pack_rows<const R: usize>(matrix: Matrix<'_, f32>, first: usize, strip: &mut [f32]) {
-    // Rows after the last repeat it, and their sums are dropped.
+    // Padding rows repeat the last row; their results are discarded.
     let starts: [usize; R] = std::array::from_fn(|row| (first + row).min(matrix.rows - 1));
     let lines = starts.map(|row| &matrix.data[row * matrix.row_step..]);
     let (strip, _) = strip.as_chunks_mut::<R>();
@@ -135,14 +136,14 @@ fn pack_rows<const R: usize>(matrix: Matrix<'_, f32>, first: usize, strip: &mut 
     }
 }
 
-/// The right side of a product, read in panels of sixteen columns.
+/// The right operand of a product, read in panels of sixteen columns.
 pub(super) trait Columns: Sync {
     /// Whether the panels are already packed, so that `panels` needs no scratch memory.
     const IS_PACKED: bool;
 
-    /// A range of rows of up to [`PACKED_PANELS_MAX`] panels, borrowed or written to `scratch`. That has one more
-    /// row for each panel, because copies in full width may overrun, and because panels at a distance of a power
-    /// of two would evict one another from the L1 cache.
+    /// Returns the given rows of up to [`PACKED_PANELS_MAX`] panels, borrowed or packed into `scratch`. `scratch` needs
+    /// one spare row per panel: copies of 16 elements may overrun a panel, and panels that are a power of two apart
+    /// would evict one another from the L1 cache.
     fn panels<'s>(
         &'s self,
         panels: Range<usize>,
@@ -151,14 +152,14 @@ pub(super) trait Columns: Sync {
     ) -> [&'s [Row]; PACKED_PANELS_MAX];
 }
 
-/// The panels that were written to `scratch`.
+/// Splits `scratch` into panels of `rows` rows, skipping the spare row after each.
 #[inline(always)]
 pub(super) fn written<R, const N: usize>(scratch: &[R], rows: usize) -> [&[R]; N] {
     let mut panels = scratch.chunks_exact(rows + 1).map(|panel| &panel[..rows]);
     std::array::from_fn(|_| panels.next().unwrap_or_default())
 }
 
-/// The right side of a product, packed once for many products.
+/// The right operand of a product, packed once for many products.
 #[derive(Debug)]
 pub(crate) struct Panels {
     steps: usize,
@@ -167,7 +168,7 @@ pub(crate) struct Panels {
 }
 
 impl Panels {
-    /// Elements that the panels of a matrix take, with a row after each panel and one for the alignment.
+    /// The number of f32 in the packed form of a matrix, including a spare row per panel and one for alignment.
     pub(crate) fn elements(steps: usize, columns: usize) -> usize {
         let rows = columns.div_ceil(PANEL_WIDTH).saturating_mul(steps + 1);
         rows.saturating_add(1).saturating_mul(PANEL_WIDTH)
@@ -240,7 +241,7 @@ impl Columns for Matrix<'_, f32> {
                 let line = &data[step * self.row_step..];
                 for panel in 0..panels.len() {
                     let (from, to) = (&line[panel * PANEL_WIDTH..], panel * (steps + 1) + step);
-                    // Elements after the last column are copied, too, and their sums dropped.
+                    // Elements past the last column are copied too; their results are discarded.
                     match from.first_chunk() {
                         Some(full) => scratch[to] = *full,
                         None => scratch[to][..from.len()].copy_from_slice(from),
@@ -268,10 +269,10 @@ impl Columns for Matrix<'_, f32> {
     }
 }
 
-/// Packs a panel from a column-major matrix.
+/// Packs a panel from a matrix whose rows are not contiguous, such as a transposed one.
 #[inline(always)]
 fn pack_lines(data: &[f32], column_step: usize, row_step: usize, columns: usize, rows: &mut [Row]) {
-    // Columns after the last repeat it, and their sums are dropped.
+    // Padding columns repeat the last column; their results are discarded.
     let lines: [&[f32]; PANEL_WIDTH] =
         std::array::from_fn(|column| &data[column.min(columns - 1) * column_step..]);
     if row_step == 1 {

@@ -12,7 +12,7 @@ use super::threads::{Part, share};
 use super::tile::{Tile, panels_per_tile, rest_per_tile};
 use super::{Instructions, Matrix, Windows, vectorised};
 
-/// Steps (rows of the right side) in a block, chosen so that its data stays in the L1 and L2 caches.
+/// Steps (indices of the inner dimension) per block, chosen so that a block stays in the L1 and L2 caches.
 const STEPS_PER_BLOCK: usize = 256;
 /// Most strips in a block; they are read again for every group of panels.
 const STRIPS_PER_BLOCK: usize = 100;
@@ -46,7 +46,7 @@ pub(super) fn multiply_f32(
     write(left, &right, out, threads);
 }
 
-/// Writes `left × right` row by row, with a right side that is already packed.
+/// Writes `left × right` row by row, with a right operand that is already packed.
 pub(crate) fn multiply_packed(
     left: Matrix<'_, f32>,
     right: &Panels,
@@ -56,7 +56,7 @@ pub(crate) fn multiply_packed(
     write(left, right, out, threads);
 }
 
-/// Writes a row of outputs for each filter, one for each window, and adds the filter's bias.
+/// Convolution as a matrix product: writes `[filters, windows]` outputs, and adds each filter's bias to its row.
 pub(crate) fn convolve(
     filters: &Strips<'_>,
     windows: &Windows<'_, f32>,
@@ -69,7 +69,7 @@ pub(crate) fn convolve(
 }
 
 fn write(left: Matrix<'_, f32>, right: &impl Columns, out: &mut [f32], threads: usize) {
-    // Without outputs, there may be any number of steps.
+    // With an empty output the inner dimension can be arbitrarily large, so do not pack anything.
     if out.is_empty() {
         return;
     }
@@ -104,7 +104,7 @@ impl<C: Columns> Product<'_, C> {
             panels.clamp(1, PACKED_PANELS_MAX),
         );
         let mut scratch = AlignedRows::new(if C::IS_PACKED { 0 } else { group * (block + 1) });
-        // Blocks are as even as possible, because each packs the panels again.
+        // Strips per block: as equal as possible, because every block has to pack the panels again.
         let strips = strips
             .div_ceil(strips.div_ceil(STRIPS_PER_BLOCK).max(1))
             .max(1);
@@ -136,7 +136,7 @@ impl<C: Columns> Product<'_, C> {
         }
     }
 
-    /// Adds a range of steps to the sums of some strips and panels.
+    /// Accumulates a range of steps in `rows`, which start at strip `strip`, from output column `column` on.
     fn add(
         &self,
         steps: &Range<usize>,

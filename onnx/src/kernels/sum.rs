@@ -1,5 +1,6 @@
-//! Sums and other reductions in an order that does not depend on the vector width: element i is added to
-//! lane i mod 8, and the lanes are combined as `((0+4)+(2+6))+((1+5)+(3+7))`.
+//! Sums and other reductions in an order that does not depend on the vector width: element i is added to accumulator
+//! ("lane") i mod 8, and the lanes are combined as `((0+4)+(2+6))+((1+5)+(3+7))`. A line is the 1-D slice of a tensor
+//! along the reduced axis.
 
 use super::vectorised;
 use crate::convert::Number;
@@ -27,8 +28,8 @@ pub(crate) fn sum_of<T: Copy, A: Number>(line: &[T], value: impl Fn(T) -> A) -> 
     fold(line, A::default(), value, A::plus)
 }
 
-/// Reduces a line: `join` adds `value` of each element to its lane, which begins as `start`. Call it within
-/// [`vectorised`].
+/// Reduces a slice: each lane starts as `start` and is updated by `lane = join(lane, value(element))`.
+/// Call it within [`vectorised`].
 #[inline(always)]
 pub(crate) fn fold<T: Copy, A: Copy>(
     line: &[T],
@@ -74,7 +75,7 @@ pub(crate) fn fold_lines<T: Copy, A: Copy>(
         return vec![start; lines.count()];
     }
     let (length, inner) = match lines.length {
-        // Lines of one element are one row.
+        // With lines of length 1, treat the whole tensor as one row, so that the loop vectorises.
         1 => (1, lines.count()),
         length => (length, lines.inner),
     };
@@ -106,7 +107,8 @@ pub(crate) fn fold_lines<T: Copy, A: Copy>(
     out
 }
 
-/// Adds row i of adjacent columns to row i mod 8 of their lanes. Rows begin `step` elements apart.
+/// Reduces adjacent columns: input row i is joined to row i mod 8 of `lanes`, which has the shape `[8, width]`. Input
+/// rows begin `step` elements apart.
 #[inline(always)]
 fn fold_columns<T: Copy, A: Copy>(
     rows: &[T],
@@ -116,7 +118,7 @@ fn fold_columns<T: Copy, A: Copy>(
     join: impl Fn(A, A) -> A,
 ) {
     let width = lanes.len() / LANES;
-    // Without a gap between them, eight rows are one.
+    // If the rows are contiguous, eight of them are processed as one slice.
     let stride = if width == step { LANES * width } else { step };
     for (at, row) in rows.chunks(stride).enumerate() {
         let lanes = match width == step {

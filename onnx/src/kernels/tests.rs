@@ -1,5 +1,5 @@
-//! Kernels beside their definitions: on odd sizes, for every set of instructions that the processor has,
-//! and for several numbers of threads.
+//! Compares the kernels with naive reference implementations: on irregular sizes, for every instruction set that the
+//! processor has, and for several numbers of threads.
 
 use super::product::Product;
 use super::{Instructions, Matrix, Panels, Strips, Windows, multiply, slide};
@@ -16,7 +16,7 @@ fn numbers(count: usize) -> Vec<f32> {
     std::iter::repeat_with(next).take(count).collect()
 }
 
-/// The definition of every sum here.
+/// The reference dot product: fused multiply-adds in ascending order of the index, starting from 0.
 fn fold(steps: usize, factors: impl Fn(usize) -> [f32; 2]) -> f32 {
     let factors = (0..steps).map(factors);
     factors.fold(0.0, |sum, [left, right]| left.mul_add(right, sum))

@@ -3,20 +3,20 @@
 
 use super::packed::{PANEL_WIDTH, STRIP_HEIGHT};
 
-/// Multiplications that justify one more thread: fewer finish before it has started.
+/// Minimum multiplications per thread: less work takes less time than starting a thread.
 const MULTIPLICATIONS_PER_THREAD: usize = if cfg!(test) { 1 } else { 1 << 20 };
 
 /// A range of an output's rows, or a range of columns in all rows.
 pub(super) struct Part<'o> {
-    /// The strip of the left side for the first rows.
+    /// Index of the strip of the left operand at which the part's rows begin.
     pub(super) first_strip: usize,
-    /// The panel of the right side for the first columns.
+    /// Index of the panel of the right operand at which the part's columns begin.
     pub(super) first_panel: usize,
     pub(super) rows: Vec<&'o mut [f32]>,
 }
 
 impl Part<'_> {
-    /// Splits at strips if there are more of them than panels, else at panels.
+    /// Splits into at most `parts` parts: by rows if there are more strips than panels, else by columns.
     fn split(self, parts: usize) -> Vec<Self> {
         let strips = self.rows.len().div_ceil(STRIP_HEIGHT);
         let panels = self

@@ -1,4 +1,5 @@
-//! The innermost loop of a product: the sums of a few rows and panels, kept in registers.
+//! The micro-kernel of an f32 matrix product: computes one tile of the output with its sums in registers. A step is one
+//! index of the inner dimension.
 
 use super::instructions::{Instructions, vectorised_with, widest_with};
 use super::packed::{PANEL_WIDTH, Row, STRIP_HEIGHT};
@@ -13,7 +14,8 @@ pub(super) fn panels_per_tile(instructions: Instructions, rows: usize) -> usize 
     }
 }
 
-/// As [`panels_per_tile`], for the panels that are left of a group. Only full strips have a function for any number.
+/// As [`panels_per_tile`], for the leftover panels that do not fill a tile. Tiles of two or three leftover panels are
+/// compiled only for full-height strips with AVX-512.
 pub(super) fn rest_per_tile(instructions: Instructions, height: usize) -> usize {
     match (instructions, height) {
         (Instructions::Avx512, STRIP_HEIGHT) => 3,
@@ -24,16 +26,16 @@ pub(super) fn rest_per_tile(instructions: Instructions, height: usize) -> usize 
 /// The output elements of one strip and a few panels.
 pub(super) struct Tile<'a, 'o> {
     pub(super) instructions: Instructions,
-    /// Rows of the strip: factors in `left` for each step.
+    /// Rows of the strip, including padding; `left` has the shape `[steps, height]`.
     pub(super) height: usize,
     pub(super) left: &'a [f32],
     pub(super) right: &'a [&'a [Row]],
     pub(super) rows: &'a mut [&'o mut [f32]],
     /// First output column of the tile.
     pub(super) column: usize,
-    /// Whether these are the first steps of the sums.
+    /// Whether the sums start at 0. Otherwise they continue from the partial sums in `rows`.
     pub(super) begins: bool,
-    /// Added to each row after the last step.
+    /// One bias per row; set only for the last block of steps.
     pub(super) bias: Option<&'a [f32]>,
 }
 
@@ -50,7 +52,7 @@ macro_rules! sized {
 }
 
 impl Tile<'_, '_> {
-    /// Adds the steps to the sums. Sizes that call `widest_with` occur only with AVX-512, see [`panels_per_tile`].
+    /// Accumulates `left × right` in `rows`. Sizes that call `widest_with` need AVX-512, see [`panels_per_tile`].
     pub(super) fn write(self) {
         match (self.right.len(), self.height) {
             (1, STRIP_HEIGHT) if self.instructions == Instructions::Avx512 => {
@@ -95,7 +97,7 @@ impl Tile<'_, '_> {
     }
 }
 
-/// Copies `width` elements; if they are whole panels, by moves between registers instead of a call.
+/// Copies `width` elements. For whole panels the length is a constant, which avoids a call to `memcpy`.
 #[inline(always)]
 fn copy<const P: usize>(from: &[f32], to: &mut [f32], width: usize) {
     if width == P * PANEL_WIDTH {
@@ -124,7 +126,7 @@ fn add_products<const R: usize, const P: usize>(
     sums
 }
 
-/// Takes and returns whole rows: with 512-bit vectors, sums changed in place are kept in memory.
+/// Returns `factor · row + sums` by value: with AVX-512, sums updated in place would not stay in registers.
 #[inline(always)]
 fn add_row(factor: f32, row: &Row, sums: Row) -> Row {
     std::array::from_fn(|at| factor.mul_add(row[at], sums[at]))

@@ -1,18 +1,21 @@
-//! Convolutions: the windows that slide over an input, and filters that are applied to them directly.
+//! Convolution kernels: packing of input windows for a matrix product (im2col), and direct convolution.
+//!
+//! A window is the input elements that one output element reads. A tap is one element of the filter. A line is a series
+//! of windows that start at consecutive input elements, such as one row of an output image.
 
 use std::ops::Range;
 
 use super::packed::{Columns, PACKED_PANELS_MAX, PANEL_WIDTH, Row, written};
 use super::{MatrixElement, vectorised};
 
-/// Elements that may be read after the last one of a line.
+/// Padding that an input needs at its end, in elements: [`slide`] reads whole vectors past the last window.
 pub(crate) const SLACK: usize = 2 * LANES;
 /// Fewest windows whose sums are computed together.
 const LANES: usize = 16;
-/// Most sums that are kept before they are written.
+/// Most sums that [`slide`] buffers before it copies them to the output.
 const SUMS_AT_ONCE: usize = 1 << 12;
 
-/// Windows in lines: in step k of its sum, window w of a line reads `input[taps[k] + line + w]`.
+/// The windows of a convolution: tap k of window w in line l reads `input[taps[k] + lines[l] + w]`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Windows<'a, T> {
     pub(crate) input: &'a [T],
@@ -26,8 +29,8 @@ impl<T> Windows<'_, T> {
     /// Packs the windows as a matrix (im2col): every window is a column of a panel with `rows` rows. One more row
     /// separates a panel from the next.
     ///
-    /// `write` gets a row, the start of the first of some adjacent windows, and the columns to write them to. It may
-    /// write sixteen of them even if there are fewer: the excess is overwritten.
+    /// `write(row, start, to)` fills `to` with that panel row for the adjacent windows from input offset `start` on. It
+    /// may write sixteen columns even if there are fewer windows: the excess is overwritten or ignored.
     #[inline(always)]
     pub(super) fn pack<E>(
         &self,
@@ -64,8 +67,8 @@ impl<T> Windows<'_, T> {
         }
     }
 
-    /// The runs of adjacent windows in a panel that begins at this window: their first column and where the first
-    /// window starts. Returns their number, too.
+    /// Splits the panel that begins at window `offset` of `line` into runs of adjacent windows, one per line. Returns
+    /// `(first panel column, input offset)` for each run, and the number of runs.
     #[inline(always)]
     fn runs(&self, mut line: usize, mut offset: usize) -> ([(usize, usize); PANEL_WIDTH], usize) {
         let (mut runs, mut count, mut column) = ([(0, 0); PANEL_WIDTH], 0, 0);
@@ -119,7 +122,7 @@ pub(crate) fn slide<T: MatrixElement>(
     mut out: &mut [T],
 ) {
     let Windows { lines, width, .. } = windows;
-    // Lines at a small distance are computed as one, and the sums between them dropped.
+    // Evenly spaced lines with small gaps are computed as one long line; the sums in the gaps are discarded.
     let step = match lines {
         [first, second, ..] => second - first,
         _ => width,
@@ -133,7 +136,7 @@ pub(crate) fn slide<T: MatrixElement>(
     let mut sums = Vec::with_capacity(SUMS_AT_ONCE + LANES);
     for lines in even.flat_map(|lines| lines.chunks(near.max(1))) {
         let length = lines[lines.len() - 1] - lines[0] + width;
-        // Only a single line can be so long.
+        // This loop repeats only for a single long line: merged lines always fit in `SUMS_AT_ONCE`.
         for from in (0..length).step_by(SUMS_AT_ONCE) {
             let length = SUMS_AT_ONCE.min(length - from);
             let first = lines[0] + from;

@@ -1,11 +1,11 @@
-//! The functions of this module for numbers of 32 and 64 bits alike.
+//! The elementary functions as a trait, for code that is generic over f32 and f64.
 
 use std::ops::{Add, Div, Mul, Neg, Sub};
 
 use crate::convert::Number;
 use crate::math;
 
-/// Floating-point numbers with functions. Those of 64 bits are `libm`'s.
+/// A floating-point type with elementary functions: those of `math` for f32, those of `libm` for f64.
 ///
 /// The functions are called as `T::exp(x)`: on a known type, `x.exp()` is the standard library's, whose
 /// bits depend on the host.
@@ -21,7 +21,7 @@ pub(crate) trait Real:
     fn exp(x: Self) -> Self;
     fn expm1(x: Self) -> Self;
     fn log(x: Self) -> Self;
-    /// For x from 0 to 1.
+    /// `log(1 + x)`, for x from 0 to 1.
     fn log1p(x: Self) -> Self;
     fn tanh(x: Self) -> Self;
     fn erf(x: Self) -> Self;
@@ -39,8 +39,16 @@ macro_rules! real {
     };
 }
 
-real!(f32: abs = f32::abs, exp = math::exp, expm1 = math::expm1, log = math::log, log1p = math::log1p, tanh = math::tanh, erf = math::erf, sigmoid = math::sigmoid);
-real!(f64: abs = f64::abs, exp = libm::exp, expm1 = libm::expm1, log = libm::log, log1p = libm::log1p, tanh = libm::tanh, erf = libm::erf, sigmoid = sigmoid);
+real!(f32:
+    abs = f32::abs, exp = math::exp, expm1 = math::expm1,
+    log = math::log, log1p = math::log1p,
+    tanh = math::tanh, erf = math::erf, sigmoid = math::sigmoid
+);
+real!(f64:
+    abs = f64::abs, exp = libm::exp, expm1 = libm::expm1,
+    log = libm::log, log1p = libm::log1p,
+    tanh = libm::tanh, erf = libm::erf, sigmoid = sigmoid
+);
 
 fn sigmoid(x: f64) -> f64 {
     let small = libm::exp(-x.abs());

@@ -100,7 +100,8 @@ pub(super) const OPERATORS: &[Operator] = &[
 /// Placeholder for the second parameter of a function that has only one.
 const NONE: (&str, f32) = ("", 0.0);
 
-/// Applies a function whose two parameters are attributes with defaults.
+/// Applies a function with two parameters, given as `(attribute name, default)`. `single` is its f32 version and
+/// `double` its f64 version.
 fn map_with_attributes(
     call: &mut Call<'_>,
     parameters: [(&str, f32); 2],
@@ -111,7 +112,7 @@ fn map_with_attributes(
     map_floats_with(call, parameters, single, double)
 }
 
-/// `max(x, 0)`, but a NaN stays one.
+/// `max(x, 0)`, except that NaN is propagated.
 #[inline(always)]
 pub(super) fn rectified<T: Number>(x: T) -> T {
     if x < T::default() { T::default() } else { x }
@@ -175,11 +176,11 @@ pub(super) fn softsign<T: Real>(x: T) -> T {
     x / (T::from_f64(1.0) + T::abs(x))
 }
 
-/// `x · tanh(log(1 + e^x))`, where the hyperbolic tangent is a quotient of polynomials of `e^x`.
+/// `x · tanh(log(1 + e^x))`, computed as `x · p / (p + 2)` with `p = e^x · (e^x + 2)`.
 #[inline(always)]
 fn mish<T: Real>(x: T) -> T {
     let two = T::from_f64(2.0);
-    // From 20 on, the quotient rounds to 1.
+    // For x ≥ 20 the quotient rounds to 1; clamping x keeps `p` from overflowing.
     let power = T::exp(x.smaller(T::from_f64(20.0)));
     let part = power * (power + two);
     x * (part / (part + two))

@@ -14,9 +14,9 @@ pub(super) const OPERATORS: &[Operator] = &[operator("AffineGrid", affine_grid)
     .millifuel_per_write(5_000)
     .attributes(&[attribute("align_corners", Kind::Int)])];
 
-/// From `theta`, matrices `[batch, axes, axes + 1]`, and the size `[batch, channels, lengths…]` of the
-/// images to `[batch, lengths…, axes]`: the coordinates of each pixel, the last axis first, times the
-/// matrix. Products are added in ascending order in 64 bits and rounded once.
+/// Maps `theta`, `[batch, axes, axes + 1]`, and the image size `[batch, channels, lengths…]` to a grid
+/// `[batch, lengths…, axes]`. Each pixel gets `theta · (x, y, …, 1)`, where x is its coordinate on the last axis.
+/// Products are added in ascending order in f64 and rounded once.
 fn affine_grid(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let theta = call.input(0)?;
     let size = call.short_list(1)?.elements::<i64>()?.iter();
@@ -40,7 +40,7 @@ fn affine_grid(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let aligned = call.flag("align_corners", false);
     by_type!(theta.data(), [F32 F64 F16 BF16], theta => {
         let mut out = Vec::with_capacity(elements);
-        // Images without pixels may have axes whose lengths multiply to anything.
+        // Skip an empty output: the product of its other axis lengths could overflow.
         for matrix in theta.chunks_exact(axes * (axes + 1)).filter(|_| elements > 0) {
             transform_pixels(matrix, lengths, aligned, &mut out);
         }
@@ -48,7 +48,7 @@ fn affine_grid(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     })
 }
 
-/// Appends the coordinates of each pixel of an image, the last axis first, times a matrix.
+/// Appends `matrix · (x, y, …, 1)` for each pixel of an image, where x is the coordinate on the last axis.
 fn transform_pixels<T: Number>(matrix: &[T], lengths: &[usize], aligned: bool, out: &mut Vec<T>) {
     let (axes, steps) = (lengths.len(), strides(lengths));
     for pixel in 0..lengths.iter().product() {

@@ -33,7 +33,7 @@ const fn any_number(name: &'static str, run: OperatorFn) -> Operator {
     operator(name, run).types(NUMBERS).inputs(1, VARIADIC)
 }
 
-/// Combines a pair by a function of two numbers of its type.
+/// Applies a binary function elementwise to a `Pair`, dispatching on its element type.
 macro_rules! combined {
     ($pair:expr, $f:expr) => {{
         let pair = $pair;
@@ -113,7 +113,7 @@ fn remainder<T: Number>(x: T, y: T) -> T {
     }
 }
 
-/// The remainder has the sign of `y`, also if it is 0.
+/// The remainder of floored division. It has the sign of `y`, even if it is 0.
 fn remainder_down<T: Number>(x: T, y: T) -> T {
     let (rest, zero) = (remainder(x, y), T::default());
     if rest == zero {
@@ -138,7 +138,7 @@ mod tests {
         assert_eq!(sum, tensor(&[2, 2], [255_u8, 4, 6, 11]));
     }
 
-    /// Every way in which two tensors can advance along rows, in place and not.
+    /// Covers every broadcasting pattern of the two operands, with and without reuse of an input's buffer.
     #[test]
     fn differences_are_right_for_all_shapes() {
         let shapes: [&[usize]; 8] = [

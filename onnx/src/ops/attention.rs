@@ -31,32 +31,32 @@ pub(super) const OPERATORS: &[Operator] =
             attribute("right_window_size", Kind::Int).since(25),
             attribute("scale", Kind::Float),
             attribute("softcap", Kind::Float),
-            // Scores are computed in 32 bits at least, whatever this says.
+            // Ignored: scores are always computed in f32 or f64.
             attribute("softmax_precision", Kind::Int),
         ])];
 
-/// Prices of scaling a score, adding masks to it and of its exponential; and of limiting it.
+/// Prices per score: of scaling, masking and the exponential together; and of the softcap.
 const SCORE_MILLIFUEL: u64 = 2_000;
 const CAP_MILLIFUEL: u64 = 1_000;
 /// Price of converting a boolean of a mask, which is done even if there are no scores.
 const TRUTH_MILLIFUEL: u64 = 250;
 
-/// What an operator of the family computes.
+/// The operands and options of `Attention`, `MultiHeadAttention` or `GroupQueryAttention`.
 pub(super) struct Attention<'a> {
     pub(super) query: Heads,
     pub(super) key: Heads,
     pub(super) value: Heads,
-    /// The factor of the scores, by default 1 / √size.
+    /// The factor of the scores, by default `1 / √(head size)`.
     pub(super) scale: Option<f32>,
-    /// Scores are limited to this by a tanh, unless it is 0.
+    /// If positive, each score becomes `softcap · tanh(score / softcap)`.
     pub(super) softcap: f32,
     /// Tensors that broadcast to the scores `[batch, heads, queries, keys]` and are added to them; false is -∞.
     pub(super) masks: Vec<Tensor>,
-    /// How many keys the masks are for. No query can see the others.
+    /// The number of leading keys that the masks cover. Later keys are hidden from every query.
     pub(super) masked: usize,
     /// The keys that a query can see, by batch and position of the query.
     pub(super) visible: &'a dyn Fn(usize, usize) -> Range<usize>,
-    /// Whether the output joins its heads: `[batch, length, heads · size]`.
+    /// Whether the output is `[batch, length, heads · size]` rather than `[batch, heads, length, size]`.
     pub(super) joined: bool,
     /// Which scores to return (`qk_matmul_output_mode`): 0 scaled, 1 after the softcap, 2 after the masks, 3 softmax.
     pub(super) kept: Option<i64>,
@@ -94,8 +94,9 @@ fn attention(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     Ok(vec![output, present_key, present_value, scores])
 }
 
-/// The keys or values at an input, appended to the cached ones of earlier runs, as heads and as an output. The array
-/// has the positions of that input, of the input with the cache, and of the output.
+/// Appends new keys or values to the KV cache. Returns the result as `Heads` and as the `present` output, which is
+/// empty if there is no cache and the output is unused. The array holds the positions of the new input, the `past`
+/// input and the `present` output.
 pub(super) fn cached(
     call: &Call<'_>,
     [input, past, output]: [usize; 3],
@@ -113,7 +114,8 @@ pub(super) fn cached(
     Ok((Heads::new(&all, None)?, all))
 }
 
-/// Computes the output, and the scores if they are kept.
+/// Computes the output, and the scores if `kept` asks for them. Axis labels: `b` batch, `h` key/value head, `g` query
+/// head within the group that shares it, `s` query, `t` key, `d` element of a query or key, `e` element of a value.
 pub(super) fn attend(
     call: &Call<'_>,
     attention: Attention<'_>,
@@ -154,7 +156,7 @@ pub(super) fn attend(
     Ok((output, kept))
 }
 
-/// Turns products of queries and keys into the weights of the values.
+/// Turns `query · keyᵀ` into attention weights: scale, softcap, masks, softmax. Also returns the scores to keep.
 fn weights(
     call: &Call<'_>,
     products: Tensor,
@@ -179,7 +181,7 @@ fn weights(
     })
 }
 
-/// A mask's numbers and its strides.
+/// An additive mask: its elements, and its strides along `[batch, heads, queries, keys]`.
 type Mask<'a, T> = (Cow<'a, [T]>, Vec<usize>);
 
 /// As [`weights`], in place; returns the scores that are kept.
@@ -219,7 +221,7 @@ fn weigh<T: Real>(
                 let number = mask[from];
                 change(row, |x| x + number);
             } else {
-                // Keys after the end of the mask's row get numbers of its next rows, but are not visible.
+                // Keys beyond the mask's row read into its next rows. This is harmless: they are set to -∞ below.
                 add(row, mask.get(from..).unwrap_or_default());
             }
         }
@@ -237,7 +239,7 @@ fn weigh<T: Real>(
     Ok(kept)
 }
 
-/// A mask as numbers that are added to scores of these dimensions.
+/// Converts a mask to an additive one for scores of shape `dims`: true is 0 and false is -∞.
 fn numbers<'a, T: Real>(
     call: &Call<'_>,
     mask: &'a Tensor,

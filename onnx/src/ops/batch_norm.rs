@@ -101,7 +101,7 @@ fn scale_channels<T: Number>(
     Ok(())
 }
 
-/// Price of converting a parameter of a channel, and its share of computing the slope.
+/// Price of converting one parameter of a channel, including a share of computing `scale / √(variance + epsilon)`.
 const PARAMETER_MILLIFUEL: u64 = 500;
 
 /// Reads an input with one number for each channel, converted to the element type.
@@ -152,7 +152,7 @@ fn local_response_normalization(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 /// Price of adding one square to a sum.
 const SQUARE_MILLIFUEL: u64 = 200;
 
-/// `around` is the number of channels before and after the current one that are summed.
+/// Computes LRN on `[batch, channels, inner]`. Each sum covers a channel, `before` earlier and `behind` later ones.
 fn divide_by_neighbours<T: Number>(
     call: &Call<'_>,
     elements: &[T],

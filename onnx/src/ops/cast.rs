@@ -36,7 +36,7 @@ pub(super) const OPERATORS: &[Operator] = &[
 /// Prices of formatting a number, and of parsing a character.
 const WRITE_MILLIFUEL: u64 = 300_000;
 const READ_MILLIFUEL: u64 = 10_000;
-/// Longest text of a number.
+/// Length of the longest formatted number, such as `-2.2250738585072014e-308`.
 const TEXT_BYTES: usize = 24;
 
 fn to_attribute(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
@@ -81,7 +81,7 @@ fn converted(call: &mut Call<'_>, to: Dtype) -> Result<Vec<Tensor>> {
     Ok(vec![output])
 }
 
-/// Reads the bytes of each element as one of another type.
+/// Reinterprets the bytes of each element as another type of the same width.
 fn bit_cast(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let (to, input) = (target(call)?, call.take(0)?);
     let from = input.dtype();
@@ -137,7 +137,7 @@ fn written(data: &Data) -> Result<Vec<String>> {
     })
 }
 
-/// The number with the fewest digits that is rounded to `x`.
+/// The decimal number with the fewest significant digits that converts back to `x`.
 fn shortest<T: Number>(x: T) -> f64 {
     let rounded = (0..8).filter_map(|digits| format!("{:.digits$e}", x.to_f64()).parse().ok());
     rounded
@@ -146,7 +146,7 @@ fn shortest<T: Number>(x: T) -> f64 {
         .unwrap_or(x.to_f64())
 }
 
-/// Converts Rust's format of a number: exponents get a sign and two digits, `NaN` becomes `nan`.
+/// Converts Rust's number format to Python's: exponents get a sign and at least two digits, `NaN` becomes `nan`.
 fn decimal(text: &str) -> String {
     match text.split_once('e') {
         Some((digits, exponent)) => {

@@ -1,4 +1,5 @@
-//! `CausalConvWithState`: a convolution of each channel with its latest elements, some of which the next run needs.
+//! `CausalConvWithState`: a causal depthwise 1-D convolution. The state carries the last input elements of each channel
+//! over to the next run. A tap is one position of the kernel.
 
 use super::activation::swish;
 use crate::call::{Call, to_usize};
@@ -15,7 +16,7 @@ pub(super) const OPERATORS: &[Operator] = &[
         attribute("activation", Kind::String),
         attribute("dilation", Kind::Int).since(29),
     ]),
-    // onnxruntime had it first, for up to three axes.
+    // The earlier `com.microsoft` version. It defines up to three spatial axes (`ndim`); only one is supported.
     CONVOLUTION.microsoft().attributes(&[
         attribute("activation", Kind::String),
         attribute("dilation", Kind::Int),
@@ -28,7 +29,7 @@ const CONVOLUTION: Operator = operator("CausalConvWithState", |call| call.run_wi
     .inputs(2, 4)
     .outputs(2);
 
-/// Prices of a channel, of starting with one of its weights, of a product, and of an activation.
+/// Prices per channel of a batch entry, per tap of such a channel, per multiply-add, and per activated element.
 const CHANNEL_MILLIFUEL: u64 = 40_000;
 const TAP_MILLIFUEL: u64 = 5_000;
 const PRODUCT_MILLIFUEL: u64 = 200;
@@ -41,7 +42,7 @@ struct Sizes {
     length: usize,
     taps: usize,
     dilation: usize,
-    /// How many elements before an input its first sum needs.
+    /// Length of the state per channel: `(taps - 1) · dilation`.
     history: usize,
 }
 
@@ -71,7 +72,7 @@ impl Sizes {
     }
 }
 
-/// The sums are defined as those of `Conv`.
+/// Sums in the same order as `Conv`: fused multiply-adds from 0 over the taps, then the bias.
 fn convolve(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let sizes = Sizes::new(call)?;
     let (length, taps, history) = (sizes.length, sizes.taps, sizes.history);
@@ -98,7 +99,7 @@ fn convolve(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let bias = call.optional(2).map(Tensor::elements::<f32>).transpose()?;
     let past = call.optional(3).map(Tensor::elements::<f32>).transpose()?;
     let (mut out, mut state) = (vec![0.0; elements], Vec::with_capacity(kept));
-    // The elements of an earlier run or zeros, then those of this one.
+    // One channel: its past state (zeros if there is none), followed by its input.
     let mut line = vec![0.0; all];
     for at in 0..lines {
         if let Some(past) = past {
@@ -129,7 +130,7 @@ fn convolve(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     ])
 }
 
-/// Adds the elements times a factor to the sums.
+/// `sums[i] += factor · elements[i]`, as a fused multiply-add.
 #[inline(always)]
 pub(super) fn add_scaled(sums: &mut [f32], elements: &[f32], factor: f32) {
     for (sum, x) in sums.iter_mut().zip(elements) {

@@ -51,7 +51,7 @@ impl CharSet {
         Self::of(&['\0'..=char::MAX])
     }
 
-    /// The set of all other characters.
+    /// The complement of this set.
     pub(super) fn negated(self) -> Self {
         let mut next = 0;
         let mut ranges = Vec::new();
@@ -68,7 +68,7 @@ impl CharSet {
         Self { ranges }
     }
 
-    /// Whether it has only characters that `\w` stands for, too.
+    /// Whether the set is a subset of `\w`.
     pub(super) fn is_of_words(&self) -> bool {
         let words = Self::of(&WORDS).ranges;
         let inside = |(first, last): &(u32, u32)| {

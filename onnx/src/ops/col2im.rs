@@ -22,7 +22,7 @@ pub(super) const OPERATORS: &[Operator] = &[operator("Col2Im", |call| call.run_w
         attribute("pads", Kind::Ints),
     ])];
 
-/// Price of starting to add the same element of all windows of an image.
+/// Fixed price per tap (position in the kernel) and image channel, on top of the price per element.
 const TAP_MILLIFUEL: u64 = 200_000;
 
 /// From `[batch, channels · kernel, windows]` to `[batch, channels, image…]`. Where windows overlap, their
@@ -68,13 +68,14 @@ fn col2im(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     })
 }
 
-/// The index on each axis of an element of the kernel.
+/// Converts a tap's row-major index to its index on each axis of the kernel.
 fn place_in(kernel: &[usize], tap: usize) -> Vec<usize> {
     let axes = kernel.iter().zip(strides(kernel));
     axes.map(|(length, stride)| tap / stride % length).collect()
 }
 
-/// Adds one element of every window to the pixels that it was taken from, image by image.
+/// Adds the element at `tap` of every window to the pixel that it covers. `images` yields the input and output of each
+/// channel of each image.
 fn add<'a, T: Number>(
     window: &Window,
     image: &[usize],

@@ -30,7 +30,7 @@ const fn comparison(name: &'static str, types: Types, run: OperatorFn) -> Operat
     operator(name, run).types(types).inputs(2, 2)
 }
 
-/// Compares a pair by a function of two elements of its type.
+/// Applies a comparison elementwise to a `Pair`, dispatching on its element type.
 macro_rules! compared {
     ($pair:expr, $f:expr) => {{
         let pair = $pair;

@@ -13,7 +13,7 @@ pub(super) const OPERATORS: &[Operator] = &[operator("Concat", concat)
     .inputs(1, VARIADIC)
     .attributes(&[attribute("axis", Kind::Int)])];
 
-/// Price of copying a block of one input, besides its elements.
+/// Fixed price per contiguous block copied from an input, on top of the price per element.
 const BLOCK_MILLIFUEL: u64 = 4_000;
 
 pub(super) fn concat(call: &mut Call<'_>) -> Result<Vec<Tensor>> {

@@ -14,7 +14,7 @@ use super::view::copy_strided;
 
 /// Price of adding an element to a sum.
 const SUM_MILLIFUEL: u64 = 250;
-/// Price of starting a run of element pairs.
+/// Fixed price per run (one pass of the innermost loop) of an elementwise product.
 const RUN_MILLIFUEL: u64 = 4_000;
 
 /// An axis of a view.
@@ -56,13 +56,13 @@ impl<L: Copy + PartialEq> View<L> {
         labels.iter().filter_map(find).copied().collect()
     }
 
-    /// Divides the labels by a predicate.
+    /// Partitions the labels into those that satisfy `f` and the others.
     fn parted(&self, f: impl Fn(L) -> bool) -> (Vec<L>, Vec<L>) {
         let labels = self.axes.iter().map(|axis| axis.label);
         labels.partition(|label| f(*label))
     }
 
-    /// The view with contiguous elements in the order of `labels`, a permutation of its own.
+    /// Transposes to a row-major tensor with the axis order `labels`, a permutation of the view's labels.
     pub(super) fn in_order(&self, call: &Call<'_>, labels: &[L]) -> Result<Self> {
         let axes = self.pick(labels);
         let dims = lengths(&axes);
@@ -99,18 +99,18 @@ impl<L: Copy + PartialEq> View<L> {
     }
 }
 
-/// One side of a product of matrices for every index of the batch axes.
+/// One operand of a batched matrix product.
 struct Side {
     tensor: Tensor,
     /// Strides along the batch axes.
     batch: Vec<usize>,
-    /// Number and stride of the rows, and of the columns.
+    /// `(count, stride)` of the rows, and likewise of the columns.
     rows: (usize, usize),
     columns: (usize, usize),
 }
 
 impl Side {
-    /// Uses the view in place, or copies it if the axes of the rows or of the columns do not form one axis.
+    /// Uses the view in place, or copies it if its row axes or its column axes cannot be merged into one strided axis.
     fn new<L: Copy + PartialEq>(
         call: &Call<'_>,
         mut view: View<L>,
@@ -146,8 +146,8 @@ fn lengths<L>(axes: &[Axis<L>]) -> Vec<usize> {
     axes.iter().map(|axis| axis.length).collect()
 }
 
-/// The length and stride of these axes as one; `None` if they do not form one, or if its stride is 0, which kernels
-/// do not accept.
+/// The length and stride of these axes merged into one. `None` if they cannot be merged, or if the stride is 0, which
+/// the kernels do not accept.
 fn merged_axis<L>(axes: &[Axis<L>]) -> Option<(usize, usize)> {
     let steps: Vec<usize> = axes.iter().map(|axis| axis.step).collect();
     let (lengths, steps) = joined(&lengths(axes), [&steps]);
@@ -158,9 +158,9 @@ fn merged_axis<L>(axes: &[Axis<L>]) -> Option<(usize, usize)> {
     }
 }
 
-/// Multiplies two tensors and sums over the axes that are not kept: first over those that only one has, then
-/// over common ones, in ascending order of the left tensor. The axes of the result are the common ones, then
-/// those of the left, then those of the right.
+/// Multiplies two tensors and sums over the axes that are not kept: first over those that only one operand has, then
+/// over the shared ones, in row-major order of the left operand's axes. The result has the kept shared axes, then the
+/// left operand's, then the right operand's.
 pub(super) fn product<L: Copy + PartialEq>(
     call: &Call<'_>,
     left: View<L>,
@@ -197,7 +197,7 @@ pub(super) fn product<L: Copy + PartialEq>(
     Ok(View::new(product, order.into_iter()))
 }
 
-/// One product for each index of the batch axes, which are the first of `dims`.
+/// One matrix product for each index of the batch axes, which are the leading axes of `dims`.
 fn multiply_batch(call: &Call<'_>, left: &Side, right: &Side, dims: &[usize]) -> Result<Tensor> {
     let batch = &dims[..left.batch.len()];
     let sizes = [left.rows.0, left.columns.0, right.columns.0];
@@ -256,7 +256,7 @@ fn pairs<T: MatrixElement>(
             || {
                 for (nth, out) in row.iter_mut().enumerate() {
                     let factor = right[at[1] + nth * step[1]];
-                    // A sum from 0, as in a matrix product: it turns -0 into 0.
+                    // Add the product to 0, as a matrix product does, so that -0 becomes 0 here too.
                     *out = left[at[0] + nth * step[0]].fma(factor, T::default());
                 }
             },

@@ -119,7 +119,7 @@ mod tests {
     use crate::testing::{graph, model, node, tensor, typed};
     use crate::{Budget, Dtype, Tensor, proto};
 
-    /// A loop that adds a state to itself and collects it, under a condition that stays as it is.
+    /// A loop that doubles its state, has the state as a scan output, and passes its condition through.
     fn doubling() -> proto::Graph {
         let add = node("Add").wired("x x", "next");
         let mut body = graph("i going x", vec![add], "going next x");
@@ -161,7 +161,7 @@ mod tests {
         let budget = &mut Budget::new(1 << 30, 1 << 30);
         run(times, tensor(&[width], vec![0.0_f32; width]), budget).unwrap();
         let one = 4 * width as u64;
-        // Every state is collected, and joined while the parts are still there.
+        // The slices of the scan output are still live while they are stacked, so they count twice.
         let collected = 200 * one;
         let expected = 2 * collected..2 * collected + 10 * one + 200 * 200;
         assert!(

@@ -1,8 +1,8 @@
 //! `ConvTranspose`: every element of the input, times the kernel, is added to the output.
 //!
-//! For each position of the input, products over the channels are computed as [`multiply`] defines them. An
-//! element of the output is their sum from 0 in ascending row-major order of the positions; the bias is
-//! added last.
+//! For each input position and tap (position in the kernel), the sum over the input channels is computed as
+//! [`multiply`] defines it. An output element adds up these sums from 0, in row-major order of the input positions. The
+//! bias is added last.
 
 use std::ops::Range;
 
@@ -33,9 +33,10 @@ pub(super) const OPERATORS: &[Operator] =
 
 /// Price of adding a product to the output.
 const ADD_MILLIFUEL: u64 = 500;
-/// Price of starting a row of products of one tap.
+/// Fixed price per tap, output channel and input row (along the last axis) that is added to the output.
 const ROW_MILLIFUEL: u64 = 10_000;
-/// Most products that are kept before they are added, unless a single row of the input needs more.
+/// Maximum number of products buffered before they are added to the output, unless one slice of the input along its
+/// first spatial axis needs more.
 const BLOCK: usize = 1 << 18;
 
 /// The sizes of a transposed convolution.
@@ -106,7 +107,7 @@ fn sizes(call: &Call<'_>) -> Result<(Vec<usize>, Window)> {
     }
 }
 
-/// Adds a number to all elements of each channel of an output with these dimensions.
+/// Adds `bias[c]` to channel `c` of an output of shape `dims`, `[batch, channels, spatial…]`.
 pub(super) fn add_bias<T: Number>(bias: &[T], dims: &[usize], out: &mut [T]) -> Result<()> {
     let channels = dims[1];
     if bias.len() != channels {
@@ -126,7 +127,7 @@ pub(super) fn add_bias<T: Number>(bias: &[T], dims: &[usize], out: &mut [T]) -> 
 }
 
 impl Shape {
-    /// Rows along the first axis that form a block, and the number of elements in each.
+    /// The size of a block of the input: `[slices along the first spatial axis, positions per slice]`.
     fn block(&self) -> [usize; 2] {
         let first = &self.window.axes[0];
         let row = self.input / first.output;
@@ -134,8 +135,8 @@ impl Shape {
         [(BLOCK / (products * row)).clamp(1, first.output), row]
     }
 
-    /// Charges for the products of an input with `input` elements, and for adding them to the output.
-    /// Counts the memory that both need.
+    /// Charges for the products of an input with `input` elements and for adding them to the output, and reserves the
+    /// memory for both.
     fn charge(&self, call: &Call<'_>, input: usize) -> Result<()> {
         let ([together, row], [channels, outputs]) = (self.block(), self.channels);
         let groups = input / (channels * self.input);
@@ -163,7 +164,7 @@ impl Shape {
         let weights = weights.chunks_exact(channels * products).cycle();
         let input = input.chunks_exact(channels * self.input);
         let out = out.chunks_exact_mut(outputs * self.output);
-        // Blocks are whole rows along the first axis, so that the order of the sums does not depend on them.
+        // Blocks are whole slices along the first spatial axis, so the block size does not affect the summation order.
         let [together, row] = self.block();
         call.reserve_scratch(products * row * together, T::DTYPE)?;
         let mut block = vec![T::default(); products * row * together];
@@ -220,7 +221,7 @@ impl Shape {
         );
     }
 
-    /// The rows of taps that these positions of the input contribute to.
+    /// The entries of `rows` whose windows overlap these input positions. `length` is that of the input's last axis.
     fn rows_of(&self, positions: &Range<usize>, length: usize) -> &[Row] {
         let from = self
             .rows
@@ -265,7 +266,7 @@ fn window(call: &Call<'_>, input: &[usize], kernel: &[usize]) -> Result<Window> 
         let (before, length) = match length {
             Some(length) => {
                 let padding = reach.saturating_sub(length);
-                // The standard puts an odd element of padding first, except for SAME_UPPER.
+                // If the padding is odd, the standard puts the extra element at the start, except for SAME_UPPER.
                 let less = padding / 2;
                 (
                     if auto_pad == "SAME_UPPER" {

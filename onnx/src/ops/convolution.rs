@@ -29,7 +29,7 @@ pub(super) const OPERATORS: &[Operator] = &[operator("Conv", |call| call.run_wid
     ])
     .pack(pack_filters)];
 
-/// Fewest filters over a single channel that are computed as a matrix product.
+/// Minimum number of filters at which a group with a single channel is computed as a matrix product.
 const PRODUCT_FILTERS: usize = 4;
 /// Memory of a group's packed filters besides their elements, in units of four bytes: the struct and its allocations.
 pub(super) const GROUP_OVERHEAD: usize = 32;
@@ -71,7 +71,7 @@ impl Group {
         group.saturating_mul(groups)
     }
 
-    /// Packs the filters of each group as the left side of a product with this many steps.
+    /// Packs the filters of each group as the left operand of a matrix product, `[filters, steps]`.
     fn pack(self, weights: &[f32], steps: usize) -> Vec<Strips<'_>> {
         let groups = weights.chunks_exact((self.filters * steps).max(1));
         let groups = groups.map(|weights| Matrix::new(weights, self.filters, steps));
@@ -110,7 +110,7 @@ pub(super) struct Sizes {
     pub(super) window: Window,
     /// The dimensions of the output.
     pub(super) dims: Vec<usize>,
-    /// Weights of one filter, which are the steps of the product.
+    /// Number of weights per filter, `channels · kernel size`: the inner dimension of the matrix product.
     pub(super) steps: usize,
 }
 
@@ -170,7 +170,7 @@ fn conv(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         });
     }
     let product = group.is_product() && input.dtype() == Dtype::F32;
-    // Sliding reads elements after the last window, for which only a copy has room.
+    // The sliding kernel reads past the last window, so it needs a copy of the input with spare room at the end.
     let layout = WindowLayout::new(call, &window, group.channels, !product)?;
     call.reserve_scratch(layout.copy_elements(), input.dtype())?;
     let count = input.dims()[0].saturating_mul(groups);
@@ -202,16 +202,16 @@ struct Convolution<'a> {
     call: &'a Call<'a>,
     groups: usize,
     group: Group,
-    /// Weights of one filter.
+    /// Number of weights per filter.
     steps: usize,
     layout: WindowLayout,
 }
 
-/// The number of a group, its elements, and its bias.
+/// The index of a group, its input channels in one image, and the biases of its filters.
 type Inputs<'i, T> = (usize, &'i [T], Option<&'i [T]>);
 
 impl Convolution<'_> {
-    /// The channels of each group, image by image, and its bias.
+    /// The inputs of each group, image by image.
     fn inputs<'i, T: Element>(
         &'i self,
         input: &'i [T],

@@ -1,4 +1,5 @@
-//! `CumSum`, `CumProd` and `LogCumSumExp`: sums and products of the elements so far, along an axis.
+//! `CumSum`, `CumProd` and `LogCumSumExp`: cumulative sums and products along an axis. A line is the sequence of
+//! elements along that axis, with all other indices fixed.
 
 use crate::call::Call;
 use crate::convert::Number;
@@ -41,7 +42,7 @@ const fn cumulative(name: &'static str, run: OperatorFn) -> Operator {
         .millifuel_per_write(1_500)
 }
 
-/// What is computed of the elements so far.
+/// The operation that is accumulated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Total {
     Sum,
@@ -91,7 +92,7 @@ fn accumulate<'a, T: Number>(
     }
 }
 
-/// The sums are kept as their logarithms, in 64 bits.
+/// `log(Σ e^x)` over each prefix of a line. The running sum is kept as its logarithm, in f64.
 fn log_cum_sum_exp(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let axis = call.int("axis").unwrap_or(0);
     let (input, lines) = take_lines(call, axis)?;

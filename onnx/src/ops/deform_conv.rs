@@ -1,4 +1,4 @@
-//! `DeformConv`: a convolution whose taps are displaced by offsets that the model computes.
+//! `DeformConv`: a convolution whose taps (kernel positions) are displaced by offsets that the model computes.
 //!
 //! A tap between elements is interpolated linearly along all axes; the mask is the first factor of the interpolation
 //! weights, the terms are added in row-major order, and elements outside of the input are 0. The results are
@@ -37,10 +37,10 @@ const OFFSET: usize = 2;
 const BIAS: usize = 3;
 const MASK: usize = 4;
 
-/// Prices of finding an element and its weight, and of reading it for a channel.
+/// Prices of computing a corner's index and weight, and of reading a corner for one channel.
 const FIND_MILLIFUEL: u64 = 15_000;
 const READ_MILLIFUEL: u64 = 1_500;
-/// Most interpolated elements that are kept for one product, unless a single window needs more.
+/// Maximum number of interpolated elements buffered for one matrix product, unless a single window needs more.
 const BLOCK: usize = 1 << 18;
 
 fn run(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
@@ -62,7 +62,7 @@ fn convolve<T: Real + MatrixElement>(call: &Call<'_>, elements: &[T]) -> Result<
             together.saturating_mul(sizes.steps + sizes.group.filters),
             T::DTYPE,
         )?;
-        // A corner takes two words.
+        // A corner takes two 64-bit words: its index and its weight.
         call.reserve_scratch(taps.corners(together).saturating_mul(2), Dtype::I64)?;
         taps.convolve(call, elements, weights.elements()?, &mut out, together);
     }
@@ -72,7 +72,8 @@ fn convolve<T: Real + MatrixElement>(call: &Call<'_>, elements: &[T]) -> Result<
     Ok(vec![Tensor::new(sizes.dims, out)?])
 }
 
-/// The index of an element in a channel, or [`OUTSIDE`], and its weight.
+/// One of the `2^axes` input elements around a displaced tap: its index in the channel, or [`OUTSIDE`], and its
+/// interpolation weight.
 type Corner<T> = (usize, T);
 const OUTSIDE: usize = usize::MAX;
 
@@ -214,7 +215,7 @@ impl<'a, T: Real + MatrixElement> Taps<'a, T> {
                 corners.extend((0..1_usize << axes.len()).map(|corner| {
                     let start = (0, mask);
                     (0..axes.len()).fold(start, |(at, weight), number| {
-                        // Bit by bit, `corner` says which side it lies on along each axis.
+                        // `corner` has one bit per axis: 0 selects the lower neighbour, 1 the upper one.
                         let side = corner >> (axes.len() - 1 - number) & 1;
                         match sides[number].indices[side] {
                             Some(index) if at != OUTSIDE => (
@@ -233,7 +234,7 @@ impl<'a, T: Real + MatrixElement> Taps<'a, T> {
 /// The most spatial axes that a tensor has.
 const AXES_MAX: usize = RANK_MAX - 2;
 
-/// The elements on both sides of a coordinate, if they exist, and their interpolation weights.
+/// The lower and upper neighbour of a coordinate on one axis (`None` if outside), and their interpolation weights.
 #[derive(Clone, Copy, Default)]
 struct Side<T> {
     indices: [Option<usize>; 2],

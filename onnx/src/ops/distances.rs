@@ -1,4 +1,4 @@
-//! `CDist`: distances between points, as skl2onnx writes them for neighbours and Gaussian processes.
+//! `CDist`: pairwise distances between points. skl2onnx emits it for nearest neighbours and Gaussian processes.
 
 use super::expansion::{Expansion, int};
 use crate::attributes::Attributes;

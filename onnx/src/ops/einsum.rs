@@ -21,12 +21,13 @@ pub(super) const OPERATORS: &[Operator] = &[operator("Einsum", |call| call.run_w
 const TERM_MILLIFUEL: u64 = 1_500_000;
 /// Price of reading a character of the equation.
 const CHARACTER_MILLIFUEL: u64 = 10_000;
-/// Most memory for a character of the equation (its copy, and a term or label in a growing list), and for the labels
-/// and the view of an input.
+/// Upper bounds on memory: per character of the equation (its copy, and a term or label in a growing list), and per
+/// input (its labels and its view).
 const CHARACTER_BYTES: usize = 64;
 const INPUT_BYTES: usize = 512;
 
-/// A named axis, or one that `...` stands for; the last of those has the largest number.
+/// An axis named by a letter, or one that `...` stands for. The latter are numbered so that the last is always
+/// `UNNAMED_END - 1`, which aligns them from the right across terms, as broadcasting requires.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Label {
     Unnamed(usize),
@@ -104,7 +105,7 @@ fn einsum(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let mut result = views
         .next()
         .ok_or_else(|| bad_model("the inputs are missing"))?;
-    // The last term that has each label; the output follows all inputs.
+    // The index of the last term that uses each label. The output counts as the final term.
     let mut last_terms = BTreeMap::new();
     for (at, term) in labels.iter().chain([&output]).enumerate() {
         last_terms.extend(term.iter().map(|label| (*label, at)));
@@ -165,7 +166,7 @@ fn views(call: &Call<'_>, labels: &[Vec<Label>]) -> Result<Vec<View<Label>>> {
         {
             let step = if *length == 1 { 0 } else { step };
             match axes.iter_mut().find(|axis| axis.label == *label) {
-                // The strides of an empty tensor may add up to anything.
+                // The sum can overflow only for an empty tensor, whose strides are never used.
                 Some(axis) => axis.step = axis.step.wrapping_add(step),
                 None => axes.push(Axis {
                     label: *label,

@@ -1,7 +1,7 @@
 //! Shared code of operators that map each element of one tensor.
 //!
-//! An operator's function is compiled into loops over f32 only. Other types call it for each element, so
-//! that all operators share the loops, and 16-bit floating-point numbers are computed as f32.
+//! An operator's function is inlined into a vectorised loop only for f32; f16 and bf16 are computed as f32. For other
+//! types, all operators share one loop, which makes an indirect call per element.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::{Dtype, Tensor};
 
 /// Price of a function call for an element, beyond that of a vectorised loop.
 const CALL_MILLIFUEL: u64 = 1_500;
-/// Elements that fit in the L1 cache while they are copied and changed.
+/// Elements per chunk: few enough to stay in the L1 cache between being copied and being modified.
 pub(super) const PIECE: usize = 4_096;
 
 /// Charges for the function calls of types other than f32.
@@ -32,7 +32,7 @@ pub(super) fn take_input(call: &mut Call<'_>) -> Result<(Vec<usize>, Data)> {
     Ok(input.into_parts())
 }
 
-/// Applies `f` to pieces of the elements, in place if nothing else needs them.
+/// Applies `f` in place if the buffer is not shared, and otherwise to a copy, chunk by chunk.
 fn change_pieces<T: Element>(
     dims: Vec<usize>,
     elements: Arc<Vec<T>>,
@@ -69,8 +69,8 @@ pub(super) fn map_elements<T: Element + Copy>(
     })
 }
 
-/// Applies a function with two parameters to each floating-point number of the first input. That for f32 is
-/// compiled into the loop, so it has to be marked `#[inline(always)]` unless it is short.
+/// Applies a function with two parameters to each floating-point number of the first input. `single`, the f32 version,
+/// is compiled into the loop, so it has to be marked `#[inline(always)]` unless it is short.
 pub(super) fn map_floats_with(
     call: &mut Call<'_>,
     parameters: [f32; 2],

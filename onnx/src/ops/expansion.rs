@@ -10,7 +10,7 @@ pub(super) struct Expansion {
 }
 
 impl Expansion {
-    /// Adds a node of the default domain. Names are separated by spaces; `_` is one that is left out.
+    /// Adds a node of the default domain. Names are separated by spaces; `_` marks an omitted input or output.
     pub(super) fn add(
         &mut self,
         operator: &str,
@@ -41,19 +41,19 @@ impl Expansion {
         }
     }
 
-    /// Adds a number of the type of another value.
+    /// Adds a scalar constant `name`, cast to the element type of the value `like`.
     pub(super) fn add_number(&mut self, value: f32, like: &str, name: &str) {
         let single = format!("{name}_f32");
         self.add("Constant", "", &single, &[float("value_float", value)]);
         self.add("CastLike", &format!("{single} {like}"), name, &[]);
     }
 
-    /// Adds a list of whole numbers.
+    /// Adds a constant `name` that is a list of i64.
     pub(super) fn add_ints(&mut self, values: &[i64], name: &str) {
         self.add("Constant", "", name, &[ints("value_ints", values)]);
     }
 
-    /// The function that a node calls instead, with names for its inputs and outputs by position.
+    /// Builds the function that replaces `node`. `inputs` and `outputs` name the node's inputs and outputs by position.
     pub(super) fn replacing(
         self,
         node: &proto::Node,

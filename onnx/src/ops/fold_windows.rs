@@ -1,5 +1,5 @@
-//! Reduces each window to one element, axis by axis: a window of `k × k` takes `2k` steps instead of `k²`, and
-//! vector lanes hold adjacent windows.
+//! Reduces each window to one element, axis by axis: a window of `k × k` takes `2k` operations instead of `k²`, and
+//! vector lanes hold adjacent windows. A tap is a position in the kernel; a plane is one channel of one image.
 
 use std::iter::StepBy;
 use std::ops::Range;
@@ -14,7 +14,7 @@ use crate::shape::volume;
 
 /// Price of combining two elements, or of reading one.
 const STEP_MILLIFUEL: u64 = 150;
-/// Price of starting to combine two rows.
+/// Fixed price per pair of rows that is combined, on top of the price per element.
 const JOIN_MILLIFUEL: u64 = 3_000;
 
 /// Reduces every window of the first input, `[batch, channel, spatial…]`.
@@ -31,7 +31,7 @@ pub(super) fn fold_windows<T: Number>(
     let input = call.input(0)?.dims();
     let planes = volume(&input[..2])?;
     let mut dims = [&[planes], &input[2..]].concat();
-    // Without planes, the axes may have lengths that multiply to anything.
+    // The product can overflow only if there are no planes, and then the output is empty.
     let length = window.output().into_iter().fold(1, usize::saturating_mul);
     let mut out = vec![start; planes * length];
     if out.is_empty() {
@@ -49,7 +49,7 @@ pub(super) fn fold_windows<T: Number>(
             false => volume(&dims[..=at])?.saturating_mul(axis.reads()),
         };
         call.charge(joins.saturating_add(axis.output), JOIN_MILLIFUEL)?;
-        // The indices of a window or tap take up to four words.
+        // An entry of `read_indices` or `taps` takes up to four 64-bit words.
         let indices = if at == last {
             axis.kernel.min(axis.reads())
         } else {

@@ -1,4 +1,5 @@
-//! Operators that onnxruntime's optimiser puts in place of several others. Each is replaced by those again.
+//! Fused operators that onnxruntime's optimiser emits. Each is expanded into simpler operators at load time. In the
+//! names of values, `_step` is a quantisation scale and `_zero` a zero point.
 
 use super::expansion::{Expansion, float, has_input, has_output, int, text};
 use crate::attributes::Attributes;
@@ -104,7 +105,7 @@ fn quick_gelu(node: &proto::Node, attributes: &Attributes) -> Result<proto::Func
     Ok(body.replacing(node, "x", "y"))
 }
 
-/// Normalises the sum of two tensors and perhaps a bias; the sum is an output, too.
+/// Normalises `x + skip + bias`, where the bias is optional. The sum is an output, too.
 fn skip_normalization(node: &proto::Node, attributes: &Attributes) -> Result<proto::Function> {
     if has_output(node, 1) || has_output(node, 2) {
         return Err(unsupported("an output of the mean or deviation"));
@@ -134,10 +135,10 @@ fn epsilon(attributes: &Attributes) -> proto::Attribute {
     float("epsilon", attributes.float("epsilon").unwrap_or(1e-12))
 }
 
-/// The normalised sum of the embeddings of words, positions and segments, and how many words each text has.
+/// The normalised sum of word, position and segment embeddings, and the number of unmasked tokens per sequence.
 fn embedding(node: &proto::Node, attributes: &Attributes) -> Result<proto::Function> {
     let quantised = node.op_type == "QEmbedLayerNormalization";
-    // Of quantised tables, only the vectors that are read are dequantised.
+    // With quantised tables, gather first, so that only the selected rows are dequantised.
     let read = |name: &str| match quantised {
         true => format!("{name}_bytes"),
         false => name.to_owned(),
@@ -180,7 +181,7 @@ fn embedding(node: &proto::Node, attributes: &Attributes) -> Result<proto::Funct
     if has_output(node, 1) {
         let mut mask = "mask";
         if !has_input(node, 7) {
-            // onnxruntime then counts no words.
+            // Without a mask, onnxruntime returns counts of 0.
             mask = "nothing";
             body.add("Sub", "words words", mask, &[]);
         }
@@ -200,7 +201,7 @@ fn embedding(node: &proto::Node, attributes: &Attributes) -> Result<proto::Funct
     Ok(body.replacing(node, &format!("{tables} {others}"), "y count sum"))
 }
 
-/// `alpha · A · B`, where the last two axes of a side may be exchanged.
+/// `alpha · A · B`, where `transA` and `transB` transpose the last two axes of an operand.
 fn product(node: &proto::Node, attributes: &Attributes) -> Result<proto::Function> {
     let set = |name: &str| attributes.int(name).is_some_and(|flag| flag != 0);
     if set("transBatchA") || set("transBatchB") {
@@ -222,7 +223,7 @@ fn product(node: &proto::Node, attributes: &Attributes) -> Result<proto::Functio
     Ok(body.replacing(node, "a b", "y"))
 }
 
-/// A `Conv` or `Gemm`, plus the last input of a `FusedConv`, with an activation behind it.
+/// `activation(Gemm(a, b, c))` or `activation(Conv(x, w, b) + z)`, where `z` is optional.
 fn activated(
     node: &proto::Node,
     attributes: &Attributes,
@@ -272,7 +273,7 @@ fn activated(
     Ok(body.replacing(node, inputs, "y"))
 }
 
-/// `MultiHeadAttention` behind a product that computes query, key and value together.
+/// One matrix product that projects the input to query, key and value, followed by `MultiHeadAttention`.
 fn attention(node: &proto::Node, attributes: &Attributes) -> Result<proto::Function> {
     let mut body = Expansion::default();
     let mut from = "product";
@@ -299,7 +300,7 @@ fn attention(node: &proto::Node, attributes: &Attributes) -> Result<proto::Funct
     }
     let mut inputs = "query key value _ mask scores".to_owned();
     if has_input(node, past) {
-        // Keys, then values, along the first axis.
+        // `past` is `[2, batch, heads, length, size]`: keys, then values.
         let halves = [int("axis", 0), int("num_outputs", 2)];
         body.add("Split", "past", "past_keys past_values", &halves);
         body.add_ints(&[0], "first");

@@ -1,5 +1,5 @@
-//! Attention as onnxruntime's optimiser and model builder write it: `MultiHeadAttention`, and `GroupQueryAttention`
-//! for decoders, which rotates queries and keys, and appends keys and values to those of earlier runs.
+//! The attention operators that onnxruntime's optimiser and model builder emit: `MultiHeadAttention`, and
+//! `GroupQueryAttention` for decoders, which can apply rotary position embeddings and appends to a KV cache.
 
 use std::ops::Range;
 
@@ -48,16 +48,16 @@ pub(super) const OPERATORS: &[Operator] = &[
 
 /// Price of adding the bias to an element.
 const BIAS_MILLIFUEL: u64 = 300;
-/// Prices of a number of a mask, and of a batch's length.
+/// Prices per element of `key_padding_mask` and per element of `seqlens_k`.
 const MASK_MILLIFUEL: u64 = 1_000;
 const LENGTH_MILLIFUEL: u64 = 3_000;
 
-/// An attribute that counts heads and must be there.
+/// Reads a required attribute that gives a number of heads.
 pub(super) fn heads_of(call: &Call<'_>, name: &str) -> Result<usize> {
     count(call, name)?.ok_or_else(|| bad_model(format!("{name} is missing")))
 }
 
-/// The factor of the scores; 0 stands for the default.
+/// The `scale` attribute; `None` if it is absent or 0, both of which select the default.
 pub(super) fn scale(call: &Call<'_>) -> Option<f32> {
     call.float("scale").filter(|scale| *scale != 0.0)
 }
@@ -92,7 +92,7 @@ fn multi_head(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     Ok(vec![output, present_key, present_value])
 }
 
-/// Adds the joined biases of query, key and value to these.
+/// Splits the `bias` input into three consecutive parts and adds them to query, key and value.
 fn add_biases(call: &mut Call<'_>) -> Result<()> {
     let Some(biases) = call.optional(3).cloned() else {
         return Ok(());
@@ -122,13 +122,13 @@ fn add_biases(call: &mut Call<'_>) -> Result<()> {
     Ok(())
 }
 
-/// The `key_padding_mask` as numbers to add. It has a number for each key, 0 for those to leave out, or how many keys
-/// a batch has.
+/// Converts `key_padding_mask` to an additive mask `[batch, 1, 1, keys]`. The input is either `[batch, keys]`, positive
+/// for valid keys, or `[batch]`, the number of valid keys in each sequence.
 fn padding(call: &Call<'_>, keys: usize) -> Result<Tensor> {
     let (given, dims) = (call.input(4)?.len(), call.input(4)?.dims());
     let batch = dims.first().copied().unwrap_or(0);
     let elements = batch.saturating_mul(keys);
-    // Without queries, there are no scores that would pay for it.
+    // Charged separately: with no queries there are no scores whose price would cover this work.
     call.charge(elements.max(given), MASK_MILLIFUEL)?;
     call.reserve_scratch(elements, Dtype::F32)?;
     let given = call.ints(4)?;
@@ -192,7 +192,7 @@ fn group_query(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         appended(call, call.optional(past), &new, |batch| used[batch], length)
     });
     let (present_key, present_value) = (present_key?, present_value?);
-    // How many keys up to its own a query can see.
+    // The sliding window: how many of the latest keys a query can see, including the one at its own position.
     let window = call.int("local_window_size").filter(|size| *size > 0);
     let window = window.map_or(Ok(usize::MAX), to_usize)?;
     let attention = Attention {
@@ -204,7 +204,7 @@ fn group_query(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         masks: call.optional(10).cloned().into_iter().collect(),
         masked: length,
         visible: &|batch, query| {
-            // `appended` does not check the lengths of keys without elements.
+            // Clamp to `length`, because `appended` does not validate `used` if the cache has no elements.
             let end = length.min(used[batch] + query + 1);
             end.saturating_sub(window)..end
         },
@@ -215,7 +215,7 @@ fn group_query(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     Ok(vec![output, present_key, present_value])
 }
 
-/// Some of the heads that an input joins, as `[batch, heads, length, size]`.
+/// Copies a range of heads from an input `[batch, length, all · size]` to `[batch, heads, length, size]`.
 fn part(call: &Call<'_>, input: usize, all: usize, heads: Range<usize>) -> Result<Tensor> {
     let input = call.input(input)?;
     if input.rank() != 3 {
@@ -230,7 +230,8 @@ fn part(call: &Call<'_>, input: usize, all: usize, heads: Range<usize>) -> Resul
     copy_strided(call, input, &dims, heads.start * size, &steps)
 }
 
-/// How many keys of earlier runs each batch has, for a query and its keys and values, as [`part`] returns them.
+/// The number of cached keys of each sequence: `seqlens_k + 1` minus the number of new tokens. `new` holds the query,
+/// key and value as [`part`] returns them.
 fn lengths(call: &Call<'_>, new: [&Tensor; 3]) -> Result<Vec<usize>> {
     call.charge(call.input(5)?.len(), LENGTH_MILLIFUEL)?;
     let (last, total) = (call.ints(5)?, call.scalar::<i32>(6)?);
@@ -240,7 +241,7 @@ fn lengths(call: &Call<'_>, new: [&Tensor; 3]) -> Result<Vec<usize>> {
         ));
     }
     let added = to_i64(new[0].dims()[2])?;
-    // The first run may end with padding, which counts as keys there.
+    // If all tokens are new (the prompt), the cache is empty. `seqlens_k` may then be smaller because of padding.
     let before = |last: &i64| match added == i64::from(total) {
         true => Ok(0),
         false => to_usize(last.saturating_add(1).saturating_sub(added)),
@@ -255,7 +256,7 @@ mod tests {
     use crate::error::{ErrorKind, Result};
     use crate::testing::{node, tensor};
 
-    /// Runs a query and a key of these batches, each of one position, after `last` others.
+    /// Runs one token with the batch sizes `[query, key]`, a head size of `size`, and `last` as `seqlens_k`.
     fn grouped(batches: [usize; 2], size: usize, last: i32) -> Result<Vec<Tensor>> {
         let new = |batch: usize| Some(tensor(&[batch, 1, size], vec![1.0_f32; batch * size]));
         let [query, key] = batches.map(new);

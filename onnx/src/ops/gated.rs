@@ -1,4 +1,4 @@
-//! `SwiGLU` and `GeGLU`: the activation of a tensor times another one.
+//! `SwiGLU` and `GeGLU`: `activation(gate) · linear`, elementwise.
 
 use super::activation::{run_gelu, run_swish};
 use super::arithmetic::multiply;
@@ -21,7 +21,8 @@ pub(super) const OPERATORS: &[Operator] = &[
         .millifuel_per_write(800),
 ];
 
-/// Multiplies the activation of the first input by the second one. The price of an element is charged for each step.
+/// Multiplies the activation of the first input by the second input. The operator's price per element is charged twice:
+/// for the activation and for the product.
 fn gated(call: &mut Call<'_>, activation: OperatorFn) -> Result<Vec<Tensor>> {
     call.run_widened(|call| {
         let [gate, linear] = [call.input(0)?.dims(), call.input(1)?.dims()];

@@ -20,7 +20,7 @@ pub(super) const OPERATORS: &[Operator] = &[
         .since(11)
         .types(RANGE)
         .inputs(3, 3)
-        // Floating-point numbers are computed in 64 bits, whatever this says.
+        // Ignored: floating-point ranges are always computed in f64.
         .attributes(&[attribute("stash_type", Kind::Int).since(27)])
         .millifuel_per_write(1_000),
     operator("OneHot", one_hot)

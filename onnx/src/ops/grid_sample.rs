@@ -21,14 +21,14 @@ pub(super) const OPERATORS: &[Operator] = &[operator("GridSample", grid_sample)
         attribute("padding_mode", Kind::String),
     ])];
 
-/// Prices of finding one of the elements that a sample is interpolated from, and of adding it.
+/// Prices of locating a tap (an input element that a sample is interpolated from), and of adding it for one channel.
 const FIND_MILLIFUEL: u64 = 10_000;
 const TAP_MILLIFUEL: u64 = 1_500;
 
 /// The standard's coefficient of the cubic filter.
 const CUBIC_COEFFICIENT: f64 = -0.75;
 
-/// The values outside of the image.
+/// The `padding_mode`: how positions outside of the image are sampled.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Padding {
     Zeros,
@@ -43,7 +43,7 @@ struct Sampler<'a> {
     channels: usize,
     /// The number of samples of each image.
     samples: usize,
-    /// For each sample its coordinate on every axis, the last one first, from -1 to 1.
+    /// `[batch, samples, axes]`: coordinates, the last spatial axis first. The image spans -1 to 1.
     grid: Vec<f32>,
     /// Whether -1 and 1 are the centres of the outer pixels rather than their edges.
     aligned: bool,
@@ -167,7 +167,7 @@ impl Sampler<'_> {
 
     fn nearest<T: Element>(&self, elements: &[T]) -> Result<Vec<T>> {
         let plane = volume(self.lengths)?;
-        // Two words: an index, and whether there is one.
+        // An `Option<usize>` per sample takes two 64-bit words.
         self.call
             .reserve_scratch(self.samples.saturating_mul(2), Dtype::I64)?;
         self.call.charge(self.grid.len(), FIND_MILLIFUEL)?;
@@ -195,8 +195,8 @@ impl Sampler<'_> {
         Ok(out)
     }
 
-    /// Collects the elements that a sample is interpolated from, with their weights. `at` and `weight` are the
-    /// index and weight along the preceding axes.
+    /// Collects the taps of a sample as `(index, weight)`, recursing over the axes. `at` and `weight` are the index and
+    /// weight accumulated over the preceding axes.
     fn add_taps<T: Number>(
         &self,
         (filter, lengths, sample): (Filter, &[usize], &[f32]),

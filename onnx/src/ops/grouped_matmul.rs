@@ -16,11 +16,13 @@ pub(super) const OPERATORS: &[Operator] =
         .inputs(3, 4)
         .attributes(&[attribute("transB", Kind::Int)])];
 
-/// Price of a choice, and of an element that is copied for it.
+/// Prices per choice (one row paired with one matrix), and per element that is copied for a choice.
 const CHOICE_MILLIFUEL: u64 = 100_000;
 const COPY_MILLIFUEL: u64 = 500;
 
-/// The inputs are rows, matrices, the matrices that each row chooses, and a bias for each matrix.
+/// The inputs are `[rows, steps]`, matrices `[count, steps, columns]` (transposed if `transB`), the indices of the
+/// matrices that each row chooses `[rows, each]`, and an optional bias `[count, columns]`. The output is
+/// `[rows, each, columns]`.
 fn grouped(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let (input, matrices, choices) = (call.input(0)?, call.input(1)?, call.input(2)?);
     let dims = (input.dims(), matrices.dims(), choices.dims());

@@ -1,4 +1,4 @@
-//! The heads of queries, keys and values, and the keys and values that a decoder keeps from one run to the next.
+//! Splits queries, keys and values into attention heads, and appends to a decoder's KV cache.
 
 use super::contraction::{Axis, View};
 use crate::call::{Call, to_usize};
@@ -7,13 +7,13 @@ use crate::shape::strides;
 use crate::tensor::by_type;
 use crate::{Data, Tensor};
 
-/// Larger numbers of heads are mistakes; sums of smaller ones cannot overflow.
+/// Limit on head counts and head sizes: far above any real model, and low enough that their sums cannot overflow.
 const COUNT_MAX: usize = 1 << 20;
 
-/// Price of copying the keys or values of a head, besides their elements.
+/// Fixed price per head that is copied to the KV cache, on top of the price per element.
 const HEAD_MILLIFUEL: u64 = 10_000;
 
-/// A tensor of `[batch, heads, length, size]`, or of `[batch, length, heads · size]`, where heads are joined.
+/// A tensor of `[batch, heads, length, size]`, or one with joined heads, `[batch, length, heads · size]`.
 pub(super) struct Heads {
     tensor: Tensor,
     /// Lengths and strides as `[batch, heads, length, size]`.
@@ -22,7 +22,7 @@ pub(super) struct Heads {
 }
 
 impl Heads {
-    /// The number of heads is needed only where these are joined.
+    /// `heads` is required for a tensor of rank 3 and ignored for one of rank 4.
     pub(super) fn new(tensor: &Tensor, heads: Option<usize>) -> Result<Self> {
         let steps = strides(tensor.dims());
         let (dims, steps) = match (tensor.dims(), &steps[..], heads) {
@@ -50,8 +50,8 @@ impl Heads {
         })
     }
 
-    /// The axes `b`, `h`, and the given ones for length and size. With `together`, as many adjacent heads have an
-    /// axis `g` of their own behind `h`.
+    /// A view with the axes `b` (batch), `h` (head), and the given labels for length and size. With `together`, the
+    /// heads are split into groups of that many: `h` is then the group, and a following axis `g` the head within it.
     pub(super) fn view(&self, together: Option<usize>, [length, size]: [char; 2]) -> View<char> {
         let ([batch, heads, rows, columns], steps) = (self.dims, self.steps);
         let each = together.unwrap_or(1);
@@ -83,7 +83,8 @@ pub(super) fn count(call: &Call<'_>, name: &str) -> Result<Option<usize>> {
     Ok(count)
 }
 
-/// Writes new keys or values behind those that `past` has: `used` of each batch. What is left of `length` is 0.
+/// Builds a KV cache `[batch, heads, length, size]`. Batch entry `b` has the first `used(b)` positions of `past`, then
+/// those of `new`, then zeros.
 pub(super) fn appended(
     call: &Call<'_>,
     past: Option<&Tensor>,

@@ -68,7 +68,7 @@ pub(super) fn offsets_along_axis(
              len,
          }| {
             for (position, offset) in next.by_ref().take(len).enumerate() {
-                // So far it is the index along `axis`.
+                // Before this assignment, `offset` holds the index along `axis`.
                 *offset = *offset * stride + at + position * step;
             }
         },

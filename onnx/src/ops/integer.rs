@@ -1,5 +1,6 @@
-//! Matrix products and convolutions of quantised numbers. Sums are i32, which wrap around, and are returned as they are
-//! or requantised.
+//! Matrix products and convolutions of quantised numbers. Sums are wrapping i32, and are returned as they are or
+//! requantised. A product multiplies `[rows, steps]` by `[steps, columns]`: `steps` is the inner dimension. `zeros` are
+//! zero points.
 
 mod convolution;
 mod requantize;
@@ -96,7 +97,7 @@ const SCALED: Operands = Operands {
     right_zero_point: 5,
 };
 
-/// The other inputs of `QLinearMatMul` and of `QGemm`.
+/// Positions of the remaining inputs of `QLinearMatMul` and, below, of `QGemm`.
 const MATMUL_SCALES: ScaleInputs = ScaleInputs {
     rows: 1,
     columns: 4,
@@ -114,7 +115,7 @@ const GEMM_SCALES: ScaleInputs = ScaleInputs {
 /// Price of subtracting a zero point and packing the result.
 pub(super) const PACK_MILLIFUEL: u64 = 1_000;
 
-/// Packed right sides of products.
+/// The packed right operand of a product: one matrix or a batch of them.
 struct Right {
     dims: Vec<usize>,
     rows: Vec<ByteRow>,
@@ -168,7 +169,7 @@ impl Right {
         })
     }
 
-    /// One of the matrices, which have this number of rows.
+    /// The matrix with index `at` in the batch. `steps` is its number of rows before packing.
     fn matrix(&self, at: usize, steps: usize) -> BytePanels<'_> {
         let rows = &self.rows[at * self.rows_per_matrix..][..self.rows_per_matrix];
         BytePanels::new(rows, steps)
@@ -181,7 +182,7 @@ pub(super) fn stored_zeros<B: Byte>(_: &[B], zeros: &[i16]) -> Vec<i32> {
     zeros.iter().map(stored).collect()
 }
 
-/// The number of columns of a right side.
+/// The number of columns of a right operand; 1 for a vector.
 fn columns(dims: &[usize], transposed: bool) -> usize {
     match dims {
         [columns, _] if transposed => *columns,
@@ -190,12 +191,12 @@ fn columns(dims: &[usize], transposed: bool) -> usize {
     }
 }
 
-/// Whether the right side is transposed.
+/// Whether the right operand is transposed.
 fn is_transposed(attributes: &Attributes) -> bool {
     attributes.int("transB").is_some_and(|flag| flag != 0)
 }
 
-/// Packs the right side if it and its zero points are constants.
+/// Packs the right operand at load time if it and its zero points are constants.
 fn pack_right(
     node: &Node,
     constants: &mut [Option<Tensor>],
@@ -304,7 +305,7 @@ fn multiply<T: Number, F: ConvertSums<T>>(
     }
     batch.join(elements);
     let rows = batch.left.rows;
-    // A single column takes a whole panel, unlike in products of f32.
+    // Charge at least two columns: unlike f32, integers have no cheaper matrix-vector kernel.
     let sizes = [rows, steps, columns.max(2)];
     charge_products(call, Dtype::F32, volume(&batch.outer)?, sizes)?;
     let packed = ByteStrips::elements(rows, steps).saturating_add(rows);
@@ -331,7 +332,7 @@ fn multiply<T: Number, F: ConvertSums<T>>(
     Ok(vec![Tensor::new(batch.dims, out)?])
 }
 
-/// For every product of a batch: the first row of the left side, and the index of the right side's matrix.
+/// For every product of a batch: the first row of the left operand, and the index of the right operand's matrix.
 fn matrices(batch: &Batch<'_>) -> impl Iterator<Item = [usize; 2]> {
     let steps = [
         batch.left.steps(&batch.outer),
@@ -349,7 +350,7 @@ fn matrices(batch: &Batch<'_>) -> impl Iterator<Item = [usize; 2]> {
     })
 }
 
-/// Packs rows of the left side.
+/// Packs `rows` rows of the left operand, starting at row `first`, minus their zero points.
 fn strips(
     left: &Tensor,
     first: usize,
@@ -362,7 +363,7 @@ fn strips(
     })))
 }
 
-/// Counts and charges for packing an operand that is not constant.
+/// A callback that reserves memory and charges fuel for packing an operand that is not constant.
 fn packing(call: &Call<'_>) -> impl FnMut(usize, Dtype) -> Result<()> {
     move |elements, dtype| {
         call.reserve_scratch(elements, dtype)?;
@@ -370,13 +371,13 @@ fn packing(call: &Call<'_>) -> impl FnMut(usize, Dtype) -> Result<()> {
     }
 }
 
-/// Packs a right side that is not constant.
+/// Packs the right operand at run time, if it was not packed at load time.
 fn own_right(call: &Call<'_>, operands: Operands) -> Result<Right> {
     let right = call.input(operands.right)?;
     let transposed = is_transposed(&call.node.attributes);
     let columns = columns(right.dims(), transposed);
     let zeros = zeros(call, operands.right_zero_point, columns, right.dtype())?;
-    // The zero points as they are stored.
+    // Memory for the result of `stored_zeros`.
     call.reserve_scratch(zeros.len(), Dtype::I32)?;
     Right::new(right, &zeros, transposed, &mut packing(call))
 }

@@ -6,7 +6,7 @@ use crate::error::Result;
 use crate::tensor::by_type;
 use crate::{Data, Dtype, Tensor};
 
-/// The weight of an element by its distance.
+/// An interpolation kernel: gives the weight of an element from its distance to the sampled position.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Filter {
     Linear,
@@ -15,7 +15,7 @@ pub(super) enum Filter {
 }
 
 impl Filter {
-    /// The distance from which on the weight is 0.
+    /// The radius of the kernel: the weight is 0 at this distance and beyond.
     pub(super) fn reach(self) -> u8 {
         match self {
             Self::Linear => 1,
@@ -40,8 +40,8 @@ pub(super) trait Interpolation {
     fn apply<T: Number>(&self, elements: &[T]) -> Result<Vec<T>>;
 }
 
-/// Interpolates elements of any numeric type. 16-bit numbers are computed in f32, integers in f64 and rounded to
-/// the nearest, ties to even.
+/// Interpolates elements of any numeric type. f16 and bf16 are computed in f32. Integers are computed in f64 and
+/// rounded to nearest, ties to even.
 pub(super) fn interpolated(
     call: &Call<'_>,
     input: &Tensor,

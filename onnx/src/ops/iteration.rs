@@ -128,8 +128,8 @@ pub(super) fn stack(
     })
 }
 
-/// Interleaves the tensors: each consists of `outer` pieces, and the first pieces of all come first. The first argument
-/// only sets the type.
+/// Splits each tensor into `outer` equal chunks and concatenates chunk 0 of all tensors, then chunk 1, and so on. The
+/// first argument only sets the type.
 fn interleave<T: Element>(
     _: &[T],
     dims: &[usize],

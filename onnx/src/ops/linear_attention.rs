@@ -1,4 +1,5 @@
-//! `LinearAttention`: instead of all keys and values, each head keeps a matrix, which every token changes.
+//! `LinearAttention`: instead of a KV cache, each head keeps a state matrix `S`, `[key size, value size]`, which every
+//! token updates. The output for a token is `scale · Sᵀ · query`.
 
 use super::causal_conv::add_scaled;
 use super::fused_attention::{heads_of, scale};
@@ -15,7 +16,7 @@ use crate::{Dtype, Tensor};
 
 pub(super) const OPERATORS: &[Operator] = &[
     ATTENTION.since(27),
-    // onnxruntime had it first.
+    // The earlier `com.microsoft` version of the same operator.
     ATTENTION.microsoft(),
 ];
 
@@ -24,7 +25,7 @@ const ATTENTION: Operator = operator("LinearAttention", attention)
     .inputs(3, 6)
     .outputs(3)
     .attributes(&[
-        // How many tokens to compute together, which does not change the result.
+        // Ignored: a hint on how many tokens to compute together, which does not change the result.
         attribute("chunk_size", Kind::Int),
         attribute("kv_num_heads", Kind::Int),
         attribute("q_num_heads", Kind::Int),
@@ -33,12 +34,12 @@ const ATTENTION: Operator = operator("LinearAttention", attention)
         attribute("v_num_heads", Kind::Int).since(29),
     ]);
 
-/// Prices of a token for a head; and of a row of its matrix and an element, each time that they are used.
+/// Prices per token and head; and per row and per element of the state matrix, for each pass over it.
 const TOKEN_MILLIFUEL: u64 = 40_000;
 const ROW_MILLIFUEL: u64 = 8_000;
 const ELEMENT_MILLIFUEL: u64 = 200;
 
-/// Computes in 32 bits. The matrices have the type of those that are given, else that of the query.
+/// Computes in f32. The state outputs have the type of `past_state`, or that of the query if it is absent.
 fn attention(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let given = call.optional(3).map(Tensor::dtype);
     let dtype = given.unwrap_or(call.input(0)?.dtype());
@@ -76,7 +77,8 @@ impl<'a> Rows<'a> {
         })
     }
 
-    /// The elements for a token and one of `all` heads, which share those of this input evenly.
+    /// The vector for a token and for head `head` out of `all`. If this input has fewer than `all` heads, each of them
+    /// is shared by equally many adjacent heads.
     fn of(&self, [batch, token, head]: [usize; 3], all: usize) -> &'a [f32] {
         let own = head * self.heads / all;
         let row = (batch * self.length + token) * self.heads + own;
@@ -84,14 +86,14 @@ impl<'a> Rows<'a> {
     }
 }
 
-/// What all tokens give.
+/// The inputs that have a value for each token.
 struct Tokens<'a> {
     query: Rows<'a>,
     key: Rows<'a>,
     value: Rows<'a>,
-    /// The logarithm of a factor for a matrix, or for each of its rows.
+    /// The logarithm of the decay factor: one for the whole state matrix, or one for each of its rows.
     decay: Option<Rows<'a>>,
-    /// The part of the difference between a value and what the matrix has for its key that is added.
+    /// The update rate β of the delta rule: `S += key ⊗ β · (value - Sᵀ · key)`. Without it, `S += key ⊗ value`.
     rate: Option<Rows<'a>>,
 }
 
@@ -107,7 +109,7 @@ impl<'a> Tokens<'a> {
             "gated_delta" => (true, true),
             rule => return Err(unsupported(format!("the update_rule {rule:?}"))),
         };
-        // One rate can be for all heads.
+        // A single rate may be shared by all heads.
         let rates = call.optional(5).and_then(|rate| rate.dims().last());
         let rates = if rates == Some(&1) { 1 } else { values };
         let tokens = Self {
@@ -129,7 +131,8 @@ impl<'a> Tokens<'a> {
         fits.then_some(tokens).ok_or_else(misfit)
     }
 
-    /// Changes the matrix of a head by a token. `change` has the length of a value.
+    /// Decays and updates a head's state matrix. `token` is `[batch, token, head]`; `change` is scratch space with the
+    /// length of a value.
     #[inline(always)]
     fn apply(&self, token: [usize; 3], matrix: &mut [f32], change: &mut [f32]) {
         let (heads, columns) = (self.value.heads, change.len());
@@ -156,7 +159,7 @@ impl<'a> Tokens<'a> {
     }
 }
 
-/// Adds the rows of a matrix, each times its factor.
+/// `sums += matrixᵀ · factors`, accumulated row by row.
 #[inline(always)]
 fn add_rows(sums: &mut [f32], matrix: &[f32], factors: &[f32]) {
     for (row, factor) in matrix.chunks_exact(sums.len()).zip(factors) {
@@ -164,7 +167,7 @@ fn add_rows(sums: &mut [f32], matrix: &[f32], factors: &[f32]) {
     }
 }
 
-/// Returns the output and the matrices behind the last token, and perhaps those behind each.
+/// Returns the output, the state after the last token and, if the third output is used, the state after each token.
 fn attend(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let tokens = Tokens::new(call)?;
     let (batch, length) = (call.input(0)?.dims()[0], tokens.query.length);

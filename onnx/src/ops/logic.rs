@@ -42,7 +42,7 @@ const fn binary(name: &'static str, types: Types, run: OperatorFn) -> Operator {
     operator(name, run).types(types).inputs(2, 2)
 }
 
-/// Combines a pair by a function of two elements of its type.
+/// Applies a binary function elementwise to a `Pair`, dispatching on its element type.
 macro_rules! combined {
     ($pair:expr, $f:expr) => {
         by_type!($pair.left.data(), [Bool I8 I16 I32 I64 U8 U16 U32 U64], left => $pair.map_each(left, $f))
@@ -87,7 +87,7 @@ fn shift(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     }
 }
 
-/// How far to shift; a negative number counts as beyond every width.
+/// The shift amount. A negative one becomes `u32::MAX`, which shifts out all bits.
 fn distance<T: Number>(by: T) -> u32 {
     u32::try_from(by.to_i64()).unwrap_or(u32::MAX)
 }
@@ -98,7 +98,7 @@ fn shifted_left<T: Number>(x: T, by: T) -> T {
     T::from_u64(bits.checked_shl(distance(by)).unwrap_or(0))
 }
 
-/// Fills the places that become free with the sign.
+/// An arithmetic shift for signed types and a logical shift for unsigned ones.
 fn shifted_right<T: Number>(x: T, by: T) -> T {
     if T::DTYPE == Dtype::U64 {
         let bits = x.to_i64().cast_unsigned();
@@ -180,7 +180,7 @@ mod tests {
         );
         let refused = shift("UP").run(vec![Some(bits), Some(by)]);
         assert_eq!(refused.unwrap_err().kind, ErrorKind::BadModel);
-        // Of signed integers, the sign remains.
+        // A right shift of a signed integer keeps the sign.
         let signed = [tensor(&[4], [-127_i8; 4]), tensor(&[4], [1_i8, 8, 60, -1])];
         let shifted = shift("LEFT").output(&signed);
         assert_eq!(shifted, tensor(&[4], [2_i8, 0, 0, 0]));

@@ -7,7 +7,7 @@ use crate::error::{Result, unsupported_type};
 use crate::tensor::by_type;
 use crate::{Data, Dtype, Tensor};
 
-/// A map from elements to their index in a list. Of equal elements the last one counts; all NaNs are equal.
+/// A map from elements to their index in a list. Duplicates map to the last index; all NaNs are equal.
 pub(super) struct Lookup {
     dtype: Dtype,
     numbers: HashMap<i64, usize>,
@@ -52,7 +52,7 @@ impl Lookup {
     }
 }
 
-/// The hash key: an integer itself, or the bits of a floating-point number with one zero and one NaN.
+/// The hash key: an integer itself, or the bits of a float as f64, with -0 mapped to 0 and all NaNs to the same NaN.
 fn key<T: Number>(element: T) -> i64 {
     if !T::IS_FLOAT {
         return element.to_i64();

@@ -31,10 +31,10 @@ pub(super) const OPERATORS: &[Operator] = &[
         .pack(pack_right),
 ];
 
-/// Fewest columns of a right side that is packed. Narrower ones would be mostly padding.
+/// Minimum number of columns for packing the right operand. Narrower matrices would be mostly padding.
 const PACKED_COLUMNS: usize = 8;
 
-/// Packs a constant right side that is one matrix of f32.
+/// Packs the right operand into the kernel's layout at load time, if it is a constant f32 matrix.
 fn pack_right(node: &Node, constants: &mut [Option<Tensor>], claim: Claim<'_>) -> Prepared {
     let right = constants.get_mut(1)?;
     let transposed = node.attributes.int("transB").is_some_and(|flag| flag != 0);
@@ -51,7 +51,7 @@ fn pack_right(node: &Node, constants: &mut [Option<Tensor>], claim: Claim<'_>) -
     Some(Box::new(panels))
 }
 
-/// One side of a batch of products: the batch axes, and the size of each matrix.
+/// One operand of a batched product, with the shape `[outer.., rows, columns]`.
 pub(super) struct Side<'a> {
     pub(super) outer: &'a [usize],
     pub(super) rows: usize,
@@ -79,7 +79,7 @@ impl<'a> Side<'a> {
         Matrix::new(elements, self.rows, self.columns)
     }
 
-    /// Strides of this side along the axes of the whole batch.
+    /// Strides of this operand, in elements, along the broadcast batch axes.
     pub(super) fn steps(&self, batch: &[usize]) -> Vec<usize> {
         let steps = broadcast_strides(self.outer, batch).into_iter();
         let matrix = self.rows.saturating_mul(self.columns);
@@ -118,7 +118,7 @@ impl<'a> Batch<'a> {
         })
     }
 
-    /// Merges products with a common right side into one. The output has `elements` elements.
+    /// Merges products that share their right operand into one. `elements` is the size of the output.
     pub(super) fn join(&mut self, elements: usize) {
         if elements > 0 && self.right.outer.iter().all(|len| *len == 1) {
             self.left.rows = elements / self.right.columns;
@@ -178,7 +178,7 @@ fn multiply_batch<T: MatrixElement>(
     out: &mut [T],
     threads: usize,
 ) {
-    // Any number of empty matrices fits into an empty batch.
+    // An empty output may have huge batch axes, so do not iterate over them.
     if out.is_empty() {
         return;
     }
@@ -196,7 +196,7 @@ fn multiply_batch<T: MatrixElement>(
 
 /// `alpha · A · B + beta · C`, each operation rounded. If `beta` is 0, C is not read.
 ///
-/// From operator set 29 on, A may have any number of axes but 0. If it is transposed, the last two are exchanged.
+/// From operator set 29 on, A may have any rank of at least 1. `transA` swaps its last two axes.
 fn gemm(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let left = call.input(0)?;
     let left_transposed = call.flag("transA", false) && left.rank() > 1;
@@ -205,7 +205,7 @@ fn gemm(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let inner_at = left.rank().checked_sub(if left_transposed { 2 } else { 1 });
     let inner_at = inner_at.ok_or_else(|| trap("the left side has no axes"))?;
     let lines = Lines::along(left.dims(), inner_at);
-    // Unless each matrix is transposed, the rows of all are those of one.
+    // Without `transA`, the leading axes of A are flattened into the rows of a single matrix.
     let (count, rows) = match left_transposed {
         true => (lines.outer, lines.inner),
         false => (1, lines.outer),
@@ -224,7 +224,7 @@ fn gemm(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     dims.remove(inner_at);
     dims.push(columns);
     let elements = call.reserve_output(&dims, left.dtype())?;
-    // Any number of empty matrices fits into an empty tensor.
+    // An empty output may have a huge `count`, but needs no products.
     let count = count.min(elements);
     reserve_products(call, left.dtype(), count, [rows, inner, columns])?;
     let threads = call.budget().threads();
@@ -248,7 +248,7 @@ fn gemm(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     })
 }
 
-/// `count` matrices of this size, whose rows or, if `transposed`, columns follow each other.
+/// Views `count` consecutive matrices, stored in row-major order or, if `transposed`, in column-major order.
 fn matrices<T: Copy>(
     elements: &[T],
     count: usize,

@@ -62,7 +62,7 @@ pub(super) const OPERATORS: &[Operator] = &[
         .inputs(9, 9),
 ];
 
-/// A row for an operator whose inputs are a tensor, its scale and zero point, and those of the output.
+/// An operator table entry whose inputs are a tensor, its scale and zero point, and those of the output.
 const fn quantized(name: &'static str, run: OperatorFn) -> Operator {
     operator(name, run)
         .microsoft()

@@ -1,5 +1,5 @@
-//! The operators, one file for each family, which begins with its rows of the operator table. Files without rows hold
-//! what these need. Loading a model fails if it uses an operator that is in no table.
+//! The operators, one file for each family. Each begins with its rows of the operator table (`OPERATORS`); the other
+//! files are helpers. Loading a model fails if it uses an operator that is in no table.
 
 mod activation;
 mod affine_grid;

@@ -1,4 +1,4 @@
-//! `MurmurHash3`, to which scikit-learn's `FeatureHasher` is exported: 32 bits of each text or number.
+//! `MurmurHash3`: a 32-bit hash of each string or number. Exports of scikit-learn's `FeatureHasher` use it.
 
 use super::tokens::BYTE_MILLIFUEL;
 use crate::call::Call;

@@ -133,7 +133,7 @@ fn columns_of(attributes: &Attributes) -> Result<(Vec<(usize, f32)>, bool)> {
     Ok((pairs.collect::<Result<_>>()?, once))
 }
 
-/// For each row of items the number or weight of each known n-gram: [row, column].
+/// Returns the weighted count of each known n-gram in each input row, with the shape `[rows, width]`.
 fn count(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let known = call.prepared::<Vocabulary>()?;
     let input = call.input(0)?;
@@ -179,7 +179,7 @@ fn count(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 }
 
 impl Vocabulary {
-    /// The most items of a known n-gram.
+    /// The length of the longest known n-gram.
     fn longest(&self) -> usize {
         self.lengths.last().copied().unwrap_or(0)
     }

@@ -25,7 +25,7 @@ const MAX_OUTPUT_BOXES_PER_CLASS: usize = 2;
 const IOU_THRESHOLD: usize = 3;
 const SCORE_THRESHOLD: usize = 4;
 
-/// Price of taking the best candidate, times the binary logarithm of their number.
+/// Price of popping the best candidate from the heap, per level of the heap.
 const POP_MILLIFUEL: u64 = 3_000;
 /// Price of comparing two boxes.
 const COMPARE_MILLIFUEL: u64 = 1_000;
@@ -34,10 +34,10 @@ const CLASS_MILLIFUEL: u64 = 100_000;
 /// 32-bit words that `NmsSettings::select` keeps for each box: edges and area twice, score, and index twice.
 const BOX_WORDS: usize = 13;
 
-/// Selects boxes by descending score, of equal ones the first, and skips those that overlap a selected box of
-/// the same class too much.
+/// Selects boxes by descending score (the lower index wins a tie), and skips those whose intersection over union with a
+/// selected box of the same class is above the threshold.
 ///
-/// Boxes are [batch, box, 4], scores [batch, class, box]; a row of the output is a batch, class and box.
+/// Boxes are `[batch, box, 4]`, scores `[batch, class, box]`. An output row holds a batch, class and box index.
 fn non_max_suppression(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let (boxes, scores) = (call.input(BOXES)?.dims(), call.input(SCORES)?.dims());
     let misfit = || {
@@ -178,7 +178,7 @@ impl NmsSettings {
 
     /// Whether the intersection over union of a box with any of the selected ones is above the threshold.
     ///
-    /// The loop is vectorised, so neither the fold nor `&` may end early.
+    /// Uses `fold` and `&` instead of `any` and `&&`, because short-circuiting would prevent vectorisation.
     #[inline(always)]
     fn overlaps(&self, candidate: BoxEdges, selected: &[Vec<f32>; 5]) -> bool {
         let lesser = |a: f32, b: f32| if a < b { a } else { b };

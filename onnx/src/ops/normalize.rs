@@ -1,4 +1,5 @@
-//! Normalisation of layers, instances, groups and lines.
+//! Layer, RMS, instance, group, mean-variance and Lp normalisation. A line is the set of elements
+//! that are normalised together (see `Lines`).
 
 use crate::call::{Call, to_usize};
 use crate::convert::{Number, narrow, widen};
@@ -14,7 +15,7 @@ use super::softmax::LINE_MILLIFUEL;
 use super::view::copy_strided;
 
 pub(super) const OPERATORS: &[Operator] = &[
-    // Of the standard since operator set 17, of onnxruntime in all of them.
+    // Standard since operator set 17, but onnxruntime accepts it in every set.
     operator("LayerNormalization", |call| in_f32(call, 0, layer))
         .inputs(2, 3)
         .outputs(3)
@@ -25,7 +26,7 @@ pub(super) const OPERATORS: &[Operator] = &[
         .inputs(2, 2)
         .attributes(ROW_ATTRIBUTES)
         .millifuel_per_write(700),
-    // onnxruntime's name for it, in the default domain, too.
+    // onnxruntime's name for `RMSNormalization`, also in the default domain.
     operator("SimplifiedLayerNormalization", |call| {
         in_f32(call, 1, root_mean_square)
     })
@@ -166,7 +167,8 @@ fn layer(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     ])
 }
 
-/// Reads an input that broadcasts to `dims` as rows over the axes from `axis` on; a single row if all are equal.
+/// Broadcasts a scale or bias to `dims`, as rows over the axes from `axis` on. Returns only one row if the input does
+/// not vary along the axes before `axis`.
 fn parameter(call: &Call<'_>, at: usize, dims: &[usize], axis: usize) -> Result<Vec<f32>> {
     let input = call.input(at)?;
     if broadcast(input.dims(), dims)? != dims {

@@ -128,7 +128,7 @@ fn center_crop_pad(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     for (at, length) in axes.iter().zip(lengths) {
         let at = normalize_axis(*at, input.rank())?;
         let added = to_i64(to_usize(length)?)? - to_i64(input.dims()[at])?;
-        // An odd element is added or removed at the end.
+        // If the difference is odd, the extra element is added or removed at the end.
         let before = added / 2;
         let after = added - before;
         pads[at] = Pads { before, after };
@@ -265,7 +265,7 @@ mod tests {
 
     #[test]
     fn pads_add_and_remove() {
-        // No elements stand for a trap.
+        // An empty expected result means that the run traps.
         let cases: [(&str, [i64; 2], &[u8]); 11] = [
             ("constant", [-1, 2], &[2, 3, 0, 0]),
             ("constant", [-4, 2], &[0]),

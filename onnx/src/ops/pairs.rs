@@ -1,7 +1,7 @@
 //! Shared code of operators that combine the elements of two broadcast tensors.
 //!
-//! Functions are compiled into loops over f32, as for single tensors (`elementwise`), and over i32, in which quantised
-//! models add biases.
+//! Functions are inlined into vectorised loops for f32, as in `elementwise`, and for i32, in which
+//! quantised models add biases.
 
 use std::sync::Arc;
 
@@ -16,8 +16,8 @@ use crate::{Dtype, Tensor};
 /// Price of a row of broadcast tensors, besides its elements.
 const ROW_MILLIFUEL: u64 = 10_000;
 
-/// Iterates over two broadcast tensors in rows. Along a row, each tensor has step 1, or step 0 if its element is
-/// repeated.
+/// Iterates over two broadcast tensors in rows, which are contiguous ranges of the output. Along a row, each tensor has
+/// stride 1, or stride 0 if its element is repeated.
 pub(super) fn rows(dims: &[usize], tensors: [&[usize]; 2]) -> Runs<2> {
     let strides = tensors.map(|own| broadcast_strides(own, dims));
     Runs::new(dims, [&strides[0], &strides[1]])

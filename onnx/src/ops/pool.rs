@@ -75,7 +75,7 @@ const POWER_MILLIFUEL: u64 = 30_000;
 /// Price of comparing an element while searching for the index of the largest.
 const SEARCH_MILLIFUEL: u64 = 2_000;
 
-/// Reads the windows of a pool, and reserves its output.
+/// Reads the window attributes and reserves the output. Returns the windows and the output shape.
 fn windows(call: &Call<'_>) -> Result<(Window, Vec<usize>)> {
     let input = call.input(0)?;
     let (planes, spatial) = planes(input)?;
@@ -85,7 +85,7 @@ fn windows(call: &Call<'_>) -> Result<(Window, Vec<usize>)> {
     Ok((window, dims))
 }
 
-/// Batch and channels, and the spatial dimensions.
+/// Splits the input shape into `[batch, channels]` and the spatial dimensions.
 fn planes(input: &Tensor) -> Result<(&[usize], &[usize])> {
     let planes = input.dims().split_at_checked(2);
     planes.ok_or_else(|| trap("the input has no batch or channel axis"))
@@ -160,8 +160,8 @@ fn indices_of_largest<T: Number>(
 
 /// Finds the first index of a value among the elements of a window, in row-major order.
 ///
-/// `window` is the index of the window and `strides` are those of the windows; `from` is the index along the
-/// preceding axes.
+/// Recurses over `axes`. `window` is the window's flat output index within these axes, `strides` are the output
+/// strides, and `from` is the flat input index over the preceding axes.
 fn find<T: Number>(
     axes: &[Axis],
     strides: &[usize],

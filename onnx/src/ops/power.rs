@@ -30,7 +30,7 @@ const CAST_MILLIFUEL: u64 = 1_000;
 fn power(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let exponent = call.take(1)?;
     let floats = [call.input(0)?.dtype(), exponent.dtype()].map(|dtype| FLOATS.contains(dtype));
-    // Cast separately from the base, whose type the result has.
+    // The exponent is cast on its own, because the result keeps the type of the base.
     let wide = if floats == [false; 2] {
         Dtype::I64
     } else {
@@ -38,7 +38,7 @@ fn power(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     };
     call.reserve_scratch(exponent.len(), wide)?;
     if matches!(exponent.dtype(), Dtype::F16 | Dtype::BF16) {
-        // By way of f32.
+        // 16-bit floats are cast through an f32 copy.
         call.reserve_scratch(exponent.len(), Dtype::F32)?;
     }
     if call.input(0)?.is_empty() {
@@ -64,7 +64,7 @@ fn power(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     })
 }
 
-/// The second or third power of all elements.
+/// Squares or cubes all elements by multiplication; `None` if the exponent `factors` is neither 2 nor 3.
 fn product(call: &mut Call<'_>, factors: f64) -> Option<Result<Vec<Tensor>>> {
     match factors {
         2.0 => Some(map_floats(call, |x| x * x, |x| x * x)),
@@ -106,7 +106,7 @@ fn power_of<T: Number>(x: T, y: f64) -> T {
     })
 }
 
-/// The low bits of an integer power, by squaring. With a negative exponent, the result is truncated.
+/// Wrapping integer power, by repeated squaring. With a negative exponent, the result is truncated towards zero.
 fn power_of_integer<T: Number>(x: T, y: i64) -> T {
     if y < 0 {
         return T::from_f64(libm::pow(x.to_f64(), y as f64));

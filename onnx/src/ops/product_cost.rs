@@ -1,7 +1,7 @@
 //! The price of matrix products and convolutions.
 //!
-//! A kernel computes whole tiles, even if part of them is dropped, and has to pack both sides first. So small and
-//! narrow products cost more for each multiplication.
+//! A kernel computes whole tiles, even if part of them is dropped, and has to pack both operands first. So small and
+//! narrow products cost more for each multiplication. `steps` is the length of the inner (summed) dimension.
 
 use super::window_layout::WindowLayout;
 use crate::Dtype;
@@ -11,30 +11,30 @@ use crate::kernels::{Strips, padded_multiplications};
 
 /// Price of a multiplication and addition.
 const MULTIPLY_MILLIFUEL: u64 = 20;
-/// Price of packing an element of a side.
+/// Price of packing one element of an operand.
 const SIDE_MILLIFUEL: u64 = 200;
-/// Adjacent elements of a row that are written together, and the price of that.
+/// Output rows are written in chunks of `WRITTEN` elements; the price is per chunk.
 const WRITTEN: usize = 64;
 const WRITE_MILLIFUEL: u64 = 8_000;
 /// Price of starting a product, however small.
 const PRODUCT_MILLIFUEL: u64 = 300_000;
 
-/// Prices for types without a packed kernel, which are multiplied row by row: of a multiplication, and of starting
-/// a row of the right side for an element of the left one.
+/// Prices for types without a packed kernel, which are multiplied row by row: per multiplication, and per element of
+/// the left operand (each starts a pass over one row of the right operand).
 const PLAIN_MILLIFUEL: u64 = 150;
 const ROW_MILLIFUEL: u64 = 5_000;
 
-/// Adjacent windows that a filter slides over together, and the prices of such a block and of each weight for it.
+/// A filter is applied to `BLOCK` adjacent windows at once. The prices are per block, and per weight and block.
 const BLOCK: usize = 16;
 const BLOCK_MILLIFUEL: u64 = 6_000;
 const TAP_MILLIFUEL: u64 = 600;
 
-/// Adjacent windows that are read together for one weight, and the price of that.
+/// For each weight, the inputs of `RUN` adjacent windows are read at once; the price is per such read.
 const RUN: usize = 16;
 const RUN_MILLIFUEL: u64 = 500;
 
-/// Charges for `count` products of matrices with `[rows, steps]` and `[steps, columns]` elements. Bytes cost as much as
-/// f32.
+/// Charges for `count` products of a `[rows, steps]` and a `[steps, columns]` matrix. For 8-bit products, callers pass
+/// `Dtype::F32`, as the price is the same.
 pub(super) fn charge_products(
     call: &Call<'_>,
     dtype: Dtype,
@@ -56,8 +56,8 @@ pub(super) fn charge_products(
     call.charge(all(&[rows, columns.div_ceil(WRITTEN)]), WRITE_MILLIFUEL)
 }
 
-/// As [`charge_products`], and counts what the kernel of f32 allocates at most for one of them: the packed left side,
-/// and a slice for each row of the output.
+/// As [`charge_products`], and reserves the peak memory of the f32 kernel for one product: the packed left operand, and
+/// a slice for each row of the output.
 pub(super) fn reserve_products(
     call: &Call<'_>,
     dtype: Dtype,
@@ -88,7 +88,7 @@ pub(super) fn charge_slides(
     call.charge(blocks.saturating_mul(steps), price)
 }
 
-/// Charges for `count` products of `filters` of `steps` weights with all windows, of f32 or bytes.
+/// Charges for `count` f32 or 8-bit convolutions, each computed as a `[filters, steps]` by `[steps, windows]` product.
 pub(super) fn charge_windows(
     call: &Call<'_>,
     count: usize,
@@ -97,7 +97,7 @@ pub(super) fn charge_windows(
 ) -> Result<()> {
     let windows = layout.count();
     charge_products(call, Dtype::F32, count, [filters, steps, windows])?;
-    // Panels of windows are read in runs.
+    // Packing reads `RUN` windows at a time, plus at most one partial read for each line of windows.
     let runs = windows / RUN + layout.lines()[0];
     let runs = count.saturating_mul(steps).saturating_mul(runs);
     call.charge(runs, RUN_MILLIFUEL)

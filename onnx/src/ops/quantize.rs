@@ -38,7 +38,7 @@ pub(super) const OPERATORS: &[Operator] = &[
             attribute("block_size", Kind::Int).since(21),
             attribute("output_dtype", Kind::Int).since(23),
         ]),
-    // As onnxruntime writes them for integers of 16 bits, which the standard has since set 21.
+    // onnxruntime emits these variants for 16-bit integers, which the standard supports only since set 21.
     operator("QuantizeLinear", quantize)
         .microsoft()
         .types(FLOATS)
@@ -181,7 +181,7 @@ pub(super) fn scale_for_range(elements: &[f32]) -> (f32, i32) {
 
 /// The smallest and largest of the elements and zero, or a NaN if there is one.
 ///
-/// Their order does not matter, so there are lanes enough to hide how long a comparison takes.
+/// The result does not depend on the order, so `RANGE_LANES` independent accumulators hide the comparison latency.
 #[inline(always)]
 fn range(elements: &[f32]) -> (f32, f32) {
     let (mut low, mut high) = ([0.0_f32; RANGE_LANES], [0.0_f32; RANGE_LANES]);

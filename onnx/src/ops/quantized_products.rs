@@ -1,4 +1,4 @@
-//! Products with quantised weights, as onnxruntime writes them. They are replaced by standard operators.
+//! onnxruntime's matrix products with quantised weights. They are expanded into standard operators.
 
 use super::expansion::{Expansion, has_input, int, text};
 use crate::attributes::Attributes;
@@ -12,14 +12,14 @@ pub(super) const OPERATORS: &[Operator] = &[
     expanded("MatMulNBits", packed).inputs(3, 6).attributes(&[
         attribute("K", Kind::Int),
         attribute("N", Kind::Int),
-        // How inexact onnxruntime may be: activations of 8 bits, for example. Here the product is exact.
+        // Ignored: it allows onnxruntime to compute in lower precision, for example with 8-bit activations.
         attribute("accuracy_level", Kind::Int),
         attribute("bits", Kind::Int),
         attribute("block_size", Kind::Int),
     ]),
 ];
 
-/// The product of quantised matrices; the left one is quantised here if it is `dynamic`.
+/// Expands `MatMulIntegerToFloat` or, if `dynamic`, `DynamicQuantizeMatMul`, which first quantises its left operand.
 fn bytes(node: &proto::Node, dynamic: bool) -> proto::Function {
     let mut body = Expansion::default();
     let (inputs, bias) = if dynamic {
@@ -69,7 +69,7 @@ fn packed(node: &proto::Node, attributes: &Attributes) -> Result<proto::Function
     body.add("Reshape", "numbers blocks", "in_blocks", &[]);
     body.add("CastLike", "in_blocks scales", "wide", &[]);
     if has_input(node, 3) {
-        // A byte may have room for one zero point more than there are blocks.
+        // With an odd number of blocks, each row of 4-bit zero points ends in padding, which is sliced off.
         unpack(&mut body, halves, "packed_zeros", "zeros");
         body.add("Reshape", "zeros lines", "zero_lines", &[]);
         body.add_ints(&[blocks], "last");
@@ -95,7 +95,7 @@ fn packed(node: &proto::Node, attributes: &Attributes) -> Result<proto::Function
     Ok(body.replacing(node, "x packed scales packed_zeros order bias", "y"))
 }
 
-/// Gives each number a byte of its own. Of the two in a byte, the lower half comes first.
+/// Adds nodes that unpack two 4-bit values from each byte, low nibble first; an `Identity` unless `halves`.
 fn unpack(body: &mut Expansion, halves: bool, from: &str, to: &str) {
     if !halves {
         return body.add("Identity", from, to, &[]);

@@ -1,5 +1,5 @@
-//! `GatherBlockQuantized`: rows of a table whose numbers are quantised in blocks, as language models keep the vectors of
-//! their words.
+//! `GatherBlockQuantized`: gathers and dequantises rows of a block-quantised table, such as the token
+//! embeddings of a language model.
 
 use super::gather::gather_slices;
 use super::quantize::dequantize;
@@ -14,7 +14,7 @@ use crate::{Dtype, Tensor};
 
 pub(super) const OPERATORS: &[Operator] = &[operator("GatherBlockQuantized", gather_rows)
     .microsoft()
-    // Constants of 4 bits are i8 here; in u8, numbers of 4 bits are packed.
+    // 4-bit constants are loaded as one i8 per value. A u8 tensor holds two values per byte if `bits` is 4.
     .types(Types::of(&[Dtype::I8, Dtype::U8]))
     .inputs(3, 4)
     .millifuel_per_write(400)
@@ -29,7 +29,7 @@ pub(super) const OPERATORS: &[Operator] = &[operator("GatherBlockQuantized", gat
 /// Price of unpacking a number of 4 bits.
 const HALF_MILLIFUEL: u64 = 1_000;
 
-/// Gives the node the attributes of a `DequantizeLinear` behind the gathered rows.
+/// Checks the axes, and sets the attributes that `dequantize` reads when it runs on the gathered rows.
 fn prepare_blocks(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
     let attributes = &mut node.attributes;
     let axes = ["gather_axis", "quantize_axis"].map(|name| attributes.int(name));
@@ -74,8 +74,7 @@ fn width_of(rows: &Tensor) -> usize {
     rows.dims().last().copied().unwrap_or(0)
 }
 
-/// Gives each number of 4 bits a byte of its own, `width` of them in a row. Of the two in a byte, the lower half comes
-/// first.
+/// Unpacks two 4-bit values from each byte, low nibble first, into rows of `width` values.
 fn unpacked(call: &Call<'_>, rows: &Tensor, width: usize) -> Result<Tensor> {
     let bytes = width_of(rows);
     if bytes != width.div_ceil(2) {

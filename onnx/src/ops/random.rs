@@ -1,5 +1,5 @@
-//! Random numbers. They follow from the node's place in the model, its seed, the position of the element and the
-//! number of finished loop iterations, so that every host draws the same.
+//! Deterministic random numbers. Each depends only on the node's index in the model, its seed, the position of the
+//! element and the number of finished loop iterations, so every host draws the same values.
 
 use std::f64::consts::TAU;
 
@@ -37,7 +37,7 @@ fn normal(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let [mean, scale] =
         [("mean", 0.0), ("scale", 1.0)].map(|(name, default)| number(call, name, default));
     draw(call, |stream, at| {
-        // The first is not 0, which has no logarithm.
+        // Box-Muller transform. `1 - fraction` is never 0, so its logarithm is finite.
         let (radius, angle) = (1.0 - fraction(stream, 2 * at), fraction(stream, 2 * at + 1));
         let radius = (-2.0 * libm::log(radius)).sqrt();
         mean + scale * radius * libm::cos(TAU * angle)
@@ -54,8 +54,8 @@ fn number(call: &Call<'_>, name: &str, default: f32) -> f64 {
     call.float(name).unwrap_or(default).into()
 }
 
-/// A tensor of the shape and type that the node gives or its input has; `f` gives an element from the node's stream and
-/// the element's position.
+/// Builds the output, with the shape and type from the attributes or the input.
+/// `f(stream, index)` computes each element.
 fn draw(call: &Call<'_>, f: impl Fn(u64, u64) -> f64) -> Result<Vec<Tensor>> {
     let like = call.optional(0);
     let dims = match (like, call.short_int_list("shape")?) {
@@ -80,8 +80,8 @@ fn draw(call: &Call<'_>, f: impl Fn(u64, u64) -> f64) -> Result<Vec<Tensor>> {
     Ok(vec![cast(Tensor::new(dims, drawn)?, to)?])
 }
 
-/// The stream of a node: its place, its seed and, if there are any, the iterations that have ended, hashed by FNV-1a.
-/// Its name would not do: nodes may have none, and those of a function have the same in every call.
+/// The seed of a node's random stream: the FNV-1a hash of its index, `seed` and the number of finished loop iterations
+/// (omitted if 0). Node names cannot be used: they are optional, and repeat in every call of a function.
 fn stream(call: &Call<'_>) -> u64 {
     let seed = call.float("seed").unwrap_or(0.0).to_bits().to_le_bytes();
     let ended = Some(call.budget().iterations()).filter(|ended| *ended > 0);
@@ -93,12 +93,12 @@ fn stream(call: &Call<'_>) -> u64 {
     })
 }
 
-/// The number at this position of a stream, from 0 to below 1, by `SplitMix64`.
+/// The `SplitMix64` output at this position of a stream, scaled to `[0, 1)`.
 fn fraction(stream: u64, at: u64) -> f64 {
     let state = stream.wrapping_add(at.wrapping_add(1).wrapping_mul(0x9e37_79b9_7f4a_7c15));
     let mixed = (state ^ (state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    // As many bits as an f64 holds.
+    // Keeps the top 53 bits, the precision of an f64.
     ((mixed ^ (mixed >> 31)) >> 11) as f64 / (1_u64 << 53) as f64
 }
 

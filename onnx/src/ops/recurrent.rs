@@ -4,7 +4,7 @@
 //! hidden gate has `(reset · h) · R + Rb` in place of the second part, or `reset · (h · R + Rb)` if
 //! `linear_before_reset`. An LSTM's peepholes are added last.
 //!
-//! The products of the inputs are computed at once for all steps, those of the state in each step.
+//! `x · W` is computed for all time steps at once, `h · R` once per time step.
 
 mod gates;
 mod layer;
@@ -107,7 +107,7 @@ fn run(call: &mut Call<'_>, cell: Cell) -> Result<Vec<Tensor>> {
     by_type!(call.input(0)?.data(), [F32 F64], elements => states(call, cell, elements, Weights::new))
 }
 
-/// Returns the states after each step, those after the last one, and the last cells of an LSTM.
+/// Returns `Y` (the hidden state after each time step), `Y_h` (the last one) and, for an LSTM, the cell state `Y_c`.
 fn states<T: StateElement>(
     call: &Call<'_>,
     cell: Cell,

@@ -206,7 +206,8 @@ fn wrap<T: Element>(elements: Vec<T>) -> Result<Data> {
     Ok(T::wrap(elements.into()))
 }
 
-/// Reduces the first input along the node's axes with `f`, which returns one element for each line.
+/// Reduces the first input along the node's axes. `f` returns one value for each line, which is the set of input
+/// elements that are reduced to one output element.
 fn reduce(call: &Call<'_>, f: impl FnOnce(&Data, Lines) -> Result<Data>) -> Result<Vec<Tensor>> {
     let input = call.input(0)?;
     let reduced = reduced_axes(call, input.rank())?;

@@ -1,7 +1,7 @@
 //! Linear and cubic interpolation: each element of the output is a weighted sum of adjacent input elements.
 //!
-//! Axes are resampled one after the other, first the one that shrinks most, among equals the last. The products
-//! of a sum are added in ascending order of index.
+//! Axes are resampled one at a time in ascending order of scale; of equal scales, the later axis comes first. The
+//! products of a sum are added in ascending order of index.
 
 use std::borrow::Cow;
 
@@ -14,7 +14,7 @@ use crate::ops::resize_axes::Axis;
 use crate::shape::{Lines, volume};
 use crate::{Dtype, Tensor};
 
-/// Prices of a product of a weight and an element, in rows of at least 8 elements and in shorter ones.
+/// Prices of one multiply-add: if the axes after the resampled one hold at least 8 elements, and otherwise.
 const NEAR_MILLIFUEL: u64 = 150;
 const FAR_MILLIFUEL: u64 = 700;
 /// Price of computing a weight.
@@ -40,7 +40,7 @@ fn taps<T: Number>(call: &Call<'_>, axis: &Axis, filter: Filter) -> Result<Vec<T
     let all = axis.to.saturating_mul(count);
     call.reserve_scratch(all, Dtype::I64)?;
     call.reserve_scratch(all, T::DTYPE)?;
-    // For each tap its two lists with the least size of an allocation, and its weight for the current element.
+    // Per tap: the struct, a minimum allocation of 32 bytes for each of its vectors, and its entry in `weights`.
     let each = size_of::<Tap<T>>() + 2 * 32 + size_of::<f64>();
     call.reserve_scratch(count.saturating_mul(each), Dtype::U8)?;
     call.charge(all, WEIGHT_MILLIFUEL)?;

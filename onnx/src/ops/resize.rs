@@ -57,7 +57,7 @@ const ATTRIBUTES: &[AttributeSpec] = &[
     attribute("keep_aspect_ratio_policy", Kind::String).since(18),
 ];
 
-/// Price of replacing an element outside of the region, for each axis.
+/// Price of writing `extrapolation_value`, per output element and resized axis.
 const OUTSIDE_MILLIFUEL: u64 = 500;
 
 fn resize(call: &mut Call<'_>) -> Result<Vec<Tensor>> {

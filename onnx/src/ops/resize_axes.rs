@@ -18,7 +18,7 @@ const SIZES: usize = 3;
 /// The factor by which an axis is resized.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(super) enum Scale {
-    /// A number that the node gives. Because the new length is rounded, it can differ from the ratio of lengths.
+    /// A value from `scales`. Because the new length is rounded, it can differ from the ratio of lengths.
     Given(f32),
     /// The ratio of two lengths, the new one first.
     Ratio(f64, f64),

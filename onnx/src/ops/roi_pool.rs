@@ -30,7 +30,7 @@ pub(super) const OPERATORS: &[Operator] = &[
 
 const SCALE: AttributeSpec = attribute("spatial_scale", Kind::Float);
 
-/// Prices of placing a sample, and of reading one.
+/// Prices of computing the position of a sample or bin, and of reading a sample.
 const FIND_MILLIFUEL: u64 = 10_000;
 const SAMPLE_MILLIFUEL: u64 = 5_000;
 
@@ -217,7 +217,7 @@ fn sample<T: Real>(at: T, length: usize) -> Sample<T> {
     Some(([low, low + 1], [one - rest, rest]))
 }
 
-/// The mean of the samples or, if `takes_max`, the largest weighted element.
+/// The mean of a bin's bilinear samples or, if `takes_max`, the largest of their four weighted terms.
 fn pool_samples<T: Real>(
     plane: &[T],
     width: usize,

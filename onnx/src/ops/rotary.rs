@@ -13,7 +13,7 @@ use crate::{Dtype, Tensor};
 const FLOATS: Types = Types::of(&[Dtype::F32, Dtype::F16, Dtype::BF16]);
 const INTERLEAVED: AttributeSpec = attribute("interleaved", Kind::Int);
 const HEADS: AttributeSpec = attribute("num_heads", Kind::Int);
-/// How many elements of a head are rotated; the angles say it, too.
+/// Number of rotated elements in each head. If given, it must be twice the last dimension of the cosines.
 const SIZE: AttributeSpec = attribute("rotary_embedding_dim", Kind::Int);
 
 pub(super) const OPERATORS: &[Operator] = &[
@@ -42,18 +42,18 @@ pub(super) const OPERATORS: &[Operator] = &[
 /// Price of rotating an element, and of starting a head.
 const ROTATE_MILLIFUEL: u64 = 700;
 const HEAD_MILLIFUEL: u64 = 20_000;
-/// Price of reading a position, also of those that are not needed.
+/// Price of reading a position ID, charged for unused ones too.
 const POSITION_MILLIFUEL: u64 = 1_000;
 
 /// Cosines and sines: a row for each position, with a number for each pair of elements.
 pub(super) struct Angles<'a> {
     pub(super) cosines: &'a Tensor,
     pub(super) sines: &'a Tensor,
-    /// Whether the elements of a pair are adjacent, not half of the rotated part apart.
+    /// Whether pair `i` consists of elements `2i` and `2i + 1`, rather than `i` and `i + pairs`.
     pub(super) interleaved: bool,
 }
 
-/// `angles` and `positions` are the inputs that have them.
+/// `angles` holds the input indices of the cosines and sines; `positions` is the input index of the position IDs.
 fn embedding(call: &mut Call<'_>, angles: [usize; 2], positions: usize) -> Result<Vec<Tensor>> {
     if call.flag("is_packed_batching", false) || call.float("scale").is_some_and(|x| x != 1.0) {
         return Err(unsupported("a scale or packed batches"));
@@ -76,7 +76,7 @@ fn embedding(call: &mut Call<'_>, angles: [usize; 2], positions: usize) -> Resul
     if count(call, "rotary_embedding_dim")?.is_some_and(|given| given != size) {
         return Err(trap(format!("the angles are for {size} elements")));
     }
-    // Where whole heads are rotated, the angles tell their size.
+    // Without `num_heads`, whole heads are assumed to be rotated, so the head size is `size`.
     let width = input.dims().get(2).copied().unwrap_or(0);
     let heads = count(call, "num_heads")?.or(width.checked_div(size));
     let length = Heads::new(&input, heads)?.dims[2];
@@ -100,7 +100,7 @@ impl Angles<'_> {
         self.cosines.dims().last().copied().unwrap_or(0)
     }
 
-    /// Rotates all heads; `row` is that of the angles for a batch and a position in it.
+    /// Rotates all heads. `row(batch, position)` returns the row of the cosines and sines to use.
     pub(super) fn rotated(
         &self,
         call: &Call<'_>,
@@ -110,7 +110,7 @@ impl Angles<'_> {
     ) -> Result<Tensor> {
         let (pairs, layout) = (self.pairs(), Heads::new(&input, heads)?);
         let ([batches, heads, length, size], steps) = (layout.dims, layout.steps);
-        // Otherwise it would share the elements, which are changed in place.
+        // `layout` holds a reference to the elements, which would force a copy instead of an update in place.
         drop(layout);
         if self.sines.dims() != self.cosines.dims() || pairs > size / 2 {
             let (cosines, sines) = (self.cosines.dims(), self.sines.dims());

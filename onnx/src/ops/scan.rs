@@ -256,7 +256,7 @@ mod tests {
     use crate::testing::{Case, graph, model, node, tensor};
     use crate::{Budget, Tensor};
 
-    /// Scans with a body that adds a slice to the state and gives the sum as a part, too.
+    /// Scans with a body that adds a slice to the state and returns the sum as both state and scan output.
     fn scan(scan: Case, inputs: Vec<Tensor>) -> Result<Vec<Tensor>> {
         let add = node("Add").wired("state slice", "sum");
         let body = graph("state slice", vec![add], "sum sum");

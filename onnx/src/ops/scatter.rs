@@ -41,11 +41,11 @@ pub(super) const OPERATORS: &[Operator] = &[
         ]),
 ];
 
-/// Price of writing a block with one element.
+/// Price of writing a block of contiguous updates, including its first element.
 const BLOCK_MILLIFUEL: u64 = 3_000;
-/// Price of joining another element of a block with the one in its place.
+/// Price of each further element of a block if there is a `reduction`.
 const REDUCE_MILLIFUEL: u64 = 2_000;
-/// Price of finding the place of a row in a cache.
+/// Price of computing the offset of a row in the cache of `TensorScatter`.
 const PLACE_MILLIFUEL: u64 = 15_000;
 /// Price of dividing a sum by the number of its terms.
 const MEAN_MILLIFUEL: u64 = 30_000;
@@ -85,7 +85,7 @@ fn scatter_nd(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     scatter_blocks(call, &offsets, block)
 }
 
-/// Writes keys or values into a cache along an axis, those of each batch from an index of its own on.
+/// `TensorScatter`: writes an update into a key/value cache along an axis, starting at `write_indices[batch]`.
 fn update_cache(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let (cache, update) = (call.input(0)?, call.input(1)?);
     let axis = normalize_axis(call.int("axis").unwrap_or(-2), cache.rank())?;
@@ -217,7 +217,7 @@ fn means<T: Number>(
     Ok(means.collect())
 }
 
-/// An integer with its sign.
+/// Converts an integer of any type to i128 without changing its value.
 fn widened<T: Number>(x: T) -> i128 {
     match T::DTYPE {
         Dtype::U64 => x.to_i64().cast_unsigned().into(),
@@ -225,7 +225,7 @@ fn widened<T: Number>(x: T) -> i128 {
     }
 }
 
-/// Replaces each element that an update belongs to by `combine` of the old and the new one.
+/// Sets each updated element to `combine(old, update)`. Each offset receives `block` contiguous updates.
 fn combined<T, U: Element>(
     mut data: Vec<T>,
     updates: &Tensor,

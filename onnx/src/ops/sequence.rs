@@ -1,4 +1,4 @@
-//! Sequences of tensors: what makes, changes and joins them, and `SequenceMap`, which runs a graph on each tensor.
+//! Operators that build, edit and concatenate sequences of tensors, and `SequenceMap`.
 
 use std::slice::from_ref;
 
@@ -52,12 +52,12 @@ pub(super) const OPERATORS: &[Operator] = &[
 
 /// Price of putting a tensor into a sequence or taking it out. Its elements are shared, not copied.
 const TENSOR_MILLIFUEL: u64 = 60_000;
-/// Price of starting a part of a tensor that is split.
+/// Fixed price of each tensor that `SplitToSequence` creates.
 const PART_MILLIFUEL: u64 = 300_000;
 /// Price of an element that is copied to an output of the model.
 const ELEMENT_MILLIFUEL: u64 = 250;
 
-/// An operator that gives a sequence and pays for each tensor in it.
+/// An operator table entry for a sequence operator, priced per tensor of its output.
 const fn on_sequence(name: &'static str, run: OperatorFn) -> Operator {
     operator(name, run)
         .since(11)
@@ -139,8 +139,8 @@ fn check_body(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
     Ok(None)
 }
 
-/// Runs the body for each position of the first sequence, on the tensors that all sequences have there. Inputs that
-/// are tensors are the same every time.
+/// `SequenceMap`: runs the body once for each index of the first sequence, on the tensor at that index of every
+/// sequence. Inputs that are plain tensors are passed unchanged to every iteration.
 fn map(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let body = call.node.attributes.graph("body")?;
     let length = call.input(0)?.len();
@@ -169,8 +169,8 @@ fn map(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 
 /// Splits a tensor. `split` lists the lengths of the parts, or is the length of all but the last, by default 1.
 ///
-/// The standard ignores `keepdims` if there is a `split`. onnxruntime does not if that is the number 1, and PyTorch's
-/// exporter relies on it.
+/// The standard ignores `keepdims` if `split` is given. Like onnxruntime, this honours it if `split` is the scalar 1,
+/// because PyTorch's exporter relies on that.
 fn split(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let input = call.input(0)?;
     let axis = normalize_axis(call.int("axis").unwrap_or(0), input.rank())?;
@@ -208,7 +208,7 @@ fn split(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     Ok(vec![Tensor::sequence(tensors.collect::<Result<_>>()?)?])
 }
 
-/// Joins the tensors as `Concat` does; for a new axis, each gets it with the length 1 first.
+/// `ConcatFromSequence`: runs `Concat` on the tensors. With `new_axis`, each first gets an axis of length 1.
 fn join(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let sequence = call.take(0)?;
     let tensors = sequence.tensors()?;
@@ -232,7 +232,8 @@ fn with_axis(tensor: Tensor, axis: i64) -> Result<Tensor> {
     tensor.reshaped(dims)
 }
 
-/// An output of the model: a sequence becomes a tensor with a new first axis if its tensors have one shape.
+/// Converts a model output: a non-empty sequence of equally shaped tensors is stacked along a new first axis. Any other
+/// value is returned unchanged.
 pub(crate) fn stacked(output: Tensor, budget: &Budget) -> Result<Tensor> {
     let Data::Sequence(sequence) = output.data() else {
         return Ok(output);
@@ -241,7 +242,7 @@ pub(crate) fn stacked(output: Tensor, budget: &Budget) -> Result<Tensor> {
     budget.charge(tensors.len() as u64, TENSOR_MILLIFUEL)?;
     let mut pairs = tensors.windows(2);
     if tensors.is_empty() || pairs.any(|pair| pair[0].dims() != pair[1].dims()) {
-        // Its elements may be copied, to replace a NaN in them.
+        // Reserves memory for the copy that canonicalising NaNs may make.
         budget.claim(output.bytes())?;
         return Ok(output);
     }

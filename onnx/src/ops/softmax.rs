@@ -23,7 +23,8 @@ pub(super) const OPERATORS: &[Operator] = &[
     }),
 ];
 
-/// Price of starting a line.
+/// Fixed price of a line, in thousandths of a unit of fuel. A line is the elements that are normalised or reduced
+/// together (see `Lines`).
 pub(super) const LINE_MILLIFUEL: u64 = 40_000;
 
 const fn along_axis(name: &'static str, run: OperatorFn) -> Operator {
@@ -38,7 +39,7 @@ pub(super) fn softmax_of_opset(call: &mut Call<'_>, opset: i64) -> Result<Vec<Te
     change_lines_of_opset(call, opset, softmax, softmax)
 }
 
-/// Applies a function to each line of the input in place; `single` and `double` are the same generic function.
+/// Applies a function to each line of the input in place; `single` and `double` are its f32 and f64 instances.
 fn change_lines_of_input(
     call: &mut Call<'_>,
     single: fn(&mut [f32]),
@@ -77,7 +78,8 @@ fn change_lines_of_opset(
     }
 }
 
-/// The lines along the node's axis; up to operator set 12, over all axes from it on.
+/// The lines to normalise. From operator set 13 on they run along `axis`; before that, `axis` and all later axes are
+/// flattened into one.
 fn lines(call: &Call<'_>, opset: i64, dims: &[usize]) -> Result<Lines> {
     let since_13 = opset >= 13;
     let default = if since_13 { -1 } else { 1 };
@@ -170,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_maximum_is_the_one() {
+    fn hardmax_selects_the_first_maximum() {
         let input = tensor(&[2, 3], [1.0, 2.0, 2.0, f32::NEG_INFINITY, f32::NAN, 9.0]);
         let output = node("Hardmax").output(&[input]);
         assert_eq!(output, tensor(&[2, 3], [0.0_f32, 1.0, 0.0, 0.0, 1.0, 0.0]));

@@ -1,4 +1,4 @@
-//! Fourier transforms, as products with a matrix of cosines and sines, and their windows.
+//! `DFT` and `STFT`, computed as products with the DFT matrix, and the window functions.
 
 use std::f64::consts::TAU;
 
@@ -50,7 +50,7 @@ const fn window(name: &'static str, run: OperatorFn) -> Operator {
         .attributes(WINDOW)
 }
 
-/// Price of an element of the matrix.
+/// Price of computing one element of the DFT matrix.
 const WAVE_MILLIFUEL: u64 = 2_000;
 /// Price of the cosine and sine of an angle.
 const ANGLE_MILLIFUEL: u64 = 40_000;
@@ -120,7 +120,7 @@ fn size(call: &Call<'_>, at: usize) -> Result<usize> {
     }
 }
 
-/// The cosine and the negative sine of each step around a circle.
+/// The twiddle factors `[cos(t), -sin(t)]` for `t = 2πk / steps` and `k` in `0..steps`.
 fn circle(steps: usize) -> Vec<[f64; 2]> {
     let turn = |at: usize| TAU * at as f64 / steps as f64;
     (0..steps)
@@ -128,7 +128,7 @@ fn circle(steps: usize) -> Vec<[f64; 2]> {
         .collect()
 }
 
-/// For each element of a frame and each bin the cosine and the negative sine, times the window.
+/// The DFT matrix times the window, with the shape `[frame, bins, 2]`; the last axis is the real and imaginary part.
 fn waves_of<T: Number>(window: Option<&[T]>, frame: usize, bins: usize) -> Vec<T> {
     let circle = circle(frame);
     let mut waves = Vec::with_capacity(2 * frame * bins);
@@ -151,7 +151,7 @@ fn transform(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let axis = normalize_axis(axis, signal.rank())?;
     let (last, given) = (signal.rank() - 1, signal.dims()[axis]);
     let (inverse, onesided) = (call.flag("inverse", false), call.flag("onesided", false));
-    // From half of a spectrum, a real signal is computed.
+    // The inverse of a one-sided spectrum is a real signal.
     let to_real = inverse && onesided;
     let length = match call.optional(1) {
         Some(_) => size(call, 1)?,
@@ -178,7 +178,7 @@ fn transform(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         Tensor::new(dims, factors_of::<T>(dims, length, inverse))?
     });
     let mut signal = View::new(signal.clone(), 0..=last);
-    // What is missing counts as 0.
+    // Truncates a longer signal. A shorter one needs no zero padding, as zeros add nothing to the sums.
     signal.axes[axis].length = steps;
     let [bin, part] = [last + 1, last + 2];
     let factors = View::new(factors, [axis, last, bin, part].into_iter());
@@ -218,7 +218,7 @@ fn factors_of<T: Number>(
     factors
 }
 
-/// `HammingWindow`: operator set 29 rounded its factors and made them attributes.
+/// `HammingWindow`. The coefficients are 25/46 and 21/46; from operator set 29 on, attributes (default 0.54, 0.46).
 fn hamming(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let factor = |name: &str, exact: f64, rounded: f32| match call.opset() {
         29.. => f64::from(call.float(name).unwrap_or(rounded)),
@@ -267,7 +267,7 @@ mod tests {
         let root = 3.0_f32.sqrt();
         let spectrum = [7.0, 0.0, -2.0, root, -2.0, -root];
         assert_near(&node("DFT").output(&[real]), &[1, 3, 2], &spectrum);
-        // The same times i.
+        // The same signal, multiplied by the imaginary unit.
         let complex = tensor(&[1, 3, 2], [0.0_f32, 1.0, 0.0, 2.0, 0.0, 4.0]);
         let turned = [0.0, 7.0, -root, -2.0, root, -2.0];
         assert_near(&node("DFT").output(&[complex]), &[1, 3, 2], &turned);

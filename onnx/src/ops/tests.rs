@@ -1,5 +1,5 @@
-//! Empty tensors may have axes of any length: their products overflow, and loops over them would not end. Inputs that
-//! list axes, lengths or places may have any length, too.
+//! Tests of extreme shapes. An empty tensor may have huge axes, whose product overflows and over which a loop would not
+//! end. Inputs that list axes, lengths or indices may be arbitrarily long, too.
 
 use crate::testing::{Case, graph, model, node, tensor};
 use crate::{Dtype, Tensor, proto};

@@ -92,7 +92,7 @@ fn normalize(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     };
     call.budget().charge(input.bytes(), BYTE_MILLIFUEL)?;
     call.reserve_output(&[input.len().max(1)], Dtype::String)?;
-    // Changing the case can triple the bytes of a character, and the buffer of one text can grow to four times.
+    // Changing the case can triple a text's bytes. The 4 extra texts cover the growing buffer of the current one.
     call.reserve_texts(input.len().saturating_mul(3).saturating_add(4), input)?;
     let stops = |text: &&String| match exact {
         true => words.contains(*text),

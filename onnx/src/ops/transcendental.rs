@@ -62,7 +62,7 @@ mod tests {
     use crate::f16;
     use crate::testing::{node, tensor};
 
-    /// By way of 32 bits, each of these results would be rounded to a neighbour.
+    /// Rounding to f32 first and then to f16 would change the last bit of each of these results.
     #[test]
     fn halves_are_rounded_once() {
         for (function, x, expected) in [

@@ -7,7 +7,7 @@ use crate::kernels::vectorised;
 use crate::shape::{Run, gather, joined, strides, walk};
 use crate::tensor::by_type;
 
-/// Price of starting a run of elements.
+/// Fixed price of a run: one pass along the innermost axis, after contiguous axes are merged.
 const RUN_MILLIFUEL: u64 = 4_000;
 /// Additional price of an element if reads are not contiguous.
 const CROSSED_MILLIFUEL: u64 = 1_000;
@@ -16,7 +16,8 @@ const BLOCK: usize = 16;
 
 /// Copies the elements at `from + steps · index` for every index within `dims`, in row-major order.
 ///
-/// Negative steps are two's complements. The caller must have checked that every index lies in the tensor.
+/// `steps` are strides in elements, negative ones in two's complement. The caller must have checked that every index
+/// lies in the tensor.
 pub(super) fn copy_strided(
     call: &Call<'_>,
     tensor: &Tensor,
@@ -54,7 +55,7 @@ pub(super) fn empty(call: &Call<'_>, tensor: &Tensor, dims: &[usize]) -> Result<
     by_type!(tensor.data(), any, all => Tensor::new(dims, all[..0].to_vec()))
 }
 
-/// As [`gather`], where the axis `near` has the step 1 and the last one a larger one.
+/// As [`gather`], but by a blocked transpose: the axis `near` has stride 1, and the last axis a larger one.
 fn transposed<T: Clone + Default>(
     elements: &[T],
     lengths: &[usize],

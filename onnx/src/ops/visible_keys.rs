@@ -6,20 +6,20 @@ use crate::Tensor;
 use crate::call::{Call, to_i64};
 use crate::error::{Result, bad_model, trap};
 
-/// The keys that each query can see. A query has a place among the keys, and sees those around it.
+/// The keys that each query attends to. Each query has a position on the key axis and sees a window around it.
 pub(super) struct VisibleKeys<'a> {
-    /// How many keys of each batch are no padding, if the node says it. The last query has the place of the last one.
+    /// `nonpad_kv_seqlen`: the number of non-padding keys in each batch. The last query is aligned with the last one.
     lengths: Option<&'a [i64]>,
     queries: i64,
-    /// The place of the first query, unless there are lengths: behind the keys of earlier runs.
+    /// The length of `past_key`, which is the position of the first query if `lengths` is `None`.
     past: i64,
     keys: i64,
-    /// How many keys a query sees to the left and to the right of its place; `None` is all.
+    /// How many keys a query sees to the left and to the right of its position; `None` is unlimited.
     window: [Option<i64>; 2],
 }
 
 impl<'a> VisibleKeys<'a> {
-    /// For queries of these dimensions, which see none but the first `keys` keys.
+    /// `queries` is the shape `[batch, heads, length, head size]`. Only the first `keys` keys can be visible.
     pub(super) fn new(call: &'a Call<'_>, queries: [usize; 4], keys: usize) -> Result<Self> {
         let [batch, _, queries, _] = queries;
         let lengths = call.optional(6).map(Tensor::elements::<i64>).transpose()?;
@@ -55,7 +55,7 @@ impl<'a> VisibleKeys<'a> {
         let [left, right] = self.window;
         let start = left.map_or(0, |left| place.saturating_sub(left));
         let end = right.map_or(keys, |right| next.saturating_add(right).min(keys));
-        // More queries than keys begin before the first key.
+        // Bounds are negative if the window starts before key 0, or if there are more queries than keys.
         let [start, end] = [start, end].map(|at| usize::try_from(at).unwrap_or(0));
         start.min(end)..end
     }

@@ -1,5 +1,5 @@
 //! Sliding windows over the spatial axes of a tensor, for pools, convolutions and transposed convolutions. The
-//! spatial axes follow those for batch and channel.
+//! spatial axes follow those for batch and channel. A tap is one position of the kernel.
 
 use std::ops::Range;
 
@@ -39,7 +39,7 @@ impl Axis {
             .filter(|index| *index < self.input)
     }
 
-    /// The windows of which this tap reads the input rather than padding.
+    /// The windows in which this tap reads the input rather than padding.
     pub(super) fn windows(&self, tap: usize) -> Range<usize> {
         within(
             self.before,
@@ -112,7 +112,7 @@ impl Axis {
     }
 }
 
-/// The steps `i` below `count` for which `from + i * step` lies within `start..start + len`.
+/// The indices `i` below `count` for which `from + i * step` lies within `start..start + len`.
 fn within(start: usize, len: usize, from: usize, step: usize, count: usize) -> Range<usize> {
     // Divisions are slow, and the usual step 1 needs none.
     let steps = |length: usize| {
@@ -127,8 +127,8 @@ fn within(start: usize, len: usize, from: usize, step: usize, count: usize) -> R
     first..end.max(first)
 }
 
-/// A row of windows, a row of taps, and the input row that they read. Indices are in row-major order of all axes
-/// but the last.
+/// An output row (`window`), a kernel row (`tap`), and the input row that this pair reads. A row runs along the last
+/// spatial axis; rows are numbered in row-major order of the other spatial axes.
 #[derive(Clone, Copy, Default, Debug)]
 pub(super) struct Row {
     pub(super) window: usize,
@@ -143,8 +143,8 @@ pub(super) struct Window {
 }
 
 impl Window {
-    /// Reads `strides`, `dilations`, `pads`, `auto_pad` and `ceil_mode` for an input with these spatial
-    /// dimensions and a kernel of as many.
+    /// Reads `strides`, `dilations`, `pads`, `auto_pad` and `ceil_mode`. `input` and `kernel` are the spatial
+    /// dimensions, and must have the same rank.
     pub(super) fn new(call: &Call<'_>, input: &[usize], kernel: &[usize]) -> Result<Self> {
         let mut window = Self::unpadded(call, input, kernel)?;
         let round_up = call.flag("ceil_mode", false);

@@ -98,7 +98,7 @@ fn fetch_snapshot(
 }
 
 /// Checks that the chunks from peers have the certified root; the inner error describes what is wrong with them. The
-/// state is not loaded for this, because a false snapshot can be longer than the memory.
+/// state is not loaded for this, because a false snapshot can be larger than the available memory.
 ///
 /// # Errors
 /// When this node cannot read its own files, for which no peer is to blame.

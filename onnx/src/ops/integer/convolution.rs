@@ -1,4 +1,5 @@
-//! Convolutions of quantised numbers. Sums are i32, which wrap around, and are returned as they are or requantised.
+//! Convolutions of quantised numbers. Sums are wrapping i32, and are returned as they are or requantised. As a matrix
+//! product, rows are filters, columns are windows, and `steps` is the number of weights per filter.
 
 use super::requantize::{Requantization, ScaleInputs, zero_at, zeros};
 use super::{Operands, PACK_MILLIFUEL, SCALED, UNSCALED, constant_zeros, packing, stored_zeros};
@@ -18,7 +19,7 @@ use crate::shape::volume;
 use crate::tensor::by_type;
 use crate::{Data, Dtype, Tensor};
 
-/// The other inputs of `QLinearConv`. The scale of the images applies to columns, those of the filters to rows.
+/// Positions of the remaining inputs of `QLinearConv`. The image scale applies to columns, the filter scales to rows.
 const SCALES: ScaleInputs = ScaleInputs {
     rows: 4,
     columns: 1,
@@ -27,7 +28,7 @@ const SCALES: ScaleInputs = ScaleInputs {
 };
 const BIAS: usize = 8;
 
-/// Price of starting a group of an image.
+/// Fixed price per group and image when filters are slid over their channel.
 const GROUP_MILLIFUEL: u64 = 200_000;
 
 /// Packed filters minus their zero points, with their original dimensions.
@@ -43,7 +44,7 @@ impl Filters {
         let steps = volume(&dims[1..])?;
         let packed = ByteStrips::elements(filters, steps).saturating_add(filters);
         let packed = packed.saturating_add(GROUP_OVERHEAD).saturating_mul(groups);
-        // One more row is held while it is packed.
+        // Packing also needs a temporary row of `steps` i16, which is half as many i32.
         claim(packed.saturating_add(steps.div_ceil(2)), Dtype::I32)?;
         let groups = by_type!(weights.data(), [I8 U8], elements => {
             let strips = |group: usize| {

@@ -13,8 +13,8 @@ pub(super) const PARAMETER_MILLIFUEL: u64 = 500;
 /// Converts a sum to an element of the output:
 /// `round((sum + bias) · (row · column / output)) + zero`, clamped to the range of the output's type.
 ///
-/// `row`, `column` and `output` are scales. There is one scale and bias for all rows and columns, or one for each;
-/// biases may be absent.
+/// `row`, `column` and `output` are scales. Rows have either one scale in common or one each, and so do columns. `bias`
+/// is the sum of the row's and the column's bias, both optional.
 pub(super) struct Requantization {
     rows: Vec<f32>,
     columns: Vec<f32>,
@@ -22,7 +22,7 @@ pub(super) struct Requantization {
     zero: i32,
     range: [i32; 2],
     row_biases: Vec<i32>,
-    /// As many as there are scales of columns.
+    /// Has the same length as `columns`; all 0 if there is no bias.
     column_biases: Vec<i32>,
 }
 
@@ -55,7 +55,7 @@ impl Requantization {
             return Err(trap("the output must have a single scale"));
         };
         let columns = scales(call, inputs.columns, column_count)?;
-        // The biases of the columns.
+        // Memory for the `column_biases` below.
         call.reserve_scratch(columns.len(), Dtype::I32)?;
         Ok(Self {
             rows: scales(call, inputs.rows, row_count)?,
@@ -68,7 +68,7 @@ impl Requantization {
         })
     }
 
-    /// Adds a number to the sums of each row.
+    /// Sets the bias of each row.
     pub(super) fn add_to_rows(&mut self, biases: &[i32], rows: usize) -> Result<()> {
         if biases.len() != rows {
             return Err(trap(format!("{} biases for {rows} rows", biases.len())));
@@ -77,7 +77,7 @@ impl Requantization {
         Ok(())
     }
 
-    /// Adds a number to the sums of each column.
+    /// Sets the bias of each column, and expands a shared column scale to one per column.
     pub(super) fn add_to_columns(&mut self, biases: &[i32], columns: usize) -> Result<()> {
         if biases.len() != columns {
             return Err(unsupported(format!(
@@ -92,12 +92,12 @@ impl Requantization {
         Ok(())
     }
 
-    /// Multiplies every sum by a number before it is rounded.
+    /// Multiplies the row scales by `factor`, and thus every result before it is rounded.
     pub(super) fn multiply(&mut self, factor: f32) {
         self.rows.iter_mut().for_each(|scale| *scale *= factor);
     }
 
-    /// Writes elements of a row, beginning at a column. Call it within `vectorised`.
+    /// Requantises consecutive sums of a row, starting at `[row, column]`. Call it within `vectorised`.
     #[inline(always)]
     pub(super) fn write<T: Number>(&self, [row, column]: [usize; 2], sums: &[i32], out: &mut [T]) {
         let bias = self.row_biases.get(row).copied().unwrap_or(0);

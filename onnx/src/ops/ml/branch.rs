@@ -22,7 +22,7 @@ pub(super) fn branch(
     missing: bool,
     children: [usize; 2],
 ) -> Branch {
-    // No number passes the test for an empty set.
+    // `x < split` is `x <= split.next_down()`. For -∞ it is always false, like membership in an empty set.
     let below = match split {
         f64::NEG_INFINITY => Test::Among(Vec::new()),
         _ => Test::AtMost(split.next_down()),

@@ -28,7 +28,7 @@ pub(in crate::ops) const OPERATORS: &[Operator] = &[
         ]),
 ];
 
-/// Price of checking an index, or of starting a row of a table.
+/// Price of checking one index, or of the overhead per row of an input.
 const STEP_MILLIFUEL: u64 = 1_000;
 
 /// Selects columns: indices of the last axis. A tensor with one axis counts as one row.
@@ -62,7 +62,7 @@ fn select_columns(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     })
 }
 
-/// Concatenates the columns of tables, each truncated or zero-padded to its width in `inputdimensions`.
+/// Concatenates the columns of the inputs, each truncated or zero-padded to its width in `inputdimensions`.
 fn concat_columns(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let tables = (0..call.inputs.len())
         .map(|at| call.input(at))
@@ -99,7 +99,7 @@ fn concat_columns(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
                 }
             }
         });
-        // Widths of empty tables may add up to anything.
+        // If there are no rows, the widths are unbounded and their sum may overflow.
         start = start.saturating_add(width_of_table);
     }
     Ok(vec![Tensor::new([rows, width], out)?])

@@ -76,7 +76,7 @@ pub(in crate::ops) const OPERATORS: &[Operator] = &[
 
 /// Price of looking up a number or a short text.
 const LOOKUP_MILLIFUEL: u64 = 30_000;
-/// Price of a byte of the looked up elements.
+/// Price per byte of the input elements that are looked up.
 const BYTE_MILLIFUEL: u64 = 1_000;
 
 /// A map from keys of one type to values.
@@ -229,7 +229,7 @@ fn one_hot(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     dims.push(*count);
     call.budget().charge(input.bytes(), BYTE_MILLIFUEL)?;
     let len = call.reserve_output(&dims, Dtype::F32)?;
-    // An optional index takes two words, and a number as an integer one.
+    // Three 8-byte words per element: two for its `Option<usize>` index, one for its value as i64.
     call.reserve_scratch(input.len().saturating_mul(3), Dtype::I64)?;
     let categories = match input.data() {
         Data::String(_) => keys.indices_of(input)?,

@@ -93,7 +93,7 @@ pub(in crate::ops) const OPERATORS: &[Operator] = &[
         .prepare(prepare_tree_ensemble),
 ];
 
-/// Price of one row at one node of a tree.
+/// Price of evaluating one tree node for one input row.
 const STEP_MILLIFUEL: u64 = 1_500;
 /// Price of converting a feature or a score.
 const ELEMENT_MILLIFUEL: u64 = 500;

@@ -113,11 +113,11 @@ fn impute(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     })
 }
 
-/// The value that marks a missing one, which may be NaN, and the replacements. The last argument only sets their type,
-/// which is that of the input.
+/// Returns the marker of a missing value, which may be NaN, and the replacements. The last argument only sets their
+/// type, which is that of the input.
 fn read_imputation<T: Number>(call: &Call<'_>, _: T) -> Result<(T, Vec<T>)> {
     let missing = || bad_model("the imputed values are missing");
-    // The converted replacements; there can be more of them than elements.
+    // Reserves memory and fuel for the converted replacements, which may outnumber the input's elements.
     let reserve = |count: usize| {
         call.reserve_scratch(count, T::DTYPE)?;
         call.charge(count, call.node.operator.millifuel_per_write)
@@ -153,7 +153,7 @@ fn binarize(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     })
 }
 
-/// A tensor of the same type as other elements.
+/// Builds a tensor; the first argument only lets the compiler infer the element type.
 fn like<T: Number>(_: &[T], dims: &[usize], elements: Vec<T>) -> Result<Tensor> {
     Tensor::new(dims, elements)
 }

@@ -7,7 +7,7 @@ use crate::error::{ErrorKind, ModelError, Result, bad_model};
 
 /// Rows or trees that are evaluated together, to hide the memory latency of each.
 pub(super) const LANES: usize = 8;
-/// What a step counts as in a forest with sets, because it may take a hash lookup and a binary search.
+/// Cost multiplier for node visits in a forest with set membership tests, which need a hash lookup and a binary search.
 const SET_STEPS: usize = 4;
 
 /// A node of a tree in the file.
@@ -56,7 +56,7 @@ pub(super) struct Node {
     /// Infinite in a leaf, so that a row stays there.
     pub(super) split: f64,
     pub(super) feature: u32,
-    /// Index of the next node; a leaf has its own.
+    /// Index of the child for a true test; the other child follows it. A leaf holds its own index.
     pub(super) next: u32,
 }
 
@@ -102,7 +102,7 @@ pub(super) struct Forest {
 }
 
 impl Forest {
-    /// A forest without trees, and the votes of all leaves that will be added.
+    /// Creates a forest without trees. `votes` are the weights of all leaves that will be added.
     pub(super) fn new(votes: Vec<Vote>, targets: usize) -> Result<Self> {
         let fits = |vote: &Vote| (vote.target as usize) < targets && !vote.weight.is_nan();
         if targets == 0 || !votes.iter().all(fits) {
@@ -195,7 +195,7 @@ impl Forest {
         Ok(())
     }
 
-    /// Upper bound of the steps and votes for a row.
+    /// Upper bound of the node visits and votes for one input row, used to charge fuel.
     pub(super) fn row_work(&self) -> usize {
         let steps = self
             .trees

@@ -10,8 +10,8 @@ use crate::ops::ml::forest::{Aggregate, Forest, LANES, TestKind, deepest};
 const BLOCK: usize = 128;
 
 impl Forest {
-    /// Aggregates the votes of all trees in their order, and adds the `base` value of each target: [row, target].
-    /// Without votes, the aggregate is 0.
+    /// Aggregates the votes (leaf weights) of all trees in tree order, in the type `A`, and adds each target's `base`
+    /// value. The result has the shape `[rows, targets]`. Without votes, the aggregate is 0.
     pub(super) fn scores<A: Number>(
         &self,
         rows: &[f64],
@@ -97,7 +97,7 @@ impl Forest {
                 }
             }
         }
-        // Each of the last rows, too few for a group, descends eight trees at a time instead.
+        // The leftover rows do not fill a group of eight, so each is evaluated on eight trees at a time instead.
         for (row, numbers) in (groups.len() * LANES..).zip(rest) {
             for trees in self.trees.chunks(LANES) {
                 let roots = from_fn(|lane| trees.get(lane).unwrap_or(&trees[0]).root);
@@ -133,7 +133,7 @@ impl Forest {
         reached
     }
 
-    /// Evaluates the test of a branch of any kind.
+    /// Evaluates a branch on a feature value: the slow path, which handles NaNs and every kind of test.
     fn holds(&self, node_index: u32, number: f64) -> bool {
         let (node, detail) = (
             self.nodes[node_index as usize],

@@ -141,7 +141,7 @@ impl<'a> Nodes<'a> {
     }
 }
 
-/// Sorts the votes in the order of the nodes, and returns the end of each node's votes.
+/// Sorts the votes (leaf weights) in the order of `nodes.order`. Also returns the end index of each node's votes.
 fn votes_of(
     attributes: &Attributes,
     names: &VoteNames,

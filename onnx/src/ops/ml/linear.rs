@@ -53,7 +53,7 @@ impl Linear {
         let list = |name: &str| attributes.float_list(name).unwrap_or_default().to_vec();
         let (coefficients, mut intercepts) = (list("coefficients"), list("intercepts"));
         if intercepts.is_empty() {
-            // With fewer coefficients than targets, the model is refused below, however many targets it names.
+            // `min` bounds the allocation; a model with fewer coefficients than targets is rejected below.
             intercepts = vec![0.0; targets.min(coefficients.len())];
         }
         let fits = coefficients.len().is_multiple_of(targets.max(1));
@@ -118,7 +118,8 @@ fn prepare_classifier(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
     Ok(Some(Box::new(linear)))
 }
 
-/// Returns the label with the largest sum, and the transformed sums. A single sum is that of the second class.
+/// Returns the label with the highest score, and the transformed scores. A binary model may compute only one score,
+/// which is that of the second class.
 fn classify(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let linear = call.prepared::<Linear>()?;
     let mut scores = linear.sums(call)?;

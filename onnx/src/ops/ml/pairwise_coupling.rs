@@ -10,7 +10,7 @@ use crate::math::sigmoid;
 /// Most iterations of the minimisation.
 const ROUNDS: usize = 100;
 
-/// Prices of preparing a pair of classes, and in each iteration of a pair and of a class.
+/// Prices: of setting up one matrix entry, of one entry per iteration, and of one class per iteration.
 const PREPARE_MILLIFUEL: u64 = 8_000;
 const PAIR_MILLIFUEL: u64 = 2_000;
 const CLASS_MILLIFUEL: u64 = 18_000;
@@ -49,7 +49,7 @@ pub(super) fn probabilities(
     coupled(call, &matrix, classes)
 }
 
-/// Counts the memory for [`probabilities`], which is the same for each row.
+/// Reserves the two `[classes, classes]` matrices of [`probabilities`]. One reservation covers all rows.
 pub(super) fn reserve_matrices(call: &Call<'_>, classes: usize) -> Result<()> {
     let pairs = classes.saturating_mul(classes);
     call.reserve_scratch(pairs.saturating_mul(2), Dtype::F32)
@@ -57,8 +57,8 @@ pub(super) fn reserve_matrices(call: &Call<'_>, classes: usize) -> Result<()> {
 
 /// The probabilities p with sum 1 that minimise pᵀ·matrix·p.
 ///
-/// Each iteration is charged before it is done: usually there are few. Their number follows from the bits of the
-/// matrix, so it is the same on every host.
+/// Fuel is charged per iteration, because the loop usually ends long before `ROUNDS`. The number of iterations depends
+/// only on the matrix, so it is the same on every host.
 fn coupled(call: &Call<'_>, matrix: &[f32], classes: usize) -> Result<Vec<f32>> {
     let count = f32::from_f64(classes as f64);
     let mut p = vec![1.0 / count; classes];

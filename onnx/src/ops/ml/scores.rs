@@ -58,8 +58,8 @@ impl Transform {
         }
     }
 
-    /// The scores of two classes if the model computes only that of the second. With `share` the scores add up to 1,
-    /// else to 0.
+    /// The scores of both classes of a binary model that computes only the second. The first is `1 - score` with
+    /// `share`, else `-score`. `Logistic` gives `[sigmoid(-score), sigmoid(score)]`; other transforms are ignored.
     pub(super) fn pair(self, score: f64, share: bool) -> [f32; 2] {
         let first = if share { 1.0 - score } else { -score };
         let [first, second] = [first, score].map(f32::from_f64);
@@ -70,7 +70,7 @@ impl Transform {
     }
 }
 
-/// Softmax over the scores for which `counts` is true. Others are only scaled.
+/// Softmax, except that a score for which `counts` is false takes the place of `e^score` itself, so 0 stays 0.
 fn soften(scores: &mut [f32], counts: impl Fn(f32) -> bool) {
     let larger = |a: f32, b: f32| if b > a { b } else { a };
     let largest = scores.iter().copied().fold(f32::NEG_INFINITY, larger);

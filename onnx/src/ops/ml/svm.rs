@@ -59,13 +59,13 @@ fn floats<'a>(attributes: &'a Attributes, name: &str) -> &'a [f32] {
 struct Classifier {
     kernel: SvmKernel,
     labels: Tensor,
-    /// For each class the end of its support vectors.
+    /// Support vectors are grouped by class; this is the exclusive end index of each group.
     ends: Vec<usize>,
-    /// Weights of the support vectors against each of the other classes: [class - 1, vector].
+    /// Dual coefficients in libsvm's layout, `[classes - 1, vectors]`: a vector's weight against each other class.
     coefficients: Vec<f32>,
     /// Bias of each pair of classes.
     rho: Vec<f32>,
-    /// Parameters that convert the score of each pair to a probability; empty if the model returns scores.
+    /// Platt scaling parameters `[prob_a, prob_b]` for each pair of classes; empty if the model returns raw scores.
     sigmoids: Vec<[f32; 2]>,
 }
 

@@ -29,11 +29,11 @@ pub(super) struct SvmKernel {
     pub(super) count: usize,
 }
 
-/// Price of a nonlinear kernel for a row and a vector, besides the product.
+/// Price of one kernel value (one row and one support vector), in addition to the dot product.
 const KERNEL_MILLIFUEL: u64 = 10_000;
 
 impl SvmKernel {
-    /// `vectors` are [vector, feature].
+    /// Reads the kernel's attributes. `vectors` are the support vectors, with the shape `[count, features]`.
     pub(super) fn of(attributes: &Attributes, vectors: &[f32], count: usize) -> Result<Self> {
         let kind = match attributes.text("kernel_type").unwrap_or("LINEAR") {
             "LINEAR" => KernelKind::Linear,

@@ -16,8 +16,9 @@ struct Classifier {
     labels: Tensor,
     base: Vec<f64>,
     transform: Transform,
-    /// Set for two classes if the file lists votes for class 0 only, which then count for the second class: the
-    /// threshold of its score, and whether the scores of both classes add up to 1.
+    /// Set for a binary classifier whose leaves have weights for class 0 only; that single score then belongs to the
+    /// second class. Holds the score above which the second class wins, and whether the first class gets `1 - score`
+    /// (no weight is negative) or `-score`.
     pair: Option<(f64, bool)>,
 }
 

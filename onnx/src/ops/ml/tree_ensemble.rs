@@ -61,7 +61,7 @@ struct Branches<'a> {
     modes: Vec<u8>,
     splits: Vec<f64>,
     missing: &'a [i64],
-    /// The next nodes for a true and a false comparison, each as an index and whether it is that of a leaf.
+    /// The children for a true and a false comparison, each as two lists: indices, and flags that mark leaves.
     children: [(&'a [i64], &'a [i64]); 2],
     /// The sets of branches with mode 6, by index.
     members: HashMap<usize, Vec<f64>>,
@@ -161,7 +161,8 @@ mod tests {
     use crate::error::ErrorKind;
     use crate::testing::{node, tensor};
 
-    /// Branches that follow from one another where their comparison holds, else end in the only leaf.
+    /// Runs one tree. If its test is true, branch i leads to branch `yes[i]`, or to a leaf of 10 if that is negative.
+    /// If the test is false, it leads to a leaf of 20.
     fn run(modes: &[u8], yes: &[i64], members: &[f32]) -> Result<Vec<f32>, ErrorKind> {
         let bytes = |numbers: &[f32]| numbers.iter().flat_map(|x| x.to_le_bytes()).collect();
         let count = modes.len();

@@ -50,7 +50,7 @@ pub(super) fn prepare_tree_ensemble_regressor(node: &mut Node, _: &[Tensor]) -> 
 }
 
 pub(super) fn prepare_tree_ensemble(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
-    // Both lists are in the order of the attributes' numbers.
+    // Both lists are indexed by the integer value of their attribute.
     const TRANSFORMS: [Transform; 5] = [
         Transform::None,
         Transform::Softmax,
@@ -82,8 +82,8 @@ pub(super) fn prepare_tree_ensemble(node: &mut Node, _: &[Tensor]) -> Result<Pre
     Ok(Some(Box::new(regressor)))
 }
 
-/// The aggregated votes for each target: [row, target]. `TreeEnsemble` returns the type of its input, the older
-/// operator always f32.
+/// Returns the aggregated leaf weights, with the shape `[rows, targets]`. `TreeEnsemble` returns the type of its
+/// input, `TreeEnsembleRegressor` always f32.
 pub(super) fn regress(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let Regressor {
         forest,

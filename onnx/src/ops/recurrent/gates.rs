@@ -125,7 +125,7 @@ const H: usize = 2;
 pub(super) struct Gates<'a, T> {
     /// The functions `f`, `g` and `h`, or as many of them as the cell has.
     pub(super) activations: &'a [Activation<T>],
-    /// Gates are clamped to `[-clip, clip]` before `f` and `g`. As in onnxruntime, an LSTM's cell is not before `h`.
+    /// Gates are clamped to `[-clip, clip]` before `f` and `g`. As in onnxruntime, the input of `h` is not clamped.
     pub(super) clip: Option<T>,
     /// Peephole weights of an LSTM in the order input, output, forget; or empty.
     pub(super) peepholes: &'a [T],

@@ -12,7 +12,7 @@ use crate::shape::volume;
 
 /// Price of a gate, besides the products.
 const GATE_MILLIFUEL: u64 = 2_000;
-/// Price of a step of one sequence, besides the gates.
+/// Price of one time step of one sequence, besides the gates.
 const STATE_MILLIFUEL: u64 = 60_000;
 
 /// The parameters of a layer, and the buffers of the current direction.
@@ -32,10 +32,10 @@ pub(super) struct Layer<'a, T> {
     initial_states: &'a [T],
     initial_cells: &'a [T],
     threads: usize,
-    /// The gates of every step, initially the products of the inputs.
+    /// The gate values of every time step and sequence, `[steps * batch, gates]`; initially `x · W`.
     gates: Vec<T>,
-    /// Buffers for each sequence: its state, its cell, the product of its state, and for a GRU the state times the
-    /// reset gate.
+    /// Buffers with a row for each sequence: the hidden state `h`, an LSTM's cell state, `h · R`, and for a GRU
+    /// `reset · h` (just `h` if `linear_before_reset`).
     states: Vec<T>,
     cells: Vec<T>,
     products: Vec<T>,

@@ -12,7 +12,7 @@ use crate::ops::integer::stored_zeros;
 use crate::ops::quantize::scale_for_range;
 use crate::tensor::by_type;
 
-/// A quantised matrix. The other side of a product is quantised as by `DynamicQuantizeLinear`; the integer sums are
+/// A quantised weight matrix. The left operand is quantised as by `DynamicQuantizeLinear`; the integer sums are
 /// multiplied by the product of both scales.
 struct Quantized {
     rows: Vec<ByteRow>,
@@ -52,8 +52,8 @@ impl PackedMatrix<f32> for Quantized {
 /// Position of the scale of `W`. Its zero point follows, then scale and zero point of `R`.
 const W_SCALE: usize = 8;
 
-/// Packs weights `[directions, steps, gates]`, where steps are the terms of a gate's sum. Scales and zero points are
-/// one for each direction, or one for each of its gates.
+/// Packs weights of the shape `[directions, steps, gates]`, where `steps` is the inner dimension (input or hidden
+/// size). There is one scale and zero point for each direction, or for each direction and column.
 pub(super) fn quantized(
     at: usize,
     _: Cell,

@@ -21,10 +21,10 @@ impl Cell {
         }
     }
 
-    /// Splits the gates into the products in which they are computed: for the inputs, then for the state.
+    /// How the gate columns are split into separate matrix products, as ratios: for `x · W`, then for `h · R`.
     pub(super) fn parts(self) -> [&'static [usize]; 2] {
         match self {
-            // The hidden gate depends on the reset gate.
+            // The update and reset gates share one product. The hidden gate needs the reset gate, so it has its own.
             Self::Gru => [&[1], &[2, 1]],
             _ => [&[1], &[1]],
         }
@@ -40,12 +40,12 @@ impl Cell {
     }
 }
 
-/// The sizes of a layer.
+/// The sizes of a layer. `steps` counts time steps, and `gates` is `hidden` times the number of gates of the cell.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sizes {
     pub(super) steps: usize,
     pub(super) batch: usize,
-    /// Elements of one step of one sequence.
+    /// Number of input features in each time step (`input_size`).
     pub(super) inputs: usize,
     pub(super) directions: usize,
     pub(super) gates: usize,
@@ -92,7 +92,7 @@ impl Sizes {
         })
     }
 
-    /// Row of a sequence's step in the inputs.
+    /// The row of the input `X` for a time step of a sequence.
     pub(super) fn row(&self, step: usize, sequence: usize) -> usize {
         match self.by_batch {
             true => sequence * self.steps + step,
@@ -100,7 +100,7 @@ impl Sizes {
         }
     }
 
-    /// Row of a direction's state of a sequence in the last states.
+    /// The row of `Y_h`, `Y_c` and the initial states for a direction and a sequence.
     pub(super) fn state(&self, direction: usize, sequence: usize) -> usize {
         match self.by_batch {
             true => sequence * self.directions + direction,
@@ -108,7 +108,7 @@ impl Sizes {
         }
     }
 
-    /// Row of the state after a step in the output with all states.
+    /// The row of the output `Y` for a time step, a direction and a sequence.
     pub(super) fn output(&self, step: usize, direction: usize, sequence: usize) -> usize {
         match self.by_batch {
             true => self.row(step, sequence) * self.directions + direction,
@@ -116,7 +116,7 @@ impl Sizes {
         }
     }
 
-    /// The dimensions of the states after each step, and after the last one.
+    /// The shapes of `Y` (the states after each time step) and `Y_h` (those after the last one).
     pub(super) fn dims(&self) -> (Vec<usize>, Vec<usize>) {
         let Self {
             steps,

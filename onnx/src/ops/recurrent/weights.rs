@@ -17,7 +17,7 @@ pub(super) const INITIAL_H: usize = 5;
 pub(super) const INITIAL_C: usize = 6;
 pub(super) const P: usize = 7;
 
-/// A matrix packed as the right side of many products.
+/// A matrix packed as the right operand of many products.
 pub(super) trait PackedMatrix<T>: Send + Sync {
     /// Writes `left` times this matrix, row by row.
     fn multiply(&self, left: Matrix<'_, T>, out: &mut [T], threads: usize);
@@ -78,8 +78,8 @@ impl PackedMatrix<f64> for Rows {
     }
 }
 
-/// The weights of the inputs or of the state: `[directions, gates, steps]`, transposed. Here, steps are the terms of a
-/// gate's sum, not those of a sequence.
+/// `W` or `R`, packed as transposed matrices. `dims` is `[directions, gates, steps]`, where `steps` is the inner
+/// dimension (input or hidden size), not the number of time steps.
 pub(super) struct Weights<T> {
     pub(super) dims: [usize; 3],
     /// One matrix for each direction, or two: the hidden gate of a GRU is computed after its others.

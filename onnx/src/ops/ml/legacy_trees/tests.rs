@@ -2,7 +2,7 @@ use crate::Tensor;
 use crate::error::ErrorKind;
 use crate::testing::{node, tensor};
 
-/// A branch on the first feature at 1, with a leaf of 10 where it holds and one of 20 where not.
+/// The attributes of a tree that compares feature 0 with 1, and returns 10 if the test is true, else 20.
 #[derive(Clone)]
 struct Lists {
     trees: Vec<i64>,
