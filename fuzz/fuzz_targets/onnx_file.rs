@@ -1,7 +1,8 @@
-//! ONNX files: any bytes load or give an error, without a panic.
+//! ONNX files: any bytes load or give an error, and those without inputs run within their budget.
 #![no_main]
 
+mod onnx_budget;
+
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
-    let loaded = onnx::Model::load(bytes.to_vec(), &onnx::Limits::default());
-    drop(loaded);
+    onnx_budget::run_within_budget(bytes.to_vec(), Vec::new());
 });

@@ -1,20 +1,17 @@
-//! Graphs of random operators, attributes and inputs run or give an error, without a panic.
+//! Graphs of random operators, attributes and inputs run or give an error, within their budget.
 #![no_main]
 
 #[path = "../../onnx/tests/it/choices.rs"]
 mod choices;
 #[path = "../../onnx/tests/it/graphs.rs"]
 mod graphs;
+mod onnx_budget;
 #[path = "../../onnx/src/proto.rs"]
 mod proto;
 
-use onnx::{Budget, Limits, Model};
 use prost::Message;
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
     let (model, inputs) = graphs::model(&mut choices::Choices(bytes));
-    let mut budget = Budget::new(10_000_000, 16 << 20);
-    let outputs = Model::load(model.encode_to_vec(), &Limits::default())
-        .and_then(|model| model.run(inputs, &mut budget));
-    drop(outputs);
+    onnx_budget::run_within_budget(model.encode_to_vec(), inputs);
 });

@@ -2,27 +2,34 @@
 """Finds underpriced operators: times single nodes of random sizes and compares with their fuel.
 
 Prints for each operator the nodes that took the most nanoseconds for a unit of fuel. About 1 is right on the
-reference host; far more would let a client occupy a validator for little money.
+reference host; far more would let a client occupy a validator for little money. Products, windows and reductions
+are drawn in any shape. With `--examples`, the nodes are the operator tests of the `onnx` package and the cases in
+`tests/vectors`, with longer axes: fewer shapes, but every operator.
 
-    fuel.py [PROGRAM] [--nodes N] [--only TEXT] [--seed S] [--worst W]
+    fuel.py [PROGRAM] [--examples] [--nodes N] [--only TEXT] [--seed S] [--worst W]
 """
 
+import itertools
 import math
 import pathlib
 import random
 import subprocess
 import sys
 import tempfile
+import warnings
 
 import numpy as np
 from onnx import helper
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "tests/suite"))
 import engine
+import official
 
 # No node has larger tensors or more multiplications: it should run within some milliseconds.
 ELEMENTS, WORK = 1 << 21, 1 << 26
-RUNS = 8
+RUNS, SECONDS_MAX = 4, 0.5
+# Runs below this in time and in fuel say more about the cost of starting one than about a price.
+NANOSECONDS_MIN = 20_000
 
 
 def sizes(draw, count, most):
@@ -161,42 +168,77 @@ KINDS = [
 ]
 
 
-def measure(program, folder, operator, attributes, inputs):
-    """The shortest time of several runs in nanoseconds, and the fuel of one."""
-    names = [f"input{at}" for at in range(len(inputs))]
-    node = helper.make_node(operator, names, ["output"], **attributes)
-    given = dict(zip(names, inputs))
-    model, packed = folder / "model.onnx", folder / "inputs"
-    model.write_bytes(engine.model_of([node], 20, given, ["output"]).SerializeToString())
-    packed.write_bytes(engine.pack(given))
-    command = [program, "--repeat", str(model), str(packed)]
-    ended = subprocess.run(command, input="\n" * RUNS, capture_output=True, text=True)
-    if ended.returncode:
-        raise RuntimeError(f"{operator} {attributes}: {ended.stderr.strip()}")
-    runs = [tuple(map(int, line.split())) for line in ended.stdout.splitlines()[2:]]
-    return min(runs)
+def drawn_nodes(draw, only):
+    """Models of one node of `KINDS` with their inputs, without end."""
+    while True:
+        node = draw.choice(KINDS)(draw)
+        if node and only in node[0]:
+            operator, attributes, inputs = node
+            given = {f"input{at}": array for at, array in enumerate(inputs)}
+            node = helper.make_node(operator, list(given), ["output"], **attributes)
+            yield engine.model_of([node], 20, given, ["output"]), given
+
+
+def enlarged_examples(draw, only):
+    """Examples of one node, without end. Axes of equal length grow alike, so most inputs still fit one another."""
+    examples = {}
+    for _, model, inputs in official.examples():
+        if len(model.graph.node) == 1 and only in model.graph.node[0].op_type:
+            examples.setdefault(model.graph.node[0].op_type, []).append((model, inputs))
+    while True:
+        model, inputs = draw.choice(draw.choice(list(examples.values())))
+        grown = official.enlargeable(inputs)
+        lengths = sorted({length for array in grown.values() for length in array.shape})
+        factors = dict(zip(lengths, sizes(draw, len(lengths), 1 << 16)))
+        repeats = {name: [factors[length] for length in array.shape] for name, array in grown.items()}
+        if all(array.size * math.prod(repeats[name]) <= ELEMENTS for name, array in grown.items()):
+            yield model, inputs | {name: np.tile(array, repeats[name]) for name, array in grown.items()}
+
+
+def measure(program, folder, model, inputs):
+    """The shortest time of several runs in nanoseconds, and the fuel of one; nothing if none succeeded."""
+    files = folder / "model.onnx", folder / "inputs"
+    files[0].write_bytes(model.SerializeToString())
+    files[1].write_bytes(engine.pack(inputs))
+    command = [program, "--repeat", *files]
+    try:
+        ended = subprocess.run(command, input=b"\n" * RUNS, capture_output=True, timeout=SECONDS_MAX)
+        if ended.returncode not in (0, 1):
+            raise RuntimeError(f"{describe(model, inputs)}: {ended.stderr.decode()}")
+    except subprocess.TimeoutExpired as stopped:
+        ended = stopped
+        if len((ended.stdout or b"").splitlines()) <= 2:
+            print(f"no run within {SECONDS_MAX} s: {model.graph.node[0].op_type} {describe(model, inputs)}")
+    runs = (ended.stdout or b"").splitlines()[2:]
+    return min((tuple(map(int, line.split())) for line in runs), default=None)
+
+
+def describe(model, inputs):
+    """Types, shapes and attributes of a model's node."""
+    shapes = [f"{array.dtype}[{'x'.join(map(str, array.shape))}]" for array in inputs.values()]
+    attributes = [f"{one.name}={helper.get_attribute_value(one)}" for one in model.graph.node[0].attribute]
+    return " ".join(" ".join(shapes + attributes).replace(", ", ",").split())[:200]
 
 
 def main():
     parser = engine.arguments(__doc__)
+    parser.add_argument("--examples", action="store_true", help="enlarge the tests of all operators")
     parser.add_argument("--nodes", type=int, default=1000)
     parser.add_argument("--only", default="", help="part of an operator's name")
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--worst", type=int, default=2, help="how many to print for each operator")
     options = parser.parse_args()
     program = options.program or engine.build("--release")
-    draw, found = random.Random(options.seed), {}
+    warnings.simplefilter("ignore")
+    nodes = (enlarged_examples if options.examples else drawn_nodes)(random.Random(options.seed), options.only)
+    found = {}
     with tempfile.TemporaryDirectory() as folder:
-        for _ in range(options.nodes):
-            node = None
-            while node is None or options.only not in node[0]:
-                node = draw.choice(KINDS)(draw)
-            operator, attributes, inputs = node
-            time, fuel = measure(program, pathlib.Path(folder), *node)
-            shapes = " ".join("x".join(map(str, array.shape)) for array in inputs)
-            given = " ".join(f"{name}={value}" for name, value in attributes.items())
-            row = (time / fuel, time, f"{inputs[0].dtype} {shapes} {given}".replace(", ", ","))
-            found.setdefault(operator, []).append(row)
+        for model, inputs in itertools.islice(nodes, options.nodes):
+            if run := measure(program, pathlib.Path(folder), model, inputs):
+                time, fuel = run
+                if max(time, fuel) >= NANOSECONDS_MIN:
+                    row = (time / fuel, time, describe(model, inputs))
+                    found.setdefault(model.graph.node[0].op_type, []).append(row)
     for operator, rows in sorted(found.items()):
         rows.sort(reverse=True)
         median = rows[len(rows) // 2][0]

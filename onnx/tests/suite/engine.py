@@ -110,6 +110,13 @@ def write_case(path, model, inputs, outputs):
     path.write_bytes(b"".join(struct.pack("<I", len(part)) + part for part in parts))
 
 
+def read_case(path):
+    """The model and the named inputs of a file that `write_case` wrote."""
+    with path.open("rb") as file:
+        model, inputs = (file.read(*struct.unpack("<I", file.read(4))) for _ in range(2))
+    return onnx.load_from_string(model), unpack(inputs)
+
+
 def text_of(item):
     encoded = item if isinstance(item, bytes) else str(item).encode()
     return struct.pack("<I", len(encoded)) + encoded

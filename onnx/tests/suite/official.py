@@ -190,6 +190,20 @@ def named(model, inputs):
     return {name: array_of(value) for name, value in zip(names, inputs, strict=True)}
 
 
+def examples():
+    """Name, model and named inputs of the operator tests that take tensors only, and of the cases in `vectors`."""
+    for test in map(without_sequences, load_model_tests(kind="node")):
+        if all(port.type.HasField("tensor_type") for port in test.model.graph.input):
+            yield test.name, test.model, named(test.model, test.data_sets[0][0])
+    for path in sorted((engine.ROOT / "onnx/tests/vectors").iterdir()):
+        yield path.stem, *engine.read_case(path)
+
+
+def enlargeable(inputs):
+    """The inputs whose axes can grow: all but lists of integers, which are mostly shapes and axes."""
+    return {name: array for name, array in inputs.items() if array.ndim > (array.dtype == np.int64)}
+
+
 def difference(found, expected, test):
     """Why an output is not the expected one, within the test's own tolerance; or nothing."""
     expected = np.asarray(expected)
