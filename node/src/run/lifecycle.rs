@@ -1,4 +1,5 @@
-//! Starts the parts of a node in order, and stops them in reverse.
+//! Starts the parts of a node in order, and stops them. The HTTP servers stop last, so that the metrics of a halted
+//! node can still be scraped.
 
 use std::net::TcpListener;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -248,12 +249,12 @@ fn serve(
     let admin_address = sockets.admin.as_ref().map(TcpListener::local_addr);
     let admin_address = admin_address.transpose()?.map(tracing::field::display);
     let listeners = listeners(home, sockets, certificate.clone())?;
+    let mut signals = Signals::register()?;
     let servers = api::serve(shared.clone(), listeners)?;
     let url = shared.config.api.url(api_address);
     file::write_private(&home.api_file(), url.as_bytes())?;
     tracing::info!(api = %api_address, metrics = %metrics_address, admin = admin_address, peer_id = %shared.peer_id, height = node.snapshot().height.0, blocks_read = node.storage().blocks().records_read(), "node_started");
     notify::ready();
-    let mut signals = Signals::register()?;
     let fault = signals.wait(&node, certificate.as_deref());
     notify::stopping();
     let exit = fault.as_ref().map_or(Exit::Ok, |fatal| {
@@ -265,7 +266,7 @@ fn serve(
     if let Err(error) = node.shutdown() {
         tracing::error!(%error, "shutdown_incomplete");
     }
-    // After code 69, the service manager restarts the node, which should not wait for scrapes.
+    // After a panic, the service manager restarts the node, so it should not wait for scrapes.
     if exit != Exit::Ok && exit != Exit::Panic {
         signals.wait_for_scrapes();
     }
