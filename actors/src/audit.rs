@@ -29,6 +29,7 @@ const _: () = assert!(WAITING_MAX >= 2 * EVENTS_MAX);
 
 #[derive(Debug, PartialEq, Eq)]
 enum AuditItem {
+    /// An entry and its action, which is the label in metrics.
     Record(AuditEntry, &'static str),
     /// The last height that an actor has processed. Stored when all earlier records are durable.
     ProcessedHeight(ActorId, Height),

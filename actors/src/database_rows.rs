@@ -16,7 +16,7 @@ use storage::state::{StateCommit, StateMeta};
 /// part of a hash, and few heights need many rounds.
 const ROUNDS_TRIED: u32 = 64;
 
-/// Converts the genesis state.
+/// Creates the database rows of the genesis state.
 #[must_use]
 pub fn from_genesis(state: &State) -> StateCommit {
     let leaves = state.leaves();
@@ -28,7 +28,7 @@ pub fn from_genesis(state: &State) -> StateCommit {
     }
 }
 
-/// Converts the results of an applied block.
+/// Creates the database rows that an applied block adds or changes.
 #[must_use]
 pub fn from_block(applied: &AppliedBlock) -> StateCommit {
     let changes = applied.changes.iter();

@@ -51,7 +51,7 @@ impl RunEnd {
             output: Vec::new(),
             code: 0,
         };
-        // As for a run that reports this outcome. The alert on killed runs counts all other labels.
+        // Labelled "exited" like a normal run, because the alert on killed runs counts all other labels.
         Self::without_run(Ok(result), "exited")
     }
 

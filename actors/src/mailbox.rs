@@ -1,4 +1,4 @@
-//! Bounded mailboxes for actix actors; the only user of actix's send family.
+//! Bounded mailboxes for actix actors; the only module that calls actix's send methods, such as `do_send`.
 //!
 //! ```text
 //!   Outbox<M> --permit--> Envelope<M> --actix queue--> Shell<A>::handle --> A::receive
@@ -35,8 +35,9 @@ pub(crate) use metrics::MailboxMetrics;
 use crate::clock;
 use crate::supervisor::{Fatal, HaltReason, Supervisor};
 
-/// What happens to a message if the mailbox is full. Values of which only the newest matters are sent
-/// through watch channels instead.
+/// What should happen to a message if the mailbox is full. The sender must use the matching method of `Outbox`: `tell`
+/// for Vital and Shed, `try_tell` or `tell_or_wait` for Flow, and `ask` for Ask. This is not checked. Values of which
+/// only the newest matters are sent through watch channels instead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) enum MessageClass {
     /// The node stops, because the message must not be lost.

@@ -49,7 +49,8 @@ impl SeatResult {
     }
 }
 
-/// Signs a validator transaction: it is signed with the session key, and nonce and fee are zero.
+/// Signs a validator transaction: it is signed with the session key, and nonce and fee are zero. `anchor` is the hash
+/// of the newest checkpoint of this node's audit log, which the transaction records on the chain.
 #[must_use]
 pub fn sign_validator_tx(
     session: &SecretKey,

@@ -36,8 +36,8 @@ pub(crate) struct Submitter {
 
 impl Submitter {
     /// Signs and submits a transaction, which expires after [`VALIDITY_BLOCKS`]. `deadline` limits its broadcast,
-    /// and determines how urgent that is. If the mempool is full, nothing happens: the actors submit pending
-    /// transactions again at each height.
+    /// and determines how urgent that is. `height` is the last committed one. If the mempool's mailbox is full,
+    /// nothing happens: the actors submit pending transactions again at each height.
     pub(crate) fn submit(&self, body: TxBody, deadline: Height, height: Height) {
         let bodies = match self.byzantine.at(height.next()) {
             Some((byzantine, context)) if body.seat().is_some() => {

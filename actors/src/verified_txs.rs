@@ -12,7 +12,7 @@ use protocol::keys::Signature;
 use protocol::signed::{Signed, Verified};
 use protocol::tx::{Tx, digest_of_bytes};
 
-/// A little more than the mempool can hold.
+/// Maximum number of cached transactions, a little more than the mempool can hold.
 const ENTRIES_MAX: usize = 24_000;
 
 #[derive(Debug, Default)]

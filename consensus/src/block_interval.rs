@@ -14,9 +14,9 @@ use crate::timers::TimerKind;
 /// Progress from the current height to the next.
 #[derive(Debug, Default)]
 pub(crate) struct BlockInterval {
-    /// The interval for heights with work is over.
+    /// The block interval of a busy node (pending transactions or open jobs) is over.
     pub(crate) is_over: bool,
-    /// The longer interval for heights without work is over as well.
+    /// The longer interval of an idle node is over as well.
     pub(crate) is_idle_over: bool,
     /// Number of messages of the next height that came from each of its validators.
     pub(crate) early_messages: BTreeMap<PublicKey, usize>,

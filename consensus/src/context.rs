@@ -14,7 +14,7 @@ pub(crate) use validator_set::{CoreSet, Member};
 use arc_malachitebft_core_types::{Context, LinearTimeouts, NilOrVal, Round, VoteType};
 use protocol::digest::BlockId;
 
-/// Ties the core's types together.
+/// Implements Malachite's `Context`, which names the concrete types that its core uses.
 #[derive(Clone, Debug)]
 pub(crate) struct Ctx;
 

@@ -46,7 +46,7 @@ impl Host {
                 r.resume_with(())
             }
             CoreEffect::StartRound(.., r) => {
-                // A node that sends nothing writes its records here.
+                // Sending a message closes the log batch. In case none is sent, each new round closes it too.
                 self.wal.close_batch(&mut self.out);
                 r.resume_with(())
             }

@@ -27,7 +27,7 @@ const TIMEOUT_PROPOSE: u8 = 1;
 const TIMEOUT_PREVOTE: u8 = 2;
 const TIMEOUT_PRECOMMIT: u8 = 3;
 
-/// Flags of a verdict.
+/// Flags in the first byte of a verdict record, which holds the result of a block's validation.
 const VALID: u8 = 1;
 const FROM_SYNC: u8 = 2;
 const VALID_FROM_SYNC: u8 = VALID | FROM_SYNC;

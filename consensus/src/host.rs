@@ -134,7 +134,8 @@ impl Host {
         self.key().as_ref() == Some(key)
     }
 
-    /// Signs what is above the last-signed watermark; otherwise stops.
+    /// Signs a digest and raises the last-signed watermark. Halts the machine if the watermark forbids the
+    /// signature.
     pub(crate) fn sign(&mut self, point: SignPoint, digest: Digest) -> Option<Signature> {
         let mark = SignMark { point, digest };
         if let Err(refused) = self.last_signed.advance(&mark) {

@@ -39,7 +39,7 @@ pub(crate) const SYNC_ANSWER_BYTES_MAX: u64 = 4 << 20;
 /// An answer with this many bytes of blocks counts as full, whatever its number of blocks: beside the
 /// certificates, the next block may not have fitted.
 pub(crate) const SYNC_FULL_BYTES: usize = 1 << 20;
-/// Shortest length of a tick of block sync, in milliseconds.
+/// Shortest length of a tick, the period of the timer by which block sync measures waits, in milliseconds.
 pub(crate) const SYNC_TICK_MS: u64 = 150;
 /// Expected bytes per millisecond: a tick lasts longer by the transfer time of a full answer.
 pub(crate) const SYNC_BYTES_PER_MS: u64 = 4 << 10;
@@ -51,15 +51,15 @@ pub(crate) const SYNC_LOST_TICKS: u32 = 14;
 pub(crate) const SYNC_INITIAL_REQUESTS: usize = 3;
 /// Further peers asked at once when all earlier ones are late.
 pub(crate) const SYNC_FURTHER_REQUESTS_MAX: usize = 8;
-/// Pending requests. More answers at once would share the link and all be late.
+/// Limit of unanswered block sync requests. More answers at once would share the link and all be late.
 pub(crate) const SYNC_PENDING_REQUESTS_MAX: usize = 12;
 /// Requests lost in a row for which the length of a tick doubles.
 pub(crate) const SYNC_LOST_PER_DOUBLING: u32 = 4;
-/// Limit of these doublings. With as many, a request counts as lost only after the network's timeout.
+/// Limit of the doublings of a tick. At this limit, a request counts as lost only after the network's timeout.
 pub(crate) const SYNC_DOUBLINGS_MAX: u32 = 4;
 /// Length of a gossip message, as in `PAYLOAD_BYTES_MAX` of `net`.
 const GOSSIP_MESSAGE_BYTES_MAX: usize = 48 << 10;
-/// Length of a block that is inlined in its proposal. Peers request longer ones separately.
+/// Maximum length of a block that is inlined in its proposal. Peers request longer ones separately.
 pub(crate) const INLINE_BLOCK_BYTES_MAX: usize = GOSSIP_MESSAGE_BYTES_MAX
     - ENVELOPE_HEADER_BYTES
     - EnvelopeKind::Proposal.payload_bytes_max()

@@ -94,7 +94,8 @@ impl PendingBlocks {
         self.blocks.get_mut(&(height, id))
     }
 
-    /// Evicts the oldest counted entry if there are `max`; `None` if a quorum backs all of them.
+    /// If a height has `max` entries for which `counts` is true, evicts the oldest of them that has no quorum.
+    /// `None` if all of them have one, so that there is no room.
     fn evict(
         &mut self,
         height: Height,

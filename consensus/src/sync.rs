@@ -297,8 +297,8 @@ impl BlockSync {
                 record.is_reliable = record.strikes == 0;
             }
         } else if count < expected && expected > 1 {
-            // Not if one was expected: a message of the next height counts as a claim to have this one, even if
-            // the peer only forwarded it.
+            // No strike if only one block was expected: a message of the next height counts as a claim to have this
+            // one, even if the peer only forwarded it.
             record.add_strike();
         }
         if count == 0 {
@@ -331,8 +331,8 @@ impl BlockSync {
         (self.peers.len(), self.queued_blocks.len())
     }
 
-    /// A peer to request a block from that no particular peer is known to have. Each `turn` gives
-    /// another, in a secret order.
+    /// Picks a peer to ask for a block, whether or not it announced the block. `turn` is the number of earlier
+    /// requests: successive values cycle through all peers, in a secret order.
     pub(crate) fn any_peer(&self, turn: usize) -> Option<Peer> {
         let mut peers: Vec<(&Digest, &Peer)> = self
             .peers

@@ -158,7 +158,7 @@ fn end_block(ctx: &mut Context, tx_count: usize) -> Result<Option<ValidatorSet>,
     } = ctx.block;
     staking::apply_rotations(ctx)?;
     jobs::end_block(ctx)?;
-    // As many entries as the transactions of a block can start to unbond.
+    // The limit keeps up with new entries: each transaction of a block starts at most one unbonding.
     staking::pay_matured(ctx, BLOCK_TXS_MAX)?;
     evidence::remove_expired(ctx);
     let next_set = staking::schedule_set(ctx);

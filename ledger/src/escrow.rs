@@ -19,9 +19,9 @@ pub struct Pools {
     pub version: u8,
     /// All money. Set by genesis; no money is ever minted.
     pub supply: Amount,
-    /// Protocol fees, and the odd upal of transaction fees, which are halved (see `fees`).
+    /// Protocol fees, and the 1 upal (the smallest unit of money) left when an odd transaction fee is halved.
     pub fee_pool: Amount,
-    /// All money burned since genesis; never decreases (I8).
+    /// All money burned since genesis; never decreases (I8 in `invariants.rs`).
     pub burned: Amount,
 }
 

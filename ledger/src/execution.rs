@@ -30,7 +30,7 @@ pub struct Commit {
     pub at: Height,
 }
 
-/// What the state stores of a seat's output, which is not the output itself.
+/// Summary of a seat's output in the state: its hash and length, or an error code. The bytes are not stored.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub enum Output {
     Blob {

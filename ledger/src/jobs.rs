@@ -51,7 +51,8 @@ pub enum Phase {
     Settled,
     /// Ended: decided by the whole set.
     Resolved,
-    /// Ended: no result has more than two thirds of the stake of the whole set, or it had no time for the job.
+    /// Ended: no result has more than two thirds of the stake of the whole set, or the job waited too long in
+    /// `Disputed`.
     Ambiguous,
     /// Ended: cancelled by the client before there was a committee.
     Cancelled,

@@ -17,8 +17,8 @@
 //! |5 execution|0|job 32, attempt 4, seat 2|[`Seat`](crate::execution::Seat)|
 //! |6 evidence|0|evidence 32|[`EvidenceRecord`](crate::evidence::EvidenceRecord)|
 //!
-//! Keys are big-endian with fixed widths; values are canonical encodings. A change of the layout
-//! changes the state root and would fork the chain; golden roots in the tests detect it.
+//! The number after each part of a key is its width in bytes. Keys are big-endian; values are canonical encodings.
+//! A change of the layout changes the state root and would fork the chain; golden roots in the tests detect it.
 
 use protocol::digest::{Address, Digest, EvidenceId, JobId, ValidatorId};
 use protocol::job::SeatRef;

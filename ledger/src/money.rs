@@ -12,7 +12,7 @@ use crate::layout::SingletonKey;
 pub enum Compartment {
     Balance(Address),
     Bonded(ValidatorId),
-    /// Withdrawn stake that has not matured, by number.
+    /// Withdrawn stake that has not matured, by validator and number of its unbonding row.
     Unbonding(ValidatorId, u64),
     Escrow(JobId),
     FeePool,

@@ -22,7 +22,7 @@ pub struct ProvenRecord {
 impl Canonical for ProvenRecord {
     const BYTES_MAX: usize = 8 + JobHead::BYTES_MAX + Proof::BYTES_MAX;
 }
-/// Nodes store it as one value, together with the height of the job's end.
+/// Nodes store a `ProvenRecord` as one value, together with the height of the job's end (8 bytes).
 const _: () = assert!(ProvenRecord::BYTES_MAX + 8 <= STATE_VALUE_BYTES_MAX);
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]

@@ -4,7 +4,7 @@
 //! Each transaction in the mempool is valid by itself, but not necessarily after others, which may
 //! spend the same money. Transactions that fail are dropped from the mempool for the first
 //! `DROPPED_FREE` senders. More may be an attack, so they are then included at the end of the block and
-//! pay their fees. `FAILED_EFFORT_MAX` limits the number of failed attempts.
+//! pay their fees. `FAILED_EFFORT_MAX` limits the work spent on failed attempts.
 
 use std::collections::{BTreeMap, BinaryHeap};
 

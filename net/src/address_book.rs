@@ -20,7 +20,7 @@ use crate::peer_record::PeerRecord;
 
 /// Maximal number of known peers.
 const KNOWN_PEERS_MAX: usize = 1_000;
-/// Maximal number of validators in one network that [`AddressBook::choose`] returns, and of other peers.
+/// Limit of chosen peers in one IP subnet ([`AddressBook::choose`]). Validators and others count separately.
 const PEERS_PER_NETWORK_MAX: usize = 2;
 
 /// A peer whose addresses are known, as it is stored.
@@ -47,7 +47,7 @@ struct Entry {
 }
 
 impl Entry {
-    /// The addresses of the record that may be dialled, then the others.
+    /// The addresses of the record that may be dialled, then the other addresses at which the peer was reached.
     fn addresses(&self, allow_private: bool) -> Vec<Multiaddr> {
         let records = self.record.iter().flat_map(PeerRecord::addresses);
         let usable = records.filter(|address| address.is_usable(allow_private));

@@ -52,7 +52,7 @@ pub struct Config {
     pub connections: ConnectionLimits,
     /// Limits per IP address, enforced before any cryptography.
     pub ip_guard: IpGuardLimits,
-    /// IP addresses without the limits of `ip_guard` for each address, bans of the address, and gossipsub's
+    /// IP addresses that are exempt from the per-address limits of `ip_guard`, from IP bans, and from gossipsub's
     /// colocation penalty.
     pub ip_exempt: HashSet<IpAddr>,
     /// New connections are refused while the process uses more than 70 % of this memory.

@@ -34,7 +34,7 @@ pub struct ConnectionLimits {
     pub pending_out: u32,
     pub established_in: u32,
     pub established_out: u32,
-    /// With one peer. Both sides may dial at the same time.
+    /// Connections with one peer. More than one is needed because both sides may dial at the same time.
     pub per_peer: u32,
     pub total: u32,
 }

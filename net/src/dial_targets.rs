@@ -19,8 +19,8 @@ use crate::role::Role;
 
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(300);
-/// The same for static peers and validators. After a partition the chain may halt until they are connected
-/// again.
+/// Longest backoff for static peers and validators. It is short because after a partition the chain may halt until
+/// they are connected again.
 const TARGET_BACKOFF_MAX: Duration = Duration::from_secs(10);
 /// Time until the next dial if a peer closes a connection before the handshake, for the first few dials.
 const REFUSED_PAUSE: Duration = Duration::from_millis(200);
@@ -161,7 +161,8 @@ impl DialTargets {
         configured.filter_map(ip_address).map(host_prefix).collect()
     }
 
-    /// Replaces the set of nodes that belong to validators, for the node `local` that does, too.
+    /// Chooses the nodes of validators to dial from `peers`. `local` is this node, which also belongs to a
+    /// validator.
     pub(crate) fn set_validators(&mut self, local: PeerId, peers: &BTreeSet<PeerId>) {
         let (connected_min, count) = match peers.len() <= FULL_MESH_MAX {
             true => (CONNECTED_MIN, FULL_MESH_MAX),
@@ -365,8 +366,8 @@ impl DialTargets {
         dials
     }
 
-    /// A random time between half of `max` and `max`. Half of [`TARGET_BACKOFF_MAX`] is the timeout of a dial, and
-    /// while that lasts the next one is refused.
+    /// A random time between half of `max` and `max`. The lower bound matters: a dial times out after half of
+    /// [`TARGET_BACKOFF_MAX`], and another dial of the same peer is refused until then.
     fn jitter(&mut self, max: Duration) -> Duration {
         self.random_count = self.random_count.wrapping_add(1);
         let thousandths = self.random.hash_one(self.random_count) % 1_000;

@@ -125,7 +125,8 @@ pub(crate) struct EventLoop {
     topics: Topics,
     channels: Channels,
     events: EventSenders,
-    /// Dropped before the pool, which waits for its threads. They may be waiting for space here.
+    /// Declared before `verify_pool` so that it is dropped first: dropping the pool joins its threads, which may be
+    /// blocked on sending to this channel.
     verify_results: mpsc::Receiver<VerifyResult>,
     verify_pool: VerifyPool,
     prepared_sender: mpsc::Sender<PreparedResponse>,

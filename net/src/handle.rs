@@ -29,7 +29,7 @@ use crate::peers::{PeerInfo, ValidatorIdentity};
 use crate::topic::Topic;
 use crate::verify::topic_of;
 
-/// Snapshot of the state of the network, updated at least once a second.
+/// Peers, bans and listen addresses of this node, updated at least once a second.
 #[derive(Clone, Debug, Default)]
 pub struct NetworkView {
     /// Peers whose handshake is complete.
@@ -74,7 +74,8 @@ impl NetHandle {
     /// Publishes a proposal, with its block if the proposal announces it inline.
     ///
     /// # Errors
-    /// Also [`CommandError::TooLarge`]. A proposal without the block needs another signature.
+    /// Also [`CommandError::TooLarge`]. The caller cannot then just omit the block: the signature covers whether
+    /// the block is inline, so the proposal would have to be signed again.
     pub fn broadcast_proposal(
         &self,
         proposal: &Signed<Proposal>,
@@ -99,7 +100,7 @@ impl NetHandle {
     /// Publishes a transaction, on the topic for wallets or for validators according to its key.
     ///
     /// # Errors
-    /// Also [`CommandError::Busy`] for a wallet's transaction, before the event loop seems stuck.
+    /// Also [`CommandError::Busy`] for a wallet's transaction, if the command queue is three quarters full.
     pub fn broadcast_tx(&self, tx: &Signed<Tx>) -> Result<(), CommandError> {
         let kind = match tx.message.key_kind {
             KeyKind::Wallet => EnvelopeKind::Tx,
@@ -193,7 +194,7 @@ impl NetHandle {
         self.send_bulk(BulkCommand::FetchDecidedBlocks { peer, from })
     }
 
-    /// Requests the description of a snapshot of this height or a later one. Followed by a
+    /// Requests the description of a chain state snapshot of this height or a later one. Followed by a
     /// [`crate::SnapshotEvent`] unless its queue is full.
     pub fn fetch_snapshot_offer(&self, peer: PeerId, from: Height) -> Result<(), CommandError> {
         self.send_bulk(BulkCommand::FetchSnapshotOffer { peer, from })
@@ -209,13 +210,13 @@ impl NetHandle {
         self.send_bulk(BulkCommand::Dial(address))
     }
 
-    /// The latest snapshot of the state of the network.
+    /// The latest view of peers, bans and listen addresses.
     #[must_use]
     pub fn view(&self) -> Arc<NetworkView> {
         Arc::clone(&self.view.borrow())
     }
 
-    /// The snapshot as a channel, to wait until it changes.
+    /// The view as a channel, to wait until it changes.
     #[must_use]
     pub fn watch_view(&self) -> watch::Receiver<Arc<NetworkView>> {
         self.view.clone()

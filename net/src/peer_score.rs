@@ -82,12 +82,13 @@ const HALF_LIFE: Duration = Duration::from_secs(600);
 const OVERFLOW_WINDOW: Duration = Duration::from_secs(10);
 /// Number of messages above a rate limit that cost nothing in each [`OVERFLOW_WINDOW`].
 const OVERFLOW_ALLOWANCE: u32 = 49;
-/// First and longest refusal for invalid gossip messages.
+/// Shortest and longest refusal (a short ban) for invalid gossip messages. Its length doubles with each repetition.
 const REFUSAL_MIN: Duration = Duration::from_secs(5);
 const REFUSAL_MAX: Duration = Duration::from_secs(15 * 60);
 /// Maximal number of peers with a score; those with the fewest offences are removed first.
 const ENTRIES_MAX: usize = 10_000;
-/// Effect of a refusal on the eviction of scores, in points.
+/// Score points that each refusal counts as when entries are chosen for eviction, so that such peers are kept
+/// longer.
 const REFUSAL_POINTS: f64 = 10.0;
 /// Scores above this one are forgotten.
 const NEGLIGIBLE_SCORE: f64 = -0.5;

@@ -186,8 +186,8 @@ impl Default for RateLimits {
 }
 
 impl RateLimits {
-    /// Limits for local chains: eight times as many blobs, so that large models arrive within a
-    /// commit window, and ten times as many handshakes, because tests restart nodes often.
+    /// Limits for local chains: eight times the blob rate, so that large models arrive before the results of a job
+    /// must be committed, and ten times as many handshakes, because tests restart nodes often.
     #[must_use]
     pub fn local() -> Self {
         let mut limits = Self::default();

@@ -7,7 +7,7 @@ use std::time::Duration;
 pub enum RequestProtocol {
     /// Exchange of handshake messages, before all other requests.
     Hello,
-    /// Exchange of the last committed blocks, every ten seconds.
+    /// Exchange of the height and id of the last committed block, every ten seconds.
     Status,
     /// Exchange of the votes and proposal of one round.
     Voteset,

@@ -26,7 +26,8 @@ use crate::config::Config;
 use crate::config::values::parse_multiaddr;
 use crate::problem::Problem;
 
-/// New connections per second and in a burst: from a network (IPv4 /24, IPv6 /48), and from a host.
+/// Limits of new peer connections as (per second, burst): here for one subnet (IPv4 /24, IPv6 /48), and in
+/// `HOST_RATE` for one host.
 const NETWORK_RATE: (u32, u32) = (64, 128);
 const HOST_RATE: (u32, u32) = (5, 20);
 /// Open connections of one host to the ports for peers, and to the API.

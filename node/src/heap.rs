@@ -13,8 +13,8 @@ const MAPPED_BYTES_MIN: i32 = 128 << 10;
 /// Maximum unused bytes at the top of the heap; more are returned to the system.
 const UNUSED_TOP_BYTES_MAX: i32 = 256 << 10;
 
-/// The same for a runner. The first is the most that glibc takes; the second is half of what the sandbox allows it
-/// beside the tensors.
+/// The same two thresholds for a runner. The mapping threshold is the highest that glibc accepts; the trim
+/// threshold is half of the memory that the sandbox allows a runner in addition to its tensors.
 const RUNNER_MAPPED_BYTES_MIN: i32 = 32 << 20;
 const RUNNER_UNUSED_TOP_BYTES_MAX: i32 = 64 << 20;
 
@@ -29,8 +29,8 @@ pub(crate) fn keep_small() -> bool {
     ])
 }
 
-/// Keeps the memory of freed tensors for the next ones. Each page that the system clears anew takes as long as some
-/// thousand additions.
+/// Keeps the memory of freed tensors for the next ones. Otherwise the kernel has to zero each page again, which
+/// takes as long as a few thousand additions.
 ///
 /// Returns whether the allocator took every option.
 pub(crate) fn keep_for_tensors() -> bool {

@@ -1,4 +1,5 @@
-//! The chain's source of randomness, from which committees are drawn.
+//! The chain's source of randomness, from which committees are drawn. `TH` is the tagged hash of `digest.rs`, and
+//! alpha is the input of the VRF.
 //!
 //! ```text
 //! alpha_h  = TH("palisade/beacon-in/v1", chain ‖ height ‖ beacon_{h-1})

@@ -114,7 +114,8 @@ named_enum! {
         Declined = "declined",
         /// A quorum of seats could not fetch model or input.
         InputUnavailable = "input_unavailable",
-        /// The whole set refuted most of the committee, so model and engine are frozen.
+        /// The whole set refuted most of the committee, so this pair of model and engine gets no jobs for
+        /// `cohort_freeze_blocks`.
         CohortFrozen = "cohort_frozen",
     }
 }

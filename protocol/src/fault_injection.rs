@@ -29,7 +29,7 @@ pub enum InjectedFault {
 
     /// An offence is slashed twice.
     DoubleSlash,
-    /// A job that expires keeps its price.
+    /// The locked price of a job that expires is not refunded.
     MissingRefund,
     /// A seat may reveal while others still commit.
     RevealInCommitPhase,

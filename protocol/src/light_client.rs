@@ -259,8 +259,9 @@ fn signed_by(set: &ValidatorSet, certificate: &CommitCertificate) -> Option<Comm
     })
 }
 
-/// Finds the last header that a set has signed, by bisection, because later ones have fewer and fewer of its
-/// signatures. If that fails, it finds an earlier one: at least the first, which the set itself has certified.
+/// Finds the last header that a quorum of a set has signed. Bisection assumes that later headers have ever fewer of
+/// its signatures. Where they do not, the result may be an earlier header: at least the first, which the set itself
+/// has certified.
 fn farthest_signed_by<E>(
     set: &ValidatorSet,
     mut heights: &[Height],

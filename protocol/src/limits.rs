@@ -74,9 +74,9 @@ const _: () = assert!(JOB_SEATS_MAX * SEAT_HOLDER_BYTES + 2_048 <= STATE_VALUE_B
 
 /// Number of outputs that a job may request. Language models have two for each layer.
 pub const OUTPUTS_MAX: usize = 64;
-/// Length of an output's name, which is encoded in one byte.
+/// Length of an output's name. The output blob stores this length in one byte.
 pub const OUTPUT_NAME_BYTES_MAX: usize = 255;
-/// Length of an output blob that is part of the reveal.
+/// Maximum length of an output blob that a reveal carries inline; of longer ones it has only hash and length.
 pub const INLINE_OUTPUT_BYTES_MAX: usize = 4 << 10;
 const _: () = assert!(INLINE_OUTPUT_BYTES_MAX * 2 <= SIGNED_TX_BYTES_MAX);
 /// Upper bound of the parameter `output_bytes_max`.
@@ -113,7 +113,7 @@ pub const SLACK_BLOCKS_MIN: u64 = 3;
 /// Lower bound of the parameter `reveal_blocks`, so that one proposer that omits a reveal cannot make a
 /// seat miss its window.
 pub const REVEAL_BLOCKS_MIN: u64 = 3;
-/// Rate at which nodes forward transactions of one session key. Its own node sends at most four fifths.
+/// Rate at which nodes forward transactions of one session key. The key's own node uses at most 4/5 of this rate.
 pub const SUBMITTER_TXS_PER_SECOND: u32 = 10;
 /// Number of transactions of one session key that nodes forward at once.
 pub const SUBMITTER_TXS_BURST: u32 = 40;

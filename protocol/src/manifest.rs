@@ -288,7 +288,7 @@ impl ModelManifest {
             return Err(ManifestError::Label);
         }
         self.file.check(MODEL_BYTES_MAX)?;
-        // A job has at least one input. What the probe engine runs takes none of them.
+        // Every job has at least one input, so a model must take one. Probe models ignore the job's inputs.
         let has_inputs = !self.inputs.is_empty() || self.kind == ModelKind::Probe;
         if !has_inputs || self.inputs.len() > INPUT_TENSORS_MAX {
             let count = self.inputs.len();

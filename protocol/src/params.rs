@@ -1,4 +1,4 @@
-//! The parameters of a chain: a table of names, types and two presets.
+//! The parameters of a chain: a table with rows of the form `name: type = network preset, local preset;`.
 //!
 //! A genesis file contains all of them under the same names, so nothing depends on the defaults of a
 //! release. Values are in blocks, milliseconds, bytes, fuel or upal. [`Params::check`] refuses values
@@ -304,8 +304,8 @@ impl Params {
             .saturating_add(self.commit_slack_blocks)
     }
 
-    /// What a seat adds to the open work of its holder: at least the work of one block, because
-    /// starting a sandbox and sending messages takes time, too.
+    /// What a seat adds to its holder's open work, the sum over its unfinished seats: at least the work of one
+    /// block, because starting a sandbox and sending messages takes time, too.
     #[must_use]
     pub fn open_work(&self, work: Fuel) -> Fuel {
         work.max(self.fuel_per_block)

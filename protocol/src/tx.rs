@@ -79,7 +79,7 @@ pub struct Tx {
     pub version: u8,
     pub key_kind: KeyKind,
     pub signer: PublicKey,
-    /// The account's next number; 0 for session keys.
+    /// The account's next sequence number, against replay; 0 for session keys.
     pub nonce: u64,
     /// Fee, charged in full; 0 for session keys.
     pub fee: Amount,

@@ -82,7 +82,7 @@ quantity! {
     Fuel(u64)
 }
 quantity! {
-    /// Milliseconds since the Unix epoch.
+    /// Milliseconds: a time since the Unix epoch, or a duration.
     TimeMs(u64)
 }
 quantity! {

@@ -33,7 +33,8 @@ pub enum DescribeError {
 }
 
 /// Creates the manifest of an ONNX file, after all checks that need no input. Lists only the first
-/// outputs if the model has more than a job may request.
+/// outputs if the model has more than a job may request. `free_axis_max` is the maximal length that the manifest
+/// allows for input axes without a fixed length.
 ///
 /// # Errors
 /// [`DescribeError`] if validators would refuse the model.

@@ -31,8 +31,8 @@ pub struct RunnerFiles {
 
 /// Performs one task and writes one [`RunnerReport`]. Errors of this host are reported as declined.
 ///
-/// `seal` closes the sandbox, before untrusted data is read. `attack` is only for the test engine
-/// [`ENGINE_PROBE`]: it performs the attack that the model file names, and returns its result.
+/// `seal` installs the sandbox's second, stricter seccomp filter, before untrusted data is read. `attack` is only for
+/// the test engine [`ENGINE_PROBE`]: it performs the attack that the model file names, and returns its result.
 ///
 /// # Errors
 /// Only if the report cannot be written.

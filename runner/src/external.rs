@@ -43,9 +43,9 @@ pub fn inline_external_data(path: &Path, file: Vec<u8>) -> Result<Vec<u8>, Exter
 
 /// Reads the data of one constant, at most `bytes_max`.
 ///
-/// The cache of Hugging Face has symbolic links in the folder of a model, to the model file and to its data in another
-/// folder. So data may also lie right beside the model file itself. Hidden files and folders are never read: a model of
-/// someone else must not have private files published.
+/// The data must be below the folder of `model`. If `model` is a symbolic link, as in the cache of Hugging Face, the
+/// data may also be directly in the folder of the link's target. Hidden files and folders are never read, so that an
+/// untrusted model cannot make the client upload private files.
 fn read_external(
     model: &Path,
     external: &ExternalData,

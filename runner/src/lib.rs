@@ -4,7 +4,7 @@
 //! nor the input is trusted. The node starts a runner process for each job, which calls [`entry::serve`]:
 //!
 //! 1. [`prepare`] checks the engine and the CPU.
-//! 2. `seal` closes the sandbox. Only then the request, the model and the input are read.
+//! 2. `seal` installs a stricter seccomp filter. Only then the request, the model and the input are read.
 //! 3. `run` loads and runs the model with the `onnx` crate.
 //! 4. The [`RunnerReport`] with the outputs or the error is written to stdout.
 //!

@@ -14,7 +14,7 @@ use thiserror::Error;
 const MAGIC: &[u8] = b"\x93NUMPY";
 /// Major and minor version of written files.
 const VERSION: [u8; 2] = [1, 0];
-/// The limit of NumPy.
+/// Maximal length of a header, the same as in NumPy.
 const HEADER_BYTES_MAX: usize = 10_000;
 /// Maximal length of the strings in a written file, where all of them are as long as the longest.
 const PADDED_BYTES_MAX: usize = 1 << 30;
@@ -173,7 +173,7 @@ fn encode_texts(elements: &[u8]) -> Result<(usize, Vec<u8>), NpyError> {
     Ok((longest, elements.collect()))
 }
 
-/// The header from the value of a key on. The header is a Python dictionary.
+/// Returns the rest of the header, starting at the value of `key`. The header is a Python dictionary.
 fn header_value<'a>(header: &'a str, key: &str) -> Option<&'a str> {
     let quoted = [format!("'{key}':"), format!("\"{key}\":")];
     let start = quoted

@@ -178,7 +178,8 @@ fn check_request(request: &RunRequest, model: &Model) -> Result<(), RunFailure> 
     Ok(())
 }
 
-/// Fails as the run would, but before inputs are decoded that the sandbox may have no memory for.
+/// Checks that the decoded inputs fit the job's memory limit, and fails with the same outcome as the run would. This
+/// comes before decoding, which could otherwise exceed the memory of the sandbox.
 fn check_memory(request: &RunRequest, bundle: &[u8]) -> Result<(), RunFailure> {
     let bytes = tensor::decoded_bytes(&request.input.inputs, bundle);
     let bytes_max = request.mem_bytes;

@@ -17,7 +17,7 @@ pub(crate) fn decoded_bytes(specs: &[InputTensor], bundle: &[u8]) -> u64 {
     let texts = specs.iter().filter(|spec| spec.dtype == Dtype::String);
     let lengths = texts.filter_map(|spec| spec.dtype.tensor_bytes(&spec.dims));
     let texts = lengths.sum::<u64>() / Dtype::String.width();
-    // As many bytes as in the bundle, and for each text what a `String` takes beyond the length prefix there.
+    // The bundle's length, plus for each string the size of a `String` minus its length prefix in the bundle.
     let more = onnx::Dtype::String.width() as u64 - Dtype::String.width();
     texts * more + bundle.len() as u64
 }

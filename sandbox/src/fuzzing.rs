@@ -41,7 +41,8 @@ pub fn profile_loader(bytes: &[u8]) {
     }
 }
 
-/// Changes a profile: each four bytes remove, repeat or alter one rule.
+/// Changes a profile. The first byte selects it; each following group of four bytes removes, repeats or alters one
+/// rule, or changes the action of a list.
 fn mutate_profile(bytes: &[u8]) -> Option<String> {
     let (profile_index, changes) = bytes.split_first()?;
     let source = [seccomp::RUNNER_JSON, seccomp::NATIVE_JSON][usize::from(profile_index % 2)];

@@ -78,7 +78,7 @@ pub(crate) fn scratch_options(scratch: (u64, u64)) -> Result<CString, i32> {
     CString::new(text).map_err(|_| libc::EINVAL)
 }
 
-/// Path of the program below the old root; `None` if the path is unknown.
+/// Path of the program below `/old`, where the host's root is mounted during setup; `None` if the path is unknown.
 pub(crate) fn program_path(path: &[u8]) -> Result<Option<CString>, i32> {
     if path.first() != Some(&b'/') {
         return Ok(None);

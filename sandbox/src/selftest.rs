@@ -40,6 +40,7 @@ impl SelfTest {
     }
 }
 
+/// Runs the attacks of the self-test. `allowed` is the setting `sandbox.allow_degraded`.
 pub(crate) fn run(slot: &mut Slot, allowed: &[Degradation]) -> Result<SelfTest, SandboxError> {
     let mut test = SelfTest::default();
     // If this host never runs native jobs, only the runner profile matters.

@@ -92,6 +92,7 @@ pub struct Slot {
     launcher: Option<LauncherProcess>,
     cgroup: SlotCgroup,
     backoff: Duration,
+    /// Earliest time for the next attempt to start a launcher, after one has failed.
     not_before: Option<Instant>,
     /// Configuration of the spare that waits for the next job, if one was requested.
     spare: Option<SpareConfig>,
@@ -404,7 +405,7 @@ pub(crate) fn open_roots(work_dir: &Path) -> Result<[OwnedFd; 2], SpawnError> {
         }
     }
     let open = |path: &Path, entries: usize| {
-        // Every job would see an unexpected entry.
+        // Refuse a directory with unexpected entries, because they would be visible to every job.
         let found = fs::read_dir(path).map_err(|e| failed(path, e))?.count();
         if found != entries {
             let source = io::Error::other(format!("holds {found} entries, must hold {entries}"));

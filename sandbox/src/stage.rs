@@ -2,8 +2,8 @@
 
 use crate::wire::{Decode, Encode};
 
-/// A step of the setup, in order. Steps before `Request` do not depend on the job, so a spare process
-/// can complete them in advance. The job sends the code to the launcher as one byte.
+/// A step of the setup, in order. Steps before `Request` do not depend on the job, so a spare process can complete
+/// them in advance. Status messages to the launcher identify a step by its number, as one byte.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Encode, Decode)]
 #[repr(u8)]
 pub enum SetupStage {

@@ -49,6 +49,7 @@ pub(crate) struct SupervisedRun {
     job_end: Option<JobEnd>,
     /// Why the supervisor killed the job, recorded before the kill.
     stop_cause: Option<RunOutcome>,
+    /// Time by which the launcher must report the end of the job; after it, the launcher counts as lost.
     launcher_deadline: Option<Instant>,
     next_cpu_check: Instant,
     setup: Duration,

@@ -313,8 +313,7 @@ pub(crate) fn try_syscall(number: i64, arguments: &[Arg<'_>]) -> SysResult<i64> 
             Arg::Bytes(bytes) => bytes.as_ptr().expose_provenance().cast_signed() as i64,
         };
     }
-    // SAFETY: arguments are integers or live buffers, and the calling table holds only calls
-    // that do not write through them; a sandbox in order refuses every one of them anyway.
+    // SAFETY: arguments are integers or live buffers, and the attacks make only calls that do not write through them.
     let result = unsafe { libc::syscall(number, raw[0], raw[1], raw[2], raw[3], raw[4], raw[5]) };
     check_result(result)
 }

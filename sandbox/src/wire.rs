@@ -166,8 +166,8 @@ fn config() -> impl bincode::config::Config {
 pub(crate) fn socket_pair() -> Result<(OwnedFd, OwnedFd), WireError> {
     let (a, b) = small_socket_pair()?;
     for end in [&a, &b] {
-        // More than one message, because the kernel's overhead counts, too. If the kernel allows less, sending very
-        // long argument lists returns an error.
+        // The send buffer is twice the maximum message size, because the kernel's overhead counts, too. If the kernel
+        // allows less, sending very long argument lists returns an error.
         setsockopt(end, sockopt::SndBuf, &(2 * MESSAGE_BYTES_MAX))?;
     }
     Ok((a, b))

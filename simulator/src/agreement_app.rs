@@ -1,4 +1,4 @@
-//! The app of layer 1: no ledger, only what consensus needs to run.
+//! The app of simulation layer 1 (`--layer 1`): no ledger, only what consensus needs to run.
 //!
 //! A block is valid if its parent, state root and next validator set are right and its time is 1 ms to
 //! 60 s after the last block's: the ledger's header rules. Evidence is stored and gossiped.
@@ -22,7 +22,7 @@ use super::ledger_app::{conflicting_votes, random_message};
 use super::plan::{Plan, id_of};
 use super::rng::Rng;
 
-/// Earlier than any node's clock at the start of a run.
+/// Time of the genesis block, earlier than any node's clock at the start of a run.
 const GENESIS_MS: u64 = START_MS - 10_000;
 /// Number of the app's evidence file. Each record holds one equivocation.
 const PAIRS_FILE: u8 = 1;
@@ -262,7 +262,7 @@ impl App for AgreementApp {
         if cx.rng.chance_permille(300) {
             return random_message(cx);
         }
-        // This can also be the sender itself: a session key cannot sign votes for any member.
+        // The accused can be the sender itself. The evidence is still invalid, because a session key signs it.
         let accused = (own + 1 + cx.rng.index(members)) % members.max(1);
         let accused = cx.keys.public(Purpose::Consensus, accused);
         let forger = cx.keys.secret(Purpose::Session, own);

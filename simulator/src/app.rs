@@ -172,7 +172,8 @@ impl Context<'_> {
 pub(crate) trait App: Sized {
     type Shared;
 
-    /// `rng` is separate from the world's, so that both layers draw the same plan from a seed.
+    /// Creates the shared state. `rng` is separate from the world's, so that a seed gives the same plan with and
+    /// without the ledger.
     fn shared(plan: &Plan, keys: &Keyring, rng: &mut Rng) -> Self::Shared;
 
     fn chain(shared: &Self::Shared) -> ChainId;

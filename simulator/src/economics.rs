@@ -42,7 +42,7 @@ use strategy::{Group, Strategy};
 const BATCHES: u64 = 20;
 /// The cost of a run, in thousandths of an honest seat's pay for it.
 const RUN_COST_PERMILLE: u64 = 500;
-/// Correct guesses in a thousand: a guess picks one of ten labels.
+/// Chance in thousandths that a seat guesses the result without a run, as for a classifier with ten labels.
 const GUESS_PERMILLE: u64 = 100;
 
 /// Protocol parameters and validators of a measurement.
@@ -109,7 +109,8 @@ pub struct EconomicsArgs {
     pub seed: u64,
 }
 
-/// The result of a strategy. Amounts are in thousandths of a upal for each job, counts for a thousand jobs.
+/// The result of a strategy. Amounts are in thousandths of a upal (the smallest unit of money) per job. The counts,
+/// per thousand jobs, are: model runs by members, jobs with a wrong result, and jobs without a result.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 struct StrategyRow {
     strategy: &'static str,

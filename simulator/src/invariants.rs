@@ -89,7 +89,8 @@ impl AgreementChecks {
         self.keys.iter().filter(|key| self.is_byzantine(key))
     }
 
-    /// Checks O3 and W for a message that a node is about to send.
+    /// Checks O3 (no honest node signs twice) and W (durable before sent) for a message that a node is about to send.
+    /// `after` is the WAL position that must be durable first, and `durable` the position that is.
     pub(crate) fn check_broadcast(
         &mut self,
         node: usize,
@@ -131,7 +132,8 @@ impl AgreementChecks {
         Ok(())
     }
 
-    /// Checks O1, O2 and P for a decision, unless the node is byzantine.
+    /// Checks a decision, unless the node is byzantine: O1 (agreement), O2 (valid certificate) and P (decided in
+    /// round 0 if the run has no faults).
     pub(crate) fn check_commit(
         &mut self,
         node: usize,
@@ -173,7 +175,7 @@ impl AgreementChecks {
         Ok(())
     }
 
-    /// Checks A1 for evidence that a node has found.
+    /// Checks A1 for evidence that a node has found: it is valid and accuses a byzantine validator.
     pub(crate) fn check_evidence(&self, node: usize, pair: &Equivocation) -> Result<(), Violation> {
         if let Err(error) = pair.verify(&self.chain) {
             return Err(Violation::new(

@@ -62,7 +62,7 @@ pub(crate) struct LedgerApp {
 }
 
 impl LedgerApp {
-    /// Gossips a transaction that the mempool has accepted from this node's own workflows or clients.
+    /// Caches a transaction that the mempool has accepted as verified, and gossips it unless it came from a peer.
     fn gossip_admitted(&self, shared: &ClusterState, cx: &mut Context<'_>, offered: &Offered) {
         let (Some(tx), AdmissionResult::Admitted(id)) = (&offered.taken, &offered.admission) else {
             return;
@@ -73,8 +73,8 @@ impl LedgerApp {
         }
     }
 
-    /// The decided block and its effects. On replay, one block in twenty is applied again. The effects of the
-    /// others are remembered, as a node that restarts has a saved state.
+    /// Returns the decided block and the result of executing it. On replay, only one block in twenty is executed
+    /// again. The others take their result from a cache, which stands in for the saved state of a real node.
     fn decided(
         &mut self,
         shared: &ClusterState,

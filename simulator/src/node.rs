@@ -35,7 +35,7 @@ impl Disk {
         fixed.into_iter().chain(self.app_files.values_mut())
     }
 
-    /// A file; of the app's own, a random one if there is any.
+    /// Selects a file of the disk. For `DiskFile::App` it is a random file of the app, or `None` if it has none.
     pub(crate) fn file(&mut self, file: DiskFile, rng: &mut Rng) -> Option<&mut File> {
         match file {
             DiskFile::Wal => Some(&mut self.wal),
@@ -80,9 +80,10 @@ pub(crate) struct Node<A> {
     pub(crate) stopped: Option<String>,
     /// The newest epoch of the machine's timers. It rises with every height and every start.
     pub(crate) epoch: u64,
-    /// The first value that each byzantine key signed for a point, as seen by this process.
+    /// The first block id (`None` for nil) that this process saw each byzantine key sign at a height, round and
+    /// step.
     pub(crate) observed: BTreeMap<(PublicKey, SignPoint), Option<BlockId>>,
-    /// The signers of two values for one point: this node must accuse them.
+    /// Keys that this process saw equivocate. Invariant A2 requires that the node accuses them.
     pub(crate) unreported: BTreeSet<PublicKey>,
 }
 

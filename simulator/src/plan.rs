@@ -13,7 +13,7 @@ pub(crate) use sets::id_of;
 use super::keys::{Keyring, Signatures};
 use super::time::Micros;
 
-/// What a run is asked for. Together with the seed it decides everything.
+/// The parameters of a run. Together with the seed they determine all its events.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Setup {
     /// Number of validators at genesis.
@@ -117,9 +117,10 @@ pub(crate) struct Links {
 pub(crate) struct Plan {
     pub(crate) seed: u64,
     pub(crate) setup: Setup,
-    /// The profile that was drawn, if `setup` asks for a mixture.
+    /// The fault profile of this run; drawn from the seed if `setup` has `Profile::Mixed`.
     pub(crate) profile: Profile,
-    /// Members of the first validator set. Nodes with higher numbers are second halves of twins.
+    /// Size of the first validator set. Each node with this index or a higher one is a `Role::Twin` that shares
+    /// the keys of a member.
     pub(crate) members: usize,
     /// The role of each node.
     pub(crate) roles: Vec<Role>,
@@ -152,7 +153,7 @@ impl Plan {
         draw::plan(seed, setup)
     }
 
-    /// Number of nodes: members and second halves of twins.
+    /// Number of nodes: one for each member, and a second one for each member with `Role::Twin`.
     pub(crate) const fn nodes(&self) -> usize {
         self.roles.len()
     }

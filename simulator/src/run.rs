@@ -16,9 +16,9 @@ use super::world::{Counts, World};
 pub struct SimulationOutcome {
     pub seed: u64,
     pub setup: Setup,
-    /// The profile that the seed drew, where `setup` asks for a mixture.
+    /// The fault profile of the run; drawn from the seed if `setup` has `Profile::Mixed`.
     pub drawn: Profile,
-    /// Of all events; equal for every run of this seed and setup.
+    /// Hash of all events; equal for every run of this seed and setup.
     pub digest: u64,
     pub counts: Counts,
     pub virtual_time: Micros,

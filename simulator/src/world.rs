@@ -56,7 +56,9 @@ pub(crate) enum Event {
         incarnation: u64,
         event: ProcessEvent,
     },
+    /// The crash with this index in `Plan::crashes`.
     Crash(usize),
+    /// The node with this index starts or restarts.
     Start(usize),
     ClientTimer(u64),
     Submit {
@@ -65,7 +67,7 @@ pub(crate) enum Event {
     },
 }
 
-/// The volume of a run.
+/// Numbers of events, messages and bytes in a run.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Counts {
     pub events: u64,
@@ -91,7 +93,8 @@ pub(crate) struct World<A: App> {
     pub(crate) violation: Option<Violation>,
     pub(crate) counts: Counts,
     pub(crate) timing: Timing,
-    /// Events between two checks of invariant B; 1 with up to 31 validators.
+    /// Events between two checks of invariant B (the consensus machine stays within its size limits); 1 with up to
+    /// 31 validators.
     pub(crate) size_check_every: u64,
     /// The height that every honest node must reach; fixed at GST.
     goal: Option<Height>,

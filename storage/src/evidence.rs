@@ -23,7 +23,7 @@ const RECORD_CLOSED: u8 = 2;
 #[derive(Debug)]
 pub struct EvidenceLog {
     log: RecordLog,
-    /// Open pairs, each with the segment of its record.
+    /// Pairs that are neither in a block nor expired, by id, each with the number of the segment that holds it.
     open: BTreeMap<Digest, (u32, Vec<u8>)>,
 }
 
@@ -67,7 +67,7 @@ impl EvidenceLog {
         Ok(Self { log, open })
     }
 
-    /// Adds a pair to the open group, unless the log holds it already.
+    /// Appends a pair, unless the log holds it already. The next `sync` makes it durable.
     ///
     /// # Errors
     /// When it is too long or the log fails.

@@ -238,6 +238,8 @@ pub fn open(config: StorageConfig, lock: HomeLock) -> Result<(Storage, Recovered
     Ok((storage, recovered))
 }
 
+/// Opens the sign-state and the seat commits, if the node has a consensus key. `logged` is the last-signed
+/// watermark that follows from the WAL and the committed height; `wal_end` is the last sequence number of the WAL.
 fn open_signer(
     config: &StorageConfig,
     logged: Option<LastSigned>,

@@ -5,7 +5,7 @@
 //! headers/<height>     header, certificate, and the validator set of the next height
 //! ```
 //! All changes up to the height of a snapshot are recorded before the snapshot is written. A node that joined
-//! the chain has the headers instead by which its peers proved the validator set to it.
+//! the chain from a snapshot stores instead the headers with which its peers proved the validator set to it.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -129,7 +129,7 @@ impl SetChanges {
     }
 
     /// Replaces all recorded headers by those that lead from genesis to the snapshot by which this node joins the
-    /// chain. Between the earlier ones and the snapshot, some would be missing.
+    /// chain. The old headers are not kept, because changes between them and the snapshot would be missing.
     ///
     /// # Errors
     /// When writing fails.

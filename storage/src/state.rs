@@ -40,7 +40,7 @@ pub const EVENT_HEIGHTS: u64 = 1_024;
 const META: &[u8] = &[0xF0, 1];
 const PROCESSED_HEIGHTS: [u8; 2] = [0xF2, 1];
 
-/// The block after which the state is stored.
+/// Identifies the last block that was applied to the stored state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StateMeta {
     /// Height of the block; 0 is genesis.

@@ -17,7 +17,7 @@ use crate::kv::StoreError;
 use crate::request::{Observer, Reply, StorePart};
 use crate::state::{ActorId, StateCommit, StateMeta, StateStore};
 
-/// Requests that are handled together.
+/// Maximum number of requests that are handled as one group.
 const GROUP_REQUESTS_MAX: usize = 64;
 /// How long a block waits for further requests that can share its commit, which costs some milliseconds
 /// of disk time. The block is in the block log already.

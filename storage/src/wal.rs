@@ -61,7 +61,7 @@ impl WalEntry {
         }
     }
 
-    /// The sign mark of a message signed by this node; `None` for other entries.
+    /// Height, round, step and digest of a message signed by this node; `None` for other entries.
     #[must_use]
     pub const fn mark(&self) -> Option<SignMark> {
         match self {

@@ -20,7 +20,7 @@ use crate::byzantine::{FLOOD_RATE, repeat_at_rate, unpayable_transfer};
 use crate::net::Net;
 use crate::setup::P2P_PORT;
 
-/// Third byte of the flooder's address, `127.<slot>.200.1`. Nodes have their numbers there.
+/// Third byte of the flooder's address, `127.<slot>.200.1`. For a node, this byte is its number, from 1.
 const HOST: u8 = 200;
 
 /// A flooding peer that is connected to all nodes of a testnet.

@@ -3,7 +3,7 @@
 /// Returns a percentile of a histogram in milliseconds, rounded up. The histogram is in seconds.
 ///
 /// Assumes that observations are evenly distributed within a bucket, as Prometheus does. Returns `u64::MAX`
-/// if the percentile is above the last bound, and `None` without observations.
+/// if the percentile is above the last bound, and `None` without observations. `page` is the text of `/metrics`.
 #[must_use]
 pub(crate) fn percentile_ms(page: &str, name: &str, percent: u32) -> Option<u64> {
     let buckets = buckets(page, name)?;

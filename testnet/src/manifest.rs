@@ -94,7 +94,7 @@ pub struct GenesisSection {
     #[serde(default)]
     pub fund: BTreeMap<String, String>,
     /// Chain parameters by name. `block_time` sets `block_interval_ms` and adapts all time windows that are
-    /// not given. `idle_block_time` sets `idle_block_interval_ms`; without it, that is a given `block_time`.
+    /// not given. `idle_block_time` sets `idle_block_interval_ms`, which defaults to `block_time` if that is given.
     #[serde(flatten)]
     pub params: BTreeMap<String, toml::Value>,
 }

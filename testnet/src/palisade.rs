@@ -13,7 +13,7 @@ use crate::files::NetDir;
 /// The program file of this process. This also works if a rebuild has replaced the file.
 pub(crate) const OWN_BINARY: &str = "/proc/self/exe";
 
-/// The fields of an error that are passed on. It is the last line of stderr.
+/// The JSON error that a failed `palisade` command prints as the last line of stderr, without unused fields.
 #[derive(Deserialize)]
 struct Problem {
     code: String,

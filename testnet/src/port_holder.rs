@@ -82,7 +82,7 @@ fn command_line(process: &Path) -> String {
         .collect();
     let text = match words.as_slice() {
         [] => fs::read_to_string(process.join("comm")).unwrap_or_default(),
-        // Name a supervisor by its net, because users do not know the hidden mode.
+        // Describe a supervisor by its testnet folder, because users never type `__supervise`.
         [_, mode, dir, ..] if mode == crate::supervisor::SUPERVISOR_MODE => {
             let from = fs::read_link(process.join("cwd")).unwrap_or_default();
             format!("palisade testnet up, in {}", from.join(dir).display())

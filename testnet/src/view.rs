@@ -201,7 +201,7 @@ impl<'a> LiveView<'a> {
             let jobs = list(&page, "jobs").ok()?;
             count += u64::try_from(jobs.iter().filter(has_outcome).count()).ok()?;
             match page["after"].as_str() {
-                // Jobs come newest first, so behind a page without records there are none.
+                // Jobs come newest first, so after an empty page all older records have been removed too.
                 Some(last) if !jobs.is_empty() => path = format!("/v1/jobs?limit=100&after={last}"),
                 _ => return Some(count),
             }
@@ -369,7 +369,7 @@ impl NetView for LiveView<'_> {
                 .into(),
             "balance" => self.balance(first).into(),
             "jobs" => self.jobs(first).into(),
-            // Its outcome is `accepted`: the chain has no other evidence.
+            // The second argument is ignored: it can only be `accepted`, as the chain stores no other evidence.
             "evidence" => self
                 .count("/v1/evidence", "evidence", |item| {
                     item["kind"]

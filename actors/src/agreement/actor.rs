@@ -2,8 +2,8 @@
 //!
 //! Owns: the consensus machine and the ledger's state. Consumes: messages of peers, timeouts, transactions
 //! for a block from the mempool, confirmations of durable writes. Emits: messages to the network, records
-//! and blocks to storage, and after each commit the snapshot, the events of each domain, and the ids of
-//! included transactions. Blocks are validated by direct calls into the ledger; all other results arrive as
+//! and blocks to storage, and after each commit the in-memory `ChainSnapshot`, the events of each domain, and the ids
+//! of included transactions. Blocks are validated by direct calls into the ledger; all other results arrive as
 //! messages, so that the machine never blocks.
 
 use std::collections::VecDeque;
@@ -216,7 +216,7 @@ impl ConsensusActor {
 
     fn broadcast(&mut self, message: consensus::Outgoing, delivery: consensus::Delivery) {
         if delivery == consensus::Delivery::Again {
-            // Gossip would drop repeated messages as duplicates.
+            // Gossip would drop a repeated message as a duplicate, so votes are exchanged with peers directly.
             let at = outbound::round_of(&message);
             if self.last_exchange != Some(at) {
                 self.last_exchange = Some(at);

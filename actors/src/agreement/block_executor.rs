@@ -119,7 +119,7 @@ impl BlockExecutor {
             block: Arc::new(block),
             applied: Arc::new(applied),
         };
-        // Any block may go: if it is decided, it is executed again.
+        // It does not matter which result is evicted: if its block is decided, it is executed again.
         while self.executed.len() >= EXECUTED_MAX {
             self.executed.pop_first();
         }

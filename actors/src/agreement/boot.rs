@@ -246,8 +246,8 @@ fn recent_events(storage: &StorageHandle, tip: Height) -> Vec<HeightEvents> {
     found.into()
 }
 
-/// Returns the rosters that the consensus machine needs at start: those of recent heights, and of the next two,
-/// which the state determines already.
+/// Returns the rosters (validator sets) that the consensus machine needs at start: those of recent heights, and of
+/// the next two, which the state determines already.
 pub(crate) fn rosters(state: &State) -> Vec<(Height, Roster)> {
     let committed = state.height();
     let first = committed.minus(SETS_BACK).0.max(1);

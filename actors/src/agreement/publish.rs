@@ -1,5 +1,5 @@
-//! Publishes the results of a commit to the rest of the node: snapshot, event feed, and the events of each
-//! domain.
+//! Publishes the results of a commit to the rest of the node: in-memory `ChainSnapshot`, event feed, and the events
+//! of each domain.
 
 use std::sync::Arc;
 

@@ -31,8 +31,8 @@ impl LeafSource for CommittedState {
 }
 
 impl SnapshotSchedule {
-    /// Called after each commit. Sends the state to the snapshot thread if a snapshot is due. Does not
-    /// block.
+    /// Called after each commit. Sends the state to the snapshot thread if an on-disk snapshot is due. The argument
+    /// `snapshot` is the in-memory view of the chain. Does not block.
     pub(crate) fn committed(&self, snapshot: &Arc<ChainSnapshot>) {
         if !snapshot.height.0.is_multiple_of(self.interval) {
             return;

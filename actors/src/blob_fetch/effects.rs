@@ -78,7 +78,7 @@ impl BlobFetchEffects {
     }
 
     /// # Errors
-    /// A request to a peer, if the queue of the network is full.
+    /// Returns the unsent request and its peer if the queue of the network is full.
     pub(crate) fn perform(&mut self, intent: Intent) -> Result<(), (PeerId, BlobRequest)> {
         match intent {
             Intent::Request(peer, request) => {

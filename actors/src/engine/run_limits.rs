@@ -14,8 +14,8 @@ const FUEL_PER_SECOND: u64 = 250_000_000;
 /// Processor time that every run may use, in addition to that for its fuel.
 const START_SECONDS: u64 = 10;
 
-/// Resource limits of a job. Elapsed time has only the limit of the profile, because the run is cancelled
-/// when the commit window closes.
+/// Resource limits of a job. The wall-clock limit stays at the maximum of the sandbox's runner profile, because the
+/// run is cancelled when the commit window closes.
 pub(super) fn sandbox_limits(spec: &JobSpec) -> Limits {
     let most = Limits::ceiling(Profile::Runner);
     let seconds = spec.fuel_limit.0.div_ceil(FUEL_PER_SECOND);

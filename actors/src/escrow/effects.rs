@@ -14,7 +14,7 @@ use crate::validator_keys::ValidatorKeys;
 
 #[derive(Clone, Debug)]
 pub(crate) struct EscrowMetrics {
-    /// Money of all jobs.
+    /// Amounts locked, released, refunded and burned for all jobs, in upal.
     flow: IntCounterVec,
     /// The part of `flow` that this node's operator paid or received.
     own: IntCounterVec,

@@ -51,7 +51,7 @@ impl EvidenceActor {
 
     pub(crate) fn gossiped(&mut self, event: EvidenceEvent) {
         let pair = event.pair.message();
-        // A relayed pair does not say of which kind it is, so at least one attempt proves nothing.
+        // A relayed pair does not state its kind, so both kinds are tried. At most one of them verifies.
         for kind in [EvidenceKind::DoubleVote, EvidenceKind::DoubleProposal] {
             self.process_pair(kind, &pair.first, &pair.second, EvidenceSource::Gossip);
         }

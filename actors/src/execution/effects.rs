@@ -112,7 +112,7 @@ impl ExecutionMetrics {
         self.executions.with_label_values(&[end.outcome]).inc();
         self.seconds.observe(end.wall_seconds);
         self.setup.observe(end.setup_seconds);
-        // By way of KiB, because `f64::from` does not take a `u64`.
+        // Converted to KiB first, because `f64::from` does not take a `u64`.
         if let Ok(kib) = u32::try_from(end.peak_memory_bytes >> 10) {
             self.memory.observe(f64::from(kib) * 1_024.0);
         }

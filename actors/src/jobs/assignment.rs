@@ -48,7 +48,7 @@ pub(super) enum Stage {
 
 #[derive(Clone, Debug)]
 pub(super) struct Assignment {
-    /// The seat as the newest state has it.
+    /// Job, deadlines and on-chain commit of the seat, read from the newest state.
     pub(super) order: RunOrder,
     pub(super) stage: Stage,
     /// Files that are being fetched.
@@ -84,7 +84,7 @@ impl Assignment {
         self.missing.iter().copied().map(Intent::Fetch).collect()
     }
 
-    /// Called with the result of [`Intent::Fetch`].
+    /// Called with the result of [`Intent::Fetch`]. `held` is true if the artifact is now stored completely.
     pub(super) fn fetched(
         &mut self,
         artifact: Artifact,

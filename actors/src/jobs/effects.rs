@@ -108,7 +108,7 @@ pub(crate) struct JobsEffects {
     pub(crate) pinned: Option<BTreeSet<Digest>>,
     pub(crate) metrics: JobsMetrics,
     pub(crate) height: Height,
-    /// This node's validator, if it was registered at that height and this host has its keys.
+    /// This node's validator, if it was registered at `height` and this host has its keys.
     pub(crate) validator: Option<ValidatorId>,
 }
 

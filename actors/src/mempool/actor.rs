@@ -74,7 +74,7 @@ impl MempoolMetrics {
     }
 }
 
-/// All its state is lost at a restart.
+/// The mempool actor. Its state is in memory only and is lost at a restart.
 #[derive(Debug)]
 pub(crate) struct MempoolActor {
     admission: TxAdmission,

@@ -76,7 +76,7 @@ enum PoolKey {
         account: Address,
         nonce: u64,
     },
-    /// `None` for the validator transactions that do not concern a seat.
+    /// `seat` is `None` for the validator transactions that do not concern a seat.
     Seat {
         seat: Option<SeatRef>,
         signer: PublicKey,
@@ -250,7 +250,7 @@ impl Pool {
         }
     }
 
-    /// Removes free transactions that do not satisfy the condition. Another copy may have been
+    /// Removes free transactions for which `applies` is false, for example because a copy with another id was
     /// included.
     pub(crate) fn retain_free(&mut self, applies: impl Fn(&Verified<Tx>) -> bool) {
         let free = self.sessions.values().flat_map(SessionTxs::ids);

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 use crate::snapshot::ChainSnapshot;
 
-/// Receivers of the newest admission window of consensus and the newest snapshot.
+/// Receivers of the newest admission window of consensus and the newest in-memory chain state.
 #[derive(Clone, Debug)]
 pub(crate) struct ChainViews {
     pub(crate) window: watch::Receiver<Arc<AdmissionWindow>>,

@@ -61,7 +61,8 @@ pub struct NodeParts {
     /// Number of blocks between two snapshots of the state,
     /// [`SNAPSHOT_INTERVAL`](crate::agreement::snapshot_schedule::SNAPSHOT_INTERVAL) except in tests.
     pub snapshot_interval: u64,
-    /// A recent block. If the state does not contain it, the node fetches a snapshot from peers before it starts.
+    /// A recent block that the operator trusts. If the stored state is older and stored blocks do not reach it, the
+    /// node fetches a snapshot from peers before it starts.
     pub checkpoint: Option<Checkpoint>,
     pub net: net::Config,
     /// Persistent bans and addresses of peers.

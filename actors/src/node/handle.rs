@@ -120,7 +120,7 @@ impl NodeHandle {
         self.node.snapshots.borrow().clone()
     }
 
-    /// Returns a receiver of the newest snapshot.
+    /// Returns a receiver of the in-memory chain state, which changes after each committed block.
     #[must_use]
     pub fn watch_snapshot(&self) -> watch::Receiver<Arc<ChainSnapshot>> {
         self.node.snapshots.clone()
@@ -258,7 +258,7 @@ impl NodeHandle {
         self.node.byzantine.set(profile)
     }
 
-    /// Name of the active byzantine profile.
+    /// Name of the selected byzantine profile, even if its first height is not reached yet.
     #[must_use]
     pub fn byzantine_profile(&self) -> Option<&'static str> {
         self.node.byzantine.name()

@@ -22,7 +22,7 @@ impl Machine {
             || InjectedFault::UnprovedProposal.is_active()
     }
 
-    /// Whether the bytes of a block are kept: also if it is proposed in the next round.
+    /// Whether to keep the bytes of a received block: it is processed now, or proposed in the next round.
     pub(crate) fn should_keep(&self, height: Height, id: BlockId) -> bool {
         let next = self.round_at(height).saturating_add(Round(1));
         self.should_process(height, id) || self.is_proposed(height, id, next)

@@ -14,8 +14,8 @@ use crate::sync::SyncedBlock;
 use crate::timers::TimerKind;
 
 impl Machine {
-    /// Handles a peer's last committed height. A node that may not sign yet, or is more than one height
-    /// behind, requests blocks at once. One height behind is normal, and waits for a timeout.
+    /// Handles a peer's last committed height. A node that may not sign yet, or is more than one height behind,
+    /// requests blocks at once. A lag of one height is normal, so that block is requested only after a timeout.
     pub(crate) fn on_status(&mut self, peer: &Peer, tip: Height) {
         let is_first = !self.host.sync.has_peers();
         self.host.sync.record_tip(peer, tip);

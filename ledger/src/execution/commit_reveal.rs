@@ -15,8 +15,8 @@ use crate::context::Context;
 use crate::error::TxError;
 use crate::jobs::{self, Phase};
 
-/// The seat that a transaction names, if the sender holds it and the phase is one in which its
-/// level may send this transaction.
+/// The seat that a transaction names, if the sender holds it and may send this transaction now. `level_of` gives
+/// the level (committee or whole set) that may send it in a phase, if any.
 fn find_seat(
     ctx: &Context,
     sender: ValidatorId,

@@ -18,9 +18,9 @@ use crate::money::InvariantBroken;
 use crate::state::State;
 use crate::table::Record;
 
-/// The freeze doubles with each incident, at most this many times. It is never permanent, because validators
-/// with a fifth of the stake can cause incidents on any model: they need only wait for a committee in which they
-/// have most seats.
+/// The time for which jobs of a cohort are refused doubles with each incident (a refuted committee), at most this
+/// many times. It is never permanent, because validators with a fifth of the stake can cause incidents on any
+/// model: they need only wait for a committee in which they have most seats.
 const FREEZE_DOUBLINGS_MAX: u32 = 4;
 
 /// A model and engine on which the whole set has refuted most of a committee.

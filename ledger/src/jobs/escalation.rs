@@ -3,8 +3,8 @@
 //!
 //! Every validator runs such a job, so the number of escalated jobs at a time is limited
 //! (`state/capacity.rs`), and faulty validators cannot overload honest hosts with conflicts. Further jobs
-//! wait in order, at most `evidence_age_blocks`. That does not save stake from slashes, because unbonding takes
-//! longer.
+//! wait in order, at most `evidence_age_blocks`. A faulty validator cannot withdraw its stake during that wait,
+//! because unbonding takes longer.
 
 use std::collections::BTreeMap;
 
@@ -29,8 +29,8 @@ pub(super) fn escalate_or_queue(ctx: &mut Context, job: JobId) -> Result<(), Inv
     ctx.move_job(job, Phase::Disputed, until)
 }
 
-/// Escalates queued jobs, oldest first, while there is capacity, and ends those that have waited too
-/// long. Returns how many left the queue, at most `limit`.
+/// Escalates jobs in `Phase::Disputed`, oldest first, while there is capacity, and ends those that have waited too
+/// long. Returns how many left that phase, at most `limit`.
 pub(super) fn escalate_queued(ctx: &mut Context, limit: usize) -> Result<usize, InvariantBroken> {
     for moved in 0..limit {
         let Some((until, job)) = ctx.state.first_dispute() else {

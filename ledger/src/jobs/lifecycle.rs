@@ -49,7 +49,8 @@ pub(crate) fn end_block(ctx: &mut Context) -> Result<(), InvariantBroken> {
     prune_records(ctx)
 }
 
-/// Deletes the records of jobs that ended `job_record_blocks` ago, or fewer if they never had a committee.
+/// Deletes the records of jobs that ended `job_record_blocks` ago. Those of jobs that never had a committee are
+/// kept for at most `UNSERVED_RECORD_BLOCKS`.
 fn prune_records(ctx: &mut Context) -> Result<(), InvariantBroken> {
     for job in ctx.state.retiring_jobs(ctx.block.height) {
         let head = ctx.job(job)?;

@@ -46,8 +46,8 @@ impl Load {
         }
     }
 
-    /// Rounded up to whole seats, plus one if that was necessary. This makes it unlikely that a
-    /// validator is drawn from so many lists that it has no free seat.
+    /// This load with a safety margin: a fractional number of seats is rounded up and one seat is added. This makes
+    /// it unlikely that a validator is drawn from so many lists that it has no free seat.
     fn with_margin(self) -> Self {
         let whole = self.milliseats.next_multiple_of(SEAT_IN_MILLISEATS);
         let margin = if whole == self.milliseats {

@@ -53,7 +53,7 @@ struct QueueHeights {
 }
 
 impl QueueHeights {
-    /// A job without a request would wait for ever, after all others.
+    /// The heights of a request. If it is missing, which is a bug, the job ranks last and never expires.
     fn of(request: Option<&JobRequest>) -> Self {
         request.map_or(
             Self {
@@ -142,7 +142,7 @@ impl JobQueues {
 }
 
 impl State {
-    /// All jobs that have not ended, by deadline.
+    /// All jobs that have not ended, by deadline; newly queued jobs are sorted in by their queue rank instead.
     #[must_use]
     pub fn live_jobs(&self) -> Vec<JobId> {
         let jobs = &self.index.jobs;

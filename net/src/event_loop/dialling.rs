@@ -40,7 +40,7 @@ impl EventLoop {
         }
     }
 
-    /// Dials the addresses of a peer, or the first one if the peer is not known.
+    /// Dials the addresses of a peer, or only the first address if its peer id is not known.
     pub(super) fn dial_peer(&mut self, dial: &Dial) {
         let addresses = self.dial_targets.right_addresses(dial);
         match (dial.peer, addresses.first()) {

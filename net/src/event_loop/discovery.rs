@@ -113,9 +113,10 @@ impl EventLoop {
         }
     }
 
-    /// Sends the record of this node to a peer and asks for others. The first one is chosen at random: a target
-    /// that is not connected, a validator whose addresses are not known, or the last one of the last response. Not
-    /// always that one, because a hostile peer can end its response so that no validator follows.
+    /// Sends the record of this node to a peer and asks for others. The peer id at which the response starts is
+    /// chosen at random among: dial targets that are not connected, validators whose addresses are not known, and
+    /// the end of the last response. Always continuing at that end would let a hostile peer choose it so as to skip
+    /// validators.
     pub(super) fn request_records(&mut self, peer: PeerId) {
         let local = *self.swarm.local_peer_id();
         let is_found = |peer: &PeerId| *peer == local || self.peers.is_connected(peer);
@@ -198,6 +199,7 @@ impl EventLoop {
             .collect()
     }
 
+    /// For seeds: disconnects the peers that have been connected for `SEED_CONNECTION_TIME`.
     pub(super) fn disconnect_after_introduction(&mut self, now: Duration) {
         let is_old = |since: Duration| now.saturating_sub(since) >= SEED_CONNECTION_TIME;
         let peers = self.peers.iter().filter(|(_, peer)| is_old(peer.since));

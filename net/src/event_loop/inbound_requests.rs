@@ -81,8 +81,8 @@ impl EventLoop {
         }
     }
 
-    /// Whether the peer is a sentry of this validator that requests blobs for others. The sentry limits each
-    /// of them; one could use up a limit for all.
+    /// Whether this is a blob request from one of this validator's sentries. These are exempt from per-peer limits:
+    /// the sentry limits each peer that it relays for, and one of those could use up a shared limit for all.
     fn is_relay(&self, protocol: RequestProtocol, peer: &PeerId) -> bool {
         protocol == RequestProtocol::Blob && self.config.sentries.contains(peer)
     }

@@ -11,8 +11,8 @@ use crate::gossip::seen_cache::SeenCache;
 use crate::gossip::vote_slots::{SlotState, VoteSlots, has_slot};
 use crate::topic::Topic;
 
-/// Lifetime of [`MessageHistory::charged`]: longer than transactions are valid, for at most 1,000 blocks
-/// of usually two seconds.
+/// Lifetime of [`MessageHistory::charged`]. It exceeds the validity of a transaction, which is at most 1,000 blocks
+/// of usually two seconds each.
 const CHARGED_LIFETIME: Duration = Duration::from_secs(3_600);
 
 /// Messages seen before, and messages that are being verified.

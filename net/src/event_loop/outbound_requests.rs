@@ -156,7 +156,7 @@ impl EventLoop {
         }
     }
 
-    /// Two peers to request votes from, if possible of validators. Each number gives other peers.
+    /// Two peers to request votes from, if possible of validators. `request_number` rotates through the peers.
     pub(super) fn peers_for_round(&self, request_number: usize) -> Vec<PeerId> {
         let validators = self.peers.validators();
         let mut peers = self.peers.handshaked();
@@ -219,7 +219,7 @@ impl EventLoop {
         self.request(peer, encode_tip(&tip), RequestKind::Status);
     }
 
-    /// Requests the messages of a round that we lack, and sends the `offered` ones along.
+    /// Requests the messages of a round that are not in `held`, and sends the `offered` ones along.
     pub(super) fn request_voteset(
         &mut self,
         peer: PeerId,

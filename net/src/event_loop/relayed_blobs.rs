@@ -7,9 +7,9 @@
 //! A sentry has no manifests, which contain the hashes of chunks, so it cannot verify them. The validator does,
 //! and repeats a request whose response was invalid or late. The sentry then asks another peer.
 //!
-//! To its peers a sentry is one requester, whoever it asks for. So that nobody can use up the limit of others,
-//! each validator behind it has a part of what other peers accept from the sentry. These validators do not limit
-//! the sentry, which limits each of the peers that it asks for.
+//! Peers apply one rate limit to the sentry, whoever it relays for. Each validator behind it gets an equal share of
+//! that limit, so that none can use it up for the others. In the other direction these validators do not limit the
+//! sentry; the sentry limits each peer whose requests it relays.
 
 use std::collections::HashMap;
 
@@ -99,7 +99,7 @@ impl RelayedRequests {
 }
 
 impl EventLoop {
-    /// Peers that may have a blob for this one; none if this node does not relay its requests.
+    /// The peers to ask for a blob on behalf of `peer`; none if this node does not relay its requests.
     fn blob_sources(&self, peer: &PeerId, request: BlobRequest) -> Vec<PeerId> {
         let private = &self.config.private_peers;
         let is_private = private.contains(peer);

@@ -4,7 +4,7 @@ use libp2p::PeerId;
 
 use super::EventLoop;
 
-/// Number of silence windows without gossip after which a validator is redialled.
+/// Number of consecutive periods (`Config::silence_window`) without gossip after which a validator is redialled.
 const SILENT_WINDOWS_MAX: u32 = 3;
 
 impl EventLoop {

@@ -32,8 +32,9 @@ pub(crate) async fn next_nonce(shared: &ApiState, account: Address) -> Option<u6
     shared.node.next_nonce(account).await.ok()
 }
 
-/// `GET /v1/accounts/{address}/txs`: the transactions that concern an account, newest first, as far as this
-/// node keeps their blocks. It fails while some cannot be listed: a payment that is left out could be made again.
+/// `GET /v1/accounts/{address}/txs`: the transactions that concern an account, newest first, as far as this node
+/// keeps their blocks. It fails rather than return a list with gaps: a client that does not see its payment might
+/// send it again.
 pub(crate) async fn txs(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let account: Address = request.parse_param(0, "account.malformed")?;
     let after = request.query.get("after").map(|text| text.parse());

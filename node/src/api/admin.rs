@@ -74,8 +74,8 @@ struct RegistrationRequest {
     nonce: u64,
 }
 
-/// `POST /v1/admin/registration`: the registration of this node, without stake, for the operator's
-/// transaction with this nonce.
+/// `POST /v1/admin/registration`: the encoded body of a transaction that registers this node as a validator, with
+/// no stake filled in. It is valid only in the operator's transaction with this nonce.
 pub(crate) fn registration(shared: &Arc<ApiState>, request: &ApiRequest) -> ApiResult {
     let body: RegistrationRequest = request.json()?;
     let operator = body.operator.parse::<Address>();

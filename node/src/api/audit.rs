@@ -64,7 +64,8 @@ pub(crate) async fn records(shared: Arc<ApiState>, request: ApiRequest) -> ApiRe
     ))
 }
 
-/// The query of [`records`] for the last records before an index, at most `limit`.
+/// The query string with which [`records`] returns the last `limit` records before `index`, or all if there are
+/// fewer.
 pub(crate) fn query_before(index: u64, limit: usize) -> String {
     let count = u64::try_from(limit).map_or(index, |limit| limit.min(index));
     match index.checked_sub(count + 1) {

@@ -135,6 +135,7 @@ fn block_json(shared: &ApiState, stored: &StoredBlock) -> Value {
     })
 }
 
+/// The ids of the validators that signed a certificate. Keys whose validator is not known are left out.
 fn signers(shared: &ApiState, height: Height, certificate: &CommitCertificate) -> Vec<String> {
     let snapshot = shared.snapshot();
     let set = shared.history.index().validator_set(height).ok().flatten();

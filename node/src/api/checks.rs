@@ -290,8 +290,8 @@ impl HealthReport {
     }
 }
 
-/// The error code of a check of the stake. A validator that has left or was tombstoned cannot fix missing
-/// stake by bonding more.
+/// The error code of a check of the stake: `code`, unless the validator's state (`standing`) says that it has left
+/// or was tombstoned. Bonding more does not help then.
 fn cause(standing: &str, code: &'static str) -> &'static str {
     match standing {
         "gone" => "check.left",

@@ -169,8 +169,8 @@ impl ConnectionHandle {
         self.set(Activity::Idle);
     }
 
-    /// Reserves budget with `take`. While that fails, other connections with this activity are
-    /// closed to free some, for up to two seconds.
+    /// Reserves memory for a request body or a response by calling `take`. While that fails, other connections with
+    /// this activity are closed to free some, for up to two seconds.
     pub(crate) async fn reserve<T>(
         &self,
         activity: Activity,

@@ -124,7 +124,7 @@ pub(crate) async fn dispatch(
     with_request_id(response, &id)
 }
 
-/// Errors of pages are pages. So are those of requests without a route that a browser sends to open a page.
+/// HTML for routes that serve pages, and for requests that match no route and accept HTML; otherwise JSON.
 fn error_format(route: Option<&Route>, request: &HttpRequest) -> ErrorFormat {
     let accept = request.headers().get(ACCEPT);
     let accepts_html = accept

@@ -35,7 +35,8 @@ pub(crate) async fn live(shared: Arc<ApiState>, _: ApiRequest) -> ApiResult {
     ))
 }
 
-/// `GET /readyz`: status 200 if the node is in sync, else 503 with the failing checks.
+/// `GET /readyz`: status 200 if the node is in sync and has a recent block and peers, else 503 with the failing
+/// checks.
 pub(crate) fn ready(shared: &Arc<ApiState>, _: &ApiRequest) -> ApiResult {
     let snapshot = shared.snapshot();
     let report = checks::run_checks(shared, &snapshot);

@@ -34,7 +34,7 @@ impl IdRange {
         })
     }
 
-    /// Parses a prefix; the error has the code `unknown` and describes the form of an id.
+    /// Parses a prefix. `unknown` is the error code for a malformed one, such as `job.unknown`.
     pub(crate) fn parse(text: &str, unknown: &str) -> Result<Self, Problem> {
         Self::try_parse(text).ok_or_else(|| {
             let text = format!(

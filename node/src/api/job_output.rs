@@ -19,8 +19,8 @@ use super::roles::Caller;
 use crate::panic::run_blocking;
 use crate::problem::Problem;
 
-/// Time in which a node without a seat has usually fetched an output. It begins when the job ends, and a client asks
-/// at the same moment.
+/// How long a request waits for the output blob. A node that did not run the job starts to fetch the blob when the
+/// job ends, which is also when clients ask for it.
 const FETCH_TIME_MAX: Duration = Duration::from_secs(8);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 

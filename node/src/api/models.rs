@@ -1,4 +1,5 @@
-//! The models of this node: a list of their roots beside the blob store, which has only hashes.
+//! The models of this node: a list of their manifest roots. The blob store cannot list them, because it does not
+//! record which blobs are models.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, OpenOptions};

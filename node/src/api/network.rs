@@ -13,7 +13,7 @@ use super::peer_heights;
 use super::request::ApiRequest;
 use super::response::{ApiResponse, ApiResult};
 
-/// Agent names listed in a response. Peers choose them freely, so each peer could have its own.
+/// Maximum number of agent names in a response. Peers choose them freely, so each peer could have its own.
 const AGENTS_MAX: usize = 16;
 
 /// The peers that are shown to all callers: all but the validators behind this sentry.

@@ -27,7 +27,7 @@ fn document(response: ApiResult) -> Result<Value, Problem> {
     }
 }
 
-/// A page with the state of the chain in its header. `source` is the path of its document.
+/// A page with the state of the chain in its header. `source` is the API path of the JSON that the page shows.
 fn page_of(
     shared: &Arc<ApiState>,
     request: &ApiRequest,

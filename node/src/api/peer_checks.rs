@@ -47,7 +47,7 @@ fn compare_releases(own: u64, theirs: &[u64]) -> (bool, String) {
     (newer * 2 <= theirs.len(), detail)
 }
 
-/// The release in `palisade/0`.
+/// The major version in a peer's agent name, such as 1 for `palisade/1.2`; `None` for other software.
 fn major_release(agent: &str) -> Option<u64> {
     let rest = agent.strip_prefix("palisade/")?;
     rest.split('.').next()?.parse().ok()

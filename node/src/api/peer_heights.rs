@@ -8,8 +8,8 @@ use protocol::digest::ValidatorId;
 use protocol::units::Height;
 use protocol::validators::ValidatorSet;
 
-/// The highest tip claimed by peers with more than a third of the voting power, of whom at least
-/// one is honest. If the peers have less power, the tip that more than half of them claim.
+/// The highest tip claimed by peers with more than a third of the voting power, of whom at least one is honest. If
+/// the peers have less power, the highest tip that more than half of them claim or exceed.
 pub(super) fn credible_tip(peers: &[PeerInfo], set: &ValidatorSet) -> Height {
     let mut claims = BTreeMap::<ValidatorId, Height>::new();
     for peer in peers {

@@ -88,7 +88,8 @@ impl<K: Clone + Eq + Hash, C: Clock> ClassLimiters<K, C> {
 }
 
 impl RateLimits {
-    /// The limits for a local or public chain. `tx_factor` is that of the configuration.
+    /// The limits for a local or public chain. `tx_factor` is the setting `limits.tx_factor`, which multiplies the
+    /// limits of the class `Tx`.
     pub(crate) fn new(local: bool, tx_factor: u32) -> Self {
         Self::with_clock(&DefaultClock::default(), local, tx_factor)
     }

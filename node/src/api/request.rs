@@ -41,7 +41,7 @@ impl ApiRequest {
         self.path_params.get(index).map_or("", String::as_str)
     }
 
-    /// Parses a `{}` segment. If that fails, the error has the code `unknown`.
+    /// Parses a `{}` segment. `unknown` is the error code to return if that fails, such as `job.unknown`.
     pub(crate) fn parse_param<T: FromStr>(
         &self,
         index: usize,

@@ -186,6 +186,7 @@ routes! {
 
 #[derive(Debug)]
 pub(crate) enum RouteMatch {
+    /// The route, and the values of the `{}` segments of its path.
     Route(&'static Route, Vec<String>),
     /// The path exists, but only with these methods.
     OtherMethod(Vec<&'static str>),

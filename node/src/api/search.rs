@@ -12,7 +12,7 @@ use super::response::{ApiResponse, ApiResult};
 use crate::panic::run_blocking;
 use crate::problem::Problem;
 
-/// A match: its kind, its id, and the segment of its route before the id.
+/// A search result: its kind, its id, and the collection in its path `/v1/<collection>/<id>`, such as `blocks`.
 type Match = (&'static str, String, &'static str);
 
 /// `GET /v1/search?q=TEXT`: blocks by height; blocks, transactions, jobs, evidence and models by id or its first
@@ -62,7 +62,7 @@ fn find_by_name(shared: &ApiState, text: &str) -> Vec<Match> {
     found
 }
 
-/// Matches of ids with the same first digits, some of each kind.
+/// Objects whose id is in `range`, that is, starts with the searched digits. The number of each kind is limited.
 fn find_by_id(shared: &ApiState, range: &IdRange) -> Result<Vec<Match>, Problem> {
     let (first, last, index) = (range.first, range.last, shared.history.index());
     let mut found: Vec<Match> = Vec::new();

@@ -34,6 +34,7 @@ pub(super) const CONNECTIONS_PER_WORKER: usize = 512;
 pub(super) const WORKERS: usize = 2;
 /// Number of connections that the kernel queues until they are accepted.
 pub(super) const BACKLOG: u32 = 256;
+/// Time that a client has to send the request line and the headers.
 pub(super) const HEAD_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time for which an idle connection stays open.
 pub(super) const KEEP_ALIVE: Duration = Duration::from_secs(15);
@@ -59,7 +60,7 @@ pub(crate) struct RunningServers {
     thread: JoinHandle<()>,
 }
 
-/// Creates the admin socket, replacing a stale one. The caller must hold the lock of the home.
+/// Creates the admin socket in the directory `run`, replacing a stale one. The caller must hold the home's lock.
 pub(crate) fn admin_socket(run: &Path) -> Result<UnixListener> {
     // Through the open directory, because the path of a socket is limited to 108 bytes.
     let dir = std::fs::File::open(run).with_context(|| run.display().to_string())?;

@@ -13,8 +13,8 @@ const LAG_MAX: u64 = 2;
 /// The chain has stalled after this many block intervals without a block, and at least a minute.
 const STALL_BLOCKS: u64 = 20;
 const STALL_MS_MIN: u64 = 60_000;
-/// The next block is late after this many intervals and 5 seconds. With too little voting power in reach,
-/// the chain has stalled then.
+/// The next block is late after this many block intervals plus `LATE_MS`. If the reachable voting power is below a
+/// quorum, a late block already counts as a stall.
 const LATE_BLOCKS: u64 = 10;
 const LATE_MS: u64 = 5_000;
 
@@ -163,8 +163,8 @@ fn stall_reason(
     (age > stall_time_ms(block_ms)).then(|| format!("no block for {seconds} s"))
 }
 
-/// Why the first block is missing, if the chain has started long enough ago and voting power is missing.
-/// With enough of it, the validators may still make sure that no other host signs with their keys.
+/// Why the first block is missing, if it is late and the reachable voting power is below a quorum. With a quorum,
+/// no stall is reported, because the validators may still be running their doppelganger check.
 fn missing_first_block(
     chain_age_ms: u64,
     block_ms: u64,

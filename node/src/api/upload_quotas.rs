@@ -144,7 +144,8 @@ impl UploadQuotas {
         }
     }
 
-    /// Counts each attempt to assemble a file that does not match its manifest.
+    /// Charges the account for a failed attempt to assemble a file: one whose content did not match its manifest.
+    /// Unlike with `count`, repeated attempts add up.
     pub(crate) fn add_failed(&mut self, account: Address, root: Digest, bytes: u64, now: Instant) {
         let uploads = self.accounts.entry(account).or_default();
         let upload = uploads.entry(root).or_insert(Upload {

@@ -27,8 +27,8 @@ pub(super) struct AccountView {
     pub(super) next_nonce: u64,
 }
 
-/// Number of used nonces whose transactions are kept. A node that is in sync may lack the last blocks, and
-/// then offers nonces that these have used.
+/// Number of already used nonces for which the client keeps its sent transactions. Even a node that reports being
+/// in sync may lack the last blocks, and then offers nonces that those blocks have used.
 const NONCES_KEPT: u64 = 2 * NONCE_AHEAD_MAX;
 
 impl AccountView {
@@ -107,8 +107,8 @@ pub(super) fn after_send_error(problem: &Problem) -> SendError {
     }
 }
 
-/// Whether the same request may succeed later, or at another node. That a node which is not in sync
-/// (`is_ready`) does not find something is not final, because it lacks the newest blocks.
+/// Whether the same request may succeed later, or at another node. `is_ready` says whether the node is in sync. If
+/// it is not, "not found" is retried too, because the node lacks the newest blocks.
 pub(super) fn is_retryable(problem: &Problem, is_ready: bool) -> bool {
     let is_setup = ["api.scheme", "api.untrusted"].contains(&problem.code.as_str());
     let is_behind = problem.code == "check.sync";

@@ -45,8 +45,8 @@ pub(crate) struct ApiClient {
 const RATE_LIMIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout of requests that transfer files.
 const FILE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Timeout of other requests: twice the time in which a node answers or gives up. In a testnet, the
-/// port of a killed node still accepts connections.
+/// Timeout of other requests: twice the time in which a node answers or gives up. The connect timeout is not
+/// enough, because in a testnet the port of a killed node still accepts connections.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
 /// Timeout of health checks, which a node answers within 5 s.
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(6);
@@ -130,7 +130,7 @@ impl ApiClient {
         parse_json(&self.fetch(path, "application/json", ANSWER_TIMEOUT)?)
     }
 
-    /// Sends a `GET` request for the canonical encoding of what is JSON by default.
+    /// Sends a `GET` request that asks for the canonical binary encoding of an object instead of its JSON.
     fn get_canonical(&self, path: &str) -> Result<Vec<u8>> {
         self.fetch(path, "application/octet-stream", ANSWER_TIMEOUT)
     }

@@ -97,8 +97,8 @@ impl NodeClient {
         }
     }
 
-    /// The error for a transaction that a node does not know. If a command of this user has sent it, it is
-    /// in doubt, because the next payment sends it again.
+    /// The error for a transaction that a node does not know. If a command of this user has sent it, the error is
+    /// `tx.in_doubt`: it may still be included, because the next payment of its account resends it.
     pub(crate) fn unknown(&self, id: &TxId) -> anyhow::Error {
         let chain = self.chain().ok();
         match chain.and_then(|chain| self.sent.find(&chain.id, id)) {
@@ -176,9 +176,10 @@ impl NodeClient {
         }
     }
 
-    /// Whether another known node takes a transaction that the current one has refused, or may have taken it. The
-    /// current one could have it included all the same, after the user has paid again. Only a node that is ready
-    /// gets it, because afterwards a missing answer is no refusal.
+    /// Offers a transaction that the current node has refused to the next ready node. Returns `true` unless that
+    /// node refuses it too, or there is none. A faulty node could refuse a transaction and still get it included
+    /// after the user has paid again. Nodes that are not ready are skipped: once it is sent, no answer counts as
+    /// acceptance.
     fn is_taken_by_another_node(&self, tx: &SignedTx) -> bool {
         for _ in 1..self.api.nodes.count() {
             self.api.nodes.advance();

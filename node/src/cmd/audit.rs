@@ -15,8 +15,8 @@ use crate::exit::Exit;
 use crate::keys::{KeyRole, file};
 use crate::problem::{Problem, refuse};
 
-/// Number of attempts to verify the log. That of a running node can end with an incomplete record for
-/// a moment.
+/// Number of attempts to verify the log. While a node is writing, its log can briefly end with an incomplete
+/// record.
 const ATTEMPTS: u32 = 5;
 const RETRY_INTERVAL: std::time::Duration = std::time::Duration::from_millis(100);
 /// Larger files are not read; a node starts a new segment of the log after 16 MiB.

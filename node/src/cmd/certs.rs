@@ -214,8 +214,8 @@ fn read_text(path: &Path) -> Result<String, Problem> {
     String::from_utf8(bytes).map_err(refused)
 }
 
-/// A new certificate of the authority. It fits those that clients have, because signed certificates
-/// refer only to the authority's key and its fixed name.
+/// Creates a self-signed certificate of the authority. It is interchangeable with earlier ones that clients already
+/// trust, because issued certificates refer only to the authority's key and its fixed name.
 fn authority_certificate(key: &KeyPair) -> Result<Certificate> {
     let mut params = valid_for(AUTHORITY_DAYS, Vec::new())?;
     let name = "Palisade node authority";

@@ -17,7 +17,7 @@ use crate::client::text;
 use crate::keys::{KeyRole, file};
 use crate::problem::{Problem, refuse};
 
-/// The decrypted hot keys of a validator.
+/// The decrypted hot keys of a validator: those that stay on the host of its node.
 pub(super) struct ValidatorKeys {
     consensus: SecretKey,
     session: SecretKey,
@@ -74,7 +74,7 @@ pub(super) fn fetch(
     Ok(decode_canonical(&bytes)?)
 }
 
-/// Rejects an initial stake below the minimum of the chain. `command` is the one to repeat with another.
+/// Rejects an initial stake below the minimum of the chain. The hint suggests `command` with the minimum stake.
 pub(super) fn check_self_bond(
     self_bond: u64,
     params: &Params,

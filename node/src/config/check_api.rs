@@ -9,7 +9,7 @@ use super::Config;
 use super::check::{CheckResult, InvalidValue, check_each, conflict};
 
 impl Config {
-    /// `local` if the node is on a local chain.
+    /// Checks the values of `[api]`. `local` says whether the node is on a local chain.
     pub(super) fn check_api(&self, local: bool) -> CheckResult {
         let api = &self.api;
         if api.certificate.is_some() != api.private_key.is_some() {
@@ -42,11 +42,12 @@ impl Config {
     }
 }
 
-/// Checks that a listener without encryption is on loopback, and every listener of a local chain.
+/// Checks that `listen` is a loopback address, unless `may_leave_loopback` is set (the listener uses TLS, or the
+/// configuration allows plaintext). On a local chain (`local`), only loopback addresses are accepted.
 pub(super) fn check_listener(
     key: &str,
     listen: SocketAddr,
-    allow_plain: bool,
+    may_leave_loopback: bool,
     local: bool,
 ) -> CheckResult {
     let invalid = |code, text| InvalidValue {
@@ -57,7 +58,7 @@ pub(super) fn check_listener(
     if listen.ip().is_loopback() {
         return Ok(());
     }
-    if !allow_plain {
+    if !may_leave_loopback {
         let text = format!("{listen} is off loopback and not encrypted");
         return Err(invalid("config.plain", text));
     }

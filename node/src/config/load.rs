@@ -240,7 +240,8 @@ pub(crate) fn commented_default() -> String {
     text
 }
 
-/// Lines for keys without a default, here and in the next two constants: the serialized defaults lack them.
+/// This constant and the next two are commented-out examples for `config default`. Their keys have no default
+/// value, so the serialized defaults do not contain them.
 const CHECKPOINT_KEY: &str = "# A recent block from which a new node starts, from somebody you trust.\n\
                               # checkpoint = \"HEIGHT:HASH\"\n";
 const TLS_KEYS: &str = "# With both, the API uses TLS, and so do the metrics off loopback.\n\

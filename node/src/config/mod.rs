@@ -172,7 +172,8 @@ pub(crate) struct StorageSection {
 const BLOCKS_KEPT_MS: u64 = 36 * 24 * 3_600 * 1_000;
 
 impl StorageSection {
-    /// Number of blocks to keep at least; `None` keeps all. No evidence or unbonding stake is older than these.
+    /// Minimum number of recent blocks to keep; `None` keeps all. It covers 36 days, and at least the maximum age
+    /// of evidence plus the unbonding period.
     pub(crate) fn blocks_kept(&self, params: &Params) -> Option<u64> {
         let recent = BLOCKS_KEPT_MS / params.block_interval_ms.0.max(1);
         let needed = params

@@ -28,7 +28,7 @@ impl FromStr for ServicePort {
     }
 }
 
-/// The addresses of IPv4 or IPv6 in rules.
+/// An address family, IPv4 or IPv6, with the names and masks that nftables rules use for it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Family {
     /// Name of the header, such as `ip6`.
@@ -44,7 +44,7 @@ pub(super) struct Family {
 }
 
 impl Family {
-    /// The name of the family's own set.
+    /// The name of the nftables set `name` for this address family, such as `banned4` or `banned6`.
     pub(super) fn set(&self, name: &str) -> String {
         format!("{name}{}", self.digit)
     }

@@ -8,7 +8,7 @@ use super::rule::{Family, Rule};
 
 /// Name of the table, of family `inet`.
 pub(super) const TABLE: &str = "palisade";
-/// Maximum number of addresses in a set that packets fill.
+/// Maximum number of entries in a dynamic set, to which rules add the addresses of packets.
 const SET_SIZE: u32 = 1 << 16;
 
 /// All rules of a node.

@@ -74,6 +74,8 @@ fn apply(state: &State, stored: &StoredBlock, rows: &mut IndexRows) -> Result<St
     Ok(applied.state)
 }
 
+/// Writes rows to the index and waits for the result. `missing_through` is the height up to which the index is
+/// still incomplete afterwards; zero marks the rebuild as finished.
 fn write_rows(history: &History, rows: IndexRows, missing_through: Height) -> Result<()> {
     let (sender, receiver) = sync_channel(1);
     let reply = Box::new(move |outcome| {

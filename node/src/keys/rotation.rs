@@ -96,8 +96,8 @@ pub(crate) fn replace(keys: &Path, role: KeyRole) -> Result<(), Problem> {
     remove_empty_next_dir(keys)
 }
 
-/// Archives the next key of a role, which the chain does not know at this height, unless a later block may
-/// include its rotation. Returns whether it was archived.
+/// Archives the next key of a role, unless a block after `height` may still include its rotation. The caller has
+/// checked that the key is not registered at `height`. Returns whether it was archived.
 pub(crate) fn give_up(keys: &Path, role: KeyRole, height: Height) -> Result<bool, Problem> {
     let _guard = lock_next_keys();
     match find_next(keys, role)? {

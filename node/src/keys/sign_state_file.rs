@@ -19,7 +19,7 @@ use super::keystore::{KeyLabel, Keystore};
 use crate::problem::Problem;
 
 const SCHEMA: &str = "palisade.sign-state/1";
-/// Maximum size of a file: enough for a hundred thousand commits.
+/// Maximum size of a file: enough for a hundred thousand commits to job results.
 const FILE_BYTES_MAX: u64 = 32 << 20;
 
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]

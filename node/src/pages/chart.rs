@@ -42,7 +42,8 @@ pub(super) fn signatures(is_signed: &[bool]) -> Html {
     )
 }
 
-/// The time of a seat until its commit, and from there to its reveal, in blocks of a job that takes `blocks`.
+/// A timeline bar for one seat: until its commit, and from there to its reveal. `commit` and `reveal` count blocks
+/// since the job's inclusion; `blocks` is the length of the whole timeline.
 pub(super) fn lane(commit: u64, reveal: u64, blocks: u64) -> Html {
     html!(
         r#"<svg viewBox="0 0 {} 1" preserveAspectRatio="none" aria-hidden="true"><rect class="runs" width="{}" height="1"/><rect class="waits" x="{}" width="{}" height="1"/></svg>"#,

@@ -69,7 +69,7 @@ pub(super) fn class(document: &Value, column: &str) -> &'static str {
     }
 }
 
-/// A member of a document.
+/// Formats one member of a JSON document. `column` is its name, or `name=member` as described at `split`.
 pub(super) fn member(document: &Value, column: &str) -> Html {
     let (name, key) = split(column);
     let value = &document[key];

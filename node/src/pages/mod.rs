@@ -36,8 +36,8 @@ pub(crate) use overview::Overview;
 
 use crate::problem::Problem;
 
-/// A whole page. `source` is the path of its document in the API, and `status` that of `/v1/status`, which
-/// is null on error pages.
+/// A whole page. `source` is the API path of its JSON document. `status` is the response of `/v1/status`, or null
+/// on error pages.
 pub(crate) fn page(title: &str, source: &str, status: &Value, body: &Html) -> String {
     let page = html!(
         r#"<!doctype html>

@@ -13,8 +13,8 @@ pub(super) fn rows<'a>(document: &'a Value, key: &str) -> Vec<&'a Value> {
     document[key].as_array().into_iter().flatten().collect()
 }
 
-/// A table with a column for each member; [`member`] says how columns are written. `empty` replaces a table
-/// without rows.
+/// A table with the HTML id `id`. `columns` lists JSON members, separated by spaces, which [`member`] formats;
+/// `job=id` shows the member `id` with the heading and format of `job`. `empty` replaces a table without rows.
 pub(super) fn table(id: &'static str, columns: &str, rows: &[&Value], empty: &Html) -> Html {
     let first = rows.first().copied().unwrap_or(&Value::Null);
     let head = |column| {
@@ -39,7 +39,8 @@ pub(super) fn table(id: &'static str, columns: &str, rows: &[&Value], empty: &Ht
     table_of(id, &html!("{}", head.as_slice()), rows, row, empty)
 }
 
-/// The table of a document that has a part of a list, with a link to the next part.
+/// The table for one page of a paginated list, with a link to the next page. `id` is the table's HTML id, and `key`
+/// the member of the document that has the rows.
 pub(super) fn part_of_list(
     (id, key): (&'static str, &str),
     columns: &str,
@@ -90,7 +91,7 @@ pub(super) fn fields(document: &Value, columns: &str) -> Html {
     html!("<dl>{}</dl>", fields.as_slice())
 }
 
-/// A link to the rows after this one, if there are more.
+/// A link to the next page of a list. `after` is the pagination cursor; null on the last page.
 pub(super) fn next_rows(after: &Value) -> Html {
     if after.is_null() {
         return Html::default();

@@ -1,9 +1,9 @@
 //! Runs one node, from opening its home to its exit code.
 //!
 //! ```text
-//! lock -> configuration, chain, keys -> sandbox -> storage -> actors -> history -> API
+//! configuration, chain -> lock -> keys -> sandbox -> storage -> actors -> history -> API
 //!
-//! SIGTERM or SIGINT: stop in reverse order, exit code 0
+//! SIGTERM or SIGINT: stop the actors, then the API, exit code 0
 //! fault: write halt.json, stop the actors, exit code 69 to 78;
 //!        from 70 on after serving metrics for 45 s more
 //! ```

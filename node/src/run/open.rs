@@ -44,8 +44,8 @@ pub(super) struct HotKeys {
     pub(super) peer: SecretKey,
 }
 
-/// Decrypts the keys for the role of the node. Only local chains accept development keys. The folder that is
-/// returned can open them again and make others.
+/// Decrypts the keys for the role of the node. Only local chains accept development keys. The returned `KeyFolder`
+/// keeps the password, so that the running node can create keys for a rotation.
 pub(super) fn decrypt_keys(
     context: &Context,
     config: &Config,

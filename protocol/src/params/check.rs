@@ -166,8 +166,8 @@ impl Params {
         let reveal_ms = reveal.saturating_sub(1).saturating_mul(interval);
         let per_block = u64::try_from(REVEALS_PER_BLOCK).unwrap_or(u64::MAX);
         let seats = self.validators_max.saturating_mul(self.seats_max);
-        // A freeze outlasts the jobs that were running when it began, because they belong to the same
-        // incident.
+        // The freeze of a model and engine outlasts the jobs that were running when it began, because they belong
+        // to the same incident.
         let (freeze, longest) = (self.cohort_freeze_blocks, self.longest_job_blocks());
         [
             (

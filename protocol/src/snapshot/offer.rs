@@ -25,8 +25,9 @@ pub struct CertifiedSnapshot {
 /// Response to a request, which names the height of the last header that the joining node trusts.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub struct SnapshotOffer {
-    /// In ascending order: headers that lead from genesis to that of the requested height, left out if they are
-    /// missing or too many; that header; each later one that changes the validator set, up to the snapshot.
+    /// Three parts, in ascending order of height. First, headers that lead from genesis to the requested height;
+    /// they are left out if they are missing or too many. Second, the header of the requested height. Third, each
+    /// later header that changes the validator set, up to the snapshot.
     pub path: Vec<CertifiedSet>,
     /// `None` if the path goes on beyond this offer, or the node has no snapshot of this height or a later one.
     pub snapshot: Option<CertifiedSnapshot>,

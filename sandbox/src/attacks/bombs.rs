@@ -169,8 +169,8 @@ fn kill_everybody(_: &str) -> Attempt {
     Attempt::from_call(sys::try_syscall(libc::SYS_kill, &everybody))
 }
 
-/// Uses CPU time in child processes that `rusage` of the job does not include. With a pattern, each uses
-/// 300 ms, so that tests can measure it.
+/// Uses CPU time in child processes that `rusage` of the job does not include. `pattern` selects how they are
+/// started. Each uses 20 ms if it is empty, and otherwise 300 ms, so that tests can measure it.
 fn hide_cpu(pattern: &str) -> Attempt {
     let duration = Duration::from_millis(if pattern.is_empty() { 20 } else { 300 });
     let use_cpu = || {

@@ -21,8 +21,8 @@ pub(crate) use run::{parse_suite, suite_spec, trial_spec};
 /// Result of an attack, as seen by the attacking process if it was not killed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Attempt {
-    /// The system call failed with this errno. 0 if it succeeded, which is allowed because the sandbox contains the
-    /// effect.
+    /// The attack was blocked: the system call failed with this errno. The value is 0 if the call succeeded but has
+    /// no effect outside the job.
     Refused(i32),
     /// The attack succeeded, with this effect.
     Allowed(String),

@@ -1,7 +1,7 @@
 //! The hidden mode `__sandbox-probe`: the attacker's process, inside a job.
 //!
 //! ```text
-//! one NAME TARGET      one attack, as is
+//! one NAME TARGET      one attack, without calling `seal`
 //! sealed NAME TARGET   one attack after `seal`, as a compromised runner
 //! suite                all single forbidden operations, each in its own child process
 //! ```

@@ -159,7 +159,8 @@ impl SlotCgroup {
     }
 }
 
-/// Task limit of a group: the tasks of the job, the init process of a native job, and `others`.
+/// Task limit of a group: the tasks of the job, the init process of a native job, and `others`, the number of tasks
+/// in the group that are not part of the job (the launcher, with version 1).
 pub(crate) fn task_limit(limits: &Limits, profile: Profile, others: u64) -> u64 {
     let init = u64::from(profile == Profile::Native);
     limits.tasks.saturating_add(init).saturating_add(others)

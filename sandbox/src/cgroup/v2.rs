@@ -180,7 +180,7 @@ impl V2SlotCgroup {
             job_cgroup.join("pids.max"),
             task_limit(limits, profile, 0).to_string(),
         )?;
-        // Do not charge the job for the setup of its spare.
+        // Do not charge the job for the CPU time that its process used for setup before the job arrived.
         self.cpu_us_at_start = cpu_of(job_cgroup);
         Ok(created)
     }
@@ -202,7 +202,7 @@ impl V2SlotCgroup {
             oom_kills: read_field(&job_cgroup.join("memory.events"), "oom_kill"),
             pids_refused: read_field(&job_cgroup.join("pids.events"), "max"),
         };
-        // If the group cannot be removed yet, dropping the slot tries it again.
+        // `remove` retries for a while. If it fails, the group stays until a later node removes the orphans.
         remove(&job_cgroup).ok();
         usage
     }

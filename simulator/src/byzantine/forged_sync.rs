@@ -9,7 +9,8 @@ use crate::app::App;
 use crate::world::{WireMessage, World};
 
 impl<A: App> World<A> {
-    /// Answers a sync request with a forgery or not at all; returns false to answer honestly.
+    /// Lets the byzantine node `to` answer a sync request of node `from` with a forgery or not at all. Returns false
+    /// if the caller must answer honestly.
     pub(crate) fn forge_answers(&mut self, from: usize, to: usize, height: Height) -> bool {
         let Some(node) = self.nodes.get(to) else {
             return false;

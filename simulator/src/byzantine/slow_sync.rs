@@ -6,10 +6,12 @@ use crate::app::App;
 use crate::time::Micros;
 use crate::world::{Event, WireMessage, World};
 
-/// Longer than a node may stay behind by invariant Y, so that it must also ask others.
+/// Delay of each answer. It is longer than invariant Y lets a node stay behind, so the node must also ask other
+/// peers.
 const DELAY: Micros = Micros::from_ms(6_000);
 
 impl<A: App> World<A> {
+    /// Lets the byzantine node `to` answer a sync request of node `from` after `DELAY`.
     pub(crate) fn answer_slowly(&mut self, from: usize, to: usize, height: Height) {
         let node = self.nodes.get(to);
         let block = node.and_then(|node| node.blocks.get(&height).cloned());

@@ -6,6 +6,7 @@ use crate::app::App;
 use crate::world::World;
 
 impl<A: App> World<A> {
+    /// Sends the message to a random subset of the nodes. Always returns true: the caller must not send it again.
     pub(super) fn withhold(&mut self, node: usize, message: &Outgoing) -> bool {
         let sent_permille = match message {
             Outgoing::Proposal(..) => 300,

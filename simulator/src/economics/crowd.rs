@@ -41,7 +41,8 @@ impl Batch {
         Err("a crowd of jobs does not end".to_owned())
     }
 
-    /// The messages of a job's seats whose validators are not busy with another job.
+    /// The messages of a job's seats for the next block. `busy` holds the validators that already run a job in this
+    /// block: they can reveal, but cannot commit to another result.
     fn messages_of(
         &mut self,
         job: JobId,

@@ -1,6 +1,6 @@
-//! Grinding: members that propose in successive rounds stay silent until a round gives a better committee,
-//! and their client chooses its job id if they build every block up to the draw. They know the VRF outputs
-//! of members only.
+//! Grinding: biasing the draw of a committee. Byzantine validators (members) that propose in successive rounds stay
+//! silent until a round gives them a better committee, and their client chooses its job id if they build every block
+//! up to the draw. They know the VRF outputs of members only.
 
 use ledger::{AppliedBlock, BuilderKeys, State};
 use protocol::block::Body;

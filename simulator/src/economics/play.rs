@@ -96,7 +96,7 @@ pub(super) struct Batch {
     pub(super) chain: Chain,
     strategy: Strategy,
     rng: Rng,
-    /// The actions of the members' seats in the current job.
+    /// The actions of the members' seats in the current job, by seat number.
     actions: BTreeMap<u16, Action>,
     pub(super) runs: u64,
 }
@@ -225,7 +225,7 @@ impl Batch {
         Ok(messages)
     }
 
-    /// Decides the actions of the members' seats, once for each level.
+    /// Decides the actions of the members' seats, once for the committee and once for an escalation to the whole set.
     fn choose_actions(&mut self, seats: &[(u16, Seat)], level: Level) {
         let ours: Vec<u16> = seats
             .iter()

@@ -66,7 +66,7 @@ impl Batch {
     }
 }
 
-/// The first commit among the seats, with its author. An open seat has none, so it finds that of another.
+/// The first commit among the seats, with its author. A seat that copies a commit uses this one.
 fn other_commit(seats: &[(u16, Seat)]) -> Option<(ValidatorId, Digest)> {
     seats.iter().find_map(|(_, seat)| match seat.state {
         SeatState::Committed(commit) => Some((seat.validator, commit.hash)),

@@ -119,7 +119,7 @@ impl Strategy {
         }
     }
 
-    /// The same members at honest work for strangers.
+    /// The baseline of this strategy: the same members work honestly on jobs of the ordinary client.
     pub(crate) const fn at_honest_work(&self) -> Self {
         Self {
             name: "honest",
@@ -213,7 +213,8 @@ impl Strategy {
         }
     }
 
-    /// The actions of `ours` members among the escalation voters, after those of their committee seats.
+    /// The actions of the members among the escalation voters. `ours` is their number, and `before` holds the actions
+    /// of the members' committee seats in the same job.
     pub(crate) fn whole_set(&self, ours: usize, before: &[Action]) -> Vec<Action> {
         match self.behaviour {
             Behaviour::CopyReveals => vec![Action::Correct; ours],

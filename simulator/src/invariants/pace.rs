@@ -9,7 +9,8 @@ use crate::plan::Role;
 use crate::time::Micros;
 use crate::world::World;
 
-/// Longest time from learning of a higher tip to having its blocks. Requests before GST may be lost.
+/// Longest time from learning of a higher tip to having its blocks. It counts from the global stabilisation time
+/// (GST) at the earliest, because requests before that may be lost.
 const BEHIND_MAX: Micros = Micros::from_ms(4_000);
 
 #[derive(Debug, Default)]

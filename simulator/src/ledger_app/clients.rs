@@ -31,7 +31,8 @@ const RICH_CLIENT: usize = BULK_FIRST + BULK_CLIENTS;
 /// Models of each kind of job.
 const MODELS: u8 = 3;
 
-/// Longest time after GST that a run waits for stake to mature.
+/// Longest time after GST (global stabilisation time) that a run waits for the scenario's number of heights, in which
+/// stake matures.
 const MATURE_MS: u64 = 45_000;
 /// Time for a proved offence to be punished once the clients are idle.
 const PUNISH_MS: u64 = 10_000;

@@ -124,6 +124,7 @@ impl RunFacts {
 #[derive(Debug)]
 pub(crate) struct ClusterState {
     pub(super) genesis: Genesis,
+    /// The ledger state at genesis.
     pub(super) first: State,
     pub(super) verified: VerifiedTxs,
     pub(super) facts: RunFacts,
@@ -143,7 +144,7 @@ pub(crate) struct ClusterState {
     pub(super) is_done: bool,
 }
 
-/// Number of rotations before the keys with which a validator signs the next height.
+/// Serial number of the keys with which a validator signs the next height: 0 at first, plus 1 per rotation.
 pub(super) fn key_serial(state: &State, id: &ValidatorId) -> u32 {
     let keys = state.keys_at(id, state.height().next());
     keys.map_or(0, |keys| keys.serial)
@@ -185,8 +186,8 @@ fn genesis(plan: &Plan, keys: &Keyring, scenario: &Scenario) -> Genesis {
     }
 }
 
-/// Which members misbehave in jobs: the faulty ones of the plan or, if it has none, mostly as many as
-/// the design tolerates.
+/// For each member, whether it misbehaves in jobs. These are the faulty members of the plan. If the plan has none,
+/// four runs in five pick random members that together hold less than a third of the power.
 fn byzantine(plan: &Plan, rng: &mut Rng) -> Vec<bool> {
     let failing = |member: usize| plan.role(member) != Role::Honest;
     let mut byzantine: Vec<bool> = (0..plan.members).map(failing).collect();

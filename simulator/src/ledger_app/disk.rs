@@ -71,7 +71,7 @@ fn decode_commit(bytes: &[u8]) -> Option<(SeatRef, Digest)> {
     Some((seat, Digest(*commit)))
 }
 
-/// Equivocations whose evidence is not on the chain yet.
+/// Equivocations whose evidence is not on the chain yet. Each is an encoded pair of conflicting messages.
 #[derive(Debug)]
 pub(super) struct StoredPairs(BTreeMap<EvidenceId, Vec<u8>>);
 

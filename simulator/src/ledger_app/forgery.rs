@@ -24,7 +24,7 @@ const FEE: Amount = Amount(200_000);
 const VALID_BLOCKS: u64 = 10;
 const RANDOM_MESSAGE_BYTES_MAX: u64 = 300;
 
-/// Two conflicting votes in the name of `accused`, signed with a key that may be another one.
+/// Two conflicting votes that name `accused` as signer. They are forged unless `key` is its secret key.
 pub(crate) fn conflicting_votes(
     (accused, key): (PublicKey, &SecretKey),
     chain: &ChainId,
@@ -43,7 +43,7 @@ pub(crate) fn conflicting_votes(
     })
 }
 
-/// Evidence of [`conflicting_votes`].
+/// Evidence of [`conflicting_votes`]. `names` holds the accused public key and the key that signs.
 pub(crate) fn double_vote(
     names: (PublicKey, &SecretKey),
     chain: &ChainId,
@@ -130,7 +130,7 @@ pub(super) fn invalid_message(shared: &ClusterState, cx: &mut Context<'_>) -> Ar
 pub(crate) fn random_message(cx: &mut Context<'_>) -> Arc<[u8]> {
     let rng = &mut *cx.rng;
     let length = rng.below(RANDOM_MESSAGE_BYTES_MAX);
-    // In both layers, two of these four values are known tags.
+    // The first byte is the message tag. The apps of both simulation layers know two of these four values.
     let first = u8::try_from(rng.below(4)).unwrap_or(0);
     let rest = (0..length).map(|_| u8::try_from(rng.below(256)).unwrap_or(0));
     std::iter::once(first).chain(rest).collect()

@@ -12,7 +12,7 @@ use crate::rng::Rng;
 
 /// Length of an output that does not fit into a reveal.
 const LONG_BYTES: u64 = 5_000;
-/// Longer than every commit window.
+/// Duration of a run that hangs. It is longer than every commit window.
 pub(super) const SLOW_MS: u64 = 30_000;
 
 /// The correct result of a job: a function of its kind and input.

@@ -1,4 +1,4 @@
-//! What a seed draws for layer 2: how hosts behave, and what clients and operators do.
+//! The random scenario of a ledger simulation (layer 2): how hosts behave, and what clients and operators do.
 
 use protocol::params::Params;
 use protocol::units::{Fuel, TimeMs};
@@ -138,6 +138,7 @@ pub(super) enum Action {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct HostPlan {
     pub(super) fault: SeatFault,
+    /// Number of jobs that the host can run at the same time.
     pub(super) slots: usize,
     /// Runs in a thousand that take longer than any window.
     pub(super) slow_permille: u64,
@@ -157,7 +158,8 @@ pub(super) struct Scenario {
 }
 
 impl Scenario {
-    /// `byzantine` tells which members may misbehave; they hold less than a third of the stake.
+    /// Draws a scenario whose actions fall within the first `span_ms` of the run. `byzantine` tells which members
+    /// may misbehave; they hold less than a third of the stake.
     pub(super) fn draw(byzantine: &[bool], span_ms: u64, rng: &mut Rng) -> Self {
         let hosts = byzantine.iter().map(|bad| HostPlan::draw(*bad, rng));
         let hosts: Vec<HostPlan> = hosts.collect();

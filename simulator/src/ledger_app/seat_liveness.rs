@@ -50,7 +50,7 @@ impl SeatLiveness {
         }
     }
 
-    /// The seat was open when the process started. It counts if the process has time for its next message.
+    /// Tracks a seat that was open when the process started, if the process has time to send its next message.
     pub(super) fn seat_resumed(
         &mut self,
         shared: &ClusterState,

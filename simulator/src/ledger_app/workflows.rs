@@ -130,7 +130,8 @@ impl Workflows {
         }
     }
 
-    /// The last height that the workflows processed before a restart: slightly too low at random, or 0.
+    /// Draws the height from which the workflows resume after a restart: up to two below the last one that they
+    /// processed or, one time in ten, 0. So they see some events twice.
     fn draw_processed_height(shared: &ClusterState, cx: &mut Context<'_>) -> Height {
         let processed = shared
             .processed_heights
@@ -155,8 +156,8 @@ impl Workflows {
         }
     }
 
-    /// Steps the staking and escrow workflows. Returns the last height for an `Activate` transaction, if
-    /// one is to be sent.
+    /// Steps the staking and escrow workflows. If an `Activate` transaction is to be sent, returns its
+    /// `valid_until` height.
     fn step_staking_and_escrow(
         &mut self,
         state: &State,

@@ -18,7 +18,7 @@ const APP_RECORD_BYTES_MAX: usize = 1 << 20;
 /// Record kind in files with a single kind of records.
 const ONLY_KIND: u8 = 1;
 
-/// A write that waits for its sync.
+/// A write that waits for its sync. `through` is the sequence number of its last record in the file.
 #[derive(Debug, Clone)]
 pub(crate) enum PendingSync {
     /// A batch of the WAL; written, not synced.
@@ -41,7 +41,7 @@ pub(crate) enum PendingSync {
 /// What a sync has made durable.
 #[derive(Debug)]
 pub(crate) enum CompletedSync {
-    /// The first of two syncs.
+    /// The WAL batch is synced, but its sign-state mark still needs a sync of its own.
     WalOnly,
     WalBatch(WalSeq),
     Block(Arc<[u8]>, Arc<CommitCertificate>),

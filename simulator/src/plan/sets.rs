@@ -28,7 +28,8 @@ pub(super) fn set_at(plan: &Plan, keys: &Keyring, height: Height) -> ValidatorSe
     ValidatorSet::new(power.iter().enumerate().filter_map(member).collect())
 }
 
-/// Other powers and one member left out, such that faulty members hold less than a third.
+/// Random voting powers for a height; with more than three members, one gets 0 and so leaves the set. Falls back
+/// to the genesis powers if faulty members hold a third or more in each of eight draws.
 fn changed(plan: &Plan, height: Height) -> Vec<u64> {
     let mut rng = Rng::new(plan.seed).fork(height.0);
     for _ in 0..8 {

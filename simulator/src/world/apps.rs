@@ -88,7 +88,7 @@ impl<A: App> World<A> {
         self.with_cx(0, |shared, cx| A::client_timer(shared, cx, token));
     }
 
-    /// Checks R: all nodes have the same state root after the same height.
+    /// Checks invariant R: all nodes have the same state root after the same height.
     pub(super) fn check_root(&mut self, node: usize, height: Height) {
         let Some(root) = self
             .nodes

@@ -23,7 +23,7 @@ impl<A: App> World<A> {
             return;
         };
         let effects = machine.step(input);
-        // With a hundred validators, counting takes as long as the step itself.
+        // With a hundred validators, `check_sizes` takes as long as the step itself, so it skips some events.
         let is_due = self.counts.events.is_multiple_of(self.size_check_every);
         if is_due && let Err(text) = check_sizes(machine) {
             self.fail(Violation::new("B", format!("n{node}: {text}")));
@@ -31,7 +31,7 @@ impl<A: App> World<A> {
         self.perform(node, effects);
     }
 
-    /// Checks T: a timer of an earlier height or process has no effect.
+    /// Fires a consensus timer. Checks invariant T: a timer of an earlier height or process has no effect.
     pub(super) fn timer(&mut self, node: usize, id: TimerId) {
         let Some(state) = self.nodes.get_mut(node) else {
             return;

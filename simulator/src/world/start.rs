@@ -35,7 +35,7 @@ impl<A: App> World<A> {
         }
     }
 
-    /// A node stops for good. Checks H: an honest node with a good disk does not.
+    /// Stops a node permanently. Checks invariant H: an honest node with a good disk never stops.
     pub(super) fn stop(&mut self, node: usize, text: String) {
         self.trace.log(self.now, node, || format!("stops: {text}"));
         if let Some(state) = self.nodes.get_mut(node) {

@@ -274,7 +274,8 @@ impl AuditLog {
         }))
     }
 
-    /// Adds an entry to the open group and returns its index. Every 64 records a signed checkpoint is added.
+    /// Appends an entry, which the next `sync` makes durable, and returns its index. Every 64 records a signed
+    /// checkpoint is added.
     ///
     /// # Errors
     /// When the entry is too long or the log fails.
@@ -307,7 +308,8 @@ impl AuditLog {
         Ok(())
     }
 
-    /// Adds a signed checkpoint to the open group, unless the last one covers all records.
+    /// Appends a signed checkpoint, which the next `sync` makes durable. Does nothing without a signer, or if the
+    /// last checkpoint covers all records.
     ///
     /// # Errors
     /// When the log fails.

@@ -1,6 +1,6 @@
 //! References of open jobs and uploads to blobs, which decide what may be removed.
 //!
-//! | stored as | its upload is over | the quota is used up |
+//! | stored as | when its upload is over | when the quota is used up |
 //! |---|---|---|
 //! | a chunk | removed, unless an open job or another upload needs it | removed, unless an open job needs it |
 //! | a file or manifest | stays | removed, unless an open job needs it |

@@ -6,7 +6,8 @@
 //! ```text
 //! summary: [height u64][id 32][runs u32]([first u64][last u64])..[offset u32]..
 //! ```
-//! These are the highest block, the heights as runs, and the offset of each block by ascending height.
+//! The fields are the highest block, the heights as ranges ("runs"), and the offset of each block by ascending
+//! height.
 
 use std::collections::BTreeMap;
 

@@ -52,8 +52,8 @@ impl BlockLog {
         ))
     }
 
-    /// Adds a block to the open group; [`BlockLog::sync`] makes it durable and readable. A block that the log
-    /// holds already is not written again.
+    /// Appends a block; [`BlockLog::sync`] makes it durable and readable. A block that the log holds already is
+    /// not written again.
     ///
     /// # Errors
     /// When the log holds another or a damaged block at this height, the block is too long, or the log fails.

@@ -63,7 +63,8 @@ impl IndexRows {
                 self.put(kind::JOB, &[&newest_first(id)], job.as_bytes().to_vec());
             }
             Event::Slashed { .. } => self.put(kind::SLASH, &[&height, &index], value()),
-            // A block has one such row, so the random order of ids costs no more than a page.
+            // Block ids are random, but there is one per block, so this touches one database page and needs no
+            // sorted run.
             Event::Block { id, .. } => self.put(kind::BLOCK, &[id.as_bytes()], height.to_vec()),
             _ => {}
         }

@@ -77,7 +77,7 @@ impl Run {
         }
     }
 
-    /// The key of the row that ends with this entry's key.
+    /// The database key of the row of this run whose last entry has the encoded key `last`.
     fn key(self, last: &[u8]) -> Vec<u8> {
         key_of(
             self.kind,

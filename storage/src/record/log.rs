@@ -117,7 +117,7 @@ pub(super) fn io_error<'a>(
 
 impl RecordLog {
     /// Opens the record file, or creates it if the directory is empty. `keep` chooses the part of
-    /// each payload that is returned.
+    /// each payload that is returned; it is called with the record's kind and payload.
     ///
     /// # Errors
     /// When the file is damaged or belongs elsewhere, or reading, zeroing or syncing fails.
@@ -203,7 +203,7 @@ impl RecordLog {
         }
     }
 
-    /// Adds a record to the open group and says where it will lie.
+    /// Buffers a record until the next write or sync, and returns its sequence number and position.
     ///
     /// # Errors
     /// When the payload is too long, or sealing a full segment failed.
@@ -297,7 +297,7 @@ impl RecordLog {
         self.active.ordinal
     }
 
-    /// Number of the oldest segment that is not written any more.
+    /// Ordinal of the oldest sealed (closed) segment, that is, one that is no longer appended to.
     #[must_use]
     pub fn oldest_sealed(&self) -> Option<u32> {
         self.spans

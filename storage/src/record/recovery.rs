@@ -7,13 +7,15 @@
 //!
 //! No later record proves that the last acknowledged group was durable. Callers check that one against the
 //! sign-state slot and the committed heights.
+//!
+//! The field `durable` of a record is the highest sequence number that had been synced when it was appended.
 
 use super::format::{
     HeaderError, Identity, Record, SEGMENT_HEADER_BYTES, claimed_seq, decode_record,
     decode_segment_header, is_blank,
 };
 
-/// Records after the break are ignored if their seq is higher than expected by more than this. The limit
+/// Records after a damaged one are ignored if their seq is higher than expected by more than this. The limit
 /// bounds how many checksums a hostile payload can cause.
 const SEQ_AHEAD_MAX: u64 = 1 << 24;
 
@@ -234,7 +236,7 @@ impl Recovery {
         placed
     }
 
-    /// Searches every offset after the break for intact records. An intact record is skipped as a whole, so
+    /// Searches every offset from `from` on for intact records. An intact record is skipped as a whole, so
     /// that its payload cannot contain another one.
     fn find_later_records(&mut self, bytes: &[u8], from: usize) {
         let Some(tail) = &mut self.tail else { return };

@@ -119,7 +119,7 @@ pub(crate) fn read(config: &LogConfig, ordinal: u32) -> Option<Summary> {
     })
 }
 
-/// Reads a part of a summary's content without a check.
+/// Fills `part` from offset `at` of a summary's `folded` bytes, without verifying the checksum.
 pub(crate) fn read_part(dir: &Path, ordinal: u32, at: usize, part: &mut [u8]) -> io::Result<()> {
     let file = File::open(path_of(dir, ordinal))?;
     file.read_exact_at(part, (HEADER_BYTES + at) as u64)

@@ -70,7 +70,7 @@ impl<'a> StoppedSignState<'a> {
         }
     }
 
-    /// Lets the key take over the sign-state of another one. [`Self::import`] assigns it to the key.
+    /// Also accepts an existing sign-state of the key `other`. [`Self::import`] reassigns it to our key.
     #[must_use]
     pub fn replacing(self, other: PublicKey) -> Self {
         Self {

@@ -288,7 +288,7 @@ impl SignState {
         self.store(self.wal_seq)
     }
 
-    /// Writes the watermark into the older slot and syncs it.
+    /// Writes the watermark into the older slot and syncs it. `wal_seq` is the last durable WAL record.
     ///
     /// # Errors
     /// When writing fails; the sign-state is then unusable.

@@ -20,7 +20,7 @@ const VALID_BLOCKS: u64 = 10;
 
 #[derive(Debug)]
 pub(super) struct ForgedEvidence {
-    /// Signs and pays the reports. Free ones that fail would make the block invalid.
+    /// Signs the reports and pays their fees. A report without a fee that fails would make the block invalid.
     operator: Arc<SecretKey>,
     last: Mutex<Option<CommitEvent>>,
 }

@@ -28,7 +28,7 @@ pub(super) struct HeavyProposals {
     /// The transfers, which are the same in every block. They are signed once, but others check
     /// them each time.
     body: OnceLock<Body>,
-    /// The blocks of the last height, to answer requests.
+    /// The blocks proposed for the current height, kept to answer requests for them.
     blocks: Mutex<BTreeMap<BlockId, Vec<u8>>>,
 }
 

@@ -14,7 +14,7 @@ use protocol::vote::{
     Certificate, CertificateSignature, CommitCertificate, RelayedCertificate, Vote, VoteKind,
 };
 
-/// Distance of the claimed height, which does not exist.
+/// Number of heights by which this node falsely claims to be ahead of the chain.
 const CLAIMED_LEAD: u64 = 5_000;
 
 /// The precommits of one height.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use actors::byzantine::ByzantineProfile;
 use net::DecidedBlock;
 
-/// A node counts a request as lost after 2.1 s or more.
+/// Delay of each response. It stays below the timeout of the requesting node, which is at least 2.1 s.
 const DELAY: Duration = Duration::from_millis(1_700);
 
 #[derive(Debug)]

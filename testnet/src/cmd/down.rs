@@ -12,7 +12,8 @@ use crate::files::NetDir;
 use crate::net::{no_net_error, stop_net};
 use crate::net_lock::NetLock;
 
-/// Time within which a command that waits for the testnet to start notices that it has stopped.
+/// How long `--purge` waits for the testnet's lock. A concurrent `testnet up` holds it until it notices that
+/// the testnet has stopped.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) fn run(net_args: &NetArgs, purge: bool, context: &Context<'_>) -> Result<()> {

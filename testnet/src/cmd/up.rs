@@ -112,7 +112,7 @@ fn prepare(request: &UpRequest<'_>, net_lock: &NetLock, context: &Context<'_>) -
 
 fn resume(args: &UpArgs, dir: &NetDir, context: &Context<'_>) -> Result<Net> {
     let mut net = Net::open(dir.clone())?;
-    // With the default number, it is unknown whether the user asked for it, so it changes nothing.
+    // An explicit `--nodes 4` cannot be told from the default, so it does not count as a change.
     let changes_nodes = args.nodes != DEFAULT_NODES && args.nodes != net.plan.nodes.len();
     let changes_genesis = args.file.is_some() || args.block_time.is_some() || !args.fund.is_empty();
     if changes_nodes || changes_genesis || !args.allow_degraded.is_empty() {

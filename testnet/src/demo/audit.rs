@@ -47,7 +47,7 @@ fn verify(demo: &DemoNet, node: &str, dir: &Path) -> Result<Value> {
     client.json(&["audit", "verify", &dir.display().to_string()])
 }
 
-/// Copies an audit log and flips a bit in the payload of its first record. Returns the number of
+/// Copies an audit log and flips a bit in the payload of its first record. Returns the index of
 /// the changed record.
 fn flip_bit(original: &Path, copy: &Path) -> Result<u64> {
     std::fs::create_dir_all(copy)?;

@@ -137,7 +137,7 @@ pub(super) fn ended_in(job: &Value, states: &[&str]) -> bool {
 /// Returns an error if the sandbox of this host is weaker than the configuration of the nodes
 /// allows.
 pub(super) fn require_sandbox(dir: &NetDir) -> Result<()> {
-    // The nodes do not run yet, and `doctor --sandbox` asks none.
+    // A placeholder: the nodes do not run yet, and `doctor --sandbox` sends no API request.
     let no_api = "http://127.0.0.1:1";
     let node = PalisadeCli::new(no_api, dir).with_home(dir.home(super::VALIDATORS[0]));
     let output = node.run(&["doctor", "--sandbox"])?;

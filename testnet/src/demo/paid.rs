@@ -12,7 +12,7 @@ use crate::client::{list, number, text};
 /// Amount that the client locks. It is far above the price, so that a part is refunded.
 const PRICE_MAX: &str = "5PAL";
 
-/// Maximum number of jobs until all three seats of one reveal in time. On a slow host, seats may
+/// Maximum number of jobs to try until one has reveals from all three seats. On a slow host, seats may
 /// miss the reveal window.
 const JOBS_MAX: usize = 3;
 

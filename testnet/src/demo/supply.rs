@@ -53,6 +53,7 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
     ))
 }
 
+/// Sums `compartments` of `/v1/chain`: the amounts, in upal, into which the total supply is divided.
 fn sum_compartments(chain: &Value) -> anyhow::Result<u64> {
     let parts = chain["compartments"]
         .as_object()

@@ -30,6 +30,7 @@ const STOP_TIMEOUT: Duration = Duration::from_millis(1500);
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs a testnet until a request or signal stops it: `palisade __supervise DIR [--tied PID]`.
+/// `tied_to` is the ID of the parent process, if the supervisor must be killed when that process ends.
 ///
 /// # Errors
 /// If the testnet is running already, or cannot be started.

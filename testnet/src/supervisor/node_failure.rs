@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::error::CommandError;
 use crate::files::NetDir;
 
-/// Length of the part of a log, at its end, in which the last line is searched.
+/// Number of bytes that are read from the end of a log to find its last line.
 const LOG_END_BYTES: u64 = 64 << 10;
 /// The operating system's text for a full disk.
 const NO_SPACE: &str = "No space left on device";

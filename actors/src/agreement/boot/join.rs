@@ -99,7 +99,7 @@ struct Peers {
     net: NetHandle,
     queues: EventQueues,
     fetch: SnapshotFetch,
-    /// Free bytes that the disk needs for the last snapshot that was left out, to be logged.
+    /// Free bytes that the disk needs for the last snapshot that did not fit. Only used for the log.
     space_needed: Option<ByteLen>,
 }
 
@@ -186,8 +186,8 @@ impl Joining {
     }
 }
 
-/// Ticks at least this far apart. While a chunk is written, ticks are late; if they were made up for, that time would
-/// count as silence of the peers.
+/// Creates a timer whose ticks are at least `period` apart. Writing a chunk delays ticks; if the missed ones fired
+/// afterwards, that time would count as silence of the peers.
 fn ticks(period: Duration) -> Interval {
     let mut ticks = interval(period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -29,6 +29,7 @@ pub(super) enum Failure {
 #[derive(Clone, Debug, Default)]
 struct Backoff {
     failed: BTreeMap<PeerId, Failure>,
+    /// Peers that have sent a valid piece of this artifact.
     helped: BTreeSet<PeerId>,
     /// Number of consecutive rounds in which no peer had the artifact.
     rounds: usize,

@@ -38,7 +38,8 @@ impl Default for PoolLimits {
     }
 }
 
-/// Fee per byte in 2^-20 upal. Of equal ones, the later arrival ranks lower.
+/// Eviction order, lowest first: fee per byte in 2^-20 upal, then arrival number. At equal fees the newest is
+/// evicted.
 pub(super) type Rank = (u128, Reverse<u64>);
 
 /// Index of the paid transactions, by the order of their eviction.
@@ -71,7 +72,7 @@ impl PoolEntry {
 }
 
 /// Cross product of a fee and the other transaction's length, for comparing fees per byte without
-/// rounding.
+/// rounding. `percent` scales the fee: 100 for the fee itself, 110 for a tenth more.
 fn fee_by_bytes(fee: Amount, other_bytes: usize, percent: u64) -> u128 {
     let bytes = u128::try_from(other_bytes).unwrap_or(u128::MAX);
     let fee = u128::from(fee.0).saturating_mul(u128::from(percent));
@@ -162,7 +163,7 @@ impl Pool {
                     entry.fee
                 };
                 let cheap = by_fee.take_while(|id| self.pays_less(id, entry.bytes, offer));
-                // Without an earlier transaction of its own account, the new one could not be included.
+                // Transactions of the same account are not evicted: the new one may depend on their nonces.
                 let others = stuck
                     .chain(cheap)
                     .filter(|id| !self.belongs_to(id, &account));

@@ -132,8 +132,9 @@ impl ConnectionTable {
         own.count()
     }
 
-    /// Adds a connection; returns its id and that of the connection to close for it. `limit` is the
-    /// limit of its address while none of them is idle; `None` for a trusted proxy.
+    /// Adds a connection; returns its id and that of the connection to close for it, or `None` if it is refused.
+    /// From `CONNECTIONS_PER_ADDRESS` on, it replaces an idle or stalled one of its address; if there is none, the
+    /// address may have up to `limit` connections. `limit` is `None` for a trusted proxy, which has no such limit.
     pub(super) fn register(
         &mut self,
         peer: IpAddr,

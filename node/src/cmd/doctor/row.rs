@@ -26,7 +26,7 @@ impl Verdict {
         }
     }
 
-    /// `Pass` if it holds, `Fail` if not.
+    /// `Pass` if the checked requirement holds, `Fail` if not.
     pub(super) const fn of(holds: bool) -> Self {
         if holds { Self::Pass } else { Self::Fail }
     }

@@ -12,7 +12,8 @@ use crate::client::number;
 /// may be busy with jobs that the node does not know yet.
 pub(super) const EXPIRY_BLOCKS: u64 = 500;
 
-/// Asks the node how long the jobs before this one keep the validators busy.
+/// The default expiry in blocks: `EXPIRY_BLOCKS` plus the wait that the node estimates for the jobs already queued.
+/// `file_bytes` is the size of model and input together.
 pub(super) fn default_expiry(
     node: &NodeClient,
     fuel_limit: Fuel,

@@ -18,8 +18,8 @@ use crate::problem::{Problem, refuse};
 
 /// Elements of larger outputs are not printed.
 const PRINTED_ELEMENTS_MAX: u64 = 64;
-/// Size of the file that tests whether a directory is writable. An inode cannot hold it, so a full
-/// disk reports an error.
+/// Size of the file that tests whether a directory is writable. It is too large to be stored inline in an inode, so
+/// the write fails on a full disk.
 const TEST_FILE_BYTES: usize = 64 << 10;
 
 /// Downloads the outputs of a job and verifies them against the result root on the chain.

@@ -58,8 +58,8 @@ fn print_command_on_interrupt(context: &Context, id: &str) {
     });
 }
 
-/// The error for a job that this command has submitted, but not followed to its end. Scripts repeat commands
-/// that found or reached nothing or were refused, and would pay for a second job.
+/// The error for a job that this command has submitted, but not followed to its end. The exit codes for not found,
+/// unavailable and rejected become `job.in_doubt`, because a script would retry on them and pay for a second job.
 pub(super) fn in_doubt(job: &JobId, error: anyhow::Error) -> anyhow::Error {
     let problem = from_error(&error);
     let exit = Exit::of(problem.exit_code);

@@ -20,8 +20,8 @@ use crate::keys::sign_state_file::{self, ExportedKey, SignStateFile};
 use crate::keys::{KeyRole, rotation};
 use crate::problem::refuse;
 
-/// Marks the key as moved before the file is written. After an interruption, no host signs with the key,
-/// and the export can be repeated.
+/// Writes the consensus key and its sign-state to the file `to`. The key is marked as moved first, so after an
+/// interruption no host signs with it, and the export can be repeated.
 pub(super) fn export(context: &Context, key: &KeyFile, to: &Path) -> Result<Exit> {
     if to.exists() {
         refuse!("file.exists", "{}", to.display());
@@ -59,9 +59,10 @@ pub(super) fn export(context: &Context, key: &KeyFile, to: &Path) -> Result<Exit
     Ok(Exit::Ok)
 }
 
-/// Imports a file of [`export`], and lets the key sign here from now on. The sign-state comes first: an
-/// interrupted import leaves no key without it. If the home has the key already, the higher watermark counts.
-/// If it has one that was moved away and rotated there, the new key takes its place.
+/// Imports a file of [`export`], and lets the key sign here from now on. The sign-state is written first, so an
+/// interrupted import leaves no key without it. If the home has the key already, the higher watermark counts. If it
+/// has an older key that was exported and then rotated on the other host, the imported key replaces it. `unused` is
+/// the operator's confirmation (`--unused`) that no other host has signed since the export from here.
 pub(super) fn import(
     context: &Context,
     name: &str,

@@ -118,7 +118,7 @@ fn interpreter(head: &[u8]) -> Option<Option<String>> {
         let program_header = table.checked_add(index.checked_mul(size)?)?;
         // The type, `p_type`, is the first field.
         let Some(segment_type) = u32_at(head, program_header) else {
-            // The program headers are further back in the file; let the kernel decide.
+            // The program headers extend beyond the bytes that were read; let the kernel decide.
             return Some(None);
         };
         if segment_type == PT_INTERP {

@@ -20,7 +20,8 @@ pub(super) struct Failure {
 }
 
 impl Failure {
-    /// The violation of a run, if any; invariant D if a second run had another digest.
+    /// The violation of a run, if any. `again` is a second run of the same seed: if its digest differs, invariant D
+    /// (determinism) is violated.
     pub(super) fn of(
         layer: Layer,
         outcome: &SimulationOutcome,

@@ -12,7 +12,7 @@ use crate::ledger_app::double_vote;
 /// A round that no node reaches, so that no other vote conflicts with these.
 const ROUND: Round = Round(1_000);
 
-/// Times that a pair is reported: some reports are sent to nodes that are down.
+/// How often each delayed report is sent, because some go to nodes that are down.
 const REPORTS: u32 = 4;
 
 #[derive(Debug)]
@@ -51,7 +51,7 @@ pub(super) fn schedule_report(
 
 /// Reports two votes with forged signatures.
 pub(super) fn report_forged(shared: &mut ClusterState, cx: &mut Context<'_>, member: usize) {
-    // The first key: once it is rotated, the ledger refuses the report before it checks signatures.
+    // Accuses the genesis key. After a rotation, the ledger refuses the report before it checks signatures.
     let key = cx.keys.secret(Purpose::Consensus, member);
     let forger = cx.keys.secret(Purpose::Client, 0);
     let (chain, height) = (shared.genesis.chain_id, shared.newest.height());

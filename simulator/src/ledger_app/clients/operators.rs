@@ -56,7 +56,8 @@ pub(super) fn unbond(
     }
 }
 
-/// Blocks until votes of a replaced key are reported: the new key is valid then, and evidence not expired.
+/// Blocks from a key rotation until a double vote of the old key is reported. By then the new key is in force, and
+/// the evidence has not expired.
 const OLD_KEY_REPORT_BLOCKS: u64 = 10;
 
 /// Replaces the consensus key of a validator. A byzantine one signs two votes with the old key.

@@ -18,10 +18,11 @@ const MISS_WINDOW_SEATS: u32 = 20;
 const MISSES_TO_JAIL: u32 = 3;
 /// Wrong results within the doubling window for which a validator is removed.
 const WRONG_RESULTS_TO_EXPEL: usize = 3;
-/// An absent validator is jailed only if the others hold two thirds of the stake that is bonded now, and of
-/// that which was bonded this many blocks ago.
+/// An absent validator is jailed only if the other active validators hold two thirds of the stake that is bonded
+/// now, and of the stake that was bonded this many blocks ago.
 const REFERENCE_BLOCKS: u64 = 1_000;
 
+/// A jail term: the validator, the cause, and the height at which the term ends.
 type Term = (ValidatorId, JailCause, Height);
 
 #[derive(Debug, Default)]
@@ -237,7 +238,8 @@ impl JailTerms {
         Ok(())
     }
 
-    /// Wrong results of the committee: the term doubles, and the third ends the validator.
+    /// Counts wrong results in the committee. Each repeat doubles the jail term; the third wrong result within
+    /// `jail_doubling_blocks` removes the validator.
     fn count_wrong_results(
         &mut self,
         block: &mut BlockTerms<'_>,

@@ -15,7 +15,7 @@ use protocol::units::Height;
 use super::{BlockView, CheckResult, ensure};
 use crate::app::Violation;
 
-/// Messages count from the block after `opened` to `closes`.
+/// A commit or reveal window. Messages are accepted from the block after `opened` through `closes`.
 #[derive(Clone, Copy, Debug)]
 struct Window {
     opened: Height,
@@ -24,6 +24,7 @@ struct Window {
 
 #[derive(Debug, Default)]
 struct JobRecord {
+    /// The candidates for the committee, and the height at which that list was frozen.
     frozen: Option<(Height, CandidateList)>,
     commits: BTreeMap<Level, Window>,
     reveals: BTreeMap<Level, Window>,
@@ -40,7 +41,7 @@ fn missing(job: JobId) -> Violation {
 }
 
 impl Seats {
-    /// Checks J5 for the salt of an honest seat's commit.
+    /// Checks invariant J5: no two honest seats use the same salt in their commits.
     pub(in crate::ledger_app) fn check_salt(&mut self, seat: SeatRef, salt: Digest) -> CheckResult {
         let first = *self.salts.entry(salt).or_insert(seat);
         ensure(first == seat, "J5", || {
@@ -109,7 +110,7 @@ impl Seats {
         }
     }
 
-    /// A message counts within its window only.
+    /// Checks that the message of a seat was accepted within its window. `step` is "commit" or "reveal".
     fn check_window(&self, view: &BlockView<'_>, job: JobId, seat: u16, step: &str) -> CheckResult {
         let height = view.block.header.height;
         let seat_ref = SeatRef {

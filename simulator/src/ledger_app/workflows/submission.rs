@@ -34,7 +34,7 @@ impl LedgerApp {
         }
     }
 
-    /// Sends the heartbeat that activates stake.
+    /// Sends the heartbeat that activates stake, valid through the height `until`. Does nothing for `None`.
     pub(super) fn activate(
         &mut self,
         shared: &ClusterState,

@@ -94,7 +94,7 @@ impl Drop for SetOnDrop<'_> {
     }
 }
 
-/// Injects all faults, then checks the `within` expectations.
+/// Injects all faults, then checks the `within` expectations. Returns the report rows of both, in this order.
 fn inject_and_check(
     net: &Net,
     manifest: &Manifest,

@@ -11,7 +11,7 @@ use crate::net::Net;
 
 /// Time after each fault for the node to recover.
 const RECOVERY_TIME: Duration = Duration::from_secs(10);
-/// How long a fault lasts that is undone.
+/// Time after which a fault is undone. A restart needs no undoing.
 const FAULT_DURATION: Duration = Duration::from_secs(3);
 
 /// Injects all faults of the manifest. `fault_active` is set from the start of each fault until

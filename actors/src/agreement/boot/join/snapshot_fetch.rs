@@ -22,7 +22,7 @@ use protocol::units::{Height, TimeMs};
 
 /// Number of chunks that are requested from one peer at a time.
 const CHUNKS_PER_PEER_MAX: usize = 4;
-/// Number of chunks that are requested at a time. The network has room for more responses.
+/// Number of chunks that are requested at a time. It is below the capacity of the network's response queue.
 const CHUNKS_MAX: usize = 32;
 /// Value of [`FoundSnapshot::idle_ticks`] at which a snapshot is given up. Peers may not respond, or delay
 /// the chunks of a false snapshot.

@@ -81,7 +81,7 @@ impl<'a> Expected<'a> {
             .ok_or_else(|| Violation::new("E2", format!("{id} has a seat and is no validator")))
     }
 
-    /// Slashes the rule's amount, or all that is left.
+    /// Slashes `rule` upal, or the remaining stake if that is less. Returns the slashed amount.
     fn slash(&mut self, validator: ValidatorId, offence: Offence, rule: u64) -> u64 {
         let held = self.stake.entry(validator).or_default();
         let amount = rule.min(*held);
@@ -281,7 +281,8 @@ impl<'a> Expected<'a> {
         Ok(())
     }
 
-    /// The slash of each wrong seat, with the quarter that compensates the client.
+    /// Slashes each seat with a wrong result. Returns for each the slashed amount and a quarter of it, which is
+    /// the most that the client gets as compensation.
     fn slash_wrong_seats(
         &mut self,
         committee: &Seats,
@@ -303,7 +304,8 @@ impl<'a> Expected<'a> {
     }
 }
 
-/// Takes an escalation voter's pay from the slashes, in order, without the client's quarters.
+/// Takes up to `amount` from the slashes for an escalation voter's pay, and returns what it took. Each slash is
+/// (amount left, part reserved for the client); the reserved part is not touched.
 fn draw_from(slashes: &mut [(u64, u64)], amount: u64) -> u64 {
     let mut paid = 0;
     for (left, client_most) in slashes {
