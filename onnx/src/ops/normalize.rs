@@ -105,10 +105,13 @@ fn converted<T: Number, U: Number>(elements: &[T]) -> Vec<U> {
 }
 
 /// Subtracts the mean from a row, and returns the mean and the variance.
+///
+/// The mean is summed in f64. In f32, that of a constant row would differ from its elements, and the division by a
+/// variance near 0 would magnify this some hundred times.
 #[inline(always)]
 fn centre<T: Number>(row: &mut [T]) -> (T, T) {
     let count = T::from_f64(row.len() as f64);
-    let mean = sum_of(row, |x| x).over(count);
+    let mean = T::from_f64(sum_of(row, T::to_f64) / row.len() as f64);
     for element in &mut *row {
         *element = element.minus(mean);
     }
