@@ -53,6 +53,8 @@ def reference(node, opset, arrays):
         return over_all_axes_behind(node, arrays)
     if node.op_type == "ConvTranspose" and group_of(node) > 1:
         return group_by_group(node, opset, arrays)
+    if node.op_type == "LayerNormalization" and arrays[0].dtype == np.float64:
+        return normalised_in_f64(node, *arrays)
     if opset < 14 and node.op_type == "BatchNormalization":
         # Of older sets, it takes every node for training. With one output, all sets mean inference.
         opset = 14
@@ -76,6 +78,16 @@ def over_all_axes_behind(node, arrays):
     lines = array.reshape(int(np.prod(array.shape[: settings.get("axis", 1)])), -1)
     alone = helper.make_node(node.op_type, node.input, node.output, axis=1)
     return [output.reshape(array.shape) for output in reference(alone, 13, [lines])]
+
+
+def normalised_in_f64(node, array, scale, bias=None):
+    """LayerNormalization by the standard's formula. The reference computes it in f32, whatever the input is."""
+    settings = {attribute.name: helper.get_attribute_value(attribute) for attribute in node.attribute}
+    axes = tuple(range(settings.get("axis", -1) % array.ndim, array.ndim))
+    mean = array.mean(axes, keepdims=True)
+    factor = (array.var(axes, keepdims=True) + settings.get("epsilon", 1e-5)) ** -0.5
+    outputs = [(array - mean) * factor * scale + (0 if bias is None else bias), mean, factor]
+    return [output for output, name in zip(outputs, node.output) if name]
 
 
 def group_of(node):
@@ -122,6 +134,22 @@ def rounded_once(node, opset, arrays, outputs):
         if (np.abs(output.astype(np.float64) - exact) > 0.5 * step + error).any():
             return False
     return True
+
+
+def as_exact(node, opset, arrays, outputs, expected):
+    """Whether f32 outputs are at most twice as far from the reference's values in f64 as its own in f32, `expected`.
+
+    Both are far if the problem is ill-conditioned, such as the normalisation of almost equal numbers.
+    """
+    if any(output.dtype != np.float32 for output in outputs):
+        return False
+    wide = [array if array is None or array.dtype != np.float32 else array.astype(np.float64) for array in arrays]
+    return all(
+        output.shape == exact.shape
+        and np.isfinite(exact).all()
+        and np.abs(output - exact).max(initial=0.0) <= 2 * np.abs(other - exact).max(initial=0.0)
+        for output, other, exact in zip(outputs, expected, reference(node, opset, wide), strict=True)
+    )
 
 
 def is_half(array):

@@ -31,7 +31,7 @@ from sketch import Sketch, Unfit
 
 CHUNK = 50
 # Differences in which the engine has the standard's value.
-EXPLAINED = {"onnxruntime alone", "both round halves at each step"}
+EXPLAINED = {"onnxruntime alone", "both round halves at each step", "ill-conditioned"}
 
 
 def grown(seed, judge, operators):
@@ -137,8 +137,11 @@ class Checker:
         else:
             if agrees(expected):
                 return [("onnxruntime alone", node.op_type)]
-            if oracle.rounded_once(node, opset, arrays, [values[name] for name in node.output if name]):
+            found = [values[name] for name in node.output if name]
+            if oracle.rounded_once(node, opset, arrays, found):
                 return [("both round halves at each step", node.op_type)]
+            if oracle.as_exact(node, opset, arrays, found, expected):
+                return [("ill-conditioned", node.op_type)]
             why = "the reference implementation gives another value"
         inputs = {name: array for name, array in zip(node.input, arrays) if name}
         expected = expected or self.judge.run(node, opset, arrays)
