@@ -129,8 +129,11 @@ def parts_of(port, value):
     ]
 
 
-def draws_numbers(model):
-    return any(node.op_type.startswith("Random") for graph in graphs_of(model) for node in graph.node)
+def draws_numbers(test):
+    """Whether the expected outputs come from NumPy's random numbers."""
+    operators = [node.op_type for graph in graphs_of(test.model) for node in graph.node]
+    drops = test.name.startswith("test_training_dropout") and "zero_ratio" not in test.name
+    return drops or any(operator.startswith("Random") for operator in operators)
 
 
 def alike(node, opsets, others):
@@ -250,19 +253,22 @@ def main():
     program = options.program or engine.build()
     warnings.simplefilter("ignore")
     scope, process = Scope(engine.table(program)), engine.Engine(program)
-    outcomes, skipped = {}, collections.Counter()
+    outcomes, skipped, older = {}, collections.Counter(), []
     for test in map(without_sequences, load_model_tests(kind="node")):
         if options.only not in test.name:
             continue
         if not scope.admits(test.model):
             skipped["operators or types that the engine does not have"] += 1
-        elif draws_numbers(test.model):
+        elif draws_numbers(test):
             skipped["the random numbers of another generator"] += 1
         elif (model := scope.translated(test.model)) is None:
             skipped["operator sets that the engine does not have"] += 1
         else:
             outcomes[test.name] = outcome_of(process, test, model)
+            if all(entry.version <= 23 for entry in model.opset_import):
+                older.append(outcomes[test.name][0] == "passed")
     process.close()
+    print(f"operator sets up to 23: {sum(older)} of {len(older)} pass")
     return report(outcomes, skipped, exceptions())
 
 
