@@ -4,6 +4,7 @@ use consensus::BlockValidity;
 use protocol::block::Block;
 
 use crate::app::App;
+use crate::keys::Purpose;
 use crate::plan::Role;
 use crate::world::World;
 
@@ -11,7 +12,8 @@ use crate::world::World;
 const CORRUPTIONS: u64 = 8;
 
 impl<A: App> World<A> {
-    /// Falsifies a field of the header, or adds an unsigned or a duplicate transaction.
+    /// If the node has the role `InvalidBody`, falsifies a header field or adds a malformed or duplicate transaction.
+    /// Layer 1 does not check transactions, so there a block with an added one is valid if its body hash matches.
     pub(crate) fn corrupt_block(&mut self, node: usize, mut block: Block) -> Block {
         if self.plan.role(node) != Role::InvalidBody {
             return block;
@@ -36,6 +38,11 @@ impl<A: App> World<A> {
                 block.header.body_hash = block.body.hash();
             }
         }
+        // Sign again, or the ledger would reject the header's signature before it checks anything else.
+        let session = self
+            .keys
+            .secret(Purpose::Session, self.plan.member_of(node));
+        block.header = block.header.signed(&session, &self.chain());
         block
     }
 
