@@ -274,6 +274,9 @@ fn activated(
 }
 
 /// One matrix product that projects the input to query, key and value, followed by `MultiHeadAttention`.
+///
+/// Among the names of inputs, `scores` is onnxruntime's `attention_bias`, which is added to the attention scores.
+/// `QAttention` has no such input.
 fn attention(node: &proto::Node, attributes: &Attributes) -> Result<proto::Function> {
     let mut body = Expansion::default();
     let mut from = "product";
