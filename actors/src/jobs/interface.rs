@@ -37,11 +37,11 @@ impl Artifact {
     }
 }
 
-/// How many models this host can run now.
+/// Whether this host accepts new seats. Seats that it has accepted are served in either case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Capacity {
-    Slots(usize),
-    /// New seats are declined, because the sandbox is unavailable or the operator drains the node.
+    Open,
+    /// New seats are declined, because the operator drains the node or the disk is nearly full.
     Closed,
 }
 

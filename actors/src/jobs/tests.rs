@@ -13,7 +13,7 @@ use protocol::job::{JobParams, JobSpec, SeatRef};
 use protocol::manifest::ManifestRef;
 use protocol::units::{Amount, Fuel, Height};
 
-use super::workflow::{Artifact, Capacity, Input, Intent, Jobs};
+use super::workflow::{Artifact, Input, Intent, Jobs};
 use crate::execution::workflow::RunOrder;
 
 /// The workflow, and the open seats of the newest state.
@@ -23,9 +23,9 @@ struct Host {
 }
 
 impl Host {
-    fn new(capacity: Capacity) -> Self {
+    fn new(slots: usize) -> Self {
         Self {
-            jobs: Jobs::new(capacity, Height(9)),
+            jobs: Jobs::new(slots, Height(9)),
             open: Vec::new(),
         }
     }

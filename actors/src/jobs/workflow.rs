@@ -50,6 +50,8 @@ use crate::execution::workflow::RunOrder;
 pub struct Jobs {
     assignments: BTreeMap<SeatRef, Assignment>,
     prefetches: Prefetches,
+    /// Number of models that the sandbox runs at once; zero if it is unavailable.
+    slots: usize,
     capacity: Capacity,
     height: Height,
 }
@@ -57,11 +59,12 @@ pub struct Jobs {
 impl Jobs {
     /// `height` is the last processed one.
     #[must_use]
-    pub const fn new(capacity: Capacity, height: Height) -> Self {
+    pub const fn new(slots: usize, height: Height) -> Self {
         Self {
             assignments: BTreeMap::new(),
             prefetches: Prefetches::new(),
-            capacity,
+            slots,
+            capacity: Capacity::Open,
             height,
         }
     }
@@ -112,7 +115,7 @@ impl Jobs {
             }
             Input::Capacity(capacity) => {
                 self.capacity = capacity;
-                self.dispatch(Vec::new())
+                Vec::new()
             }
             Input::Committed {
                 height,
@@ -132,7 +135,7 @@ impl Jobs {
     /// Starts to prefetch the files of a job, unless this host would decline the seat.
     fn prefetch(&mut self, job: &UpcomingJob) -> Vec<Intent> {
         let seated = self.assignments.keys().any(|seat| seat.job == job.id);
-        if seated || self.capacity == Capacity::Closed {
+        if seated || !self.accepts_seats() {
             return Vec::new();
         }
         let artifacts = self.prefetches.add(job).into_iter();
@@ -187,9 +190,13 @@ impl Jobs {
         (intents, gone)
     }
 
+    fn accepts_seats(&self) -> bool {
+        self.slots > 0 && self.capacity == Capacity::Open
+    }
+
     fn assign(&self, order: RunOrder) -> (Assignment, Vec<Intent>) {
         let prefetching = self.prefetches.pending(&files(&order));
-        let is_declined = self.capacity == Capacity::Closed && order.committed.is_none();
+        let is_declined = !self.accepts_seats() && order.committed.is_none();
         let mut assignment = Assignment::new(order, prefetching);
         if is_declined {
             assignment.stage = Stage::GivenUp(Some(DeclineReason::Unavailable));
@@ -216,12 +223,9 @@ impl Jobs {
 
     /// Adds intents to start runs while slots are free, the most urgent first.
     fn dispatch(&mut self, mut intents: Vec<Intent>) -> Vec<Intent> {
-        let Capacity::Slots(slots) = self.capacity else {
-            return intents;
-        };
         let at = |stage| move |of: &&mut Assignment| of.stage == stage;
         let running = self.assignments.values_mut().filter(at(Stage::Running));
-        let free = slots.saturating_sub(running.count());
+        let free = self.slots.saturating_sub(running.count());
         let ready = self.assignments.values_mut().filter(at(Stage::Ready));
         let mut ready: Vec<&mut Assignment> = ready.collect();
         ready.sort_by_key(|of| of.order.commit_closes);

@@ -26,7 +26,7 @@ use crate::feed::{EventFeed, HeightEvents};
 use crate::jobs::actor::JobsActor;
 use crate::jobs::effects::JobsEffects;
 use crate::jobs::fetches::FetchRequests;
-use crate::jobs::workflow::{Capacity, Jobs};
+use crate::jobs::workflow::Jobs;
 use crate::staking::actor::StakingActor;
 use crate::staking::effects::StakingEffects;
 use crate::staking::workflow::{Staking, ValidatorStatus};
@@ -81,12 +81,8 @@ pub(super) fn escrow(node: &Node, startup: &Startup) -> EscrowActor {
 }
 
 pub(super) fn jobs(node: &Node, startup: &Startup) -> JobsActor {
-    let capacity = match node.engine.slots() {
-        0 => Capacity::Closed,
-        slots => Capacity::Slots(slots),
-    };
     JobsActor {
-        workflow: Jobs::new(capacity, startup.processed(actor_id::JOBS)),
+        workflow: Jobs::new(node.engine.slots(), startup.processed(actor_id::JOBS)),
         effects: JobsEffects {
             submitter: node.submitter(),
             fetches: FetchRequests::new(node.actors.blob_fetch.clone()),

@@ -36,11 +36,12 @@ impl ApiState {
 
     fn update_capacity(&self) {
         let is_closed = self.draining.load(Ordering::SeqCst) || self.is_disk_nearly_full();
-        self.node.set_capacity(match self.node.slots() {
-            0 => Capacity::Closed,
-            _ if is_closed => Capacity::Closed,
-            slots => Capacity::Slots(slots),
-        });
+        let capacity = if is_closed {
+            Capacity::Closed
+        } else {
+            Capacity::Open
+        };
+        self.node.set_capacity(capacity);
     }
 
     fn is_disk_nearly_full(&self) -> bool {

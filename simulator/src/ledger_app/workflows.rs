@@ -13,7 +13,7 @@ use actors::evidence::pairs;
 use actors::evidence::workflow::{self as evidence, Evidence};
 use actors::execution::workflow::{self as execution, Execution};
 use actors::jobs::orders;
-use actors::jobs::workflow::{self as jobs, Artifact, Capacity, Jobs};
+use actors::jobs::workflow::{self as jobs, Artifact, Jobs};
 use actors::seat::SeatResult;
 use actors::staking::workflow::{self as staking, Committed, Staking, ValidatorStatus};
 use ledger::State;
@@ -100,7 +100,7 @@ impl Workflows {
             session: cx.keys.secret(Purpose::Session, member),
             staking: Staking::new(start),
             escrow: Escrow::new(start),
-            jobs: Jobs::new(Capacity::Slots(plan.slots), start),
+            jobs: Jobs::new(plan.slots, start),
             execution: Execution::default(),
             evidence: Evidence::new(None, start),
             commits: SeatCommits::read(files.records(COMMITS_FILE)),
@@ -200,7 +200,7 @@ impl LedgerApp {
         let own = state.session_holder(&workflows.session.public());
         workflows.staking = Staking::new(processed);
         workflows.escrow = Escrow::new(processed);
-        workflows.jobs = Jobs::new(Capacity::Slots(workflows.plan.slots), processed);
+        workflows.jobs = Jobs::new(workflows.plan.slots, processed);
         workflows.execution = Execution::default();
         workflows.evidence = Evidence::new(own, processed);
         for bytes in workflows.pairs.all() {

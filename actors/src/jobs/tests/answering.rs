@@ -13,7 +13,7 @@ use super::{Host, run, sent};
 use crate::execution::workflow::RunOrder;
 use crate::jobs::commit_opening::Opening;
 use crate::jobs::effects::is_commit_allowed;
-use crate::jobs::workflow::{Capacity, Input, Intent};
+use crate::jobs::workflow::{Input, Intent};
 use crate::seat::SeatResult;
 
 const SALT: Digest = Digest([9; 32]);
@@ -25,7 +25,7 @@ pub(super) fn order() -> RunOrder {
 
 /// A host that runs the seat.
 pub(super) fn running(order: &RunOrder) -> Host {
-    let mut host = Host::new(Capacity::Slots(1));
+    let mut host = Host::new(1);
     host.seat(order);
     assert_eq!(run(&host.fetch(order)), [order.seat]);
     host

@@ -38,7 +38,7 @@ struct World {
 impl World {
     fn new() -> Self {
         Self {
-            host: Host::new(Capacity::Slots(1)),
+            host: Host::new(1),
             height: FIRST,
             seats: (0..3).map(Seat::new).collect(),
             marks: BTreeMap::new(),
@@ -59,7 +59,7 @@ impl World {
                 let capacity = if pick.is_multiple_of(2) {
                     Capacity::Closed
                 } else {
-                    Capacity::Slots(1)
+                    Capacity::Open
                 };
                 self.step(Input::Capacity(capacity));
             }
@@ -160,7 +160,7 @@ impl World {
         self.seats.iter_mut().for_each(|seat| seat.sent.clear());
         let missed = u64::try_from(pick % 3).unwrap().min(self.height - FIRST);
         let noted = self.height - missed;
-        self.host.jobs = Jobs::new(Capacity::Slots(1), Height(noted));
+        self.host.jobs = Jobs::new(1, Height(noted));
         for height in noted + 1..=self.height {
             self.step(Input::Committed {
                 height: Height(height),
@@ -247,7 +247,7 @@ proptest! {
         for (what, pick) in happens {
             world.happen(what, pick);
         }
-        world.step(Input::Capacity(Capacity::Slots(1)));
+        world.step(Input::Capacity(Capacity::Open));
         let is_due = |seat: &Seat| {
             let closes = match seat.state {
                 OnChain::Open => seat.commit_closes(),

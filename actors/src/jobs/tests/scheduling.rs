@@ -10,13 +10,15 @@ use crate::execution::workflow::RunOrder;
 use crate::jobs::prefetch::UpcomingJob;
 use crate::jobs::workflow::{Capacity, Input, Intent};
 
-fn host(slots: usize) -> Host {
-    Host::new(Capacity::Slots(slots))
+fn closed_host() -> Host {
+    let mut host = Host::new(1);
+    host.jobs.step(Input::Capacity(Capacity::Closed));
+    host
 }
 
 #[test]
 fn a_seat_runs_when_both_artifacts_are_stored() {
-    let (mut host, order) = (host(1), order(0, 20));
+    let (mut host, order) = (Host::new(1), order(0, 20));
     let intents = host.seat(&order);
     assert!(intents.contains(&Intent::Fetch(model(&order))));
     assert!(intents.contains(&Intent::Fetch(input(&order))));
@@ -27,7 +29,7 @@ fn a_seat_runs_when_both_artifacts_are_stored() {
 
 #[test]
 fn the_most_urgent_seat_gets_the_free_slot() {
-    let (mut host, late, urgent) = (host(1), order(0, 30), order(1, 20));
+    let (mut host, late, urgent) = (Host::new(1), order(0, 30), order(1, 20));
     for order in [&late, &urgent] {
         host.seat(order);
         host.fetched(input(order), true);
@@ -40,7 +42,7 @@ fn the_most_urgent_seat_gets_the_free_slot() {
 
 #[test]
 fn a_seat_reports_an_unavailable_input() {
-    let (mut host, order) = (host(1), order(0, 20));
+    let (mut host, order) = (Host::new(1), order(0, 20));
     host.seat(&order);
     assert_eq!(
         sent(&host.fetched(input(&order), false)),
@@ -61,13 +63,33 @@ fn a_seat_reports_an_unavailable_input() {
 
 #[test]
 fn a_closed_host_declines_at_once() {
-    let (mut host, order) = (Host::new(Capacity::Closed), order(0, 20));
-    assert_eq!(sent(&host.seat(&order)), ["decline"]);
+    let without_sandbox = Host::new(0);
+    for mut host in [closed_host(), without_sandbox] {
+        assert_eq!(sent(&host.seat(&order(0, 20))), ["decline"]);
+    }
+}
+
+#[test]
+fn a_closed_host_runs_the_seats_that_it_has_accepted() {
+    let (mut host, order) = (Host::new(1), order(0, 20));
+    host.seat(&order);
+    host.jobs.step(Input::Capacity(Capacity::Closed));
+    assert_eq!(run(&host.fetch(&order)), [order.seat]);
+}
+
+/// Goal: a validator that restarts with a nearly full disk is not punished for a missing reveal.
+#[test]
+fn a_closed_host_runs_a_seat_that_must_reveal() {
+    let (mut host, mut order) = (closed_host(), order(0, 20));
+    order.committed = Some(Digest::ZERO);
+    host.seat(&order);
+    assert_eq!(run(&host.fetch(&order)), [order.seat]);
 }
 
 #[test]
 fn a_seat_that_waits_too_long_is_given_up_in_time() {
-    let (mut host, busy, ready, fetching) = (host(1), order(0, 40), order(1, 20), order(2, 20));
+    let (mut host, busy, ready, fetching) =
+        (Host::new(1), order(0, 40), order(1, 20), order(2, 20));
     host.seat(&busy);
     host.fetch(&busy);
     host.seat(&ready);
@@ -81,7 +103,7 @@ fn a_seat_that_waits_too_long_is_given_up_in_time() {
 
 #[test]
 fn fetches_are_cancelled_when_a_job_ends() {
-    let (mut host, order) = (host(1), order(0, 20));
+    let (mut host, order) = (Host::new(1), order(0, 20));
     host.seat(&order);
     host.close_seat(&order.seat);
     let event = Event::Failed {
@@ -100,7 +122,7 @@ fn fetches_are_cancelled_when_a_job_ends() {
 /// Goal: cancelling a job does not end fetches that another seat needs.
 #[test]
 fn a_file_that_another_seat_needs_is_still_fetched() {
-    let (mut host, cancelled, other) = (host(1), order(0, 20), order(1, 20));
+    let (mut host, cancelled, other) = (Host::new(1), order(0, 20), order(1, 20));
     host.seat(&cancelled);
     host.seat(&other);
     host.close_seat(&cancelled.seat);
@@ -115,7 +137,7 @@ fn a_file_that_another_seat_needs_is_still_fetched() {
 
 #[test]
 fn a_replayed_height_changes_nothing() {
-    let (mut host, order) = (host(1), order(0, 20));
+    let (mut host, order) = (Host::new(1), order(0, 20));
     host.seat(&order);
     host.height(12, vec![]);
     host.close_seat(&order.seat);
@@ -127,7 +149,7 @@ fn a_replayed_height_changes_nothing() {
 /// Goal: if an old commit is included and the reveal window opens while a seat waits, its run gets both.
 #[test]
 fn a_waiting_seat_is_updated_from_the_chain() {
-    let (mut host, order) = (host(1), order(0, 20));
+    let (mut host, order) = (Host::new(1), order(0, 20));
     host.seat(&order);
     let bound = RunOrder {
         committed: Some(Digest([7; 32])),
@@ -149,7 +171,7 @@ fn a_waiting_seat_is_updated_from_the_chain() {
 
 #[test]
 fn a_seat_starts_again_if_an_old_commit_is_included() {
-    let (mut host, order) = (host(1), order(0, 20));
+    let (mut host, order) = (Host::new(1), order(0, 20));
     host.seat(&order);
     let words = sent(&host.fetched(input(&order), false));
     assert_eq!(words, ["input_unavailable"]);
@@ -170,7 +192,7 @@ fn a_seat_starts_again_if_an_old_commit_is_included() {
 
 #[test]
 fn a_seat_that_is_not_open_any_more_is_removed() {
-    let (mut host, order) = (host(1), order(0, 20));
+    let (mut host, order) = (Host::new(1), order(0, 20));
     host.seat(&order);
     host.close_seat(&order.seat);
     assert_eq!(host.height(10, vec![]), [Intent::SaveHeight(Height(10))]);
@@ -197,7 +219,7 @@ fn assigned(order: &RunOrder) -> Event {
 /// Goal: files are prefetched before the draw, because a large model takes longer than a commit window.
 #[test]
 fn prefetches_are_cancelled_after_a_draw_without_a_seat() {
-    let (mut host, drawn, other) = (host(1), order(0, 20), order(1, 20));
+    let (mut host, drawn, other) = (Host::new(1), order(0, 20), order(1, 20));
     for order in [&drawn, &other] {
         let intents = add_upcoming_job(&mut host, order);
         assert!(intents.contains(&Intent::Prefetch(model(order))));
@@ -226,9 +248,9 @@ fn prefetches_are_cancelled_after_a_draw_without_a_seat() {
 
 #[test]
 fn the_number_of_prefetched_jobs_is_bounded() {
-    let mut closed = Host::new(Capacity::Closed);
+    let mut closed = closed_host();
     assert_eq!(add_upcoming_job(&mut closed, &order(0, 20)), []);
-    let mut host = host(1);
+    let mut host = Host::new(1);
     for seat in 0..4 {
         assert_ne!(add_upcoming_job(&mut host, &order(seat, 20)), []);
     }
@@ -252,7 +274,7 @@ fn the_number_of_prefetched_jobs_is_bounded() {
 /// since the prefetch.
 #[test]
 fn a_failed_prefetch_does_not_make_a_seat_give_up() {
-    let (mut host, order) = (host(1), order(0, 20));
+    let (mut host, order) = (Host::new(1), order(0, 20));
     add_upcoming_job(&mut host, &order);
     host.open_seat(&order);
     host.height(10, vec![assigned(&order)]);
