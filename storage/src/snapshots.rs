@@ -64,6 +64,17 @@ pub enum SnapshotStoreError {
     Stopping,
 }
 
+impl SnapshotStoreError {
+    /// Whether a file of the snapshot is wrong or missing, so that reading it again cannot succeed.
+    #[must_use]
+    pub fn is_damage(&self) -> bool {
+        match self {
+            Self::Io { source, .. } => source.kind() == io::ErrorKind::NotFound,
+            other => matches!(other, Self::Damaged(_)),
+        }
+    }
+}
+
 fn io_error(action: &'static str) -> impl FnOnce(io::Error) -> SnapshotStoreError {
     move |source| SnapshotStoreError::Io { action, source }
 }

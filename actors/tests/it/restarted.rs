@@ -63,6 +63,41 @@ fn damage(snapshot: &Path) {
     }
 }
 
+/// Goal: a snapshot is deleted if it is damaged, but not if reading it fails for another reason.
+/// Method: replace the chunks of one snapshot with directories, and damage another.
+#[test]
+fn an_unreadable_snapshot_is_kept() {
+    let mut cluster = Cluster::start(4);
+    let stored = || cluster.node(2).storage().snapshots().manifests();
+    cluster.wait(2, "three snapshots", |_| stored().len() == 3);
+    // No further snapshot may replace an old one after the restart.
+    (0..4).for_each(|node| cluster.stop_node(node));
+    let data = cluster.home(2).join("data");
+    let heights = snapshot_heights(&data);
+    let [unreadable, damaged] =
+        [0, 1].map(|index| data.join("snapshots").join(heights[index].to_string()));
+    for entry in fs::read_dir(&unreadable).unwrap() {
+        let path = entry.unwrap().path();
+        if !path.ends_with("manifest") {
+            fs::remove_file(&path).unwrap();
+            fs::create_dir(&path).unwrap();
+        }
+    }
+    damage(&damaged);
+    fs::remove_dir_all(data.join("state")).unwrap();
+    cluster.start_node(2);
+    assert_eq!((unreadable.exists(), damaged.exists()), (true, false));
+}
+
+/// The heights of the snapshots in a data directory, newest first.
+fn snapshot_heights(data: &Path) -> Vec<u64> {
+    let names = fs::read_dir(data.join("snapshots")).unwrap();
+    let names = names.map(|entry| entry.unwrap().file_name().into_string().unwrap());
+    let mut heights: Vec<u64> = names.filter_map(|name| name.parse().ok()).collect();
+    heights.sort_unstable_by_key(|height| Reverse(*height));
+    heights
+}
+
 /// Goal: a lost state is restored from the newest intact snapshot, or from genesis if none is. Method: damage
 /// none, one and all snapshots; the chain index lacks the blocks that were not applied again.
 #[test]
@@ -73,10 +108,7 @@ fn a_lost_state_is_restored_from_a_snapshot() {
     for damaged in [0, 1, usize::MAX] {
         cluster.stop_node(2);
         let data = cluster.home(2).join("data");
-        let names = fs::read_dir(data.join("snapshots")).unwrap();
-        let names = names.map(|entry| entry.unwrap().file_name().into_string().unwrap());
-        let mut heights: Vec<u64> = names.filter_map(|name| name.parse().ok()).collect();
-        heights.sort_unstable_by_key(|height| Reverse(*height));
+        let heights = snapshot_heights(&data);
         for height in heights.iter().take(damaged) {
             damage(&data.join("snapshots").join(height.to_string()));
         }

@@ -49,7 +49,6 @@ pub(super) fn rebuild(
             Ok(state) => state,
             Err(Fatal { detail, .. }) => {
                 tracing::warn!(%snapshot, detail, "snapshot_damaged");
-                storage.snapshots().remove(snapshot);
                 continue;
             }
         };
@@ -117,7 +116,8 @@ fn verify_root(
     }
 }
 
-/// Loads the state of a stored snapshot, and checks its root and its last block.
+/// Loads the state of a stored snapshot, and checks its root and its last block. Deletes a snapshot
+/// whose content is wrong, but keeps one that only cannot be read at the moment.
 fn load_snapshot(
     genesis: &Genesis,
     storage: &StorageHandle,
@@ -132,18 +132,16 @@ fn load_snapshot(
     let leaves = storage.snapshots().leaves(manifest);
     let leaves = leaves.map_while(|leaf| leaf.map_err(|error| unreadable = Some(error)).ok());
     let state = state_of(genesis, &meta, leaves);
-    if let Some(error) = unreadable {
-        return Err(storage_error(error));
-    }
-    let state = state.map_err(diverged)?;
-    if matches_block_log(storage, &state) {
-        Ok(state)
-    } else {
-        let height = manifest.height;
-        Err(diverged(format!(
-            "block log and snapshot differ at height {height}"
-        )))
-    }
+    let height = manifest.height;
+    let error = match (unreadable, state) {
+        (Some(error), _) if !error.is_damage() => return Err(storage_error(error)),
+        (Some(error), _) => storage_error(error),
+        (None, Err(error)) => diverged(error),
+        (None, Ok(state)) if matches_block_log(storage, &state) => return Ok(state),
+        (None, Ok(_)) => diverged(format!("block log and snapshot differ at height {height}")),
+    };
+    storage.snapshots().remove(height);
+    Err(error)
 }
 
 /// Stores the state of a snapshot, and applies the blocks after it.
