@@ -69,8 +69,8 @@ impl Refetch {
     fn restore(&mut self, peer: PeerId, from: Height, blocks: &[DecidedBlock], state: &State) {
         let chain = state.chain_id();
         let is_valid = |certificate: &CommitCertificate| {
-            let set = state.validator_set(certificate.height);
-            set.is_none_or(|set| certificate.verify(set, &chain).is_ok())
+            let set = state.set_at(certificate.height);
+            set.is_none_or(|set| certificate.verify(&set, &chain).is_ok())
         };
         loop {
             let block = match self.missing.next_block(from, blocks, &is_valid) {
