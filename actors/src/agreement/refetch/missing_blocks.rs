@@ -77,7 +77,11 @@ impl MissingBlocks {
 
     /// Returns the peer for the next request, and the first height to request.
     pub(super) fn next_request(&mut self) -> Option<(PeerId, Height)> {
-        let gap = self.gaps.last()?;
+        // Without the id no response could be checked, and honest peers would be reported.
+        let gap = self
+            .gaps
+            .last()
+            .filter(|_| self.expected_id != UNKNOWN_ID)?;
         let from = gap.last.minus(self.span.saturating_sub(1)).max(gap.first);
         self.peers.rotate_left(usize::from(!self.peers.is_empty()));
         Some((*self.peers.front()?, from))
@@ -332,6 +336,15 @@ mod tests {
             missing.next_block(from, &right, &yes),
             Ok(Some(chain[4].clone()))
         );
+    }
+
+    #[test]
+    fn no_peer_is_asked_if_the_block_above_the_gap_is_unreadable() {
+        let mut chain = chain(3);
+        chain[2].block.truncate(20);
+        let (mut missing, _reader, _dir) = missing(&chain, &[1, 3]);
+        missing.add_peer(peer(1));
+        assert_eq!((missing.count(), missing.next_request()), (1, None));
     }
 
     /// Goal: peers are asked in turn, and not more of them than fit.
