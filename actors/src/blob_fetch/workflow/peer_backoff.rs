@@ -54,7 +54,9 @@ impl PeerBackoff {
     pub(super) fn record_success(&mut self, artifact: Artifact, peer: PeerId) {
         let backoff = self.0.entry(artifact).or_default();
         backoff.helped.insert(peer);
-        backoff.failed.remove(&peer);
+        if backoff.failed.get(&peer) != Some(&Failure::InvalidData) {
+            backoff.failed.remove(&peer);
+        }
         backoff.rounds = 0;
         backoff.since = None;
         backoff.paused_until = None;
