@@ -105,7 +105,10 @@ impl DialTargets {
         };
         for address in static_peers {
             let peer = peer_id_in(address);
-            new.add(vec![address.clone()], peer, DialReason::Static);
+            match peer.and_then(|peer| new.of_peer(peer).next()) {
+                Some(target) => target.configured.push(address.clone()),
+                None => new.add(vec![address.clone()], peer, DialReason::Static),
+            }
         }
         for anchor in known.iter().filter(|known| known.is_anchor) {
             new.add(Vec::new(), Some(anchor.peer), DialReason::Known);

@@ -36,6 +36,16 @@ fn dialled(targets: &mut DialTargets, book: &AddressBook, now: Duration) -> BTre
 }
 
 #[test]
+fn a_static_peer_is_dialled_at_all_its_addresses() {
+    let [peer] = peers();
+    let addresses = [1, 2].map(|port| address(port).with_p2p(peer).unwrap());
+    let mut targets = DialTargets::new(&addresses, &[]);
+    let dials = targets.take_due_dials(Duration::ZERO, &book_of(&[]), |_| false);
+    assert_eq!(dials.len(), 1);
+    assert_eq!(targets.addresses_to_dial(&dials[0]), [1, 2].map(address));
+}
+
+#[test]
 fn backoff_doubles_to_five_minutes() {
     let seconds: Vec<u64> = (0..11)
         .map(|attempts| backoff(attempts).as_secs())
