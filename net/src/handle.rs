@@ -127,7 +127,10 @@ impl NetHandle {
             Topic::Consensus | Topic::Evidence | Topic::ValidatorTx => PAYLOAD_BYTES_MAX,
         };
         if bytes.len() > bytes_max {
-            return Err(CommandError::TooLarge { len: bytes.len() });
+            return Err(CommandError::TooLarge {
+                len: bytes.len(),
+                max: bytes_max,
+            });
         }
         self.send_urgent(UrgentCommand::Publish { topic, bytes })
     }

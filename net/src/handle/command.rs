@@ -6,7 +6,6 @@ use protocol::units::{Height, Round};
 use thiserror::Error;
 use tokio::sync::mpsc;
 
-use crate::gossip::PAYLOAD_BYTES_MAX;
 use crate::messages::BlobRequest;
 use crate::peer_proof::PeerProof;
 use crate::peer_score::Offence;
@@ -34,8 +33,8 @@ pub enum CommandError {
     #[error("network has ended")]
     Ended,
     /// The message does not fit into a gossip frame.
-    #[error("envelope of {len} bytes, at most {PAYLOAD_BYTES_MAX} allowed")]
-    TooLarge { len: usize },
+    #[error("envelope of {len} bytes, at most {max} allowed")]
+    TooLarge { len: usize, max: usize },
 }
 
 /// Checks that the queue has room for a transaction.

@@ -66,6 +66,9 @@ fn the_sender_refuses_an_oversize_proposal() {
     let len = PAYLOAD_BYTES_MAX + 1;
     assert_eq!(
         host.handle.broadcast_proposal(&proposal, &block),
-        Err(net::CommandError::TooLarge { len })
+        Err(net::CommandError::TooLarge {
+            len,
+            max: PAYLOAD_BYTES_MAX
+        })
     );
 }
