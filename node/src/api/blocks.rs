@@ -30,8 +30,8 @@ pub(super) const LISTED_BYTES_MAX: usize = 4 << 20;
 pub(crate) async fn list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let tip = shared.snapshot().height;
     let before = match request.query_number("after", 0)? {
-        0 => tip.0.saturating_add(1),
-        after => after,
+        after if (1..=tip.0).contains(&after) => after,
+        _ => tip.0.saturating_add(1),
     };
     let mut rows = Vec::new();
     let lowest = before.saturating_sub(u64::try_from(request.page_limit()?).unwrap_or(20));

@@ -94,6 +94,11 @@ fn accounts_have_their_transactions(node: &Node, blocks: u64) {
     assert_eq!(received["txs"], json!([newest]));
 }
 
+fn a_list_that_starts_above_the_tip_has_the_newest_blocks(node: &Node) {
+    let page = node.json("/v1/blocks?limit=3&after=999999999");
+    assert_eq!(page["blocks"].as_array().unwrap().len(), 3, "{page}");
+}
+
 fn of_length(blocks: u64) -> tempfile::TempDir {
     with_accounts(blocks, 0)
 }
@@ -150,6 +155,7 @@ fn missing_chain_index_is_built() {
     let built = || (node.get(&txs_path(&node)).0 == 200).then_some(());
     poll(PATIENCE, built).expect("the index is built");
     accounts_have_their_transactions(&node, 200);
+    a_list_that_starts_above_the_tip_has_the_newest_blocks(&node);
     assert_eq!(first_transfer(&node)["status"], "included");
 }
 
