@@ -38,7 +38,7 @@ pub(crate) enum JobCommand {
     Submit {
         #[command(flatten)]
         args: SubmitArgs,
-        /// Follow the job to its end. Ctrl-C detaches; the job continues.
+        /// Follow the job to its end (implied by --output-dir). Ctrl-C detaches; the job continues.
         #[arg(long)]
         watch: bool,
         #[command(flatten)]
@@ -87,10 +87,7 @@ impl JobCommand {
     /// The directory that this command writes outputs to, if any.
     fn output_dir(&self) -> Option<&Path> {
         match self {
-            Self::Submit {
-                watch: true, save, ..
-            }
-            | Self::Watch { save, .. } => save.output_dir.as_deref(),
+            Self::Submit { save, .. } | Self::Watch { save, .. } => save.output_dir.as_deref(),
             _ => None,
         }
     }
@@ -106,7 +103,7 @@ pub(crate) fn run(context: &Context, command: &JobCommand) -> Result<Exit> {
         JobCommand::Estimate(args) => submit::estimate(context, &node, args),
         JobCommand::Submit { args, watch, save } => {
             let (job, document) = submit::submit(context, &node, args)?;
-            if !watch {
+            if !watch && save.output_dir.is_none() {
                 context.output.document(&document, || {
                     format!("{job}\nnext: palisade job watch {job}")
                 });

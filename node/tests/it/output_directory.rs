@@ -25,15 +25,7 @@ fn unwritable_output_directory_is_reported_first() {
     std::fs::write(&file, b"").unwrap();
     let below = file.join("out");
     let out = below.to_str().unwrap();
-    let submit = [
-        "job",
-        "submit",
-        "--watch",
-        "--model",
-        "m",
-        "--output-dir",
-        out,
-    ];
+    let submit = ["job", "submit", "--model", "m", "--output-dir", out];
     for verb in [&submit[..], &["job", "watch", "ab12", "--output-dir", out]] {
         let ran = run(dir.path(), &[&["--api", NOBODY], verb].concat());
         assert_eq!(ran.status.code(), Some(76));
