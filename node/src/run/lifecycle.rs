@@ -81,7 +81,7 @@ pub(crate) fn run(context: &Context, options: RunOptions) -> Result<Exit> {
     let supervisor = Supervisor::new();
     let (storage, recovered) =
         open_store(home, &config, &chain, &keys, lock, &supervisor, &registry)?;
-    let node = start(
+    let started = start(
         home,
         &config,
         &chain,
@@ -90,14 +90,21 @@ pub(crate) fn run(context: &Context, options: RunOptions) -> Result<Exit> {
         engine,
         (&registry, &supervisor),
     );
-    let (node, peer_id) = match node {
-        Ok(started) => started,
-        Err(error) => return Err(start_problem(home, error)),
+    let (node, peer_id) = started.map_err(|error| start_problem(home, error))?;
+    let parts = ApiParts {
+        node: node.clone(),
+        config,
+        chain,
+        peer_id,
+        host,
+        registry,
+        key_folder,
+        log_filter,
     };
-    finish_rotation::start(key_folder.path.clone(), node.clone())?;
-    serve(
-        context, config, chain, node, peer_id, host, registry, sockets, key_folder, log_filter,
-    )
+    // The node already runs, so an error of the API must not skip its shutdown.
+    api_state(home, parts, &sockets)
+        .and_then(|shared| serve(home, &shared, sockets))
+        .inspect_err(|_| shut_down(&node))
 }
 
 fn start_problem(home: &Home, error: StartError) -> anyhow::Error {
@@ -202,48 +209,58 @@ fn listeners(
     })
 }
 
-/// Serves the API until a signal or a fault ends the node, and stops everything in order.
-#[expect(
-    clippy::too_many_arguments,
-    reason = "the parts of one node, used once"
-)]
-fn serve(
-    context: &Context,
+/// The parts of a started node that its API needs.
+struct ApiParts {
+    node: NodeHandle,
     config: Config,
     chain: Chain,
-    node: NodeHandle,
     peer_id: String,
     host: HostInfo,
     registry: Registry,
-    sockets: Sockets,
     key_folder: KeyFolder,
     log_filter: LogFilter,
-) -> Result<Exit> {
-    let home = &context.home;
+}
+
+/// Creates the state that the handlers of the API share, and starts the threads that index blocks
+/// and finish key rotations.
+fn api_state(home: &Home, parts: ApiParts, sockets: &Sockets) -> Result<Arc<ApiState>> {
+    let (node, config, chain) = (parts.node, parts.config, parts.chain);
+    finish_rotation::start(parts.key_folder.path.clone(), node.clone())?;
     let history = History::new(node.storage().clone(), &chain.genesis);
     history::start(&history, chain.genesis.clone(), node.watch_snapshot())?;
-    let certificate = Certificate::open(home, &config.api)?;
-    let shared = Arc::new(ApiState {
-        node: node.clone(),
+    Ok(Arc::new(ApiState {
+        certificate: Certificate::open(home, &config.api)?,
         rate_limits: RateLimits::new(chain.genesis.is_local(), config.limits.tx_factor),
         budgets: Budgets::new(&chain.genesis.params),
         plaintext_exposed: sockets.plaintext_exposed(&config),
+        model_list: ModelList::open(home.data_dir().join("models.list"), node.storage()),
+        metrics: ApiMetrics::new(&parts.registry)?,
+        node,
         chain,
         config,
-        home: home.clone(),
-        certificate: certificate.clone(),
-        log_filter,
-        peer_id,
         history,
-        model_list: ModelList::open(home.data_dir().join("models.list"), node.storage()),
-        host,
-        metrics: ApiMetrics::new(&registry)?,
-        registry,
+        home: home.clone(),
+        log_filter: parts.log_filter,
+        peer_id: parts.peer_id,
+        host: parts.host,
+        registry: parts.registry,
+        key_folder: parts.key_folder,
         nonces: Mutex::new(UsedNonces::new(clock::unix_seconds())),
-        key_folder,
         draining: AtomicBool::new(false),
         halted: AtomicBool::new(false),
-    });
+    }))
+}
+
+/// Stops the actors and the network, and closes storage. A second call does nothing.
+fn shut_down(node: &NodeHandle) {
+    if let Err(error) = node.shutdown() {
+        tracing::error!(%error, "shutdown_incomplete");
+    }
+}
+
+/// Serves the API until a signal or a fatal error ends the node, and stops everything in order.
+fn serve(home: &Home, shared: &Arc<ApiState>, sockets: Sockets) -> Result<Exit> {
+    let (node, certificate) = (&shared.node, &shared.certificate);
     let api_address = sockets.api.local_addr()?;
     let metrics_address = sockets.metrics.local_addr()?;
     let admin_address = sockets.admin.as_ref().map(TcpListener::local_addr);
@@ -255,7 +272,7 @@ fn serve(
     file::write_private(&home.api_file(), url.as_bytes())?;
     tracing::info!(api = %api_address, metrics = %metrics_address, admin = admin_address, peer_id = %shared.peer_id, height = node.snapshot().height.0, blocks_read = node.storage().blocks().records_read(), "node_started");
     notify::ready();
-    let fault = signals.wait(&node, certificate.as_deref());
+    let fault = signals.wait(node, certificate.as_deref());
     notify::stopping();
     let exit = fault.as_ref().map_or(Exit::Ok, |fatal| {
         halt::write_file(home, fatal);
@@ -263,9 +280,7 @@ fn serve(
         shared.metrics.set_halted(fatal.reason.name());
         Exit::of(fatal.reason.exit_code())
     });
-    if let Err(error) = node.shutdown() {
-        tracing::error!(%error, "shutdown_incomplete");
-    }
+    shut_down(node);
     // After a panic, the service manager restarts the node, so it should not wait for scrapes.
     if exit != Exit::Ok && exit != Exit::Panic {
         signals.wait_for_scrapes();

@@ -94,6 +94,24 @@ fn unreadable_certificate_is_named() {
     assert_contains(&problem, "hint", "chown");
 }
 
+/// Goal: a node that cannot serve its API stops in order, which its audit log records.
+#[test]
+fn invalid_certificate_stops_the_node_in_order() {
+    let dir = tempfile::tempdir().unwrap();
+    make_home(dir.path());
+    assert_eq!(certs(dir.path(), "init").status.code(), Some(0));
+    let home = home(dir.path());
+    std::fs::write(home.join("tls/server.pem"), b"no certificate").unwrap();
+    let mut command = palisade(dir.path());
+    command.args(["--home", "net/nodes/alice", "node", "run"]);
+    assert!(!command.envs(VARIABLES).output().unwrap().status.success());
+    let segments = std::fs::read_dir(home.join("data/audit")).unwrap();
+    let log: Vec<u8> = segments
+        .flat_map(|segment| std::fs::read(segment.unwrap().path()).unwrap())
+        .collect();
+    assert!(String::from_utf8_lossy(&log).contains("stop"));
+}
+
 #[test]
 fn api_accepts_only_tls_1_3() {
     let node = start();
