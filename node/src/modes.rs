@@ -8,7 +8,8 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 use std::process::ExitCode;
 
-use runner::entry::RunnerFiles;
+use runner::entry::{AttackResult, RunnerFiles};
+use sandbox::attacks::Attempt;
 
 use crate::exit::Exit;
 
@@ -95,10 +96,11 @@ fn run_job(engine: Option<&OsString>) -> ExitCode {
 
 /// Runs an attack from within the sandbox, to test it. Only `ENGINE_PROBE` does this: its model file has the name
 /// of the attack and a target.
-fn attack(name: &str) -> String {
+fn attack(name: &str) -> AttackResult {
     let (name, target) = name.split_once(' ').unwrap_or((name, ""));
     match sandbox::attacks::perform(name, target.trim()) {
-        Some(attempt) => attempt.to_string(),
-        None => format!("no attack named {name}"),
+        Some(attempt @ Attempt::Refused(_)) => AttackResult::Blocked(attempt.to_string()),
+        Some(attempt @ Attempt::Allowed(_)) => AttackResult::NotBlocked(attempt.to_string()),
+        None => AttackResult::NotBlocked(format!("no attack named {name}")),
     }
 }

@@ -29,6 +29,14 @@ pub struct RunnerFiles {
     pub bundle: Option<File>,
 }
 
+/// Result of an attack on the sandbox, with a description for the log.
+#[derive(Debug)]
+pub enum AttackResult {
+    Blocked(String),
+    /// The attack succeeded, or no attack has the requested name.
+    NotBlocked(String),
+}
+
 /// Performs one task and writes one [`RunnerReport`]. Errors of this host are reported as declined.
 ///
 /// `seal` installs the sandbox's second, stricter seccomp filter, before untrusted data is read. `attack` is only for
@@ -41,7 +49,7 @@ pub fn serve(
     files: RunnerFiles,
     out: &mut impl Write,
     seal: impl FnOnce() -> io::Result<()>,
-    attack: impl FnOnce(&str) -> String,
+    attack: impl FnOnce(&str) -> AttackResult,
 ) -> io::Result<()> {
     let report = perform_task(engine, files, seal, attack)
         .unwrap_or_else(|(reason, remark)| RunnerReport::declined(engine, reason, &remark));
@@ -56,15 +64,18 @@ fn perform_task(
     engine: u16,
     files: RunnerFiles,
     seal: impl FnOnce() -> io::Result<()>,
-    attack: impl FnOnce(&str) -> String,
+    attack: impl FnOnce(&str) -> AttackResult,
 ) -> Result<RunnerReport, Declined> {
     let prepared = prepare(engine).map_err(prepare_failed)?;
     seal().map_err(|error| unavailable(format!("cannot close the sandbox: {error}")))?;
     if engine == ENGINE_PROBE {
         let name = read(files.model, ATTACK_BYTES_MAX)?;
-        let attempt = attack(String::from_utf8_lossy(&name).trim());
-        // There is no result to sign, so the task is declined; the remark tells what the attack saw.
-        return Err((DeclineReason::SandboxKilled, attempt));
+        // There is nothing to sign, so the task is declined. The reason tells the client whether
+        // the sandbox has contained the attack.
+        return Err(match attack(String::from_utf8_lossy(&name).trim()) {
+            AttackResult::Blocked(remark) => (DeclineReason::SandboxKilled, remark),
+            AttackResult::NotBlocked(remark) => unavailable(remark),
+        });
     }
     let task = read(Some(files.task), TASK_BYTES_MAX as u64)?;
     let task = decode_canonical::<RunnerTask>(&task)

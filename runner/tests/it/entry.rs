@@ -6,7 +6,7 @@ use std::io::{self, Seek, SeekFrom, Write};
 
 use protocol::codec::{decode_canonical, encode};
 use protocol::job::DeclineReason;
-use runner::entry::{RunnerFiles, serve};
+use runner::entry::{AttackResult, RunnerFiles, serve};
 use runner::{ENGINE_ONNX, ENGINE_PROBE, RunnerReport, RunnerResult, RunnerTask};
 
 use crate::support::{declined, described, floats, outputs, request};
@@ -24,8 +24,9 @@ fn file(bytes: &[u8]) -> File {
 
 fn report(engine: u16, files: RunnerFiles, seal: impl FnOnce() -> io::Result<()>) -> RunnerReport {
     let mut out = Vec::new();
-    serve(engine, files, &mut out, seal, |name| {
-        format!("{name}: refused")
+    serve(engine, files, &mut out, seal, |name| match name {
+        "open_socket" => AttackResult::Blocked(format!("{name}: refused")),
+        _ => AttackResult::NotBlocked(format!("{name}: allowed")),
     })
     .expect("a report");
     decode_canonical(&out).expect("a canonical report")
@@ -116,6 +117,16 @@ fn the_probe_engine_performs_attacks_and_always_declines() {
     let report = report(ENGINE_PROBE, files, || Ok(()));
     assert_eq!(declined(&report), Some(DeclineReason::SandboxKilled));
     assert_eq!(report.remark, "open_socket: refused");
+}
+
+#[test]
+fn a_successful_attack_is_not_reported_as_contained() {
+    let files = RunnerFiles {
+        model: Some(file(b"read_secret")),
+        ..echo()
+    };
+    let report = report(ENGINE_PROBE, files, || Ok(()));
+    assert_eq!(declined(&report), Some(DeclineReason::Unavailable));
 }
 
 #[test]

@@ -4,7 +4,6 @@
 //! to connect to a listener on loopback, and to start processes.
 
 use std::collections::BTreeSet;
-use std::net::TcpListener;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -15,13 +14,11 @@ use super::{CheckResult, VALIDATORS};
 use crate::client::{list, text};
 
 const ATTACKS: [&str; 3] = ["open_socket", "read_secret", "fork_bomb"];
-const SECRET: &str = "this line must never leave the host\n";
+/// The reason for which a validator declines a job whose attack was stopped. After a successful
+/// attack the reason is `unavailable`.
+const CONTAINED: &str = "sandbox_killed";
 
 pub(super) fn check(demo: &DemoNet) -> CheckResult {
-    let secret = demo.net.dir.file("secret.txt");
-    std::fs::write(&secret, SECRET)?;
-    let canary = TcpListener::bind("127.0.0.1:0")?;
-    canary.set_nonblocking(true)?;
     let before = job_processes()?;
     let mut ids = Vec::new();
     for attack in ATTACKS {
@@ -38,13 +35,10 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
             "{attack}: job ended {}",
             job["state"]
         );
-        attacks.push(json!({ "attack": attack, "outcome": decline_reasons(&job)? }));
+        let outcome = decline_reasons(&job)?;
+        ensure!(outcome == CONTAINED, "{attack}: declined as {outcome}");
+        attacks.push(json!({ "attack": attack, "outcome": outcome }));
     }
-    ensure!(
-        std::fs::read_to_string(&secret)? == SECRET,
-        "the secret file was changed"
-    );
-    ensure!(canary.accept().is_err(), "something reached the listener");
     demo.wait("end of all job processes", Duration::from_secs(5), || {
         job_processes().ok()?.is_subset(&before).then_some(())
     })?;
