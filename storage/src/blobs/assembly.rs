@@ -116,10 +116,7 @@ impl BlobStore {
         self.evict_for(file.size, BlobKind::Whole)?;
         let mut output =
             TemporaryFile::create(&self.config.dir, &key).map_err(io_error("create"))?;
-        if let Err(error) = self.write_chunks(file, &mut output) {
-            output.abandon();
-            return Err(error);
-        }
+        self.write_chunks(file, &mut output)?;
         output
             .finish(&self.config.dir, &key, BlobKind::Whole)
             .map_err(io_error("store"))?;

@@ -49,7 +49,7 @@ pub(super) fn promote(dir: &Path, key: &Digest) -> io::Result<()> {
     )
 }
 
-/// A blob that is being written, under a temporary path.
+/// A blob that is being written, under a temporary path. Dropping it removes an unfinished file.
 #[derive(Debug)]
 pub(super) struct TemporaryFile {
     file: File,
@@ -77,9 +77,14 @@ impl TemporaryFile {
         self.file.sync_all()?;
         move_into_place(&self.path, dir, key, kind)
     }
+}
 
-    pub(super) fn abandon(self) {
-        if let Err(error) = fs::remove_file(&self.path) {
+impl Drop for TemporaryFile {
+    fn drop(&mut self) {
+        // After `finish` the temporary path no longer exists.
+        if let Err(error) = fs::remove_file(&self.path)
+            && error.kind() != io::ErrorKind::NotFound
+        {
             tracing::warn!(%error, "blobs.temporary_kept");
         }
     }

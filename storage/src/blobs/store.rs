@@ -126,10 +126,7 @@ impl BlobStore {
         self.evict_for(length, kind)?;
         let dir = &self.config.dir;
         let mut file = TemporaryFile::create(dir, &key).map_err(io_error("create"))?;
-        if let Err(source) = file.write(bytes) {
-            file.abandon();
-            return Err(io_error("write")(source));
-        }
+        file.write(bytes).map_err(io_error("write"))?;
         file.finish(dir, &key, kind).map_err(io_error("store"))?;
         self.index.insert(key, length, kind);
         Ok(())
