@@ -130,11 +130,10 @@ pub(crate) fn remove(dir: &Path, ordinal: u32) -> io::Result<()> {
     fs::remove_file(path_of(dir, ordinal))
 }
 
-/// Removes the checksum of a summary, so that the segment is read whole at the next start. [`read_part`] still
-/// works until then.
+/// Overwrites the magic of a summary, so that the next start reads the segment in full. The rest of
+/// the file stays, because [`read_part`] needs it until then.
 pub(crate) fn invalidate(dir: &Path, ordinal: u32) -> io::Result<()> {
     let path = path_of(dir, ordinal);
     let file = OpenOptions::new().write(true).open(path)?;
-    let length = file.metadata()?.len();
-    file.set_len(length.saturating_sub(CHECKSUM_BYTES as u64))
+    file.write_all_at(&[0; MAGIC.len()], 0)
 }

@@ -125,8 +125,11 @@ fn closed_segments_are_not_read_again() {
     let (storage, _) = open_with(config(home.path()), home.path()).unwrap();
     flip(home.path(), 2, 300_000);
     let reader = storage.handle().blocks().clone();
-    let damaged = (1..=last).filter(|height| reader.block(Height(*height)).is_err());
-    assert_eq!(damaged.count(), 1);
+    // Repeated reads of the damaged block must not affect the other blocks.
+    for _ in 0..3 {
+        let damaged = (1..=last).filter(|height| reader.block(Height(*height)).is_err());
+        assert_eq!(damaged.count(), 1);
+    }
     storage.close().unwrap();
     let (storage, recovered) = open_with(config(home.path()), home.path()).unwrap();
     assert_eq!(recovered.blocks.set_aside.len(), 1);
