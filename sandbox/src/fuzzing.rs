@@ -13,12 +13,13 @@ use crate::seccomp;
 use crate::spec::Scratch;
 use crate::wire::{self, Reply, Request};
 
-/// Decodes the bytes as messages between slot and launcher.
+/// Decodes the bytes as messages between the node and its launcher process (`wire.rs`).
 pub fn launcher_wire(bytes: &[u8]) {
     if let Ok(request) = wire::decode::<Request>(bytes) {
-        assert!(wire::encode(&request).is_ok_and(|again| again.len() <= bytes.len()));
+        assert!(wire::encode(&request).is_ok_and(|encoded| encoded.len() <= bytes.len()));
         if let Request::Start(start) = &request {
-            // The process of a job prepares these values. Eleven resource limits apply to every job.
+            // A job's process derives these values from the request, which must not panic. Eleven
+            // resource limits apply to every job.
             drop(CStringArray::new(&start.args));
             drop(CStringArray::new(&start.env));
             drop(start.scratch.map(plan::scratch_options));
@@ -27,7 +28,7 @@ pub fn launcher_wire(bytes: &[u8]) {
         }
     }
     if let Ok(reply) = wire::decode::<Reply>(bytes) {
-        assert!(wire::encode(&reply).is_ok_and(|again| again.len() <= bytes.len()));
+        assert!(wire::encode(&reply).is_ok_and(|encoded| encoded.len() <= bytes.len()));
     }
 }
 
@@ -41,17 +42,17 @@ pub fn profile_loader(bytes: &[u8]) {
     }
 }
 
-/// Changes a profile. The first byte selects it; each following group of four bytes removes, repeats or alters one
-/// rule, or changes the action of a list.
+/// Returns a mutated seccomp profile as JSON. The first byte selects the profile. Each following
+/// group of four bytes removes, repeats or alters one rule, or changes the action of one filter.
 fn mutate_profile(bytes: &[u8]) -> Option<String> {
     let (profile_index, changes) = bytes.split_first()?;
     let source = [seccomp::RUNNER_JSON, seccomp::NATIVE_JSON][usize::from(profile_index % 2)];
     let mut profile: serde_json::Value = serde_json::from_str(source).ok()?;
     for change in changes.chunks_exact(4).take(8) {
-        let &[list, position, operation, value] = change else {
+        let &[filter_index, position, operation, value] = change else {
             continue;
         };
-        let filter = ["kill", "absent", "noop", "allow"][usize::from(list % 4)];
+        let filter = ["kill", "absent", "noop", "allow"][usize::from(filter_index % 4)];
         let rules = profile[filter]["filter"].as_array_mut()?;
         let position = usize::from(position) % rules.len().max(1);
         match operation % 5 {
@@ -70,26 +71,28 @@ fn mutate_profile(bytes: &[u8]) -> Option<String> {
     Some(profile.to_string())
 }
 
-/// Collects files from a scratch directory. The bytes determine its content and the requested names.
+/// Collects files from a scratch directory. The bytes determine its content and the requested
+/// names. Panics if the collector returns a file from outside or exceeds its byte limit.
 pub fn output_collector(bytes: &[u8]) {
-    static OUTER: OnceLock<PathBuf> = OnceLock::new();
-    let outer = OUTER.get_or_init(|| {
+    static PARENT_DIR: OnceLock<PathBuf> = OnceLock::new();
+    let parent_dir = PARENT_DIR.get_or_init(|| {
         let path = std::env::temp_dir().join(format!("collector-{}", std::process::id()));
         fs::create_dir_all(&path).ok();
         fs::write(path.join("secret"), SECRET).ok();
         path
     });
-    let inner = outer.join("scratch");
-    fs::remove_dir_all(&inner).ok();
-    fs::create_dir_all(inner.join("d")).ok();
+    let scratch_dir = parent_dir.join("scratch");
+    fs::remove_dir_all(&scratch_dir).ok();
+    fs::create_dir_all(scratch_dir.join("d")).ok();
     let mut names = Vec::new();
     for operation in bytes.chunks(4).take(16) {
         let &[kind, a, b, c] = operation else {
             continue;
         };
+        // `kind` selects the type of entry. The other bytes select its name, link target and size.
         names.push(path_from(b, c));
         create_entry(
-            &inner,
+            &scratch_dir,
             kind,
             &path_from(a, b),
             &path_from(b, c),
@@ -102,7 +105,7 @@ pub fn output_collector(bytes: &[u8]) {
         collect: names,
         collect_bytes: 64,
     };
-    let Ok(directory) = File::open(&inner) else {
+    let Ok(directory) = File::open(&scratch_dir) else {
         return;
     };
     let mut total = 0;
@@ -115,9 +118,10 @@ pub fn output_collector(bytes: &[u8]) {
     assert!(total <= 64, "{total} bytes came out");
 }
 
+/// Content of a file next to the scratch directory, which the collector must never return.
 const SECRET: &[u8] = b"a secret of the host";
 
-/// A path in the scratch directory, or one that leads out of it.
+/// Maps two fuzzer bytes to a path of one to three parts, which may lead out of the directory.
 fn path_from(a: u8, b: u8) -> String {
     let parts = [
         "a",
@@ -140,27 +144,52 @@ fn path_from(a: u8, b: u8) -> String {
 }
 
 /// Creates or changes an entry. Paths outside the directory are skipped, because a job cannot reach them.
-fn create_entry(inner: &Path, kind: u8, at: &str, other: &str, size: usize) {
-    let inside = !at.contains("..") && !at.starts_with('/') && !at.is_empty();
-    if !inside {
+fn create_entry(scratch_dir: &Path, kind: u8, name: &str, link_target: &str, size: usize) {
+    let path = scratch_dir.join(name);
+    // The parent is resolved, because an earlier operation may have made it a link to the outside.
+    let parent = path.parent().and_then(|parent| parent.canonicalize().ok());
+    let is_inside = parent
+        .zip(scratch_dir.canonicalize().ok())
+        .is_some_and(|(parent, root)| parent.starts_with(root));
+    // With a slash or a dot at the end of the name, the kernel would follow the last link, too.
+    if !is_inside || name.ends_with(['/', '.']) {
         return;
     }
-    let path = inner.join(at);
-    // Do not block on a FIFO without a reader.
+    // Do not block on a FIFO without a reader, and do not write through a link.
     let open = |create: bool| {
         fs::OpenOptions::new()
             .append(true)
             .create(create)
-            .custom_flags(libc::O_NONBLOCK)
+            .custom_flags(libc::O_NONBLOCK | libc::O_NOFOLLOW)
             .open(&path)
     };
     let content = vec![b'x'; size];
     match kind % 6 {
         0 => drop(open(true).and_then(|mut file| file.write_all(&content))),
-        1 => drop(symlink(other, &path)),
+        1 => drop(symlink(link_target, &path)),
         2 => drop(nix::unistd::mkfifo(&path, nix::sys::stat::Mode::S_IRWXU)),
         3 => drop(fs::create_dir(&path)),
         4 => drop(open(true).and_then(|file| file.set_len(1 << 40))),
         _ => drop(open(false).and_then(|mut file| file.write_all(b"more"))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn entries_are_not_created_through_links() {
+        let outside = tempfile::tempdir().unwrap();
+        let scratch = outside.path().join("scratch");
+        fs::create_dir(&scratch).unwrap();
+        let (file, link) = (0, 1);
+        create_entry(&scratch, link, "a", "..", 0);
+        create_entry(&scratch, link, "b", "../new", 0);
+        for name in ["a/new", "b", "../new", "inside"] {
+            create_entry(&scratch, file, name, "", 1);
+        }
+        assert!(scratch.join("inside").exists());
+        assert!(!outside.path().join("new").exists());
     }
 }

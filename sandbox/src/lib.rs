@@ -41,7 +41,7 @@ mod collect;
 mod container;
 mod doctor;
 mod error;
-#[cfg(feature = "fuzzing")]
+#[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod inherited;
 mod init;
