@@ -29,7 +29,10 @@ pub(crate) fn wait(
         return Err(CommandError {
             exit: EXIT_UNAVAILABLE,
             code: "testnet.timeout".into(),
-            detail: format!("`{expression}` did not hold within {} s", timeout.as_secs()),
+            detail: format!(
+                "`{expression}` did not hold within {} s",
+                timeout.as_secs_f64()
+            ),
             hint: "`palisade testnet status` shows the state of the testnet".into(),
         }
         .into());
