@@ -72,6 +72,11 @@ impl<'a> LiveView<'a> {
             .collect()
     }
 
+    /// The running honest nodes; `None` if there are none, so that no check passes without a node.
+    fn nodes_to_check(&self) -> Option<Vec<String>> {
+        Some(self.honest()).filter(|nodes| !nodes.is_empty())
+    }
+
     fn state(&self, node: &str) -> Option<NodeState> {
         self.nodes.get(node).map(|report| report.state)
     }
@@ -234,7 +239,7 @@ impl<'a> LiveView<'a> {
     }
 
     fn supply_conserved(&self) -> Option<bool> {
-        for node in self.honest() {
+        for node in self.nodes_to_check()? {
             let chain = self.get(&node, "/v1/chain")?;
             let parts = chain["compartments"].as_object()?;
             let sums: Option<Vec<u64>> = parts
@@ -250,7 +255,7 @@ impl<'a> LiveView<'a> {
     }
 
     fn audit_ok(&self) -> Option<bool> {
-        for node in self.honest() {
+        for node in self.nodes_to_check()? {
             let verify = Command::new(crate::palisade::OWN_BINARY)
                 .arg("--home")
                 .arg(self.dir.home(&node))

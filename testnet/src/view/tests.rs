@@ -38,6 +38,14 @@ fn serve(page: impl Fn(&str) -> String + Send + 'static) -> String {
     url
 }
 
+#[test]
+fn checks_of_all_nodes_are_unknown_while_none_runs() {
+    let nodes = [("alice", UNREACHABLE, NodeState::Halted)];
+    for check in ["supply_conserved", "audit_ok"] {
+        assert_eq!(truth(&nodes, check), Truth::Unknown, "{check}");
+    }
+}
+
 /// URL of a node that does not answer.
 const UNREACHABLE: &str = "http://127.0.0.1:1/metrics";
 

@@ -209,6 +209,8 @@ fn not_reached(expect: &ExpectSection, now: Option<u64>) -> String {
 struct AlwaysCheck<'a> {
     expect: &'a ExpectSection,
     expression: &'a Expr,
+    /// Whether a node has reported `from_height`. It stays set while no node answers.
+    is_due: bool,
     checks_made: u64,
     failure: Option<Value>,
 }
@@ -218,6 +220,7 @@ impl<'a> AlwaysCheck<'a> {
         Self {
             expect,
             expression,
+            is_due: false,
             checks_made: 0,
             failure: None,
         }
@@ -232,9 +235,9 @@ impl<'a> AlwaysCheck<'a> {
         excused: bool,
         clock: &Stopwatch,
     ) {
-        let due = before.is_some_and(|before| before >= self.expect.from_height);
-        let unknown = truth == Truth::Unknown && excused;
-        if self.failure.is_some() || !due || unknown {
+        self.is_due |= before.is_some_and(|before| before >= self.expect.from_height);
+        let is_skipped = truth == Truth::Unknown && excused;
+        if self.failure.is_some() || !self.is_due || is_skipped {
             return;
         }
         self.checks_made += 1;
@@ -247,13 +250,16 @@ impl<'a> AlwaysCheck<'a> {
     fn into_row(self, now: Option<u64>, clock: &Stopwatch) -> Value {
         let Self {
             expect,
+            is_due,
             checks_made,
             ..
         } = self;
         match self.failure {
             Some(failure) => failure,
+            None if !is_due => result_row(expect, false, clock, now, not_reached(expect, now)),
             None if checks_made == 0 => {
-                result_row(expect, false, clock, now, not_reached(expect, now))
+                let detail = "unknown at every check, a fault had taken a node down".to_owned();
+                result_row(expect, false, clock, now, detail)
             }
             None => result_row(
                 expect,
@@ -352,7 +358,23 @@ mod tests {
     }
 
     #[test]
+    fn an_always_expectation_fails_when_no_node_answers_any_more() {
+        let (planned, clock) = (planned(5), Stopwatch::start());
+        let mut check = AlwaysCheck::new(&planned);
+        check.record(Truth::True, (Some(5), Some(5)), false, &clock);
+        check.record(Truth::Unknown, (None, None), false, &clock);
+        let row = check.into_row(None, &clock);
+        assert_eq!(row["detail"], "unknown, a node did not answer at check 2");
+        assert_eq!(row["ok"], false);
+    }
+
+    #[test]
     fn a_broken_expectation_says_where() {
+        let skipped = row_after(5, &[(Truth::Unknown, 8, true)]);
+        assert_eq!(
+            skipped["detail"],
+            "unknown at every check, a fault had taken a node down"
+        );
         let row = row_after(5, &[(Truth::True, 5, false), (Truth::False, 8, false)]);
         assert_eq!(row["at_height"], 8);
         assert_eq!(row["detail"], "false at check 2");
