@@ -1,10 +1,12 @@
-//! Writes audit records to storage. If a record cannot be written, the node stops.
+//! Writes the actors' records, such as payments, model runs and evidence, to the node's audit log.
+//! If a record cannot be written, the node stops.
 //!
-//! Records are handed to the journal in order and a few at a time. When a node starts after it lost
-//! its state, the actors process all stored heights again and write thousands of records at once,
-//! too many for the journal's queue, which votes use as well. The last processed height of an actor
-//! is stored after all records before it are durable, so that a crash repeats records instead of
-//! losing them.
+//! Records are passed to the journal thread of `storage` in order, at most `PENDING_MAX` at a time.
+//! The limit protects the journal's queue, which the writes for votes use as well: after a node has
+//! lost its state, the actors process all stored heights again and write thousands of records.
+//!
+//! The last processed height of an actor is stored only after all earlier records are durable, so
+//! that a crash repeats records instead of losing them.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -21,9 +23,9 @@ use crate::clock::wall;
 use crate::feed::EVENTS_MAX;
 use crate::supervisor::{Fatal, HaltReason, Supervisor};
 
-/// Maximum number of records that the journal is writing.
+/// Maximum number of records that were handed to the journal and are not durable yet.
 const PENDING_MAX: usize = 128;
-/// Maximum number of waiting records, more than a start can produce.
+/// Maximum number of queued items. It is more than the replay of events at start can produce.
 const WAITING_MAX: usize = 1 << 17;
 const _: () = assert!(WAITING_MAX >= 2 * EVENTS_MAX);
 
@@ -37,12 +39,13 @@ enum AuditItem {
 
 #[derive(Debug, Default)]
 struct WriteQueue {
+    /// Number of records that the journal is writing.
     pending: usize,
     waiting: VecDeque<AuditItem>,
 }
 
 impl WriteQueue {
-    /// The next item to write, if the limits allow it. A record counts until
+    /// The next item to write, if the limits allow it. A record counts as pending until
     /// [`WriteQueue::record_written`].
     fn next(&mut self) -> Option<AuditItem> {
         let may_start = match self.waiting.front()? {
@@ -100,7 +103,8 @@ impl AuditTrail {
         })
     }
 
-    /// Records that `actor` did `action` to `subject`; `body` is the hash of the details.
+    /// Records that `actor` did `action` to `subject`; `actor` names a part of the node or a
+    /// caller of the API. `body` is the hash of the details, or zero if there are none.
     pub fn record(&self, actor: &str, action: &'static str, subject: String, body: Digest) {
         let entry = AuditEntry {
             time: wall(),
@@ -112,8 +116,7 @@ impl AuditTrail {
         self.enqueue(AuditItem::Record(entry, action));
     }
 
-    /// Stores the last height that an actor has processed, after its earlier records. If this is
-    /// lost, the height is only processed again.
+    /// Stores the last height that an actor has processed, once all earlier records are durable.
     pub(crate) fn save_processed_height(&self, actor: ActorId, height: Height) {
         self.enqueue(AuditItem::ProcessedHeight(actor, height));
     }
@@ -121,7 +124,7 @@ impl AuditTrail {
     fn enqueue(&self, item: AuditItem) {
         let mut queue = self.queue();
         if queue.waiting.len() >= WAITING_MAX {
-            return self.failed(&"too many records wait for the journal");
+            return self.failed(&"too many records are waiting for the journal");
         }
         queue.waiting.push_back(item);
         self.advance(&mut queue);
@@ -167,12 +170,14 @@ impl AuditTrail {
     }
 }
 
-/// Stores the last height that an actor has processed. If this is lost, the height is only
-/// processed again.
+/// Stores the last height that an actor has processed, without waiting for audit records. The jobs
+/// actor, which writes none, calls this directly. Errors are ignored: if the write is lost, the
+/// actor processes the height again after a restart.
 pub(crate) fn save_processed_height(storage: &StorageHandle, actor: ActorId, height: Height) {
     let _replayed_instead = storage.store_processed_height(actor, height, Box::new(|_| ()));
 }
 
+/// The keys under which storage keeps the last processed height of each actor.
 pub(crate) mod actor_id {
     use storage::state::ActorId;
 

@@ -1,5 +1,7 @@
-//! Blocking reads of blobs, for threads that may block: those that run models, and those that read from disk for
-//! peers and for the API.
+//! Blocking reads of blobs (models, inputs, outputs and their manifests) from storage.
+//!
+//! Only threads that may block call these functions: the threads that run models, and the threads
+//! that read from disk for peers and for the API.
 
 use std::sync::mpsc::sync_channel;
 use std::time::Duration;
@@ -9,8 +11,8 @@ use storage::blobs::BlobError;
 use storage::handle::StorageHandle;
 use storage::request::{QueueError, Reply};
 
-/// Number of attempts while storage is busy, which take two seconds. After the last one, the blob counts as
-/// missing.
+/// Number of attempts while storage is busy, two seconds in total. After the last attempt, the blob
+/// counts as missing.
 const ATTEMPTS_MAX: usize = 200;
 /// Pause between two attempts.
 const RETRY_AFTER: Duration = Duration::from_millis(10);

@@ -1,7 +1,7 @@
 //! Byzantine behaviour for tests: profiles that replace the messages an honest node would send.
 //!
 //! Local test networks pass a set of [`Profiles`], of which one can be activated at run time. The actors
-//! themselves are not changed.
+//! run their normal code, and call the methods of the active [`ByzantineProfile`] at these points:
 //!
 //! ```text
 //!   machine --Broadcast--> broadcast() --> network        sandbox --> result() --> commit, reveal
@@ -28,6 +28,7 @@ use protocol::vrf::VrfSecretKey;
 
 pub use crate::seat::SeatResult;
 
+/// A consensus message for the network. Honest nodes use this type as well.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outgoing {
     Vote(Signed<Vote>),
@@ -36,7 +37,7 @@ pub enum Outgoing {
         /// The block (`header ‖ body`); empty if peers have to fetch it separately.
         block: Arc<[u8]>,
     },
-    /// A certificate, signed with the session key as its relayer.
+    /// A certificate that this node relays, signed with its session key.
     Certificate(Signed<RelayedCertificate>),
 }
 
@@ -56,7 +57,7 @@ pub struct ByzantineContext {
 }
 
 impl ByzantineContext {
-    /// Identity and keys to build blocks with; `None` if the node is no validator.
+    /// Identity and keys to build blocks with; `None` if the node is not a validator.
     #[must_use]
     pub fn builder(&self) -> Option<ledger::BuilderKeys<'_>> {
         Some(ledger::BuilderKeys {
@@ -106,7 +107,8 @@ pub struct CommitEvent {
     pub state: ledger::State,
 }
 
-/// One kind of byzantine behaviour. Every method defaults to that of an honest node.
+/// One kind of byzantine behaviour. The default methods behave like an honest node, except
+/// [`Self::ignores_own_evidence`].
 pub trait ByzantineProfile: Send + Sync + fmt::Debug {
     /// Name of the profile on the command line and in the API.
     fn name(&self) -> &'static str;
@@ -123,14 +125,15 @@ pub trait ByzantineProfile: Send + Sync + fmt::Debug {
         block
     }
 
-    /// Replaces the result of a run, before the seat commits to it. Seats from `committee_size` on are
-    /// escalation voters.
+    /// Replaces the result of a run, before the seat (this validator's place in the job's
+    /// committee) commits to it. Seats numbered `committee_size` or higher belong to the other
+    /// validators, which run the job if the committee's results are disputed.
     fn result(&self, seat: &SeatRef, committee_size: u16, result: SeatResult) -> SeatResult {
         let _ = (seat, committee_size);
         result
     }
 
-    /// Replaces an outgoing message of a seat by any number of messages.
+    /// Replaces a transaction of a seat, such as a commit or a reveal, by any number of others.
     fn seat_message(&self, body: TxBody, context: &ByzantineContext) -> Vec<TxBody> {
         let _ = context;
         vec![body]
@@ -141,7 +144,7 @@ pub trait ByzantineProfile: Send + Sync + fmt::Debug {
         Duration::ZERO
     }
 
-    /// Replaces the decided blocks that answer a peer's request, on a thread that may block.
+    /// Replaces the decided blocks that answer a peer's request. Runs on a thread that may block.
     fn decided_blocks(&self, blocks: Vec<DecidedBlock>) -> Vec<DecidedBlock> {
         blocks
     }
@@ -167,12 +170,13 @@ pub trait ByzantineProfile: Send + Sync + fmt::Debug {
         let _ = (commit, context);
     }
 
-    /// Called when the profile becomes active. May start threads.
+    /// Called once, at the first commit after which the profile is active. May start threads.
     fn switched_on(&self, context: &ByzantineContext) {
         let _ = context;
     }
 
-    /// Called when the profile is switched off. Must end the threads of [`Self::switched_on`].
+    /// Called when the profile is replaced or switched off, even if it never became active. Must
+    /// end the threads of [`Self::switched_on`].
     fn switched_off(&self) {}
 
     /// Whether the node continues although there is evidence against its own key. An honest node stops,
@@ -242,8 +246,9 @@ impl ByzantineSwitch {
         }
     }
 
-    /// Shows an inbound message to the active profile. Returns false for the node's own proposals: the
-    /// consensus machine would take them for those of another process with the same key, and halt.
+    /// Passes an inbound vote to the active profile, and returns whether consensus may process the
+    /// event. While a profile is active, the node's own proposals are dropped: the consensus
+    /// machine would attribute them to another process with the same key, and halt.
     pub(crate) fn accepts(&self, event: &ConsensusEvent, height: Height) -> bool {
         let Some((profile, context)) = self.at(height) else {
             return true;
@@ -282,9 +287,9 @@ impl ByzantineSwitch {
                 })
             }
         };
-        let before = std::mem::replace(&mut *self.write(), next);
-        if let Some(before) = before {
-            before.profile.switched_off();
+        let previous = std::mem::replace(&mut *self.write(), next);
+        if let Some(previous) = previous {
+            previous.profile.switched_off();
         }
         Ok(())
     }
@@ -307,16 +312,16 @@ impl ByzantineSwitch {
         Some((active.profile.clone(), &self.context))
     }
 
-    /// Notifies the active profile of a commit, the first time also of its activation.
+    /// Notifies the active profile of a commit. The first time, calls its `switched_on` as well.
     pub fn committed(&self, commit: &CommitEvent) {
         let Some((profile, context)) = self.at(commit.height.next()) else {
             return;
         };
-        let first = match self.write().as_mut() {
+        let is_first_commit = match self.write().as_mut() {
             Some(active) => !std::mem::replace(&mut active.is_switched_on, true),
             None => return,
         };
-        if first {
+        if is_first_commit {
             profile.switched_on(context);
         }
         profile.committed(commit, context);

@@ -25,6 +25,8 @@ use crate::mempool::AdmissionResult;
 use crate::seat::SeatResult;
 use crate::snapshot::ChainSnapshot;
 
+/// Declares the message enum of one actor and implements `ActorMessage` for it. Each variant is
+/// preceded by its [`MessageClass`]: `Vital`, `Flow`, `Shed` or `Ask`.
 macro_rules! messages {
     ($(#[$doc:meta])* $name:ident { $($(#[$vdoc:meta])+ $class:ident $variant:ident $({ $($field:ident: $type:ty),* $(,)? })? $(($($tuple:ty),*))?,)* }) => {
         $(#[$doc])*
@@ -95,6 +97,7 @@ messages! {
     MempoolMessage {
         /// api -> mempool; Ask
         Ask Submit { tx: Box<Verified<Tx>>, reply: oneshot::Sender<AdmissionResult> },
+        /// `deadline` is the last height for which `tx` is broadcast, not its expiry.
         /// staking, jobs, evidence -> mempool; Flow
         Flow ValidatorTx { tx: Box<Verified<Tx>>, deadline: Height },
         /// clock -> mempool; Vital
@@ -103,7 +106,7 @@ messages! {
         Vital GetPendingTxs { height: Height, round: Round },
         /// consensus -> mempool; Vital
         Vital Included { ids: Vec<TxId>, snapshot: Arc<ChainSnapshot> },
-        /// Transactions that a new block could not include.
+        /// Transactions that failed while this node built a block. The mempool drops them.
         /// consensus -> mempool; Shed
         Shed Refused(Vec<TxId>),
         /// api -> mempool; Ask
@@ -118,7 +121,7 @@ messages! {
     BlobFetchMessage {
         /// jobs -> blob_fetch; Flow
         Flow FetchBlob(Artifact),
-        /// Prefetches an artifact that a seat may need later.
+        /// Prefetches an artifact (a model or an input) that a committee seat may need later.
         /// jobs -> blob_fetch; Shed
         Shed FetchAhead(Artifact),
         /// Cancels the fetch of an artifact that no seat needs.
@@ -128,10 +131,13 @@ messages! {
         Vital ManifestRead { artifact: Artifact, bytes: Option<Vec<u8>> },
         /// storage -> blob_fetch; Vital
         Vital MissingListed { artifact: Artifact, missing: Option<Vec<Digest>> },
+        /// The write of a chunk, a manifest or an output has ended; `stored` is false if it failed.
         /// storage -> blob_fetch; Vital
         Vital ChunkStored { artifact: Artifact, stored: bool },
+        /// `whole` is true if the complete file was assembled from its chunks.
         /// storage -> blob_fetch; Vital
         Vital Assembled { artifact: Artifact, whole: bool },
+        /// Periodic tick, which handles late requests and repeats deferred ones.
         /// clock -> blob_fetch; Vital
         Vital RetryBlobs,
     }
@@ -158,6 +164,7 @@ messages! {
     JobsMessage {
         /// consensus -> jobs; Vital
         Vital Committed(DomainEvents),
+        /// A fetch has ended. `held` is true if the artifact is complete and stored.
         /// blob_fetch -> jobs; Vital
         Vital Fetched { artifact: Artifact, held: bool },
         /// execution -> jobs; Vital
@@ -167,6 +174,7 @@ messages! {
         Vital CommitSaved { seat: SeatRef, allowed: bool },
         /// storage -> jobs; Vital
         Vital OutputStored(SeatRef),
+        /// Whether this host accepts new seats.
         /// api -> jobs; Flow
         Flow Capacity(Capacity),
     }
@@ -191,6 +199,7 @@ messages! {
         Vital Committed(DomainEvents),
         /// consensus -> evidence; Vital
         Vital Equivocation { kind: protocol::evidence::EvidenceKind, first: Vec<u8>, second: Vec<u8> },
+        /// The two conflicting messages of this evidence are durable.
         /// storage -> evidence; Vital
         Vital PairStored(EvidenceId),
     }

@@ -1,6 +1,6 @@
 //! Monotonic time, wall-clock time, and the thread that runs all timers.
 //!
-//! Actors do not use actix timers: actix handles all waiting messages first, so that timers starve under
+//! Actors do not use actix timers: actix handles all waiting messages first, so its timers starve under
 //! load. Here, one thread holds all deadlines and sends a message to the actor when one has passed.
 
 use std::collections::{BTreeMap, HashMap};
@@ -13,7 +13,8 @@ use protocol::units::TimeMs;
 
 use crate::supervisor::{Fatal, HaltReason, Supervisor};
 
-/// Maximum number of commands that wait for the thread.
+/// Maximum number of commands that wait for the thread. One more halts the node, because a timer
+/// must not be lost and the caller must not block.
 const COMMANDS_MAX: usize = 8_192;
 
 /// Monotonic time, to measure durations.
@@ -39,7 +40,7 @@ pub(crate) enum TimerKey {
     Consensus(TimerId),
     /// Blob fetch checks for late peers, and repeats requests that storage was too busy for.
     RetryBlobs,
-    /// The rate limit allows the mempool to gossip another transaction of this node.
+    /// Fires when the rate limit allows the mempool to gossip another transaction of this node.
     BroadcastOwnTxs,
 }
 
@@ -107,10 +108,11 @@ impl<K: Clone + Eq + Hash + Send + 'static> Timers<K> {
 }
 
 struct Deadlines<K> {
-    /// Keys by deadline. The number keeps timers with equal deadlines in the order they were set.
+    /// Keys by deadline and sequence number. Timers with equal deadlines fire in the order in which
+    /// they were set.
     queue: BTreeMap<(Instant, u64), K>,
     deadlines: HashMap<K, (Instant, u64)>,
-    set_count: u64,
+    sequence: u64,
 }
 
 impl<K> Default for Deadlines<K> {
@@ -118,7 +120,7 @@ impl<K> Default for Deadlines<K> {
         Self {
             queue: BTreeMap::new(),
             deadlines: HashMap::new(),
-            set_count: 0,
+            sequence: 0,
         }
     }
 }
@@ -144,8 +146,8 @@ impl<K: Clone + Eq + Hash> Deadlines<K> {
 
     fn set(&mut self, key: K, at: Instant) {
         self.cancel(&key);
-        self.set_count = self.set_count.wrapping_add(1);
-        let deadline = (at, self.set_count);
+        self.sequence = self.sequence.wrapping_add(1);
+        let deadline = (at, self.sequence);
         self.queue.insert(deadline, key.clone());
         self.deadlines.insert(key, deadline);
     }
@@ -194,7 +196,7 @@ mod tests {
         let (sender, fired) = std::sync::mpsc::channel();
         let timers = Timers::start(Supervisor::new(), move |key: u8| sender.send(key).unwrap());
         let timers = timers.unwrap();
-        // Whoever sets may be held up between two timers for longer than the first of them runs.
+        // Timers 2 and 3 are long, so that timer 1 fires first even if this thread is preempted.
         timers.set(2, Duration::from_secs(3_600));
         timers.set(3, Duration::from_secs(3_600));
         timers.set(1, Duration::from_millis(1));

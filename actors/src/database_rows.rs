@@ -1,4 +1,6 @@
-//! The rows that a block adds to the database: leaves of the state, events and entries of the chain index.
+//! Converts an applied block to the rows that storage writes: the changed leaves (key-value pairs)
+//! of the state, the events, and the entries of the chain index, which the API queries. It is
+//! called for each commit, and for each block that is replayed at start.
 
 use std::collections::BTreeSet;
 
@@ -12,8 +14,9 @@ use protocol::units::Round;
 use storage::chain_index::{EventId, IndexRows, IndexedEvidence, IndexedTx, TxFailure};
 use storage::state::{StateCommit, StateMeta};
 
-/// Number of rounds that are tried to find the round of an offence. The evidence id contains it only as
-/// part of a hash, and few heights need many rounds.
+/// Number of consensus rounds that `evidence_of` tries. The state does not store the round of an
+/// offence, so it is found by recomputing the evidence id for each round. An offence in a later
+/// round, which is rare, is indexed without its round.
 const ROUNDS_TRIED: u32 = 64;
 
 /// Creates the database rows of the genesis state.
@@ -94,6 +97,7 @@ pub fn block_rows(applied: &AppliedBlock) -> IndexRows {
     rows
 }
 
+/// The jobs that ended in this block.
 fn jobs_ended(applied: &AppliedBlock) -> BTreeSet<JobId> {
     let (state, height) = (&applied.state, applied.state.height());
     // The `deadline` of an ended job is the height at which it ended.
@@ -105,6 +109,7 @@ fn jobs_ended(applied: &AppliedBlock) -> BTreeSet<JobId> {
     jobs.filter(has_ended).collect()
 }
 
+/// Creates the index entry for an `EvidenceAccepted` event; `None` for other events.
 fn evidence_of(state: &State, event: &Event) -> Option<IndexedEvidence> {
     let Event::EvidenceAccepted {
         evidence: id,

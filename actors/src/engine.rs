@@ -1,4 +1,7 @@
 //! Interface to the engine that runs models for committee seats.
+//!
+//! A seat is this validator's place in a job's committee. A slot runs one model at a time on its
+//! own thread (`slots`). The execution actor orders the runs, and `sandboxed` performs them.
 
 mod run_limits;
 pub mod sandboxed;
@@ -15,13 +18,14 @@ use sandbox::CancelToken;
 use crate::execution::workflow::RunOrder;
 use crate::seat::SeatResult;
 
-/// A seat's order with the files to run. The files match the hashes in their manifests.
+/// A [`RunOrder`] with its model and input. The files match the hashes in their manifests.
 #[derive(Clone, Debug)]
 pub struct SeatWork {
     pub order: RunOrder,
     pub model: ModelManifest,
     pub input: InputManifest,
     pub model_file: Vec<u8>,
+    /// The encoded input tensors.
     pub bundle: Vec<u8>,
 }
 
@@ -29,13 +33,13 @@ pub struct SeatWork {
 #[derive(Clone, Debug)]
 pub struct RunEnd {
     /// The result to commit to, or the reason to decline the seat.
-    pub end: Result<SeatResult, DeclineReason>,
+    pub result: Result<SeatResult, DeclineReason>,
     /// Label in metrics: how the sandboxed process ended.
     pub outcome: &'static str,
-    /// Name of the sandbox tier.
+    /// Name of the sandbox tier (level of isolation); empty if no process was started.
     pub tier: String,
     pub wall_seconds: f64,
-    /// Time from the request until the program starts.
+    /// Time from the request to the sandbox until the sandboxed program starts.
     pub setup_seconds: f64,
     pub peak_memory_bytes: u64,
 }
@@ -55,15 +59,16 @@ impl RunEnd {
         Self::without_run(Ok(result), "exited")
     }
 
-    /// The end of a run that failed because of this host. The seat is declined.
+    /// The end of a run that failed because of this host. The seat is declined, and `outcome` is
+    /// the label in metrics.
     #[must_use]
     pub const fn declined(reason: DeclineReason, outcome: &'static str) -> Self {
         Self::without_run(Err(reason), outcome)
     }
 
-    const fn without_run(end: Result<SeatResult, DeclineReason>, outcome: &'static str) -> Self {
+    const fn without_run(result: Result<SeatResult, DeclineReason>, outcome: &'static str) -> Self {
         Self {
-            end,
+            result,
             outcome,
             tier: String::new(),
             wall_seconds: 0.0,
@@ -95,7 +100,7 @@ pub trait Engine: Send + Sync + fmt::Debug + 'static {
     fn tier(&self) -> String;
 }
 
-/// Engine of a host that runs no models: a full node, or a validator without a working sandbox.
+/// Engine of a host whose sandbox could not be opened. It has no slots and runs no models.
 #[derive(Clone, Debug)]
 pub struct ClosedEngine {
     pub reason: String,

@@ -1,11 +1,9 @@
-//! Runs the models of committee seats in the sandbox.
+//! Runs models in the sandbox for the jobs actor: one run for each *seat*, which is this
+//! validator's place in the committee of a job.
 
 pub(crate) mod actor;
 pub(crate) mod effects;
 pub mod workflow;
-
-pub use crate::engine;
-pub use crate::engine::sandboxed;
 
 #[cfg(test)]
 mod tests;

@@ -1,4 +1,5 @@
-//! The events of recent heights in memory, for server-sent events and for actors that catch up after a restart.
+//! A ring buffer of the events of recent blocks. The consensus actor appends to it. The API reads
+//! it for server-sent events, and the domain actors read it to catch up after a restart.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -16,7 +17,7 @@ pub struct HeightEvents {
 }
 
 impl HeightEvents {
-    /// Returns the events of one domain.
+    /// Returns the events of one domain, such as staking or jobs.
     #[must_use]
     pub fn in_domain(&self, domain: Domain) -> Vec<Event> {
         self.events
@@ -27,11 +28,12 @@ impl HeightEvents {
     }
 }
 
-/// Maximum number of events in memory, which take a few megabytes.
+/// Maximum number of events in memory (a few megabytes). The newest height is kept even if it
+/// alone has more.
 pub(crate) const EVENTS_MAX: usize = 1 << 14;
 
 /// The events of the last [`EVENT_HEIGHTS`] heights, or of fewer if there are many events. Clones share
-/// them.
+/// the buffer.
 #[derive(Clone, Debug)]
 pub struct EventFeed {
     ring: Arc<RwLock<Ring>>,

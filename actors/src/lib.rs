@@ -7,8 +7,11 @@
 //!      each block    v              |
 //!          staking  escrow  jobs  evidence      jobs <---> execution, blob fetch
 //! ```
-//! An actor changes its own state only. Each domain actor is a folder: `actor.rs` (handles messages),
-//! `workflow.rs` (a pure reducer from inputs to intents), `effects.rs` (performs the intents), `tests.rs`.
+//! An actor changes its own state only. The *domain actors* (staking, escrow, jobs, execution and
+//! evidence) are one folder each: `actor.rs` handles messages, `workflow.rs` is a pure reducer from
+//! inputs to *intents* (requests for I/O), and `effects.rs` performs the intents. A *validator
+//! transaction* is one that the node itself signs, with its *session key*: a validator's key for
+//! blocks and fee-free transactions, separate from the consensus key that signs votes.
 //!
 //! | thread | runs |
 //! |---|---|
@@ -20,16 +23,16 @@
 //! | threads of `net` | the event loop, signature checks, reads for peers |
 //! | threads of `storage` | see that crate |
 //!
-//! Reading order: `mailbox`, `catalogue`, `agreement`, [`mempool`], then a domain ([`escrow`] is the
-//! smallest), and [`node`], which starts all of them.
+//! Reading order: `mailbox`, `catalogue` (all messages), `agreement` (the consensus actor),
+//! [`mempool`], then a domain ([`escrow`] is the smallest), and [`node`], which starts all of them.
 //!
 //! Invariants: handlers are synchronous and never block; every mailbox is bounded and every dropped
 //! message is counted; the effects of a height happen after its block is durable; actors change the
 //! chain only by signed transactions; the first fatal error stops the node, and no message is handled
 //! after it.
 //!
-//! Not in this crate: the rules of transactions and blocks (`ledger`), agreement (`consensus`), and
-//! encodings (`protocol`).
+//! Not in this crate: the rules of transactions and blocks (`ledger`), the BFT algorithm
+//! (`consensus`), and encodings (`protocol`).
 #![forbid(unsafe_code)]
 
 pub mod agreement;

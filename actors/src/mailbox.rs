@@ -8,6 +8,7 @@
 //!           Flow, Ask: returned to the sender, or the sender waits
 //!           Vital: fatal
 //! ```
+//! Vital, Flow, Shed and Ask are the variants of [`MessageClass`].
 //!
 //! actix counts capacity per sender handle, and `do_send` ignores it. So each mailbox has its own permits,
 //! which an envelope holds until it is opened. Vital messages have separate permits, so that a flood of
@@ -35,9 +36,11 @@ pub(crate) use metrics::MailboxMetrics;
 use crate::clock;
 use crate::supervisor::{Fatal, HaltReason, Supervisor};
 
-/// What should happen to a message if the mailbox is full. The sender must use the matching method of `Outbox`: `tell`
-/// for Vital and Shed, `try_tell` or `tell_or_wait` for Flow, and `ask` for Ask. This is not checked. Values of which
-/// only the newest matters are sent through watch channels instead.
+/// What happens to a message if the mailbox is full.
+///
+/// The sender must use the matching method of `Outbox`, which is not checked: `tell` for Vital and
+/// Shed, `try_tell` or `tell_or_wait` for Flow, and `ask` for Ask. If only the newest value
+/// matters, use a watch channel instead of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) enum MessageClass {
     /// The node stops, because the message must not be lost.
@@ -109,15 +112,15 @@ impl MailboxState {
         }
     }
 
-    fn fatal(&self, what: &str, message: &str) {
-        let detail = format!("{}: {what} {message}", self.actor);
+    fn fatal(&self, problem: &str, message: &str) {
+        let detail = format!("{}: {problem} {message}", self.actor);
         self.supervisor.raise(Fatal::new(HaltReason::Stuck, detail));
     }
 }
 
 enum Content<M> {
     Message(M),
-    /// Answered by the shell itself. All earlier messages are handled by then.
+    /// A barrier that [`Shell`] answers without calling the actor, after all earlier messages.
     Flush(oneshot::Sender<()>),
 }
 
@@ -333,7 +336,8 @@ pub(crate) struct Mailbox<A: Receive> {
 }
 
 impl<A: Receive> Mailbox<A> {
-    /// Starts the actor on an arbiter. It also reads the `inbound` queues. False if the arbiter has ended.
+    /// Starts the actor on an arbiter. It also reads the `inbound` queues. Returns false if the
+    /// arbiter has ended.
     pub(crate) fn start(
         self,
         arbiter: &ArbiterHandle,
@@ -398,7 +402,7 @@ impl MailboxFactory {
         capacity: MailboxCapacity,
     ) -> (Outbox<A::Message>, Mailbox<A>) {
         let state = self.state(actor, capacity);
-        // A counter that appears with the first dropped message would hide it from rates.
+        // Create the counters at zero; otherwise Prometheus' `rate()` would miss the first drop.
         for &(message, class) in A::Message::VARIANTS {
             if class == MessageClass::Shed {
                 state.shed.with_label_values(&[actor, message]);

@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use protocol::digest::TxId;
 
-/// Maximum number of remembered jobs; the oldest ones are forgotten first.
+/// Maximum number of entries in [`SubmittedJobs`]; the oldest are removed first.
 const SUBMITTED_MAX: usize = 4_096;
 
 /// Result of submitting a transaction.
@@ -29,13 +29,13 @@ pub enum AdmissionResult {
     Refused {
         /// The code in the API, stable across releases.
         code: &'static str,
-        /// The reason as text, with the values that disagree.
+        /// The reason as text for the user.
         detail: String,
     },
 }
 
 /// Jobs submitted through this node's API. The node fetches their outputs, because their clients will
-/// request them here. Lost at a restart; clients can request outputs from any other node, too.
+/// request them here. Lost at a restart; clients must then ask a validator that ran the job.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SubmittedJobs {
     /// Ids of their `SubmitJob` transactions, oldest first.

@@ -1,4 +1,4 @@
-//! A complete node: [`start`] creates it, and the binary controls it by a [`NodeHandle`].
+//! A complete node: [`start`] creates it, and the binary controls it through a [`NodeHandle`].
 
 mod build;
 mod core_actors;
@@ -13,7 +13,7 @@ mod uploads;
 
 pub use build::{NodeParts, StartError, start};
 pub use handle::{NodeHandle, SubmitError};
-pub use uploads::{ManifestPut, PutError};
+pub use uploads::{BlobAccessError, ManifestPut};
 
 pub use crate::mailbox::AskError;
 pub use crate::validator_keys::NodeKeys;

@@ -1,4 +1,5 @@
-//! Receives fatal errors, flush times and the outcomes of snapshots from the threads of storage.
+//! Implements the `Observer` of the `storage` crate, through which its threads report to the node.
+//! Fatal errors go to the [`Supervisor`]; flush times and snapshot outcomes become metrics.
 
 use std::time::Duration;
 
@@ -25,7 +26,7 @@ const fn outcome_label(outcome: SnapshotOutcome) -> &'static str {
     }
 }
 
-const fn label(store: StorePart) -> &'static str {
+const fn store_label(store: StorePart) -> &'static str {
     match store {
         StorePart::Wal => "wal",
         StorePart::SignState => "sign_state",
@@ -40,11 +41,11 @@ impl StorageObserver {
     /// Registers the metrics of storage.
     ///
     /// # Errors
-    /// If a metric of such a name is registered already.
+    /// If the registry already has a metric with one of these names.
     pub fn new(supervisor: Supervisor, registry: &Registry) -> Result<Self, prometheus::Error> {
         let options = HistogramOpts::new(
             "palisade_storage_flush_seconds",
-            "Time until something was durable",
+            "Duration of a sync to disk, by store",
         )
         .buckets(vec![0.0002, 0.0005, 0.001, 0.005, 0.01, 0.05, 0.1, 1.0]);
         let flush = HistogramVec::new(options, &["store"])?;
@@ -57,6 +58,7 @@ impl StorageObserver {
         let snapshots = IntCounterVec::new(options, &["outcome"])?;
         let collector: Box<dyn Collector> = Box::new(snapshots.clone());
         registry.register(collector)?;
+        // Creates each series, so that it is exported with the value zero from the start.
         for outcome in [
             SnapshotOutcome::Written,
             SnapshotOutcome::Skipped,
@@ -80,7 +82,7 @@ impl Observer for StorageObserver {
 
     fn flushed(&self, store: StorePart, took: Duration) {
         self.flush
-            .with_label_values(&[label(store)])
+            .with_label_values(&[store_label(store)])
             .observe(took.as_secs_f64());
     }
 

@@ -1,4 +1,8 @@
-//! Results and salts of committee seats, and transactions signed with the session key.
+//! Building blocks of the commit-reveal scheme for a seat, a validator's place in a job's
+//! committee.
+//!
+//! The validator first commits to a salted hash of its result, and later reveals the result and the
+//! salt. This module builds the reveal, derives the salt, and signs validator transactions.
 
 use hmac::{Hmac, KeyInit, Mac};
 use protocol::digest::{ChainId, Digest, Tag, ValidatorId, sha256, tagged_hash};
@@ -16,6 +20,7 @@ pub struct SeatResult {
     pub outcome: Outcome,
     /// Root of the output tensors, or a fixed root for each kind of failure.
     pub result_root: Digest,
+    /// Computational cost of the run, like gas.
     pub fuel: Fuel,
     /// The encoded output tensors; empty unless the outcome is `Ok`.
     pub output: Vec<u8>,
@@ -49,8 +54,10 @@ impl SeatResult {
     }
 }
 
-/// Signs a validator transaction: it is signed with the session key, and nonce and fee are zero. `anchor` is the hash
-/// of the newest checkpoint of this node's audit log, which the transaction records on the chain.
+/// Signs a validator transaction, which uses the session key and has nonce and fee zero. It
+/// needs no nonce, because the ledger rejects a repeated step, such as a second commit of a seat.
+/// `anchor` is the hash of the newest checkpoint of this node's audit log, which the transaction
+/// records on the chain.
 #[must_use]
 pub fn sign_validator_tx(
     session: &SecretKey,
@@ -72,7 +79,8 @@ pub fn sign_validator_tx(
     Signed::sign(tx, session, chain)
 }
 
-/// Derives the salt of a seat's commit, so that a restarted node can still open the commit.
+/// Derives the salt of a seat's commit from the session key. The salt is deterministic, so that a
+/// restarted node can still reveal.
 #[must_use]
 pub fn salt(
     session: &SecretKey,
@@ -81,6 +89,7 @@ pub fn salt(
     validator: &ValidatorId,
 ) -> Digest {
     let key = tagged_hash(Tag::SaltKey, &[session.expose().as_slice()]);
+    // A deliberate bug, which only the simulator enables to test its invariant checks.
     if InjectedFault::ReusedSalt.is_active() {
         return hmac_sha256(&key, validator.as_ref());
     }
@@ -105,16 +114,11 @@ mod tests {
     /// RFC 4231, test case 2.
     #[test]
     fn salts_are_hmac_sha256() {
-        let mut mac = Hmac::<sha2::Sha256>::new_from_slice(b"Jefe").unwrap();
-        mac.update(b"what do ya want for nothing?");
-        let known = "5bdcc146bf60754e6a042426089575c75a003f089d2739839dec58b964ec3843";
-        assert_eq!(
-            Digest(mac.finalize().into_bytes().into()).to_string(),
-            known
-        );
-        assert_ne!(
-            hmac_sha256(&Digest::ZERO, b"a"),
-            hmac_sha256(&Digest::ZERO, b"b")
-        );
+        // HMAC pads a short key with zeros, so the padded key gives the same result.
+        let mut key = [0; 32];
+        key[..4].copy_from_slice(b"Jefe");
+        let mac = hmac_sha256(&Digest(key), b"what do ya want for nothing?");
+        let expected = "5bdcc146bf60754e6a042426089575c75a003f089d2739839dec58b964ec3843";
+        assert_eq!(mac.to_string(), expected);
     }
 }

@@ -1,5 +1,8 @@
-//! The chain after each committed block, immutable and shared by all readers. Snapshots on disk, from which
-//! other nodes join, are in [`storage::snapshots`].
+//! An immutable view of the chain, which the consensus actor publishes to all readers after each
+//! committed block.
+//!
+//! The snapshots on disk, from which other nodes join, are a different thing: see
+//! [`storage::snapshots`].
 
 use std::sync::Arc;
 
@@ -46,14 +49,15 @@ impl ChainSnapshot {
         }
     }
 
-    /// Returns the validator that has registered this session key.
+    /// Returns the validator whose session key of the next height is `key`.
     #[must_use]
     pub fn session_holder(&self, key: &PublicKey) -> Option<ValidatorId> {
         self.state.session_holder(key)
     }
 
-    /// Signs a heartbeat over the last block. `None` if no validator has registered the consensus key, or
-    /// before the first block.
+    /// Signs a heartbeat over the last block: the proof that the validator's node is online and has
+    /// its keys. Returns `None` if no validator has registered the consensus key, or if there is no
+    /// `header`.
     #[must_use]
     pub fn heartbeat(
         &self,
@@ -62,6 +66,7 @@ impl ChainSnapshot {
         vrf: &VrfSecretKey,
     ) -> Option<Heartbeat> {
         let validator = self.state.key_holder(&consensus.public())?;
+        // The header is not signed. It only shows that there is a last block.
         self.header.as_ref()?;
         let block = (self.height, self.block);
         let chain = self.state.chain_id();

@@ -1,4 +1,8 @@
-//! Staking: the state of this node's own validator, and the validators that the network admits.
+//! The staking domain: tracks the status of this node's validator, activates its stake, and tells
+//! the network which validators to *admit*: to recognize their peers and protect them from bans.
+//!
+//! `actor` receives the events of each block, [`workflow`] turns them into intents, and `effects`
+//! performs the intents.
 
 pub(crate) mod actor;
 pub(crate) mod effects;

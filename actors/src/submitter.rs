@@ -1,5 +1,7 @@
-//! Signs validator transactions with the session key and submits them to the node's own mempool, which
-//! admits them as it does those of users.
+//! Signs validator transactions, such as commits, reveals and heartbeats, with the session key.
+//!
+//! The staking, jobs and evidence actors submit them through [`Submitter`] to the node's own
+//! mempool, which checks them like the transactions of users.
 
 use std::sync::Arc;
 
@@ -19,9 +21,12 @@ use crate::seat;
 use crate::snapshot::ChainSnapshot;
 use crate::validator_keys::ValidatorKeys;
 
-/// Number of blocks until a transaction expires. Gossip drops identical bytes for two minutes, so a
-/// transaction is signed again at each height until a block includes it. It must expire before these two
-/// minutes are over, or others could repeat it, and nodes would verify and forward it again.
+/// Number of blocks after which a validator transaction expires.
+///
+/// Gossipsub drops duplicates for two minutes, so a retry must differ from the original: the
+/// transaction is signed again, with a new expiry, on each retry until a block includes it. Each
+/// copy must expire within those two minutes. Otherwise a peer could replay it, and nodes would
+/// verify and forward it again. This holds up to 7.5 s per block, which is not enforced.
 const VALIDITY_BLOCKS: u64 = 16;
 
 #[derive(Clone, Debug)]
@@ -35,10 +40,11 @@ pub(crate) struct Submitter {
 }
 
 impl Submitter {
-    /// Signs and submits a transaction, which expires after [`VALIDITY_BLOCKS`]. `deadline` limits its broadcast,
-    /// and determines how urgent that is. `height` is the last committed one. If the mempool's mailbox is full,
-    /// nothing happens: the actors submit pending transactions again at each height.
+    /// Signs and submits a transaction that expires [`VALIDITY_BLOCKS`] after `height`, the last
+    /// committed height. `deadline` is the last height for which it is broadcast; earlier deadlines
+    /// are sent first.
     pub(crate) fn submit(&self, body: TxBody, deadline: Height, height: Height) {
+        // An active byzantine profile may replace or drop the transactions of a committee seat.
         let bodies = match self.byzantine.at(height.next()) {
             Some((byzantine, context)) if body.seat().is_some() => {
                 byzantine.seat_message(body, context)
@@ -48,7 +54,8 @@ impl Submitter {
         for body in bodies {
             if let Some(tx) = self.sign(body, height.plus(VALIDITY_BLOCKS)) {
                 let tx = Box::new(tx);
-                let _submitted_again = self
+                // If the mailbox is full, the actor submits the transaction again later.
+                let _dropped = self
                     .mempool
                     .try_tell(MempoolMessage::ValidatorTx { tx, deadline });
             }
@@ -60,9 +67,10 @@ impl Submitter {
             Some(seat) => self.seat_key(&seat)?,
             None => self.session()?,
         };
-        // Hash of the newest checkpoint of the audit log, so that the chain shows if the log is cut later.
+        // The anchor records the newest audit checkpoint on the chain, which makes a later
+        // truncation of the audit log detectable.
         let anchor = self.storage.audit_anchor();
-        // Only verification creates the type `Verified`.
+        // The mempool takes a `Verified` transaction, which only `verify` can create.
         seat::sign_validator_tx(&session, &self.chain, body, valid_until, anchor)
             .verify(&self.chain)
             .ok()
@@ -77,7 +85,8 @@ impl Submitter {
         self.keys.seat_key(&self.snapshots.borrow().state, seat)
     }
 
-    /// Derives the salt of an own seat; zero without a session key.
+    /// Derives the salt for one of this validator's seats. Returns zero without a session key;
+    /// no commit can be signed then, so that salt is never published.
     pub(crate) fn salt(&self, seat: &SeatRef, validator: &ValidatorId) -> Digest {
         self.seat_key(seat).map_or(Digest::ZERO, |session| {
             seat::salt(&session, &self.chain, seat, validator)

@@ -1,4 +1,6 @@
-//! Sends the messages of byzantine profiles, without the rate limits of an honest node.
+//! Implements [`ByzantineSender`], through which a byzantine profile (deliberate misbehaviour on a
+//! test network) sends its messages. `publish_tx` bypasses the outgoing rate limits of an honest
+//! node; `publish` and `submit` take the usual paths.
 
 use net::{CommandError, NetHandle, Topic};
 use protocol::codec::encode;
@@ -21,7 +23,7 @@ pub(crate) struct UnlimitedSender {
 }
 
 impl UnlimitedSender {
-    /// Without the feature `byzantine`, the rate limits stay.
+    /// Publishes an envelope. Without the feature `byzantine`, the rate limits still apply.
     #[cfg(not(feature = "byzantine"))]
     fn publish_sealed(&self, topic: Topic, bytes: Vec<u8>) -> Result<(), CommandError> {
         self.net.publish(topic, bytes)
@@ -63,7 +65,8 @@ impl ByzantineSender for UnlimitedSender {
         if let Some(tx) = verified {
             let deadline = tx.message().valid_until;
             let tx = Box::new(tx);
-            let _full = self
+            // If the mailbox of the mempool is full, the transaction is lost.
+            let _dropped = self
                 .mempool
                 .try_tell(MempoolMessage::ValidatorTx { tx, deadline });
         }

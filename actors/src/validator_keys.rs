@@ -1,5 +1,8 @@
-//! The validator's secret keys on this host. During a rotation there are two for each role, and the state
-//! of the chain determines which one signs.
+//! The validator's secret keys on this host, shared by the actors that sign.
+//!
+//! A validator has a consensus key, a session key and a VRF key. During a key rotation the host
+//! holds the old and the new key of a role, and the state of the chain determines which of them
+//! signs.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -19,19 +22,20 @@ use crate::snapshot::ChainSnapshot;
 /// The validator's private keys that are on this host.
 #[derive(Debug, Default)]
 pub struct NodeKeys {
-    /// Signs proposals and votes; `None` if the node is no validator.
+    /// Signs proposals and votes; `None` on a non-validator.
     pub consensus: Option<SecretKey>,
-    /// Signs blocks, validator transactions and peer proofs; `None` if the node is no validator.
+    /// Signs blocks, validator transactions and peer proofs; `None` on a non-validator.
     pub session: Option<SecretKey>,
-    /// Proves the validator's part of the random beacon; `None` if the node is no validator.
+    /// Proves the validator's part of the random beacon; `None` on a non-validator.
     pub vrf: Option<VrfSecretKey>,
-    /// Consensus and session keys of an unfinished rotation. They may be valid already.
+    /// New consensus and session keys of an unfinished rotation. The chain may already use them.
     pub next: Vec<SecretKey>,
     /// The VRF key of an unfinished rotation.
     pub next_vrf: Option<VrfSecretKey>,
 }
 
-/// Owns the keys that [`BuilderKeys`] borrows.
+/// The identity and keys with which this validator builds a block. Owns the keys that
+/// [`BuilderKeys`] borrows.
 pub(crate) struct Builder {
     id: ValidatorId,
     session: Arc<SecretKey>,
@@ -59,15 +63,19 @@ struct SecretKeys {
 /// key.
 #[derive(Clone, Debug)]
 pub(crate) struct ValidatorKeys {
-    /// The consensus key at the start. It identifies the validator in the ledger even after a rotation.
+    /// The consensus key with which the node started. It identifies the validator in the ledger
+    /// even after a rotation.
     consensus: Option<PublicKey>,
+    /// The session key with which the node started.
     session: Option<PublicKey>,
+    /// The VRF key with which the node started.
     vrf: Option<VrfPublicKey>,
     secrets: Arc<RwLock<SecretKeys>>,
 }
 
 impl ValidatorKeys {
-    /// The keys for byzantine profiles, which do not follow rotations.
+    /// Creates the context for byzantine profiles. It holds the keys that are current in `state`,
+    /// and does not follow later rotations.
     pub(crate) fn byzantine_context(
         &self,
         state: &State,
@@ -127,8 +135,9 @@ impl ValidatorKeys {
         state.key_holder(&self.consensus?)
     }
 
-    /// As [`Self::validator`], if this host has its keys of the next height. A copy of the host that has
-    /// missed a rotation must not serve committee seats.
+    /// Like [`Self::validator`], but returns `None` unless this host has the consensus and session
+    /// keys of the next height. A copy of the host that missed a rotation must not serve committee
+    /// seats.
     pub(crate) fn serving_validator(&self, state: &State) -> Option<ValidatorId> {
         let row = self.record(state)?;
         self.secret(&row.consensus_pk)?;
@@ -141,20 +150,20 @@ impl ValidatorKeys {
         state.validators.get(&self.validator(state)?)
     }
 
-    /// The consensus key of the next height, or the one at the start if no validator has registered that.
-    /// `None` also if the validator has rotated to a key of another host.
+    /// Returns the consensus key of the next height, or the startup key if the validator is not
+    /// registered. Returns `None` if this host lacks the key, as after a rotation on another host.
     pub(crate) fn consensus(&self, state: &State) -> Option<Arc<SecretKey>> {
         let registered = self.record(state).map(|row| row.consensus_pk);
         self.secret(&registered.or(self.consensus)?)
     }
 
-    /// The session key of the next height, as [`Self::consensus`].
+    /// Returns the session key of the next height, by the rule of [`Self::consensus`].
     pub(crate) fn session(&self, state: &State) -> Option<Arc<SecretKey>> {
         let registered = self.record(state).map(|row| row.session_pk);
         self.secret(&registered.or(self.session)?)
     }
 
-    /// The VRF key of the next height, as [`Self::consensus`].
+    /// Returns the VRF key of the next height, by the rule of [`Self::consensus`].
     pub(crate) fn vrf(&self, state: &State) -> Option<Arc<VrfSecretKey>> {
         let registered = self.record(state).map(|row| row.vrf_pk);
         let public = registered.or(self.vrf)?;
@@ -169,7 +178,9 @@ impl ValidatorKeys {
     }
 
     /// Gives the consensus machine the key of the next height if a rotation has replaced the current one.
-    /// `state` is the one after the last decided height.
+    /// `state` is the ledger state after the last decided height. If this host lacks the new key,
+    /// the machine keeps the old one. That key is no longer in the validator set, so the node only
+    /// follows the chain.
     pub(crate) fn update_signer(&self, machine: &mut Machine, state: &State) {
         let next = self.consensus(state).map(|key| key.public());
         if next.is_none() || next == machine.next_key() {
@@ -194,7 +205,9 @@ impl ValidatorKeys {
         })
     }
 
-    /// The session key to which a committee seat was assigned. It signs for the seat even after a rotation.
+    /// Returns the session key that the validator had when the seat was assigned, which signs for
+    /// the seat even after a rotation. Falls back to the current key if the seat or its key is
+    /// unknown.
     pub(crate) fn seat_key(&self, state: &State, seat: &SeatRef) -> Option<Arc<SecretKey>> {
         let seats = state.jobs.get(&seat.job).map(|job| &job.seats);
         let holder = seats.and_then(|seats| seats.get(usize::from(seat.seat)));
@@ -226,7 +239,7 @@ mod tests {
         SecretKey::from_bytes(&[seed; 32]).unwrap()
     }
 
-    /// Goal: a copy of the host that lacks one of the keys in force neither commits to results nor declines.
+    /// Goal: a copy of the host that lacks one of the current keys does not serve committee seats.
     #[test]
     fn seats_are_served_by_the_host_with_both_keys() {
         let chain_id = ChainId::of_genesis(b"");

@@ -1,8 +1,8 @@
 //! Cache of transactions whose signatures have been verified.
 //!
 //! A transaction is verified when it enters the mempool. When a proposed block contains it, its
-//! bytes are looked up here instead of being verified again. The cache contains only valid
-//! transactions, until they are included; if it is full, the oldest are removed.
+//! bytes are looked up here instead of being verified again. A transaction stays until a block
+//! includes it, or until `ENTRIES_MAX` newer ones have been inserted.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -50,8 +50,9 @@ impl VerifiedTxs {
         }
     }
 
-    /// Decodes a transaction and verifies its signature, unless the cache contains it. `None` if it is
-    /// invalid. The signature is compared because the transaction id does not cover it.
+    /// Decodes a transaction and verifies its signature, unless the cache contains it. Returns
+    /// `None` if the transaction is invalid. A cache hit also requires the same signature, because
+    /// the transaction id does not cover the signature.
     pub fn verify(&self, bytes: &[u8], chain: &ChainId) -> Option<Verified<Tx>> {
         let (tx, signature) = bytes.split_last_chunk::<{ Signature::LEN }>()?;
         let id = TxId(digest_of_bytes(tx, chain));

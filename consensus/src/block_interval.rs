@@ -1,5 +1,8 @@
-//! Start of the next height: one block interval after this one started, later while there is no work,
-//! earlier if other validators have started it.
+//! Decides when the next height starts.
+//!
+//! Normally it starts one block interval after the current height started. An idle chain waits for
+//! the longer idle interval. The node starts earlier if other validators have already started or
+//! decided the next height.
 
 use std::collections::BTreeMap;
 
@@ -11,12 +14,13 @@ use crate::input::Load;
 use crate::machine::Machine;
 use crate::timers::TimerKind;
 
-/// Progress from the current height to the next.
+/// Conditions for starting the next height. They are reset at the start of each height.
 #[derive(Debug, Default)]
 pub(crate) struct BlockInterval {
-    /// The block interval of a busy node (pending transactions or open jobs) is over.
+    /// Whether the normal block interval has elapsed. This interval applies while there are pending
+    /// transactions or open jobs.
     pub(crate) is_over: bool,
-    /// The longer interval of an idle node is over as well.
+    /// Whether the longer interval of an idle chain has elapsed as well.
     pub(crate) is_idle_over: bool,
     /// Number of messages of the next height that came from each of its validators.
     pub(crate) early_messages: BTreeMap<PublicKey, usize>,
@@ -27,15 +31,18 @@ pub(crate) struct BlockInterval {
 pub(crate) enum StartReason {
     /// The block interval is over, or other validators have started the height.
     Live,
-    /// Others have decided it already: this node is behind.
+    /// Other validators have already decided the next height: this node is behind.
     CatchingUp,
 }
 
 impl Machine {
-    /// Whether and why the next height may start. This one must be committed; then the block interval
-    /// must be over, or validators with more than a third of the power have started the next height, or
-    /// its commit certificate is here. So byzantine validators with up to a third of the power cannot
-    /// shorten the interval. Which interval applies depends only on this node's own [`Load`].
+    /// Returns why the next height may start, or `None` if it may not start yet.
+    ///
+    /// The current height must be committed. In addition, the block interval must be over, or
+    /// validators with more than a third of the power must have started the next height, or its
+    /// commit certificate must have arrived. So byzantine validators with up to a third of the
+    /// power cannot shorten the interval. This node's own [`Load`] determines which interval
+    /// applies.
     pub(crate) fn next_height_due(&mut self) -> Option<StartReason> {
         if self.host.committed != self.host.height {
             return None;
@@ -48,22 +55,24 @@ impl Machine {
         (is_over || self.host.is_next_started()).then_some(StartReason::Live)
     }
 
-    /// Handles the end of the block interval, or of the rest of the longer one for idle chains. That rest
-    /// needs no timer if there is work and this height is committed: the next one starts at once.
+    /// Handles the block interval timer. It first fires at the end of the normal interval, and is
+    /// then set again for the remainder of the idle interval. The second timer is skipped if the
+    /// node is busy and has committed this height, because the next height then starts at once.
     pub(crate) fn on_block_interval(&mut self) {
         let host = &mut self.host;
-        if std::mem::replace(&mut host.block_interval.is_over, true) {
+        let is_second_timer = std::mem::replace(&mut host.block_interval.is_over, true);
+        if is_second_timer {
             host.block_interval.is_idle_over = true;
             return;
         }
-        let rest = host
+        let remainder = host
             .timing
             .idle_interval
             .saturating_sub(host.timing.interval);
-        if rest.is_zero() {
+        if remainder.is_zero() {
             host.block_interval.is_idle_over = true;
         } else if host.load == Load::Idle || host.committed != host.height {
-            host.set_timer(TimerKind::BlockInterval, Round::ZERO, rest);
+            host.set_timer(TimerKind::BlockInterval, Round::ZERO, remainder);
         }
     }
 }

@@ -1,7 +1,8 @@
 //! Adapters from our types to the `Context` types of Malachite's core.
 //!
-//! The core is generic over a context. Its value is a block id; its address is a consensus key,
-//! because certificates name signers by key.
+//! The core is generic over a `Context`, which names the application's types. Here the value that
+//! validators agree on is a block id. A validator's address is its consensus key, because
+//! certificates name their signers by key.
 
 mod core_types;
 mod messages;

@@ -1,4 +1,8 @@
 //! Handlers of the effects of Malachite's core.
+//!
+//! The core is a coroutine. While `Machine::feed` passes it an input, it yields effects such as
+//! "sign this vote" or "schedule this timeout", and resumes with the result of each. The handlers
+//! here sign, append to the write-ahead log, and queue the [`Effect`]s that the driver performs.
 
 use arc_malachitebft_core_consensus::{
     LivenessMsg, MisbehaviorEvidence, Resumable, SignedConsensusMsg,
@@ -27,8 +31,9 @@ use crate::wal::Record;
 use crate::wal_queue::PendingOutput;
 
 impl Host {
-    /// Handles one effect and returns the value with which the core resumes. Where there is none, as after
-    /// a refused signature, a value of the wrong type makes the core stop at once with an error.
+    /// Handles one effect and returns the value with which the core resumes. If the handler cannot
+    /// produce that value, as after a refused signature, it returns `CoreResume::Continue`. The
+    /// core does not expect that variant there, and stops at once with an error.
     pub(crate) fn on_effect(&mut self, effect: CoreEffect) -> CoreResume {
         match effect {
             CoreEffect::ScheduleTimeout(timeout, r) => {
@@ -46,7 +51,7 @@ impl Host {
                 r.resume_with(())
             }
             CoreEffect::StartRound(.., r) => {
-                // Sending a message closes the log batch. In case none is sent, each new round closes it too.
+                // Without this, the open log batch would grow while this node broadcasts nothing.
                 self.wal.close_batch(&mut self.out);
                 r.resume_with(())
             }
@@ -75,15 +80,15 @@ impl Host {
                 r.resume_with(())
             }
             CoreEffect::RepublishRoundCertificate(certificate, r) => {
-                let ours = round_from_core(&certificate).map(Certificate::Round);
-                self.broadcast_certificate(ours, Delivery::Again);
+                let certificate = round_from_core(&certificate).map(Certificate::Round);
+                self.broadcast_certificate(certificate, Delivery::Again);
                 r.resume_with(())
             }
             CoreEffect::GetValue(_, round, _, r) => {
                 self.request_block(our_round(round).unwrap_or_default());
                 r.resume_with(())
             }
-            // The block is inlined in the proposal, which is broadcast next, or peers request it.
+            // Nothing to stream: the block is inlined in the proposal, or peers request it.
             CoreEffect::RestreamProposal(.., r) => r.resume_with(()),
             CoreEffect::Decide(certificate, _, r) => {
                 self.decide(&certificate);
@@ -162,22 +167,25 @@ impl Host {
         }
     }
 
-    /// Appends an input of the core to the open log batch. During replay the log holds it already,
-    /// unless it is a message of this node that was not written before a crash.
+    /// Appends an input of the core to the open batch of the write-ahead log.
+    ///
+    /// During replay the inputs come from the log. Only a message that this node signs and that the
+    /// log lacks, because of a crash, is then appended. Nothing is appended once the height is
+    /// decided, because the core signs nothing more there.
     fn log_input(&mut self, input: &CoreInput) {
         if self.is_decided() {
             return;
         }
-        let own = self.own_mark(input);
+        let own_mark = self.own_mark(input);
         if let Mode::Replay { own: logged, .. } = &self.mode
-            && own.is_none_or(|mark| logged.contains(&mark.point))
+            && own_mark.is_none_or(|mark| logged.contains(&mark.point))
         {
             return;
         }
         let Some(bytes) = to_bytes(input) else {
-            return self.halt(Halt::Invariant("the core logs an input that has no record"));
+            return self.halt(Halt::Invariant("a logged input cannot be encoded"));
         };
-        self.wal.append(match own {
+        self.wal.append(match own_mark {
             Some(mark) => Record::Own { mark, bytes },
             None => Record::Input {
                 height: self.height,
@@ -186,12 +194,13 @@ impl Host {
         });
     }
 
-    /// The sign mark of a message of this node; `None` for any other input.
+    /// Returns the height, round, step and digest of a message that this node signed; `None` for
+    /// any other input.
     pub(crate) fn own_mark(&self, input: &CoreInput) -> Option<SignMark> {
-        let own = self.key()?;
+        let key = self.key()?;
         match input {
-            CoreInput::Vote(vote) if vote.address.0 == Some(own) => self.vote_mark(&vote.message),
-            CoreInput::Proposal(proposal) if proposal.address.0 == Some(own) => {
+            CoreInput::Vote(vote) if vote.address.0 == Some(key) => self.vote_mark(&vote.message),
+            CoreInput::Proposal(proposal) if proposal.address.0 == Some(key) => {
                 self.proposal_mark(&proposal.message)
             }
             _ => None,
@@ -282,7 +291,8 @@ impl Host {
         }
     }
 
-    /// Requests a new block from the driver. During replay this waits: the log may hold the block.
+    /// Asks the driver to build a block. During replay the request is deferred, because the log may
+    /// already hold a proposal for the round.
     fn request_block(&mut self, round: Round) {
         match &mut self.mode {
             Mode::Replay { build, .. } => *build = Some(round),
@@ -293,9 +303,12 @@ impl Host {
         }
     }
 
+    /// Records the core's decision and queues the commit of its block. Halts instead if another
+    /// block of this height has a certificate, or if the certificate holds a precommit that another
+    /// host signed with our key.
     fn decide(&mut self, certificate: &CoreCommit<Ctx>) {
         let Some(certificate) = commit_from_core(certificate) else {
-            return self.halt(Halt::Invariant("a decision without signers"));
+            return self.halt(Halt::Invariant("the core's certificate is malformed"));
         };
         if let Some(other) = self
             .certified
@@ -310,13 +323,14 @@ impl Host {
         if let Some(reason) = self.find_foreign_signature(&certificate) {
             return self.halt(reason);
         }
-        // Our precommit may be signed but not sent yet. The commit waits for the batch that holds it.
+        // Our precommit may still be in the open log batch. The commit must wait for that batch.
         self.wal.close_batch(&mut self.out);
         self.decided.insert(self.height, certificate.clone());
         self.queue_output(PendingOutput::Commit(block, certificate));
     }
 
-    /// Adds the evidence that the core collected, up to three pairs per validator, to the pool.
+    /// Adds the equivocations that the core collected (up to three pairs per validator) to the
+    /// message pool, which reports those that it did not know.
     fn pool_core_evidence(&mut self, evidence: &MisbehaviorEvidence<Ctx>) {
         for (_, pairs) in evidence.votes.iter() {
             let votes = pairs.iter().flat_map(|(a, b)| [a, b]);
@@ -345,7 +359,7 @@ fn timer_of(timeout: Timeout) -> Option<(TimerKind, Round)> {
     Some((kind, our_round(timeout.round)?))
 }
 
-/// The core's timeout for a timer; `None` for a timer of the machine.
+/// The core's timeout for a timer; `None` for timers that the core did not schedule.
 pub(crate) fn timeout_of(kind: TimerKind, round: Round) -> Option<Timeout> {
     let round = arc_malachitebft_core_types::Round::new(round.0);
     match kind {

@@ -1,4 +1,9 @@
-//! Encoding of the core's inputs for the write-ahead log.
+//! Encoding of the inputs of Malachite's core for the write-ahead log, from which they are replayed
+//! after a restart.
+//!
+//! A record is `version ‖ tag ‖ payload`. Votes and proposals use their network encoding, and polka
+//! certificates their canonical encoding. A verdict record holds the result of a block's
+//! validation. A proposal is stored without its inlined block: blocks have records of their own.
 
 use arc_malachitebft_core_consensus::ProposedValue;
 use arc_malachitebft_core_types::{Round, Timeout, TimeoutKind, Validity, ValueOrigin};
@@ -16,18 +21,20 @@ use crate::context::{
 use crate::verifier::{polka_from_core, polka_to_core};
 
 const VERSION: u8 = 1;
+
+// Record tags, one for each kind of logged input.
 const VOTE: u8 = 1;
 const PROPOSAL: u8 = 2;
 const TIMEOUT: u8 = 3;
 const VERDICT: u8 = 4;
 const POLKA: u8 = 5;
 
-/// Kind of a logged timeout.
+// Kinds of timeout, in the first byte of a timeout's payload.
 const TIMEOUT_PROPOSE: u8 = 1;
 const TIMEOUT_PREVOTE: u8 = 2;
 const TIMEOUT_PRECOMMIT: u8 = 3;
 
-/// Flags in the first byte of a verdict record, which holds the result of a block's validation.
+// Flags in the first byte of a verdict's payload.
 const VALID: u8 = 1;
 const FROM_SYNC: u8 = 2;
 const VALID_FROM_SYNC: u8 = VALID | FROM_SYNC;
@@ -35,7 +42,7 @@ const VALID_FROM_SYNC: u8 = VALID | FROM_SYNC;
 /// Stands for Malachite's nil round.
 const NO_ROUND: u32 = u32::MAX;
 
-/// The record's bytes; `None` for inputs that are not logged.
+/// Encodes an input; `None` for inputs that are not logged.
 pub(crate) fn to_bytes(input: &CoreInput) -> Option<Vec<u8>> {
     let (tag, payload) = match input {
         CoreInput::Vote(vote) => (VOTE, seal_vote(&our_vote(vote)?)),
@@ -74,6 +81,7 @@ pub(crate) fn from_bytes(height: Height, bytes: &[u8]) -> Option<CoreInput> {
     })
 }
 
+/// Encodes a timeout as `kind ‖ round`, with the round as a big-endian `u32`.
 fn timeout_bytes(timeout: &Timeout) -> Option<Vec<u8>> {
     let kind: u8 = match timeout.kind {
         TimeoutKind::Propose => TIMEOUT_PROPOSE,
@@ -104,7 +112,7 @@ fn round_from(bytes: [u8; 4]) -> Round {
     core_round((round != NO_ROUND).then_some(units::Round(round)))
 }
 
-/// `flags ‖ round ‖ valid round ‖ block ‖ proposer, if known`.
+/// Encodes a verdict as `flags ‖ round ‖ valid round ‖ block id ‖ proposer key, if known`.
 fn verdict_bytes(value: &ProposedValue<crate::context::Ctx>, origin: ValueOrigin) -> Vec<u8> {
     let valid = if value.validity.is_valid() { VALID } else { 0 };
     let from_sync = if origin.is_sync() { FROM_SYNC } else { 0 };
@@ -142,6 +150,7 @@ fn verdict_from(height: Height, payload: &[u8]) -> Option<CoreInput> {
         value: CoreValue(BlockId(Digest(*block))),
         validity,
     };
+    // Only `valid_round` may be nil.
     our_round(value.round)?;
     Some(CoreInput::ProposedValue(value, origin))
 }
@@ -213,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn every_logged_input_comes_back() {
+    fn every_logged_input_round_trips() {
         for input in inputs() {
             let bytes = to_bytes(&input).unwrap();
             assert_eq!(from_bytes(Height(3), &bytes), Some(input));
@@ -221,13 +230,13 @@ mod tests {
     }
 
     #[test]
-    fn cut_records_are_refused_and_never_panic() {
+    fn truncated_records_are_rejected_without_panic() {
         for input in inputs() {
             let bytes = to_bytes(&input).unwrap();
             for end in 0..bytes.len() {
-                let cut = from_bytes(Height(3), &bytes[..end]);
-                // A verdict without its proposer is a verdict still; nothing else survives a cut.
-                assert!(cut.is_none() || matches!(cut, Some(CoreInput::ProposedValue(..))));
+                let decoded = from_bytes(Height(3), &bytes[..end]);
+                // The proposer is optional, so a verdict truncated just before it still decodes.
+                assert!(decoded.is_none() || matches!(decoded, Some(CoreInput::ProposedValue(..))));
             }
         }
     }

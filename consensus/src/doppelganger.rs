@@ -1,9 +1,13 @@
-//! Doppelganger protection: after a start, the node first checks that no other host signs with its key.
+//! Doppelganger protection: after a start, the node first checks that no other host signs with its
+//! key.
 //!
-//! It follows the chain without signing until others have decided ten heights without its signature, or
-//! nothing was committed for a minute: otherwise a cluster in which all nodes start at once would wait
-//! for ever. The minute starts anew with the first peer, because a node without any sees no commit. A message
-//! of its key that this host did not sign halts the node.
+//! The node follows the chain without signing until other validators have decided ten heights. If
+//! it sees a message with its key that this host did not sign, it halts.
+//!
+//! The check also ends after a quiet minute, in which nothing was committed. Otherwise a cluster in
+//! which all nodes start at once would wait forever. The minute restarts at each new
+//! height. It also restarts when the first peer reports its height, because a node without peers
+//! cannot see commits.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -31,13 +35,16 @@ const HEIGHTS_OBSERVED: u32 = 10;
 #[derive(Debug)]
 pub(crate) struct DoppelgangerCheck {
     heights_left: u32,
-    /// The height at boot. This key may be locked there, so its log is replayed.
+    /// The height at boot. The validator may be locked on a block there, so `log` is replayed if
+    /// the check ends at this height.
     height: Height,
+    /// The write-ahead log as it was at boot.
     log: Vec<Record>,
-    /// Points at which the log holds a message of this node.
+    /// Height, round and step of each message of this node in `log`.
     own: BTreeSet<SignPoint>,
-    /// Number of the current wait for a minute without a commit. Its timer has this number as its round.
-    minute: Round,
+    /// Sequence number of the current quiet-minute timer. It is stored in the `round` field of the
+    /// timer's id, so that a replaced timer is ignored.
+    timer_number: Round,
 }
 
 impl DoppelgangerCheck {
@@ -47,14 +54,17 @@ impl DoppelgangerCheck {
             height,
             log,
             own,
-            minute: Round::ZERO,
+            timer_number: Round::ZERO,
         }
     }
 }
 
 impl Machine {
-    /// Counts a height that is over. One that was decided long ago does not show who signs now. It restarts
-    /// the count, because slow answers can make other old heights look live.
+    /// Counts a finished height, and ends the check after [`HEIGHTS_OBSERVED`] of them.
+    ///
+    /// A height reached by block sync does not count, because its old votes do not show who signs
+    /// now. It also restarts the count: while sync is slow, the block interval may elapse, and an
+    /// old height is then reported as `StartReason::Live`.
     pub(crate) fn count_for_doppelganger_check(&mut self, reason: StartReason) {
         let host = &mut self.host;
         let Some(check) = host.doppelganger_check.as_mut() else {
@@ -69,17 +79,18 @@ impl Machine {
         }
     }
 
-    /// Ends the check because nothing was committed for a minute: no other validator runs, or all wait
-    /// like this one. The height starts again as after a boot, with the messages received since. A node without
-    /// peers goes on waiting, unless it can commit alone.
+    /// Ends the check after a quiet minute: either no other validator runs, or all of them are
+    /// waiting like this node. The current height restarts as after a boot, and the core gets the
+    /// messages received so far. A node without peers keeps waiting, unless it can commit alone.
     pub(crate) fn end_doppelganger_check(&mut self) {
         if !self.host.sync.has_peers() && !self.host.is_quorum_alone() {
-            return self.host.await_quiet_minute();
+            return self.host.restart_quiet_minute();
         }
         let Some(check) = self.host.doppelganger_check.take() else {
             return;
         };
         let height = self.host.height;
+        // The height is decided, or the sign-state forbids signing there, so it is not restarted.
         if self.host.is_decided() || self.host.is_silent() {
             return;
         }
@@ -126,21 +137,21 @@ impl Machine {
 }
 
 impl Host {
-    /// Starts the minute without a commit that ends the check, if one is running.
-    pub(crate) fn await_quiet_minute(&mut self) {
+    /// Restarts the timer of the quiet minute. Does nothing unless a check is running.
+    pub(crate) fn restart_quiet_minute(&mut self) {
         let Some(check) = self.doppelganger_check.as_mut() else {
             return;
         };
-        let before = check.minute;
-        check.minute = before.next();
-        let minute = check.minute;
+        let previous = check.timer_number;
+        check.timer_number = previous.next();
+        let timer_number = check.timer_number;
         self.timers
-            .cancel(TimerKind::Doppelganger, before, &mut self.out);
+            .cancel(TimerKind::Doppelganger, previous, &mut self.out);
         let quiet = Duration::from_millis(DOPPELGANGER_QUIET_MS);
-        self.set_timer(TimerKind::Doppelganger, minute, quiet);
+        self.set_timer(TimerKind::Doppelganger, timer_number, quiet);
     }
 
-    /// Whether this node's own vote decides.
+    /// Whether this node's own voting power is a quorum.
     fn is_quorum_alone(&self) -> bool {
         let set = self.set().zip(self.key());
         set.is_some_and(|(set, key)| {
@@ -149,11 +160,13 @@ impl Host {
         })
     }
 
-    /// Detects another host with our key: the certificate holds a signature of our key that this host did
-    /// not make.
+    /// Returns the reason to halt if the certificate holds a signature of our key that this host
+    /// did not make.
     pub(crate) fn find_foreign_signature(&self, certificate: &CommitCertificate) -> Option<Halt> {
-        let is_known = self.is_silent() || certificate.height >= self.signatures_known_from;
-        let key = self.key().filter(|_| is_known)?;
+        // Below `signatures_known_from`, an earlier process on this host may have signed without
+        // leaving a record. Those heights are checked only while this node is not signing.
+        let should_check = self.is_silent() || certificate.height >= self.signatures_known_from;
+        let key = self.key().filter(|_| should_check)?;
         let mut signers = certificate.signatures.iter().map(|part| part.signer);
         signers.find(|signer| *signer == key)?;
         let vote = certificate.vote(key);

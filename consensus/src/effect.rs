@@ -1,4 +1,5 @@
-//! Effects of the machine, which its driver performs.
+//! Outputs of [`crate::Machine::step`]: the I/O that the machine asks its driver (the consensus
+//! actor or the simulator) to perform. The driver answers some effects with a [`crate::Input`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +17,8 @@ use crate::input::Peer;
 use crate::timers::TimerId;
 use crate::wal::Record;
 
-/// Number of a write-ahead log batch, from 1 at each start. Batch 0 is empty and always durable.
+/// Sequence number of a write-ahead log batch. The first batch after each start is 1; 0 stands for
+/// no batch and always counts as durable.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct WalSeq(pub u64);
 
@@ -26,12 +28,13 @@ pub enum Outgoing {
     Vote(Signed<Vote>),
     /// A proposal, with its block if that is inlined.
     Proposal(Signed<Proposal>, Option<Arc<[u8]>>),
-    /// A certificate; the driver signs it as relay, with the session key.
+    /// A polka or round certificate. The driver signs it as its relay with the session key, which
+    /// is the validator's key for messages other than votes and proposals.
     Certificate(Certificate),
 }
 
-/// Whether a message was broadcast before. Gossip drops repeated messages as duplicates, so the
-/// network sends them to peers in another way.
+/// Whether a message was broadcast before. Gossip would drop a repeated message as a duplicate, so
+/// the consensus actor instead exchanges the votes of its round directly with peers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Delivery {
     First,
@@ -39,6 +42,8 @@ pub enum Delivery {
     Again,
 }
 
+/// An action for the driver to perform.
+///
 /// The driver performs effects in order and does not wait for the disk: an effect that depends on a
 /// log batch is emitted only after [`crate::Input::Durable`].
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -46,7 +51,7 @@ pub enum Effect {
     /// Request a block from a peer; it arrives as [`crate::Input::Block`].
     FetchBlock {
         id: BlockId,
-        /// A peer that should have it.
+        /// A peer that is likely to have the block.
         peer: Peer,
     },
     /// Build a block and answer with `Built` before the round ends.
@@ -60,14 +65,16 @@ pub enum Effect {
     },
     /// Answer with `Timeout` after this duration. Setting a running timer restarts it.
     SetTimer(TimerId, Duration),
-    /// Optional to perform: the timeout of a cancelled timer is ignored.
+    /// Cancel a timer. The driver may skip this, because the machine ignores cancelled timers.
     CancelTimer(TimerId),
-    /// Append these records and make them durable, then write `sign_mark` to the sign-state (the file that
-    /// records the last signature, against double signing), then answer `Durable(seq)`.
+    /// Append these records and make them durable, then write `sign_mark` to the sign-state (the
+    /// file that records the last signature to prevent double signing), then answer `Durable(seq)`.
     Wal {
         /// Appended in this order.
         records: Vec<Record>,
-        /// The highest signature in the batch, or one that replay found in the log but not in the sign-state.
+        /// The position and digest of this node's latest signature in the batch, or of a signature
+        /// that replay found in the log but not in the sign-state. The consensus actor ignores it,
+        /// because `storage` derives the sign-state from the log's records.
         sign_mark: Option<SignMark>,
         seq: WalSeq,
     },
@@ -79,6 +86,7 @@ pub enum Effect {
         block: Arc<[u8]>,
         certificate: CommitCertificate,
     },
+    /// Send a message to all peers.
     Broadcast {
         /// The log batch that the message depends on. It is durable before this effect is emitted.
         after: WalSeq,
@@ -88,7 +96,7 @@ pub enum Effect {
     /// Request the decided blocks of this height and the following ones from a peer, and answer with
     /// `BlocksResponse`. One response holds up to 64 blocks.
     RequestBlocks { peer: Peer, from: Height },
-    /// Evidence against another validator; both signatures are verified.
+    /// Report evidence against another validator. Both signatures are already verified.
     Equivocation(Equivocation),
     /// Two blocks of one height have valid certificates: record both and end the process. This is the
     /// last effect.
@@ -120,7 +128,7 @@ pub enum Halt {
     /// A quorum committed a block that our ledger rejects.
     #[error("block {block} at height {height} has a commit certificate, but is invalid here")]
     CertifiedInvalid { height: Height, block: BlockId },
-    /// Replaying the log gives other messages than those that were signed.
+    /// Replaying the log produced messages that differ from those that were signed.
     #[error("replay of the log diverged: {0}")]
     ReplayDivergence(String),
     /// A record of the log does not decode.
@@ -129,7 +137,7 @@ pub enum Halt {
     /// The core returned an error.
     #[error("the core failed: {0}")]
     Core(String),
-    /// A bug of this crate.
+    /// An internal invariant is broken, which is a bug in this crate.
     #[error("invariant broken: {0}")]
     Invariant(&'static str),
 }
@@ -150,7 +158,7 @@ impl Halt {
         match self {
             // A missing validator set has no code of its own.
             Self::Boot(_) => exit_code::SIGN_STATE,
-            // Both can mean that another host uses the key.
+            // A refused signature can also mean that another host uses the key.
             Self::SignRefused(_) | Self::OwnKeyElsewhere { .. } => exit_code::DOPPELGANGER,
             Self::CertifiedInvalid { .. } => exit_code::DIVERGENCE,
             Self::ReplayDivergence(_) | Self::Record => exit_code::DURABILITY,

@@ -1,5 +1,8 @@
-//! Handlers of the inputs that [`Machine::step`](crate::Machine::step) receives, one file per kind of input.
-//! `block_selection` has the rule by which several of them choose the blocks to fetch and validate.
+//! Handlers of the inputs that [`Machine::step`](crate::Machine::step) receives, one file per kind
+//! of input.
+//!
+//! `block_selection` is not a handler: it decides for the handlers which blocks are fetched and
+//! validated.
 
 mod block;
 mod block_selection;

@@ -1,10 +1,11 @@
-//! Reading a block's header before the block is validated.
+//! Reads a block's header before validation, so that the machine can hold back a block that was
+//! built for a later round (see `Machine::validate_new_blocks`).
 
 use protocol::block::{HEADER_BYTES, Header};
 use protocol::codec::decode_canonical;
 use protocol::units::Round;
 
-/// The round that the header names as the one it was built for.
+/// Returns the round for which a block was built; `None` if its header does not decode.
 pub(crate) fn build_round(block: &[u8]) -> Option<Round> {
     let header: Header = decode_canonical(block.get(..HEADER_BYTES)?).ok()?;
     Some(header.build_round)

@@ -1,4 +1,8 @@
-//! State of the machine besides Malachite's core. The core's effects change it.
+//! [`Host`]: all state of the consensus machine outside Malachite's core, such as the signer,
+//! timers, blocks and the write-ahead log queue.
+//!
+//! It is separate from the core's state so that the handlers in `core_effects` can change it while
+//! the core is running.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -24,20 +28,21 @@ use crate::timers::{TimerKind, Timers, Timing};
 use crate::verifier::CachedVerifier;
 use crate::wal_queue::{Logging, PendingOutput, WalQueue};
 
-/// Work that the core asked for and that has to wait until it returns.
+/// Work that the core asked for. It passes new inputs to the core, so it has to wait until the core
+/// has finished its current input.
 #[derive(Debug)]
 pub(crate) enum DeferredWork {
-    /// The core has accepted a commit certificate, whose block still needs a verdict.
+    /// The core has accepted a commit certificate, and now needs the validity of its block.
     Certified { id: BlockId, round: Round },
 }
 
 /// Whether inputs come from the write-ahead log or from the driver.
 #[derive(Debug)]
 pub(crate) enum Mode {
-    /// `own` are the points at which the log holds a message of this node, `build` is the round for
-    /// which the core requested a block.
     Replay {
+        /// Height, round and step of each message of this node in the log.
         own: BTreeSet<SignPoint>,
+        /// The round for which the core requested a block. The request waits until replay ends.
         build: Option<Round>,
     },
     Live,
@@ -49,11 +54,14 @@ pub(crate) struct Host {
     pub(crate) signer: Option<Signer>,
     /// Replaces `signer` when the next height starts.
     pub(crate) next_signer: Option<Signer>,
+    /// The last-signed watermark: the highest height, round and step at which this node signed.
     pub(crate) last_signed: LastSigned,
-    /// From this height on, `last_signed` covers all signatures of this host. Without a sign-state, an
-    /// earlier process may have signed at the height of the start.
+    /// From this height on, `last_signed` covers all signatures of this host. If the node started
+    /// without a sign-state (the file that records the last signature), this is one above the
+    /// height at boot, because an earlier process may have signed at that height.
     pub(crate) signatures_known_from: Height,
-    /// The key signs nothing up to this height: the sign-state says that more was signed than the log holds.
+    /// The node signs nothing up to and including this height, because the sign-state records a
+    /// signature that the write-ahead log lacks.
     pub(crate) silent_through: Height,
     pub(crate) doppelganger_check: Option<DoppelgangerCheck>,
     pub(crate) verifier: CachedVerifier,
@@ -67,25 +75,27 @@ pub(crate) struct Host {
     pub(crate) block_interval: BlockInterval,
     pub(crate) load: Load,
     pub(crate) mode: Mode,
-    /// The height worked on.
+    /// The current height.
     pub(crate) height: Height,
+    /// The last height whose block the driver has stored and applied.
     pub(crate) committed: Height,
     /// Commit certificates of the last heights that this node decided since its start.
     pub(crate) decided: BTreeMap<Height, CommitCertificate>,
-    /// A verified certificate of this height, before its block was decided.
+    /// A verified commit certificate of the current height that arrived before the core decided.
     pub(crate) certified: Option<CommitCertificate>,
     /// Consensus keys that proposed an invalid block, and session keys that relayed an invalid signature.
-    /// Until the next height their blocks without a quorum and their certificates are ignored.
+    /// Until the next height, their certificates and their blocks without a quorum are ignored.
     pub(crate) refused_signers: BTreeSet<PublicKey>,
-    /// The height and round in which missing and unvalidated blocks were last reviewed.
+    /// The last height and round whose start triggered fetching and validating pending blocks.
     pub(crate) last_review: (Height, Round),
     pub(crate) is_stopped: bool,
     pub(crate) deferred: VecDeque<DeferredWork>,
+    /// Effects that the current step returns to the driver.
     pub(crate) out: Vec<Effect>,
 }
 
 impl Host {
-    /// The set of the height worked on.
+    /// The validator set of the current height.
     pub(crate) fn set(&self) -> Option<&CoreSet> {
         self.schedule.get(self.height)
     }
@@ -96,7 +106,7 @@ impl Host {
         self.height <= self.silent_through || self.doppelganger_check.is_some()
     }
 
-    /// Whether this node signs, and therefore logs, at the height worked on.
+    /// Whether this node signs, and therefore logs, at the current height.
     pub(crate) fn logging(&self) -> Logging {
         if self.signer.is_some() && !self.is_silent() {
             Logging::On
@@ -109,7 +119,7 @@ impl Host {
         self.decided.contains_key(&self.height)
     }
 
-    /// Stops for good; only the first reason is reported.
+    /// Stops the machine permanently. Only the first reason is reported.
     pub(crate) fn halt(&mut self, reason: Halt) {
         if !self.is_stopped {
             self.is_stopped = true;
@@ -117,7 +127,7 @@ impl Host {
         }
     }
 
-    /// Stops for good, because two blocks of one height are certified.
+    /// Stops the machine permanently, because two blocks of one height have commit certificates.
     pub(crate) fn halt_for_fork(&mut self, first: CommitCertificate, second: CommitCertificate) {
         if !self.is_stopped {
             self.is_stopped = true;
@@ -126,6 +136,7 @@ impl Host {
         }
     }
 
+    /// This node's consensus key; `None` for an observer.
     pub(crate) fn key(&self) -> Option<PublicKey> {
         self.signer.as_ref().map(Signer::public)
     }
@@ -153,12 +164,13 @@ impl Host {
         Some(signature)
     }
 
-    /// Does what [`CommitCertificate::verify`] does, with the signature cache.
+    /// Verifies a certificate like [`CommitCertificate::verify`], but uses the signature cache.
     pub(crate) fn is_valid_commit(&self, certificate: &CommitCertificate) -> bool {
         let Some(set) = self.schedule.get(certificate.height) else {
             return false;
         };
         let parts = &certificate.signatures;
+        // Strictly ascending keys rule out that a signer is counted twice.
         let is_ordered = parts
             .iter()
             .zip(parts.iter().skip(1))
@@ -166,17 +178,20 @@ impl Host {
         let power = parts.iter().try_fold(0_u64, |sum, part| {
             let power = set.power_of(&part.signer)?;
             let digest = certificate.vote(part.signer).signing_digest(&self.chain);
-            let is_good =
+            let is_valid =
                 self.verifier
                     .is_valid_signature(Some(digest), &part.signer, &part.signature);
-            is_good.then(|| sum.saturating_add(power))
+            is_valid.then(|| sum.saturating_add(power))
         });
         is_ordered && power.is_some_and(|power| set.roster().set().is_quorum(power))
     }
 
-    /// Adds a verified message to the pool, and reports equivocation if it contradicts another. One that
-    /// contradicts our own comes from a second host with our key. It is left out, so that
-    /// `Machine::check_own_message` still finds the contradiction when the message itself arrives.
+    /// Adds a verified message to the pool, and reports equivocation if it contradicts another
+    /// message.
+    ///
+    /// A message that contradicts our own comes from a second host with our key. It is not added,
+    /// so that `Machine::check_own_message` still finds the contradiction when a peer gossips that
+    /// message. Messages older than [`POOL_HEIGHTS`] are not added either.
     pub(crate) fn add_to_pool(&mut self, message: PoolMessage) -> AddResult {
         let contradicts_own =
             self.is_own(&message.signer()) && self.pool.would_contradict(&message);

@@ -1,4 +1,6 @@
-//! Inputs of the machine, sent by its driver.
+//! Inputs of the consensus machine, which its driver (the consensus actor or the simulator)
+//! supplies: [`Boot`] at the start, then one [`Input`] per step. Several inputs answer a
+//! [`crate::Effect`].
 
 use std::fmt;
 use std::sync::Arc;
@@ -15,7 +17,7 @@ use crate::signer::Signer;
 use crate::timers::{TimerId, Timing};
 use crate::wal::Record;
 
-/// A peer, named by whatever bytes the network uses for it. Cheap to clone.
+/// The network's id of a peer, as opaque bytes. Cheap to clone.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Peer(Arc<[u8]>);
 
@@ -91,9 +93,10 @@ pub enum Input {
         id: BlockId,
         verdict: BlockValidity,
     },
-    /// A timer ran out.
+    /// A timer that `SetTimer` started has expired.
     Timeout(TimerId),
-    /// Everything up to this batch is durable, in the log and in the sign-state.
+    /// The answer to `Wal`: all batches up to this one are durable, in the write-ahead log and in
+    /// the sign-state (the file that records the last signature).
     Durable(WalSeq),
     /// The block of this height is in the block log and applied.
     Committed {
@@ -111,7 +114,7 @@ pub enum Input {
         peer: Peer,
         /// The first height that was requested.
         from: Height,
-        /// Its block and those after it, in order; empty if the peer has none or did not answer.
+        /// Consecutive blocks starting at `from`; empty if the peer has none or did not answer.
         blocks: Vec<CertifiedBlock>,
     },
     PeerDisconnected(Peer),
@@ -133,10 +136,10 @@ pub struct Boot {
     pub chain: ChainId,
     /// The last committed height; zero on a new chain. Work begins at the next.
     pub committed: Height,
-    /// Validators and proposers of `committed + 1` and `committed + 2`, and of recent heights as far
-    /// as they are known, to detect equivocation there.
+    /// Validators and proposers of `committed + 1` and `committed + 2`. Known rosters of recent
+    /// heights may be included, so that equivocation at those heights is detected.
     pub rosters: Vec<(Height, Roster)>,
-    /// Durations, from the chain's parameters.
+    /// Timeouts and block intervals, from the chain's parameters.
     pub timing: Timing,
     /// The consensus key; `None` for an observer, which neither signs nor logs.
     pub signer: Option<Signer>,
@@ -145,8 +148,11 @@ pub struct Boot {
     pub last_signed: Option<LastSigned>,
     /// The write-ahead log, in order. It may hold records of other heights.
     pub log: Vec<Record>,
-    /// Timer epochs start above this; a driver whose timers outlive a restart passes a higher one.
+    /// Initial value of [`TimerId::epoch`], which lets the machine ignore stale timers. If the
+    /// driver's timers outlive a restart of the machine, it must pass a value above all earlier
+    /// epochs.
     pub epoch: u64,
-    /// A random secret that orders peers of equal rank, so that no peer can choose its place.
+    /// A random secret that breaks ties between equally ranked peers in block sync, so that a peer
+    /// cannot gain by choosing its id.
     pub peer_order: u64,
 }

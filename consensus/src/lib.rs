@@ -12,6 +12,9 @@
 //!   |   timers, write-ahead log     <-  (coroutine of effects)  |
 //!   +-----------------------------------------------------------+
 //! ```
+//! The *core* is Malachite's Tendermint implementation. The *machine* ([`Machine`]) wraps it, and
+//! the *driver* is the caller that performs the machine's effects.
+//!
 //! Reading order: [`input`], [`effect`], [`machine`], then [`message_admission`] (used by the network),
 //! then the private parts: `context` (adapters to the core's types), `host` (state) and `core_effects`
 //! (handlers of the core's effects), `handle/` (one file per kind of input), `wal_queue`
@@ -22,10 +25,13 @@
 //!   is durable;
 //! * for each height, round and step one value is signed, across restarts;
 //! * every collection has a bound;
-//! * the same inputs give the same effects: no clock, no randomness, no hash order.
+//! * the same inputs give the same effects: the crate reads no clock, draws no randomness, and
+//!   iterates over no hash map.
 //!
-//! This crate does not validate blocks, send messages or write files; its driver does. An `InjectedFault` is a
-//! deliberate fault with which the simulator tests itself; in a node none is ever active.
+//! This crate does not validate blocks, send messages or write files; its driver does.
+//!
+//! A branch on `InjectedFault` is a deliberate bug, which the simulator enables to test that its
+//! invariant checks detect it. No injected fault is ever active in a node.
 #![forbid(unsafe_code)]
 #![cfg_attr(
     not(test),

@@ -1,4 +1,8 @@
 //! The consensus state machine: takes one input at a time and returns the effects to perform.
+//!
+//! [`Machine`] pairs Malachite's core, which implements Tendermint, with a `Host` that holds all
+//! other state. [`Machine::step`] dispatches an input to its handler in `handle/`, and then starts
+//! the next height if it is due. The caller, called the driver, does all I/O.
 
 use std::fmt;
 
@@ -23,7 +27,7 @@ use crate::signer::Signer;
 use crate::timers::TimerKind;
 use crate::wal_queue::{Logging, PendingOutput};
 
-/// The consensus of one node. Deterministic, synchronous, single-threaded.
+/// The consensus state machine of one node. It is deterministic, synchronous and single-threaded.
 pub struct Machine {
     pub(crate) core: CoreState,
     pub(crate) host: Host,
@@ -34,9 +38,9 @@ fn new_core(host: &Host, set: CoreSet) -> CoreState {
     let params = Params {
         address: CoreAddress(host.key()),
         threshold_params: ThresholdParams::default(),
-        // With any other payload the core treats every proposal as valid.
+        // With `ProposalOnly`, the core would treat every proposal as valid.
         value_payload: ValuePayload::ProposalAndParts,
-        // A node that does not log does not sign either.
+        // The core signs only if its inputs are written to the write-ahead log.
         enabled: host.logging() == Logging::On,
     };
     CoreState::new(
@@ -67,9 +71,11 @@ impl Machine {
         crate::replay::boot(boot, SigningStart::Immediately)
     }
 
-    /// Does what [`Machine::boot`] does, with doppelganger protection: nothing is signed until ten heights
-    /// passed without our signature, or a minute without any commit. A signature of our key from another host
-    /// halts this one. Not needed where no copy of the key can exist, or after a short restart.
+    /// Like [`Machine::boot`], but with doppelganger protection: the machine signs nothing until
+    /// it has followed ten heights without catching up, or a minute has passed without a commit.
+    /// A node without peers keeps waiting, unless it can commit alone. The machine halts if another
+    /// host signs with our key. The check is unnecessary after a short restart, or if no copy of
+    /// the key can exist.
     ///
     /// # Errors
     /// As [`Machine::boot`].
@@ -80,7 +86,7 @@ impl Machine {
     pub(crate) fn new(host: Host) -> Result<Self, Halt> {
         let set = host
             .set()
-            .ok_or(Halt::Boot("no set for the next height"))?
+            .ok_or(Halt::Boot("no validator set for the next height"))?
             .clone();
         let core = new_core(&host, set);
         Ok(Self { core, host })
@@ -137,8 +143,8 @@ impl Machine {
         self.host.height
     }
 
-    /// The last height that this node follows without signing, because its sign-state says that
-    /// more was signed than its log holds; `None` once that height is over.
+    /// The last height that this node follows without signing, because its sign-state records a
+    /// signature that its write-ahead log lacks. Returns `None` once that height is over.
     #[must_use]
     pub fn silent_through(&self) -> Option<Height> {
         let through = self.host.silent_through;
@@ -212,17 +218,17 @@ impl Machine {
     pub(crate) fn start_height(&mut self, height: Height) {
         let host = &mut self.host;
         let Some(set) = host.schedule.get(height).cloned() else {
-            return host.halt(Halt::Invariant("no set for the next height"));
+            return host.halt(Halt::Invariant("no validator set for the next height"));
         };
         host.timers.next_epoch(&mut host.out);
         host.height = height;
         if let Some(signer) = host.next_signer.take() {
             host.signer = Some(signer);
-            // The address of a core is fixed, so a new key needs a new core. Queued messages are the only
-            // state that the core keeps from one height to the next.
+            // A core's validator address (our key) is fixed, so a new key needs a new core. Queued
+            // messages are the only state that the core keeps from one height to the next.
             let core = new_core(host, set.clone());
-            let before = std::mem::replace(&mut self.core, core);
-            self.core.input_queue = before.input_queue;
+            let old_core = std::mem::replace(&mut self.core, core);
+            self.core.input_queue = old_core.input_queue;
         }
         host.wal.set_logging(host.logging());
         self.core.params.enabled = host.logging() == Logging::On;
@@ -235,7 +241,7 @@ impl Machine {
         host.decided = host.decided.split_off(&height.minus(POOL_HEIGHTS));
         let interval = host.timing.interval;
         host.set_timer(TimerKind::BlockInterval, Round::ZERO, interval);
-        host.await_quiet_minute();
+        host.restart_quiet_minute();
         // With `is_restart` the core would drop its queued messages; with a target time its effects would
         // depend on the clock.
         let (is_restart, target_time) = (false, None);
@@ -253,6 +259,7 @@ impl Machine {
         self.catch_up();
     }
 
+    /// Emits the queued broadcasts and commits whose log batch is durable.
     fn release_outputs(&mut self) {
         while !self.host.is_stopped
             && let Some((after, output)) = self.host.wal.next_durable_output()
@@ -276,7 +283,7 @@ impl Machine {
         }
     }
 
-    /// Adds a sent message to the pool, from which peers are served.
+    /// Adds a sent message to the message pool, so that peers can request it.
     fn pool_own_message(&mut self, message: &Outgoing, delivery: Delivery) {
         if delivery == Delivery::Again {
             return;

@@ -1,7 +1,8 @@
 //! Admission of consensus messages by their header, before any signature is verified.
 //!
-//! An [`AdmissionWindow`] is an immutable snapshot: the driver publishes a new one after a step, and the
-//! network reads the newest. It also serves peers that request votes or blocks.
+//! The network threads cannot access the [`Machine`], so they read an [`AdmissionWindow`]: an
+//! immutable snapshot that the driver publishes after a step. The snapshot also holds the votes and
+//! blocks that peers may request.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,16 +30,17 @@ pub enum MessageAdmission {
     /// The height is over, but the message may prove equivocation: verify it and pass it to the machine,
     /// do not forward it.
     Late,
-    /// The height or round is too far ahead. The peer may be ahead of this node: pass
-    /// [`crate::Input::Status`] with the height before that of the message.
+    /// The height or round is too far ahead. This node may be behind, so the driver should pass
+    /// [`crate::Input::Status`] with the message's height minus one as the peer's `tip`.
     Ahead,
     /// The validator set of that height is not known yet, or not kept any more.
     UnknownSet,
-    /// There is evidence of equivocation for this signer, round and step already.
+    /// The signer has already sent two conflicting messages for this height, round and step, so a
+    /// further message adds nothing.
     Duplicate,
-    /// The signer is no validator at that height, or not the proposer of the round.
+    /// The signer is not a validator at that height, or not the proposer of the round.
     NotAllowed,
-    /// The message is of another kind, which this rule does not cover.
+    /// The message is not a vote, proposal or certificate.
     NotConsensus,
 }
 
@@ -124,7 +126,7 @@ impl AdmissionWindow {
 }
 
 impl Machine {
-    /// Decides as [`AdmissionWindow::admit`] of the newest window does.
+    /// Like [`AdmissionWindow::admit`], but without taking a snapshot. The simulator uses this.
     #[must_use]
     pub fn admit(&self, header: &EnvelopeHeader) -> MessageAdmission {
         let rule = AdmissionRule {
@@ -159,20 +161,21 @@ impl AdmissionRule<'_> {
         if header.height < self.height.minus(POOL_HEIGHTS) {
             return MessageAdmission::UnknownSet;
         }
-        let base = if header.height == self.height {
+        let current_round = if header.height == self.height {
             self.round
         } else {
             Round::ZERO
         };
-        let last = base.saturating_add(Round(ROUNDS_AHEAD_MAX));
+        let round_max = current_round.saturating_add(Round(ROUNDS_AHEAD_MAX));
         let is_ahead = header.height > self.height.next()
-            || (header.height >= self.height && header.round > last);
+            || (header.height >= self.height && header.round > round_max);
         if is_ahead {
             return MessageAdmission::Ahead;
         }
         match step {
             Some(step) => self.admit_signer(header, step, roster),
-            // Certificates are signed with session keys. The driver checks those: only the ledger knows them.
+            // A certificate is signed with a session key. Only the ledger knows those keys, so the
+            // driver checks the signer.
             None => self.admit_height(header.height),
         }
     }

@@ -1,8 +1,12 @@
-//! Pool of verified votes and proposals of recent heights: one message per validator, round and step.
-//! A second, different one is evidence of equivocation.
+//! Pool of verified votes and proposals of recent heights. The machine uses it to detect
+//! equivocation and to serve peers that missed a message.
 //!
-//! Messages are compared, not signatures, because a signer can make many signatures for one message.
-//! The core drops votes below its height and below its lock; the pool keeps them.
+//! The pool keeps one message per validator, height, round and step. A second, different message is
+//! evidence of equivocation. Messages are compared, not signatures, because a signer can make many
+//! signatures for one message.
+//!
+//! Malachite's core alone would miss some equivocation, because it drops votes of earlier heights
+//! and of rounds below its lock.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -54,7 +58,7 @@ impl PoolMessage {
 pub(crate) enum AddResult {
     /// The first message of this validator, round and step.
     New,
-    /// Does not contradict the message in the pool, or `Host::add_to_pool` has left it out.
+    /// The message does not contradict the one in the pool, or `Host::add_to_pool` did not add it.
     Duplicate,
     /// The first message that contradicts the one in the pool.
     Equivocation(Box<Equivocation>),
@@ -70,12 +74,13 @@ struct MessageSlot {
 
 type MessageSlots = BTreeMap<(PublicKey, Round, Step), MessageSlot>;
 
-/// Cheap to clone, because a clone is made after every step: unchanged heights are shared.
+/// The messages by height. Cloning is cheap because clones share unchanged heights; every
+/// `AdmissionWindow` holds a clone.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MessagePool {
     /// Heights for which messages still arrive regularly.
     recent: BTreeMap<Height, Arc<MessageSlots>>,
-    /// Earlier heights, kept for evidence.
+    /// Earlier heights, kept for evidence. They rarely change, so clones share the whole map.
     past: Arc<BTreeMap<Height, Arc<MessageSlots>>>,
 }
 
@@ -168,8 +173,8 @@ impl MessagePool {
             .height(height)
             .into_iter()
             .flat_map(|slots| slots.iter());
-        slots.filter_map(move |((signer, at, step), slot)| match &slot.message {
-            PoolMessage::Vote(vote) if (*at, *step) == (round, Step::Precommit) => {
+        slots.filter_map(move |((signer, r, step), slot)| match &slot.message {
+            PoolMessage::Vote(vote) if (*r, *step) == (round, Step::Precommit) => {
                 (vote.message.block == Some(id)).then_some(*signer)
             }
             _ => None,
@@ -204,6 +209,7 @@ impl MessagePool {
     pub(crate) fn max_messages_per_validator(&self, height: Height) -> usize {
         let slots = self.height(height);
         let mut max = 0_usize;
+        // Keys are sorted by signer, so this counts the length of each signer's run.
         let mut counted: Option<(PublicKey, usize)> = None;
         for (signer, _, _) in slots.iter().flat_map(|slots| slots.keys()) {
             let count = match counted {
@@ -216,6 +222,8 @@ impl MessagePool {
         max
     }
 
+    /// Moves heights that are no longer recent to `past`, and drops those more than
+    /// [`POOL_HEIGHTS`] below `current`.
     pub(crate) fn prune(&mut self, current: Height) {
         let recent = self.recent.split_off(&current.minus(RECENT_HEIGHTS));
         let mut older = std::mem::replace(&mut self.recent, recent);
@@ -225,7 +233,7 @@ impl MessagePool {
     }
 }
 
-/// Removes a validator's message of the lowest round if it has reached its limit.
+/// If `signer` has reached its limit of messages at this height, removes its lowest-round message.
 fn evict_lowest_round(slots: &mut MessageSlots, signer: PublicKey) {
     let of_signer = (signer, Round::ZERO, Step::Propose)..=(signer, Round::MAX, Step::Precommit);
     let lowest = slots.range(of_signer.clone()).next().map(|(key, _)| *key);
@@ -274,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn same_message_two_signatures_is_no_evidence() {
+    fn two_signatures_of_one_message_are_not_equivocation() {
         let mut pool = MessagePool::default();
         let PoolMessage::Vote(first) = vote(0, None) else {
             panic!("a vote")
@@ -288,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn inlining_the_block_is_no_equivocation() {
+    fn inlining_the_block_is_not_equivocation() {
         let secret = SecretKey::from_bytes(&[1; 32]).unwrap();
         let proposal = |body| {
             let message = Proposal {
@@ -310,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_value_is_found_however_late_until_its_height_is_pruned() {
+    fn late_equivocation_is_detected_until_its_height_is_pruned() {
         let mut pool = MessagePool::default();
         pool.add(vote(0, None));
         for current in 1..=POOL_HEIGHTS {
@@ -330,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn one_validator_fills_its_own_slots_only() {
+    fn messages_of_one_validator_are_limited_per_height() {
         let mut pool = MessagePool::default();
         (0..100).for_each(|round| {
             pool.add(vote(round, None));

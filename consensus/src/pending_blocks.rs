@@ -1,11 +1,13 @@
-//! Blocks of the current and the next height: fetched and validated, not yet committed.
+//! Blocks of the current and the next height while they are fetched and validated. The handlers in
+//! `handle/block.rs` move each block through these states:
 //!
 //! ```text
 //! Missing -> New -> Validating -----------------------> Validated
 //!                       `--> Postponed (too early) ---^
 //! ```
-//! Only a block named by a verified proposal, a polka or a commit certificate is kept: the core
-//! accepts two values per round, so others could take the place of the real one.
+//! A block is kept only if a verified proposal, a polka or a commit certificate names it.
+//! Malachite's core accepts two values per round, so unsolicited blocks could otherwise displace
+//! the proposed block.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -18,9 +20,10 @@ use protocol::units::{Height, Round};
 use crate::input::Peer;
 use crate::limits::{BLOCK_IDS_PER_HEIGHT, BLOCKS_PER_HEIGHT};
 
-/// Announcing peers that are remembered for one block.
+/// Limit of the peers remembered as announcers of one block. A peer announces a block by relaying a
+/// proposal, vote or certificate for it.
 const PEERS_PER_BLOCK_MAX: usize = 16;
-/// Requests for one block that do not wait for the retry timer.
+/// After this many requests for a block, a wrong answer no longer causes an immediate retry.
 const IMMEDIATE_REQUESTS_MAX: usize = 3;
 
 /// The proposal that named a block.
@@ -35,6 +38,7 @@ pub(crate) struct ProposalInfo {
 pub(crate) enum BlockStatus {
     /// The id is known, the bytes are not.
     Missing,
+    /// The bytes have arrived, and validation has not been requested yet.
     New,
     Validating,
     /// Valid, but with a timestamp too far in the future to vote for it yet.
@@ -45,19 +49,25 @@ pub(crate) enum BlockStatus {
 #[derive(Debug)]
 pub(crate) struct PendingBlock {
     pub(crate) proposal: Option<ProposalInfo>,
+    /// A round in which the block had a polka: prevotes of more than two thirds of the power. The
+    /// polka may also be inferred from precommits (`Machine::mark_block_with_precommits`).
     pub(crate) polka_round: Option<Round>,
+    /// The round of the block's commit certificate.
     pub(crate) commit_round: Option<Round>,
     pub(crate) block: Option<Arc<[u8]>>,
     pub(crate) status: BlockStatus,
+    /// Whether the write-ahead log holds the block.
     pub(crate) is_logged: bool,
     /// Peers that announced the block, in the order in which they are asked for it.
     peers: VecDeque<Peer>,
-    requests: usize,
+    request_count: usize,
+    /// Sequence number of this entry. The lowest is evicted first.
     insertion: u64,
 }
 
 impl PendingBlock {
-    /// Whether it has a polka or a commit certificate. Then it is neither evicted nor postponed.
+    /// Whether the block has a polka or a commit certificate. Such a block is neither evicted nor
+    /// postponed.
     pub(crate) const fn has_quorum(&self) -> bool {
         self.polka_round.is_some() || self.commit_round.is_some()
     }
@@ -68,7 +78,7 @@ type Key = (Height, BlockId);
 #[derive(Debug, Default)]
 pub(crate) struct PendingBlocks {
     blocks: BTreeMap<Key, PendingBlock>,
-    /// Blocks ever inserted, which orders them for eviction.
+    /// Number of entries created so far, the source of `PendingBlock::insertion`.
     insertions: u64,
 }
 
@@ -86,7 +96,7 @@ impl PendingBlocks {
                 status: BlockStatus::Missing,
                 is_logged: false,
                 peers: VecDeque::new(),
-                requests: 0,
+                request_count: 0,
                 insertion: self.insertions,
             };
             self.blocks.insert((height, id), pending);
@@ -94,19 +104,19 @@ impl PendingBlocks {
         self.blocks.get_mut(&(height, id))
     }
 
-    /// If a height has `max` entries for which `counts` is true, evicts the oldest of them that has no quorum.
-    /// `None` if all of them have one, so that there is no room.
+    /// Makes room for one more entry. If a height has `max` entries for which `is_counted` is true,
+    /// evicts the oldest of them that has no quorum. Returns `None` if all of them have a quorum.
     fn evict(
         &mut self,
         height: Height,
         max: usize,
-        counts: fn(&PendingBlock) -> bool,
+        is_counted: fn(&PendingBlock) -> bool,
     ) -> Option<()> {
         let range = (height, BlockId::ZERO)..(height.next(), BlockId::ZERO);
         let counted = || {
             self.blocks
                 .range(range.clone())
-                .filter(|(_, pending)| counts(pending))
+                .filter(|(_, pending)| is_counted(pending))
         };
         if counted().count() < max {
             return Some(());
@@ -126,7 +136,9 @@ impl PendingBlocks {
         self.blocks.get_mut(&(height, id))
     }
 
-    /// Stores the bytes of a missing block. The caller has checked that they match the id.
+    /// Stores the bytes of a missing block. The caller has checked that they match the id. If the
+    /// height already has [`BLOCKS_PER_HEIGHT`] blocks with bytes, the oldest without a quorum is
+    /// evicted. Returns `None` if there is no such block, or if `id` has no entry.
     pub(crate) fn store_bytes(
         &mut self,
         height: Height,
@@ -152,17 +164,17 @@ impl PendingBlocks {
         }
     }
 
-    /// Whether the next request for this block waits for the retry timer.
+    /// Whether the retry after a wrong answer waits for the retry timer.
     pub(crate) fn must_delay_request(&self, height: Height, id: BlockId) -> bool {
         let pending = self.get(height, id);
-        pending.is_some_and(|pending| pending.requests >= IMMEDIATE_REQUESTS_MAX)
+        pending.is_some_and(|pending| pending.request_count >= IMMEDIATE_REQUESTS_MAX)
     }
 
     /// Counts a request and returns the number of earlier ones.
     pub(crate) fn count_request(&mut self, height: Height, id: BlockId) -> usize {
         self.blocks.get_mut(&(height, id)).map_or(0, |pending| {
-            let before = pending.requests;
-            pending.requests = before.saturating_add(1);
+            let before = pending.request_count;
+            pending.request_count = before.saturating_add(1);
             before
         })
     }
@@ -194,7 +206,7 @@ impl PendingBlocks {
         available.collect()
     }
 
-    /// Has every block of a height validated again, because the height starts again.
+    /// Marks the blocks of a height as neither validated nor logged, because the height restarts.
     pub(crate) fn reset_validation(&mut self, height: Height) {
         let range = (height, BlockId::ZERO)..(height.next(), BlockId::ZERO);
         for (_, pending) in self.blocks.range_mut(range) {
@@ -205,7 +217,7 @@ impl PendingBlocks {
         }
     }
 
-    /// The largest numbers of ids and of available blocks at one height.
+    /// Returns the largest number of entries at any height, and the largest number with bytes.
     pub(crate) fn max_per_height(&self) -> (usize, usize) {
         let (mut ids_max, mut blocks_max) = (0, 0);
         let mut counted: Option<(Height, usize, usize)> = None;
@@ -254,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn unnamed_bytes_are_not_kept() {
+    fn bytes_of_an_unknown_block_id_are_not_kept() {
         let mut blocks = PendingBlocks::default();
         assert!(
             blocks

@@ -1,4 +1,9 @@
 //! Start of the machine: recovery of the last-signed watermark and replay of the write-ahead log.
+//!
+//! The watermark is the highest height, round and step at which this key has signed. It comes from
+//! the sign-state file, and is raised to the end of the committed height and to this node's last
+//! message in the log. The logged inputs of the current height are then passed to Malachite's core
+//! again, which restores the core's round and lock.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -34,6 +39,8 @@ pub(crate) enum SigningStart {
     AfterDoppelgangerCheck,
 }
 
+/// Builds the machine from `boot` and replays its log. With a doppelganger check, the check keeps
+/// the log and replays it only if it ends at the same height.
 pub(crate) fn boot(boot: Boot, start: SigningStart) -> Result<(Machine, Vec<Effect>), Halt> {
     let boot = if InjectedFault::LostWal.is_active() {
         Boot {
@@ -53,7 +60,7 @@ pub(crate) fn boot(boot: Boot, start: SigningStart) -> Result<(Machine, Vec<Effe
     let height = boot.committed.next();
     schedule
         .get(height.next())
-        .ok_or(Halt::Boot("no set for the height after next"))?;
+        .ok_or(Halt::Boot("no validator set for the height after next"))?;
     let committed = LastSigned::end_of(boot.committed);
     let mut host = Host {
         chain: boot.chain,
@@ -104,9 +111,11 @@ pub(crate) fn boot(boot: Boot, start: SigningStart) -> Result<(Machine, Vec<Effe
     Ok((machine, effects))
 }
 
-/// The height up to which nothing may be signed. If the log does not hold the last signed message (after an
-/// import of the sign-state, or when the block log lost its end), it is unknown on which block this key is
-/// locked. A vote in a later round of that height could then break agreement, so the node does not sign there.
+/// Returns the height up to which the node must not sign.
+///
+/// The log may lack the last signed message, after an import of the sign-state or when the block
+/// log lost its end. The node then does not know on which block it is locked. A vote in a later
+/// round of that height could break agreement, so the node does not sign there.
 fn silent_through(last: SignPoint, height: Height, own: &BTreeSet<SignPoint>) -> Height {
     let is_logged = last.height == height && own.contains(&last);
     if last.height < height || is_logged {
@@ -116,7 +125,7 @@ fn silent_through(last: SignPoint, height: Height, own: &BTreeSet<SignPoint>) ->
     }
 }
 
-/// Round and block of a value that this validator proposed, or had built to propose.
+/// Returns the round and block of a logged verdict (`ProposedValue`) whose proposer is `key`.
 fn own_value(input: &CoreInput, key: Option<PublicKey>) -> Option<(CoreRound, BlockId)> {
     match input {
         CoreInput::ProposedValue(value, _) if key.is_some() && value.proposer.0 == key => {
@@ -127,9 +136,12 @@ fn own_value(input: &CoreInput, key: Option<PublicKey>) -> Option<(CoreRound, Bl
 }
 
 impl Host {
-    /// Raises the watermark to the last message of this node in the log, and returns the points of all
-    /// such messages. If the process ended after a write to the log, the sign-state, whose last point
-    /// is `stored`, lacks the signature. It is then added before any message is sent.
+    /// Raises the watermark to the last message of this node in the log, and returns the points of
+    /// all such messages.
+    ///
+    /// `stored` is the last point in the sign-state. It lags behind the log if the process ended
+    /// between the two writes. The missing signature is then queued for the sign-state, and becomes
+    /// durable before any message is sent.
     fn recover_last_signed(
         &mut self,
         stored: Option<SignPoint>,
@@ -151,7 +163,7 @@ impl Host {
     }
 }
 
-/// What the log holds of the current height.
+/// The log's records of the current height, decoded.
 #[derive(Default)]
 struct LoggedHeight {
     inputs: Vec<CoreInput>,
@@ -167,11 +179,12 @@ impl Machine {
             return self.host.halt(Halt::Record);
         };
         self.start_height(self.host.height);
+        // Part of Malachite's restart sequence, although vote extensions are disabled.
         self.core.record_recovered_own_precommit_extensions(&inputs);
         self.core.index_wal_entries(&inputs);
         let mut blocks = blocks.into_iter().peekable();
         for (index, input) in inputs.into_iter().enumerate() {
-            while let Some((_, id, block)) = blocks.next_if(|(before, ..)| *before <= index) {
+            while let Some((_, id, block)) = blocks.next_if(|(position, ..)| *position <= index) {
                 self.restore_block(id, block);
             }
             self.restore_state(&input);
@@ -200,7 +213,7 @@ impl Machine {
                     let input = from_bytes(record.height(), bytes)?;
                     if is_current {
                         // An earlier process may have built a block and ended before it proposed it.
-                        // The core would take two values of one proposer for equivocation.
+                        // The core would treat two values of one proposer as equivocation.
                         let is_superseded = own_value(&input, self.host.key())
                             .is_some_and(|(round, id)| built.get(&round) != Some(&id));
                         if !is_superseded {
@@ -228,7 +241,7 @@ impl Machine {
         Some(built)
     }
 
-    /// Restores a logged block. There is room for it, as there was when it was logged.
+    /// Adds a logged block to the pending blocks, and marks it as logged.
     fn restore_block(&mut self, id: BlockId, block: Arc<[u8]>) {
         let (height, blocks) = (self.host.height, &mut self.host.blocks);
         if blocks.entry(height, id).is_some()
@@ -250,7 +263,7 @@ impl Machine {
         }
     }
 
-    /// Restores the state outside the core that followed from an input.
+    /// Restores the effects that a logged input had on the message pool and the pending blocks.
     fn restore_state(&mut self, input: &CoreInput) {
         self.restore_message(input);
         let height = self.host.height;
@@ -268,8 +281,9 @@ impl Machine {
             }
             CoreInput::ProposedValue(value, _) => {
                 if let Some(pending) = self.host.blocks.entry(height, value.value.0) {
-                    let is_known = pending.block.is_some() || value.validity.is_invalid();
-                    if is_known {
+                    // The bytes of an invalid block are neither logged nor needed. A valid block
+                    // without bytes stays `Missing`, so that it is fetched again.
+                    if pending.block.is_some() || value.validity.is_invalid() {
                         pending.status = BlockStatus::Validated(value.validity);
                     }
                 }
@@ -278,8 +292,9 @@ impl Machine {
         }
     }
 
-    /// Ends the replay: requests the block that the core asked for if this node has not proposed one in
-    /// the round, then validates and fetches the other blocks.
+    /// Ends the replay. If the core asked for a block in the current round and the log holds no
+    /// proposal of this node for it, asks the driver to build one. Then validates and fetches the
+    /// pending blocks.
     fn go_live(&mut self) {
         let mode = std::mem::replace(&mut self.host.mode, Mode::Live);
         let height = self.host.height;

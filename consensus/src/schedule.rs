@@ -1,7 +1,9 @@
-//! Validator sets and proposers of recent heights and the next.
+//! Validator sets and proposer orders by height, for recent heights, the current height and the
+//! next.
 //!
-//! The state after block h determines the set of h+2. So while h is being decided, the sets of h and
-//! h+1 are known, and early messages can be verified. Recent sets are kept to detect equivocation.
+//! The state after block h determines the set of h+2. So while h is being decided, the sets of h
+//! and h+1 are known, and early messages can be verified. Recent sets are kept to detect
+//! equivocation.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,12 +14,14 @@ use protocol::units::Height;
 use crate::context::CoreSet;
 use crate::limits::POOL_HEIGHTS;
 
-/// Rosters by height, shared with each [`crate::AdmissionWindow`].
+/// Rosters (validator set and proposer order) by height, shared with each
+/// [`crate::AdmissionWindow`].
 pub(crate) type Rosters = Arc<BTreeMap<Height, Arc<Roster>>>;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ValidatorSchedule {
     sets: BTreeMap<Height, CoreSet>,
+    /// The rosters of `sets`, in a map that admission windows share without copying.
     rosters: Rosters,
 }
 
@@ -34,6 +38,7 @@ impl ValidatorSchedule {
         self.sets.get(&height)
     }
 
+    /// Drops the sets of heights more than [`POOL_HEIGHTS`] below `current`.
     pub(crate) fn prune(&mut self, current: Height) {
         let first = current.minus(POOL_HEIGHTS);
         self.sets = self.sets.split_off(&first);

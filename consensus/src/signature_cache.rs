@@ -1,4 +1,5 @@
-//! Cache of verified signatures.
+//! Cache of verified signatures, used by `CachedVerifier`. A vote arrives on its own and again in
+//! certificates; with the cache, its signature is verified only once.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -12,13 +13,14 @@ type Key = (Digest, PublicKey, Signature);
 /// Holds valid signatures only, so that invalid ones cannot fill it, and evicts the oldest first.
 #[derive(Debug, Default)]
 pub(crate) struct SignatureCache {
-    known: BTreeSet<Key>,
+    entries: BTreeSet<Key>,
+    /// The same entries, oldest first.
     order: VecDeque<Key>,
 }
 
 impl SignatureCache {
     pub(crate) fn contains(&self, key: &Key) -> bool {
-        self.known.contains(key)
+        self.entries.contains(key)
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -26,14 +28,14 @@ impl SignatureCache {
     }
 
     pub(crate) fn insert(&mut self, key: Key) {
-        if !self.known.insert(key) {
+        if !self.entries.insert(key) {
             return;
         }
         self.order.push_back(key);
         if self.order.len() > CACHED_SIGNATURES
             && let Some(oldest) = self.order.pop_front()
         {
-            self.known.remove(&oldest);
+            self.entries.remove(&oldest);
         }
     }
 }
@@ -46,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn forgets_the_oldest() {
+    fn a_full_cache_evicts_the_oldest_entry() {
         let secret = SecretKey::from_bytes(&[1; 32]).unwrap();
         let key = |n: usize| {
             (

@@ -1,10 +1,12 @@
-//! The consensus key, in memory.
+//! The validator's consensus key, with which the machine signs votes and proposals.
 
 use protocol::digest::Digest;
 use protocol::keys::{PublicKey, SecretKey, Signature};
 
-/// Holds the consensus key and signs any digest; `Host::sign` checks the last-signed watermark before. Not
-/// `Clone`; wiped when dropped.
+/// Holds the consensus key in memory and wipes it when dropped.
+///
+/// It signs any digest. The protection against double signing is in its caller, `Host::sign`, which
+/// first checks the last-signed watermark.
 #[derive(Debug)]
 pub struct Signer {
     secret: SecretKey,
@@ -18,7 +20,7 @@ impl Signer {
         Self { secret, public }
     }
 
-    /// The key that others see.
+    /// Returns the public consensus key.
     #[must_use]
     pub const fn public(&self) -> PublicKey {
         self.public

@@ -1,4 +1,5 @@
-//! Sizes of the machine's collections with their limits, for invariant checks.
+//! Reports the sizes of the machine's collections together with their limits. The simulator uses
+//! this to check that no input makes a collection exceed its limit.
 
 use protocol::limits::VALIDATORS_MAX;
 
@@ -9,12 +10,13 @@ use crate::limits::{
 };
 use crate::machine::Machine;
 
-/// Name, current size, limit.
+/// One collection as `(name, current size, limit)`.
 pub type Size = (&'static str, usize, usize);
 
-/// Outputs that wait for the disk. A node cannot sign this many messages during one slow disk sync.
+/// Limit of the broadcasts and commits that wait for the write-ahead log. The machine does not
+/// enforce it: a node cannot sign this many messages during one slow disk sync.
 const OUTPUTS_MAX: usize = 4_096;
-/// Heights in the pool: the earlier ones, the current one and the next.
+/// Heights in the message pool: [`POOL_HEIGHTS`] earlier heights, the current height and the next.
 const POOL_HEIGHTS_MAX: u64 = POOL_HEIGHTS + 2;
 
 /// Sizes of one machine's collections.
@@ -40,12 +42,16 @@ impl Machine {
     #[must_use]
     pub fn sizes(&self) -> Sizes {
         let host = &self.host;
-        let heights = usize::try_from(POOL_HEIGHTS_MAX).unwrap_or(usize::MAX);
-        let ahead = usize::try_from(SYNC_BLOCKS_AHEAD_MAX).unwrap_or(usize::MAX);
+        let pool_heights_max = usize::try_from(POOL_HEIGHTS_MAX).unwrap_or(usize::MAX);
+        let queued_blocks_max = usize::try_from(SYNC_BLOCKS_AHEAD_MAX).unwrap_or(usize::MAX);
         let (block_ids, blocks) = host.blocks.max_per_height();
         let (peers, queued_blocks) = host.sync.sizes();
         Sizes([
-            ("heights in the pool", host.pool.height_count(), heights),
+            (
+                "heights in the pool",
+                host.pool.height_count(),
+                pool_heights_max,
+            ),
             (
                 "messages of one validator at one height",
                 host.pool.max_messages_per_validator(host.height),
@@ -54,7 +60,11 @@ impl Machine {
             ("block ids of one height", block_ids, BLOCK_IDS_PER_HEIGHT),
             ("blocks of one height", blocks, BLOCKS_PER_HEIGHT),
             ("peers in block sync", peers, SYNC_PEERS_MAX),
-            ("blocks queued by block sync", queued_blocks, ahead),
+            (
+                "blocks queued by block sync",
+                queued_blocks,
+                queued_blocks_max,
+            ),
             (
                 "senders of the next height",
                 host.block_interval.early_messages.len(),

@@ -1,11 +1,14 @@
-//! Choice of peers to request decided blocks from.
+//! State of block sync: ranks the peers from which `handle/catch_up.rs` requests decided blocks,
+//! and queues the blocks that arrive for later heights.
 //!
-//! A peer can claim any height, so a claim only makes it a candidate. Candidates are ranked by how
-//! much of their claim they delivered in earlier answers. Ties are broken by a secret of this
-//! process, because a peer can choose its own id.
+//! A peer can claim any height, so a claim only makes it a candidate. Candidates are ranked by the
+//! number of blocks that they claim, discounted by their strikes. A peer gets a strike for an
+//! answer that is late or shorter than its claim. A *full* answer, which holds as many blocks as
+//! fit, removes a strike if it comes in time. Ties are broken by a secret of this process, because
+//! a peer can choose its own id.
 //!
-//! There is no clock here: time is counted in ticks of [`BlockSync::tick_length`], which pass while a
-//! height waits for its block. An answer after two ticks is late, even if it is correct.
+//! The machine has no clock, so time is counted in ticks of [`BlockSync::tick_length`], which pass
+//! while a requested block is missing. An answer after two ticks is late, even if it is correct.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -24,35 +27,36 @@ use crate::limits::{
     SYNC_LOST_PER_DOUBLING, SYNC_LOST_TICKS, SYNC_PEERS_MAX, SYNC_TICK_MS,
 };
 
-/// Further strikes make no difference: a peer that claims a full answer ranks last with four.
+/// Limit of a peer's strikes. Four strikes reduce the score of any claim to zero.
 const STRIKES_MAX: u32 = 4;
 
 /// A request that was not answered yet.
 #[derive(Clone, Copy, Debug)]
 struct Request {
     from: Height,
-    /// Ticks since it was sent.
+    /// Ticks since the request was sent.
     ticks: u32,
 }
 
-/// What is known of a peer that may have decided blocks.
+/// The sync state of one peer.
 #[derive(Clone, Debug)]
 struct PeerRecord {
-    /// Its last committed height, as it claims.
+    /// The last committed height that the peer claims.
     claimed_tip: Height,
-    /// Answers that were late, wrong, or shorter than claimed, less one for each full answer in time.
+    /// Number of late or short answers, minus one for each full answer in time. An invalid answer
+    /// sets it to [`STRIKES_MAX`].
     strikes: u32,
-    /// It has given a full answer in time, and has no strikes.
+    /// Whether the peer has given a full answer in time and has no strikes.
     is_reliable: bool,
     pending: Option<Request>,
-    /// Sequence number of the last request sent to it.
+    /// Sequence number of the last request sent to the peer.
     last_request: u64,
-    /// Hash of its id with the secret of this process.
+    /// Hash of the peer's id with the secret of this process.
     tie_breaker: Digest,
 }
 
 impl PeerRecord {
-    /// Number of blocks that its answer from this height on should hold, by its claim.
+    /// Number of blocks that the peer claims to have for a request that starts at `from`.
     fn expected_blocks(&self, from: Height) -> u64 {
         let claimed = self.claimed_tip.next().0.saturating_sub(from.0);
         claimed.min(SYNC_BLOCKS_PER_ANSWER)
@@ -69,8 +73,8 @@ impl PeerRecord {
         self.is_reliable = false;
     }
 
-    /// Whether blocks from this height on may be requested from it: it has no pending request, or
-    /// one that is lost or only covers lower heights.
+    /// Whether the peer may be asked for the blocks starting at `from`: it has no pending request,
+    /// or that request is lost or covers only lower heights.
     fn can_request(&self, from: Height) -> bool {
         self.pending.is_none_or(|request| {
             let is_lost =
@@ -104,11 +108,11 @@ pub(crate) struct BlockSync {
     /// Blocks received for heights after the current one.
     queued_blocks: BTreeMap<Height, SyncedBlock>,
     requests_sent: u64,
-    /// The last height whose block came from a peer and was valid: its successors may be there too.
+    /// The last height for which a peer delivered a valid block. Peers may have later blocks too.
     last_delivered: Option<Height>,
-    /// Length of that block.
+    /// Length of the block at `last_delivered`.
     last_delivered_bytes: usize,
-    /// Requests lost since then. The tick length doubles every few of them, to suit slow links.
+    /// Requests lost since the last delivery. They lengthen the tick, to adapt to slow links.
     lost_requests: u32,
 }
 
@@ -151,7 +155,8 @@ impl BlockSync {
         Duration::from_millis(length.saturating_mul(1 << doublings))
     }
 
-    /// Records a peer's claim to have committed this height.
+    /// Records a peer's claim to have committed this height. If the table of peers is full, a new
+    /// peer replaces the worst one.
     pub(crate) fn record_tip(&mut self, peer: &Peer, committed: Height) {
         if !self.peers.contains_key(peer) && self.peers.len() >= SYNC_PEERS_MAX {
             let worst = self.peers.iter().max_by_key(|(_, record)| {
@@ -180,12 +185,13 @@ impl BlockSync {
         !self.peers.is_empty()
     }
 
-    /// Removes a disconnected peer.
+    /// Removes a disconnected peer. If it reconnects, it starts without strikes.
     pub(crate) fn remove_peer(&mut self, peer: &Peer) {
         self.peers.remove(peer);
     }
 
-    /// Drops all blocks of a peer that sent an invalid one, and ranks it last.
+    /// Drops all blocks of a peer that sent an invalid one, and ranks it last. It is not asked
+    /// again until it claims a height again.
     pub(crate) fn distrust_peer(&mut self, peer: &Peer) {
         if let Some(record) = self.peers.get_mut(peer) {
             record.claimed_tip = Height::ZERO;
@@ -202,6 +208,8 @@ impl BlockSync {
             .any(|record| record.claimed_tip >= height)
     }
 
+    /// The best available peer that claims the height `from`: by score, then fewest strikes, then
+    /// reliability, then least recently asked.
     fn best_peer(&self, from: Height) -> Option<(&Peer, &PeerRecord)> {
         let needed = if InjectedFault::LateSync.is_active() {
             from.next()
@@ -213,9 +221,13 @@ impl BlockSync {
             .iter()
             .filter(|(_, record)| record.claimed_tip >= needed && record.can_request(from));
         candidates.max_by_key(|(_, record)| {
-            let (turn, strikes) = (Reverse(record.last_request), Reverse(record.strikes));
-            let score = record.score(from);
-            (score, strikes, record.is_reliable, turn, record.tie_breaker)
+            (
+                record.score(from),
+                Reverse(record.strikes),
+                record.is_reliable,
+                Reverse(record.last_request),
+                record.tie_breaker,
+            )
         })
     }
 
@@ -229,8 +241,9 @@ impl BlockSync {
         Some(peer)
     }
 
-    /// How many more requests to send for this height: none while one to a reliable peer is in time,
-    /// one if a reliable peer is available, else as many as are missing to the initial number.
+    /// Number of further requests to send for this height. It is zero while a request to a reliable
+    /// peer is pending and not late, and one if the best available peer is reliable. Otherwise it
+    /// brings the requests that are not late up to [`SYNC_INITIAL_REQUESTS`].
     pub(crate) fn additional_requests(&self, height: Height) -> usize {
         let in_time = self
             .peers
@@ -246,7 +259,7 @@ impl BlockSync {
         }
     }
 
-    /// Number of pending requests that may deliver this height, and how many of them are in time.
+    /// Number of pending requests that may deliver this height, and how many of them are not late.
     pub(crate) fn pending_requests(&self, height: Height) -> (usize, usize) {
         let count = |ticks: u32| {
             let records = self.peers.values();
@@ -297,10 +310,11 @@ impl BlockSync {
                 record.is_reliable = record.strikes == 0;
             }
         } else if count < expected && expected > 1 {
-            // No strike if only one block was expected: a message of the next height counts as a claim to have this
-            // one, even if the peer only forwarded it.
+            // A peer gets no strike if only one block was expected. A message of height h+1 counts
+            // as a claim to have block h, although the peer may only have forwarded the message.
             record.add_strike();
         }
+        // A peer that sent no blocks is not asked again until it claims a height again.
         if count == 0 {
             record.claimed_tip = Height::ZERO;
         }

@@ -1,3 +1,5 @@
+//! Tests of [`BlockSync`], which chooses the peers that a lagging node asks for decided blocks.
+
 use protocol::digest::BlockId;
 use protocol::units::Round;
 
@@ -33,11 +35,12 @@ fn only_peers_that_claim_the_height_are_asked() {
     assert_eq!(
         sync.start_request(Height(4)),
         None,
-        "one request to one peer"
+        "a peer has at most one pending request"
     );
 }
 
-/// Goal: correct answers that are late or short rank a peer below one that delivers.
+/// Goal: a peer whose answer is late, short or empty is ranked below a peer that answers in full
+/// and in time.
 #[test]
 fn peers_are_ranked_by_what_they_delivered() {
     type Answer = fn(&mut BlockSync, Height);
@@ -70,19 +73,20 @@ fn peers_are_ranked_by_what_they_delivered() {
     }
 }
 
-/// Goal: no peer can choose an id that is always asked first. The order differs from start to start.
+/// Goal: no peer can choose an id that is always asked first. Method: vary the secret that breaks
+/// ties between peers, which differs at each start of a node.
 #[test]
 fn no_peer_id_always_comes_first() {
     let names: Vec<Peer> = (0..4_u8).map(|n| Peer::new(&[n])).collect();
-    let first = |order: u64| {
-        let mut sync = BlockSync::new(order);
+    let first = |secret: u64| {
+        let mut sync = BlockSync::new(secret);
         names
             .iter()
             .for_each(|name| sync.record_tip(name, Height(9)));
         request_from_all(&mut sync, Height(1)).first().cloned()
     };
     for name in &names {
-        assert!((0..200).any(|order| first(order).as_ref() == Some(name)));
+        assert!((0..200).any(|secret| first(secret).as_ref() == Some(name)));
     }
 }
 

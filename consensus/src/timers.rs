@@ -1,7 +1,10 @@
-//! Timers of the core and of the machine. Each is valid for one epoch.
+//! Consensus timers: the round timeouts of Malachite's core, and the timers of [`crate::Machine`]
+//! itself. This module tracks which timers are running. The driver measures the time: it receives
+//! `Effect::SetTimer` and reports back when a timer fires.
 //!
-//! The core's timeouts name a kind and a round, but no height. The epoch rises with every height and
-//! every start, so that a late timer of another height is ignored.
+//! The core's timeouts name a kind and a round, but no height. Each timer therefore carries an
+//! epoch, a counter that increases whenever a height starts. A timer that fires after its epoch has
+//! ended is ignored.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -23,26 +26,27 @@ pub enum TimerKind {
     Prevote,
     /// The precommits of this round do not agree.
     Precommit,
-    /// The height makes no progress: own votes are sent again.
+    /// The height makes no progress, so this node sends its votes again.
     Rebroadcast,
     /// The next height may start.
     BlockInterval,
-    /// The timestamp of this block is reached, so that it may be voted for.
+    /// This block arrived with a timestamp too far in the future, and may be voted for now.
     Early(BlockId),
     /// A block did not arrive, and is requested from another peer.
     Fetch,
     /// A tick of block sync.
     Sync,
-    /// Nothing was committed for a minute, which ends the doppelganger check.
+    /// Nothing was committed for a minute. This may end the doppelganger check, in which a starting
+    /// node watches for another host that signs with its key.
     Doppelganger,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct TimerId {
-    /// Rises with every height and every start.
+    /// Starts at [`crate::Boot::epoch`] and increases whenever a height starts.
     pub epoch: u64,
     pub kind: TimerKind,
-    /// Zero for kinds without a round, except `Doppelganger`, whose timers are numbered here.
+    /// Zero for kinds without a round. `Doppelganger` uses this field as a sequence number.
     pub round: Round,
 }
 
@@ -51,19 +55,19 @@ pub struct TimerId {
 pub struct Timing {
     /// Timeout for the proposal of round 0.
     pub propose: Duration,
-    /// How much longer the timeout is in each further round.
+    /// Added to `propose` for each further round.
     pub propose_step: Duration,
     /// Timeout for prevotes and for precommits in round 0, once a quorum has voted but does not agree.
     pub vote: Duration,
-    /// How much longer the timeout is in each further round.
+    /// Added to `vote` for each further round.
     pub vote_step: Duration,
-    /// Time without progress after which own votes are sent again.
+    /// Time without progress after which this node sends its votes again.
     pub rebroadcast: Duration,
-    /// Limit of every timeout.
+    /// Upper bound of the timeouts above, in any round.
     pub cap: Duration,
-    /// From the start of one height to the start of the next, while there is work.
+    /// Time from the start of one height to the start of the next, while there is work.
     pub interval: Duration,
-    /// The same while the chain is idle.
+    /// Replaces `interval` while the chain is idle.
     pub idle_interval: Duration,
 }
 
@@ -83,6 +87,8 @@ impl From<&Params> for Timing {
 }
 
 impl Timing {
+    /// The duration of a timeout of the core, at most `cap`. All but `Rebroadcast` grow linearly
+    /// with the round.
     pub(crate) fn timeout(&self, kind: TimerKind, round: Round) -> Duration {
         let (base, step) = match kind {
             TimerKind::Propose => (self.propose, self.propose_step),
@@ -159,7 +165,7 @@ impl Timers {
         self.running.contains(&(kind, round))
     }
 
-    /// Removes a timer that fired. False if it was cancelled or is of another epoch.
+    /// Removes a timer that fired. Returns false if it was cancelled or belongs to another epoch.
     pub(crate) fn fired(&mut self, id: TimerId) -> bool {
         let is_current = id.epoch == self.epoch || InjectedFault::StaleTimers.is_active();
         is_current && self.running.remove(&(id.kind, id.round))
@@ -172,17 +178,18 @@ mod tests {
 
     use super::*;
 
-    /// A proposer that signs two blocks cannot have the later one voted for at the time of the earlier.
+    /// If a proposer signs two blocks with future timestamps, the timer of the earlier block must
+    /// not release the later block.
     #[test]
     fn two_early_blocks_of_one_round_share_no_timer() {
-        let (one, other) = ([1, 2].map(|byte| BlockId(Digest([byte; 32])))).into();
+        let (earlier, later) = ([1, 2].map(|byte| BlockId(Digest([byte; 32])))).into();
         let (mut timers, mut out) = (Timers::new(7), Vec::new());
-        for (block, after) in [(one, 1), (other, 9)] {
+        for (block, after) in [(earlier, 1), (later, 9)] {
             let after = Duration::from_millis(after);
             timers.set(TimerKind::Early(block), Round(0), after, &mut out);
         }
-        assert!(timers.fired(timers.id(TimerKind::Early(one), Round(0))));
-        assert!(timers.is_running(TimerKind::Early(other), Round(0)));
+        assert!(timers.fired(timers.id(TimerKind::Early(earlier), Round(0))));
+        assert!(timers.is_running(TimerKind::Early(later), Round(0)));
     }
 
     #[test]

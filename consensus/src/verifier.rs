@@ -1,4 +1,5 @@
-//! Signature verification for the core, with a cache.
+//! Signature verification for Malachite's core, with a cache, and conversion of certificates
+//! between the core's types and those of `protocol`.
 //!
 //! The core's verifier trait is async. This implementation never waits, so its futures are polled once.
 
@@ -69,6 +70,8 @@ impl CachedVerifier {
         self.state().cache.insert((digest, key, signature));
     }
 
+    /// Verifies a signature unless it is cached. `digest` is `None` for a message of the core that
+    /// lacks a round or a signer; such a message is invalid.
     pub(crate) fn is_valid_signature(
         &self,
         digest: Option<Digest>,
@@ -145,7 +148,7 @@ impl Verifier<Ctx> for CachedVerifier {
         Ok(VerificationResult::Invalid)
     }
 
-    /// Peers authenticate to the network by other means.
+    /// Malachite's validator proofs are not used; the `net` crate has its own peer proofs.
     async fn verify_validator_proof(
         &self,
         _proof: &ValidatorProof<Ctx>,
@@ -162,18 +165,19 @@ pub(crate) fn poll_once<T>(future: impl Future<Output = T>) -> Option<T> {
     }
 }
 
-/// The signatures in the core's order; `None` if a signer has no key.
+/// Converts the signatures of a certificate and keeps their order. Returns `None` if the address of
+/// a signer holds no public key.
 fn certificate_signatures(
     signed: impl Iterator<Item = (CoreAddress, Signature)>,
 ) -> Option<Vec<CertificateSignature>> {
-    let part = |(address, signature): (CoreAddress, Signature)| {
+    let convert = |(address, signature): (CoreAddress, Signature)| {
         let signer = address.0?;
         Some(CertificateSignature { signer, signature })
     };
-    signed.map(part).collect()
+    signed.map(convert).collect()
 }
 
-/// A commit certificate in its canonical form: signers in ascending order of key.
+/// Converts a commit certificate to its canonical form, with the signers sorted by key.
 pub(crate) fn commit_from_core(
     certificate: &core::CommitCertificate<Ctx>,
 ) -> Option<CommitCertificate> {
@@ -181,9 +185,9 @@ pub(crate) fn commit_from_core(
         certificate
             .commit_signatures
             .iter()
-            .map(|part| (part.address, part.signature)),
+            .map(|vote| (vote.address, vote.signature)),
     )?;
-    signatures.sort_by_key(|part| part.signer);
+    signatures.sort_by_key(|vote| vote.signer);
     Some(CommitCertificate {
         height: certificate.height.0,
         round: our_round(certificate.round)?,
@@ -195,8 +199,8 @@ pub(crate) fn commit_from_core(
 pub(crate) fn commit_to_core(
     certificate: &CommitCertificate,
 ) -> core::ExtendedCommitCertificate<Ctx> {
-    let signature = |part: &CertificateSignature| {
-        core::ExtendedCommitSignature::new(CoreAddress(Some(part.signer)), part.signature, None)
+    let signature = |vote: &CertificateSignature| {
+        core::ExtendedCommitSignature::new(CoreAddress(Some(vote.signer)), vote.signature, None)
     };
     core::ExtendedCommitCertificate {
         height: CoreHeight(certificate.height),
@@ -206,12 +210,13 @@ pub(crate) fn commit_to_core(
     }
 }
 
+/// Converts a polka certificate: a quorum of prevotes for one block.
 pub(crate) fn polka_from_core(polka: &core::PolkaCertificate<Ctx>) -> Option<PolkaCertificate> {
     let signatures = certificate_signatures(
         polka
             .polka_signatures
             .iter()
-            .map(|part| (part.address, part.signature)),
+            .map(|vote| (vote.address, vote.signature)),
     )?;
     Some(PolkaCertificate {
         height: polka.height.0,
@@ -222,8 +227,8 @@ pub(crate) fn polka_from_core(polka: &core::PolkaCertificate<Ctx>) -> Option<Pol
 }
 
 pub(crate) fn polka_to_core(polka: &PolkaCertificate) -> core::PolkaCertificate<Ctx> {
-    let signature = |part: &CertificateSignature| {
-        core::PolkaSignature::new(CoreAddress(Some(part.signer)), part.signature)
+    let signature = |vote: &CertificateSignature| {
+        core::PolkaSignature::new(CoreAddress(Some(vote.signer)), vote.signature)
     };
     core::PolkaCertificate {
         height: CoreHeight(polka.height),
@@ -233,21 +238,22 @@ pub(crate) fn polka_to_core(polka: &PolkaCertificate) -> core::PolkaCertificate<
     }
 }
 
+/// Converts a round certificate: the votes that justify entering a later round.
 pub(crate) fn round_from_core(
     certificate: &core::RoundCertificate<Ctx>,
 ) -> Option<RoundCertificate> {
-    let part = |part: &core::RoundSignature<Ctx>| {
+    let convert = |vote: &core::RoundSignature<Ctx>| {
         Some(RoundSignature {
-            kind: match part.vote_type {
+            kind: match vote.vote_type {
                 VoteType::Prevote => VoteKind::Prevote,
                 VoteType::Precommit => VoteKind::Precommit,
             },
-            block: match part.value_id {
+            block: match vote.value_id {
                 NilOrVal::Nil => None,
                 NilOrVal::Val(id) => Some(id),
             },
-            signer: part.address.0?,
-            signature: part.signature,
+            signer: vote.address.0?,
+            signature: vote.signature,
         })
     };
     Some(RoundCertificate {
@@ -260,19 +266,19 @@ pub(crate) fn round_from_core(
         signatures: certificate
             .round_signatures
             .iter()
-            .map(part)
+            .map(convert)
             .collect::<Option<Vec<_>>>()?,
     })
 }
 
 pub(crate) fn round_to_core(certificate: &RoundCertificate) -> core::RoundCertificate<Ctx> {
-    let part = |part: &RoundSignature| {
-        let kind = match part.kind {
+    let convert = |vote: &RoundSignature| {
+        let kind = match vote.kind {
             VoteKind::Prevote => VoteType::Prevote,
             VoteKind::Precommit => VoteType::Precommit,
         };
-        let value = part.block.map_or(NilOrVal::Nil, NilOrVal::Val);
-        core::RoundSignature::new(kind, value, CoreAddress(Some(part.signer)), part.signature)
+        let value = vote.block.map_or(NilOrVal::Nil, NilOrVal::Val);
+        core::RoundSignature::new(kind, value, CoreAddress(Some(vote.signer)), vote.signature)
     };
     core::RoundCertificate {
         height: CoreHeight(certificate.height),
@@ -281,6 +287,6 @@ pub(crate) fn round_to_core(certificate: &RoundCertificate) -> core::RoundCertif
             RoundCertificateKind::Precommit => core::RoundCertificateType::Precommit,
             RoundCertificateKind::Skip => core::RoundCertificateType::Skip,
         },
-        round_signatures: certificate.signatures.iter().map(part).collect(),
+        round_signatures: certificate.signatures.iter().map(convert).collect(),
     }
 }

@@ -1,11 +1,14 @@
-//! Records of the write-ahead log.
+//! Records of the consensus write-ahead log. The machine emits them in `Effect::Wal`, and replays
+//! them after a restart to reach the state that it had before.
 //!
 //! ```text
-//! Input, Own: version u8 = 1 | tag u8 | payload      tags: 1 vote, 2 proposal, 3 timeout, 4 verdict, 5 polka
+//! Input, Own: version (u8, 1) ‖ tag (u8) ‖ payload
+//!             tags: 1 vote, 2 proposal, 3 timeout, 4 verdict, 5 polka
 //! Block:      header ‖ body
 //! ```
-//! The log holds received inputs, signed messages and validated blocks. Replaying them in order
-//! leads to the same state. Votes and proposals are stored as their envelopes.
+//! The log holds received inputs, the messages that this node signed, and validated blocks. A
+//! verdict is the result of validating a block. Votes and proposals are stored in their wire format
+//! (`protocol::envelope`). The encoder is in `core_record.rs`.
 
 use std::sync::Arc;
 
@@ -16,7 +19,7 @@ use protocol::units::Height;
 /// One record, opaque to storage.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Record {
-    /// An input of the core: a message, a timeout, a verdict, a certificate.
+    /// An input of Malachite's core: a vote, proposal, timeout, verdict or polka certificate.
     Input {
         /// The height it belongs to.
         height: Height,
@@ -24,8 +27,8 @@ pub enum Record {
     },
     /// A message that this node signed.
     Own { mark: SignMark, bytes: Vec<u8> },
-    /// A block, logged before its verdict: else a cluster that loses power between precommit and
-    /// commit would be locked on a block that no node has.
+    /// A proposed block. It is logged before its verdict. Otherwise a cluster that loses power
+    /// between precommit and commit would be locked on a block that no node has.
     Block {
         /// The height it belongs to.
         height: Height,
@@ -36,7 +39,7 @@ pub enum Record {
 }
 
 impl Record {
-    /// The height it belongs to; once that is committed the record is no longer needed.
+    /// The height of the record. The record is not needed once that height is committed.
     #[must_use]
     pub const fn height(&self) -> Height {
         match self {

@@ -1,5 +1,9 @@
 //! Batches of write-ahead log records, and the outputs that wait until their batch is durable.
 //!
+//! A node must not broadcast a signed message or commit a block before the records that led to it
+//! are on disk; otherwise it could contradict itself after a crash. The driver writes each batch
+//! and reports when the batch is durable.
+//!
 //! ```text
 //! records -> open batch --close_batch--> Effect::Wal{seq} --Input::Durable(seq)--> outputs, in order
 //! ```
@@ -14,25 +18,27 @@ use protocol::vote::CommitCertificate;
 use crate::effect::{Delivery, Effect, Outgoing, WalSeq};
 use crate::wal::Record;
 
-/// Whether this node signs, and therefore logs.
+/// Whether records are logged. A node logs only at heights at which it may sign.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Logging {
     On,
     Off,
 }
 
-/// An output that waits for the disk.
+/// An effect that is held back until its batch is durable.
 #[derive(Debug)]
 pub(crate) enum PendingOutput {
     Broadcast(Outgoing, Delivery),
+    /// The encoded block and its certificate.
     Commit(Arc<[u8]>, CommitCertificate),
 }
 
 #[derive(Debug)]
 pub(crate) struct WalQueue {
     logging: Logging,
+    /// The open batch: records that have not been handed to the driver yet.
     batch: Vec<Record>,
-    /// The highest signature in the open batch.
+    /// This node's last signed message in the open batch, by height, round and step.
     sign_mark: Option<SignMark>,
     last_closed: WalSeq,
     last_durable: WalSeq,
@@ -63,14 +69,16 @@ impl WalQueue {
         }
     }
 
-    /// Adds a signature to the open batch; the sign-state needs only the highest.
+    /// Notes that this node signed a message. Only the highest mark of a batch is kept, because the
+    /// sign-state (the stored last-signed watermark) needs no other.
     pub(crate) fn record_signature(&mut self, mark: SignMark) {
         if self.sign_mark.is_none_or(|last| last.point < mark.point) {
             self.sign_mark = Some(mark);
         }
     }
 
-    /// Closes the open batch, unless it is empty, and returns the batch to wait for.
+    /// Hands the open batch to the driver unless it is empty or logging is off. Returns the number
+    /// of the last closed batch, so outputs still wait for earlier batches in both cases.
     pub(crate) fn close_batch(&mut self, out: &mut Vec<Effect>) -> WalSeq {
         if self.logging == Logging::On && !(self.batch.is_empty() && self.sign_mark.is_none()) {
             self.last_closed = WalSeq(self.last_closed.0.saturating_add(1));
@@ -83,25 +91,25 @@ impl WalQueue {
         self.last_closed
     }
 
-    /// Queues an output behind everything logged so far.
+    /// Queues an output until all records appended so far are durable.
     pub(crate) fn queue_output(&mut self, output: PendingOutput, out: &mut Vec<Effect>) {
-        let after = self.close_batch(out);
-        self.outputs.push_back((after, output));
+        let seq = self.close_batch(out);
+        self.outputs.push_back((seq, output));
     }
 
     pub(crate) fn pending_outputs(&self) -> usize {
         self.outputs.len()
     }
 
-    /// Marks everything up to this batch as durable, but nothing that is still in the open batch.
+    /// Marks all closed batches up to and including `seq` as durable.
     pub(crate) fn mark_durable(&mut self, seq: WalSeq) {
         self.last_durable = self.last_durable.max(seq.min(self.last_closed));
     }
 
     /// Takes the next output if its batch is durable.
     pub(crate) fn next_durable_output(&mut self) -> Option<(WalSeq, PendingOutput)> {
-        let (after, _) = self.outputs.front()?;
-        if *after > self.last_durable && !InjectedFault::SendBeforeDurable.is_active() {
+        let (seq, _) = self.outputs.front()?;
+        if *seq > self.last_durable && !InjectedFault::SendBeforeDurable.is_active() {
             return None;
         }
         self.outputs.pop_front()

@@ -1,5 +1,6 @@
-//! Messages on the launcher's socket: any bytes decode within bounds or give an error, and a decoded
-//! request can be prepared without a panic.
+//! Fuzzes the messages on the socket of the sandbox launcher. Decoding must not panic, a decoded
+//! message must encode to no more bytes than the input, and preparing a decoded request must not
+//! panic.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| sandbox::fuzzing::launcher_wire(bytes));

@@ -1,17 +1,19 @@
-//! The property that both ONNX targets check: a model ends with outputs or an error, within its budget.
+//! The check that the fuzz targets `onnx_file` and `onnx_graph` share: running a model returns
+//! outputs or an error, and stays within its budget of fuel (computation) and memory.
 
 #[path = "../../onnx/tests/it/allocation.rs"]
 mod allocation;
 
 use onnx::{Budget, Limits, Model, Tensor};
 
-/// Ten milliseconds of work, so the fuzzer's timeout finds work that is not charged for.
+/// About ten milliseconds of work, so a timeout of the fuzzer reveals work that costs no fuel.
 const FUEL: u64 = 10_000_000;
 const MEMORY_BYTES: u64 = 16 << 20;
-/// Allocations that the engine does not count: buffers for parts of a product, lists of dimensions and the like.
+/// Allowance for allocations that the engine does not count, such as scratch buffers of matrix
+/// products and lists of dimensions.
 const UNCOUNTED_BYTES: u64 = 1 << 20;
 
-/// Loads and runs a model. Panics if the run allocates more than it counts.
+/// Loads and runs a model. Panics if the run allocates more memory than the engine counted.
 pub fn run_within_budget(file: Vec<u8>, inputs: Vec<Tensor>) {
     let limits = Limits {
         memory: MEMORY_BYTES,

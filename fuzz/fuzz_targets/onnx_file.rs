@@ -1,4 +1,5 @@
-//! ONNX files: any bytes load or give an error, and those without inputs run within their budget.
+//! Fuzzes the ONNX loader with arbitrary bytes. Loading must not panic, and a model that loads is
+//! run without inputs and must stay within its budget.
 #![no_main]
 
 mod onnx_budget;

@@ -1,4 +1,5 @@
-//! Graphs of random operators, attributes and inputs run or give an error, within their budget.
+//! Fuzzes the ONNX engine with graphs of random operators, attributes and inputs. Each run must
+//! return outputs or an error, and stay within its budget.
 #![no_main]
 
 #[path = "../../onnx/tests/it/choices.rs"]

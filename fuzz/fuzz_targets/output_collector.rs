@@ -1,4 +1,5 @@
-//! The output collector returns only small regular files, whatever a job leaves in its scratch directory.
+//! Fuzzes the sandbox's output collector, which must return only small regular files, whatever a
+//! job leaves in its scratch directory.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| sandbox::fuzzing::output_collector(bytes));

@@ -1,4 +1,5 @@
-//! Seccomp profiles: any bytes compile or give an error, and merged profiles decide like their parts.
+//! Fuzzes the loader of seccomp profiles. Any input must compile or give an error, and a merged
+//! filter must make the same decisions as the filters that it was merged from.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| sandbox::fuzzing::profile_loader(bytes));

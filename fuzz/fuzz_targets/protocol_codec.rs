@@ -1,9 +1,10 @@
-//! Canonical encoding: a value that decodes encodes to the same bytes.
+//! Fuzzes the canonical encoding: a value that decodes must encode to the same bytes. The first
+//! byte of the input selects the type.
 #![no_main]
 
 use protocol::codec::{Canonical, decode_canonical, encode};
 
-fn canonical<T: Canonical>(bytes: &[u8]) {
+fn assert_round_trip<T: Canonical>(bytes: &[u8]) {
     if let Ok(value) = decode_canonical::<T>(bytes) {
         assert_eq!(encode(&value), bytes);
     }
@@ -14,13 +15,13 @@ libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
         return;
     };
     match kind % 8 {
-        0 => canonical::<protocol::tx::Tx>(bytes),
-        1 => canonical::<protocol::block::Header>(bytes),
-        2 => canonical::<protocol::block::Body>(bytes),
-        3 => canonical::<protocol::vote::Certificate>(bytes),
-        4 => canonical::<protocol::manifest::ModelManifest>(bytes),
-        5 => canonical::<protocol::manifest::InputManifest>(bytes),
-        6 => canonical::<protocol::job::JobSpec>(bytes),
+        0 => assert_round_trip::<protocol::tx::Tx>(bytes),
+        1 => assert_round_trip::<protocol::block::Header>(bytes),
+        2 => assert_round_trip::<protocol::block::Body>(bytes),
+        3 => assert_round_trip::<protocol::vote::Certificate>(bytes),
+        4 => assert_round_trip::<protocol::manifest::ModelManifest>(bytes),
+        5 => assert_round_trip::<protocol::manifest::InputManifest>(bytes),
+        6 => assert_round_trip::<protocol::job::JobSpec>(bytes),
         _ => {
             // Parses only; the signature is not verified.
             let envelope = protocol::envelope::Envelope::parse(bytes);

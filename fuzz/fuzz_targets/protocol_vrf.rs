@@ -1,5 +1,6 @@
-//! Differential test of the VRF: ours and `vrf_rfc9381` make the same proofs, and a proof that ours accepts
-//! has the same output in the other. The other also accepts scalars beyond the group order; ours does not.
+//! Differential fuzzing of Palisade's VRF against the crate `vrf_rfc9381`. Both must make the same
+//! proof and derive the same output from it. Palisade must also reject every changed proof; the
+//! reference is not asked about those, because it accepts scalars beyond the group order.
 #![no_main]
 
 use protocol::vrf::{VrfProof, VrfSecretKey};
@@ -10,15 +11,15 @@ use vrf_rfc9381::ec::edwards25519::tai::{
 use vrf_rfc9381::{Proof as _, Prover as _, Verifier as _};
 
 libfuzzer_sys::fuzz_target!(|input: ([u8; 32], u16, u8, &[u8])| {
-    let (seed, place, change, alpha) = input;
+    let (seed, position, xor_mask, alpha) = input;
     let ours = VrfSecretKey::from_bytes(&seed);
-    let other = EdVrfEdwards25519TaiSecretKey::from_slice(&seed).unwrap();
+    let reference = EdVrfEdwards25519TaiSecretKey::from_slice(&seed).unwrap();
     let mut proof = ours.prove(alpha);
-    assert_eq!(other.prove(alpha).unwrap().encode_to_pi(), proof.0);
+    assert_eq!(reference.prove(alpha).unwrap().encode_to_pi(), proof.0);
 
-    proof.0[usize::from(place) % VrfProof::LEN] ^= change;
+    proof.0[usize::from(position) % VrfProof::LEN] ^= xor_mask;
     let output = ours.public().verify(alpha, &proof);
-    assert_eq!(output.is_ok(), change == 0);
+    assert_eq!(output.is_ok(), xor_mask == 0);
     if let Ok(output) = output {
         let key = EdVrfEdwards25519TaiPublicKey::from_slice(ours.public().as_bytes()).unwrap();
         let decoded = EdVrfProof::decode_pi(&proof.0).unwrap();

@@ -1,11 +1,14 @@
-//! Storage records: decoding any bytes at any offset respects the payload limit and the sequence order.
+//! Fuzzes the decoder of storage records with arbitrary bytes and offsets. A decoded record must
+//! respect the payload limit, and may declare only earlier records durable.
 #![no_main]
 
 use storage::record::format::decode_record;
 
+const PAYLOAD_BYTES_MAX: usize = 512;
+
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
     let offset = bytes.first().map_or(0, |byte| usize::from(*byte));
-    if let Some(record) = decode_record(bytes, offset, 512) {
-        assert!(record.payload.len() <= 512 && record.durable < record.seq);
+    if let Some(record) = decode_record(bytes, offset, PAYLOAD_BYTES_MAX) {
+        assert!(record.payload.len() <= PAYLOAD_BYTES_MAX && record.durable < record.seq);
     }
 });

@@ -13,7 +13,7 @@ use crate::fees;
 use crate::money::{Compartment, Reason};
 use crate::table::Record;
 
-/// The record of an account. Addresses without one have balance and nonce 0.
+/// The record of an account. An address without a record has balance 0 and nonce 0.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub struct Account {
     pub version: u8,
@@ -34,8 +34,8 @@ impl Record for Account {
     const KIND: u8 = 0;
 }
 
-/// Transfers money. This is the only way to create an account, because all other payments go to
-/// accounts that have signed a transaction or operate a validator.
+/// Executes a `Transfer`. The sender pays a storage fee if the recipient has no account yet. Other
+/// payments have no such fee, because they go to existing accounts or to operators of validators.
 pub(crate) fn transfer(
     ctx: &mut Context,
     from: Address,

@@ -16,7 +16,7 @@ use crate::transaction::{NonceRule, execute};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum TxClass {
     Evidence,
-    /// Validator transactions, which are free; most are from committee seats.
+    /// Signed with a validator's session key and free of charge, such as commits and reveals.
     Validator,
     /// All others, ordered by fee per byte.
     Paid,
@@ -34,22 +34,25 @@ impl TxClass {
     }
 }
 
-/// A transaction that the next block may include, with data for the mempool.
+/// A transaction that passed [`State::admit`], with data for the mempool.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct AdmittedTx {
     pub id: TxId,
     pub sender: TxSender,
     pub class: TxClass,
-    /// Nonce of the sender's next transaction in a block; this one may be ahead of it.
+    /// The nonce that the state expects next from the sender. The transaction's nonce may be
+    /// higher.
     pub next_nonce: u64,
+    /// The sender's balance before this transaction.
     pub balance: Amount,
-    /// The most that this transaction takes from the balance: its fee, and what its execution moves,
-    /// locks or burns.
+    /// Maximum amount that the transaction takes from the balance: its fee plus the money that it
+    /// transfers, locks or burns.
     pub spends: Amount,
 }
 
 impl State {
-    /// The context of the next block, with the id and beacon of the last one as placeholders.
+    /// The context of the next block. Its id and beacon are not known yet, so those of the last
+    /// block serve as placeholders.
     pub(crate) fn next_context(&self, builder: ValidatorId, time_ms: TimeMs) -> BlockContext {
         let head = self.head();
         BlockContext {
@@ -61,8 +64,10 @@ impl State {
         }
     }
 
-    /// Checks a transaction by all rules of a block at the next height. Its nonce may be up to 16
-    /// ahead; it is then executed as if the gap were filled.
+    /// Checks a transaction against all rules of a block at the next height. Its nonce may be up to
+    /// `NONCE_AHEAD_MAX` ahead of the account's. The effects of the transactions with the nonces in
+    /// between are not taken into account. A wallet's transaction that fails in its handler is
+    /// rejected too, although a block may include it and charge its fee.
     ///
     /// # Errors
     /// [`TxError`] for the first rule that it breaks.
@@ -87,15 +92,16 @@ impl State {
         }
         let sender = authorization::resolve(self, tx.message())?;
         let account = self.account(&sender.account());
-        let left = ctx.state.balance(&sender.account());
-        let taken = account.balance.saturating_sub(left);
+        let remaining = ctx.state.balance(&sender.account());
+        let taken = account.balance.saturating_sub(remaining);
         let admitted = AdmittedTx {
             id: outcome.id,
             sender,
             class: TxClass::of(&tx.message().body),
             next_nonce: account.nonce,
             balance: account.balance,
-            // Valid evidence is free, but it pays the fee if other evidence of the same offence is first.
+            // Valid evidence is free, but it is charged the fee if other evidence of the same
+            // offence is included before it.
             spends: taken.max(tx.message().fee),
         };
         Ok((admitted, ctx.events))

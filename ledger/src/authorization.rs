@@ -1,4 +1,8 @@
 //! Authorization: which account or validator signed a transaction, and which kinds its key may sign.
+//!
+//! A wallet key controls an account and pays fees. A session key is held by a validator's node and
+//! signs only validator transactions, such as commits and reveals, which are free. Both may submit
+//! evidence.
 
 use protocol::digest::{Address, ValidatorId};
 use protocol::tx::{KeyKind, Tx, TxKind};
@@ -37,8 +41,9 @@ const fn may_sign(key: KeyKind, kind: TxKind) -> bool {
     }
 }
 
-/// The validator that has signed with its session key. Transactions of a committee seat are signed with the
-/// key to which the seat was assigned, even after a rotation, because receipts are verified with that key.
+/// Finds the validator whose session key signed `tx`. A transaction for a seat (a validator's place
+/// in a job) must be signed with the key that the validator had when the seat was assigned, even
+/// after a key rotation, because the job's receipt is verified with that key.
 fn session_signer(state: &State, tx: &Tx) -> Result<ValidatorId, TxError> {
     let current = state.session_holder(&tx.signer);
     let seat = tx.body.seat().and_then(|seat| {
@@ -60,7 +65,7 @@ fn session_signer(state: &State, tx: &Tx) -> Result<ValidatorId, TxError> {
 /// # Errors
 /// [`TxError::WrongKey`] if this kind of key may not sign this kind of transaction,
 /// [`TxError::UnknownSession`] if no validator has this session key,
-/// [`TxError::OtherSeatKey`] if the seat was assigned to an earlier one.
+/// [`TxError::OtherSeatKey`] if the seat was assigned to an earlier key of the validator.
 pub(crate) fn resolve(state: &State, tx: &Tx) -> Result<TxSender, TxError> {
     let kind = tx.body.kind();
     if !may_sign(tx.key_kind, kind) {

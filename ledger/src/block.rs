@@ -1,4 +1,5 @@
-//! Execution of a block: header, transactions in order, then the end of the block.
+//! Execution of a block: [`State::apply`] checks the header, executes the transactions in order,
+//! and then runs the end-of-block steps (`end_block`).
 
 mod header;
 
@@ -24,19 +25,21 @@ use crate::{evidence, jobs, staking};
 
 /// Release builds check all invariants once in this many blocks.
 const INVARIANT_CHECK_BLOCKS: u64 = 100;
-/// Local chains check them more often: at each block with up to this many accounts, at every second one with up
-/// to twice as many, and so on. So the checks take a limited share of the time.
+/// Local (development) chains check the invariants more often: every
+/// `accounts / LOCAL_CHECK_ACCOUNTS` blocks, rounded up. This bounds the average cost per block.
 const LOCAL_CHECK_ACCOUNTS: usize = 1_000;
 
+/// The result of executing a block.
 #[derive(Clone, Debug)]
 pub struct AppliedBlock {
     pub state: State,
     pub events: Vec<Event>,
+    /// One entry for each transaction, in the order of the block.
     pub outcomes: Vec<TxOutcome>,
     pub moves: Vec<Move>,
     /// Changed rows of the state, for storage.
     pub changes: Vec<LeafChange>,
-    /// The validator set of two heights later, if it changes there.
+    /// The validator set that takes effect two heights later, if it differs from the set before it.
     pub next_set: Option<ValidatorSet>,
 }
 
@@ -63,7 +66,8 @@ impl State {
     /// Executes a block and returns the new state.
     ///
     /// # Errors
-    /// [`BlockInvalid`]. After `InvariantBroken`, which is a fault of the program, the node must stop.
+    /// [`BlockInvalid`] for the first rule that the block breaks. `InvariantBroken` indicates a
+    /// bug, and the node must stop.
     pub fn apply(
         &self,
         header: &Header,
@@ -126,15 +130,15 @@ fn execute_transactions(
     }
     let mut outcomes = Vec::new();
     let mut evidence_bytes: usize = 0;
-    let mut others_began = false;
+    let mut has_non_evidence = false;
     for (index, tx) in txs.iter().enumerate() {
         if TxClass::of(&tx.message().body) == TxClass::Evidence {
             evidence_bytes = evidence_bytes.saturating_add(tx.byte_len());
-            if others_began || evidence_bytes > BLOCK_EVIDENCE_BYTES_MAX {
+            if has_non_evidence || evidence_bytes > BLOCK_EVIDENCE_BYTES_MAX {
                 return Err(BlockInvalid::Evidence { index });
             }
         } else {
-            others_began = true;
+            has_non_evidence = true;
         }
         outcomes.push(
             execute(ctx, tx, NonceRule::Next).map_err(|error| match error {
@@ -146,8 +150,9 @@ fn execute_transactions(
     Ok(outcomes)
 }
 
-/// The end of a block: rotated keys, deadlines of jobs, matured stake, expired evidence, next validator
-/// set, in this order.
+/// Runs the end-of-block steps in this order: applies key rotations, advances jobs, pays out
+/// unbonded stake, removes expired evidence, schedules the next validator set, records the block,
+/// and prunes old block records. Returns the scheduled set if it has changed.
 fn end_block(ctx: &mut Context, tx_count: usize) -> Result<Option<ValidatorSet>, InvariantBroken> {
     let BlockContext {
         height,
@@ -156,9 +161,10 @@ fn end_block(ctx: &mut Context, tx_count: usize) -> Result<Option<ValidatorSet>,
         builder,
         beacon,
     } = ctx.block;
+    // Before the jobs, so that new seats get the session keys that are valid at the next height.
     staking::apply_rotations(ctx)?;
     jobs::end_block(ctx)?;
-    // The limit keeps up with new entries: each transaction of a block starts at most one unbonding.
+    // A block pays out at most as many unbonding rows as a block's transactions can create.
     staking::pay_matured(ctx, BLOCK_TXS_MAX)?;
     evidence::remove_expired(ctx);
     let next_set = staking::schedule_set(ctx);
@@ -180,6 +186,7 @@ fn end_block(ctx: &mut Context, tx_count: usize) -> Result<Option<ValidatorSet>,
             bonded_stake,
         },
     );
+    // Records are not job transitions; the limit only bounds the work of one block.
     ctx.state
         .prune_blocks(height, time_ms, TRANSITIONS_PER_BLOCK);
     let txs = u32::try_from(tx_count).unwrap_or(u32::MAX);

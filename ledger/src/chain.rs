@@ -17,7 +17,7 @@ pub struct ChainHead {
     /// 0 before the first block.
     pub height: Height,
     pub time_ms: TimeMs,
-    /// The chain id before the first block.
+    /// Id of the last block. Before the first block, this field holds the chain id.
     pub block: BlockId,
     /// Number of the next [`Unbonding`](crate::staking::Unbonding) row.
     pub next_unbonding: u64,
@@ -33,7 +33,9 @@ impl Record for ChainHead {
     const KIND: u8 = 0;
 }
 
-/// Record of a recent block, for heartbeats, evidence, the beacon, and the limit on jailing for absence.
+/// Record of a recent block. A validator signs the id of such a block to show that its node runs
+/// (`staking/activation.rs`). The block's time determines when evidence expires, and its bonded
+/// stake limits how much stake may be jailed for absence (`staking/jail.rs`).
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct BlockRecord {
     pub version: u8,
@@ -63,16 +65,17 @@ impl State {
         last.map_or(Digest::ZERO, |block| block.beacon)
     }
 
-    /// Deletes at most `limit` records of blocks that no rule refers to any more, and the voting powers
-    /// of their heights.
+    /// Deletes at most `limit` old block records, and the voting powers of their heights. A record
+    /// is kept while evidence of its height is accepted, and for at least
+    /// [`ABSENCE_REFERENCE_BLOCKS`].
     pub(crate) fn prune_blocks(&mut self, now: Height, time: TimeMs, limit: usize) {
         for _ in 0..limit {
             let Some((oldest, _)) = self.blocks.first() else {
                 return;
             };
             let oldest = *oldest;
-            let is_reference = now.0.saturating_sub(oldest.0) <= ABSENCE_REFERENCE_BLOCKS;
-            if is_reference || !self.evidence_expired(oldest, now, time) {
+            let is_recent = now.0.saturating_sub(oldest.0) <= ABSENCE_REFERENCE_BLOCKS;
+            if is_recent || !self.evidence_expired(oldest, now, time) {
                 return;
             }
             self.blocks.remove(&oldest);

@@ -1,4 +1,5 @@
-//! Execution context of a block: the state that is being changed, events and money movements.
+//! Execution context of a block. Every transaction handler and end-of-block step receives a
+//! [`Context`], changes the state in it, and appends its events and money movements.
 
 use protocol::digest::{Address, BlockId, Digest, JobId, ValidatorId};
 use protocol::events::Event;
@@ -10,13 +11,16 @@ use crate::money::{InvariantBroken, Move};
 use crate::staking::Validator;
 use crate::state::State;
 
-/// The properties of a block that its transactions may depend on.
+/// The properties of the block that is being executed. Transaction handlers must not read `id` or
+/// `beacon`: both are placeholders during mempool admission and while a block is built.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BlockContext {
     pub height: Height,
     pub time_ms: TimeMs,
     pub id: BlockId,
+    /// The validator that created the block.
     pub builder: ValidatorId,
+    /// The random value of this block ([`protocol::beacon`]).
     pub beacon: Digest,
 }
 
@@ -29,6 +33,7 @@ pub(crate) struct Context {
     pub(crate) moves: Vec<Move>,
 }
 
+/// A point to which a [`Context`] can be rolled back when a transaction fails.
 pub(crate) struct Savepoint {
     state: State,
     event_count: usize,
@@ -106,6 +111,7 @@ impl Context {
             .ok_or_else(|| InvariantBroken(format!("validator {id} is missing")))
     }
 
+    /// Allocates the number of a new unbonding row.
     pub(crate) fn next_unbonding_number(&mut self) -> Result<u64, InvariantBroken> {
         let mut head = self.state.head();
         let number = head.next_unbonding;

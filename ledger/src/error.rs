@@ -1,4 +1,5 @@
-//! Errors of transactions and blocks, one variant for each rule. Errors of transactions have stable codes.
+//! Errors of transactions ([`TxError`]) and blocks ([`BlockInvalid`]). Each transaction error has a
+//! stable code, which the API returns to clients.
 
 use protocol::digest::{Digest, JobId, ValidatorId};
 use protocol::evidence::EquivocationError;
@@ -21,13 +22,13 @@ macro_rules! tx_errors {
             )*
             #[error("{0}")]
             NotEquivocation(#[from] EquivocationError),
-            /// A fault of the program, not of the transaction. The node must stop.
+            /// A bug in the ledger; the transaction is not at fault. The node must stop.
             #[error(transparent)]
             InvariantBroken(#[from] InvariantBroken),
         }
 
         impl TxError {
-            /// All codes, for the registry of errors.
+            /// All codes, for the node's error registry (`node/src/problem/registry.rs`).
             pub const CODES: &'static [&'static str] =
                 &[$($code,)* "evidence.not_contradicting", "ledger.breach"];
 
@@ -48,47 +49,47 @@ tx_errors! {
     Version { found: u8 } = "tx.version", "transaction version {found} is not known";
     StaleNonce { nonce: u64, expected: u64 } = "tx.stale_nonce", "nonce {nonce} was used; the next is {expected}";
     NonceGap { nonce: u64, expected: u64 } = "tx.nonce_gap", "nonce {nonce} is too far ahead of {expected}";
-    SessionNonce { nonce: u64 } = "tx.session_nonce", "transactions of session keys have nonce 0, not {nonce}";
-    SessionFee { fee: Amount } = "tx.session_fee", "transactions of session keys have fee 0, not {fee}";
-    Expired { valid_until: Height, height: Height } = "tx.expired", "valid until {valid_until}, the next height is {height}";
-    TooFarAhead { valid_until: Height, latest: Height } = "tx.valid_until", "valid until {valid_until}, at most {latest} is allowed";
-    FeeTooLow { fee: Amount, needed: Amount } = "tx.fee_too_low", "fee {fee}, at least {needed} is needed";
-    InsufficientBalance { balance: Amount, needed: Amount } = "tx.insufficient_balance", "balance {balance}, {needed} is needed";
+    SessionNonce { nonce: u64 } = "tx.session_nonce", "a transaction signed with a session key must have nonce 0, not {nonce}";
+    SessionFee { fee: Amount } = "tx.session_fee", "a transaction signed with a session key must have fee 0, not {fee}";
+    Expired { valid_until: Height, height: Height } = "tx.expired", "the transaction expired after height {valid_until}; the next height is {height}";
+    TooFarAhead { valid_until: Height, latest: Height } = "tx.valid_until", "valid_until is {valid_until}, but must be at most {latest}";
+    FeeTooLow { fee: Amount, needed: Amount } = "tx.fee_too_low", "the fee {fee} is below the minimum of {needed}";
+    InsufficientBalance { balance: Amount, needed: Amount } = "tx.insufficient_balance", "insufficient balance: {balance} available, {needed} needed";
     WrongKey { kind: &'static str } = "tx.wrong_key", "{kind} cannot be signed by this kind of key";
     UnknownSession = "tx.unknown_session", "no validator holds this session key";
     ZeroAmount = "tx.zero_amount", "the amount must not be zero";
     Overflow = "tx.overflow", "a sum exceeds the range of amounts";
 
-    AlreadyOperator { validator: ValidatorId } = "staking.already_operator", "this account operates {validator}";
+    AlreadyOperator { validator: ValidatorId } = "staking.already_operator", "this account already operates validator {validator}";
     NotOperator = "staking.not_operator", "this account operates no validator";
-    KeyTaken = "staking.key_taken", "a key is registered already";
+    KeyTaken = "staking.key_taken", "one of the keys is already registered";
     BadPossession = "staking.bad_possession", "a possession proof does not verify";
     BadMoniker = "staking.bad_moniker", "the moniker must have 1 to 32 bytes and no control characters";
     BadPeerId = "staking.bad_peer_id", "the peer id is not base58 text";
-    BelowMinBond { bonded: Amount, needed: Amount } = "staking.below_min_bond", "bonded {bonded}, at least {needed} is needed";
-    NotBonded { bonded: Amount, asked: Amount } = "staking.not_bonded", "bonded {bonded}, {asked} requested";
-    BondChangeTooSmall { amount: Amount, min: Amount } = "staking.change_too_small", "a change of {amount}, at least {min} is needed, or all of it";
+    BelowMinBond { bonded: Amount, needed: Amount } = "staking.below_min_bond", "the bond {bonded} is below the minimum of {needed}";
+    NotBonded { bonded: Amount, asked: Amount } = "staking.not_bonded", "cannot unbond {asked}: only {bonded} is bonded";
+    BondChangeTooSmall { amount: Amount, min: Amount } = "staking.change_too_small", "a bond must change by at least {min}, not {amount}, unless all stake is unbonded";
     SeatBondsLocked { bonded: Amount, locked: Amount } = "staking.seat_bonds_locked", "{bonded} would stay bonded, less than twice the {locked} that seats lock";
-    TooManyUnbonding { entries: u32 } = "staking.too_many_unbonding", "{entries} amounts are unbonding already";
+    TooManyUnbonding { entries: u32 } = "staking.too_many_unbonding", "the validator already has {entries} pending unbondings";
     NotJailed = "staking.not_jailed", "the validator is not jailed";
     Jailed { until: Height } = "staking.jailed", "jailed until {until}";
     Tombstoned = "staking.tombstoned", "the validator double-signed and is tombstoned";
     Exited = "staking.gone", "the validator has exited";
     StaleHeartbeat { height: Height, oldest: Height } = "staking.stale_heartbeat", "the heartbeat's block {height} is not known or older than {oldest}";
-    AlreadyActive = "staking.already_active", "all bonded stake is active already";
+    AlreadyActive = "staking.already_active", "all bonded stake is already active";
     BadHeartbeat = "staking.bad_heartbeat", "a heartbeat does not verify";
     NoNewKey = "staking.no_new_key", "the rotation contains no new key";
     KeySerial { found: u32, expected: u32 } = "staking.key_serial", "the new keys have serial number {found}, expected {expected}";
-    RotationPending { from: Height } = "staking.rotation_pending", "the keys of the last rotation are valid from {from}";
+    RotationPending { from: Height } = "staking.rotation_pending", "the previous key rotation is pending until height {from}";
     TooManyRotations { until: Height } = "staking.too_many_rotations", "the next rotation is possible at {until}";
 
     UnknownEngine { engine: u16 } = "job.unknown_engine", "engine {engine} is not available on this chain";
     BadParams { what: &'static str } = "job.bad_params", "{what}";
-    BadSeats { k: u16, min: u16, max: u64 } = "job.bad_k", "{k} seats, {min} to {max} allowed";
-    FuelLimit { fuel: u64, max: u64 } = "job.fuel_limit", "fuel limit {fuel}, 1 to {max} allowed";
-    PriceTooLow { price: Amount, needed: Amount } = "job.price_too_low", "max price {price}, at least {needed} is needed";
-    BadExpiry { expiry: Height, first: Height, last: Height } = "job.bad_expiry", "expiry {expiry}, {first} to {last} allowed";
-    TooManyJobs { live: u32 } = "job.too_many", "{live} jobs of this client have not ended";
+    BadSeats { k: u16, min: u16, max: u64 } = "job.bad_k", "the number of seats must be {min} to {max}, not {k}";
+    FuelLimit { fuel: u64, max: u64 } = "job.fuel_limit", "the fuel limit must be 1 to {max}, not {fuel}";
+    PriceTooLow { price: Amount, needed: Amount } = "job.price_too_low", "the max price {price} is below the required {needed}";
+    BadExpiry { expiry: Height, first: Height, last: Height } = "job.bad_expiry", "the expiry height must be {first} to {last}, not {expiry}";
+    TooManyJobs { live: u32 } = "job.too_many", "this client already has {live} unfinished jobs";
     CohortFrozen { until: Height } = "job.cohort_frozen", "this model and engine are frozen until {until}";
     BadSponsor = "job.bad_sponsor", "the sponsor's signature does not verify";
     UnknownJob { job: JobId } = "job.unknown", "no live job {job}";
@@ -99,17 +100,17 @@ tx_errors! {
     NotSeatHolder = "seat.not_yours", "the seat belongs to another validator";
     OtherSeatKey = "seat.other_key", "the seat was assigned to another session key of its validator";
     WrongPhase { phase: &'static str } = "seat.wrong_phase", "the job is in phase {phase}";
-    SeatNotOpen = "seat.already_spoken", "the seat has already committed or declined, or was not assigned";
+    SeatNotOpen = "seat.already_spoken", "the seat has already committed or declined, or is a no-show";
     NotCommitted = "seat.not_committed", "the seat has not committed";
-    AlreadyRevealed = "seat.already_revealed", "the seat has revealed already";
+    AlreadyRevealed = "seat.already_revealed", "the seat has already revealed";
     CommitMismatch { found: Digest, committed: Digest } = "seat.commit_mismatch", "the reveal hashes to {found}, the commit was {committed}";
     BadOutput { what: &'static str } = "seat.bad_output", "{what}";
 
-    EvidenceKnown = "evidence.known", "this offence was punished already";
+    EvidenceKnown = "evidence.known", "this offence was already punished";
     EvidenceExpired = "evidence.expired", "the offence is too old";
     EvidenceFuture { height: Height } = "evidence.future", "height {height} is in the future";
-    NotMember = "evidence.not_member", "the signer was no validator at that height";
-    AlreadyTombstoned = "evidence.offender_out", "the validator was tombstoned already";
+    NotMember = "evidence.not_member", "the signer was not a validator at that height";
+    AlreadyTombstoned = "evidence.offender_out", "the validator is already tombstoned";
 }
 
 /// Why a block is invalid. Validators vote nil on it; its builder is not punished.
@@ -122,8 +123,7 @@ pub enum BlockInvalid {
     Height { found: Height, expected: Height },
     #[error("parent {found}, expected {expected}")]
     Parent { found: Digest, expected: Digest },
-    /// The time must be 1 ms to 60 s after that of the parent.
-    #[error("time {found} does not follow {parent}")]
+    #[error("time {found} is not 1 ms to 60 s after the parent's time {parent}")]
     Time { found: TimeMs, parent: TimeMs },
     #[error("state root {found}, expected {expected}")]
     StateRoot { found: Digest, expected: Digest },
@@ -147,9 +147,9 @@ pub enum BlockInvalid {
         "transaction {index}: evidence must precede all other transactions and take at most 64 KiB"
     )]
     Evidence { index: usize },
-    #[error("{0} transactions are too many")]
+    #[error("too many transactions: {0}")]
     TooMany(usize),
-    /// A fault of the program, not of the block. The node must stop.
+    /// A bug in the ledger; the block is not at fault. The node must stop.
     #[error(transparent)]
     InvariantBroken(#[from] InvariantBroken),
 }

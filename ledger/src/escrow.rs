@@ -1,5 +1,8 @@
-//! Escrow: the price of a job is locked at submission, and paid out, refunded or burned by the end of
-//! the job.
+//! Escrow: the maximum price of a job is locked at submission. By the end of the job all of it has
+//! been paid to seats (the places of validators in the job's committee), charged as protocol fee,
+//! refunded or burned. `jobs::settlement` determines the payments.
+//!
+//! I3, I4 and I8 are invariants that `invariants.rs` lists.
 
 use bincode::{Decode, Encode};
 use protocol::codec::Canonical;
@@ -19,9 +22,10 @@ pub struct Pools {
     pub version: u8,
     /// All money. Set by genesis; no money is ever minted.
     pub supply: Amount,
-    /// Protocol fees, and the 1 upal (the smallest unit of money) left when an odd transaction fee is halved.
+    /// Protocol fees, plus the remainder of 1 upal (the smallest unit) from halving odd transaction
+    /// fees. Nothing is ever paid out of this pool.
     pub fee_pool: Amount,
-    /// All money burned since genesis; never decreases (I8 in `invariants.rs`).
+    /// All money burned since genesis; never decreases (I8).
     pub burned: Amount,
 }
 
@@ -38,16 +42,19 @@ impl Record for Pools {
 /// Balances of one job: `locked = held + paid + fee + refunded + burned` at all times (I4).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub struct EscrowAmounts {
+    /// The maximum price, locked at submission.
     pub locked: Amount,
     /// Not paid out yet; zero once the job has ended (I3).
     pub held: Amount,
+    /// Paid to seats from escrow. Rewards that come from slashed stake are not included.
     pub paid: Amount,
     /// Moved to the fee pool of the protocol.
     pub fee: Amount,
     pub refunded: Amount,
-    /// Pay of seats that declined, or the price of cancelling after the candidate list was frozen.
+    /// The base pay of seats that declined, if the job ends without a result, or the charge for
+    /// cancelling a job in `Phase::Frozen`.
     pub burned: Amount,
-    /// Paid to the payer out of slashes; not part of `locked`.
+    /// Compensation for the payer, taken from slashed stake. It is not part of `locked`.
     pub compensated: Amount,
 }
 
@@ -71,7 +78,8 @@ pub(crate) fn lock(
     Ok(())
 }
 
-/// Pays a seat this amount, or what the job has left; returns what was paid.
+/// Pays a seat `amount`, or the remaining escrow if that is less. Returns the amount paid. The
+/// minimum price covers only the committee, so the escrow can run out in an escalated job.
 pub(crate) fn pay_seat(
     ctx: &mut Context,
     job: JobId,
@@ -95,7 +103,7 @@ pub(crate) fn pay_seat(
     Ok(amount)
 }
 
-/// Moves the protocol fee, two percent of what seats were paid, to the fee pool.
+/// Moves the protocol fee, 2 % of `paid` (the pay of the seats), to the fee pool and returns it.
 pub(crate) fn charge_protocol_fee(
     ctx: &mut Context,
     job: JobId,
@@ -112,7 +120,7 @@ pub(crate) fn charge_protocol_fee(
     Ok(fee)
 }
 
-/// Burns this amount, or what the job has left.
+/// Burns `amount`, or the remaining escrow if that is less.
 pub(crate) fn burn(
     ctx: &mut Context,
     job: JobId,
@@ -138,7 +146,7 @@ pub(crate) fn burn(
     Ok(())
 }
 
-/// Refunds what the job has left.
+/// Refunds the remaining escrow to the payer.
 pub(crate) fn refund(ctx: &mut Context, job: JobId, payer: Address) -> Result<(), InvariantBroken> {
     let amount = ctx.held(Compartment::Escrow(job));
     if amount == Amount::ZERO {

@@ -1,7 +1,8 @@
-//! Evidence of double signing: two votes or proposals of one validator for the same height and round.
+//! Evidence of double signing: two conflicting votes or proposals of one validator for the same
+//! height and round. This module executes `SubmitEvidence` transactions.
 //!
-//! The offender is slashed (`crate::staking::slashing`) and tombstoned. Evidence expires once both
-//! `evidence_age_blocks` and `evidence_age_ms` have passed.
+//! The offender is slashed (`crate::staking::slashing`) and tombstoned. Evidence expires once the
+//! offence is older than both chain parameters `evidence_age_blocks` and `evidence_age_ms`.
 
 use bincode::{Decode, Encode};
 use protocol::codec::Canonical;
@@ -144,7 +145,8 @@ fn punish(
 }
 
 impl State {
-    /// Whether evidence of an offence at height `at` has expired in a block of this height and time.
+    /// Whether evidence of an offence at height `at` has expired in the block with height `now` and
+    /// timestamp `time`.
     #[must_use]
     pub fn evidence_expired(&self, at: Height, now: Height, time: TimeMs) -> bool {
         let params = self.params();
@@ -153,17 +155,18 @@ impl State {
         }
         match self.blocks.get(&at) {
             Some(block) => time.0.saturating_sub(block.time_ms.0) > params.evidence_age_ms.0,
+            // The record of a block is pruned only after its evidence has expired.
             None => true,
         }
     }
 
-    /// The lowest height of which evidence had not expired in the last block.
+    /// The lowest height whose evidence had not expired as of the last block.
     pub fn evidence_height_min(&self) -> Height {
         let head = self.head();
         let is_expired = |at| self.evidence_expired(Height(at), head.height, head.time_ms);
         let mut low = self.blocks.first().map_or(Height::ZERO, |(at, _)| *at).0;
         let mut high = head.height.0;
-        // Binary search: if evidence of a height has expired, that of all lower heights has expired, too.
+        // Binary search works because evidence expires in the order of heights.
         while low < high {
             let middle = low.saturating_add(high.saturating_sub(low) >> 1);
             if is_expired(middle) {
@@ -176,6 +179,7 @@ impl State {
     }
 }
 
+/// Deletes the records of expired evidence, at the end of a block.
 pub(crate) fn remove_expired(ctx: &mut Context) {
     let (now, time) = (ctx.block.height, ctx.block.time_ms);
     let expired: Vec<EvidenceId> = ctx

@@ -1,11 +1,13 @@
-//! Execution: committee seats and the results that they commit to and reveal.
+//! Execution of jobs, as the chain records it: seats and the results that they commit to and
+//! reveal. A seat is one validator's place in one job. The model itself runs off-chain.
 //!
 //! ```text
 //! Open --CommitResult--> Committed --RevealResult--> Revealed
-//!   |--Decline--> Declined        (NoShow: the holder could not serve when the seat was assigned)
+//!   |--Decline--> Declined
 //!   `--InputUnavailable--> Unavailable
 //! ```
-//! The transactions are in `commit_reveal`.
+//! The arrows are transactions, which `commit_reveal` executes. A seat whose holder cannot serve
+//! when it is assigned starts and stays in the state `NoShow`.
 
 mod commit_reveal;
 
@@ -46,7 +48,9 @@ pub enum Output {
 pub struct Reveal {
     pub commit: Commit,
     pub outcome: Outcome,
+    /// Root of the output or of the error code ([`protocol::result`]).
     pub result_root: Digest,
+    /// The metered computation that the run used, comparable to gas.
     pub fuel: Fuel,
     pub output: Output,
     pub tx: TxId,
@@ -62,7 +66,8 @@ pub enum SeatState {
     Declined(DeclineReason),
     /// Model or input could not be fetched.
     Unavailable,
-    /// When the seat was assigned, its holder was jailed, had exited, or had no free seat or stake.
+    /// The holder could not serve when the seat was assigned: it was jailed, had exited, held too
+    /// many seats, or had too little unlocked stake.
     NoShow,
 }
 
@@ -80,13 +85,14 @@ impl SeatState {
     }
 }
 
-/// A validator's place in the committee, or in the whole set, of one job.
+/// A validator's place in one job. Its `level` is either the job's committee or the whole set: the
+/// remaining validators, which vote on the result if the committee's results differ.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Seat {
     pub version: u8,
     pub validator: ValidatorId,
     pub level: Level,
-    /// The holder's stake when the candidate list was frozen.
+    /// The holder's stake in the job's [`CandidateList`](crate::jobs::CandidateList).
     pub stake: Amount,
     /// Stake that this seat locks; zero in the whole set and for a no-show.
     pub bond: Amount,

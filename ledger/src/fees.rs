@@ -6,10 +6,13 @@
 //! |storage, for rows that are never deleted|[`ACCOUNT_FEE`](protocol::tx::ACCOUNT_FEE) for a new account, [`VALIDATOR_FEE`](protocol::tx::VALIDATOR_FEE) for a registration or a rotation of keys|burned|
 //! |protocol, out of what a job pays|2 % ([`crate::escrow`])|fee pool|
 //!
-//! Rows that are deleted later have no storage fee: the transaction fee depends on the length of the
-//! transaction, and the job pays for its seats. `tests/it/growth.rs` measures this for every kind. Records of
-//! frozen models ([`crate::jobs::Cohort`]) stay for ever without a fee, but each has cost a client the pay of
-//! a committee.
+//! Transactions signed with a session key are free, and so is evidence that is accepted.
+//!
+//! State rows that are deleted later have no storage fee: the transaction fee grows with the length
+//! of the transaction, and a job's price covers the rows of its seats. `tests/it/growth.rs`
+//! measures the growth of the state for every kind of transaction. The records of suspended models
+//! ([`crate::jobs::Cohort`]) are permanent and have no fee, but a client has paid a committee for
+//! each of them.
 
 use protocol::digest::{Address, TxId};
 use protocol::events::Event;
@@ -21,7 +24,8 @@ use crate::context::Context;
 use crate::error::TxError;
 use crate::money::{Compartment, InvariantBroken, Reason};
 
-/// Charges the transaction fee. If it is odd, the remaining upal goes to the fee pool.
+/// Charges the transaction fee. If it is odd, the remaining upal (the smallest unit of money) goes
+/// to the fee pool.
 pub(crate) fn charge(
     ctx: &mut Context,
     sender: TxSender,
@@ -39,6 +43,7 @@ pub(crate) fn charge(
         .validators
         .get(&ctx.block.builder)
         .map(|row| row.operator);
+    // The builder is unknown during mempool admission.
     let to = builder.map_or(Compartment::FeePool, Compartment::Balance);
     ctx.move_money(from, Compartment::Burned, half, Reason::Fee)?;
     ctx.move_money(from, to, half, Reason::Fee)?;

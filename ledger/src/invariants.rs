@@ -1,4 +1,6 @@
-//! Invariants of the ledger, checked against all rows.
+//! Invariants of the ledger. Block execution checks them periodically by scanning the state. A
+//! [`Compartment`](crate::money::Compartment) is any place that holds money, such as a balance, a
+//! bond or the escrow of a job.
 //!
 //! - I1: all compartments together hold the supply.
 //! - I2: no compartment is negative; amounts are unsigned and their arithmetic is checked.
@@ -6,7 +8,7 @@
 //! - I4: the amounts of a job add up to its locked price.
 //! - I5: all stake of a validator belongs to its operator, because there is no delegation.
 //! - I6: the amount of an unbonding row never increases.
-//! - I7: seats lock at most half of a validator's stake.
+//! - I7: the bonds of committee seats lock at most half of a validator's stake.
 //! - I8: burned money never decreases, because no money moves out of that compartment.
 //! - I9: money moves only by `Context::move_money`, with source, target and reason.
 
@@ -43,8 +45,8 @@ impl State {
         Ok(sum)
     }
 
-    /// Checks the invariants that a wrong row could break, I1, I3, I4, I6 and I7, and the seats that each
-    /// validator holds. The others follow from types and functions.
+    /// Checks I1, I3, I4, I6 and I7, and each validator's counts of seats and unbonding rows. The
+    /// other invariants hold by construction.
     ///
     /// # Errors
     /// [`InvariantBroken`] for the first one that is broken.
@@ -80,7 +82,7 @@ impl State {
             if sum != amounts.locked {
                 let locked = amounts.locked;
                 return Err(InvariantBroken(format!(
-                    "I4: job {job} locked {locked}, accounts for {sum}"
+                    "I4: job {job} locked {locked}, but its amounts add up to {sum}"
                 )));
             }
         }
@@ -105,7 +107,7 @@ impl State {
             let entries = self.unbonding_of(id).count();
             if u32::try_from(entries).ok() != Some(row.unbonding_entries) {
                 return Err(InvariantBroken(format!(
-                    "I6: {id} counts its unbonding entries wrongly"
+                    "I6: the unbonding count of {id} does not match its rows"
                 )));
             }
         }

@@ -1,12 +1,17 @@
-//! Jobs: their records, and the phases from submission to exactly one end.
+//! Jobs: their records, and their phases from submission to the end.
+//!
+//! A job is a client's request to run a model on an input. A committee of validators is drawn by
+//! stake from a snapshot of the active validators, the frozen candidate list. Each member holds a
+//! seat, runs the model, commits to its result and then reveals it. If the results differ, the job
+//! is escalated to the whole set: all validators of the candidate list vote on the result.
 //!
 //! ```text
-//! Queued   -> Frozen | Cancelled | Expired     the candidate list is frozen
-//! Frozen   -> Commit | Cancelled               the committee is drawn
-//! Commit   -> Reveal | Expired | Failed        a quorum commits, or does not
-//! Reveal   -> Settled | Failed | escalation    results agree, are too few, or differ
-//! escalation: Commit and Reveal of the whole set -> Resolved | Ambiguous | Failed;
-//!             Disputed before that, while the whole set has no capacity
+//! Queued   -> Frozen | Cancelled | Expired     Frozen once there are enough candidates
+//! Frozen   -> Commit | Cancelled               Commit once the committee is drawn
+//! Commit   -> Reveal | Expired | Failed        Reveal if a quorum has committed
+//! Reveal   -> Settled | Failed | escalation    the results agree | are too few | differ
+//! escalation: Commit and Reveal of the whole set -> Resolved | Ambiguous | Failed
+//!             (the job first waits in Disputed if too many jobs are escalated already)
 //! ```
 //! All deadlines are heights. At the end of each block, jobs that are due enter their next phase
 //! (`lifecycle::end_block`), so no party has to claim a payment or refund.
@@ -39,6 +44,7 @@ pub(crate) use submit::{cancel, submit};
 use crate::escrow::EscrowAmounts;
 use crate::table::Record;
 
+/// The phase of a job; see the diagram of this module.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub enum Phase {
     /// Waits for enough eligible candidates.
@@ -60,7 +66,7 @@ pub enum Phase {
     Expired,
     /// Ended without a result, for the reason given.
     Failed(FailCode),
-    /// The committee's results differ; waits for capacity of the whole set.
+    /// The committee's results differ, and the job waits until the whole set has capacity for it.
     Disputed,
 }
 
@@ -74,7 +80,7 @@ impl Phase {
         )
     }
 
-    /// The name in the API and on the command line.
+    /// The name in the API and on the command line, where `Frozen` also appears as "queued".
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -111,7 +117,7 @@ pub struct SeatHolder {
     pub session_pk: PublicKey,
 }
 
-/// The record of a job that its receipt proves.
+/// The main record of a job. A receipt proves this record ([`crate::receipt`]).
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct JobHead {
     pub version: u8,
@@ -120,14 +126,17 @@ pub struct JobHead {
     /// The account that locked the price: the sponsor's or the client's.
     pub payer: Address,
     pub phase: Phase,
+    /// Set when the job ends as `Settled` or `Resolved`. A job that fails with `CohortFrozen` also
+    /// keeps the answer of the whole set here.
     pub answer: Option<JobAnswer>,
-    /// Number of its committee, from 0. This release draws only one for each job.
+    /// Index of the committee draw. It is always 0, because this release draws once for each job.
     pub attempt: u32,
     /// Number of committee seats. Seats from this number on belong to the whole set.
     pub k: u16,
     pub submitted: Height,
-    /// Height of the block with which the current phase ends. For a queued job, that of the next attempt to
-    /// freeze its candidate list, at first that of its submission; for an ended job, that of its end.
+    /// The height at which the current phase ends. For a queued job, it is the height of the next
+    /// attempt to freeze the candidate list, initially `submitted`. For an ended job, it is the
+    /// height at which the job ended.
     pub deadline: Height,
     pub amounts: EscrowAmounts,
     /// All holders in the order of seat numbers.
@@ -155,13 +164,13 @@ pub struct JobRequest {
     pub spec: JobSpec,
     /// Stake that each committee seat locks.
     pub seat_bond: Amount,
-    /// Rank in the queue for a committee, lowest first: the height of the submission, plus a delay for
-    /// each live job that the client had at that time.
+    /// Rank in the queue for a committee, lowest first: the height of the submission, plus
+    /// `QUEUE_DELAY_BLOCKS` for each unfinished job that the client had at that time.
     pub queue_rank: Height,
 }
 
 impl JobRequest {
-    /// Stake that all committee seats together lock, in upal.
+    /// Stake that all committee seats together lock, in upal (the unit of `Amount`).
     pub(crate) fn total_seat_bonds(&self) -> u128 {
         u128::from(self.seat_bond.0).saturating_mul(u128::from(self.spec.k))
     }
@@ -177,7 +186,8 @@ impl Record for JobRequest {
     const KIND: u8 = 1;
 }
 
-/// Number of seats that have to agree in a committee of `k`: two thirds, rounded up.
+/// Number of seats that must commit and reveal in a committee of `k`: two thirds, rounded up. A
+/// quorum does not outvote the other seats: a single different result escalates the job.
 #[must_use]
 pub fn quorum(k: u16) -> u16 {
     k.saturating_mul(2).div_ceil(3)

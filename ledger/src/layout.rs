@@ -1,4 +1,5 @@
-//! Layout of the state: modules, kinds, keys and values of all rows.
+//! Layout of the state, and the encoding of its keys. The state is a set of rows, each a leaf of
+//! the Merkle tree. The module and kind numbers of a row identify its table and prefix its key.
 //!
 //! |module|kind|key|value|
 //! |---|---|---|---|

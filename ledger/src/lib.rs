@@ -10,6 +10,9 @@
 //!                            changed rows -> state root
 //! ```
 //!
+//! The state consists of typed tables. Each row is one key-value pair and one leaf of the Merkle
+//! tree whose root is the state root.
+//!
 //! Reading order: `state`, `block`, `transaction`, then the domains `account`, [`staking`],
 //! `escrow`, [`jobs`], [`execution`], `evidence`. [`money`] and `invariants` keep the supply
 //! constant; [`root`], `layout` and [`receipt`] let others verify the state.
@@ -17,7 +20,7 @@
 //! Invariants: I1–I9 (`invariants`). A state depends only on genesis and the blocks, and its root
 //! only on its rows.
 //!
-//! It is not: storage, a verifier of consensus signatures, or a holder of clocks, keys or files.
+//! This crate does not store anything or verify consensus votes, and uses no clock or file.
 #![forbid(unsafe_code)]
 #![cfg_attr(
     not(test),

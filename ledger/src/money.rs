@@ -1,4 +1,5 @@
-//! Money: the compartments that hold it, and the only function that moves it (I9).
+//! Money: the compartments that hold it, and `move_money`, the only function that moves it. Every
+//! movement has a source and a target, so the supply is constant (`invariants.rs`).
 
 use protocol::digest::{Address, JobId, ValidatorId};
 use protocol::units::Amount;
@@ -7,7 +8,7 @@ use thiserror::Error;
 use crate::context::Context;
 use crate::layout::SingletonKey;
 
-/// A part of the state that holds money. The sum of all compartments is the supply (I1).
+/// A part of the state that holds money. The sum of all compartments is the supply.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Compartment {
     Balance(Address),
@@ -15,10 +16,12 @@ pub enum Compartment {
     /// Withdrawn stake that has not matured, by validator and number of its unbonding row.
     Unbonding(ValidatorId, u64),
     Escrow(JobId),
+    /// Collects the protocol fees. Nothing is paid out of it in this release.
     FeePool,
     Burned,
 }
 
+/// Why money was moved.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Reason {
     Transfer,
@@ -28,21 +31,25 @@ pub enum Reason {
     Unbond,
     /// Payment of withdrawn stake after the unbonding period.
     Matured,
+    /// The price of a job, moved into escrow.
     Lock,
+    /// The reward of a validator for its seat in a job.
     SeatPay,
     ProtocolFee,
     Refund,
-    /// Burned instead of paid to seats that declined.
+    /// Burned instead of paid to seats that declined or could not fetch the model or input.
     DeclinedPay,
     /// Burned for cancelling a job whose candidate list was frozen.
     CancelledDraw,
     StorageFee,
+    /// The part of a slash that nobody receives. The other `Slash` variants name the receiver.
     SlashBurn,
     SlashClient,
     SlashEscalationVoter,
     SlashReporter,
 }
 
+/// One movement of money during a block.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Move {
     pub from: Compartment,
@@ -51,8 +58,8 @@ pub struct Move {
     pub reason: Reason,
 }
 
-/// An invariant of the ledger is broken. No input can cause this: it is a fault of the program, and the
-/// node must stop.
+/// An invariant of the ledger is broken. No input can cause this: it indicates a bug, and the node
+/// must stop.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("ledger invariant broken: {0}")]
 pub struct InvariantBroken(pub String);
@@ -87,6 +94,7 @@ impl Context {
         Ok(())
     }
 
+    /// The amount in a compartment; zero if the compartment does not exist.
     pub(crate) fn held(&self, compartment: Compartment) -> Amount {
         let state = &self.state;
         let held = match compartment {
@@ -102,13 +110,13 @@ impl Context {
         held.unwrap_or_default()
     }
 
-    /// Changes the amount in a compartment; `None` if it does not exist or the change is impossible.
+    /// Changes the amount in a compartment; `None` if it does not exist or `update` fails.
     fn change(
         &mut self,
         compartment: Compartment,
-        change: impl FnOnce(Amount) -> Option<Amount>,
+        update: impl FnOnce(Amount) -> Option<Amount>,
     ) -> Option<()> {
-        let new = change(self.held(compartment))?;
+        let new = update(self.held(compartment))?;
         let state = &mut self.state;
         match compartment {
             Compartment::Balance(address) => {
@@ -119,7 +127,7 @@ impl Context {
             Compartment::Bonded(id) => {
                 let mut row = state.validators.get(&id)?.clone();
                 row.bonded = new;
-                // Stake that is not active yet is taken first.
+                // A decrease takes inactive stake first, and active stake only beyond that.
                 row.active_stake = row.active_stake.min(new);
                 state.validators.put(id, row);
             }

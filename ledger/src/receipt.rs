@@ -1,4 +1,5 @@
-//! Receipts: the record of a job with a Merkle proof, which can be verified against a certified header.
+//! Receipts: the record of a job with a Merkle proof. A client can verify the outcome of its job
+//! offline, against the state root in a header that has a commit certificate.
 
 use bincode::{Decode, Encode};
 use protocol::codec::{Canonical, CodecError, decode_canonical};
@@ -11,6 +12,7 @@ use crate::root::{Proof, ProofError};
 use crate::state::State;
 use crate::table::leaf_key;
 
+/// The record of a job with the proof that the state contains it.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct ProvenRecord {
     /// Canonical bytes of a [`JobHead`].

@@ -4,11 +4,12 @@
 //! ```text
 //! position = SHA-256(key), most significant bit first      value hash = SHA-256(value)
 //! leaf  = SHA-256("JMT::LeafNode" ‖ position ‖ value hash)
-//! inner = SHA-256("JMT::IntrnalNode" ‖ left ‖ right)       (spelled so)
+//! inner = SHA-256("JMT::IntrnalNode" ‖ left ‖ right)       (typo as in `jmt`)
 //! empty = "SPARSE_MERKLE_PLACEHOLDER_HASH__"               a subtree with one leaf is that leaf
 //! ```
-//! Positions are hashes, so the depth is logarithmic for all keys, even chosen ones. Versions share all
-//! nodes except the changed paths. The root does not depend on the order of insertion.
+//! Positions are hashes, so the depth is logarithmic even if an attacker chooses the keys.
+//! Successive versions of the tree share all nodes except those on changed paths. The root does not
+//! depend on the order of insertion.
 
 mod parts;
 mod proof;
@@ -48,7 +49,8 @@ fn hash(prefix: &[u8], a: &Digest, b: &Digest) -> Digest {
     Digest(hasher.finalize().into())
 }
 
-/// Whether the path to a position takes the right branch at this depth.
+/// Whether the path to a position takes the right branch at this depth, that is, whether bit
+/// `depth` of the position is set.
 pub(crate) fn is_right(position: &Digest, depth: usize) -> bool {
     let byte = position.as_bytes().get(depth >> 3).copied().unwrap_or(0);
     let shift = u32::try_from(depth & 7).unwrap_or(0);

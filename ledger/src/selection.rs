@@ -1,10 +1,11 @@
-//! Selection of transactions for a new block: evidence, then validator transactions, then the
-//! others by fee per byte, each sender's in the order of their nonces.
+//! Selection of transactions for a new block, by its proposer. Evidence comes first, then the free
+//! validator transactions, then paid transactions by fee per byte, each sender's in nonce order.
 //!
-//! Each transaction in the mempool is valid by itself, but not necessarily after others, which may
-//! spend the same money. Transactions that fail are dropped from the mempool for the first
-//! `DROPPED_FREE` senders. More may be an attack, so they are then included at the end of the block and
-//! pay their fees. `FAILED_EFFORT_MAX` limits the work spent on failed attempts.
+//! Each transaction in the mempool is valid by itself, but it may fail after another that spends
+//! the same money. The selection therefore executes each one on a draft of the block. The first
+//! `FREE_DROPS_MAX` paid transactions that fail are dropped from the mempool without a fee. More
+//! failures may be an attack, so those transactions are included at the end of the block and pay
+//! their fees. `FAILED_EFFORT_MAX` limits the work spent on failed attempts.
 
 use std::collections::{BTreeMap, BinaryHeap};
 
@@ -23,30 +24,33 @@ use crate::transaction::{NonceRule, execute};
 
 /// Length prefix of each transaction in a block, and of the list of them.
 const LENGTH_BYTES: usize = 8;
-/// Senders whose failing transactions are dropped without a fee, per block.
-const DROPPED_FREE: usize = 64;
-/// Maximum work for failed attempts in each class, measured by the minimum fee ([`fee_for`]) even of transactions
-/// that are free: 4 upal for each byte of a block. A block full of transfers pays more, so failures at most double
-/// the time to build it.
+/// Number of paid transactions per block that may be dropped without a fee before failing ones are
+/// charged. An invalid transaction counts too, but is always dropped: no block may include it.
+const FREE_DROPS_MAX: usize = 64;
+/// Maximum work for failed attempts in each [`TxClass`]. The work of a transaction is measured by
+/// the fee formula ([`fee_for`]), even if the transaction is free. The limit is 4 upal (the
+/// smallest unit of money) for each byte of a full block. A block full of transfers pays more than
+/// that, so the failed attempts of a class take less time than building such a block.
 const FAILED_EFFORT_MAX: Amount = Amount(4 << 20);
 const _: () = assert!(BLOCK_BYTES_MAX == 1 << 20);
 
-/// The selected transactions, by index in the list of candidates.
+/// The result of [`select`]. Transactions are given by their index in its `pool`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Selection {
-    /// In the order of the block.
+    /// The included transactions, in the order of the block.
     pub taken: Vec<usize>,
     /// Transactions that failed, with the reason. The mempool drops them.
     pub dropped: Vec<(usize, TxError)>,
 }
 
+/// The bytes that are still free in the block: in total, and for evidence.
 struct BlockSpace {
     bytes: usize,
     evidence: usize,
 }
 
 impl BlockSpace {
-    /// What is left after this transaction, if it fits.
+    /// The space that remains after this transaction; `None` if the transaction does not fit.
     fn after(&self, tx: &Verified<Tx>) -> Option<Self> {
         let len = tx.byte_len();
         let evidence = match TxClass::of(&tx.message().body) {
@@ -60,14 +64,15 @@ impl BlockSpace {
     }
 }
 
-/// Priority of a transaction: its fee per byte, in 2^-20 upal; if equal, the earlier arrival.
+/// Priority of a transaction: its fee per byte, scaled by 2^20 for precision. The earlier arrival
+/// wins a tie.
 fn rank(tx: &Verified<Tx>, index: usize) -> (u128, std::cmp::Reverse<usize>) {
     let len = u128::try_from(tx.byte_len()).unwrap_or(u128::MAX).max(1);
     let fee = u128::from(tx.message().fee.0).saturating_mul(1 << 20);
     (fee.checked_div(len).unwrap_or(0), std::cmp::Reverse(index))
 }
 
-/// The next transaction of a sender: its rank, the sender, and its index in the list of candidates.
+/// The next transaction of a sender: its rank, the sender, and its index in the pool.
 type NextTx = ((u128, std::cmp::Reverse<usize>), Address, usize);
 
 /// Indexes of transactions that pay fees, by sender and nonce.
@@ -92,11 +97,14 @@ impl TxsBySender {
             let expected = state.account(sender).nonce;
             let waiting = nonces.split_off(&expected);
             let used = std::mem::replace(nonces, waiting).into_iter();
-            stale.extend(used.map(|(nonce, at)| (at, TxError::StaleNonce { nonce, expected })));
+            stale.extend(
+                used.map(|(nonce, index)| (index, TxError::StaleNonce { nonce, expected })),
+            );
         }
         stale
     }
 
+    /// Takes the next transaction of every sender, as a queue with the highest rank first.
     fn next_of_all(&mut self, state: &State, pool: &[&Verified<Tx>]) -> BinaryHeap<NextTx> {
         let senders: Vec<Address> = self.0.keys().copied().collect();
         let next = senders.into_iter();
@@ -121,11 +129,12 @@ impl TxsBySender {
     fn remove_rest(&mut self, sender: Address, state: &State) -> Vec<(usize, TxError)> {
         let expected = state.account(&sender).nonce;
         let rest = self.0.remove(&sender).unwrap_or_default().into_iter();
-        rest.map(|(nonce, at)| (at, TxError::NonceGap { nonce, expected }))
+        rest.map(|(nonce, index)| (index, TxError::NonceGap { nonce, expected }))
             .collect()
     }
 }
 
+/// The result of trying to add a transaction to the block.
 enum Attempt {
     Included,
     /// It does not fit, or an earlier nonce is missing. It stays in the mempool.
@@ -152,7 +161,8 @@ struct BlockDraft<'a> {
     failed_effort: Amount,
 }
 
-/// Selects the transactions of a block from the mempool, given in order of arrival.
+/// Selects the transactions of a block from `pool`, the mempool in order of arrival. The encoded
+/// list of the selected transactions has at most `bytes_max` bytes.
 ///
 /// # Errors
 /// [`InvariantBroken`] if executing a transaction breaks an invariant: the node must stop, and the
@@ -181,6 +191,7 @@ pub fn select(
 }
 
 impl BlockDraft<'_> {
+    /// Includes the transactions of a class that pays no fees, in order of arrival.
     fn include_free(&mut self, class: TxClass) -> Result<(), InvariantBroken> {
         self.failed_effort = Amount::ZERO;
         for (index, tx) in self.pool.iter().enumerate() {
@@ -199,6 +210,8 @@ impl BlockDraft<'_> {
         Ok(())
     }
 
+    /// Includes paid transactions by rank. A sender's next transaction enters the queue once its
+    /// predecessor is included.
     fn include_paid(&mut self) -> Result<(), InvariantBroken> {
         self.failed_effort = Amount::ZERO;
         let mut senders = TxsBySender::of(self.pool);
@@ -214,13 +227,15 @@ impl BlockDraft<'_> {
                     queue.extend(senders.take_next(sender, &self.ctx.state, self.pool))
                 }
                 Attempt::Postponed => {}
-                Attempt::Failed(_) if dropped >= DROPPED_FREE => failed.push((sender, index)),
+                Attempt::Failed(_) if dropped >= FREE_DROPS_MAX => failed.push((sender, index)),
                 Attempt::Failed(error) | Attempt::Invalid(error) => {
                     dropped = dropped.saturating_add(1);
                     self.drop_with(index, error, senders.remove_rest(sender, &self.ctx.state));
                 }
             }
         }
+        // Transactions that failed after the free drops were used up are included to pay their
+        // fees.
         for (sender, index) in failed {
             if let Attempt::Failed(error) | Attempt::Invalid(error) =
                 self.try_include(index, IncludeIf::AnyOutcome)?
@@ -231,6 +246,7 @@ impl BlockDraft<'_> {
         Ok(())
     }
 
+    /// Drops a transaction together with `rest`, the later transactions of its sender.
     fn drop_with(&mut self, index: usize, error: TxError, rest: Vec<(usize, TxError)>) {
         self.selection.dropped.push((index, error));
         self.selection.dropped.extend(rest);
@@ -245,7 +261,7 @@ impl BlockDraft<'_> {
         let Some(tx) = self.pool.get(index) else {
             return Ok(Attempt::Postponed);
         };
-        // Checked before the execution, which would be in vain if the block is full.
+        // The space is checked first, so that a transaction that does not fit is not executed.
         let Some(left) = self.space.after(tx) else {
             return Ok(Attempt::Postponed);
         };
@@ -255,7 +271,7 @@ impl BlockDraft<'_> {
                 Some(error) if condition == IncludeIf::Succeeds => Attempt::Failed(error),
                 _ => Attempt::Included,
             },
-            Err(TxError::InvariantBroken(breach)) => return Err(breach),
+            Err(TxError::InvariantBroken(broken)) => return Err(broken),
             Err(TxError::NonceGap { .. }) => Attempt::Postponed,
             Err(error) => Attempt::Invalid(error),
         };

@@ -7,9 +7,10 @@
 //! any        -> gone          all stake unbonded, third wrong result
 //! any        -> tombstoned    double signing
 //! ```
-//! Bonded stake has voting power once the validator's node has proved with a heartbeat, a signature of a
-//! recent block, that it runs. Withdrawn stake is paid out after `unbonding_blocks` and stays slashable
-//! until then.
+//! Bonded stake gets voting power only after the validator's node has shown that it is running,
+//! with a heartbeat: a signature over a recent block. Withdrawn stake is paid out after
+//! the unbonding period and stays slashable until then. A seat is a validator's place in the
+//! committee of a job ([`crate::jobs`]); it locks a part of the stake as a bond.
 //!
 //! Reading order: `registration`, `activation`, `bonding`, `validator_set`, `rotation`, `jail`, `slashing`.
 
@@ -51,11 +52,11 @@ pub struct Validator {
     pub operator: Address,
     /// Name for display, not unique.
     pub moniker: String,
-    /// Signs votes and proposals of the next height.
+    /// Signs votes and proposals. After a key rotation this is the key valid at the next height.
     pub consensus_pk: PublicKey,
     /// Signs validator transactions, block headers, relayed certificates and peer proofs.
     pub session_pk: PublicKey,
-    /// Key of its contributions to the beacon.
+    /// Verifies its contributions to the chain's randomness ([`protocol::beacon`]).
     pub vrf_pk: VrfPublicKey,
     /// libp2p peer id of its node.
     pub peer_id: String,
@@ -72,10 +73,11 @@ pub struct Validator {
     pub seat_locked: Amount,
     /// Number of its rows in [`Unbonding`].
     pub unbonding_entries: u32,
-    /// Its last [`MISS_WINDOW_SEATS`](protocol::limits::MISS_WINDOW_SEATS) seats, the newest in the
-    /// lowest bit; 1 is a miss.
+    /// Bitmap of its last [`MISS_WINDOW_SEATS`](protocol::limits::MISS_WINDOW_SEATS) seats, with
+    /// the newest in the lowest bit. A set bit is a seat that missed its deadline.
     pub misses: u32,
-    /// Heights of its wrong results within `jail_doubling_blocks`.
+    /// Heights of its last wrong results as a committee member, at most three. Those older than
+    /// `jail_doubling_blocks` are removed only when the next one is added.
     pub wrong_results: Vec<Height>,
     /// Hash of the latest checkpoint of its audit log, if it keeps one.
     pub anchor: Option<Digest>,
@@ -92,7 +94,8 @@ impl Record for Validator {
 }
 
 impl Validator {
-    /// Whether it may vote and hold seats: enough active stake, not jailed, not exited.
+    /// Whether it has enough active stake and is neither jailed nor exited. Of these validators,
+    /// the `validators_max` with the most stake vote and get seats.
     #[must_use]
     pub fn is_active(&self, self_bond_min: Amount) -> bool {
         self.exit.is_none() && self.jail.is_none() && self.active_stake >= self_bond_min

@@ -1,6 +1,7 @@
 //! The replicated state: typed tables of rows, indexes over them, and the Merkle tree of their hashes.
 //!
-//! The maps are persistent, so cloning is cheap: blocks are executed on a clone while readers use others.
+//! The tables are persistent data structures, so cloning is cheap. A block is executed on a clone
+//! while readers keep using the previous state.
 
 mod capacity;
 mod index;
@@ -49,7 +50,7 @@ pub struct State {
     pub accounts: Table<Account>,
     /// All validators ever registered, exited ones included.
     pub validators: Table<Validator>,
-    /// Withdrawn stake that has not matured.
+    /// Withdrawn stake whose unbonding period has not ended.
     pub unbonding: Table<Unbonding>,
     /// Voting powers by validator and the first height at which they are valid.
     pub powers: Table<Power>,
@@ -57,13 +58,16 @@ pub struct State {
     pub signing_keys: Table<SigningKeys>,
     /// Table with a single row: supply, fee pool and burned money.
     pub(crate) pools: Table<Pools>,
+    /// The part of each job that changes, such as its phase and deadline.
     pub jobs: Table<JobHead>,
+    /// The part of each job that is fixed at submission.
     pub requests: Table<JobRequest>,
-    /// Frozen candidate lists of live jobs.
+    /// For jobs that have not ended: the validators from which the committee is drawn.
     pub candidate_lists: Table<CandidateList>,
-    /// Models and engines for which the whole validator set has refuted most of a committee. Their jobs are
-    /// refused for some time.
+    /// Circuit breakers, by model and engine. If a vote of all validators contradicts most of the
+    /// results that a committee revealed, jobs of that model and engine are refused for some time.
     pub cohorts: Table<Cohort>,
+    /// Commits and reveals, by seat. A seat is a validator's place in a job.
     pub seats: Table<Seat>,
     /// Accepted evidence that has not expired.
     pub evidence: Table<EvidenceRecord>,
@@ -243,8 +247,9 @@ impl State {
             .unwrap_or_default()
     }
 
-    /// The validator that an account operates. If all its validators have exited, this is any one of them.
-    /// Nodes may return different ones, so the rules of the chain must not depend on it.
+    /// The validator that an account operates. If all its validators have exited, returns any one
+    /// of them. That choice may differ between nodes, so the rules of the chain must not depend on
+    /// it.
     #[must_use]
     pub fn validator_of_operator(&self, operator: &Address) -> Option<(ValidatorId, &Validator)> {
         let id = self.index.validator_of_operator(operator)?;
@@ -257,7 +262,7 @@ impl State {
         self.index.validator_of_key(key)
     }
 
-    /// The validator that holds this session key.
+    /// The validator whose current session key is `key`.
     #[must_use]
     pub fn session_holder(&self, key: &PublicKey) -> Option<ValidatorId> {
         let id = self.index.validator_of_key(key)?;
@@ -267,10 +272,11 @@ impl State {
             .map(|_| id)
     }
 
-    /// The seats of one level of a job, with their numbers.
+    /// The seats of a job at one level (its committee, or the further voters that an escalation
+    /// added), with their seat numbers.
     #[must_use]
     pub fn seats_of(&self, job: JobId, head: &JobHead, level: Level) -> Vec<(u16, Seat)> {
-        let mut found = Vec::new();
+        let mut seats = Vec::new();
         for (number, _) in (0_u16..).zip(&head.seats) {
             let key = protocol::job::SeatRef {
                 job,
@@ -278,10 +284,10 @@ impl State {
                 seat: number,
             };
             if let Some(row) = self.seats.get(&key).filter(|row| row.level == level) {
-                found.push((number, row.clone()));
+                seats.push((number, row.clone()));
             }
         }
-        found
+        seats
     }
 
     /// Unbonding entries of one validator, oldest first.
@@ -292,7 +298,7 @@ impl State {
         let id = *id;
         self.unbonding
             .range_from((id, 0))
-            .take_while(move |((of, _), _)| *of == id)
+            .take_while(move |((owner, _), _)| *owner == id)
     }
 
     /// The state root, which the header of the next block contains.
@@ -301,7 +307,7 @@ impl State {
         self.tree.root()
     }
 
-    /// A Merkle proof under [`Self::root`] of a row, or of its absence.
+    /// A Merkle proof that a row exists or is absent, verifiable against [`Self::root`].
     #[must_use]
     pub fn prove<R: Record>(&self, key: &R::Key) -> Proof {
         self.tree.prove(&leaf_key::<R>(key))

@@ -12,11 +12,12 @@ use crate::money::InvariantBroken;
 /// The key of a row. Its encoding has a fixed width, so that byte order equals key order.
 pub trait Key: Ord + Clone {
     fn write(&self, out: &mut Vec<u8>);
-    /// Decodes a key; `None` unless the bytes are exactly one.
+    /// Decodes a key. Returns `None` unless `bytes` is exactly one encoded key.
     fn read(bytes: &[u8]) -> Option<Self>;
 }
 
-/// A type of rows, with its table in the layout of the state ([`crate::layout`]).
+/// The row type of one table. `MODULE` and `KIND` are the two bytes that identify the table in the
+/// layout of the state ([`crate::layout`]).
 pub trait Record: Canonical + Clone + PartialEq {
     type Key: Key;
     const MODULE: u8;
@@ -30,11 +31,12 @@ pub(crate) fn leaf_key<R: Record>(key: &R::Key) -> Vec<u8> {
     bytes
 }
 
-/// A changed row, as key and canonical bytes; `None` deletes it.
+/// A row that was written or deleted.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LeafChange {
-    /// As made by [`leaf_key`].
+    /// The bytes `MODULE` and `KIND` of the table, followed by the encoded key of the row.
     pub key: Vec<u8>,
+    /// The canonical encoding of the row; `None` if the row was deleted.
     pub value: Option<Vec<u8>>,
 }
 
@@ -42,15 +44,16 @@ fn encode_row<R: Record>(row: &R) -> Result<Vec<u8>, InvariantBroken> {
     const { assert!(R::BYTES_MAX <= STATE_VALUE_BYTES_MAX) };
     let bytes = encode(row);
     if bytes.is_empty() || bytes.len() > R::BYTES_MAX {
-        let (len, most) = (bytes.len(), R::BYTES_MAX);
+        let (len, max) = (bytes.len(), R::BYTES_MAX);
         let (module, kind) = (R::MODULE, R::KIND);
         return Err(InvariantBroken(format!(
-            "a leaf of table {module}.{kind} has {len} bytes, 1 to {most} allowed"
+            "a leaf of table {module}.{kind} has {len} bytes, 1 to {max} allowed"
         )));
     }
     Ok(bytes)
 }
 
+/// An ordered map of rows that records which keys have changed.
 #[derive(Clone, Debug)]
 pub struct Table<R: Record> {
     rows: RedBlackTreeMapSync<R::Key, R>,
@@ -104,7 +107,7 @@ impl<R: Record> Table<R> {
         self.rows.range(start..)
     }
 
-    /// The last row whose key is at most this one.
+    /// The last row whose key is at most `end`.
     pub(crate) fn last_up_to(&self, end: &R::Key) -> Option<(&R::Key, &R)> {
         self.rows.range(..=end.clone()).next_back()
     }

@@ -1,7 +1,8 @@
-//! Execution of one transaction: checks, fee, and the effect in its domain.
+//! Execution of one transaction, in a block or as a dry run for the mempool: check it, charge its
+//! fee, and pass it to the module that handles its kind.
 //!
-//! A new kind of transaction gets an arm in [`apply`] and a function in its domain, which also charges a
-//! storage fee if it adds rows that are never deleted ([`crate::fees`]).
+//! A new kind of transaction needs an arm in [`apply`] and a handler function. The handler charges
+//! a storage fee if it adds rows that are never deleted ([`crate::fees`]).
 
 use protocol::digest::{Address, TxId};
 use protocol::limits::{NONCE_AHEAD_MAX, VALID_UNTIL_BLOCKS_MAX};
@@ -16,6 +17,7 @@ use crate::money::{Compartment, InvariantBroken, Move, Reason};
 use crate::state::State;
 use crate::{account, evidence, execution, fees, jobs, staking};
 
+/// Which nonces of a wallet are accepted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum NonceRule {
     /// Only the next nonce of the account, as in blocks.
@@ -72,6 +74,7 @@ pub(crate) fn check(
     Ok(sender)
 }
 
+/// Transactions signed with a validator's session key have neither a nonce nor a fee.
 const fn check_session(tx: &Tx) -> Result<(), TxError> {
     if tx.nonce != 0 {
         return Err(TxError::SessionNonce { nonce: tx.nonce });
@@ -96,20 +99,25 @@ const fn check_nonce(nonce: u64, expected: u64, rule: NonceRule) -> Result<(), T
     Ok(())
 }
 
+/// The result of a transaction that a block may include.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TxOutcome {
     pub id: TxId,
     pub fee: Amount,
-    /// Why the transaction had no effect. It is in the block nevertheless and pays its fee.
+    /// Why the transaction failed. It is in the block nevertheless: it pays its fee and uses up its
+    /// nonce, and its audit log anchor is stored.
     pub refused: Option<TxError>,
-    /// The accounts that it concerns: that of the wallet that signed it, and all whose balance it changed
-    /// other than by its fee.
+    /// The signer's account if a wallet signed, and all accounts whose balance the transaction
+    /// changed other than by its fee.
     pub accounts: Vec<Address>,
 }
 
-/// Executes a transaction. If it fails, a wallet's transaction still pays its fee; a validator
-/// transaction pays none, so its failure is an error like those of [`check`]. After an error the context
-/// may hold a part of the changes, and the caller discards it or rolls it back.
+/// Executes a transaction.
+///
+/// A wallet's transaction that fails in its handler still pays its fee, and the outcome has
+/// `refused` set. A validator transaction (signed with a session key) pays no fee, so its failure
+/// is returned as an error, like those of [`check`]. After an error `ctx` may hold partial changes;
+/// the caller must discard it or roll it back.
 pub(crate) fn execute(
     ctx: &mut Context,
     tx: &Verified<Tx>,
@@ -124,6 +132,7 @@ pub(crate) fn execute(
         ctx.state.accounts.put(address, row);
     }
     store_anchor(ctx, sender, message)?;
+    // Evidence pays a fee only if it is refused, so it is charged after its handler has run.
     let is_evidence = matches!(message.body, TxBody::SubmitEvidence(_));
     if !is_evidence {
         fees::charge(ctx, sender, message.fee, id)?;
@@ -131,7 +140,7 @@ pub(crate) fn execute(
     let (savepoint, move_count) = (ctx.savepoint(), ctx.moves.len());
     let refused = match apply(ctx, sender, message, id) {
         Ok(()) => None,
-        Err(TxError::InvariantBroken(breach)) => return Err(TxError::InvariantBroken(breach)),
+        Err(TxError::InvariantBroken(broken)) => return Err(TxError::InvariantBroken(broken)),
         Err(error) if message.key_kind == KeyKind::Session => return Err(error),
         Err(error) => {
             ctx.roll_back(savepoint);
@@ -146,12 +155,12 @@ pub(crate) fn execute(
         id,
         fee: if is_free { Amount::ZERO } else { message.fee },
         refused,
-        accounts: concerned_accounts(sender, ctx.moves.iter().skip(move_count)),
+        accounts: affected_accounts(sender, ctx.moves.iter().skip(move_count)),
     })
 }
 
-/// The accounts that a transaction with these moves concerns, each once.
-fn concerned_accounts<'a>(sender: TxSender, moves: impl Iterator<Item = &'a Move>) -> Vec<Address> {
+/// Computes [`TxOutcome::accounts`] from the money movements of a transaction.
+fn affected_accounts<'a>(sender: TxSender, moves: impl Iterator<Item = &'a Move>) -> Vec<Address> {
     let mut accounts = match sender {
         TxSender::Wallet(address) => vec![address],
         TxSender::Session { .. } => Vec::new(),
@@ -167,14 +176,16 @@ fn concerned_accounts<'a>(sender: TxSender, moves: impl Iterator<Item = &'a Move
     accounts
 }
 
-/// Stores the hash of an audit checkpoint in the record of the sender's validator, if the transaction has one.
+/// If the transaction carries an anchor (the hash of the latest checkpoint of the sender's audit
+/// log), stores it in the record of the sender's validator.
 fn store_anchor(ctx: &mut Context, sender: TxSender, tx: &Tx) -> Result<(), InvariantBroken> {
     let Some(anchor) = tx.anchor else {
         return Ok(());
     };
     let validator = match sender {
         TxSender::Session { validator, .. } => Some(validator),
-        // Of several exited validators, nodes may find different ones.
+        // Exited validators are skipped: if an operator has several, nodes may differ in which one
+        // the lookup returns.
         TxSender::Wallet(address) => ctx
             .state
             .validator_of_operator(&address)
@@ -187,6 +198,7 @@ fn store_anchor(ctx: &mut Context, sender: TxSender, tx: &Tx) -> Result<(), Inva
     }
 }
 
+/// Calls the handler for the kind of the transaction.
 fn apply(ctx: &mut Context, sender: TxSender, tx: &Tx, id: TxId) -> Result<(), TxError> {
     let account = sender.account();
     let validator = match sender {

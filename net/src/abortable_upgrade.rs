@@ -1,7 +1,8 @@
 //! Inbound connection upgrades that can be aborted.
 //!
-//! libp2p closes an unfinished upgrade only at its timeout, so that silent sockets could use up the
-//! limit on pending connections. [`crate::ip_guard`] aborts upgrades when the limit is reached.
+//! An upgrade is the negotiation of encryption and multiplexing on a new connection. libp2p closes
+//! an unfinished upgrade only at its timeout, so idle sockets could use up the limit on pending
+//! connections. [`crate::ip_guard`] therefore aborts upgrades when the limit is reached.
 
 use std::io;
 use std::pin::Pin;

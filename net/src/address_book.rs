@@ -1,8 +1,10 @@
-//! Address book: the addresses of peers, from their signed records and from this node's own connections.
-//! The caller passes the time.
+//! Address book: the addresses of peers, from their signed records and from this node's own
+//! connections. Discovery fills the book, and [`crate::dial_targets`] chooses peers from it. The
+//! caller passes the current time.
 //!
-//! An attacker can create any number of peer ids. So a new peer in a full book replaces one that this node
-//! has never reached, as long as there is any. Nodes that belong to validators are never replaced.
+//! An attacker can create any number of peer ids. When the book is full, a new peer therefore
+//! replaces one that this node has never reached, if there is any. Nodes that belong to validators
+//! are never replaced.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
@@ -18,9 +20,10 @@ use crate::ip_guard::{host_prefix, ip_address};
 use crate::node_address::{NODE_ADDRESSES_MAX, NodeAddress};
 use crate::peer_record::PeerRecord;
 
-/// Maximal number of known peers.
+/// Maximum number of known peers.
 const KNOWN_PEERS_MAX: usize = 1_000;
-/// Limit of chosen peers in one IP subnet ([`AddressBook::choose`]). Validators and others count separately.
+/// Maximum number of peers in one IP network (a /16, or a /32 for IPv6) that
+/// [`AddressBook::choose`] picks. Validators and other peers are counted separately.
 const PEERS_PER_NETWORK_MAX: usize = 2;
 
 /// A peer whose addresses are known, as it is stored.
@@ -49,8 +52,8 @@ struct Entry {
 impl Entry {
     /// The addresses of the record that may be dialled, then the other addresses at which the peer was reached.
     fn addresses(&self, allow_private: bool) -> Vec<Multiaddr> {
-        let records = self.record.iter().flat_map(PeerRecord::addresses);
-        let usable = records.filter(|address| address.is_usable(allow_private));
+        let announced = self.record.iter().flat_map(PeerRecord::addresses);
+        let usable = announced.filter(|address| address.is_usable(allow_private));
         let mut addresses: Vec<Multiaddr> = usable.copied().map(Multiaddr::from).collect();
         for address in &self.reached {
             if !addresses.contains(address) {
@@ -127,8 +130,8 @@ impl AddressBook {
         true
     }
 
-    /// Records a failed dial or a lost connection. [`Self::choose`] does not return the peer before `retry_at`,
-    /// and then prefers others.
+    /// Records a failed dial or a lost connection. [`Self::choose`] does not return the peer before
+    /// `retry_at`, and afterwards prefers peers with fewer failures.
     pub(crate) fn on_failure(&mut self, peer: &PeerId, retry_at: Duration) {
         if let Some(entry) = self.known.get_mut(peer) {
             entry.failures = entry.failures.saturating_add(1);
@@ -140,8 +143,9 @@ impl AddressBook {
         self.known.get(peer).map_or(0, |entry| entry.failures)
     }
 
-    /// Stores a record if it is valid now, later than the known one, and has an address that may be
-    /// dialled. Returns whether the addresses of the peer have changed.
+    /// Stores a record if it is valid now, newer than the stored one, and has an address that may
+    /// be dialled. Returns whether the addresses of the peer have changed; if so, its failures and
+    /// backoff are reset.
     ///
     /// # Errors
     /// If the signature is invalid. It is verified only for records that would be stored.
@@ -152,15 +156,15 @@ impl AddressBook {
         now_ms: u64,
     ) -> Result<bool, BadSignature> {
         let peer = record.peer();
-        let known = self
+        let stored = self
             .known
             .get(&peer)
             .and_then(|entry| entry.record.as_ref());
-        let is_later = known.is_none_or(|known| record.issued_ms() > known.issued_ms());
-        let has_moved = known.is_none_or(|known| record.addresses() != known.addresses());
+        let is_newer = stored.is_none_or(|stored| record.issued_ms() > stored.issued_ms());
+        let has_moved = stored.is_none_or(|stored| record.addresses() != stored.addresses());
         let mut addresses = record.addresses().iter();
         let is_usable = addresses.any(|address| address.is_usable(self.allow_private));
-        if !(is_later && is_usable && record.is_valid_at(now_ms)) {
+        if !(is_newer && is_usable && record.is_valid_at(now_ms)) {
             return Ok(false);
         }
         record.verify(chain)?;
@@ -177,15 +181,17 @@ impl AddressBook {
     }
 
     /// Removes another peer if the book is full. Returns `false` if none may be removed. Nodes of
-    /// validators always stay. Peers that were reached and have a valid record are replaced only by nodes
-    /// of validators, because an attacker can run a thousand such peers at one address.
+    /// validators always stay. A peer that was reached and has a valid record is replaced only by
+    /// the node of a validator. Validators need that exception because an attacker can fill the
+    /// book with such peers from a single address.
     fn make_room_for(&mut self, peer: &PeerId, now_ms: u64) -> bool {
         if self.known.len() < KNOWN_PEERS_MAX || self.known.contains_key(peer) {
             return true;
         }
         let is_validator = self.validators.contains(peer);
         let random = RandomState::new();
-        let value = |entry: &Entry| {
+        // `(was reached, has a valid record)`: the peer with the lowest rank is evicted.
+        let rank = |entry: &Entry| {
             let record = entry.record.as_ref();
             let is_valid = record.is_some_and(|record| record.is_valid_at(now_ms));
             (!entry.reached.is_empty(), is_valid)
@@ -194,14 +200,14 @@ impl AddressBook {
             .known
             .iter()
             .filter(|&(peer, entry)| {
-                !self.validators.contains(peer) && (is_validator || value(entry) != (true, true))
+                !self.validators.contains(peer) && (is_validator || rank(entry) != (true, true))
             })
-            .min_by_key(|&(peer, entry)| (value(entry), random.hash_one(peer)))
+            .min_by_key(|&(peer, entry)| (rank(entry), random.hash_one(peer)))
             .map(|(peer, _)| *peer);
         evicted.is_some_and(|evicted| self.known.remove(&evicted).is_some())
     }
 
-    /// Valid records for a peer that asks: that of `first` and those that follow in the order of ids.
+    /// The valid records in the order of peer ids, starting at `first` and wrapping around.
     pub(crate) fn records_from(
         &self,
         first: PeerId,
@@ -236,35 +242,40 @@ impl AddressBook {
         addresses.filter_map(|address| address.network()).collect()
     }
 
-    /// Chooses a peer to connect to besides those already `chosen`, so that one attacker cannot be all of them:
-    /// every second one is a node of a validator if any is known, and at most [`PEERS_PER_NETWORK_MAX`] are
-    /// in the same network. Validators are counted separately there, so that others cannot take their places.
-    /// Peers with fewer failures come first, then those that this node has reached before, in random order.
+    /// Chooses one more peer to connect to, in addition to those already `chosen`.
+    ///
+    /// Two rules keep one attacker from controlling all chosen peers. Every second peer is a node
+    /// of a validator, if one is available. At most [`PEERS_PER_NETWORK_MAX`] peers are in the same
+    /// network; validators are counted separately, so that other peers cannot crowd them out.
+    ///
+    /// Within these rules, peers with fewer failures come first, then peers that this node has
+    /// reached before. Ties are broken at random.
     pub(crate) fn choose(
         &self,
         chosen: &[PeerId],
         now: Duration,
         is_excluded: impl Fn(&PeerId) -> bool,
     ) -> Option<PeerId> {
-        let places_of = |peer: &PeerId| {
+        // The limit per network applies to each group `(network, is_validator)`.
+        let groups_of = |peer: &PeerId| {
             let is_validator = self.is_validator(peer);
             let networks = self.networks_of(peer).into_iter();
             networks.map(move |network| (network, is_validator))
         };
-        let mut taken: HashMap<(IpAddr, bool), usize> = HashMap::new();
-        for place in chosen.iter().flat_map(places_of) {
-            *taken.entry(place).or_default() += 1;
+        let mut group_sizes: HashMap<(IpAddr, bool), usize> = HashMap::new();
+        for group in chosen.iter().flat_map(groups_of) {
+            *group_sizes.entry(group).or_default() += 1;
         }
-        let is_full = |place: (IpAddr, bool)| {
-            taken.get(&place).copied().unwrap_or(0) >= PEERS_PER_NETWORK_MAX
+        let is_full = |group: (IpAddr, bool)| {
+            group_sizes.get(&group).copied().unwrap_or(0) >= PEERS_PER_NETWORK_MAX
         };
         let validators = chosen.iter().filter(|peer| self.is_validator(peer));
         let prefers_validators = validators.count() * 2 <= chosen.len();
         let random = RandomState::new();
         let candidates = self.known.iter().filter(|&(peer, entry)| {
-            entry.retry_at <= now && !is_excluded(peer) && !places_of(peer).any(is_full)
+            entry.retry_at <= now && !is_excluded(peer) && !groups_of(peer).any(is_full)
         });
-        let first = candidates.min_by_key(|&(peer, entry)| {
+        let best = candidates.min_by_key(|&(peer, entry)| {
             (
                 prefers_validators && !self.is_validator(peer),
                 entry.failures,
@@ -272,7 +283,7 @@ impl AddressBook {
                 random.hash_one(peer),
             )
         });
-        first.map(|(peer, _)| *peer)
+        best.map(|(peer, _)| *peer)
     }
 
     /// All known peers, for storage.

@@ -1,4 +1,5 @@
-//! Table tests of the address book: which records it accepts, keeps, shares and chooses.
+//! Tests of the address book: which signed address records it stores, evicts and shares, and which
+//! peers it chooses to dial.
 
 use super::*;
 use crate::node_key::NodeKey;
@@ -23,7 +24,7 @@ fn record_at(number: u16, issued_ms: u64, address: &str) -> PeerRecord {
     PeerRecord::sign(&key(number), &chain(), issued_ms, vec![address.unwrap()])
 }
 
-/// A record of node `number` in a /16 of its own, for the first 256 numbers.
+/// A record of node `number`. The nodes 0 to 255 are in different /16 networks.
 fn record(number: u16) -> PeerRecord {
     let [a, b] = number.to_be_bytes();
     record_at(number, NOW_MS, &format!("/ip4/11.{b}.{a}.1/tcp/1"))
@@ -37,12 +38,13 @@ fn book_with(records: impl IntoIterator<Item = PeerRecord>) -> AddressBook {
     book
 }
 
-fn reached(number: u16) -> Multiaddr {
-    format!("/ip4/12.0.0.1/tcp/{number}").parse().unwrap()
+fn dialled_address(port: u16) -> Multiaddr {
+    format!("/ip4/12.0.0.1/tcp/{port}").parse().unwrap()
 }
 
+/// `add_record` returns whether the addresses of the peer have changed.
 #[test]
-fn only_later_valid_records_are_stored() {
+fn only_newer_valid_records_are_stored() {
     let public = "/ip4/11.0.0.2/tcp/1";
     let mut book = book_with([record(1)]);
     let mut add = |record| book.add_record(record, &chain(), NOW_MS);
@@ -52,14 +54,14 @@ fn only_later_valid_records_are_stored() {
     assert_eq!(add(same_time), Ok(false));
     let expired = record_at(2, NOW_MS - RECORD_LIFETIME_MS, public);
     assert_eq!(add(expired), Ok(false));
-    let early = record_at(1, NOW_MS + 3_600_000, public);
-    assert_eq!(add(early), Ok(false));
-    let elsewhere = ChainId::of_genesis(b"elsewhere");
+    let from_the_future = record_at(1, NOW_MS + 3_600_000, public);
+    assert_eq!(add(from_the_future), Ok(false));
+    let other_chain = ChainId::of_genesis(b"elsewhere");
     let address = NodeAddress::from_multiaddr(&public.parse().unwrap()).unwrap();
-    let foreign = PeerRecord::sign(&key(3), &elsewhere, NOW_MS, vec![address]);
+    let foreign = PeerRecord::sign(&key(3), &other_chain, NOW_MS, vec![address]);
     assert_eq!(add(foreign), Err(BadSignature));
     let renewed = record_at(1, NOW_MS + 1, "/ip4/11.1.0.1/tcp/1");
-    assert_eq!(add(renewed), Ok(false), "the same address");
+    assert_eq!(add(renewed), Ok(false), "the address has not changed");
     let moved = record_at(1, NOW_MS + 2, public);
     assert_eq!(add(moved), Ok(true));
     assert_eq!(book.known.len(), 1);
@@ -67,17 +69,17 @@ fn only_later_valid_records_are_stored() {
     assert_eq!(book.addresses_of(&key(1).peer_id()), [moved_to]);
 }
 
-/// The records are not even signed by their nodes, so this also shows that they are refused before their
+/// The records are signed for another chain, so this also shows that they are refused before their
 /// signatures are verified.
 #[test]
 fn ten_thousand_private_addresses_are_not_stored() {
-    let elsewhere = ChainId::of_genesis(b"elsewhere");
+    let other_chain = ChainId::of_genesis(b"elsewhere");
     let mut book = AddressBook::default();
     for number in 0..10_000_u16 {
         let [a, b] = number.to_be_bytes();
         let address = format!("/ip4/192.168.{a}.{b}/tcp/1").parse().unwrap();
         let address = NodeAddress::from_multiaddr(&address).unwrap();
-        let record = PeerRecord::sign(&key(number), &elsewhere, NOW_MS, vec![address]);
+        let record = PeerRecord::sign(&key(number), &other_chain, NOW_MS, vec![address]);
         assert_eq!(book.add_record(record, &chain(), NOW_MS), Ok(false));
     }
     assert!(book.known.is_empty());
@@ -97,13 +99,13 @@ fn private_addresses_are_dialled_if_allowed() {
     assert_eq!(forbidden.choose(&[], LATER, |_| false), None);
 }
 
-/// Of a thousand known peers, one was reached and one belongs to a validator. Another thousand replaces all
-/// but these.
+/// The book is full. This node has reached one of its peers, and another belongs to a validator.
+/// Both are still there after a thousand new records.
 #[test]
-fn invented_nodes_replace_only_each_other() {
+fn fake_peers_evict_neither_reached_peers_nor_validators() {
     let mut book = book_with((0..1_000).map(record));
     let [honest, validator] = [key(0), key(1)].map(|key| key.peer_id());
-    assert!(book.on_connected(honest, &reached(1), NOW_MS));
+    assert!(book.on_connected(honest, &dialled_address(1), NOW_MS));
     book.set_validators(BTreeSet::from([validator]));
     for number in 1_000..2_000 {
         assert_eq!(book.add_record(record(number), &chain(), NOW_MS), Ok(true));
@@ -113,12 +115,13 @@ fn invented_nodes_replace_only_each_other() {
     assert!(book.known.contains_key(&validator));
 }
 
-/// This node has reached a thousand nodes of one attacker, and then a validator announces its address.
+/// This node has reached a thousand nodes of one attacker, and then a validator announces its
+/// address.
 #[test]
-fn validators_have_room_in_a_book_of_reached_peers() {
+fn only_validators_are_added_to_a_book_full_of_reached_peers() {
     let mut book = book_with((0..1_000).map(record));
     for number in 0..1_000 {
-        book.on_connected(key(number).peer_id(), &reached(number), NOW_MS);
+        book.on_connected(key(number).peer_id(), &dialled_address(number), NOW_MS);
     }
     let newcomer = record(1_000);
     let added = book.add_record(newcomer.clone(), &chain(), NOW_MS);
@@ -133,13 +136,13 @@ fn validators_have_room_in_a_book_of_reached_peers() {
 fn number_of_reached_peers_is_bounded() {
     let mut book = AddressBook::default();
     for port in 1..3_000 {
-        book.on_connected(PeerId::random(), &reached(port), NOW_MS);
+        book.on_connected(PeerId::random(), &dialled_address(port), NOW_MS);
     }
     assert_eq!(book.known_peers(&[]).len(), KNOWN_PEERS_MAX);
 }
 
 #[test]
-fn answers_start_at_the_requested_peer_and_reach_all() {
+fn shared_records_start_at_the_requested_peer_and_wrap_around() {
     let book = book_with((0..5).map(record));
     let ids: Vec<PeerId> = book.known.keys().copied().collect();
     let answer = |first| -> Vec<PeerId> {
@@ -162,12 +165,12 @@ fn choose_all(book: &AddressBook) -> Vec<PeerId> {
 }
 
 #[test]
-fn one_network_gives_two_connections() {
-    let crowd = (10..60).map(|number| {
+fn at_most_two_peers_of_one_ip_network_are_chosen() {
+    let same_network = (10..60).map(|number| {
         let address = format!("/ip4/13.7.{number}.1/tcp/1");
         record_at(number, NOW_MS, &address)
     });
-    let book = book_with(crowd.chain((0..3).map(record)));
+    let book = book_with(same_network.chain((0..3).map(record)));
     let chosen = choose_all(&book);
     assert_eq!(chosen.len(), 5);
     for number in 0..3 {
@@ -175,14 +178,15 @@ fn one_network_gives_two_connections() {
     }
 }
 
-/// This node has chosen as many peers of one network as it may. Another one there belongs to a validator.
+/// This node has chosen the maximum number of peers in one /16. A third peer there belongs to a
+/// validator, and is chosen too.
 #[test]
-fn neighbours_do_not_keep_a_validator_out() {
-    let crowd = (0..3).map(|number| {
+fn validators_have_their_own_limit_per_ip_network() {
+    let same_network = (0..3).map(|number| {
         let address = format!("/ip4/13.7.{number}.1/tcp/1");
         record_at(number, NOW_MS, &address)
     });
-    let mut book = book_with(crowd);
+    let mut book = book_with(same_network);
     let chosen = choose_all(&book);
     assert_eq!(chosen.len(), PEERS_PER_NETWORK_MAX);
     let is_chosen = |peer: &PeerId| chosen.contains(peer);
@@ -213,13 +217,13 @@ fn every_second_choice_is_a_validator() {
 #[test]
 fn peers_that_failed_are_chosen_last() {
     let mut book = book_with((0..3).map(record));
-    let [lost, known, unknown] = [0, 1, 2].map(|number| key(number).peer_id());
-    for peer in [lost, known] {
-        assert!(book.on_connected(peer, &reached(1), NOW_MS));
+    let [failed, reached, untried] = [0, 1, 2].map(|number| key(number).peer_id());
+    for peer in [failed, reached] {
+        assert!(book.on_connected(peer, &dialled_address(1), NOW_MS));
     }
-    book.on_failure(&lost, LATER);
-    assert_eq!(choose_all(&book), [known, unknown, lost]);
-    let others = [known, unknown];
+    book.on_failure(&failed, LATER);
+    assert_eq!(choose_all(&book), [reached, untried, failed]);
+    let others = [reached, untried];
     let early = LATER - Duration::from_secs(1);
     let next = book.choose(&others, early, |peer| others.contains(peer));
     assert_eq!(next, None);

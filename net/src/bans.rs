@@ -1,14 +1,15 @@
-//! Refusals and bans of peers. They survive restarts ([`crate::PeerStore`]).
+//! Bans of peers, and refusals: short bans that do not count as a repetition. Both survive restarts
+//! ([`crate::PeerStore`]).
 //!
 //! |cause|consequence|
 //! |---|---|
 //! |score of -20 or less ([`crate::peer_score`])|refused for 1 minute|
 //! |score of -50 or less, or the operator's command|banned for 15 minutes, four times as long for each repetition, at most a day|
 //! |sent an invalid message on gossip|refused for 5 seconds, twice as long for each repetition, at most 15 minutes|
-//! |3 peers at one IP address, banned or refused for their score|all unprotected peers at this address are refused while these bans last|
+//! |3 peers at one IP banned, or refused for their score|the IP is refused while these bans last|
 //!
-//! A refusal does not make the next ban longer. Peers of validators are banned only by the operator, and
-//! never refused (`crate::event_loop::penalties`).
+//! Peers of validators are banned only by the operator, and never refused. IP addresses of
+//! validators and static peers are never banned. `crate::event_loop::penalties` applies the rules.
 
 use std::collections::{BTreeMap, HashSet};
 use std::net::IpAddr;
@@ -20,20 +21,21 @@ use libp2p::PeerId;
 const REFUSE_SCORE: f64 = -20.0;
 /// Score at which a peer is banned.
 const BAN_SCORE: f64 = -50.0;
-/// Number of banned peers at which their IP address is banned. Fewer may share a router by chance.
+/// Number of banned peers at which their IP address is banned. It is more than one, because
+/// unrelated peers may share the address of a router.
 const BANNED_PEERS_PER_IP: usize = 3;
 pub(crate) const REFUSAL_DURATION: Duration = Duration::from_secs(60);
 /// Length of the first ban; each further one is four times as long.
 const BAN_DURATION_MIN: Duration = Duration::from_secs(15 * 60);
 const BAN_DURATION_MAX: Duration = Duration::from_secs(24 * 60 * 60);
-/// The level of a peer falls by one for each such period after its last ban.
+/// [`Ban::level`] falls by one for each such period after the peer's last ban or refusal ends.
 const LEVEL_LIFETIME: Duration = Duration::from_secs(24 * 60 * 60);
-/// Reason of bans by the operator.
+/// The [`Ban::reason`] of bans by the operator.
 pub(crate) const OPERATOR: &str = "operator";
-/// Maximal number of stored bans; the oldest are removed first.
+/// Maximum number of stored bans; the oldest are removed first.
 pub(crate) const BANS_MAX: usize = 10_000;
 
-/// What follows from a peer's score after an offence.
+/// The consequence of a peer's score after an offence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Sanction {
     None,
@@ -58,7 +60,8 @@ impl Sanction {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ban {
     pub peer: PeerId,
-    /// Number of bans that still count, without refusals. Determines the length of the next ban.
+    /// Number of the peer's recent bans, not counting refusals. Determines the length of the next
+    /// ban.
     pub level: u32,
     /// Name of an [`crate::Offence`], or `operator`.
     pub reason: String,
@@ -66,12 +69,13 @@ pub struct Ban {
     pub since_ms: u64,
     /// End, in milliseconds since 1970.
     pub until_ms: u64,
-    /// IP address (for IPv6 the /64) towards whose ban this one counts, if any.
+    /// The peer's IP address (for IPv6 the /64), if this ban counts towards banning that address.
     pub ip: Option<IpAddr>,
 }
 
-/// The banned IP addresses (for IPv6 the /64): those with at least [`BANNED_PEERS_PER_IP`] banned peers.
-/// Each has the time in milliseconds since 1970 when fewer are left.
+/// The banned IP addresses (for IPv6 the /64): those with at least [`BANNED_PEERS_PER_IP`] banned
+/// peers. Maps each address to the end of its ban in milliseconds since 1970, which is when the
+/// number of its banned peers falls below that threshold.
 #[must_use]
 pub fn banned_addresses<'a>(
     bans: impl IntoIterator<Item = &'a Ban>,
@@ -105,7 +109,8 @@ impl BanTable {
         table
     }
 
-    /// Refuses a peer for a while. Unlike a ban this does not make the next ban longer.
+    /// Refuses a peer for a while. Unlike a ban this does not raise [`Ban::level`], but it restarts
+    /// the [`LEVEL_LIFETIME`] after which the level falls.
     pub(crate) fn refuse(
         &mut self,
         peer: PeerId,
@@ -126,15 +131,15 @@ impl BanTable {
         self.insert(peer, level.saturating_add(1), reason, now_ms, duration)
     }
 
-    /// Sets the IP address towards whose ban the ban of a peer counts.
+    /// Makes the ban of `peer` count towards banning the address `ip`.
     pub(crate) fn set_ip(&mut self, peer: &PeerId, ip: IpAddr) {
         if let Some(ban) = self.bans.get_mut(peer) {
             ban.ip = Some(ip);
         }
     }
 
-    /// Lifts the bans of these IP addresses; the bans of their peers stay. Returns whether any peer counted
-    /// towards them.
+    /// Lifts the bans of these IP addresses; their peers stay banned. Returns whether any ban was
+    /// changed.
     pub(crate) fn release_ips(&mut self, ips: &HashSet<IpAddr>) -> bool {
         let mut released = false;
         for ban in self.bans.values_mut() {
@@ -159,7 +164,7 @@ impl BanTable {
         automatic.map(|ban| ban.peer).filter(condition).collect()
     }
 
-    /// Lifts a ban and forgets its level.
+    /// Lifts a ban and forgets its level. Returns whether the table had an entry for the peer.
     pub(crate) fn lift(&mut self, peer: &PeerId) -> bool {
         self.bans.remove(peer).is_some()
     }
@@ -216,7 +221,7 @@ impl BanTable {
         stored
     }
 
-    /// Removes the oldest ban if the table is full and has none of this peer.
+    /// Removes the oldest ban if the table is full and has no entry for `peer`.
     fn make_room_for(&mut self, peer: &PeerId) {
         if self.bans.len() < BANS_MAX || self.bans.contains_key(peer) {
             return;
@@ -235,9 +240,9 @@ impl BanTable {
 /// The level of a ban, reduced by one for each [`LEVEL_LIFETIME`] since its end.
 fn current_level(ban: &Ban, now_ms: u64) -> u32 {
     let lifetime_ms = u64::try_from(LEVEL_LIFETIME.as_millis()).unwrap_or(u64::MAX);
-    let expired = now_ms.saturating_sub(ban.until_ms) / lifetime_ms;
+    let elapsed_periods = now_ms.saturating_sub(ban.until_ms) / lifetime_ms;
     ban.level
-        .saturating_sub(u32::try_from(expired).unwrap_or(u32::MAX))
+        .saturating_sub(u32::try_from(elapsed_periods).unwrap_or(u32::MAX))
 }
 
 #[cfg(test)]
@@ -305,9 +310,9 @@ mod tests {
         assert_eq!(table.banned_ips(1), HashSet::new());
     }
 
-    /// Goal: the ban of an address ends when less than three of its bans are left.
+    /// Goal: the ban of an address ends when fewer than three of its peers remain banned.
     #[test]
-    fn an_address_is_banned_as_long_as_three_of_its_peers() {
+    fn an_address_is_banned_while_three_of_its_peers_are_banned() {
         let mut table = BanTable::default();
         let ip = IpAddr::from([192, 0, 2, 1]);
         for since in [0, MINUTE_MS, 2 * MINUTE_MS, 3 * MINUTE_MS] {

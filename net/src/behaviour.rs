@@ -1,4 +1,5 @@
-//! The libp2p behaviours of the swarm.
+//! The libp2p behaviours of the swarm: connection limits, gossipsub, identify, ping, and one
+//! request-response behaviour for each [`RequestProtocol`].
 
 use std::time::Duration;
 
@@ -34,6 +35,7 @@ pub(crate) struct Behaviour {
     pub(crate) connection_limiter: ConnectionLimiter,
     pub(crate) memory_limit: Toggle<memory_connection_limits::Behaviour>,
     pub(crate) gossip_filter: GossipFilter,
+    /// Used only to learn the IP address at which peers see this node.
     pub(crate) identify: identify::Behaviour,
     pub(crate) ping: ping::Behaviour,
     pub(crate) hello: RequestBehaviour,
@@ -76,6 +78,7 @@ impl Behaviour {
             allowed: allowed_peers(config).into(),
             blocked: allow_block_list::Behaviour::default(),
             connection_limiter: ConnectionLimiter::new(config.connections, config.clock.clone()),
+            // Above 70 % of `memory_bytes`, all new connections are refused, even with validators.
             memory_limit: config
                 .memory_bytes
                 .map(|bytes| memory_connection_limits::Behaviour::with_max_bytes(bytes / 10 * 7))
@@ -108,7 +111,7 @@ impl Behaviour {
     }
 }
 
-/// The sentries of this node's validator; `None` if it may connect to all peers.
+/// The allow list of a validator behind sentries; `None` if this node may connect to any peer.
 fn allowed_peers(config: &Config) -> Option<allow_block_list::Behaviour<AllowedPeers>> {
     let mut allowed = allow_block_list::Behaviour::<AllowedPeers>::default();
     for sentry in &config.sentries {
@@ -117,6 +120,9 @@ fn allowed_peers(config: &Config) -> Option<allow_block_list::Behaviour<AllowedP
     (!config.sentries.is_empty()).then_some(allowed)
 }
 
+/// Settings of the identify protocol. Its address cache is disabled, because the addresses to dial
+/// come from [`crate::address_book`]. Validators do not report their listen addresses through it;
+/// those without sentries still announce them in their [`crate::PeerRecord`].
 fn identify_config(config: &Config) -> identify::Config {
     let public = config.node_key.keypair().public();
     identify::Config::new("/palisade/1".to_owned(), public)
@@ -126,7 +132,8 @@ fn identify_config(config: &Config) -> identify::Config {
         .with_hide_listen_addrs(config.role == Role::Validator)
 }
 
-/// Gossipsub with our scores and subscriptions, behind the filter.
+/// Builds gossipsub with the settings of [`crate::gossip`], subscribes to the topics, and wraps it
+/// in a [`GossipFilter`].
 fn gossip_filter(config: &Config, topics: &Topics) -> Result<GossipFilter, BehaviourError> {
     let mut gossip = gossipsub::Behaviour::new_with_subscription_filter(
         gossipsub::MessageAuthenticity::Anonymous,
@@ -138,11 +145,13 @@ fn gossip_filter(config: &Config, topics: &Topics) -> Result<GossipFilter, Behav
     gossip
         .with_peer_score(params, thresholds)
         .map_err(BehaviourError::Gossip)?;
+    // Seeds only hand out addresses and take no part in gossip.
     let subscribed = Topic::ALL.iter().filter(|_| config.role != Role::Seed);
     for topic in subscribed {
         gossip.subscribe(topics.ident(*topic))?;
     }
-    // Otherwise a sentry with many peers could drop its validator from its mesh, which would delay votes.
+    // Explicit peers receive every message. As an ordinary mesh peer, a validator could be dropped
+    // from the mesh of a busy sentry, which would delay votes.
     for peer in config.sentries.iter().chain(&config.private_peers) {
         gossip.add_explicit_peer(peer);
     }

@@ -1,4 +1,5 @@
-//! Configuration of the network.
+//! Configuration of the peer-to-peer network: this node's identity and role, its addresses and
+//! peers, and its limits.
 
 use std::collections::HashSet;
 use std::net::{IpAddr, SocketAddr};
@@ -26,13 +27,14 @@ pub struct Config {
     pub role: Role,
     /// Proof that this node belongs to a validator; renewed by [`crate::NetHandle::set_proofs`].
     pub proof: Option<PeerProof>,
-    /// For a validator that is not public: its sentries, which are static peers. If there are any, the node
-    /// connects only to them.
+    /// For a validator that is not public: its sentries. If there are any, the node connects only
+    /// to them. Their addresses must be in `static_peers`.
     pub sentries: HashSet<PeerId>,
-    /// Proofs that the sentries belong to the validator. Each gets its own in the handshake.
+    /// Proofs that the sentries belong to this validator. The validator sends each sentry its proof
+    /// in the handshake.
     pub sentry_proofs: Vec<PeerProof>,
-    /// For a sentry: the validators behind it. They are protected as static peers are, and no other
-    /// peer may learn of them.
+    /// For a sentry: the validators behind it. Like static peers, they are exempt from the
+    /// connection limits. No other peer may learn of them.
     pub private_peers: HashSet<PeerId>,
     /// Agent string of the handshake: printable ASCII, at most 64 bytes.
     pub agent: String,
@@ -41,7 +43,8 @@ pub struct Config {
     /// Peers to stay connected to. With a `/p2p/…` suffix their identity is checked. DNS names are resolved
     /// for each dial.
     pub static_peers: Vec<Multiaddr>,
-    /// Addresses to announce to peers, at most four. By default those of `listen` that peers can reach.
+    /// Addresses to announce to peers: at most four, without DNS names. By default those of
+    /// `listen` that peers can reach. Clients and validators behind sentries announce none.
     pub announce: Option<Vec<Multiaddr>>,
     /// Whether to announce private addresses, and to dial those that peers have announced.
     pub allow_private: bool,
@@ -61,7 +64,8 @@ pub struct Config {
     pub uplink_bytes_per_second: u32,
     /// DNS server to ask instead of those of the system.
     pub name_server: Option<SocketAddr>,
-    /// A validator is redialled after three such periods without gossip, if others sent some.
+    /// Interval of the check for silent validators. A validator is redialled if it sends no gossip
+    /// for three intervals while other validators do.
     pub silence_window: Duration,
     pub clock: Clock,
 }
@@ -82,7 +86,7 @@ pub enum TcpSecurity {
 pub enum NoisePrologue {
     /// Peers of other chains fail in the Noise handshake.
     BoundToChain,
-    /// Peers of other chains fail in our own handshake.
+    /// Peers of other chains fail later, in Palisade's `Hello` handshake.
     Empty,
 }
 
@@ -117,7 +121,7 @@ impl Config {
         }
     }
 
-    /// Whether this node dials all validators whose addresses it knows.
+    /// Whether this node keeps connections to the nodes of validators ([`crate::dial_targets`]).
     pub(crate) fn dials_validators(&self) -> bool {
         matches!(self.role, Role::Validator | Role::Sentry) && self.sentries.is_empty()
     }

@@ -1,8 +1,9 @@
 //! Limits on established connections, and the eviction policy when they are reached.
 //!
-//! Peers of validators and static peers are protected: they are always accepted and do not count
-//! towards the limits. When those are reached, a new inbound connection of another peer replaces the
-//! least useful one. Otherwise one attacker with many identities could occupy all connections.
+//! Peers of validators and static peers are protected: these limits neither refuse nor count their
+//! connections. When the limits are reached, a new inbound connection of an unprotected peer
+//! replaces the least useful inbound connection. Otherwise one attacker with many identities could
+//! occupy all connections.
 //!
 //! The limit on pending inbound connections is enforced by [`crate::ip_guard`].
 
@@ -25,7 +26,7 @@ use crate::clock::Clock;
 use crate::ip_guard::{host_prefix, ip_address};
 use crate::peers::Direction;
 
-/// Maximal numbers of connections. Protected peers are exempt from all but `pending_in`.
+/// Maximum numbers of connections. Protected peers are exempt from all but `pending_in`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConnectionLimits {
     /// Inbound, not yet authenticated. A quarter is reserved for the addresses of protected peers.
@@ -52,7 +53,7 @@ impl Default for ConnectionLimits {
     }
 }
 
-/// A limit is reached.
+/// A connection was denied because of a limit. The string names the limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("too many connections {0}")]
 pub(crate) struct TooManyConnections(&'static str);
@@ -62,7 +63,7 @@ struct ConnectionEntry {
     peer: PeerId,
     direction: Direction,
     ip: Option<IpAddr>,
-    /// When the peer last delivered a new valid message.
+    /// When the peer last delivered a useful message ([`ConnectionLimiter::mark_useful`]).
     useful_at: Option<Duration>,
     /// Sequence number of the connection: lower ones are older.
     number: u64,
@@ -75,11 +76,13 @@ pub(crate) struct ConnectionLimiter {
     clock: Clock,
     protected: HashSet<PeerId>,
     dialling: HashSet<ConnectionId>,
-    /// All connections. Those of protected peers count as soon as the peers lose their protection.
+    /// All established connections. Those of protected peers are tracked too, because a peer can
+    /// lose its protection.
     connections: HashMap<ConnectionId, ConnectionEntry>,
     last_number: u64,
     /// Evicted connections that the swarm has not closed yet.
     closing: VecDeque<(PeerId, ConnectionId)>,
+    /// Number of evictions since the last [`Self::take_evicted`].
     evicted: u64,
 }
 
@@ -103,7 +106,8 @@ impl ConnectionLimiter {
         self.protected = protected;
     }
 
-    /// Records that a peer delivered a new valid message.
+    /// Records that a peer delivered a useful message: a new valid one other than a wallet
+    /// transaction, which anybody can create.
     pub(crate) fn mark_useful(&mut self, peer: &PeerId) {
         let now = self.clock.now();
         let connections = self.connections.values_mut();
@@ -169,8 +173,8 @@ impl ConnectionLimiter {
         let is_full = self.count(|entry| entry.direction == direction) >= direction_max
             || self.count(|_| true) >= self.limits.total;
         if is_full {
-            // Only an inbound connection evicts another one, and only an inbound one: this node has
-            // chosen the peers of its outbound connections.
+            // Outbound connections neither evict nor are evicted, because this node has chosen
+            // their peers.
             let least_useful = match direction {
                 Direction::Inbound => self.least_useful(),
                 Direction::Outbound => None,
@@ -184,8 +188,11 @@ impl ConnectionLimiter {
         Ok(())
     }
 
-    /// The inbound connection to evict: one that was never useful if there is any, of the IP address
-    /// with most connections, useful longest ago, the oldest; in this order of precedence.
+    /// The inbound connection to evict. The criteria, in order of precedence:
+    /// 1. The peer has never delivered a useful message.
+    /// 2. Its IP address has the most inbound connections.
+    /// 3. Its last useful message is the oldest.
+    /// 4. The connection is the oldest.
     fn least_useful(&self) -> Option<(ConnectionId, ConnectionEntry)> {
         let inbound = self
             .counted()
@@ -280,7 +287,8 @@ impl NetworkBehaviour for ConnectionLimiter {
         _cx: &mut Context<'_>,
     ) -> Poll<ToSwarm<Self::ToSwarm, THandlerInEvent<Self>>> {
         let Some((peer_id, connection)) = self.closing.pop_front() else {
-            // Needs no waker: connections are evicted only while the swarm polls its behaviours.
+            // No waker is needed: connections are evicted only while the swarm is being polled, and
+            // the swarm calls this method again before it returns `Pending`.
             return Poll::Pending;
         };
         let connection = CloseConnection::One(connection);
@@ -295,7 +303,7 @@ impl NetworkBehaviour for ConnectionLimiter {
 mod tests {
     use super::*;
 
-    fn connections(established_in: u32) -> ConnectionLimiter {
+    fn limiter(established_in: u32) -> ConnectionLimiter {
         let limits = ConnectionLimits {
             established_in,
             ..ConnectionLimits::default()
@@ -303,81 +311,78 @@ mod tests {
         ConnectionLimiter::new(limits, Clock::manual())
     }
 
-    /// Opens a connection; returns the peer of the evicted one.
+    /// Opens an inbound connection. Returns the peer whose connection was evicted, if any.
     fn open(
-        connections: &mut ConnectionLimiter,
+        limiter: &mut ConnectionLimiter,
         id: usize,
         peer: PeerId,
         subnet: u8,
     ) -> Option<PeerId> {
         let address = format!("/ip4/10.0.{subnet}.1/tcp/5").parse().unwrap();
         let connection = ConnectionId::new_unchecked(id);
-        let accepted = connections.accept(connection, peer, Direction::Inbound, &address);
+        let accepted = limiter.accept(connection, peer, Direction::Inbound, &address);
         assert_eq!(accepted, Ok(()));
-        connections.closing.pop_front().map(|(peer, _)| peer)
+        limiter.closing.pop_front().map(|(peer, _)| peer)
     }
 
     #[test]
     fn throwaway_identities_push_out_each_other() {
-        let mut connections = connections(8);
+        let mut limiter = limiter(8);
         let (honest, protected) = (PeerId::random(), PeerId::random());
-        connections.set_protected(HashSet::from([protected]));
-        assert_eq!(open(&mut connections, 0, honest, 0), None);
-        connections.mark_useful(&honest);
-        let mut present: VecDeque<PeerId> = VecDeque::new();
+        limiter.set_protected(HashSet::from([protected]));
+        assert_eq!(open(&mut limiter, 0, honest, 0), None);
+        limiter.mark_useful(&honest);
+        let mut connected: VecDeque<PeerId> = VecDeque::new();
         for id in 1..100 {
-            let entry = PeerId::random();
-            let left = open(&mut connections, id, entry, u8::try_from(id).unwrap());
-            present.push_back(entry);
-            let oldest = (id > 7).then(|| present.pop_front().unwrap());
-            assert_eq!(left, oldest);
+            let peer = PeerId::random();
+            let evicted = open(&mut limiter, id, peer, u8::try_from(id).unwrap());
+            connected.push_back(peer);
+            let oldest = (id > 7).then(|| connected.pop_front().unwrap());
+            assert_eq!(evicted, oldest);
         }
         assert_eq!(
-            open(&mut connections, 100, protected, 1),
+            open(&mut limiter, 100, protected, 1),
             None,
-            "does not count"
+            "a protected peer evicts nobody"
         );
-        assert_eq!(
-            (connections.count(|_| true), connections.take_evicted()),
-            (8, 92)
-        );
+        assert_eq!((limiter.count(|_| true), limiter.take_evicted()), (8, 92));
     }
 
     #[test]
     fn connections_count_after_their_peer_has_lost_its_protection() {
-        let mut connections = connections(2);
+        let mut limiter = limiter(2);
         let former = PeerId::random();
-        connections.set_protected(HashSet::from([former]));
+        limiter.set_protected(HashSet::from([former]));
         for (id, peer) in (0_u8..).zip([former, PeerId::random(), PeerId::random()]) {
-            assert_eq!(open(&mut connections, id.into(), peer, id), None);
+            assert_eq!(open(&mut limiter, id.into(), peer, id), None);
         }
-        connections.set_protected(HashSet::new());
-        let evicted = open(&mut connections, 3, PeerId::random(), 3);
+        limiter.set_protected(HashSet::new());
+        let evicted = open(&mut limiter, 3, PeerId::random(), 3);
         assert_eq!(evicted, Some(former));
     }
 
     #[test]
     fn connections_from_the_same_ip_address_are_evicted_first() {
-        let mut connections = connections(4);
+        let mut limiter = limiter(4);
         let alone = PeerId::random();
-        open(&mut connections, 0, alone, 1);
+        open(&mut limiter, 0, alone, 1);
         let crowd: Vec<PeerId> = (0..3).map(|_| PeerId::random()).collect();
         for (id, peer) in (1..).zip(&crowd) {
-            open(&mut connections, id, *peer, 2);
+            open(&mut limiter, id, *peer, 2);
         }
         let newcomers = [PeerId::random(), PeerId::random()];
-        assert_eq!(open(&mut connections, 5, newcomers[0], 3), Some(crowd[0]));
-        assert_eq!(open(&mut connections, 6, newcomers[1], 4), Some(crowd[1]));
-        assert_eq!(open(&mut connections, 7, PeerId::random(), 5), Some(alone));
+        assert_eq!(open(&mut limiter, 5, newcomers[0], 3), Some(crowd[0]));
+        assert_eq!(open(&mut limiter, 6, newcomers[1], 4), Some(crowd[1]));
+        assert_eq!(open(&mut limiter, 7, PeerId::random(), 5), Some(alone));
     }
 
     #[test]
     fn one_peer_has_two_connections_at_most() {
-        let mut connections = connections(4);
+        let mut limiter = limiter(4);
         let (peer, address) = (PeerId::random(), "/ip4/10.0.0.1/tcp/5".parse().unwrap());
         let mut open = |id| {
             let connection = ConnectionId::new_unchecked(id);
-            connections.accept(connection, peer, Direction::Inbound, &address)
+            limiter.accept(connection, peer, Direction::Inbound, &address)
         };
         assert_eq!([open(1), open(2)], [Ok(()), Ok(())]);
         assert_eq!(open(3), Err(TooManyConnections("of this peer")));

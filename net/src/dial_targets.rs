@@ -1,9 +1,14 @@
-//! The peers that this node stays connected to, and when it dials them. The caller passes the time.
+//! Dial targets: the peers that this node stays connected to, and when it dials them. The event
+//! loop polls [`DialTargets::take_due_dials`] and passes the current time.
 //!
-//! Static peers are always dialled. Validators also dial each other, but only the next few if there are more
-//! than 50. If fewer than eight of these are connected, others from the address book are added. After a
-//! failure the next attempt follows within 1 s, 2 s, 4 s … 10 s, or 300 s for the others, at a random time, so
-//! that nodes that restart together do not dial at the same moment.
+//! Static peers are always targets. Public validators and sentries also dial the nodes of
+//! validators: all of them in a set of up to 50, and only the next four by peer id in a larger set.
+//! While fewer than 8 targets are connected (16 if this node dials into a larger set), peers from
+//! the address book ("known peers") are added.
+//!
+//! After failures the backoff doubles from 1 s up to 10 s for static peers and validators, and up
+//! to 300 s for known peers. It has random jitter, so that nodes that restart together do not dial
+//! at the same moment.
 
 use std::collections::{BTreeSet, HashSet};
 use std::hash::{BuildHasher, RandomState};
@@ -19,27 +24,28 @@ use crate::role::Role;
 
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(300);
-/// Longest backoff for static peers and validators. It is short because after a partition the chain may halt until
-/// they are connected again.
-const TARGET_BACKOFF_MAX: Duration = Duration::from_secs(10);
-/// Time until the next dial if a peer closes a connection before the handshake, for the first few dials.
-const REFUSED_PAUSE: Duration = Duration::from_millis(200);
-const REFUSED_DIALS: u32 = 8;
+/// Longest backoff for protected peers: static peers and validators. It is short because after a
+/// partition the chain may halt until they are connected again.
+const PROTECTED_BACKOFF_MAX: Duration = Duration::from_secs(10);
+/// Time until the next dial after a peer has closed a connection before the handshake.
+const QUICK_RETRY_DELAY: Duration = Duration::from_millis(200);
+/// Number of consecutive dials after which [`QUICK_RETRY_DELAY`] is replaced by the usual backoff.
+const QUICK_RETRIES_MAX: u32 = 8;
 /// Interval at which known peers are added.
 const KNOWN_PEERS_INTERVAL: Duration = Duration::from_secs(1);
-/// Time after which a dialled peer from the address book is replaced by another. A connection and its
-/// handshake take at most as long.
+/// Time after which a known peer that has not answered a dial is replaced. It covers the timeouts
+/// of the connection and of the handshake.
 const KNOWN_PEER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Largest set of validators in which all are connected to each other.
 const FULL_MESH_MAX: usize = 50;
 /// Number of validators that each member of a larger set always dials: the next ones in the order of ids.
 /// This reconnects the parts of a partitioned network even if each part has enough connections.
 const NEIGHBOURS: usize = 4;
-/// Minimal number of connected targets.
+/// Minimum number of connected targets.
 const CONNECTED_MIN: usize = 8;
-/// The same if there are too many validators for a full mesh.
+/// Minimum number of connected targets if there are too many validators for a full mesh.
 const CONNECTED_MIN_LARGE_SET: usize = 16;
-/// Maximal number of addresses of a target that are known to be those of other peers.
+/// Maximum length of `DialTarget::wrong_addresses`.
 const WRONG_ADDRESSES_MAX: usize = 16;
 
 /// Why a peer is dialled.
@@ -58,10 +64,10 @@ enum DialReason {
 struct DialTarget {
     /// Configured addresses of a static peer, in addition to those in the address book.
     configured: Vec<Multiaddr>,
-    /// `None` until a connection to a configured address without a peer id.
+    /// The peer's id. If the configured address has none, it is `None` until the first connection.
     peer: Option<PeerId>,
-    /// Addresses at which another peer has answered.
-    wrong: Vec<Multiaddr>,
+    /// Addresses at which a peer with another id has answered.
+    wrong_addresses: Vec<Multiaddr>,
     /// Dials since the last connection.
     attempts: u32,
     next_dial_at: Duration,
@@ -78,6 +84,7 @@ pub(crate) struct Dial {
 #[derive(Debug)]
 pub(crate) struct DialTargets {
     targets: Vec<DialTarget>,
+    /// Known peers are added while fewer targets than this are connected.
     connected_min: usize,
     add_known_peers_at: Duration,
     /// Random number generator: hashes of a counter with random keys.
@@ -94,7 +101,8 @@ fn peer_id_in(address: &Multiaddr) -> Option<PeerId> {
 }
 
 impl DialTargets {
-    /// Starts with the static peers and the anchors among the known ones.
+    /// Starts with the static peers and the known peers that were stored to be dialled first
+    /// ([`KnownPeer::is_anchor`]).
     pub(crate) fn new(static_peers: &[Multiaddr], known: &[KnownPeer]) -> Self {
         let mut new = Self {
             targets: Vec::new(),
@@ -116,7 +124,7 @@ impl DialTargets {
         new
     }
 
-    /// Adds a target unless its peer is one already.
+    /// Adds a target unless the peer is already a target.
     fn add(&mut self, configured: Vec<Multiaddr>, peer: Option<PeerId>, reason: DialReason) {
         if peer.is_some_and(|peer| self.contains(&peer)) {
             return;
@@ -124,7 +132,7 @@ impl DialTargets {
         self.targets.push(DialTarget {
             configured,
             peer,
-            wrong: Vec::new(),
+            wrong_addresses: Vec::new(),
             attempts: 0,
             next_dial_at: Duration::ZERO,
             reason,
@@ -180,6 +188,7 @@ impl DialTargets {
             match target.reason {
                 DialReason::Static => true,
                 DialReason::Validator => is_dialled,
+                // A known peer among `dialled` is added again below, as a validator.
                 DialReason::Known => !is_dialled,
             }
         });
@@ -191,8 +200,9 @@ impl DialTargets {
     /// Adds peers from the address book while too few targets are connected, and removes those that did not
     /// answer. Does so once a second, however often it is called.
     ///
-    /// Even if enough are connected, adds validators until they and the static peers make up half of the minimum:
-    /// all others may belong to one attacker, whose nodes never disconnect.
+    /// Even if enough targets are connected, adds validators until validators and static peers make
+    /// up half of the minimum. All other peers might belong to one attacker, whose nodes never
+    /// disconnect.
     pub(crate) fn add_known_peers(
         &mut self,
         now: Duration,
@@ -205,23 +215,24 @@ impl DialTargets {
         }
         self.add_known_peers_at = now.saturating_add(KNOWN_PEERS_INTERVAL);
         let failed = self.targets.iter().filter(|target| {
-            let is_late = target.attempts > 0 && target.next_dial_at <= now;
+            let has_timed_out = target.attempts > 0 && target.next_dial_at <= now;
             let is_connected = target.peer.as_ref().is_some_and(&is_connected);
-            target.reason == DialReason::Known && is_late && !is_connected
+            target.reason == DialReason::Known && has_timed_out && !is_connected
         });
         let failed: Vec<PeerId> = failed.filter_map(|target| target.peer).collect();
         for peer in failed {
             self.remove_known(peer, BACKOFF_MIN, now, book);
         }
-        let is_used = |target: &&DialTarget| {
+        // Known peers count even while they are being dialled, so that not too many are added.
+        let is_counted = |target: &&DialTarget| {
             target.reason == DialReason::Known || target.peer.as_ref().is_some_and(&is_connected)
         };
         loop {
-            let used = self.targets.iter().filter(is_used).count();
+            let counted = self.targets.iter().filter(is_counted).count();
             let chosen: Vec<PeerId> = self.peers_of(DialReason::Known).collect();
-            let strangers = chosen.iter().filter(|peer| !book.is_validator(peer));
-            let trusted = used.saturating_sub(strangers.count());
-            let is_full = used >= self.connected_min;
+            let non_validators = chosen.iter().filter(|peer| !book.is_validator(peer));
+            let trusted = counted.saturating_sub(non_validators.count());
+            let is_full = counted >= self.connected_min;
             if is_full && trusted >= self.connected_min / 2 {
                 return;
             }
@@ -258,16 +269,17 @@ impl DialTargets {
             let has_address = configured.any(|known| known == address);
             if target.peer == Some(peer) || (target.peer.is_none() && has_address) {
                 target.peer = Some(peer);
-                target.wrong.clear();
+                target.wrong_addresses.clear();
                 target.attempts = 0;
                 target.next_dial_at = Duration::ZERO;
             }
         }
     }
 
-    /// Records that a connection to a peer was lost. Targets are dialled again within a second, but those
-    /// from the address book are replaced, because the peer may have closed the connection in favour of
-    /// another. Seeds are not dialled again for minutes, because they need their connections for new nodes.
+    /// Records that a connection to a peer was lost. Static peers and validators are dialled again
+    /// within a second. Known peers are replaced, because they may have evicted this node in favour
+    /// of another peer. Seeds, even static ones, are not dialled again for minutes, because they
+    /// need their connections for new nodes.
     pub(crate) fn on_disconnected(
         &mut self,
         peer: PeerId,
@@ -287,13 +299,17 @@ impl DialTargets {
         }
     }
 
-    /// Records that a peer has closed a connection before the handshake. Peers close all connections to a peer id
-    /// if they still have an older one: to this node, or to another host with a copy of its key. This node then
-    /// has to connect before the other host does again; otherwise it receives no message that reveals the copy.
-    pub(crate) fn on_refused(&mut self, peer: PeerId, now: Duration) {
-        let soon = now.saturating_add(REFUSED_PAUSE);
+    /// Records that a peer has closed a connection before the handshake, and schedules a quick
+    /// retry.
+    ///
+    /// A peer that still has an older connection to our peer id closes both connections. The older
+    /// one may be from before a restart, or from another host that uses a copy of our key. In the
+    /// second case this node must reconnect before the other host does, or it never receives the
+    /// messages by which it detects that the key is in use twice.
+    pub(crate) fn on_closed_before_handshake(&mut self, peer: PeerId, now: Duration) {
+        let soon = now.saturating_add(QUICK_RETRY_DELAY);
         let targets = self.of_peer(peer);
-        for target in targets.filter(|target| target.attempts <= REFUSED_DIALS) {
+        for target in targets.filter(|target| target.attempts <= QUICK_RETRIES_MAX) {
             target.next_dial_at = target.next_dial_at.min(soon);
         }
     }
@@ -301,16 +317,17 @@ impl DialTargets {
     /// Records that another peer, or this node, has answered at an address of a target.
     pub(crate) fn on_wrong_peer(&mut self, peer: PeerId, address: &Multiaddr) {
         for target in self.of_peer(peer) {
-            if target.wrong.len() >= WRONG_ADDRESSES_MAX {
-                target.wrong.clear();
+            if target.wrong_addresses.len() >= WRONG_ADDRESSES_MAX {
+                target.wrong_addresses.clear();
             }
-            target.wrong.push(without_peer_id(address));
+            target.wrong_addresses.push(without_peer_id(address));
         }
     }
 
-    /// The different addresses of a dial, without those where another peer has answered unless there are no
-    /// others. All are dialled at once, and the dial fails if another peer is the first to answer.
-    pub(crate) fn right_addresses(&self, dial: &Dial) -> Vec<Multiaddr> {
+    /// The distinct addresses of a dial. Omits those at which a peer with another id has answered,
+    /// unless none would be left: libp2p dials all addresses at once, and the dial fails if the
+    /// wrong peer answers first.
+    pub(crate) fn addresses_to_dial(&self, dial: &Dial) -> Vec<Multiaddr> {
         let mut addresses: Vec<Multiaddr> = Vec::new();
         for address in dial.addresses.iter().map(without_peer_id) {
             if !addresses.contains(&address) {
@@ -319,7 +336,7 @@ impl DialTargets {
         }
         let mut targets = self.targets.iter();
         let target = targets.find(|target| target.peer.is_some() && target.peer == dial.peer);
-        let wrong: &[Multiaddr] = target.map_or(&[], |target| &target.wrong);
+        let wrong: &[Multiaddr] = target.map_or(&[], |target| &target.wrong_addresses);
         if !addresses.iter().all(|address| wrong.contains(address)) {
             addresses.retain(|address| !wrong.contains(address));
         }
@@ -332,8 +349,8 @@ impl DialTargets {
         peers.filter(|peer| !is_connected(peer)).collect()
     }
 
-    /// Returns the peers to dial now, except excluded ones and those without a known address, and schedules
-    /// the next attempt for each. A successful dial cancels it.
+    /// Returns the peers to dial now, except excluded ones and those without a known address. Also
+    /// schedules a retry for each, in case the dial fails.
     pub(crate) fn take_due_dials(
         &mut self,
         now: Duration,
@@ -358,7 +375,7 @@ impl DialTargets {
             let wait = match target.reason {
                 DialReason::Known => KNOWN_PEER_TIMEOUT,
                 DialReason::Static | DialReason::Validator => {
-                    let backoff = backoff(target.attempts).min(TARGET_BACKOFF_MAX);
+                    let backoff = backoff(target.attempts).min(PROTECTED_BACKOFF_MAX);
                     self.jitter(backoff)
                 }
             };
@@ -369,8 +386,9 @@ impl DialTargets {
         dials
     }
 
-    /// A random time between half of `max` and `max`. The lower bound matters: a dial times out after half of
-    /// [`TARGET_BACKOFF_MAX`], and another dial of the same peer is refused until then.
+    /// A random time between half of `max` and `max`. The lower bound ensures that at
+    /// [`PROTECTED_BACKOFF_MAX`] the previous dial has timed out (after 5 s); libp2p refuses to
+    /// dial a peer that it is still dialling.
     fn jitter(&mut self, max: Duration) -> Duration {
         self.random_count = self.random_count.wrapping_add(1);
         let thousandths = self.random.hash_one(self.random_count) % 1_000;

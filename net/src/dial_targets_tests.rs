@@ -1,4 +1,6 @@
-//! Table tests of the dial policy: whom this node dials, how often and where.
+//! Tests of `DialTargets`: which peers this node dials, how often, and at which addresses. A
+//! *target* is a peer that the node stays connected to, and a *known peer* is one from the address
+//! book.
 
 use super::*;
 
@@ -29,7 +31,7 @@ fn peers<const N: usize>() -> [PeerId; N] {
     std::array::from_fn(|_| PeerId::random())
 }
 
-/// The peers that are dialled at a time, if none is connected.
+/// The peers that are dialled at time `now` if no peer is connected.
 fn dialled(targets: &mut DialTargets, book: &AddressBook, now: Duration) -> BTreeSet<PeerId> {
     let dials = targets.take_due_dials(now, book, |_| false);
     dials.into_iter().filter_map(|dial| dial.peer).collect()
@@ -53,8 +55,8 @@ fn backoff_doubles_to_five_minutes() {
     assert_eq!(seconds, [1, 2, 4, 8, 16, 32, 64, 128, 256, 300, 300]);
 }
 
-/// Goal: after a partition of any length, static peers and validators are dialled within ten seconds, but not
-/// much more often meanwhile.
+/// Goal: static peers and validators are dialled within ten seconds after a partition of any
+/// length. During the partition, they are dialled at most about every five seconds.
 #[test]
 fn silent_targets_are_dialled_every_ten_seconds() {
     let [configured, validator] = peers();
@@ -74,8 +76,10 @@ fn silent_targets_are_dialled_every_ten_seconds() {
     }
 }
 
+/// The first eight retries are 200 ms apart, and then the usual backoff applies. `tenths` has the
+/// times of the dials in tenths of a second.
 #[test]
-fn refused_targets_are_soon_dialled_again_at_first() {
+fn the_first_retries_after_a_close_before_the_handshake_are_quick() {
     let [peer, _] = peers();
     let mut targets = static_target(address(1).with_p2p(peer).unwrap());
     let book = AddressBook::default();
@@ -83,7 +87,7 @@ fn refused_targets_are_soon_dialled_again_at_first() {
         let now = Duration::from_millis(tenth * 100);
         let is_dialled = !dialled(&mut targets, &book, now).is_empty();
         if is_dialled {
-            targets.on_refused(peer, now);
+            targets.on_closed_before_handshake(peer, now);
         }
         is_dialled
     });
@@ -92,7 +96,8 @@ fn refused_targets_are_soon_dialled_again_at_first() {
     assert!(tenths.len() < 16, "{tenths:?}");
 }
 
-/// Seeds close each connection to have room for other nodes, which an immediate reconnection would take.
+/// Seeds disconnect their peers to make room for new nodes, so a node must not reconnect at once.
+/// With jitter, the wait is between `pause` and twice `pause` seconds.
 #[test]
 fn seeds_are_not_dialled_again_for_minutes() {
     let [seed, other] = peers();
@@ -122,7 +127,7 @@ fn excluded_peers_are_not_dialled() {
 }
 
 #[test]
-fn a_target_without_peer_id_gets_that_of_the_connected_peer() {
+fn a_static_peer_without_an_id_learns_it_from_the_connection() {
     let mut targets = static_target(address(1));
     let peer = PeerId::random();
     targets.on_connected(peer, &address(1).with_p2p(peer).unwrap());
@@ -146,7 +151,8 @@ fn validators_are_targets_while_they_are_in_the_set() {
     assert!(dialled(&mut targets, &book, Duration::from_secs(999)).is_empty());
 }
 
-/// A partitioned network would stay partitioned if nodes dialled only until they had enough connections.
+/// A validator's neighbours are the next four validators by peer id. If nodes dialled only until
+/// they had enough connections, the parts of a partitioned network would never reconnect.
 #[test]
 fn nodes_of_large_sets_always_dial_their_neighbours() {
     let mut peers: [PeerId; FULL_MESH_MAX + 1] = peers();
@@ -166,10 +172,14 @@ fn nodes_of_large_sets_always_dial_their_neighbours() {
     targets.add_known_peers(later, &mut book, is_far, is_far);
     let due = targets.take_due_dials(later, &book, is_far).into_iter();
     let due: BTreeSet<PeerId> = due.filter_map(|dial| dial.peer).collect();
-    assert_eq!(due, neighbours, "although enough others are connected");
+    assert_eq!(
+        due, neighbours,
+        "neighbours are dialled even if enough other peers are connected"
+    );
 }
 
-/// Of twelve known peers only the last four answer. The others are tried again, but ever more rarely.
+/// Only the last four of twelve known peers answer. The other eight are retried with a growing
+/// backoff.
 #[test]
 fn known_peers_that_do_not_answer_are_replaced() {
     let peers: [PeerId; 12] = peers();
@@ -193,12 +203,12 @@ fn known_peers_that_do_not_answer_are_replaced() {
         }
     }
     assert_eq!(connected, BTreeSet::from_iter(peers[8..].iter().copied()));
-    // Eight peers, each dialled after 1, 2, 4 … 300 s.
+    // Each of the eight is retried with a backoff of 1, 2, 4 … 300 s.
     assert!((80..500).contains(&failed_dials), "{failed_dials}");
 }
 
 #[test]
-fn connected_targets_need_no_known_peers() {
+fn known_peers_are_added_only_while_too_few_targets_are_connected() {
     let validators: [PeerId; CONNECTED_MIN] = peers();
     let mut book = book_of(&peers::<3>());
     let mut targets = no_static_peers();
@@ -212,15 +222,22 @@ fn connected_targets_need_no_known_peers() {
 
 /// A peer has moved, and another node now has its configured address.
 #[test]
-fn addresses_of_other_peers_are_left_out() {
+fn addresses_at_which_another_peer_answered_are_skipped() {
     let peer = PeerId::random();
     let configured = address(7).with_p2p(peer).unwrap();
     let mut targets = static_target(configured.clone());
     let book = book_of(&[peer]);
     let dial = targets.take_due_dials(Duration::ZERO, &book, |_| false);
-    assert_eq!(targets.right_addresses(&dial[0]), [address(7), address(1)]);
+    assert_eq!(
+        targets.addresses_to_dial(&dial[0]),
+        [address(7), address(1)]
+    );
     targets.on_wrong_peer(peer, &configured);
-    assert_eq!(targets.right_addresses(&dial[0]), [address(1)]);
+    assert_eq!(targets.addresses_to_dial(&dial[0]), [address(1)]);
     targets.on_wrong_peer(peer, &address(1));
-    assert_eq!(targets.right_addresses(&dial[0]).len(), 2, "no others");
+    assert_eq!(
+        targets.addresses_to_dial(&dial[0]).len(),
+        2,
+        "all addresses are dialled if all were wrong"
+    );
 }

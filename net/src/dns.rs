@@ -34,8 +34,9 @@ pub(crate) fn has_name(address: &Multiaddr) -> bool {
     name_in(address).is_some()
 }
 
-/// Replaces addresses with a DNS name by those with its IP addresses, and keeps the others. Asks the DNS
-/// servers of the system unless another is given.
+/// Replaces each address that has a DNS name by one address for each of its IPs, or drops it if the
+/// lookup fails. Other addresses are kept. Asks `server`, or the DNS servers of the system if that
+/// is `None`.
 pub(crate) async fn resolve(
     addresses: Vec<Multiaddr>,
     server: Option<SocketAddr>,
@@ -69,8 +70,8 @@ async fn look_up(
     Ok(found.iter().take(IPS_PER_NAME_MAX).collect())
 }
 
-/// A resolver with the present configuration of the system. Blocks the thread: it reads `/etc/resolv.conf`
-/// and `/etc/hosts`.
+/// Builds a resolver from the current configuration of the system, or one that asks only `server`.
+/// Blocks the thread: it reads `/etc/resolv.conf` and `/etc/hosts`.
 fn build_resolver(
     strategy: LookupIpStrategy,
     server: Option<SocketAddr>,

@@ -1,5 +1,5 @@
-//! Events of the network, in one bounded queue for each consumer. If a message came by gossip, `peer` is
-//! the peer that forwarded it, not its author.
+//! Events that the network delivers to the rest of the node, in one bounded queue per consumer.
+//! If a message came by gossip, `peer` is the peer that forwarded it, not its author.
 
 use libp2p::PeerId;
 use protocol::digest::{BlockId, ValidatorId};
@@ -22,9 +22,9 @@ pub struct EventQueues {
     pub validator_tx: mpsc::Receiver<TxEvent>,
     /// Transactions signed by wallets.
     pub tx: mpsc::Receiver<TxEvent>,
-    /// Chunks of models, inputs and outputs that this node has requested.
+    /// Chunks that this node has requested: of models, job inputs and outputs, or state snapshots.
     pub bulk: mpsc::Receiver<ChunkEvent>,
-    /// Snapshots of the state, which only a node that joins requests.
+    /// Offers of state snapshots. Only a node that is joining the chain requests them.
     pub snapshot: mpsc::Receiver<SnapshotEvent>,
 }
 
@@ -39,7 +39,8 @@ pub enum ConsensusEvent {
         /// The block, if it came with the proposal.
         block: Option<Vec<u8>>,
     },
-    /// A certificate. The signature of its publisher is verified, the votes inside are not.
+    /// A certificate that a validator relays. That validator's signature is verified, but the votes
+    /// inside are not.
     Certificate {
         peer: PeerId,
         certificate: Verified<RelayedCertificate>,
@@ -48,9 +49,9 @@ pub enum ConsensusEvent {
     PeerUp {
         peer: PeerId,
         role: Role,
-        /// The validator that it has proved to belong to.
+        /// The validator that the peer has proved to belong to.
         validator: Option<ValidatorId>,
-        /// The last block that it claims to have.
+        /// The last block that the peer claims to have.
         tip: Tip,
     },
     /// A peer disconnected after its handshake.
@@ -106,8 +107,8 @@ pub struct ChunkEvent {
 pub struct SnapshotEvent {
     pub peer: PeerId,
     pub from: Height,
-    /// An encoded [`SnapshotOffer`](protocol::snapshot::SnapshotOffer), not verified; `None` if the request
-    /// failed. Decoding it would delay the event loop.
+    /// An encoded [`SnapshotOffer`](protocol::snapshot::SnapshotOffer), not verified; `None` if the
+    /// request failed. The receiver decodes it, because decoding would delay the event loop.
     pub offer: Option<Vec<u8>>,
 }
 
@@ -115,7 +116,7 @@ pub struct SnapshotEvent {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum FetchFailure {
-    /// The peer does not have it, or we have no access.
+    /// The peer does not have the chunk, or does not allow this node to read it.
     #[error("the peer does not provide the chunk")]
     NotHeld,
     /// No connection, a timeout, an interrupted stream, or more requests than the peer accepts.

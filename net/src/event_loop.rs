@@ -1,9 +1,11 @@
 //! The event loop: one task owns the swarm and all tables, and never awaits.
 //!
-//! Each turn handles at most [`ITEMS_PER_TURN`] items of each kind: verified messages, urgent
-//! commands, swarm events, prepared responses, timers, resolved names, other commands. While the swarm
-//! is not polled all connections stall, so nothing here may block: [`crate::verify`] checks signatures
-//! on its own threads, and disks are read on blocking threads.
+//! Each call of [`EventLoop::turn`] handles at most [`ITEMS_PER_TURN`] items of each kind, in this
+//! order: verified messages, urgent commands, swarm events, responses read from disk, timers,
+//! resolved DNS names, bulk commands. [`commands`] describes the two kinds of commands.
+//!
+//! All connections stall while the swarm is not polled, so nothing here may block:
+//! [`crate::verify`] checks signatures on its own threads, and disk reads run on blocking threads.
 
 mod commands;
 mod connections;
@@ -80,7 +82,8 @@ use self::relayed_blobs::RelayedRequests;
 const ITEMS_PER_TURN: usize = 32;
 /// Interval of the periodic tasks ([`ticks`]).
 const TICK: Duration = Duration::from_millis(100);
-/// Time between two bundles of transactions that are not full.
+/// Wallet transactions are gossiped in bundles. After a bundle, the next one waits this long to
+/// fill up.
 const BUNDLE_DELAY: Duration = Duration::from_millis(20);
 
 /// The event loop's ends of the channels to [`crate::NetHandle`].
@@ -94,7 +97,7 @@ pub(crate) struct Channels {
 struct RequestBuckets {
     /// Requests that the peer sends.
     inbound: TokenBuckets<PeerId>,
-    /// Requests that we send, fewer than the peer accepts.
+    /// Requests that we send. This limit is lower than the one that the peer enforces.
     outbound: TokenBuckets<PeerId>,
     /// Bytes of our responses.
     response_bytes: TokenBuckets<PeerId>,
@@ -129,6 +132,7 @@ pub(crate) struct EventLoop {
     /// blocked on sending to this channel.
     verify_results: mpsc::Receiver<VerifyResult>,
     verify_pool: VerifyPool,
+    /// Blocking threads send the responses that they have read from disk through this channel.
     prepared_sender: mpsc::Sender<PreparedResponse>,
     prepared_responses: mpsc::Receiver<PreparedResponse>,
     tick: Interval,
@@ -142,21 +146,26 @@ pub(crate) struct EventLoop {
     bans: BanTable,
     scores: PeerScores,
     history: MessageHistory,
+    /// Rate limits for each signer of gossip messages, by [`Topic::index`].
     signer_limits: [SignerBuckets; 4],
+    /// Rate limits for each peer, by [`RequestProtocol::index`].
     request_limits: [RequestBuckets; 8],
-    /// Bytes of blobs to all peers together.
+    /// Rate limit on the bytes of blobs (models, inputs and outputs) sent to all peers together.
     uplink: TokenBuckets<()>,
+    /// This node's messages that wait to be gossiped, by [`Topic::index`].
     publish_queues: [PublishQueue; 4],
-    /// Runs after a bundle was sent. Until it elapses or the next tick, only full bundles are sent.
+    /// Started when a bundle is sent. Only full bundles are sent until it elapses or the next tick
+    /// occurs.
     bundle_timer: Option<Pin<Box<Sleep>>>,
     delayed_forwards: DelayedForwards,
-    /// Session keys of the admitted validators.
+    /// Session keys of the admitted validators: those passed to
+    /// [`crate::NetHandle::set_validators`].
     session_keys: HashMap<ValidatorId, PublicKey>,
-    /// Nodes that the admitted validators have registered.
+    /// Nodes that the admitted validators have registered on the chain.
     registered_peers: HashSet<PeerId>,
     /// The last peer that proved to belong to each validator, connected or not.
     validator_peers: BTreeMap<ValidatorId, PeerId>,
-    /// Last IP addresses of protected peers.
+    /// Last IP addresses of the peers that are exempt from [`crate::connection_limits`].
     protected_ips: HashMap<PeerId, IpAddr>,
     /// Proof that this node belongs to a validator.
     proof: Option<PeerProof>,
@@ -164,7 +173,7 @@ pub(crate) struct EventLoop {
     sentry_proofs: HashMap<PeerId, PeerProof>,
     /// Rounds whose votes are requested again, because this node has dropped some.
     incomplete_rounds: BTreeSet<(Height, Round)>,
-    /// Number of rounds requested again so far, to choose other peers each time.
+    /// Counts the requests for incomplete rounds, so that each goes to different peers.
     incomplete_round_requests: usize,
     in_flight: HashMap<(RequestProtocol, OutboundRequestId), InFlight>,
     queued_requests: HashMap<(PeerId, RequestProtocol), VecDeque<QueuedRequest>>,
@@ -172,7 +181,9 @@ pub(crate) struct EventLoop {
     /// Number of responses that are being read from disk.
     disk_reads: usize,
     listening: Vec<Multiaddr>,
+    /// Whether the bans have changed since they were last stored.
     bans_changed: bool,
+    /// Whether the address book is to be stored at the next opportunity.
     address_book_changed: bool,
     stopping: bool,
 }
@@ -258,9 +269,9 @@ impl EventLoop {
         self.config.clock.unix_ms()
     }
 
-    /// Runs one turn. Ready when the network is to shut down.
+    /// Runs one turn. Returns `Poll::Ready` when the network must shut down.
     pub(crate) fn turn(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let mut more = drain(
+        let mut has_more = drain(
             self,
             |event_loop| event_loop.verify_results.poll_recv(cx),
             Self::on_verify_result,
@@ -271,16 +282,16 @@ impl EventLoop {
             event_loop.stopping |= matches!(command, Poll::Ready(None));
             command
         };
-        more |= drain(self, poll_urgent, Self::on_urgent_command);
+        has_more |= drain(self, poll_urgent, Self::on_urgent_command);
         if self.stopping {
             return Poll::Ready(());
         }
-        more |= drain(
+        has_more |= drain(
             self,
             |event_loop| event_loop.swarm.poll_next_unpin(cx),
             Self::on_swarm_event,
         );
-        more |= drain(
+        has_more |= drain(
             self,
             |event_loop| event_loop.prepared_responses.poll_recv(cx),
             Self::on_prepared_response,
@@ -297,17 +308,17 @@ impl EventLoop {
         while self.tick.poll_tick(cx).is_ready() {
             self.on_tick();
         }
-        more |= drain(
+        has_more |= drain(
             self,
             |event_loop| event_loop.resolving.poll_next_unpin(cx),
             |event_loop, dial| event_loop.dial_peer(&dial),
         );
-        more |= drain(
+        has_more |= drain(
             self,
             |event_loop| event_loop.channels.bulk.poll_recv(cx),
             Self::on_bulk_command,
         );
-        if more {
+        if has_more {
             cx.waker().wake_by_ref();
         }
         Poll::Pending

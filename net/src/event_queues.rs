@@ -1,4 +1,5 @@
-//! Senders of the event queues. Events for a full or closed queue are dropped and counted.
+//! The sending side of [`EventQueues`], through which the event loop passes events to the rest of
+//! the node. Sending never waits: an event for a full or closed queue is dropped and counted.
 
 use tokio::sync::mpsc;
 
@@ -7,7 +8,8 @@ use crate::event::{
 };
 use crate::metrics::Metrics;
 
-/// Names of the queues in metric labels. Dashboards depend on them: validator transactions are `duty`.
+/// Names of the queues in metric labels. Dashboards depend on them, so the queue of validator
+/// transactions keeps the label `duty`.
 pub(crate) const QUEUE_NAMES: [&str; 6] = [CONSENSUS, EVIDENCE, VALIDATOR_TX, TX, BULK, SNAPSHOT];
 const CONSENSUS: &str = "consensus";
 const EVIDENCE: &str = "evidence";
@@ -21,7 +23,8 @@ const EVIDENCE_EVENTS_MAX: usize = 128;
 const VALIDATOR_TX_EVENTS_MAX: usize = 512;
 const TX_EVENTS_MAX: usize = 2_048;
 const BULK_EVENTS_MAX: usize = 64;
-/// An offer may have 4 MiB. A node that joins requests one at a time.
+/// This queue is short because a snapshot offer can be 4 MiB long, and a joining node requests only
+/// one at a time.
 const SNAPSHOT_EVENTS_MAX: usize = 4;
 
 /// Whether an event was added to its queue.
@@ -44,19 +47,19 @@ pub(crate) struct EventSenders {
 
 impl EventSenders {
     pub(crate) fn new(metrics: Metrics) -> (Self, EventQueues) {
-        let (consensus, consensus_out) = mpsc::channel(CONSENSUS_EVENTS_MAX);
-        let (evidence, evidence_out) = mpsc::channel(EVIDENCE_EVENTS_MAX);
-        let (validator_tx, validator_tx_out) = mpsc::channel(VALIDATOR_TX_EVENTS_MAX);
-        let (tx, tx_out) = mpsc::channel(TX_EVENTS_MAX);
-        let (bulk, bulk_out) = mpsc::channel(BULK_EVENTS_MAX);
-        let (snapshot, snapshot_out) = mpsc::channel(SNAPSHOT_EVENTS_MAX);
+        let (consensus, consensus_rx) = mpsc::channel(CONSENSUS_EVENTS_MAX);
+        let (evidence, evidence_rx) = mpsc::channel(EVIDENCE_EVENTS_MAX);
+        let (validator_tx, validator_tx_rx) = mpsc::channel(VALIDATOR_TX_EVENTS_MAX);
+        let (tx, tx_rx) = mpsc::channel(TX_EVENTS_MAX);
+        let (bulk, bulk_rx) = mpsc::channel(BULK_EVENTS_MAX);
+        let (snapshot, snapshot_rx) = mpsc::channel(SNAPSHOT_EVENTS_MAX);
         let queues = EventQueues {
-            consensus: consensus_out,
-            evidence: evidence_out,
-            validator_tx: validator_tx_out,
-            tx: tx_out,
-            bulk: bulk_out,
-            snapshot: snapshot_out,
+            consensus: consensus_rx,
+            evidence: evidence_rx,
+            validator_tx: validator_tx_rx,
+            tx: tx_rx,
+            bulk: bulk_rx,
+            snapshot: snapshot_rx,
         };
         (
             Self {

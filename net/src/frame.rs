@@ -14,8 +14,9 @@ use libp2p::request_response::Codec;
 
 use crate::request_protocol::RequestProtocol;
 
-/// A request. Malformed ones are decoded too, because libp2p does not report requests that fail to
-/// decode, and their senders are penalized.
+/// A request as the codec reads it. A malformed frame is a variant rather than a read error,
+/// because libp2p does not report requests that fail to decode, and we need to penalize their
+/// senders.
 #[derive(Debug)]
 pub(crate) enum Request {
     Bytes(Vec<u8>),
@@ -115,7 +116,9 @@ where
     io.close().await
 }
 
-/// The only kind of error for which peers are penalized. Others happen to honest peers too.
+/// An `InvalidData` error. Peers are penalized only for this kind, because other I/O errors also
+/// happen with honest peers. Callers must keep their requests within the limit: the event loop
+/// cannot tell an error of `write_frame` from a malformed response, and would penalize the peer.
 fn malformed(reason: &'static str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason)
 }
@@ -145,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_have_reasons() {
+    fn malformed_and_truncated_frames_have_different_error_kinds() {
         let kind = |bytes: &[u8]| read(bytes, 4).unwrap_err().kind();
         assert_eq!(
             kind(&[0x80, 0, 0, 0]),
@@ -155,7 +158,7 @@ mod tests {
         assert_eq!(
             kind(&[0, 0, 0, 5, 1, 2, 3, 4, 5]),
             io::ErrorKind::InvalidData,
-            "cap + 1"
+            "one byte above the limit"
         );
         assert_eq!(
             kind(&[0, 0, 0, 1, 1, 2]),

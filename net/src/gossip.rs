@@ -1,7 +1,8 @@
 //! Configuration of gossipsub and its peer scores.
 //!
 //! Messages have no libp2p signatures, because gossipsub would verify each copy of a message before
-//! it detects duplicates. The signature of our own envelope is verified once, after that.
+//! it detects duplicates. Instead each message is a signed envelope (`protocol::envelope`), which
+//! [`crate::verify`] checks once, after duplicate detection.
 
 pub(crate) mod filter;
 pub(crate) mod seen_cache;
@@ -25,15 +26,16 @@ use crate::topic::{Topic, Topics};
 
 /// Maximal length of a gossipsub RPC: 64 KiB.
 pub(crate) const TRANSMIT_BYTES_MAX: usize = 64 << 10;
-/// Maximal length of a gossip message. It is below the transmit limit, because gossipsub compares that
-/// with the whole read buffer and silently drops frames that arrive back to back.
+/// Maximal length of a gossip message. It leaves 16 KiB of headroom, because gossipsub applies the
+/// RPC limit to its whole read buffer, and silently drops frames that arrive back to back and
+/// exceed the limit together.
 pub const PAYLOAD_BYTES_MAX: usize = 48 << 10;
 const _: () = assert!(PAYLOAD_BYTES_MAX <= TRANSMIT_BYTES_MAX - (16 << 10));
 // The longest certificate fits, with the header and the signature (64 bytes) of its envelope.
 const _: () = assert!(CERTIFICATE_BYTES_MAX + ENVELOPE_HEADER_BYTES + 64 <= PAYLOAD_BYTES_MAX);
 
 /// Maximal number of outbound messages that wait for one connection.
-const CONNECTION_QUEUE: usize = 1_024;
+const CONNECTION_QUEUE_MAX: usize = 1_024;
 /// Peers in the mesh of a topic: `D`, `D_low`, `D_high` and `D_out` in the gossipsub specification.
 const MESH_N: usize = 8;
 const MESH_N_LOW: usize = 6;
@@ -42,12 +44,13 @@ const MESH_OUTBOUND_MIN: usize = 2;
 const _: () = assert!(MESH_OUTBOUND_MIN <= MESH_N / 2);
 const _: () = assert!(MESH_N_LOW <= MESH_N && MESH_N <= MESH_N_HIGH);
 
-/// Application score of peers before the handshake and while they are muted. It is below the graylist
-/// threshold, so that gossipsub drops their messages before they enter its duplicate cache.
+/// Application score of peers before the handshake and while they are muted. It is below all
+/// thresholds, so gossipsub ignores their control messages and stops sending messages to them.
+/// [`filter`] drops the messages that they send.
 pub(crate) const SCORE_SILENCED: f64 = -10_000.0;
 
-/// Application score of peers that belong to validators. It outweighs all penalties of gossipsub, some
-/// of which other peers can cause.
+/// Application score of peers that belong to validators. It outweighs all gossipsub penalties,
+/// because an attacker can cause some of those penalties for an honest peer.
 const SCORE_VALIDATOR: f64 = 1e12;
 
 /// Allows subscriptions to our topics only.
@@ -65,12 +68,14 @@ pub(crate) fn subscription_filter(topics: &Topics) -> SubscriptionFilter {
     }
 }
 
-/// The id of a message for duplicate detection. It depends on the signature, so that a forged copy has
-/// another id than the valid message.
+/// The id of a message for duplicate detection: the first 20 bytes of a hash of its topic and data.
+/// The data includes the signature, so that a forged copy cannot take the id of the valid message.
 pub(crate) fn message_id(topic: &str, data: &[u8]) -> MessageId {
     MessageId::new(&tagged_hash(Tag::GossipId, &[topic.as_bytes(), data]).as_bytes()[..20])
 }
 
+/// The gossipsub configuration. Gossipsub forwards a message only after the event loop has
+/// validated it, and sends our own messages to all subscribed peers, not only to the mesh.
 pub(crate) fn config() -> Result<Config, ConfigBuilderError> {
     ConfigBuilder::default()
         .validation_mode(ValidationMode::Anonymous)
@@ -87,7 +92,7 @@ pub(crate) fn config() -> Result<Config, ConfigBuilderError> {
         .mesh_n_high(MESH_N_HIGH)
         .mesh_outbound_min(MESH_OUTBOUND_MIN)
         .flood_publish(true)
-        .connection_handler_queue_len(CONNECTION_QUEUE)
+        .connection_handler_queue_len(CONNECTION_QUEUE_MAX)
         .publish_queue_duration(Duration::from_secs(2))
         .forward_queue_duration(Duration::from_secs(1))
         .prune_backoff(Duration::from_secs(10))
@@ -96,6 +101,7 @@ pub(crate) fn config() -> Result<Config, ConfigBuilderError> {
         .build()
 }
 
+/// Gossipsub's peer score parameters. The `exempt` addresses get no IP colocation penalty.
 pub(crate) fn score_params(
     topics: &Topics,
     exempt: &HashSet<IpAddr>,
@@ -121,15 +127,17 @@ pub(crate) fn score_params(
         gossip_threshold: -100.0,
         publish_threshold: -200.0,
         graylist_threshold: -400.0,
+        // Has no effect, because peer exchange (PX) is off in `config`.
         accept_px_threshold: 1_000_000.0,
         opportunistic_graft_threshold: 5.0,
     };
     (params, thresholds)
 }
 
-/// The penalties for few deliveries in the mesh (P3, P3b) are off, because they affect honest peers on
-/// topics with little traffic. So is the penalty for invalid messages (P4): it affects every peer that
-/// forwarded one, including validators. `event_loop::penalties` replaces it.
+/// The score parameters of every topic. The penalties for few deliveries in the mesh (P3 and P3b in
+/// the specification) are off, because they affect honest peers on topics with little traffic. The
+/// penalty for invalid messages (P4) is off because it affects every peer that forwarded one,
+/// including validators; `event_loop::penalties` replaces it.
 fn topic_score() -> TopicScoreParams {
     TopicScoreParams {
         topic_weight: 1.0,

@@ -1,11 +1,13 @@
-//! Connection limits for each IP address and subnet, enforced before any cryptography.
+//! Limits on inbound connections for each IP address and subnet, enforced before any cryptography.
+//! In this module "handshake" means that of the transport (Noise, TLS or QUIC).
 //!
-//! TCP and QUIC are counted separately, because forged UDP source addresses must not block the TCP
-//! connections of others.
+//! TCP and QUIC are counted separately, so that an attacker who forges UDP source addresses cannot
+//! block TCP connections from those addresses.
 //!
-//! When too many handshakes are pending, the oldest one of the address with the most pending ones is
-//! aborted, because honest peers complete theirs quickly. A quarter of the pending handshakes is
-//! reserved for protected addresses: those of validators and static peers.
+//! When too many handshakes are pending, the guard picks the address with the most pending
+//! handshakes and aborts its oldest one, because honest peers finish quickly. A quarter of the
+//! limit is reserved for *protected* addresses: those of validators and static peers. *Exempt*
+//! addresses ([`crate::Config::ip_exempt`]) have no limits of their own.
 
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
@@ -32,8 +34,11 @@ use crate::rate_limits::token_bucket::{Taken, TokenBuckets};
 /// Limits on inbound connections from an address (/32, IPv6 /64) and its subnet (/24, IPv6 /48).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IpGuardLimits {
-    /// Above this limit the oldest pending handshake is aborted. The other limits refuse connections.
+    /// At this limit, a new connection aborts the oldest pending handshake of its address. At any
+    /// other limit, the new connection is refused.
     pub pending_per_address: u32,
+    /// Checked when a handshake starts, as is `established_per_subnet`. Handshakes that are pending
+    /// already may still complete, so both limits can be exceeded by their number.
     pub established_per_address: u32,
     pub handshakes_per_address: Rate,
     pub established_per_subnet: u32,
@@ -94,18 +99,20 @@ struct InboundConnection {
     is_exempt: bool,
     /// Whether the address belongs to a validator or a static peer.
     is_protected: bool,
-    /// Sequence number: older connections have lower ones.
-    number: u64,
+    /// Older connections have lower values.
+    sequence: u64,
 }
 
 #[derive(Debug)]
 enum Stage {
-    /// With the handle that aborts the handshake; `None` in tests without a transport.
+    /// The handshake is running. Holds the handle that aborts it; `None` in tests without a
+    /// transport.
     Pending(Option<AbortHandle>),
     Established,
 }
 
-/// Swarm behaviour that enforces the limits. It comes first, so that others see no refused connections.
+/// A swarm behaviour that enforces the limits. It runs first, so that the other behaviours never
+/// see a refused connection.
 #[derive(Debug)]
 pub(crate) struct IpGuard {
     limits: IpGuardLimits,
@@ -114,11 +121,15 @@ pub(crate) struct IpGuard {
     exempt: HashSet<IpAddr>,
     banned: HashSet<IpAddr>,
     protected: HashSet<IpAddr>,
+    /// Rate limit on the handshakes of each address.
     per_address: TokenBuckets<Source>,
+    /// Rate limit on the handshakes of each subnet.
     per_subnet: TokenBuckets<Source>,
     connections: HashMap<ConnectionId, InboundConnection>,
+    /// The transport leaves the abort handle of each new connection here.
     latest_upgrade: LatestUpgrade,
-    last_number: u64,
+    last_sequence: u64,
+    /// Number of handshakes aborted since the last [`Self::take_evicted`].
     evicted: u64,
 }
 
@@ -140,7 +151,7 @@ impl IpGuard {
             protected: HashSet::new(),
             connections: HashMap::new(),
             latest_upgrade,
-            last_number: 0,
+            last_sequence: 0,
             evicted: 0,
         }
     }
@@ -150,8 +161,8 @@ impl IpGuard {
         self.banned = banned;
     }
 
-    /// Replaces the set of protected addresses. Bans and limits on established connections do not
-    /// apply to them, but limits on handshakes per address do.
+    /// Replaces the set of protected addresses. Bans, subnet limits and limits on established
+    /// connections do not apply to them, but the limits on handshakes per address do.
     pub(crate) fn set_protected(&mut self, protected: HashSet<IpAddr>) {
         self.protected = protected;
     }
@@ -188,10 +199,10 @@ impl IpGuard {
             u32::try_from(count).unwrap_or(u32::MAX)
         };
         let limits = &self.limits;
-        if established(|open| open.address, address) >= limits.established_per_address {
+        if established(|inbound| inbound.address, address) >= limits.established_per_address {
             return Err(IpRefused::Established);
         }
-        if established(|open| open.subnet, subnet) >= limits.established_per_subnet {
+        if established(|inbound| inbound.subnet, subnet) >= limits.established_per_subnet {
             return Err(IpRefused::SubnetEstablished);
         }
         if self.per_address.take(&address, 1) != Taken::Yes {
@@ -205,8 +216,8 @@ impl IpGuard {
 
     /// Aborts handshakes until one more from this address is within the limits.
     fn make_room_for(&mut self, address: Source, is_exempt: bool) {
-        let per_address = usize::try_from(self.limits.pending_per_address).unwrap_or(usize::MAX);
-        if !is_exempt && self.pending(|inbound| inbound.address == address).count() >= per_address {
+        let address_max = usize::try_from(self.limits.pending_per_address).unwrap_or(usize::MAX);
+        if !is_exempt && self.pending(|inbound| inbound.address == address).count() >= address_max {
             self.evict_pending(|inbound| inbound.address == address);
         }
         let unprotected_max = self.pending_max - self.pending_max / 4;
@@ -231,29 +242,29 @@ impl IpGuard {
         })
     }
 
-    /// Of the pending handshakes that satisfy the condition, aborts the oldest one of the address with
-    /// most of them. Returns whether there was one.
+    /// Among the pending handshakes that satisfy `condition`, finds the address with the most and
+    /// aborts its oldest handshake. Returns `false` if no handshake satisfies `condition`.
     fn evict_pending(&mut self, condition: impl Fn(&InboundConnection) -> bool) -> bool {
-        let mut per_address: HashMap<Source, usize> = HashMap::new();
+        let mut counts: HashMap<Source, usize> = HashMap::new();
         for (_, connection) in self.pending(&condition) {
-            *per_address.entry(connection.address).or_default() += 1;
+            *counts.entry(connection.address).or_default() += 1;
         }
         let eviction_order = |connection: &InboundConnection| {
-            let same_address = per_address.get(&connection.address).copied().unwrap_or(0);
-            (Reverse(same_address), connection.number)
+            let same_address = counts.get(&connection.address).copied().unwrap_or(0);
+            (Reverse(same_address), connection.sequence)
         };
-        let first = self
+        let victim = self
             .pending(&condition)
             .min_by_key(|(_, connection)| eviction_order(connection));
-        let Some(id) = first.map(|(id, _)| *id) else {
+        let Some(id) = victim.map(|(id, _)| *id) else {
             return false;
         };
         if let Some(InboundConnection {
-            stage: Stage::Pending(Some(handshake)),
+            stage: Stage::Pending(Some(abort_handle)),
             ..
         }) = self.connections.remove(&id)
         {
-            handshake.abort();
+            abort_handle.abort();
         }
         self.evicted += 1;
         true
@@ -272,7 +283,8 @@ fn source_of(address: &Multiaddr) -> Option<Source> {
     Some(Source { ip, protocol })
 }
 
-/// The address for which connections are counted: the /64 for IPv6, because a host has all of it.
+/// The address under which a host is counted: its IPv4 address, or its /64 for IPv6, because one
+/// host usually controls a whole /64.
 pub(crate) fn host_prefix(ip: IpAddr) -> IpAddr {
     match ip {
         IpAddr::V4(_) => ip,
@@ -316,7 +328,7 @@ impl NetworkBehaviour for IpGuard {
         _local: &Multiaddr,
         remote: &Multiaddr,
     ) -> Result<(), ConnectionDenied> {
-        let handshake = self.latest_upgrade.take();
+        let abort_handle = self.latest_upgrade.take();
         let Some(address) = source_of(remote) else {
             return Ok(());
         };
@@ -326,14 +338,14 @@ impl NetworkBehaviour for IpGuard {
             self.check_limits(address).map_err(ConnectionDenied::new)?;
         }
         self.make_room_for(address, is_exempt);
-        self.last_number += 1;
+        self.last_sequence += 1;
         let inbound = InboundConnection {
             address,
             subnet: subnet_of(address),
-            stage: Stage::Pending(handshake),
+            stage: Stage::Pending(abort_handle),
             is_exempt,
             is_protected: self.protected.contains(&address.ip),
-            number: self.last_number,
+            sequence: self.last_sequence,
         };
         self.connections.insert(connection, inbound);
         Ok(())
@@ -348,7 +360,8 @@ impl NetworkBehaviour for IpGuard {
     ) -> Result<THandler<Self>, ConnectionDenied> {
         match self.connections.get_mut(&connection) {
             Some(inbound) => inbound.stage = Stage::Established,
-            // Evicted when its handshake was already complete. Accepted, it would not be counted.
+            // The connection was evicted just as its handshake completed. Refuse it, because it is
+            // no longer in `connections` and would escape the limits.
             None if source_of(remote).is_some() => {
                 return Err(ConnectionDenied::new(IpRefused::Evicted));
             }

@@ -3,7 +3,7 @@
 //! Authenticated and encrypted connections over libp2p, gossip of signed messages, and requests
 //! between nodes, with limits on everything that a peer can send.
 //!
-//! The modules that a message passes, most of them in `event_loop`:
+//! A message passes through these modules, most of which are in `event_loop`:
 //! ```text
 //! from peers: ip_guard, connection_limits ─▶ handshake ─▶ gossip::filter ─▶ gossip_validation
 //!               ─▶ verify ─▶ EventQueues
@@ -17,10 +17,16 @@
 //! otherwise; the event loop never awaits; every queue and table is bounded; every topic and
 //! request protocol has rate limits; gossipsub gets one validation result for each message.
 //!
-//! Nodes find each other by exchanging signed address records: `event_loop::discovery`, `address_book` and
-//! `dial_targets`.
+//! Nodes find each other by exchanging signed address records: `event_loop::discovery`,
+//! `address_book` and `dial_targets`.
 //!
-//! This crate does not validate the contents of votes, blocks and transactions (`consensus`, `ledger`).
+//! A peer *belongs* to a validator if it is the validator's node or one of its sentries; it shows
+//! that with a [`PeerProof`]. The *admitted* validators are those passed to
+//! [`NetHandle::set_validators`]. A *blob* is a file that nodes fetch from each other in chunks,
+//! such as a model or the input of a job. An *envelope* is one signed message in its wire format.
+//!
+//! This crate does not validate the contents of votes, blocks and transactions; `consensus` and
+//! `ledger` do.
 #![forbid(unsafe_code)]
 
 mod abortable_upgrade;

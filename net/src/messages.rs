@@ -1,4 +1,7 @@
-//! Messages of the request protocols and their encodings.
+//! Messages of the request-response protocols ([`RequestProtocol`]) and their encodings.
+//!
+//! [`crate::wire`] has the primitives: big-endian integers, counts and length-prefixed byte
+//! strings. An optional value starts with a flag byte, 0 if it is absent and 1 if it follows.
 
 mod hello;
 mod peers;
@@ -22,7 +25,7 @@ use crate::wire::{COUNT_BYTES, LENGTH_BYTES, Reader, WireError, put_count, put_v
 pub const SYNC_BLOCKS_MAX: usize = 64;
 /// Length of a blob's chunks, 256 KiB; the last one may be shorter.
 pub const CHUNK_BYTES: usize = 256 << 10;
-/// Encoded length of what precedes a chunk: a flag, the size of the blob and the length of the chunk.
+/// Length of the fields before a chunk: the flag, the size of the blob and the length of the chunk.
 const CHUNK_HEADER_BYTES: usize = 1 + 8 + LENGTH_BYTES;
 const _: () =
     assert!(CHUNK_HEADER_BYTES + CHUNK_BYTES <= RequestProtocol::Blob.response_bytes_max());
@@ -33,7 +36,7 @@ const _: () = assert!(SnapshotOffer::BYTES_MAX <= RequestProtocol::Snapshot.resp
 pub struct Tip {
     /// Zero before the first block.
     pub height: Height,
-    /// The chain id before the first block.
+    /// Id of that block. Before the first block, this field holds the chain id.
     pub block: BlockId,
 }
 
@@ -122,7 +125,7 @@ pub struct DecidedBlock {
     pub certificate: Vec<u8>,
 }
 
-/// Encodes as many blocks from the front as fit into the response.
+/// Encodes the longest prefix of `blocks` that fits into a response.
 pub(crate) fn encode_sync_response(blocks: &[DecidedBlock]) -> Vec<u8> {
     let mut bytes_left = RequestProtocol::Sync.response_bytes_max() - COUNT_BYTES;
     let mut count = 0;
@@ -159,12 +162,13 @@ pub(crate) fn decode_sync_response(bytes: &[u8]) -> Result<Vec<DecidedBlock>, Wi
     Ok(blocks)
 }
 
-/// Request for a chunk of a blob.
+/// Request for a chunk of a blob. A blob is a file such as a model or the input of a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct BlobRequest {
-    /// SHA-256 of the blob, or the root of a manifest.
+    /// SHA-256 of the blob, or the root hash of a manifest (`protocol::manifest`) to request that
+    /// manifest.
     pub key: Digest,
-    /// Position of the first requested byte.
+    /// Position of the first requested byte. Nodes serve only multiples of [`CHUNK_BYTES`].
     pub offset: u64,
 }
 

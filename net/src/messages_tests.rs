@@ -1,4 +1,5 @@
-//! Round trips of messages of maximal size, and errors for malformed ones.
+//! Tests of the encoding of requests and responses: the largest messages fit the size limits of
+//! their protocols and round-trip, and malformed ones are rejected.
 
 use proptest::prelude::*;
 use protocol::digest::ChainId;
@@ -58,16 +59,16 @@ fn hello_round_trip_with_and_without_proofs() {
 }
 
 #[test]
-fn hello_refusals() {
+fn malformed_hellos_are_rejected_and_long_agents_are_truncated() {
     let mut bytes = hello().encode();
     bytes.push(0);
     assert_eq!(Hello::decode(&bytes), Err(WireError::Trailing(1)));
-    let markup = Hello {
+    let non_ascii = Hello {
         agent: "caf\u{e9}".to_owned(),
         ..hello()
     };
     assert_eq!(
-        Hello::decode(&markup.encode()),
+        Hello::decode(&non_ascii.encode()),
         Err(WireError::Value("agent"))
     );
     assert_eq!(
@@ -85,7 +86,7 @@ fn hello_refusals() {
 }
 
 #[test]
-fn voteset_fits_its_caps_whatever_is_put_in() {
+fn voteset_messages_are_truncated_to_their_size_limits() {
     let have = vec![
         VoteKey {
             kind: EnvelopeKind::Prevote,
@@ -105,40 +106,40 @@ fn voteset_fits_its_caps_whatever_is_put_in() {
     let decoded = VotesetRequest::decode(&bytes).unwrap();
     assert_eq!(decoded.have.len(), HAVE_MAX);
     assert_eq!(decoded.offered.len(), 1);
-    let answer = encode_voteset_response(&vec![vec![1; 20_000]; 9]);
-    assert!(answer.len() <= RequestProtocol::Voteset.response_bytes_max());
-    assert_eq!(decode_voteset_response(&answer).unwrap().len(), 3);
+    let response = encode_voteset_response(&vec![vec![1; 20_000]; 9]);
+    assert!(response.len() <= RequestProtocol::Voteset.response_bytes_max());
+    assert_eq!(decode_voteset_response(&response).unwrap().len(), 3);
 }
 
 #[test]
-fn sync_answers_are_a_prefix_that_fits() {
+fn sync_responses_are_truncated_to_the_blocks_that_fit() {
     let decided = DecidedBlock {
         block: vec![1; 1 << 20],
         certificate: vec![2; 1_000],
     };
-    let answer = encode_sync_response(&vec![decided.clone(); 9]);
-    assert!(answer.len() <= RequestProtocol::Sync.response_bytes_max());
-    assert_eq!(decode_sync_response(&answer), Ok(vec![decided; 3]));
+    let response = encode_sync_response(&vec![decided.clone(); 9]);
+    assert!(response.len() <= RequestProtocol::Sync.response_bytes_max());
+    assert_eq!(decode_sync_response(&response), Ok(vec![decided; 3]));
 }
 
 #[test]
-fn block_and_chunk_at_their_caps() {
+fn the_largest_block_and_chunk_fit_their_responses() {
     let block = vec![7; 1 << 20];
-    let answer = encode_block_response(Some(&block));
-    assert!(answer.len() <= RequestProtocol::Block.response_bytes_max());
-    assert_eq!(decode_block_response(&answer), Ok(Some(block)));
+    let response = encode_block_response(Some(&block));
+    assert!(response.len() <= RequestProtocol::Block.response_bytes_max());
+    assert_eq!(decode_block_response(&response), Ok(Some(block)));
     let chunk = Chunk {
         size: 1 << 30,
         bytes: vec![7; CHUNK_BYTES],
     };
-    let answer = encode_blob_response(Some(&chunk));
-    assert!(answer.len() <= RequestProtocol::Blob.response_bytes_max());
-    assert_eq!(decode_blob_response(&answer), Ok(Some(chunk)));
+    let response = encode_blob_response(Some(&chunk));
+    assert!(response.len() <= RequestProtocol::Blob.response_bytes_max());
+    assert_eq!(decode_blob_response(&response), Ok(Some(chunk)));
     assert_eq!(decode_blob_response(&encode_blob_response(None)), Ok(None));
 }
 
 #[test]
-fn address_records_at_their_caps() {
+fn the_largest_address_records_fit_and_their_number_is_limited() {
     let key = NodeKey::from_bytes([1; 32]).unwrap();
     let address = "/ip6/2001:db8::1/udp/1/quic-v1".parse().unwrap();
     let address = NodeAddress::from_multiaddr(&address).unwrap();
@@ -152,9 +153,10 @@ fn address_records_at_their_caps() {
         assert!(bytes.len() <= RequestProtocol::Peers.request_bytes_max());
         assert_eq!(PeersRequest::decode(&bytes), Ok(request));
     }
-    let answer = encode_records(&vec![record.clone(); 99]);
-    assert!(answer.len() <= RequestProtocol::Peers.response_bytes_max());
-    assert_eq!(decode_records(&answer), Ok(vec![record; RECORDS_MAX]));
+    let response = encode_records(&vec![record.clone(); 99]);
+    assert!(response.len() <= RequestProtocol::Peers.response_bytes_max());
+    assert_eq!(decode_records(&response), Ok(vec![record; RECORDS_MAX]));
+    // A response starts with its number of records, as a big-endian `u16`.
     let error = Err(WireError::TooMany { found: 33, max: 32 });
     assert_eq!(decode_records(&[0, 33]), error);
 }

@@ -1,4 +1,5 @@
-//! Metrics of the network. All label combinations exist from the start, so that rates are correct.
+//! Prometheus metrics of the network. Every combination of labels is created at zero on start, so
+//! that `rate()` also sees the first increment.
 
 use prometheus::{
     HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
@@ -13,8 +14,12 @@ use crate::topic::Topic;
 /// Labels for the direction of a connection or message.
 pub(crate) const INBOUND: &str = "in";
 pub(crate) const OUTBOUND: &str = "out";
-/// Labels for the validation results of messages.
-pub(crate) const OUTCOMES: [&str; 11] = [
+/// Outcomes of gossip messages. `early`: received before the handshake. `late`: too late for
+/// consensus. `overflow`: above a rate limit, from a muted or quarantined peer, or dropped from a
+/// full queue. `malformed`: found invalid by the gossip filter. `rejected`: found invalid after it.
+/// `expired`: waited too long for its signature check. Outbound messages are `sent`, `send_failed`
+/// or `duplicate`.
+pub(crate) const MESSAGE_OUTCOMES: [&str; 11] = [
     "accepted",
     "rejected",
     "ignored",
@@ -27,12 +32,12 @@ pub(crate) const OUTCOMES: [&str; 11] = [
     "sent",
     "send_failed",
 ];
-/// Labels of the rate limits on gossip from one peer, on messages of one signer, on requests of one peer, on
-/// our responses, and on messages that we forward.
+/// Labels of the rate limits. `relayer`: gossip from one peer. `signer`: messages of one signer.
+/// `request`: requests from one peer. `egress`: our responses. `forward`: gossip that we forward.
 const RATE_SCOPES: [&str; 5] = ["relayer", "signer", "request", "egress", "forward"];
-/// Labels of peers whose gossip is dropped because they exceeded a rate limit. Validators are quarantined,
-/// others muted.
-pub(crate) const FLOODERS: [&str; 2] = ["muted", "quarantined"];
+/// Labels of peers whose gossip is restricted after an offence. Peers that belong to validators are
+/// quarantined, and other peers are muted (`event_loop::penalties`).
+pub(crate) const FLOODING_STANDINGS: [&str; 2] = ["muted", "quarantined"];
 const TRANSPORTS: [&str; 2] = ["tcp", "quic"];
 const HANDSHAKE_FAILURES: [&str; 6] = [
     "transport",
@@ -42,7 +47,8 @@ const HANDSHAKE_FAILURES: [&str; 6] = [
     "wrong_chain",
     "other",
 ];
-/// `no_sentry`: this node accepts only its sentries. `gave_way`: evicted in favour of another connection.
+/// Reasons for refusing a connection. `no_sentry`: this node accepts only its sentries. `gave_way`:
+/// evicted in favour of another connection.
 const REFUSAL_REASONS: [&str; 7] = [
     "ip_guard",
     "banned",
@@ -52,7 +58,9 @@ const REFUSAL_REASONS: [&str; 7] = [
     "gave_way",
     "other",
 ];
-/// `not_greeted`: received before the handshake. `held_back`: not sent, because of our own rate limit.
+/// Outcomes of requests. `ok`: our request was answered. `served`: we answered a request. `broken`:
+/// malformed. `not_greeted`: received before the handshake. `held_back`: not sent, because of our
+/// own rate limit.
 const REQUEST_OUTCOMES: [&str; 8] = [
     "ok",
     "served",
@@ -167,28 +175,30 @@ impl Metrics {
     /// Creates and registers all metrics.
     ///
     /// # Errors
-    /// If a name is taken in this registry.
+    /// If one of the metric names is already registered.
     pub fn new(registry: &Registry) -> prometheus::Result<Self> {
         let build = MetricBuilder(registry);
         let topics = Topic::ALL.map(Topic::name);
         let protocols = RequestProtocol::ALL.map(RequestProtocol::name);
         let mut reasons: Vec<&str> = Offence::ALL.map(Offence::name).to_vec();
         reasons.push(OPERATOR);
-        let banned_peers =
-            IntGauge::new("palisade_p2p_banned_peers", "Peers refused or banned now.")?;
+        let banned_peers = IntGauge::new(
+            "palisade_p2p_banned_peers",
+            "Peers that are currently banned.",
+        )?;
         registry.register(Box::new(banned_peers.clone()))?;
         Ok(Self {
             peers: build.gauges(
                 "palisade_p2p_peers",
-                "Peers that completed the handshake, by who dialled.",
+                "Peers that completed the handshake, by connection direction.",
                 "direction",
                 &[INBOUND, OUTBOUND],
             )?,
             flooding_peers: build.gauges(
                 "palisade_p2p_flooding_peers",
-                "Connected peers whose gossip is dropped because they sent too much.",
+                "Connected peers muted or quarantined for excessive or invalid gossip.",
                 "standing",
-                &FLOODERS,
+                &FLOODING_STANDINGS,
             )?,
             mesh_peers: build.gauges(
                 "palisade_p2p_gossip_mesh_peers",
@@ -200,7 +210,7 @@ impl Metrics {
                 "palisade_p2p_messages_total",
                 "Gossip messages by outcome.",
                 &["topic", "direction", "outcome"],
-                &[&topics, &[INBOUND, OUTBOUND], &OUTCOMES],
+                &[&topics, &[INBOUND, OUTBOUND], &MESSAGE_OUTCOMES],
             )?,
             bytes: build.counters(
                 "palisade_p2p_bytes_total",
@@ -210,26 +220,26 @@ impl Metrics {
             )?,
             rate_limited: build.counters(
                 "palisade_p2p_rate_limited_total",
-                "Messages and requests above a quota.",
+                "Messages and requests above a rate limit.",
                 &["scope"],
                 &[&RATE_SCOPES],
             )?,
             bans: build.counters(
                 "palisade_p2p_bans_total",
-                "Refusals and bans.",
+                "Bans of peers, including short ones (refusals), by reason.",
                 &["reason"],
                 &[&reasons],
             )?,
             banned_peers,
             handshake_failures: build.counters(
                 "palisade_p2p_handshake_failures_total",
-                "Connections that failed before hello was done.",
+                "Connections that failed before the handshake was complete.",
                 &["transport", "reason"],
                 &[&TRANSPORTS, &HANDSHAKE_FAILURES],
             )?,
             validation_seconds: build.histograms(
                 "palisade_p2p_message_validation_seconds",
-                "From receipt of a message to its validation result.",
+                "Time from the receipt of a message to its validation result.",
                 "topic",
                 &topics,
             )?,
@@ -259,21 +269,21 @@ impl Metrics {
             )?,
             request_seconds: build.histograms(
                 "palisade_p2p_request_seconds",
-                "From a request to its answer.",
+                "Time from sending a request to its response or failure.",
                 "protocol",
                 &protocols,
             )?,
             gossip_redials: build.counter(
                 "palisade_p2p_gossip_redials_total",
-                "Connections closed because gossip had died on them.",
+                "Connections closed because gossip had stopped on them.",
             )?,
             pull_repairs: build.counter(
                 "palisade_p2p_pull_repairs_total",
-                "Messages that gossip lost and a pull brought.",
+                "Votes and proposals that gossip did not deliver and a request recovered.",
             )?,
             verify_wait_seconds: build.histograms(
                 "palisade_p2p_verify_wait_seconds",
-                "Time a message spent in the verify pool.",
+                "Time a message spent in the signature verification pool.",
                 "lane",
                 &topics,
             )?,
@@ -317,6 +327,9 @@ mod tests {
         assert_eq!(families.len(), 18);
         let rows = families.iter().flat_map(|f| f.get_metric()).count();
         assert!(rows > 150, "{rows}");
-        assert!(Metrics::new(&registry).is_err(), "a name is taken once");
+        assert!(
+            Metrics::new(&registry).is_err(),
+            "names are already registered"
+        );
     }
 }

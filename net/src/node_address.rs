@@ -33,7 +33,7 @@ pub(crate) struct NodeAddress {
     port: u16,
 }
 
-/// From where an IP address can be reached.
+/// How widely an IP address can be reached. The variants are ordered from narrowest to widest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Scope {
     Loopback,
@@ -46,7 +46,9 @@ fn scope(ip: IpAddr) -> Option<Scope> {
     match ip {
         IpAddr::V4(ip) => match ip.octets() {
             [127, ..] => Some(Scope::Loopback),
+            // "This network", multicast, reserved and link-local addresses.
             [0 | 224..=255, ..] | [169, 254, ..] => None,
+            // The private ranges of RFC 1918, and carrier-grade NAT (RFC 6598).
             [10, ..] | [172, 16..=31, ..] | [192, 168, ..] | [100, 64..=127, ..] => {
                 Some(Scope::Private)
             }
@@ -54,6 +56,7 @@ fn scope(ip: IpAddr) -> Option<Scope> {
         },
         IpAddr::V6(ip) if ip.is_loopback() => Some(Scope::Loopback),
         IpAddr::V6(ip) => match ip.segments() {
+            // Global unicast (2000::/3) and unique local (fc00::/7) addresses.
             [0x2000..=0x3fff, ..] => Some(Scope::Public),
             [0xfc00..=0xfdff, ..] => Some(Scope::Private),
             _ => None,
@@ -80,7 +83,7 @@ impl NodeAddress {
         })
     }
 
-    /// Whether a node may dial this address after a peer has named it.
+    /// Whether this address may be announced, or dialled when a peer has announced it.
     pub(crate) fn is_usable(&self, allow_private: bool) -> bool {
         let is_allowed = |scope: Scope| allow_private || scope == Scope::Public;
         self.port != 0 && scope(self.ip).is_some_and(is_allowed)
@@ -142,9 +145,11 @@ impl From<NodeAddress> for Multiaddr {
     }
 }
 
-/// The addresses that a node announces, at most [`NODE_ADDRESSES_MAX`]: of those that it listens on, the ones
-/// that can be reached from furthest away. If none is usable, the node is probably behind a router or cloud
-/// provider that translates addresses, and its ports are announced at the IP address that peers see.
+/// The addresses that this node announces, at most [`NODE_ADDRESSES_MAX`]: its usable listen
+/// addresses of the widest [`Scope`].
+///
+/// If no listen address is usable, the node is probably behind a NAT. It then announces its listen
+/// ports at `observed_ip`, the address that its peers see.
 pub(crate) fn own_addresses(
     listening: &[Multiaddr],
     observed_ip: Option<IpAddr>,
@@ -230,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn networks_are_those_of_public_addresses() {
+    fn only_public_addresses_have_a_network() {
         for (text, expected) in [
             ("/ip4/203.0.113.7/tcp/1", Some("203.0.0.0")),
             ("/ip6/2001:db8:7::1/tcp/1", Some("2001:db8::")),
@@ -243,7 +248,8 @@ mod tests {
         }
     }
 
-    /// What a node announces, by the addresses that it listens on and the one that its peers see.
+    /// Each row has the listen addresses, the observed IP address, `allow_private`, and the
+    /// addresses that the node should announce.
     #[test]
     fn announced_addresses() {
         let interfaces = [
@@ -252,17 +258,17 @@ mod tests {
         ];
         let public = "/ip4/203.0.113.7/udp/8640/quic-v1";
         let with_public = [interfaces[0], interfaces[1], public];
-        let seen = Some("203.0.113.7");
+        let public_ip = Some("203.0.113.7");
         type Row<'a> = (&'a [&'a str], Option<&'a str>, bool, &'a [&'a str]);
         let rows: [Row<'_>; 7] = [
             (&with_public, None, false, &[public]),
             (&with_public, Some("198.51.100.1"), true, &[public]),
             (&interfaces, None, false, &[]),
-            (&interfaces, seen, false, &[public]),
+            (&interfaces, public_ip, false, &[public]),
             (&interfaces, Some("10.9.9.9"), false, &[]),
-            (&interfaces, seen, true, &interfaces[1..]),
+            (&interfaces, public_ip, true, &interfaces[1..]),
             // Nobody else can reach a node that listens on loopback only.
-            (&interfaces[..1], seen, false, &[]),
+            (&interfaces[..1], public_ip, false, &[]),
         ];
         for (listening, observed, allow_private, expected) in rows {
             let listening: Vec<Multiaddr> = listening.iter().copied().map(multiaddr).collect();

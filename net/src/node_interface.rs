@@ -1,4 +1,5 @@
-//! Interfaces to the rest of the node: admission policy, peer store, blobs and chain.
+//! Traits through which the network calls the rest of the node: admission policy, peer store, blobs
+//! and chain. The node passes their implementations to [`crate::start()`].
 
 use std::io;
 use std::sync::Arc;
@@ -86,17 +87,20 @@ pub trait AdmissionPolicy: Send + Sync + 'static {
 /// What to do with a gossip message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Admission {
-    /// Verify, deliver and forward it.
+    /// Verify the message, deliver it to the node and forward it.
     Admit,
-    /// It is too late for consensus, but possibly evidence: verify and deliver it, do not forward it.
+    /// The message is too late for consensus, but may be evidence of double signing. Verify and
+    /// deliver it, but do not forward it.
     Late,
-    /// It is of a later height than we accept. Drop it and report that the peer may be ahead of us.
+    /// The message is of a later height or round than we accept. Drop it and report that the peer
+    /// may be ahead.
     FutureHeight,
-    /// Drop it without a penalty, for example because its validator set is not known yet.
+    /// Drop the message without a penalty, for example because its validator set is not known yet.
     Ignore,
-    /// It has been received before: drop it without a penalty.
+    /// The message is redundant, such as an expired transaction. Drop it without a penalty.
     Duplicate,
-    /// Its signer is not in the validator set: drop it and penalize the peer.
+    /// The signer is not in the validator set, or sent a proposal without being the proposer. Drop
+    /// the message and penalize the peer.
     UnknownSigner,
 }
 
@@ -105,7 +109,7 @@ pub trait PeerStore: Send + Sync + 'static {
     /// Loads the stored bans.
     ///
     /// # Errors
-    /// If they cannot be read. It is no error if nothing is stored yet.
+    /// If the bans cannot be read. A store that was never written returns an empty list.
     fn load_bans(&self) -> io::Result<Vec<Ban>>;
     /// Replaces the stored bans.
     ///
@@ -124,7 +128,7 @@ pub trait PeerStore: Send + Sync + 'static {
     fn store_peers(&self, peers: &[KnownPeer]) -> io::Result<()>;
 }
 
-/// Blobs that peers may request. Called on threads that may block.
+/// Files that peers may request, such as models and job inputs. Called on threads that may block.
 pub trait Blobs: Send + Sync + 'static {
     /// Reads at most [`CHUNK_BYTES`](crate::CHUNK_BYTES) bytes of a blob from the requested offset.
     /// `None` if this node does not have the blob, or the peer has no access to it.
@@ -134,9 +138,10 @@ pub trait Blobs: Send + Sync + 'static {
 /// Access rights of the requesting peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BlobAccess {
-    /// Models, and the data of escalated jobs: those with disputed results, which all validators run.
+    /// Any peer may read models, state snapshots and the data of escalated jobs. A job is escalated
+    /// when its result is disputed and all validators run it.
     Public,
-    /// Also inputs and outputs of all jobs: for peers that belong to a validator.
+    /// A peer that belongs to a validator may also read the inputs and outputs of all jobs.
     Validator,
 }
 
@@ -144,12 +149,16 @@ pub enum BlobAccess {
 pub trait Chain: Send + Sync + 'static {
     /// The last committed block. Must not block.
     fn tip(&self) -> Tip;
-    /// The votes and the proposal of a round as envelopes, without the block. Must not block.
+    /// The votes and the proposal of a round, each encoded as a `protocol::envelope::Envelope`. The
+    /// proposed block is left out. Must not block.
     fn round_messages(&self, height: Height, round: Round) -> Vec<Vec<u8>>;
-    /// Header and body of a block. Must not block.
+    /// Header and body of a block that consensus holds in memory, for the current height or the
+    /// next. Older blocks come from [`Self::decided_blocks`]. Must not block.
     fn block(&self, block: &BlockId) -> Option<Vec<u8>>;
     /// At most `count_max` decided blocks in order, from this height on. May block.
     fn decided_blocks(&self, from: Height, count_max: usize) -> Vec<DecidedBlock>;
-    /// The newest snapshot of the state, unless it is older than this height. May block.
+    /// Describes the newest snapshot of the state, with the headers that lead to it from the height
+    /// `from`. The offer has headers only if they do not all fit, and is empty if there is no
+    /// snapshot at or after `from`. May block.
     fn snapshot_offer(&self, from: Height) -> SnapshotOffer;
 }

@@ -29,15 +29,15 @@ impl NodeKey {
     /// [`NodeKeyError`] for zero and for numbers beyond the group order.
     pub fn from_bytes(mut bytes: [u8; 32]) -> Result<Self, NodeKeyError> {
         let secret = SecretKey::from_bytes(&bytes).map_err(|_| NodeKeyError)?;
-        let for_transport =
+        let transport_secret =
             secp256k1::SecretKey::try_from_bytes(&mut bytes).map_err(|_| NodeKeyError)?;
         Ok(Self {
-            keypair: Keypair::from(secp256k1::Keypair::from(for_transport)),
+            keypair: Keypair::from(secp256k1::Keypair::from(transport_secret)),
             secret: Arc::new(secret),
         })
     }
 
-    /// Reads a key from a keystore entry.
+    /// Creates the node key from a decrypted key of the keystore.
     ///
     /// # Errors
     /// As [`Self::from_bytes`].

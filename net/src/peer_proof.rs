@@ -1,12 +1,14 @@
-//! Proof that a peer belongs to a validator, signed by the validator's session key.
+//! Proof that a peer belongs to a validator, as its node or one of its sentries. The validator
+//! signs it with its session key, the online key that also signs its transactions. A peer presents
+//! its proof in the handshake, and is then protected from automatic bans and from eviction.
 //!
 //! ```text
 //! version (1) | role (1) | validator id (32) | length (1) and peer id | not before (8) | expires (8)
 //! | signature (64)
 //! ```
-//! The numbers are lengths in bytes. The signature covers the hash of the other fields and the chain id,
-//! tagged `palisade/peer-proof/v1`. The transport has authenticated the peer id, so a proof for another
-//! peer is always an offence.
+//! The numbers are lengths in bytes. The signature covers the hash of the other fields and the
+//! chain id, tagged `palisade/peer-proof/v1`. The transport authenticates the id of a peer, so
+//! presenting a proof that names another peer is always an offence.
 
 use libp2p::PeerId;
 use protocol::digest::{ChainId, Digest, Tag, ValidatorId, tagged_hash};
@@ -22,15 +24,17 @@ const VERSION: u8 = 1;
 /// Maximal validity of a proof: a day. Nodes renew theirs after half of that.
 pub const PROOF_LIFETIME_MS_MAX: u64 = 24 * 60 * 60 * 1_000;
 
-/// Tolerated difference between the clocks of two nodes.
+/// How far in the future the validity of a proof or an address record may start, because the clocks
+/// of two nodes differ. Expiry has no such tolerance.
 pub(crate) const CLOCK_SKEW_MS: u64 = 60_000;
 
 /// Maximal length of an encoded proof.
 pub(crate) const PROOF_BYTES_MAX: usize = 2 + 32 + 1 + PEER_ID_BYTES_MAX + 16 + 64;
 
-/// Proof that a peer belongs to a validator. Only [`Self::verify`] checks it.
+/// Proof that a peer belongs to a validator. Decoding does not check it; [`Self::verify`] does.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerProof {
+    /// Either [`Role::Validator`] or [`Role::Sentry`].
     pub role: Role,
     pub validator: ValidatorId,
     /// The peer that belongs to the validator.
@@ -46,7 +50,7 @@ pub struct PeerProof {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum PeerProofError {
-    /// The proof of another peer.
+    /// The proof names a different peer than the one that presented it.
     #[error("proof for peer {named}, presented by {presented_by}")]
     ForeignPeer {
         named: Box<PeerId>,
@@ -128,11 +132,11 @@ impl PeerProof {
     }
 
     fn digest(&self, chain: &ChainId) -> Digest {
-        tagged_hash(Tag::PeerProof, &[chain.as_ref(), &self.fields()])
+        tagged_hash(Tag::PeerProof, &[chain.as_ref(), &self.unsigned_bytes()])
     }
 
     /// The encoding without the signature.
-    fn fields(&self) -> Vec<u8> {
+    fn unsigned_bytes(&self) -> Vec<u8> {
         let mut out = vec![VERSION, self.role.code()];
         out.extend_from_slice(self.validator.as_ref());
         put_peer_id(&mut out, &self.peer);
@@ -142,7 +146,7 @@ impl PeerProof {
     }
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        out.extend_from_slice(&self.fields());
+        out.extend_from_slice(&self.unsigned_bytes());
         out.extend_from_slice(&self.signature.0);
     }
 

@@ -1,4 +1,5 @@
-//! Address record: where a node can be reached, signed with its node key.
+//! Address record: the addresses of a node, signed with its node key. Nodes pass these records on
+//! to find each other (`event_loop::discovery`).
 //!
 //! ```text
 //! version (1) | node key (33) | issued (8) | count (1) | count addresses (19 each) | signature (64)
@@ -6,8 +7,9 @@
 //! The numbers are lengths in bytes; [`crate::node_address`] has the format of an address. The signature
 //! covers the hash of the other fields and the chain id, tagged `palisade/peer-record/v1`.
 //!
-//! The time of issue is also the sequence number: of two records of a node the later one counts. Records
-//! from the future are refused, so a wrong clock cannot make a record that no other replaces.
+//! The time of issue is also the sequence number: a later record of a node replaces an earlier one.
+//! Records from the future are refused, because a node with a wrong clock could otherwise issue a
+//! record that it can never replace.
 
 use libp2p::PeerId;
 use libp2p::identity::{self, secp256k1};
@@ -28,13 +30,13 @@ pub(crate) const RECORD_LIFETIME_MS: u64 = 24 * 60 * 60 * 1_000;
 pub(crate) const RECORD_BYTES_MAX: usize =
     1 + PublicKey::LEN + 8 + 1 + NODE_ADDRESSES_MAX * NODE_ADDRESS_BYTES + Signature::LEN;
 
-/// The addresses of a node. Only [`Self::verify`] checks the signature.
+/// The signed addresses of a node. Decoding does not check the signature; `verify` does.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerRecord {
     /// The peer id of `node_key`.
     peer: PeerId,
     node_key: PublicKey,
-    /// In milliseconds since 1970.
+    /// Time of issue, in milliseconds since 1970.
     issued_ms: u64,
     addresses: Vec<NodeAddress>,
     signature: Signature,
@@ -92,11 +94,11 @@ impl PeerRecord {
     }
 
     fn digest(&self, chain: &ChainId) -> Digest {
-        tagged_hash(Tag::PeerRecord, &[chain.as_ref(), &self.fields()])
+        tagged_hash(Tag::PeerRecord, &[chain.as_ref(), &self.unsigned_bytes()])
     }
 
     /// The encoding without the signature.
-    fn fields(&self) -> Vec<u8> {
+    fn unsigned_bytes(&self) -> Vec<u8> {
         let mut out = vec![VERSION];
         out.extend_from_slice(self.node_key.as_bytes());
         out.extend_from_slice(&self.issued_ms.to_be_bytes());
@@ -107,10 +109,10 @@ impl PeerRecord {
         out
     }
 
-    /// Encodes the record for storage, as it is sent to peers.
+    /// Encodes the record. Storage and the peer exchange use the same encoding.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
-        let mut out = self.fields();
+        let mut out = self.unsigned_bytes();
         out.extend_from_slice(&self.signature.0);
         out
     }
@@ -131,15 +133,15 @@ impl PeerRecord {
         let node_key = PublicKey::from_bytes(reader.array()?);
         let node_key = node_key.map_err(|_| WireError::Value("node key"))?;
         let issued_ms = reader.u64()?;
-        let found = usize::from(reader.u8()?);
-        if found > NODE_ADDRESSES_MAX {
+        let count = usize::from(reader.u8()?);
+        if count > NODE_ADDRESSES_MAX {
             return Err(WireError::TooMany {
-                found,
+                found: count,
                 max: NODE_ADDRESSES_MAX,
             });
         }
-        let mut addresses = Vec::with_capacity(found);
-        for _ in 0..found {
+        let mut addresses = Vec::with_capacity(count);
+        for _ in 0..count {
             addresses.push(NodeAddress::decode(reader)?);
         }
         Ok(Self {
@@ -197,8 +199,8 @@ mod tests {
         assert_eq!(decoded.verify(&chain()), Ok(()));
         let peer = NodeKey::from_bytes([1; 32]).unwrap().peer_id();
         assert_eq!(decoded.peer(), peer);
-        let elsewhere = ChainId::of_genesis(b"elsewhere");
-        assert_eq!(decoded.verify(&elsewhere), Err(BadSignature));
+        let other_chain = ChainId::of_genesis(b"elsewhere");
+        assert_eq!(decoded.verify(&other_chain), Err(BadSignature));
     }
 
     #[test]

@@ -1,7 +1,10 @@
-//! Peer scores: offences lower them. [`crate::bans`] defines which scores lead to a ban.
+//! Peer scores. An [`Offence`] lowers the score of a peer, and [`crate::bans`] defines which scores
+//! lead to a ban or to a *refusal* (a short ban). These scores are separate from gossipsub's.
+//! Peers that belong to validators are not scored (`event_loop::penalties`).
 //!
-//! Scores start at 0, and the sum of the penalties halves every 600 s. The first 49 messages above a
-//! rate limit within 10 s cost nothing, because honest peers send bursts.
+//! Scores start at 0, and the sum of the penalties halves every 600 s. The first 49 messages above
+//! a rate limit within 10 s cost no points, because honest peers send bursts. A peer is muted from
+//! its first excess gossip message all the same.
 //!
 //! An invalid gossip message does not change the score of the peer that sent it, because its author may
 //! be another node. The peer is refused for a short time instead, longer each time
@@ -17,20 +20,22 @@ use crate::bans::Sanction;
 /// An offence of a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Offence {
-    /// A gossip message that is malformed, on the wrong topic, or by a signer without the right to it.
+    /// A gossip message that is malformed, on the wrong topic, or from a signer that may not send
+    /// it.
     Malformed,
     BadSignature,
     /// Messages or requests above a rate limit.
     Overflow,
     /// A malformed request or response.
     BrokenRequest,
-    /// A chunk with a wrong hash.
+    /// A chunk with a wrong hash, or an invalid snapshot offer.
     InvalidChunk,
-    /// A block that is not the requested one.
+    /// A block that is not the requested one, or whose certificate is malformed or invalid.
     InvalidBlock,
     /// A [`crate::PeerProof`] for another peer.
     ForeignProof,
-    /// A peer of another chain that used the Noise prologue of ours.
+    /// A peer of another chain that used our Noise prologue. The prologue contains our chain id, so
+    /// this cannot happen by mistake.
     OtherChain,
 }
 
@@ -46,7 +51,8 @@ impl Offence {
         Self::OtherChain,
     ];
 
-    /// The name in metrics and in stored bans. It stays even if the variant is renamed.
+    /// The name in metrics and in stored bans. Dashboards and files depend on it, so it does not
+    /// always match the name of the variant.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -66,6 +72,7 @@ impl Offence {
         matches!(self, Self::Malformed | Self::BadSignature)
     }
 
+    /// The points that one such offence subtracts from the score.
     const fn penalty(self) -> f64 {
         match self {
             Self::Overflow => 1.0,
@@ -82,13 +89,13 @@ const HALF_LIFE: Duration = Duration::from_secs(600);
 const OVERFLOW_WINDOW: Duration = Duration::from_secs(10);
 /// Number of messages above a rate limit that cost nothing in each [`OVERFLOW_WINDOW`].
 const OVERFLOW_ALLOWANCE: u32 = 49;
-/// Shortest and longest refusal (a short ban) for invalid gossip messages. Its length doubles with each repetition.
+/// Shortest and longest refusal for invalid gossip messages. Each repetition doubles the length.
 const REFUSAL_MIN: Duration = Duration::from_secs(5);
 const REFUSAL_MAX: Duration = Duration::from_secs(15 * 60);
 /// Maximal number of peers with a score; those with the fewest offences are removed first.
 const ENTRIES_MAX: usize = 10_000;
-/// Score points that each refusal counts as when entries are chosen for eviction, so that such peers are kept
-/// longer.
+/// The score points that each refusal is worth when entries are evicted or pruned. Refusals do not
+/// lower the score, so the entries of refused peers would otherwise be removed first.
 const REFUSAL_POINTS: f64 = 10.0;
 /// Scores above this one are forgotten.
 const NEGLIGIBLE_SCORE: f64 = -0.5;
@@ -98,9 +105,12 @@ struct ScoreEntry {
     /// The score at the time `updated_at`.
     score: f64,
     updated_at: Duration,
+    /// Start of the current [`OVERFLOW_WINDOW`].
     overflow_since: Duration,
+    /// Number of messages above a rate limit in that window.
     overflow_count: u32,
-    /// Number of refusals for invalid gossip messages that still counted at `refused_until`.
+    /// Number of refusals for invalid gossip messages, as of `refused_until`. The number decays
+    /// after that time ([`Self::current_refusals`]).
     refusals: u32,
     refused_until: Duration,
 }
@@ -123,7 +133,8 @@ impl ScoreEntry {
         self.score * (-age / HALF_LIFE.as_secs_f64()).exp2()
     }
 
-    /// Counts messages above a rate limit; returns the number of those that cost something.
+    /// Counts messages above a rate limit, and returns how many of them exceed
+    /// [`OVERFLOW_ALLOWANCE`].
     fn count_overflow(&mut self, count: u32, now: Duration) -> u32 {
         if now.saturating_sub(self.overflow_since) >= OVERFLOW_WINDOW {
             self.overflow_since = now;
@@ -192,15 +203,15 @@ impl PeerScores {
         self.entries.shrink_to_fit();
     }
 
-    /// Removes an entry if the table is full and has none of this peer.
+    /// Evicts one entry if the table is full and has no entry for `peer` yet.
     fn make_room_for(&mut self, peer: &PeerId, now: Duration) {
         if self.entries.len() < ENTRIES_MAX || self.entries.contains_key(peer) {
             return;
         }
         let priorities = self.entries.iter();
         let priorities = priorities.map(|(peer, entry)| (*peer, entry.eviction_priority(now)));
-        let first = priorities.max_by(|(_, a), (_, b)| a.total_cmp(b));
-        if let Some((evicted, _)) = first {
+        let highest = priorities.max_by(|(_, a), (_, b)| a.total_cmp(b));
+        if let Some((evicted, _)) = highest {
             self.entries.remove(&evicted);
         }
     }
@@ -216,7 +227,7 @@ mod tests {
     fn five_invalid_blocks_lead_to_a_ban() {
         let mut scores = PeerScores::default();
         let peer = PeerId::random();
-        let steps: Vec<Sanction> = (0..5)
+        let sanctions: Vec<Sanction> = (0..5)
             .map(|_| scores.charge(peer, Offence::InvalidBlock, 1, NOW))
             .collect();
         let expected = [
@@ -226,7 +237,7 @@ mod tests {
             Sanction::Refuse,
             Sanction::Ban,
         ];
-        assert_eq!(steps, expected);
+        assert_eq!(sanctions, expected);
     }
 
     #[test]
@@ -253,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn overflow_is_free_up_to_the_fiftieth() {
+    fn overflow_penalties_start_at_the_fiftieth_message() {
         let mut scores = PeerScores::default();
         let peer = PeerId::random();
         assert_eq!(
@@ -273,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn overflow_counts_start_anew_after_ten_seconds() {
+    fn overflow_count_resets_after_ten_seconds() {
         let mut scores = PeerScores::default();
         let peer = PeerId::random();
         for second in 0..100 {

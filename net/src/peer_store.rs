@@ -1,6 +1,7 @@
 //! Storage of bans and known peers in two JSON files, which are replaced atomically.
 //!
-//! The node can do without them, so damaged files are renamed with a warning and do not stop it.
+//! The node can run without these files. So a damaged file is renamed to `<name>.damaged` with a
+//! warning, and the node starts with an empty list.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -17,17 +18,18 @@ use crate::node_interface::PeerStore;
 use crate::peer_record::PeerRecord;
 
 const FILE_BYTES_MAX: u64 = 8 << 20;
-/// Suffix of damaged files. A new one replaces an older one.
+/// Suffix that a damaged file gets. The renamed file replaces any earlier damaged file.
 const DAMAGED_SUFFIX: &str = "damaged";
 
 /// [`PeerStore`] in the files `bans.json` and `peers.json` of a directory.
 #[derive(Debug)]
 pub struct JsonPeerStore {
     directory: PathBuf,
-    /// Held during writes, which use the same temporary file.
+    /// Held while a file is written, because all writes of a file use the same temporary file.
     write_lock: Mutex<()>,
 }
 
+/// A [`Ban`] as a row of `bans.json`.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct StoredBan {
@@ -40,6 +42,7 @@ struct StoredBan {
     ip: Option<IpAddr>,
 }
 
+/// A [`KnownPeer`] as a row of `peers.json`.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct StoredPeer {
@@ -48,6 +51,7 @@ struct StoredPeer {
     /// [`PeerRecord`] in hexadecimal digits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     record: Option<String>,
+    /// Whether the peer is among the first to dial after a restart.
     #[serde(default)]
     anchor: bool,
 }
@@ -70,7 +74,7 @@ impl StoredPeer {
 }
 
 impl JsonPeerStore {
-    /// Uses an existing directory.
+    /// Creates a store in `directory`, which must exist.
     #[must_use]
     pub fn new(directory: impl Into<PathBuf>) -> Self {
         Self {
@@ -79,7 +83,7 @@ impl JsonPeerStore {
         }
     }
 
-    /// Reads a file; a missing one is empty.
+    /// Reads the rows of a file. A missing file has no rows.
     fn read<T: DeserializeOwned>(&self, name: &str) -> io::Result<Vec<T>> {
         let path = self.directory.join(name);
         match fs::metadata(&path) {
@@ -94,7 +98,7 @@ impl JsonPeerStore {
         serde_json::from_slice(&bytes).map_err(|error| invalid(&path, &error.to_string()))
     }
 
-    /// Reads a file and parses its rows. If it is damaged, renames it and returns nothing.
+    /// Reads a file and parses its rows. If it is damaged, renames it and returns no rows.
     fn read_or_set_aside<T, R: DeserializeOwned>(
         &self,
         name: &str,

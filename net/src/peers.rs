@@ -1,4 +1,7 @@
-//! Table of connected peers, with their handshakes and connections.
+//! The event loop's table of connected peers, with their handshakes and connections.
+//!
+//! A peer *belongs* to a validator if it is the validator's node or one of its sentries, which it
+//! shows with a [`PeerProof`]. Points in time are readings of [`crate::Clock`].
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::net::IpAddr;
@@ -16,30 +19,32 @@ use crate::peer_proof::PeerProof;
 use crate::role::Role;
 use crate::topic::Topic;
 
-/// How the nodes of an admitted validator are recognised.
+/// The data by which the network recognises the peers of a validator. The node passes it to
+/// [`crate::NetHandle::set_validators`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ValidatorIdentity {
     pub validator: ValidatorId,
-    /// Signs the proofs that peers belong to the validator.
+    /// The key that signs the [`PeerProof`]s of the validator.
     pub session_key: PublicKey,
-    /// The node that the validator has registered. It needs no proof to be protected from bans.
+    /// The node that the validator has registered on the chain. It is protected from bans even
+    /// without a proof.
     pub peer: Option<PeerId>,
 }
 
-/// Who opened a connection.
+/// Whether the peer (inbound) or this node (outbound) opened a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
     Inbound,
     Outbound,
 }
 
-/// State of a peer, for `/v1/peers`.
+/// State of a connected peer, as the API reports it at `/v1/peers`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PeerInfo {
     pub peer: PeerId,
     pub address: Multiaddr,
     pub direction: Direction,
-    /// Its effective role: without a valid proof validators and sentries count as full nodes.
+    /// The effective role. A validator or sentry without a valid proof counts as a full node.
     pub role: Role,
     /// The validator that it has proved to belong to.
     pub validator: Option<ValidatorId>,
@@ -54,7 +59,8 @@ pub struct PeerInfo {
     pub rate_limited: u64,
     /// Number of gossip topics that it subscribes to.
     pub topics: usize,
-    /// What it may send on gossip: `open`, `muted` or `quarantined`.
+    /// The restrictions on its gossip: `open` (none), `muted` (all is dropped) or `quarantined`
+    /// (consensus messages only).
     pub standing: &'static str,
 }
 
@@ -74,12 +80,13 @@ pub(crate) struct Handshake {
     pub(crate) agent: String,
     pub(crate) tip: Tip,
     pub(crate) proof: Option<PeerProof>,
-    /// The validator of the proof, while the proof is valid and the validator admitted.
+    /// The validator that `proof` names. It is set only while the proof is valid and the validator
+    /// is among those passed to [`crate::NetHandle::set_validators`].
     pub(crate) validator: Option<ValidatorId>,
 }
 
 impl Handshake {
-    /// The effective role: without a valid proof validators and sentries count as full nodes.
+    /// The effective role. A validator or sentry without a valid proof counts as a full node.
     pub(crate) fn role(&self) -> Role {
         match (self.validator, &self.proof, self.claimed_role) {
             (Some(_), Some(proof), _) => proof.role,
@@ -99,10 +106,13 @@ pub(crate) struct Peer {
     pub(crate) hello_sent: bool,
     pub(crate) muted_until: Option<Duration>,
     pub(crate) quarantined_until: Option<Duration>,
+    /// Number of messages and requests above a rate limit.
     pub(crate) rate_limited: u64,
+    /// Number of responses to this peer that are being read from disk.
     pub(crate) disk_reads: usize,
     /// Number of consecutive silence windows without gossip ([`crate::Config::silence_window`]).
     pub(crate) silent_windows: u32,
+    /// The gossip topics that the peer subscribes to.
     pub(crate) topics: BTreeSet<Topic>,
     /// The IP address at which the peer sees this node.
     pub(crate) observed_ip: Option<IpAddr>,
@@ -123,6 +133,7 @@ impl Peer {
         }
     }
 
+    /// The validator that the peer has proved to belong to.
     pub(crate) fn validator(&self) -> Option<ValidatorId> {
         self.handshake
             .as_ref()
@@ -210,8 +221,8 @@ impl Peers {
         self.0.values().any(subscribes)
     }
 
-    /// The IP address of this node according to most of the peers that it has dialled. Peers that connected
-    /// by themselves do not count, because an attacker can run any number of them.
+    /// The IP address of this node that its outbound peers report most often. Inbound peers do not
+    /// count, because an attacker can run any number of them.
     pub(crate) fn observed_ip(&self) -> Option<IpAddr> {
         let dialled = self.0.values().filter(|peer| {
             let mut connections = peer.connections.iter();
@@ -221,11 +232,11 @@ impl Peers {
         for ip in dialled.filter_map(|peer| peer.observed_ip) {
             *counts.entry(ip).or_default() += 1;
         }
-        let most = counts.into_iter().max_by_key(|(_, count)| *count);
-        most.map(|(ip, _)| ip)
+        let most_reported = counts.into_iter().max_by_key(|(_, count)| *count);
+        most_reported.map(|(ip, _)| ip)
     }
 
-    /// Peers that belong to validators.
+    /// Connected peers with a valid [`PeerProof`]. Being registered on the chain is not enough.
     pub(crate) fn validators(&self) -> HashSet<PeerId> {
         let peers = self.0.iter().filter(|(_, peer)| peer.validator().is_some());
         peers.map(|(id, _)| *id).collect()

@@ -1,9 +1,9 @@
 //! Rate limits for each peer and each signer, with their default values.
 //!
-//! [`per_peer`] and [`per_signer`] enforce the limits of gossip, and the event loop those of requests.
-//! Peers that exceed their limits on gossip are muted, validators quarantined
-//! (`crate::event_loop::penalties`). Messages above the limit of their signer are dropped, and the peer
-//! that sent them is not penalized.
+//! [`per_peer`] and [`per_signer`] enforce the gossip limits, and the event loop enforces the
+//! request limits. A peer that exceeds its gossip limits is muted, or quarantined if it belongs to
+//! a validator (`crate::event_loop::penalties`). A message above the limit of its signer is
+//! dropped, and the peer that forwarded it is not penalized.
 
 pub(crate) mod per_peer;
 pub(crate) mod per_signer;
@@ -61,8 +61,8 @@ impl Rate {
         }
     }
 
-    /// Four fifths of the rate. Nodes limit what they send to it, except votes and proposals, so that they
-    /// stay below the limits of peers.
+    /// The rate at which a node sends to peers that enforce `self`: four fifths of it, to leave a
+    /// margin. Votes, proposals and this node's own certificates are sent regardless of this rate.
     #[must_use]
     pub const fn sending(self) -> Self {
         let burst = self.burst / 5 * 4;
@@ -74,10 +74,11 @@ impl Rate {
     }
 }
 
-/// Limit on the bytes of blobs to all peers together: 60 % of the uplink, and at least 1 MiB at once.
+/// Limit on the bytes of blobs (models and job data) served to all peers together: 60 % of the
+/// uplink, with a burst of at least 1 MiB.
 pub(crate) fn blob_rate(uplink_bytes_per_second: u32) -> Rate {
     let bytes = uplink_bytes_per_second / 5 * 3;
-    Rate::per_second(bytes, bytes.max(1 << 20))
+    Rate::per_second(bytes, bytes.max(MIB))
 }
 
 /// Limits of one gossip topic.
@@ -122,7 +123,8 @@ pub struct RateLimits {
 
 impl Default for RateLimits {
     fn default() -> Self {
-        // Each rate has the number of messages, requests or bytes a second, then the burst.
+        // The arguments of `per_second` are the messages, requests or bytes a second, and the
+        // burst.
         Self {
             consensus: TopicLimits {
                 peer_messages: Rate::per_second(500, 1_500),
@@ -186,8 +188,9 @@ impl Default for RateLimits {
 }
 
 impl RateLimits {
-    /// Limits for local chains: eight times the blob rate, so that large models arrive before the results of a job
-    /// must be committed, and ten times as many handshakes, because tests restart nodes often.
+    /// Limits for local test networks. The blob limits are eight times as high, so that large
+    /// models arrive before the deadline of a job. The handshake limits are ten times as high,
+    /// because tests restart nodes often.
     #[must_use]
     pub fn local() -> Self {
         let mut limits = Self::default();

@@ -1,4 +1,6 @@
 //! The request-response protocols, with their size limits, timeouts and numbers of streams.
+//!
+//! Each is a libp2p protocol of its own. `crate::messages` has the requests and responses.
 
 use std::time::Duration;
 
@@ -15,9 +17,9 @@ pub enum RequestProtocol {
     Block,
     /// Request for decided blocks with their certificates, by height.
     Sync,
-    /// Request for one chunk of a blob, or of a snapshot of the state.
+    /// Request for one chunk of a blob (a job's model, input or output) or of a state snapshot.
     Blob,
-    /// Exchange of address records.
+    /// Exchange of signed address records, for peer discovery.
     Peers,
     /// Request for the description of a snapshot of the state, with its proof.
     Snapshot,
@@ -65,8 +67,8 @@ impl RequestProtocol {
         }
     }
 
-    /// Maximal length of a response, checked before anything is allocated. Blocks have at most 1 MiB and chunks
-    /// 256 KiB; what is added to that is room for the fields before them.
+    /// Maximal length of a response, checked before anything is allocated. A block has at most
+    /// 1 MiB and a chunk 256 KiB; their limits add room for the other fields of the response.
     #[must_use]
     pub const fn response_bytes_max(self) -> usize {
         match self {
@@ -101,6 +103,7 @@ impl RequestProtocol {
         }
     }
 
+    /// The position in [`Self::ALL`], for arrays with one entry for each protocol.
     pub(crate) const fn index(self) -> usize {
         match self {
             Self::Hello => 0,

@@ -1,16 +1,21 @@
 //! Roles that nodes have in the network.
 //!
-//! | role | listens | dials, besides its static peers |
+//! The role determines which peers a node connects to. Every node also dials its static peers,
+//! which its configuration lists. Known peers come from the address book (`crate::address_book`).
+//!
+//! | role | accepts connections from | dials |
 //! |---|---|---|
-//! | validator | in public, or for its sentries only | validators and some known peers, or its sentries only |
-//! | sentry | in public | validators and some known peers |
-//! | full | in public | some known peers |
-//! | client | no | some known peers |
-//! | seed | in public, for a minute per connection | |
+//! | validator | anyone | validators and some known peers |
+//! | validator behind sentries | its sentries | its sentries |
+//! | sentry | anyone | validators and some known peers |
+//! | full | anyone | some known peers |
+//! | client | nobody (the node gives it no public listener) | some known peers |
+//! | seed | anyone, for a minute each | static peers only |
 
 use std::fmt;
 
-/// The role of a node. Peers claim it in the handshake; validators and sentries have to prove it.
+/// The role of a node. A peer states its role in the handshake; validators and sentries have to
+/// prove theirs with a [`PeerProof`](crate::PeerProof).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Role {
     Validator,
@@ -18,9 +23,9 @@ pub enum Role {
     Sentry,
     /// Forwards gossip and serves blocks.
     Full,
-    /// Only receives blocks and submits transactions.
+    /// Follows the chain and submits transactions, but accepts no connections.
     Client,
-    /// Gives new nodes the addresses of other peers. It neither follows the chain nor takes part in gossip.
+    /// Gives new nodes the addresses of other peers. It neither follows the chain nor gossips.
     Seed,
 }
 
@@ -37,7 +42,7 @@ impl Role {
         }
     }
 
-    /// The role with this number.
+    /// The role with this number on the wire; `None` if the number is unknown.
     #[must_use]
     pub const fn from_code(code: u8) -> Option<Self> {
         match code {

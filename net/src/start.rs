@@ -1,4 +1,5 @@
-//! Start of the network on its own tokio runtime.
+//! Entry point of the crate: [`start`] builds the libp2p swarm, binds its listeners and spawns the
+//! event loop on a tokio runtime of its own.
 
 use std::future::poll_fn;
 use std::io;
@@ -20,7 +21,7 @@ use crate::node_interface::NodeInterface;
 use crate::topic::Topics;
 use crate::transport;
 
-/// Maximal number of worker threads. On two cores a single one causes fewer wake-ups.
+/// Maximal number of worker threads of the runtime.
 const WORKERS_MAX: usize = 2;
 /// How long a shutdown waits for unfinished disk reads.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -38,15 +39,16 @@ pub enum StartError {
         address: Multiaddr,
         source: io::Error,
     },
-    /// The source names the file.
+    /// The message of the I/O error contains the path of the file.
     #[error("cannot read the stored bans or peers")]
     PeerStore(#[source] io::Error),
 }
 
-/// Starts the network. When this returns, all listeners are bound.
+/// Starts the network, and returns the handle for commands and the queues of incoming events.
+/// When this function returns, all listeners are bound.
 ///
 /// # Errors
-/// [`StartError`]; nothing is left running then.
+/// Returns a [`StartError`] if a step fails. No thread or listener is left running then.
 pub fn start(
     config: Config,
     node: NodeInterface,
@@ -61,7 +63,7 @@ pub fn start(
         .enable_all()
         .build()
         .map_err(StartError::Thread)?;
-    let context = runtime.enter();
+    let runtime_guard = runtime.enter();
     let topics = Topics::new(&config.chain);
     let latest_upgrade = LatestUpgrade::default();
     let behaviour = Behaviour::new(&config, latest_upgrade.clone(), &topics)
@@ -76,22 +78,22 @@ pub fn start(
                 source: os_error(error),
             })?;
     }
-    let (urgent, urgent_out) = mpsc::channel(URGENT_COMMANDS_MAX);
-    let (bulk, bulk_out) = mpsc::channel(BULK_COMMANDS_MAX);
-    let (view, view_out) = watch::channel(Arc::new(NetworkView::default()));
-    let (ended, ended_out) = watch::channel(false);
+    let (urgent, urgent_rx) = mpsc::channel(URGENT_COMMANDS_MAX);
+    let (bulk, bulk_rx) = mpsc::channel(BULK_COMMANDS_MAX);
+    let (view, view_rx) = watch::channel(Arc::new(NetworkView::default()));
+    let (ended, ended_rx) = watch::channel(false);
     let peer_id = *swarm.local_peer_id();
     let channels = Channels {
-        urgent: urgent_out,
-        bulk: bulk_out,
+        urgent: urgent_rx,
+        bulk: bulk_rx,
         view,
     };
     let (mut event_loop, queues) =
         EventLoop::new(config, node, metrics, swarm, topics, channels, bans, known)
             .map_err(StartError::Thread)?;
-    drop(context);
+    drop(runtime_guard);
     let runtime_handle = runtime.handle().clone();
-    // Runs on a worker thread like the connections, so that their events wake no other thread.
+    // The loop shares the workers with the connection tasks, which saves a wake-up for each event.
     let event_loop_task = runtime.spawn(async move {
         poll_fn(|cx| event_loop.turn(cx)).await;
         event_loop.store_bans_and_peers();
@@ -99,8 +101,8 @@ pub fn start(
     std::thread::Builder::new()
         .name("net".to_owned())
         .spawn(move || {
-            // Dropped last, after a panic too, to signal that the network has ended.
-            let _signal = SignalEnd(ended);
+            // This guard signals the end of the network when the thread exits, even by a panic.
+            let _end_guard = EndGuard(ended);
             if let Err(error) = runtime.block_on(event_loop_task) {
                 tracing::error!(event = "network_loop_panicked", %error);
             }
@@ -112,13 +114,14 @@ pub fn start(
         peer_id,
         urgent,
         bulk,
-        view: view_out,
-        ended: ended_out,
+        view: view_rx,
+        ended: ended_rx,
     };
     Ok((handle, queues))
 }
 
-/// Recovers the error of the operating system from the text of libp2p's, which ends with its number.
+/// Recovers the OS error that libp2p has wrapped, so that callers can match on its kind. The error
+/// number is parsed from the end of the message: `... (os error 98)`.
 fn os_error(error: TransportError<io::Error>) -> io::Error {
     let error = match error {
         TransportError::Other(error) => error,
@@ -132,15 +135,17 @@ fn os_error(error: TransportError<io::Error>) -> io::Error {
     number.map_or(error, io::Error::from_raw_os_error)
 }
 
+/// Half of the cores, up to [`WORKERS_MAX`]. A host with two cores gets a single worker, because a
+/// second one would cause more thread wake-ups.
 fn worker_threads() -> usize {
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     (cores / 2).clamp(1, WORKERS_MAX)
 }
 
 /// Signals the end of the network when it is dropped.
-struct SignalEnd(watch::Sender<bool>);
+struct EndGuard(watch::Sender<bool>);
 
-impl Drop for SignalEnd {
+impl Drop for EndGuard {
     fn drop(&mut self) {
         self.0.send_replace(true);
     }

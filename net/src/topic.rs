@@ -1,4 +1,4 @@
-//! Gossip topics and their names for a chain.
+//! Gossipsub topics. Their names on the wire are `/palisade/<chain id prefix>/<name>/1`.
 
 use libp2p::gossipsub::{IdentTopic, TopicHash};
 use protocol::digest::ChainId;
@@ -10,8 +10,8 @@ pub enum Topic {
     Consensus,
     /// Evidence of double signing.
     Evidence,
-    /// Transactions signed with a validator's session key. They have their own topic, so that a flood
-    /// of wallets' transactions cannot delay them.
+    /// Transactions that a validator's node signs with its session key, such as commits and reveals
+    /// of job results. Their own topic protects them from a flood on [`Self::Tx`].
     ValidatorTx,
     /// Transactions signed by wallets.
     Tx,
@@ -32,6 +32,7 @@ impl Topic {
         }
     }
 
+    /// The position in [`Self::ALL`], for arrays with one entry for each topic.
     #[must_use]
     pub(crate) const fn index(self) -> usize {
         match self {
@@ -75,6 +76,7 @@ impl Topics {
         &self.hashes[topic.index()]
     }
 
+    /// The topic with this hash; `None` if the hash belongs to no topic of this chain.
     pub(crate) fn find(&self, hash: &TopicHash) -> Option<Topic> {
         Topic::ALL
             .into_iter()

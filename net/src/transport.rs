@@ -1,4 +1,5 @@
-//! The swarm with its transports: TCP with Noise or TLS 1.3 and yamux, and QUIC.
+//! Builds the libp2p swarm with its two transports: QUIC, and TCP with yamux, secured by Noise or
+//! TLS 1.3.
 
 use std::time::Duration;
 
@@ -29,10 +30,12 @@ const QUIC_IDLE_TIMEOUT_MS: u32 = 30_000;
 
 /// Why the transport could not be set up.
 #[derive(Debug, Error)]
-#[error("noise or tls: {0}")]
+#[error("invalid Noise or TLS configuration: {0}")]
 pub(crate) struct TransportError(String);
 
-/// The prologue of Noise handshakes. They fail if that of the other side differs.
+/// The Noise prologue. A handshake fails unless both sides use the same prologue, so a prologue
+/// with the chain id keeps out the nodes of other chains. Over TLS and QUIC they fail only later,
+/// in the `Hello` handshake.
 fn prologue(config: &Config) -> Vec<u8> {
     match config.noise_prologue {
         NoisePrologue::Empty => Vec::new(),
@@ -66,18 +69,21 @@ fn quic_config(mut config: quic::Config) -> quic::Config {
 
 fn swarm_config(config: swarm::Config) -> swarm::Config {
     config
+        // Gossipsub keeps only the connections of mesh peers alive, so libp2p's default of 10 s
+        // would close others, such as those between a validator and its sentries.
         .with_idle_connection_timeout(Duration::from_secs(3_600))
         .with_max_negotiating_inbound_streams(16)
         .with_per_connection_event_buffer_size(16)
-        // Dials all addresses of a peer, QUIC slightly earlier than TCP, and keeps the first connection.
+        // Dials all addresses of a peer, QUIC just before TCP, and keeps the first connection.
         .with_smart_dial()
 }
 
 type Select = SelectUpgrade<noise::Config, tls::Config>;
 type Secured<C> = (PeerId, future::Either<noise::Output<C>, tls::TlsStream<C>>);
 
-/// Noise preferred, TLS 1.3 accepted. Wraps the upgrade of libp2p, whose output is an `Either` with
-/// the peer id inside, while a transport needs the peer id outside.
+/// Security upgrade that prefers Noise and also accepts TLS 1.3. It converts the output of libp2p's
+/// `SelectUpgrade`, `Either<(PeerId, A), (PeerId, B)>`, to the `(PeerId, Either<A, B>)` that a
+/// transport needs.
 #[derive(Clone)]
 struct NoiseThenTls(Select);
 
@@ -116,7 +122,8 @@ impl<C: AsyncRead + AsyncWrite + Unpin + Send + 'static> OutboundConnectionUpgra
     }
 }
 
-/// TCP with this security upgrade, or QUIC. A macro, because the types cannot be named outside libp2p.
+/// Builds a transport that supports QUIC, and TCP with the given security upgrade. This is a macro
+/// because the types involved cannot be named outside libp2p.
 macro_rules! tcp_or_quic {
     ($keypair:expr, $security:expr) => {
         tcp::tokio::Transport::new(tcp_config())
@@ -133,7 +140,8 @@ macro_rules! tcp_or_quic {
     };
 }
 
-/// Builds the swarm. Must run inside the runtime that will drive it.
+/// Builds the swarm. Must run inside the runtime that will drive it. `latest_upgrade` lets
+/// `behaviour` abort the security handshake of an inbound connection (`crate::abortable_upgrade`).
 pub(crate) fn swarm(
     config: &Config,
     latest_upgrade: LatestUpgrade,

@@ -1,7 +1,10 @@
 //! Verification of signatures on a pool of two threads, consensus messages first.
 //!
-//! Every job gets exactly one result, so that gossipsub gets one for each message. Jobs that have
-//! waited longer than a second expire, so that a backlog does not delay newer messages.
+//! The event loop submits a [`VerifyJob`] for each envelope (a signed message with its header, see
+//! `protocol::envelope`) that has passed the cheap checks of `event_loop::gossip_validation`.
+//! Gossipsub needs a result for each message, so the pool never drops a job: the loop gets either a
+//! [`VerifyResult`] or the job itself back ([`VerifyPool::remove_peer`]). Jobs expire after a
+//! second, so that a backlog does not delay newer messages.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -51,18 +54,20 @@ pub(crate) struct VerifyJob {
     pub(crate) peer: PeerId,
     pub(crate) source: EnvelopeSource,
     pub(crate) header: EnvelopeHeader,
+    /// The decision on the header, which says whether a valid message is also forwarded.
     pub(crate) admission: Admission,
     /// Identifies the message in duplicate detection.
     pub(crate) digest: Digest,
     pub(crate) bytes: Vec<u8>,
-    /// Time at which the job was submitted, right after its message was received.
-    pub(crate) since: Duration,
+    pub(crate) submitted_at: Duration,
 }
 
-/// A verified message, by kind.
+/// A verified message, by kind. Of a certificate or a pair, only the signature of the validator
+/// that relays it is verified; the receiver checks the messages inside.
 #[derive(Debug)]
 pub(crate) enum VerifiedMessage {
     Vote(Verified<Vote>),
+    /// A proposal, with the encoded block if the envelope contained it.
     Proposal(Verified<Proposal>, Option<Vec<u8>>),
     Certificate(Verified<RelayedCertificate>),
     /// Two conflicting messages of one signer, as evidence.
@@ -103,17 +108,17 @@ struct PoolState {
     chain: ChainId,
 }
 
-/// The pool. Its threads end when it is dropped.
+/// Threads that verify signatures. They stop when the pool is dropped.
 pub(crate) struct VerifyPool {
     state: Arc<PoolState>,
     threads: Vec<JoinHandle<()>>,
 }
 
 impl VerifyPool {
-    /// Starts the threads.
+    /// Starts the threads, and returns the pool with the receiver of its results.
     ///
     /// # Errors
-    /// If the system refuses a thread.
+    /// Fails if a thread cannot be spawned.
     pub(crate) fn start(
         chain: ChainId,
         limits: &RateLimits,
@@ -158,8 +163,8 @@ impl VerifyPool {
         Ok(())
     }
 
-    /// Removes and returns the waiting jobs of a peer, except wallets' transactions, which may be valid
-    /// although another one in their bundle is not.
+    /// Removes and returns the waiting jobs of a banned peer. Jobs of [`Topic::Tx`] stay: wallet
+    /// transactions are gossiped in bundles, and one invalid transaction must not drop the others.
     pub(crate) fn remove_peer(&self, peer: &PeerId) -> Vec<VerifyJob> {
         let mut queues = lock(&self.state.queues);
         let mut removed = Vec::new();
@@ -199,7 +204,8 @@ fn lock(queues: &Mutex<JobQueues>) -> MutexGuard<'_, JobQueues> {
 
 fn run_worker(state: &PoolState, results: &mpsc::Sender<VerifyResult>) {
     while let Some(job) = next_job(state) {
-        let outcome = if state.clock.now().saturating_sub(job.since) > JOB_AGE_MAX {
+        let age = state.clock.now().saturating_sub(job.submitted_at);
+        let outcome = if age > JOB_AGE_MAX {
             VerifyOutcome::Expired
         } else {
             match verify_envelope(&job.bytes, &job.source, &state.chain) {
@@ -207,7 +213,7 @@ fn run_worker(state: &PoolState, results: &mpsc::Sender<VerifyResult>) {
                 Err(offence) => VerifyOutcome::Invalid(offence),
             }
         };
-        let duration = state.clock.now().saturating_sub(job.since);
+        let duration = state.clock.now().saturating_sub(job.submitted_at);
         let result = VerifyResult {
             job,
             outcome,
@@ -219,8 +225,8 @@ fn run_worker(state: &PoolState, results: &mpsc::Sender<VerifyResult>) {
     }
 }
 
-/// Waits for the next job: the oldest one of the most urgent topic that is within its rate limit, or
-/// one that has expired. `None` when the pool is dropped.
+/// Waits for the oldest job of the most urgent topic that is within its rate limit. An expired job
+/// is not verified, so it bypasses the limit. Returns `None` when the pool is dropped.
 fn next_job(state: &PoolState) -> Option<VerifyJob> {
     let mut queues = lock(&state.queues);
     loop {
@@ -233,7 +239,7 @@ fn next_job(state: &PoolState) -> Option<VerifyJob> {
             let Some(job) = queues.topics[topic.index()].front() else {
                 continue;
             };
-            let is_expired = now.saturating_sub(job.since) > JOB_AGE_MAX;
+            let is_expired = now.saturating_sub(job.submitted_at) > JOB_AGE_MAX;
             if is_expired || state.limits[topic.index()].take(&(), 1) == Taken::Yes {
                 return queues.topics[topic.index()].pop_front();
             }
@@ -267,7 +273,7 @@ fn verify_envelope(
             let proposal = envelope.to_proposal().map_err(|_| Offence::Malformed)?;
             let block = match (proposal.message.body, source) {
                 (BodyPlace::Separate, _) => None,
-                // Requested proposals come without the block that they announce.
+                // A proposal from a `Voteset` exchange is sent without its inline block.
                 (BodyPlace::Inline, EnvelopeSource::Request) if envelope.body.is_empty() => None,
                 // The signature does not cover the block, so another node may have replaced it.
                 (BodyPlace::Inline, _)
@@ -295,7 +301,8 @@ fn verify_envelope(
     }
 }
 
-/// Verifies a transaction. Its signature does not cover the envelope's header, so both must agree.
+/// Verifies a transaction. Its signature does not cover the envelope's header, so the header is
+/// compared with the signed fields. Its height must be the expiry height, and its round zero.
 fn verify_tx(envelope: &Envelope<'_>, chain: &ChainId) -> Result<VerifiedMessage, Offence> {
     let bytes = envelope.to_tx_bytes().map_err(|_| Offence::Malformed)?;
     let tx = Signed::<Tx>::from_bytes(&bytes).map_err(|_| Offence::Malformed)?;

@@ -1,4 +1,6 @@
-//! Goal: every job gets exactly one result, and every invalid message is reported as the right offence.
+//! Tests of the verification of envelopes (signed gossip messages). Each invalid envelope is
+//! reported as the right offence, and the pool of verification threads returns exactly one result
+//! for each job.
 
 use protocol::block::Header;
 use protocol::codec::encode;
@@ -54,6 +56,7 @@ fn tx(key_kind: KeyKind) -> Signed<Tx> {
     Signed::sign(message, &key(), &chain())
 }
 
+/// Wraps a transaction in an envelope whose header states `kind` and `valid_until`.
 fn seal(kind: EnvelopeKind, tx: &Signed<Tx>, valid_until: u64) -> Vec<u8> {
     let bytes = encode(&tx.message);
     seal_tx(
@@ -65,7 +68,7 @@ fn seal(kind: EnvelopeKind, tx: &Signed<Tx>, valid_until: u64) -> Vec<u8> {
     )
 }
 
-fn job(bytes: Vec<u8>, since: Duration) -> VerifyJob {
+fn job(bytes: Vec<u8>, submitted_at: Duration) -> VerifyJob {
     let header = EnvelopeHeader::parse(&bytes).unwrap();
     VerifyJob {
         topic: topic_of(header.kind),
@@ -75,12 +78,13 @@ fn job(bytes: Vec<u8>, since: Duration) -> VerifyJob {
         admission: Admission::Admit,
         digest: sha256(&bytes),
         bytes,
-        since,
+        submitted_at,
     }
 }
 
-/// Replaces s by n − s for the group order n: the second valid signature of the same statement.
-fn high_s_twin(signature: &mut [u8]) {
+/// Replaces s by n − s, where n is the order of secp256k1. The result is the malleated (high-S)
+/// form of the ECDSA signature, which must be rejected.
+fn make_high_s(signature: &mut [u8]) {
     const ORDER: [u8; 32] = [
         0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff,
         0xfe, 0xba, 0xae, 0xdc, 0xe6, 0xaf, 0x48, 0xa0, 0x3b, 0xbf, 0xd2, 0x5e, 0x8c, 0xd0, 0x36,
@@ -101,14 +105,17 @@ fn each_fault_is_reported_as_the_right_offence() {
         check(&good, &chain()),
         Ok(VerifiedMessage::Vote(_))
     ));
-    let elsewhere = ChainId::of_genesis(b"elsewhere");
-    assert_eq!(check(&good, &elsewhere).unwrap_err(), Offence::BadSignature);
+    let other_chain = ChainId::of_genesis(b"elsewhere");
+    assert_eq!(
+        check(&good, &other_chain).unwrap_err(),
+        Offence::BadSignature
+    );
 
-    let mut twin = good.clone();
-    let at = twin.len() - 64;
-    high_s_twin(&mut twin[at..]);
-    assert_ne!(twin, good);
-    assert!(check(&twin, &chain()).is_err(), "high S");
+    let mut malleated = good.clone();
+    let at = malleated.len() - 64;
+    make_high_s(&mut malleated[at..]);
+    assert_ne!(malleated, good);
+    assert!(check(&malleated, &chain()).is_err(), "high S");
 
     let mut trailing = good.clone();
     trailing.push(0);
@@ -117,7 +124,8 @@ fn each_fault_is_reported_as_the_right_offence() {
     assert_eq!(check(cut, &chain()).unwrap_err(), Offence::Malformed);
 }
 
-/// A block with a header and a body, without valid contents.
+/// The id and the encoding of a block whose header has the correct body hash. The other fields are
+/// placeholders.
 fn block() -> (BlockId, Vec<u8>) {
     let body = b"body";
     let header = Header {
@@ -136,6 +144,8 @@ fn block() -> (BlockId, Vec<u8>) {
     (header.id(), [encode(&header), body.to_vec()].concat())
 }
 
+/// A relay cannot change the block that follows a proposal in its envelope. Only a proposal that
+/// comes by request may lack its inline block.
 #[test]
 fn a_block_can_be_neither_removed_nor_added_nor_replaced() {
     let (id, block) = block();
@@ -166,20 +176,23 @@ fn a_block_can_be_neither_removed_nor_added_nor_replaced() {
     }
     inline.truncate(inline.len() - block.len());
     assert_eq!(check(&inline, &chain()).unwrap_err(), Offence::Malformed);
-    let pulled = verify_envelope(&inline, &EnvelopeSource::Request, &chain());
-    assert!(matches!(pulled, Ok(VerifiedMessage::Proposal(_, None))));
-    // Bit 0 of the flags says whether a body follows, and is signed.
+    let requested = verify_envelope(&inline, &EnvelopeSource::Request, &chain());
+    assert!(matches!(requested, Ok(VerifiedMessage::Proposal(_, None))));
+    // Byte 5 has the flags. Bit 0 says whether a block follows, and the signature covers it.
     inline[5] = 0;
     assert_eq!(check(&inline, &chain()).unwrap_err(), Offence::BadSignature);
-    let mut apart = seal_proposal(&proposal(BodyPlace::Separate), b"");
-    apart.extend_from_slice(&block);
-    assert_eq!(check(&apart, &chain()).unwrap_err(), Offence::Malformed);
-    apart[5] = 1;
-    assert_eq!(check(&apart, &chain()).unwrap_err(), Offence::BadSignature);
+    let mut separate = seal_proposal(&proposal(BodyPlace::Separate), b"");
+    separate.extend_from_slice(&block);
+    assert_eq!(check(&separate, &chain()).unwrap_err(), Offence::Malformed);
+    separate[5] = 1;
+    assert_eq!(
+        check(&separate, &chain()).unwrap_err(),
+        Offence::BadSignature
+    );
 }
 
 #[test]
-fn the_header_of_a_transaction_must_be_consistent() {
+fn the_envelope_header_must_match_its_transaction() {
     let wallet = tx(KeyKind::Wallet);
     assert!(matches!(
         check(&seal(EnvelopeKind::Tx, &wallet, 9), &chain()),
@@ -189,7 +202,7 @@ fn the_header_of_a_transaction_must_be_consistent() {
         (seal(EnvelopeKind::Tx, &wallet, 10), "another height"),
         (
             seal(EnvelopeKind::ValidatorTx, &wallet, 9),
-            "a wallet's transaction of the wrong kind",
+            "a wallet transaction sealed as a validator transaction",
         ),
     ];
     for (bytes, flaw) in flawed {
@@ -212,20 +225,20 @@ fn checks_are_rate_limited_and_every_job_gets_one_result() {
         verify_checks_per_second: 100,
         ..RateLimits::default()
     };
-    let (pool, mut answers) = VerifyPool::start(chain(), &limits, &clock).unwrap();
+    let (pool, mut results) = VerifyPool::start(chain(), &limits, &clock).unwrap();
     for height in 0..100 {
         assert!(
             pool.submit(job(seal_vote(&vote(height)), clock.now()))
                 .is_ok()
         );
     }
-    let mut seen = std::collections::BTreeSet::new();
-    let mut collect = |count: usize| {
+    let mut heights = std::collections::BTreeSet::new();
+    let mut count_verified = |count: usize| {
         let mut verified = 0;
         for _ in 0..count {
-            let done = answers.blocking_recv().unwrap();
+            let done = results.blocking_recv().unwrap();
             assert!(
-                seen.insert(done.job.header.height),
+                heights.insert(done.job.header.height),
                 "twice: {:?}",
                 done.job.header
             );
@@ -234,12 +247,16 @@ fn checks_are_rate_limited_and_every_job_gets_one_result() {
         verified
     };
     assert_eq!(
-        collect(70),
+        count_verified(70),
         70,
-        "seventy of a hundred are the share of consensus"
+        "consensus messages get 70 % of the checks"
     );
     clock.advance(JOB_AGE_MAX + Duration::from_millis(1));
-    assert_eq!(collect(30), 0, "the rest waited too long");
+    assert_eq!(
+        count_verified(30),
+        0,
+        "the other jobs have expired in the queue"
+    );
 }
 
 #[test]
@@ -249,11 +266,11 @@ fn a_full_queue_returns_the_job() {
         verify_checks_per_second: 10,
         ..RateLimits::default()
     };
-    let (pool, mut answers) = VerifyPool::start(chain(), &limits, &clock).unwrap();
+    let (pool, mut results) = VerifyPool::start(chain(), &limits, &clock).unwrap();
     let bytes = seal(EnvelopeKind::Tx, &tx(KeyKind::Wallet), 9);
-    // One a second is this topic's share, and no second passes.
+    // This topic gets one check a second. The first job uses it, and the clock does not advance.
     assert!(pool.submit(job(bytes.clone(), clock.now())).is_ok());
-    assert!(answers.blocking_recv().is_some());
+    assert!(results.blocking_recv().is_some());
     let refused = (0..2_000).filter(|_| pool.submit(job(bytes.clone(), clock.now())).is_err());
     assert_eq!(refused.count(), 2_000 - QUEUE_MAX[Topic::Tx.index()]);
 }

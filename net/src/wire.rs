@@ -1,4 +1,7 @@
-//! Binary encoding of requests and responses: big-endian, fixed order, no trailing bytes.
+//! Primitives of the binary encoding of requests and responses (`crate::messages`).
+//!
+//! Integers are big-endian, fields have a fixed order, and lists and byte strings are prefixed with
+//! their length. [`Reader`] decodes them, and the `put_*` functions encode them.
 
 use libp2p::PeerId;
 use protocol::digest::Digest;
@@ -22,12 +25,12 @@ pub(crate) enum WireError {
     Value(&'static str),
 }
 
-/// Encoded length of a count ([`put_count`]).
+/// Size of the count prefix of a list ([`put_count`]).
 pub(crate) const COUNT_BYTES: usize = 2;
-/// Encoded length of the length in front of bytes ([`put_var_bytes`]).
+/// Size of the length prefix of a byte string ([`put_var_bytes`]).
 pub(crate) const LENGTH_BYTES: usize = 4;
 
-/// Decoder. [`Self::end`] refuses trailing bytes.
+/// Cursor over the unread bytes of a message. Call [`Self::end`] last to reject trailing bytes.
 pub(crate) struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
@@ -65,7 +68,7 @@ impl<'a> Reader<'a> {
         Ok(Digest(self.array()?))
     }
 
-    /// A u8 that is 0 or 1. Errors contain its name.
+    /// Reads a u8 that must be 0 or 1. `name` identifies the field in the error.
     pub(crate) fn flag(&mut self, name: &'static str) -> Result<bool, WireError> {
         match self.u8()? {
             0 => Ok(false),
@@ -74,7 +77,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A u16 count of at most `max`.
+    /// Reads a u16 count of at most `max`.
     pub(crate) fn count(&mut self, max: usize) -> Result<usize, WireError> {
         let found = usize::from(self.u16()?);
         if found > max {
@@ -84,7 +87,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A u32 length and that many bytes.
+    /// Reads a u32 length of at most `max`, and that many bytes.
     pub(crate) fn var_bytes(&mut self, max: usize) -> Result<Vec<u8>, WireError> {
         let found = usize::try_from(self.u32()?).unwrap_or(usize::MAX);
         if found > max {
@@ -93,7 +96,7 @@ impl<'a> Reader<'a> {
         Ok(self.bytes(found)?.to_vec())
     }
 
-    /// A u8 length and the bytes of a peer id.
+    /// Reads a u8 length and the bytes of a peer id.
     pub(crate) fn peer_id(&mut self) -> Result<PeerId, WireError> {
         let found = usize::from(self.u8()?);
         if found > PEER_ID_BYTES_MAX {

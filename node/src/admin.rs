@@ -1,5 +1,7 @@
-//! Client of the admin API: of the node of this home over its unix socket, or with `--admin-api` of a node on
-//! another host over TLS.
+//! Client of the admin API, for CLI commands.
+//!
+//! By default it uses the unix socket in the node's home directory. With `--admin-api` it connects
+//! to a node on another host over TLS, with the client certificate from `--cert`.
 
 use std::fs::File;
 use std::io::{Read as _, Write as _};
@@ -19,7 +21,8 @@ use crate::problem::{Problem, refuse};
 
 const RESPONSE_BYTES_MAX: u64 = 1 << 20;
 
-/// Sends a `POST` request with a JSON body. Over TLS it is signed by `signer`, or else by the wallet.
+/// Sends a `POST` request with a JSON body. A request over TLS is signed by `signer`, or by the
+/// user's wallet if `signer` is `None`.
 pub(crate) fn post(
     context: &Context,
     signer: Option<&Signer>,
@@ -28,7 +31,7 @@ pub(crate) fn post(
 ) -> Result<Value> {
     let body = body.to_string();
     let Some(node) = remote_node(context)? else {
-        return request(&context.home, "POST", path, &body);
+        return socket_request(&context.home, "POST", path, &body);
     };
     let chain = node.chain()?;
     let signer = match signer {
@@ -43,11 +46,11 @@ pub(crate) fn post(
 pub(crate) fn get(context: &Context, path: &str) -> Result<Value> {
     match remote_node(context)? {
         Some(node) => node.api.get(path).map_err(with_remote_hint),
-        None => request(&context.home, "GET", path, ""),
+        None => socket_request(&context.home, "GET", path, ""),
     }
 }
 
-/// A client for the admin listener that `--admin-api` names.
+/// A client for the admin listener that `--admin-api` names; `None` without that option.
 fn remote_node(context: &Context) -> Result<Option<NodeClient>> {
     let global = &context.global;
     if global.admin_api.is_none() {
@@ -55,7 +58,7 @@ fn remote_node(context: &Context) -> Result<Option<NodeClient>> {
     }
     if global.cert.is_none() {
         let problem = Problem::new("usage", "--admin-api needs --cert");
-        let hint = "palisade certs client operator creates one, on the host of the node";
+        let hint = "Create a certificate on the node's host: palisade certs client operator";
         return Err(problem.hint(hint).into());
     }
     let global = Global {
@@ -65,17 +68,18 @@ fn remote_node(context: &Context) -> Result<Option<NodeClient>> {
     NodeClient::new(&global, &context.home).map(Some)
 }
 
-/// Replaces the hints of errors that have other causes than on the public API.
+/// Replaces the default hint of an error, which is written for the public API, with advice for the
+/// remote admin listener.
 fn with_remote_hint(error: anyhow::Error) -> anyhow::Error {
     let problem = error.downcast_ref::<Problem>();
     let hint = match problem.map(|problem| problem.code.as_str()) {
         // The node closes connections with a certificate that it does not accept.
         Some("api.unreachable") => {
-            "Check api.admin_listen of the node and its firewall. --cert must be of the node's own authority, and \
-             is valid for 90 days: palisade certs client operator"
+            "Check the node's api.admin_listen and its firewall. --cert must be issued by the node's own CA and \
+             expires after 90 days. Create a new one with palisade certs client operator"
         }
         Some("auth.role") => {
-            "Changes need an operator's certificate, and api.operators of the node must list the key that signs: \
+            "Changes need an operator's certificate, and the node's api.operators must list the signing key: \
              palisade --output json keys list"
         }
         _ => return error,
@@ -86,7 +90,8 @@ fn with_remote_hint(error: anyhow::Error) -> anyhow::Error {
     }
 }
 
-fn request(home: &Home, method: &str, path: &str, body: &str) -> Result<Value> {
+/// Sends one HTTP request over the admin socket of the local node, and parses the response.
+fn socket_request(home: &Home, method: &str, path: &str, body: &str) -> Result<Value> {
     let socket = home.admin_socket();
     let unreachable = |error: std::io::Error| {
         let text = format!("no node runs in this home: {}: {error}", socket.display());
@@ -97,12 +102,12 @@ fn request(home: &Home, method: &str, path: &str, body: &str) -> Result<Value> {
     };
     let mut stream = connect(&socket).map_err(unreachable)?;
     stream.set_read_timeout(Some(Duration::from_secs(15)))?;
-    let head = format!(
+    let request = format!(
         "{method} {path} HTTP/1.1\r\nHost: admin\r\nConnection: close\r\n\
          Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
         body.len()
     );
-    stream.write_all(head.as_bytes()).map_err(unreachable)?;
+    stream.write_all(request.as_bytes()).map_err(unreachable)?;
     let mut response = Vec::new();
     stream
         .take(RESPONSE_BYTES_MAX + 1)
@@ -117,7 +122,8 @@ fn request(home: &Home, method: &str, path: &str, body: &str) -> Result<Value> {
     parse_response(&response)
 }
 
-/// Connects by way of `/proc/self/fd`, because the path of a socket is limited to 108 bytes.
+/// Connects to a unix socket. Socket paths are limited to 108 bytes, so this function opens the
+/// parent directory and uses the short path `/proc/self/fd/<directory>/<name>`.
 fn connect(socket: &Path) -> std::io::Result<UnixStream> {
     let dir = File::open(socket.parent().unwrap_or(Path::new(".")))?;
     let name = socket.file_name().unwrap_or_default();
@@ -125,7 +131,8 @@ fn connect(socket: &Path) -> std::io::Result<UnixStream> {
     UnixStream::connect(short.join(name))
 }
 
-/// Parses a response. The API never sends chunked ones, so the body is all that follows the head.
+/// Parses an HTTP response into its JSON body, or into the [`Problem`] that it reports. Admin
+/// routes never use chunked encoding, so the body is everything after the head.
 fn parse_response(response: &[u8]) -> Result<Value> {
     let text = String::from_utf8_lossy(response);
     let (head, body) = text.split_once("\r\n\r\n").unwrap_or((&text, ""));

@@ -1,18 +1,24 @@
-//! Amounts of money in commands and on pages, in PAL or upal.
+//! Parsing and formatting of amounts of money for the CLI and the explorer.
+//!
+//! PAL is the chain's currency, and upal (micro-PAL) its smallest unit: 1 PAL = 1,000,000 upal.
 
 use protocol::units::UPAL_PER_PAL;
 
-/// Formats an amount for people, such as `1.5 PAL`.
+/// Decimal places of an amount in PAL.
+const DECIMALS: usize = 6;
+
+/// Formats an amount in PAL without trailing zeros, such as `1.5 PAL`.
 pub(crate) fn format_pal(upal: u64) -> String {
     let (whole, rest) = (upal / UPAL_PER_PAL, upal % UPAL_PER_PAL);
     if rest == 0 {
         return format!("{whole} PAL");
     }
-    let digits = format!("{rest:06}");
+    let digits = format!("{rest:0DECIMALS$}");
     format!("{whole}.{} PAL", digits.trim_end_matches('0'))
 }
 
-/// Parses an amount such as `12`, `12 PAL`, `1.5PAL` or `100upal`. The result is in upal.
+/// Parses an amount such as `12`, `12 PAL`, `1.5PAL` or `100upal`. A number without a unit is in
+/// PAL. The result is in upal.
 pub(crate) fn parse_amount(text: &str) -> Result<u64, String> {
     let text = text.trim();
     if let Some(upal) = text.strip_suffix("upal") {
@@ -23,13 +29,14 @@ pub(crate) fn parse_amount(text: &str) -> Result<u64, String> {
     }
     let number = text.strip_suffix("PAL").unwrap_or(text).trim();
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    let digits = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
-    if !digits(whole) || fraction.len() > 6 || (number.contains('.') && !digits(fraction)) {
+    let is_digits = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
+    let is_bad_fraction = number.contains('.') && !is_digits(fraction);
+    if !is_digits(whole) || fraction.len() > DECIMALS || is_bad_fraction {
         return Err(format!(
             "{text:?} is not an amount: write 1.5PAL or 1500000upal"
         ));
     }
-    let padded = format!("{fraction:0<6}");
+    let padded = format!("{fraction:0<DECIMALS$}");
     let amount = (|| {
         let whole: u64 = whole.parse().ok()?;
         whole

@@ -1,8 +1,11 @@
-//! Requests signed by a wallet or session key: RFC 9421, profile `palisade-api-v1`.
+//! Signatures of API requests: HTTP Message Signatures (RFC 9421), profile `palisade-api-v1`.
 //!
-//! The header has exactly one accepted encoding: it is parsed, encoded again and compared byte for
-//! byte. The signed digest has a tag of its own, so a request signature is never valid for a
-//! transaction or a vote.
+//! The client signs with a wallet key or a validator's session key ([`sign`]). The node verifies
+//! the signature ([`ParsedSignature`]) and rejects replays ([`UsedNonces`]).
+//!
+//! `Signature-Input` has exactly one accepted encoding: it is parsed, encoded again and compared
+//! byte for byte. The signed digest has its own domain separation tag, so a request signature is
+//! never valid for a transaction or a vote. In the headers, the signature has the label `pal`.
 
 use std::collections::HashMap;
 
@@ -13,17 +16,20 @@ use protocol::keys::{PublicKey, SecretKey, Signature};
 
 use crate::problem::Problem;
 
+/// The list of [`CoveredComponents`], as it appears in `Signature-Input`.
 const COMPONENTS: &str = "(\"@method\" \"@authority\" \"@path\" \"@query\" \"content-digest\")";
-/// The `Accept-Signature` header of responses to unsigned requests.
+/// The `Accept-Signature` header of responses with status 401.
 pub(crate) const ACCEPT_SIGNATURE: &str = "pal=(\"@method\" \"@authority\" \"@path\" \"@query\" \"content-digest\");created;expires;nonce;keyid;tag=\"palisade-api-v1\"";
+/// The `tag` parameter of a signature, which names the profile.
 const TAG: &str = "palisade-api-v1";
+/// Maximum time for which a signature is valid.
 const LIFETIME_SECONDS: u64 = 60;
 /// Tolerated lead of a client's clock.
 const CLOCK_SKEW_SECONDS_MAX: u64 = 5;
-/// Maximum number of remembered nonces: of all keys, and of one key.
+/// Maximum number of remembered nonces, of all keys together.
 const NONCES_MAX: usize = 100_000;
 const NONCES_PER_KEY_MAX: usize = 1_000;
-/// 16 bytes in base64url without padding.
+/// Length of a nonce: 16 bytes in base64url without padding.
 const NONCE_CHARS: usize = 22;
 
 /// The components of a request that its signature covers (RFC 9421, section 2).
@@ -68,6 +74,7 @@ impl SignatureParams {
             key,
         } = self;
         let chain = chain.to_string();
+        // The key id names the chain by the first 8 digits of its id.
         let chain_prefix = chain.get(..8).unwrap_or_default();
         format!(
             "{COMPONENTS};created={created};expires={expires};nonce=\"{nonce}\";keyid=\"palisade:{chain_prefix}:{key}\";tag=\"{TAG}\""
@@ -102,6 +109,7 @@ pub(crate) fn content_digest(body: &[u8]) -> String {
     )
 }
 
+/// The digest that is signed: the chain id and the signature base (RFC 9421, section 2.5).
 fn signing_digest(request: &CoveredComponents<'_>, params: &str, chain: &ChainId) -> Digest {
     let CoveredComponents {
         method,
@@ -151,7 +159,7 @@ pub(crate) struct ParsedSignature {
 impl ParsedSignature {
     /// Parses the headers. This is cheap, so it is done before any other work for a signed request.
     pub(crate) fn parse(headers: &SignatureHeaders, chain: &ChainId) -> Result<Self, Problem> {
-        let malformed = |what: &str| Problem::new("auth.form", what);
+        let malformed = |header: &str| Problem::new("auth.form", header);
         let text = headers.input.strip_prefix("pal=");
         let text = text.ok_or_else(|| malformed("Signature-Input"))?;
         let params =
@@ -190,13 +198,15 @@ pub(crate) struct UsedNonces {
     /// Expiry of each nonce, as Unix time in seconds.
     expiry: HashMap<(PublicKey, String), u64>,
     count_by_key: HashMap<PublicKey, usize>,
-    /// Unix time in seconds when expired nonces were last removed; at most once a second.
+    /// Unix time in seconds when expired nonces were last removed. It limits the cleanup to once a
+    /// second.
     last_cleanup: u64,
 }
 
 impl UsedNonces {
     /// An empty table for a process that starts now. Signatures created earlier are rejected,
-    /// because their nonces are no longer known.
+    /// because their nonces are no longer known. Limitation: a signature that the previous process
+    /// accepted can be replayed once if its `created` is `now` or later, as with a fast clock.
     pub(crate) fn new(now: u64) -> Self {
         Self {
             started: now,
@@ -229,21 +239,21 @@ impl UsedNonces {
         Ok(())
     }
 
-    /// Uses up the nonce of a verified signature. Of several requests with it, only the first
-    /// succeeds.
+    /// Records the nonce of a verified signature as used. Of several requests with the same nonce,
+    /// only the first succeeds.
     pub(crate) fn take(&mut self, signature: &ParsedSignature, now: u64) -> Result<(), Problem> {
         self.check(signature, now)?;
-        let nonce = (signature.params.key, signature.params.nonce.clone());
-        self.remember(nonce, signature.params.expires, now)
+        let key_and_nonce = (signature.params.key, signature.params.nonce.clone());
+        self.remember(key_and_nonce, signature.params.expires, now)
     }
 
     fn remember(
         &mut self,
-        nonce: (PublicKey, String),
+        key_and_nonce: (PublicKey, String),
         expires: u64,
         now: u64,
     ) -> Result<(), Problem> {
-        let (key, _) = nonce;
+        let (key, _) = key_and_nonce;
         if self.is_full(&key) && self.last_cleanup < now {
             self.remove_expired(now);
         }
@@ -258,11 +268,11 @@ impl UsedNonces {
             return Err(Problem::new("api.overloaded", text));
         }
         *self.count_by_key.entry(key).or_insert(0) += 1;
-        self.expiry.insert(nonce, expires);
+        self.expiry.insert(key_and_nonce, expires);
         Ok(())
     }
 
-    /// Whether the table has no room for another nonce of this key.
+    /// Whether the table, or the share of this key, has reached its limit.
     fn is_full(&self, key: &PublicKey) -> bool {
         self.expiry.len() >= NONCES_MAX || self.count_of(key) >= NONCES_PER_KEY_MAX
     }

@@ -1,4 +1,5 @@
-//! Command line arguments. Each command is implemented in its own file in `cmd/`.
+//! The command line of `palisade`. The commands are implemented in `cmd/`, except for `testnet` and
+//! `demo`, which the `testnet` crate provides.
 
 use std::ffi::OsString;
 
@@ -103,14 +104,15 @@ pub(crate) enum Command {
     Demo(testnet::cli::DemoCommand),
 }
 
-/// Whether the arguments ask for `--version` as JSON.
+/// Whether the arguments ask for `--version` as JSON. clap reports `--version` as an error without
+/// returning the other options, so `--output` is searched in the raw arguments.
 pub(crate) fn asks_for_json_version(error: &clap::Error, args: &[OsString]) -> bool {
     let json = |pair: &[OsString]| pair[0] == "--output" && pair[1] == "json";
     let wants_json = args.windows(2).any(json) || args.iter().any(|arg| arg == "--output=json");
     error.kind() == clap::error::ErrorKind::DisplayVersion && wants_json
 }
 
-/// Prints the version and the enabled cargo features.
+/// Prints the version and the enabled cargo features as JSON.
 pub(crate) fn print_version() {
     let version = env!("CARGO_PKG_VERSION");
     let features: &[&str] = if cfg!(feature = "byzantine") {

@@ -1,4 +1,5 @@
-//! The clocks of the system, and formatting of times. Only this file of the crate reads the clocks.
+//! System clock access and time formatting. Clippy forbids the rest of this crate to call
+//! `Instant::now` and `SystemTime::now`.
 #![expect(clippy::disallowed_methods, reason = "the clock of this crate")]
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -40,9 +41,12 @@ pub(crate) fn civil_from_days(days: u64) -> (u64, u64, u64) {
     const DAYS_BEFORE_1970: u64 = 719_468;
     const DAYS_PER_ERA: u64 = 146_097;
     let days = days + DAYS_BEFORE_1970;
-    let (era, day) = (days / DAYS_PER_ERA, days % DAYS_PER_ERA);
-    let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
-    let day_of_year = day - (365 * year + year / 4 - year / 100);
+    let (era, day_of_era) = (days / DAYS_PER_ERA, days % DAYS_PER_ERA);
+    // The divisors are the days in 4, 100 and 400 years, without the last leap day.
+    let leap_days = day_of_era / 1_460 - day_of_era / 36_524 + day_of_era / 146_096;
+    let year = (day_of_era - leap_days) / 365;
+    let day_of_year = day_of_era - (365 * year + year / 4 - year / 100);
+    // Months count from March as 0. Each run of five months has 153 days.
     let march_month = (5 * day_of_year + 2) / 153;
     let day = day_of_year - (153 * march_month + 2) / 5 + 1;
     let month = if march_month < 10 {
@@ -58,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn dates() {
+    fn rfc3339_handles_leap_years() {
         assert_eq!(rfc3339(0), "1970-01-01T00:00:00Z");
         assert_eq!(rfc3339(951_782_400), "2000-02-29T00:00:00Z");
         assert_eq!(rfc3339(1_790_000_000), "2026-09-21T14:13:20Z");

@@ -1,4 +1,7 @@
 //! Estimates a job by running it once on this machine, in the same sandbox that validators use.
+//!
+//! `palisade job submit` and `palisade model run` call it. The main result is the job's [`Fuel`]:
+//! a deterministic measure of computational cost, comparable to gas.
 
 use std::time::Duration;
 
@@ -22,6 +25,7 @@ use crate::problem::{Problem, refuse};
 #[derive(Debug)]
 pub(crate) struct TrialRun {
     pub(crate) model: ModelManifest,
+    /// The bytes of the ONNX file.
     pub(crate) file: Vec<u8>,
     pub(crate) input: InputManifest,
     /// The encoded input tensors.
@@ -89,7 +93,7 @@ pub(crate) fn run(context: &Context, trial: &TrialRun) -> Result<Estimate> {
     })
 }
 
-/// The problem of a run that this host could not finish.
+/// Builds the error for a run that the runner declined, meaning that this host could not finish it.
 fn declined(reason: DeclineReason, remark: &str) -> Problem {
     let name = reason.name();
     let text = format!("this host could not finish the run ({name}): {remark}");
@@ -102,6 +106,8 @@ fn declined(reason: DeclineReason, remark: &str) -> Problem {
     }
 }
 
+/// Starts this binary in the sandbox as the runner, the process that executes models, and decodes
+/// its report from stdout.
 fn run_model(trial: &TrialRun, config: SandboxConfig) -> Result<(RunnerReport, Usage)> {
     let request = RunnerTask::Run(Box::new(RunRequest {
         model: trial.model.clone(),
@@ -141,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_unsupported_processor_is_no_fault_of_the_model() {
+    fn an_unsupported_processor_is_not_blamed_on_the_model() {
         let code = |reason| declined(reason, "the processor lacks avx2").code;
         assert_eq!(code(DeclineReason::UnsupportedCpu), "check.models");
         assert_eq!(code(DeclineReason::EnginePanic), "model.refused");

@@ -1,5 +1,12 @@
-//! Exit codes: part of the command line's interface (docs/operations/exit-codes.md).
+//! Exit codes of the `palisade` binary. They are a stable interface, documented in
+//! `docs/operations/exit-codes.md`.
+//!
+//! Codes up to 9 are the results of commands. A node exits with 69 after a crash, from which a
+//! restart recovers, and with 70 to 78 after a halt, which needs the operator. The ranges are not
+//! exclusive: a node whose port is in use exits with 4, a command with a bad configuration with 78.
 
+/// Defines [`Exit`] from rows of the form `Name = code, Restart;`. Only tests read the last column,
+/// to check the systemd unit against it.
 macro_rules! exits {
     ($($(#[$doc:meta])* $name:ident = $code:literal, $restart:ident;)*) => {
         /// Exit code of a command or a node.
@@ -48,7 +55,7 @@ macro_rules! exits {
 #[cfg(test)]
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Restart {
-    /// Not applicable: only commands use this exit code.
+    /// Neither a crash nor a halt; the systemd unit may treat it either way.
     NotApplicable,
     /// Restart; the node recovers by replaying its log.
     Yes,
@@ -59,12 +66,13 @@ pub(crate) enum Restart {
 exits! {
     /// Success, or a graceful stop.
     Ok = 0, NotApplicable;
+    /// An unexpected error, which indicates a bug.
     Unexpected = 1, NotApplicable;
     /// The command line is invalid.
     Usage = 2, NotApplicable;
     /// The requested object does not exist.
     NotFound = 3, NotApplicable;
-    /// A node is unreachable or not ready, a timeout, or a port in use.
+    /// A node is unreachable or not ready, an operation timed out, or a port is in use.
     Unavailable = 4, NotApplicable;
     /// The node or the chain rejected the request.
     Rejected = 5, NotApplicable;
@@ -74,32 +82,35 @@ exits! {
     JobFailed = 7, NotApplicable;
     /// A check or assertion failed.
     CheckFailed = 8, NotApplicable;
-    /// A transaction was sent, and may be included or not; or it submitted a job whose result is missing.
+    /// A transaction was sent, but it is unknown whether a block includes it; or a job was
+    /// submitted, but the command did not get its result.
     InDoubt = 9, NotApplicable;
-    /// A panic, a full mailbox of vital messages, a stuck thread, or a failed write of data that a
-    /// restart rebuilds.
+    /// A thread panicked or is stuck, an actor's mailbox overflowed with messages that must not be
+    /// dropped, or a write failed for data that a restart rebuilds.
     Panic = 69, Yes;
     /// An invariant of the ledger or of consensus is broken.
     Invariant = 70, Never;
-    /// Evidence from others accuses our own key.
+    /// Another node reported evidence against our own key.
     OwnEvidence = 71, Never;
-    /// Another host signs with our key, or the next signature of consensus would not be above its
-    /// last one.
+    /// Another host signs with our key, or consensus was about to sign a message at or below the
+    /// last-signed watermark.
     Doppelganger = 72, Never;
-    /// Our state differs from the certified one, at a new block or in a replay.
+    /// Our state differs from the state that the validators certified, at a new block or in a
+    /// replay.
     Diverged = 73, Never;
     /// The chain needs another release.
     Upgrade = 74, Never;
-    /// The sign-state is missing, moved, locked or of another key, or it refused a signature; or
-    /// consensus has no validator set to start with.
+    /// The sign-state (the protection against double signing) is missing, moved, locked or belongs
+    /// to another key, or it refused a signature; or consensus has no validator set to start with.
     SignState = 75, Never;
-    /// A durable write failed, files of the home are not accessible, or acknowledged bytes
-    /// are damaged or do not replay.
+    /// A durable write failed, files of the home are not accessible, or stored data is damaged or
+    /// cannot be replayed.
     Storage = 76, Never;
-    /// Two certificates for one height.
+    /// Two different blocks have commit certificates for the same height.
     Fork = 77, Never;
     /// The configuration is invalid or for another chain.
     Config = 78, Never;
+    /// SIGINT (Ctrl-C) ended a command. Shells report this as 128 plus the signal's number.
     Interrupted = 130, NotApplicable;
 }
 

@@ -1,13 +1,15 @@
-//! Firewall rules for the host of a node, computed from the node's configuration alone.
+//! Generates the nftables rules that `palisade net firewall` prints, from the node's configuration
+//! alone. Packets pass through these chains:
 //!
 //! ```text
-//! from outside ─▶ banned ─▶ input ─▶ peers     the ports for peers: rates, open connections
+//! from outside ─▶ banned ─▶ input ─▶ peers     P2P ports: limit rate and open connections
 //!                             │
-//!                             └────▶ clients   the APIs that are open to others: open connections
-//! from this host ─▶ output                     the system users that run the jobs
+//!                             └────▶ clients   public API ports: limit open connections
+//! from this host ─▶ output                     rejects packets of the users that run jobs
 //! ```
-//! They are in a separate table and concern only the ports of the node, so other services are not affected.
-//! If the host is locked down, everything else is dropped but the ports to keep.
+//! The rules have their own table and filter only the node's ports and users, so other services are
+//! not affected. With `--lockdown`, all other inbound traffic is dropped, except for ICMP, `DHCPv6`
+//! and the ports named with `--keep`.
 
 pub(crate) mod bans;
 mod rule;
@@ -19,31 +21,42 @@ use std::net::IpAddr;
 use testnet::port_holder::Transport;
 
 pub(crate) use self::rule::ServicePort;
-use self::rule::{FAMILIES, Family, Part, Rule};
+use self::rule::{FAMILIES, Family, Part, Rate, Rule};
 pub(crate) use self::table::Firewall;
 use self::table::{AddressSet, Chain, Content, Hook};
 use crate::config::Config;
 use crate::config::values::parse_multiaddr;
 use crate::problem::Problem;
 
-/// Limits of new peer connections as (per second, burst): here for one subnet (IPv4 /24, IPv6 /48), and in
-/// `HOST_RATE` for one host.
-const NETWORK_RATE: (u32, u32) = (64, 128);
-const HOST_RATE: (u32, u32) = (5, 20);
-/// Open connections of one host to the ports for peers, and to the API.
+// The limits on peers are at or above the node's own (`net::IpGuardLimits`): the firewall only
+// makes it cheaper to refuse a flood.
+
+/// Limit on new peer connections from one subnet (IPv4 /24, IPv6 /48).
+const NETWORK_RATE: Rate = Rate {
+    per_second: 64,
+    burst: 128,
+};
+/// Limit on new peer connections from one host.
+const HOST_RATE: Rate = Rate {
+    per_second: 5,
+    burst: 20,
+};
+/// Maximum number of open TCP connections from one host to the P2P ports.
 const PEER_CONNECTIONS_MAX: u32 = 8;
+/// Maximum number of open connections from one host to the public API ports.
 const CLIENT_CONNECTIONS_MAX: u32 = 16;
 
 type Ports = BTreeSet<ServicePort>;
 
 impl Firewall {
-    /// The rules for a node. With `kept`, the host is locked down except for these ports.
+    /// Builds the rules for a node. If `kept_ports` is set, the host is locked down: of its other
+    /// services, only these ports stay open.
     ///
     /// # Errors
-    /// If a port of the node is not fixed.
-    pub(crate) fn new(config: &Config, kept: Option<&Ports>) -> Result<Self, Problem> {
+    /// If a listener of the node has port 0.
+    pub(crate) fn new(config: &Config, kept_ports: Option<&Ports>) -> Result<Self, Problem> {
         let (peer_ports, client_ports) = (peer_ports(config)?, client_ports(config)?);
-        let input = input(config, &peer_ports, &client_ports, kept)?;
+        let input = input(config, &peer_ports, &client_ports, kept_ports)?;
         let mut chains = vec![banned(&peer_ports), input];
         chains.push(peers(config));
         chains.extend((!client_ports.is_empty()).then(clients));
@@ -72,17 +85,18 @@ fn peer_ports(config: &Config) -> Result<Ports, Problem> {
         .collect()
 }
 
-/// The port of a listener, which must be the same after each start of the node.
+/// Returns the port of the listener that `key` configures. Port 0 is an error, because the kernel
+/// would pick another port at each start.
 fn service_port(key: &str, protocol: &'static str, port: u16) -> Result<ServicePort, Problem> {
     if port == 0 {
-        let text =
-            format!("{key}: with port 0 each start has another one; firewalls need a fixed one");
+        let text = format!("{key}: port 0 picks a random port; the firewall needs a fixed one");
         return Err(Problem::new("config.invalid", text));
     }
     Ok(ServicePort { protocol, port })
 }
 
-/// The ports of the API, its listener for administrators and the metrics, as far as other hosts can use them.
+/// Returns the ports of the API, admin and metrics listeners that other hosts may use. Listeners on
+/// loopback are left out, and so are metrics without TLS.
 fn client_ports(config: &Config) -> Result<Ports, Problem> {
     let api = ("api.listen", config.api.listen);
     let admin = config.api.admin_listen;
@@ -97,18 +111,18 @@ fn client_ports(config: &Config) -> Result<Ports, Problem> {
         .collect()
 }
 
-/// The addresses of the peers in the configuration; `None` for those with a DNS name.
-fn named_peers(config: &Config) -> impl Iterator<Item = Option<IpAddr>> {
+/// The IP addresses of the persistent peers and sentries; `None` for a peer with a DNS name.
+fn peer_addresses(config: &Config) -> impl Iterator<Item = Option<IpAddr>> {
     let peers = config.net.persistent.iter().chain(&config.net.sentries);
     peers.map(|text| parse_multiaddr(text).map(|(socket, _)| socket.ip()))
 }
 
-/// The sets with addresses of a family.
+/// Builds the address sets that the rules refer to, for one address family.
 fn sets(config: &Config, family: &Family, client_ports: &Ports) -> Vec<AddressSet> {
     let exempt = config.net.exempt.iter();
     let exempt = exempt.filter_map(|text| text.parse::<IpAddr>().ok());
-    let allowed: BTreeSet<IpAddr> = named_peers(config).flatten().chain(exempt).collect();
-    let is_of_family = |ip: &IpAddr| ip.is_ipv4() == (family.digit == '4');
+    let allowed: BTreeSet<IpAddr> = peer_addresses(config).flatten().chain(exempt).collect();
+    let is_of_family = |ip: &IpAddr| family.contains(*ip);
     let mut contents = vec![
         (
             "allowed",
@@ -132,7 +146,9 @@ fn sets(config: &Config, family: &Family, client_ports: &Ports) -> Vec<AddressSe
     contents.into_iter().map(set).collect()
 }
 
-fn allow_named_peers() -> Vec<Rule> {
+/// Rules that accept the configured peers and the addresses in `net.exempt`. They are not limited,
+/// because an attacker could exhaust their limits with spoofed packets.
+fn accept_allowed() -> Vec<Rule> {
     let allow = |family: &Family| {
         let parts = [Part::from_set(family, "allowed"), Part::verdict("accept")];
         Rule::new("peers in node.toml", parts)
@@ -147,7 +163,7 @@ fn banned(peer_ports: &Ports) -> Chain {
         let parts = [Part::for_ports(peer_ports), banned, Part::verdict("drop")];
         Rule::new("bans of the node", parts)
     };
-    let mut rules = allow_named_peers();
+    let mut rules = accept_allowed();
     if !peer_ports.is_empty() {
         rules.extend(FAMILIES.iter().map(ban));
     }
@@ -162,20 +178,22 @@ fn banned(peer_ports: &Ports) -> Chain {
     }
 }
 
+/// Builds the chain for inbound packets. It rejects other hosts at the private API and metrics
+/// ports, and passes new connections to the chains `clients` and `peers`.
 fn input(
     config: &Config,
     peer_ports: &Ports,
     client_ports: &Ports,
-    kept: Option<&Ports>,
+    kept_ports: Option<&Ports>,
 ) -> Result<Chain, Problem> {
     let accept = || Part::verdict("accept");
     let api = service_port("api.listen", "tcp", config.api.listen.port())?;
     let metrics = service_port("metrics.listen", "tcp", config.metrics.listen.port())?;
-    let own = Ports::from([api, metrics]);
-    let own: Ports = own.difference(client_ports).copied().collect();
+    let http_ports = Ports::from([api, metrics]);
+    let private_ports: Ports = http_ports.difference(client_ports).copied().collect();
     let mut rules = vec![Rule::new("this host", [Part::from_this_host(), accept()])];
-    if !own.is_empty() {
-        let parts = [Part::for_ports(&own), Part::reset()];
+    if !private_ports.is_empty() {
+        let parts = [Part::for_ports(&private_ports), Part::reset()];
         rules.push(Rule::new("for this host only", parts));
     }
     let known = [Part::of_known_connection(), accept()];
@@ -190,7 +208,8 @@ fn input(
     if !peer_ports.is_empty() {
         jump(peer_ports, "peers");
     }
-    if let Some(kept) = kept {
+    if let Some(kept_ports) = kept_ports {
+        // The host needs ICMP and the DHCPv6 client port to keep its network configuration.
         let dhcp = Ports::from([ServicePort {
             protocol: "udp",
             port: 546,
@@ -199,29 +218,30 @@ fn input(
         rules.extend([
             Rule::new("ICMP", [icmp, accept()]),
             Rule::new("DHCPv6", [Part::for_ports(&dhcp), accept()]),
-            Rule::new("kept", [Part::for_ports(kept), accept()]),
+            Rule::new("kept", [Part::for_ports(kept_ports), accept()]),
         ]);
     }
+    let is_locked_down = kept_ports.is_some();
     Ok(Chain {
         name: "input",
         hook: Some(Hook {
             name: "input",
             priority: ("filter", 0),
-            policy: if kept.is_some() { "drop" } else { "accept" },
+            policy: if is_locked_down { "drop" } else { "accept" },
         }),
         rules,
     })
 }
 
-/// Whether connections of others than the sentries can be dropped. If the address of a sentry is a DNS
-/// name, which rules cannot contain, only the node itself refuses them.
+/// Whether the firewall can drop all peers except the sentries. Rules cannot contain DNS names, so
+/// if a sentry has one, it is left to the node to refuse other peers.
 fn accepts_only_sentries(config: &Config) -> bool {
-    !config.net.sentries.is_empty() && named_peers(config).all(|address| address.is_some())
+    !config.net.sentries.is_empty() && peer_addresses(config).all(|address| address.is_some())
 }
 
 /// Limits new connections of peers.
 fn peers(config: &Config) -> Chain {
-    let mut rules = allow_named_peers();
+    let mut rules = accept_allowed();
     if accepts_only_sentries(config) {
         rules.push(Rule::new("only sentries", [Part::verdict("drop")]));
     } else {
@@ -235,11 +255,12 @@ fn peers(config: &Config) -> Chain {
     }
 }
 
+/// The three rules that limit peers: rate per subnet, rate per host and open connections per host.
 fn limits(family: &Family) -> [Rule; 3] {
     let drop = || Part::verdict("drop");
-    let network = Part::faster_than(family, Some(family.network), "networks", NETWORK_RATE);
-    let host = Part::faster_than(family, family.host, "hosts", HOST_RATE);
-    let open = Part::more_open_than(family, "peers", PEER_CONNECTIONS_MAX);
+    let network = Part::exceeds_rate(family, Some(family.network_mask), "networks", NETWORK_RATE);
+    let host = Part::exceeds_rate(family, family.host_mask, "hosts", HOST_RATE);
+    let open = Part::exceeds_connections(family, "peers", PEER_CONNECTIONS_MAX);
     let tcp = Part::of_protocols(&["tcp"]);
     [
         Rule::new(
@@ -254,9 +275,10 @@ fn limits(family: &Family) -> [Rule; 3] {
     ]
 }
 
+/// Limits the open connections of each host to the public API ports.
 fn clients() -> Chain {
     let limit = |family: &Family| {
-        let open = Part::more_open_than(family, "clients", CLIENT_CONNECTIONS_MAX);
+        let open = Part::exceeds_connections(family, "clients", CLIENT_CONNECTIONS_MAX);
         let parts = [Part::of_family(family), open, Part::reset()];
         Rule::new("open connections", parts)
     };
@@ -269,8 +291,9 @@ fn clients() -> Chain {
     }
 }
 
-/// Sandboxed jobs have no network. These rules also stop the traffic of a job that has escaped from its
-/// sandbox.
+/// Rejects outbound packets of the user ids that run jobs. The sandbox already denies network
+/// access; this chain also stops a job that has escaped from it. Jobs have these user ids only if
+/// the node runs as root.
 fn output(config: &Config) -> Chain {
     let first = config.sandbox.uid_base;
     let last = first.saturating_add(u32::from(config.sandbox.slots).saturating_sub(1));
@@ -292,21 +315,21 @@ mod tests {
 
     use super::*;
 
-    /// Goal: `--lockdown` drops nothing that is for the node.
+    /// Goal: the admin listener stays reachable with `--lockdown`.
     #[test]
     fn administrators_are_let_in() {
         let mut config = Config::default();
         config.api.admin_listen = Some(SocketAddr::from(([203, 0, 113, 7], 8646)));
-        let kept = Ports::from(["tcp/22".parse().unwrap()]);
-        let rules = Firewall::new(&config, Some(&kept)).unwrap().to_text();
+        let kept_ports = Ports::from(["tcp/22".parse().unwrap()]);
+        let rules = Firewall::new(&config, Some(&kept_ports)).unwrap().to_text();
         let admitted = "meta l4proto . th dport { tcp . 8646 } jump clients";
         assert!(rules.contains(admitted), "{rules}");
         let local = "{ tcp . 8645, tcp . 9464 } reject with tcp reset";
         assert!(rules.contains(local), "{rules}");
     }
 
-    /// Goal: other hosts can read metrics that are encrypted. Without ports of this host alone, the rule for
-    /// them would be invalid.
+    /// Goal: other hosts can read metrics that are served over TLS. If no port is private, the rule
+    /// that rejects such ports is left out, because an empty set is invalid in nftables.
     #[test]
     fn prometheus_is_let_in() {
         let mut config = Config::default();

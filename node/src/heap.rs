@@ -1,11 +1,15 @@
-//! Sets what glibc's allocator keeps of freed memory (ADR 17): little in a node, much in a runner.
+//! Tunes how much freed memory glibc's allocator retains. A node returns it to the system early. A
+//! runner, the sandboxed process that executes a model, keeps it for the next tensors.
 //!
-//! By default each busy thread gets a heap of its own, and after a large buffer was freed, further
-//! ones of that size are allocated on a heap, which seldom shrinks. After a burst of full blocks a
-//! node therefore held twice the memory it used. Neither std nor nix wraps these calls.
+//! By default, glibc gives each busy thread its own arena. It also raises its mmap threshold when a
+//! large buffer is freed, so later buffers of that size come from an arena, which seldom shrinks.
+//! With these defaults, a node holds twice the memory it uses after a burst of full blocks. See
+//! `docs/adr/0017-one-heap-that-shrinks.md`.
+//!
+//! This module needs `unsafe` because neither std nor nix wraps `mallopt` and `malloc_trim`.
 #![allow(unsafe_code)]
 
-/// Number of heaps. Our threads seldom allocate at the same time, and each further heap adds
+/// Number of arenas. Our threads seldom allocate at the same time, and each further arena adds
 /// fragmentation.
 const ARENAS: i32 = 1;
 /// Minimum size of buffers that get a memory mapping of their own, which is unmapped when freed.
@@ -13,14 +17,15 @@ const MAPPED_BYTES_MIN: i32 = 128 << 10;
 /// Maximum unused bytes at the top of the heap; more are returned to the system.
 const UNUSED_TOP_BYTES_MAX: i32 = 256 << 10;
 
-/// The same two thresholds for a runner. The mapping threshold is the highest that glibc accepts; the trim
-/// threshold is half of the memory that the sandbox allows a runner in addition to its tensors.
+/// The mmap threshold of a runner: the highest value that glibc accepts.
 const RUNNER_MAPPED_BYTES_MIN: i32 = 32 << 20;
+/// The trim threshold of a runner: half of the memory that it may use in addition to its tensors.
 const RUNNER_UNUSED_TOP_BYTES_MAX: i32 = 64 << 20;
 
-/// Bounds the freed memory that the allocator keeps. Call it before other threads are started.
+/// Configures the allocator of a node to retain little freed memory. Call it before other threads
+/// are started.
 ///
-/// Returns whether the allocator took every option.
+/// Returns whether the allocator accepted every option.
 pub(crate) fn keep_small() -> bool {
     set_options(&[
         (libc::M_ARENA_MAX, ARENAS),
@@ -29,10 +34,10 @@ pub(crate) fn keep_small() -> bool {
     ])
 }
 
-/// Keeps the memory of freed tensors for the next ones. Otherwise the kernel has to zero each page again, which
-/// takes as long as a few thousand additions.
+/// Configures the allocator of a runner to reuse the memory of freed tensors. Otherwise the kernel
+/// has to zero each page again, which takes as long as a few thousand additions per page.
 ///
-/// Returns whether the allocator took every option.
+/// Returns whether the allocator accepted every option.
 pub(crate) fn keep_for_tensors() -> bool {
     set_options(&[
         (libc::M_MMAP_THRESHOLD, RUNNER_MAPPED_BYTES_MIN),
@@ -43,7 +48,7 @@ pub(crate) fn keep_for_tensors() -> bool {
 fn set_options(options: &[(i32, i32)]) -> bool {
     options
         .iter()
-        // SAFETY: plain integers; mallopt(3) takes the allocator's own lock.
+        // SAFETY: mallopt(3) takes only integers and holds the allocator's lock.
         .all(|(option, value)| unsafe { libc::mallopt(*option, *value) == 1 })
 }
 
@@ -52,7 +57,7 @@ fn set_options(options: &[(i32, i32)]) -> bool {
 ///
 /// Returns whether any page was returned.
 pub(crate) fn trim() -> bool {
-    // SAFETY: a plain integer; malloc_trim(3) takes the allocator's own lock.
+    // SAFETY: malloc_trim(3) takes only an integer and holds the allocator's lock.
     unsafe { libc::malloc_trim(0) == 1 }
 }
 
@@ -63,24 +68,24 @@ mod tests {
     use super::*;
 
     const LARGE: usize = 24 << 20;
-    const ALONE: &str = "PALISADE_TEST_ALONE";
+    const ISOLATED_VAR: &str = "PALISADE_TEST_ALONE";
 
     /// Runs the test `name` in a process of its own, because it measures the memory of the whole
     /// process.
-    fn alone(name: &str, test: fn()) {
-        if std::env::var_os(ALONE).is_some() {
+    fn run_isolated(name: &str, test: fn()) {
+        if std::env::var_os(ISOLATED_VAR).is_some() {
             return test();
         }
         let mut process = Command::new(std::env::current_exe().unwrap());
-        process.args(["--exact", name]).env(ALONE, "1");
-        let done = process.output().unwrap();
-        let text = String::from_utf8_lossy(&done.stdout);
+        process.args(["--exact", name]).env(ISOLATED_VAR, "1");
+        let output = process.output().unwrap();
+        let text = String::from_utf8_lossy(&output.stdout);
         assert!(text.contains("1 passed"), "{text}");
     }
 
     /// Bytes of buffers with a mapping of their own.
     fn mapped_bytes() -> usize {
-        // SAFETY: no arguments; mallinfo2(3) fills a plain structure.
+        // SAFETY: mallinfo2(3) takes no arguments and returns a plain struct.
         unsafe { libc::mallinfo2() }.hblkhd
     }
 
@@ -89,7 +94,7 @@ mod tests {
     /// threshold was set.
     #[test]
     fn large_buffers_never_move_into_the_heap() {
-        alone(
+        run_isolated(
             "heap::tests::large_buffers_never_move_into_the_heap",
             || {
                 assert!(keep_small());
@@ -102,11 +107,11 @@ mod tests {
         );
     }
 
-    /// Goal: a tensor takes the place of a freed one. Method: a node would map a buffer of this size
-    /// by itself.
+    /// Goal: a runner can reuse the memory of large tensors. Method: a buffer that would get its
+    /// own mapping in a node must come from the heap.
     #[test]
     fn runners_reuse_large_buffers() {
-        alone("heap::tests::runners_reuse_large_buffers", || {
+        run_isolated("heap::tests::runners_reuse_large_buffers", || {
             assert!(keep_for_tensors());
             let before = mapped_bytes();
             let buffer = Vec::<u8>::with_capacity(LARGE);
@@ -115,7 +120,7 @@ mod tests {
         });
     }
 
-    fn resident() -> usize {
+    fn resident_bytes() -> usize {
         let statm = std::fs::read_to_string("/proc/self/statm").unwrap();
         let pages: usize = statm.split(' ').nth(1).unwrap().parse().unwrap();
         pages * 4096
@@ -125,18 +130,18 @@ mod tests {
     /// many small buffers, so that nothing at the end of the heap is free.
     #[test]
     fn free_pages_are_returned() {
-        const EACH: usize = 64 << 10;
-        alone("heap::tests::free_pages_are_returned", || {
+        const BUFFER_BYTES: usize = 64 << 10;
+        run_isolated("heap::tests::free_pages_are_returned", || {
             let mut buffers: Vec<Option<Vec<u8>>> =
-                (0..1024).map(|_| Some(vec![1; EACH])).collect();
+                (0..1024).map(|_| Some(vec![1; BUFFER_BYTES])).collect();
             buffers
                 .iter_mut()
                 .step_by(2)
                 .for_each(|buffer| *buffer = None);
-            let before = resident();
+            let before = resident_bytes();
             assert!(trim());
             // 32 MiB were freed; at least half of that must be returned.
-            assert!(resident() + (16 << 20) < before, "{before}");
+            assert!(resident_bytes() + (16 << 20) < before, "{before}");
         });
     }
 }

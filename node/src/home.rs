@@ -1,4 +1,5 @@
-//! Paths of the files in a node's home directory.
+//! The home directory of a node or client, which holds its configuration, genesis file, keys and
+//! data. [`Home`] locates the directory and names its files; [`Chain`] is the parsed genesis file.
 
 mod foreign_files;
 
@@ -36,9 +37,10 @@ impl Home {
         Self { root: root.into() }
     }
 
-    /// Finds the home: `--home`, else `$PALISADE_HOME`, `$STATE_DIRECTORY` or XDG's data directory.
-    pub(crate) fn find(given: Option<&Path>) -> Self {
-        if let Some(path) = given {
+    /// Finds the home: `--home`, else `$PALISADE_HOME`, systemd's `$STATE_DIRECTORY`, or `palisade`
+    /// in XDG's data directory. The directory need not exist.
+    pub(crate) fn find(explicit: Option<&Path>) -> Self {
+        if let Some(path) = explicit {
             return Self::at(path);
         }
         for variable in ["PALISADE_HOME", "STATE_DIRECTORY"] {
@@ -99,7 +101,7 @@ impl Home {
         self.root.join("tls")
     }
 
-    /// Certificate of the home's own authority, which clients trust.
+    /// Certificate of the home's own certificate authority (CA), which TLS clients trust.
     pub(crate) fn authority_file(&self) -> PathBuf {
         self.tls_dir().join("ca.pem")
     }
@@ -118,7 +120,7 @@ impl Home {
     }
 
     /// File with the URL of the running node's API, which can differ from the configuration if the
-    /// socket was inherited.
+    /// node inherited its listening socket.
     pub(crate) fn api_file(&self) -> PathBuf {
         self.run_dir().join("api")
     }
@@ -128,15 +130,15 @@ impl Home {
         self.run_dir().join("halt.json")
     }
 
-    /// Loads the configuration: the given file, else the home's, else that in the service manager's
-    /// `$CONFIGURATION_DIRECTORY`, else the defaults.
-    pub(crate) fn load_config(&self, given: Option<&Path>) -> Result<LoadedConfig, Problem> {
-        let own = self.config_file();
+    /// Loads the configuration from the first of: the `explicit` file (`--config`), the home's
+    /// `node.toml`, the one in systemd's `$CONFIGURATION_DIRECTORY`, and the defaults.
+    pub(crate) fn load_config(&self, explicit: Option<&Path>) -> Result<LoadedConfig, Problem> {
+        let from_home = self.config_file();
         let from_service = std::env::var_os("CONFIGURATION_DIRECTORY")
             .map(|dir| PathBuf::from(dir).join("node.toml"));
-        let file = match given {
+        let file = match explicit {
             Some(path) => Some(path.to_owned()),
-            None => [Some(own), from_service]
+            None => [Some(from_home), from_service]
                 .into_iter()
                 .flatten()
                 .find(|path| path.exists()),
@@ -146,21 +148,22 @@ impl Home {
 
     /// The peer id of this home's node; `None` without a peer key.
     pub(crate) fn peer_id(&self) -> Result<Option<String>, Problem> {
-        let found = file::list(&self.keys_dir())?;
-        let peer = found.iter().find(|found| found.label.role == KeyRole::Peer);
+        let keys = file::list(&self.keys_dir())?;
+        let peer = keys.iter().find(|key| key.label.role == KeyRole::Peer);
         let key = peer.map(file::KeyFile::public).transpose()?;
         Ok(key.map(|key| crate::peer_id::of(&key)))
     }
 
+    /// Reads the genesis file of this home.
     pub(crate) fn chain(&self) -> Result<Chain, Problem> {
         Chain::read(&self.genesis_file())
     }
 }
 
 impl Chain {
-    /// Reads a genesis file that was given on the command line. If it is missing, the error is
-    /// about the file, not about the home as in [`Self::read`].
-    pub(crate) fn given(path: &Path) -> Result<Self, Problem> {
+    /// Reads a genesis file named on the command line. A missing file is reported as
+    /// `file.unreadable`, whereas [`Self::read`] reports `home.missing`.
+    pub(crate) fn from_user_file(path: &Path) -> Result<Self, Problem> {
         if !path.exists() {
             let text = format!("{} does not exist", path.display());
             return Err(Problem::new("file.unreadable", text));

@@ -1,18 +1,20 @@
 //! The binary `palisade`: the node, the command line client and the internal helper processes.
 //!
 //! ```text
-//! main -> modes (launcher, runner, probe, supervisor)          matched first: no parser, no threads
-//!      -> cli -> cmd/<verb> -> client -> a node's HTTP API     answers for people and programs
+//! main -> modes (launcher, runner, probe, supervisor)        helper processes, matched first
+//!      -> cli -> cmd/<verb> -> client -> a node's HTTP API   client commands
 //!             -> cmd/node   -> run -> actors, storage, net, sandbox
-//!                                  -> api, metrics             reads snapshots, submits transactions
+//!                                  -> api, metrics           read state, submit transactions
 //! ```
 //! Reading order: [`exit`] and [`problem`] (exit codes and errors), [`config`], [`home`], [`keys`],
 //! then [`cli`] and `cmd/`, or `run/` and `api/`.
 //!
-//! Invariants: hidden modes run before anything else is set up; stdout carries data only; a secret
-//! is never in an argument, the environment or a log; a request can never end the process.
+//! Invariants: internal modes run before anything else is set up. Stdout carries data only. A
+//! secret never appears in an argument, the environment or a log. An API request cannot end the
+//! process.
 //!
-//! The chain's rules are in `ledger`, agreement in `consensus`, a validator's work in `actors`.
+//! The crate `ledger` has the rules of the chain, `consensus` the BFT agreement, and `actors` the
+//! work of a running validator.
 
 mod admin;
 mod amount;

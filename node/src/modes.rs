@@ -1,5 +1,6 @@
-//! Internal modes of the binary for helper processes. They are matched first in `main`, before the
-//! command line parser, threads, logging and the panic hook are set up.
+//! Internal modes in which the binary starts itself as a helper process: the sandbox's launcher and
+//! probe, the runner of a job, and the supervisor of a testnet. They are matched first in `main`,
+//! before the command line parser, threads, logging and the panic hook are set up.
 
 use std::ffi::{CString, OsString};
 use std::fs::File;
@@ -33,8 +34,8 @@ pub(crate) fn run(args: &[OsString]) -> Option<ExitCode> {
     }
 }
 
-/// Mode `__supervise DIR [--tied PID]`: the supervisor process of a testnet. With `--tied` it ends
-/// when that process does.
+/// Mode `__supervise DIR [--tied PID]`: the supervisor process of a testnet. With `--tied`, it
+/// exits when the process `PID` exits.
 fn supervise(args: &[OsString]) -> ExitCode {
     crate::panic::install();
     set_process_name(args);
@@ -52,25 +53,28 @@ fn supervise(args: &[OsString]) -> ExitCode {
     match testnet::supervisor::supervise(&dir, parent) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            // A full disk takes no log, so the error is also sent to the process that waits for the
-            // testnet.
-            let last_error = testnet::supervisor::SupervisorFailure::from_error(&error).to_line();
-            drop(writeln!(io::stdout(), "{last_error}"));
+            // Stderr goes to a log file, which cannot be written if the disk is full. The error is
+            // therefore also printed on stdout, for the process that waits for the testnet.
+            let failure = testnet::supervisor::SupervisorFailure::from_error(&error).to_line();
+            drop(writeln!(io::stdout(), "{failure}"));
             drop(writeln!(io::stderr(), "{error:#}"));
             ExitCode::FAILURE
         }
     }
 }
 
-/// Sets the process name that `ps` shows, which is `exe` for children started by `/proc/self/exe`.
+/// Sets the process name that `ps` shows to the file name in `argv[0]`. Children started through
+/// `/proc/self/exe` would otherwise be named `exe`.
 pub(crate) fn set_process_name(args: &[OsString]) {
     let program = args.first().map(Path::new).and_then(Path::file_name);
     if let Some(name) = program.and_then(|name| CString::new(name.as_bytes()).ok()) {
-        let set = nix::sys::prctl::set_name(&name);
-        debug_assert!(set.is_ok(), "a name in our own memory is always taken");
+        let result = nix::sys::prctl::set_name(&name);
+        debug_assert!(result.is_ok(), "prctl fails only for an invalid pointer");
     }
 }
 
+/// Runs one job with the given engine number. The task, the model and the input bundle are
+/// inherited file descriptors, in this order, and the report is written to stdout.
 fn run_job(engine: Option<&OsString>) -> ExitCode {
     // If this fails, models only run more slowly.
     let _kept = crate::heap::keep_for_tensors();
@@ -86,6 +90,7 @@ fn run_job(engine: Option<&OsString>) -> ExitCode {
         model: files.next(),
         bundle: files.next(),
     };
+    // The runner calls `seal` to tighten its seccomp filter before it reads untrusted data.
     let seal = || sandbox::seal().map_err(io::Error::other);
     let mut out = io::stdout().lock();
     match runner::entry::serve(engine, files, &mut out, seal, attack) {
@@ -94,10 +99,11 @@ fn run_job(engine: Option<&OsString>) -> ExitCode {
     }
 }
 
-/// Runs an attack from within the sandbox, to test it. Only `ENGINE_PROBE` does this: its model file has the name
-/// of the attack and a target.
-fn attack(name: &str) -> AttackResult {
-    let (name, target) = name.split_once(' ').unwrap_or((name, ""));
+/// Attempts an attack from inside the sandbox, to test its isolation, and describes the result.
+/// Only the test engine `ENGINE_PROBE` calls this. `request` is the content of its model file: the
+/// name of the attack, optionally followed by a space and a target.
+fn attack(request: &str) -> AttackResult {
+    let (name, target) = request.split_once(' ').unwrap_or((request, ""));
     match sandbox::attacks::perform(name, target.trim()) {
         Some(attempt @ Attempt::Refused(_)) => AttackResult::Blocked(attempt.to_string()),
         Some(attempt @ Attempt::Allowed(_)) => AttackResult::NotBlocked(attempt.to_string()),

@@ -54,7 +54,8 @@ impl Output {
         }
     }
 
-    /// Prints the problem of a failed command on stderr and returns its exit code.
+    /// Prints the problem of a failed command on stderr and returns its exit code. In every format,
+    /// the last line is the problem as JSON, for scripts.
     pub(crate) fn problem(&self, problem: &Problem) -> Exit {
         if self.format == Format::Human {
             print_stderr(&format!("error: {}: {}", problem.title, problem.detail));
@@ -79,7 +80,7 @@ impl Output {
         }
         let text = format!("cannot write to stdout: {error}");
         let problem = Problem::new("storage.failed", text)
-            .hint("free space where stdout is written and run the command again; changes it made are kept");
+            .hint("free up disk space for stdout and run the command again; the changes it has made are kept");
         std::process::exit(i32::from(self.problem(&problem).code()));
     }
 }

@@ -1,4 +1,5 @@
-//! Panic hook: a panic ends the process with its own exit code, except on threads that catch it.
+//! Panic hook. A panic ends the process with the exit code [`Exit::Panic`], except on threads that
+//! catch panics, such as the API's workers.
 
 use std::cell::Cell;
 use std::io::Write as _;
@@ -11,8 +12,9 @@ thread_local! {
     static CATCHES_PANICS: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Installs the hook. Threads that called [`catch_on_this_thread`] unwind, and so does storage
-/// while it opens its database; every other panic ends the process.
+/// Installs the hook. A panic unwinds on threads that called [`catch_on_this_thread`], and in
+/// `storage` while it opens and loads its database. The hook prints nothing for these panics, not
+/// even their message. Every other panic is printed and ends the process.
 pub(crate) fn install() {
     let default_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |info| {
@@ -31,7 +33,8 @@ pub(crate) fn catch_on_this_thread() {
 }
 
 /// Runs blocking work for an API request on the blocking pool. A panic there continues in the
-/// caller, so that it ends the request and not the node.
+/// caller, so that it ends the request and not the node. The pool's thread stays marked afterwards,
+/// so call this only on the runtime of an API worker.
 pub(crate) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> T {

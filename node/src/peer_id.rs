@@ -1,19 +1,23 @@
-//! The textual id of a libp2p peer with a secp256k1 key.
+//! Computes the libp2p peer id of a secp256k1 public key, in text form. This crate does not depend
+//! on libp2p directly, and `net::NodeKey` needs the secret key.
 
 use protocol::keys::PublicKey;
 
-/// The peer id of a key, such as `16Uiu2…`: base58 of the identity multihash of its protobuf.
+/// Returns the peer id of a key, such as `16Uiu2…`. It is the base58 encoding of an identity
+/// multihash that contains the protobuf-encoded key.
 pub(crate) fn of(key: &PublicKey) -> String {
-    // Identity multihash of 37 bytes, which are libp2p's protobuf message `PublicKey`: key type 2
-    // (secp256k1) and 33 bytes of data.
+    // `00 25` starts an identity multihash of 37 bytes. These bytes are libp2p's protobuf message
+    // `PublicKey`: `08 02` is the key type secp256k1, and `12 21` starts the 33 bytes of the key.
     let mut bytes = vec![0x00, 0x25, 0x08, 0x02, 0x12, 0x21];
     bytes.extend_from_slice(key.as_bytes());
     base58(&bytes)
 }
 
+/// Encodes bytes as base58 with Bitcoin's alphabet. Each leading zero byte becomes a `1`.
 fn base58(bytes: &[u8]) -> String {
     const ALPHABET: &[u8; 58] = b"123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz";
     let zeros = bytes.iter().take_while(|byte| **byte == 0).count();
+    // Base-58 digits, least significant first. For each byte: number = number * 256 + byte.
     let mut digits: Vec<u32> = Vec::new();
     for byte in bytes {
         let mut carry = u32::from(*byte);

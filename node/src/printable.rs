@@ -1,16 +1,17 @@
-//! Escapes untrusted text before it is printed on a terminal.
+//! Escapes untrusted text before it is shown on a terminal or in the explorer's web pages.
 
 /// Escapes control characters, line breaks, bidirectional marks and invisible characters. Quotes
 /// and backslashes stay as they are, so escaping twice changes nothing.
 pub(crate) fn printable(text: &str) -> String {
+    // `escape_debug` would escape these characters too, so only the text between them is escaped.
     let kept = ['"', '\'', '\\'];
-    let mut shown = String::with_capacity(text.len());
+    let mut escaped = String::with_capacity(text.len());
     for part in text.split_inclusive(kept) {
         let plain = part.strip_suffix(kept).unwrap_or(part);
-        shown.extend(plain.escape_debug());
-        shown.push_str(&part[plain.len()..]);
+        escaped.extend(plain.escape_debug());
+        escaped.push_str(&part[plain.len()..]);
     }
-    shown
+    escaped
 }
 
 #[cfg(test)]
@@ -19,7 +20,7 @@ mod tests {
 
     #[test]
     fn control_characters_are_escaped() {
-        for (text, shown) in [
+        for (text, escaped) in [
             ("\x1b[2J\x1b[31mHACK\n", "\\u{1b}[2J\\u{1b}[31mHACK\\n"),
             (
                 "a\rb\tc\0d\u{7f}\u{9b}31m",
@@ -33,8 +34,12 @@ mod tests {
             ("two\u{2028}lines\u{2029}", "two\\u{2028}lines\\u{2029}"),
             ("\u{200b}\u{feff}\u{e0041}", "\\u{200b}\\u{feff}\\u{e0041}"),
         ] {
-            assert_eq!(printable(text), shown);
-            assert_eq!(printable(shown), shown, "escaping twice changes nothing");
+            assert_eq!(printable(text), escaped);
+            assert_eq!(
+                printable(escaped),
+                escaped,
+                "escaping twice changes nothing"
+            );
         }
     }
 

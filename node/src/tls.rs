@@ -1,5 +1,5 @@
-//! TLS certificates of the HTTP API and of clients that administer the node. Only TLS 1.3 is
-//! supported.
+//! TLS for the node's HTTP listeners: the reloadable server certificate, and the verification of
+//! client certificates on the admin listener. Only TLS 1.3 is supported.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock};
@@ -53,7 +53,8 @@ impl ClientRole {
         format!("palisade:role:{}", self.name())
     }
 
-    /// The role that a certificate names. Its issuer must have been verified.
+    /// The role that a certificate names; `Auditor` if it names both. The caller must have verified
+    /// the certificate's issuer.
     pub(crate) fn of(certificate: &CertificateDer<'_>) -> Option<Self> {
         let certificate = EndEntityCert::try_from(certificate).ok()?;
         let mut roles = [Self::Auditor, Self::Operator].into_iter();
@@ -104,7 +105,8 @@ impl Certificate {
         Ok(config)
     }
 
-    /// As [`Self::server_config`], for clients with a certificate of the authority in this file.
+    /// As [`Self::server_config`], but requires a client certificate that was issued by the
+    /// certificate authority in the PEM file `authority`. [`Self::reload`] does not reread it.
     ///
     /// # Errors
     /// If the file cannot be read or used.
@@ -112,7 +114,7 @@ impl Certificate {
         self: &Arc<Self>,
         authority: &Path,
     ) -> Result<ServerConfig, Problem> {
-        let refused = |error: &dyn std::fmt::Display| {
+        let invalid = |error: &dyn std::fmt::Display| {
             Problem::new(
                 "tls.certificate",
                 format!("{}: {error}", authority.display()),
@@ -120,15 +122,15 @@ impl Certificate {
         };
         let mut roots = RootCertStore::empty();
         for certificate in CertificateDer::pem_slice_iter(&read(authority)?) {
-            let certificate = certificate.map_err(|error| refused(&error))?;
-            roots.add(certificate).map_err(|error| refused(&error))?;
+            let certificate = certificate.map_err(|error| invalid(&error))?;
+            roots.add(certificate).map_err(|error| invalid(&error))?;
         }
         let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider())
             .build()
-            .map_err(|error| refused(&error))?;
+            .map_err(|error| invalid(&error))?;
         let config = ServerConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&rustls::version::TLS13])
-            .map_err(|error| refused(&error))?
+            .map_err(|error| invalid(&error))?
             .with_client_cert_verifier(verifier)
             .with_cert_resolver(self.clone());
         Ok(config)
@@ -142,8 +144,8 @@ impl ResolvesServerCert for Certificate {
     }
 }
 
-/// Rejects files of the home that this user may not read, with the code to which `Home::explain_denial` adds
-/// their owner and the remedy.
+/// Fails with `storage.denied` if one of the files is in the home directory and this user may not
+/// read it. `Home::explain_denial` later adds the file's owner and a remedy to that error.
 fn check_access(home: &Home, paths: [&Path; 2]) -> Result<(), Problem> {
     let is_denied = |path: &&Path| {
         path.starts_with(home.root()) && access(*path, AccessFlags::R_OK) == Err(Errno::EACCES)
@@ -155,23 +157,24 @@ fn check_access(home: &Home, paths: [&Path; 2]) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Reads a certificate with its key, and checks that they belong together.
+/// Reads a certificate with its key, and checks that they belong together. Rejects a key file whose
+/// mode grants access to the group or to others.
 pub(crate) fn load(chain: &Path, key: &Path) -> Result<Arc<CertifiedKey>, Problem> {
-    let refused = |path: &Path, error: &dyn std::fmt::Display| {
+    let invalid = |path: &Path, error: &dyn std::fmt::Display| {
         Problem::new("tls.certificate", format!("{}: {error}", path.display()))
     };
-    check_mode(key).map_err(|problem| refused(key, &problem.detail))?;
+    check_mode(key).map_err(|problem| invalid(key, &problem.detail))?;
     for path in [chain, key] {
         // Reading a pipe or device might never end.
-        if path.metadata().is_ok_and(|found| !found.is_file()) {
-            return Err(refused(path, &"not a regular file"));
+        if path.metadata().is_ok_and(|metadata| !metadata.is_file()) {
+            return Err(invalid(path, &"not a regular file"));
         }
     }
     let certificates = CertificateDer::pem_slice_iter(&read(chain)?)
         .collect::<Result<Vec<_>, _>>()
-        .map_err(|error| refused(chain, &error))?;
+        .map_err(|error| invalid(chain, &error))?;
     if certificates.is_empty() {
-        return Err(refused(chain, &"contains no certificate"));
+        return Err(invalid(chain, &"contains no certificate"));
     }
     let length: usize = certificates
         .iter()
@@ -179,14 +182,14 @@ pub(crate) fn load(chain: &Path, key: &Path) -> Result<Arc<CertifiedKey>, Proble
         .sum();
     if length > CHAIN_BYTES_MAX {
         let text = format!("{length} bytes of certificates, at most {CHAIN_BYTES_MAX} allowed");
-        return Err(refused(chain, &text));
+        return Err(invalid(chain, &text));
     }
     let secret =
-        PrivateKeyDer::from_pem_slice(&read(key)?).map_err(|error| refused(key, &error))?;
+        PrivateKeyDer::from_pem_slice(&read(key)?).map_err(|error| invalid(key, &error))?;
     let certified = CertifiedKey::from_der(certificates, secret, &provider());
     certified
         .map(Arc::new)
-        .map_err(|error| refused(chain, &error))
+        .map_err(|error| invalid(chain, &error))
 }
 
 /// Reads a PEM file. Its bytes are zeroed when they are dropped.
@@ -200,9 +203,10 @@ mod tests {
     use crate::keys::file::write_private;
 
     fn issue(dir: &Path) {
-        let made = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]).unwrap();
-        write_private(&dir.join("key"), made.key_pair.serialize_pem().as_bytes()).unwrap();
-        write_private(&dir.join("chain"), made.cert.pem().as_bytes()).unwrap();
+        let generated = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]).unwrap();
+        let key = generated.key_pair.serialize_pem();
+        write_private(&dir.join("key"), key.as_bytes()).unwrap();
+        write_private(&dir.join("chain"), generated.cert.pem().as_bytes()).unwrap();
     }
 
     /// Goal: with invalid new files, the old certificate stays in use and the error names the
@@ -218,19 +222,20 @@ mod tests {
             ..ApiSection::default()
         };
         let certificate = Certificate::open(&Home::at(dir), &config).unwrap().unwrap();
-        let shown = || certificate.current.read().unwrap().cert[0].clone();
-        let first = shown();
-        let chain = std::fs::read(dir.join("chain")).unwrap();
+        let served = || certificate.current.read().unwrap().cert[0].clone();
+        let first = served();
+        let old_chain = std::fs::read(dir.join("chain")).unwrap();
         issue(dir);
-        let next = std::fs::read(dir.join("chain")).unwrap();
-        for spoilt in [&chain[..], b"nonsense", b""] {
-            std::fs::write(dir.join("chain"), spoilt).unwrap();
+        let new_chain = std::fs::read(dir.join("chain")).unwrap();
+        // The old chain is invalid now, because it does not match the new key.
+        for bad_chain in [&old_chain[..], b"nonsense", b""] {
+            std::fs::write(dir.join("chain"), bad_chain).unwrap();
             let problem = certificate.reload().unwrap_err();
             assert!(problem.detail.contains("chain"), "{}", problem.detail);
-            assert_eq!(shown(), first);
+            assert_eq!(served(), first);
         }
-        std::fs::write(dir.join("chain"), next).unwrap();
+        std::fs::write(dir.join("chain"), new_chain).unwrap();
         certificate.reload().unwrap();
-        assert_ne!(shown(), first);
+        assert_ne!(served(), first);
     }
 }

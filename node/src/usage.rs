@@ -1,4 +1,5 @@
-//! Reports invalid arguments, with a hint to the help of the command.
+//! Reports command lines that clap rejects. `main` calls [`report`], which prints clap's message
+//! and the JSON error line that every failed command ends with.
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -9,9 +10,10 @@ use crate::cli::Cli;
 use crate::output::{Format, Output};
 use crate::problem::Problem;
 
-/// Prints requested help on stdout, and errors on stderr with the usual problem line at the end.
+/// Prints `--help` and `--version` text on stdout. Prints errors on stderr, followed by a
+/// [`Problem`] as one JSON line, whose hint names the `--help` of the subcommand.
 pub(crate) fn report(error: &clap::Error, args: &[OsString]) -> ExitCode {
-    // clap prints the message for people, so only the JSON line is left to print.
+    // clap prints the human-readable message, so only the JSON line is left to print.
     let output = Output {
         format: Format::Jsonl,
         quiet: false,
@@ -31,6 +33,7 @@ pub(crate) fn report(error: &clap::Error, args: &[OsString]) -> ExitCode {
 /// The error message in one line, including indented lines such as the list of missing arguments.
 fn one_line(text: &str) -> String {
     let mut lines = text.lines().skip_while(|line| !line.starts_with("error: "));
+    // If a subcommand is missing, clap prints the help text, which has no `error: ` line.
     let Some(first) = lines.next().and_then(|line| line.strip_prefix("error: ")) else {
         return "a subcommand is missing".to_owned();
     };
@@ -44,7 +47,7 @@ fn command_of(args: &[OsString]) -> String {
     let mut root = Cli::command();
     root.build();
     let mut command = &root;
-    let mut named = vec![root.get_name().to_owned()];
+    let mut names = vec![root.get_name().to_owned()];
     let mut words = args.iter().skip(1).filter_map(|arg| arg.to_str());
     while let Some(word) = words.next() {
         if word == "--" {
@@ -56,15 +59,15 @@ fn command_of(args: &[OsString]) -> String {
             }
             continue;
         }
-        // The rest are arguments, or a misspelt subcommand, for which the help of its parent is
-        // right.
+        // This word is a positional argument or a misspelt subcommand. In both cases, the hint
+        // names the command found so far.
         let Some(found) = command.find_subcommand(word) else {
             break;
         };
-        named.push(found.get_name().to_owned());
+        names.push(found.get_name().to_owned());
         command = found;
     }
-    named.join(" ")
+    names.join(" ")
 }
 
 /// Whether an option takes the next argument as its value.

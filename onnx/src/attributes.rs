@@ -1,4 +1,5 @@
-//! A node's attributes, read once when the model is loaded.
+//! The attributes of an ONNX node, such as `axis` of `Concat`. The graph builder checks them
+//! against the operator's [`AttributeSpec`]s and decodes them once, when the model is loaded.
 
 use crate::constant::{tensor_of, text_of};
 use crate::error::{Result, bad_model, unsupported};
@@ -20,7 +21,8 @@ pub(crate) enum AttributeValue {
 }
 
 impl AttributeValue {
-    /// Bytes of a list, text or tensor; 0 for single numbers, and for graphs, whose constants are counted on their own.
+    /// The size that counts against the memory limit. It is 0 for a single number, and for a graph,
+    /// whose constants are counted when that graph is built.
     pub(crate) fn bytes(&self) -> u64 {
         let text = |text: &String| (Dtype::String.width() + text.len()) as u64;
         match self {
@@ -56,11 +58,11 @@ impl Attributes {
     pub(crate) fn graph(&self, name: &str) -> Result<&Subgraph> {
         match self.get(name) {
             Some(AttributeValue::Graph(graph)) => Ok(graph),
-            _ => Err(bad_model(format!("the graph {name} is missing"))),
+            _ => Err(bad_model(format!("the graph attribute {name} is missing"))),
         }
     }
 
-    /// Drops every value, for operators that keep what they need in another form.
+    /// Frees all values. An operator calls it after converting them to its own form at load time.
     pub(crate) fn clear(&mut self) {
         self.0 = Vec::new();
     }
@@ -73,7 +75,7 @@ impl Attributes {
     }
 }
 
-/// Finds the operator's definition of an attribute in this operator set.
+/// Finds the entry of `specs` that defines `attribute` in the operator set `opset`.
 pub(crate) fn find_spec(
     specs: &'static [AttributeSpec],
     attribute: &proto::Attribute,
@@ -105,6 +107,7 @@ const fn code_of(kind: Kind) -> i32 {
 /// Reads an attribute other than a graph.
 pub(crate) fn read_value(attribute: &proto::Attribute, kind: Kind) -> Result<AttributeValue> {
     let (name, found) = (&attribute.name, attribute.r#type);
+    // 0 is `UNDEFINED`: the file does not state the type.
     if found != 0 && found != code_of(kind) {
         let expected = code_of(kind);
         return Err(bad_model(format!(
@@ -125,6 +128,7 @@ pub(crate) fn read_value(attribute: &proto::Attribute, kind: Kind) -> Result<Att
         Kind::Tensor => {
             AttributeValue::Tensor(tensor_of(attribute.t.as_ref().ok_or_else(missing)?)?)
         }
+        // The caller builds graphs itself, so it gets here only if the graph is absent.
         Kind::Graph => return Err(missing()),
     })
 }

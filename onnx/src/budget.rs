@@ -1,6 +1,7 @@
 //! The limits of a run: fuel for its work, and memory for its live tensors.
 //!
-//! Both are computed from shapes before the work is done, so the count is the same on every host, and no
+//! Fuel measures computation, like gas in a blockchain VM. Operators compute their fuel and memory
+//! from tensor shapes before they do the work, so the counts are the same on every host, and no
 //! allocation exceeds the budget.
 
 use std::cell::Cell;
@@ -8,16 +9,18 @@ use std::cell::Cell;
 use crate::error::{ErrorKind, ModelError, Result};
 use crate::{Data, Tensor};
 
-/// Prices are in thousandths of a unit of fuel. A unit stands for a nanosecond on the reference host.
+/// Millifuel per unit of fuel; all prices are in millifuel. One unit of fuel stands for a
+/// nanosecond on the reference host, a 2.4 GHz AMD EPYC core (ADR 0047).
 pub(crate) const MILLIFUEL: u64 = 1_000;
-/// Every price is multiplied by this: they were measured on a core this many times as fast as the reference host.
+/// Multiplies every price, because prices were measured on a core twice as fast as the reference.
 const REFERENCE_HOST_FACTOR: u64 = 2;
-/// Reading string lengths is charged per full group of this many strings; the node's base price covers the rest.
-const TEXTS: usize = 64;
-/// Price of reading the lengths of a group of texts.
-const TEXTS_MILLIFUEL: u64 = 128_000;
+/// Reading the lengths of strings is charged per full group of this many strings. The fixed price
+/// of starting a node covers the last, partial group.
+const STRINGS_PER_GROUP: usize = 64;
+/// Price of reading the lengths of one group of strings.
+const STRING_GROUP_MILLIFUEL: u64 = 128_000;
 
-/// The fuel and memory of one run, and what it has used.
+/// The fuel and memory limits of one run, and the amounts used so far.
 #[derive(Debug)]
 pub struct Budget {
     millifuel: Cell<u64>,
@@ -45,7 +48,7 @@ impl Budget {
         }
     }
 
-    /// The same budget on several threads; results, fuel and counted memory do not depend on them.
+    /// Sets the number of threads. Results, fuel and counted memory do not depend on it.
     #[must_use]
     pub fn on_threads(self, threads: usize) -> Self {
         let threads = threads.max(1);
@@ -68,7 +71,7 @@ impl Budget {
         self.threads
     }
 
-    /// Charges for `count` times a price in thousandths of fuel.
+    /// Charges `count` times the price `millifuel`; fails if the fuel limit is exceeded.
     pub(crate) fn charge(&self, count: u64, millifuel: u64) -> Result<()> {
         let cost = count.saturating_mul(millifuel.saturating_mul(REFERENCE_HOST_FACTOR));
         let used = self.millifuel.get().saturating_add(cost);
@@ -82,12 +85,14 @@ impl Budget {
         Ok(())
     }
 
-    /// Charges for reading the lengths of texts.
+    /// Charges for reading the lengths of strings.
     pub(crate) fn charge_lengths(&self, texts: &[String]) -> Result<()> {
-        self.charge((texts.len() / TEXTS) as u64, TEXTS_MILLIFUEL)
+        let groups = texts.len() / STRINGS_PER_GROUP;
+        self.charge(groups as u64, STRING_GROUP_MILLIFUEL)
     }
 
-    /// Bytes of a tensor, as [`Tensor::bytes`] counts them. Charges for reading the lengths of its texts.
+    /// Bytes of a tensor, as [`Tensor::bytes`] counts them. Charges for reading the lengths of its
+    /// strings.
     pub(crate) fn bytes_of(&self, tensor: &Tensor) -> Result<u64> {
         if let Data::String(texts) = tensor.data() {
             self.charge_lengths(texts)?;
@@ -95,7 +100,7 @@ impl Budget {
         Ok(tensor.bytes())
     }
 
-    /// Counts bytes that are about to be allocated.
+    /// Counts bytes that are about to be allocated; fails if the memory limit is exceeded.
     pub(crate) fn claim(&self, bytes: u64) -> Result<()> {
         let live = self.live_bytes.get().saturating_add(bytes);
         if live > self.memory_limit {

@@ -1,4 +1,4 @@
-//! Tensors as bytes, for files and messages.
+//! Serialisation of a tensor's elements. The caller stores the element type and shape separately.
 //!
 //! Elements are in row-major order and little-endian. A boolean is one byte; a string is its length in bytes as a
 //! u32, then its UTF-8.
@@ -12,23 +12,25 @@ impl Tensor {
     /// Reads the elements of a tensor from the start of `bytes` and advances `bytes` past them.
     ///
     /// # Errors
-    /// If the bytes end early, or text is not UTF-8.
+    /// `BadInput` if the bytes end early, and `MemoryExceeded` if the shape is too large. Text that
+    /// is not UTF-8 gives `BadModel`, because the decoder is shared with a model's constants.
     pub fn read(dtype: Dtype, dims: impl Into<Vec<usize>>, bytes: &mut &[u8]) -> Result<Self> {
         let dims = dims.into();
-        let elements = volume(&dims)?;
+        let count = volume(&dims)?;
         if dtype == Dtype::String {
-            let texts = (0..elements).map(|_| {
+            let texts = (0..count).map(|_| {
                 let length = take(bytes, 4)?.iter().rev();
                 let length = length.fold(0, |length, byte| length << 8 | usize::from(*byte));
                 text_of(take(bytes, length)?)
             });
             return Self::new(dims, texts.collect::<Result<Vec<_>>>()?);
         }
-        let elements = take(bytes, elements * dtype.width())?;
-        Self::from_data(dims, from_raw(elements, dtype)?)
+        let raw = take(bytes, count * dtype.width())?;
+        Self::from_data(dims, from_raw(raw, dtype)?)
     }
 
-    /// The elements in the format that [`Tensor::read`] reads.
+    /// The elements in the format that [`Tensor::read`] reads. For a sequence, which `read` does
+    /// not support, the elements of its tensors are concatenated.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         macro_rules! little_endian {
@@ -70,7 +72,7 @@ impl Tensor {
 
 fn take<'a>(bytes: &mut &'a [u8], length: usize) -> Result<&'a [u8]> {
     let (taken, rest) = bytes.split_at_checked(length).ok_or_else(|| {
-        let why = format!("{length} bytes expected, {} left", bytes.len());
+        let why = format!("expected {length} bytes, only {} left", bytes.len());
         ModelError::new(ErrorKind::BadInput, why)
     })?;
     *bytes = rest;
@@ -82,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_type_survives_both_ways() {
+    fn every_type_round_trips() {
         for dtype in Dtype::ALL {
             let bytes = match dtype {
                 Dtype::String => [b"\x02\0\0\0ab", &[0; 20][..]].concat(),
@@ -92,8 +94,8 @@ mod tests {
             let mut rest = padded.as_slice();
             let tensor = Tensor::read(dtype, [2, 3], &mut rest).unwrap();
             assert_eq!((tensor.to_bytes(), rest), (bytes.clone(), &b"rest"[..]));
-            let cut = Tensor::read(dtype, [2, 3], &mut &bytes[1..]);
-            assert_eq!(cut.unwrap_err().kind, ErrorKind::BadInput, "{dtype}");
+            let truncated = Tensor::read(dtype, [2, 3], &mut &bytes[1..]);
+            assert_eq!(truncated.unwrap_err().kind, ErrorKind::BadInput, "{dtype}");
         }
     }
 }

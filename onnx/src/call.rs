@@ -1,4 +1,5 @@
-//! The argument of an operator's function: one node's inputs and attributes, and the budget of the run.
+//! [`Call`], the argument that `run` passes to the implementation of an operator. It gives access
+//! to one node's inputs and attributes, and charges fuel and memory to the run's [`Budget`].
 
 use std::fmt::Display;
 
@@ -16,8 +17,8 @@ use crate::{Data, Dtype, Tensor};
 /// One execution of a node.
 pub(crate) struct Call<'a> {
     pub(crate) node: &'a Node,
-    /// By position; `None` for an omitted optional input. An input that nothing reads later is moved here, so
-    /// [`Tensor::into_elements`] copies it only if another tensor shares its elements.
+    /// The inputs by position; `None` for an omitted optional input. An input that no later node
+    /// reads is moved here, so [`Tensor::into_elements`] copies it only if it is shared.
     pub(crate) inputs: Vec<Option<Tensor>>,
     pub(crate) frame: &'a Frame<'a>,
 }
@@ -53,7 +54,7 @@ impl Call<'_> {
         self.input(at)?.elements()
     }
 
-    /// The integers of an input that holds a shape, axes or indices: 32 or 64 bits wide.
+    /// Copies an i32 or i64 input, such as a shape, axes or indices, to a list of i64.
     pub(crate) fn ints(&self, at: usize) -> Result<Vec<i64>> {
         let input = self.input(at)?;
         self.reserve_scratch(input.len(), Dtype::I64)?;
@@ -65,7 +66,8 @@ impl Call<'_> {
     /// An input that must be short, such as a shape, pads or split sizes: at most two elements per possible axis, or
     /// one per output of the node.
     ///
-    /// Fails for a longer one, because callers copy the list and quote it in errors without counting the memory.
+    /// Fails for a longer input, because callers copy the list and quote it in errors without
+    /// counting the memory.
     pub(crate) fn short_list(&self, at: usize) -> Result<&Tensor> {
         let list = self.input(at)?;
         self.check_short(list.len(), format_args!("input {at}"))?;
@@ -80,9 +82,9 @@ impl Call<'_> {
     }
 
     fn check_short(&self, length: usize, list: impl Display) -> Result<()> {
-        let most = self.node.outputs.len().max(2 * RANK_MAX);
-        if length > most {
-            let why = format!("{list} has {length} elements, at most {most} allowed");
+        let max = self.node.outputs.len().max(2 * RANK_MAX);
+        if length > max {
+            let why = format!("{list} has {length} elements, at most {max} allowed");
             return Err(ModelError::new(ErrorKind::LimitExceeded, why));
         }
         Ok(())
@@ -111,15 +113,15 @@ impl Call<'_> {
         }
     }
 
-    /// Whether the node names the output at this position, so that others can read it.
+    /// Whether the node names the output at this position, so that other nodes can read it.
     pub(crate) fn is_output_used(&self, output: usize) -> bool {
         self.node.outputs.get(output).is_some_and(Option::is_some)
     }
 
     /// Charges fuel and reserves memory for an output before it is allocated, and returns its number of elements.
     ///
-    /// Call it for every tensor that the function returns, even one that reuses an input's memory: the count
-    /// must follow from the graph alone, not from the implementation.
+    /// Call it for every tensor that the operator returns, even one that reuses an input's memory:
+    /// the count must follow from the graph alone, not from the implementation.
     pub(crate) fn reserve_output(&self, dims: &[usize], dtype: Dtype) -> Result<usize> {
         let elements = volume(dims)?;
         self.reserve_scratch(elements, dtype)?;
@@ -148,7 +150,7 @@ impl Call<'_> {
         self.charge(bytes, BYTE_MILLIFUEL)
     }
 
-    /// Counts memory that the function needs besides its outputs, before it is allocated.
+    /// Counts memory that the operator needs besides its outputs, before it is allocated.
     pub(crate) fn reserve_scratch(&self, elements: usize, dtype: Dtype) -> Result<()> {
         let bytes = (elements as u64).saturating_mul(dtype.width() as u64);
         self.budget().claim(bytes)
@@ -159,7 +161,8 @@ impl Call<'_> {
         self.reserve_scratch(length.saturating_mul(size_of::<T>()), Dtype::U8)
     }
 
-    /// Charges for work beyond the operator's price for each element read and written.
+    /// Charges `count` times `millifuel` for work that the operator's per-element prices for
+    /// reading and writing do not cover.
     pub(crate) fn charge(&self, count: usize, millifuel: u64) -> Result<()> {
         self.budget().charge(count as u64, millifuel)
     }
@@ -185,6 +188,8 @@ fn missing(at: usize) -> ModelError {
     bad_model(format!("input {at} is missing"))
 }
 
+/// Defines typed attribute getters on both [`Attributes`] and [`Call`]. A getter returns `None` if
+/// the attribute is absent or has another type.
 macro_rules! attributes {
     ($($(#[$doc:meta])* $name:ident: $variant:ident -> $type:ty, $value:ident => $get:expr;)+) => {
         impl Attributes {
@@ -215,11 +220,11 @@ attributes! {
     float: Float -> f32, value => *value;
     /// The values of a `FLOATS` attribute.
     float_list: Floats -> &[f32], value => value;
-    /// An attribute that is text.
+    /// The value of a `STRING` attribute.
     text: String -> &str, value => value;
-    /// An attribute that lists texts.
+    /// The values of a `STRINGS` attribute.
     text_list: Strings -> &[String], value => value;
-    /// An attribute that is a tensor.
+    /// The value of a `TENSOR` attribute.
     tensor: Tensor -> &Tensor, value => value;
 }
 
@@ -238,15 +243,15 @@ impl Call<'_> {
                 .ok_or_else(|| ModelError::new(ErrorKind::UnsupportedType, unknown()))
         };
         let dtype = code.map(known).transpose()?;
-        match dtype.filter(|dtype| !self.has_type(*dtype)) {
-            Some(missing) => Err(unsupported_type(missing)),
+        match dtype.filter(|dtype| !self.allows_type(*dtype)) {
+            Some(rejected) => Err(unsupported_type(rejected)),
             None => Ok(dtype),
         }
     }
 
-    /// Whether the node can have this type at all: the default domain has bf16 from operator set 13 on, and only some
-    /// operators take sequences.
-    fn has_type(&self, dtype: Dtype) -> bool {
+    /// Whether `dtype` is allowed in any input or attribute of the node. The default domain has
+    /// bf16 from operator set 13 on, and only some operators take sequences.
+    fn allows_type(&self, dtype: Dtype) -> bool {
         let operator = self.node.operator;
         match dtype {
             Dtype::BF16 => self.opset() >= 13 || operator.domain != Domain::Onnx,
@@ -255,19 +260,20 @@ impl Call<'_> {
         }
     }
 
-    /// Checks the types of the inputs, and charges for starting the node and reading them.
+    /// Checks the types of the inputs, and charges for starting the node and reading its inputs.
     pub(crate) fn charge_inputs(&self) -> Result<()> {
         let operator = self.node.operator;
+        // The operator's list of types applies to its first input only.
         if let Some(Some(first)) = self.inputs.first()
             && !operator.takes(first.dtype())
         {
             return Err(unsupported_type(first.dtype()));
         }
         let mut types = self.inputs.iter().flatten().map(Tensor::dtype);
-        if let Some(missing) = types.find(|dtype| !self.has_type(*dtype)) {
-            return Err(unsupported_type(missing));
+        if let Some(rejected) = types.find(|dtype| !self.allows_type(*dtype)) {
+            return Err(unsupported_type(rejected));
         }
-        let read = self
+        let input_elements = self
             .inputs
             .iter()
             .flatten()
@@ -275,7 +281,7 @@ impl Call<'_> {
             .fold(0, usize::saturating_add);
         self.charge(1, NODE_MILLIFUEL)?;
         self.charge(self.inputs.len(), INPUT_MILLIFUEL)?;
-        self.charge(read, operator.millifuel_per_read)
+        self.charge(input_elements, operator.millifuel_per_read)
     }
 }
 
@@ -284,8 +290,9 @@ const NODE_MILLIFUEL: u64 = 200 * crate::budget::MILLIFUEL;
 /// Price of fetching an input, even one without elements.
 const INPUT_MILLIFUEL: u64 = 20 * crate::budget::MILLIFUEL;
 
-/// Prices of allocating a text and of copying each of its bytes.
+/// Price of allocating a string.
 pub(crate) const TEXT_MILLIFUEL: u64 = 30_000;
+/// Price of copying one byte of a string.
 pub(crate) const BYTE_MILLIFUEL: u64 = 100;
 
 /// Converts an axis, count or size of a model; fails if it is negative.

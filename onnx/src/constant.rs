@@ -1,4 +1,5 @@
-//! Decodes the constants of a file to tensors.
+//! Decodes the `TensorProto` messages of an ONNX file (initializers and tensor attributes) to
+//! tensors when the model is loaded.
 
 use std::sync::Arc;
 
@@ -13,12 +14,12 @@ use crate::tensor::Element;
 use crate::wire::{count_varints, varint};
 use crate::{Data, Dtype, Tensor};
 
-/// The codes in `TensorProto.DataType` of integers of 4 bits, without and with a sign.
+/// The `TensorProto.DataType` codes of unsigned and signed 4-bit integers.
 const UINT4: i32 = 21;
 const INT4: i32 = 22;
 
-/// Whether a constant has elements of 4 bits, which the engine keeps as i8.
-pub(crate) fn is_narrow(proto: &proto::Tensor) -> bool {
+/// Whether a constant has 4-bit elements, which the engine stores as i8.
+pub(crate) fn is_4_bit(proto: &proto::Tensor) -> bool {
     matches!(proto.data_type, UINT4 | INT4)
 }
 
@@ -26,7 +27,7 @@ pub(crate) fn is_narrow(proto: &proto::Tensor) -> bool {
 pub(crate) fn tensor_of(proto: &proto::Tensor) -> Result<Tensor> {
     let name = &proto.name;
     if proto.data_location != 0 {
-        let why = format!("{name:?} keeps its elements in another file");
+        let why = format!("{name:?} is stored as external data");
         return Err(ModelError::new(ErrorKind::UnsupportedType, why));
     }
     if proto.dims.len() > RANK_MAX {
@@ -39,7 +40,8 @@ pub(crate) fn tensor_of(proto: &proto::Tensor) -> Result<Tensor> {
     let dims = proto.dims.iter().map(|dim| usize::try_from(*dim));
     let dims = dims.collect::<Result<Vec<_>, _>>();
     let dims = dims.map_err(|_| bad_model(format!("{name:?} has a negative dimension")))?;
-    let code = match is_narrow(proto) {
+    // 4-bit elements are read as bytes first, and unpacked below.
+    let code = match is_4_bit(proto) {
         true => Dtype::U8.code(),
         false => proto.data_type.into(),
     };
@@ -56,33 +58,33 @@ pub(crate) fn tensor_of(proto: &proto::Tensor) -> Result<Tensor> {
         from_raw(&proto.raw_data, dtype)?
     };
     let data = match data {
-        Data::U8(bytes) if is_narrow(proto) => {
-            let mut halves = halves(&bytes, proto.data_type == INT4);
+        Data::U8(bytes) if is_4_bit(proto) => {
+            let mut nibbles = unpack_nibbles(&bytes, proto.data_type == INT4);
             // An odd number of elements (every dimension is odd) leaves half of the last byte unused.
             if dims.iter().all(|dim| dim % 2 == 1) {
-                halves.pop();
+                nibbles.pop();
             }
-            i8::wrap(Arc::new(halves))
+            i8::wrap(Arc::new(nibbles))
         }
         data => data,
     };
     if volume(&dims).ok() != Some(data.len()) {
         let elements = data.len();
         return Err(bad_model(format!(
-            "{name:?} has {elements} elements, which do not fill the shape {dims:?}"
+            "{name:?} has {elements} elements, which does not match its shape {dims:?}"
         )));
     }
     Tensor::from_data(dims, data)
 }
 
 /// Unpacks two 4-bit integers from each byte, the low nibble first.
-fn halves(bytes: &[u8], signed: bool) -> Vec<i8> {
-    let halves = bytes.iter().flat_map(|byte| [*byte & 15, *byte >> 4]);
-    let number = |half: u8| match signed {
-        true => (half << 4).cast_signed() >> 4,
-        false => half.cast_signed(),
+fn unpack_nibbles(bytes: &[u8], signed: bool) -> Vec<i8> {
+    let nibbles = bytes.iter().flat_map(|byte| [*byte & 15, *byte >> 4]);
+    let number = |nibble: u8| match signed {
+        true => (nibble << 4).cast_signed() >> 4,
+        false => nibble.cast_signed(),
     };
-    halves.map(number).collect()
+    nibbles.map(number).collect()
 }
 
 macro_rules! from_le {
@@ -97,7 +99,7 @@ macro_rules! from_le {
     }};
 }
 
-/// Elements from their little-endian bytes.
+/// Decodes elements from their little-endian bytes.
 ///
 /// # Errors
 /// If the length is not a multiple of the element size, or the type is string or sequence.
@@ -152,13 +154,13 @@ fn typed_field(proto: &proto::Tensor, dtype: Dtype) -> Result<Data> {
     })
 }
 
-/// Decodes packed varints; `narrow` converts each to the element type.
-fn integers<T: Element>(lists: &[Bytes], narrow: impl Fn(u64) -> T) -> Result<Data> {
+/// Decodes packed varints; `convert` converts each to the element type.
+fn integers<T: Element>(lists: &[Bytes], convert: impl Fn(u64) -> T) -> Result<Data> {
     let count = lists.iter().map(|list| count_varints(list)).sum();
     let mut elements = Vec::with_capacity(count);
     for mut list in lists.iter().map(Bytes::as_ref) {
         while !list.is_empty() {
-            elements.push(narrow(varint(&mut list)?));
+            elements.push(convert(varint(&mut list)?));
         }
     }
     Ok(T::wrap(Arc::new(elements)))
@@ -206,25 +208,26 @@ mod tests {
     }
 
     #[test]
-    fn no_result_has_4_bits() {
-        let refusal = |node: proto::Node| {
+    fn outputs_of_4_bit_types_are_rejected() {
+        let load_error = |node: proto::Node| {
             let mut graph = graph("x", vec![node], "y");
             graph.initializer = vec![constant("z", &[], INT4, &[1])];
             model(graph, Vec::new()).unwrap_err().kind
         };
         let cast = || node("CastLike").wired("x z", "y");
-        assert_eq!(refusal(cast()), ErrorKind::UnsupportedOperator);
+        assert_eq!(load_error(cast()), ErrorKind::UnsupportedOperator);
         for (nodes, output) in [(vec![cast()], "y"), (Vec::new(), "z")] {
             let mut branch = graph("x", nodes, output);
             branch.input.clear();
             let choice = node("If").graph("then_branch", branch.clone());
             let choice = choice.graph("else_branch", branch).wired("x", "y");
-            assert_eq!(refusal(choice), ErrorKind::UnsupportedOperator);
+            assert_eq!(load_error(choice), ErrorKind::UnsupportedOperator);
         }
-        // The zero point of a `QuantizeLinear` could come from any of these.
-        for (moved, inputs) in [("Identity", "z"), ("Reshape", "z x")] {
-            let refused = refusal(node(moved).wired(inputs, "y"));
-            assert_eq!(refused, ErrorKind::UnsupportedOperator);
+        // `QuantizeLinear` takes its output type from its zero point, so these operators must not
+        // pass on a 4-bit constant as i8.
+        for (operator, inputs) in [("Identity", "z"), ("Reshape", "z x")] {
+            let error = load_error(node(operator).wired(inputs, "y"));
+            assert_eq!(error, ErrorKind::UnsupportedOperator);
         }
         let mut filled = node("ConstantOfShape").wired("x", "y");
         filled.attribute.push(proto::Attribute {
@@ -232,6 +235,6 @@ mod tests {
             t: Some(constant("", &[1], INT4, &[1])),
             ..Default::default()
         });
-        assert_eq!(refusal(filled), ErrorKind::UnsupportedOperator);
+        assert_eq!(load_error(filled), ErrorKind::UnsupportedOperator);
     }
 }

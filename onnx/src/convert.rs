@@ -1,8 +1,9 @@
-//! Conversions between number types, and arithmetic on them that wraps and never panics.
+//! Conversions between element types, as in the `Cast` operator, and the [`Number`] trait, which
+//! gives generic operators arithmetic that wraps and never panics.
 #![expect(
     clippy::cast_possible_truncation,
     clippy::cast_sign_loss,
-    reason = "what a conversion keeps is the standard's definition of it"
+    reason = "lossy casts implement the semantics of the Cast operator"
 )]
 
 use half::slice::HalfFloatSliceExt;
@@ -19,16 +20,17 @@ pub(crate) trait Number: Element + Copy + PartialOrd {
     fn plus(self, other: Self) -> Self;
     fn minus(self, other: Self) -> Self;
     fn times(self, other: Self) -> Self;
+    /// Divides `self` by `other`.
     fn over(self, other: Self) -> Self;
-    /// The value in 64 bits; rounded for large integers.
+    /// Converts to f64. Integers above 2⁵³ are rounded.
     fn to_f64(self) -> f64;
-    /// The nearest value, ties to even; integers take the whole part and saturate, a NaN becomes 0.
+    /// Rounds to nearest, ties to even. Integer types truncate and saturate, and map NaN to 0.
     fn from_f64(value: f64) -> Self;
-    /// The low 64 bits of an integer; the whole part of a floating-point number, saturated.
+    /// Converts to i64 as `as` does: a u64 wraps, and a float is truncated and saturated.
     fn to_i64(self) -> i64;
-    /// The low bits of an integer, or the nearest floating-point number.
+    /// Integer types keep the low bits of `value`; floating-point types round it to nearest.
     fn from_i64(value: i64) -> Self;
-    /// As [`Number::from_i64`], without a sign.
+    /// As [`Number::from_i64`], for an unsigned value.
     fn from_u64(value: u64) -> Self;
 
     #[inline(always)]
@@ -36,14 +38,14 @@ pub(crate) trait Number: Element + Copy + PartialOrd {
         self.partial_cmp(&self).is_none()
     }
 
-    /// The larger of two numbers, `self` if they are equal; a NaN if either is one.
+    /// The larger of two numbers; `self` if they are equal, and NaN if either is NaN.
     #[inline(always)]
     fn larger(self, other: Self) -> Self {
         let larger = if self < other { other } else { self };
         unless_nan(larger, other)
     }
 
-    /// The smaller of two numbers, `self` if they are equal; a NaN if either is one.
+    /// The smaller of two numbers; `self` if they are equal, and NaN if either is NaN.
     #[inline(always)]
     fn smaller(self, other: Self) -> Self {
         let smaller = if self > other { other } else { self };
@@ -51,7 +53,7 @@ pub(crate) trait Number: Element + Copy + PartialOrd {
     }
 }
 
-/// Returns `value`, or a NaN if `compared` is one.
+/// Returns NaN if `compared` is NaN, and `value` otherwise.
 ///
 /// Returns a constant NaN, not `compared`: otherwise in-place loops compile to masked stores, which take ten times as
 /// long on some processors.
@@ -64,7 +66,7 @@ fn unless_nan<T: Number>(value: T, compared: T) -> T {
     }
 }
 
-/// The conversions that `as` defines.
+/// Implements the conversion methods of [`Number`] with `as` casts.
 macro_rules! conversions {
     () => {
         #[inline(always)]
@@ -165,15 +167,16 @@ macro_rules! halves {
                 f64::from(self.to_f32())
             }
             fn from_f64(value: f64) -> Self {
-                // Whether `Self::from_f64` rounds once or twice depends on the processor.
+                // The `half` crate's own `from_f64` rounds once or twice, depending on the
+                // processor, so it is not used.
                 Self::from_f32(rounded_to_odd(value))
             }
             fn to_i64(self) -> i64 {
                 self.to_f32() as i64
             }
             fn from_i64(value: i64) -> Self {
-                let size = <Self as Number>::from_u64(value.unsigned_abs());
-                if value < 0 { -size } else { size }
+                let magnitude = <Self as Number>::from_u64(value.unsigned_abs());
+                if value < 0 { -magnitude } else { magnitude }
             }
             fn from_u64(value: u64) -> Self {
                 // An f64 has 53 significant bits. Fold the low 11 into a sticky bit to avoid double rounding.
@@ -191,16 +194,16 @@ halves!(f16 bf16);
 /// gives the same result as rounding the number itself.
 fn rounded_to_odd(value: f64) -> f32 {
     let near = value as f32;
-    let (size, exact) = (f64::from(near).abs(), value.abs());
-    if size == exact || value.is_nan() || near.to_bits() & 1 == 1 {
+    let (rounded, exact) = (f64::from(near).abs(), value.abs());
+    if rounded == exact || value.is_nan() || near.to_bits() & 1 == 1 {
         return near;
     }
     let bits = near.to_bits();
-    f32::from_bits(if size > exact { bits - 1 } else { bits + 1 })
+    f32::from_bits(if rounded > exact { bits - 1 } else { bits + 1 })
 }
 
-/// Converts a number: integers keep their low bits; floating-point numbers are rounded once or, as integers,
-/// truncated and saturated.
+/// Converts a number. Integer to integer keeps the low bits, float to integer truncates and
+/// saturates, and a conversion to a float rounds once.
 #[inline(always)]
 pub(crate) fn convert<A: Number, B: Number>(value: A) -> B {
     // Integers of up to 32 bits are exact in f64, and that conversion vectorises.
@@ -213,7 +216,7 @@ pub(crate) fn convert<A: Number, B: Number>(value: A) -> B {
     }
 }
 
-/// Converts 16-bit floating-point numbers to f32.
+/// Converts an f16 or bf16 tensor to f32; returns other tensors unchanged.
 pub(crate) fn widen(tensor: Tensor) -> Result<Tensor> {
     let (dims, data) = tensor.into_parts();
     match data {
@@ -235,9 +238,9 @@ pub(crate) fn cast(tensor: Tensor, to: Dtype) -> Result<Tensor> {
         (Dtype::F32, Dtype::F16 | Dtype::BF16) => narrow(tensor, to),
         _ => {
             let data = match tensor.data() {
-                Data::Bool(truths) => {
-                    let digits: Vec<u8> = truths.iter().map(|truth| u8::from(*truth)).collect();
-                    convert_all(&digits, to)
+                Data::Bool(bools) => {
+                    let bytes: Vec<u8> = bools.iter().map(|flag| u8::from(*flag)).collect();
+                    convert_all(&bytes, to)
                 }
                 data => {
                     by_type!(data, [F32 F64 I8 I16 I32 I64 U8 U16 U32 U64], elements => convert_all(elements, to))
@@ -267,11 +270,11 @@ fn convert_all<A: Number>(elements: &[A], to: Dtype) -> Result<Data> {
         Dtype::U32 => typed::<A, u32>(elements),
         Dtype::U64 => typed::<A, u64>(elements),
         Dtype::Bool => {
-            let truths: Vec<bool> = elements
+            let bools: Vec<bool> = elements
                 .iter()
                 .map(|element| *element != A::default())
                 .collect();
-            bool::wrap(truths.into())
+            bool::wrap(bools.into())
         }
         Dtype::String | Dtype::Sequence => return Err(unsupported_type(to)),
     })
@@ -310,8 +313,8 @@ mod tests {
         assert_eq!(<f16 as Number>::from_f64(65_519.999_999), f16::MAX);
         assert_eq!(<f16 as Number>::from_f64(1e300), f16::INFINITY);
         let tie = (1_i64 << 62) + (1 << 54);
-        let size = |value: i64| convert::<i64, bf16>(value).to_f64() - libm::exp2(62.0);
-        assert_eq!([tie, tie + 1].map(size), [0.0, libm::exp2(55.0)]);
+        let excess = |value: i64| convert::<i64, bf16>(value).to_f64() - libm::exp2(62.0);
+        assert_eq!([tie, tie + 1].map(excess), [0.0, libm::exp2(55.0)]);
         assert_eq!(
             convert::<i64, bf16>(-tie - 1),
             -convert::<i64, bf16>(tie + 1)

@@ -22,12 +22,12 @@ pub enum Dtype {
     F64 = 11,
     U32 = 12,
     U64 = 13,
-    /// The upper half of a binary32.
+    /// bfloat16: the upper 16 bits of an f32.
     BF16 = 16,
 }
 
 impl Dtype {
-    /// Every type that the elements of a tensor can have, by code.
+    /// Every type that the elements of a tensor can have, sorted by code. Excludes `Sequence`.
     pub const ALL: [Self; 14] = [
         Self::F32,
         Self::U8,
@@ -94,7 +94,7 @@ impl fmt::Display for Dtype {
     }
 }
 
-/// A set of element types.
+/// A set of element types, with one bit per ONNX code. Operators use it to list their input types.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Types(u32);
 
@@ -129,5 +129,5 @@ pub(crate) const BOOL: Types = Types::of(&[Dtype::Bool]);
 pub(crate) const STRING: Types = Types::of(&[Dtype::String]);
 /// Every type of a tensor's elements.
 pub(crate) const ANY: Types = NUMBERS.union(BOOL).union(STRING);
-/// An operator accepts sequences, at any input, only if its types include this one.
+/// An operator accepts sequences, at any input, only if its types include `SEQUENCE`.
 pub(crate) const SEQUENCE: Types = Types::of(&[Dtype::Sequence]);

@@ -7,19 +7,19 @@ use thiserror::Error;
 pub enum ErrorKind {
     /// The file does not decode, or contradicts itself.
     BadModel,
-    /// An operator, domain, operator set or attribute that the engine does not have.
+    /// An operator, domain, operator set or attribute that the engine does not support.
     UnsupportedOperator,
-    /// An element type that the engine, or this operator, does not take.
+    /// An element type that the engine, or the node's operator, does not support.
     UnsupportedType,
     /// The file needs too much memory, or exceeds a limit on nodes, axes, nesting, or the size of a list or axis.
     LimitExceeded,
-    /// Inputs that do not fit the model.
+    /// The inputs are truncated, have too many axes, or do not match the model in number or type.
     BadInput,
     /// A node fails on its inputs: mismatched shapes, an index out of range.
     Trap,
-    /// The live tensors, or a single one, would need more memory than the budget has.
+    /// The live tensors would exceed the budget's memory limit, or one would exceed 2³⁴ elements.
     MemoryExceeded,
-    /// The work would cost more than the budget has.
+    /// The computation would exceed the budget's fuel limit.
     FuelExhausted,
 }
 
@@ -28,7 +28,7 @@ pub enum ErrorKind {
 #[error("{}{why}", node.as_ref().map(|node| format!("{node}: ")).unwrap_or_default())]
 pub struct ModelError {
     pub kind: ErrorKind,
-    /// The node that raised it, as `Operator "name"`.
+    /// The node that raised the error, as `Operator "name"`.
     pub node: Option<String>,
     /// Human-readable reason, without the node.
     pub why: String,
@@ -40,7 +40,8 @@ impl ModelError {
         Self { kind, node, why }
     }
 
-    /// Names the node that raised the error, unless an inner one is named already.
+    /// Records the node that raised the error. If an inner node of a subgraph or function is
+    /// already recorded, the error keeps that node.
     pub(crate) fn at(mut self, node: impl FnOnce() -> String) -> Self {
         self.node.get_or_insert_with(node);
         self

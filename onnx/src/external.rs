@@ -1,4 +1,7 @@
 //! External data: constants that a model stores in other files, as exporters do for large models.
+//!
+//! The engine opens no files, so callers embed such constants with [`inline_external_data`] before
+//! they load the model.
 
 use prost::Message;
 use prost::bytes::Bytes;
@@ -6,13 +9,15 @@ use prost::bytes::Bytes;
 use crate::error::{ModelError, bad_model};
 use crate::proto;
 
+/// `TensorProto.DataLocation.DEFAULT`: the elements are in the model file.
+const EMBEDDED: i32 = 0;
 /// `TensorProto.DataLocation.EXTERNAL`: the elements are in another file.
 const EXTERNAL: i32 = 1;
 
 /// Location of a constant's elements in another file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ExternalData {
-    /// The file's path from the folder of the model. The model's author chose it: do not trust it.
+    /// The file's path, relative to the model's directory. It is untrusted input.
     pub location: String,
     /// Position of the first byte in the file.
     pub offset: u64,
@@ -23,7 +28,8 @@ pub struct ExternalData {
 /// Returns the model file with all external constants embedded, or `None` if it has no external ones.
 ///
 /// `read` returns the bytes at a location. Parts that the engine never reads, such as documentation, are
-/// left out of the new file.
+/// left out of the new file. Unlike `Model::load`, this does not limit the memory that decoding the
+/// file takes.
 ///
 /// # Errors
 /// If the file does not decode, a location is invalid, or `read` fails.
@@ -47,7 +53,7 @@ pub fn inline_external_data<E: From<ModelError>>(
     }
     for tensor in tensors {
         tensor.raw_data = read(&external_data_of(tensor)?)?.into();
-        tensor.data_location = 0;
+        tensor.data_location = EMBEDDED;
         tensor.external_data.clear();
     }
     Ok(Some(model.encode_to_vec()))
@@ -76,6 +82,7 @@ fn collect_from_attributes<'m>(
     }
 }
 
+/// Parses the key-value entries that locate an external tensor.
 fn external_data_of(tensor: &proto::Tensor) -> Result<ExternalData, ModelError> {
     let value = |key: &str| {
         let entries = &tensor.external_data;
@@ -140,13 +147,13 @@ mod tests {
     }
 
     #[test]
-    fn elements_are_put_where_they_belong() {
+    fn external_constants_are_embedded() {
         let file = model(&[("location", "w.data"), ("offset", "8"), ("length", "8")]);
         assert!(Model::load(file.clone(), &Limits::default()).is_err());
-        let joined = inline_external_data(file, |place| {
+        let inlined = inline_external_data(file, |external| {
             let (location, offset, length) = ("w.data".to_owned(), 8, Some(8));
             assert_eq!(
-                *place,
+                *external,
                 ExternalData {
                     location,
                     offset,
@@ -155,19 +162,19 @@ mod tests {
             );
             Ok::<_, ModelError>([1.5_f32, -2.0].map(f32::to_le_bytes).concat())
         });
-        let joined = joined.unwrap().unwrap();
+        let inlined = inlined.unwrap().unwrap();
         let read = |_: &ExternalData| -> Result<_, ModelError> { unreachable!() };
-        assert_eq!(inline_external_data(joined.clone(), read), Ok(None));
-        let model = Model::load(joined, &Limits::default()).unwrap();
+        assert_eq!(inline_external_data(inlined.clone(), read), Ok(None));
+        let model = Model::load(inlined, &Limits::default()).unwrap();
         let outputs = model.run(Vec::new(), &mut Budget::new(1, 16)).unwrap();
         assert_eq!(outputs[0].elements::<f32>(), Ok(&[1.5, -2.0][..]));
     }
 
     #[test]
-    fn places_without_a_file_or_with_odd_numbers_are_refused() {
+    fn missing_location_or_negative_offset_is_rejected() {
         for entries in [&[][..], &[("location", "w"), ("offset", "-1")]] {
-            let joined = inline_external_data(model(entries), |_| Ok::<_, ModelError>(Vec::new()));
-            assert_eq!(joined.unwrap_err().kind, ErrorKind::BadModel);
+            let result = inline_external_data(model(entries), |_| Ok::<_, ModelError>(Vec::new()));
+            assert_eq!(result.unwrap_err().kind, ErrorKind::BadModel);
         }
     }
 }

@@ -1,4 +1,6 @@
-//! Constant folding: runs the nodes that depend on constants alone once, when a model is loaded.
+//! Constant folding: when a model is loaded, the graph builder runs each node whose inputs are all
+//! constants, and replaces it by its outputs. It is off by default, and the `runner` crate, which
+//! runs jobs, does not turn it on.
 
 use crate::graph::{Builder, Node, ValueSource};
 use crate::kernels::Instructions;
@@ -8,18 +10,21 @@ use crate::{Budget, Tensor};
 impl Builder<'_> {
     /// Computes the outputs of a node whose inputs are all constants, while [`Limits::folding_fuel`] lasts.
     ///
-    /// Returns `None` if the node fails, fuel or memory run out, or the processor lacks the required vector
-    /// instructions. The node then stays in the graph, and any error is reported at run time.
+    /// Returns `None` if the node has other inputs or subgraphs, is random or fails, if fuel or
+    /// memory run out, or if the processor lacks the required vector instructions. The node then
+    /// stays in the graph, and any error is reported at run time.
     ///
     /// [`Limits::folding_fuel`]: crate::Limits::folding_fuel
-    pub(crate) fn folded(&mut self, node: &Node, constants: &[Tensor]) -> Option<Vec<Tensor>> {
+    pub(crate) fn fold_node(&mut self, node: &Node, constants: &[Tensor]) -> Option<Vec<Tensor>> {
         let has_subgraphs = node.attributes.subgraphs().next().is_some();
         // Random operators must return different numbers in each iteration of a loop.
         let is_random = node.operator.name.starts_with("Random");
-        let runs = !has_subgraphs && !is_random && Instructions::available().next().is_some();
-        if self.fuel == 0 || !runs {
+        let can_fold = !has_subgraphs && !is_random && Instructions::available().next().is_some();
+        if self.folding_fuel_left == 0 || !can_fold {
             return None;
         }
+        // An omitted input gives `Some(None)`. A non-constant input gives `None`, which prevents
+        // folding.
         let constant = |source: &Option<ValueSource>| match source {
             Some(ValueSource::Constant(at)) => Some(Some(constants[*at].clone())),
             Some(_) => None,
@@ -28,10 +33,11 @@ impl Builder<'_> {
         let inputs = node.inputs.iter().map(constant);
         let inputs = inputs.collect::<Option<Vec<_>>>()?;
         let memory = self.limits.memory.saturating_sub(self.bytes);
-        let budget = Budget::new(self.fuel, memory);
+        let budget = Budget::new(self.folding_fuel_left, memory);
         let outputs = run_alone(node, inputs, &budget);
-        self.fuel = self.fuel.saturating_sub(budget.fuel_used());
+        self.folding_fuel_left = self.folding_fuel_left.saturating_sub(budget.fuel_used());
         let outputs = outputs.ok()?;
+        // Folding must define every output that the node names.
         if outputs.len() < node.outputs.len() {
             return None;
         }

@@ -14,7 +14,7 @@ use crate::model::opsets_of;
 use crate::names::count_names;
 use crate::proto;
 
-/// Most nested calls of functions. It also stops functions that call themselves.
+/// Maximum depth of nested function calls. The limit also rejects recursive functions.
 const DEPTH_MAX: usize = 64;
 /// Copying this many bytes of a function costs as much as visiting one name, see [`count_names`].
 const NAME_BYTES: usize = 16;
@@ -26,26 +26,27 @@ pub(crate) struct Functions<'m> {
     depth: usize,
 }
 
-/// The definition of a function in the file.
+/// A function that the file defines, or the body that an operator expands to (`Operator::expand`).
 #[derive(Clone, Copy)]
 pub(crate) struct Function<'m> {
     proto: &'m proto::Function,
-    /// Its length in the file, counted against the memory limit for every call.
+    /// The encoded size of the function, counted against the memory limit for every call.
     bytes: u64,
-    /// The cost of inlining one call, in units of `NAME_BYTES`. Raw tensor data is shared, so it does not count.
-    names: usize,
+    /// The cost of inlining one call, charged to the load-time limit of [`count_names`]. Raw tensor
+    /// data is not copied, so it does not count.
+    name_visits: usize,
 }
 
 impl<'m> Function<'m> {
     pub(crate) fn new(proto: &'m proto::Function) -> Self {
         let attributes = proto.node.iter().flat_map(|node| &node.attribute);
         let constants = attributes.filter_map(|attribute| attribute.t.as_ref());
-        let shared: usize = constants.map(|constant| constant.raw_data.len()).sum();
+        let raw_bytes: usize = constants.map(|constant| constant.raw_data.len()).sum();
         let bytes = proto.encoded_len();
         Self {
             proto,
             bytes: bytes as u64,
-            names: (bytes - shared) / NAME_BYTES,
+            name_visits: (bytes - raw_bytes) / NAME_BYTES,
         }
     }
 }
@@ -72,7 +73,7 @@ impl<'m> Functions<'m> {
 
 impl Builder<'_> {
     /// Adds the nodes of a function to the graph in place of the node that calls it. They are resolved with
-    /// the function's own names and operator sets.
+    /// the function's own names and operator sets. `depth` is the subgraph nesting level.
     pub(crate) fn inline(
         &mut self,
         scope: &mut Scope,
@@ -80,26 +81,26 @@ impl Builder<'_> {
         Function {
             proto: function,
             bytes,
-            names,
+            name_visits,
         }: Function<'_>,
         depth: usize,
     ) -> Result<()> {
         self.claim(bytes)?;
-        count_names(&mut self.names, names)?;
-        let body = FunctionCall::new(node, function)?;
+        count_names(&mut self.name_visits_left, name_visits)?;
+        let call = FunctionCall::new(node, function)?;
         if self.functions.depth == DEPTH_MAX {
-            let why = format!("calls of functions are nested more than {DEPTH_MAX} deep");
+            let why = format!("function calls are nested more than {DEPTH_MAX} deep");
             return Err(ModelError::new(ErrorKind::LimitExceeded, why));
         }
         self.functions.depth += 1;
-        let inputs = body.inputs.iter();
+        let inputs = call.inputs.iter();
         let inputs = inputs.map(|(name, input)| Ok(((*name).to_owned(), scope.resolve(input)?)));
         let inputs = inputs.collect::<Result<_>>()?;
-        let outer = replace(&mut scope.names, inputs);
-        let opsets = replace(&mut self.opsets, opsets_of(&function.opset_import)?);
+        let outer_names = replace(&mut scope.names, inputs);
+        let outer_opsets = replace(&mut self.opsets, opsets_of(&function.opset_import)?);
         for node in &function.node {
             let describe = || format!("{} {:?}", node.op_type, node.name);
-            self.add_node(scope, &body.substituted(node), depth)
+            self.add_node(scope, &call.substituted(node), depth)
                 .map_err(|error| error.at(describe))?;
         }
         let outputs = function.output.iter().zip(&node.output);
@@ -107,8 +108,8 @@ impl Builder<'_> {
         let outputs = outputs.map(|(name, output)| Ok((output, scope.resolve(name)?)));
         let outputs = outputs.collect::<Result<Vec<_>>>()?;
         self.functions.depth -= 1;
-        self.opsets = opsets;
-        scope.names = outer;
+        self.opsets = outer_opsets;
+        scope.names = outer_names;
         for (name, source) in outputs {
             scope.define(name, source)?;
         }
@@ -132,7 +133,7 @@ impl<'a> FunctionCall<'a> {
         let inputs = inputs_within(node, function.input.len()).len();
         let outputs = node.output.len();
         if inputs > function.input.len() || outputs > function.output.len() {
-            let why = format!("the function does not take {inputs} inputs for {outputs} outputs");
+            let why = format!("too many inputs ({inputs}) or outputs ({outputs}) for the function");
             return Err(bad_model(why));
         }
         let defaults = &function.attribute_proto;
@@ -147,9 +148,9 @@ impl<'a> FunctionCall<'a> {
             attributes.insert(name, attribute);
         }
         let names = function.input.iter().map(String::as_str);
-        let given = node.input.iter().map(String::as_str).chain(repeat(""));
-        let (absent, inputs): (Vec<_>, _) =
-            names.zip(given).partition(|(_, given)| given.is_empty());
+        let arguments = node.input.iter().map(String::as_str).chain(repeat(""));
+        let pairs = names.zip(arguments);
+        let (absent, inputs): (Vec<_>, _) = pairs.partition(|(_, argument)| argument.is_empty());
         Ok(Self {
             inputs,
             absent: absent.into_iter().map(|(name, _)| name).collect(),
@@ -211,7 +212,7 @@ mod tests {
         }
     }
 
-    fn outcome(
+    fn run_node(
         node: proto::Node,
         functions: Vec<proto::Function>,
         inputs: Vec<Tensor>,
@@ -226,7 +227,8 @@ mod tests {
             .map_err(|error| error.kind)
     }
 
-    /// A function that joins two tensors along its attribute `along`, which is 0 unless a node gives it.
+    /// A function that joins two tensors along its attribute `along`, which is 0 unless the caller
+    /// sets it.
     fn join() -> proto::Function {
         let concat = node("Concat")
             .reference("axis", "along")
@@ -239,79 +241,81 @@ mod tests {
 
     #[test]
     fn attributes_come_from_the_node_or_the_function() {
-        let given = || vec![tensor(&[1, 2], [1.0, 2.0]), tensor(&[1, 2], [3.0, 4.0])];
+        let inputs = || vec![tensor(&[1, 2], [1.0, 2.0]), tensor(&[1, 2], [3.0, 4.0])];
         let call = || node("Join").domain("local");
-        let joined = outcome(call().wired("x y", "out"), vec![join()], given());
+        let joined = run_node(call().wired("x y", "out"), vec![join()], inputs());
         assert_eq!(joined.unwrap().dims(), [2, 2]);
-        let joined = outcome(
+        let joined = run_node(
             call().int("along", 1).wired("x y", "out"),
             vec![join()],
-            given(),
+            inputs(),
         );
         assert_eq!(joined.unwrap().dims(), [1, 4]);
         let unknown = call().int("axis", 1).wired("x y", "out");
-        let refused = outcome(unknown, vec![join()], given());
-        assert_eq!(refused, Err(ErrorKind::UnsupportedOperator));
+        let result = run_node(unknown, vec![join()], inputs());
+        assert_eq!(result, Err(ErrorKind::UnsupportedOperator));
     }
 
     #[test]
-    fn functions_use_functions_with_names_of_their_own() {
-        // Inside, `a` is the outer function's second input, `b` its first, and `joined` another tensor.
+    fn nested_functions_have_separate_scopes() {
+        // Names clash on purpose: `a` and `b` are swapped between `Outer` and `Join`, and `joined`
+        // is also an input of the main graph.
         let inner = node("Join").domain("local").wired("b a", "joined");
         let relu = node("Relu").wired("joined", "result");
         let outer = function("Outer", &["a", "b"], vec![inner, relu], &["result"]);
         let call = node("Outer").domain("local").wired("a joined", "out");
-        let given = vec![tensor(&[1], [1.0]), tensor(&[1], [2.0])];
-        let output = outcome(call, vec![outer, join()], given).unwrap();
+        let inputs = vec![tensor(&[1], [1.0]), tensor(&[1], [2.0])];
+        let output = run_node(call, vec![outer, join()], inputs).unwrap();
         assert_eq!(output, tensor(&[2], [2.0, 1.0]));
     }
 
     #[test]
     fn inputs_can_be_left_out() {
         let slice = node("Slice").wired("x starts ends axes", "y");
-        let inputs = ["x", "starts", "ends", "axes"];
-        let cut = function("Cut", &inputs, vec![slice], &["y", "x"]);
-        let ends = [tensor(&[1], [1_i64]), tensor(&[1], [2_i64])];
-        let given = [vec![tensor(&[2, 1], [5.0, 6.0])], ends.to_vec()].concat();
+        let names = ["x", "starts", "ends", "axes"];
+        let cut = function("Cut", &names, vec![slice], &["y", "x"]);
+        let bounds = [tensor(&[1], [1_i64]), tensor(&[1], [2_i64])];
+        let inputs = [vec![tensor(&[2, 1], [5.0, 6.0])], bounds.to_vec()].concat();
         let call = node("Cut").domain("local").wired("x from to _", "out _");
-        let output = outcome(call, vec![cut], given).unwrap();
+        let output = run_node(call, vec![cut], inputs).unwrap();
         assert_eq!(output, tensor(&[1, 1], [6.0]));
     }
 
     #[test]
-    fn a_node_may_leave_out_more_inputs_than_there_are() {
+    fn extra_inputs_are_allowed_only_if_omitted() {
         let relu = function("F", &["x"], vec![node("Relu").wired("x", "y")], &["y"]);
         for (name, domain) in [("Relu", ""), ("F", "local")] {
             let call = |inputs: &str| node(name).domain(domain).wired(inputs, "out");
-            let run = |inputs: &str, given| outcome(call(inputs), vec![relu.clone()], given);
+            let run = |names: &str, inputs| run_node(call(names), vec![relu.clone()], inputs);
             let x = tensor(&[1], [-1.0]);
             let output = run("x _ _", vec![x.clone()]);
             assert_eq!(output, Ok(tensor(&[1], [0.0])), "{name}");
-            let refused = run("x _ z", vec![x.clone(), x]);
-            assert_eq!(refused, Err(ErrorKind::BadModel), "{name}");
+            let result = run("x _ z", vec![x.clone(), x]);
+            assert_eq!(result, Err(ErrorKind::BadModel), "{name}");
         }
     }
 
     #[test]
-    fn overloads_are_functions_of_their_own() {
+    fn overloads_are_separate_functions() {
         let relu = function("F", &["x"], vec![node("Relu").wired("x", "y")], &["y"]);
         let mut same = function("F", &["x"], Vec::new(), &["x"]);
         same.overload = "same".to_owned();
         let mut call = node("F").domain("local").wired("x", "out");
-        let given = || vec![tensor(&[1], [-1.0])];
+        let inputs = || vec![tensor(&[1], [-1.0])];
         let functions = vec![relu, same];
-        let output = outcome(call.clone(), functions.clone(), given());
+        let output = run_node(call.clone(), functions.clone(), inputs());
         assert_eq!(output.unwrap(), tensor(&[1], [0.0]));
         call.overload = "same".to_owned();
-        assert_eq!(outcome(call, functions, given()), Ok(tensor(&[1], [-1.0])));
+        let output = run_node(call, functions, inputs());
+        assert_eq!(output, Ok(tensor(&[1], [-1.0])));
     }
 
     #[test]
-    fn functions_without_end_are_refused() {
+    fn recursive_and_exponential_inlining_is_rejected() {
         let call = |name: &str, to: &str| node(name).domain("local").wired("x", to);
-        let endless = function("F", &["x"], vec![call("F", "y")], &["y"]);
-        let refused = outcome(call("F", "out"), vec![endless], vec![tensor(&[1], [0.0])]);
-        assert_eq!(refused, Err(ErrorKind::LimitExceeded));
+        let recursive = function("F", &["x"], vec![call("F", "y")], &["y"]);
+        let result = run_node(call("F", "out"), vec![recursive], vec![tensor(&[1], [0.0])]);
+        assert_eq!(result, Err(ErrorKind::LimitExceeded));
         // Thirty functions that each use the next one twice: 2³⁰ nodes.
         let chain = (0..30).map(|at| {
             let next = format!("F{}", at + 1);
@@ -320,18 +324,18 @@ mod tests {
         });
         let last = function("F30", &["x"], Vec::new(), &["x"]);
         let functions = chain.chain([last]).collect();
-        let refused = outcome(call("F0", "out"), functions, vec![tensor(&[1], [0.0])]);
-        assert_eq!(refused, Err(ErrorKind::LimitExceeded));
+        let result = run_node(call("F0", "out"), functions, vec![tensor(&[1], [0.0])]);
+        assert_eq!(result, Err(ErrorKind::LimitExceeded));
     }
 
     #[test]
-    fn long_functions_are_not_called_for_ever() {
+    fn many_calls_of_a_large_function_are_rejected() {
         let name = "x".repeat(1_000);
         let sum = node("Sum").wired(&format!("{name} ").repeat(300), "y");
         let long = function("Long", &[&name], vec![sum], &["y"]);
         let call = |at: usize| node("Long").domain("local").wired("x", &format!("y{at}"));
         let graph = graph("x", (0..100).map(call).collect(), "y0");
-        let refused = model(graph, vec![long]).unwrap_err();
-        assert_eq!(refused.kind, ErrorKind::LimitExceeded);
+        let error = model(graph, vec![long]).unwrap_err();
+        assert_eq!(error.kind, ErrorKind::LimitExceeded);
     }
 }

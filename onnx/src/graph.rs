@@ -4,22 +4,22 @@
 use std::collections::{BTreeSet, HashMap};
 
 use crate::attributes::{AttributeValue, Attributes, find_spec, read_value};
-use crate::constant::{is_narrow, tensor_of};
+use crate::constant::{is_4_bit, tensor_of};
 use crate::error::{ErrorKind, ModelError, Result, bad_model, unsupported};
 use crate::function::{Function, Functions};
 use crate::model::value_info_of;
-use crate::names::{free_names, in_order};
+use crate::names::{free_names, sorted_topologically};
 use crate::operator::{Domain, Kind, Operator, Prepared};
 use crate::ops::{constant_of, operator_of};
 use crate::{Limits, Tensor, ValueInfo, proto};
 
 /// Operators that may read 4-bit constants (`INT4`, `UINT4`), because their outputs never take that type.
-const WIDENING: [&str; 4] = ["Cast", "DequantizeLinear", "GatherBlockQuantized", "Shape"];
+const READERS_OF_4_BIT: [&str; 4] = ["Cast", "DequantizeLinear", "GatherBlockQuantized", "Shape"];
 
 /// Where a node's input or a graph's output is read from.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum ValueSource {
-    /// A constant of the graph.
+    /// An index into [`Graph::constants`].
     Constant(usize),
     /// A slot that an input or an earlier node fills.
     Slot(usize),
@@ -32,7 +32,7 @@ pub(crate) enum ValueSource {
 pub(crate) struct Node {
     pub(crate) operator: &'static Operator,
     pub(crate) name: String,
-    /// Its place among all nodes of the model, in the order in which they are built.
+    /// The node's position in the whole model, in build order. It seeds random operators.
     pub(crate) number: u64,
     /// The operator set that the model uses for the operator's domain.
     pub(crate) opset: i64,
@@ -40,8 +40,9 @@ pub(crate) struct Node {
     /// The data that the operator's `prepare` function derived from the node at load time.
     pub(crate) prepared: Prepared,
     pub(crate) inputs: Vec<Option<ValueSource>>,
+    /// The slot of each output; `None` if the node leaves the output unnamed.
     pub(crate) outputs: Vec<Option<usize>>,
-    /// Slots that no later node and no output of the graph reads.
+    /// Slots that are freed after this node, because no later node or graph output reads them.
     pub(crate) dead_slots: Vec<usize>,
 }
 
@@ -52,6 +53,7 @@ pub(crate) struct Graph {
     pub(crate) constants: Vec<Tensor>,
     /// How many slots are filled before the first node runs: inputs in order, then captured values.
     pub(crate) inputs: usize,
+    /// The total number of slots that a run needs.
     pub(crate) slots: usize,
     pub(crate) outputs: Vec<ValueSource>,
 }
@@ -66,21 +68,28 @@ pub(crate) struct Subgraph {
     pub(crate) outputs: Vec<ValueInfo>,
 }
 
-/// A value that a subgraph captures: its name, the tensor if it is a constant, and whether the file has it in 4 bits.
-type Captured<'a> = (&'a str, Option<Tensor>, bool);
+/// A value of the outer graph that a subgraph reads.
+pub(crate) struct Captured<'a> {
+    name: &'a str,
+    /// The tensor if the value is a constant; `None` if it is computed at run time.
+    constant: Option<Tensor>,
+    /// Whether the constant has 4-bit elements in the file.
+    four_bit: bool,
+}
 
 /// Builds graphs from decoded messages and enforces the limits.
 pub(crate) struct Builder<'m> {
     pub(crate) limits: &'m Limits,
     pub(crate) functions: Functions<'m>,
     pub(crate) opsets: HashMap<Domain, i64>,
+    /// Nodes added so far, including those of subgraphs and inlined functions.
     pub(crate) nodes: usize,
     /// Remaining budget of name visits, which bounds load time, see [`count_names`](crate::names::count_names).
-    pub(crate) names: usize,
-    /// Bytes of the constants, packed or not, and of the attributes read so far.
+    pub(crate) name_visits_left: usize,
+    /// Bytes counted so far: constants (packed or not), attributes and inlined function bodies.
     pub(crate) bytes: u64,
-    /// What is left of [`Limits::folding_fuel`].
-    pub(crate) fuel: u64,
+    /// The unused part of [`Limits::folding_fuel`].
+    pub(crate) folding_fuel_left: u64,
 }
 
 /// A graph under construction and the names defined so far.
@@ -88,20 +97,20 @@ pub(crate) struct Scope {
     graph: Graph,
     pub(crate) names: HashMap<String, ValueSource>,
     /// Indices of the constants that have 4 bits in the file. They are stored as i8, so no output may take their type.
-    narrow: BTreeSet<usize>,
+    four_bit_constants: BTreeSet<usize>,
 }
 
 impl Scope {
     pub(crate) fn define(&mut self, name: &str, source: ValueSource) -> Result<()> {
         match self.names.insert(name.to_owned(), source) {
-            Some(_) => Err(bad_model(format!("two nodes or inputs define {name:?}"))),
+            Some(_) => Err(bad_model(format!("{name:?} is defined more than once"))),
             None => Ok(()),
         }
     }
 
-    fn add_constant(&mut self, name: &str, tensor: Tensor, narrow: bool) -> Result<()> {
-        if narrow {
-            self.narrow.insert(self.graph.constants.len());
+    fn add_constant(&mut self, name: &str, tensor: Tensor, four_bit: bool) -> Result<()> {
+        if four_bit {
+            self.four_bit_constants.insert(self.graph.constants.len());
         }
         self.graph.constants.push(tensor);
         self.define(name, ValueSource::Constant(self.graph.constants.len() - 1))
@@ -114,15 +123,15 @@ impl Scope {
         Ok(slot)
     }
 
-    fn is_narrow(&self, source: ValueSource) -> bool {
-        matches!(source, ValueSource::Constant(at) if self.narrow.contains(&at))
+    fn is_4_bit(&self, source: ValueSource) -> bool {
+        matches!(source, ValueSource::Constant(at) if self.four_bit_constants.contains(&at))
     }
 
-    /// Fails if an output of a node could have the type of a constant of 4 bits.
-    fn check_type(&self, node: &Node) -> Result<()> {
+    /// Fails if the node reads a 4-bit constant and could pass its type on to an output.
+    fn check_4_bit_inputs(&self, node: &Node) -> Result<()> {
         let mut inputs = node.inputs.iter().flatten();
-        match inputs.any(|source| self.is_narrow(*source)) {
-            true if !WIDENING.contains(&node.operator.name) => Err(narrow_result()),
+        match inputs.any(|source| self.is_4_bit(*source)) {
+            true if !READERS_OF_4_BIT.contains(&node.operator.name) => Err(unsupported_4_bit()),
             _ => Ok(()),
         }
     }
@@ -151,24 +160,25 @@ impl Builder<'_> {
         let mut scope = Scope {
             graph: Graph::default(),
             names: HashMap::new(),
-            narrow: BTreeSet::new(),
+            four_bit_constants: BTreeSet::new(),
         };
         for input in inputs_of(proto) {
             scope.add_slot(&input.name)?;
         }
-        for (name, constant, narrow) in captured {
-            match constant {
-                Some(tensor) => scope.add_constant(name, tensor, narrow)?,
-                None => drop(scope.add_slot(name)?),
+        for value in captured {
+            match value.constant {
+                Some(tensor) => scope.add_constant(value.name, tensor, value.four_bit)?,
+                None => drop(scope.add_slot(value.name)?),
             }
         }
         scope.graph.inputs = scope.graph.slots;
         for constant in &proto.initializer {
             let tensor = tensor_of(constant)?;
             self.claim(tensor.bytes())?;
-            scope.add_constant(&constant.name, tensor, is_narrow(constant))?;
+            scope.add_constant(&constant.name, tensor, is_4_bit(constant))?;
         }
-        for node in in_order(&proto.node, self.limits.nesting, &mut self.names)? {
+        let nesting = self.limits.nesting;
+        for node in sorted_topologically(&proto.node, nesting, &mut self.name_visits_left)? {
             let describe = || format!("{} {:?}", node.op_type, node.name);
             self.add_node(&mut scope, node, depth)
                 .map_err(|error| error.at(describe))?;
@@ -178,8 +188,8 @@ impl Builder<'_> {
             .iter()
             .map(|output| scope.resolve(&output.name));
         let outputs = outputs.collect::<Result<Vec<_>>>()?;
-        if outputs.iter().any(|source| scope.is_narrow(*source)) {
-            return Err(narrow_result());
+        if outputs.iter().any(|source| scope.is_4_bit(*source)) {
+            return Err(unsupported_4_bit());
         }
         scope.graph.outputs = outputs;
         mark_last_reads(&mut scope.graph);
@@ -187,7 +197,7 @@ impl Builder<'_> {
         Ok(scope.graph)
     }
 
-    /// Counts memory that the loaded model keeps, against the limit.
+    /// Counts memory that the loaded model keeps; fails if [`Limits::memory`] is exceeded.
     pub(crate) fn claim(&mut self, bytes: u64) -> Result<()> {
         let bytes = self.bytes.saturating_add(bytes);
         if bytes > self.limits.memory {
@@ -210,7 +220,7 @@ impl Builder<'_> {
     ) -> Result<()> {
         self.nodes += 1;
         if self.nodes > self.limits.nodes {
-            let why = format!("more than {} nodes", self.limits.nodes);
+            let why = format!("the model has more than {} nodes", self.limits.nodes);
             return Err(ModelError::new(ErrorKind::LimitExceeded, why));
         }
         if let Some(function) = self.functions.find(proto) {
@@ -223,8 +233,8 @@ impl Builder<'_> {
                 return Err(bad_model("a Constant node must have one output"));
             };
             let mut tensors = proto.attribute.iter().flat_map(|attribute| &attribute.t);
-            let narrow = tensors.any(is_narrow);
-            return scope.add_constant(name, constant_of(&attributes)?, narrow);
+            let four_bit = tensors.any(is_4_bit);
+            return scope.add_constant(name, constant_of(&attributes)?, four_bit);
         }
         if let Some(expand) = operator.expand {
             let body = expand(proto, &attributes)?;
@@ -250,11 +260,11 @@ impl Builder<'_> {
             outputs: outputs.collect(),
             dead_slots: Vec::new(),
         };
-        scope.check_type(&node)?;
+        scope.check_4_bit_inputs(&node)?;
         if let Some(prepare) = operator.prepare {
             node.prepared = prepare(&mut node, &scope.graph.constants)?;
         }
-        if let Some(outputs) = self.folded(&node, &scope.graph.constants) {
+        if let Some(outputs) = self.fold_node(&node, &scope.graph.constants) {
             let mut named = proto.output.iter().zip(outputs);
             return named.try_for_each(|(name, output)| match name.as_str() {
                 "" => Ok(()),
@@ -286,10 +296,10 @@ impl Builder<'_> {
         })?;
         let operator = operator_of(domain, &proto.op_type, opset)
             .ok_or_else(|| unsupported(format!("{} of operator set {opset}", proto.op_type)))?;
-        let (fewest, most) = operator.inputs;
-        let (inputs, outputs) = (inputs_within(proto, most).len(), proto.output.len());
-        if inputs > most || inputs < fewest || outputs > operator.outputs {
-            let why = format!("cannot have {inputs} inputs and {outputs} outputs");
+        let (min, max) = operator.inputs;
+        let (inputs, outputs) = (inputs_within(proto, max).len(), proto.output.len());
+        if inputs > max || inputs < min || outputs > operator.outputs {
+            let why = format!("wrong number of inputs ({inputs}) or outputs ({outputs})");
             return Err(bad_model(why));
         }
         Ok((operator, opset))
@@ -306,8 +316,8 @@ impl Builder<'_> {
         let mut attributes = Attributes::default();
         for attribute in &proto.attribute {
             let spec = find_spec(operator.attributes, attribute, opset)?;
-            if operator.name != "Constant" && attribute.t.as_ref().is_some_and(is_narrow) {
-                return Err(narrow_result());
+            if operator.name != "Constant" && attribute.t.as_ref().is_some_and(is_4_bit) {
+                return Err(unsupported_4_bit());
             }
             let value = match (&attribute.g, spec.kind) {
                 (Some(graph), Kind::Graph) => self.build_subgraph(scope, graph, depth + 1)?,
@@ -319,6 +329,8 @@ impl Builder<'_> {
         Ok(attributes)
     }
 
+    /// Builds a graph attribute. Every name that it reads but does not define is captured from
+    /// `scope`, either as a constant or as a slot that is copied at run time.
     fn build_subgraph(
         &mut self,
         scope: &Scope,
@@ -326,34 +338,39 @@ impl Builder<'_> {
         depth: usize,
     ) -> Result<AttributeValue> {
         let mut free = BTreeSet::new();
-        free_names(proto, self.limits.nesting, &mut self.names, &mut free)?;
-        let (mut captures, mut captured) = (Vec::new(), Vec::new());
+        let nesting = self.limits.nesting;
+        free_names(proto, nesting, &mut self.name_visits_left, &mut free)?;
+        let (mut slots, mut captured) = (Vec::new(), Vec::new());
         for name in free {
             let source = scope.resolve(name)?;
             let constant = match source {
                 ValueSource::Constant(at) => Some(scope.graph.constants[at].clone()),
                 ValueSource::Slot(slot) | ValueSource::LastRead(slot) => {
-                    captures.push(slot);
+                    slots.push(slot);
                     None
                 }
             };
-            captured.push((name, constant, scope.is_narrow(source)));
+            captured.push(Captured {
+                name,
+                constant,
+                four_bit: scope.is_4_bit(source),
+            });
         }
         let graph = self.build_graph(proto, captured, depth)?;
         Ok(AttributeValue::Graph(Box::new(Subgraph {
             graph,
-            captures,
+            captures: slots,
             inputs: proto.input.iter().map(value_info_of).collect(),
             outputs: proto.output.iter().map(value_info_of).collect(),
         })))
     }
 }
 
-fn narrow_result() -> ModelError {
+fn unsupported_4_bit() -> ModelError {
     unsupported("an output or attribute of type INT4 or UINT4")
 }
 
-/// A graph's inputs. Old files list constants among them, too; these are left out.
+/// A graph's inputs. Older ONNX files also list their initializers as inputs; those are skipped.
 pub(crate) fn inputs_of(graph: &proto::Graph) -> impl Iterator<Item = &proto::ValueInfo> {
     let constants = graph.initializer.iter();
     let constants: BTreeSet<&str> = constants.map(|constant| constant.name.as_str()).collect();
@@ -361,12 +378,12 @@ pub(crate) fn inputs_of(graph: &proto::Graph) -> impl Iterator<Item = &proto::Va
     inputs.filter(move |input| !constants.contains(input.name.as_str()))
 }
 
-/// A node's inputs, truncated to `most` if all further names are empty. Exporters write empty names for inputs that
-/// only newer versions of an operator have.
-pub(crate) fn inputs_within(node: &proto::Node, most: usize) -> &[String] {
-    let (own, others) = node.input.split_at(most.min(node.input.len()));
-    match others.iter().all(String::is_empty) {
-        true => own,
+/// A node's inputs, truncated to `max` if all further names are empty. Exporters write empty names
+/// for inputs that only newer versions of an operator have.
+pub(crate) fn inputs_within(node: &proto::Node, max: usize) -> &[String] {
+    let (within, excess) = node.input.split_at(max.min(node.input.len()));
+    match excess.iter().all(String::is_empty) {
+        true => within,
         false => &node.input,
     }
 }
@@ -381,16 +398,17 @@ pub(crate) fn domain_of(name: &str) -> Option<Domain> {
     }
 }
 
-/// Marks, for each node, the slots that nothing reads after it and the inputs that it may overwrite.
+/// Liveness analysis: walks the nodes backwards and marks, for each, the slots that nothing reads
+/// after it and the inputs that it may overwrite.
 fn mark_last_reads(graph: &mut Graph) {
-    let mut read = vec![false; graph.slots];
+    let mut is_live = vec![false; graph.slots];
     for output in &graph.outputs {
         if let ValueSource::Slot(slot) = output {
-            read[*slot] = true;
+            is_live[*slot] = true;
         }
     }
-    // Per slot, for the current node: exactly 1 if the node uses the slot once and nothing reads it later, so that it
-    // may be overwritten. A repeated use, or a read by a later node or a graph output, adds 2 to rule this out.
+    // Counts the current node's uses of each slot. A use of a slot that is already live counts
+    // double, so a count of 1 means that the node uses the slot once and nothing reads it later.
     let mut touches = vec![0_usize; graph.slots];
     for node in graph.nodes.iter_mut().rev() {
         let inputs = node.inputs.iter().flatten();
@@ -403,9 +421,9 @@ fn mark_last_reads(graph: &mut Graph) {
         let outputs = node.outputs.iter().flatten().copied();
         let touched: Vec<usize> = inputs.chain(captured).chain(outputs).collect();
         for slot in &touched {
-            let again = std::mem::replace(&mut read[*slot], true);
-            touches[*slot] += if again { 2 } else { 1 };
-            if !again {
+            let was_live = std::mem::replace(&mut is_live[*slot], true);
+            touches[*slot] += if was_live { 2 } else { 1 };
+            if !was_live {
                 node.dead_slots.push(*slot);
             }
         }

@@ -1,5 +1,8 @@
 //! An exact ONNX inference engine: one model and one input give the same bits on every processor.
 //!
+//! Validators compare the results of a job bit for bit; the `runner` crate runs this engine in
+//! their sandbox. Work is measured in fuel, like gas in a blockchain VM (see [`Budget`]).
+//!
 //! ```text
 //!   file ──proto──▶ messages ──graph──▶ checked graph ──run──▶ outputs
 //!                                 │                       │
@@ -7,16 +10,18 @@
 //!                     (names, types, fuel)          counted before work is done
 //! ```
 //!
-//! Every value is defined, down to the order of each sum (`kernels`) and the polynomial of each function
-//! (`math`), so vector width, number of threads and processor cannot change it. The graph runs as it is
-//! written: there are no rewrites that could change a bit. Loading a model fails if it uses an operator,
-//! operator set, type or attribute that the tables of `ops` do not list.
+//! Every result is fully specified, down to the order of each sum (`kernels`) and the polynomial of
+//! each function (`math`), so vector width, number of threads and processor cannot change it. The
+//! engine does not rewrite the graph in any way that could change a result. Loading a model
+//! fails if it uses an operator, operator set or attribute that the tables of `ops` do not list.
+//! The types of a node's inputs are checked when it runs.
 //!
 //! Reading order: [`Model`], [`Tensor`], `operator` and one family of `ops`, `call`, `graph`, `run`,
 //! `kernels`.
 //!
-//! On x86-64, [`Model::run`] needs AVX2 and FMA, and panics without them. Not supported: training and graph
-//! optimisation. Run untrusted models in a process of their own.
+//! On x86-64, [`Model::run`] needs AVX2 and FMA, and panics without them. Not supported:
+//! training, and graph optimisation other than constant folding. Run untrusted models in a process
+//! of their own.
 
 mod attributes;
 mod budget;

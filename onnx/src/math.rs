@@ -1,4 +1,5 @@
-//! Elementary functions as fixed polynomials of correctly rounded operations: the same bits on every processor.
+//! Elementary functions for f32. The standard library's results depend on the host, so these are
+//! fixed polynomials of correctly rounded operations, which give the same bits on every processor.
 //!
 //! The largest errors over all 2³² inputs, in units in the last place of the result:
 //!
@@ -12,9 +13,9 @@
 //! |`erf`|1.53|
 //! |`sigmoid`|2.24|
 //!
-//! Subnormal results are kept, a NaN gives a NaN, and infinities give the mathematical limits. The functions
-//! have no branches, so loops over them vectorise. Polynomials are minimax approximations on their interval,
-//! with coefficients rounded to f32.
+//! Subnormal results are kept, a NaN gives a NaN, and infinities give the mathematical limits.
+//! Every `if` only selects a value and needs no branch, so loops over the functions vectorise.
+//! Polynomials are minimax approximations on their interval, with coefficients rounded to f32.
 
 mod real;
 
@@ -41,6 +42,7 @@ fn polynomial<const N: usize>(x: f32, coefficients: [f32; N]) -> f32 {
 #[inline(always)]
 fn exp_parts(x: f32) -> (f32, i32) {
     let shifted = x.mul_add(LOG2_E, ROUNDER);
+    // The low bits of `shifted` now hold `x / ln 2`, rounded to an integer.
     let power = shifted.to_bits().wrapping_sub(ROUNDER.to_bits());
     let whole = shifted - ROUNDER;
     // Range reduction: `rest = x - whole · ln 2`. The inner multiply-add is exact.
@@ -84,7 +86,7 @@ pub(crate) fn nearest(x: f32) -> i32 {
         .cast_signed()
 }
 
-/// `e^x`. Beyond the limits of the clamp, the result is 0 or infinite.
+/// `e^x`. The input is clamped to where the result underflows to 0 or overflows to infinity.
 #[inline(always)]
 pub(crate) fn exp(x: f32) -> f32 {
     let (part, power) = exp_parts(clamp(x, -104.0, 89.0));
@@ -96,6 +98,7 @@ pub(crate) fn exp(x: f32) -> f32 {
 /// `e^x - 1`, accurate near 0.
 #[inline(always)]
 pub(crate) fn expm1(x: f32) -> f32 {
+    // Below -20 the result rounds to -1. `2^power` is split into two factors as in `exp`.
     let (part, power) = exp_parts(clamp(x, -20.0, 89.0));
     let half = power >> 1;
     let rest = power.wrapping_sub(half);
@@ -111,26 +114,27 @@ fn expm1_of_negative(x: f32) -> f32 {
     part.mul_add(scale, scale - 1.0)
 }
 
-/// `1 / (1 + e^-x)`.
+/// `1 / (1 + e^-x)`. For negative x it is computed as `e^x / (1 + e^x)`, so `exp` never overflows.
 #[inline(always)]
 pub(crate) fn sigmoid(x: f32) -> f32 {
     let small = exp(-x.abs());
-    let above = if x < 0.0 { small } else { 1.0 };
-    above / (1.0 + small)
+    let numerator = if x < 0.0 { small } else { 1.0 };
+    numerator / (1.0 + small)
 }
 
+/// The hyperbolic tangent, as `-m / (2 + m)` with `m = e^(-2|x|) - 1`. It rounds to 1 from 10 on.
 #[inline(always)]
 pub(crate) fn tanh(x: f32) -> f32 {
-    let change = expm1_of_negative(-2.0 * clamp(x.abs(), 0.0, 10.0));
-    (-change / (2.0 + change)).copysign(x)
+    let m = expm1_of_negative(-2.0 * clamp(x.abs(), 0.0, 10.0));
+    (-m / (2.0 + m)).copysign(x)
 }
 
-/// The error function, by a polynomial for `log(1 - erf(|x|))`.
+/// The error function, by a polynomial for `log(1 - erf(|x|))`. It rounds to 1 from 4 on.
 #[inline(always)]
 pub(crate) fn erf(x: f32) -> f32 {
-    let size = clamp(x.abs(), 0.0, 4.0);
+    let magnitude = clamp(x.abs(), 0.0, 4.0);
     let factor = polynomial(
-        size,
+        magnitude,
         [
             -9.388_096e-6,
             1.188_621_3e-4,
@@ -143,7 +147,7 @@ pub(crate) fn erf(x: f32) -> f32 {
             0.128_379_17,
         ],
     );
-    (-expm1_of_negative(-factor.mul_add(size, size))).copysign(x)
+    (-expm1_of_negative(-factor.mul_add(magnitude, magnitude))).copysign(x)
 }
 
 /// The natural logarithm; -∞ for zero and NaN for negative numbers.
@@ -176,6 +180,7 @@ pub(crate) fn log(x: f32) -> f32 {
     let square = part * part;
     let tail = (tail * part).mul_add(square, -0.5 * square);
     let value = power.mul_add(LN_2, part + power.mul_add(-LN_2_EXCESS, tail));
+    // Special inputs: zero, then +∞ and NaN, which are returned as they are, then negative numbers.
     let value = if x == 0.0 { f32::NEG_INFINITY } else { value };
     let value = if x < f32::INFINITY { value } else { x };
     if x < 0.0 { f32::NAN } else { value }
@@ -185,7 +190,7 @@ pub(crate) fn log(x: f32) -> f32 {
 #[inline(always)]
 pub(crate) fn log1p(x: f32) -> f32 {
     let sum = 1.0 + x;
-    // The rounding error of the sum.
+    // `lost` is the rounding error of `sum`, and `lost / sum` its first-order effect on the result.
     let lost = x - (sum - 1.0);
     log(sum) + lost / sum
 }
@@ -218,8 +223,8 @@ mod tests {
     fn error(value: f32, exact: f64) -> f64 {
         let same = f64::from(value) == exact || value.is_nan() && exact.is_nan();
         // Values at least half a ULP (2¹⁰³) above `f32::MAX` round to infinity.
-        let beyond = exact.abs() >= f64::from(f32::MAX) + libm::exp2(103.0);
-        if same || beyond && value.is_infinite() && f64::from(value) * exact > 0.0 {
+        let overflows = exact.abs() >= f64::from(f32::MAX) + libm::exp2(103.0);
+        if same || overflows && value.is_infinite() && f64::from(value) * exact > 0.0 {
             return 0.0;
         }
         let unit = libm::exp2(f64::from(libm::ilogb(exact).max(-126) - 23));
@@ -227,8 +232,9 @@ mod tests {
         if error.is_nan() { f64::INFINITY } else { error }
     }
 
+    /// Checks every function on every `step`-th bit pattern of f32.
     fn check(step: usize) {
-        for (name, function, exact, (low, high), most) in CASES {
+        for (name, function, exact, (low, high), max_error) in CASES {
             let mut worst = (0.0, 0.0);
             for x in (0..=u32::MAX).step_by(step).map(f32::from_bits) {
                 if x < low || x > high {
@@ -240,7 +246,7 @@ mod tests {
                 }
             }
             println!("{name}: {worst:?}");
-            assert!(worst.0 <= most, "{name} errs by {worst:?}");
+            assert!(worst.0 <= max_error, "{name} errs by {worst:?}");
         }
     }
 
@@ -249,6 +255,7 @@ mod tests {
     #[test]
     fn errors_are_as_documented() {
         let every = std::env::var("EVERY").map(|step| step.parse().unwrap());
+        // The default step is a prime, so that the low bits of the samples vary.
         check(every.unwrap_or(65_521));
     }
 

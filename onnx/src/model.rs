@@ -1,4 +1,5 @@
-//! Loading and running a model, and its declared inputs and outputs.
+//! [`Model`], the entry point of the crate: loads an ONNX file within [`Limits`], describes its
+//! inputs and outputs, and runs it within a [`Budget`].
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -18,7 +19,9 @@ use crate::run::RANK_MAX;
 use crate::wire::check_size;
 use crate::{Dtype, Tensor, proto};
 
-/// Size limits for loading a model. Beyond one of them it fails with [`ErrorKind::LimitExceeded`].
+/// Limits for loading a model. Exceeding a size limit fails with [`ErrorKind::LimitExceeded`].
+///
+/// Validators use the defaults except for `memory`, so changing a default can change job results.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Limits {
     /// Nodes, including those of nested graphs and inlined functions.
@@ -27,8 +30,9 @@ pub struct Limits {
     pub nesting: usize,
     /// Memory limit in bytes. It applies separately to the decoded file and to the constants and attributes.
     pub memory: u64,
-    /// Fuel for constant folding: what depends on constants alone is computed when the model is loaded, and no run
-    /// does it or is charged for it. 0, the default, is right for a model that runs once.
+    /// Fuel (see [`Budget`]) for constant folding. Folded nodes are computed at load time, so runs
+    /// are not charged for them. When it is used up, the remaining nodes stay in the graph. The
+    /// default, 0, disables folding and suits a model that runs once.
     pub folding_fuel: u64,
 }
 
@@ -51,7 +55,7 @@ pub enum Dim {
     Free(Option<String>),
 }
 
-/// An input or output as the file declares it. Declared shapes are not enforced.
+/// An input or output as the file declares it. Only the element types of inputs are enforced.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ValueInfo {
     pub name: String,
@@ -65,7 +69,7 @@ pub struct ValueInfo {
 #[derive(Debug)]
 pub struct Model {
     graph: Graph,
-    /// Bytes of its constants and attributes.
+    /// Bytes of the constants and attributes, which count against the memory budget of every run.
     bytes: u64,
     inputs: Vec<ValueInfo>,
     outputs: Vec<ValueInfo>,
@@ -75,7 +79,7 @@ impl Model {
     /// Reads the bytes of an `.onnx` file.
     ///
     /// # Errors
-    /// If the file is damaged, over a limit, or uses anything that the engine does not have.
+    /// If the file is malformed, exceeds a limit, or uses an unsupported feature.
     pub fn load(file: impl Into<Bytes>, limits: &Limits) -> Result<Self> {
         let file = file.into();
         check_size(&file, limits.memory)?;
@@ -90,9 +94,9 @@ impl Model {
             functions: Functions::new(&model.functions)?,
             opsets: opsets_of(&model.opset_import)?,
             nodes: 0,
-            names: limits.nodes.saturating_mul(NAMES_PER_NODE),
+            name_visits_left: limits.nodes.saturating_mul(NAMES_PER_NODE),
             bytes: 0,
-            fuel: limits.folding_fuel,
+            folding_fuel_left: limits.folding_fuel,
         };
         let built = builder.build_graph(graph, Vec::new(), 0)?;
         Ok(Self {
@@ -103,7 +107,8 @@ impl Model {
         })
     }
 
-    /// Declared inputs, in the order in which [`Model::run`] takes them.
+    /// Declared inputs, in the order in which [`Model::run`] takes them. An input that has an
+    /// initializer is a constant: it is not listed and cannot be overridden.
     #[must_use]
     pub fn inputs(&self) -> &[ValueInfo] {
         &self.inputs
@@ -124,13 +129,13 @@ impl Model {
     /// differ in shape, it stays [`Data::Sequence`](crate::Data::Sequence).
     ///
     /// # Errors
-    /// If the inputs do not fit, a node cannot compute, or the budget is exhausted.
+    /// If the inputs do not match the model, a node fails, or the budget is exhausted.
     pub fn run(&self, inputs: Vec<Tensor>, budget: &mut Budget) -> Result<Vec<Tensor>> {
         self.run_observed(inputs, budget, &mut |_| {})
     }
 
     /// As [`Model::run`]; `observer` is called with every node's outputs in the order in which nodes run. Nodes that
-    /// were folded do not run.
+    /// were folded do not run. The observed NaNs are not canonical and may differ between hosts.
     ///
     /// # Errors
     /// As [`Model::run`].
@@ -140,10 +145,10 @@ impl Model {
         budget: &mut Budget,
         observer: &mut dyn FnMut(&[Tensor]),
     ) -> Result<Vec<Tensor>> {
-        let bad = |why| ModelError::new(ErrorKind::BadInput, why);
+        let bad_input = |why| ModelError::new(ErrorKind::BadInput, why);
         if inputs.len() != self.inputs.len() {
             let expected = self.inputs.len();
-            return Err(bad(format!(
+            return Err(bad_input(format!(
                 "the model takes {expected} inputs, not {}",
                 inputs.len()
             )));
@@ -151,14 +156,14 @@ impl Model {
         for (declared, input) in self.inputs.iter().zip(&inputs) {
             let found = input.dtype();
             if let Some(expected) = declared.dtype.filter(|expected| *expected != found) {
-                return Err(bad(format!(
-                    "input {:?} has the type {found}, the model takes {expected}",
+                return Err(bad_input(format!(
+                    "input {:?} has type {found}, but the model expects {expected}",
                     declared.name
                 )));
             }
             if input.rank() > RANK_MAX {
                 let rank = input.rank();
-                return Err(bad(format!(
+                return Err(bad_input(format!(
                     "input {:?} has {rank} axes, at most {RANK_MAX} allowed",
                     declared.name
                 )));
@@ -180,7 +185,8 @@ impl Model {
     }
 }
 
-/// Reads the declaration of an input or output; a length of 0 or less counts as free.
+/// Reads the declaration of an input or output. A length of 0 or less counts as free; an absent
+/// length decodes as 0.
 pub(crate) fn value_info_of(value: &proto::ValueInfo) -> ValueInfo {
     let declared = value
         .r#type
@@ -219,8 +225,9 @@ pub(crate) fn opsets_of(imports: &[proto::OperatorSet]) -> Result<HashMap<Domain
         };
         let version = import.version;
         if !(first..=last).contains(&version) {
-            let why =
-                format!("operator set {version} of {domain:?}, outside of {first} to {last},");
+            let why = format!(
+                "operator set {version} of {domain:?} (not in the range {first} to {last})"
+            );
             return Err(unsupported(why));
         }
         opsets.insert(domain, version);

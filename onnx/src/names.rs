@@ -1,4 +1,7 @@
 //! Finds the value names that nodes and subgraphs read, and sorts nodes topologically.
+//!
+//! The graph builder uses both when it loads a model. Visited names are counted against a limit, so
+//! that a hostile file cannot make loading slow.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -11,22 +14,23 @@ use crate::proto;
 /// Without a limit, a file of a megabyte could take many seconds to load.
 pub(crate) const NAMES_PER_NODE: usize = 64;
 
-/// Subtracts `names` from `left`, the remaining budget of name visits; fails if it is exceeded.
-pub(crate) fn count_names(left: &mut usize, names: usize) -> Result<()> {
-    let rest = left.checked_sub(names);
-    *left = rest.ok_or_else(|| {
-        let why = "graphs within graphs and functions repeat too many names";
+/// Subtracts `names` from `visits_left`, the remaining budget of name visits; fails if it is
+/// exceeded.
+pub(crate) fn count_names(visits_left: &mut usize, names: usize) -> Result<()> {
+    let rest = visits_left.checked_sub(names);
+    *visits_left = rest.ok_or_else(|| {
+        let why = "subgraphs and function calls reference too many names";
         ModelError::new(ErrorKind::LimitExceeded, why)
     })?;
     Ok(())
 }
 
 /// Adds to `free` the names that a graph uses but does not define. `nesting` is the number of graph levels still
-/// allowed, and `left` the number of names that may still be visited.
+/// allowed, and `visits_left` the number of names that may still be visited.
 pub(crate) fn free_names<'m>(
     graph: &'m proto::Graph,
     nesting: usize,
-    left: &mut usize,
+    visits_left: &mut usize,
     free: &mut BTreeSet<&'m str>,
 ) -> Result<()> {
     let nesting = nesting
@@ -38,15 +42,15 @@ pub(crate) fn free_names<'m>(
         .iter()
         .map(|constant| constant.name.as_str());
     let written = graph.node.iter().flat_map(|node| &node.output);
-    let own = inputs.chain(constants).chain(written.map(String::as_str));
-    let own: BTreeSet<&str> = own.collect();
+    let defined = inputs.chain(constants).chain(written.map(String::as_str));
+    let defined: BTreeSet<&str> = defined.collect();
     let mut read: BTreeSet<&str> = BTreeSet::new();
     for node in &graph.node {
-        read.extend(names_read(node, nesting, left)?);
+        read.extend(names_read(node, nesting, visits_left)?);
     }
     read.extend(graph.output.iter().map(|output| output.name.as_str()));
-    count_names(left, own.len() + read.len())?;
-    free.extend(read.difference(&own));
+    count_names(visits_left, defined.len() + read.len())?;
+    free.extend(read.difference(&defined));
     Ok(())
 }
 
@@ -54,14 +58,14 @@ pub(crate) fn free_names<'m>(
 fn names_read<'m>(
     node: &'m proto::Node,
     nesting: usize,
-    left: &mut usize,
+    visits_left: &mut usize,
 ) -> Result<BTreeSet<&'m str>> {
-    count_names(left, node.input.len())?;
+    count_names(visits_left, node.input.len())?;
     let inputs = node.input.iter().map(String::as_str);
     let mut read: BTreeSet<&str> = inputs.filter(|name| !name.is_empty()).collect();
     let graphs = node.attribute.iter().filter_map(|it| it.g.as_ref());
     for graph in graphs {
-        free_names(graph, nesting, left, &mut read)?;
+        free_names(graph, nesting, visits_left, &mut read)?;
     }
     Ok(read)
 }
@@ -70,33 +74,35 @@ fn names_read<'m>(
 ///
 /// The standard requires this order, but some converters violate it. Nodes that are already sorted keep their order. A
 /// cycle is not reported here: building the graph fails later on an undefined name.
-pub(crate) fn in_order<'m>(
+pub(crate) fn sorted_topologically<'m>(
     nodes: &'m [proto::Node],
     nesting: usize,
-    left: &mut usize,
+    visits_left: &mut usize,
 ) -> Result<Vec<&'m proto::Node>> {
     let outputs = nodes.iter().enumerate();
     let outputs = outputs.flat_map(|(at, node)| node.output.iter().map(move |name| (name, at)));
-    let writers: HashMap<&str, usize> = outputs.map(|(name, at)| (name.as_str(), at)).collect();
+    let producers: HashMap<&str, usize> = outputs.map(|(name, at)| (name.as_str(), at)).collect();
     let mut ordered = Vec::with_capacity(nodes.len());
-    let (mut begun, mut done) = (vec![false; nodes.len()], vec![false; nodes.len()]);
-    let mut waiting = Vec::new();
+    let (mut entered, mut done) = (vec![false; nodes.len()], vec![false; nodes.len()]);
+    // Depth-first search without recursion. A node is popped twice: first to push the nodes that it
+    // depends on, then to be appended to `ordered`.
+    let mut stack = Vec::new();
     for first in 0..nodes.len() {
-        waiting.push(first);
-        while let Some(at) = waiting.pop() {
+        stack.push(first);
+        while let Some(at) = stack.pop() {
             if done[at] {
                 continue;
             }
-            if begun[at] {
+            if entered[at] {
                 done[at] = true;
                 ordered.push(&nodes[at]);
                 continue;
             }
-            begun[at] = true;
-            waiting.push(at);
-            let read = names_read(&nodes[at], nesting, left)?;
-            let before = read.iter().filter_map(|name| writers.get(name).copied());
-            waiting.extend(before.filter(|at| !begun[*at]));
+            entered[at] = true;
+            stack.push(at);
+            let read = names_read(&nodes[at], nesting, visits_left)?;
+            let dependencies = read.iter().filter_map(|name| producers.get(name).copied());
+            stack.extend(dependencies.filter(|at| !entered[*at]));
         }
     }
     Ok(ordered)
@@ -106,7 +112,7 @@ pub(crate) fn in_order<'m>(
 mod tests {
     use crate::error::ErrorKind;
     use crate::testing::{graph, model, node, tensor};
-    use crate::{Budget, proto};
+    use crate::{Budget, Dtype, proto};
 
     fn run(nodes: Vec<proto::Node>) -> Result<Vec<f32>, ErrorKind> {
         let run = |model: crate::Model| {
@@ -119,21 +125,23 @@ mod tests {
     }
 
     #[test]
-    fn nodes_can_come_before_what_they_read() {
+    fn unsorted_nodes_are_sorted() {
         let mut branch = graph("", vec![node("Neg").wired("b", "c")], "c");
         branch.input.clear();
         let choice = node("If").graph("then_branch", branch.clone());
-        let later = vec![
-            choice.graph("else_branch", branch).wired("taken", "y"),
-            node("Cast").int("to", 9).wired("x", "taken"),
+        let unsorted = vec![
+            choice.graph("else_branch", branch).wired("cond", "y"),
+            node("Cast")
+                .int("to", Dtype::Bool.code())
+                .wired("x", "cond"),
             node("Add").wired("a x", "b"),
             node("Add").wired("x x", "a"),
         ];
-        assert_eq!(run(later), Ok(vec![-3.0]));
+        assert_eq!(run(unsorted), Ok(vec![-3.0]));
     }
 
     #[test]
-    fn names_that_many_graphs_repeat_are_refused() {
+    fn name_visits_in_nested_graphs_are_limited() {
         let branch = |node: proto::Node| {
             let mut branch = graph("", vec![node], "y");
             branch.input.clear();
@@ -143,15 +151,15 @@ mod tests {
         for _ in 0..6 {
             let other = branch(node("Neg").wired("x", "y"));
             let choice = node("If").graph("then_branch", branch(nested));
-            nested = choice.graph("else_branch", other).wired("going", "y");
+            nested = choice.graph("else_branch", other).wired("cond", "y");
         }
-        let refused = model(graph("going x", vec![nested], "y"), Vec::new());
-        assert_eq!(refused.unwrap_err().kind, ErrorKind::LimitExceeded);
+        let result = model(graph("cond x", vec![nested], "y"), Vec::new());
+        assert_eq!(result.unwrap_err().kind, ErrorKind::LimitExceeded);
     }
 
     #[test]
-    fn nodes_that_read_each_other_are_refused() {
-        let circle = vec![node("Add").wired("x b", "y"), node("Neg").wired("y", "b")];
-        assert_eq!(run(circle), Err(ErrorKind::BadModel));
+    fn cycles_are_rejected() {
+        let cycle = vec![node("Add").wired("x b", "y"), node("Neg").wired("y", "b")];
+        assert_eq!(run(cycle), Err(ErrorKind::BadModel));
     }
 }

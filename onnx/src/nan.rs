@@ -1,5 +1,6 @@
-//! One bit pattern for NaN. Processors give NaNs different signs and payloads, and validators compare results by
-//! their bytes.
+//! NaN canonicalisation, the last step of a run. Processors give NaNs different signs and payloads,
+//! but validators compare results by their bytes, so all NaNs in outputs get one bit pattern.
+//! Operators that expose the bits of a float, such as `BitCast`, canonicalise their input too.
 
 use std::sync::Arc;
 
@@ -15,7 +16,7 @@ pub(crate) fn canonicalize_nans(tensor: Tensor) -> Result<Tensor> {
         ($elements:expr, $nan:expr) => {{
             let mut elements = unshared($elements);
             for element in &mut elements {
-                // Without a branch, so that the compiler vectorises it.
+                // The store is unconditional, so that the compiler vectorises the loop.
                 *element = if element.is_nan() { $nan } else { *element };
             }
             Element::wrap(Arc::new(elements))

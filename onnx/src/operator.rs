@@ -1,5 +1,7 @@
-//! A row of the operator table: name, domain, operator sets, types, attributes, price and function. Loading a
-//! model fails if it uses anything that no row lists.
+//! [`Operator`], one row of the table of supported ONNX operators: name, domain, operator sets,
+//! types, attributes, fuel prices and implementation. The modules of `ops` define the rows with the
+//! builder methods here. Types are checked when a node runs; the rest of a row, when the model is
+//! loaded. Fuel is the measure of work that a [`Budget`](crate::Budget) limits.
 
 use std::any::Any;
 
@@ -16,7 +18,7 @@ pub(crate) const OPSETS: (i64, i64) = (7, 29);
 pub(crate) const ML_OPSETS: (i64, i64) = (1, 5);
 /// The supported operator set of `com.microsoft`.
 pub(crate) const MICROSOFT_OPSETS: (i64, i64) = (1, 1);
-/// As a largest number of inputs or outputs: no limit.
+/// The maximum number of inputs or outputs of an operator that has no limit.
 pub(crate) const VARIADIC: usize = usize::MAX;
 
 /// The namespace in which an operator is defined.
@@ -48,10 +50,11 @@ pub(crate) enum Kind {
 pub(crate) struct AttributeSpec {
     pub(crate) name: &'static str,
     pub(crate) kind: Kind,
+    /// The first and last operator set that have the attribute.
     pub(crate) opsets: (i64, i64),
 }
 
-/// Defines an attribute of every operator set.
+/// Defines an attribute that exists in all operator sets.
 pub(crate) const fn attribute(name: &'static str, kind: Kind) -> AttributeSpec {
     let opsets = (1, i64::MAX);
     AttributeSpec { name, kind, opsets }
@@ -82,8 +85,11 @@ pub(crate) type Prepared = Option<Box<dyn Any + Send + Sync>>;
 /// runs do not need.
 pub(crate) type PrepareFn = fn(node: &mut Node, constants: &[Tensor]) -> Result<Prepared>;
 
-/// Packs constants that only this node reads; `constants` has one entry for each input. An entry that it takes
-/// is dropped from the graph, and that input is `None` when the node runs. If `claim` fails, nothing is packed.
+/// Converts the weights that only this node reads to the memory layout of the kernels, at load
+/// time. `constants` has one entry for each input, which is `Some` only for such weights. An entry
+/// that the function takes is dropped from the graph, and that input is `None` when the node runs.
+/// If `claim` fails, nothing is packed. The result replaces that of [`PrepareFn`], so a row must
+/// not have both.
 pub(crate) type PackFn =
     fn(node: &Node, constants: &mut [Option<Tensor>], claim: Claim<'_>) -> Prepared;
 
@@ -94,28 +100,28 @@ pub(crate) type Claim<'a> = &'a mut dyn FnMut(usize, Dtype) -> Result<()>;
 pub(crate) type ExpandFn =
     fn(node: &proto::Node, attributes: &Attributes) -> Result<proto::Function>;
 
-/// One row of the table.
+/// The definition of an operator: one row of the operator table.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Operator {
     pub(crate) name: &'static str,
     pub(crate) domain: Domain,
     /// The operator sets that this row covers; an operator whose definition changed has several rows.
     pub(crate) opsets: (i64, i64),
-    /// The fewest and most inputs.
+    /// The minimum and maximum number of inputs.
     pub(crate) inputs: (usize, usize),
-    /// The most outputs that a node may have.
+    /// The maximum number of outputs.
     pub(crate) outputs: usize,
-    /// Allowed element types of the first input; the function checks the others. No input can be a sequence unless
-    /// [`Dtype::Sequence`] is among them.
+    /// Allowed element types of the first input; `run` checks the other inputs. No input can be a
+    /// sequence unless [`Dtype::Sequence`] is among them.
     pub(crate) types: Types,
     pub(crate) attributes: &'static [AttributeSpec],
-    /// Thousandths of fuel for each element of all inputs, charged before the function runs.
+    /// Thousandths of fuel for each element of all inputs, charged before `run` is called.
     pub(crate) millifuel_per_read: u64,
     /// Thousandths of fuel for each element of an output, charged when it is allocated.
     pub(crate) millifuel_per_write: u64,
     pub(crate) prepare: Option<PrepareFn>,
     pub(crate) pack: Option<PackFn>,
-    /// Replaces the node by others when the model is loaded, so that its function never runs.
+    /// Replaces the node by other nodes when the model is loaded, so `run` is never called.
     pub(crate) expand: Option<ExpandFn>,
     pub(crate) run: OperatorFn,
 }
@@ -147,8 +153,9 @@ pub(crate) const fn expanded(name: &'static str, expand: ExpandFn) -> Operator {
     row
 }
 
+/// The `run` function of expanded operators, which a loaded graph never contains.
 fn unexpanded(_: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    Err(bad_model("the node was not replaced"))
+    Err(bad_model("the operator was not expanded at load time"))
 }
 
 impl Operator {
@@ -178,13 +185,13 @@ impl Operator {
         self
     }
 
-    pub(crate) const fn inputs(mut self, fewest: usize, most: usize) -> Self {
-        self.inputs = (fewest, most);
+    pub(crate) const fn inputs(mut self, min: usize, max: usize) -> Self {
+        self.inputs = (min, max);
         self
     }
 
-    pub(crate) const fn outputs(mut self, most: usize) -> Self {
-        self.outputs = most;
+    pub(crate) const fn outputs(mut self, max: usize) -> Self {
+        self.outputs = max;
         self
     }
 

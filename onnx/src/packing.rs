@@ -5,7 +5,8 @@ use crate::kernels::Instructions;
 use crate::{Dtype, Tensor};
 
 impl Builder<'_> {
-    /// Lets every node with a `pack` function pack the constants that only it reads, and drops the originals.
+    /// Calls the `pack` function of each node's operator on the constants that only this node
+    /// reads, and drops the originals of the packed constants. Also frees constants with no reader.
     ///
     /// Constants with several readers stay unpacked, because the original would have to be kept as well. Packing is
     /// skipped on a processor without the required vector instructions, so that a model can still be inspected there.
@@ -24,7 +25,8 @@ impl Builder<'_> {
             }
         }
         let constants = &mut graph.constants;
-        // Free the constants that nothing reads any more, such as the inputs of folded nodes.
+        // Free the constants that nothing reads any more, such as the inputs of folded nodes. A
+        // scalar placeholder keeps the indices of the other constants valid.
         for (constant, readers) in constants.iter_mut().zip(&readers) {
             if *readers == 0 {
                 let unread = std::mem::replace(constant, Tensor::scalar(0_u8));
@@ -37,7 +39,8 @@ impl Builder<'_> {
             let Some(pack) = node.operator.pack else {
                 continue;
             };
-            // For each input the index of its constant, if no other node, output or subgraph reads it.
+            // `indices` has the constant's index for each input that only this node reads. The
+            // elements must not be shared either, for example with a subgraph.
             let exclusive = |source: &Option<ValueSource>| match source {
                 Some(ValueSource::Constant(at)) if readers[*at] == 1 => Some(*at),
                 _ => None,
@@ -46,18 +49,20 @@ impl Builder<'_> {
             let indices =
                 indices.map(|index| index.filter(|at| !constants[*at].data().is_shared()));
             let indices: Vec<Option<usize>> = indices.collect();
+            // Move these constants out of the graph. `pack` takes those that it packs, and the rest
+            // are put back below.
             let mut take = |at: usize| std::mem::replace(&mut constants[at], Tensor::scalar(0_u8));
             let mut candidates: Vec<_> = indices.iter().map(|index| index.map(&mut take)).collect();
             let bytes = |constant: &Option<Tensor>| constant.as_ref().map_or(0, Tensor::bytes);
-            let before: u64 = candidates.iter().map(bytes).sum();
+            let bytes_before: u64 = candidates.iter().map(bytes).sum();
             let mut claim = |elements: usize, dtype: Dtype| {
                 self.claim((elements as u64).saturating_mul(dtype.width() as u64))
             };
             node.prepared = pack(node, &mut candidates, &mut claim);
-            let dropped = before - candidates.iter().map(bytes).sum::<u64>();
+            let dropped = bytes_before - candidates.iter().map(bytes).sum::<u64>();
             self.bytes = self.bytes.saturating_sub(dropped);
-            for ((input, index), left) in node.inputs.iter_mut().zip(indices).zip(candidates) {
-                match (index, left) {
+            for ((input, index), candidate) in node.inputs.iter_mut().zip(indices).zip(candidates) {
+                match (index, candidate) {
                     (Some(at), Some(unpacked)) => constants[at] = unpacked,
                     // `pack` has taken the constant.
                     (Some(_), None) => *input = None,

@@ -1,4 +1,8 @@
-//! Runs the nodes of a graph in order, within the budget.
+//! The interpreter: runs the nodes of a graph in order, within the [`Budget`].
+//!
+//! Inputs and node outputs are stored in numbered slots, which `graph` assigns at load time. A slot
+//! is freed after its last reader has run. The budget's live bytes are recomputed after each node,
+//! which releases the node's scratch memory.
 
 use crate::Tensor;
 use crate::budget::{Budget, MILLIFUEL};
@@ -6,7 +10,7 @@ use crate::call::Call;
 use crate::error::{ErrorKind, ModelError, Result, bad_model};
 use crate::graph::{Graph, Node, Subgraph, ValueSource};
 
-/// The most axes a tensor may have.
+/// Maximum number of axes of a tensor.
 pub(crate) const RANK_MAX: usize = 8;
 
 /// Price per value slot, charged each time a graph runs: a large subgraph in a loop sets up its slots every time.
@@ -26,19 +30,24 @@ impl Frame<'_> {
     /// Runs a subgraph of the current node.
     pub(crate) fn run_subgraph(
         &self,
-        inner: &Subgraph,
+        subgraph: &Subgraph,
         inputs: Vec<Tensor>,
     ) -> Result<Vec<Tensor>> {
-        let captured = inner.captures.iter().map(|slot| self.values[*slot].clone());
+        let captured = subgraph
+            .captures
+            .iter()
+            .map(|slot| self.values[*slot].clone());
         let mut values: Vec<_> = inputs.into_iter().map(Some).collect();
         values.extend(captured);
-        run(&inner.graph, values, self.budget, self.observer)
+        run(&subgraph.graph, values, self.budget, self.observer)
     }
 }
 
-/// Runs a graph; `values` are its inputs and captured values, for the first slots.
+/// Runs a graph. `values` fills the first slots: the graph's inputs, then the values that a
+/// subgraph captures from the enclosing graph.
 ///
-/// Afterwards the outputs are counted as live, in addition to everything that was live before.
+/// On return, the budget counts the outputs as live, in addition to the memory that was live
+/// before the call.
 pub(crate) fn run(
     graph: &Graph,
     mut values: Vec<Option<Tensor>>,
@@ -54,9 +63,9 @@ pub(crate) fn run(
         return Err(bad_model(why));
     }
     budget.charge(graph.slots as u64, SLOT_MILLIFUEL)?;
-    let before = budget.live_bytes();
+    let live_at_start = budget.live_bytes();
     // The caller has counted the values it passes; only outputs of nodes are counted here.
-    let mut bytes = vec![0; graph.slots];
+    let mut slot_bytes = vec![0; graph.slots];
     values.resize(graph.slots, None);
     for node in &graph.nodes {
         let live = budget.live_bytes();
@@ -74,31 +83,31 @@ pub(crate) fn run(
         let describe = || format!("{} {:?}", node.operator.name, node.name);
         let outputs = outputs.map_err(|error| error.at(describe))?;
         observer(&outputs);
-        let mut now = live;
+        let mut live_after = live;
         for (slot, output) in node.outputs.iter().zip(outputs) {
             if let Some(slot) = slot {
-                bytes[*slot] = budget.bytes_of(&output)?;
-                now += bytes[*slot];
+                slot_bytes[*slot] = budget.bytes_of(&output)?;
+                live_after += slot_bytes[*slot];
                 values[*slot] = Some(output);
             }
         }
         for slot in &node.dead_slots {
             values[*slot] = None;
-            now -= std::mem::take(&mut bytes[*slot]);
+            live_after -= std::mem::take(&mut slot_bytes[*slot]);
         }
-        budget.set_live_bytes(now);
+        budget.set_live_bytes(live_after);
     }
     let outputs = outputs_of(graph, &values)?;
-    let mut kept = 0_u64;
+    let mut output_bytes = 0_u64;
     for output in &outputs {
-        kept = kept.saturating_add(budget.bytes_of(output)?);
+        output_bytes = output_bytes.saturating_add(budget.bytes_of(output)?);
     }
-    budget.set_live_bytes(before);
-    budget.claim(kept)?;
+    budget.set_live_bytes(live_at_start);
+    budget.claim(output_bytes)?;
     Ok(outputs)
 }
 
-/// Runs a node outside of a graph.
+/// Runs a single node outside of a graph, for constant folding.
 pub(crate) fn run_alone(
     node: &Node,
     inputs: Vec<Option<Tensor>>,
@@ -135,7 +144,8 @@ fn outputs_of(graph: &Graph, values: &[Option<Tensor>]) -> Result<Vec<Tensor>> {
     outputs.collect()
 }
 
-/// An input of a node, moved out of its slot if nothing reads it later, so that it can be overwritten.
+/// Fetches an input of a node. The last reader moves the tensor out of its slot, so that the
+/// operator can overwrite it in place.
 fn read_input(graph: &Graph, source: ValueSource, values: &mut [Option<Tensor>]) -> Option<Tensor> {
     match source {
         ValueSource::Constant(at) => Some(graph.constants[at].clone()),
@@ -144,7 +154,8 @@ fn read_input(graph: &Graph, source: ValueSource, values: &mut [Option<Tensor>])
     }
 }
 
-/// Checks the outputs of an operator's function: their memory was reserved, and their rank is allowed.
+/// Fails if an output has more than [`RANK_MAX`] axes. Debug builds also assert that the operator
+/// reserved its outputs: they must fit in the `claimed` bytes.
 fn check_outputs(outputs: Vec<Tensor>, claimed: u64) -> Result<Vec<Tensor>> {
     let produced = outputs
         .iter()

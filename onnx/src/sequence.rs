@@ -1,4 +1,7 @@
 //! ONNX sequences: ordered lists of tensors of one element type, passed between nodes as one value.
+//!
+//! Nodes exchange only [`Tensor`]s, so a sequence is wrapped in a tensor with one axis whose data
+//! is [`Data::Sequence`]. The operators on sequences are in `ops::sequence`.
 
 use std::sync::Arc;
 
@@ -42,7 +45,7 @@ impl Tensor {
         Self::from_data(dims, data)
     }
 
-    /// The tensors of a sequence; fails for a tensor.
+    /// The tensors of a sequence. Fails if `self` is an ordinary tensor.
     pub(crate) fn tensors(&self) -> Result<&[Self]> {
         match self.data() {
             Data::Sequence(sequence) => Ok(sequence.tensors()),

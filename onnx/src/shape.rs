@@ -3,10 +3,11 @@
 use crate::error::{ErrorKind, ModelError, Result, trap};
 use crate::run::RANK_MAX;
 
-/// Most elements of a tensor, whatever the budget; so products of dimensions cannot overflow.
+/// Maximum number of elements of a tensor, regardless of the budget. It keeps index arithmetic from
+/// overflowing.
 pub(crate) const ELEMENTS_MAX: usize = 1 << 34;
 
-/// The number of elements under these dimensions.
+/// The number of elements of a tensor with these dimensions. Fails above [`ELEMENTS_MAX`].
 pub(crate) fn volume(dims: &[usize]) -> Result<usize> {
     // A zero anywhere makes the tensor empty, whatever the other axes multiply to.
     if dims.contains(&0) {
@@ -34,14 +35,14 @@ pub(crate) fn normalize_axis(axis: i64, rank: usize) -> Result<usize> {
     } else {
         usize::try_from(axis).ok().filter(|axis| *axis < rank)
     };
-    from_start.ok_or_else(|| trap(format!("axis {axis} is out of range for {rank} axes")))
+    from_start.ok_or_else(|| trap(format!("axis {axis} is out of range for rank {rank}")))
 }
 
 /// Row-major strides, in elements.
 pub(crate) fn strides(dims: &[usize]) -> Vec<usize> {
     let mut strides = vec![1_usize; dims.len()];
     for at in (1..dims.len()).rev() {
-        // An empty tensor may have axes whose lengths multiply to anything.
+        // Only the strides of an empty tensor can overflow, and no element is read with them.
         strides[at - 1] = strides[at].wrapping_mul(dims[at].max(1));
     }
     strides
@@ -50,6 +51,7 @@ pub(crate) fn strides(dims: &[usize]) -> Vec<usize> {
 /// The common dimensions of two tensors by the broadcasting rule of ONNX and numpy.
 pub(crate) fn broadcast(left: &[usize], right: &[usize]) -> Result<Vec<usize>> {
     let rank = left.len().max(right.len());
+    // The shorter shape is padded with leading axes of length 1.
     let length =
         |dims: &[usize], at: usize| (at + dims.len()).checked_sub(rank).map_or(1, |at| dims[at]);
     (0..rank)
@@ -65,10 +67,10 @@ pub(crate) fn broadcast(left: &[usize], right: &[usize]) -> Result<Vec<usize>> {
 
 /// The strides of a tensor that is broadcast to the dimensions `to`: zero along repeated axes.
 pub(crate) fn broadcast_strides(dims: &[usize], to: &[usize]) -> Vec<usize> {
-    let own = strides(dims);
+    let own_strides = strides(dims);
     let added = to.len() - dims.len();
     let stride = |at: usize| match at.checked_sub(added) {
-        Some(at) if dims[at] != 1 => own[at],
+        Some(at) if dims[at] != 1 => own_strides[at],
         _ => 0,
     };
     (0..to.len()).map(stride).collect()
@@ -86,7 +88,7 @@ pub(crate) struct Lines {
 impl Lines {
     /// The lines along one axis.
     pub(crate) fn along(dims: &[usize], axis: usize) -> Self {
-        // An empty tensor may have axes whose lengths multiply to anything.
+        // The product saturates, because the other axes of an empty tensor can be arbitrarily long.
         let product = |dims: &[usize]| {
             dims.iter()
                 .fold(1, |all: usize, dim| all.saturating_mul(*dim))
@@ -98,7 +100,8 @@ impl Lines {
         }
     }
 
-    /// The lines over all marked axes, if these are adjacent when axes of length 1 are ignored.
+    /// The lines that span all `marked` axes. Returns `None` unless the marked axes are adjacent;
+    /// axes of length 1 are ignored.
     pub(crate) fn over(dims: &[usize], marked: &[bool]) -> Option<Self> {
         let (mut lengths, mut part) = ([1_usize; 3], 0);
         for (dim, marked) in dims.iter().zip(marked).filter(|(dim, _)| **dim != 1) {
@@ -126,9 +129,9 @@ impl Lines {
 /// Negative steps are two's complements: indices are added with wrapping arithmetic.
 #[derive(Clone, Copy)]
 pub(crate) struct Run<const N: usize> {
-    /// The first element in each tensor.
+    /// The offset of the run's first element in each tensor.
     pub(crate) at: [usize; N],
-    /// The distance between neighbours in each tensor.
+    /// The stride of the run in each tensor.
     pub(crate) step: [usize; N],
     /// The number of elements.
     pub(crate) len: usize,
@@ -146,6 +149,7 @@ pub(crate) fn joined<const N: usize>(
         let step: [usize; N] = std::array::from_fn(|tensor| strides[tensor][axis]);
         let last = lengths.len() - 1;
         let joins = (0..N).all(|tensor| steps[last][tensor] == step[tensor].wrapping_mul(*length));
+        // Only the initial placeholder axis has length 1; the first real axis replaces it.
         if lengths[last] == 1 || joins {
             lengths[last] *= length;
             steps[last] = step;
@@ -186,24 +190,25 @@ impl<const N: usize> Runs<N> {
         }
     }
 
-    /// How many runs there are.
+    /// The number of runs. Call it before iterating: it does not count down.
     pub(crate) fn total(&self) -> usize {
         self.next.iter().len() * self.lengths.iter().product::<usize>()
     }
 
-    /// Where the run after the current one begins in each tensor.
+    /// Increments `index` and returns the offsets of the next run, given the offsets `at` of the
+    /// current one. Returns `None` after the last run.
     fn advance(&mut self, mut at: [usize; N]) -> Option<[usize; N]> {
         for axis in (0..self.lengths.len()).rev() {
             let (length, steps) = (self.lengths[axis], self.steps[axis]);
             self.index[axis] += 1;
-            let ends = self.index[axis] == length;
+            let wraps = self.index[axis] == length;
             for (at, step) in at.iter_mut().zip(steps) {
                 *at = at.wrapping_add(step);
-                if ends {
+                if wraps {
                     *at = at.wrapping_sub(step.wrapping_mul(length));
                 }
             }
-            if !ends {
+            if !wraps {
                 return Some(at);
             }
             self.index[axis] = 0;
@@ -222,7 +227,7 @@ impl<const N: usize> Iterator for Runs<N> {
     }
 }
 
-/// Calls a function for each of the [`Runs`] of tensors.
+/// Calls `visit` for each [`Run`] of `N` tensors that have the dimensions `dims` and these strides.
 pub(crate) fn walk<const N: usize>(
     dims: &[usize],
     strides: [&[usize]; N],

@@ -8,10 +8,10 @@ use crate::ops::FAMILIES;
 
 /// The supported operators, one line for each row of the table.
 ///
-/// Seven fields are separated by tabs: domain, name, operator sets, number of inputs, most outputs, types
-/// of the first input, and attributes as `name:kind:operator sets`. Ranges are `first-last`; without a last
-/// number they have no upper end. Lists are separated by commas. The type `sequence` means that any input can
-/// be one.
+/// A line has seven tab-separated fields: domain, name, operator sets, number of inputs, maximum
+/// number of outputs, types of the first input, and attributes as `name:kind:operator sets`. Ranges
+/// are written `first-last`, and an upper bound is empty if there is none. Lists are
+/// comma-separated. The type `sequence` means that any input may be a sequence.
 ///
 /// ```
 /// let table = onnx::operators();
@@ -31,15 +31,15 @@ impl fmt::Display for Operator {
             Domain::Microsoft => "com.microsoft",
         };
         let (first, last) = self.opsets;
-        let (fewest, most) = (self.inputs.0, number(self.inputs.1));
-        let (name, outputs) = (self.name, number(self.outputs));
+        let (min_inputs, max_inputs) = (self.inputs.0, upper_bound(self.inputs.1));
+        let (name, outputs) = (self.name, upper_bound(self.outputs));
         write!(
             f,
-            "{domain}\t{name}\t{first}-{last}\t{fewest}-{most}\t{outputs}\t"
+            "{domain}\t{name}\t{first}-{last}\t{min_inputs}-{max_inputs}\t{outputs}\t"
         )?;
         let types = Dtype::ALL.into_iter().chain([Dtype::Sequence]);
-        f.write_str(&list(types.filter(|dtype| self.takes(*dtype))))?;
-        write!(f, "\t{}", list(self.attributes))
+        f.write_str(&comma_separated(types.filter(|dtype| self.takes(*dtype))))?;
+        write!(f, "\t{}", comma_separated(self.attributes))
     }
 }
 
@@ -54,14 +54,15 @@ impl fmt::Display for AttributeSpec {
     }
 }
 
-fn number(most: usize) -> String {
-    match most {
+/// Formats a maximum count; the text is empty if the count is unlimited.
+fn upper_bound(max: usize) -> String {
+    match max {
         VARIADIC => String::new(),
-        most => most.to_string(),
+        max => max.to_string(),
     }
 }
 
-fn list(items: impl IntoIterator<Item = impl fmt::Display>) -> String {
+fn comma_separated(items: impl IntoIterator<Item = impl fmt::Display>) -> String {
     let items: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
     items.join(",")
 }

@@ -1,4 +1,5 @@
-//! Tensors: dimensions and elements. Copies share their elements until one of them is written.
+//! [`Tensor`], the value that models take and return and that nodes pass to each other, and macros
+//! that dispatch on its element type. Elements are reference-counted and copied on write.
 
 use std::sync::Arc;
 
@@ -8,14 +9,14 @@ use crate::error::{Result, trap, unsupported_type};
 use crate::shape::volume;
 use crate::{Dtype, Sequence};
 
-/// A type that elements can have.
+/// A Rust type that can be the element type of a [`Tensor`].
 pub trait Element: Clone + Default + PartialEq + Send + Sync + 'static {
     const DTYPE: Dtype;
-    /// Elements of this type as [`Data`].
+    /// Wraps elements in the matching variant of [`Data`].
     fn wrap(elements: Arc<Vec<Self>>) -> Data;
-    /// The elements, if they have this type.
+    /// Borrows the elements of `data`, if they have this type.
     fn shared(data: &Data) -> Option<&Arc<Vec<Self>>>;
-    /// The elements, if they have this type; else the data again.
+    /// Takes the elements out of `data`.
     ///
     /// # Errors
     /// Returns `data` unchanged if its elements have another type.
@@ -28,7 +29,7 @@ macro_rules! elements {
         #[derive(Clone, PartialEq, Debug)]
         pub enum Data {
             $($(#[$doc])* $variant(Arc<Vec<$type>>),)+
-            /// Tensors: the value is a sequence, which has one axis.
+            /// An ONNX sequence. It has one axis, and its elements are tensors.
             Sequence(Arc<Sequence>),
         }
 
@@ -67,7 +68,7 @@ macro_rules! elements {
                 }
             }
 
-            /// Whether there are none.
+            /// Whether there are no elements.
             #[must_use]
             pub fn is_empty(&self) -> bool {
                 self.len() == 0
@@ -93,7 +94,7 @@ elements! {
     F32(f32),
     F64(f64),
     F16(f16),
-    /// The upper half of a binary32.
+    /// bfloat16: the upper 16 bits of an f32.
     BF16(bf16),
     I8(i8),
     I16(i16),
@@ -108,7 +109,8 @@ elements! {
 }
 
 /// Evaluates `$body` with `$elements` bound to the typed elements of `$data`, for the listed variants
-/// of [`Data`]; returns from the function with an unsupported type for the others.
+/// of [`Data`]. For any other variant, the enclosing function returns an `UnsupportedType` error.
+/// `numbers` stands for all numeric variants, and `any` for all but `Sequence`.
 macro_rules! by_type {
     ($data:expr, [$($variant:ident)+], $elements:ident => $body:expr) => {
         match $data {
@@ -125,8 +127,8 @@ macro_rules! by_type {
 }
 pub(crate) use by_type;
 
-/// Evaluates `$body` with `$type` as the type of elements that a [`Dtype`] stands for; returns from the
-/// function with an unsupported type for those that are no numbers.
+/// Evaluates `$body` with `$type` as an alias of the Rust type of a numeric [`Dtype`]. For any
+/// other `Dtype`, the enclosing function returns an `UnsupportedType` error.
 macro_rules! by_dtype {
     ($dtype:expr, numbers, $type:ident => $body:expr) => {
         $crate::tensor::by_dtype!($dtype, $type => $body, F32: f32, F64: f64, F16: $crate::f16,
@@ -160,7 +162,7 @@ impl Tensor {
         Self::from_data(dims, T::wrap(Arc::new(elements)))
     }
 
-    /// A tensor of elements that are already wrapped.
+    /// A tensor of elements whose type is known only at run time.
     ///
     /// # Errors
     /// If `dims` do not multiply to the number of elements.
@@ -169,7 +171,7 @@ impl Tensor {
         if volume(&dims)? != data.len() {
             let elements = data.len();
             return Err(trap(format!(
-                "{elements} elements do not fill the shape {dims:?}"
+                "{elements} elements do not match the shape {dims:?}"
             )));
         }
         Ok(Self { dims, data })
@@ -227,7 +229,7 @@ impl Tensor {
         (self.dims, self.data)
     }
 
-    /// The same elements under other dimensions; nothing is copied.
+    /// Changes the dimensions without copying the elements.
     ///
     /// # Errors
     /// If the number of elements changes.
@@ -235,19 +237,19 @@ impl Tensor {
         Self::from_data(dims, self.data)
     }
 
-    /// The elements of a known type.
+    /// Borrows the elements as a slice of `T`.
     ///
     /// # Errors
-    /// If they have another.
+    /// If the element type is not `T`.
     pub fn elements<T: Element>(&self) -> Result<&[T]> {
         let elements = T::shared(&self.data).ok_or_else(|| unsupported_type(self.dtype()))?;
         Ok(elements)
     }
 
-    /// The elements of a known type, to be written: copied only if another tensor shares them.
+    /// Takes the elements as a vector of `T`. They are copied only if another tensor shares them.
     ///
     /// # Errors
-    /// If they have another.
+    /// If the element type is not `T`.
     pub fn into_elements<T: Element>(self) -> Result<Vec<T>> {
         let elements = T::owned(self.data);
         Ok(unshared(
@@ -255,15 +257,16 @@ impl Tensor {
         ))
     }
 
-    /// Bytes of memory that the elements take; counted alike whether or not they are shared.
+    /// Bytes of memory that the elements take, including the contents of strings and sequences.
+    /// Shared elements count in full.
     #[must_use]
     pub fn bytes(&self) -> u64 {
-        let beyond = match &self.data {
+        let contents = match &self.data {
             Data::String(texts) => texts.iter().map(String::len).sum::<usize>() as u64,
             Data::Sequence(sequence) => sequence.bytes(),
             _ => 0,
         };
-        (self.len() * self.dtype().width()) as u64 + beyond
+        (self.len() * self.dtype().width()) as u64 + contents
     }
 }
 

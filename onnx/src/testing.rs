@@ -1,4 +1,5 @@
-//! Models of one node for tests, built as files and read like any other.
+//! Test helpers that build small models, usually of one node. Each model is encoded as an ONNX file
+//! and loaded with [`Model::load`], so tests also cover decoding and validation.
 
 use prost::Message;
 use prost::bytes::Bytes;
@@ -7,7 +8,17 @@ use crate::error::Result;
 use crate::operator::{ML_OPSETS, OPSETS};
 use crate::{Budget, Dtype, Element, Limits, Model, Tensor, proto};
 
-/// A node to be run alone.
+// Values of `AttributeProto.AttributeType`.
+const FLOAT: i32 = 1;
+const INT: i32 = 2;
+const STRING: i32 = 3;
+const TENSOR: i32 = 4;
+const GRAPH: i32 = 5;
+const FLOATS: i32 = 6;
+const INTS: i32 = 7;
+const STRINGS: i32 = 8;
+
+/// Builder of a test node: [`node`] creates it, methods add attributes, and [`Case::run`] runs it.
 pub(crate) struct Case {
     node: proto::Node,
     opset: i64,
@@ -15,7 +26,7 @@ pub(crate) struct Case {
     outputs: usize,
 }
 
-/// A node of the last operator set, with one output.
+/// A node of the newest supported operator set, with one output.
 pub(crate) fn node(operator: &str) -> Case {
     let op_type = operator.to_owned();
     let node = proto::Node {
@@ -30,7 +41,7 @@ pub(crate) fn node(operator: &str) -> Case {
     }
 }
 
-/// A graph of nodes that [`Case::wired`] gives; names are separated by spaces.
+/// A graph of nodes built with [`Case::wired`]. `inputs` and `outputs` are space-separated names.
 pub(crate) fn graph(inputs: &str, nodes: Vec<proto::Node>, outputs: &str) -> proto::Graph {
     let values = |names: &str| names.split(' ').map(value).collect();
     proto::Graph {
@@ -47,7 +58,7 @@ fn value(name: &str) -> proto::ValueInfo {
     proto::ValueInfo { name, r#type }
 }
 
-/// An input or output of a type and shape.
+/// An input or output with a declared type and shape.
 pub(crate) fn typed(name: &str, dtype: Dtype, dims: &[i64]) -> proto::ValueInfo {
     let dim = dims.iter().map(|dim| proto::Dimension {
         dim_value: *dim,
@@ -64,7 +75,7 @@ pub(crate) fn typed(name: &str, dtype: Dtype, dims: &[i64]) -> proto::ValueInfo 
     }
 }
 
-/// A model of the last operator sets, with functions of the domain `local`.
+/// Loads a model that imports the newest operator sets. `functions` belong to the domain `local`.
 pub(crate) fn model(graph: proto::Graph, functions: Vec<proto::Function>) -> Result<Model> {
     load(graph, functions, OPSETS.1, ML_OPSETS.1)
 }
@@ -84,7 +95,7 @@ fn load(
     Model::load(file.encode_to_vec(), &Limits::default())
 }
 
-/// What a model or function imports.
+/// The `opset_import` list of a model or function.
 pub(crate) fn opsets(opset: i64, ml_opset: i64) -> Vec<proto::OperatorSet> {
     let versions = [
         ("", opset),
@@ -116,7 +127,7 @@ impl Case {
             name,
             proto::Attribute {
                 i,
-                r#type: 2,
+                r#type: INT,
                 ..Default::default()
             },
         )
@@ -128,7 +139,7 @@ impl Case {
             name,
             proto::Attribute {
                 ints,
-                r#type: 7,
+                r#type: INTS,
                 ..Default::default()
             },
         )
@@ -139,7 +150,7 @@ impl Case {
             name,
             proto::Attribute {
                 f,
-                r#type: 1,
+                r#type: FLOAT,
                 ..Default::default()
             },
         )
@@ -151,7 +162,7 @@ impl Case {
             name,
             proto::Attribute {
                 floats,
-                r#type: 6,
+                r#type: FLOATS,
                 ..Default::default()
             },
         )
@@ -163,7 +174,7 @@ impl Case {
             name,
             proto::Attribute {
                 s,
-                r#type: 3,
+                r#type: STRING,
                 ..Default::default()
             },
         )
@@ -178,13 +189,13 @@ impl Case {
             name,
             proto::Attribute {
                 strings,
-                r#type: 8,
+                r#type: STRINGS,
                 ..Default::default()
             },
         )
     }
 
-    /// A tensor of one axis, from its elements' little-endian bytes.
+    /// Adds a tensor attribute with one axis, from its elements' little-endian bytes.
     pub(crate) fn bytes(self, name: &str, dtype: Dtype, bytes: Vec<u8>) -> Self {
         let tensor = proto::Tensor {
             dims: vec![i64::try_from(bytes.len() / dtype.width()).unwrap()],
@@ -196,7 +207,7 @@ impl Case {
             name,
             proto::Attribute {
                 t: Some(tensor),
-                r#type: 4,
+                r#type: TENSOR,
                 ..Default::default()
             },
         )
@@ -207,13 +218,13 @@ impl Case {
             name,
             proto::Attribute {
                 g: Some(graph),
-                r#type: 5,
+                r#type: GRAPH,
                 ..Default::default()
             },
         )
     }
 
-    /// In a function: an attribute that takes its value from one of the function's.
+    /// For a node in a function body: adds an attribute that refers to the function attribute `of`.
     pub(crate) fn reference(self, name: &str, of: &str) -> Self {
         self.with(
             name,
@@ -224,7 +235,7 @@ impl Case {
         )
     }
 
-    /// An operator of `ai.onnx.ml`, in its last operator set.
+    /// Moves the node to the domain `ai.onnx.ml`.
     pub(crate) fn ml(self) -> Self {
         self.domain("ai.onnx.ml")
     }
@@ -246,7 +257,8 @@ impl Case {
         Self { outputs, ..self }
     }
 
-    /// The node with names for its inputs and outputs, separated by spaces; `_` is one that is left out.
+    /// Returns the node with these space-separated input and output names. `_` marks an omitted
+    /// input or output; names must not contain it.
     pub(crate) fn wired(mut self, inputs: &str, outputs: &str) -> proto::Node {
         let names = |names: &str| {
             let names = names.split_whitespace().map(|name| name.replace('_', ""));
@@ -261,7 +273,7 @@ impl Case {
         self.run_within(&mut Budget::new(1_000_000_000, 1 << 30), inputs)
     }
 
-    /// The fuel that the node takes.
+    /// Runs the node and returns the fuel that it used.
     pub(crate) fn fuel(self, inputs: Vec<Option<Tensor>>) -> u64 {
         let mut budget = Budget::new(1_000_000_000, 1 << 30);
         self.run_within(&mut budget, inputs).unwrap();
@@ -271,25 +283,25 @@ impl Case {
     fn run_within(self, budget: &mut Budget, inputs: Vec<Option<Tensor>>) -> Result<Vec<Tensor>> {
         let (opset, ml_opset) = (self.opset, self.ml_opset);
         let mut names = String::new();
-        let mut ports = Vec::new();
+        let mut graph_inputs = Vec::new();
         for (at, input) in inputs.iter().enumerate() {
             let name = input.as_ref().map_or("_".to_owned(), |_| format!("in{at}"));
-            ports.extend(input.as_ref().map(|_| value(&name)));
+            graph_inputs.extend(input.as_ref().map(|_| value(&name)));
             names = names + &name + " ";
         }
         let outputs = (0..self.outputs).map(|at| format!("out{at}"));
         let outputs = outputs.collect::<Vec<_>>().join(" ");
         let node = self.wired(&names, &outputs);
         let mut graph = graph("", vec![node], &outputs);
-        graph.input = ports;
+        graph.input = graph_inputs;
         let model = load(graph, Vec::new(), opset, ml_opset)?;
         model.run(inputs.into_iter().flatten().collect(), budget)
     }
 
-    /// Runs a node whose inputs are all there and returns its first output.
+    /// Runs the node with no input omitted and returns its first output.
     ///
     /// # Panics
-    /// If it has none.
+    /// If loading or running the model fails.
     pub(crate) fn output(self, inputs: &[Tensor]) -> Tensor {
         let outputs = self.run(inputs.iter().cloned().map(Some).collect());
         outputs.unwrap().swap_remove(0)

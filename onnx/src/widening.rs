@@ -1,4 +1,5 @@
-//! Runs operators on 16-bit floating-point numbers by converting these to wider ones.
+//! Support for f16 and bf16 in operators that compute only in f32 or f64. Such an operator wraps
+//! its implementation in [`Call::run_widened`], which converts the inputs and the outputs.
 
 use crate::call::Call;
 use crate::convert::cast;
@@ -6,12 +7,12 @@ use crate::dtype::FLOATS;
 use crate::error::{Result, unsupported_type};
 use crate::{Dtype, Tensor};
 
-/// Price of converting an element from 16 bits and its result back.
+/// Price per f16 or bf16 input element. It also covers converting the outputs back.
 const WIDEN_MILLIFUEL: u64 = 300;
 
 impl Call<'_> {
-    /// Runs a function with 16-bit floating-point inputs converted to f32, and rounds its outputs back to
-    /// 16 bits once. Other floating-point inputs must then have the same type.
+    /// Converts f16 or bf16 inputs to f32, calls `run`, and rounds its f32 outputs back to that
+    /// type. If one input is f16 or bf16, all floating-point inputs must have the same type.
     pub(crate) fn run_widened(
         &mut self,
         run: impl FnOnce(&mut Self) -> Result<Vec<Tensor>>,
@@ -20,7 +21,7 @@ impl Call<'_> {
     }
 
     /// As [`Call::run_widened`], but converts to `wide`. Use [`Dtype::F64`] for a function that computes in 64 bits:
-    /// by way of f32, its results would be rounded twice.
+    /// with f32 outputs, its results would be rounded twice.
     pub(crate) fn run_widened_to(
         &mut self,
         wide: Dtype,

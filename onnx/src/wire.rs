@@ -1,18 +1,21 @@
 //! Checks the memory that a protobuf file needs before it is decoded, and decodes varints.
 //!
-//! Two bytes of a file can encode an empty message that takes hundreds in memory. So the whole file is
-//! scanned first, without allocating, and rejected if its decoded messages would take too much.
+//! Two bytes of a file can encode an empty message that takes hundreds of bytes in memory. So the
+//! whole file is scanned first, without allocating, and rejected if its decoded messages would
+//! exceed the memory limit.
 
 use crate::error::{ErrorKind, ModelError, Result, bad_model};
 use crate::proto;
 
 /// Bytes of memory that a decoded file may take regardless of its length, enough for the largest allowed graph.
 const BASE_MEMORY: u64 = 32 << 20;
-/// Further bytes of memory allowed for each byte of the file: a small integer takes one there and eight decoded.
+/// Further bytes of memory allowed for each byte of the file. A small integer takes one byte in the
+/// file and eight when decoded.
 const MEMORY_PER_FILE_BYTE: u64 = 8;
 /// Deepest nesting of messages; prost has the same limit.
 const DEPTH_MAX: usize = 100;
-/// Bytes of memory for a short text or a reference to bytes, with its entry in a list.
+/// Bytes counted for a string, byte string or packed list of floats, regardless of its length. The
+/// contents are not counted, because they take no more memory than they do in the file.
 const TEXT_BYTES: u64 = 64;
 
 /// Wire types of protobuf, in the low three bits of a field's key.
@@ -24,6 +27,7 @@ const FIXED_32: u64 = 5;
 /// The size of a message in memory, and which of its fields hold other messages.
 struct Layout {
     bytes: usize,
+    /// Fields that hold messages: the field number, and the layout of the nested message.
     messages: &'static [(u64, &'static Layout)],
     /// Repeated integer fields: the field number, and the bytes of one decoded integer.
     lists: &'static [(u64, u64)],
@@ -40,6 +44,7 @@ macro_rules! layouts {
 }
 
 // Mirrors `proto`. Syntax: `{ field number: nested message } [field number: bytes per decoded integer]`.
+// The integer lists of `Tensor` stay packed in `proto`, but are counted at their decoded size.
 layouts! {
     MODEL: Model { 7: GRAPH, 8: OPERATOR_SET, 25: FUNCTION } []
     OPERATOR_SET: OperatorSet {} []
@@ -57,14 +62,15 @@ layouts! {
     DIMENSION: Dimension {} []
 }
 
-/// Fails if the decoded messages of a file would take more than `memory`, or much more than its length justifies.
+/// Fails if the decoded messages of a file would take more than `memory` bytes, or more than
+/// [`BASE_MEMORY`] plus [`MEMORY_PER_FILE_BYTE`] for each byte of the file.
 pub(crate) fn check_size(file: &[u8], memory: u64) -> Result<()> {
     let allowed =
         BASE_MEMORY.saturating_add((file.len() as u64).saturating_mul(MEMORY_PER_FILE_BYTE));
     let needed = decoded_bytes(file, &MODEL, DEPTH_MAX)?;
     if needed > allowed.min(memory) {
         let why = format!(
-            "the file of {} bytes would take {needed} decoded",
+            "decoding the {}-byte file would take {needed} bytes of memory",
             file.len()
         );
         return Err(ModelError::new(ErrorKind::LimitExceeded, why));
@@ -72,16 +78,18 @@ pub(crate) fn check_size(file: &[u8], memory: u64) -> Result<()> {
     Ok(())
 }
 
-/// Bytes of memory that a decoded message takes, including nested ones.
+/// Estimates the bytes of memory of a decoded message, including nested messages. `depth` is the
+/// number of nesting levels that are still allowed.
 fn decoded_bytes(mut message: &[u8], layout: &Layout, depth: usize) -> Result<u64> {
     let depth = depth.checked_sub(1).ok_or_else(|| {
-        let why = format!("messages are nested more than {DEPTH_MAX} deep");
+        let why = format!("protobuf messages are nested more than {DEPTH_MAX} deep");
         ModelError::new(ErrorKind::LimitExceeded, why)
     })?;
     let mut bytes = layout.bytes as u64;
     while !message.is_empty() {
         let key = varint(&mut message)?;
         let (field, wire_type) = (key >> 3, key & 7);
+        // Every scalar counts as 8 bytes, because it may be an element of an unpacked list.
         bytes += match wire_type {
             VARINT => varint(&mut message).map(|_| 8)?,
             FIXED_64 => take(&mut message, 8).map(|_| 8)?,
@@ -99,7 +107,7 @@ fn decoded_bytes(mut message: &[u8], layout: &Layout, depth: usize) -> Result<u6
                     TEXT_BYTES
                 }
             }
-            _ => return Err(bad_model(format!("unknown wire type {wire_type}"))),
+            _ => return Err(bad_model(format!("unknown protobuf wire type {wire_type}"))),
         };
     }
     Ok(bytes)
@@ -115,13 +123,14 @@ pub fn begins_like_model(start: &[u8], file_bytes: u64) -> bool {
             break;
         };
         match (key >> 3, key & 7) {
+            // Field 7 is `graph`, and `value` is its length.
             (7, LENGTH_DELIMITED) => {
                 let read = (start.len() - rest.len()) as u64;
                 return value > 0 && read.saturating_add(value) <= file_bytes;
             }
-            // The versions of the format and of the model.
+            // These fields are `ir_version` and `model_version`.
             (1 | 5, VARINT) => {}
-            // Texts, operator sets, metadata, training and functions.
+            // Skips strings, operator sets, metadata, training data, functions and configurations.
             (2..=4 | 6 | 8 | 14 | 20 | 25 | 26, LENGTH_DELIMITED) => {
                 if take(&mut rest, value).is_err() {
                     return false;
@@ -136,18 +145,18 @@ pub fn begins_like_model(start: &[u8], file_bytes: u64) -> bool {
 fn take<'a>(bytes: &mut &'a [u8], length: u64) -> Result<&'a [u8]> {
     let length = usize::try_from(length).ok();
     let parts = length.and_then(|length| bytes.split_at_checked(length));
-    let (taken, rest) = parts.ok_or_else(|| bad_model("a field ends after the file"))?;
+    let (taken, rest) = parts.ok_or_else(|| bad_model("a protobuf field is truncated"))?;
     *bytes = rest;
     Ok(taken)
 }
 
-/// Reads a varint: seven bits a byte, the lowest first.
+/// Reads a protobuf varint: seven bits per byte, least significant bits first.
 pub(crate) fn varint(bytes: &mut &[u8]) -> Result<u64> {
     let mut value = 0;
     for shift in (0..64).step_by(7) {
         let (byte, rest) = bytes
             .split_first()
-            .ok_or_else(|| bad_model("the file ends within a varint"))?;
+            .ok_or_else(|| bad_model("a protobuf varint is truncated"))?;
         *bytes = rest;
         value |= u64::from(byte & 0x7f) << shift;
         if byte & 0x80 == 0 {
@@ -157,7 +166,7 @@ pub(crate) fn varint(bytes: &mut &[u8]) -> Result<u64> {
     Err(bad_model("a varint has more than 64 bits"))
 }
 
-/// The number of varints in `bytes`.
+/// The number of varints in `bytes`. Each ends with a byte whose high bit is clear.
 pub(crate) fn count_varints(bytes: &[u8]) -> usize {
     bytes.iter().filter(|byte| **byte & 0x80 == 0).count()
 }

@@ -1,5 +1,8 @@
-//! The chain's source of randomness, from which committees are drawn. `TH` is the tagged hash of `digest.rs`, and
-//! alpha is the input of the VRF.
+//! The randomness beacon, which seeds committee draws. As in Ethereum's RANDAO, the validator that
+//! builds a block (its builder) mixes a verifiable random value into the previous beacon.
+//!
+//! `TH` is the tagged hash of [`crate::digest`], and alpha is the input of the VRF
+//! ([`crate::vrf`]).
 //!
 //! ```text
 //! alpha_h  = TH("palisade/beacon-in/v1", chain ‖ height ‖ beacon_{h-1})
@@ -7,13 +10,14 @@
 //! beacon_0 = TH("palisade/beacon/v1", chain)
 //! ```
 //! Neither round nor block is part of alpha, so a builder has only one output for each height, whatever
-//! blocks it proposes. Its only influence is not to propose, so that the next proposer's output counts.
+//! blocks it proposes. It can bias the beacon only by not proposing, in which case the output of
+//! the next proposer is used.
 
 use crate::digest::{ChainId, Digest, Tag, tagged_hash};
 use crate::units::Height;
 use crate::vrf::VrfOutput;
 
-/// The beacon of genesis.
+/// The beacon at height 0.
 #[must_use]
 pub fn genesis(chain: &ChainId) -> Digest {
     tagged_hash(Tag::Beacon, &[chain.as_ref()])
@@ -26,7 +30,7 @@ pub fn alpha(chain: &ChainId, height: Height, previous: &Digest) -> Digest {
     tagged_hash(Tag::BeaconIn, &[chain.as_ref(), &height, previous.as_ref()])
 }
 
-/// The beacon of a height, from the one before and the output of the builder's VRF.
+/// The beacon of a height, derived from the previous beacon and the builder's VRF output.
 #[must_use]
 pub fn next(previous: &Digest, output: &VrfOutput) -> Digest {
     tagged_hash(Tag::Beacon, &[previous.as_ref(), &output.0])
@@ -37,7 +41,7 @@ mod tests {
     use super::*;
     use crate::vrf::VrfSecretKey;
 
-    /// Golden: another program must come to the same beacon.
+    /// Test vector: other implementations must compute the same beacon.
     #[test]
     fn beacon_vector() {
         let chain = ChainId::of_genesis(b"palisade-local");

@@ -1,4 +1,7 @@
 //! Blocks: a fixed-width header and a body of signed transactions.
+//!
+//! This module defines the format; the `ledger` crate validates and executes blocks. `TH` is the
+//! tagged hash of [`crate::digest`].
 
 use bincode::{Decode, Encode};
 use thiserror::Error;
@@ -12,7 +15,8 @@ use crate::vrf::VrfProof;
 
 /// Version of the header's layout.
 pub const HEADER_VERSION: u8 = 1;
-/// Length of every encoded header: its fields in order, of which five are digests.
+/// Length of every encoded header: version, height, time, five 32-byte hashes (`parent` to
+/// `builder`), round, VRF proof and signature.
 pub const HEADER_BYTES: usize = 1 + 8 + 8 + 5 * 32 + 4 + VrfProof::LEN + Signature::LEN;
 
 /// Header of a block. Its tagged hash is the block id, which validators vote on.
@@ -22,7 +26,8 @@ pub struct Header {
     pub version: u8,
     /// This block's height, from 1.
     pub height: Height,
-    /// Time of the block: 1 ms to 60 s after its parent's.
+    /// The builder's clock, clamped to between 1 ms and 60 s after the parent's time. Validators
+    /// check only this range; they do not compare the time with their own clocks.
     pub time_ms: TimeMs,
     /// Id of the previous block; the chain id at height 1.
     pub parent: Digest,
@@ -32,14 +37,15 @@ pub struct Header {
     pub body_hash: Digest,
     /// Digest of the validator set of the next height.
     pub next_set: Digest,
-    /// The validator that built it: the proposer of `build_round`, even if others propose it again later.
+    /// The validator that built the block: the proposer of `build_round`. It stays the same if
+    /// another validator proposes the block again in a later round.
     pub builder: ValidatorId,
-    /// The round for which it was built.
+    /// The round for which the block was built.
     pub build_round: Round,
     /// VRF proof of the builder's contribution to the beacon ([`crate::beacon`]).
     pub proof: VrfProof,
-    /// Signature of the builder's session key over all other fields. Without it, others could use the
-    /// builder's published VRF proof for their own blocks.
+    /// Signature over all other fields by the builder's session key ([`crate::tx`]). Without it,
+    /// other validators could use the builder's published VRF proof for their own blocks.
     pub signature: Signature,
 }
 
@@ -48,7 +54,7 @@ impl Canonical for Header {
 }
 
 impl Header {
-    /// All fields zero but the version: what tests and the simulator start from.
+    /// A header in which all fields but the version are zero, for tests and the simulator.
     pub const ZERO: Self = Self {
         version: HEADER_VERSION,
         height: Height::ZERO,
@@ -73,8 +79,8 @@ impl Header {
     #[must_use]
     pub fn signing_digest(&self, chain: &ChainId) -> Digest {
         let bytes = encode(self);
-        let signed = bytes.len().saturating_sub(Signature::LEN);
-        let signed = bytes.get(..signed).unwrap_or_default();
+        let signed_len = bytes.len().saturating_sub(Signature::LEN);
+        let signed = bytes.get(..signed_len).unwrap_or_default();
         tagged_hash(Tag::Header, &[chain.as_ref(), signed])
     }
 
@@ -95,7 +101,7 @@ impl Canonical for Body {
 }
 
 impl Body {
-    /// The hash that the header names.
+    /// The hash that [`Header::body_hash`] must equal.
     #[must_use]
     pub fn hash(&self) -> Digest {
         tagged_hash(Tag::Body, &[&encode(self)])
@@ -121,9 +127,9 @@ pub enum BlockError {
     TooShort(usize),
     #[error("block version {found}, expected {HEADER_VERSION}")]
     Version { found: u8 },
-    /// The body is not the one the header names.
-    #[error("body hash {found}, header names {named}")]
-    BodyHash { found: Digest, named: Digest },
+    /// The hash of the body differs from the header's `body_hash`.
+    #[error("body hash is {found}, but the header has {expected}")]
+    BodyHash { found: Digest, expected: Digest },
 }
 
 impl Block {
@@ -159,7 +165,7 @@ impl Block {
         if found != header.body_hash {
             return Err(BlockError::BodyHash {
                 found,
-                named: header.body_hash,
+                expected: header.body_hash,
             });
         }
         Ok(Self {
@@ -169,8 +175,10 @@ impl Block {
     }
 }
 
-/// Whether these bytes are the block with this id, whose body may still be malformed. That is the fault
-/// of the block's proposer; a wrong id is the fault of the peer that sent the bytes.
+/// Whether `bytes` are a header with this id, followed by a body that matches its `body_hash`.
+///
+/// The body is not decoded. A malformed body with the right hash is the proposer's fault, whereas a
+/// mismatch means that the bytes are not the block that was proposed.
 #[must_use]
 pub fn is_block_with_id(bytes: &[u8], id: &BlockId) -> bool {
     bytes
@@ -209,7 +217,7 @@ mod tests {
         let mut signed = header;
         signed.signature = Signature([1; Signature::LEN]);
         assert_eq!(signed.signing_digest(&chain), digest);
-        assert_ne!(signed.id(), header.id(), "the id names the signature too");
+        assert_ne!(signed.id(), header.id(), "the id covers the signature too");
         signed.proof.0[VrfProof::LEN - 1] = 1;
         assert_ne!(signed.signing_digest(&chain), digest);
         assert_ne!(header.signing_digest(&ChainId::of_genesis(b"two")), digest);

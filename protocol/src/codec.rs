@@ -1,15 +1,17 @@
 //! The canonical codec: bincode in one strict configuration.
 //!
-//! Fixed-width big-endian integers, a byte limit before anything is allocated, every byte consumed,
-//! and a re-encoding that must equal what was read: each value has exactly one encoding, so a digest
-//! of bytes is a digest of the value. Types must hold no floats, hash maps or `usize`, whose encodings
-//! are not canonical, no zero-sized elements, which the byte limit does not count, and no recursion.
+//! Each value has exactly one encoding, so a digest of the bytes identifies the value. Integers are
+//! fixed-width and big-endian. The decoder checks a byte limit before it allocates, must consume
+//! every byte, and rejects the input unless encoding the value again gives the same bytes.
+//!
+//! Encoded types must not be recursive. They must not contain floats, hash maps or `usize`, whose
+//! encodings are not canonical, or zero-sized elements, which the byte limit does not count.
 
 use bincode::config::{BigEndian, Configuration, Fixint, Limit, standard};
 use bincode::error::DecodeError;
 use thiserror::Error;
 
-/// A type with one encoding and a size it never exceeds.
+/// A type with exactly one encoding per value and a maximum encoded size.
 pub trait Canonical: bincode::Encode + bincode::Decode<()> {
     /// The longest encoding, in bytes.
     const BYTES_MAX: usize;
@@ -26,13 +28,13 @@ pub enum CodecError {
     Malformed(String),
     #[error("{0} trailing bytes")]
     Trailing(usize),
-    /// Another encoding of the same value exists, and that one is canonical.
+    /// The bytes decode, but encoding the value again gives different bytes.
     #[error("not the canonical encoding")]
     NotCanonical,
 }
 
-/// Limit of bincode, which keeps a forged length prefix from allocating more than any type needs. The
-/// limit of each type, `BYTES_MAX`, is checked before.
+/// Allocation limit of bincode's decoder, in bytes. It bounds the memory that a forged length
+/// prefix can allocate. The input's length is checked first, against the type's `BYTES_MAX`.
 const DECODE_LIMIT: usize = 32 << 20;
 
 const fn config() -> Configuration<BigEndian, Fixint, Limit<DECODE_LIMIT>> {
@@ -55,7 +57,7 @@ pub fn encode<T: bincode::Encode>(value: &T) -> Vec<u8> {
 /// Decodes exactly one canonical value.
 ///
 /// # Errors
-/// [`CodecError`] for anything but the one encoding of a value within its limit.
+/// [`CodecError`] if `bytes` are longer than `T::BYTES_MAX` or not the canonical encoding of a `T`.
 pub fn decode_canonical<T: Canonical>(bytes: &[u8]) -> Result<T, CodecError> {
     if bytes.len() > T::BYTES_MAX {
         return Err(CodecError::TooLong {
@@ -79,13 +81,13 @@ pub fn decode_canonical<T: Canonical>(bytes: &[u8]) -> Result<T, CodecError> {
 fn error_text(error: &DecodeError) -> String {
     match error {
         DecodeError::UnexpectedEnd { additional } => {
-            format!("the bytes end too early, {additional} or more are missing")
+            format!("unexpected end of input, at least {additional} more bytes needed")
         }
         DecodeError::LimitExceeded => "a length exceeds the limit".to_owned(),
         DecodeError::UnexpectedVariant { found, .. } => {
             format!("unknown variant {found}")
         }
-        DecodeError::Utf8 { inner } => format!("a text is not UTF-8: {inner}"),
+        DecodeError::Utf8 { inner } => format!("a string is not UTF-8: {inner}"),
         DecodeError::InvalidBooleanValue(found) => {
             format!("{found} is not a bool, which is 0 or 1")
         }
@@ -96,7 +98,8 @@ fn error_text(error: &DecodeError) -> String {
     }
 }
 
-/// Defines an enum that is encoded as one byte and has names for JSON.
+/// Defines an enum that is encoded as one byte. Each variant is written `Variant = code, "name";`,
+/// and `$error` is the decoding error for an unknown code.
 macro_rules! byte_enum {
     ($(#[$doc:meta])* $name:ident, $error:literal { $($(#[$vdoc:meta])* $variant:ident = $code:literal, $text:literal;)* }) => {
         $(#[$doc])*
@@ -106,7 +109,7 @@ macro_rules! byte_enum {
         }
 
         impl $name {
-            /// All variants, by number.
+            /// All variants, in the order of their declaration.
             pub const ALL: &'static [Self] = &[$(Self::$variant),*];
 
             /// The number on the wire.
@@ -212,11 +215,11 @@ mod tests {
             (&[0, 9], "malformed: 9 is not a bool, which is 0 or 1"),
             (
                 &[0, 1, 0],
-                "malformed: the bytes end too early, 7 or more are missing",
+                "malformed: unexpected end of input, at least 7 more bytes needed",
             ),
             (
                 &[0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 255],
-                "malformed: a text is not UTF-8",
+                "malformed: a string is not UTF-8",
             ),
             (&long, "malformed: a length exceeds the limit"),
         ];
@@ -245,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn length_bombs_allocate_nothing() {
+    fn huge_length_prefixes_and_overlong_inputs_are_rejected() {
         let mut bomb = vec![1];
         bomb.extend_from_slice(&u64::MAX.to_be_bytes());
         assert!(matches!(

@@ -1,4 +1,6 @@
-//! The committee draw: seats go to members with a chance proportional to their capped stake.
+//! Selects the committee of a job by weighted random sampling without replacement. Each seat (a
+//! place in the committee) goes to one of the `members`, the eligible validators, with a
+//! probability proportional to its capped stake. `TH` is the tagged hash of [`crate::digest`].
 //!
 //! ```text
 //! seed = TH("palisade/committee/v1", chain ‖ beacon ‖ job ‖ u32 attempt)
@@ -10,7 +12,8 @@
 
 use crate::digest::{ChainId, Digest, JobId, Tag, ValidatorId, tagged_hash};
 
-/// The seed of one committee of one job, from the beacon of the height of the draw.
+/// The seed for drawing a job's committee. `beacon` is the [`crate::beacon`] of the height of the
+/// draw. `attempt` numbers the draws of a job; this release draws only once, so it is 0.
 #[must_use]
 pub fn committee_seed(chain: &ChainId, beacon: &Digest, job: &JobId, attempt: u32) -> Digest {
     let attempt = attempt.to_be_bytes();
@@ -20,16 +23,17 @@ pub fn committee_seed(chain: &ChainId, beacon: &Digest, job: &JobId, attempt: u3
     )
 }
 
-/// A member's weight in a draw of `k` seats: its stake, at most `total / 2k`. Without this cap, a member with
-/// much of the stake would be in almost every committee.
+/// A member's weight in a draw of `k` seats: its stake, capped at `total / (2 * k)`, where `total`
+/// is the stake of all members. Without the cap, a member with much of the stake would be in almost
+/// every committee.
 #[must_use]
 pub fn capped_weight(stake: u64, total: u64, k: u16) -> u64 {
     let divisor = u64::from(k).saturating_mul(2);
     stake.min(total.checked_div(divisor).unwrap_or(stake))
 }
 
-/// Draws up to `k` different members; fewer only if fewer have weight. `members` must be sorted by
-/// id, each with its stake; winners come in seat order.
+/// Draws `k` different members, or all members with a non-zero weight if there are fewer, and
+/// returns them in seat order. `members` lists ids with their stakes and must be sorted by id.
 #[must_use]
 pub fn draw(seed: &Digest, members: &[(ValidatorId, u64)], k: u16) -> Vec<ValidatorId> {
     let total = members
@@ -64,7 +68,7 @@ pub fn draw(seed: &Digest, members: &[(ValidatorId, u64)], k: u16) -> Vec<Valida
 /// A uniformly distributed number below `bound`, derived from the seed and the number of the seat; `None`
 /// if `bound` is zero.
 fn uniform_below(seed: &Digest, seat: u32, bound: u128) -> Option<u128> {
-    // 2^128 mod bound, although 2^128 does not fit.
+    // Computes 2^128 mod bound as (u128::MAX mod bound + 1) mod bound, to avoid overflow.
     let remainder = u128::MAX
         .checked_rem(bound)?
         .checked_add(1)?

@@ -46,8 +46,8 @@ impl fmt::Debug for Digest {
 impl FromStr for Digest {
     type Err = BadHex;
 
-    /// Accepts digits in both cases, so that an id that was pasted in upper case is found. Code that stores,
-    /// prints or compares text must use the form of `Display`, in lower case, not the text that was parsed.
+    /// Accepts upper-case and lower-case digits. Code that stores, prints or compares a digest as
+    /// text must use the lower-case output of `Display`, not the text that was parsed.
     fn from_str(text: &str) -> Result<Self, BadHex> {
         let mut bytes = [0; 32];
         hex::decode_to_slice(text, &mut bytes).map_err(|_| BadHex)?;
@@ -61,6 +61,7 @@ impl AsRef<[u8]> for Digest {
     }
 }
 
+/// Defines a newtype of [`Digest`] with the same encoding and text form.
 macro_rules! identifier {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
@@ -123,11 +124,11 @@ identifier! {
     JobId
 }
 identifier! {
-    /// Id of a validator. It does not depend on the validator's keys.
+    /// Id of a validator ([`ValidatorId::derive`]). It stays the same when keys are rotated.
     ValidatorId
 }
 identifier! {
-    /// Id of an offence: one per kind, validator, height and round.
+    /// Id of an equivocation offence: a hash of its kind, validator, height and round.
     EvidenceId
 }
 
@@ -156,7 +157,8 @@ impl ChainId {
 }
 
 impl ValidatorId {
-    /// The id of a validator, which never changes: `TH("palisade/validator/v1", chain ‖ operator ‖ nonce)`.
+    /// Derives a validator's permanent id from its operator account and the nonce of its
+    /// registration: `TH("palisade/validator/v1", chain ‖ operator ‖ nonce)`.
     #[must_use]
     pub fn derive(chain: &ChainId, operator: &Address, registration_nonce: u64) -> Self {
         let nonce = registration_nonce.to_be_bytes();
@@ -173,8 +175,8 @@ pub fn sha256(bytes: &[u8]) -> Digest {
     Digest(Sha256::digest(bytes).into())
 }
 
-/// The tagged hash of the parts, joined without separators. All but the last must have a fixed width, so
-/// that different parts never give the same bytes.
+/// The tagged hash of the parts, joined without separators. All but the last must have a fixed
+/// width or come from a prefix-free set, so that different parts never give the same bytes.
 #[must_use]
 pub fn tagged_hash(tag: Tag, parts: &[&[u8]]) -> Digest {
     let mut hasher = tag.hasher();
@@ -221,8 +223,9 @@ macro_rules! tags {
                 }
             }
 
-            /// Whether these bytes begin with this tag's prefix, so that their plain SHA-256 equals a
-            /// [`tagged_hash`].
+            /// Whether `bytes` begin with `SHA-256(tag) ‖ SHA-256(tag)`, so that their plain
+            /// SHA-256 equals a [`tagged_hash`] under this tag. The blob store refuses files that
+            /// begin with a manifest's tag, because it keys files and manifests in one namespace.
             #[must_use]
             pub fn is_prefix_of(self, bytes: &[u8]) -> bool {
                 let tag = sha256(self.as_str().as_bytes());
@@ -234,38 +237,38 @@ macro_rules! tags {
 }
 
 tags! {
-    /// Genesis bytes to chain id.
+    /// Derives the chain id from the genesis file.
     Chain = "palisade/chain/v1";
-    /// Public key to address.
+    /// Derives an address from a public key.
     Address = "palisade/address/v1";
-    /// Registration to validator id.
+    /// Derives a validator id from its registration.
     Validator = "palisade/validator/v1";
     /// A transaction's signed digest and id.
     Tx = "palisade/tx/v1";
     Job = "palisade/job/v1";
     JobSpec = "palisade/job-spec/v1";
     Evidence = "palisade/evidence/v1";
-    /// Proof that a registered key is held.
+    /// Proof of possession of a key that a validator registers.
     Possession = "palisade/possession/v1";
-    /// Proof that a validator's node runs, before unjailing and activation.
+    /// Proof that a validator's node is running, required for activation and unjailing.
     Heartbeat = "palisade/heartbeat/v1";
-    /// A sponsor's consent to pay.
+    /// A sponsor's consent to pay for another account's job.
     Sponsor = "palisade/sponsor/v1";
     /// Seed of a committee draw.
     Committee = "palisade/committee/v1";
-    /// A number drawn from that seed.
+    /// A random number derived from the seed of a committee draw.
     Draw = "palisade/draw/v1";
-    /// A seat's commit to its result.
+    /// A committee member's salted commitment to its result.
     Commit = "palisade/commit/v1";
     /// Key from which commit salts are derived.
     SaltKey = "palisade/salt-key/v1";
-    /// Root of an outcome without a result.
+    /// Hash that replaces the result hash if a run has failed.
     Outcome = "palisade/outcome/v1";
-    /// Root of a result.
+    /// Hash that identifies the result of a job.
     Result = "palisade/result/v1";
-    /// Model manifest to model root.
+    /// Derives the root that identifies a model from its manifest.
     Model = "palisade/model/v1";
-    /// Input manifest to input root.
+    /// Derives the root that identifies an input from its manifest.
     Input = "palisade/input/v1";
     /// Proof that a client has the bytes of an input.
     InputProof = "palisade/input-proof/v1";
@@ -275,27 +278,28 @@ tags! {
     Certificate = "palisade/certificate/v1";
     /// Evidence of equivocation relayed by a validator.
     Pair = "palisade/pair/v1";
-    /// Block header to block id.
+    /// Derives the block id from the header.
     Block = "palisade/block/v1";
-    /// Block body to body hash.
+    /// Derives a header's `body_hash` from the body.
     Body = "palisade/body/v1";
     /// The part of a header that its builder signs.
     Header = "palisade/header/v1";
-    /// The beacon of a height: its randomness.
+    /// The randomness beacon of a height.
     Beacon = "palisade/beacon/v1";
     /// VRF input of a builder's contribution to the beacon.
     BeaconIn = "palisade/beacon-in/v1";
-    /// Validator set to its digest.
+    /// Digest of a validator set.
     Set = "palisade/set/v1";
+    /// Random numbers that determine the proposer order.
     Proposer = "palisade/proposer/v1";
     /// A peer's proof that it serves a validator.
     PeerProof = "palisade/peer-proof/v1";
     /// A peer's address record.
     PeerRecord = "palisade/peer-record/v1";
     GossipId = "palisade/gossip-id/v1";
-    /// Requests signed by wallet (RFC 9421).
+    /// HTTP requests signed with an account key (RFC 9421).
     Http = "palisade/http/v1";
-    /// Conformance vectors of an engine.
+    /// Digest of the conformance test results of an inference engine.
     Conformance = "palisade/conformance/v1";
     /// Checkpoint of an audit log.
     Checkpoint = "palisade/checkpoint/v1";
@@ -334,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn hex_round_trip_and_refusals() {
+    fn hex_round_trips_and_short_text_is_rejected() {
         let digest = sha256(b"x");
         assert_eq!(digest.to_string().parse(), Ok(digest));
         assert_eq!("ab".parse::<Digest>(), Err(BadHex));

@@ -1,10 +1,16 @@
-//! Engine numbers, and the digest that each engine's conformance vectors must give.
+//! Engine numbers and their conformance digests.
 //!
-//! An engine whose results change in any bit gets a new number. Number 1 was never part of a release.
+//! An engine is the interpreter that runs a model, and each job names one by number. Validators
+//! compare results bit by bit, so a change to any bit of an engine's results requires a new number.
+//! Number 1 was never part of a release.
+//!
+//! Conformance vectors are fixed test computations. The tests of the `runner` crate compare the
+//! digest of their results with [`conformance_digest`], which shows that a build and a CPU agree
+//! with other hosts. A running node does not make this check yet.
 
 use crate::digest::Digest;
 
-/// Runs attacks from within the sandbox, to test it. Only available on local chains.
+/// Test engine that tries attacks from within the sandbox. Only available on local chains.
 pub const ENGINE_PROBE: u16 = 0;
 /// ONNX models, run by the crate `onnx`.
 pub const ENGINE_ONNX: u16 = 2;
@@ -15,8 +21,7 @@ const CONFORMANCE_ONNX: [u8; 32] = [
     0x00, 0x7b, 0x56, 0x74, 0x6b, 0x7f, 0xe6, 0x54, 0x64, 0xa2, 0x64, 0x5a, 0x87, 0x3e, 0x3b, 0xa7,
 ];
 
-/// The digest that a host must reproduce before it may run jobs with this engine; `None` for engines
-/// without conformance vectors.
+/// The expected digest of an engine's conformance results; `None` if it has no conformance vectors.
 #[must_use]
 pub const fn conformance_digest(engine: u16) -> Option<Digest> {
     match engine {

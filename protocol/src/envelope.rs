@@ -1,11 +1,14 @@
-//! The encoding of signed messages on the wire and in evidence.
+//! Envelopes: the encoding of signed messages in gossip and in evidence. The `seal_*` functions
+//! encode a message; [`Envelope::parse`] and the `to_*` methods decode it.
 //!
 //! ```text
 //! 0     4     5      6       8       41      49     53   57       57+len     121+len
 //! PLS1  kind  flags  0 0     signer  height  round  len  payload  signature  body
 //! ```
-//! Integers are big-endian. The signature covers the chain id and bytes 4 to 57+len under the kind's tag.
-//! Transactions are signed by their own digest ([`crate::tx`]); their header repeats some fields.
+//! Integers are big-endian. The body is the block of a proposal, if it is sent inline. The
+//! signature covers a tagged hash of the chain id and bytes 4 to 57+len. Transactions differ: their
+//! signature covers the chain id and the payload ([`crate::tx`]), and the header repeats their
+//! signer and, as `height`, their `valid_until`.
 
 use thiserror::Error;
 
@@ -24,9 +27,10 @@ use crate::vote::{
 /// First bytes of every envelope.
 pub const MAGIC: [u8; 4] = *b"PLS1";
 const FLAG_BODY: u8 = 1;
-/// One byte that is 0 for a nil vote and otherwise 1, and the block id.
+/// Length of a vote's payload: a flag byte (0 for a nil vote, otherwise 1) and the block id.
 const VOTE_PAYLOAD_BYTES: usize = 33;
-/// One byte that is 1 if there is a `pol_round` and otherwise 0, that round, and the block id.
+/// Length of a proposal's payload: a flag byte (1 if there is a `pol_round`), that round as a
+/// `u32`, and the block id.
 const PROPOSAL_PAYLOAD_BYTES: usize = 37;
 
 /// The type of message in an envelope. Each kind belongs to exactly one gossip topic: votes, proposals and
@@ -102,7 +106,7 @@ impl EnvelopeKind {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum EnvelopeError {
-    /// Shorter than its own header and length say.
+    /// The bytes end before the header, payload or signature is complete.
     #[error("truncated at {0} bytes")]
     Truncated(usize),
     /// The first bytes are not [`MAGIC`].
@@ -119,18 +123,18 @@ pub enum EnvelopeError {
     /// The payload is longer than its kind allows.
     #[error("payload of {len} bytes, at most {max} allowed")]
     PayloadLength { len: usize, max: usize },
-    /// The payload is not that kind's canonical form, or contradicts the header.
+    /// The payload has a wrong length or flag byte for its kind, or contradicts the header.
     #[error("payload is not canonical or contradicts the header")]
     Payload,
-    /// The payload's canonical encoding is wrong.
+    /// The payload of a certificate or pair does not decode.
     #[error(transparent)]
     Codec(#[from] CodecError),
     /// Bytes after the envelope, a body without its flag, or a body longer than a block.
-    #[error("{0} bytes too many")]
+    #[error("{0} trailing bytes")]
     Trailing(usize),
 }
 
-/// The signed part of an envelope: all but magic, signature and body.
+/// An envelope without magic, signature and body. Except for transactions, this is the signed part.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Preimage {
     kind: EnvelopeKind,
@@ -209,7 +213,7 @@ impl Preimage {
         }
     }
 
-    /// Bytes 4 to 57+len.
+    /// Encodes the header without the magic, followed by the payload.
     fn bytes(&self) -> Vec<u8> {
         let len = u32::try_from(self.payload.len()).unwrap_or(u32::MAX);
         let mut bytes = vec![self.kind.code(), self.flags, 0, 0];
@@ -251,7 +255,7 @@ impl Canonical for PairPayload {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EnvelopeHeader {
     pub kind: EnvelopeKind,
-    /// Whether a body follows the signature.
+    /// The body flag. It is signed, so it stays `Inline` when the block is stripped for evidence.
     pub body: BodyPlace,
     /// Public key of the claimed signer. Only its first byte has been checked.
     pub signer: [u8; 33],
@@ -282,12 +286,11 @@ fn read_array<const N: usize>(bytes: &[u8], offset: usize) -> Result<[u8; N], En
 }
 
 impl EnvelopeHeader {
-    /// Reads the first 57 bytes.
+    /// Reads the first 57 bytes, at the offsets of the diagram at the top of this file.
     ///
     /// # Errors
     /// [`EnvelopeError`] for anything but a well-formed header within its kind's limits.
     pub fn parse(bytes: &[u8]) -> Result<Self, EnvelopeError> {
-        // The offsets are those of the diagram at the top of this file.
         if read_array(bytes, 0)? != MAGIC {
             return Err(EnvelopeError::Magic);
         }
@@ -325,7 +328,7 @@ impl<'a> Envelope<'a> {
     /// Splits an envelope into its parts. No bytes may be missing or left over.
     ///
     /// # Errors
-    /// [`EnvelopeError`] for anything else.
+    /// [`EnvelopeError`] if the header is invalid or the length does not match it.
     pub fn parse(bytes: &'a [u8]) -> Result<Self, EnvelopeError> {
         let header = EnvelopeHeader::parse(bytes)?;
         let truncated = EnvelopeError::Truncated(bytes.len());
@@ -365,7 +368,7 @@ impl<'a> Envelope<'a> {
     /// Decodes a vote without verifying it.
     ///
     /// # Errors
-    /// [`EnvelopeError`] if it carries something else or its payload is not canonical.
+    /// [`EnvelopeError`] if the envelope is of another kind or its payload is not canonical.
     pub fn to_vote(&self) -> Result<Signed<Vote>, EnvelopeError> {
         let kind = match self.header.kind {
             EnvelopeKind::Prevote => VoteKind::Prevote,
@@ -475,9 +478,10 @@ impl<'a> Envelope<'a> {
     }
 
     /// The bytes of a transaction with its signature, as [`Signed<Tx>`](crate::tx) encodes them.
+    /// The header is not signed, so the caller must compare it with the decoded transaction.
     ///
     /// # Errors
-    /// [`EnvelopeError::Kind`] if it carries something else.
+    /// [`EnvelopeError::Kind`] if the envelope is not a transaction.
     pub fn to_tx_bytes(&self) -> Result<Vec<u8>, EnvelopeError> {
         match self.header.kind {
             EnvelopeKind::Tx | EnvelopeKind::ValidatorTx => {
@@ -494,8 +498,8 @@ pub fn seal_vote(vote: &Signed<Vote>) -> Vec<u8> {
     Preimage::of_vote(&vote.message).seal(&vote.signature, &[])
 }
 
-/// Encodes a proposal. `block` is appended if its body is [`BodyPlace::Inline`]; evidence passes an empty
-/// slice.
+/// Encodes a proposal, with `block` appended if the proposal says [`BodyPlace::Inline`]. For
+/// evidence, callers pass an empty `block`.
 #[must_use]
 pub fn seal_proposal(proposal: &Signed<Proposal>, block: &[u8]) -> Vec<u8> {
     let body = match proposal.message.body {
@@ -517,8 +521,8 @@ pub fn seal_pair(pair: &Signed<RelayedPair>) -> Vec<u8> {
     Preimage::of_pair(&pair.message).seal(&pair.signature, &[])
 }
 
-/// Encodes a transaction. `kind` is [`EnvelopeKind::Tx`] or [`EnvelopeKind::ValidatorTx`], `tx` are its
-/// canonical bytes without the signature, `signer` and `valid_until` its fields of these names.
+/// Encodes a transaction from `tx`, its canonical bytes without the signature. `kind` is `Tx` or
+/// `ValidatorTx`; `signer` and `valid_until` must equal the transaction's fields.
 #[must_use]
 pub fn seal_tx(
     kind: EnvelopeKind,

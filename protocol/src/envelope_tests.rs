@@ -1,3 +1,5 @@
+//! Tests of the envelope encoding: round trips, and rejection of modified or truncated bytes.
+
 use super::*;
 use crate::digest::sha256;
 use crate::keys::SecretKey;
@@ -36,12 +38,12 @@ fn proposal(body: BodyPlace) -> Signed<Proposal> {
 }
 
 #[test]
-fn votes_travel_whole() {
+fn votes_round_trip() {
     let bytes = seal_vote(&vote());
     assert_eq!(bytes.len(), VOTE_ENVELOPE_BYTES);
-    let back = Envelope::parse(&bytes).unwrap().to_vote().unwrap();
-    assert_eq!(back, vote());
-    assert!(back.verify(&chain()).is_ok());
+    let decoded = Envelope::parse(&bytes).unwrap().to_vote().unwrap();
+    assert_eq!(decoded, vote());
+    assert!(decoded.verify(&chain()).is_ok());
 }
 
 #[test]
@@ -64,18 +66,19 @@ fn inline_blocks_can_neither_be_stripped_nor_added() {
     assert_eq!(envelope.body, b"block");
     assert_eq!(envelope.to_proposal().unwrap(), proposal(BodyPlace::Inline));
 
-    let mut apart = seal_proposal(&proposal(BodyPlace::Separate), b"ignored");
-    assert_eq!(Envelope::parse(&apart).unwrap().body, b"");
-    apart.push(0);
-    assert_eq!(Envelope::parse(&apart), Err(EnvelopeError::Trailing(1)));
+    let mut separate = seal_proposal(&proposal(BodyPlace::Separate), b"ignored");
+    assert_eq!(Envelope::parse(&separate).unwrap().body, b"");
+    separate.push(0);
+    assert_eq!(Envelope::parse(&separate), Err(EnvelopeError::Trailing(1)));
 
     let mut stripped = inline;
+    // Byte 5 holds the flag that announces a body.
     stripped[5] = 0;
     assert_eq!(Envelope::parse(&stripped), Err(EnvelopeError::Trailing(5)));
 }
 
 #[test]
-fn certificates_and_pairs_travel_whole() {
+fn certificates_and_pairs_round_trip() {
     let certificate = Certificate::Commit(CommitCertificate {
         height: Height(3),
         round: Round(0),
@@ -108,6 +111,7 @@ fn certificates_and_pairs_travel_whole() {
 #[test]
 fn lengths_are_checked_before_anything_is_read() {
     let mut bytes = seal_vote(&vote());
+    // Bytes 53 to 56 hold the payload length.
     bytes[53..57].copy_from_slice(&u32::MAX.to_be_bytes());
     assert!(matches!(
         Envelope::parse(&bytes),
@@ -120,7 +124,7 @@ fn lengths_are_checked_before_anything_is_read() {
 }
 
 #[test]
-fn kinds_are_not_mistaken_for_one_another() {
+fn decoding_as_another_kind_fails() {
     let bytes = seal_vote(&vote());
     let envelope = Envelope::parse(&bytes).unwrap();
     assert_eq!(envelope.to_proposal(), Err(EnvelopeError::Kind(1)));

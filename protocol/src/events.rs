@@ -1,7 +1,14 @@
-//! Events of a block, for the actors, the API and the audit log (docs/reference/events.md).
+//! Events that the ledger emits when it executes a block, for the actors, the API and the audit log
+//! (docs/reference/events.md).
 //!
-//! The events of a block are numbered, so `<height>-<index>` identifies the same event on every node.
-//! Names in JSON are stable: there, voters of an escalation are still called jurors.
+//! The events of a block are numbered, so `<height>-<index>` identifies the same event on every
+//! node. Names in JSON are stable, so JSON uses the older word "juror" for escalation voters.
+//!
+//! A job is run by a committee, which is drawn from a list of candidate validators. Each member
+//! holds a seat ([`crate::job`]). If their results differ, the job is escalated to the whole set:
+//! the other validators of the candidate list run it and vote on the result, except those that were
+//! refuted on this model and engine before ([`FailCode::CohortFrozen`]). The field `attempt`
+//! numbers the committees of a job; this release draws only one, so it is always 0.
 
 use bincode::{Decode, Encode};
 
@@ -19,11 +26,13 @@ pub enum Domain {
     Staking,
     /// Money locked, released, refunded, burned.
     Escrow,
-    /// Jobs from queue to end.
+    /// The life cycle of jobs, from submission to the end.
     Jobs,
-    /// Seats: windows, commits, reveals.
+    /// Commits and reveals of results, and the windows for them.
     Execution,
+    /// Acceptance and expiry of evidence of equivocation.
     Evidence,
+    /// Blocks, and transfers between accounts.
     Chain,
 }
 
@@ -51,7 +60,7 @@ impl Domain {
     }
 }
 
-/// Defines enums whose variants have a name in JSON.
+/// Defines an enum whose variants each have a name in JSON.
 macro_rules! named_enum {
     ($(#[$doc:meta])* $name:ident { $($(#[$vdoc:meta])* $variant:ident = $text:literal,)* }) => {
         $(#[$doc])*
@@ -79,10 +88,11 @@ macro_rules! named_enum {
 }
 
 named_enum! {
+    /// The reason for which a validator is slashed.
     Offence {
-        /// Two votes in one round.
+        /// Two different votes of one kind in one round.
         DoubleVote = "double_vote",
-        /// Two proposals in one round.
+        /// Proposals for two different blocks in one round.
         DoubleProposal = "double_proposal",
         /// A committee seat revealed a result that the whole set refuted.
         WrongResult = "wrong_result",
@@ -92,8 +102,10 @@ named_enum! {
 }
 
 named_enum! {
+    /// The reason for which a validator is jailed.
     JailCause {
         WrongResult = "wrong_result",
+        /// The validator missed too many deadlines of its recent seats.
         Absence = "absence",
     }
 }
@@ -108,14 +120,17 @@ named_enum! {
 }
 
 named_enum! {
+    /// The reason for which a job failed.
     FailCode {
+        /// Fewer than a quorum of the committee revealed a result, and no two results differ.
         NoQuorum = "no_quorum",
-        /// A quorum of seats declined for reasons of their hosts.
+        /// A quorum of seats declined because of problems on their hosts ([`DeclineReason`]).
         Declined = "declined",
         /// A quorum of seats could not fetch model or input.
         InputUnavailable = "input_unavailable",
-        /// The whole set refuted most of the committee, so this pair of model and engine gets no jobs for
-        /// `cohort_freeze_blocks`.
+        /// The whole set refuted more than half of the committee's reveals, which suggests a fault
+        /// of the engine. Nobody is slashed. This model and engine (a cohort) get no new jobs for
+        /// at least `cohort_freeze_blocks`.
         CohortFrozen = "cohort_frozen",
     }
 }
@@ -130,7 +145,8 @@ pub enum FieldValue {
     List(Vec<FieldValue>),
 }
 
-macro_rules! values {
+/// Implements `From` for [`FieldValue`]: ids become text, and quantities become numbers.
+macro_rules! field_value_from {
     (text: $($text:ty),*; number: $($number:ty),*) => {
         $(impl From<$text> for FieldValue {
             fn from(value: $text) -> Self {
@@ -145,7 +161,7 @@ macro_rules! values {
     };
 }
 
-values! {
+field_value_from! {
     text: Address, BlockId, Digest, EvidenceId, JobId, TxId;
     number: Amount, Fuel, Height
 }
@@ -208,10 +224,12 @@ macro_rules! json_name {
     };
 }
 
+/// Defines [`Event`] and its accessors from groups of variants. Each group names its [`Domain`].
 macro_rules! events {
     (#[$derives:meta] $($domain:ident { $($(#[$doc:meta])* $name:ident {
         $($field:ident $(as $json:literal)?: $type:ty),* $(,)?
     })* })*) => {
+        /// A state change that the ledger reports.
         #[$derives]
         pub enum Event {
             $($($(#[$doc])* $name { $($field: $type,)* },)*)*
@@ -255,13 +273,15 @@ events! {
         Registered { validator: ValidatorId, operator: Address, self_bond: Amount, active_from: Height }
         /// Stake was added; `bonded` is the new total.
         Bonded { validator: ValidatorId, amount: Amount, bonded: Amount }
-        /// Stake began to unbond; it matures not before this height.
+        /// Stake began to unbond; it is paid out at height `matures` at the earliest.
         Unbonding { validator: ValidatorId, amount: Amount, matures: Height }
+        /// Stake finished unbonding and was paid out.
         Unbonded { validator: ValidatorId, amount: Amount }
-        /// The validator neither votes nor gets seats until this height at the earliest.
+        /// The validator neither votes nor gets seats, at least until the height `until`.
         Jailed { validator: ValidatorId, cause: JailCause, until: Height }
         Unjailed { validator: ValidatorId }
-        /// A heartbeat activated all bonded stake of a validator, for votes and draws.
+        /// A validator proved that its node runs, so all its bonded stake now counts for votes and
+        /// committee draws.
         Activated { validator: ValidatorId, stake: Amount }
         /// Stake was slashed: `amount` in total, of which `burned` was burned.
         Slashed {
@@ -274,9 +294,11 @@ events! {
     }
     Escrow {
         Locked { job: JobId, payer: Address, amount: Amount }
+        /// The reward for a seat was paid from the job's escrow.
         Released { job: JobId, to: Address, amount: Amount, seat: u16 }
-        /// What was left of the price went back to the account that had locked it.
+        /// The unspent part of the price was returned to the payer.
         Refunded { job: JobId, to: Address, amount: Amount }
+        /// Money was removed from the supply: a part of the price of `job`, or a fee of `tx`.
         Burned { amount: Amount, job: Option<JobId>, tx: Option<TxId> }
     }
     Jobs {
@@ -285,8 +307,9 @@ events! {
         /// The committee's results differ. The other validators of the candidate list vote on the
         /// result, in seats from `first_seat` on.
         Escalated { job: JobId, attempt: u32, first_seat: u16, voters as "jurors": Vec<ValidatorId> }
+        /// A quorum of the committee revealed, and all revealed results agree.
         Settled { job: JobId, outcome: Outcome, result_root: Digest, fuel: Fuel }
-        /// Validators with more than two thirds of the stake of the whole set agree.
+        /// An escalation ended: more than two thirds of the whole set's stake agree on a result.
         Resolved { job: JobId, outcome: Outcome, result_root: Digest, fuel: Fuel }
         /// No result has more than two thirds of the stake of the whole set, or no escalation could begin in time.
         Ambiguous { job: JobId }
@@ -296,12 +319,12 @@ events! {
         Failed { job: JobId, code: FailCode }
     }
     Execution {
-        /// Seats may commit up to and including this height.
+        /// Seats may commit up to and including the height `closes`.
         CommitWindow { job: JobId, attempt: u32, level: Level, closes: Height }
         Committed { job: JobId, attempt: u32, seat: u16, validator: ValidatorId, commit: Digest, tx: TxId }
         /// A seat declined. `reason` is `None` if the model or input could not be fetched.
         Declined { job: JobId, attempt: u32, seat: u16, validator: ValidatorId, reason: Option<DeclineReason> }
-        /// Seats that committed may reveal up to and including this height.
+        /// Seats that committed may reveal up to and including the height `closes`.
         RevealWindow { job: JobId, attempt: u32, level: Level, closes: Height }
         Revealed {
             job: JobId, attempt: u32, seat: u16, validator: ValidatorId,
@@ -325,10 +348,12 @@ events! {
     }
 }
 
+/// The events of one block, in the order in which they were emitted.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub struct Events(pub Vec<Event>);
 
 impl Canonical for Events {
+    /// Checked only when stored events are read; the ledger does not limit the events of a block.
     const BYTES_MAX: usize = 8 << 20;
 }
 

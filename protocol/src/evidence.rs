@@ -1,6 +1,9 @@
-//! Evidence of equivocation: two signed messages of which an honest validator signs only one.
+//! Evidence of equivocation: two conflicting votes or proposals signed by one validator. The ledger
+//! checks a submitted pair with [`Equivocation::parse`] and [`Equivocation::verify`] before it
+//! slashes the signer.
 //!
-//! Only the messages are compared, because a signer can make many signatures for one message.
+//! Only the messages are compared, not their signatures, because a signer can make many valid
+//! signatures for one message.
 
 use bincode::de::Decoder;
 use bincode::enc::Encoder;
@@ -19,9 +22,9 @@ use crate::vote::{Proposal, Vote};
 /// The offence that a pair of messages proves.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum EvidenceKind {
-    /// 1: two votes of one kind in one round.
+    /// Two votes of one kind in one round, for different values.
     DoubleVote,
-    /// 2: two proposals in one round.
+    /// Two proposals in one round, for different blocks.
     DoubleProposal,
 }
 
@@ -63,8 +66,8 @@ impl<Context> Decode<Context> for EvidenceKind {
 
 bincode::impl_borrow_decode!(EvidenceKind);
 
-/// `TH("palisade/evidence/v1", kind ‖ validator ‖ height ‖ round)`: all pairs that prove the same offence
-/// have the same id.
+/// The id of an offence: the [tagged hash](crate::digest) of `kind ‖ validator ‖ height ‖ round`.
+/// All pairs that prove the same offence have the same id, so the offence is punished only once.
 #[must_use]
 pub fn evidence_id(
     kind: EvidenceKind,
@@ -89,7 +92,8 @@ pub enum EquivocationError {
     /// Not an envelope of the claimed kind.
     #[error(transparent)]
     Envelope(#[from] EnvelopeError),
-    /// The envelope has a body. It must be removed, so that each pair has exactly one encoding.
+    /// The envelope has a body (the inline block of a proposal). Evidence must omit the body, so
+    /// that each message has exactly one encoding.
     #[error("message carries a body")]
     Body,
     #[error("signed by {0} and {1}")]
@@ -114,7 +118,7 @@ impl Equivocation {
     /// Decodes and compares two messages. This is cheap, because no signature is checked.
     ///
     /// # Errors
-    /// [`EquivocationError`] if an honest validator could have signed both.
+    /// [`EquivocationError`] if a message is malformed, or the two do not conflict.
     pub fn parse(kind: EvidenceKind, a: &[u8], b: &[u8]) -> Result<Self, EquivocationError> {
         let (a, b) = (parse_envelope(a)?, parse_envelope(b)?);
         match kind {
@@ -123,7 +127,7 @@ impl Equivocation {
         }
     }
 
-    /// Two votes, if their signer equivocated.
+    /// Checks that two votes conflict: same signer, height, round and kind, but different values.
     ///
     /// # Errors
     /// As [`Self::parse`].
@@ -135,8 +139,8 @@ impl Equivocation {
         Ok(Self::Votes(a, b))
     }
 
-    /// Two proposals, if their signer equivocated. Two for the same block do not count as a contradiction,
-    /// even if `pol_round` or `body` differ.
+    /// Checks that two proposals conflict. Proposals for the same block do not, even if `pol_round`
+    /// or `body` differ.
     ///
     /// # Errors
     /// As [`Self::parse`].
@@ -166,7 +170,7 @@ impl Equivocation {
         }
     }
 
-    /// The height of both.
+    /// The height of both messages.
     #[must_use]
     pub const fn height(&self) -> Height {
         match self {
@@ -175,7 +179,7 @@ impl Equivocation {
         }
     }
 
-    /// The round of both.
+    /// The round of both messages.
     #[must_use]
     pub const fn round(&self) -> Round {
         match self {

@@ -1,4 +1,5 @@
-//! Goal: exactly the pairs that no honest validator signs are evidence.
+//! Tests of equivocation evidence: two messages are accepted only if one key has signed different
+//! values for the same height, round and step.
 
 use super::*;
 use crate::digest::{Digest, sha256};
@@ -18,6 +19,7 @@ fn block(name: &[u8]) -> BlockId {
     BlockId(sha256(name))
 }
 
+/// A prevote for the block with this name, or for nil.
 fn vote(name: Option<&[u8]>) -> Vote {
     Vote {
         kind: VoteKind::Prevote,
@@ -39,15 +41,15 @@ fn proposal(name: &[u8], body: BodyPlace) -> Proposal {
     }
 }
 
-fn sealed(vote: Vote, by: &SecretKey) -> Vec<u8> {
-    seal_vote(&Signed::sign(vote, by, &chain()))
+fn signed_envelope(vote: Vote, signer: &SecretKey) -> Vec<u8> {
+    seal_vote(&Signed::sign(vote, signer, &chain()))
 }
 
 fn parse_votes(a: Vote, b: Vote) -> Result<Equivocation, EquivocationError> {
     Equivocation::parse(
         EvidenceKind::DoubleVote,
-        &sealed(a, &key(1)),
-        &sealed(b, &key(1)),
+        &signed_envelope(a, &key(1)),
+        &signed_envelope(b, &key(1)),
     )
 }
 
@@ -63,7 +65,7 @@ fn two_values_in_one_round_are_evidence() {
 }
 
 #[test]
-fn proposals_differ_by_block_alone() {
+fn proposals_conflict_only_if_their_blocks_differ() {
     let seal = |name: &[u8], body| {
         seal_proposal(&Signed::sign(proposal(name, body), &key(1), &chain()), &[])
     };
@@ -109,18 +111,18 @@ fn messages_that_do_not_contradict_are_refused() {
             Err(EquivocationError::DifferentRound)
         );
     }
-    let foreign = Vote {
+    let other_signer = Vote {
         signer: key(2).public(),
         ..other
     };
     assert!(matches!(
-        parse_votes(base, foreign),
+        parse_votes(base, other_signer),
         Err(EquivocationError::Signers(..))
     ));
 }
 
 #[test]
-fn same_message_two_signatures_is_no_evidence() {
+fn one_message_with_two_signatures_is_not_evidence() {
     let a = Signed::sign(vote(Some(b"a")), &key(1), &chain());
     let b = Signed {
         signature: Signature([7; 64]),
@@ -131,12 +133,12 @@ fn same_message_two_signatures_is_no_evidence() {
 }
 
 #[test]
-fn forged_half_does_not_verify() {
-    let bad = sealed(vote(Some(b"b")), &key(2));
+fn evidence_with_one_forged_signature_does_not_verify() {
+    let forged = signed_envelope(vote(Some(b"b")), &key(2));
     let pair = Equivocation::parse(
         EvidenceKind::DoubleVote,
-        &sealed(vote(Some(b"a")), &key(1)),
-        &bad,
+        &signed_envelope(vote(Some(b"a")), &key(1)),
+        &forged,
     );
     assert!(matches!(
         pair.unwrap().verify(&chain()),
@@ -146,7 +148,7 @@ fn forged_half_does_not_verify() {
 
 #[test]
 fn malformed_messages_are_refused() {
-    let good = sealed(vote(Some(b"a")), &key(1));
+    let good = signed_envelope(vote(Some(b"a")), &key(1));
     let kind = EvidenceKind::DoubleVote;
     assert!(matches!(
         Equivocation::parse(kind, &good, &good[..40]),
@@ -169,7 +171,7 @@ fn malformed_messages_are_refused() {
 }
 
 #[test]
-fn ids_name_the_offence() {
+fn evidence_id_depends_on_kind_height_and_round() {
     let id = |kind, height, round| {
         evidence_id(
             kind,

@@ -1,50 +1,50 @@
-//! Injected faults, with which tests show that the simulator's invariant checks detect violations.
+//! Fault injection: deliberate bugs that tests switch on, to show that the simulator's invariant
+//! checks detect them. The affected code branches on [`InjectedFault::is_active`].
 //!
-//! Without the feature `fault_injection` no fault can be injected, and [`InjectedFault::is_active`] is
-//! a constant `false`.
+//! Without the feature `fault_injection`, no fault can be injected and `is_active` is always false.
 
-/// A fault in consensus, the ledger or a workflow.
+/// A deliberate bug. The three groups of variants are in consensus, the ledger and the actors.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum InjectedFault {
-    /// At start, a node ignores its write-ahead log and sign-state.
+    /// At start, a node ignores its write-ahead log and its last-signed watermark.
     LostWal,
     /// A node requests decided blocks only when it is two heights behind.
     LateSync,
-    /// A timer takes effect whatever height it was set at.
+    /// A timer takes effect even if it was set at an earlier height.
     StaleTimers,
-    /// Messages leave before the write-ahead log is durable.
+    /// Messages are sent before the write-ahead log is durable.
     SendBeforeDurable,
     /// Messages are processed whatever their height and round.
     NoAdmissionFilter,
     /// A new validator set is used one height too early.
     WrongSetHeight,
-    /// A block's validity is logged without the block.
+    /// The write-ahead log records a block's validity but not the block.
     BlockNotLogged,
     /// A peer's unproved claim to be ahead shortens the block interval.
     UnprovedTip,
     /// Every proposed block is fetched and executed, whatever its round.
     UnprovedProposal,
-    /// A request for decided blocks waits for its peer without a timeout.
+    /// A node requests a decided block from one peer only, and waits for it without a timeout.
     SingleSyncSource,
 
-    /// An offence is slashed twice.
+    /// A slash takes twice the correct amount of stake.
     DoubleSlash,
     /// The locked price of a job that expires is not refunded.
     MissingRefund,
-    /// A seat may reveal while others still commit.
+    /// A committee member may reveal its result while the commit window is still open.
     RevealInCommitPhase,
-    /// The candidate list of a draw is fixed when the seed is already known.
+    /// The candidates for a committee are listed when the seed of the draw is already known.
     LateDrawList,
     /// Evidence is accepted however old it is.
     ExpiredEvidence,
-    /// Unbonding stake is paid out before evidence against it can have arrived.
+    /// Unbonding stake is paid out while evidence against its validator may still arrive.
     EarlyMaturity,
-    /// A validator that misses three of its last twenty seats is not jailed.
+    /// A validator that misses three of its last twenty committee seats is not jailed.
     UnpunishedAbsence,
     /// The jail term for a repeated wrong result does not double.
     ConstantJailTerm,
 
-    /// All commits of a validator share one salt.
+    /// A validator uses the same salt in all its commits to job results.
     ReusedSalt,
 }
 

@@ -5,13 +5,13 @@
 //! chain_name = "palisade-local-1"
 //! time_ms = 1790000000000
 //! features = []
-//! [params]                     # every name of `params.rs`
-//! [[account]]                  # address = "pal1…", balance in upal
+//! [params]                     # one key for each field of `Params`
+//! [[account]]                  # address = "pal1…", balance in upal (1 PAL = 10^6 upal)
 //! [[validator]]                # moniker operator consensus_pk session_pk vrf_pk peer_id self_bond
 //! ```
-//! All keys are required, except `[[account]]` and the parameter `idle_block_interval_ms`; others are
-//! refused. `features` must be empty in this release. Later releases may define names for it, and earlier
-//! ones then refuse the file.
+//! All keys are required, except `[[account]]` and the parameter `idle_block_interval_ms`. Unknown
+//! keys are refused. `features` lists the protocol extensions that a node must support. This
+//! release supports none, so the list must be empty.
 
 pub mod founding;
 
@@ -30,8 +30,9 @@ use crate::params::{Params, ParamsError};
 use crate::units::{Amount, TimeMs};
 use crate::vrf::VrfPublicKey;
 
-/// Prefixes of the names of local chains, which allow development keys and the probe engine, but only
-/// listeners on loopback addresses.
+/// Name prefixes that mark a chain as local. A local chain allows development keys and the sandbox
+/// test engine (`ENGINE_PROBE`). Its nodes must listen for peers on loopback addresses, and relax
+/// several protections: for example, they skip the doppelganger check and have higher rate limits.
 const LOCAL_PREFIXES: [&str; 2] = ["palisade-local-", "palisade-dev-"];
 
 /// Why a genesis file is invalid.
@@ -52,7 +53,7 @@ pub enum GenesisError {
     Feature(String),
     #[error("genesis: {key} {value} appears twice")]
     Duplicate { key: &'static str, value: String },
-    /// The parameters contradict each other.
+    /// A parameter is unknown, missing or out of range, or contradicts another value.
     #[error("genesis: {0}")]
     Params(#[from] ParamsError),
     #[error("genesis: supply is not below {SUPPLY_MAX} upal")]
@@ -73,17 +74,20 @@ pub struct GenesisValidator {
     pub moniker: String,
     /// The account that bonds the stake and receives the rewards.
     pub operator: Address,
+    /// Key that signs votes and proposals.
     pub consensus_pk: PublicKey,
+    /// Key that signs block headers and the transactions that the node sends itself.
     pub session_pk: PublicKey,
-    /// Key of its contributions to the beacon.
+    /// Key that proves the validator's contributions to the randomness [beacon](crate::beacon).
     pub vrf_pk: VrfPublicKey,
     pub peer_id: String,
-    /// Its stake, on top of any balance.
+    /// Initial stake. It is not deducted from the operator's balance.
     pub self_bond: Amount,
 }
 
 impl GenesisValidator {
-    /// Its id: genesis validators have registration nonce 0.
+    /// The validator's id, derived as for a registration with nonce 0. The ledger starts the
+    /// operator's nonce at 1, so no later registration gets the same id.
     #[must_use]
     pub fn id(&self, chain: &ChainId) -> ValidatorId {
         ValidatorId::derive(chain, &self.operator, 0)
@@ -96,7 +100,7 @@ pub struct Genesis {
     /// Hash of the file's bytes.
     pub chain_id: ChainId,
     pub chain_name: String,
-    /// Time of the genesis; that of block 1 is later.
+    /// Start time of the chain. Block 1 must have a time from 1 ms to 60 s later.
     pub time_ms: TimeMs,
     pub params: Params,
     /// In the order of the file.
@@ -198,7 +202,8 @@ impl Genesis {
             .ok_or(GenesisError::Supply)
     }
 
-    /// The genesis as TOML. Parsing it gives the same content; the chain id is that of the new bytes.
+    /// Writes the genesis as TOML. Parsing the text gives the same content, but the chain id
+    /// differs unless the bytes equal those of the original file.
     #[must_use]
     pub fn to_toml(&self) -> String {
         let mut text = String::new();
@@ -211,9 +216,9 @@ impl Genesis {
         writeln!(out, "chain_name = {:?}", self.chain_name)?;
         writeln!(out, "time_ms = {}\nfeatures = []\n\n[params]", self.time_ms)?;
         // If both block intervals are equal, only one is written, as in files of earlier releases.
-        let one_interval = self.params.idle_block_interval_ms == self.params.block_interval_ms;
+        let same_interval = self.params.idle_block_interval_ms == self.params.block_interval_ms;
         for (name, value) in self.params.entries() {
-            if !(one_interval && name == "idle_block_interval_ms") {
+            if !(same_interval && name == "idle_block_interval_ms") {
                 writeln!(out, "{name} = {value}")?;
             }
         }
@@ -240,7 +245,7 @@ impl Genesis {
     fn check(&self) -> Result<(), GenesisError> {
         check_chain_name(&self.chain_name)?;
         self.params.check()?;
-        self.check_prices()?;
+        self.check_supply()?;
         check_unique(
             "address",
             self.accounts.iter().map(|account| account.address),
@@ -259,16 +264,16 @@ impl Genesis {
     }
 
     /// The supply must cover the price of the largest job with the smallest committee.
-    fn check_prices(&self) -> Result<(), GenesisError> {
+    fn check_supply(&self) -> Result<(), GenesisError> {
         let Params {
             k, job_fuel_max, ..
         } = self.params;
-        let (left, right) = (self.supply()?.0, self.params.price_min(k, job_fuel_max).0);
-        if left >= right {
+        let (supply, price) = (self.supply()?.0, self.params.price_min(k, job_fuel_max).0);
+        if supply >= price {
             return Ok(());
         }
-        let what = "supply >= price of the largest job";
-        Err(ParamsError::Relation { what, left, right }.into())
+        let (rule, left, right) = ("supply >= price of the largest job", supply, price);
+        Err(ParamsError::Relation { rule, left, right }.into())
     }
 
     fn check_validators(&self) -> Result<(), GenesisError> {
@@ -286,17 +291,17 @@ impl Genesis {
         // With fewer validators no committee could be drawn until others have joined.
         let needed = self.params.candidates_min(self.params.k);
         if count < needed {
-            let (what, left, right) = (
+            let (rule, left, right) = (
                 "number of validators >= eligible_per_seat * k",
                 count,
                 needed,
             );
-            return Err(ParamsError::Relation { what, left, right }.into());
+            return Err(ParamsError::Relation { rule, left, right }.into());
         }
         for validator in &self.validators {
             if validator.self_bond < self.params.self_bond_min {
                 let reason = format!(
-                    "{} is below {}",
+                    "{} is below self_bond_min ({})",
                     validator.self_bond, self.params.self_bond_min
                 );
                 return Err(GenesisError::Value {
@@ -305,7 +310,7 @@ impl Genesis {
                 });
             }
             if !moniker_is_valid(&validator.moniker) {
-                let reason = format!("{:?} is not a moniker", validator.moniker);
+                let reason = format!("{:?} is not a valid moniker", validator.moniker);
                 return Err(GenesisError::Value {
                     key: "moniker",
                     reason,
@@ -360,7 +365,7 @@ fn check_chain_name(name: &str) -> Result<(), GenesisError> {
     {
         return Ok(());
     }
-    let reason = format!("{name:?} is not 1 to {CHAIN_NAME_BYTES_MAX} of a-z, 0-9 and -");
+    let reason = format!("{name:?} must be 1 to {CHAIN_NAME_BYTES_MAX} characters of a-z, 0-9, -");
     Err(GenesisError::Value {
         key: "chain_name",
         reason,
@@ -398,7 +403,7 @@ fn read_params(table: &toml::Table) -> Result<Params, GenesisError> {
     Ok(Params::from_entries(entries)?)
 }
 
-fn read_text<T>(key: &'static str, text: &str) -> Result<T, GenesisError>
+fn parse_field<T>(key: &'static str, text: &str) -> Result<T, GenesisError>
 where
     T: std::str::FromStr,
     T::Err: std::fmt::Display,
@@ -411,17 +416,17 @@ where
 
 fn read_account(raw: &RawAccount) -> Result<GenesisAccount, GenesisError> {
     Ok(GenesisAccount {
-        address: read_text("address", &raw.address)?,
+        address: parse_field("address", &raw.address)?,
         balance: Amount(raw.balance),
     })
 }
 
 fn read_validator(raw: RawValidator) -> Result<GenesisValidator, GenesisError> {
     Ok(GenesisValidator {
-        operator: read_text("operator", &raw.operator)?,
-        consensus_pk: read_text("consensus_pk", &raw.consensus_pk)?,
-        session_pk: read_text("session_pk", &raw.session_pk)?,
-        vrf_pk: read_text("vrf_pk", &raw.vrf_pk)?,
+        operator: parse_field("operator", &raw.operator)?,
+        consensus_pk: parse_field("consensus_pk", &raw.consensus_pk)?,
+        session_pk: parse_field("session_pk", &raw.session_pk)?,
+        vrf_pk: parse_field("vrf_pk", &raw.vrf_pk)?,
         moniker: raw.moniker,
         peer_id: raw.peer_id,
         self_bond: Amount(raw.self_bond),

@@ -1,4 +1,5 @@
-//! Goal: a genesis file is either valid, or refused with the key that is wrong.
+//! Tests of the genesis file: it round-trips through TOML, and each error names the invalid key or
+//! the violated rule.
 
 use super::*;
 use crate::keys::SecretKey;
@@ -38,7 +39,8 @@ fn parse(text: &str) -> Result<Genesis, GenesisError> {
     Genesis::parse(text.as_bytes())
 }
 
-fn change(from: &str, to: &str) -> Result<Genesis, GenesisError> {
+/// Parses the TOML of [`genesis`] with the first `from` replaced by `to`.
+fn parse_with(from: &str, to: &str) -> Result<Genesis, GenesisError> {
     let text = genesis().to_toml();
     let changed = text.replacen(from, to, 1);
     assert_ne!(text, changed, "{from} is not in the file");
@@ -46,7 +48,7 @@ fn change(from: &str, to: &str) -> Result<Genesis, GenesisError> {
 }
 
 #[test]
-fn writes_what_it_reads() {
+fn genesis_round_trips_through_toml() {
     let text = genesis().to_toml();
     let parsed = parse(&text).unwrap();
     assert_eq!(parsed.chain_id, ChainId::of_genesis(text.as_bytes()));
@@ -63,12 +65,12 @@ fn writes_what_it_reads() {
     let spaced = parse(&format!("{text}\n")).unwrap();
     assert_ne!(
         spaced.chain_id, parsed.chain_id,
-        "the bytes are the identity"
+        "the chain id covers every byte of the file"
     );
 }
 
 #[test]
-fn every_key_is_required_and_no_other_known() {
+fn missing_and_unknown_keys_are_rejected() {
     let text = genesis().to_toml();
     for line in text.lines().filter(|line| line.contains(" = ")) {
         let without = text.replacen(&format!("{line}\n"), "", 1);
@@ -77,25 +79,25 @@ fn every_key_is_required_and_no_other_known() {
     for extra in ["hold = 1\n", "[extra]\n"] {
         assert!(parse(&format!("{extra}{text}")).is_err());
     }
-    assert!(change("[params]\n", "[params]\nhold_blocks = 1\n").is_err());
-    assert!(change("balance = 5", "balance = 5\ncolour = 1").is_err());
+    assert!(parse_with("[params]\n", "[params]\nhold_blocks = 1\n").is_err());
+    assert!(parse_with("balance = 5", "balance = 5\ncolour = 1").is_err());
 }
 
 #[test]
-fn refusals_name_the_fault() {
-    let feature = change("features = []", "features = [\"beacon\"]");
+fn errors_name_the_invalid_value() {
+    let feature = parse_with("features = []", "features = [\"beacon\"]");
     assert_eq!(feature, Err(GenesisError::Feature("beacon".to_owned())));
-    let windows = change("unbonding_blocks = 800", "unbonding_blocks = 60");
+    let windows = parse_with("unbonding_blocks = 800", "unbonding_blocks = 60");
     assert!(matches!(
         windows,
         Err(GenesisError::Params(ParamsError::Relation { .. }))
     ));
-    let negative = change("unbonding_blocks = 800", "unbonding_blocks = -1");
+    let negative = parse_with("unbonding_blocks = 800", "unbonding_blocks = -1");
     assert!(matches!(
         negative,
         Err(GenesisError::Params(ParamsError::Value { .. }))
     ));
-    let bond = change("self_bond = 1000000000", "self_bond = 1");
+    let bond = parse_with("self_bond = 1000000000", "self_bond = 1");
     assert!(matches!(
         bond,
         Err(GenesisError::Value {
@@ -103,20 +105,23 @@ fn refusals_name_the_fault() {
             ..
         })
     ));
-    let supply = change("balance = 5", "balance = 1152921504606846976");
+    let supply = parse_with("balance = 5", "balance = 1152921504606846976");
     assert_eq!(supply, Err(GenesisError::Supply));
-    let price = change("seat_base = 10000\n", "seat_base = 1000000000\n");
-    let what = "self_bond_min / 2 >= seat bond of the largest job";
+    let price = parse_with("seat_base = 10000\n", "seat_base = 1000000000\n");
+    let rule = "self_bond_min / 2 >= seat bond of the largest job";
     assert!(
-        matches!(&price, Err(GenesisError::Params(ParamsError::Relation { what: found, .. })) if *found == what)
+        matches!(&price, Err(GenesisError::Params(ParamsError::Relation { rule: found, .. })) if *found == rule)
     );
-    let mut dear = genesis();
-    (dear.params.seat_base.0, dear.params.seat_bond_multiple) = (1_000_000_000, 0);
-    let what = "supply >= price of the largest job";
+    let mut expensive = genesis();
+    (
+        expensive.params.seat_base.0,
+        expensive.params.seat_bond_multiple,
+    ) = (1_000_000_000, 0);
+    let rule = "supply >= price of the largest job";
     assert!(
-        matches!(parse(&dear.to_toml()), Err(GenesisError::Params(ParamsError::Relation { what: found, .. })) if found == what)
+        matches!(parse(&expensive.to_toml()), Err(GenesisError::Params(ParamsError::Relation { rule: found, .. })) if found == rule)
     );
-    let name = change("palisade-local-1", "Palisade");
+    let name = parse_with("palisade-local-1", "Palisade");
     assert!(matches!(
         name,
         Err(GenesisError::Value {
@@ -124,21 +129,21 @@ fn refusals_name_the_fault() {
             ..
         })
     ));
-    let peer = change("16Uiu2", "0OIl");
+    let peer = parse_with("16Uiu2", "0OIl");
     assert!(matches!(
         peer,
         Err(GenesisError::Value { key: "peer_id", .. })
     ));
-    let moniker = change("'node \"1\"'", "\"\\n\"");
+    let moniker = parse_with("'node \"1\"'", "\"\\n\"");
     assert!(matches!(
         moniker,
         Err(GenesisError::Value { key: "moniker", .. })
     ));
     let mut few = genesis();
     few.params.k = 3;
-    let what = "number of validators >= eligible_per_seat * k";
+    let rule = "number of validators >= eligible_per_seat * k";
     assert!(
-        matches!(parse(&few.to_toml()), Err(GenesisError::Params(ParamsError::Relation { what: found, .. })) if found == what)
+        matches!(parse(&few.to_toml()), Err(GenesisError::Params(ParamsError::Relation { rule: found, .. })) if found == rule)
     );
     let mut many = genesis();
     (many.params.k, many.params.validators_max) = (1, 1);
@@ -152,7 +157,7 @@ fn refusals_name_the_fault() {
 }
 
 #[test]
-fn nothing_appears_twice() {
+fn duplicate_addresses_and_keys_are_rejected() {
     let mut twice = genesis();
     twice.accounts.push(twice.accounts[0].clone());
     let key = |result: Result<Genesis, GenesisError>| match result {
@@ -168,7 +173,7 @@ fn nothing_appears_twice() {
     assert_eq!(
         key(parse(&twice.to_toml())),
         "key",
-        "roles never share a key"
+        "a session key must differ from every consensus key"
     );
     let mut twice = genesis();
     twice.validators[1].vrf_pk = twice.validators[0].vrf_pk;
@@ -176,7 +181,7 @@ fn nothing_appears_twice() {
 }
 
 #[test]
-fn hostile_bytes_are_refused() {
+fn non_utf8_and_oversized_files_are_rejected() {
     assert!(matches!(
         Genesis::parse(&[0xff; 4]),
         Err(GenesisError::Syntax(_))

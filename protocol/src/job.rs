@@ -1,4 +1,15 @@
-//! Jobs: the spec that a client submits, seats, outcomes of runs, and commits to results.
+//! Jobs: requests of clients to run a model on an input.
+//!
+//! A client submits a [`JobSpec`]. The ledger records the active validators as the job's candidate
+//! list, and draws a committee from the eligible ones (see `jobs/candidates.rs` in `ledger`).
+//!
+//! A seat ([`SeatRef`]) is the place of one validator in the committee. Each holder of a seat runs
+//! the model, commits to a salted hash of its result ([`CommitPreimage`]), and reveals the result
+//! after the commits are closed, so that no member can copy from another. If the results differ,
+//! the job is escalated: all validators of the candidate list (the whole set) vote on the result.
+//! The committee's reveals count as its votes, and the others run the job in the same way.
+//!
+//! `TH` is the tagged hash of [`crate::digest`].
 
 use bincode::{Decode, Encode};
 
@@ -24,9 +35,10 @@ pub struct JobParams {
     pub agreement: Agreement,
     /// Names of the outputs to return, in this order; empty for all, in the model's order.
     pub outputs: Vec<String>,
-    /// Maximum length of all outputs together in bytes.
+    /// Maximum length of the output blob ([`crate::result`]), with names and shapes, in bytes.
     pub out_bytes: u64,
-    /// Maximum memory of the model's tensors at one time in bytes.
+    /// Maximum memory of the model's tensors at one time in bytes. A run that needs more ends as
+    /// [`Outcome::ModelTrap`].
     pub mem_bytes: u64,
 }
 
@@ -64,10 +76,11 @@ pub struct JobSpec {
     /// Proof that the client has the input ([`input_proof`]).
     pub input_proof: Digest,
     pub params: JobParams,
-    /// The most fuel that the run may use.
+    /// Maximum fuel (the unit of computation) that the run may use.
     pub fuel_limit: Fuel,
     /// Number of seats in the committee.
     pub k: u16,
+    /// The amount that is locked in escrow for the job. The unspent part is refunded.
     pub max_price: Amount,
     /// The job ends at this height if no committee was drawn before.
     pub expiry: Height,
@@ -77,8 +90,10 @@ impl Canonical for JobSpec {
     const BYTES_MAX: usize = 256 + OUTPUTS_MAX * (OUTPUT_NAME_BYTES_MAX + 8);
 }
 
-/// Proof that a client has the bytes of an input: `TH("palisade/input-proof/v1", client ‖ bundle)`.
-/// The hash of an input is public and proves nothing. This proof is valid for one client only.
+/// Proof that a client has the bytes of an input: `TH("palisade/input-proof/v1", client ‖ bundle)`,
+/// where `bundle` is the file with all input tensors. The hash of an input is public, so without
+/// this proof anyone could submit a job on another client's input. The ledger does not have
+/// the bundle, so each seat checks the proof before it runs the job ([`Outcome::InputNotShown`]).
 #[must_use]
 pub fn input_proof(client: &Address, bundle: &[u8]) -> Digest {
     tagged_hash(Tag::InputProof, &[client.as_ref(), bundle])
@@ -97,7 +112,8 @@ impl JobSpec {
         self.input.input_root()
     }
 
-    /// Whether the input proof is valid for this client, so that it has the input and not only its hash.
+    /// Whether `input_proof` shows that `client` had the bytes of `bundle`, and not only their
+    /// hash.
     #[must_use]
     pub fn proves_input(&self, client: &Address, bundle: &[u8]) -> bool {
         self.input_proof == input_proof(client, bundle)
@@ -143,7 +159,7 @@ pub fn spec_hash(spec: &[u8]) -> Digest {
     tagged_hash(Tag::JobSpec, &[spec])
 }
 
-/// `TH("palisade/job/v1", chain ‖ client ‖ nonce ‖ spec hash)`.
+/// The id of a job: `TH("palisade/job/v1", chain ‖ client ‖ nonce ‖ spec hash)`.
 #[must_use]
 pub fn job_id(chain: &ChainId, client: &Address, nonce: u64, spec: &Digest) -> JobId {
     let nonce = nonce.to_be_bytes();
@@ -173,13 +189,14 @@ pub struct SeatRef {
     pub job: JobId,
     /// Number of the committee within the job, from 0. This release draws only one for each job.
     pub attempt: u32,
-    /// Number of the seat, from 0. The seats of whole-set members follow the drawn ones.
+    /// Number of the seat, from 0. In an escalation, the seats of the other validators of the whole
+    /// set follow the committee's seats.
     pub seat: u16,
 }
 
 byte_enum! {
-    /// How a run ended. Outcomes depend only on the job, so all hosts agree on them, and their seats
-    /// are paid. Failures that depend on the host are a [`DeclineReason`].
+    /// How a run ended. An outcome depends only on the job, so honest hosts agree on it, and seats
+    /// are paid even if it is not `Ok`. Failures that depend on the host are a [`DeclineReason`].
     Outcome, "not an outcome" {
         Ok = 0, "ok";
         /// The model failed while running.
@@ -188,9 +205,9 @@ byte_enum! {
         FuelExhausted = 2, "fuel_exhausted";
         /// The outputs are longer than the client allows.
         OutputTooLarge = 3, "output_too_large";
-        /// The engine does not run such models.
+        /// The engine does not support this model.
         EngineRefused = 4, "engine_refused";
-        /// The client did not show that it has the input.
+        /// The job's [`input_proof`] does not match the input.
         InputNotShown = 5, "input_not_shown";
     }
 }
@@ -204,17 +221,19 @@ byte_enum! {
         SandboxKilled = 3, "sandbox_killed";
         /// The engine itself failed.
         EnginePanic = 4, "engine_panic";
-        /// This build or host fails the conformance vectors.
+        /// This build or host fails the conformance test of the engine ([`crate::engine`]).
         NotConforming = 5, "not_conforming";
-        /// The processor lacks what the engine needs.
+        /// The CPU lacks features that the engine needs.
         UnsupportedCpu = 6, "cpu_floor";
-        /// No free slot, no sandbox, too little disk space, or the operator drains the node.
+        /// The node cannot run the job now, for example because no sandbox is free or can be
+        /// started, its disk is full, or its operator is draining it.
         Unavailable = 7, "unavailable";
     }
 }
 
 impl Outcome {
-    /// The result root of an outcome without outputs, with its detail code; `None` for [`Self::Ok`].
+    /// The result root of a failed run: a hash of the outcome and its detail `code`. `None` for
+    /// [`Self::Ok`], whose root is computed from the outputs ([`crate::result`]).
     #[must_use]
     pub fn root(self, code: u32) -> Option<Digest> {
         match self {
@@ -227,7 +246,8 @@ impl Outcome {
     }
 }
 
-/// The preimage of a commit, 207 bytes. The reveal discloses it.
+/// The data whose hash a seat commits to. The ledger rebuilds it from the reveal and compares the
+/// hash.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct CommitPreimage {
     pub chain: ChainId,
@@ -236,7 +256,7 @@ pub struct CommitPreimage {
     pub validator: ValidatorId,
     pub salt: Digest,
     pub outcome: Outcome,
-    /// Root of the output, or of the error code ([`crate::result`]).
+    /// Hash of the outputs ([`crate::result`]), or of the failure ([`Outcome::root`]).
     pub result_root: Digest,
     /// Reserved for a proof that the seat ran the model itself; all zero in this release.
     pub work_digest: Digest,
@@ -267,7 +287,8 @@ impl CommitPreimage {
     }
 }
 
-/// The first 102 bytes of a preimage, from which the salt of a seat is derived.
+/// The public input of a seat's salt: the first [`SALT_INPUT_BYTES`] of its [`CommitPreimage`]. The
+/// salt is an HMAC of it, keyed with a secret that the holder derives from its session key.
 #[must_use]
 pub fn salt_input(chain: &ChainId, seat: &SeatRef, validator: &ValidatorId) -> Vec<u8> {
     let mut bytes = encode(chain);
@@ -320,7 +341,7 @@ mod tests {
         assert_eq!(
             preimage.bytes()[..SALT_INPUT_BYTES],
             salt_input(&chain, &seat, &validator),
-            "the salt is derived from what the preimage begins with"
+            "the salt input is a prefix of the preimage"
         );
         assert_eq!(
             preimage.hash().to_string(),
@@ -329,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn codes_are_their_numbers() {
+    fn outcome_and_decline_codes_round_trip() {
         for outcome in Outcome::ALL {
             assert_eq!(Outcome::from_code(outcome.code()), Some(*outcome));
             assert_eq!(encode(outcome), [outcome.code()]);

@@ -1,8 +1,12 @@
 //! secp256k1 keys and signatures (SEC 1, RFC 6979, low S).
 //!
-//! A [`PublicKey`] is checked once, when it is made. A [`SecretKey`] is wiped when dropped, cannot be
-//! copied and cannot be printed. libsecp256k1 checks, at half the cost of `k256`; `k256` signs, so no
-//! secret leaves Rust (docs/adr/0015).
+//! A [`PublicKey`] is validated when it is constructed. A [`SecretKey`] is wiped when dropped, and
+//! cannot be copied or printed.
+//!
+//! Two libraries are used (docs/adr/0015). libsecp256k1 verifies, because it is twice as fast as
+//! `k256`. `k256` signs, so that secret keys are never passed to C code.
+//!
+//! The feature `simulated` adds fake keys for the simulator, in the module of that name.
 
 use std::fmt;
 
@@ -31,7 +35,7 @@ pub enum KeyError {
     SecretKey,
 }
 
-/// The signature is not the key's over these bytes, or is not in its one canonical form.
+/// The signature does not match the key and digest, or is not in the canonical low-S form.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[error("signature does not verify")]
 pub struct BadSignature;
@@ -65,7 +69,7 @@ impl PublicKey {
         Self::from_bytes(bytes.try_into().map_err(|_| KeyError::PublicKey)?)
     }
 
-    /// Whether the first byte is valid for a key: a cheap check that does not prove the rest.
+    /// Whether the first byte is that of a compressed point. The other bytes are not checked.
     pub(crate) fn has_prefix(bytes: &[u8; 33]) -> bool {
         #[cfg(feature = "simulated")]
         if simulated::is_key(bytes) {
@@ -82,7 +86,7 @@ impl PublicKey {
     /// Verifies a signature over a digest. Signatures with a high S are refused.
     ///
     /// # Errors
-    /// [`BadSignature`].
+    /// [`BadSignature`] if the signature is malformed or does not match.
     pub fn verify(&self, digest: &Digest, signature: &Signature) -> Result<(), BadSignature> {
         #[cfg(feature = "simulated")]
         if simulated::is_key(&self.0) {
@@ -98,7 +102,7 @@ impl PublicKey {
             .map_err(|_| BadSignature)
     }
 
-    /// The account of this key.
+    /// The account address of this key: the first 20 bytes of its tagged hash.
     #[must_use]
     pub fn address(&self) -> Address {
         let digest = tagged_hash(Tag::Address, &[&self.0]);
@@ -153,14 +157,14 @@ impl<'de, Context> BorrowDecode<'de, Context> for PublicKey {
     }
 }
 
-/// `r ‖ s`, 32 bytes each, without recovery. Only low S verifies.
+/// An ECDSA signature `r ‖ s`, 32 bytes each, without a recovery id. Only the low-S form verifies.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct Signature(pub [u8; 64]);
 
 impl Signature {
     pub const LEN: usize = 64;
 
-    /// Takes exactly 64 bytes.
+    /// Creates a signature from exactly 64 bytes.
     ///
     /// # Errors
     /// [`BadSignature`] for any other length.
@@ -201,8 +205,8 @@ impl SecretKey {
             .map_err(|_| KeyError::SecretKey)
     }
 
-    /// The scalar's bytes, for the keystore that encrypts it. Wiped when dropped. Zeroes, which are not
-    /// a valid key, for simulated keys.
+    /// Returns the secret bytes, to encrypt them in the keystore or to derive other keys from them.
+    /// They are wiped when dropped. A simulated key returns zeroes, which are not a valid key.
     #[must_use]
     pub fn expose(&self) -> zeroize::Zeroizing<[u8; 32]> {
         zeroize::Zeroizing::new(match &self.0 {
@@ -245,8 +249,8 @@ fn public_key_of(key: &SigningKey) -> PublicKey {
 fn sign_with(key: &SigningKey, digest: &Digest) -> Signature {
     match key.sign_prehash(digest.as_bytes()) {
         Ok::<RawSignature, _>(signature) => Signature(signature.normalize_s().to_bytes().into()),
-        // Signing fails only if r or s is zero, which does not occur in practice. Such a signature
-        // would be invalid, and so is this value.
+        // Signing fails only if r or s is zero, which does not occur in practice. The all-zero
+        // fallback never verifies.
         Err(_) => Signature([0; 64]),
     }
 }
@@ -261,11 +265,11 @@ mod tests {
     }
 
     /// The form `(r, n - s)` of a signature, which textbook ECDSA accepts, too.
-    fn high_s_twin(signature: &Signature) -> Signature {
+    fn with_high_s(signature: &Signature) -> Signature {
         let raw = RawSignature::from_slice(&signature.0).unwrap();
         let (r, s) = raw.split_scalars();
-        let twin = RawSignature::from_scalars(r.to_bytes(), (-*s).to_bytes()).unwrap();
-        Signature(twin.to_bytes().into())
+        let high_s = RawSignature::from_scalars(r.to_bytes(), (-*s).to_bytes()).unwrap();
+        Signature(high_s.to_bytes().into())
     }
 
     #[test]
@@ -283,8 +287,8 @@ mod tests {
     #[test]
     fn high_s_and_noncanonical_rejected() {
         let digest = sha256(b"message");
-        let twin = high_s_twin(&key().sign(&digest));
-        assert_eq!(key().public().verify(&digest, &twin), Err(BadSignature));
+        let high_s = with_high_s(&key().sign(&digest));
+        assert_eq!(key().public().verify(&digest, &high_s), Err(BadSignature));
         assert_eq!(
             key().public().verify(&digest, &Signature([0; 64])),
             Err(BadSignature)
@@ -296,7 +300,7 @@ mod tests {
     }
 
     /// Verifies with `k256`, which shares no code with libsecp256k1.
-    fn k256_agrees(key: [u8; 33], digest: &Digest, signature: &Signature) -> bool {
+    fn k256_accepts(key: [u8; 33], digest: &Digest, signature: &Signature) -> bool {
         use k256::ecdsa::VerifyingKey;
         use k256::ecdsa::signature::hazmat::PrehashVerifier;
         let (Ok(key), Ok(raw)) = (
@@ -308,21 +312,21 @@ mod tests {
         raw.normalize_s() == raw && key.verify_prehash(digest.as_bytes(), &raw).is_ok()
     }
 
-    /// Goal: two implementations accept exactly the same signatures. Method: good signatures, over
-    /// digests beyond the group order too, with each byte of key, digest and signature changed in
-    /// turn, high S, and numbers at the edges of the group.
+    /// libsecp256k1 and `k256` are compared on valid signatures (also over digests above the group
+    /// order), on copies with one bit of key, digest or signature flipped, on the high-S form, and
+    /// with r or s at the limits of its range.
     #[test]
     fn two_implementations_accept_the_same_signatures() {
-        const ORDER: [u8; 32] = k256_order();
+        const ORDER: [u8; 32] = group_order();
         let check = |key: [u8; 33], digest: Digest, signature: Signature| {
-            let ours =
+            let accepted =
                 PublicKey::from_bytes(key).is_ok_and(|key| key.verify(&digest, &signature).is_ok());
             assert_eq!(
-                ours,
-                k256_agrees(key, &digest, &signature),
+                accepted,
+                k256_accepts(key, &digest, &signature),
                 "{key:?} {signature:?}"
             );
-            ours
+            accepted
         };
         let mut good = 0;
         for digest in [
@@ -333,29 +337,29 @@ mod tests {
         ] {
             let (public, signature) = (key().public().0, key().sign(&digest));
             good += usize::from(check(public, digest, signature));
-            check(public, digest, high_s_twin(&signature));
+            check(public, digest, with_high_s(&signature));
             for at in 0..33 {
-                let mut other = public;
-                other[at] ^= 1;
-                check(other, digest, signature);
+                let mut changed = public;
+                changed[at] ^= 1;
+                check(changed, digest, signature);
             }
             for at in 0..32 {
-                let mut other = digest;
-                other.0[at] ^= 0x80;
-                check(public, other, signature);
+                let mut changed = digest;
+                changed.0[at] ^= 0x80;
+                check(public, changed, signature);
             }
             for at in 0..64 {
                 for bit in 0..8 {
-                    let mut other = signature;
-                    other.0[at] ^= 1 << bit;
-                    check(public, digest, other);
+                    let mut changed = signature;
+                    changed.0[at] ^= 1 << bit;
+                    check(public, digest, changed);
                 }
             }
-            for half in [[0; 32], ORDER, [0xff; 32]] {
+            for scalar in [[0; 32], ORDER, [0xff; 32]] {
                 for at in [0, 32] {
-                    let mut other = signature;
-                    other.0[at..at + 32].copy_from_slice(&half);
-                    check(public, digest, other);
+                    let mut changed = signature;
+                    changed.0[at..at + 32].copy_from_slice(&scalar);
+                    check(public, digest, changed);
                 }
             }
         }
@@ -363,7 +367,7 @@ mod tests {
     }
 
     /// The order of the group (SEC 2, 2.4.1).
-    const fn k256_order() -> [u8; 32] {
+    const fn group_order() -> [u8; 32] {
         [
             0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff,
             0xff, 0xfe, 0xba, 0xae, 0xdc, 0xe6, 0xaf, 0x48, 0xa0, 0x3b, 0xbf, 0xd2, 0x5e, 0x8c,

@@ -1,26 +1,27 @@
 //! Shared types of Palisade: everything that is signed, hashed, stored or sent.
 //!
 //! ```text
-//!   units digest keys text          numbers, hashes, keys and how people write them
-//!        \    |    /
-//!      codec  signed                canonical bytes; Signed<T> outside, Verified<T> inside
-//!        /    |    \
-//!   vote block validators envelope  agreement: what validators sign and how it travels
-//!   light_client                    headers verified without the blocks between them
-//!   signing                         the last-signed watermark, which keeps a key from signing twice
-//!   vrf beacon roster committee_draw  randomness: who proposes, and who sits in a committee
-//!   tx job evidence events          what clients and validators send to the ledger, and what it reports
-//!   genesis params limits           settings and limits of a chain
-//!   snapshot                        the whole state in chunks, for peers that join
-//!   manifest result engine          descriptions of models and inputs, outputs of runs, engine numbers
+//! units digest keys text            quantities, hashes, keys, and the text form of ids
+//! codec signed                      canonical encoding; messages before and after verification
+//! vote block validators envelope    consensus messages and their wire format
+//! light_client                      verification of headers without the blocks between them
+//! signing                           the last-signed watermark, which prevents double signing
+//! vrf beacon roster committee_draw  randomness, the order of proposers, the draw of job committees
+//! tx job evidence events            inputs of the ledger, and the events that it emits
+//! genesis params limits             settings and limits of a chain
+//! snapshot                          the whole state in chunks, for nodes that join
+//! manifest result engine            descriptions of models and inputs, results, engine numbers
+//! fault_injection                   deliberate faults for tests of the simulator
 //! ```
 //!
-//! Reading order: [`units`], [`digest`], [`keys`], [`signed`], then by interest.
+//! Start with [`units`], [`digest`], [`keys`] and [`signed`]; the other modules build on them.
 //!
-//! Invariants: encodings are big-endian and canonical (each value has exactly one); each purpose of a
-//! hash has its own tag; every decoder checks a length limit before it reads.
+//! Invariants: encodings are canonical (each value has exactly one) and, except for the elements of
+//! tensors, big-endian; each purpose of a hash has its own tag; every decoder checks a length limit
+//! before it reads.
 //!
-//! It is not: ledger rules (`ledger`), consensus (`consensus`) or I/O.
+//! The crate performs no I/O. The rules of the chain are in the crate `ledger`, and the consensus
+//! algorithm is in `consensus`.
 #![forbid(unsafe_code)]
 #![cfg_attr(
     not(test),

@@ -1,18 +1,24 @@
-//! Verification of headers without the blocks between them, from genesis or a checkpoint on.
+//! Light client: verifies headers without the blocks between them, starting from genesis or a
+//! checkpoint. Nodes use it to join by a snapshot, and clients to verify the receipts of jobs.
 //!
 //! ```text
-//! genesis or checkpoint -> set of voters -> certified header -> next set -> certified header -> ..
+//! genesis or checkpoint -> validator set -> certified header -> next set -> certified header -> ..
 //! ```
-//! Each header commits to the validator set of the next height. A trusted set proves a later header if keys
-//! with more than two thirds of its power have signed it, also if other validators have joined since. So a
-//! path needs a further header only after a third of the stake has changed hands.
+//! Each header contains the hash of the validator set of the next height. A trusted set proves a
+//! later header if members with more than two thirds of its power have signed the header, even if
+//! other validators have joined since. A path of headers ([`TrustPath`]) therefore needs another
+//! header only after a third of the stake has changed hands.
 //!
-//! At least one of the signers is honest, and has computed parent, state root and next set itself. Honest
-//! validators may sign several blocks of one height, in different rounds. To prove which of these is committed,
-//! a path must end with the header of the height before, which names the validators that decide.
+//! At least one of the signers is honest, and has computed the header's parent, state root and next
+//! set itself, so these fields are correct. The block may still not be the committed one, because
+//! honest validators may sign several blocks of one height in different rounds. To prove that a
+//! block is committed, the path must include the header before it, which names the validator set of
+//! the block's own height.
 //!
-//! A set is trusted as long as less than a third of its power is byzantine. That cannot be assumed once its
-//! stake can be withdrawn, so a checkpoint must be younger than the unbonding time.
+//! A set is trusted as long as less than a third of its power is byzantine. That cannot be assumed
+//! once its stake can be withdrawn, but this module has no trusting period and checks no times. A
+//! joining node requires a checkpoint younger than the unbonding time. Receipts are verified from
+//! genesis, so keys with a quorum of the genesis stake can forge them at any later time (ADR 56).
 
 use std::fmt;
 use std::str::FromStr;
@@ -61,7 +67,8 @@ impl FromStr for Checkpoint {
     }
 }
 
-/// A certified header with the validator set that it commits to.
+/// A header with its commit certificate and the validator set that the header commits to. It is one
+/// link of a [`TrustPath`].
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct CertifiedSet {
     pub header: Header,
@@ -94,13 +101,13 @@ pub enum TrustError {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TrustedSet {
     chain: ChainId,
-    /// The last height before the set came into force, or a later one at which it was verified again.
+    /// Height of the last trusted header; zero at genesis. `set` is the set of the next height.
     height: Height,
     set: ValidatorSet,
 }
 
 impl TrustedSet {
-    /// The set that genesis names.
+    /// Trusts the validators of the genesis file.
     #[must_use]
     pub fn of_genesis(genesis: &Genesis) -> Self {
         let entry = |validator: &GenesisValidator| ValidatorEntry {
@@ -115,10 +122,11 @@ impl TrustedSet {
         }
     }
 
-    /// The set of the height after a checkpoint. The certificate is not needed: the block is trusted.
+    /// Trusts the set of the height after a checkpoint. The certificate of `link` is not checked,
+    /// because the checkpoint already identifies the block.
     ///
     /// # Errors
-    /// [`TrustError`] if the header or the set is another one.
+    /// [`TrustError`] if the header is not the checkpoint's, or the set does not match the header.
     pub fn after_checkpoint(
         chain: ChainId,
         checkpoint: &Checkpoint,
@@ -153,10 +161,11 @@ impl TrustedSet {
         &self.set
     }
 
-    /// Checks that more than two thirds of this set have signed a header.
+    /// Checks that members with more than two thirds of this set's power have signed a header. The
+    /// certificate must have no other signers; [`TrustPath::find`] removes those.
     ///
     /// # Errors
-    /// [`TrustError`] naming the first flaw.
+    /// [`TrustError`] if the header is not above the trusted height or the certificate is invalid.
     pub fn verify(
         &self,
         header: &Header,
@@ -175,7 +184,7 @@ impl TrustedSet {
     /// Replaces the trusted set by the one to which a certified header commits.
     ///
     /// # Errors
-    /// [`TrustError`] naming the first flaw; the trusted set then stays the same.
+    /// As [`Self::verify`], or [`TrustError::NextSet`]. The trusted set then stays the same.
     pub fn follow(&mut self, link: &CertifiedSet) -> Result<(), TrustError> {
         self.verify(&link.header, &link.certificate)?;
         self.adopt(link)
@@ -191,22 +200,25 @@ impl TrustedSet {
     }
 }
 
-/// The headers by which a set proves a later one.
+/// The intermediate headers that a verifier needs to get from its trusted set to a target header.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TrustPath {
     /// Headers to follow in this order.
     pub links: Vec<CertifiedSet>,
-    /// Certificate of the proven header, with no signatures but those of the last set.
+    /// Certificate of the target header, reduced to the signatures of the path's last set.
     pub certificate: CommitCertificate,
 }
 
 impl TrustPath {
-    /// Finds a short path from a set to a certificate that is known to be valid; `None` if the headers do not
-    /// lead there. `heights` are those of the headers that may be in the path, in ascending order. Each must
-    /// be certified by the set that the one before it names.
+    /// Finds a short path from the set `start` to the header of `certificate`, or returns `None` if
+    /// there is none. Each step skips to the latest header that a quorum of the current set has
+    /// signed. Signatures are not verified, so the certificates must be known to be valid.
+    ///
+    /// `heights` lists the available headers in ascending order. Each header must be certified by
+    /// the `next_set` of the previous one.
     ///
     /// # Errors
-    /// Those of `read`, which returns the header of a height. It is called for a few of them only.
+    /// Any error of `read`, which loads the header of a height. Only a few headers are loaded.
     pub fn find<E>(
         start: &ValidatorSet,
         heights: &[Height],
@@ -214,42 +226,42 @@ impl TrustPath {
         read: impl Fn(Height) -> Result<CertifiedSet, E>,
     ) -> Result<Option<Self>, E> {
         let mut links: Vec<CertifiedSet> = Vec::new();
-        let mut later = heights;
+        let mut remaining = heights;
         loop {
             let set = links.last().map_or(start, |link| &link.next_set);
-            if let Some(certificate) = signed_by(set, certificate) {
+            if let Some(certificate) = quorum_of(set, certificate) {
                 return Ok(Some(Self { links, certificate }));
             }
-            let Some(link) = farthest_signed_by(set, later, &read)? else {
+            let Some(link) = latest_signed_by(set, remaining, &read)? else {
                 return Ok(None);
             };
-            let passed = later.partition_point(|height| *height <= link.header.height);
-            later = later.get(passed..).unwrap_or_default();
+            let passed = remaining.partition_point(|height| *height <= link.header.height);
+            remaining = remaining.get(passed..).unwrap_or_default();
             links.push(link);
         }
     }
 
-    /// The path with the proven header at its end.
+    /// Returns the links followed by `target`, whose certificate is replaced by the reduced one.
     #[must_use]
-    pub fn through(self, proven: CertifiedSet) -> Vec<CertifiedSet> {
+    pub fn through(self, target: CertifiedSet) -> Vec<CertifiedSet> {
         let Self {
             mut links,
             certificate,
         } = self;
         links.push(CertifiedSet {
             certificate,
-            ..proven
+            ..target
         });
         links
     }
 }
 
-/// The certificate without the signatures of others, if more than two thirds of a set have signed it.
-fn signed_by(set: &ValidatorSet, certificate: &CommitCertificate) -> Option<CommitCertificate> {
+/// Reduces `certificate` to the signatures of members of `set`; `None` if they are not a quorum.
+fn quorum_of(set: &ValidatorSet, certificate: &CommitCertificate) -> Option<CommitCertificate> {
     let mut power: u64 = 0;
     let mut signatures = certificate.signatures.clone();
-    signatures.retain(|part| {
-        let member = set.get_by_key(&part.signer);
+    signatures.retain(|entry| {
+        let member = set.get_by_key(&entry.signer);
         power = power.saturating_add(member.map_or(0, |member| member.power));
         member.is_some()
     });
@@ -259,10 +271,10 @@ fn signed_by(set: &ValidatorSet, certificate: &CommitCertificate) -> Option<Comm
     })
 }
 
-/// Finds the last header that a quorum of a set has signed. Bisection assumes that later headers have ever fewer of
-/// its signatures. Where they do not, the result may be an earlier header: at least the first, which the set itself
-/// has certified.
-fn farthest_signed_by<E>(
+/// Finds the latest header that a quorum of `set` has signed, by binary search. The search assumes
+/// that the set's share of the signatures only falls with the height. If it does not, the result
+/// may be an earlier header, which only makes the path longer.
+fn latest_signed_by<E>(
     set: &ValidatorSet,
     mut heights: &[Height],
     read: &impl Fn(Height) -> Result<CertifiedSet, E>,
@@ -270,7 +282,7 @@ fn farthest_signed_by<E>(
     let mut found = None;
     while let Some((nearer, [height, farther @ ..])) = heights.split_at_checked(heights.len() / 2) {
         let link = read(*height)?;
-        match signed_by(set, &link.certificate) {
+        match quorum_of(set, &link.certificate) {
             Some(certificate) => {
                 found = Some(CertifiedSet {
                     certificate,

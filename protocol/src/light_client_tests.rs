@@ -1,4 +1,5 @@
-//! Only what a trusted set has certified is trusted, from genesis or a checkpoint on.
+//! Tests of the light client: it accepts a header only if more than two thirds of its trusted
+//! validator set have signed it, and `TrustPath::find` skips as many headers as possible.
 
 use std::convert::Infallible;
 use std::ops::Range;
@@ -19,12 +20,12 @@ fn key(seed: u8) -> SecretKey {
     SecretKey::from_bytes(&[seed; 32]).unwrap()
 }
 
-/// A set of three validators, whose keys have this and the next two seeds.
+/// A set of three validators, with the key seeds `seed..seed + 3`.
 fn set(seed: u8) -> ValidatorSet {
     set_of(seed..seed + 3)
 }
 
-/// A set of equal validators, whose keys have these seeds.
+/// A set of validators with equal power, whose keys have these seeds.
 fn set_of(seeds: Range<u8>) -> ValidatorSet {
     let member = |seed: u8| ValidatorEntry {
         id: ValidatorId(sha256(&[seed])),
@@ -34,12 +35,12 @@ fn set_of(seeds: Range<u8>) -> ValidatorSet {
     ValidatorSet::new(seeds.map(member).collect())
 }
 
-/// A header that hands over to the set of `next`, certified by that of `voters`.
+/// A header that is signed by `set(voters)` and commits to `set(next)` as the next set.
 fn link(height: u64, voters: u8, next: u8) -> CertifiedSet {
     link_of(height, voters..voters + 3, next..next + 3)
 }
 
-/// As [`link`], with the seeds of all keys.
+/// As [`link`], for sets with any range of key seeds.
 fn link_of(height: u64, voters: Range<u8>, next: Range<u8>) -> CertifiedSet {
     let next_set = set_of(next);
     let header = Header {
@@ -84,7 +85,7 @@ fn checkpoint(link: &CertifiedSet) -> Checkpoint {
 }
 
 #[test]
-fn a_path_leads_from_a_checkpoint_through_changes_of_the_set() {
+fn trust_follows_set_changes_from_a_checkpoint() {
     let first = link(10, 1, 1);
     let mut trusted = TrustedSet::after_checkpoint(chain(), &checkpoint(&first), &first).unwrap();
     assert_eq!((trusted.height(), trusted.set()), (Height(10), &set(1)));
@@ -96,7 +97,7 @@ fn a_path_leads_from_a_checkpoint_through_changes_of_the_set() {
 }
 
 #[test]
-fn everything_else_is_refused_and_changes_nothing() {
+fn invalid_headers_leave_the_trusted_set_unchanged() {
     let first = link(10, 1, 1);
     let trusted = TrustedSet::after_checkpoint(chain(), &checkpoint(&first), &first).unwrap();
     let (found, last) = (Height(10), Height(10));
@@ -104,30 +105,30 @@ fn everything_else_is_refused_and_changes_nothing() {
     other_set.next_set = set(3);
     let mut other_block = link(15, 1, 2);
     other_block.certificate = link(16, 1, 2).certificate;
-    let mut few = link(15, 1, 2);
-    few.certificate.signatures.pop();
+    let mut no_quorum = link(15, 1, 2);
+    no_quorum.certificate.signatures.pop();
     let insufficient = CertificateError::InsufficientPower { found: 2, total: 3 };
     for (link, expected) in [
         (link(10, 1, 2), TrustError::Height { found, last }),
         (other_set, TrustError::NextSet),
         (other_block, TrustError::OtherBlock),
-        (few, TrustError::Certificate(insufficient)),
+        (no_quorum, TrustError::Certificate(insufficient)),
     ] {
         let mut changed = trusted.clone();
         assert_eq!(changed.follow(&link), Err(expected));
         assert_eq!(changed, trusted);
     }
-    let strangers = trusted.clone().follow(&link(15, 4, 4));
-    assert!(matches!(strangers, Err(TrustError::Certificate(_))));
+    let unknown_signers = trusted.clone().follow(&link(15, 4, 4));
+    assert!(matches!(unknown_signers, Err(TrustError::Certificate(_))));
 }
 
 #[test]
-fn another_block_is_no_checkpoint() {
-    let (named, shown) = (checkpoint(&link(10, 1, 1)), link(10, 1, 2));
-    let after = |link: &CertifiedSet| TrustedSet::after_checkpoint(chain(), &named, link);
-    let (found, expected) = (shown.header.id(), named.block);
+fn header_and_set_must_match_the_checkpoint() {
+    let (trusted_block, other_link) = (checkpoint(&link(10, 1, 1)), link(10, 1, 2));
+    let after = |link: &CertifiedSet| TrustedSet::after_checkpoint(chain(), &trusted_block, link);
+    let (found, expected) = (other_link.header.id(), trusted_block.block);
     assert_eq!(
-        after(&shown),
+        after(&other_link),
         Err(TrustError::Checkpoint { found, expected })
     );
     let mut other_set = link(10, 1, 1);
@@ -135,7 +136,8 @@ fn another_block_is_no_checkpoint() {
     assert_eq!(after(&other_set), Err(TrustError::NextSet));
 }
 
-/// The path from a set of ten to the last of some headers of the heights 1, 2, ..
+/// Finds a path from `set_of(start)` to the last of `headers`, whose heights must be 1, 2 and so
+/// on.
 fn path_to_last(start: Range<u8>, headers: &[CertifiedSet]) -> Option<TrustPath> {
     let heights: Vec<Height> = headers.iter().map(|link| link.header.height).collect();
     let (last, changes) = heights.split_last().unwrap();
@@ -145,8 +147,8 @@ fn path_to_last(start: Range<u8>, headers: &[CertifiedSet]) -> Option<TrustPath>
     found.unwrap()
 }
 
-/// Goal: a path grows with the stake that has changed hands. Method: at each height one of ten validators is
-/// replaced, so that seven of a set, more than two thirds, still sign three heights after its first.
+/// The length of a path depends on how much stake has changed hands. One of ten validators is
+/// replaced at each height, so a set keeps a quorum of seven signers for three further heights.
 #[test]
 fn a_path_needs_a_header_for_each_third_of_the_stake() {
     let replaced = |height: u8| {
@@ -164,13 +166,18 @@ fn a_path_needs_a_header_for_each_third_of_the_stake() {
         trusted.follow(&link).unwrap();
     }
     assert_eq!(trusted.set(), &set_of(22..32));
-    assert_eq!(path_to_last(30..40, &headers), None, "of other validators");
+    assert_eq!(
+        path_to_last(30..40, &headers),
+        None,
+        "an unrelated set has no path"
+    );
 }
 
-/// Goal: validators with little stake that come and go make no path longer.
+/// Each header has nine permanent signers and one that changes. The first set still proves the last
+/// header directly, and the signature of the outsider is dropped.
 #[test]
 fn a_set_proves_all_headers_that_two_thirds_of_it_sign() {
-    let guest = |height: u8| {
+    let with_outsider = |height: u8| {
         let mut link = link_of(height.into(), 1..10, 1..10);
         let other = link_of(height.into(), 10 + height..11 + height, 1..10);
         link.certificate
@@ -179,7 +186,7 @@ fn a_set_proves_all_headers_that_two_thirds_of_it_sign() {
         link.certificate.signatures.sort_by_key(|part| part.signer);
         link
     };
-    let headers: Vec<CertifiedSet> = (1..=20).map(guest).collect();
+    let headers: Vec<CertifiedSet> = (1..=20).map(with_outsider).collect();
     let path = path_to_last(1..11, &headers).unwrap();
     assert!(path.links.is_empty());
     assert_eq!(path.certificate, link_of(20, 1..10, 1..10).certificate);

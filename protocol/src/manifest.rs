@@ -1,10 +1,12 @@
 //! Manifests of models and inputs: small records that describe a file.
 //!
-//! A model is identified by its root,
-//! `TH("palisade/model/v1", length of the file ‖ SHA-256 of the manifest)`, an input by the same with
-//! `palisade/input/v1`. The root covers the length, so a job cannot understate it ([`ManifestRef`]). A
-//! manifest contains the SHA-256 of the file and of each 256 KiB chunk, so that chunks from untrusted
-//! peers can be verified one by one.
+//! A manifest contains the SHA-256 of the file and of each 256 KiB chunk, so that chunks from
+//! untrusted peers can be verified one by one. It also describes the tensors, so that a job's
+//! inputs can be checked against a model without either file.
+//!
+//! A model or input is identified by its root: the [tagged hash](crate::digest) of the file's
+//! length and the manifest's SHA-256 ([`ManifestRef`]). The root covers the length, so that a job
+//! cannot understate how many bytes validators have to fetch.
 
 mod reference;
 
@@ -30,7 +32,7 @@ pub const INPUT_TENSORS_MAX: usize = 256;
 pub const LABEL_BYTES_MAX: usize = 64;
 /// Maximum length of a manifest. The chunk hashes of the largest model take two thirds of it.
 pub const MANIFEST_BYTES_MAX: usize = 96 << 10;
-
+// Those chunk hashes, 32 bytes for each `CHUNK_BYTES`, take at most 64 KiB.
 const _: () = assert!(MODEL_BYTES_MAX.div_ceil(256 << 10) * 32 <= 64 << 10);
 
 /// Length and hashes of a file.
@@ -48,17 +50,19 @@ pub struct FileDigest {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub enum ModelKind {
     Onnx,
-    /// The name of an attack that the runner tries, to test the sandbox; only on local chains.
+    /// A sandbox test: the file names an attack that the runner tries. Only on local chains.
     Probe,
 }
 
 /// One axis of an input.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub enum DimSpec {
+    /// Exactly this length.
     Fixed(u64),
-    /// Chosen by each job, from 0 to this.
+    /// Any length from 0 to this maximum, chosen by each job.
     UpTo(u64),
-    /// Any number of axes of any length; only as the last one, for inputs without a declared shape.
+    /// Any number of further axes of any length, for inputs without a declared shape. Allowed only
+    /// as the last entry.
     Any,
 }
 
@@ -67,8 +71,8 @@ impl DimSpec {
     #[must_use]
     pub fn allows(self, dim: u64) -> bool {
         match self {
-            Self::Fixed(only) => dim == only,
-            Self::UpTo(most) => dim <= most,
+            Self::Fixed(fixed) => dim == fixed,
+            Self::UpTo(max) => dim <= max,
             Self::Any => true,
         }
     }
@@ -78,7 +82,7 @@ impl fmt::Display for DimSpec {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Fixed(dim) => dim.fmt(f),
-            Self::UpTo(most) => write!(f, "0..{most}"),
+            Self::UpTo(max) => write!(f, "0..{max}"),
             Self::Any => f.write_str("..."),
         }
     }
@@ -93,8 +97,8 @@ pub struct InputSpec {
     pub dims: Vec<DimSpec>,
 }
 
-/// An output of a model. Type and rank are what the file declares, which is not verified: each result
-/// states its own.
+/// An output of a model. Type and rank are copied from the model file and are not verified; each
+/// result states its actual type and shape.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct OutputSpec {
     /// The graph output's name.
@@ -132,7 +136,7 @@ pub struct InputTensor {
     pub name: String,
     pub dtype: Dtype,
     pub dims: Vec<u64>,
-    /// Offset of its elements in the bundle, in bytes.
+    /// Offset of its elements in the bundle ([`InputManifest`]), in bytes.
     pub offset: u64,
 }
 
@@ -174,31 +178,35 @@ pub enum ManifestError {
     /// An empty, overlong or repeated tensor name.
     #[error("tensor name {0:?} is empty, repeated or over {TENSOR_NAME_BYTES_MAX} bytes")]
     TensorName(String),
-    /// A tensor with too many axes or more elements than can be counted, or in a model an axis that can only
-    /// have length 0, or [`DimSpec::Any`] before another axis.
+    /// A tensor has too many axes, or its length overflows a `u64`. In a model also: an axis can
+    /// only have length 0, or [`DimSpec::Any`] is not the last entry.
     #[error(
         "tensor {0} has an axis of length 0, more than {TENSOR_RANK_MAX} axes, or too many elements"
     )]
     Shape(String),
-    /// An input does not start where the previous one ends, or the bundle ends elsewhere than the last.
+    /// The inputs do not fill the bundle exactly: there is a gap or an overlap.
     #[error("the length of input {0} does not fit its shape, or its offset is wrong")]
     Offset(String),
-    /// The job has other inputs than the model.
-    #[error("the model takes input {expected:?}, the job gives {given:?}")]
+    /// The names or the order of the job's inputs differ from the model's.
+    #[error(
+        "the model takes input {:?}, the job gives {:?}",
+        .expected.as_deref().unwrap_or("(none)"),
+        .found.as_deref().unwrap_or("(none)")
+    )]
     Inputs {
-        /// The model's name at the first difference.
+        /// Name of the model's input at the first position that differs.
         expected: Option<String>,
-        /// The job's name there.
-        given: Option<String>,
+        /// Name of the job's input at that position.
+        found: Option<String>,
     },
-    #[error("input {name} must be {expected}, not {given}")]
+    #[error("input {name} must be {expected}, not {found}")]
     InputDtype {
         name: String,
         expected: Dtype,
-        given: Dtype,
+        found: Dtype,
     },
-    #[error("input {name} may not have shape {given:?}")]
-    InputDims { name: String, given: Vec<u64> },
+    #[error("input {name} may not have shape {found:?}")]
+    InputDims { name: String, found: Vec<u64> },
 }
 
 impl FileDigest {
@@ -212,7 +220,7 @@ impl FileDigest {
         }
     }
 
-    /// Whether these bytes are the file.
+    /// Whether these bytes have the file's length and SHA-256. The chunk hashes are not compared.
     #[must_use]
     pub fn matches(&self, bytes: &[u8]) -> bool {
         u64::try_from(bytes.len()) == Ok(self.size) && sha256(bytes) == self.sha256
@@ -249,15 +257,16 @@ fn check_version_and_len(version: u8, encoded: usize) -> Result<(), ManifestErro
 fn check_names<'a>(names: impl Iterator<Item = &'a String>) -> Result<(), ManifestError> {
     let mut seen = std::collections::BTreeSet::new();
     for name in names {
-        let sized = (1..=TENSOR_NAME_BYTES_MAX).contains(&name.len());
-        if !sized || !seen.insert(name) {
+        let len_is_valid = (1..=TENSOR_NAME_BYTES_MAX).contains(&name.len());
+        if !len_is_valid || !seen.insert(name) {
             return Err(ManifestError::TensorName(name.clone()));
         }
     }
     Ok(())
 }
 
-fn check_dims(name: &str, dtype: Dtype, dims: &[u64]) -> Result<u64, ManifestError> {
+/// Checks the rank of a tensor and returns its length in bytes, without the text of strings.
+fn tensor_len(name: &str, dtype: Dtype, dims: &[u64]) -> Result<u64, ManifestError> {
     let shape = || ManifestError::Shape(name.to_owned());
     if dims.len() > TENSOR_RANK_MAX {
         return Err(shape());
@@ -312,30 +321,30 @@ impl ModelManifest {
                 return Err(ManifestError::Shape(input.name.clone()));
             }
         }
-        let is_too_deep = |output: &&OutputSpec| {
+        let has_too_many_axes = |output: &&OutputSpec| {
             let rank = output.rank.map_or(0, usize::from);
             rank > TENSOR_RANK_MAX
         };
-        match self.outputs.iter().find(is_too_deep) {
+        match self.outputs.iter().find(has_too_many_axes) {
             Some(output) => Err(ManifestError::Shape(output.name.clone())),
             None => Ok(()),
         }
     }
 
-    /// Whether a job's inputs fit this model.
+    /// Checks that a job's inputs have the names, order, types and shapes that this model takes.
     ///
     /// # Errors
-    /// [`ManifestError`] naming the first input that does not.
+    /// [`ManifestError`] for the first input that does not fit.
     pub fn accepts(&self, job: &InputManifest) -> Result<(), ManifestError> {
         let longest = self.inputs.len().max(job.inputs.len());
         for index in 0..longest {
-            let (spec, given) = (self.inputs.get(index), job.inputs.get(index));
-            match (spec, given) {
-                (Some(spec), Some(given)) if spec.name == given.name => spec.accepts(given)?,
+            let (spec, input) = (self.inputs.get(index), job.inputs.get(index));
+            match (spec, input) {
+                (Some(spec), Some(input)) if spec.name == input.name => spec.accepts(input)?,
                 _ => {
                     return Err(ManifestError::Inputs {
                         expected: spec.map(|spec| spec.name.clone()),
-                        given: given.map(|given| given.name.clone()),
+                        found: input.map(|input| input.name.clone()),
                     });
                 }
             }
@@ -345,32 +354,32 @@ impl ModelManifest {
 }
 
 impl InputSpec {
-    fn accepts(&self, given: &InputTensor) -> Result<(), ManifestError> {
+    fn accepts(&self, input: &InputTensor) -> Result<(), ManifestError> {
         let name = self.name.clone();
-        if self.dtype != given.dtype {
-            let (expected, given) = (self.dtype, given.dtype);
+        if self.dtype != input.dtype {
+            let (expected, found) = (self.dtype, input.dtype);
             return Err(ManifestError::InputDtype {
                 name,
                 expected,
-                given,
+                found,
             });
         }
         let rank_fits = match self.dims.strip_suffix(&[DimSpec::Any]) {
-            Some(declared) => given.dims.len() >= declared.len(),
-            None => given.dims.len() == self.dims.len(),
+            Some(declared) => input.dims.len() >= declared.len(),
+            None => input.dims.len() == self.dims.len(),
         };
         let fits = rank_fits
             && self
                 .dims
                 .iter()
-                .zip(&given.dims)
+                .zip(&input.dims)
                 .all(|(spec, dim)| spec.allows(*dim));
         if fits {
             Ok(())
         } else {
             Err(ManifestError::InputDims {
                 name,
-                given: given.dims.clone(),
+                found: input.dims.clone(),
             })
         }
     }
@@ -406,7 +415,7 @@ impl InputManifest {
         }
         let ends = self.inputs.iter().skip(1).map(|next| next.offset);
         for (input, end) in self.inputs.iter().zip(ends.chain([self.bundle.size])) {
-            let needed = check_dims(&input.name, input.dtype, &input.dims)?;
+            let needed = tensor_len(&input.name, input.dtype, &input.dims)?;
             let fits = end
                 .checked_sub(input.offset)
                 .is_some_and(|bytes| match input.dtype {

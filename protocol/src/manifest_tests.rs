@@ -1,4 +1,5 @@
-//! Round trips, fixed roots, and what a manifest may not say.
+//! Tests of model and input manifests: encoding, golden roots (the hashes that identify them),
+//! validation, and which inputs a model accepts.
 
 use super::*;
 use crate::codec::decode_canonical;
@@ -37,7 +38,7 @@ fn input() -> InputManifest {
 }
 
 #[test]
-fn round_trip_and_roots() {
+fn manifests_round_trip_and_have_distinct_roots() {
     let (model, input) = (model(), input());
     assert_eq!(model.file.chunks.len(), 2);
     assert_eq!(decode_canonical(&encode(&model)), Ok(model.clone()));
@@ -48,23 +49,23 @@ fn round_trip_and_roots() {
     assert_ne!(model.root(), input.root());
 }
 
-/// The root covers the length of the file. If a job could understate it, honest seats would get too
-/// little time to fetch the file.
+/// The root covers the length of the file. If a job could understate it, the committee would get
+/// too little time to fetch the file.
 #[test]
-fn another_length_names_another_model() {
-    let (model, truth) = (model(), model().reference());
+fn understated_file_length_does_not_verify() {
+    let (model, correct) = (model(), model().reference());
     let manifest = encode(&model);
     assert_eq!(
-        verify_manifest(&truth.model_root(), &manifest),
+        verify_manifest(&correct.model_root(), &manifest),
         Some(model.file)
     );
-    let lie = ManifestRef::new(truth.file_bytes - 1, truth.manifest);
-    assert_eq!(verify_manifest(&lie.model_root(), &manifest), None);
+    let understated = ManifestRef::new(correct.file_bytes - 1, correct.manifest);
+    assert_eq!(verify_manifest(&understated.model_root(), &manifest), None);
 }
 
-/// Fixes the layout: a changed field order would change every root.
+/// Pins the encoding: a changed field order would change every root.
 #[test]
-fn root_vectors() {
+fn roots_match_golden_values() {
     let expected = [MODEL_ROOT, INPUT_ROOT];
     assert_eq!(
         [model().root().to_string(), input().root().to_string()],
@@ -75,123 +76,126 @@ const MODEL_ROOT: &str = "df34298a2e555e99de30fc3cf65f4e0b3552a0ac55582288056929
 const INPUT_ROOT: &str = "cb3272e023233839472a84334734b6935b06a05e9a6e09e45aa6521fc278de26";
 
 #[test]
-fn model_rules() {
+fn invalid_model_manifests_are_rejected() {
     assert_eq!(model().check(), Ok(()));
-    let broken = |change: fn(&mut ModelManifest)| {
+    let check_error = |change: fn(&mut ModelManifest)| {
         let mut model = model();
         change(&mut model);
         model.check().unwrap_err()
     };
-    assert_eq!(broken(|m| m.version = 2), ManifestError::Version(2));
-    assert_eq!(broken(|m| m.name = "n".repeat(65)), ManifestError::Label);
+    assert_eq!(check_error(|m| m.version = 2), ManifestError::Version(2));
+    assert_eq!(
+        check_error(|m| m.name = "n".repeat(65)),
+        ManifestError::Label
+    );
     assert!(matches!(
-        broken(|m| m.file.size = 0),
+        check_error(|m| m.file.size = 0),
         ManifestError::FileSize { .. }
     ));
     assert!(matches!(
-        broken(|m| m.file.size = 513 << 20),
+        check_error(|m| m.file.size = 513 << 20),
         ManifestError::FileSize { .. }
     ));
     assert!(matches!(
-        broken(|m| m.file.chunks.truncate(1)),
+        check_error(|m| m.file.chunks.truncate(1)),
         ManifestError::Chunks { .. }
     ));
     assert_eq!(
-        broken(|m| m.inputs.clear()),
+        check_error(|m| m.inputs.clear()),
         ManifestError::InputCount { count: 0 }
     );
     assert!(matches!(
-        broken(|m| m.outputs.clear()),
+        check_error(|m| m.outputs.clear()),
         ManifestError::OutputCount { .. }
     ));
     assert!(matches!(
-        broken(|m| m.inputs[0].name.clear()),
+        check_error(|m| m.inputs[0].name.clear()),
         ManifestError::TensorName(_)
     ));
     assert!(matches!(
-        broken(|m| m.outputs.push(m.outputs[0].clone())),
+        check_error(|m| m.outputs.push(m.outputs[0].clone())),
         ManifestError::TensorName(_)
     ));
     assert!(matches!(
-        broken(|m| m.inputs[0].dims[0] = DimSpec::UpTo(0)),
+        check_error(|m| m.inputs[0].dims[0] = DimSpec::UpTo(0)),
         ManifestError::Shape(_)
     ));
     assert!(matches!(
-        broken(|m| m.outputs[0].rank = Some(9)),
+        check_error(|m| m.outputs[0].rank = Some(9)),
         ManifestError::Shape(_)
     ));
     assert!(matches!(
-        broken(|m| m.inputs[0].dims[0] = DimSpec::Any),
+        check_error(|m| m.inputs[0].dims[0] = DimSpec::Any),
         ManifestError::Shape(_)
     ));
 }
 
 #[test]
-fn attacks_need_no_input() {
-    let attack = ModelManifest {
+fn sandbox_probes_need_no_input() {
+    let probe = ModelManifest {
         kind: ModelKind::Probe,
         inputs: Vec::new(),
         ..model()
     };
-    assert_eq!(attack.check(), Ok(()));
+    assert_eq!(probe.check(), Ok(()));
 }
 
 #[test]
-fn input_rules() {
+fn invalid_input_manifests_are_rejected() {
     assert_eq!(input().check(), Ok(()));
-    let broken = |change: fn(&mut InputManifest)| {
+    let check_error = |change: fn(&mut InputManifest)| {
         let mut input = input();
         change(&mut input);
         input.check().unwrap_err()
     };
     assert!(matches!(
-        broken(|i| i.inputs[0].offset = 4),
+        check_error(|i| i.inputs[0].offset = 4),
         ManifestError::Offset(_)
     ));
     assert_eq!(
-        broken(|i| i.inputs.clear()),
+        check_error(|i| i.inputs.clear()),
         ManifestError::InputCount { count: 0 }
     );
     assert!(matches!(
-        broken(|i| i.inputs[0].dims[0] = 3),
+        check_error(|i| i.inputs[0].dims[0] = 3),
         ManifestError::Offset(_)
     ));
     assert!(matches!(
-        broken(|i| i.inputs[0].dims[0] = 0),
+        check_error(|i| i.inputs[0].dims[0] = 0),
         ManifestError::Offset(_)
     ));
     assert!(matches!(
-        broken(|i| i.inputs[0].dims = vec![u64::MAX, 8]),
+        check_error(|i| i.inputs[0].dims = vec![u64::MAX, 8]),
         ManifestError::Shape(_)
     ));
     assert!(matches!(
-        broken(|i| i.bundle.size = 65 << 20),
+        check_error(|i| i.bundle.size = 65 << 20),
         ManifestError::FileSize { .. }
     ));
 }
 
 #[test]
 fn inputs_must_fit_the_model() {
-    let refused = |change: fn(&mut InputManifest)| {
+    let accept_error = |change: fn(&mut InputManifest)| {
         let mut input = input();
         change(&mut input);
         model().accepts(&input).unwrap_err()
     };
     assert_eq!(model().accepts(&input()), Ok(()));
-    // A decoder has no keys and values yet when it begins.
+    // An axis may be empty, like the key-value cache of a transformer before its first token.
     let mut empty = input();
     empty.inputs[0].dims[0] = 0;
     assert_eq!(model().accepts(&empty), Ok(()));
     assert!(matches!(
-        refused(|i| i.inputs[0].name = "x".into()),
+        accept_error(|i| i.inputs[0].name = "x".into()),
         ManifestError::Inputs { .. }
     ));
     assert!(matches!(
-        refused(|i| i.inputs.clear()),
+        accept_error(|i| i.inputs.clear()),
         ManifestError::Inputs { .. }
     ));
     assert!(matches!(
-        refused(|i| i.inputs[0].dtype = Dtype::I32),
+        accept_error(|i| i.inputs[0].dtype = Dtype::I32),
         ManifestError::InputDtype { .. }
     ));
     for dims in [vec![2, 0], vec![65, 8], vec![2, 9], vec![2, 8, 1]] {
@@ -204,9 +208,9 @@ fn inputs_must_fit_the_model() {
     }
 }
 
-/// The axes before the open ones must all be there.
+/// The axes before `DimSpec::Any` must all be present and match.
 #[test]
-fn open_axes_follow_the_declared_ones() {
+fn any_allows_extra_axes_after_the_declared_ones() {
     let mut model = model();
     model.inputs[0].dims.push(DimSpec::Any);
     assert_eq!(model.check(), Ok(()));

@@ -1,8 +1,9 @@
-//! The parameters of a chain: a table with rows of the form `name: type = network preset, local preset;`.
+//! The parameters of a chain, defined by the `params!` table below.
 //!
-//! A genesis file contains all of them under the same names, so nothing depends on the defaults of a
-//! release. Values are in blocks, milliseconds, bytes, fuel or upal. [`Params::check`] refuses values
-//! with which a chain would not work.
+//! A genesis file lists them under the same names ([`Params::from_entries`]) and takes none from a
+//! preset. Values are in blocks, milliseconds, bytes, fuel (computation) or upal (money).
+//! [`Params::check`] refuses values with which a chain would not work. The terms seat, committee,
+//! candidate list, escalation and whole set are explained in [`crate::job`].
 
 mod check;
 
@@ -67,10 +68,10 @@ pub enum ParamsError {
     #[error("parameter {0} must not be zero")]
     Zero(&'static str),
     /// A relation between parameters, or to a limit, that does not hold.
-    #[error("{what} does not hold: {left} < {right}")]
+    #[error("{rule} does not hold: {left} < {right}")]
     Relation {
         /// The relation, such as `timeout_max_ms >= vote_timeout_ms`.
-        what: &'static str,
+        rule: &'static str,
         left: u64,
         right: u64,
     },
@@ -129,93 +130,97 @@ macro_rules! params {
     };
 }
 
+// Each row is `name: type = network preset, local preset;`. The doc comments are also written into
+// the rules file from which a genesis is built (`genesis::founding`).
 params! {
     /// Time from the start of one height to the start of the next, while transactions wait or jobs
     /// run.
     block_interval_ms: TimeMs = 2_000, 500;
-    /// The same while there is nothing to do.
+    /// Block interval while no transaction waits and no job runs.
     idle_block_interval_ms: TimeMs = 2_000, 500;
-    /// How long round 0 waits for a proposal.
+    /// Timeout for the proposal in round 0.
     propose_timeout_ms: TimeMs = 3_000, 500;
-    /// How much longer each further round waits for one.
+    /// Increase of `propose_timeout_ms` with each further round.
     propose_timeout_step_ms: TimeMs = 500, 100;
-    /// How long round 0 waits for prevotes, and for precommits.
+    /// Timeout for prevotes, and for precommits, in round 0.
     vote_timeout_ms: TimeMs = 1_000, 200;
-    /// How much longer each further round waits for them.
+    /// Increase of `vote_timeout_ms` with each further round.
     vote_timeout_step_ms: TimeMs = 500, 100;
-    /// How long silence lasts before own votes are sent again.
+    /// Time without progress after which a validator sends its votes again.
     rebroadcast_timeout_ms: TimeMs = 5_000, 900;
-    /// No timeout grows beyond this.
+    /// Upper bound of the timeouts above, in any round.
     timeout_max_ms: TimeMs = 60_000, 10_000;
-    /// Validators of one height, at most.
+    /// Maximum size of the validator set.
     validators_max: u64 = 100_u64, 16_u64;
-    /// The least bond of a validator that votes and gets seats.
+    /// Minimum bond with which a validator votes and gets committee seats.
     self_bond_min: Amount = Amount::pal(10_000), Amount::pal(100);
-    /// Blocks between registration and activation, and until new keys are valid.
+    /// Delay in blocks before a new validator can be activated, and before rotated keys are valid.
     activation_blocks: u64 = 1_800_u64, 5_u64;
-    /// Blocks until unbonding stake is paid out; `unbonding_ms` must have passed too.
+    /// Unbonding period in blocks. Stake is paid out once `unbonding_ms` has passed too.
     unbonding_blocks: u64 = 907_200_u64, 800_u64;
-    /// Header time until unbonding stake is paid out.
+    /// Unbonding period in block time.
     unbonding_ms: TimeMs = 1_814_400_000, 60_000;
-    /// Evidence expires past so many blocks, if `evidence_age_ms` has passed too.
+    /// Maximum age of evidence in blocks. Evidence expires once it also exceeds `evidence_age_ms`.
     evidence_age_blocks: u64 = 604_800_u64, 40_u64;
-    /// Evidence expires past so much header time, if the blocks have passed too.
+    /// Maximum age of evidence in block time.
     evidence_age_ms: TimeMs = 1_209_600_000, 20_000;
-    /// The fewest seats that the committee of a job may have.
+    /// Minimum number of seats in the committee of a job.
     k: u16 = 5_u16, 3_u16;
-    /// Eligible members that a draw needs for each seat.
+    /// Number of eligible validators per seat that is required to draw a committee.
     eligible_per_seat: u64 = 2_u64, 1_u64;
-    /// Thirds of all stake that the eligible members must hold.
+    /// Share of the active stake, in thirds, that the eligible validators of a draw must hold.
     eligible_stake_thirds: u64 = 1_u64, 0_u64;
-    /// Seats that one validator holds at once, at most. Jobs wait while the validators with a free
-    /// seat hold less than two thirds of the stake.
+    /// Maximum number of seats that one validator holds at a time. Jobs wait while the validators
+    /// with a free seat hold less than two thirds of the stake.
     seats_max: u64 = 16_u64, 8_u64;
-    /// Blocks between the freeze of a job's candidate list and the draw of its committee. Whoever
-    /// proposes all of these blocks, and the one that includes the job, knows the draw in advance.
+    /// Blocks between fixing a job's candidate list and drawing its committee. A validator can
+    /// predict the draw if it proposes the block that includes the job and all of these blocks.
     draw_delay_blocks: u64 = 5_u64, 2_u64;
-    /// Blocks that a commit window has in addition to one and a half times the expected run.
+    /// Blocks added to each commit window, on top of one and a half times the expected run time.
     commit_slack_blocks: u64 = 6_u64, 4_u64;
-    /// Blocks of a reveal window.
+    /// Length of a reveal window in blocks.
     reveal_blocks: u64 = 10_u64, 4_u64;
-    /// Work a host is expected to do in one block.
+    /// Fuel that a host is expected to execute in one block interval.
     fuel_per_block: Fuel = 2_000_000_000, 500_000_000;
-    /// Bytes of models and inputs that a host is expected to fetch in one block.
+    /// Bytes of models and inputs that a host is expected to fetch in one block interval.
     fetched_per_block: u64 = 16_u64 << 20, 6_u64 << 20;
     /// The highest fuel limit that a job may have; 1000000000 is about a second of computation.
     job_fuel_max: Fuel = 60_000_000_000, 10_000_000_000;
-    /// Length of a model file in bytes, at most.
+    /// Maximum length of a model file in bytes.
     model_bytes_max: u64 = 512_u64 << 20, 512_u64 << 20;
-    /// Length of all inputs of a job together in bytes, at most.
+    /// Maximum total length of a job's inputs in bytes.
     input_bytes_max: u64 = 64_u64 << 20, 64_u64 << 20;
-    /// Length of all outputs of a job together in bytes, at most.
+    /// Maximum total length of a job's outputs in bytes.
     output_bytes_max: u64 = 16_u64 << 20, 16_u64 << 20;
-    /// Memory in bytes that the tensors of a job may take at one time, at most.
+    /// Maximum memory in bytes that the tensors of a job may take at one time.
     job_mem_bytes_max: u64 = 2_u64 << 30, 2_u64 << 30;
-    /// What a seat earns for taking part.
+    /// Fixed part of the reward of a seat, in upal.
     seat_base: Amount = 10_000, 10_000;
-    /// What a seat earns for each million of fuel, rounded up.
+    /// Reward of a seat per million units of fuel, in upal. The total is rounded up.
     fuel_price_per_million: Amount = 10, 10;
-    /// The smallest bond locked for a seat.
+    /// Minimum part of a validator's stake that a seat locks (the seat bond), in upal.
     seat_bond_min: Amount = Amount::pal(500), Amount::pal(5);
-    /// A seat's bond is at least so many times what the seat can earn.
+    /// Minimum ratio of the seat bond to the highest possible reward of the seat.
     seat_bond_multiple: u64 = 25_u64, 25_u64;
-    /// Blocks in jail for a first wrong result. The second doubles the term.
+    /// Jail term in blocks for a first wrong result. The term for a second is twice as long.
     jail_wrong_blocks: u64 = 43_200_u64, 40_u64;
-    /// Blocks in jail for missing 3 of the last 20 seats.
+    /// Jail term in blocks for a validator that missed a deadline in 3 of its last 20 seats.
     jail_absence_blocks: u64 = 300_u64, 20_u64;
-    /// Wrong results within so many blocks count together: the second doubles the jail term, the
-    /// third removes the validator.
+    /// Period in blocks over which a validator's wrong results are counted. The second wrong result
+    /// doubles the jail term, and the third removes the validator.
     jail_doubling_blocks: u64 = 1_296_000_u64, 7_200_u64;
-    /// The record of a job is kept for so many blocks after its end.
+    /// Number of blocks for which the record of a job is kept after the job ends. A job that never
+    /// had a committee is kept for at most 100 blocks.
     job_record_blocks: u64 = 1_296_000_u64, 7_200_u64;
-    /// A model and engine get no jobs for so many blocks after the whole set refuted most of a
-    /// committee.
+    /// Blocks for which new jobs for a model and engine (a cohort) are refused after an escalation
+    /// refuted most results that a committee revealed. Each further incident doubles this period,
+    /// up to a limit.
     cohort_freeze_blocks: u64 = 1_000_u64, 1_000_u64;
 }
 
 impl Params {
-    /// Builds parameters from names and values. All are required, except `idle_block_interval_ms`, which
-    /// defaults to `block_interval_ms`.
+    /// Builds parameters from names and values. All are required, except `idle_block_interval_ms`,
+    /// which genesis files of earlier releases lack. It defaults to `block_interval_ms`.
     ///
     /// # Errors
     /// [`ParamsError`] naming the first parameter that is unknown, missing or out of range.
@@ -238,8 +243,10 @@ impl Params {
         }
     }
 
-    /// These parameters with another block interval. For a shorter one, windows get more blocks and
-    /// blocks less work, so that no window takes less time. For a longer one, windows take more time.
+    /// Changes the block interval. If it gets shorter, periods in blocks are scaled up so that they
+    /// last as long as before, and the fuel and bytes per block are scaled down. If it gets longer,
+    /// nothing is scaled, so the periods last longer. `draw_delay_blocks` is never scaled: it
+    /// counts the blocks that an attacker would have to propose, however long they take.
     #[must_use]
     pub fn with_block_interval(mut self, interval: TimeMs) -> Self {
         let (from, to) = (self.block_interval_ms.0, interval.0.max(1));
@@ -272,7 +279,8 @@ impl Params {
         self
     }
 
-    /// Work of a seat in fuel: the run at its fuel limit, and the time to fetch model and input.
+    /// Work of a seat in fuel: the fuel limit, plus the time to fetch model and input converted to
+    /// fuel.
     #[must_use]
     pub fn work(&self, fuel_limit: Fuel, file_bytes: u64) -> Fuel {
         let fetching = u128::from(file_bytes).saturating_mul(u128::from(self.fuel_per_block.0));
@@ -293,8 +301,8 @@ impl Params {
         self.open_work(self.work(self.job_fuel_max, bytes))
     }
 
-    /// Length of a commit window in blocks for this much work: one and a half times the expected time,
-    /// rounded up, and `commit_slack_blocks`.
+    /// Length of a commit window in blocks for this much work: one and a half times the expected
+    /// time, rounded up, plus `commit_slack_blocks`.
     #[must_use]
     pub fn commit_window_blocks(&self, work: Fuel) -> u64 {
         let triple = work.0.saturating_mul(3);
@@ -304,15 +312,15 @@ impl Params {
             .saturating_add(self.commit_slack_blocks)
     }
 
-    /// What a seat adds to its holder's open work, the sum over its unfinished seats: at least the work of one
-    /// block, because starting a sandbox and sending messages takes time, too.
+    /// The amount by which a seat raises its holder's open work (the sum over its unfinished
+    /// seats). It is at least one block of work, to cover starting a sandbox and sending messages.
     #[must_use]
     pub fn open_work(&self, work: Fuel) -> Fuel {
         work.max(self.fuel_per_block)
     }
 
-    /// Maximum number of escalated jobs at a time. Each takes one seat of every validator, so this many
-    /// seats of each are reserved for them.
+    /// Maximum number of escalated jobs at a time. Each takes one seat of every validator, so a
+    /// quarter of `seats_max` is reserved for them.
     #[must_use]
     pub fn whole_sets_max(&self) -> u64 {
         (self.seats_max / 4).max(1)
@@ -324,8 +332,8 @@ impl Params {
         self.seats_max.saturating_sub(self.whole_sets_max())
     }
 
-    /// Maximum open work of a validator's committee seats: the largest job and a small one in each other
-    /// seat, so that small jobs cannot exclude a large one.
+    /// Maximum open work of a validator's committee seats: the largest job, plus one block of work
+    /// for each other seat, so that small jobs cannot exclude a large one.
     #[must_use]
     pub fn committee_work_max(&self) -> Fuel {
         let others = self.committee_seats_max().saturating_sub(1);
@@ -339,21 +347,22 @@ impl Params {
         self.largest_work()
     }
 
-    /// Maximum number of blocks from the freeze of a job's candidate list to its end: the draw, and the
-    /// windows of committee and whole set if the holders have the maximum of other work. In addition, a
-    /// job may wait for the whole set for [`Self::evidence_age_blocks`].
+    /// Maximum number of blocks from the moment a job's candidates are fixed to its end: the draw
+    /// delay, plus the commit and reveal windows of both committee and whole set at maximum load.
+    /// In addition, an escalation may wait for capacity for up to [`Self::evidence_age_blocks`].
     #[must_use]
     pub fn longest_job_blocks(&self) -> u64 {
         let work = self.committee_work_max();
-        let level = self
+        let windows = self
             .commit_window_blocks(work.saturating_add(self.whole_set_work_max()))
             .saturating_add(self.reveal_blocks);
-        level
+        windows
             .saturating_mul(2)
             .saturating_add(self.draw_delay_blocks)
     }
 
-    /// The reward of a seat for a run that used this much fuel: `seat_base + ⌈fuel · price⌉`.
+    /// The reward of a seat for a run that used this much fuel: `seat_base`, plus the fuel at
+    /// `fuel_price_per_million`, rounded up.
     #[must_use]
     pub fn seat_reward(&self, fuel: Fuel) -> Amount {
         let cost = u128::from(fuel.0).saturating_mul(u128::from(self.fuel_price_per_million.0));
@@ -367,8 +376,8 @@ impl Params {
         self.eligible_per_seat.saturating_mul(k.into())
     }
 
-    /// The most seats that a job may ask for. No validator set could fill a larger committee, so such a job
-    /// would wait until it expires.
+    /// Maximum committee size of a job. No validator set could fill a larger committee, so such a
+    /// job would wait until it expires.
     #[must_use]
     pub fn committee_size_max(&self) -> u64 {
         let fillable = self.validators_max.checked_div(self.eligible_per_seat);
@@ -379,11 +388,11 @@ impl Params {
     /// too few for any.
     #[must_use]
     pub fn with_largest_committee(&self, validators: u64) -> Option<Self> {
-        // Pairs of k and eligible_per_seat. A smaller k is preferred, because a smaller eligible_per_seat
-        // makes the draw more predictable.
+        // Try pairs of (k, eligible_per_seat), best first. `k` is lowered to 3 first, because a
+        // smaller `eligible_per_seat` makes the draw more predictable.
         let smaller = (3..=self.k).rev().map(|k| (k, self.eligible_per_seat));
-        let last = [(3, 1), (2, 1)];
-        let sizes = smaller.chain(last).map(|(k, eligible_per_seat)| Self {
+        let tiny = [(3, 1), (2, 1)];
+        let sizes = smaller.chain(tiny).map(|(k, eligible_per_seat)| Self {
             k,
             eligible_per_seat,
             ..self.clone()
@@ -392,8 +401,8 @@ impl Params {
         fits.find(|params| params.check().is_ok())
     }
 
-    /// The least number of blocks between the inclusion of a job and its expiry. Its candidate list may
-    /// be frozen as late as in the next block, and the draw comes after that.
+    /// Minimum number of blocks between the inclusion of a job and its expiry: the draw delay, plus
+    /// one in case its candidate list is not fixed in the block that includes it.
     #[must_use]
     pub const fn job_expiry_blocks_min(&self) -> u64 {
         self.draw_delay_blocks.saturating_add(1)

@@ -1,4 +1,5 @@
-//! Results of a run: tensors, their bytes, and the root that validators must agree on.
+//! Results of a model run: the output tensors, their encoding (the output blob), and the hash of
+//! the blob that validators commit to and compare (the result root).
 //!
 //! The output blob is a u16 count and records
 //! `u8 name length ‖ name ‖ u8 dtype ‖ u8 rank ‖ rank × u64 dims ‖ elements`. Count and dims are
@@ -12,10 +13,10 @@ use crate::codec::byte_enum;
 use crate::digest::{Digest, Tag, sha256, tagged_hash};
 use crate::limits::{OUTPUT_BYTES_MAX, OUTPUT_NAME_BYTES_MAX, OUTPUTS_MAX};
 
-/// The longest tensor name: its length is one byte in a record.
+/// Maximum length of a tensor name. A record stores the length in one byte.
 pub const TENSOR_NAME_BYTES_MAX: usize = OUTPUT_NAME_BYTES_MAX;
 const _: () = assert!(TENSOR_NAME_BYTES_MAX < 256);
-/// The most axes a tensor may have.
+/// Maximum number of axes of a tensor.
 pub const TENSOR_RANK_MAX: usize = 8;
 
 byte_enum! {
@@ -35,13 +36,13 @@ byte_enum! {
         F64 = 11, "f64";
         U32 = 12, "u32";
         U64 = 13, "u64";
-        /// The upper half of an f32.
+        /// bfloat16: the upper 16 bits of an f32.
         Bf16 = 16, "bf16";
     }
 }
 
 impl Dtype {
-    /// Bytes of one element; for strings, those of the length prefix.
+    /// Length of one element in bytes; for strings, only the length prefix is counted.
     #[must_use]
     pub const fn width(self) -> u64 {
         match self {
@@ -94,6 +95,7 @@ pub fn string_elements(mut elements: &[u8]) -> impl Iterator<Item = &[u8]> {
     })
 }
 
+/// One named output of a model run.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct OutputTensor {
     pub name: String,
@@ -180,7 +182,8 @@ impl OutputTensor {
         Ok(())
     }
 
-    /// The record without its elements. Names and ranks were checked to fit one byte.
+    /// Encodes the record without its elements. `check` ensures that name length and rank fit a
+    /// byte.
     fn header(&self) -> Vec<u8> {
         let byte = |length: usize| u8::try_from(length).unwrap_or(u8::MAX);
         let mut bytes = vec![byte(self.name.len())];
@@ -197,7 +200,10 @@ impl OutputTensor {
 /// Whether every NaN among floats of `N` bytes is the canonical one: positive and quiet, without
 /// payload. Its bits are those of infinity and the highest bit of the fraction.
 fn has_canonical_nans<const N: usize>(elements: &[u8], infinity: u64) -> bool {
-    let nan = infinity | infinity >> 1 & !infinity;
+    // `infinity` has only the exponent bits set, and the quiet bit is the next lower one.
+    let quiet_bit = (infinity >> 1) & !infinity;
+    let canonical_nan = infinity | quiet_bit;
+    let without_sign = infinity | infinity.saturating_sub(1);
     let (numbers, _) = elements.as_chunks::<N>();
     numbers.iter().all(|number| {
         let bits = number
@@ -205,7 +211,7 @@ fn has_canonical_nans<const N: usize>(elements: &[u8], infinity: u64) -> bool {
             .rev()
             .fold(0, |bits, byte| bits << 8 | u64::from(*byte));
         // Without the sign bit, the bits of a NaN are greater than those of infinity.
-        bits == nan || bits & (infinity | infinity.saturating_sub(1)) <= infinity
+        bits == canonical_nan || (bits & without_sign) <= infinity
     })
 }
 
@@ -236,8 +242,8 @@ pub fn result_root(outputs: &[OutputTensor]) -> Result<Digest, ResultError> {
     Ok(root_of_bytes(&encode_blob(outputs)?))
 }
 
-/// The result root of a blob with this hash and length:
-/// `TH("palisade/result/v1", SHA-256 of the blob ‖ u64 length)`.
+/// The result root of a blob with this hash and length: the [tagged hash](crate::digest) of
+/// `SHA-256 of the blob ‖ u64 length`. The ledger can thus check a reveal that omits the blob.
 #[must_use]
 pub fn root_of_reference(sha256: &Digest, size: u64) -> Digest {
     tagged_hash(Tag::Result, &[sha256.as_ref(), &size.to_be_bytes()])
@@ -288,7 +294,7 @@ pub fn blob_len<'a>(outputs: impl IntoIterator<Item = (&'a str, usize, u64)>) ->
 pub fn decode_blob(blob: &[u8]) -> Result<Vec<OutputTensor>, ResultError> {
     check_length(blob)?;
     let mut rest = blob;
-    let count = usize::from(u16::from_be_bytes(array(&mut rest)?));
+    let count = usize::from(u16::from_be_bytes(take_array(&mut rest)?));
     if count == 0 || count > OUTPUTS_MAX {
         return Err(ResultError::Count { count });
     }
@@ -311,19 +317,19 @@ pub fn root_of_blob(blob: &[u8]) -> Result<Digest, ResultError> {
 }
 
 fn decode_record(rest: &mut &[u8]) -> Result<OutputTensor, ResultError> {
-    let [length] = array(rest)?;
+    let [length] = take_array(rest)?;
     let name = take(rest, usize::from(length))?;
     let name = std::str::from_utf8(name)
         .map_err(|_| ResultError::Name)?
         .to_owned();
-    let [code] = array(rest)?;
+    let [code] = take_array(rest)?;
     let dtype = Dtype::from_code(code).ok_or(ResultError::Dtype(code))?;
-    let rank = usize::from(array::<1>(rest).map(|[rank]| rank)?);
+    let rank = usize::from(take_array::<1>(rest).map(|[rank]| rank)?);
     if rank > TENSOR_RANK_MAX {
         return Err(ResultError::Rank { rank });
     }
     let dims = (0..rank)
-        .map(|_| array(rest).map(u64::from_be_bytes))
+        .map(|_| take_array(rest).map(u64::from_be_bytes))
         .collect::<Result<Vec<_>, ResultError>>()?;
     let length = dtype
         .elements_len(&dims, rest)
@@ -347,7 +353,7 @@ fn take<'a>(rest: &mut &'a [u8], length: usize) -> Result<&'a [u8], ResultError>
     Ok(taken)
 }
 
-fn array<const N: usize>(rest: &mut &[u8]) -> Result<[u8; N], ResultError> {
+fn take_array<const N: usize>(rest: &mut &[u8]) -> Result<[u8; N], ResultError> {
     take(rest, N)?
         .try_into()
         .map_err(|_| ResultError::Truncated)

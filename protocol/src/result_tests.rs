@@ -1,4 +1,5 @@
-//! Result roots, tensors at their bounds, and refusals.
+//! Tests of the output blob (the encoding of a run's output tensors) and of its hash, the result
+//! root.
 
 use super::*;
 
@@ -19,7 +20,7 @@ fn sample() -> Vec<OutputTensor> {
     ]
 }
 
-/// Computed apart from this code, from the layout that the module describes.
+/// The expected root was computed independently, from the layout in the doc of `result.rs`.
 #[test]
 fn result_root_vector() {
     let root = result_root(&sample()).unwrap();
@@ -65,8 +66,9 @@ fn every_changed_bit_changes_the_root_or_is_refused() {
 }
 
 #[test]
-fn elements_have_one_form() {
+fn non_canonical_nans_bools_and_strings_are_rejected() {
     let check = |dtype, elements: &[u8]| tensor("x", dtype, &[1], elements).check();
+    // For floats, `good` is the canonical NaN or negative infinity, and `bad` is another NaN.
     for (dtype, good, bad) in [
         (Dtype::F32, 0x7fc0_0000_u64, 0xffc0_0000_u64),
         (Dtype::F32, 0xff80_0000, 0x7f80_0001),
@@ -80,8 +82,8 @@ fn elements_have_one_form() {
     ] {
         let width = usize::try_from(dtype.width()).unwrap();
         assert_eq!(check(dtype, &good.to_le_bytes()[..width]), Ok(()));
-        let refused = Err(ResultError::NotCanonical("x".into()));
-        assert_eq!(check(dtype, &bad.to_le_bytes()[..width]), refused);
+        let expected = Err(ResultError::NotCanonical("x".into()));
+        assert_eq!(check(dtype, &bad.to_le_bytes()[..width]), expected);
     }
     assert!(matches!(
         check(Dtype::String, b"\x01\0\0\0\xff"),
@@ -90,7 +92,8 @@ fn elements_have_one_form() {
 }
 
 #[test]
-fn texts_are_as_long_as_they_say() {
+fn string_lengths_must_match_the_data() {
+    // The strings "ab" and "", each after its little-endian u32 length.
     let elements = b"\x02\0\0\0ab\0\0\0\0";
     let good = tensor("x", Dtype::String, &[2], elements);
     let blob = encode_blob(std::slice::from_ref(&good)).unwrap();
@@ -111,7 +114,8 @@ fn texts_are_as_long_as_they_say() {
 }
 
 #[test]
-fn bombs_are_refused() {
+fn huge_dimensions_and_invalid_counts_are_rejected() {
+    // One tensor named `x`, of dtype 1 and rank 8, whose dimensions are all `u64::MAX`.
     let mut blob = vec![0, 1, 1, b'x', 1, 8];
     (0..8).for_each(|_| blob.extend_from_slice(&u64::MAX.to_be_bytes()));
     assert_eq!(decode_blob(&blob), Err(ResultError::Truncated));

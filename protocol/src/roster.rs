@@ -1,17 +1,20 @@
-//! The validators of a height and the order in which they propose.
+//! Proposer selection: the validators of a height and the order in which they propose.
+//!
+//! Each validator `i` gets a pseudo-random ticket, which tends to be lower the more power it has.
+//! `TH` is the tagged hash of [`crate::digest`].
 //!
 //! ```text
 //! u_i      = first 8 bytes of TH("palisade/proposer/v1", chain ‖ height ‖ seed ‖ id_i), over 2^64
 //! ticket_i = -log2(u_i) / power_i
 //! ```
-//! The seed of height h is the beacon of h-2, the block whose state fixes the set. Validators propose
-//! in ascending order of their tickets, one a round, and then in the same order again. These are
-//! stake-weighted draws without replacement (Efraimidis and Spirakis, 2006): with k faulty validators,
-//! an honest one proposes within k+1 rounds.
+//! The seed of height h is the randomness [beacon](crate::beacon) of block h-2. That block also
+//! fixes the validator set. Validators propose in ascending order of their tickets, one per round,
+//! and then in the same order again. This is weighted sampling without replacement (Efraimidis and
+//! Spirakis, 2006), so with k faulty validators an honest one proposes within k+1 rounds.
 //!
-//! A ticket depends only on its own validator. Bonding or unbonding does not change the order of the
-//! others, and less power never gives an earlier round, so validators cannot gain by searching for an
-//! amount.
+//! A ticket does not depend on other validators. Bonding or unbonding does not change the order of
+//! the others, and less power never gives an earlier round, so a validator cannot gain by grinding
+//! the amount of its stake.
 
 use crate::digest::{ChainId, Digest, Tag, ValidatorId, tagged_hash};
 use crate::units::{Height, Round};
@@ -40,10 +43,12 @@ impl Roster {
             minus_log2(u64::from_be_bytes(first.unwrap_or_default()))
         };
         let members = set.members().iter().enumerate();
+        // Each entry is (numerator, power, index in the set); the ticket is numerator / power.
         let mut tickets: Vec<(u128, u128, usize)> = members
             .map(|(index, member)| (minus_log2_u(&member.id).into(), member.power.into(), index))
             .collect();
-        // a / p < b / q if a q < b p. Members with equal tickets stay in the order of their ids.
+        // Cross-multiplication avoids the division: a / p < b / q exactly if a * q < b * p. The
+        // sort is stable, so members with equal tickets stay in the order of their ids.
         tickets.sort_by(|(a, p, _), (b, q, _)| a.saturating_mul(*q).cmp(&b.saturating_mul(*p)));
         let proposers = tickets.into_iter().map(|(_, _, index)| index).collect();
         Self { set, proposers }
@@ -65,10 +70,13 @@ impl Roster {
     }
 }
 
-/// -log2(x / 2^64) in units of 2^-32, rounded up: from 1 to 2^38. By repeated squaring.
+/// Computes -log2(x / 2^64) in units of 2^-32, rounded up; the result is from 1 to 2^38.
+///
+/// It uses only integers, so that all hosts get the same bits. Squaring the mantissa doubles its
+/// logarithm, so each squaring yields one fractional bit: 1 if the square is at least 2.
 fn minus_log2(x: u64) -> u64 {
     let x = x.max(1);
-    // In [1, 2), with 63 fractional bits.
+    // The mantissa is in [1, 2) and has 63 fractional bits, so its square has 126.
     let mut mantissa = x.wrapping_shl(x.leading_zeros());
     let mut log = u64::from(x.ilog2());
     for _ in 0..FRACTION_BITS {
@@ -116,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn logarithms_are_exact_where_they_can_be() {
+    fn minus_log2_matches_known_values() {
         let one = 1 << FRACTION_BITS;
         for (x, expected) in [
             (0, 64 * one),
@@ -124,7 +132,7 @@ mod tests {
             (2, 63 * one),
             (1 << 63, one),
             (u64::MAX, 1),
-            // log2(3) = 1.58496250072115618..., rounded down before it is taken away.
+            // -log2(3/4) = 1 - 0.58496250072115618..., with the fraction rounded down.
             (3 << 62, one - 2_512_394_809),
         ] {
             assert_eq!(minus_log2(x), expected, "{x}");
@@ -140,7 +148,8 @@ mod tests {
         }
     }
 
-    /// Goal: first turns follow stake. Method: 20,000 heights; each count within four standard deviations.
+    /// Over 20,000 heights, each validator proposes round 0 in proportion to its stake, within four
+    /// standard deviations.
     #[test]
     fn first_proposers_follow_stake() {
         let powers = [100, 200, 300, 400];
@@ -158,27 +167,27 @@ mod tests {
         }
     }
 
-    /// Goal: no validator can gain by choosing its amount. Method: the last member unbonds its stake in
-    /// steps; the order of the others stays, and it never proposes earlier.
+    /// The last member unbonds its stake in steps. It never proposes earlier as a result, and the
+    /// order of the others stays the same.
     #[test]
     fn unbonding_only_delays_the_validators_own_round() {
         let others = [100, 200, 300];
         for height in 1..200 {
-            let alone = order(&roster(&others, height), 3);
+            let without_own = order(&roster(&others, height), 3);
             let own = ValidatorId(sha256(&[4]));
             let mut last = 0;
             for power in (1..=400).rev().step_by(7) {
                 let mut order = order(&roster(&[100, 200, 300, power], height), 4);
                 let turn = order.iter().position(|id| *id == own).unwrap();
                 order.remove(turn);
-                assert_eq!(order, alone);
+                assert_eq!(order, without_own);
                 assert!(turn >= last, "height {height}, power {power}");
                 last = turn;
             }
         }
     }
 
-    /// Golden: another program must come to the same order.
+    /// Test vector: other implementations must compute the same order.
     #[test]
     fn roster_vector() {
         let set = set(&[4, 5, 6, 5, 4]);

@@ -11,8 +11,9 @@ use crate::keys::{BadSignature, PublicKey, SecretKey, Signature};
 
 /// A message that is signed with one key, for one chain.
 pub trait Message {
-    /// What is signed: a tagged hash over the chain id and the message's canonical bytes.
+    /// The digest to sign: a tagged hash over the chain id and the message's canonical bytes.
     fn signing_digest(&self, chain: &ChainId) -> Digest;
+    /// The key that the message names as its signer.
     fn signer(&self) -> PublicKey;
 }
 
@@ -25,7 +26,7 @@ pub struct Signed<T> {
 }
 
 impl<T: Message> Signed<T> {
-    /// Signs a message. The caller picks the key that [`Message::signer`] names.
+    /// Signs a message. `key` must be the secret key of [`Message::signer`]; this is not checked.
     #[must_use]
     pub fn sign(message: T, key: &SecretKey, chain: &ChainId) -> Self {
         let signature = key.sign(&message.signing_digest(chain));
@@ -35,7 +36,7 @@ impl<T: Message> Signed<T> {
     /// Checks the signature; the only constructor of [`Verified`].
     ///
     /// # Errors
-    /// [`BadSignature`] if it is not the signer's over this message on this chain.
+    /// [`BadSignature`] if the signer did not sign this message for this chain.
     pub fn verify(self, chain: &ChainId) -> Result<Verified<T>, BadSignature> {
         self.message
             .signer()

@@ -1,8 +1,9 @@
-//! The signing rule of a consensus key: one value per (height, round, step), across restarts.
+//! Double-signing protection: a consensus key signs one value per (height, round, step), also
+//! across restarts. CometBFT keeps the same data in `priv_validator_state.json`.
 //!
-//! [`LastSigned`] is the last-signed watermark: nothing below it is signed, and at it only the same
-//! digest again. `consensus` checks it before it signs, `storage` before a signature becomes durable
-//! and may leave the process.
+//! [`LastSigned`] is a watermark of the last signature. The key signs nothing below it, and at the
+//! watermark only the same digest again. The crate `consensus` checks this before it signs, and
+//! `storage` checks it again before the signature is made durable and may be sent.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -13,7 +14,7 @@ use crate::digest::Digest;
 use crate::units::{Height, Round};
 use crate::vote::{Proposal, Vote, VoteKind};
 
-/// The messages that a validator signs in a round, in this order. The numbers are those on disk.
+/// The steps of a round at which a validator signs, in order. The discriminants are stored on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Step {
     Propose = 1,
@@ -91,7 +92,7 @@ impl fmt::Display for SignPoint {
     }
 }
 
-/// A signature by its position and the signing digest of the message.
+/// Identifies a signed message by its position and its signing digest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SignMark {
     pub point: SignPoint,
@@ -100,10 +101,10 @@ pub struct SignMark {
 
 /// A signature that would contradict, or could contradict, an earlier one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error("refused to sign at {asked}: already signed at {last}")]
+#[error("refused to sign at {requested}: already signed at {last}")]
 pub struct SignRefused {
     /// The point that was to be signed.
-    pub asked: SignPoint,
+    pub requested: SignPoint,
     /// The last point signed before.
     pub last: SignPoint,
 }
@@ -113,7 +114,7 @@ pub struct SignRefused {
 pub struct LastSigned {
     /// The highest point known to be signed.
     pub point: SignPoint,
-    /// What was signed there. `None` if unknown, so that nothing is signed there again.
+    /// Digest of the message signed at `point`. If it is unknown, nothing is signed there again.
     pub digest: Option<Digest>,
 }
 
@@ -136,11 +137,11 @@ impl LastSigned {
         }
     }
 
-    /// Raises the watermark to a signature that is about to be made: one above the last, or the last one
-    /// again.
+    /// Raises the watermark for a signature that is about to be made. `mark` must be above the
+    /// watermark, or repeat the last signature.
     ///
     /// # Errors
-    /// [`SignRefused`] for every other signature; the watermark then stays.
+    /// [`SignRefused`] otherwise; the watermark is then unchanged.
     pub fn advance(&mut self, mark: &SignMark) -> Result<(), SignRefused> {
         let next = Self::from(*mark);
         if mark.point > self.point || next == *self {
@@ -148,7 +149,7 @@ impl LastSigned {
             Ok(())
         } else {
             Err(SignRefused {
-                asked: mark.point,
+                requested: mark.point,
                 last: self.point,
             })
         }
@@ -204,33 +205,33 @@ mod tests {
             (mark(5, 3, Propose, b"b"), true),
             (mark(6, 0, Propose, b"b"), true),
         ];
-        for (asked, is_allowed) in table {
+        for (requested, is_allowed) in table {
             let mut moved = last;
             let refused = SignRefused {
-                asked: asked.point,
+                requested: requested.point,
                 last: last.point,
             };
             let (outcome, after) = if is_allowed {
-                (Ok(()), asked.into())
+                (Ok(()), requested.into())
             } else {
                 (Err(refused), last)
             };
-            assert_eq!(moved.advance(&asked), outcome, "{asked:?}");
-            assert_eq!(moved, after, "{asked:?}");
+            assert_eq!(moved.advance(&requested), outcome, "{requested:?}");
+            assert_eq!(moved, after, "{requested:?}");
         }
     }
 
     #[test]
     fn a_height_that_is_over_is_never_signed_again() {
-        let last = LastSigned::end_of(Height(5));
+        let mut last = LastSigned::end_of(Height(5));
         let at_end = mark(5, u32::MAX, Step::Precommit, b"");
-        assert!({ last }.advance(&at_end).is_err());
-        assert!({ last }.advance(&mark(6, 0, Step::Propose, b"")).is_ok());
+        assert!(last.advance(&at_end).is_err());
+        assert!(last.advance(&mark(6, 0, Step::Propose, b"")).is_ok());
     }
 
-    /// An imported watermark names the point, not the digest: a message of that point may be our own.
+    /// An imported watermark has no digest, so a message at its point may be this host's own.
     #[test]
-    fn an_unknown_digest_accuses_nobody() {
+    fn a_signature_at_a_point_with_unknown_digest_is_not_foreign() {
         let mut last = LastSigned {
             digest: None,
             ..mark(4, 0, Step::Precommit, b"").into()

@@ -1,11 +1,15 @@
-//! Snapshots of the state: all leaves of the state after one block, in chunks.
+//! Snapshots of the state, from which a new node can start without replaying old blocks.
+//!
+//! The state is a Merkle tree of key-value pairs, its leaves. A snapshot holds all leaves after one
+//! block, split into chunks, and a manifest that lists the chunks.
 //!
 //! ```text
 //! manifest   version, chain id, height, block id, state root, number of leaves, SHA-256 of each chunk
 //! chunk      leaves as pairs of key and value; keys ascend through all chunks
 //! ```
-//! Chunks depend only on the leaves, so all nodes make the same ones at a height. The manifest itself is
-//! not certified: the root of the leaves must be the state root in the certified header of the next block.
+//! Chunks depend only on the leaves, so all nodes make the same chunks at a height. The manifest is
+//! not signed. A node trusts a snapshot if the root of its leaves equals the state root in the
+//! certified header of the next block ([`CertifiedSnapshot`]).
 
 mod offer;
 
@@ -22,23 +26,23 @@ pub use offer::{CertifiedSnapshot, OFFER_PATH_MAX, OfferError, SnapshotOffer};
 
 /// Version of manifests and chunks.
 pub const SNAPSHOT_VERSION: u8 = 1;
-/// Length of an encoded chunk. Nodes transfer it as one chunk of a blob.
+/// Maximum length of an encoded chunk. It equals the unit in which nodes transfer files.
 pub const SNAPSHOT_CHUNK_BYTES_MAX: usize = CHUNK_BYTES;
-/// Number of chunks of a snapshot, which limits it to 4 GiB.
+/// Maximum number of chunks, which limits a snapshot to 4 GiB.
 pub const SNAPSHOT_CHUNKS_MAX: usize = 1 << 14;
 
-/// Encoded length of a `Vec`'s length.
+/// Size of the length prefix of an encoded `Vec`.
 const LENGTH_BYTES: usize = 8;
-/// Encoded length of the lengths of a key and its value.
+/// Size of the two length prefixes of a leaf, for its key and its value.
 const LEAF_LENGTHS_BYTES: usize = 2 * LENGTH_BYTES;
-/// Encoded length of the leaves of a chunk.
+/// Space for leaves in a chunk, after the chunk's own length prefix.
 const CHUNK_LEAVES_BYTES_MAX: usize = SNAPSHOT_CHUNK_BYTES_MAX - LENGTH_BYTES;
-/// Length of a leaf's key. The longest have 42 bytes.
+/// Upper bound of the length of a leaf's key, for the assertion that any leaf fits into a chunk.
 const KEY_BYTES_MAX: usize = 256;
 const _: () =
     assert!(LEAF_LENGTHS_BYTES + KEY_BYTES_MAX + STATE_VALUE_BYTES_MAX <= CHUNK_LEAVES_BYTES_MAX);
 
-/// Key and value of a row of the state.
+/// A leaf of the state tree: its key and its value.
 pub type Leaf = (Vec<u8>, Vec<u8>);
 
 /// Description of a snapshot, from which its chunks can be requested and checked.
@@ -59,6 +63,7 @@ pub struct SnapshotManifest {
 }
 
 impl Canonical for SnapshotManifest {
+    // The terms are the encoded lengths of the fields, in order.
     const BYTES_MAX: usize = 1 + 32 + 8 + 32 + 32 + 8 + LENGTH_BYTES + SNAPSHOT_CHUNKS_MAX * 32;
 }
 
@@ -78,8 +83,7 @@ pub enum SnapshotError {
     Version { found: u8 },
     #[error("snapshot of chain {found}, expected {expected}")]
     OtherChain { found: ChainId, expected: ChainId },
-    /// A chunk does not have the hash in the manifest.
-    #[error("chunk {index} has another hash than in the manifest")]
+    #[error("the hash of chunk {index} does not match the manifest")]
     Hash { index: usize },
     #[error("chunk {index}: {error}")]
     Codec { index: usize, error: CodecError },
@@ -130,9 +134,9 @@ pub fn split_into_chunks(
 ) -> impl Iterator<Item = SnapshotChunk> {
     let mut leaves = leaves.peekable();
     std::iter::from_fn(move || {
-        let (mut chunk, mut room) = (Vec::new(), CHUNK_LEAVES_BYTES_MAX);
-        while let Some(leaf) = leaves.next_if(|leaf| leaf_bytes(leaf) <= room) {
-            room = room.saturating_sub(leaf_bytes(&leaf));
+        let (mut chunk, mut free) = (Vec::new(), CHUNK_LEAVES_BYTES_MAX);
+        while let Some(leaf) = leaves.next_if(|leaf| leaf_bytes(leaf) <= free) {
+            free = free.saturating_sub(leaf_bytes(&leaf));
             chunk.push(leaf);
         }
         (!chunk.is_empty()).then_some(SnapshotChunk(chunk))
@@ -165,7 +169,7 @@ impl<'a> ChunkReader<'a> {
     /// Decodes the next chunk.
     ///
     /// # Errors
-    /// [`SnapshotError`] naming the first flaw.
+    /// [`SnapshotError`] if the chunk's hash, encoding, key order or a value length is wrong.
     pub fn read(&mut self, bytes: &[u8]) -> Result<Vec<Leaf>, SnapshotError> {
         let index = self.chunks;
         if self.manifest.chunks.get(index) != Some(&sha256(bytes)) {
@@ -175,7 +179,7 @@ impl<'a> ChunkReader<'a> {
             decode_canonical(bytes).map_err(|error| SnapshotError::Codec { index, error })?;
         let mut last = self.last_key.as_slice();
         for (key, value) in &leaves {
-            // An empty key is refused, too: it is not above the initial one.
+            // `last_key` starts empty, so this also refuses an empty key.
             if key.as_slice() <= last {
                 return Err(SnapshotError::Order { index });
             }
@@ -194,7 +198,7 @@ impl<'a> ChunkReader<'a> {
     /// Checks that all chunks and leaves of the manifest were read.
     ///
     /// # Errors
-    /// [`SnapshotError::Count`] if some are missing.
+    /// [`SnapshotError::Count`] if the number of chunks or leaves differs from the manifest.
     pub fn finish(&self) -> Result<(), SnapshotError> {
         let manifest = self.manifest;
         let counts = [

@@ -1,4 +1,5 @@
-//! Chunks hold all leaves in order, whatever their lengths; everything else is refused.
+//! Tests of snapshot chunks: splitting and reading preserves the state's leaves (key-value pairs)
+//! in order, and invalid chunks are rejected.
 
 use proptest::prelude::*;
 
@@ -17,7 +18,7 @@ fn manifest(chunks: &[Vec<u8>], leaves: u64) -> SnapshotManifest {
     }
 }
 
-/// Reads these chunks with a manifest that names them.
+/// Reads `chunks` against a manifest that lists their hashes and declares this number of leaves.
 fn read(chunks: &[Vec<u8>], leaves: u64) -> Result<Vec<Leaf>, SnapshotError> {
     let manifest = manifest(chunks, leaves);
     let (mut reader, mut found) = (ChunkReader::new(&manifest), Vec::new());
@@ -27,6 +28,7 @@ fn read(chunks: &[Vec<u8>], leaves: u64) -> Result<Vec<Leaf>, SnapshotError> {
     reader.finish().map(|()| found)
 }
 
+/// Encodes a chunk. Each leaf is given as a one-byte key and the length of its value.
 fn chunk(leaves: &[(u8, usize)]) -> Vec<u8> {
     let leaves = leaves
         .iter()
@@ -65,7 +67,7 @@ fn the_largest_manifest_can_be_decoded() {
 }
 
 #[test]
-fn false_chunks_are_refused_with_their_flaw() {
+fn invalid_chunks_are_rejected_with_a_specific_error() {
     let good = [
         chunk(&[(1, 0), (2, 9)]),
         chunk(&[(3, STATE_VALUE_BYTES_MAX)]),
@@ -76,8 +78,8 @@ fn false_chunks_are_refused_with_their_flaw() {
     assert_eq!(read(&[chunk(&[(1, 0), (1, 0)])], 2), order(0));
     assert_eq!(read(&[good[1].clone(), good[0].clone()], 3), order(1));
     assert_eq!(read(&[good[0].clone(), good[0].clone()], 4), order(1));
-    let nameless = encode(&SnapshotChunk(vec![(Vec::new(), vec![1])]));
-    assert_eq!(read(&[nameless], 1), order(0));
+    let empty_key = encode(&SnapshotChunk(vec![(Vec::new(), vec![1])]));
+    assert_eq!(read(&[empty_key], 1), order(0));
     let (index, found) = (0, STATE_VALUE_BYTES_MAX + 1);
     let too_long = Err(SnapshotError::ValueTooLong { index, found });
     assert_eq!(read(&[chunk(&[(1, found)])], 1), too_long);
@@ -107,9 +109,9 @@ fn missing_additional_and_damaged_chunks_are_noticed() {
     let chunks = [chunk(&[(1, 3)]), chunk(&[(2, 3)])];
     let manifest = manifest(&chunks, 2);
     let mut reader = ChunkReader::new(&manifest);
-    for at in 0..chunks[0].len() * 8 {
+    for bit in 0..chunks[0].len() * 8 {
         let mut damaged = chunks[0].clone();
-        damaged[at / 8] ^= 1 << (at % 8);
+        damaged[bit / 8] ^= 1 << (bit % 8);
         assert_eq!(reader.read(&damaged), Err(SnapshotError::Hash { index: 0 }));
     }
     reader.read(&chunks[0]).unwrap();
@@ -148,16 +150,16 @@ fn other_chains_and_versions_are_refused() {
 }
 
 proptest! {
-    /// Goal: chunks lose, reorder and repeat nothing, and are as long as they may be. Method: leaves of
-    /// any lengths; each chunk but the last has no room for the next leaf.
+    /// For keys and values of any length, reading the chunks returns the original leaves. Each
+    /// chunk but the last is full: the next leaf would not fit.
     #[test]
     fn chunks_hold_all_leaves(
         lengths in prop::collection::vec((1..40_usize, 0..=STATE_VALUE_BYTES_MAX), 0..60),
     ) {
-        let leaf = |(index, (key, value)): (u16, &(usize, usize))| {
+        let leaf = |(index, (key_len, value_len)): (u16, &(usize, usize))| {
             let mut bytes = index.to_be_bytes().to_vec();
-            bytes.resize(2 + key, 1);
-            (bytes, vec![2; *value])
+            bytes.resize(2 + key_len, 1);
+            (bytes, vec![2; *value_len])
         };
         let leaves: Vec<Leaf> = (0..).zip(&lengths).map(leaf).collect();
         let chunks: Vec<SnapshotChunk> = split_into_chunks(leaves.iter().cloned()).collect();

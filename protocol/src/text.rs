@@ -12,9 +12,9 @@ use thiserror::Error;
 
 use crate::digest::{Address, Digest, ValidatorId};
 
-/// First byte of every textual id.
+/// Version byte that precedes the id in the bech32m payload.
 const VERSION: u8 = 0;
-/// Maximum length of an id; longer text is refused before it is decoded.
+/// Maximum length of bech32m text (BIP-173); longer text is refused before it is decoded.
 const TEXT_BYTES_MAX: usize = 90;
 
 /// Why a text is not an account or validator.
@@ -32,7 +32,7 @@ pub enum TextError {
         found: String,
     },
     /// The payload is not a version byte and an id.
-    #[error("payload is not version 0 and {0} bytes")]
+    #[error("expected version 0 and an id of {0} bytes")]
     Payload(usize),
 }
 
@@ -93,7 +93,7 @@ impl ValidatorId {
     /// Reads the `palval1…` form.
     ///
     /// # Errors
-    /// [`TextError`] for anything else.
+    /// [`TextError`] if the text is not a validator id.
     pub fn from_text(text: &str) -> Result<Self, TextError> {
         decode_id(text, "palval").map(|bytes| Self(Digest(bytes)))
     }
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_named() {
+    fn bad_checksum_and_wrong_prefix_give_different_errors() {
         let text = "pal1qp2xp6j539jhsk8e7eq0ah3upnzjrr6zqulzhf5q";
         assert!(matches!(
             text.parse::<Address>(),

@@ -5,8 +5,12 @@
 //! u8 = 1   u8        33      u64    u64  u64          1 or 33  u32 kind, fields | 64
 //! \________________________ Tx, the signed bytes ________________________________/
 //! ```
-//! The chain id is signed but not sent. `Signed<Tx>` has the same encoding on the wire, in blocks and
-//! in the API: the bytes of the transaction, then the signature.
+//! The second row gives types or lengths in bytes. The chain id is signed but not sent.
+//! `Signed<Tx>` has the same encoding on the wire, in blocks and in the API: the bytes of the
+//! transaction, then the signature.
+//!
+//! Accounts sign with a wallet key and pay a fee. Validator transactions, such as commits to job
+//! results, are signed with the validator's session key, which stays on its node, and are free.
 
 mod body;
 mod registration;
@@ -29,7 +33,7 @@ use crate::units::{Amount, Height};
 
 /// Version of the layout above.
 pub const TX_VERSION: u8 = 1;
-/// Fee of every paid transaction, in upal.
+/// Base fee of every wallet transaction, in upal (millionths of a PAL).
 pub const FEE_BASE: u64 = 100;
 /// Additional fee for each byte of `Signed<Tx>`, in upal.
 pub const FEE_PER_BYTE: u64 = 2;
@@ -39,9 +43,9 @@ pub const FEE_PER_SIGNATURE: u64 = 500;
 /// Kind of the key that signs a transaction.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum KeyKind {
-    /// 0: the key of an account; the account's address is derived from it.
+    /// The key of an account; the account's address is derived from it.
     Wallet,
-    /// 1: the session key of a validator.
+    /// The session key of a validator.
     Session,
 }
 
@@ -83,15 +87,18 @@ pub struct Tx {
     pub nonce: u64,
     /// Fee, charged in full; 0 for session keys.
     pub fee: Amount,
-    /// The last height that may include it.
+    /// The last height that may include it. The ledger refuses a value that is more than
+    /// [`VALID_UNTIL_BLOCKS_MAX`](crate::limits::VALID_UNTIL_BLOCKS_MAX) blocks ahead.
     pub valid_until: Height,
-    /// Latest checkpoint of the sender's audit log (docs/security/audit-trail.md), if it has one.
+    /// Hash of the latest checkpoint of a validator's audit log. The ledger stores it, so that
+    /// later changes to the log can be detected (docs/security/audit-trail.md). It is ignored
+    /// unless the sender is a validator or its operator.
     pub anchor: Option<Digest>,
     pub body: TxBody,
 }
 
 impl Tx {
-    /// A transaction of an account with the lowest valid fee.
+    /// Creates a wallet transaction with the lowest valid fee.
     #[must_use]
     pub fn of_account(signer: PublicKey, nonce: u64, valid_until: Height, body: TxBody) -> Self {
         let mut tx = Self {
@@ -104,7 +111,8 @@ impl Tx {
             anchor: None,
             body,
         };
-        // The fee depends on the encoded length, which is the same for all fees.
+        // The fee field has a fixed width, so setting it does not change the length that it pays
+        // for.
         tx.fee = tx.fee_min();
         tx
     }
@@ -163,7 +171,7 @@ pub enum TxDecodeError {
 }
 
 impl TxDecodeError {
-    /// The stable machine code of the reason.
+    /// The stable, machine-readable code of this error.
     #[must_use]
     pub const fn code(&self) -> &'static str {
         match self {
@@ -186,7 +194,7 @@ impl Signed<Tx> {
     /// Decodes exactly one signed transaction; the signature is not checked.
     ///
     /// # Errors
-    /// [`TxDecodeError`] for anything but the canonical bytes of one.
+    /// [`TxDecodeError`] if the bytes are not the canonical encoding of a signed transaction.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, TxDecodeError> {
         if bytes.len() > SIGNED_TX_BYTES_MAX {
             return Err(TxDecodeError::TooLong { len: bytes.len() });
@@ -228,12 +236,13 @@ impl Signed<Tx> {
     }
 }
 
-/// Storage fee for the first transfer to an address, in addition to the transaction fee. It is burned,
-/// because nodes store the new account for ever. It equals the least pay of a seat, about ten
-/// transaction fees.
+/// Storage fee for the first transfer to an address, in addition to the transaction fee. It is
+/// burned, and deters the creation of accounts, which nodes store for ever. It is about ten times
+/// the fee of a transfer.
 pub const ACCOUNT_FEE: Amount = Amount(10_000);
-/// Storage fee for a registration and for each rotation of keys, burned like [`ACCOUNT_FEE`]. A validator's
-/// record is about seven times as long as an account's, and the rows of a rotation are no longer.
+/// Storage fee for a registration and for each rotation of keys, burned like [`ACCOUNT_FEE`]. It is
+/// higher because a validator's record is about seven times as long as an account's; a rotation
+/// adds at most as many bytes.
 pub const VALIDATOR_FEE: Amount = Amount(ACCOUNT_FEE.0 * 10);
 
 /// The transaction fee for this many bytes of `Signed<Tx>` and signature checks.

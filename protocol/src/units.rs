@@ -66,19 +66,20 @@ macro_rules! quantity {
 }
 
 quantity! {
-    /// A block's place in the chain. The first block has height 1; 0 stands for genesis.
+    /// The number of a block in the chain. The first block has height 1; 0 stands for genesis.
     Height(u64)
 }
 quantity! {
-    /// An attempt to agree on one height, from 0.
+    /// A consensus round within a height. The first round is 0.
     Round(u32)
 }
 quantity! {
-    /// Money, in upal: 1 PAL is 1,000,000 upal.
+    /// An amount of the native token PAL, in its smallest unit: 1 PAL is 1,000,000 upal.
     Amount(u64)
 }
 quantity! {
-    /// Computational cost of running a model. One unit is about a nanosecond on the reference host (ADR 47).
+    /// Computational cost of running a model, like gas. One unit is about a nanosecond on the
+    /// reference host (`docs/adr/0047-fuel-counts-nanoseconds.md`).
     Fuel(u64)
 }
 quantity! {
@@ -94,25 +95,25 @@ quantity! {
 pub const UPAL_PER_PAL: u64 = 1_000_000;
 
 impl Height {
-    /// The height after this one; stays at the largest.
+    /// The next height, saturating at the maximum.
     #[must_use]
     pub const fn next(self) -> Self {
         Self(self.0.saturating_add(1))
     }
 
-    /// The height before this one; stays at zero.
+    /// The previous height, saturating at zero.
     #[must_use]
     pub const fn previous(self) -> Self {
         Self(self.0.saturating_sub(1))
     }
 
-    /// The height `blocks` later; stays at the largest.
+    /// The height `blocks` later, saturating at the maximum.
     #[must_use]
     pub const fn plus(self, blocks: u64) -> Self {
         Self(self.0.saturating_add(blocks))
     }
 
-    /// The height `blocks` earlier; stays at zero.
+    /// The height `blocks` earlier, saturating at zero.
     #[must_use]
     pub const fn minus(self, blocks: u64) -> Self {
         Self(self.0.saturating_sub(blocks))
@@ -120,7 +121,7 @@ impl Height {
 }
 
 impl Round {
-    /// The round after this one; stays at the largest.
+    /// The next round, saturating at the maximum.
     #[must_use]
     pub const fn next(self) -> Self {
         Self(self.0.saturating_add(1))
@@ -128,7 +129,7 @@ impl Round {
 }
 
 impl Amount {
-    /// Converts whole PAL to upal; the largest amount if that does not fit.
+    /// Converts whole PAL to upal, saturating at the maximum.
     #[must_use]
     pub const fn pal(pal: u64) -> Self {
         Self(pal.saturating_mul(UPAL_PER_PAL))

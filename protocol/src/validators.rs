@@ -7,26 +7,30 @@ use crate::digest::{Digest, Tag, ValidatorId, tagged_hash};
 use crate::keys::PublicKey;
 use crate::limits::{VALIDATOR_ENTRY_BYTES, VALIDATORS_MAX};
 
+/// A member of a [`ValidatorSet`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct ValidatorEntry {
     pub id: ValidatorId,
     /// The key that signs its votes and proposals at this height.
     pub consensus_key: PublicKey,
-    /// Voting power: bonded stake in upal.
+    /// Voting power in upal: the part of its bond that the validator has activated (ADR 30).
     pub power: u64,
 }
 
-/// The voters of one height, sorted by validator id, without duplicates. Decoding does not check that:
-/// whoever receives a set compares [`Self::digest`] with a certified header.
+/// The validators of one height, sorted by id, without duplicates.
+///
+/// Decoding does not check the order. The receiver of a set must compare [`Self::digest`] with the
+/// `next_set` of a header that has a valid commit certificate.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub struct ValidatorSet(Vec<ValidatorEntry>);
 
 impl Canonical for ValidatorSet {
+    // The entries follow a length prefix of 8 bytes.
     const BYTES_MAX: usize = 8 + VALIDATORS_MAX * VALIDATOR_ENTRY_BYTES;
 }
 
 impl ValidatorSet {
-    /// Makes a set of these members: sorted, the first of equal ids kept.
+    /// Creates a set, sorting the members by id. If an id repeats, its first entry is kept.
     #[must_use]
     pub fn new(mut members: Vec<ValidatorEntry>) -> Self {
         members.sort_by_key(|member| member.id);
@@ -34,7 +38,7 @@ impl ValidatorSet {
         Self(members)
     }
 
-    /// The members, by validator id.
+    /// The members, sorted by validator id.
     #[must_use]
     pub fn members(&self) -> &[ValidatorEntry] {
         &self.0
@@ -51,7 +55,7 @@ impl ValidatorSet {
         self.0.is_empty()
     }
 
-    /// The sum of powers. The supply bounds it, so it saturates only for forged sets.
+    /// The total voting power. It cannot exceed the token supply, so only a forged set saturates.
     #[must_use]
     pub fn total_power(&self) -> u64 {
         self.0
@@ -72,7 +76,7 @@ impl ValidatorSet {
         self.0.iter().find(|member| member.consensus_key == *key)
     }
 
-    /// What a header commits to as `next_set`: `TH("palisade/set/v1", canonical members)`.
+    /// The [`tagged_hash`] of the encoded set, which a block header stores as `next_set`.
     #[must_use]
     pub fn digest(&self) -> Digest {
         tagged_hash(Tag::Set, &[&encode(self)])

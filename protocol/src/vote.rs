@@ -1,4 +1,5 @@
-//! Consensus messages: votes, proposals, and certificates of votes.
+//! Consensus messages: votes, proposals, and certificates of votes. They correspond to the messages
+//! of Malachite's Tendermint core, to whose types the crate `consensus` converts them.
 //!
 //! The signed bytes are those of the envelope ([`crate::envelope`]), so the same signature is valid on the
 //! wire, in certificates and in evidence.
@@ -18,11 +19,11 @@ use crate::validators::ValidatorSet;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Encode, Decode)]
 pub enum VoteKind {
     Prevote,
-    /// Second vote; a quorum of these commits a block.
+    /// The second vote of a round. A quorum of precommits for a block commits that block.
     Precommit,
 }
 
-/// One vote. It holds no time, so the same vote always has the same bytes.
+/// A prevote or precommit. It has no timestamp, so the same vote always has the same bytes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Encode, Decode)]
 pub struct Vote {
     pub kind: VoteKind,
@@ -44,20 +45,22 @@ impl Message for Vote {
     }
 }
 
-/// Whether a proposal contains its block. Signed, so that peers cannot remove or add it.
+/// Whether a proposal contains its block, which it does if both fit into one gossip message. The
+/// proposer signs this flag, so that peers cannot remove or add the block when they forward it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Encode, Decode)]
 pub enum BodyPlace {
-    /// Fetched by its block id.
+    /// Receivers fetch the block by its id.
     Separate,
-    /// Appended to the proposal's envelope.
+    /// The block is appended to the proposal's envelope, except in vote set exchanges and evidence.
     Inline,
 }
 
+/// The proposal of a block for one round.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Encode, Decode)]
 pub struct Proposal {
     pub height: Height,
     pub round: Round,
-    /// The earlier round in which the block had a quorum of prevotes, if any.
+    /// Proof-of-lock round: the earlier round in which the block had a quorum of prevotes, if any.
     pub pol_round: Option<Round>,
     pub block: BlockId,
     pub body: BodyPlace,
@@ -80,11 +83,11 @@ impl Message for Proposal {
 pub struct CertificateSignature {
     /// The voter's consensus key.
     pub signer: PublicKey,
-    /// Over the vote that the certificate implies.
+    /// Signature of the vote with the kind, height, round and block of the certificate.
     pub signature: Signature,
 }
 
-/// More than two thirds of the power precommitted one block: it is final.
+/// Proof that more than two thirds of the voting power precommitted a block, which makes it final.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct CommitCertificate {
     pub height: Height,
@@ -94,7 +97,7 @@ pub struct CommitCertificate {
     pub signatures: Vec<CertificateSignature>,
 }
 
-/// More than two thirds of the power prevoted one block.
+/// Proof that more than two thirds of the voting power prevoted a block.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct PolkaCertificate {
     pub height: Height,
@@ -106,13 +109,14 @@ pub struct PolkaCertificate {
 /// The reason why a round can be entered or left.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub enum RoundCertificateKind {
-    /// A quorum of precommits for differing values.
+    /// A quorum has precommitted in this round, not necessarily for the same value.
     Precommit,
     /// More than a third of the power is in this round already.
     Skip,
 }
 
-/// A vote in a round certificate, whose votes may differ.
+/// A vote in a [`RoundCertificate`]. It states its own kind and block, because the votes of such a
+/// certificate need not agree.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct RoundSignature {
     pub kind: VoteKind,
@@ -149,7 +153,7 @@ impl Canonical for CommitCertificate {
 }
 
 impl Certificate {
-    /// The height it is about.
+    /// The height of the certificate's votes.
     #[must_use]
     pub const fn height(&self) -> Height {
         match self {
@@ -159,7 +163,7 @@ impl Certificate {
         }
     }
 
-    /// The round it is about.
+    /// The round of the certificate's votes.
     #[must_use]
     pub const fn round(&self) -> Round {
         match self {
@@ -170,8 +174,8 @@ impl Certificate {
     }
 }
 
-/// A certificate as a validator relays it. The votes have signatures of their own; the relay is signed so
-/// that the relaying validator can be held responsible for an invalid one.
+/// A certificate that a validator relays. The validator signs the whole message, so that it can be
+/// held responsible for an invalid certificate.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RelayedCertificate {
     pub certificate: Certificate,
@@ -189,7 +193,7 @@ impl Message for RelayedCertificate {
     }
 }
 
-/// Evidence of equivocation, as a validator relays it.
+/// Evidence of equivocation that a validator relays: two conflicting messages of one signer.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RelayedPair {
     pub height: Height,
@@ -222,7 +226,7 @@ pub enum CertificateError {
     /// A signer is not in the set of this height.
     #[error("{0} is not a validator at this height")]
     UnknownSigner(PublicKey),
-    /// A signature is not over the implied vote.
+    /// A signature is not valid for the precommit [`CommitCertificate::vote`].
     #[error("signature of {0} does not verify")]
     BadSignature(PublicKey),
     /// The signers have two thirds of the power or less.
@@ -246,24 +250,25 @@ impl CommitCertificate {
     /// Checks that more than two thirds of this set's power signed, each member once.
     ///
     /// # Errors
-    /// [`CertificateError`] naming the first flaw.
+    /// [`CertificateError`] for the first check that fails.
     pub fn verify(&self, set: &ValidatorSet, chain: &ChainId) -> Result<(), CertificateError> {
         let mut power: u64 = 0;
-        let mut last: Option<PublicKey> = None;
-        for part in &self.signatures {
-            if last.is_some_and(|last| last >= part.signer) {
+        let mut previous_signer: Option<PublicKey> = None;
+        for entry in &self.signatures {
+            if previous_signer.is_some_and(|previous| previous >= entry.signer) {
                 return Err(CertificateError::Order);
             }
-            last = Some(part.signer);
+            previous_signer = Some(entry.signer);
             let member = set
-                .get_by_key(&part.signer)
-                .ok_or(CertificateError::UnknownSigner(part.signer))?;
-            part.signer
+                .get_by_key(&entry.signer)
+                .ok_or(CertificateError::UnknownSigner(entry.signer))?;
+            entry
+                .signer
                 .verify(
-                    &self.vote(part.signer).signing_digest(chain),
-                    &part.signature,
+                    &self.vote(entry.signer).signing_digest(chain),
+                    &entry.signature,
                 )
-                .map_err(|_| CertificateError::BadSignature(part.signer))?;
+                .map_err(|_| CertificateError::BadSignature(entry.signer))?;
             power = power.saturating_add(member.power);
         }
         if set.is_quorum(power) {

@@ -1,3 +1,5 @@
+//! Tests of vote signatures and of certificates, the sets of votes that prove a quorum.
+
 use super::*;
 use crate::codec::{decode_canonical, encode};
 use crate::digest::{ValidatorId, sha256};
@@ -24,6 +26,7 @@ fn set() -> ValidatorSet {
     ValidatorSet::new(keys().iter().map(member).collect())
 }
 
+/// A commit certificate that the first `signers` of the four validators have signed.
 fn certificate(signers: usize) -> CommitCertificate {
     let mut certificate = CommitCertificate {
         height: Height(7),
@@ -44,7 +47,7 @@ fn certificate(signers: usize) -> CommitCertificate {
 }
 
 #[test]
-fn vote_vector_of_the_specification() {
+fn vote_digest_and_signature_match_golden_values() {
     let key = SecretKey::from_bytes(&[1; 32]).unwrap();
     let vote = Vote {
         kind: VoteKind::Precommit,
@@ -75,11 +78,11 @@ fn three_of_four_commit_and_two_do_not() {
 }
 
 #[test]
-fn doubled_unknown_and_forged_signers_are_named() {
-    let mut doubled = certificate(3);
-    doubled.signatures[1] = doubled.signatures[0];
+fn duplicate_forged_and_unknown_signers_are_rejected() {
+    let mut duplicate = certificate(3);
+    duplicate.signatures[1] = duplicate.signatures[0];
     assert_eq!(
-        doubled.verify(&set(), &chain()),
+        duplicate.verify(&set(), &chain()),
         Err(CertificateError::Order)
     );
 
@@ -105,9 +108,9 @@ fn other_domain_rejected() {
     assert!(certificate(3).verify(&set(), &other).is_err());
 }
 
-/// Goal: the largest legal set can say in a certificate what it decided, whoever of it voted.
+/// The decoder's length limits must allow a certificate with a signature of every validator.
 #[test]
-fn certificates_hold_a_vote_of_everybody_in_the_largest_set() {
+fn certificates_of_the_largest_validator_set_round_trip() {
     let signature = Signature([7; 64]);
     let key = |number: usize| {
         let seed = sha256(&number.to_be_bytes());

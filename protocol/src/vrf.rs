@@ -5,8 +5,12 @@
 //! prove:   secret key, alpha        -> proof (80 bytes)
 //! verify:  public key, alpha, proof -> output (64 bytes), or an error
 //! ```
-//! For each key and alpha there is exactly one output, so the holder of a registered key cannot influence
-//! it. Comments name the sections of the RFC. Operations on secret values take constant time.
+//! `alpha` is the RFC's name for the input. For each key and alpha there is exactly one output, so
+//! the holder of a registered key cannot influence it. The randomness [`beacon`](crate::beacon)
+//! relies on this property. Section numbers refer to the RFC. Operations on secret values take
+//! constant time.
+//!
+//! The feature `simulated` adds fake keys for the simulator, in the module of that name.
 
 use std::fmt;
 use std::ops::{Add, Mul, Neg};
@@ -25,13 +29,13 @@ use zeroize::Zeroizing;
 #[cfg(feature = "simulated")]
 mod simulated;
 
-/// Number of the cipher suite, with which every hash begins (section 5.5).
+/// Number of the cipher suite (section 5.5): the first byte of the three kinds of hash below.
 const SUITE: u8 = 0x03;
 /// Domain separators, which follow the suite in each kind of hash (sections 5.4.1.1, 5.4.3 and 5.2).
 const ENCODE_TO_CURVE: u8 = 0x01;
 const CHALLENGE_GENERATION: u8 = 0x02;
 const PROOF_TO_HASH: u8 = 0x03;
-/// Domain separator at the end of every hash.
+/// Domain separator at the end of each of these hashes.
 const SEPARATOR_BACK: u8 = 0x00;
 
 /// The bytes are not a point of the curve, or one of the eight points of small order.
@@ -44,11 +48,12 @@ pub struct BadVrfKey;
 #[error("VRF proof does not verify")]
 pub struct BadVrfProof;
 
-/// A public key, checked when it is made (section 5.4.5).
+/// A public key, validated on construction (section 5.4.5).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode)]
 pub struct VrfPublicKey([u8; 32]);
 
-/// A point, a challenge and a scalar (section 5.4.4), not checked yet.
+/// An unverified proof: the point `gamma` (32 bytes), the challenge `c` (16 bytes) and the response
+/// `s` (32 bytes), as in section 5.4.4.
 #[derive(Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct VrfProof(pub [u8; 80]);
 
@@ -92,21 +97,23 @@ impl VrfPublicKey {
         &self.0
     }
 
-    /// Checks a proof and gives the one output that this key has for this alpha (section 5.3).
+    /// Verifies a proof and returns the output of this key for `alpha` (section 5.3).
     ///
     /// # Errors
-    /// [`BadVrfProof`].
+    /// [`BadVrfProof`] if the proof is malformed, or was made for another key or alpha.
     pub fn verify(&self, alpha: &[u8], proof: &VrfProof) -> Result<VrfOutput, BadVrfProof> {
         #[cfg(feature = "simulated")]
         if simulated::is_key(&self.0) {
             return simulated::verify(self, alpha, proof);
         }
         let key = decode_point(&self.0).ok_or(BadVrfProof)?;
-        let (gamma, challenge, scalar) = proof.decode().ok_or(BadVrfProof)?;
+        let (gamma, challenge, response) = proof.decode().ok_or(BadVrfProof)?;
         let hashed = encode_to_curve(self, alpha).ok_or(BadVrfProof)?;
-        // The points are negated, because the negated challenge would have 253 bits instead of 128.
-        let u = EdwardsPoint::vartime_double_scalar_mul_basepoint(&challenge, &key.neg(), &scalar);
-        let v = EdwardsPoint::vartime_multiscalar_mul([scalar, challenge], [hashed, gamma.neg()]);
+        // u = s * base - c * key, and v = s * hashed - c * gamma. The points are negated instead of
+        // `c`, because `-c` would have 253 bits instead of 128.
+        let u =
+            EdwardsPoint::vartime_double_scalar_mul_basepoint(&challenge, &key.neg(), &response);
+        let v = EdwardsPoint::vartime_multiscalar_mul([response, challenge], [hashed, gamma.neg()]);
         if challenge_of(&[key, hashed, gamma, u, v]) != challenge {
             return Err(BadVrfProof);
         }
@@ -117,27 +124,27 @@ impl VrfPublicKey {
 impl VrfProof {
     pub const LEN: usize = 80;
 
-    /// Decodes the proof (section 5.4.4). Only canonical scalars are accepted, or anybody could
-    /// make a second proof.
+    /// Decodes the proof into `gamma`, challenge and response (section 5.4.4). The response must be
+    /// a canonical scalar; otherwise anybody could derive a second valid proof from the first.
     fn decode(&self) -> Option<(EdwardsPoint, Scalar, Scalar)> {
         let (gamma, rest) = self.0.split_first_chunk::<32>()?;
-        let (challenge, scalar) = rest.split_first_chunk::<16>()?;
-        let scalar: [u8; 32] = scalar.try_into().ok()?;
-        let scalar = Option::from(Scalar::from_canonical_bytes(scalar))?;
+        let (challenge, response) = rest.split_first_chunk::<16>()?;
+        let response: [u8; 32] = response.try_into().ok()?;
+        let response = Option::from(Scalar::from_canonical_bytes(response))?;
         let challenge = Scalar::from(u128::from_le_bytes(*challenge));
-        Some((decode_point(gamma)?, challenge, scalar))
+        Some((decode_point(gamma)?, challenge, response))
     }
 }
 
 impl VrfSecretKey {
-    /// The key of these 32 secret bytes, expanded as for Ed25519 (RFC 8032, section 5.1.5). Every
-    /// value is a valid key.
+    /// Expands 32 secret bytes to a key, as Ed25519 does (RFC 8032, section 5.1.5). Every value is
+    /// a valid key.
     #[must_use]
     pub fn from_bytes(bytes: &[u8; 32]) -> Self {
         let expanded = Zeroizing::new(<[u8; 64]>::from(Sha512::digest(bytes)));
         let (mut low, mut prefix) = (Zeroizing::new([0; 32]), Zeroizing::new([0; 32]));
-        let places = low.iter_mut().chain(prefix.iter_mut());
-        places
+        let halves = low.iter_mut().chain(prefix.iter_mut());
+        halves
             .zip(expanded.iter())
             .for_each(|(to, from)| *to = *from);
         let clamped = Zeroizing::new(clamp_integer(*low));
@@ -205,7 +212,8 @@ fn decode_point(bytes: &[u8; 32]) -> Option<EdwardsPoint> {
     is_canonical(bytes).then(|| CompressedEdwardsY(*bytes).decompress())?
 }
 
-/// Whether y is below p = 2^255 - 19, and x is not a negative zero, possible only if y is 1 or -1.
+/// Whether a point's encoding is canonical: y is below p = 2^255 - 19, and the sign bit of x is
+/// clear if x is zero. x is zero only for y = 1 and y = p - 1.
 fn is_canonical(bytes: &[u8; 32]) -> bool {
     const P: [u8; 32] = big_endian(0x7f, 0xff, 0xed);
     const Y_OF_ZERO_X: [[u8; 32]; 2] = [big_endian(0, 0, 1), big_endian(0x7f, 0xff, 0xec)];
@@ -217,6 +225,7 @@ fn is_canonical(bytes: &[u8; 32]) -> bool {
     y < P && !(is_negative && Y_OF_ZERO_X.contains(&y))
 }
 
+/// A 32-byte constant in which all bytes except the first and the last are `between`.
 const fn big_endian(first: u8, between: u8, last: u8) -> [u8; 32] {
     let mut bytes = [between; 32];
     (bytes[0], bytes[31]) = (first, last);

@@ -1,4 +1,6 @@
-//! The suite against the RFC's examples and against an implementation that shares none of its steps.
+//! Tests of the VRF (ECVRF-EDWARDS25519-SHA512-TAI, RFC 9381): the RFC's test vectors, agreement
+//! with an independent implementation, and rejection of invalid keys and proofs. As in the RFC,
+//! `alpha` is the input of the VRF.
 
 use super::*;
 
@@ -45,10 +47,10 @@ fn examples_of_the_rfc() {
     }
 }
 
-/// Golden: the proofs of many keys and alphas, as a second implementation makes them
-/// (`fuzz/fuzz_targets/protocol_vrf.rs` compares the two for as long as one likes).
+/// The expected hash covers the proofs that a second implementation makes for 256 keys and inputs.
+/// `fuzz/fuzz_targets/protocol_vrf.rs` compares the two implementations on random inputs.
 #[test]
-fn proofs_of_a_second_implementation() {
+fn proofs_match_a_second_implementation() {
     let mut proofs = Vec::new();
     for number in 0..=u8::MAX {
         let key = VrfSecretKey::from_bytes(&[number; 32]);
@@ -74,25 +76,25 @@ fn every_changed_bit_of_a_proof_is_noticed() {
 }
 
 #[test]
-fn a_proof_serves_one_key_and_one_alpha() {
+fn a_proof_verifies_only_for_its_key_and_input() {
     let [one, two] = [1, 2].map(|seed| VrfSecretKey::from_bytes(&[seed; 32]));
     let proof = one.prove(b"alpha");
     assert_eq!(two.public().verify(b"alpha", &proof), Err(BadVrfProof));
     assert_eq!(one.public().verify(b"beta", &proof), Err(BadVrfProof));
 }
 
-/// Goal: nobody but the key's holder can make a second proof of the same output. Method: the group
-/// order is added to the proof's scalar, which changes no equation.
+/// Proofs must not be malleable. Adding the group order to the scalar `s` (the last 32 bytes) keeps
+/// the verification equations true, so the verifier must reject an unreduced scalar.
 #[test]
-fn the_scalar_of_a_proof_has_one_form() {
-    const ORDER: [u8; 32] = [
+fn unreduced_scalars_are_rejected() {
+    const GROUP_ORDER: [u8; 32] = [
         0xed, 0xd3, 0xf5, 0x5c, 0x1a, 0x63, 0x12, 0x58, 0xd6, 0x9c, 0xf7, 0xa2, 0xde, 0xf9, 0xde,
         0x14, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0x10,
     ];
     let key = VrfSecretKey::from_bytes(&[1; 32]);
     let mut proof = key.prove(b"alpha");
     let mut carry = 0;
-    for (byte, order) in proof.0[48..].iter_mut().zip(ORDER) {
+    for (byte, order) in proof.0[48..].iter_mut().zip(GROUP_ORDER) {
         let sum = u16::from(*byte) + u16::from(order) + carry;
         (*byte, carry) = (sum.to_le_bytes()[0], sum >> 8);
     }
@@ -100,14 +102,14 @@ fn the_scalar_of_a_proof_has_one_form() {
 }
 
 #[test]
-fn points_that_are_no_keys_are_refused() {
+fn small_order_and_non_canonical_keys_are_rejected() {
     let mut identity = [0; 32];
     identity[0] = 1;
-    // Order 8, then y = p + 1, which is the identity in another form.
-    let small = bytes("26e8958fc2b227b045c3f489f2ef98f0d5dfac05d3c63339b13802886d53fc05");
-    let mut twisted = [0xff; 32];
-    (twisted[0], twisted[31]) = (0xee, 0x7f);
-    for key in [identity, [0; 32], small, twisted, [0xff; 32]] {
+    // `small_order` has order 8. `non_canonical` is y = p + 1, a second encoding of the identity.
+    let small_order = bytes("26e8958fc2b227b045c3f489f2ef98f0d5dfac05d3c63339b13802886d53fc05");
+    let mut non_canonical = [0xff; 32];
+    (non_canonical[0], non_canonical[31]) = (0xee, 0x7f);
+    for key in [identity, [0; 32], small_order, non_canonical, [0xff; 32]] {
         assert_eq!(VrfPublicKey::from_bytes(key), Err(BadVrfKey), "{key:?}");
     }
     let secret = VrfSecretKey::from_bytes(&[1; 32]);
@@ -118,19 +120,24 @@ fn points_that_are_no_keys_are_refused() {
     assert_eq!(secret.public().to_string().parse(), Ok(secret.public()));
 }
 
-/// Around 0 and around p, with both signs: what is canonical decompresses and compresses to itself.
+/// `decode_point` accepts exactly the encodings that decompress and compress to the same bytes. The
+/// test tries y near 0 and near the field prime p, with both sign bits.
 #[test]
-fn a_point_has_one_form() {
+fn only_canonical_point_encodings_decode() {
     let mut found = 0;
     for low in 0..=u8::MAX {
         for (rest, high) in [(0, 0), (0, 0x80), (0xff, 0x7f), (0xff, 0xff)] {
-            let mut form = [rest; 32];
-            (form[0], form[31]) = (low, high);
-            let again = CompressedEdwardsY(form)
+            let mut encoding = [rest; 32];
+            (encoding[0], encoding[31]) = (low, high);
+            let is_canonical = CompressedEdwardsY(encoding)
                 .decompress()
-                .is_some_and(|point| point.compress().0 == form);
-            assert_eq!(decode_point(&form).is_some(), again, "{form:?}");
-            found += u32::from(again);
+                .is_some_and(|point| point.compress().0 == encoding);
+            assert_eq!(
+                decode_point(&encoding).is_some(),
+                is_canonical,
+                "{encoding:?}"
+            );
+            found += u32::from(is_canonical);
         }
     }
     assert!(found > 100, "{found}");

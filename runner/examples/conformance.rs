@@ -1,5 +1,6 @@
-//! Prints the results of the conformance vectors on this host, for `vectors/expected.txt`, to stdout,
-//! and their digest, for `protocol`, to stderr.
+//! Runs the conformance vectors (`runner::conformance`) on this host. Prints their results to
+//! stdout, in the format of `vectors/expected.txt`. Prints the digest of the results to stderr, for
+//! comparison with `protocol::engine::conformance_digest`.
 
 use std::error::Error;
 
@@ -10,7 +11,8 @@ use runner::{ENGINE_ONNX, prepare};
 const QUANTIZED: &[u8] = include_bytes!("../vectors/quantized.onnx");
 
 fn main() -> Result<(), Box<dyn Error>> {
-    // Loading a model must work on every processor, because clients do it: only `prepare` checks the CPU.
+    // Clients load models on any processor, so this must work before `prepare` checks the CPU.
+    // `tests/it/conformance.rs` verifies it on an emulated processor without AVX2.
     Model::load(QUANTIZED, &Limits::default())?;
     let engine = prepare(ENGINE_ONNX)?.engine();
     let lines = run_vectors()?;

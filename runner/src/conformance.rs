@@ -1,9 +1,10 @@
-//! Conformance vectors: small models that show that this build on this host computes the same results
-//! as all others.
+//! Conformance vectors: small models that a host runs to check that it computes the same results as
+//! every other validator. The runner runs them for the task `RunnerTask::CheckConformance`. Tests,
+//! a benchmark and the example `conformance` use them; the node does not request this task.
 //!
 //! There is one model for each family of operators. They run on constants, including NaN, infinities,
-//! zeros of both signs and subnormal numbers. A hash covers all outputs and the fuel used; `protocol`
-//! contains the expected one for each engine.
+//! zeros of both signs and subnormal numbers. One digest covers all outputs and the fuel used.
+//! [`conformance_digest`] returns the expected digest of each engine.
 
 use onnx::{Budget, Limits, Model};
 use protocol::digest::{Digest, Tag, sha256, tagged_hash};
@@ -26,7 +27,7 @@ const VECTORS: &[(&str, &[u8])] = vectors! {
 /// The expected lines of [`run_vectors`], to find out which outputs differ.
 const EXPECTED: &str = include_str!("../vectors/expected.txt");
 
-/// Limits of the run of each model, far above what it needs.
+/// Fuel and memory limits for each model, far above what the models need.
 const FUEL_MAX: u64 = 1 << 32;
 const MEMORY_BYTES_MAX: u64 = 1 << 28;
 
@@ -42,8 +43,8 @@ pub fn run_vectors() -> Result<Vec<String>, onnx::ModelError> {
         let outputs = model.run(Vec::new(), &mut budget)?;
         for (info, output) in model.outputs().iter().zip(&outputs) {
             let (dtype, dims) = (output.dtype(), output.dims());
-            let elements = sha256(&output.to_bytes());
-            lines.push(format!("{name}/{} {dtype}{dims:?} {elements}", info.name));
+            let hash = sha256(&output.to_bytes());
+            lines.push(format!("{name}/{} {dtype}{dims:?} {hash}", info.name));
         }
         lines.push(format!("{name}/fuel {}", budget.fuel_used()));
     }

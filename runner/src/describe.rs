@@ -1,4 +1,7 @@
 //! Creates the manifest of an ONNX file, which a client uploads together with the file.
+//!
+//! The manifest states the digest of the file and the inputs and outputs of the model
+//! ([`protocol::manifest`]).
 
 use onnx::{Dim, Limits, Model, ValueInfo};
 use protocol::limits::{INPUT_BYTES_MAX, JOB_MEM_BYTES_MAX, MODEL_BYTES_MAX, OUTPUTS_MAX};
@@ -13,14 +16,15 @@ pub use onnx::begins_like_model;
 
 use crate::tensor::dtype_of;
 
-/// Default maximal length of an axis that has no fixed length: no input can be longer.
+/// Default limit for an input axis without a fixed length. An element takes at least one byte, so
+/// this value excludes no valid input.
 pub const FREE_AXIS_MAX: u64 = INPUT_BYTES_MAX;
 
 /// Why no manifest can be created.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[non_exhaustive]
 pub enum DescribeError {
-    #[error("a file of {bytes} bytes, at most {MODEL_BYTES_MAX} allowed")]
+    #[error("the model has {bytes} bytes, at most {MODEL_BYTES_MAX} allowed")]
     TooLong { bytes: usize },
     /// The engine refuses the model.
     #[error(transparent)]
@@ -32,9 +36,10 @@ pub enum DescribeError {
     Manifest(#[from] ManifestError),
 }
 
-/// Creates the manifest of an ONNX file, after all checks that need no input. Lists only the first
-/// outputs if the model has more than a job may request. `free_axis_max` is the maximal length that the manifest
-/// allows for input axes without a fixed length.
+/// Loads an ONNX file, which runs all checks that need no input, and creates its manifest.
+///
+/// The manifest lists at most the first [`OUTPUTS_MAX`] outputs. It limits each input axis without
+/// a fixed length to `free_axis_max`.
 ///
 /// # Errors
 /// [`DescribeError`] if validators would refuse the model.
@@ -87,6 +92,7 @@ fn input_spec(input: &ValueInfo, free_axis_max: u64) -> Result<InputSpec, Descri
     })
 }
 
+/// A rank above [`TENSOR_RANK_MAX`] is left out, because it would make the manifest invalid.
 fn output_spec(output: &ValueInfo) -> OutputSpec {
     let rank = output.dims.as_ref().map(Vec::len);
     OutputSpec {

@@ -1,7 +1,7 @@
 //! Entry point of the runner process, which is a hidden mode of the node's binary.
 //!
-//! The node's panic hook, which ends the process, must not be installed in it: a panic of the engine is
-//! caught and reported.
+//! The runner catches and reports a panic of the engine. It must therefore not install the node's
+//! panic hook, which ends the process.
 
 use std::fs::File;
 use std::io::{self, Read, Seek, Write};
@@ -15,7 +15,8 @@ use crate::prepared::{PrepareError, prepare};
 use crate::report::RunnerReport;
 use crate::request::{RunnerTask, TASK_BYTES_MAX};
 
-/// Maximal length of the name of an attack.
+/// Maximum length of the model file for [`ENGINE_PROBE`]. That file holds the name of an attack,
+/// optionally followed by a target.
 const ATTACK_BYTES_MAX: u64 = 256;
 
 /// The files that a runner process inherits.
@@ -37,10 +38,12 @@ pub enum AttackResult {
     NotBlocked(String),
 }
 
-/// Performs one task and writes one [`RunnerReport`]. Errors of this host are reported as declined.
+/// Performs one task and writes one [`RunnerReport`]. If the host causes a failure, the report
+/// declines the task with a [`DeclineReason`].
 ///
-/// `seal` installs the sandbox's second, stricter seccomp filter, before untrusted data is read. `attack` is only for
-/// the test engine [`ENGINE_PROBE`]: it performs the attack that the model file names, and returns its result.
+/// `seal` installs the sandbox's second, stricter seccomp filter, before untrusted data is read.
+/// `attack` is only for the test engine [`ENGINE_PROBE`]: it performs the sandbox attack that the
+/// model file names.
 ///
 /// # Errors
 /// Only if the report cannot be written.
@@ -67,7 +70,7 @@ fn perform_task(
     attack: impl FnOnce(&str) -> AttackResult,
 ) -> Result<RunnerReport, Declined> {
     let prepared = prepare(engine).map_err(prepare_failed)?;
-    seal().map_err(|error| unavailable(format!("cannot close the sandbox: {error}")))?;
+    seal().map_err(|error| unavailable(format!("cannot seal the sandbox: {error}")))?;
     if engine == ENGINE_PROBE {
         let name = read(files.model, ATTACK_BYTES_MAX)?;
         // There is nothing to sign, so the task is declined. The reason tells the client whether
@@ -106,7 +109,8 @@ fn prepare_failed(error: PrepareError) -> Declined {
 fn read(file: Option<File>, bytes_max: u64) -> Result<Vec<u8>, Declined> {
     let mut file = file.ok_or_else(|| unavailable("missing inherited file".to_owned()))?;
     let mut bytes = Vec::new();
-    // The offset is shared with other processes. Pipes have none, so errors are ignored.
+    // Another process may have moved the shared file offset. A pipe cannot be rewound, so an error
+    // is ignored.
     let _at_start = file.rewind().is_ok();
     match file.take(bytes_max + 1).read_to_end(&mut bytes) {
         Ok(length) if length as u64 <= bytes_max => Ok(bytes),

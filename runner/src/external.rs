@@ -1,10 +1,11 @@
-//! External data of ONNX models: exporters write large constants to separate files, but a job has only
-//! one model file.
+//! Inlines the external data of an ONNX model, on the client before it uploads the model.
+//!
+//! Exporters write large constants to separate files, but a job has only one model file.
 
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
-use std::path::{Component, Path};
+use std::path::{Component, Path, PathBuf};
 
 use onnx::ExternalData;
 use protocol::limits::MODEL_BYTES_MAX;
@@ -26,10 +27,11 @@ pub enum ExternalDataError {
     TooLong,
 }
 
-/// Copies the external data of a model, from files in its folder, into the model file. `path` is where that file lies.
+/// Returns the model with its external data inlined. `file` is the content of the model file at
+/// `path`; the external data is read from files in the same folder.
 ///
 /// # Errors
-/// [`ExternalDataError`] if some of it cannot be read or is too long.
+/// [`ExternalDataError`] if the data cannot be read or is too long.
 pub fn inline_external_data(path: &Path, file: Vec<u8>) -> Result<Vec<u8>, ExternalDataError> {
     let mut bytes_left = MODEL_BYTES_MAX.saturating_sub(file.len() as u64);
     let inlined = onnx::inline_external_data(file.clone(), |external| {
@@ -37,15 +39,38 @@ pub fn inline_external_data(path: &Path, file: Vec<u8>) -> Result<Vec<u8>, Exter
         bytes_left -= data.len() as u64;
         Ok::<_, ExternalDataError>(data)
     });
-    // Without external data there is no new file.
+    // `None` means that the model has no external data.
     Ok(inlined?.unwrap_or(file))
 }
 
-/// Reads the data of one constant, at most `bytes_max`.
+/// Returns the canonical path of the data file at `location`, or `None` if it must not be read.
 ///
-/// The data must be below the folder of `model`. If `model` is a symbolic link, as in the cache of Hugging Face, the
-/// data may also be directly in the folder of the link's target. Hidden files and folders are never read, so that an
-/// untrusted model cannot make the client upload private files.
+/// The file must be below the folder of `model`. If `model` is a symbolic link, as in the cache of
+/// Hugging Face, the file may also be directly in the folder of the link's target. Hidden files and
+/// folders are never read, so that an untrusted model cannot make the client upload private files.
+fn resolve_location(model: &Path, location: &str) -> io::Result<Option<PathBuf>> {
+    // Paths are compared after `canonicalize`, because a symbolic link can lead out of a folder.
+    let folder = model.parent().filter(|folder| *folder != Path::new(""));
+    let folder = folder.unwrap_or(Path::new(".")).canonicalize()?;
+    let link_target = model.canonicalize()?;
+    let mut parts = Path::new(location).components();
+    if !parts.all(|part| matches!(part, Component::Normal(_) | Component::CurDir)) {
+        return Ok(None);
+    }
+    let path = folder.join(location).canonicalize()?;
+    let relative = match (path.strip_prefix(&folder), path.file_name()) {
+        (Ok(relative), _) => relative,
+        (Err(_), Some(name)) if path.parent() == link_target.parent() => Path::new(name),
+        _ => return Ok(None),
+    };
+    let is_hidden = |part: &OsStr| part.as_encoded_bytes().starts_with(b".");
+    if relative.iter().any(is_hidden) {
+        return Ok(None);
+    }
+    Ok(Some(path))
+}
+
+/// Reads the data of one constant, which must have at most `bytes_max` bytes.
 fn read_external(
     model: &Path,
     external: &ExternalData,
@@ -56,21 +81,7 @@ fn read_external(
         location: location.clone(),
         error,
     };
-    let mut parts = Path::new(location).components();
-    let is_below = parts.all(|part| matches!(part, Component::Normal(_) | Component::CurDir));
-    // Resolves symbolic links, which may lead out of both folders.
-    let folder = model.parent().filter(|folder| *folder != Path::new(""));
-    let folder = folder.unwrap_or(Path::new(".")).canonicalize();
-    let (folder, target) = (folder.map_err(unreadable)?, model.canonicalize());
-    let target = target.map_err(unreadable)?;
-    let path = is_below.then(|| folder.join(location).canonicalize());
-    let path = path.transpose().map_err(unreadable)?.filter(|path| {
-        let own = path.strip_prefix(&folder).ok();
-        let beside = target.parent().filter(|at| path.parent() == Some(*at));
-        let own = own.or_else(|| path.strip_prefix(beside?).ok());
-        let is_hidden = |part: &OsStr| part.as_encoded_bytes().starts_with(b".");
-        own.is_some_and(|own| !own.iter().any(is_hidden))
-    });
+    let path = resolve_location(model, location).map_err(unreadable)?;
     let path = path.ok_or_else(|| ExternalDataError::OutsideFolder(location.clone()))?;
     let read = || {
         let mut file = File::open(&path)?;
@@ -151,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn links_may_lead_to_where_the_model_itself_is() {
+    fn links_may_lead_to_the_folder_of_the_models_target() {
         let cache = tempfile::tempdir().unwrap();
         let [blobs, snapshot] = ["blobs", "snapshot"].map(|name| cache.path().join(name));
         for folder in [&blobs, &snapshot] {

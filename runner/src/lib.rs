@@ -3,8 +3,8 @@
 //! Every honest validator must get the same result, byte for byte, or the same error. Neither the model
 //! nor the input is trusted. The node starts a runner process for each job, which calls [`entry::serve`]:
 //!
-//! 1. [`prepare`] checks the engine and the CPU.
-//! 2. `seal` installs a stricter seccomp filter. Only then the request, the model and the input are read.
+//! 1. [`prepare`] checks the CPU and the job's engine number ([`protocol::engine`]).
+//! 2. The sandbox installs a stricter seccomp filter. Only then are task, model and input read.
 //! 3. `run` loads and runs the model with the `onnx` crate.
 //! 4. The [`RunnerReport`] with the outputs or the error is written to stdout.
 //!

@@ -1,5 +1,8 @@
-//! Reading and writing of `.npy` files, the format of NumPy for arrays, for the inputs and outputs of
-//! jobs. Supports versions 1 and 2, little-endian and in C order, with all element types of the protocol.
+//! Reads and writes NumPy's `.npy` files, which clients use for the inputs and outputs of jobs.
+//!
+//! A file consists of a magic string, a version, the length of the header, the header (a Python
+//! dictionary with element type, order and shape) and the elements. Versions 1 and 2 are supported,
+//! little-endian and in C order, with all element types of the protocol.
 
 use std::borrow::Cow;
 use std::num::NonZeroU64;
@@ -16,7 +19,7 @@ const MAGIC: &[u8] = b"\x93NUMPY";
 const VERSION: [u8; 2] = [1, 0];
 /// Maximal length of a header, the same as in NumPy.
 const HEADER_BYTES_MAX: usize = 10_000;
-/// Maximal length of the strings in a written file, where all of them are as long as the longest.
+/// Maximal total size of the strings in a written file, after each is padded to the longest.
 const PADDED_BYTES_MAX: usize = 1 << 30;
 
 /// Contents of a `.npy` file.
@@ -46,9 +49,7 @@ pub enum NpyError {
     FortranOrder,
     #[error("{bytes} bytes of data do not match the shape {dims:?}")]
     Length { bytes: usize, dims: Vec<u64> },
-    #[error(
-        "the strings take {bytes} bytes if all are as long as the longest, at most {PADDED_BYTES_MAX} allowed"
-    )]
+    #[error("the padded strings take {bytes} bytes, at most {PADDED_BYTES_MAX} allowed")]
     Padding { bytes: usize },
 }
 
@@ -120,12 +121,13 @@ pub fn read(file: &[u8]) -> Result<Array, NpyError> {
 enum NpyType {
     /// Numbers and bools, encoded as in the protocol.
     Number(Dtype),
-    /// Strings of this number of characters, of four bytes each and padded with zeros. Strings without
-    /// characters would take no data, so the data would not limit their number.
+    /// UTF-32 strings, padded with zeros to this number of characters. Zero is rejected, because a
+    /// short file could then declare any number of strings.
     Text(NonZeroU64),
 }
 
 impl NpyType {
+    /// Size of one element in bytes.
     fn width(&self) -> u64 {
         match self {
             Self::Number(dtype) => dtype.width(),
@@ -148,6 +150,7 @@ fn decode_texts(data: &[u8], width: usize) -> Result<Vec<u8>, NpyError> {
     Ok(out)
 }
 
+/// Appends a string in the encoding of the protocol: a `u32` length, then UTF-8.
 fn push_text(text: &str, out: &mut Vec<u8>) {
     let length = u32::try_from(text.len()).unwrap_or(u32::MAX);
     out.extend_from_slice(&length.to_le_bytes());
@@ -199,8 +202,8 @@ fn parse_element_type(header: &str) -> Result<NpyType, NpyError> {
         .ok_or_else(unsupported)
 }
 
-/// NumPy's code for an element type, without the byte order. NumPy has no bf16, so it is written as two
-/// bytes without a type.
+/// NumPy's code for an element type, without the byte order. NumPy has no bf16, so that type is
+/// written as two raw bytes (`V2`).
 const fn type_code(dtype: Dtype) -> &'static str {
     match dtype {
         Dtype::F32 => "f4",
@@ -245,13 +248,16 @@ pub fn write(array: &Array) -> Result<Vec<u8>, NpyError> {
     for dim in &array.dims {
         shape.push_str(&format!("{dim}, "));
     }
+    // A Python tuple with one element keeps its trailing comma: `(3,)`.
     let shape = if array.dims.len() > 1 {
         shape.trim_end_matches(", ")
     } else {
         shape.trim_end()
     };
-    let order = if array.dtype.width() == 1 { '|' } else { '<' };
-    let (characters, elements) = match array.dtype {
+    // `<` means little-endian, and `|` that byte order does not apply.
+    let byte_order = if array.dtype.width() == 1 { '|' } else { '<' };
+    // The type code of strings ends with their length in characters, as in `<U5`.
+    let (suffix, elements) = match array.dtype {
         Dtype::String => {
             let (characters, elements) = encode_texts(&array.elements)?;
             (characters.to_string(), Cow::Owned(elements))
@@ -259,7 +265,7 @@ pub fn write(array: &Array) -> Result<Vec<u8>, NpyError> {
         _ => (String::new(), Cow::Borrowed(&array.elements)),
     };
     let mut header = format!(
-        "{{'descr': '{order}{}{characters}', 'fortran_order': False, 'shape': ({shape}), }}",
+        "{{'descr': '{byte_order}{}{suffix}', 'fortran_order': False, 'shape': ({shape}), }}",
         type_code(array.dtype)
     );
     // Magic, version, length, header and a newline together must be a multiple of 64 bytes.
@@ -286,7 +292,8 @@ impl From<&OutputTensor> for Array {
     }
 }
 
-/// Encodes arrays with the names of their inputs as the input of a job. The name can be omitted if the
+/// Builds the input of a job from named arrays. Returns the input manifest and the bundle, which is
+/// the elements of all arrays in the order of the model's inputs. The name can be omitted if the
 /// model has only one input.
 ///
 /// # Errors
@@ -337,12 +344,12 @@ pub fn bundle(
 mod tests {
     use super::*;
 
-    /// A file with a header of these values and `data` zeros.
+    /// A file whose header has these values, followed by `data` zero bytes.
     fn file(descr: &str, fortran_order: &str, shape: &str, data: usize) -> Vec<u8> {
         let header =
             format!("{{'descr': '{descr}', 'fortran_order': {fortran_order}, 'shape': {shape}, }}");
-        let length = [1, 0, u8::try_from(header.len()).unwrap(), 0];
-        [MAGIC, &length, header.as_bytes(), &vec![0; data][..]].concat()
+        let prefix = [1, 0, u8::try_from(header.len()).unwrap(), 0];
+        [MAGIC, &prefix, header.as_bytes(), &vec![0; data][..]].concat()
     }
 
     #[test]
@@ -390,10 +397,10 @@ mod tests {
             (array.dtype, array.dims.as_slice()),
             (Dtype::F32, &[1, 1, 8, 8][..])
         );
-        assert_eq!(write(&array).unwrap(), digit, "and written alike");
+        assert_eq!(write(&array).unwrap(), digit);
     }
 
-    /// Goal: short files and outputs cannot claim strings that take a lot of time or memory.
+    /// Goal: a small file or output cannot expand to strings that take a lot of time or memory.
     #[test]
     fn the_number_of_strings_is_limited_by_their_data() {
         let refused = read(&file("<U0", "False", "(3,)", 0));
@@ -412,7 +419,7 @@ mod tests {
     }
 
     #[test]
-    fn each_fault_has_its_error() {
+    fn malformed_files_are_rejected_with_specific_errors() {
         let refused = |descr: &str, order: &str, shape: &str, data: usize| {
             read(&file(descr, order, shape, data)).unwrap_err()
         };

@@ -1,4 +1,5 @@
-//! Checks of the engine and the processor, before the runner reads untrusted data.
+//! Checks that this release has a job's engine ([`protocol::engine`]) and that the processor can
+//! run it. The runner does this first, before it reads untrusted data.
 
 use protocol::job::DeclineReason;
 use thiserror::Error;
@@ -31,6 +32,7 @@ pub struct PreparedEngine {
 /// [`PrepareError`] if this host cannot run jobs with it.
 pub fn prepare(engine: u16) -> Result<PreparedEngine, PrepareError> {
     match engine {
+        // This test engine runs attacks on the sandbox instead of models, on any processor.
         ENGINE_PROBE => {}
         ENGINE_ONNX => check_cpu_features()?,
         other => return Err(PrepareError::UnknownEngine(other)),
@@ -53,10 +55,11 @@ pub fn check_cpu_features() -> Result<(), PrepareError> {
     Ok(())
 }
 
-/// Checks that the processor can finish jobs in time.
+/// Rejects every processor that is not x86-64.
 ///
 /// # Errors
-/// Always [`PrepareError::UnsupportedCpu`], because the speed on this architecture is unknown.
+/// Always [`PrepareError::UnsupportedCpu`], because it is unknown whether jobs would finish in
+/// time on this architecture.
 #[cfg(not(target_arch = "x86_64"))]
 pub fn check_cpu_features() -> Result<(), PrepareError> {
     Err(PrepareError::UnsupportedCpu("x86-64"))
@@ -69,7 +72,8 @@ impl PreparedEngine {
         self.engine
     }
 
-    /// Runs a model on an input. Never panics: a panic of the engine is reported as declined.
+    /// Runs the ONNX file `model` on `bundle`, the encoded input tensors. Never panics: a panic of
+    /// the engine is reported as declined.
     #[must_use]
     pub fn run(&self, request: &RunRequest, model: Vec<u8>, bundle: &[u8]) -> RunnerReport {
         if self.engine != ENGINE_ONNX {

@@ -1,4 +1,6 @@
 //! The report that a runner process writes to stdout, in canonical encoding.
+//!
+//! The node decodes the report and derives the result that it signs ([`RunnerReport::signable`]).
 
 use bincode::{Decode, Encode};
 use protocol::codec::Canonical;
@@ -9,8 +11,8 @@ use protocol::result::root_of_blob;
 use protocol::units::Fuel;
 
 pub(crate) const REMARK_BYTES_MAX: usize = 1_024;
-/// Maximal length of a report: the outputs and 64 KiB for the rest. `Limits::ceiling` of the sandbox limits stdout to
-/// the same length.
+/// Maximal length of a report: the outputs and 64 KiB for the rest. `Limits::ceiling` of the
+/// sandbox limits stdout to the same length.
 pub(crate) const REPORT_BYTES_MAX: usize = (16 << 20) + (64 << 10);
 const _: () = assert!(OUTPUT_BYTES_MAX == 16 << 20);
 const _: () = assert!(REMARK_BYTES_MAX < 64 << 10);
@@ -75,7 +77,7 @@ pub enum RunnerResult {
     Failed {
         /// Any outcome except [`Outcome::Ok`].
         outcome: Outcome,
-        /// Details of the outcome; zero if it has none.
+        /// Cause within the outcome, such as a [`RefusalReason::code`]; zero if it has no codes.
         code: u32,
         fuel: Fuel,
     },

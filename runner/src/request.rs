@@ -1,4 +1,5 @@
-//! The task of a runner process, which the node passes to it in a file in canonical encoding.
+//! The task of a runner process. The node writes it, canonically encoded, to a file that the runner
+//! inherits.
 
 use bincode::{Decode, Encode};
 use protocol::codec::Canonical;
@@ -6,11 +7,13 @@ use protocol::limits::{OUTPUT_NAME_BYTES_MAX, OUTPUTS_MAX};
 use protocol::manifest::{InputManifest, MANIFEST_BYTES_MAX, ModelManifest};
 use protocol::units::Fuel;
 
-/// Maximal length of a task: two manifests, the names of the outputs and some numbers.
+/// Maximal length of a task: two manifests, the output names with a length prefix of 8 bytes each,
+/// and 256 bytes for the remaining fields.
 pub(crate) const TASK_BYTES_MAX: usize =
     2 * MANIFEST_BYTES_MAX + OUTPUTS_MAX * (OUTPUT_NAME_BYTES_MAX + 8) + 256;
 
-/// A model with its input, and the limits of the run.
+/// The manifests of a model and its input, and the limits of the run. The model file and the input
+/// data are passed as separate files.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct RunRequest {
     pub model: ModelManifest,
@@ -24,7 +27,7 @@ pub struct RunRequest {
     pub mem_bytes: u64,
 }
 
-/// The task of a runner process, which ends after it.
+/// The task of a runner process. Each process performs one task and exits.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub enum RunnerTask {
     /// Run a model on an input.

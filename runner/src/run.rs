@@ -1,4 +1,9 @@
 //! Runs a model on an input and reports the result.
+//!
+//! A failure that depends only on the model and the input is a [`RunFailure`], which validators
+//! sign like a result. A failure that this host may have caused is reported as declined.
+//!
+//! The *bundle* is the file with the elements of all inputs. [`Fuel`] meters computation, like gas.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -33,7 +38,7 @@ impl RunFailure {
         }
     }
 
-    /// A failure of which the outcome has no code.
+    /// A failure with an outcome that has no codes.
     fn without_code(outcome: Outcome, remark: String) -> Self {
         Self {
             outcome,
@@ -65,7 +70,8 @@ impl From<onnx::ModelError> for RunFailure {
     }
 }
 
-/// Runs a model on an input. A panic of the engine is reported as declined.
+/// Runs a model on an input. Declines if the engine panics, or if a file lacks the digest that its
+/// manifest states: this host's copy may be damaged.
 pub(crate) fn run(
     engine: u16,
     request: &RunRequest,
@@ -87,8 +93,8 @@ pub(crate) fn run(
     }
 }
 
-/// Runs the model within the fuel limit. Returns the result, which contains the fuel used also if the
-/// run fails, and a remark.
+/// Runs the model within the fuel limit. Returns the result and a remark for the log. The result
+/// includes the fuel used even if the run fails.
 fn run_metered(request: &RunRequest, file: Vec<u8>, bundle: &[u8]) -> (RunnerResult, String) {
     let limit = request.fuel_limit.0;
     let file_fuel = FUEL_PER_FILE_BYTE.saturating_mul(file.len() as u64);
@@ -140,23 +146,25 @@ fn compute_outputs(
     });
     let (bytes, bytes_max) = (blob_len(sizes), request.out_bytes.min(OUTPUT_BYTES_MAX));
     if bytes > bytes_max {
-        let remark = format!("{bytes} bytes of outputs, {bytes_max} allowed");
+        let remark = format!("the outputs take {bytes} bytes, {bytes_max} allowed");
         return Err(RunFailure::without_code(Outcome::OutputTooLarge, remark));
     }
     let mismatch = |remark: String| RunFailure::refused(RefusalReason::OutputMismatch, remark);
     let encoded = outputs.iter().map(|(name, output)| {
-        let unequal = || {
+        // The engine has stacked every sequence that it could into one tensor.
+        let unstackable = || {
             mismatch(format!(
                 "output {name:?} is a sequence that is empty or whose tensors differ in shape"
             ))
         };
-        tensor::encode_output(name, output).ok_or_else(unequal)
+        tensor::encode_output(name, output).ok_or_else(unstackable)
     });
     let encoded = encoded.collect::<Result<Vec<_>, _>>()?;
     encode_blob(&encoded).map_err(|error| mismatch(error.to_string()))
 }
 
-/// Repeats the checks of honest nodes, because a faulty one may have submitted the job without them.
+/// Checks the manifests, and that they name the inputs of the model. The command line checks
+/// this before it submits a job, but clients are not trusted.
 fn check_request(request: &RunRequest, model: &Model) -> Result<(), RunFailure> {
     let bad_model = |remark: String| RunFailure::refused(RefusalReason::BadModel, remark);
     if request.model.kind != ModelKind::Onnx {
@@ -170,16 +178,16 @@ fn check_request(request: &RunRequest, model: &Model) -> Result<(), RunFailure> 
         |error: ManifestError| RunFailure::refused(RefusalReason::ShapeMismatch, error.to_string());
     request.input.check().map_err(mismatch)?;
     request.model.accepts(&request.input).map_err(mismatch)?;
-    let given = request.input.inputs.iter().map(|input| &input.name);
-    if !given.eq(model.inputs().iter().map(|input| &input.name)) {
+    let names = request.input.inputs.iter().map(|input| &input.name);
+    if !names.eq(model.inputs().iter().map(|input| &input.name)) {
         let remark = "the inputs in the manifest are not those of the model";
         return Err(RunFailure::refused(RefusalReason::ShapeMismatch, remark));
     }
     Ok(())
 }
 
-/// Checks that the decoded inputs fit the job's memory limit, and fails with the same outcome as the run would. This
-/// comes before decoding, which could otherwise exceed the memory of the sandbox.
+/// Checks that the decoded inputs fit the job's memory limit, and fails with the same outcome as
+/// the run would. The check precedes decoding, which could exceed the memory of the sandbox.
 fn check_memory(request: &RunRequest, bundle: &[u8]) -> Result<(), RunFailure> {
     let bytes = tensor::decoded_bytes(&request.input.inputs, bundle);
     let bytes_max = request.mem_bytes;
@@ -193,7 +201,8 @@ fn check_memory(request: &RunRequest, bundle: &[u8]) -> Result<(), RunFailure> {
     })
 }
 
-/// Index and name of each requested output. If the job requests none, all that the manifest lists.
+/// Returns the index in the model and the name of each requested output. An empty request selects
+/// all outputs of the manifest.
 fn requested_outputs<'r>(
     request: &'r RunRequest,
     model: &Model,

@@ -1,4 +1,5 @@
-//! Conversion between tensors of the engine and those of the protocol.
+//! Converts between the tensors of the `onnx` engine and their encoding in the protocol: decodes
+//! the inputs of a job from its bundle (the file with all input elements), and encodes its outputs.
 
 use onnx::{Data, Tensor};
 use protocol::manifest::InputTensor;
@@ -14,16 +15,16 @@ pub(crate) fn dtype_of(dtype: onnx::Dtype) -> Option<Dtype> {
 
 /// Memory that the inputs of a job take when they are decoded, as the budget of a run counts it.
 pub(crate) fn decoded_bytes(specs: &[InputTensor], bundle: &[u8]) -> u64 {
-    let texts = specs.iter().filter(|spec| spec.dtype == Dtype::String);
-    let lengths = texts.filter_map(|spec| spec.dtype.tensor_bytes(&spec.dims));
-    let texts = lengths.sum::<u64>() / Dtype::String.width();
-    // The bundle's length, plus for each string the size of a `String` minus its length prefix in the bundle.
-    let more = onnx::Dtype::String.width() as u64 - Dtype::String.width();
-    texts * more + bundle.len() as u64
+    let strings = specs.iter().filter(|spec| spec.dtype == Dtype::String);
+    let prefix_bytes = strings.filter_map(|spec| spec.dtype.tensor_bytes(&spec.dims));
+    let string_count = prefix_bytes.sum::<u64>() / Dtype::String.width();
+    // Numbers keep their size. A string loses its length prefix and gains a fixed overhead.
+    let extra_per_string = onnx::Dtype::String.width() as u64 - Dtype::String.width();
+    string_count * extra_per_string + bundle.len() as u64
 }
 
-/// Decodes the inputs of a job, which follow one another in the bundle. `InputManifest::check` makes sure that their
-/// offsets say the same.
+/// Decodes the inputs of a job, which follow one another in the bundle. The offsets in `specs` are
+/// not read: the length of a tensor follows from its shape, or from the prefixes of its strings.
 pub(crate) fn decode_inputs(
     specs: &[InputTensor],
     bundle: &[u8],
@@ -48,7 +49,7 @@ pub(crate) fn decode_inputs(
         [] => Ok(tensors),
         _ => Err(RunFailure::refused(
             RefusalReason::ShapeMismatch,
-            "the bundle is longer than its inputs",
+            "the input bundle has trailing bytes",
         )),
     }
 }
@@ -61,7 +62,8 @@ pub(crate) fn encoded_bytes(tensor: &Tensor) -> u64 {
     }
 }
 
-/// Converts an output; `None` if it is a sequence.
+/// Converts an output to the protocol's type. Returns `None` for an ONNX sequence that the engine
+/// could not stack into one tensor, because the protocol has no sequences.
 pub(crate) fn encode_output(name: &str, tensor: &Tensor) -> Option<OutputTensor> {
     Some(OutputTensor {
         name: name.to_owned(),
@@ -79,9 +81,9 @@ mod tests {
     fn engine_and_protocol_have_the_same_types() {
         assert_eq!(onnx::Dtype::ALL.len(), Dtype::ALL.len());
         for dtype in onnx::Dtype::ALL {
-            let known = dtype_of(dtype).unwrap();
-            if known != Dtype::String {
-                assert_eq!(known.width(), dtype.width() as u64, "{dtype}");
+            let converted = dtype_of(dtype).unwrap();
+            if converted != Dtype::String {
+                assert_eq!(converted.width(), dtype.width() as u64, "{dtype}");
             }
         }
     }

@@ -1,4 +1,5 @@
-//! Cancels a run from another thread.
+//! Cancels a running job from another thread. The token is an `eventfd`, which the thread that
+//! supervises the job polls together with the job's output.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
@@ -6,8 +7,8 @@ use std::sync::Arc;
 
 use nix::sys::eventfd::{EfdFlags, EventFd};
 
-/// Ends a run with `RunOutcome::Cancelled`. Clones share one state. It cannot be reset, so each run
-/// needs a new token.
+/// Ends a run with `RunOutcome::Cancelled`. Clones share one state. A cancelled token cannot be
+/// reset, so each run needs a new token.
 #[derive(Debug, Clone)]
 pub struct CancelToken {
     event: Arc<EventFd>,

@@ -1,11 +1,13 @@
 //! Clones a process and sets up the job in it, up to `execveat`. `stage.rs` lists the steps.
 //!
-//! The code here calls the kernel directly: no allocation, no formatting, no locks, no drop glue.
-//! Between the two functions below, `request.rs` allocates what the second one needs.
+//! The launcher (`launcher.rs`) calls [`spawn`]. The new process runs [`prepare`], waits for a job
+//! (`request.rs`) and runs [`become_job`]. `prepare` and `become_job` call the kernel directly and
+//! must not allocate, format, lock or run destructors. Only `request.rs` allocates, to build the
+//! [`ExecPlan`]. The process reports to the launcher on a *status socket*, the parameter `status`.
 //!
 //! ```text
 //! prepare      wait for id maps -> identity -> parent-death signal -> session, hostname, priority
-//!              -> root -> NO_NEW_PRIVS, MDWE, bounding set -> init     does not depend on the job
+//!              -> root directory -> no privilege gain (`privilege.rs`) -> fork of init (`init.rs`)
 //! become_job   scratch -> rlimits -> Landlock -> capabilities -> descriptors -> seccomp -> execveat
 //! ```
 #![allow(unsafe_code)]
@@ -27,24 +29,25 @@ use crate::wire::StageTimes;
 
 /// Tag of a status message: a setup stage failed, and the value is the errno.
 pub(crate) const STATUS_FAILED: u8 = 1;
-/// Tag: the program under init ended, and the value is its wait status.
+/// Tag: init (the job's pid 1) has reaped the program, and the value is the program's wait status.
 pub(crate) const STATUS_INIT: u8 = 2;
 /// Tag: the message carries the descriptor of the scratch directory.
 pub(crate) const STATUS_SCRATCH: u8 = 3;
-/// Tag: the spare has received a job, and the value is its wall-clock limit in milliseconds.
+/// Tag: a process that was prepared in advance has received its job, and the value is the job's
+/// wall-clock limit in milliseconds.
 pub(crate) const STATUS_TAKEN: u8 = 4;
 /// Size of a status message: tag, stage, two zero bytes, and the value in native byte order.
 pub(crate) const STATUS_BYTES: usize = 8;
 
 /// Exit code of a process that has reported why its setup failed.
 pub(crate) const EXIT_SETUP_FAILED: c_int = 126;
-/// Exit code of a process that ends without a report, because its launcher or its init is gone or it panicked.
+/// Exit code of a process that ends without a report: its launcher or init is gone, or it panicked.
 pub(crate) const EXIT_UNREPORTED: c_int = 125;
 
 /// User and group id of every job inside its user namespace.
 pub(crate) const JOB_UID: libc::uid_t = 1000;
 
-/// Sends a status message to the launcher. Errors are ignored.
+/// Sends a status message to the launcher, ignoring errors. Only `STATUS_FAILED` uses `stage`.
 pub(crate) fn report(status: RawFd, tag: u8, stage: u8, value: i32) {
     let [a, b, c, d] = value.to_ne_bytes();
     let message: [u8; STATUS_BYTES] = [tag, stage, 0, 0, a, b, c, d];
@@ -124,23 +127,23 @@ impl SharedStageTimes {
 
     /// Clears all times and returns the page for a new process.
     pub(crate) fn reset(&self) -> &AtomicStageTimes {
-        for step in self.page {
-            step.store(0, Ordering::Relaxed);
+        for time in self.page {
+            time.store(0, Ordering::Relaxed);
         }
         self.page
     }
 
-    /// Whether this stage has been completed.
+    /// Whether a completion time has been recorded for this stage. Stage codes start at 1.
     pub(crate) fn passed(&self, stage: SetupStage) -> bool {
-        let step = self.page.get(usize::from(stage.code()) - 1);
-        step.is_some_and(|step| step.load(Ordering::Relaxed) > 0)
+        let time = self.page.get(usize::from(stage.code()) - 1);
+        time.is_some_and(|time| time.load(Ordering::Relaxed) > 0)
     }
 
     /// Copies all completion times.
     pub(crate) fn read(&self) -> StageTimes {
         self.page
             .each_ref()
-            .map(|step| step.load(Ordering::Relaxed))
+            .map(|time| time.load(Ordering::Relaxed))
     }
 }
 
@@ -150,10 +153,11 @@ pub(crate) struct ChildContext<'a> {
     pub(crate) layers: Layers,
     /// Whether the root has a scratch directory and devices.
     pub(crate) has_scratch: bool,
-    /// Seccomp filter of the init process, if the program needs one.
-    pub(crate) init: Option<&'a [sock_filter]>,
-    /// The child's end of the status socket, and the launcher's end, which the child closes.
+    /// Seccomp filter of the job's pid 1 (`init.rs`); `None` if the program itself is pid 1.
+    pub(crate) init_filter: Option<&'a [sock_filter]>,
+    /// The child's end of the status socket.
     pub(crate) status: RawFd,
+    /// The launcher's end of the status socket, which the child closes.
     pub(crate) launcher_end: RawFd,
     /// Memory shared with the launcher.
     pub(crate) stage_times: &'a AtomicStageTimes,
@@ -171,13 +175,13 @@ pub(crate) fn record_stage(context: &ChildContext<'_>, stage: SetupStage) {
         .tv_sec
         .wrapping_mul(1_000_000_000)
         .wrapping_add(time.tv_nsec);
-    if let Some(step) = context.stage_times.get(usize::from(stage.code()) - 1) {
-        step.store(nanos.cast_unsigned(), Ordering::Relaxed);
+    if let Some(entry) = context.stage_times.get(usize::from(stage.code()) - 1) {
+        entry.store(nanos.cast_unsigned(), Ordering::Relaxed);
     }
 }
 
-/// Clones a process, with `clone` if `clone3` does not exist, and returns its pid and pidfd.
-/// The new process prepares itself and then calls `serve`.
+/// Clones a process and returns its pid and pidfd. Falls back to `clone` if `clone3` is missing and
+/// `cgroup` is `None`. The new process runs [`prepare`] and then calls `serve`.
 pub(crate) fn spawn(
     context: &ChildContext<'_>,
     cgroup: Option<BorrowedFd<'_>>,
@@ -221,7 +225,7 @@ pub(crate) fn spawn(
         pid = unsafe { libc::syscall(libc::SYS_clone, flags, 0, &raw mut pidfd, 0, 0) };
     }
     if pid == 0 {
-        let _never_returns = ExitOnDrop;
+        let _exit_on_panic = ExitOnDrop;
         prepare(context);
         serve(context);
         exit_now(EXIT_UNREPORTED);
@@ -259,7 +263,7 @@ pub(crate) fn prepare(context: &ChildContext<'_>) {
     privilege::forbid_privilege_gain(context);
     privilege::drop_bounding_set(context);
     record_stage(context, SetupStage::Capabilities);
-    if let Some(filter) = context.init {
+    if let Some(filter) = context.init_filter {
         init::fork_program(filter, context.status);
         record_stage(context, SetupStage::Init);
     }
@@ -286,17 +290,17 @@ pub(crate) fn become_job(context: &ChildContext<'_>, plan: &ExecPlan<'_>) -> ! {
     execute(plan, program, status)
 }
 
-/// Waits for the byte that the launcher sends after it has written the id maps. Before that, restores the
-/// default action of SIGPIPE, which the launcher ignores like every Rust program.
+/// Waits for the byte that the launcher sends after writing `uid_map` and `gid_map`. Also restores
+/// the default action of SIGPIPE, which the launcher ignores like every Rust program.
 fn wait_for_id_maps(context: &ChildContext<'_>) {
     let mut byte = 0u8;
-    // SAFETY: the launcher's end is a stray copy here; the buffer is one live byte.
-    let got = unsafe {
+    // SAFETY: this process does not use its copy of `launcher_end`; the buffer is one live byte.
+    let bytes_read = unsafe {
         libc::close(context.launcher_end);
         libc::signal(libc::SIGPIPE, libc::SIG_DFL);
         libc::read(context.status, (&raw mut byte).cast(), 1)
     };
-    if got != 1 {
+    if bytes_read != 1 {
         exit_now(EXIT_UNREPORTED);
     }
 }
@@ -314,7 +318,7 @@ fn set_identity(status: RawFd) {
     }
 }
 
-/// Makes the kernel kill this process when the launcher dies. If the launcher died before, the
+/// Makes the kernel kill this process when the launcher dies. If the launcher is already dead, the
 /// status socket shows a hang-up (`getppid` would return 0 in a new pid namespace).
 fn set_parent_death_signal(context: &ChildContext<'_>) {
     let mut poll = libc::pollfd {
@@ -348,8 +352,8 @@ fn start_session(context: &ChildContext<'_>) {
             require(context.status, SetupStage::Hostname, c_long::from(named));
         }
         libc::umask(0o077);
-        // The raw call returns 20 minus the niceness. A higher niceness stays, because lowering it
-        // needs a privilege.
+        // The raw call returns 20 minus the niceness. An inherited niceness above `NICENESS` is
+        // kept, because lowering it needs a privilege.
         let inherited = libc::syscall(libc::SYS_getpriority, libc::PRIO_PROCESS, 0);
         let inherited = 20 - require(context.status, SetupStage::Priority, inherited);
         let niceness = inherited.max(NICENESS);
@@ -367,7 +371,7 @@ fn set_rlimits(context: &ChildContext<'_>, plan: &ExecPlan<'_>) {
     }
 }
 
-/// Enables Landlock. All mounts must exist already, because Landlock forbids to change them.
+/// Enables Landlock. All mounts must exist already, because Landlock forbids changing them.
 fn restrict_self(context: &ChildContext<'_>, plan: &ExecPlan<'_>) {
     if !context.layers.landlock {
         return;
@@ -377,8 +381,9 @@ fn restrict_self(context: &ChildContext<'_>, plan: &ExecPlan<'_>) {
     require(context.status, SetupStage::Landlock, restricted);
 }
 
-/// Moves streams and inputs to descriptors 0 and up, followed by program and status socket, which
-/// are closed on exec, and closes all others. Every source number is above all target numbers (`FD_FLOOR`).
+/// Moves streams and inputs to descriptors 0 and up, followed by the program and the status socket,
+/// and closes all others. Returns the last two, which are closed on exec. No move overwrites the
+/// source of another move, because all sources are at or above `request::FD_FLOOR`.
 fn arrange_descriptors(context: &ChildContext<'_>, plan: &ExecPlan<'_>) -> (RawFd, RawFd) {
     let mut next: RawFd = 0;
     // SAFETY: the child owns its whole descriptor table and nothing here is used again by number.
@@ -427,7 +432,7 @@ pub(crate) fn install_filter(filter: &[sock_filter], status: RawFd) {
     require(status, SetupStage::Seccomp, installed);
 }
 
-/// Executes the program by its descriptor, because the root contains no file.
+/// Executes the program by its descriptor, so it needs no path in the job's root.
 fn execute(plan: &ExecPlan<'_>, program: RawFd, status: RawFd) -> ! {
     // SAFETY: both vectors are null-terminated arrays of strings that live in `plan`.
     unsafe {

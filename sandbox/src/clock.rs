@@ -1,4 +1,5 @@
-//! Monotonic clock. `child` and `sys` call `clock_gettime` themselves where std has no equivalent.
+//! The monotonic clock of this crate. A Clippy rule forbids `Instant::now` elsewhere. The modules
+//! `child` and `sys` need raw clock values and call `clock_gettime` directly.
 
 use std::time::Instant;
 

@@ -1,4 +1,4 @@
-//! Reads scratch files after a job has ended.
+//! Reads the requested files from a job's writable directory ([`Scratch`]) after the job has ended.
 //!
 //! All processes of the job are gone, so the files no longer change. The caller chose the names, but the
 //! job created the files: they can be symbolic or hard links, FIFOs, or huge sparse files.
@@ -12,19 +12,22 @@ use crate::report::CollectedFile;
 use crate::spec::Scratch;
 use crate::sys;
 
-/// Reads the files named in `scratch`, up to `collect_bytes` in total.
+/// Reads the files named in `scratch`, up to `collect_bytes` in total. A file that is missing, too
+/// long, not regular or hard-linked yields an errno instead of its content. `directory` is `None`
+/// if the job ended before its directory was mounted.
 pub(crate) fn collect(directory: Option<&OwnedFd>, scratch: &Scratch) -> Vec<CollectedFile> {
-    let mut left = scratch.collect_bytes;
+    let mut bytes_left = scratch.collect_bytes;
     scratch
         .collect
         .iter()
         .map(|name| {
             let content = match directory {
-                Some(directory) => read_file(directory, name, left),
+                Some(directory) => read_file(directory, name, bytes_left),
                 None => Err(libc::ENOENT),
             };
             if let Ok(bytes) = &content {
-                left = left.saturating_sub(u64::try_from(bytes.len()).unwrap_or(u64::MAX));
+                let length = u64::try_from(bytes.len()).unwrap_or(u64::MAX);
+                bytes_left = bytes_left.saturating_sub(length);
             }
             CollectedFile {
                 name: name.clone(),
@@ -34,7 +37,7 @@ pub(crate) fn collect(directory: Option<&OwnedFd>, scratch: &Scratch) -> Vec<Col
         .collect()
 }
 
-fn read_file(directory: &OwnedFd, name: &str, max: u64) -> Result<Vec<u8>, i32> {
+fn read_file(directory: &OwnedFd, name: &str, bytes_max: u64) -> Result<Vec<u8>, i32> {
     let file = File::from(sys::open_beneath(directory.as_fd(), name)?);
     let metadata = file
         .metadata()
@@ -42,14 +45,15 @@ fn read_file(directory: &OwnedFd, name: &str, max: u64) -> Result<Vec<u8>, i32> 
     if !metadata.is_file() {
         return Err(libc::EINVAL);
     }
+    // Only a precaution: a hard link cannot lead out of the job's own file system.
     if metadata.nlink() > 1 {
         return Err(libc::EMLINK);
     }
-    if metadata.len() > max {
+    if metadata.len() > bytes_max {
         return Err(libc::EFBIG);
     }
     let mut bytes = Vec::new();
-    file.take(max)
+    file.take(bytes_max)
         .read_to_end(&mut bytes)
         .map_err(|e| e.raw_os_error().unwrap_or(libc::EIO))?;
     Ok(bytes)
@@ -61,7 +65,7 @@ mod tests {
     use std::fs;
     use std::os::unix::fs::symlink;
 
-    fn take(directory: &std::path::Path, name: &str) -> Result<Vec<u8>, i32> {
+    fn collect_one(directory: &std::path::Path, name: &str) -> Result<Vec<u8>, i32> {
         let scratch = Scratch {
             bytes: 1 << 20,
             inodes: 16,
@@ -73,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn only_small_regular_files_beneath_come_out() {
+    fn only_small_regular_files_inside_the_directory_are_collected() {
         let outer = tempfile::tempdir().unwrap();
         let inner = outer.path().join("scratch");
         fs::create_dir(&inner).unwrap();
@@ -82,14 +86,14 @@ mod tests {
         fs::write(inner.join("long"), "123456789").unwrap();
         symlink("../secret", inner.join("link")).unwrap();
         nix::unistd::mkfifo(&inner.join("fifo"), nix::sys::stat::Mode::S_IRWXU).unwrap();
-        assert_eq!(take(&inner, "good"), Ok(b"12345678".to_vec()));
+        assert_eq!(collect_one(&inner, "good"), Ok(b"12345678".to_vec()));
         fs::hard_link(inner.join("good"), inner.join("second")).unwrap();
-        assert_eq!(take(&inner, "second"), Err(libc::EMLINK));
-        assert_eq!(take(&inner, "long"), Err(libc::EFBIG));
-        assert_eq!(take(&inner, "link"), Err(libc::ELOOP));
-        assert_eq!(take(&inner, "fifo"), Err(libc::EINVAL));
-        assert_eq!(take(&inner, "../secret"), Err(libc::EXDEV));
-        assert_eq!(take(&inner, "/etc/passwd"), Err(libc::EXDEV));
-        assert_eq!(take(&inner, "missing"), Err(libc::ENOENT));
+        assert_eq!(collect_one(&inner, "second"), Err(libc::EMLINK));
+        assert_eq!(collect_one(&inner, "long"), Err(libc::EFBIG));
+        assert_eq!(collect_one(&inner, "link"), Err(libc::ELOOP));
+        assert_eq!(collect_one(&inner, "fifo"), Err(libc::EINVAL));
+        assert_eq!(collect_one(&inner, "../secret"), Err(libc::EXDEV));
+        assert_eq!(collect_one(&inner, "/etc/passwd"), Err(libc::EXDEV));
+        assert_eq!(collect_one(&inner, "missing"), Err(libc::ENOENT));
     }
 }

@@ -1,4 +1,6 @@
 //! Detects whether this process runs inside a container, and how the container engine restricts it.
+//!
+//! `palisade doctor` reports the result, because these restrictions can block the sandbox's setup.
 
 use std::fs;
 use std::path::Path;
@@ -14,12 +16,14 @@ pub(crate) struct Container {
     pub(crate) engine: String,
     /// Whether a seccomp filter is active.
     pub(crate) filtered: bool,
-    /// The AppArmor profile, if there is one.
+    /// The AppArmor profile, if there is one. An SELinux label is mistaken for a profile, because
+    /// both appear in `/proc/self/attr/current`.
     pub(crate) profile: Option<String>,
 }
 
-/// Returns the container of this process if it restricts anything. An engine file alone proves little,
-/// because virtual machines are built from container images too.
+/// Returns the container of this process, if there is one. One of [`ENGINE_FILES`] or the variable
+/// `container` names the engine. A seccomp filter or an AppArmor profile must be active as well,
+/// because a virtual machine that was built from a container image can contain the same files.
 pub(crate) fn detect() -> Option<Container> {
     let by_file = ENGINE_FILES
         .iter()
@@ -30,14 +34,15 @@ pub(crate) fn detect() -> Option<Container> {
         .or(by_variable)?;
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let label = fs::read_to_string("/proc/self/attr/current").unwrap_or_default();
-    let found = Container {
+    let container = Container {
         engine,
         filtered: is_filtered(&status),
         profile: apparmor_profile(&label),
     };
-    (found.filtered || found.profile.is_some()).then_some(found)
+    (container.filtered || container.profile.is_some()).then_some(container)
 }
 
+/// Whether `/proc/self/status` shows seccomp mode 2, which is `SECCOMP_MODE_FILTER`.
 fn is_filtered(status: &str) -> bool {
     let mode = status
         .lines()
@@ -77,12 +82,12 @@ mod tests {
         assert!(!is_filtered("Seccomp:\t0\n"));
         assert_eq!(apparmor_profile("unconfined\n"), None);
         assert_eq!(apparmor_profile(""), None);
-        let found = Container {
+        let container = Container {
             engine: "Docker".to_owned(),
             filtered: true,
             profile: apparmor_profile("docker-default (enforce)\n"),
         };
         let text = "Docker, seccomp filter, AppArmor docker-default (enforce)";
-        assert_eq!(found.describe(), text);
+        assert_eq!(container.describe(), text);
     }
 }

@@ -1,4 +1,5 @@
-//! Host checks for `palisade doctor`: what was found, what is needed, and the remedy.
+//! Host checks for `palisade doctor`: each reports what the host has, what the sandbox needs, and
+//! the remedy.
 
 use std::fs;
 
@@ -14,7 +15,7 @@ use crate::tier::Degradation;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CheckVerdict {
     Pass,
-    /// Works, on a lower tier.
+    /// Jobs can run with reduced isolation (see [`Tier`](crate::Tier)), or the host needs cleanup.
     Degraded,
     Fail,
 }
@@ -42,9 +43,11 @@ pub struct HostCheck {
 pub fn doctor(config: &SandboxConfig) -> Vec<HostCheck> {
     let container = container::detect();
     let in_container = container.is_some();
+    // A trial job shows whether this host can set up a sandbox. The result is also `None` if no
+    // trial could run. In that case the row `self-test` shows whether jobs can run.
     let setup_failure = sandbox::probe_setup_failure(config.clone());
-    let waived = config.allow_degraded.contains(&Degradation::Namespaces);
-    let setup_verdict = match (setup_failure, waived) {
+    let namespaces_optional = config.allow_degraded.contains(&Degradation::Namespaces);
+    let setup_verdict = match (setup_failure, namespaces_optional) {
         (None, _) => CheckVerdict::Pass,
         (Some(_), true) => CheckVerdict::Degraded,
         (Some(_), false) => CheckVerdict::Fail,
@@ -69,21 +72,23 @@ const CONTAINER_OPTIONS: &str = "docker run --security-opt seccomp=deploy/seccom
                      docker-compose.yml does; `palisade sandbox container-profile` prints that \
                      file; never --privileged";
 
-/// The seccomp filter of a container engine can block system calls that set up the sandbox.
-fn check_container(found: &Container, setup_verdict: CheckVerdict) -> HostCheck {
-    let landlock_hidden = found.filtered && sys::landlock_abi() == 0;
+/// Reports the container, whose seccomp filter can block the system calls that set up the sandbox.
+fn check_container(container: &Container, setup_verdict: CheckVerdict) -> HostCheck {
+    let landlock_blocked = container.filtered && sys::landlock_abi() == 0;
     HostCheck {
         check: "container",
-        found: found.describe(),
+        found: container.describe(),
         needed: "an engine that lets jobs use clone, mount, pivot_root and Landlock".to_owned(),
         remedy: CONTAINER_OPTIONS,
-        verdict: match landlock_hidden {
+        verdict: match landlock_blocked {
             true => CheckVerdict::Fail,
             false => setup_verdict,
         },
     }
 }
 
+/// Reports the kernel release. Jobs need 6.3 for `PR_SET_MDWE`, but the verdict depends only on the
+/// Landlock ABI, not on the release number.
 fn kernel() -> HostCheck {
     let found = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
     HostCheck {
@@ -110,6 +115,8 @@ fn namespaces(
     HostCheck {
         check: "namespaces",
         verdict: match (&found, setup_failure) {
+            // The host's settings forbid namespaces, so no trial job was run. If `allow_degraded`
+            // does not accept that, the row `self-test` fails.
             (Some(_), None) => CheckVerdict::Degraded,
             _ => setup_verdict,
         },
@@ -170,17 +177,19 @@ fn cgroups(in_container: bool) -> HostCheck {
     }
 }
 
+/// Reports the orphaned groups that `Cgroups::detect` could not remove.
 fn orphaned_cgroups() -> HostCheck {
-    let left = Cgroups::detect().count_orphans();
+    let count = Cgroups::detect().count_orphans();
     HostCheck {
         check: "orphans",
-        found: format!("{left} control groups of ended nodes"),
+        found: format!("{count} control groups of exited nodes"),
         needed: "none".to_owned(),
-        remedy: "end the processes that an ended node left behind, then start again",
-        verdict: CheckVerdict::pass_if(left == 0, CheckVerdict::Degraded),
+        remedy: "kill the processes that an exited node left behind, then restart the node",
+        verdict: CheckVerdict::pass_if(count == 0, CheckVerdict::Degraded),
     }
 }
 
+/// Reports the isolation tier. The tier is lowered if the trial job could not set up namespaces.
 fn tier(setup_failure: Option<SetupError>) -> HostCheck {
     let tier = match setup_failure {
         Some((stage, _)) if stage.needs_namespaces() => {
@@ -192,7 +201,7 @@ fn tier(setup_failure: Option<SetupError>) -> HostCheck {
         check: "tier",
         found: tier.to_string(),
         needed: "full".to_owned(),
-        remedy: "see the rows above, or name the gap in sandbox.allow_degraded",
+        remedy: "see the rows above, or list what is missing in sandbox.allow_degraded",
         verdict: CheckVerdict::pass_if(tier.is_full(), CheckVerdict::Degraded),
     }
 }
@@ -205,14 +214,11 @@ fn self_test(config: &SandboxConfig) -> HostCheck {
         found: match opened {
             Ok((_, test)) => {
                 let micros = test.setup.as_micros();
-                format!(
-                    "{} attempts refused, set-up {micros} us",
-                    test.attacks.len()
-                )
+                format!("{} attacks blocked, setup {micros} us", test.attacks.len())
             }
             Err(error) => error.to_string(),
         },
-        needed: "every attempt refused".to_owned(),
+        needed: "every attack blocked".to_owned(),
         remedy: "no job runs here until this passes; the rows above name the layer that is missing",
     }
 }

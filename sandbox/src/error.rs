@@ -14,7 +14,7 @@ pub enum RunSpecError {
         min: u64,
         max: u64,
     },
-    /// The runner reserves much more address space than it uses, so it cannot run with this limit.
+    /// The runner reserves much more address space than it uses, so that space cannot be limited.
     #[error("address_space_bytes cannot be set for the runner profile")]
     AddressSpaceInRunner,
     /// More inputs than [`INPUTS_MAX`](crate::INPUTS_MAX).
@@ -50,12 +50,13 @@ pub enum RunSpecError {
     /// The byte limit for collected files exceeds the size of the scratch directory.
     #[error("scratch: collect_bytes is {bytes}, but the directory holds only {max} bytes")]
     CollectBytes { bytes: u64, max: u64 },
-    /// This host's tier does not allow the profile.
+    /// The isolation [`Tier`](crate::Tier) of this host does not allow the profile.
     #[error("profile {profile} is not allowed on tier {tier}")]
     Tier { profile: &'static str, tier: String },
 }
 
-/// A launcher could not be started.
+/// A launcher, the helper process that starts the jobs of a [`Slot`](crate::Slot), could not be
+/// started.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SpawnError {
@@ -77,7 +78,7 @@ pub enum SpawnError {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SandboxError {
-    /// The host lacks a layer that the configuration does not allow to be missing.
+    /// The host lacks an isolation layer, and `allow_degraded` does not list that layer.
     #[error("tier {tier} needs allow_degraded = {missing:?}")]
     Tier {
         tier: String,

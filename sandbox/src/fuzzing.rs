@@ -13,7 +13,8 @@ use crate::seccomp;
 use crate::spec::Scratch;
 use crate::wire::{self, Reply, Request};
 
-/// Decodes the bytes as messages between the node and its launcher process (`wire.rs`).
+/// Decodes the bytes as messages between the node and its launcher process (`wire.rs`). A message
+/// may be shorter when encoded again, because bincode also accepts overlong integers.
 pub fn launcher_wire(bytes: &[u8]) {
     if let Ok(request) = wire::decode::<Request>(bytes) {
         assert!(wire::encode(&request).is_ok_and(|encoded| encoded.len() <= bytes.len()));
@@ -32,7 +33,8 @@ pub fn launcher_wire(bytes: &[u8]) {
     }
 }
 
-/// Compiles a seccomp profile: the bytes as JSON text, or as changes to an existing profile.
+/// Reads the bytes as a seccomp profile in JSON, and also as changes to an existing profile. Panics
+/// if a profile compiles to a merged filter that decides differently from its separate filters.
 pub fn profile_loader(bytes: &[u8]) {
     if let Ok(text) = std::str::from_utf8(bytes) {
         seccomp::check_profile(text);

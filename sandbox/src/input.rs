@@ -6,14 +6,17 @@ use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd, OwnedFd};
 
 use crate::sys;
 
-/// An input must be smaller than this. It uses memory of the host until its job ends.
+/// Exclusive upper bound on the size of an input, which occupies host memory until its job ends.
+///
+/// A model file is also an input, so this must exceed the protocol's `MODEL_BYTES_MAX` (512 MiB).
+/// The protocol's own `INPUT_BYTES_MAX` is a different limit, for a model's input tensors.
 pub const INPUT_BYTES_MAX: u64 = 640 << 20;
 
 /// A sealed memory file that belongs to one job.
 ///
-/// Two jobs that share a file could communicate through it: its owner can change mode and times even
-/// with a read-only descriptor. An input is therefore always a copy, cannot be cloned, and is consumed
-/// by its run.
+/// Two jobs that share a file could communicate through it, because the owner of a file can change
+/// its mode and timestamps even with a read-only descriptor. An input is therefore always a copy,
+/// cannot be cloned, and is consumed by its run.
 #[derive(Debug)]
 pub struct Input(OwnedFd);
 
@@ -45,7 +48,7 @@ impl Input {
             return Err(io::Error::new(io::ErrorKind::FileTooLarge, text));
         }
         sys::seal_memfd(&memory).map_err(io::Error::from_raw_os_error)?;
-        // Open it again to get a read-only descriptor at the start of the file.
+        // Reopen the file to get a read-only descriptor at the start of the file.
         let path = format!("/proc/self/fd/{}", memory.as_raw_fd());
         File::open(path).map(|file| Input(file.into()))
     }

@@ -1,5 +1,7 @@
-//! The Landlock layer: the job can read and execute its program file, and access no other file. `root.rs` adds rules
-//! for the scratch directory and the devices, if the job has them.
+//! The Landlock layer: by default, a job can only read and execute its own program file.
+//!
+//! `request.rs` creates the ruleset for each job. `root.rs` adds rules for the scratch directory
+//! and the devices, if the job has them, and `child.rs` enforces the ruleset.
 
 use std::os::fd::{BorrowedFd, OwnedFd};
 
@@ -12,7 +14,8 @@ use crate::sys;
 
 /// Minimum Landlock ABI, the first that controls truncation.
 pub(crate) const ABI_MIN: u32 = 3;
-/// Landlock ABI for tier `full`, the first that restricts signals and abstract sockets.
+/// Landlock ABI for full isolation (see `Tier`), the first that restricts signals and abstract
+/// sockets.
 pub(crate) const ABI_FULL: u32 = 6;
 
 /// Landlock rights on the scratch directory: files, directories, symbolic links and FIFOs, but no
@@ -33,8 +36,8 @@ pub(crate) fn scratch_rights() -> u64 {
     rights.bits()
 }
 
-/// Creates a ruleset that allows reading and executing `program` and denies all other rights. The
-/// rights of the required ABI must be supported; newer ones are used if the kernel has them.
+/// Creates a ruleset that allows reading and executing `program` and denies all other rights.
+/// The error is an errno.
 pub(crate) fn ruleset(program: BorrowedFd<'_>) -> Result<OwnedFd, i32> {
     let built = build(program).map_err(|error| errno(&error).unwrap_or(libc::ENOSYS))?;
     built.ok_or(libc::ENOSYS)
@@ -52,6 +55,9 @@ fn errno(error: &(dyn std::error::Error + 'static)) -> Option<i32> {
     None
 }
 
+/// Restricts the rights of `ABI_FULL` as a hard requirement, or those of `ABI_MIN` on an older
+/// kernel. Rights of newer ABIs are restricted if the kernel knows them. Returns `None` if the
+/// kernel created no ruleset.
 fn build(program: BorrowedFd<'_>) -> Result<Option<OwnedFd>, RulesetError> {
     let required = if sys::landlock_abi() >= ABI_FULL {
         ABI::V6

@@ -1,5 +1,8 @@
 //! The launcher: a small single-threaded process for each slot, which clones the job processes.
 //!
+//! A `Slot` is the node's handle for running one job at a time. It exchanges these messages with
+//! its launcher (see `wire.rs`):
+//!
 //! ```text
 //! Setup -> Ready -> ( [Prepare ->] Start -> Started [-> Scratch] -> Ended )*  until end of file
 //! ```
@@ -7,8 +10,8 @@
 //! process that waits inside its namespaces and receives the next `Start` itself. If the spare is
 //! discarded or dies, the launcher receives the `Start` and clones another process.
 //!
-//! The launcher has only its socket and two directories. It exits on an invalid message; the slot then
-//! reports `LauncherLost` and starts another launcher.
+//! The launcher holds no keys or files of the node, only its socket and the two root directories of
+//! jobs. It exits on an invalid message; the slot then reports `LauncherLost` and starts another.
 
 use std::fs::{self, File};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
@@ -31,7 +34,7 @@ use crate::wire::{
 /// Namespaces whose removal by the kernel noticeably delays the end of a process.
 const SLOW_TO_REMOVE: [&str; 2] = ["mnt", "net"];
 
-/// Main function of the hidden mode `__sandbox-launcher`. Never returns.
+/// Main function of a process started with the argument [`crate::LAUNCHER_MODE`]. Never returns.
 pub fn launcher_main() -> ! {
     let code = match run() {
         Ok(()) | Err(WireError::Closed) => 0,
@@ -41,8 +44,10 @@ pub fn launcher_main() -> ! {
 }
 
 struct Launcher {
+    /// Connection to the slot.
     socket: OwnedFd,
     empty_root: OwnedFd,
+    /// Root directory for jobs with a scratch directory; all others get `empty_root`.
     scratch_root: OwnedFd,
     layers: Layers,
     filters: &'static CompiledFilters,
@@ -56,6 +61,7 @@ struct Launcher {
 fn run() -> Result<(), WireError> {
     sys::close_from(3).map_err(WireError::Os)?;
     sys::prctl(libc::PR_SET_PDEATHSIG, kill_signal()).map_err(WireError::Os)?;
+    // The slot passes the socket as standard input. Move it away, and put `/dev/null` in its place.
     let socket = sys::duplicate_above(std::io::stdin().as_fd(), FD_FLOOR).map_err(WireError::Os)?;
     let null = File::open("/dev/null").map_err(|_| WireError::Invalid("no /dev/null"))?;
     sys::replace_stdio(null.as_fd(), 0).map_err(WireError::Os)?;
@@ -68,7 +74,7 @@ fn run() -> Result<(), WireError> {
         match request {
             Request::Prepare(config) => launcher.run_spare(config, fds)?,
             Request::Start(start) => launcher.run_job((start, fds))?,
-            // It was meant for a spare that has ended in the meantime.
+            // A spare normally reads this message. The launcher gets it if the spare has ended.
             Request::Discard => {}
             Request::Setup(_) => return Err(WireError::Invalid("second Setup")),
         }
@@ -88,8 +94,8 @@ fn set_up(socket: OwnedFd) -> Result<Launcher, WireError> {
     };
     let [empty_root, scratch_root] =
         <[OwnedFd; 2]>::try_from(fds).map_err(|_| WireError::Invalid("Setup needs two roots"))?;
-    let above = |fd: OwnedFd| sys::duplicate_above(fd.as_fd(), FD_FLOOR).map_err(WireError::Os);
-    let (empty_root, scratch_root) = (above(empty_root)?, above(scratch_root)?);
+    let move_up = |fd: OwnedFd| sys::duplicate_above(fd.as_fd(), FD_FLOOR).map_err(WireError::Os);
+    let (empty_root, scratch_root) = (move_up(empty_root)?, move_up(scratch_root)?);
     if let Err(errno) = drop_privileges(&setup) {
         let refused = Reply::Refused {
             stage: SetupStage::Identity,
@@ -114,9 +120,9 @@ fn set_up(socket: OwnedFd) -> Result<Launcher, WireError> {
     })
 }
 
-/// Switches to the user of the slot if the node runs as root. That clears the parent-death signal and
-/// the dumpable flag, so both are set again: without the flag, root owns `/proc/<pid>/uid_map` of the
-/// launcher's children.
+/// Switches to the user of the slot if the node runs as root. The switch clears the parent-death
+/// signal and the dumpable flag, so both are set again. Without the flag, root would own
+/// `/proc/<pid>/uid_map` of the launcher's children, and the launcher could not write it.
 fn drop_privileges(setup: &LauncherSetup) -> sys::SysResult<()> {
     if let Some(uid) = setup.uid {
         sys::become_user(uid)?;
@@ -137,26 +143,28 @@ impl Launcher {
             let job = request::receive_job(context, &launcher.socket, &mut buffer);
             request::execute_job(context, launcher.filters, job)
         });
-        // A persistent failure is reported when the job arrives.
+        // Without a spare, `run_job` clones again and reports the error if it persists.
         let Ok(mut running) = launched else {
             return Ok(());
         };
         self.watch(&mut running)?;
-        let used = running.deadline.is_some();
+        let received_job = running.deadline.is_some();
         let ended = self.reap(&running)?;
-        // With an init, the end of the process that received jobs is known only if init reported it.
+        // With an init, the spare is the child of init. It counts as killed unless init has
+        // reported a normal exit.
         let killed = match (config.init, ended.init_status, ended.siginfo) {
             (true, status, _) => !status.is_some_and(|status| libc::WIFEXITED(status)),
             (false, _, siginfo) => siginfo.is_some_and(|(code, _)| code != libc::CLD_EXITED),
         };
-        // A spare that had not completed its setup cannot have received a job.
+        // A killed spare may have read a `Start` without reporting it, so the slot must be told.
+        // That cannot have happened before the spare had completed its setup.
         let last_stage = if config.init {
             SetupStage::Init
         } else {
             SetupStage::Capabilities
         };
         let was_ready = self.stage_times.passed(last_stage);
-        if used {
+        if received_job {
             wire::send(self.socket.as_fd(), &Reply::Ended(Box::new(ended)), &[])
         } else if killed && was_ready {
             wire::send(self.socket.as_fd(), &Reply::SpareLost, &[])
@@ -168,7 +176,7 @@ impl Launcher {
     /// Runs one job to its end. Only a broken socket is an error.
     fn run_job(&mut self, (start, mut fds): Job) -> Result<(), WireError> {
         let config = SpareConfig::of(start.profile, start.scratch.is_some());
-        // If the message has no control group, the job uses the one of the failed spare.
+        // If the message carries no control group, the job uses the group that came with `Prepare`.
         let has_cgroup = fds.len() == JOB_FDS + usize::from(start.inputs) + 1;
         if start.limited_by == LimitedBy::JobCgroup && has_cgroup {
             self.job_cgroup = fds.pop();
@@ -192,7 +200,7 @@ impl Launcher {
             }
         };
         running.deadline = Some(deadline);
-        running.tell_started(&self.socket)?;
+        running.send_started(&self.socket)?;
         self.watch(&mut running)?;
         let ended = self.reap(&running)?;
         wire::send(self.socket.as_fd(), &Reply::Ended(Box::new(ended)), &[])
@@ -203,6 +211,7 @@ impl Launcher {
         running.watch(&self.socket).inspect_err(|_| running.kill())
     }
 
+    /// Reaps the ended process and collects the facts that the slot needs about its end.
     fn reap(&self, running: &RunningProcess) -> Result<JobEnd, WireError> {
         let exit = sys::wait_pidfd(running.pidfd.as_fd()).map_err(WireError::Os)?;
         Ok(JobEnd {
@@ -215,7 +224,8 @@ impl Launcher {
         })
     }
 
-    /// Steps 1 and 2 of [`SetupStage`]: clones a process and writes its id maps. The process then calls `serve`.
+    /// Clones a process and writes its id maps (the stages `Clone` and `IdMap`). The new process
+    /// performs the setup that does not depend on the job, and then calls `serve`.
     fn spawn_child(
         &self,
         config: SpareConfig,
@@ -223,6 +233,7 @@ impl Launcher {
     ) -> Result<RunningProcess, SetupError> {
         let (launcher_end, child_end) =
             status_pair().map_err(|errno| (SetupStage::Clone, errno))?;
+        // The child inherits the working directory, which `root::enter` makes its root.
         let root = if config.scratch {
             &self.scratch_root
         } else {
@@ -232,7 +243,7 @@ impl Launcher {
         let context = ChildContext {
             layers: self.layers,
             has_scratch: config.scratch,
-            init: config.init.then_some(self.filters.init()),
+            init_filter: config.init.then_some(self.filters.init()),
             status: child_end.as_raw_fd(),
             launcher_end: launcher_end.as_raw_fd(),
             stage_times: self.stage_times.reset(),
@@ -251,7 +262,7 @@ impl Launcher {
             overdue: false,
             namespaces: Vec::new(),
         };
-        if let Err(setup_error) = self.start_child(pid, &running) {
+        if let Err(setup_error) = self.release_child(pid, &running) {
             running.kill();
             return Err(setup_error);
         }
@@ -263,8 +274,8 @@ impl Launcher {
     }
 
     /// Writes the id maps, then sends the byte that the child waits for.
-    fn start_child(&self, pid: libc::pid_t, running: &RunningProcess) -> Result<(), SetupError> {
-        let own = sys::effective_uid();
+    fn release_child(&self, pid: libc::pid_t, running: &RunningProcess) -> Result<(), SetupError> {
+        let launcher_uid = sys::effective_uid();
         if self.layers.namespaces {
             let map = |file: &str, text: String| {
                 fs::write(format!("/proc/{pid}/{file}"), text)
@@ -272,7 +283,7 @@ impl Launcher {
             };
             map("setgroups", "deny".to_owned())?;
             map("gid_map", format!("{JOB_UID} {} 1", nix::unistd::getegid()))?;
-            map("uid_map", format!("{JOB_UID} {own} 1"))?;
+            map("uid_map", format!("{JOB_UID} {launcher_uid} 1"))?;
         }
         // If the control group runs out of memory, the kernel must kill the job, not the launcher.
         fs::write(format!("/proc/{pid}/oom_score_adj"), "1000").ok();
@@ -282,6 +293,8 @@ impl Launcher {
     }
 }
 
+/// Creates the socket pair on which a child reports to the launcher. Returns the end of the
+/// launcher and that of the child, both above the descriptor numbers that a job uses.
 fn status_pair() -> Result<(OwnedFd, OwnedFd), i32> {
     let (launcher_end, child_end) = wire::small_socket_pair().map_err(|_| libc::EMFILE)?;
     let launcher_end = sys::duplicate_above(launcher_end.as_fd(), FD_FLOOR)?;
@@ -289,8 +302,8 @@ fn status_pair() -> Result<(OwnedFd, OwnedFd), i32> {
     Ok((launcher_end, child_end))
 }
 
-/// Opens namespaces of a process, so that the kernel removes them only after the end of the job has been
-/// reported. Otherwise the last process in a namespace waits for its removal.
+/// Opens the [`SLOW_TO_REMOVE`] namespaces of a process, which keeps them alive until the end of
+/// the job has been reported. Otherwise the job's last process would wait for their removal.
 fn open_namespaces(pid: libc::pid_t) -> Vec<OwnedFd> {
     let open = |kind: &str| File::open(Path::new("/proc").join(format!("{pid}/ns/{kind}")));
     SLOW_TO_REMOVE

@@ -1,9 +1,9 @@
-//! Selects which of the three isolation layers are active.
+//! Selects which of the three isolation layers confine a job: namespaces, Landlock and seccomp.
 
 use crate::wire::{Decode, Encode};
 
-/// The active isolation layers. Production uses all of them. Tests turn off single ones to show that
-/// the others are sufficient.
+/// The active isolation layers. Production uses all of them, except on hosts without user
+/// namespaces. Tests turn off one layer at a time to show that the other two are sufficient.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct Layers {
     pub(crate) namespaces: bool,

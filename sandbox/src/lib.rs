@@ -1,8 +1,11 @@
-//! Runs one untrusted program. It can compute, read its inputs and write output, and nothing else;
-//! a typed value says how it ended.
+//! A Linux sandbox for untrusted programs. The node runs ONNX models in it.
 //!
-//! Three independent layers confine the program: seven new namespaces around an empty root, a Landlock
-//! ruleset with one rule, and a seccomp filter. Any two of them prevent access to files, network and
+//! A *job* is one run of a program. It can compute, read its inputs and write output. Its
+//! [`Profile`] determines whether it may also fork and use a temporary directory. A [`Slot`] runs
+//! one job at a time, and a [`RunOutcome`] describes how the job ended.
+//!
+//! Three independent layers confine the program: seven new namespaces with an empty root directory,
+//! a Landlock ruleset, and a seccomp filter. Any two of them prevent access to files, network and
 //! processes of the host.
 //!
 //! ```text
@@ -10,27 +13,29 @@
 //!         time limits, output,      no keys,            namespaces, empty root, rlimits,
 //!         cancellation, RunOutcome  own user            Landlock, no capabilities, seccomp
 //! ```
-//! The node never forks: each slot has a small launcher process that does. The launcher is killed when
-//! the slot's thread ends, and every job is killed when its launcher ends. Setup that does not depend on
-//! the job is done in advance, by a *spare*: a process that serves one job or none.
+//! The node never forks. Each slot has a small *launcher* process that clones the job processes.
+//! The launcher is killed when the slot's thread ends, and every job is killed when its launcher
+//! ends. Setup that does not depend on the job is done in advance by a *spare*: a cloned process
+//! that waits for the next job and runs at most one. In [`Profile::Runner`] the program is pid 1 of
+//! the job; in [`Profile::Native`] it is the child of a small init process.
 //!
 //! # Reading order
 //! [`RunSpec`] and [`Limits`] (what to run), [`RunOutcome`] (how it can end), `slot.rs` and
-//! `supervise.rs` (the node's side), `wire.rs`, `launcher.rs`, `request.rs` and `child.rs` (the sandboxed
-//! side; `stage.rs` lists the steps), `profiles/` (system calls), [`attacks`] (what the self-test tries), [`Sandbox`]
-//! (whether this host is supported).
+//! `supervise.rs` (the node's side), `wire.rs`, `launcher.rs`, `request.rs` and `child.rs` (the
+//! sandboxed side; `stage.rs` lists the steps), `profiles/` (system calls), [`attacks`] (what the
+//! self-test tries), [`Sandbox`] (whether this host is supported).
 //!
 //! # Invariants
 //! - No job runs before the self-test has passed: every forbidden operation that it tried was blocked.
-//! - The first recorded cause of an end is the outcome.
+//! - If a job ends for several reasons, a fixed order of precedence picks one (`outcome.rs`).
 //! - If node, slot thread or launcher dies, the job is killed.
 //! - A launcher has one thread, so a cloned process may allocate while it prepares a job (`request.rs`).
 //!   The steps before and after that do not allocate.
 //!
-//! # It is not
-//! A container runtime or a scheduler. Outcomes depend on this host's speed and memory, so they must
-//! never be used as evidence against another validator. The crate knows no type of the protocol. Jobs
-//! can still measure time, so timing side channels remain.
+//! # Limitations
+//! This crate is not a container runtime or a scheduler, and does not depend on `protocol`.
+//! Outcomes depend on this host's speed and memory, so they must never be used as evidence against
+//! another validator. Jobs can still measure time, so timing side channels remain.
 
 pub mod attacks;
 mod cancel;

@@ -1,4 +1,7 @@
-//! Resource limits of a job, with the maximum values for each profile.
+//! Resource limits of a job, with the maximum values for each [`Profile`].
+//!
+//! Rlimits (`plan.rs`) and control groups (`cgroup/`) enforce most of them. The slot enforces the
+//! wall-clock and output limits (`supervise.rs`).
 
 use std::time::Duration;
 
@@ -8,7 +11,8 @@ use crate::wire::{Decode, Encode};
 
 /// Maximum number of inputs of a job.
 pub const INPUTS_MAX: usize = 8;
-/// Descriptors that every job needs: three standard streams, its program and the status socket.
+/// Descriptors that every job needs: three standard streams, its program, and the socket on which
+/// it reports setup errors to the launcher.
 const FIXED_DESCRIPTORS: u64 = 5;
 const _: () = assert!(INPUTS_MAX as u64 + FIXED_DESCRIPTORS <= RUNNER_OPEN_FILES);
 /// Maximum total size of arguments and environment, which are sent to the launcher in one message.
@@ -23,18 +27,21 @@ pub(crate) const PENDING_SIGNALS_MAX: u64 = 64;
 const RUNNER_OPEN_FILES: u64 = 16;
 const KIB: u64 = 1 << 10;
 const MIB: u64 = 1 << 20;
+const ADDRESS_SPACE_BYTES_MIN: u64 = 16 * MIB;
 
-/// Limits of one run. Each profile has a maximum for every field. Zero is invalid where it would mean
-/// "no limit" or where nothing could run.
+/// Limits of one run. Each profile has a maximum for every field. Zero never means "no limit": it
+/// is valid only for the sizes of files and streams, where it allows no bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Limits {
     /// Wall-clock time in milliseconds.
     pub wall_ms: u64,
     /// CPU time in seconds.
     pub cpu_seconds: u64,
-    /// Memory in bytes: of all processes together with control groups, of each process without.
+    /// Memory in bytes. With a control group, the limit applies to all processes together;
+    /// without one, to each process.
     pub memory_bytes: u64,
-    /// Address space in bytes (native only). Unlimited if `None`.
+    /// Address space in bytes, only for [`Profile::Native`]. Unlimited if `None`. With a control
+    /// group, the maximum value also means unlimited.
     pub address_space_bytes: Option<u64>,
     /// Number of threads and processes together.
     pub tasks: u64,
@@ -53,6 +60,8 @@ impl Limits {
     /// The maximum limits of a profile, which are also the default.
     #[must_use]
     pub fn ceiling(profile: Profile) -> Self {
+        // CPU time and memory cover the largest job that the protocol allows, for which
+        // `actors/src/engine/run_limits.rs` requests 250 seconds and about 3.6 GiB.
         let runner = Limits {
             wall_ms: 360_000,
             cpu_seconds: 300,
@@ -62,6 +71,7 @@ impl Limits {
             open_files: RUNNER_OPEN_FILES,
             file_bytes: 0,
             stdin_bytes: 8 * MIB,
+            // The largest report of the ONNX runner: its outputs, and 64 KiB for the other fields.
             stdout_bytes: 16 * MIB + 64 * KIB,
             stderr_bytes: 64 * KIB,
         };
@@ -90,6 +100,7 @@ impl Limits {
     /// Checks that every limit is within the range that the profile allows.
     pub(crate) fn check(&self, profile: Profile) -> Result<(), RunSpecError> {
         let max = Limits::ceiling(profile);
+        // Each row holds the name, value, minimum and maximum of a limit.
         let ranges = [
             ("wall_ms", self.wall_ms, 1, max.wall_ms),
             ("cpu_seconds", self.cpu_seconds, 1, max.cpu_seconds),
@@ -118,11 +129,11 @@ impl Limits {
         }
         match (self.address_space_bytes, max.address_space_bytes) {
             (Some(_), None) => Err(RunSpecError::AddressSpaceInRunner),
-            (Some(value), Some(max)) if value > max || value < 16 * MIB => {
+            (Some(value), Some(max)) if value > max || value < ADDRESS_SPACE_BYTES_MIN => {
                 Err(RunSpecError::Limit {
                     limit: "address_space_bytes",
                     value,
-                    min: 16 * MIB,
+                    min: ADDRESS_SPACE_BYTES_MIN,
                     max,
                 })
             }

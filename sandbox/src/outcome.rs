@@ -1,4 +1,8 @@
-//! The outcome of a run. If several causes are known, the first recorded one decides.
+//! The outcome of a sandboxed run, and how it is derived.
+//!
+//! An exit status alone is ambiguous: a timeout, a cancellation and the memory limit all end in
+//! SIGKILL. The supervisor (`supervise.rs`) therefore collects [`RunFacts`], and
+//! [`RunFacts::outcome`] picks one cause in a fixed order of precedence.
 
 use std::fmt;
 
@@ -16,15 +20,19 @@ pub enum Stream {
 pub enum RunOutcome {
     /// The program exited with this code.
     Exited(i32),
-    /// The program was ended by this signal, and not because of a limit below.
+    /// The program was killed by this signal, for a reason that no other variant covers.
     Signaled(i32),
     WallTimeout,
     CpuTimeout,
+    /// Reported only with a control group. Without one, an allocation beyond the limit fails, and
+    /// the outcome is the program's own exit code or signal.
     MemoryLimit,
     /// The output on a stream exceeded its limit.
     OutputLimit {
         stream: Stream,
     },
+    /// The program failed after it had reached its limit of processes and threads. Reported only
+    /// with a control group.
     PidsLimit,
     /// A file exceeded its size limit.
     FileSizeLimit,
@@ -37,7 +45,8 @@ pub enum RunOutcome {
         stage: SetupStage,
         errno: i32,
     },
-    /// The launcher died, stopped responding, or could not be started.
+    /// The launcher died, stopped responding or could not be started, or the job's control group
+    /// could not be set up. The next run starts a new launcher.
     LauncherLost,
 }
 
@@ -102,18 +111,21 @@ impl ProcessExit {
     }
 }
 
-/// What is known about the end of a run.
+/// The facts from which the outcome of a run is derived.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct RunFacts {
     /// Why the supervisor killed the job, recorded before the kill.
     pub(crate) stop_cause: Option<RunOutcome>,
-    /// The launcher killed the job because of its wall-clock limit before the supervisor did.
+    /// The launcher (the job's parent process) enforced the wall-clock limit before the supervisor.
     pub(crate) overdue: bool,
     pub(crate) setup_error: Option<SetupError>,
+    /// How the program ended; `None` if the launcher did not report it.
     pub(crate) exit: Option<ProcessExit>,
     pub(crate) cpu_us: u64,
     pub(crate) cpu_limit_seconds: u64,
+    /// Number of processes killed because of the memory limit.
     pub(crate) oom_kills: u64,
+    /// Number of forks that failed because of the task limit.
     pub(crate) pids_refused: u64,
 }
 
@@ -133,12 +145,14 @@ impl RunFacts {
         let Some(exit) = self.exit else {
             return RunOutcome::LauncherLost;
         };
-        let cpu_spent = self.cpu_us >= self.cpu_limit_seconds.saturating_mul(1_000_000);
+        let cpu_limit_reached = self.cpu_us >= self.cpu_limit_seconds.saturating_mul(1_000_000);
         match exit {
             ProcessExit::Signaled(libc::SIGSYS) => RunOutcome::SeccompViolation,
             ProcessExit::Signaled(libc::SIGXFSZ) => RunOutcome::FileSizeLimit,
             ProcessExit::Signaled(libc::SIGXCPU) => RunOutcome::CpuTimeout,
-            ProcessExit::Signaled(libc::SIGKILL) if cpu_spent => RunOutcome::CpuTimeout,
+            // The kernel sends SIGKILL to a program that handles or ignores SIGXCPU.
+            ProcessExit::Signaled(libc::SIGKILL) if cpu_limit_reached => RunOutcome::CpuTimeout,
+            // Exit code 0 counts as success even if a child process hit a limit.
             ProcessExit::Exited(0) => RunOutcome::Exited(0),
             _ if self.oom_kills > 0 => RunOutcome::MemoryLimit,
             _ if self.pids_refused > 0 => RunOutcome::PidsLimit,
@@ -162,14 +176,14 @@ mod tests {
     }
 
     #[test]
-    fn plain_ends_pass_through() {
+    fn exit_codes_and_other_signals_pass_through() {
         assert_eq!(ended(Exited(3)).outcome(), RunOutcome::Exited(3));
         assert_eq!(ended(Signaled(11)).outcome(), RunOutcome::Signaled(11));
         assert_eq!(RunFacts::default().outcome(), RunOutcome::LauncherLost);
     }
 
     #[test]
-    fn signals_of_the_kernel_have_names() {
+    fn limit_signals_map_to_their_outcomes() {
         assert_eq!(
             ended(Signaled(libc::SIGSYS)).outcome(),
             RunOutcome::SeccompViolation
@@ -224,9 +238,10 @@ mod tests {
         assert_eq!(facts.outcome(), RunOutcome::Signaled(libc::SIGKILL));
     }
 
-    /// A supervisor that was not scheduled for a second after the deadline has recorded no cause.
+    /// If the supervisor thread is stalled, the launcher kills the job one second after its
+    /// deadline, and `stop_cause` is `None`.
     #[test]
-    fn the_launchers_kill_is_the_wall_clock_limit() {
+    fn a_kill_by_the_launcher_is_a_wall_timeout() {
         let facts = RunFacts {
             overdue: true,
             cpu_us: 100_000_000,
@@ -243,7 +258,7 @@ mod tests {
 
     /// A job may lose a child to a limit and still finish its work.
     #[test]
-    fn success_is_success_whatever_the_counters_say() {
+    fn exit_code_zero_overrides_the_cgroup_counters() {
         let facts = RunFacts {
             oom_kills: 1,
             pids_refused: 9,

@@ -1,4 +1,6 @@
 //! Standard streams of a job: captures its output up to a limit, and writes its input.
+//!
+//! The pipes are non-blocking, because the poll loop in `supervise.rs` serves all of them.
 
 use std::fs::File;
 use std::io::{self, Read, Write};
@@ -12,8 +14,8 @@ use nix::unistd::pipe2;
 use crate::clock;
 use crate::outcome::Stream;
 
-/// Maximum size of one read, and so of the data read beyond the limit, which is discarded.
-const CHUNK: usize = 16 * 1024;
+/// Maximum size of one read. A capture reads and discards at most this much beyond its limit.
+const CHUNK_BYTES: usize = 16 * 1024;
 
 /// Result of one read from an output stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,7 +59,7 @@ impl OutputCapture {
         ))
     }
 
-    /// A capture without a stream.
+    /// An empty capture whose stream is already closed.
     pub(crate) fn closed() -> Self {
         OutputCapture {
             pipe: None,
@@ -76,7 +78,7 @@ impl OutputCapture {
             return ReadStatus::Closed;
         };
         // The buffer is on the stack, because allocating it would cost more than reading a small output.
-        let mut chunk = [0u8; CHUNK];
+        let mut chunk = [0u8; CHUNK_BYTES];
         let status = match pipe.read(&mut chunk) {
             Ok(0) => ReadStatus::Closed,
             Ok(count) => {
@@ -214,14 +216,15 @@ mod tests {
         let (mut stderr, stderr_end) = OutputCapture::new(1000).unwrap();
         let mut ends = [stdout_end, stderr_end].map(File::from);
         for end in &mut ends {
-            end.write_all(&[7u8; 3 * CHUNK]).unwrap();
+            end.write_all(&[7u8; 3 * CHUNK_BYTES]).unwrap();
         }
         let exceeded = drain(&mut stdout, &mut stderr, Duration::ZERO);
-        assert_eq!((stdout.len(), exceeded), (3 * CHUNK, Some(Stream::Stderr)));
+        assert_eq!(stdout.len(), 3 * CHUNK_BYTES);
+        assert_eq!(exceeded, Some(Stream::Stderr));
     }
 
     #[test]
-    fn a_flood_stops_at_the_limit_exactly() {
+    fn excess_output_is_truncated_at_the_limit() {
         let (mut capture, write) = OutputCapture::new(1000).unwrap();
         File::from(write).write_all(&[7u8; 1001]).unwrap();
         assert_eq!(capture.read(), ReadStatus::LimitExceeded);
@@ -229,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn the_limit_itself_is_not_a_flood() {
+    fn output_of_exactly_the_limit_is_accepted() {
         let (mut capture, write) = OutputCapture::new(1000).unwrap();
         File::from(write).write_all(&[7u8; 1000]).unwrap();
         assert_eq!(capture.read(), ReadStatus::Open);
@@ -238,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_that_goes_away_ends_the_feed() {
+    fn the_feed_ends_when_the_reader_closes_the_pipe() {
         let (mut feed, read) = StdinFeed::new(vec![1u8; 1 << 20]).unwrap();
         feed.write();
         assert!(feed.written() > 0 && feed.fd().is_some());

@@ -1,4 +1,7 @@
-//! Prepares the arguments of the last setup steps, which cannot allocate.
+//! Builds the [`ExecPlan`] of a job: its arguments, rlimits, descriptor numbers and mount options.
+//!
+//! The last setup steps before `execveat` (`child::become_job`) must not allocate, so `request.rs`
+//! prepares all their data with the functions of this module.
 
 use std::ffi::{CStr, CString, c_char};
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
@@ -10,26 +13,29 @@ use crate::limits::{Limits, PENDING_SIGNALS_MAX, STACK_BYTES};
 use crate::spec::Profile;
 use crate::wire::{LimitedBy, StartJob};
 
-/// Tasks of a native job in addition to its own: the init process.
+/// The init process of a native job, which does not count towards `Limits::tasks`.
 const INIT_TASKS: u64 = 1;
-/// With a control group, RLIMIT_NPROC is higher than the task limit by this number. The group reaches
-/// its limit first, and counts how often that happens.
+/// With a control group, RLIMIT_NPROC exceeds the task limit by this number. The group then refuses
+/// a fork first, and its counter of refusals lets the slot report `RunOutcome::PidsLimit`.
 const TASK_MARGIN: u64 = 8;
 
-/// Arguments of the last setup steps.
+/// The data that `child::become_job` needs to confine and execute the program.
 pub(crate) struct ExecPlan<'a> {
     pub(crate) argv: &'a [*const c_char],
     pub(crate) envp: &'a [*const c_char],
     /// Mount options of the scratch directory, if the job has one.
     pub(crate) scratch: Option<&'a CStr>,
+    /// Landlock access rights on the scratch directory.
     pub(crate) scratch_rights: u64,
+    /// Descriptor of the Landlock ruleset.
     pub(crate) ruleset: RawFd,
     pub(crate) rlimits: &'a [(libc::__rlimit_resource_t, libc::rlimit)],
     /// Current and final descriptor numbers of streams and inputs.
     pub(crate) moves: &'a [(RawFd, RawFd)],
     pub(crate) program: RawFd,
-    /// Path of the program below the old root, if it is known.
+    /// Path of the program below `/old`, the mount point of the host's root; `None` if unknown.
     pub(crate) program_path: Option<&'a CStr>,
+    /// Seccomp filter of the program.
     pub(crate) filter: &'a [sock_filter],
 }
 
@@ -87,6 +93,7 @@ pub(crate) fn program_path(path: &[u8]) -> Result<Option<CString>, i32> {
     CString::new(beneath).map(Some).map_err(|_| libc::EINVAL)
 }
 
+/// An rlimit whose soft and hard limits are equal.
 fn fixed(value: u64) -> libc::rlimit {
     libc::rlimit {
         rlim_cur: value,
@@ -105,7 +112,7 @@ pub(crate) fn rlimits(start: &StartJob) -> Vec<(libc::__rlimit_resource_t, libc:
         LimitedBy::Rlimits => own_tasks,
         LimitedBy::LauncherCgroup | LimitedBy::JobCgroup => own_tasks.saturating_add(TASK_MARGIN),
     };
-    // The kernel sends SIGXCPU at the first of these limits, and SIGKILL at the second.
+    // The kernel sends SIGXCPU at the soft limit, and SIGKILL at the hard limit.
     let cpu = libc::rlimit {
         rlim_cur: limits.cpu_seconds,
         rlim_max: limits.cpu_seconds.saturating_add(1),
@@ -129,9 +136,9 @@ pub(crate) fn rlimits(start: &StartJob) -> Vec<(libc::__rlimit_resource_t, libc:
     // Runtimes reserve much more address space than they use. So with a control group, which limits
     // actual use, address space is limited only if the job asked for less than the maximum.
     let ceiling = Limits::ceiling(start.profile).address_space_bytes;
-    let asked = limits.address_space_bytes;
-    if let Some(bytes) = asked.filter(|_| start.limited_by == LimitedBy::Rlimits || asked < ceiling)
-    {
+    let requested = limits.address_space_bytes;
+    let is_enforced = start.limited_by == LimitedBy::Rlimits || requested < ceiling;
+    if let Some(bytes) = requested.filter(|_| is_enforced) {
         rows.push((libc::RLIMIT_AS, fixed(bytes)));
     }
     rows
@@ -161,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn cpu_has_a_second_between_warning_and_death() {
+    fn the_hard_cpu_limit_is_one_second_above_the_soft_limit() {
         let start = start(Profile::Runner, LimitedBy::LauncherCgroup);
         assert_eq!(limit(&start, libc::RLIMIT_CPU), Some((300, 301)));
     }
@@ -169,11 +176,12 @@ mod tests {
     #[test]
     fn memory_is_bounded_per_process_only_without_a_group() {
         for profile in [Profile::Runner, Profile::Native] {
-            let bare = start(profile, LimitedBy::Rlimits);
-            let bytes = bare.limits.memory_bytes;
-            assert_eq!(limit(&bare, libc::RLIMIT_DATA), Some((bytes, bytes)));
-            let grouped = start(profile, LimitedBy::JobCgroup);
-            assert_eq!(limit(&grouped, libc::RLIMIT_DATA), None);
+            let without_cgroup = start(profile, LimitedBy::Rlimits);
+            let bytes = without_cgroup.limits.memory_bytes;
+            let data_limit = limit(&without_cgroup, libc::RLIMIT_DATA);
+            assert_eq!(data_limit, Some((bytes, bytes)));
+            let with_cgroup = start(profile, LimitedBy::JobCgroup);
+            assert_eq!(limit(&with_cgroup, libc::RLIMIT_DATA), None);
         }
         // Limiting address space would break a runner's reservations.
         assert_eq!(
@@ -182,28 +190,29 @@ mod tests {
         );
         let native = |limited_by| start(Profile::Native, limited_by);
         assert!(limit(&native(LimitedBy::Rlimits), libc::RLIMIT_AS).is_some());
-        let mut grouped = native(LimitedBy::LauncherCgroup);
-        assert_eq!(limit(&grouped, libc::RLIMIT_AS), None);
-        grouped.limits.address_space_bytes = Some(64 << 20);
-        assert_eq!(limit(&grouped, libc::RLIMIT_AS), Some((64 << 20, 64 << 20)));
+        let mut with_cgroup = native(LimitedBy::LauncherCgroup);
+        assert_eq!(limit(&with_cgroup, libc::RLIMIT_AS), None);
+        with_cgroup.limits.address_space_bytes = Some(64 << 20);
+        let address_space = limit(&with_cgroup, libc::RLIMIT_AS);
+        assert_eq!(address_space, Some((64 << 20, 64 << 20)));
     }
 
     #[test]
     fn the_group_refuses_tasks_before_the_process_limit_does() {
-        let bare = limit(
+        let without_cgroup = limit(
             &start(Profile::Native, LimitedBy::Rlimits),
             libc::RLIMIT_NPROC,
         );
-        assert_eq!(bare, Some((33, 33)));
-        let grouped = limit(
+        assert_eq!(without_cgroup, Some((33, 33)));
+        let with_cgroup = limit(
             &start(Profile::Native, LimitedBy::LauncherCgroup),
             libc::RLIMIT_NPROC,
         );
-        assert!(grouped > bare);
+        assert!(with_cgroup > without_cgroup);
     }
 
     #[test]
-    fn nothing_may_be_dumped_or_locked() {
+    fn core_dumps_locked_memory_and_message_queues_are_disabled() {
         let start = start(Profile::Native, LimitedBy::LauncherCgroup);
         for resource in [
             libc::RLIMIT_CORE,
@@ -215,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn scratch_counts_its_own_root() {
+    fn scratch_gets_an_extra_inode_for_its_root() {
         let options = scratch_options((4096, 2)).unwrap();
         assert_eq!(options.to_str().unwrap(), "mode=0700,size=4096,nr_inodes=3");
     }

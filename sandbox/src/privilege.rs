@@ -1,6 +1,7 @@
-//! Drops all privileges of the process, and prevents it from regaining any.
+//! Drops all privileges of a job's process, and prevents it from regaining any.
 //!
-//! Runs in the cloned process under the rules of `child.rs`.
+//! This code runs in the cloned process, so like `child.rs` it must not allocate or take locks. If
+//! a call fails, `require` reports the setup stage to the launcher and ends the process.
 #![allow(unsafe_code)]
 
 use std::ffi::{c_long, c_ulong};
@@ -12,29 +13,31 @@ use crate::stage::SetupStage;
 const PR_MDWE_REFUSE_EXEC_GAIN: c_ulong = 1;
 /// `_LINUX_CAPABILITY_VERSION_3`, the layout of the sets that `capset` reads.
 pub(crate) const CAPABILITY_VERSION_3: u32 = 0x2008_0522;
-/// Every supported kernel has this capability. Above it, EINVAL means that there are no more.
+/// Every supported kernel has the capabilities up to this number. For a higher number, EINVAL
+/// means that the kernel has no further capabilities.
 const CAP_AUDIT_READ: i32 = 37;
 /// NOROOT, NO_SETUID_FIXUP and NO_CAP_AMBIENT_RAISE, each with its lock, and the lock of KEEP_CAPS: user
 /// ids no longer affect capabilities.
 const SECUREBITS: c_ulong = 0b1110_1111;
 
-/// `execve` grants no privileges, and writable memory cannot become executable.
+/// Sets NO_NEW_PRIVS, so that `execve` grants no privileges, and memory-deny-write-execute (MDWE),
+/// so that writable memory cannot become executable.
 pub(crate) fn forbid_privilege_gain(context: &ChildContext<'_>) {
     // SAFETY: only integers are passed, and no memory is accessed.
     unsafe {
-        let kept = libc::prctl(libc::PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0);
+        let no_new_privs = libc::prctl(libc::PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0);
         require(
             context.status,
             SetupStage::NoNewPrivileges,
-            c_long::from(kept),
+            c_long::from(no_new_privs),
         );
-        let refused = libc::prctl(libc::PR_SET_MDWE, PR_MDWE_REFUSE_EXEC_GAIN, 0, 0, 0);
-        require(context.status, SetupStage::Mdwe, c_long::from(refused));
+        let mdwe = libc::prctl(libc::PR_SET_MDWE, PR_MDWE_REFUSE_EXEC_GAIN, 0, 0, 0);
+        require(context.status, SetupStage::Mdwe, c_long::from(mdwe));
     }
 }
 
-/// Clears the ambient and bounding sets, so that no capability can be regained. Outside a user
-/// namespace, an unprivileged process can change only the ambient set.
+/// Clears the ambient and bounding sets and sets [`SECUREBITS`], so that no capability can be
+/// regained. Outside a user namespace, an unprivileged process can change only the ambient set.
 pub(crate) fn drop_bounding_set(context: &ChildContext<'_>) {
     let status = context.status;
     // SAFETY: only integers are passed, and no memory is accessed.
@@ -63,8 +66,9 @@ pub(crate) fn drop_bounding_set(context: &ChildContext<'_>) {
     }
 }
 
-/// Drops all capabilities.
+/// Clears the effective, permitted and inheritable capability sets.
 pub(crate) fn drop_capabilities(status: RawFd) {
+    // Pid 0 selects the calling thread. Each of the three sets has two 32-bit words.
     let header: [u32; 2] = [CAPABILITY_VERSION_3, 0];
     let sets = [0u32; 6];
     // SAFETY: `header` and `sets` have the layouts of version 3.

@@ -1,4 +1,4 @@
-//! Result of a run: outcome, resource usage and output.
+//! The report that `Slot::run` returns for a job: outcome, resource usage and output.
 
 use std::time::Duration;
 
@@ -15,8 +15,10 @@ pub struct Usage {
     pub user: Duration,
     /// CPU time in the kernel.
     pub system: Duration,
-    /// CPU time to charge. For native jobs it comes from the control group; without one, it is the
-    /// elapsed time multiplied by the number of CPUs.
+    /// Total CPU time of the job. For `Profile::Runner` it is `user + system`. For
+    /// `Profile::Native` it comes from the control group, because `user` and `system` miss children
+    /// that were never waited for. Without a group, it is the upper bound `wall` times the number
+    /// of CPUs.
     pub cpu: Duration,
     /// Peak memory in bytes.
     pub peak_memory_bytes: u64,
@@ -24,7 +26,9 @@ pub struct Usage {
     pub minor_faults: u64,
     /// Page faults with disk access.
     pub major_faults: u64,
+    /// Context switches because the job waited.
     pub voluntary_switches: u64,
+    /// Context switches because the job was preempted.
     pub involuntary_switches: u64,
     /// Number of bytes written to the job's standard input.
     pub stdin_bytes: u64,
@@ -53,9 +57,9 @@ pub struct RunReport {
     pub files: Vec<CollectedFile>,
     /// Isolation tier of this host.
     pub tier: Tier,
-    /// Time from the request until a process had received the job.
+    /// Time from the request until the launcher reported that a process had received the job.
     pub setup: Duration,
-    /// Completed setup stages with their times on this host's monotonic clock. Stages before
-    /// `SetupStage::Request` can be much older than the job.
+    /// Completion times of setup stages on this host's monotonic clock. Not every stage records
+    /// one. Stages before `SetupStage::Request` can be completed long before the job arrives.
     pub stage_times: Vec<(SetupStage, Duration)>,
 }

@@ -1,6 +1,8 @@
-//! Receives a job in a prepared process, allocates what the job needs, and executes it.
+//! The setup stage `Request`: a cloned process receives its job, builds the job's [`ExecPlan`], and
+//! passes it to `child::become_job`. This is the only code of the cloned process that allocates.
 //!
-//! A spare reads from the slot's socket itself, so a job starts without waking the launcher.
+//! A spare (a process that the launcher has cloned in advance) reads the job from the slot's socket
+//! itself, so the job starts without waiting for the launcher.
 
 use std::convert::Infallible;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
@@ -15,10 +17,11 @@ use crate::stage::{SetupError, SetupStage};
 use crate::sys;
 use crate::wire::{self, JOB_FDS, Request, StartJob};
 
-/// Lowest descriptor number of the launcher, above all fixed numbers of a job.
+/// The launcher keeps its descriptors at this number or above, so that they are not overwritten
+/// when a job's streams and inputs are moved to the numbers 0 and up.
 pub(crate) const FD_FLOOR: i32 = 64;
-/// Lowest number for the descriptors of a job until they are moved to their fixed numbers. It differs
-/// from `FD_FLOOR`, so that a test (`tests/it/stages.rs`) can make only the duplication of these descriptors fail.
+/// Lowest number for the descriptors of a job until they are moved to their final numbers. It
+/// differs from `FD_FLOOR`, so that `tests/it/stages.rs` can make only their duplication fail.
 const JOB_FD_FLOOR: i32 = FD_FLOOR + 1;
 /// Exit code of a spare that was not used.
 const EXIT_UNUSED: i32 = 0;
@@ -34,12 +37,12 @@ pub(crate) fn receive_job(
 ) -> Job {
     match wire::receive::<Request>(socket.as_fd(), buffer, MsgFlags::empty()) {
         Ok((Request::Start(start), fds)) => {
-            let wall = i32::try_from(start.limits.wall_ms).unwrap_or(i32::MAX);
-            child::report(context.status, STATUS_TAKEN, 0, wall);
+            let wall_ms = i32::try_from(start.limits.wall_ms).unwrap_or(i32::MAX);
+            child::report(context.status, STATUS_TAKEN, 0, wall_ms);
             (start, fds)
         }
-        // The spare was discarded, or the slot is gone, which the launcher notices itself. A slot sends no
-        // invalid messages.
+        // The slot has sent `Discard` or closed the socket. Neither case needs a report: the
+        // launcher sees this process exit, and polls the socket for a hang-up.
         _ => child::exit_now(EXIT_UNUSED),
     }
 }

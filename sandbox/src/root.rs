@@ -2,11 +2,13 @@
 //! and `/proc/self/exe`, a link to the program.
 //!
 //! ```text
-//! empty          pivot, detach the old root                                in advance
-//! with scratch   mount devices, pivot, keep the old root at /old           in advance
-//!                mount the program, detach the old root, mount a tmpfs     with the job
+//! root           steps                                                     when
+//! empty          pivot_root, detach the old root                           before the job arrives
+//! with scratch   mount devices, pivot_root, keep the old root at /old      before the job arrives
+//!                mount the program, detach the old root, mount a tmpfs     after it has arrived
 //! ```
-//! Runs in the cloned process under the rules of `child.rs`.
+//! This code runs in the cloned process, so like `child.rs` it must not allocate or take locks. If
+//! a call fails, `require` reports the setup stage to the launcher and ends the process.
 #![allow(unsafe_code)]
 
 use std::ffi::{CStr, c_int, c_long};
@@ -23,30 +25,32 @@ const MOUNT_ATTR_RDONLY: u64 = 1;
 const MOUNT_ATTR_NOSUID: u64 = 2;
 const MOUNT_ATTR_NODEV: u64 = 4;
 const MOUNT_ATTR_NOEXEC: u64 = 8;
-/// Mount point of the old root until the job arrives. Before the pivot, it is used without the slash.
-const OLD: &CStr = c"/old";
+/// Mount point of the host's root until the job arrives. The program is mounted by its path below
+/// it: its descriptor belongs to the host's mount namespace, from which `open_tree` cannot copy.
+const OLD_ROOT: &CStr = c"/old";
 /// Devices with their Landlock rights. `slot.rs` creates the mount points.
 const DEVICES: &[(&CStr, u64)] = &[
-    (c"/dev/null", READ_FILE | WRITE_FILE),
-    (c"/dev/zero", READ_FILE | WRITE_FILE),
-    (c"/dev/full", READ_FILE | WRITE_FILE),
-    (c"/dev/random", READ_FILE),
-    (c"/dev/urandom", READ_FILE),
+    (c"/dev/null", LANDLOCK_READ_FILE | LANDLOCK_WRITE_FILE),
+    (c"/dev/zero", LANDLOCK_READ_FILE | LANDLOCK_WRITE_FILE),
+    (c"/dev/full", LANDLOCK_READ_FILE | LANDLOCK_WRITE_FILE),
+    (c"/dev/random", LANDLOCK_READ_FILE),
+    (c"/dev/urandom", LANDLOCK_READ_FILE),
 ];
-const READ_FILE: u64 = 1 << 2;
-const WRITE_FILE: u64 = 1 << 1;
+const LANDLOCK_READ_FILE: u64 = 1 << 2;
+const LANDLOCK_WRITE_FILE: u64 = 1 << 1;
 /// Mount point of the program. `/proc/self/exe` links to it, because shells such as busybox execute that
 /// path to run their own tools.
 const PROGRAM: &CStr = c"/program";
 const LANDLOCK_RULE_PATH_BENEATH: c_long = 1;
 
-/// Makes a detached copy of the current directory the new root. The launcher has changed to the
-/// prepared directory. Mount attributes are only added, because a user namespace cannot remove any.
+/// Makes a read-only bind mount of the current directory the new root. The launcher has changed to
+/// one of the directories from `slot::open_roots` before the clone. Mount attributes are only
+/// added, because a user namespace cannot remove any.
 pub(crate) fn enter(context: &ChildContext<'_>) {
     let status = context.status;
     let here = c".".as_ptr();
-    let none = c"".as_ptr();
-    // SAFETY: static strings, and null where the kernel allows it.
+    let empty_path = c"".as_ptr();
+    // SAFETY: all pointers point into static strings, or are null where the kernel allows it.
     unsafe {
         let private = libc::mount(
             ptr::null(),
@@ -66,7 +70,7 @@ pub(crate) fn enter(context: &ChildContext<'_>) {
         let moved = libc::syscall(
             libc::SYS_move_mount,
             tree,
-            none,
+            empty_path,
             libc::AT_FDCWD,
             here,
             MOVE_MOUNT_F_EMPTY_PATH,
@@ -78,30 +82,34 @@ pub(crate) fn enter(context: &ChildContext<'_>) {
             libc::syscall(libc::SYS_fchdir, tree),
         );
         record_stage(context, SetupStage::Root);
-        let old = if context.has_scratch {
+        let put_old = if context.has_scratch {
             mount_devices();
-            OLD.as_ptr().add(1)
+            // Skip the leading slash: until the pivot, the path is relative to the new root.
+            OLD_ROOT.as_ptr().add(1)
         } else {
+            // `pivot_root(".", ".")` stacks the old root on the new one, so the empty root needs no
+            // mount point for it.
             here
         };
-        let pivoted = libc::syscall(libc::SYS_pivot_root, here, old);
+        let pivoted = libc::syscall(libc::SYS_pivot_root, here, put_old);
         require(status, SetupStage::Pivot, pivoted);
         if !context.has_scratch {
-            let gone = libc::umount2(here, libc::MNT_DETACH);
-            require(status, SetupStage::Pivot, c_long::from(gone));
+            let detached = libc::umount2(here, libc::MNT_DETACH);
+            require(status, SetupStage::Pivot, c_long::from(detached));
         }
-        let root = libc::chdir(c"/".as_ptr());
-        require(status, SetupStage::Pivot, c_long::from(root));
+        let entered = libc::chdir(c"/".as_ptr());
+        require(status, SetupStage::Pivot, c_long::from(entered));
     }
     record_stage(context, SetupStage::Pivot);
 }
 
-/// Mounts the host's devices. Jobs can write to them, but cannot change their modes or times,
-/// through which they could communicate. Missing devices are skipped.
+/// Mounts the host's devices. A job can write to a device on a read-only mount, but cannot change
+/// its mode or timestamps to signal to another job. Missing devices are skipped.
 fn mount_devices() {
     for (path, _) in DEVICES {
         let attributes = MOUNT_ATTR_RDONLY | MOUNT_ATTR_NOSUID | MOUNT_ATTR_NOEXEC;
-        // SAFETY: static strings, the second of which is the first without its slash.
+        // The target is `path` without its leading slash, which is relative to the new root.
+        // SAFETY: `path` is a static string, and is still NUL-terminated without its first byte.
         unsafe {
             let tree = open_tree(path, 0);
             if tree >= 0 && add_mount_attributes(tree, attributes) {
@@ -114,11 +122,11 @@ fn mount_devices() {
 /// Returns a descriptor of a detached copy of the mount at `path`, or a negative number.
 fn open_tree(path: &CStr, flags: c_int) -> c_long {
     let flags = OPEN_TREE_CLONE | c_long::from(libc::O_CLOEXEC | flags);
-    // SAFETY: a NUL-terminated string.
+    // SAFETY: `path` is NUL-terminated.
     unsafe { libc::syscall(libc::SYS_open_tree, libc::AT_FDCWD, path.as_ptr(), flags) }
 }
 
-/// Adds attributes to a detached mount. Closes its descriptor if that fails.
+/// Adds attributes to a detached mount. On failure, closes its descriptor and returns `false`.
 fn add_mount_attributes(tree: c_long, attributes: u64) -> bool {
     let attributes: [u64; 4] = [attributes, 0, 0, 0];
     // SAFETY: `attributes` has the layout and size of `struct mount_attr` (four u64).
@@ -140,7 +148,7 @@ fn add_mount_attributes(tree: c_long, attributes: u64) -> bool {
 
 /// Attaches a detached mount at `to`, and closes its descriptor.
 fn attach_mount(tree: c_long, to: &CStr) -> c_long {
-    // SAFETY: a descriptor, if negative refused by the kernel, and NUL-terminated strings.
+    // SAFETY: both strings are NUL-terminated, and the kernel refuses an invalid descriptor.
     unsafe {
         let moved = libc::syscall(
             libc::SYS_move_mount,
@@ -160,12 +168,13 @@ pub(crate) fn detach_old_root(context: &ChildContext<'_>, plan: &ExecPlan<'_>) {
     if let Some(path) = plan.program_path {
         mount_program(plan.program, path);
     }
-    // SAFETY: a static string.
-    let gone = unsafe { libc::umount2(OLD.as_ptr(), libc::MNT_DETACH) };
-    require(context.status, SetupStage::Pivot, c_long::from(gone));
+    // SAFETY: the path is a static string.
+    let detached = unsafe { libc::umount2(OLD_ROOT.as_ptr(), libc::MNT_DETACH) };
+    require(context.status, SetupStage::Pivot, c_long::from(detached));
 }
 
-/// Mounts the program if `path` still leads to the same file. Otherwise the job runs without it.
+/// Mounts the program if `path` still leads to the open file `program`. Otherwise the job runs
+/// without this mount, and cannot execute `/proc/self/exe`.
 fn mount_program(program: RawFd, path: &CStr) {
     let tree = open_tree(path, libc::AT_SYMLINK_NOFOLLOW);
     let attributes = MOUNT_ATTR_RDONLY | MOUNT_ATTR_NOSUID | MOUNT_ATTR_NODEV;
@@ -192,7 +201,7 @@ fn mount_program(program: RawFd, path: &CStr) {
 pub(crate) fn mount_scratch(context: &ChildContext<'_>, plan: &ExecPlan<'_>, options: &CStr) {
     let status = context.status;
     let path = c"/scratch".as_ptr();
-    // SAFETY: NUL-terminated strings prepared before.
+    // SAFETY: all strings are NUL-terminated and outlive the calls.
     let directory = unsafe {
         let mounted = libc::mount(
             c"tmpfs".as_ptr(),
@@ -202,8 +211,8 @@ pub(crate) fn mount_scratch(context: &ChildContext<'_>, plan: &ExecPlan<'_>, opt
             options.as_ptr().cast(),
         );
         require(status, SetupStage::Scratch, c_long::from(mounted));
-        let inside = libc::chdir(path);
-        require(status, SetupStage::Scratch, c_long::from(inside));
+        let entered = libc::chdir(path);
+        require(status, SetupStage::Scratch, c_long::from(entered));
         let flags = libc::O_DIRECTORY | libc::O_RDONLY | libc::O_CLOEXEC;
         libc::open(path, flags)
     };
@@ -211,7 +220,7 @@ pub(crate) fn mount_scratch(context: &ChildContext<'_>, plan: &ExecPlan<'_>, opt
     if context.layers.landlock {
         add_landlock_rule(status, plan.ruleset, plan.scratch_rights, directory);
         for (path, rights) in DEVICES {
-            // SAFETY: a static string.
+            // SAFETY: the path is a static string.
             let device = unsafe { libc::open(path.as_ptr(), libc::O_PATH | libc::O_CLOEXEC) };
             if device >= 0 {
                 add_landlock_rule(status, plan.ruleset, *rights, device);
@@ -249,7 +258,8 @@ fn add_landlock_rule(status: RawFd, ruleset: RawFd, rights: u64, beneath: RawFd)
     require(status, SetupStage::Landlock, added);
 }
 
-/// Sends a descriptor over the status socket. All buffers are on the stack.
+/// Sends the descriptor of the scratch directory to the launcher over the status socket. All
+/// buffers are on the stack.
 fn send_directory(status: RawFd, directory: RawFd) -> c_long {
     #[repr(C, align(8))]
     struct Control([u8; 32]);

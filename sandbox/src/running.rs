@@ -1,4 +1,8 @@
-//! The launcher's view of a cloned process: its status messages, time limit and end.
+//! The part of the launcher (`launcher.rs`) that watches a cloned job process until it has ended.
+//!
+//! The process reports on a status socket, with the `STATUS_*` messages of `child.rs`. The launcher
+//! records these messages or forwards them to the slot, its counterpart in the node. It also kills
+//! a job that the slot has not stopped at its wall-clock limit.
 
 use std::os::fd::{AsFd, OwnedFd};
 use std::time::{Duration, Instant};
@@ -15,18 +19,21 @@ use crate::wire::{self, Reply, WireError};
 /// The slot normally enforces the wall-clock limit. The launcher kills the job this much later.
 const BACKUP_GRACE: Duration = Duration::from_secs(1);
 
-/// A cloned process, with or without a job, until it has ended.
+/// The launcher's handle of a cloned process: a job, or a *spare* that still waits for its job.
 #[derive(Debug)]
 pub(crate) struct RunningProcess {
     pub(crate) pidfd: OwnedFd,
+    /// The launcher's end of the status socket.
     pub(crate) status: OwnedFd,
     /// Time at which the launcher kills the process; `None` until it has a job.
     pub(crate) deadline: Option<Instant>,
     pub(crate) setup_error: Option<SetupError>,
+    /// Wait status of the program, if it ran under an init process that reported its end.
     pub(crate) init_status: Option<i32>,
     /// The launcher killed the process because of its deadline.
     pub(crate) overdue: bool,
-    /// Open namespaces, so that the end of the process does not wait for their removal.
+    /// Descriptors that keep the namespaces of the process alive. Without them, its exit would be
+    /// delayed while the kernel removes the namespaces.
     pub(crate) namespaces: Vec<OwnedFd>,
 }
 
@@ -82,7 +89,7 @@ impl RunningProcess {
         };
         let mut fds = vec![
             PollFd::new(self.pidfd.as_fd(), PollFlags::POLLIN),
-            // The spare reads the slot's messages. The launcher needs to know only if the slot is gone.
+            // Poll only for a hang-up, because a spare reads the slot's messages itself.
             PollFd::new(slot.as_fd(), PollFlags::from_bits_retain(libc::POLLRDHUP)),
         ];
         if status_open {
@@ -108,7 +115,7 @@ impl RunningProcess {
         Ok(())
     }
 
-    /// Reads and handles one status message. Returns `false` if there is none.
+    /// Reads and handles one status message. Returns `false` if there is none or it is invalid.
     fn handle_status(&mut self, slot: &OwnedFd) -> Result<bool, WireError> {
         let mut bytes = [0u8; STATUS_BYTES];
         let flags = MsgFlags::MSG_DONTWAIT;
@@ -125,7 +132,7 @@ impl RunningProcess {
             child::STATUS_TAKEN => {
                 let wall = Duration::from_millis(u64::try_from(value).unwrap_or(0));
                 self.deadline = Some(Self::backup_deadline(wall));
-                self.tell_started(slot)?;
+                self.send_started(slot)?;
             }
             child::STATUS_FAILED => {
                 self.setup_error = SetupStage::from_code(stage).map(|stage| (stage, value));
@@ -142,11 +149,12 @@ impl RunningProcess {
     }
 
     /// Tells the slot that the job has started, and sends the pidfd of its process.
-    pub(crate) fn tell_started(&self, slot: &OwnedFd) -> Result<(), WireError> {
+    pub(crate) fn send_started(&self, slot: &OwnedFd) -> Result<(), WireError> {
         wire::send(slot.as_fd(), &Reply::Started, &[self.pidfd.as_fd()])
     }
 }
 
+/// Rounds up to whole milliseconds, so that `poll` does not return before the deadline.
 fn round_up(left: Duration) -> PollTimeout {
     let millis = i32::try_from(left.as_millis().saturating_add(1)).unwrap_or(i32::MAX);
     PollTimeout::try_from(millis).unwrap_or(PollTimeout::MAX)

@@ -1,4 +1,8 @@
 //! Entry point of the crate: checks the host, runs the self-test, and configures slots.
+//!
+//! [`Sandbox::probe`] determines the host's [`Tier`], the isolation that its kernel supports.
+//! [`Sandbox::self_test`] then runs attacks in a job. Only if all of them are blocked does
+//! [`Sandbox::slot`] return the configuration of a [`Slot`], which runs jobs.
 
 use std::fs;
 use std::path::PathBuf;
@@ -21,16 +25,17 @@ use crate::userns_check;
 /// Settings of the sandbox on one host.
 #[derive(Debug, Clone)]
 pub struct SandboxConfig {
-    /// Directory in which the roots of jobs are created. Launchers get it as a descriptor, so it can be
-    /// private.
+    /// Directory in which the root directories of jobs are created. They are passed to other
+    /// processes as descriptors, so only the node's user needs access to this directory.
     pub work_dir: PathBuf,
-    /// Binary that supports the hidden modes; by default the current one.
+    /// Binary of the *launcher*, the process that starts the jobs of a slot. It must handle the
+    /// arguments [`crate::LAUNCHER_MODE`] and [`crate::PROBE_MODE`].
     pub launcher: PathBuf,
     /// If the node runs as root, the launcher of slot N runs as user `uid_base + N`.
     pub uid_base: u32,
-    /// Layers that this host may lack.
+    /// Isolation features that this host is allowed to lack.
     pub allow_degraded: Vec<Degradation>,
-    /// Active layers: all of them, except in tests.
+    /// Active isolation layers (namespaces, Landlock, seccomp). Only tests turn layers off.
     layers: Layers,
 }
 
@@ -47,7 +52,7 @@ impl SandboxConfig {
         }
     }
 
-    /// Activates only some layers, which the self-test must detect. Only for tests.
+    /// Activates only some layers, so that tests can check that the self-test then fails.
     #[cfg(feature = "attack-suite")]
     #[must_use]
     pub fn with_layers(mut self, layers: Layers) -> Self {
@@ -84,7 +89,8 @@ impl Sandbox {
         Ok(sandbox)
     }
 
-    /// Runs attacks inside the sandbox, and allows jobs if all of them were blocked.
+    /// Runs attacks inside the sandbox, and allows jobs if all of them were blocked. Lowers the
+    /// [`Tier`] first if namespaces fail in a trial job and `allow_degraded` permits their absence.
     ///
     /// # Errors
     /// [`SandboxError`] with the first attack that was not blocked.
@@ -109,8 +115,9 @@ impl Sandbox {
         Ok(result)
     }
 
-    /// Some hosts forbid namespaces only when a job is set up. This lowers the tier, if the
-    /// configuration allows that.
+    /// Handles a failed setup of the trial job. On some hosts, namespaces seem available and fail
+    /// only when they are used. In that case the sandbox continues without them, if the
+    /// configuration allows it. Any other failure is an error.
     fn lower_tier(&mut self, (stage, errno): SetupError) -> Result<(), SandboxError> {
         if self.tier.has(Degradation::Namespaces) || !stage.needs_namespaces() {
             let text = format!("a job cannot be set up: {stage:?}, errno {errno}");
@@ -120,6 +127,8 @@ impl Sandbox {
         self.check_tier()
     }
 
+    /// Checks that the configuration allows every degradation that affects the runner profile.
+    /// The native profile needs more, which [`Slot::run`] checks for each job.
     fn check_tier(&self) -> Result<(), SandboxError> {
         let missing = self
             .tier
@@ -187,13 +196,15 @@ impl Sandbox {
     }
 }
 
-/// The user as which a slot's launcher runs; `None` for the user of this process. Only root can change
-/// it, and inside a user namespace only to a mapped user.
+/// Returns `uid` if a launcher can switch to that user, which requires that this process runs as
+/// root and that its user namespace maps `uid`. With `None`, the launcher keeps the current user.
 fn launcher_uid(uid: u32) -> Option<u32> {
     let maps = fs::read_to_string("/proc/self/uid_map").unwrap_or_default();
     (sys::effective_uid() == 0 && is_mapped(&maps, uid)).then_some(uid)
 }
 
+/// Whether a `uid_map` file maps `uid`. Each line holds the first id inside the namespace, the
+/// first id outside, and the number of ids.
 fn is_mapped(maps: &str, uid: u32) -> bool {
     maps.lines().any(|line| {
         let numbers: Vec<u32> = line
@@ -209,8 +220,8 @@ fn is_mapped(maps: &str, uid: u32) -> bool {
     })
 }
 
-/// Runs a trial job and returns the setup step that failed, with its errno. Returns `None` if it
-/// succeeds, or if a more basic requirement is missing.
+/// Runs a trial job and returns the setup step that failed, with its errno. Returns `None` if the
+/// setup succeeds, or if a more basic requirement is missing. `doctor` uses this.
 pub(crate) fn probe_setup_failure(config: SandboxConfig) -> Option<SetupError> {
     let sandbox = Sandbox::probe(config).ok()?;
     if sandbox.tier.has(Degradation::Namespaces) {
@@ -230,7 +241,7 @@ pub fn probe_tier() -> Tier {
 }
 
 fn detect_tier(cgroups: &Cgroups) -> Tier {
-    let rows = [
+    let checks = [
         (matches!(cgroups, Cgroups::None), Degradation::Cgroup),
         (sys::landlock_abi() < ABI_FULL, Degradation::LandlockAbi),
         (
@@ -239,9 +250,10 @@ fn detect_tier(cgroups: &Cgroups) -> Tier {
         ),
     ];
     Tier::from_degradations(
-        rows.into_iter()
+        checks
+            .into_iter()
             .filter(|(missing, _)| *missing)
-            .map(|(_, d)| d),
+            .map(|(_, degradation)| degradation),
     )
 }
 
@@ -254,7 +266,7 @@ fn check_requirements() -> Result<(), SandboxError> {
     }
     if !sys::seccomp_kill_process_available() {
         return Err(SandboxError::Requirement(
-            "seccomp cannot kill a process here".to_owned(),
+            "seccomp action KILL_PROCESS is not supported".to_owned(),
         ));
     }
     seccomp::compiled()

@@ -1,4 +1,9 @@
-//! Self-test at startup: all single forbidden operations in profile `native`, and three of them in `runner`.
+//! The self-test that [`Sandbox::self_test`](crate::Sandbox::self_test) runs before any job.
+//!
+//! A harmless trial job first shows that this host can set up a sandbox. Then jobs attempt the
+//! forbidden operations of [`attacks`], such as opening a socket, and each must be blocked. Profile
+//! `native` attempts all of them in one job. Profile `runner` kills a job at its first forbidden
+//! call, so it needs one job per attack and attempts only three.
 
 use std::time::Duration;
 
@@ -20,7 +25,7 @@ pub struct SelfTestAttack {
     pub name: String,
     /// Whether the attack was blocked.
     pub ok: bool,
-    /// What the attacker saw, or how its process ended.
+    /// The result of the attempted operation, or the outcome of its job.
     pub found: String,
 }
 
@@ -29,7 +34,7 @@ pub struct SelfTestAttack {
 pub struct SelfTest {
     /// All attacks, in order.
     pub attacks: Vec<SelfTestAttack>,
-    /// Time from the request until the process of the trial job existed.
+    /// Setup time of the trial job; see [`RunReport::setup`].
     pub setup: Duration,
 }
 
@@ -40,40 +45,45 @@ impl SelfTest {
     }
 }
 
-/// Runs the attacks of the self-test. `allowed` is the setting `sandbox.allow_degraded`.
-pub(crate) fn run(slot: &mut Slot, allowed: &[Degradation]) -> Result<SelfTest, SandboxError> {
-    let mut test = SelfTest::default();
+/// Runs the attacks of the self-test. `allow_degraded` is the node's setting of that name.
+pub(crate) fn run(
+    slot: &mut Slot,
+    allow_degraded: &[Degradation],
+) -> Result<SelfTest, SandboxError> {
+    let mut results = SelfTest::default();
     // If this host never runs native jobs, only the runner profile matters.
-    if slot.tier().allows(Profile::Native, allowed) {
-        native_suite(slot, &mut test)?;
+    if slot.tier().allows(Profile::Native, allow_degraded) {
+        run_native_suite(slot, &mut results)?;
     }
     for name in RUNNER_ATTACKS {
         let report = attacks::run_as_runner(slot, name, "")
             .map_err(|e| SandboxError::SelfTest(e.to_string()))?;
-        test.attacks.push(SelfTestAttack {
+        results.attacks.push(SelfTestAttack {
             name: format!("runner.{name}"),
             ok: report.blocked,
             found: report.detail,
         });
     }
-    Ok(test)
+    Ok(results)
 }
 
 /// Runs one harmless job to check that this host can set up jobs.
 pub(crate) fn run_trial(slot: &mut Slot) -> Result<RunReport, SandboxError> {
-    let failed = |e: String| SandboxError::SelfTest(e);
-    let spec = attacks::trial_spec(slot).map_err(|e| failed(e.to_string()))?;
-    let cancel = CancelToken::new().map_err(|e| failed(e.to_string()))?;
-    slot.run(spec, &cancel).map_err(|e| failed(e.to_string()))
+    let to_error = |e: String| SandboxError::SelfTest(e);
+    let spec = attacks::trial_spec(slot).map_err(|e| to_error(e.to_string()))?;
+    let cancel = CancelToken::new().map_err(|e| to_error(e.to_string()))?;
+    slot.run(spec, &cancel).map_err(|e| to_error(e.to_string()))
 }
 
-fn native_suite(slot: &mut Slot, test: &mut SelfTest) -> Result<(), SandboxError> {
-    let failed = |e: String| SandboxError::SelfTest(e);
-    let spec = attacks::suite_spec(slot).map_err(|e| failed(e.to_string()))?;
-    let cancel = CancelToken::new().map_err(|e| failed(e.to_string()))?;
-    let report = slot.run(spec, &cancel).map_err(|e| failed(e.to_string()))?;
+fn run_native_suite(slot: &mut Slot, results: &mut SelfTest) -> Result<(), SandboxError> {
+    let to_error = |e: String| SandboxError::SelfTest(e);
+    let spec = attacks::suite_spec(slot).map_err(|e| to_error(e.to_string()))?;
+    let cancel = CancelToken::new().map_err(|e| to_error(e.to_string()))?;
+    let report = slot
+        .run(spec, &cancel)
+        .map_err(|e| to_error(e.to_string()))?;
     for (name, found, ok) in attacks::parse_suite(&report) {
-        test.attacks.push(SelfTestAttack {
+        results.attacks.push(SelfTestAttack {
             name: format!("native.{name}"),
             ok,
             found,

@@ -1,4 +1,8 @@
 //! A slot runs jobs one after another. It owns a launcher process and a control group.
+//!
+//! The launcher (`launcher.rs`) clones the job processes, so that the node never forks. After each
+//! job, the slot asks it for a *spare*: a process that is set up in advance for the next job. If
+//! the launcher is lost, the next run starts a new one, with exponential backoff after failures.
 
 use std::fs;
 use std::io;
@@ -26,14 +30,15 @@ use crate::sys;
 use crate::tier::{Degradation, Tier};
 use crate::wire::{self, LauncherSetup, Reply, Request, SpareConfig, WireError};
 
-/// Maximum time until a launcher is ready. Two hundred launchers that start together on half a CPU core
-/// take 20 seconds. A launcher that has ended is noticed immediately.
+/// Maximum time until a launcher is ready. It is long because 200 launchers that start together on
+/// half a CPU core take 20 seconds. If a launcher exits, the wait ends immediately.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time that a launcher gets to exit before it is killed.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 const BACKOFF_FIRST: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(5);
-/// Hidden mode that runs the launcher. `main` must check for this argument before anything else.
+/// Command line argument that makes the binary run as a launcher. `main` must check for it before
+/// anything else, and call [`crate::launcher_main`].
 pub const LAUNCHER_MODE: &str = "__sandbox-launcher";
 
 /// Configuration of a slot, created by [`crate::Sandbox::slot`].
@@ -96,6 +101,7 @@ pub struct Slot {
     not_before: Option<Instant>,
     /// Configuration of the spare that waits for the next job, if one was requested.
     spare: Option<SpareConfig>,
+    /// Receive buffer for the launcher's messages.
     buffer: Vec<u8>,
 }
 
@@ -126,12 +132,14 @@ impl Slot {
             spare: None,
             buffer: Vec::new(),
         };
-        slot.prepare_spare(SpareConfig::of(Profile::Runner, false));
+        let has_scratch = false;
+        slot.prepare_spare(SpareConfig::of(Profile::Runner, has_scratch));
         Ok(slot)
     }
 
-    /// Runs one job to its end. Blocks for at most the wall-clock limit and a few seconds, and longer if a
-    /// lost launcher must be replaced first.
+    /// Runs one job to its end. Blocks for at most the wall-clock limit and a few seconds, and
+    /// longer if a lost launcher must be replaced first. The time that the replacement takes counts
+    /// towards the job's wall-clock limit.
     ///
     /// # Errors
     /// When the spec is invalid or the tier does not allow its profile. No process was started.
@@ -211,7 +219,8 @@ impl Slot {
         self.launcher.as_ref().map(|launcher| launcher.child.id())
     }
 
-    /// The launcher's binary as a program to run. Its hidden mode [`crate::PROBE_MODE`] runs attacks.
+    /// Opens the launcher's binary as the program of a job. Started with [`crate::PROBE_MODE`], it
+    /// performs the attacks that test the sandbox.
     pub(crate) fn own_program(&self) -> io::Result<Program> {
         Program::open(&self.config.launcher)
     }
@@ -222,6 +231,7 @@ impl Slot {
         &self.config.tier
     }
 
+    /// Waits for the backoff to pass and starts a new launcher. Returns whether that succeeded.
     fn restart_launcher(&mut self) -> bool {
         if let Some(until) = self.not_before {
             std::thread::sleep(until.saturating_duration_since(clock::now()));
@@ -244,6 +254,7 @@ impl Slot {
     /// Starts a launcher in a new control group. In the old group, processes that the last launcher left
     /// behind would count towards the limits of the next jobs.
     fn start_in_new_cgroup(&mut self) -> Result<LauncherProcess, SpawnError> {
+        // Dropping the old group removes it before the new one is created.
         self.cgroup = SlotCgroup::None;
         self.cgroup = self
             .config
@@ -270,7 +281,7 @@ impl Slot {
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        // The control group can be removed only after its last process has ended.
+        // End the launcher before `cgroup` is dropped: only an empty control group can be removed.
         self.launcher = None;
         self.spare = None;
     }
@@ -302,7 +313,7 @@ impl LauncherProcess {
         Ok(launcher)
     }
 
-    /// Whether the launcher has not reported the loss of the spare.
+    /// Reads a pending message from the launcher, if any, and returns `false` if it is `SpareLost`.
     fn is_spare_alive(&self, buffer: &mut Vec<u8>) -> bool {
         let flags = MsgFlags::MSG_DONTWAIT;
         let reply = wire::receive::<Reply>(self.socket.as_fd(), buffer, flags);
@@ -323,7 +334,7 @@ impl LauncherProcess {
         match wire::receive::<Reply>(self.socket.as_fd(), &mut buffer, flags) {
             Ok((Reply::Ready, _)) => Ok(()),
             Ok((Reply::Refused { stage, errno }, _)) => {
-                Err(not_ready(format!("refused at {stage:?}, errno {errno}")))
+                Err(not_ready(format!("stage {stage:?} failed, errno {errno}")))
             }
             Ok(_) => Err(not_ready("unexpected reply".to_owned())),
             Err(error) => Err(not_ready(error.to_string())),
@@ -343,7 +354,8 @@ impl Drop for LauncherProcess {
     }
 }
 
-/// Waits until every process has closed the other end, and discards remaining messages.
+/// Waits until the launcher and its children have closed their end of `socket`, and
+/// discards remaining messages.
 fn wait_for_exit(socket: &OwnedFd) -> io::Result<()> {
     let deadline = clock::now() + EXIT_TIMEOUT;
     let mut buffer = Vec::new();
@@ -375,28 +387,28 @@ fn wait_readable(socket: &OwnedFd, time_limit: Duration) -> io::Result<()> {
 }
 
 /// Opens the two directories that become the roots of jobs, and creates them if they are missing: an
-/// empty one, and one with mount points for jobs with a scratch directory.
+/// empty one, and one with mount points for jobs with a scratch directory (see `root.rs`).
 pub(crate) fn open_roots(work_dir: &Path) -> Result<[OwnedFd; 2], SpawnError> {
     let failed = |path: &Path, source| SpawnError::Directory {
         path: path.display().to_string(),
         source,
     };
     let empty = work_dir.join("empty");
-    let tools = work_dir.join("root");
-    let directories = ["scratch", "old", "dev", "proc/self"].map(|name| tools.join(name));
+    let scratch_root = work_dir.join("root");
+    let directories = ["scratch", "old", "dev", "proc/self"].map(|name| scratch_root.join(name));
     for path in directories.iter().chain([&empty]) {
         fs::create_dir_all(path).map_err(|e| failed(path, e))?;
     }
     let devices = ["null", "zero", "full", "random", "urandom"].map(|name| format!("dev/{name}"));
     for name in devices.iter().map(String::as_str).chain(["program"]) {
-        let path = tools.join(name);
+        let path = scratch_root.join(name);
         if !path.exists() {
             fs::write(&path, b"").map_err(|e| failed(&path, e))?;
         }
     }
-    for (to, name) in [("scratch", "tmp"), ("/program", "proc/self/exe")] {
-        let path = tools.join(name);
-        match symlink(to, &path) {
+    for (target, name) in [("scratch", "tmp"), ("/program", "proc/self/exe")] {
+        let path = scratch_root.join(name);
+        match symlink(target, &path) {
             // Another slot may have created it.
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
                 return Err(failed(&path, error));
@@ -412,17 +424,18 @@ pub(crate) fn open_roots(work_dir: &Path) -> Result<[OwnedFd; 2], SpawnError> {
             return Err(failed(path, source));
         }
         let readable = fs::Permissions::from_mode(0o555);
-        // This can fail if another user created the directory. Opening it is sufficient.
+        // Ignore an error: another user may own the directory, and it only needs to be readable.
         fs::set_permissions(path, readable).ok();
         fs::File::open(path)
             .map(OwnedFd::from)
             .map_err(|e| failed(path, e))
     };
+    // Open the subdirectories only to check their number of entries and make them readable.
     for (name, entries) in [("dev", devices.len()), ("proc/self", 1), ("proc", 1)] {
-        open(&tools.join(name), entries)?;
+        open(&scratch_root.join(name), entries)?;
     }
     let top_level = ["scratch", "old", "dev", "proc", "program", "tmp"];
-    Ok([open(&empty, 0)?, open(&tools, top_level.len())?])
+    Ok([open(&empty, 0)?, open(&scratch_root, top_level.len())?])
 }
 
 /// Kills the process behind a pidfd. A process that has already ended is not an error.

@@ -1,4 +1,4 @@
-//! Describes a run: program, arguments, inputs, limits and profile.
+//! [`RunSpec`] describes a job for `Slot::run`: program, arguments, inputs, limits and profile.
 
 use std::fs::File;
 use std::io;
@@ -16,10 +16,11 @@ use crate::wire::{Decode, Encode};
 /// library or the loader are not allowed.
 pub const ENVIRONMENT_ALLOWED: &[&str] = &["RUST_BACKTRACE", "LANG"];
 
-/// Counted for each argument in addition to its bytes: more than its length takes in a launcher message.
+/// Bytes added to the size of each argument and environment entry: an upper bound on its length
+/// prefix in the message to the launcher.
 const ARGUMENT_OVERHEAD_BYTES: usize = 16;
 
-/// Set of seccomp filters and maximum limits of a job.
+/// The kind of a job, which selects its seccomp filter and its maximum limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum Profile {
     /// The ONNX runner: computes, reads its inputs and writes its output.
@@ -43,7 +44,8 @@ impl Profile {
 #[derive(Debug, Clone)]
 pub struct Program {
     file: Arc<OwnedFd>,
-    /// Absolute path without symbolic links; empty if unknown.
+    /// Absolute path without symbolic links; empty if unknown. The job executes `file`; the path is
+    /// used only to provide `/proc/self/exe` to a job with [`Scratch`].
     path: Arc<[u8]>,
 }
 
@@ -85,9 +87,9 @@ impl AsFd for Program {
 /// devices null, zero, full, random and urandom, and `/proc/self/exe`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Scratch {
-    /// Size of the file system, at most 16 MiB.
+    /// Size of the file system, from 4 KiB to 16 MiB.
     pub bytes: u64,
-    /// Number of files and directories, at most 1024.
+    /// Maximum number of files and directories, from 2 to 1024.
     pub inodes: u64,
     /// Files to return after the job, as paths relative to `/scratch`.
     pub collect: Vec<String>,

@@ -1,4 +1,8 @@
-//! Supervises one run from the slot: a loop that polls launcher, job process, streams and `CancelToken`.
+//! Supervises one job in the node, on behalf of `Slot::run`.
+//!
+//! The supervisor sends the job to the launcher, the process that starts it. It then polls the
+//! launcher's socket, the job's pidfd, its streams and the `CancelToken`, and kills the job at a
+//! time or output limit.
 //!
 //! ```text
 //! start sent --Started--> running --Ended--> reading remaining output --> RunReport
@@ -40,11 +44,14 @@ pub(crate) struct SupervisedRun {
     stdin: StdinFeed,
     stdout: OutputCapture,
     stderr: OutputCapture,
-    /// Whether a spare receives the job. If the spare is lost then, so is the job.
+    /// Whether a spare (a process set up in advance) receives the job. In that case, the reply
+    /// `SpareLost` means that the job may have been lost with the spare.
     uses_spare: bool,
     /// The job's ends of its standard streams, until they are sent to it.
     job_stream_ends: Vec<OwnedFd>,
+    /// The job's process, once the launcher has replied `Started`.
     pidfd: Option<OwnedFd>,
+    /// The job's scratch directory, from which files are collected after its end.
     scratch: Option<OwnedFd>,
     job_end: Option<JobEnd>,
     /// Why the supervisor killed the job, recorded before the kill.
@@ -52,11 +59,12 @@ pub(crate) struct SupervisedRun {
     /// Time by which the launcher must report the end of the job; after it, the launcher counts as lost.
     launcher_deadline: Option<Instant>,
     next_cpu_check: Instant,
+    /// Time from `started` until the reply `Started`.
     setup: Duration,
     launcher_lost: bool,
 }
 
-/// What a descriptor in the poll set stands for.
+/// Identifies a descriptor in the poll set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum PollSource {
     Launcher,
@@ -96,7 +104,7 @@ impl SupervisedRun {
         SpareConfig::of(self.spec.profile, self.spec.scratch.is_some())
     }
 
-    /// Marks that a spare will receive the job.
+    /// Records that a spare will receive the job.
     pub(crate) fn use_spare(&mut self) {
         self.uses_spare = true;
     }
@@ -121,6 +129,7 @@ impl SupervisedRun {
                     self.poll_once(socket, cgroup, cancel, buffer);
                 }
             }
+            // This includes errors of the control group, which is replaced with the launcher.
             Err(_) => self.launcher_lost = true,
         }
         if self.launcher_lost {
@@ -146,6 +155,7 @@ impl SupervisedRun {
         fds.extend(self.spec.inputs.iter().map(AsFd::as_fd));
         fds.extend(job_cgroup.as_ref().map(AsFd::as_fd));
         wire::send(socket.as_fd(), &request, &fds)?;
+        // Close our copies, so that the pipes reach end of file when the job closes its ends.
         self.job_stream_ends.clear();
         self.spec.inputs.clear();
         Ok(())
@@ -181,6 +191,7 @@ impl SupervisedRun {
         for source in self.wait(socket, cancel) {
             match source {
                 PollSource::Launcher => self.read_reply(socket, buffer),
+                // The job's process has exited. The launcher reports how it ended.
                 PollSource::Job => self.expect_end_within(LAUNCHER_REPLY_TIMEOUT),
                 PollSource::Cancel => self.stop(RunOutcome::Cancelled),
                 PollSource::Stdin => self.stdin.write(),
@@ -194,10 +205,10 @@ impl SupervisedRun {
                 }
             }
         }
-        self.check_clocks(cgroup);
+        self.check_time_limits(cgroup);
     }
 
-    fn check_clocks(&mut self, cgroup: &SlotCgroup) {
+    fn check_time_limits(&mut self, cgroup: &SlotCgroup) {
         if self.job_end.is_some() {
             return;
         }
@@ -211,8 +222,8 @@ impl SupervisedRun {
         }
     }
 
-    /// Native jobs can have several processes, so only their control group knows the total CPU time. The
-    /// runner is a single process, whose RLIMIT_CPU is exact.
+    /// Stops a native job at its CPU limit. Such a job can have several processes, so only its
+    /// control group measures the total. The runner is a single process, so RLIMIT_CPU suffices.
     fn check_cpu(&mut self, cgroup: &SlotCgroup, now: Instant) {
         if self.spec.profile == Profile::Runner || now < self.next_cpu_check {
             return;
@@ -224,8 +235,10 @@ impl SupervisedRun {
         }
     }
 
+    /// Polls until an event arrives or a time limit must be checked, and returns the ready sources.
     fn wait(&self, socket: &OwnedFd, cancel: &CancelToken) -> Vec<PollSource> {
         let mut sources = vec![(PollSource::Launcher, socket.as_fd(), PollFlags::POLLIN)];
+        // The token and the pidfd stay readable, so each is polled only until it has been handled.
         if self.stop_cause.is_none() {
             sources.push((PollSource::Cancel, cancel.as_fd(), PollFlags::POLLIN));
         }
@@ -285,9 +298,10 @@ impl SupervisedRun {
             Ok((Reply::Scratch, mut fds)) => self.scratch = fds.pop(),
             Ok((Reply::Ended(job_end), _)) => self.job_end = Some(*job_end),
             Err(WireError::WouldBlock) => {}
-            // A discarded spare has not received the job.
+            // The message concerns a discarded spare, which cannot have received this job.
             Ok((Reply::SpareLost, _)) if !self.uses_spare => {}
-            // The spare may have received the job before it was lost.
+            // The spare may have died with the job, or the launcher has sent an unexpected message
+            // or closed the socket. In each case the slot replaces the launcher.
             Ok((Reply::SpareLost | Reply::Ready | Reply::Refused { .. }, _)) | Err(_) => {
                 self.launcher_lost = true;
             }
@@ -334,11 +348,12 @@ impl SupervisedRun {
     ) -> RunReport {
         let cgroup = cgroup_usage.unwrap_or_default();
         let job_end = self.job_end.as_ref();
-        let raw = job_end.map(|end| end.usage).unwrap_or_default();
-        let own_cpu_us = raw.user_us.saturating_add(raw.system_us);
+        let rusage = job_end.map(|end| end.usage).unwrap_or_default();
+        let rusage_cpu_us = rusage.user_us.saturating_add(rusage.system_us);
         let cpu = match (self.spec.profile, cgroup_usage) {
-            (Profile::Runner, _) => Duration::from_micros(own_cpu_us),
+            (Profile::Runner, _) => Duration::from_micros(rusage_cpu_us),
             (Profile::Native, Some(cgroup_usage)) => Duration::from_micros(cgroup_usage.cpu_us),
+            // Only a control group measures all processes of a job, so report an upper bound.
             (Profile::Native, None) => wall.saturating_mul(allowed_cpus()),
         };
         let outcome = RunFacts {
@@ -346,7 +361,7 @@ impl SupervisedRun {
             overdue: job_end.is_some_and(|end| end.overdue),
             setup_error: job_end.and_then(|end| end.setup_error),
             exit: job_end.and_then(program_exit),
-            cpu_us: own_cpu_us.max(cgroup.cpu_us),
+            cpu_us: rusage_cpu_us.max(cgroup.cpu_us),
             cpu_limit_seconds: self.spec.limits.cpu_seconds,
             oom_kills: cgroup.oom_kills,
             pids_refused: cgroup.pids_refused,
@@ -358,14 +373,14 @@ impl SupervisedRun {
         };
         let usage = Usage {
             wall,
-            user: Duration::from_micros(raw.user_us),
-            system: Duration::from_micros(raw.system_us),
+            user: Duration::from_micros(rusage.user_us),
+            system: Duration::from_micros(rusage.system_us),
             cpu,
-            peak_memory_bytes: cgroup.peak_bytes.max(raw.peak_kib.saturating_mul(1024)),
-            minor_faults: raw.minor_faults,
-            major_faults: raw.major_faults,
-            voluntary_switches: raw.voluntary_switches,
-            involuntary_switches: raw.involuntary_switches,
+            peak_memory_bytes: cgroup.peak_bytes.max(rusage.peak_kib.saturating_mul(1024)),
+            minor_faults: rusage.minor_faults,
+            major_faults: rusage.major_faults,
+            voluntary_switches: rusage.voluntary_switches,
+            involuntary_switches: rusage.involuntary_switches,
             stdin_bytes: u64::try_from(self.stdin.written()).unwrap_or(u64::MAX),
             output_bytes: u64::try_from(self.stdout.len() + self.stderr.len()).unwrap_or(u64::MAX),
         };
@@ -382,8 +397,9 @@ impl SupervisedRun {
     }
 }
 
-/// How the program ended, as reported by init if there is one. If init was killed before it could report
-/// that, the program was killed with it.
+/// How the program ended. A native job runs under an init process, which reports the program's
+/// status. If init was killed before it could report, the kernel killed the program as well, so the
+/// status of init is used.
 fn program_exit(job_end: &JobEnd) -> Option<ProcessExit> {
     if let Some(status) = job_end.init_status {
         return Some(ProcessExit::from_wait_status(status));
@@ -395,14 +411,14 @@ fn program_exit(job_end: &JobEnd) -> Option<ProcessExit> {
 
 /// Completed setup stages, sorted by time.
 fn stage_times(times: &StageTimes) -> Vec<(SetupStage, Duration)> {
-    let mut passed: Vec<(SetupStage, Duration)> = SetupStage::ALL
+    let mut completed: Vec<(SetupStage, Duration)> = SetupStage::ALL
         .into_iter()
         .zip(times)
         .filter(|(_, at)| **at > 0)
         .map(|(stage, at)| (stage, Duration::from_nanos(*at)))
         .collect();
-    passed.sort_by_key(|(_, at)| *at);
-    passed
+    completed.sort_by_key(|(_, at)| *at);
+    completed
 }
 
 fn allowed_cpus() -> u32 {

@@ -1,6 +1,7 @@
-//! Safe wrappers for system calls that neither std nor nix provides.
+//! Safe wrappers for the raw system calls of the slot, the launcher and the attack suite
+//! (`attacks/`, the hostile jobs that test the sandbox).
 //!
-//! Code that runs between `clone3` and `execveat` is in `child.rs` and calls libc directly.
+//! The setup steps between `clone3` and `execveat` (see `child.rs`) call libc directly.
 #![allow(unsafe_code)]
 
 use std::ffi::CString;
@@ -30,6 +31,7 @@ fn to_i32(result: libc::c_long) -> SysResult<i32> {
     i32::try_from(result).map_err(|_| libc::EOVERFLOW)
 }
 
+/// Takes ownership of a descriptor that a system call has just returned.
 pub(crate) fn own_fd(fd: RawFd) -> OwnedFd {
     // SAFETY: every caller passes a descriptor the kernel has just handed to this process, owned
     // by nobody else. std and nix have no wrapper for the calls that produce these.
@@ -38,7 +40,7 @@ pub(crate) fn own_fd(fd: RawFd) -> OwnedFd {
 
 /// Sends `signal` to the process behind a pidfd. A process that has ended is not an error.
 pub(crate) fn pidfd_send_signal(pidfd: BorrowedFd<'_>, signal: i32) -> SysResult<()> {
-    // SAFETY: plain integers and a null siginfo; nix 0.31 lacks this call.
+    // SAFETY: the arguments are integers, and the siginfo may be null. nix 0.31 lacks this call.
     let result = unsafe {
         libc::syscall(
             libc::SYS_pidfd_send_signal,
@@ -124,8 +126,8 @@ pub(crate) fn wait_pidfd(pidfd: BorrowedFd<'_>) -> SysResult<ChildExit> {
             Err(errno) => return Err(errno),
         }
     }
-    // SAFETY: initialised (zeroed, then filled by a successful waitid for a child event, for
-    // which `si_status` is the active union member).
+    // SAFETY: both buffers were zeroed and then filled by a successful `waitid`. For a child
+    // event, `si_status` is the active union member.
     let (info, status, usage) = unsafe {
         let info = info.assume_init();
         (info, info.si_status(), usage.assume_init())
@@ -137,10 +139,10 @@ pub(crate) fn wait_pidfd(pidfd: BorrowedFd<'_>) -> SysResult<ChildExit> {
     })
 }
 
-/// Closes all descriptors with numbers from `first`.
+/// Closes all descriptors whose number is `first` or higher.
 pub(crate) fn close_from(first: u32) -> SysResult<()> {
-    // SAFETY: integers only. Callers are at the very start of a process that has opened nothing
-    // yet, so no owner of a closed descriptor exists.
+    // SAFETY: the arguments are integers. Callers are at the very start of a process that has
+    // opened nothing yet, so no `OwnedFd` refers to a closed descriptor.
     check_result(unsafe { libc::syscall(libc::SYS_close_range, first, u32::MAX, 0) }).map(|_| ())
 }
 
@@ -187,8 +189,9 @@ pub(crate) fn memfd(name: &str) -> SysResult<OwnedFd> {
     const MFD_NOEXEC_SEAL: libc::c_uint = 8;
     let name = CString::new(name).map_err(|_| libc::EINVAL)?;
     let base = libc::MFD_CLOEXEC | libc::MFD_ALLOW_SEALING;
+    // Kernels before 6.3 reject MFD_NOEXEC_SEAL with EINVAL, so retry without it.
     for flags in [base | MFD_NOEXEC_SEAL, base] {
-        // SAFETY: a valid C string and integer flags.
+        // SAFETY: `name` is a valid C string, and the flags are an integer.
         let result = unsafe { libc::memfd_create(name.as_ptr(), flags) };
         match check_result(libc::c_long::from(result)) {
             Ok(_) => return Ok(own_fd(result)),
@@ -201,7 +204,7 @@ pub(crate) fn memfd(name: &str) -> SysResult<OwnedFd> {
 
 /// Duplicates a descriptor to a number that is at least `first`.
 pub(crate) fn duplicate_above(fd: BorrowedFd<'_>, first: i32) -> SysResult<OwnedFd> {
-    // SAFETY: fcntl on an open descriptor with an integer argument.
+    // SAFETY: the descriptor is open, and this command takes an integer.
     let result = unsafe { libc::fcntl(fd.as_raw_fd(), libc::F_DUPFD_CLOEXEC, first) };
     check_result(libc::c_long::from(result)).map(|_| own_fd(result))
 }
@@ -211,6 +214,7 @@ pub(crate) fn duplicate_above(fd: BorrowedFd<'_>, first: i32) -> SysResult<Owned
 pub(crate) fn open_beneath(directory: BorrowedFd<'_>, name: &str) -> SysResult<OwnedFd> {
     let name = CString::new(name).map_err(|_| libc::EINVAL)?;
     let flags = libc::O_RDONLY | libc::O_NONBLOCK | libc::O_CLOEXEC | libc::O_NOCTTY;
+    // The fields are `flags`, `mode` and `resolve`.
     let how: [u64; 3] = [
         u64::from(flags.unsigned_abs()),
         0,
@@ -231,7 +235,7 @@ pub(crate) fn open_beneath(directory: BorrowedFd<'_>, name: &str) -> SysResult<O
 
 /// Changes the working directory, which the next child inherits.
 pub(crate) fn change_directory(fd: BorrowedFd<'_>) -> SysResult<()> {
-    // SAFETY: a borrowed, open descriptor.
+    // SAFETY: the descriptor is borrowed, so it is open.
     check_result(libc::c_long::from(unsafe { libc::fchdir(fd.as_raw_fd()) })).map(|_| ())
 }
 
@@ -241,7 +245,7 @@ pub(crate) fn replace_stdio(source: BorrowedFd<'_>, number: i32) -> SysResult<()
         (0..=2).contains(&number),
         "only standard streams are replaced"
     );
-    // SAFETY: std never owns 0, 1 or 2 through an `OwnedFd`, so no owner is surprised.
+    // SAFETY: std never owns 0, 1 or 2 through an `OwnedFd`, so no owned descriptor is replaced.
     check_result(libc::c_long::from(unsafe {
         libc::dup2(source.as_raw_fd(), number)
     }))
@@ -250,8 +254,7 @@ pub(crate) fn replace_stdio(source: BorrowedFd<'_>, number: i32) -> SysResult<()
 
 /// Switches all user and group ids to `id`, and drops supplementary groups. Needs root.
 pub(crate) fn become_user(id: u32) -> SysResult<()> {
-    // SAFETY: integers and an empty group list. The process is single-threaded, so the raw calls
-    // change all of it; nix would do the same through the same libc functions.
+    // SAFETY: the arguments are integers and an empty group list, so no memory is accessed.
     unsafe {
         check_result(libc::c_long::from(libc::setgroups(0, ptr::null())))?;
         check_result(libc::c_long::from(libc::setresgid(id, id, id)))?;
@@ -260,7 +263,7 @@ pub(crate) fn become_user(id: u32) -> SysResult<()> {
     Ok(())
 }
 
-/// Takes ownership of the open ones among `count` inherited descriptors, starting with `first`.
+/// Takes ownership of each open descriptor in the range `first..first + count`.
 ///
 /// Each number must be taken at most once per process, which [`crate::inherited`] ensures.
 pub(crate) fn take_inherited(first: i32, count: usize) -> Vec<OwnedFd> {
@@ -268,9 +271,9 @@ pub(crate) fn take_inherited(first: i32, count: usize) -> Vec<OwnedFd> {
         .take(count)
         .filter(|fd| {
             let mut stat = MaybeUninit::<libc::stat>::uninit();
-            // SAFETY: a live buffer of the right type, never read: only the result counts. The
-            // runner's filter lets this call through, but neither `fcntl` nor the `newfstatat`
-            // that libc makes of its own `fstat`.
+            // SAFETY: `stat` is valid for writes and is never read. The call is made directly,
+            // because libc implements `fstat` with `newfstatat`, for which the runner's seccomp
+            // filter returns ENOSYS.
             unsafe { libc::syscall(libc::SYS_fstat, *fd, stat.as_mut_ptr()) == 0 }
         })
         .map(own_fd)
@@ -279,14 +282,14 @@ pub(crate) fn take_inherited(first: i32, count: usize) -> Vec<OwnedFd> {
 
 /// Effective user id of this process.
 pub(crate) fn effective_uid() -> u32 {
-    // SAFETY: cannot fail and touches no memory.
+    // SAFETY: `geteuid` cannot fail and accesses no memory.
     unsafe { libc::geteuid() }
 }
 
 /// Seals a memory file, so that its content and size can no longer change.
 pub(crate) fn seal_memfd(fd: &impl AsFd) -> SysResult<()> {
     let seals = libc::F_SEAL_WRITE | libc::F_SEAL_GROW | libc::F_SEAL_SHRINK | libc::F_SEAL_SEAL;
-    // SAFETY: fcntl with an integer argument.
+    // SAFETY: the descriptor is open, and this command takes an integer.
     let result = unsafe { libc::fcntl(fd.as_fd().as_raw_fd(), libc::F_ADD_SEALS, seals) };
     check_result(libc::c_long::from(result)).map(|_| ())
 }
@@ -306,14 +309,15 @@ pub(crate) enum Arg<'a> {
 /// Only the attacks use this, and none of them unmaps, remaps or writes memory of this process.
 pub(crate) fn try_syscall(number: i64, arguments: &[Arg<'_>]) -> SysResult<i64> {
     let mut raw = [0i64; 6];
-    for (slot, argument) in raw.iter_mut().zip(arguments) {
-        *slot = match argument {
+    for (register, argument) in raw.iter_mut().zip(arguments) {
+        *register = match argument {
             Arg::Int(value) => *value,
             Arg::Text(text) => text.as_ptr().expose_provenance().cast_signed() as i64,
             Arg::Bytes(bytes) => bytes.as_ptr().expose_provenance().cast_signed() as i64,
         };
     }
-    // SAFETY: arguments are integers or live buffers, and the attacks make only calls that do not write through them.
+    // SAFETY: the arguments are integers or live buffers, and the attacks make no call that writes
+    // to these buffers.
     let result = unsafe { libc::syscall(number, raw[0], raw[1], raw[2], raw[3], raw[4], raw[5]) };
     check_result(result)
 }
@@ -354,21 +358,21 @@ pub(crate) fn process_cpu_time() -> std::time::Duration {
         tv_sec: 0,
         tv_nsec: 0,
     };
-    // SAFETY: a live timespec.
+    // SAFETY: `time` is valid for writes.
     unsafe { libc::clock_gettime(libc::CLOCK_PROCESS_CPUTIME_ID, &raw mut time) };
     std::time::Duration::from_secs(non_negative(time.tv_sec))
         + std::time::Duration::from_nanos(non_negative(time.tv_nsec))
 }
 
-/// Runs `work` in a forked child without waiting for it, and returns its pid.
+/// Runs `work` in a forked child and returns its pid at once. The caller must be single-threaded.
 pub(crate) fn run_in_fork(work: impl FnOnce() -> u8) -> SysResult<i32> {
-    // SAFETY: the probe process has one thread, so the child may run ordinary code; it leaves by
-    // `_exit` and never returns into the parent's frames.
+    // SAFETY: the attacking process has one thread, so the child may run ordinary code; it ends
+    // with `_exit` and never returns from this function.
     let pid = unsafe { libc::fork() };
     check_result(libc::c_long::from(pid))?;
     if pid == 0 {
         let code = work();
-        // SAFETY: ends the child at once.
+        // SAFETY: `_exit` ends the child without running exit handlers.
         unsafe { libc::_exit(i32::from(code)) }
     }
     Ok(pid)
@@ -391,12 +395,12 @@ pub(crate) fn run_in_fork_and_wait(work: impl FnOnce() -> u8) -> SysResult<i32> 
 
 /// Forks a child that sleeps until it is killed, and returns its pid.
 pub(crate) fn fork_sleeping_child() -> SysResult<i32> {
-    // SAFETY: single-threaded caller; the child only sleeps in the kernel.
+    // SAFETY: the caller has one thread, and the child only calls `pause`.
     let pid = unsafe { libc::fork() };
     check_result(libc::c_long::from(pid))?;
     if pid == 0 {
         loop {
-            // SAFETY: waits for a signal, touches nothing.
+            // SAFETY: `pause` only waits for a signal and accesses no memory.
             unsafe { libc::pause() };
         }
     }

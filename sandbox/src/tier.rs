@@ -1,11 +1,14 @@
-//! Isolation tiers: which layers this host supports, and which profiles it can run.
+//! Isolation tiers: which kernel features this host supports, and which job profiles it can run.
+//!
+//! A [`Degradation`] is a missing feature, and the [`Tier`] of a host is the set of its
+//! degradations. The operator accepts a degradation by listing it in `sandbox.allow_degraded`.
 
 use std::collections::BTreeSet;
 use std::fmt;
 
 use crate::spec::Profile;
 
-/// A layer, or a part of one, that this host does not support.
+/// An isolation feature that this host does not support.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Degradation {
     /// No writable control group: memory and CPU time are limited for each process separately.
@@ -17,7 +20,7 @@ pub enum Degradation {
 }
 
 impl Degradation {
-    /// All degradations, in the order of a tier's name.
+    /// All degradations, in the order in which the name of a tier lists them.
     pub const ALL: [Degradation; 3] = [
         Degradation::Cgroup,
         Degradation::LandlockAbi,
@@ -34,7 +37,7 @@ impl Degradation {
         }
     }
 
-    /// Name as a part of a tier's name.
+    /// The part that this degradation adds to the name of a tier, as in `no-cgroup+landlock-3`.
     #[must_use]
     pub fn tier_name(self) -> &'static str {
         match self {
@@ -87,14 +90,14 @@ impl Tier {
         self.degraded.contains(&degradation)
     }
 
-    /// Whether all layers are supported.
+    /// Whether the host has no degradation.
     #[must_use]
     pub fn is_full(&self) -> bool {
         self.degraded.is_empty()
     }
 
-    /// Degradations that must be added to `allowed` before `profile` can run. The runner needs no
-    /// control group, because it is a single process and its own limits are exact.
+    /// Degradations that must be added to `allowed` before `profile` can run. `Profile::Runner`
+    /// needs no control group: such a job is a single process, so per-process limits suffice.
     #[must_use]
     pub fn missing(&self, profile: Profile, allowed: &[Degradation]) -> Vec<Degradation> {
         self.degraded
@@ -141,19 +144,19 @@ mod tests {
     }
 
     #[test]
-    fn each_tier_allows_what_the_table_says() {
+    fn profiles_run_only_with_allowed_degradations() {
         let none: &[Degradation] = &[];
         assert!(Tier::full().allows(Profile::Native, none));
         let no_cgroup = Tier::from_degradations([Degradation::Cgroup]);
         assert!(no_cgroup.allows(Profile::Runner, none));
         assert!(!no_cgroup.allows(Profile::Native, none));
         assert!(no_cgroup.allows(Profile::Native, &[Degradation::Cgroup]));
-        let old = Tier::from_degradations([Degradation::LandlockAbi]);
-        assert!(!old.allows(Profile::Runner, none));
-        assert!(old.allows(Profile::Runner, &[Degradation::LandlockAbi]));
-        let bare = Tier::from_degradations([Degradation::Namespaces]);
-        assert!(bare.allows(Profile::Runner, &[Degradation::Namespaces]));
-        assert!(!bare.allows(Profile::Native, &Degradation::ALL));
+        let old_landlock = Tier::from_degradations([Degradation::LandlockAbi]);
+        assert!(!old_landlock.allows(Profile::Runner, none));
+        assert!(old_landlock.allows(Profile::Runner, &[Degradation::LandlockAbi]));
+        let no_userns = Tier::from_degradations([Degradation::Namespaces]);
+        assert!(no_userns.allows(Profile::Runner, &[Degradation::Namespaces]));
+        assert!(!no_userns.allows(Profile::Native, &Degradation::ALL));
     }
 
     #[test]

@@ -1,11 +1,13 @@
 //! Checks whether the settings of this host allow user namespaces.
+//!
+//! `Sandbox::probe` uses the result to determine the isolation tier, and `doctor` reports it.
 
 use std::fs;
 use std::path::Path;
 
 use crate::sys;
 
-/// Sysctls that can forbid user namespaces, the forbidding value, and whether root is exempt.
+/// Sysctls that can forbid user namespaces, as (path, forbidding value, whether root is exempt).
 const SYSCTLS: [(&str, &str, bool); 3] = [
     ("/proc/sys/user/max_user_namespaces", "0", false),
     ("/proc/sys/kernel/unprivileged_userns_clone", "0", true),
@@ -18,8 +20,10 @@ const SYSCTLS: [(&str, &str, bool); 3] = [
 
 /// Checks sysctls and kernel support; the error names the first obstacle.
 ///
-/// Success does not guarantee that namespaces work: launchers are unprivileged even if the node runs as
-/// root, and AppArmor exempts programs by profile. The self-test therefore also runs a trial job.
+/// Success does not guarantee that namespaces work: a node that runs as root is exempt here, but
+/// its launchers switch to unprivileged users. The self-test therefore also runs a trial job.
+///
+/// Limitation: for other users the AppArmor sysctl is an error even if a profile exempts the node.
 pub(crate) fn check_available() -> Result<(), String> {
     for (path, forbidding, root_is_exempt) in SYSCTLS {
         let value = fs::read_to_string(path).unwrap_or_default();

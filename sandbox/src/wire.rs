@@ -1,16 +1,20 @@
-//! Messages between a slot and its launcher. They have a maximum size and can carry descriptors.
+//! Messages between a slot (in the node) and its launcher (the process that clones its jobs).
+//!
+//! Each message is one bincode-encoded packet of bounded size on a Unix `SOCK_SEQPACKET` socket. It
+//! can carry descriptors, shown in brackets below.
 //!
 //! ```text
-//! slot                         launcher
-//!  | -- Setup [empty, scratch] --> |   once
-//!  | <------------- Ready -------- |
-//!  | -- Prepare [cgroup] --------> |   in advance: creates a spare, which reads the next message
-//!  | -- Start [program, 0-2, in]-> |   per job; received by the spare, else by the launcher
-//!  | <----- Started [pidfd] ------ |
-//!  | <----- Scratch [dir] -------- |   only with a scratch directory
-//!  | <------------- Ended -------- |
+//! slot                                launcher
+//!  | -- Setup [two root directories] ---> |   once
+//!  | <- Ready --------------------------- |
+//!  | -- Prepare [cgroup] ---------------> |   creates a spare, which reads the next message
+//!  | -- Start [program, stdio, inputs] -> |   per job; read by the spare, else by the launcher
+//!  | <- Started [pidfd] ----------------- |
+//!  | <- Scratch [directory] ------------- |   only if the job has a scratch directory
+//!  | <- Ended --------------------------- |
 //! ```
-//! `Discard` ends a spare that is not suitable for the next job.
+//! A *spare* is a process that is set up before its job arrives. `Discard` ends a spare that is not
+//! suitable for the next job.
 
 use std::io::{IoSlice, IoSliceMut};
 use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
@@ -35,12 +39,13 @@ pub(crate) const JOB_FDS: usize = 4;
 /// Maximum number of descriptors in a message: those of a job, its inputs, and its control group.
 pub(crate) const MESSAGE_FDS_MAX: usize = JOB_FDS + INPUTS_MAX + 1;
 
+/// A message from the slot to the launcher or its spare.
 #[derive(Debug, Encode, Decode)]
 pub(crate) enum Request {
     /// The first message. Carries the empty root and the root with a scratch directory.
     Setup(LauncherSetup),
-    /// Starts a job. Carries program, stdin, stdout, stderr and inputs. If there is no spare and each job
-    /// has its own control group, that one follows.
+    /// Starts a job. Carries program, stdin, stdout, stderr and inputs. The job's own control group
+    /// follows, if it has one that was not sent with `Prepare`.
     Start(StartJob),
     /// Creates a spare for the next job. Carries the job's control group, if it has its own.
     Prepare(SpareConfig),
@@ -92,7 +97,7 @@ pub(crate) struct StartJob {
     pub(crate) limited_by: LimitedBy,
 }
 
-/// What limits memory and number of tasks of a job.
+/// The mechanism that limits the memory and the number of tasks of a job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub(crate) enum LimitedBy {
     Rlimits,
@@ -102,14 +107,19 @@ pub(crate) enum LimitedBy {
     JobCgroup,
 }
 
+/// A message from the launcher to the slot.
 #[derive(Debug, Encode, Decode)]
 pub(crate) enum Reply {
+    /// The launcher has applied `Setup` and accepts jobs.
     Ready,
+    /// The launcher could not apply `Setup`, and exits.
     Refused {
         stage: SetupStage,
         errno: i32,
     },
+    /// A process has received the job. Carries its pidfd.
     Started,
+    /// Carries the job's scratch directory.
     Scratch,
     Ended(Box<JobEnd>),
     /// The spare was killed. If the slot has sent a `Start`, the spare may have received it.
@@ -119,7 +129,7 @@ pub(crate) enum Reply {
 /// How a job ended, as seen by its launcher.
 #[derive(Debug, Clone, Encode, Decode)]
 pub(crate) struct JobEnd {
-    /// `si_code` and `si_status` of the cloned process; `None` if it could not be cloned.
+    /// `si_code` and `si_status` of the cloned process; `None` if `spawn_child` failed.
     pub(crate) siginfo: Option<(i32, i32)>,
     /// Wait status of the program, if it ran under init.
     pub(crate) init_status: Option<i32>,
@@ -166,8 +176,8 @@ fn config() -> impl bincode::config::Config {
 pub(crate) fn socket_pair() -> Result<(OwnedFd, OwnedFd), WireError> {
     let (a, b) = small_socket_pair()?;
     for end in [&a, &b] {
-        // The send buffer is twice the maximum message size, because the kernel's overhead counts, too. If the kernel
-        // allows less, sending very long argument lists returns an error.
+        // The send buffer is twice the maximum message size, to leave room for the kernel's
+        // overhead. If the kernel grants less, sending a very long argument list returns an error.
         setsockopt(end, sockopt::SndBuf, &(2 * MESSAGE_BYTES_MAX))?;
     }
     Ok((a, b))
@@ -280,12 +290,12 @@ mod tests {
     use std::os::fd::AsFd;
 
     proptest! {
-        /// Hostile bytes on the socket never panic the decoder, whatever they are.
+        /// The decoder does not panic on arbitrary bytes.
         #[test]
         fn arbitrary_bytes_decode_or_fail(bytes in proptest::collection::vec(any::<u8>(), 0..400)) {
             if let Ok(request) = decode::<Request>(&bytes) {
-                let again = bincode::encode_to_vec(&request, config()).unwrap();
-                prop_assert!(again.len() <= bytes.len());
+                let encoded = bincode::encode_to_vec(&request, config()).unwrap();
+                prop_assert!(encoded.len() <= bytes.len());
             }
         }
     }
@@ -306,7 +316,7 @@ mod tests {
 
     #[test]
     fn a_length_beyond_the_limit_is_refused_before_allocating() {
-        // Variant 1 (Start), then a vector claiming 2^62 arguments.
+        // Variant 1 (Start), then a vector claiming 2^62 arguments. 253 is bincode's u64 marker.
         let mut bytes = vec![1u8, 253];
         bytes.extend_from_slice(&(1u64 << 62).to_le_bytes());
         assert!(matches!(

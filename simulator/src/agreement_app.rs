@@ -1,7 +1,8 @@
-//! The app of simulation layer 1 (`--layer 1`): no ledger, only what consensus needs to run.
+//! The [`App`] of simulation layer 1 (`--layer 1`), which tests consensus without a ledger.
 //!
-//! A block is valid if its parent, state root and next validator set are right and its time is 1 ms to
-//! 60 s after the last block's: the ledger's header rules. Evidence is stored and gossiped.
+//! Blocks have random bodies, and the app checks only the ledger's header rules: parent, state root
+//! and next validator set must be right, and the time must be 1 ms to 60 s after the last block's.
+//! The app also stores and gossips equivocations, each a *pair* of conflicting signed messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,27 +29,33 @@ const GENESIS_MS: u64 = START_MS - 10_000;
 const PAIRS_FILE: u8 = 1;
 /// Interval at which known evidence is gossiped again.
 const GOSSIP_MS: u64 = 1_000;
+/// Token of the gossip timer, the only timer of this app.
+const GOSSIP_TOKEN: u64 = 0;
 /// Size of a large body. Its block is not sent with the proposal; peers request it.
 const LARGE_BLOCK_BYTES: usize = 60_000;
 
+/// State that all nodes of a run share.
 #[derive(Debug)]
 pub(crate) struct AgreementShared {
+    /// Cache of the validator set and proposer order of each height.
     rosters: BTreeMap<Height, Roster>,
     chain: ChainId,
 }
 
 impl AgreementShared {
     fn roster(&mut self, cx: &Context<'_>, height: Height) -> &Roster {
-        let draw = || roster_at(cx.plan, cx.keys, &self.chain, height);
-        self.rosters.entry(height).or_insert_with(draw)
+        let compute = || roster_at(cx.plan, cx.keys, &self.chain, height);
+        self.rosters.entry(height).or_insert_with(compute)
     }
 }
 
-/// There is no randomness beacon in this layer: the height alone decides the order of proposers.
+/// The validator set and proposer order of `height`. This layer has no randomness beacon, so the
+/// order is drawn with a beacon value of zero.
 fn roster_at(plan: &Plan, keys: &Keyring, chain: &ChainId, height: Height) -> Roster {
     Roster::new(chain, height, &Digest::ZERO, plan.set_at(keys, height))
 }
 
+/// The last committed block, with the state root after it.
 #[derive(Debug, Clone, Copy)]
 struct Tip {
     height: Height,
@@ -60,10 +67,11 @@ struct Tip {
 #[derive(Debug)]
 pub(crate) struct AgreementApp {
     tip: Tip,
-    /// Encoded equivocations, by number.
+    /// Encoded equivocations by sequence number, which is also the token of their write.
     pairs: BTreeMap<u64, Arc<[u8]>>,
     /// Numbers of the pairs whose write is durable.
     durable: BTreeSet<u64>,
+    /// Keys against which this node holds a pair. It keeps one pair for each key.
     accused: BTreeSet<PublicKey>,
     last_number: u64,
 }
@@ -84,7 +92,7 @@ impl AgreementApp {
                 cx.broadcast(Arc::clone(bytes));
             }
         }
-        cx.timer_after(GOSSIP_MS, 0);
+        cx.timer_after(GOSSIP_MS, GOSSIP_TOKEN);
     }
 }
 
@@ -135,7 +143,7 @@ impl App for AgreementApp {
                 app.durable.insert(app.last_number);
             }
         }
-        cx.timer_after(GOSSIP_MS, 0);
+        cx.timer_after(GOSSIP_MS, GOSSIP_TOKEN);
         app
     }
 
@@ -146,9 +154,10 @@ impl App for AgreementApp {
         height: Height,
         round: Round,
     ) -> Block {
-        let mut first = round.0.to_be_bytes().to_vec();
-        first.extend_from_slice(&cx.rng.draw().to_be_bytes());
-        let mut body = vec![first];
+        // A random first entry makes every built block distinct.
+        let mut nonce = round.0.to_be_bytes().to_vec();
+        nonce.extend_from_slice(&cx.rng.draw().to_be_bytes());
+        let mut body = vec![nonce];
         if cx.rng.chance_permille(cx.plan.large_block_permille) {
             body.push(vec![7; LARGE_BLOCK_BYTES]);
         }
@@ -201,6 +210,7 @@ impl App for AgreementApp {
         cx: &mut Context<'_>,
         committed: &Committed<'_>,
     ) -> Result<Roster, Violation> {
+        // "O1" and "O2" are names of invariants in docs/simulator.md.
         let block = Block::from_bytes(committed.block).map_err(|error| {
             Violation::new("O2", format!("a committed block does not decode: {error}"))
         })?;
@@ -259,10 +269,12 @@ impl App for AgreementApp {
 
     fn invalid_message(shared: &AgreementShared, cx: &mut Context<'_>) -> Arc<[u8]> {
         let (own, members) = (cx.member(), cx.plan.members);
+        // Three messages in ten are random bytes; the others are forged evidence.
         if cx.rng.chance_permille(300) {
             return random_message(cx);
         }
-        // The accused can be the sender itself. The evidence is still invalid, because a session key signs it.
+        // The accused can be the sender itself. The evidence is still invalid, because it is signed
+        // with the sender's session key instead of its consensus key.
         let accused = (own + 1 + cx.rng.index(members)) % members.max(1);
         let accused = cx.keys.public(Purpose::Consensus, accused);
         let forger = cx.keys.secret(Purpose::Session, own);

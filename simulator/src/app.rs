@@ -1,4 +1,7 @@
-//! The application above consensus: what a simulated node runs, and what it may ask of the world.
+//! The [`App`] trait: the application that a simulated node runs on top of consensus.
+//!
+//! `agreement_app` and `ledger_app` implement it. The world (the simulator's event loop) calls an
+//! app with a [`Context`], in which the app queues [`AppEffect`]s such as timers and disk writes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,10 +21,10 @@ use super::rng::Rng;
 use super::time::Micros;
 use super::trace::Trace;
 
-/// Wall time at the start of a run, for a node whose clock is right.
+/// Wall time at the start of a run, on a node without clock skew.
 pub(crate) const START_MS: u64 = 1_000_000_000;
 
-/// Who sent an app a message.
+/// The sender of a message to an app.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Sender {
     Node(usize),
@@ -38,14 +41,15 @@ pub(crate) struct Committed<'a> {
     pub(crate) replay: Replay,
 }
 
-/// Whether a block is replayed from the block log at start: an earlier process may have applied it.
+/// Whether a block is replayed from the block log at startup. The node may have applied such a
+/// block before its restart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Replay {
     Yes,
     No,
 }
 
-/// The records that survived in an app's own files, in the order they were written.
+/// The records recovered from an app's files at startup, by file number and in order of writing.
 #[derive(Debug, Default)]
 pub(crate) struct Files {
     pub(crate) records: BTreeMap<u8, Vec<Vec<u8>>>,
@@ -61,8 +65,8 @@ impl Files {
 /// An invariant that does not hold.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
-    /// The invariant's short name in docs/simulator.md, such as `S3`. Not listed there are `E2` and `J1`: the
-    /// ledger lacks a record that a check of payments or seats needs.
+    /// The invariant's short name in docs/simulator.md, such as `S3`. Two names are not listed
+    /// there: `E2` and `J1` mean that a check could not find a record that it needs in the ledger.
     pub invariant: &'static str,
     /// What was found, and what was expected.
     pub detail: String,
@@ -75,7 +79,7 @@ impl Violation {
     }
 }
 
-/// What an app asks of the world.
+/// An action that an app requests from the world. The methods of [`Context`] describe each variant.
 #[derive(Debug, Clone)]
 pub(crate) enum AppEffect {
     Timer {
@@ -101,11 +105,13 @@ pub(crate) enum AppEffect {
     Fail(Violation),
 }
 
-/// What an app knows during a call. Its effects are performed when the call has returned.
+/// The environment of one call to an app. The world performs `effects` after the call has returned.
 #[derive(Debug)]
 pub(crate) struct Context<'a> {
     pub(crate) now: Micros,
+    /// Index of the node on which the app runs; 0 in `App::client_timer`, which has no node.
     pub(crate) node: usize,
+    /// The roles of the nodes and the faults of this run, drawn from the seed.
     pub(crate) plan: &'a Plan,
     pub(crate) keys: &'a Keyring,
     pub(crate) rng: &'a mut Rng,
@@ -114,13 +120,13 @@ pub(crate) struct Context<'a> {
 }
 
 impl Context<'_> {
-    /// What the node's own clock says, in milliseconds.
+    /// The time on the node's own clock, which may be skewed, in milliseconds.
     pub(crate) fn local_time_ms(&self) -> u64 {
         let skew = self.plan.skew_ms.get(self.node).copied().unwrap_or(0);
         (START_MS + self.now.ms()).saturating_add_signed(skew)
     }
 
-    /// The member of the first validator set whose keys this node holds.
+    /// Index of the validator whose keys this node holds. Several nodes can share a validator.
     pub(crate) fn member(&self) -> usize {
         self.plan.member_of(self.node)
     }
@@ -129,7 +135,7 @@ impl Context<'_> {
         self.plan.role(self.node)
     }
 
-    /// Calls `App::timer` later, unless the process ends before.
+    /// Calls `App::timer` later, unless the node's process ends first.
     pub(crate) fn timer_after(&mut self, ms: u64, token: u64) {
         let after = Micros::from_ms(ms);
         self.effects.push(AppEffect::Timer { after, token });
@@ -145,7 +151,7 @@ impl Context<'_> {
         self.effects.push(AppEffect::Write { file, bytes, token });
     }
 
-    /// Calls `App::client_timer` later, whatever happens to nodes.
+    /// Calls `App::client_timer` later, even if nodes crash in the meantime.
     pub(crate) fn client_timer_after(&mut self, ms: u64, token: u64) {
         let after = Micros::from_ms(ms);
         self.effects.push(AppEffect::ClientTimer { after, token });
@@ -162,29 +168,29 @@ impl Context<'_> {
     }
 
     /// Writes a line to the event log, if there is one.
-    pub(crate) fn log(&mut self, what: impl FnOnce() -> String) {
-        self.trace.log(self.now, self.node, what);
+    pub(crate) fn log(&mut self, line: impl FnOnce() -> String) {
+        self.trace.log(self.now, self.node, line);
     }
 }
 
-/// The application of one node process; `Shared` is what all nodes, the clients and the invariant
-/// checks have in common.
+/// The application of one node process.
 pub(crate) trait App: Sized {
+    /// State that all nodes, the simulated clients and the invariant checks share.
     type Shared;
 
-    /// Creates the shared state. `rng` is separate from the world's, so that a seed gives the same plan with and
-    /// without the ledger.
+    /// Creates the shared state. `rng` is the generator of the apps and clients, as in [`Context`].
     fn shared(plan: &Plan, keys: &Keyring, rng: &mut Rng) -> Self::Shared;
 
     fn chain(shared: &Self::Shared) -> ChainId;
 
-    /// The rosters of heights 1 and 2.
+    /// The rosters (validator set and proposer order) of heights 1 and 2.
     fn first_rosters(shared: &Self::Shared) -> [Roster; 2];
 
-    /// Starts at genesis. `commit` follows for each block of the block log, then `recovered`.
+    /// Creates the app in its genesis state. The world then calls `commit` for each block in the
+    /// node's block log, and finally `recovered`.
     fn start(shared: &mut Self::Shared, cx: &mut Context<'_>, files: &Files) -> Self;
 
-    /// Builds a block on the last committed one.
+    /// Builds a block on top of the last committed block.
     fn build(
         &mut self,
         shared: &mut Self::Shared,
@@ -193,7 +199,7 @@ pub(crate) trait App: Sized {
         round: Round,
     ) -> Block;
 
-    /// Validates a block on the last committed one.
+    /// Validates a block that is proposed on top of the last committed block.
     fn validate(
         &mut self,
         shared: &mut Self::Shared,
@@ -213,9 +219,10 @@ pub(crate) trait App: Sized {
         committed: &Committed<'_>,
     ) -> Result<Roster, Violation>;
 
-    /// The block log has been replayed.
+    /// Called when the block log has been replayed.
     fn recovered(&mut self, _shared: &mut Self::Shared, _cx: &mut Context<'_>) {}
 
+    /// Handles a message from a client or from another node's app.
     fn message(
         &mut self,
         shared: &mut Self::Shared,
@@ -224,12 +231,13 @@ pub(crate) trait App: Sized {
         bytes: &Arc<[u8]>,
     );
 
+    /// Called when a timer set with [`Context::timer_after`] fires.
     fn timer(&mut self, shared: &mut Self::Shared, cx: &mut Context<'_>, token: u64);
 
-    /// A write to one of the app's files is durable.
+    /// Called when the [`Context::write`] with this token is durable.
     fn stored(&mut self, shared: &mut Self::Shared, cx: &mut Context<'_>, token: u64);
 
-    /// Consensus found two conflicting messages of one signer.
+    /// Called when consensus has found two conflicting messages of one signer.
     fn equivocation_found(
         &mut self,
         shared: &mut Self::Shared,
@@ -237,10 +245,11 @@ pub(crate) trait App: Sized {
         pair: &Equivocation,
     );
 
-    /// An invalid message that a byzantine node sends to other apps.
+    /// Creates an invalid message for a byzantine node to send to other apps.
     fn invalid_message(shared: &Self::Shared, cx: &mut Context<'_>) -> Arc<[u8]>;
 
-    /// Number of rotations before the consensus key with which the node signs the next height.
+    /// Serial number of the consensus key with which the node signs at the next height. It starts
+    /// at 0, and each key rotation adds one.
     fn key_serial(&self) -> u32 {
         0
     }
@@ -248,16 +257,17 @@ pub(crate) trait App: Sized {
     /// Whether this node or the chain holds evidence against a key.
     fn accuses(&self, key: &PublicKey) -> bool;
 
-    /// A timer of the clients. Token 0 fires once, at the start of the run.
+    /// Called when a timer of the simulated clients fires. Token 0 fires once, at the start of
+    /// the run.
     fn client_timer(_shared: &mut Self::Shared, _cx: &mut Context<'_>, _token: u64) {}
 
-    /// Whether faulty validators have come to hold a third of the power: nothing is guaranteed any
-    /// more, and the run ends without a verdict.
+    /// Whether faulty validators have reached a third of the voting power. Consensus then gives no
+    /// guarantees, so the run ends without passing or failing.
     fn is_inconclusive(_: &Self::Shared) -> bool {
         false
     }
 
-    /// How often each kind of event happened, so that tests can require that all do.
+    /// Counts events by kind, so that tests can check that every kind occurs.
     fn tally(_: &Self::Shared) -> BTreeMap<&'static str, u64> {
         BTreeMap::new()
     }
@@ -270,7 +280,7 @@ pub(crate) trait App: Sized {
         true
     }
 
-    /// What the clients still wait for.
+    /// Describes the unfinished work of the clients, for the report of a run that timed out.
     fn describe_unfinished(_shared: &Self::Shared) -> String {
         String::new()
     }
@@ -278,7 +288,7 @@ pub(crate) trait App: Sized {
     /// Checks the invariants that must hold at the end of a run.
     ///
     /// # Errors
-    /// The first that does not.
+    /// Returns the first violated invariant.
     fn check_end(_shared: &mut Self::Shared) -> Result<(), Violation> {
         Ok(())
     }

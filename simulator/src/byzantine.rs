@@ -1,5 +1,10 @@
-//! Byzantine validators: unmodified consensus machines whose outgoing messages are altered, and which
-//! send messages of their own at intervals.
+//! Byzantine validators of the simulator.
+//!
+//! A byzantine node runs an unmodified consensus machine. The simulator's event loop (`World`)
+//! alters the machine's outgoing messages, and periodically sends extra messages in the node's
+//! name. The plan of a run gives each node a [`Role`]. This module dispatches on the role, and the
+//! submodules implement the attacks. Attacks on building, validating, committing or serving a block
+//! are called directly from `world/perform.rs` and `world/deliver.rs`.
 
 mod flood;
 mod forged_sync;
@@ -25,31 +30,34 @@ use super::plan::Role;
 use super::time::Micros;
 use super::world::{ProcessEvent, WireMessage, World};
 
-/// Own votes kept, so that later ones can conflict with them.
-const SENT_MAX: usize = 64;
+/// Number of its own past votes that a node keeps, in order to send conflicting votes later.
+const SENT_VOTES_MAX: usize = 64;
 /// Interval at which a byzantine node sends messages of its own.
 pub(crate) const BYZANTINE_INTERVAL: Micros = Micros::from_ms(70);
 
+/// The state that one byzantine node keeps outside its consensus machine.
 #[derive(Debug, Default)]
 pub(crate) struct ByzantineState {
-    /// Encoded blocks that its consensus machine does not know.
+    /// Encoded blocks that the node has fabricated. Its consensus machine does not know them.
     blocks: BTreeMap<BlockId, Arc<[u8]>>,
     sent_votes: Vec<Signed<Vote>>,
-    /// Height and round of each block that it proposed before that round had begun.
+    /// Height and round of each block that the node proposed before that round had begun.
     early_proposals: BTreeMap<BlockId, (Height, Round)>,
 }
 
 impl ByzantineState {
-    /// The encoded block, if this node has made it up.
+    /// The encoded block, if this node has fabricated it.
     pub(crate) fn block(&self, id: BlockId) -> Option<Arc<[u8]>> {
         self.blocks.get(&id).cloned()
     }
 }
 
 impl<A: App> World<A> {
-    /// Lets a byzantine node alter an outgoing message. Returns false if the caller must send it unaltered.
+    /// Lets a byzantine node replace or withhold an outgoing message. Returns `false` if the caller
+    /// must send the message unaltered.
     pub(crate) fn alter_outgoing(&mut self, node: usize, message: &Outgoing) -> bool {
         let role = self.plan.role(node);
+        // `Twin` nodes equivocate without altering messages, because two of them share one key.
         if !role.is_byzantine() || role == Role::Twin {
             return false;
         }
@@ -67,7 +75,7 @@ impl<A: App> World<A> {
         }
     }
 
-    /// Sends the messages that a byzantine node sends at intervals.
+    /// Performs the periodic attack of the node's role, if it has one, and schedules the next.
     pub(crate) fn act_byzantine(&mut self, node: usize) {
         match self.plan.role(node) {
             Role::Flood => self.flood(node),
@@ -81,7 +89,7 @@ impl<A: App> World<A> {
         self.schedule(node, BYZANTINE_INTERVAL, ProcessEvent::ByzantineAction);
     }
 
-    /// Sends an invalid message to another app.
+    /// Sends an invalid application message, such as forged evidence, to a random node.
     fn send_invalid_app_message(&mut self, node: usize) {
         let bytes = self.with_cx(node, |shared, cx| A::invalid_message(shared, cx));
         let to = self.random_node();
@@ -92,7 +100,7 @@ impl<A: App> World<A> {
 
     fn record_sent_vote(&mut self, node: usize, vote: &Signed<Vote>) {
         if let Some(byzantine) = self.byzantine.get_mut(node) {
-            if byzantine.sent_votes.len() >= SENT_MAX {
+            if byzantine.sent_votes.len() >= SENT_VOTES_MAX {
                 byzantine.sent_votes.remove(0);
             }
             byzantine.sent_votes.push(vote.clone());

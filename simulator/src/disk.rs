@@ -1,4 +1,7 @@
-//! Simulated files. Synced writes survive a power loss; of the others a prefix does, torn at any byte.
+//! In-memory files for the disks of simulated nodes.
+//!
+//! Synced writes survive a power loss. Of the unsynced writes only a random prefix survives, and
+//! the last surviving write may be torn at any byte.
 
 use super::rng::Rng;
 
@@ -11,9 +14,11 @@ struct Write {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct File {
     synced: Vec<u8>,
+    /// Writes since the last sync, oldest first.
     pending: Vec<Write>,
+    /// Length of the file, including pending writes.
     end: usize,
-    /// Reports syncs that it does not perform.
+    /// Whether `sync` does nothing, as on a disk that acknowledges writes from a volatile cache.
     ignores_sync: bool,
 }
 
@@ -27,7 +32,7 @@ impl File {
         self.pending.push(Write { offset, bytes });
     }
 
-    /// From now on, syncs are reported and not performed.
+    /// Makes `sync` do nothing until the next power loss.
     pub(crate) const fn ignore_sync(&mut self) {
         self.ignores_sync = true;
     }
@@ -35,7 +40,7 @@ impl File {
     pub(crate) fn sync(&mut self) {
         if !self.ignores_sync {
             for write in std::mem::take(&mut self.pending) {
-                put(&mut self.synced, write.offset, &write.bytes);
+                write_at(&mut self.synced, write.offset, &write.bytes);
             }
         }
     }
@@ -43,29 +48,30 @@ impl File {
     /// Simulates a power loss: of the writes that were not synced, only a random prefix survives.
     pub(crate) fn lose_power(&mut self, rng: &mut Rng) {
         let pending = std::mem::take(&mut self.pending);
-        let whole = rng.index(pending.len() + 1);
-        let torn = pending.get(whole);
-        for write in pending.iter().take(whole) {
-            put(&mut self.synced, write.offset, &write.bytes);
+        let intact_writes = rng.index(pending.len() + 1);
+        let torn = pending.get(intact_writes);
+        for write in pending.iter().take(intact_writes) {
+            write_at(&mut self.synced, write.offset, &write.bytes);
         }
         if let Some(write) = torn {
             let kept = rng.index(write.bytes.len() + 1);
             let bytes = write.bytes.get(..kept).unwrap_or_default();
-            put(&mut self.synced, write.offset, bytes);
+            write_at(&mut self.synced, write.offset, bytes);
         }
         self.end = self.synced.len();
         self.ignores_sync = false;
     }
 
-    /// The process ends and the system goes on: all writes survive.
+    /// Makes all pending writes durable, even if `sync` is ignored. The simulator calls this when a
+    /// process crashes: the operating system keeps running, so no write is lost.
     pub(crate) fn flush(&mut self) {
         for write in std::mem::take(&mut self.pending) {
-            put(&mut self.synced, write.offset, &write.bytes);
+            write_at(&mut self.synced, write.offset, &write.bytes);
         }
         self.end = self.synced.len();
     }
 
-    /// Cuts off the torn tail that recovery found.
+    /// Truncates the synced data and drops pending writes. Recovery removes a torn tail this way.
     pub(crate) fn truncate(&mut self, length: usize) {
         self.pending.clear();
         self.synced.truncate(length);
@@ -90,7 +96,7 @@ impl File {
     }
 }
 
-fn put(file: &mut Vec<u8>, offset: usize, bytes: &[u8]) {
+fn write_at(file: &mut Vec<u8>, offset: usize, bytes: &[u8]) {
     if file.len() < offset + bytes.len() {
         file.resize(offset + bytes.len(), 0);
     }
@@ -113,8 +119,8 @@ mod tests {
             file.append(vec![2; 5]);
             file.append(vec![3; 5]);
             file.lose_power(&mut Rng::new(seed));
-            let whole = [[1; 10].as_slice(), &[2; 5], &[3; 5]].concat();
-            assert!(file.synced().len() >= 10 && whole.starts_with(file.synced()));
+            let written = [[1; 10].as_slice(), &[2; 5], &[3; 5]].concat();
+            assert!(file.synced().len() >= 10 && written.starts_with(file.synced()));
             lengths.insert(file.synced().len());
         }
         assert_eq!(lengths.len(), 11, "every torn length occurs: {lengths:?}");
@@ -131,9 +137,9 @@ mod tests {
             file.append((50..100).collect());
             file.sync();
             file.lose_power(&mut Rng::new(seed));
-            let whole: Vec<u8> = (0..100).collect();
-            assert!(file.synced().len() >= 50 && whole.starts_with(file.synced()));
-            lost += usize::from(file.synced().len() < whole.len());
+            let written: Vec<u8> = (0..100).collect();
+            assert!(file.synced().len() >= 50 && written.starts_with(file.synced()));
+            lost += usize::from(file.synced().len() < written.len());
         }
         assert!(
             (50..200).contains(&lost),

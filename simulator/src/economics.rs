@@ -1,21 +1,25 @@
-//! What byzantine strategies earn compared with honest work, measured on the production ledger.
+//! Measures what byzantine strategies earn compared with honest work, on the production ledger.
+//! `simulator --economics` prints the report, and docs/economics.md discusses it.
 //!
 //! ```text
-//!   report -+- play: batches of jobs, byzantine and honest    stats: means, 95 % intervals
-//!           +- chain: genesis, signed transactions, blocks, draws, fees, slashes
-//!           +- grind: how far proposers can influence a draw
-//!           +- strategy: what the byzantine seats of a job do
+//!   strategy, seats   what a byzantine validator does with its seat (place) in a job's committee
+//!   chain             a ledger without consensus, and the keys of all participants
+//!   play              runs batches of jobs under one strategy
+//!   grind, crowd      strategies that bias the committee draw or flood the job queue
+//!   stats, table      means with 95 % confidence intervals, and the report as text
 //! ```
-//! The profit of a strategy is what its members own at the end (balance, bond, unbonding, and their
-//! client's balance) minus what they owned before, minus the cost of their runs. Its edge is the
-//! difference to the same members working honestly.
+//! The members of a strategy are the colluding validators that follow it; they also own a client
+//! account. The profit of a strategy is the change in their wealth (balances, bonded and unbonding
+//! stake) minus the cost of their model runs. Its edge is that profit minus the profit of the same
+//! members when they work honestly.
 //!
 //! Reading order: `strategy`, `chain`, `play`, `stats`, `table`.
 //!
-//! Invariants: money is conserved in every batch; a seed always gives the same table; no floats.
+//! Every batch checks that money is conserved. All arithmetic uses integers, so a seed gives the
+//! same report on every machine.
 //!
-//! It is not: a model of what a wrong result is worth outside the chain. The report counts the wrong
-//! results of each strategy, so that a reader can multiply.
+//! The profit does not include what an attacker gains from a wrong result outside the chain. The
+//! report counts the wrong results of each strategy, so that readers can estimate that gain.
 
 mod chain;
 mod crowd;
@@ -38,19 +42,20 @@ use serde::Serialize;
 use stats::Sample;
 use strategy::{Group, Strategy};
 
-/// Batches of each strategy: the number of samples in its confidence interval.
+/// Number of batches of jobs per strategy. Each batch gives one sample for the confidence interval.
 const BATCHES: u64 = 20;
-/// The cost of a run, in thousandths of an honest seat's pay for it.
+/// Assumed cost of one model run, in thousandths of the reward that a committee seat earns for it.
 const RUN_COST_PERMILLE: u64 = 500;
-/// Chance in thousandths that a seat guesses the result without a run, as for a classifier with ten labels.
+/// Chance in thousandths of guessing a result without a run, as for a classifier with ten labels.
 const GUESS_PERMILLE: u64 = 100;
 
 /// Protocol parameters and validators of a measurement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, clap::ValueEnum)]
 #[serde(rename_all = "snake_case")]
 pub enum Preset {
+    /// Parameters of a local test network, with 16 validators.
     Local,
-    /// Parameters and validators of a main network.
+    /// Parameters of a public network, with 100 validators.
     Network,
 }
 
@@ -86,7 +91,7 @@ impl Preset {
         }
     }
 
-    /// Fuel limit of each job.
+    /// Fuel limit of each job: what a host is expected to execute in one block interval.
     fn fuel(self) -> Fuel {
         self.params().fuel_per_block
     }
@@ -109,19 +114,22 @@ pub struct EconomicsArgs {
     pub seed: u64,
 }
 
-/// The result of a strategy. Amounts are in thousandths of a upal (the smallest unit of money) per job. The counts,
-/// per thousand jobs, are: model runs by members, jobs with a wrong result, and jobs without a result.
+/// The result of a strategy. Amounts are in thousandths of a upal (the smallest unit of money) per
+/// job, except that `profit` is per offence for `DoubleSign` and per flood of jobs for `CrowdOut`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 struct StrategyRow {
     strategy: &'static str,
     members: &'static str,
     profit: Sample,
-    /// The profit of the same members at honest work.
+    /// The profit of the same members when they work honestly.
     honest: Sample,
     /// The difference `profit` minus `honest`.
     edge: Sample,
+    /// Model runs by members, per thousand jobs.
     runs_per_thousand: u64,
+    /// Jobs that ended with a wrong result, per thousand jobs.
     falsified_per_thousand: u64,
+    /// Jobs that ended without a result, per thousand jobs.
     unserved_per_thousand: u64,
     verdict: EdgeSign,
 }
@@ -161,47 +169,49 @@ pub struct EconomicsReport {
 /// If the ledger refuses a valid transaction or money is not conserved: both are bugs.
 pub fn report(args: &EconomicsArgs) -> Result<EconomicsReport, String> {
     let scope = SimulatedKeyScope::enter();
-    let jobs_a_batch = args.jobs.div_ceil(BATCHES).max(1);
+    let jobs_per_batch = args.jobs.div_ceil(BATCHES).max(1);
     let mut sections = Vec::new();
     for preset in &args.presets {
-        sections.push(section(*preset, jobs_a_batch, args.seed, &scope)?);
+        sections.push(section(*preset, jobs_per_batch, args.seed, &scope)?);
     }
     Ok(EconomicsReport {
         schema: "palisade.economics/1",
         seed: args.seed,
-        jobs: jobs_a_batch * BATCHES,
+        jobs: jobs_per_batch * BATCHES,
         sections,
     })
 }
 
+/// Plays every strategy and its honest baseline under one preset, with `jobs` jobs per batch.
 fn section(
     preset: Preset,
     jobs: u64,
     seed: u64,
     scope: &SimulatedKeyScope,
 ) -> Result<PresetSection, String> {
-    let mut known: BTreeMap<(Group, u64), Sample> = BTreeMap::new();
+    // Strategies with the same group and the same number of dissenters share one baseline.
+    let mut baselines: BTreeMap<(Group, u64), Sample> = BTreeMap::new();
     let mut rows = Vec::new();
     for strategy in Strategy::all() {
-        let played = play::play_strategy(preset, strategy, jobs, seed, scope)?;
-        let base = strategy.at_honest_work();
-        let honest = match known.get(&(base.group, base.dissenters)) {
+        let result = play::play_strategy(preset, strategy, jobs, seed, scope)?;
+        let baseline = strategy.honest_baseline();
+        let honest = match baselines.get(&(baseline.group, baseline.dissenters)) {
             Some(honest) => *honest,
-            None => Sample::of(&play::play_strategy(preset, base, jobs, seed, scope)?.profits),
+            None => Sample::of(&play::play_strategy(preset, baseline, jobs, seed, scope)?.profits),
         };
-        known.insert((base.group, base.dissenters), honest);
-        let profit = Sample::of(&played.profits);
+        baselines.insert((baseline.group, baseline.dissenters), honest);
+        let profit = Sample::of(&result.profits);
         let edge = profit.minus(&honest);
         rows.push(StrategyRow {
             strategy: strategy.name,
             members: strategy.group.name(),
-            verdict: verdict(&edge),
+            verdict: edge_sign(&edge),
             profit,
             honest,
             edge,
-            runs_per_thousand: played.per_thousand(played.runs),
-            falsified_per_thousand: played.per_thousand(played.falsified),
-            unserved_per_thousand: played.per_thousand(played.unserved),
+            runs_per_thousand: result.per_thousand(result.runs),
+            falsified_per_thousand: result.per_thousand(result.falsified),
+            unserved_per_thousand: result.per_thousand(result.unserved),
         });
     }
     Ok(PresetSection {
@@ -213,7 +223,7 @@ fn section(
     })
 }
 
-const fn verdict(edge: &Sample) -> EdgeSign {
+const fn edge_sign(edge: &Sample) -> EdgeSign {
     if edge.mean - edge.half > 0 {
         EdgeSign::Positive
     } else if edge.mean + edge.half < 0 {

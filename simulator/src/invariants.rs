@@ -1,5 +1,5 @@
-//! The invariants of consensus, checked after every event. docs/simulator.md lists them by the short
-//! names used here.
+//! Checks of the consensus invariants. `World` calls them while it processes the events of a run.
+//! docs/simulator.md lists the invariants by the short names used here, such as O1 or W.
 
 mod pace;
 
@@ -28,19 +28,26 @@ use pace::Progress;
 #[derive(Debug)]
 pub(crate) struct AgreementChecks {
     chain: ChainId,
+    /// The genesis consensus key of each validator, in the order of `roles`. Any other key counts
+    /// as honest, because only nodes with `Role::Honest` rotate their keys.
     keys: Vec<PublicKey>,
     roles: Vec<Role>,
+    /// Whether the run has no faults (`Profile::Calm`).
     is_calm: bool,
-    ids: BTreeMap<Height, BlockId>,
+    /// The block that the first honest node decided at each height.
+    decided: BTreeMap<Height, BlockId>,
+    /// The first state root reported for each height.
     pub(crate) roots: BTreeMap<Height, Digest>,
-    /// What each honest node has signed, with all keys that it has had.
+    /// The digest that each honest node has signed at each sign point (height, round and step),
+    /// across restarts and key changes.
     signed: BTreeMap<(usize, SignPoint), Digest>,
-    /// Certificates verified so far; one decision can have several.
+    /// Height and hash of each certificate verified so far. One height can have several.
     verified: BTreeSet<(Height, Digest)>,
     pub(crate) progress: Progress,
 }
 
-/// The point, signer and value of a message: two values for one point and signer are an equivocation.
+/// The sign point (height, round and step), signer and value of a message. Two values with the
+/// same point and signer are an equivocation.
 pub(crate) type SignedValue = (SignPoint, PublicKey, Option<BlockId>);
 
 fn vote_value(vote: &Vote) -> SignedValue {
@@ -68,7 +75,7 @@ impl AgreementChecks {
                 .collect(),
             roles: plan.roles.clone(),
             is_calm: plan.profile == Profile::Calm,
-            ids: BTreeMap::new(),
+            decided: BTreeMap::new(),
             roots: BTreeMap::new(),
             signed: BTreeMap::new(),
             verified: BTreeSet::new(),
@@ -89,17 +96,19 @@ impl AgreementChecks {
         self.keys.iter().filter(|key| self.is_byzantine(key))
     }
 
-    /// Checks O3 (no honest node signs twice) and W (durable before sent) for a message that a node is about to send.
-    /// `after` is the WAL position that must be durable first, and `durable` the position that is.
+    /// Checks O3 (no honest node signs twice) and W (durable before sent) for a message that a node
+    /// is about to send. The WAL must be durable up to `required`, and is durable up to `durable`.
+    /// `last_signed` is the last signature that the node has durably recorded, to avoid signing
+    /// twice after a crash.
     pub(crate) fn check_broadcast(
         &mut self,
         node: usize,
-        (after, durable): (WalSeq, WalSeq),
+        (required, durable): (WalSeq, WalSeq),
         last_signed: Option<LastSigned>,
         message: &Outgoing,
         delivery: Delivery,
     ) -> Result<(), Violation> {
-        if durable < after {
+        if durable < required {
             let text = format!("n{node} sends {message:?} before its WAL is durable");
             return Err(Violation::new("W", text));
         }
@@ -124,7 +133,7 @@ impl AgreementChecks {
         }
         if delivery == Delivery::First && last_signed.is_none_or(|last| last.point < point) {
             let text = format!(
-                "n{node} sends its message at {point:?}, above the durable sign mark {:?}",
+                "n{node} sends its message at {point:?}, above the durable watermark {:?}",
                 last_signed.map(|last| last.point)
             );
             return Err(Violation::new("W", text));
@@ -132,8 +141,8 @@ impl AgreementChecks {
         Ok(())
     }
 
-    /// Checks a decision, unless the node is byzantine: O1 (agreement), O2 (valid certificate) and P (decided in
-    /// round 0 if the run has no faults).
+    /// Checks a decision, unless the node is byzantine: O1 (agreement), O2 (valid certificate) and
+    /// P (decided in round 0 if the run has no faults).
     pub(crate) fn check_commit(
         &mut self,
         node: usize,
@@ -146,19 +155,19 @@ impl AgreementChecks {
             return Ok(());
         }
         let (height, id, round) = (certificate.height, certificate.block, certificate.round);
-        let first = *self.ids.entry(height).or_insert(id);
+        let first = *self.decided.entry(height).or_insert(id);
         if first != id {
             return Err(Violation::new(
                 "O1",
                 format!("n{node} commits block {id} at height {height}, others {first}"),
             ));
         }
-        let proof = sha256(&encode(certificate));
-        if self.verified.insert((height, proof)) {
+        let certificate_hash = sha256(&encode(certificate));
+        if self.verified.insert((height, certificate_hash)) {
             if Block::from_bytes(block).map(|block| block.id()) != Ok(id) {
                 return Err(Violation::new(
                     "O2",
-                    format!("n{node}: the block of height {height} is not the certificate's"),
+                    format!("n{node}: block {height} does not match its certificate"),
                 ));
             }
             let unknown = || format!("n{node} does not know the validators of height {height}");
@@ -180,7 +189,7 @@ impl AgreementChecks {
         if let Err(error) = pair.verify(&self.chain) {
             return Err(Violation::new(
                 "A1",
-                format!("n{node}: an invalid pair: {error}"),
+                format!("n{node}: invalid evidence: {error}"),
             ));
         }
         let key = pair.signer();
@@ -189,14 +198,15 @@ impl AgreementChecks {
         }
         Err(Violation::new(
             "A1",
-            format!("n{node} accuses the honest {key}"),
+            format!("n{node} accuses honest validator {key}"),
         ))
     }
 }
 
 impl<A: App> World<A> {
-    /// Records a value signed by a byzantine node, for A2. Called before the machine gets the message. Later
-    /// heights do not count, because the machine accepts only a few early messages.
+    /// Records that node `to` receives a value signed by a byzantine validator, for invariant A2:
+    /// a node that has two conflicting messages accuses their signer. Messages above the node's
+    /// `height` are ignored, because its consensus machine keeps only a few of them.
     pub(crate) fn record_signed_value(
         &mut self,
         to: usize,
@@ -214,17 +224,18 @@ impl<A: App> World<A> {
         };
         let first = *node.observed.entry((signer, point)).or_insert(value);
         if first != value && node.key != signer {
-            node.unreported.insert(signer);
+            node.equivocators.insert(signer);
         }
     }
 
-    /// Checks the first half of A2: once the machine has both messages, their signer is accused.
+    /// Checks the first half of A2: an honest node that has received two conflicting messages
+    /// accuses their signer at once.
     pub(crate) fn check_accusations(&mut self, to: usize) {
         let Some(node) = self.nodes.get(to) else {
             return;
         };
         let Some(app) = node.app.as_ref() else { return };
-        let missed = node.unreported.iter().find(|key| !app.accuses(key));
+        let missed = node.equivocators.iter().find(|key| !app.accuses(key));
         if let (Some(key), false) = (missed, self.plan.role(to).is_byzantine()) {
             let text = format!("n{to} has conflicting messages of {key} and does not accuse it");
             self.fail(Violation::new("A2", text));
@@ -239,8 +250,8 @@ impl<A: App> World<A> {
         };
         self.checks.byzantine_keys().find_map(|key| {
             let accuser = self.plan.honest().find(|node| accuses(*node, key))?;
-            let silent = self.plan.honest().find(|node| !accuses(*node, key))?;
-            let text = format!("n{accuser} accuses {key}, n{silent} does not");
+            let non_accuser = self.plan.honest().find(|node| !accuses(*node, key))?;
+            let text = format!("n{accuser} accuses {key}, n{non_accuser} does not");
             Some(Violation::new("A2", text))
         })
     }
@@ -251,6 +262,8 @@ pub(crate) fn check_sizes(machine: &Machine) -> Result<(), String> {
     let sizes = machine.sizes();
     match sizes.first_over() {
         None => Ok(()),
-        Some((what, size, limit)) => Err(format!("{what}: {size}, at most {limit} allowed")),
+        Some((collection, size, limit)) => {
+            Err(format!("{collection}: {size}, at most {limit} allowed"))
+        }
     }
 }

@@ -1,4 +1,5 @@
-//! The keys of a run. Real ones are derived from its seed, simulated ones are the same in all runs.
+//! Deterministic keys for the validators and clients of a simulation run. Real keys are derived
+//! from the run's seed; simulated keys are the same in all runs.
 
 use protocol::digest::sha256;
 use protocol::keys::simulated::SimulatedKeyScope;
@@ -8,25 +9,30 @@ use protocol::vrf::VrfSecretKey;
 /// How signatures are made.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Signatures {
-    /// `protocol::keys::simulated`: no cryptography; forged signatures are refused all the same.
+    /// Fast signatures without cryptography (`protocol::keys::simulated`). Forged signatures still
+    /// fail verification.
     #[default]
     Simulated,
     /// Real secp256k1 signatures, which are slower.
     Real,
 }
 
+/// What a key is used for. A key is derived from a number with the purpose in the upper 32 bits and
+/// the index of its owner in the lower 32 bits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
     /// Signs votes and proposals.
     Consensus = 1,
     /// Signs block headers, validator transactions and relayed certificates.
     Session = 2,
+    /// Signs the transactions of a validator's owner, such as bonding and unbonding.
     Operator = 3,
     Client = 4,
     Vrf = 5,
 }
 
-/// Distance between the indexes of a member's consensus keys. No run has as many members.
+/// Each key rotation adds this to the index of a validator's consensus key. It is larger than any
+/// number of validators, so indexes never collide.
 const ROTATION_STEP: usize = 1 << 16;
 
 #[derive(Debug)]
@@ -37,7 +43,7 @@ pub(crate) struct Keyring {
 }
 
 impl Keyring {
-    /// Simulated keys are valid on this thread while the ring exists.
+    /// Creates the keyring. Simulated keys are valid on this thread until it is dropped.
     pub(crate) fn new(seed: u64, signatures: Signatures) -> Self {
         Self {
             scope: SimulatedKeyScope::enter(),
@@ -46,12 +52,14 @@ impl Keyring {
         }
     }
 
+    /// The key for `purpose` of the validator or client with this index.
     pub(crate) fn secret(&self, purpose: Purpose, index: usize) -> SecretKey {
         let index = u64::try_from(index).unwrap_or(u64::MAX);
         let number = (purpose as u64) << 32 | index;
         if self.signatures == Signatures::Simulated {
             return SecretKey::simulated(&self.scope, number);
         }
+        // Not every hash is a valid secp256k1 key, so try salts until one is.
         let mut salt = 0_u64;
         loop {
             let parts = [self.seed, number, salt].map(u64::to_be_bytes).concat();
@@ -62,7 +70,7 @@ impl Keyring {
         }
     }
 
-    /// The consensus key of a member after this many rotations.
+    /// The consensus key of the validator with index `member`, after `rotations` key rotations.
     pub(crate) fn consensus(&self, member: usize, rotations: u32) -> SecretKey {
         let rotations = usize::try_from(rotations).unwrap_or(0);
         self.secret(Purpose::Consensus, member + rotations * ROTATION_STEP)
@@ -71,10 +79,10 @@ impl Keyring {
     pub(crate) fn vrf(&self, index: usize) -> VrfSecretKey {
         let index = u64::try_from(index).unwrap_or(u64::MAX);
         let number = (Purpose::Vrf as u64) << 32 | index;
-        let mixed = sha256(&[self.seed, number].map(u64::to_be_bytes).concat());
+        let key_bytes = sha256(&[self.seed, number].map(u64::to_be_bytes).concat());
         match self.signatures {
             Signatures::Simulated => VrfSecretKey::simulated(&self.scope, number),
-            Signatures::Real => VrfSecretKey::from_bytes(mixed.as_bytes()),
+            Signatures::Real => VrfSecretKey::from_bytes(key_bytes.as_bytes()),
         }
     }
 

@@ -1,16 +1,18 @@
-//! The app of layer 2: the production ledger, mempool and workflows on every node, with a simulated
-//! sandbox and simulated clients.
+//! The application of the full simulation (layer 2). Every node runs the production ledger, mempool
+//! and workflows (the state machines of the actors), with a simulated sandbox and simulated
+//! clients.
 //!
 //! ```text
-//!   scenario, shared            what a seed draws; what all nodes have in common
+//!   scenario, cluster_state     the random scenario of a seed; state shared by all nodes
 //!   clients/                    clients, operators and reporters of evidence
-//!   workflows                   drives the five workflows and performs their intents
-//!   sandbox, seat_faults        job execution; what byzantine validators do instead
+//!   workflows                   drives the five workflows and performs their effects
+//!   sandbox, seat_faults        simulated job execution; byzantine behaviour in a job's committee
 //!   forgery                     forged evidence and other invalid messages
-//!   invariants/, seat_liveness  what must hold after every block
+//!   invariants/, seat_liveness  checks that run after every block
 //! ```
-//! Invariants: all decisions of a node are made by production code; everything random comes from the
-//! run's seed. Only `invariants/` computes results a second time, to compare them.
+//! Production code makes all decisions of an honest node, and all randomness comes from the run's
+//! seed. Only `invariants/` reimplements rules of the ledger, in order to check their results.
+//! Violations use the names in docs/simulator.md; "I1-I7" stands for the ledger's own invariants.
 
 mod clients;
 mod cluster_state;
@@ -54,17 +56,21 @@ use workflows::Workflows;
 
 #[derive(Debug)]
 pub(crate) struct LedgerApp {
+    /// The validator whose keys this node holds.
     own: ValidatorId,
     executor: BlockExecutor,
     admission: TxAdmission,
     workflows: Workflows,
+    /// Consensus keys against which this node holds evidence.
     accused: BTreeSet<PublicKey>,
 }
 
 impl LedgerApp {
-    /// Caches a transaction that the mempool has accepted as verified, and gossips it unless it came from a peer.
+    /// If the mempool has admitted a transaction, adds it to the cache of verified transactions
+    /// and, unless it came from a peer, gossips it.
     fn gossip_admitted(&self, shared: &ClusterState, cx: &mut Context<'_>, offered: &Offered) {
-        let (Some(tx), AdmissionResult::Admitted(id)) = (&offered.taken, &offered.admission) else {
+        let (Some(tx), AdmissionResult::Admitted(id)) = (&offered.admitted_tx, &offered.admission)
+        else {
             return;
         };
         shared.verified.insert(*id, tx.clone());
@@ -73,9 +79,10 @@ impl LedgerApp {
         }
     }
 
-    /// Returns the decided block and the result of executing it. On replay, only one block in twenty is executed
-    /// again. The others take their result from a cache, which stands in for the saved state of a real node.
-    fn decided(
+    /// Returns the decided block and the result of executing it. On replay, only one block in
+    /// twenty is executed again. The results of the other blocks come from a cache, which replaces
+    /// the saved state of a real node.
+    fn execute_decided(
         &mut self,
         shared: &ClusterState,
         cx: &mut Context<'_>,
@@ -99,8 +106,10 @@ impl LedgerApp {
         Ok((executed.block, executed.applied))
     }
 
-    /// Checks the invariants of the ledger, once for each height.
-    fn check_invariants(
+    /// If this node is the first to commit the block, checks the ledger invariants, records the
+    /// block in `shared` and notifies the simulated clients. Marks the run as inconclusive if the
+    /// block gives faulty validators a third of the voting power.
+    fn check_and_record_block(
         &self,
         shared: &mut ClusterState,
         cx: &mut Context<'_>,
@@ -118,9 +127,10 @@ impl LedgerApp {
             block,
             applied,
         };
-        shared.checks.committed(&view)?;
+        shared.checks.check_block(&view)?;
         shared.applied.insert(header.id(), applied.clone());
         shared.newest = applied.state.clone();
+        // A block determines the validator set of the height after next.
         let set = applied.state.validator_set(header.height.plus(2));
         let members = set.map(|set| set.members().to_vec()).unwrap_or_default();
         let powers = members.iter().map(|member| (member.id, member.power));
@@ -145,13 +155,13 @@ impl App for LedgerApp {
     }
 
     fn first_rosters(shared: &ClusterState) -> [Roster; 2] {
-        [1, 2].map(|h| shared.first.roster(Height(h)).unwrap_or_default())
+        [1, 2].map(|h| shared.genesis_state.roster(Height(h)).unwrap_or_default())
     }
 
     fn start(shared: &mut ClusterState, cx: &mut Context<'_>, files: &Files) -> Self {
         let member = cx.member();
         let own = shared.facts.validators[member];
-        let executor = BlockExecutor::new(shared.first.clone(), shared.verified.clone());
+        let executor = BlockExecutor::new(shared.genesis_state.clone(), shared.verified.clone());
         Self {
             own,
             executor,
@@ -183,8 +193,9 @@ impl App for LedgerApp {
                 self.admission.forget(&built.dropped);
                 built.block
             }
-            Err(breach) => {
-                cx.fail(Violation::new("I1-I7", breach));
+            Err(broken) => {
+                // The run has failed, but the caller still needs a block.
+                cx.fail(Violation::new("I1-I7", broken));
                 let body = Body::default();
                 let state = self.executor.state();
                 let header = state.header_for(&body, (builder, round), clock);
@@ -213,8 +224,8 @@ impl App for LedgerApp {
                 early_by_ms: header.time_ms.0.saturating_sub(cx.local_time_ms()),
             },
             Err(error) => {
-                if let InvalidBlock::Rules(BlockInvalid::InvariantBroken(breach)) = &error {
-                    cx.fail(Violation::new("I1-I7", breach));
+                if let InvalidBlock::Rules(BlockInvalid::InvariantBroken(broken)) = &error {
+                    cx.fail(Violation::new("I1-I7", broken));
                 }
                 cx.log(|| format!("refuses {}: {error}", header.id()));
                 BlockValidity::Invalid
@@ -228,8 +239,8 @@ impl App for LedgerApp {
         cx: &mut Context<'_>,
         committed: &Committed<'_>,
     ) -> Result<Roster, Violation> {
-        let (block, applied) = self.decided(shared, cx, committed)?;
-        self.check_invariants(shared, cx, &block, &applied)?;
+        let (block, applied) = self.execute_decided(shared, cx, committed)?;
+        self.check_and_record_block(shared, cx, &block, &applied)?;
         let height = block.header.height;
         self.executor.advance(applied.state.clone());
         let ids: Vec<TxId> = applied.outcomes.iter().map(|outcome| outcome.id).collect();
@@ -309,6 +320,8 @@ impl App for LedgerApp {
         let row = state
             .key_holder(key)
             .and_then(|id| state.validators.get(&id));
+        // Evidence is removed from disk once it is on the chain, so `accused` may lack the key of a
+        // tombstoned validator after a restart.
         let tombstoned = row.is_some_and(|row| matches!(row.exit, Some(Exit::Tombstoned(_))));
         tombstoned || self.accused.contains(key)
     }

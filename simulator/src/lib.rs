@@ -18,8 +18,8 @@
 //! Invariants: nothing here depends on the wall clock, memory addresses, the order of a hash map or the
 //! width of `usize`.
 //!
-//! It is not: a model of consensus (the machine is the production code), nor of real disks and networks
-//! beyond the faults in `plan`. No crate depends on this one.
+//! The nodes run the production consensus state machine, not a model of it. Disks and networks are
+//! modelled only as far as the faults in `plan` require. No crate depends on this one.
 #![forbid(unsafe_code)]
 
 mod agreement_app;

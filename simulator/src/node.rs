@@ -1,4 +1,7 @@
-//! One node: its consensus machine, its app and its disk.
+//! One simulated node: its consensus state machine, its application (`App`) and its disk.
+//!
+//! The `World` owns the nodes and drives them. `journal` writes to the disk, and `recovery` reads
+//! it back after a crash.
 
 mod journal;
 mod recovery;
@@ -21,9 +24,11 @@ use super::disk::File;
 use super::plan::DiskFile;
 use super::rng::Rng;
 
+/// The files of a node, which outlive its process.
 #[derive(Debug, Default)]
 pub(crate) struct Disk {
     pub(crate) wal: File,
+    /// Holds the last-signed watermark, which prevents double signing after a restart.
     pub(crate) sign_state: File,
     pub(crate) blocks: File,
     pub(crate) app_files: BTreeMap<u8, File>,
@@ -49,13 +54,14 @@ impl Disk {
     }
 }
 
-/// Sequence numbers at the ends of the record files.
+/// Sequence numbers of the last written (`_seq`) and last synced (`_durable`) record of each file.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct SequenceNumbers {
     pub(crate) wal_seq: u64,
     pub(crate) wal_durable: u64,
     pub(crate) block_seq: u64,
     pub(crate) block_durable: u64,
+    /// Number of writes to the sign-state, which alternate between its two slots.
     pub(crate) slot_seq: u64,
     pub(crate) app_files: BTreeMap<u8, u64>,
 }
@@ -65,18 +71,23 @@ pub(crate) struct SequenceNumbers {
 pub(crate) struct Node<A> {
     pub(crate) chain: ChainId,
     pub(crate) key: PublicKey,
+    /// `None` while the process is down, as is `app`.
     pub(crate) machine: Option<Machine>,
     pub(crate) app: Option<A>,
-    /// Counts starts and ends of the process; events for an earlier one are dropped.
+    /// Rises at every start and end of the process. Events of an earlier incarnation are dropped.
     pub(crate) incarnation: u64,
     pub(crate) disk: Disk,
     pub(crate) seqs: SequenceNumbers,
     pub(crate) pending_syncs: VecDeque<PendingSync>,
+    /// The newest WAL batch of this process that is durable.
     pub(crate) durable: WalSeq,
+    /// The watermark that is durable in the sign-state.
     pub(crate) last_signed: Option<LastSigned>,
+    /// The encoded blocks that are durable in the block log, with their certificates.
     pub(crate) blocks: BTreeMap<Height, (Arc<[u8]>, Arc<CommitCertificate>)>,
+    /// The validator set and proposer order of each height.
     pub(crate) rosters: BTreeMap<Height, Roster>,
-    /// Why the machine halted or the node refused to start.
+    /// Why the machine halted or the node refused to start. Such a node is never started again.
     pub(crate) stopped: Option<String>,
     /// The newest epoch of the machine's timers. It rises with every height and every start.
     pub(crate) epoch: u64,
@@ -84,12 +95,13 @@ pub(crate) struct Node<A> {
     /// step.
     pub(crate) observed: BTreeMap<(PublicKey, SignPoint), Option<BlockId>>,
     /// Keys that this process saw equivocate. Invariant A2 requires that the node accuses them.
-    pub(crate) unreported: BTreeSet<PublicKey>,
+    pub(crate) equivocators: BTreeSet<PublicKey>,
 }
 
 impl<A> Node<A> {
-    pub(crate) fn new(chain: ChainId, key: PublicKey, first: [Roster; 2]) -> Self {
-        let [one, two] = first;
+    /// Creates a node that is down and has an empty disk. `rosters` are those of heights 1 and 2.
+    pub(crate) fn new(chain: ChainId, key: PublicKey, rosters: [Roster; 2]) -> Self {
+        let [first, second] = rosters;
         Self {
             chain,
             key,
@@ -102,11 +114,11 @@ impl<A> Node<A> {
             durable: WalSeq(0),
             last_signed: None,
             blocks: BTreeMap::new(),
-            rosters: [(Height(1), one), (Height(2), two)].into(),
+            rosters: [(Height(1), first), (Height(2), second)].into(),
             stopped: None,
             epoch: 0,
             observed: BTreeMap::new(),
-            unreported: BTreeSet::new(),
+            equivocators: BTreeSet::new(),
         }
     }
 
@@ -118,7 +130,7 @@ impl<A> Node<A> {
         self.machine.is_some()
     }
 
-    /// The process ends and loses what was in memory.
+    /// Ends the process and discards its in-memory state.
     pub(crate) fn end_process(&mut self) {
         self.incarnation += 1;
         self.machine = None;
@@ -126,6 +138,6 @@ impl<A> Node<A> {
         self.pending_syncs.clear();
         self.durable = WalSeq(0);
         self.observed.clear();
-        self.unreported.clear();
+        self.equivocators.clear();
     }
 }

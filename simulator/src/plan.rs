@@ -1,4 +1,8 @@
-//! What a seed decides before a run starts: links, faults, and how each node behaves.
+//! The plan of a run: link quality, partitions, crashes and the role of each node.
+//!
+//! The plan is drawn from the seed before the run starts, and the `World` carries it out. A
+//! *member* is a validator of the genesis set. Each member runs on one node, or on two if it has
+//! `Role::Twin`.
 
 mod draw;
 mod profile;
@@ -30,21 +34,21 @@ pub(crate) enum Role {
     Honest,
     /// Honest, with a disk that corrupts data or does not sync it. It may refuse to start.
     BadDisk,
-    /// Sends no messages at all.
+    /// Is not started with the other nodes. It runs only if the plan crashes and restarts it.
     Silent,
     /// Sends different votes to different peers.
     DoubleVote,
     /// Sends different proposals to different peers.
     DoubleProposal,
-    /// Sends its proposals and blocks to some peers only.
+    /// Sends each consensus message to some peers only, and does not answer block requests.
     Withhold,
-    /// Sends junk: unsigned, in others' names, for future heights, unrequested.
+    /// Floods peers with messages that are unsigned, forged, unrequested or for future heights.
     Flood,
     /// Answers sync requests with forged blocks, and claims a false tip.
     ForgedSync,
     /// Proposes invalid blocks and votes for them.
     InvalidBody,
-    /// Sends votes that conflict with its own of past rounds and heights.
+    /// Sends votes that conflict with its own votes of past rounds and heights.
     StaleRound,
     /// Reports evidence with forged signatures.
     ForgedEvidence,
@@ -52,7 +56,7 @@ pub(crate) enum Role {
     HeavyProposals,
     /// Answers sync requests late and with a single block.
     SlowSync,
-    /// Makes others believe that they lag, so that they start heights early.
+    /// Sends false tips and early commit certificates, so that other nodes start heights early.
     HurriedPace,
     /// One of two unmodified machines that share a key.
     Twin,
@@ -69,9 +73,9 @@ impl Role {
 pub(crate) struct Partition {
     pub(crate) from: Micros,
     pub(crate) until: Micros,
-    /// The group of each node.
+    /// The group (`true` or `false`) of each node, by node index.
     pub(crate) side: Vec<bool>,
-    /// Messages still get through from group `true` to group `false`.
+    /// Whether messages still get through from group `true` to group `false`.
     pub(crate) one_way: bool,
 }
 
@@ -105,6 +109,7 @@ pub(crate) enum DiskFile {
     App,
 }
 
+/// Delay, loss and duplication of messages, the same for all links between nodes.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Links {
     pub(crate) delay_min: Micros,
@@ -142,9 +147,10 @@ pub(crate) struct Plan {
     pub(crate) skew_ms: Vec<i64>,
     /// Longest duration of a disk sync.
     pub(crate) sync_max: Micros,
-    /// Whether the validator set changes at every height.
+    /// Whether the validator set changes at every height. With a ledger, operators bond and unbond
+    /// to change it, and stop shortly after `gst`.
     pub(crate) sets_change: bool,
-    /// Share of blocks that are too large to be sent with their proposal.
+    /// Share of blocks that are too large to be sent with their proposal (without a ledger only).
     pub(crate) large_block_permille: u64,
 }
 
@@ -166,7 +172,7 @@ impl Plan {
         self.key_of.get(node).copied().unwrap_or(node)
     }
 
-    /// The nodes that must reach every height.
+    /// The nodes with `Role::Honest`, which must reach every height.
     pub(crate) fn honest(&self) -> impl Iterator<Item = usize> + '_ {
         let roles = self.roles.iter().enumerate();
         roles
@@ -174,19 +180,19 @@ impl Plan {
             .map(|(node, _)| node)
     }
 
-    /// The validators of a height in layer 1, which has no ledger.
+    /// The validator set of a height in runs without a ledger (layer 1).
     pub(crate) fn set_at(&self, keys: &Keyring, height: Height) -> ValidatorSet {
         sets::set_at(self, keys, height)
     }
 
-    /// Whether a partition separates two nodes.
+    /// Whether a partition blocks messages from node `from` to node `to` at this time.
     pub(crate) fn is_cut(&self, now: Micros, from: usize, to: usize) -> bool {
         let side =
             |partition: &Partition, node: usize| partition.side.get(node).copied().unwrap_or(false);
         self.partitions.iter().any(|partition| {
-            let (a, b) = (side(partition, from), side(partition, to));
+            let (from_side, to_side) = (side(partition, from), side(partition, to));
             let is_now = partition.from <= now && now < partition.until;
-            is_now && a != b && !(partition.one_way && a)
+            is_now && from_side != to_side && !(partition.one_way && from_side)
         })
     }
 }

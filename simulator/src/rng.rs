@@ -1,6 +1,9 @@
 //! The random number generator of a run: splitmix64 (Steele, Lea, Flood: "Fast splittable pseudorandom number
 //! generators", 2014).
 
+/// The increment of splitmix64: 2^64 divided by the golden ratio.
+const GOLDEN_GAMMA: u64 = 0x9e37_79b9_7f4a_7c15;
+
 #[derive(Debug, Clone)]
 pub(crate) struct Rng(u64);
 
@@ -18,7 +21,7 @@ impl Rng {
     }
 
     pub(crate) const fn draw(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        self.0 = self.0.wrapping_add(GOLDEN_GAMMA);
         mix(self.0)
     }
 
@@ -41,9 +44,9 @@ impl Rng {
         self.below(1_000) < permille
     }
 
-    /// An independent generator: what is drawn from it does not change this one.
+    /// Derives an independent generator for `label`, without advancing `self`.
     pub(crate) const fn fork(&self, label: u64) -> Self {
-        Self(mix(self.0 ^ mix(label.wrapping_add(0x9e37_79b9_7f4a_7c15))))
+        Self(mix(self.0 ^ mix(label.wrapping_add(GOLDEN_GAMMA))))
     }
 }
 

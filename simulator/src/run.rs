@@ -1,4 +1,6 @@
-//! Runs one seed in one layer and returns its outcome.
+//! Entry points of the simulator: each runs the simulation of one seed and returns its outcome.
+//!
+//! Layer 1 simulates consensus alone. Layer 2 adds the ledger, the mempool and the actors' logic.
 
 use std::collections::BTreeMap;
 
@@ -25,11 +27,11 @@ pub struct SimulationOutcome {
     /// The height that all honest nodes reached.
     pub heights: u64,
     pub violation: Option<Violation>,
-    /// Whether the run ended without a verdict: faulty validators came to hold a third of the power.
+    /// Whether the run was abandoned because faulty validators reached a third of the voting power.
     pub is_inconclusive: bool,
     /// How often each kind of event happened; layer 2 only.
     pub tally: BTreeMap<&'static str, u64>,
-    /// The event log, with [`Tracing::On`].
+    /// The last lines of the event log, with [`Tracing::On`].
     pub lines: Vec<String>,
 }
 

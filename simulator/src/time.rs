@@ -1,4 +1,5 @@
-//! Virtual time and the event queue.
+//! Virtual time and the event queue of the discrete-event simulation. The `World` takes the
+//! earliest event from the queue and sets its clock to the time of that event.
 
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
@@ -33,13 +34,14 @@ impl From<Duration> for Micros {
 #[derive(Debug)]
 struct Entry<E> {
     at: Micros,
-    number: u64,
+    /// Insertion order, which breaks ties between equal times.
+    seq: u64,
     event: E,
 }
 
 impl<E> PartialEq for Entry<E> {
     fn eq(&self, other: &Self) -> bool {
-        (self.at, self.number) == (other.at, other.number)
+        (self.at, self.seq) == (other.at, other.seq)
     }
 }
 
@@ -54,31 +56,32 @@ impl<E> PartialOrd for Entry<E> {
 impl<E> Ord for Entry<E> {
     /// Reversed, since the heap gives the greatest entry first.
     fn cmp(&self, other: &Self) -> Ordering {
-        (other.at, other.number).cmp(&(self.at, self.number))
+        (other.at, other.seq).cmp(&(self.at, self.seq))
     }
 }
 
-/// Events by time; events of equal time keep the order in which they were added.
+/// A priority queue of events, earliest first. Events of equal time keep
+/// the order in which they were added.
 #[derive(Debug)]
 pub(crate) struct EventQueue<E> {
     heap: BinaryHeap<Entry<E>>,
-    number: u64,
+    last_seq: u64,
 }
 
 impl<E> Default for EventQueue<E> {
     fn default() -> Self {
         Self {
             heap: BinaryHeap::new(),
-            number: 0,
+            last_seq: 0,
         }
     }
 }
 
 impl<E> EventQueue<E> {
     pub(crate) fn put(&mut self, at: Micros, event: E) {
-        self.number += 1;
-        let number = self.number;
-        self.heap.push(Entry { at, number, event });
+        self.last_seq += 1;
+        let seq = self.last_seq;
+        self.heap.push(Entry { at, seq, event });
     }
 
     pub(crate) fn take(&mut self) -> Option<(Micros, E)> {

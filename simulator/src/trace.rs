@@ -1,4 +1,7 @@
-//! The record of a run: a digest of all events and, if asked for, a log with one line for each.
+//! The trace of a run: a digest of all events and, optionally, a readable event log.
+//!
+//! Two runs of the same seed and setup must have the same digest, which is how tests check that the
+//! simulation is deterministic.
 
 pub(crate) mod effect;
 
@@ -9,7 +12,7 @@ use protocol::digest::Digest;
 use super::rng::mix;
 use super::time::Micros;
 
-/// Lines that the event log keeps; older ones are dropped.
+/// Number of lines that the event log keeps. Older lines are dropped.
 const LINES_MAX: usize = 4_000;
 
 /// Whether a run keeps an event log. The digest does not depend on it.
@@ -38,6 +41,7 @@ impl Trace {
         self.digest = mix(self.digest.rotate_left(17) ^ value).wrapping_add(value);
     }
 
+    /// Adds the first eight bytes of a hash to the digest.
     pub(crate) fn update_digest_with(&mut self, digest: &Digest) {
         let head = digest.as_bytes().first_chunk::<8>();
         self.update_digest(head.map_or(0, |head| u64::from_be_bytes(*head)));
@@ -47,14 +51,14 @@ impl Trace {
         self.digest
     }
 
-    /// Logs an event; `what` is called only if there is a log.
-    pub(crate) fn log(&mut self, now: Micros, node: usize, what: impl FnOnce() -> String) {
+    /// Logs an event; `describe` is called only if there is a log.
+    pub(crate) fn log(&mut self, now: Micros, node: usize, describe: impl FnOnce() -> String) {
         if let Some(lines) = &mut self.lines {
             if lines.len() >= LINES_MAX {
                 lines.pop_front();
             }
-            let (ms, rest) = (now.0 / 1_000, now.0 % 1_000);
-            lines.push_back(format!("{ms:>7}.{rest:03} n{node:<3} {}", what()));
+            let (ms, us) = (now.0 / 1_000, now.0 % 1_000);
+            lines.push_back(format!("{ms:>7}.{us:03} n{node:<3} {}", describe()));
         }
     }
 

@@ -1,4 +1,10 @@
 //! The simulated world: nodes, links and the event loop.
+//!
+//! `World::run` handles events in the order of virtual time and injects the faults of the `Plan`.
+//! New faults begin only before the global stabilisation time (GST), apart from those of byzantine
+//! nodes. At GST the world fixes a goal height. The run succeeds when all honest nodes have reached
+//! it and the clients have finished. It fails when an invariant is violated or time runs out.
+//! docs/simulator.md lists the invariants by their short names, such as `L1`.
 
 mod apps;
 mod deliver;
@@ -24,9 +30,12 @@ use super::time::{EventQueue, Micros};
 use super::trace::{Trace, Tracing};
 pub(crate) use wire::{Gossip, WireMessage};
 
+/// Number of blocks that the honest nodes must add to their highest tip after GST.
+const BLOCKS_AFTER_GST: u64 = 3;
 /// Longest time after GST until all honest nodes reach the goal height.
 const GOAL_TIMEOUT: Micros = Micros::from_ms(90_000);
-/// Further time for open jobs, because a silent validator and a slow clock delay blocks.
+/// Extra time for open jobs to finish once the goal height is reached. Jobs advance with blocks,
+/// which a silent validator or a slow clock delays.
 const JOBS_TIMEOUT: Micros = Micros::from_ms(60_000);
 
 /// An event of one node process; dropped if that process has ended.
@@ -36,6 +45,7 @@ pub(crate) enum ProcessEvent {
     Timer(TimerId),
     /// The oldest pending disk sync completes.
     Disk,
+    /// A delayed input for the consensus machine, such as the result of validating a block.
     Input(Box<Input>),
     /// A timer of the app, with its token.
     App(u64),
@@ -60,11 +70,10 @@ pub(crate) enum Event {
     Crash(usize),
     /// The node with this index starts or restarts.
     Start(usize),
+    /// A timer of the simulated clients, with its token.
     ClientTimer(u64),
-    Submit {
-        to: usize,
-        bytes: Arc<[u8]>,
-    },
+    /// A client's message arrives at the node `to`.
+    Submit { to: usize, bytes: Arc<[u8]> },
 }
 
 /// Numbers of events, messages and bytes in a run.
@@ -87,6 +96,7 @@ pub(crate) struct World<A: App> {
     pub(crate) queue: EventQueue<Event>,
     pub(crate) now: Micros,
     pub(crate) rng: Rng,
+    /// Randomness of the apps and clients. Links, disks and byzantine roles draw from `rng`.
     pub(crate) app_rng: Rng,
     pub(crate) trace: Trace,
     pub(crate) checks: AgreementChecks,
@@ -105,14 +115,14 @@ impl<A: App> World<A> {
         let keys = Keyring::new(plan.seed, plan.setup.signatures);
         let mut app_rng = Rng::new(plan.seed).fork(u32::from_be_bytes(*b"apps").into());
         let shared = A::shared(&plan, &keys, &mut app_rng);
-        let (chain, first) = (A::chain(&shared), A::first_rosters(&shared));
-        let node = |node: usize| {
+        let (chain, rosters) = (A::chain(&shared), A::first_rosters(&shared));
+        let new_node = |node: usize| {
             let key = keys.public(Purpose::Consensus, plan.member_of(node));
-            let mut node = Node::new(chain, key, first.clone());
+            let mut node = Node::new(chain, key, rosters.clone());
             node.init();
             node
         };
-        let nodes = (0..plan.nodes()).map(node).collect();
+        let nodes = (0..plan.nodes()).map(new_node).collect();
         let mut world = Self {
             nodes,
             shared,
@@ -138,10 +148,11 @@ impl<A: App> World<A> {
     }
 
     fn schedule_starts_and_crashes(&mut self) {
+        // Token 0 starts the clients.
         self.queue.put(Micros(0), Event::ClientTimer(0));
         for node in 0..self.plan.nodes() {
             if self.plan.role(node) != Role::Silent {
-                // A node that starts late misses messages, which the calm profile excludes.
+                // Under `Profile::Calm` all nodes start at 0, because a late node misses messages.
                 let latest_us = if self.checks.is_calm() { 1 } else { 50_000 };
                 let at = Micros(self.rng.below(latest_us));
                 self.queue.put(at, Event::Start(node));
@@ -154,7 +165,8 @@ impl<A: App> World<A> {
         }
     }
 
-    /// Runs until all honest nodes have reached the goal, or an invariant does not hold.
+    /// Runs until `is_done` holds, an invariant is violated or time runs out. Stops without a
+    /// verdict if faulty validators come to hold a third of the voting power.
     pub(crate) fn run(&mut self) {
         let limit = self.plan.gst.plus(GOAL_TIMEOUT);
         while self.violation.is_none() {
@@ -230,13 +242,13 @@ impl<A: App> World<A> {
     pub(crate) fn send(&mut self, from: usize, to: usize, wire: WireMessage) {
         self.counts.messages += 1;
         self.counts.bytes += wire.encoded_len();
-        let is_good = self.now >= self.plan.gst;
-        let links = if is_good {
+        let is_stable = self.now >= self.plan.gst;
+        let links = if is_stable {
             self.plan.after
         } else {
             self.plan.before
         };
-        let is_lost = !is_good
+        let is_lost = !is_stable
             && (self.plan.is_cut(self.now, from, to)
                 || self.rng.chance_permille(links.loss_permille));
         if is_lost {
@@ -259,9 +271,9 @@ impl<A: App> World<A> {
         }
     }
 
-    /// Ends the run; the first violation is reported.
+    /// Ends the run with a violation. If there are several, the first one is reported.
     pub(crate) fn fail(&mut self, violation: Violation) {
-        // No node has this number: the line is about the whole run.
+        // The log line concerns the whole run, so it gets an index that no node has.
         let node = self.plan.nodes();
         self.trace.log(self.now, node, || {
             format!("VIOLATION {}: {}", violation.invariant, violation.detail)
@@ -269,6 +281,8 @@ impl<A: App> World<A> {
         self.violation.get_or_insert(violation);
     }
 
+    /// Whether the honest nodes have reached the goal and accuse the same keys of equivocation, and
+    /// the clients have finished. The first call after GST fixes the goal.
     fn is_done(&mut self) -> bool {
         if self.now < self.plan.gst {
             return false;
@@ -282,8 +296,12 @@ impl<A: App> World<A> {
                 .collect()
         };
         let Some(goal) = self.goal else {
-            let most = tips(self).into_iter().max().unwrap_or_default();
-            self.goal = Some(most.plus(3).max(Height(self.plan.setup.heights)));
+            let highest = tips(self).into_iter().max().unwrap_or_default();
+            self.goal = Some(
+                highest
+                    .plus(BLOCKS_AFTER_GST)
+                    .max(Height(self.plan.setup.heights)),
+            );
             return false;
         };
         tips(self).into_iter().all(|tip| tip >= goal)
@@ -303,6 +321,7 @@ impl<A: App> World<A> {
         self.first_behind_goal().is_none() && self.differing_accusation().is_none()
     }
 
+    /// Fails a run that is out of time or events, and names the condition that it did not meet.
     fn report_stall(&mut self) {
         let goal = self.goal.unwrap_or_default();
         let violation = match (self.first_behind_goal(), self.differing_accusation()) {
@@ -312,8 +331,8 @@ impl<A: App> World<A> {
             }
             (None, Some(violation)) => violation,
             (None, None) => {
-                let what = A::describe_unfinished(&self.shared);
-                Violation::new("L1", format!("the clients still wait for: {what}"))
+                let unfinished = A::describe_unfinished(&self.shared);
+                Violation::new("L1", format!("the clients still wait for: {unfinished}"))
             }
         };
         self.fail(violation);

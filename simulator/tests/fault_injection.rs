@@ -1,5 +1,6 @@
-//! Goal: the invariant checks can fail. Method: inject each fault and run seeds until a check notices it;
-//! seed and invariant must be those in docs/simulator.md.
+//! Goal: the simulator's invariant checks detect real bugs. Method: enable each `InjectedFault`, a
+//! deliberate bug in the production code, and run seeds until an invariant is violated. The first
+//! such seed and the invariant must match the tables in `docs/simulator.md`.
 
 use protocol::fault_injection::InjectedFault::{self, *};
 use simulator::{
@@ -14,7 +15,7 @@ const SETUP: Setup = Setup {
     signatures: Signatures::Simulated,
 };
 
-/// In the order of the first table of docs/simulator.md.
+/// Faults in consensus, in the order of the first table in `docs/simulator.md`.
 const CONSENSUS: [InjectedFault; 10] = [
     LostWal,
     LateSync,
@@ -27,7 +28,7 @@ const CONSENSUS: [InjectedFault; 10] = [
     UnprovedProposal,
     SingleSyncSource,
 ];
-/// In the order of the second.
+/// Faults in the ledger and the workflows, in the order of the second table.
 const LEDGER_AND_WORKFLOWS: [InjectedFault; 9] = [
     DoubleSlash,
     MissingRefund,
@@ -40,10 +41,11 @@ const LEDGER_AND_WORKFLOWS: [InjectedFault; 9] = [
     ReusedSalt,
 ];
 
+/// Runs one seed: `run_consensus_layer` or `run_ledger_layer`.
 type Layer = fn(u64, Setup, Tracing) -> SimulationOutcome;
 
-/// First seed and invariant of each row of a table of docs/simulator.md.
-fn documented(heading: &str) -> Vec<(u64, String)> {
+/// Reads the seed and the invariant from each row of the table below `heading`.
+fn documented_rows(heading: &str) -> Vec<(u64, String)> {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/simulator.md");
     let text = std::fs::read_to_string(path).unwrap();
     let (_, after) = text.split_once(heading).unwrap();
@@ -58,41 +60,41 @@ fn documented(heading: &str) -> Vec<(u64, String)> {
     rows.filter_map(row).collect()
 }
 
-fn compare(faults: &[InjectedFault], heading: &str, layer: Layer) {
-    let rows = documented(heading);
+fn assert_detected_as_documented(faults: &[InjectedFault], heading: &str, layer: Layer) {
+    let rows = documented_rows(heading);
     assert_eq!(faults.len(), rows.len(), "one row for each fault");
-    let mut wrong = Vec::new();
+    let mut mismatches = Vec::new();
     for (fault, row) in faults.iter().zip(rows) {
         let _guard = fault.inject();
         let violation = |seed| Some((seed, layer(seed, SETUP, Tracing::Off).violation?));
         let Some((seed, found)) = (0..SEEDS).find_map(violation) else {
-            wrong.push(format!("{fault:?} is not noticed in {SEEDS} seeds"));
+            mismatches.push(format!("{fault:?} is not noticed in {SEEDS} seeds"));
             continue;
         };
         let detail: String = found.detail.chars().take(120).collect();
         println!("{fault:?}: seed {seed}, {}: {detail}", found.invariant);
         if row != (seed, found.invariant.to_owned()) {
-            wrong.push(format!(
+            mismatches.push(format!(
                 "{fault:?}: {seed}, {}, not {row:?}",
                 found.invariant
             ));
         }
     }
-    assert!(wrong.is_empty(), "docs/simulator.md: {wrong:#?}");
+    assert!(mismatches.is_empty(), "docs/simulator.md: {mismatches:#?}");
 }
 
 #[test]
 fn faults_of_consensus_are_noticed() {
-    compare(&CONSENSUS, "In consensus (layer 1):\n", run_consensus_layer);
+    assert_detected_as_documented(&CONSENSUS, "In consensus (layer 1):\n", run_consensus_layer);
 }
 
 #[test]
 fn faults_of_the_ledger_and_the_workflows_are_noticed() {
     let heading = "In the ledger and the workflows (layer 2):\n";
-    compare(&LEDGER_AND_WORKFLOWS, heading, run_ledger_layer);
+    assert_detected_as_documented(&LEDGER_AND_WORKFLOWS, heading, run_ledger_layer);
 }
 
-/// Goal: the checks notice the fault, not the feature.
+/// Compiling with the feature `fault_injection` must cause no violation while no fault is enabled.
 #[test]
 fn without_a_fault_nothing_is_noticed() {
     let violation = |layer: Layer, seed| layer(seed, SETUP, Tracing::Off).violation;

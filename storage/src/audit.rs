@@ -1,8 +1,10 @@
 //! The audit log: hash-chained records, a Merkle tree over them (RFC 6962), and signed checkpoints.
 //!
-//! Each record contains the hash of the one before, which reveals an edited record. A checkpoint signs size and
-//! root of the tree, and its hash is anchored on chain, which reveals a truncated log. Records hold only the
-//! hash of the details; those are stored elsewhere and can be erased.
+//! A node records its actions here, so that an operator or auditor can check them later. Each
+//! record contains the hash of the previous record, so an edit is detectable. A checkpoint is a
+//! signature over the size and root of the tree. A validator publishes the hash of its newest
+//! checkpoint, the *anchor*, on the chain, so a truncation is detectable too. A record holds only
+//! the hash of an action's details, which can therefore be erased without breaking the log.
 
 pub mod checkpoint;
 pub mod log;

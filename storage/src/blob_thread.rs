@@ -1,4 +1,6 @@
-//! The blob thread: reads and writes large files, so that votes in the journal thread do not wait for them.
+//! The thread that owns the [`BlobStore`], which holds the models, inputs and outputs of jobs.
+//!
+//! It is separate from the journal thread, so that the writes of votes never wait for a large file.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -12,6 +14,8 @@ use crate::request::Reply;
 
 type BlobReply<T> = Reply<T, BlobError>;
 
+/// A request from a `StorageHandle`. Each variant but `Stop` calls one method of [`BlobStore`],
+/// which documents its fields and its reply.
 pub(crate) enum BlobRequest {
     Put {
         key: Digest,
@@ -79,6 +83,7 @@ impl fmt::Debug for BlobRequest {
     }
 }
 
+/// Serves requests in order, until `Stop` arrives or all senders are dropped.
 pub(crate) fn run(mut store: BlobStore, requests: &Receiver<BlobRequest>) {
     for request in requests {
         match request {
@@ -96,7 +101,7 @@ pub(crate) fn run(mut store: BlobStore, requests: &Receiver<BlobRequest>) {
                 reply,
             } => reply(store.missing(&file, requester)),
             BlobRequest::Assemble { file, reply } => reply(store.assemble(&file)),
-            BlobRequest::Length { key, reply } => reply(Ok(store.bytes_of(&key))),
+            BlobRequest::Length { key, reply } => reply(Ok(store.length_of(&key))),
             BlobRequest::Pin { roots } => store.pin(roots),
             BlobRequest::Stop => break,
         }

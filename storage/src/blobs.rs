@@ -1,9 +1,12 @@
 //! Content-addressed storage of models, inputs and outputs of jobs.
 //!
-//! The key of a file is its SHA-256, that of a manifest its root. A file can be stored whole, or assembled from
-//! chunks. Every read checks the hash; a damaged blob is deleted, so that it is fetched again. A manifest is
-//! stored after its file, and only if it describes the file correctly. `references` decides which blobs may be
-//! removed.
+//! A *blob* is a file, a chunk of a file, or a manifest. A *manifest* describes a model or input
+//! file and lists the hashes of its chunks. The key of a file or chunk is its SHA-256. The key of a
+//! manifest is its *root*, the domain-separated hash by which jobs refer to it.
+//!
+//! A file can be stored whole, or assembled from chunks. A manifest is stored after its file, and
+//! only if it describes the file correctly. Reads check the hash and delete a damaged blob, so that
+//! it is fetched again. The module `references` decides which blobs may be removed.
 
 mod assembly;
 mod files;
@@ -26,9 +29,10 @@ pub use uploads::Requester;
 
 /// Size of the chunks in which blobs are transferred and verified.
 pub const CHUNK_BYTES: usize = protocol::manifest::CHUNK_BYTES;
-/// Limit of a blob's length.
+/// Maximum length of a blob.
 pub(crate) const BLOB_BYTES_MAX: u64 = 512 << 20;
-const MANIFESTS: [Tag; 2] = [Tag::Model, Tag::Input];
+/// The domain-separation tags with which manifests are hashed.
+const MANIFEST_TAGS: [Tag; 2] = [Tag::Model, Tag::Input];
 
 /// Why a blob cannot be stored or read.
 #[derive(Debug, thiserror::Error)]
@@ -36,25 +40,25 @@ const MANIFESTS: [Tag; 2] = [Tag::Model, Tag::Input];
 pub enum BlobError {
     #[error("blob {key} is not stored on this node")]
     Missing { key: Digest },
-    #[error("the content offered as blob {key} has another hash")]
+    #[error("content does not match blob hash {key}")]
     WrongHash { key: Digest },
     /// The stored bytes were damaged; they are deleted and must be fetched again.
-    #[error("blob {key} was damaged and is deleted")]
+    #[error("blob {key} was damaged and has been deleted")]
     Corrupt { key: Digest },
     #[error("blob or chunk of {found} bytes, limit {limit}")]
     TooLong { found: u64, limit: u64 },
     /// The list of chunks does not fit the file's size.
-    #[error("{chunks} chunks cannot make {size} bytes")]
+    #[error("wrong number of chunks ({chunks}) for a file of {size} bytes")]
     WrongChunkCount { chunks: usize, size: u64 },
     /// The file does not match its manifest.
-    #[error("size or chunk hashes are not those of file {key}")]
+    #[error("size or chunk hashes do not match file {key}")]
     ManifestMismatch { key: Digest },
     /// A manifest names the output of a job as its file.
     #[error("file {key} is the output of a job and cannot be used as a model or input")]
     Output { key: Digest },
     #[error("offset {offset} of blob {key} is not the start of a chunk")]
     Offset { key: Digest, offset: u64 },
-    /// No blob can be evicted, because open jobs need all of them.
+    /// The blob does not fit the quota, and no other blob may be evicted.
     #[error("blob quota is full: {needed} bytes needed, {used} of {quota} in use")]
     QuotaFull { needed: u64, used: u64, quota: u64 },
     /// Reading or writing a file failed.
@@ -73,10 +77,10 @@ impl BlobError {
     }
 }
 
-/// Whether `key` is the SHA-256 of `bytes`, and they are a file. The bytes that are hashed for a manifest's root
-/// are no file: they would have the key of the manifest.
+/// Whether `bytes` may be stored as a file under `key`, which must be their SHA-256. Bytes that
+/// begin with a manifest tag are refused, because their SHA-256 could be the root of a manifest.
 fn is_file_with_key(key: &Digest, bytes: &[u8]) -> bool {
-    sha256(bytes) == *key && !MANIFESTS.into_iter().any(|tag| tag.is_prefix_of(bytes))
+    sha256(bytes) == *key && !MANIFEST_TAGS.into_iter().any(|tag| tag.is_prefix_of(bytes))
 }
 
 /// Whether `key` is the key of `bytes`: their SHA-256, or their root if they are a manifest.

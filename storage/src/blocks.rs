@@ -3,9 +3,11 @@
 //! ```text
 //! payload: [height u64][block id 32][block length u32][block = header ‖ body][certificate]
 //! ```
-//! One thread appends, and any number of threads read through [`BlockReader`]. Heights need not ascend in the
-//! file: a block that was fetched again, after its segment was set aside, is appended at the end. A node that
-//! joined the chain by a snapshot keeps the blocks from that of the snapshot on.
+//! One thread appends, and any number of threads read through [`BlockReader`].
+//!
+//! The log is split into segment files. At start-up a damaged segment is *set aside* (moved out of
+//! the log). Its blocks are fetched from peers and appended again, so heights need not ascend in
+//! the log. The oldest blocks are absent if the node joined from a snapshot or has pruned them.
 
 mod first_height;
 mod heights;
@@ -29,9 +31,11 @@ use crate::record::log::{LogConfig, LogError, OnDamage};
 pub use log::BlockLog;
 pub use reader::BlockReader;
 
-/// Limit of a block record's payload.
+/// Maximum length of a record's payload: a block plus room for the prefix and the certificate.
 pub(crate) const BLOCK_RECORD_BYTES_MAX: usize = BLOCK_BYTES_MAX + (64 << 10);
+/// The only kind of record in the block log.
 const RECORD_BLOCK: u8 = 1;
+/// Length of the fields before the block: height, block id and block length.
 const PREFIX_BYTES: usize = 8 + 32 + 4;
 const _: () = assert!(
     PREFIX_BYTES + HEADER_BYTES + BLOCK_BYTES_MAX + CERTIFICATE_BYTES_MAX <= BLOCK_RECORD_BYTES_MAX
@@ -57,7 +61,7 @@ pub struct CertifiedHeader {
     pub certificate: Vec<u8>,
 }
 
-/// The highest committed block.
+/// Height and id of a committed block. In the public API it is always the highest block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tip {
     pub height: Height,
@@ -84,7 +88,7 @@ pub enum BlockError {
         held: BlockId,
         offered: BlockId,
     },
-    /// The record at this height is damaged; the block must be fetched again.
+    /// The record at this height is damaged. It can be replaced only after a restart.
     #[error("block record of height {height} is damaged")]
     Damaged { height: Height },
     /// The record file failed.
@@ -95,7 +99,7 @@ pub enum BlockError {
 }
 
 impl BlockError {
-    /// How this ends the process; `None` if only the request is at fault.
+    /// The kind of process exit that this error requires; `None` if only the request fails.
     #[must_use]
     pub const fn exit(&self) -> Option<ExitKind> {
         match self {
@@ -108,15 +112,15 @@ impl BlockError {
 /// Result of opening the block log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BlockLogReport {
-    /// An unacknowledged tail was zeroed.
+    /// Whether a torn write at the end of the log, which was never acknowledged, was zeroed.
     pub tail_zeroed: bool,
-    /// Segments set aside; their heights must be fetched again.
+    /// Damaged segments that were set aside. Their blocks must be fetched again.
     pub set_aside: Vec<PathBuf>,
     /// Number of segments that were read whole: the last ones, and those that changed after they were closed.
     pub segments_read: usize,
 }
 
-/// What every segment header of a chain's block log must contain.
+/// The file kind, chain and payload limit of the block log's segment files.
 #[must_use]
 pub const fn identity(chain: ChainId) -> Identity {
     Identity {
@@ -140,7 +144,7 @@ pub(crate) fn decode_prefix(mut payload: &[u8]) -> Option<Tip> {
     take_tip(&mut payload)
 }
 
-/// Removes height and id of a block from the start of `rest`.
+/// Reads the height and id of a block from the start of `rest`, and advances `rest` past them.
 fn take_tip(rest: &mut &[u8]) -> Option<Tip> {
     let height = Height(u64::from_be_bytes(take_array(rest)?));
     let id = BlockId(Digest(take_array(rest)?));

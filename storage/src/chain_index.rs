@@ -4,16 +4,20 @@
 //!  [0xF3][0]                        header: indexed heights, and the sorted runs
 //!  [0xF3][2][job][height][index]    an event of the job
 //!  [0xF3][3][job]                   the job's final record with its proof
-//!  [0xF3][4][!height][!index]       the job submitted by this event; inverted, to list the newest first
+//!  [0xF3][4][!height][!index]       the id of the job that this event queued
 //!  [0xF3][5][height][index]         accepted evidence
 //!  [0xF3][6][height][index]         a slash
 //!  [0xF3][7][!height]               the validator set in force from this height on
 //!  [0xF3][8][level][run][last id]   transactions with their heights and failures
 //!  [0xF3][9][block id]              the height of a block
-//!  [0xF3][10][level][run][last]     accounts with the positions of transactions that concern them
+//!  [0xF3][10][level][run][last key] accounts with the positions of transactions that concern them
 //! ```
-//! The rows are stored beside the state and committed with each block, so the index always has the height
-//! of the state. Like the state it can be rebuilt from the block log.
+//! The table shows the database key and the value of each kind of row. `index` is the position of
+//! an event in its block, and `!` inverts all bits, so that the newest row sorts first. Kinds 8 and
+//! 10 are stored in sorted runs, as in a log-structured merge tree (module `runs`).
+//!
+//! The rows share the database of the state and are committed with each block, so the index always
+//! has the height of the state. Like the state, it can be rebuilt from the block log.
 
 mod accounts;
 mod reader;
@@ -34,7 +38,8 @@ pub(crate) use reader::IndexProgress;
 pub use rows::IndexRows;
 use runs::Runs;
 
-/// First byte of the index's keys. It is above all keys that are read at start.
+/// First byte of every key of the index. It sorts after the keys of the state, so the scan that
+/// loads the state at startup can stop before the index.
 pub(crate) const MODULE: u8 = 0xF3;
 /// Key of the [`IndexHeader`].
 pub(crate) const HEADER_KEY: [u8; 2] = [MODULE, kind::HEADER];
@@ -42,13 +47,13 @@ pub(crate) const HEADER_KEY: [u8; 2] = [MODULE, kind::HEADER];
 /// Kinds of rows, the second byte of a key.
 mod kind {
     pub(super) const HEADER: u8 = 0;
+    // Kind 1 is reserved: older releases used it for one row per transaction.
     pub(super) const JOB_EVENT: u8 = 2;
     pub(super) const JOB_RECORD: u8 = 3;
     pub(super) const JOB: u8 = 4;
     pub(super) const EVIDENCE: u8 = 5;
     pub(super) const SLASH: u8 = 6;
     pub(super) const VALIDATOR_SET: u8 = 7;
-    // Kind 1 held a row for each transaction. Data directories of older releases still have them.
     pub(super) const TX: u8 = 8;
     pub(super) const BLOCK: u8 = 9;
     pub(super) const ACCOUNT_TX: u8 = 10;
@@ -125,7 +130,7 @@ pub struct IndexedEvidence {
     pub validator: ValidatorId,
     /// The height of the offence.
     pub height: Height,
-    /// The round of the offence, if it is known.
+    /// The round of the offence; `None` if it is too high for `actors::database_rows` to find.
     pub round: Option<u32>,
     /// The height of the block that holds the evidence.
     pub included_at: Height,
@@ -141,7 +146,7 @@ impl Canonical for IndexedEvidence {
 pub(crate) struct Coverage {
     /// The last indexed height.
     pub(crate) last: Height,
-    /// Heights up to and including this one are not indexed yet; zero if all are.
+    /// Heights up to and including this one still need indexing ([`ChainIndex::missing_through`]).
     pub(crate) missing_through: Height,
 }
 
@@ -164,10 +169,12 @@ impl Canonical for IndexHeader {
 }
 
 impl IndexHeader {
-    /// Decodes the header. That of an older release covers no height, so that all blocks are indexed again.
-    /// If it lacks only the runs of accounts, transactions are still found by their ids.
+    /// Decodes the header. A header in the format of an older release gets an empty coverage, so
+    /// that all blocks are indexed again. If such a header lacks only `runs.accounts`, its
+    /// transaction runs are kept, so that look-ups by id work meanwhile.
     pub(crate) fn read(bytes: &[u8]) -> Self {
         decode_canonical(bytes).unwrap_or_else(|_| {
+            // `runs.accounts` is the last field, so an empty value for it can be appended.
             let with_accounts = [bytes, encode(&Runs::default()).as_slice()].concat();
             let old: Self = decode_canonical(&with_accounts).unwrap_or_default();
             Self {
@@ -179,8 +186,8 @@ impl IndexHeader {
 }
 
 impl Coverage {
-    /// The coverage after a block of this height is indexed. If the block does not follow the last indexed one,
-    /// a release without an index committed those before it.
+    /// The coverage after the block at `height` is indexed. If that block does not follow the last
+    /// indexed one, the blocks before it were committed without index rows and count as missing.
     pub(crate) fn after_block(self, height: Height) -> Self {
         let follows = height <= self.last.next();
         Self {
@@ -203,8 +210,9 @@ mod tests {
     use crate::kv::Batch;
     use crate::kv::mem::MemKv;
 
-    /// Goal: after an update from a release without an index of accounts, all blocks are indexed again, and
-    /// the transactions that it has indexed are found meanwhile. Method: a header without its last part.
+    /// Goal: after an upgrade from a release without the account index, all blocks are indexed
+    /// again, and the transactions indexed so far can still be found. Method: decode a header whose
+    /// last field is cut off.
     #[test]
     fn headers_without_accounts_keep_their_transactions() {
         let tx = IndexedTx {
@@ -219,10 +227,11 @@ mod tests {
         runs.add(&MemKv::new(), &mut Batch::new(), txs).unwrap();
         let bytes = encode(&header);
         assert_eq!(IndexHeader::read(&bytes), header);
-        let accounts = encode(&Runs::default()).len();
-        let old = IndexHeader::read(&bytes[..bytes.len() - accounts]);
+        let accounts_len = encode(&Runs::default()).len();
+        let old = IndexHeader::read(&bytes[..bytes.len() - accounts_len]);
         assert_eq!(old.runs, header.runs);
         assert_eq!(old.coverage, Coverage::default());
+        // The first 16 bytes hold only the coverage, without any runs.
         assert_eq!(IndexHeader::read(&bytes[..16]), IndexHeader::default());
     }
 }

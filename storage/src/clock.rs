@@ -1,10 +1,11 @@
-//! The clocks of this crate. No other module reads one.
+//! Access to the monotonic clock and the wall clock. A lint forbids reading them anywhere else in
+//! this crate.
 
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use protocol::units::TimeMs;
 
-/// The monotonic clock, to measure durations.
+/// Reads the monotonic clock, for measuring durations.
 #[expect(
     clippy::disallowed_methods,
     reason = "this file is where the crate reads clocks"
@@ -13,7 +14,7 @@ pub(crate) fn now() -> Instant {
     Instant::now()
 }
 
-/// The wall clock, for times that are stored.
+/// Reads the wall clock, for timestamps that are written to disk.
 #[expect(
     clippy::disallowed_methods,
     reason = "this file is where the crate reads clocks"

@@ -1,11 +1,12 @@
-//! Free space of file systems.
+//! Free disk space, which the node checks before it takes a job or writes a snapshot.
 
 use std::io;
 use std::path::Path;
 
 use protocol::units::ByteLen;
 
-/// With less free space, a node takes no jobs and writes no snapshots of the state.
+/// Free space (2 GiB) that a node keeps in reserve, because a failed write stops it. Below this it
+/// takes no jobs, and it writes a snapshot of the state only if this much stays free.
 pub const FREE_SPACE_MIN: ByteLen = ByteLen(2 << 30);
 
 /// Space on the file system that holds a path.
@@ -21,11 +22,11 @@ pub struct DiskSpace {
 /// # Errors
 /// When the system call fails.
 pub fn space(path: &Path) -> io::Result<DiskSpace> {
-    let found = nix::sys::statvfs::statvfs(path)?;
-    let fragment = found.fragment_size();
+    let stats = nix::sys::statvfs::statvfs(path)?;
+    let block_bytes = stats.fragment_size();
     Ok(DiskSpace {
-        free: ByteLen(found.blocks_available().saturating_mul(fragment)),
-        size: ByteLen(found.blocks().saturating_mul(fragment)),
+        free: ByteLen(stats.blocks_available().saturating_mul(block_bytes)),
+        size: ByteLen(stats.blocks().saturating_mul(block_bytes)),
     })
 }
 

@@ -5,7 +5,8 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
-/// Writes and syncs a file that only its owner can read. Its name is durable after [`sync_dir`].
+/// Writes and syncs a file that only its owner can read. Its directory entry is durable only after
+/// [`sync_dir`].
 pub(crate) fn write_synced(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut options = OpenOptions::new();
     options.write(true).create(true).truncate(true).mode(0o600);
@@ -14,11 +15,11 @@ pub(crate) fn write_synced(path: &Path, bytes: &[u8]) -> io::Result<()> {
     file.sync_all()
 }
 
-/// Creates or replaces a file. After a crash it has its old or its new content.
+/// Creates or replaces a file atomically: after a crash it has either its old or its new content.
 pub(crate) fn replace(dir: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
-    let unfinished = dir.join(format!("{name}.tmp"));
-    write_synced(&unfinished, bytes)?;
-    fs::rename(&unfinished, dir.join(name))?;
+    let temp_path = dir.join(format!("{name}.tmp"));
+    write_synced(&temp_path, bytes)?;
+    fs::rename(&temp_path, dir.join(name))?;
     sync_dir(dir)
 }
 

@@ -1,5 +1,8 @@
-//! Evidence of equivocation: pairs of conflicting signed messages. Each pair is durable before it is gossiped, and
-//! kept until it is included in a block or expires.
+//! The log of equivocation evidence. A piece of evidence is a pair of conflicting signed messages.
+//!
+//! The journal thread makes each pair durable here before it is gossiped. A pair is "open" until it
+//! is included in a block, expires, or becomes redundant because its validator was punished; a
+//! second record then closes it.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -11,19 +14,20 @@ use crate::file_system::FileSystem;
 use crate::record::format::{FileKind, Identity, array_at};
 use crate::record::log::{LogConfig, LogError, OnDamage, RecordLog};
 
-/// Limit of an encoded pair.
+/// Maximum length of an encoded pair.
 pub(crate) const PAIR_BYTES_MAX: usize = 64 << 10;
 /// Length of the id before the pair.
 const ID_BYTES: usize = 32;
-/// Kinds of records: the first holds the id and the pair, the second only the id.
+/// Kind of the record that adds a pair. Its payload is the id followed by the pair.
 const RECORD_STORED: u8 = 1;
+/// Kind of the record that closes a pair. Its payload is the id.
 const RECORD_CLOSED: u8 = 2;
 
 /// Log of the pairs that this node holds.
 #[derive(Debug)]
 pub struct EvidenceLog {
     log: RecordLog,
-    /// Pairs that are neither in a block nor expired, by id, each with the number of the segment that holds it.
+    /// The open pairs by id, each as the number of the segment that holds it and its bytes.
     open: BTreeMap<Digest, (u32, Vec<u8>)>,
 }
 
@@ -50,14 +54,14 @@ impl EvidenceLog {
         };
         let (log, report) = RecordLog::open(fs, config, |_, payload| payload.to_vec())?;
         let mut open = BTreeMap::new();
-        for found in report.records {
-            let Some(id) = array_at(&found.payload, 0).map(Digest) else {
+        for record in report.records {
+            let Some(id) = array_at(&record.payload, 0).map(Digest) else {
                 continue;
             };
-            match found.kind {
+            match record.kind {
                 RECORD_STORED => {
-                    let bytes = found.payload.get(ID_BYTES..).unwrap_or_default().to_vec();
-                    open.entry(id).or_insert((found.at.ordinal, bytes));
+                    let bytes = record.payload.get(ID_BYTES..).unwrap_or_default().to_vec();
+                    open.entry(id).or_insert((record.at.ordinal, bytes));
                 }
                 _ => {
                     open.remove(&id);
@@ -67,7 +71,7 @@ impl EvidenceLog {
         Ok(Self { log, open })
     }
 
-    /// Appends a pair, unless the log holds it already. The next `sync` makes it durable.
+    /// Appends a pair, unless it is open already. The next `sync` makes it durable.
     ///
     /// # Errors
     /// When it is too long or the log fails.
@@ -82,7 +86,7 @@ impl EvidenceLog {
         Ok(())
     }
 
-    /// Removes a pair that was included in a block or has expired.
+    /// Closes a pair, if it is open. The next `sync` makes that durable.
     ///
     /// # Errors
     /// When the log fails.
@@ -93,7 +97,7 @@ impl EvidenceLog {
         Ok(())
     }
 
-    /// Makes all changes durable, and deletes segments without open pairs.
+    /// Makes all changes durable, and deletes the segments before the oldest open pair.
     ///
     /// # Errors
     /// When the log fails.
@@ -105,7 +109,8 @@ impl EvidenceLog {
             .map(|(ordinal, _)| *ordinal)
             .min()
             .unwrap_or(u32::MAX);
-        // A record that closes a pair must not be deleted before the pair, so the oldest segment goes first.
+        // Delete the oldest segment first: if a closing record were deleted before its pair, the
+        // pair would be open again after a restart.
         while self
             .log
             .oldest_sealed()

@@ -2,19 +2,20 @@
 
 /// Why the process must end after a failure of the store.
 ///
-/// The node ends the process; this crate never does. `None` from an error's `exit()` means that only the
-/// request failed.
+/// This crate never ends the process itself. Its errors have a method `exit()` that tells the node
+/// which code to exit with, or returns `None` if only the request failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum ExitKind {
-    /// State that can be rebuilt has failed; a restart rebuilds it.
+    /// The state database has failed. A restart replays blocks, and rebuilds it if it is unusable.
     Rebuild,
     /// A newer release wrote the directory.
     NewerLayout,
-    /// The sign-state is missing, of another key, or refuses a signature; or another process uses the directory.
+    /// There is a risk of double signing: the sign-state (`crate::sign`) is missing, belongs to
+    /// another key or refuses a signature, or another process uses the directory.
     SignState,
-    /// A durable write failed, or acknowledged bytes are damaged.
+    /// The disk is full, a file cannot be read or written, or acknowledged bytes are damaged.
     Durability,
-    /// The directory belongs to another chain.
+    /// The directory belongs to another chain, or the configured segment size is too small.
     Configuration,
 }
 

@@ -1,4 +1,5 @@
-//! File system calls of record files and sign-state behind a trait, so that tests can inject disk faults.
+//! Traits for the file system calls made by the record files (`crate::record`) and the sign-state
+//! (`crate::sign`), so that tests can inject disk faults.
 
 use std::fmt;
 use std::fs::{self, File, OpenOptions};
@@ -14,7 +15,8 @@ pub trait FileHandle: fmt::Debug + Send {
     /// Makes everything written so far survive a power cut.
     ///
     /// # Errors
-    /// When the file system fails; the caller must never retry.
+    /// When the file system fails. The caller must never retry: the kernel may have dropped the
+    /// unwritten pages, so a second sync could succeed although data is lost.
     fn sync_data(&self) -> io::Result<()>;
 
     /// Writes all of `bytes`, continuing after short writes.
@@ -27,9 +29,9 @@ pub trait FileHandle: fmt::Debug + Send {
         while !rest.is_empty() {
             match self.write_at(rest, at) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
-                Ok(taken) => {
-                    rest = rest.get(taken..).unwrap_or_default();
-                    at += taken as u64;
+                Ok(written) => {
+                    rest = rest.get(written..).unwrap_or_default();
+                    at += written as u64;
                 }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),

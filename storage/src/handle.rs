@@ -1,7 +1,9 @@
 //! The open store, and the handle through which the rest of the node uses it.
 //!
-//! A request is queued without blocking, or fails if the queue is full. Its reply is called on the
-//! thread that handled it.
+//! The store has four threads (see the crate doc), each with a bounded queue. A request is queued
+//! without blocking, or fails if the queue is full. Its reply callback is called on the thread that
+//! handled it. This file has the requests to the journal and snapshot threads; the submodules have
+//! the requests to the blob and state threads.
 
 mod blob_requests;
 mod state_requests;
@@ -33,16 +35,18 @@ use crate::state::{StateCommit, StateMeta, StateStore};
 use crate::state_thread::{StateRequest, StateThread};
 use crate::wal::WalEntry;
 
-/// Requests that may wait for the journal thread.
+/// Capacity of the journal thread's queue.
 pub(crate) const JOURNAL_QUEUE: usize = 1_024;
-/// Requests that may wait for the state thread. At most [`crate::journal::STATE_LAG_MAX`] are blocks from the
-/// journal thread.
+/// Capacity of the state thread's queue. At most [`crate::journal::STATE_LAG_MAX`] of its requests
+/// are blocks from the journal thread.
 pub(crate) const STATE_QUEUE: usize = 256;
-/// Requests that may wait for the blob thread. Each may carry a whole chunk or file.
+/// Capacity of the blob thread's queue. Each request may carry a whole chunk or file.
 pub const BLOB_QUEUE: usize = 64;
-/// Snapshots that may wait for the snapshot thread. Each keeps a whole state in memory.
+/// Capacity of the snapshot thread's queue. Each request keeps a whole state in memory.
 const SNAPSHOT_QUEUE: usize = 1;
 
+/// Creates the state thread's queue. It is needed before `Storage::start`, because the journal
+/// holds a sender.
 pub(crate) fn state_queue() -> (SyncSender<StateRequest>, Receiver<StateRequest>) {
     sync_channel(STATE_QUEUE)
 }
@@ -82,6 +86,7 @@ fn enqueue<T>(queue: &SyncSender<T>, thread: StorageThread, request: T) -> Resul
 }
 
 impl Storage {
+    /// Spawns the four threads on the parts of the store that `crate::open` has recovered.
     pub(crate) fn start(
         journal: Journal,
         (store, state_requests): (StateStore, Receiver<StateRequest>),
@@ -143,10 +148,12 @@ impl Storage {
         self.handle.clone()
     }
 
-    /// Lets every thread finish its queued requests, and records a clean shutdown.
+    /// Stops the threads and records a clean shutdown in the lock file. Queued requests are
+    /// finished first, except that a snapshot in progress is abandoned.
     ///
     /// # Errors
-    /// When a thread panicked, or when the record cannot be written, before which all else is durable.
+    /// When a thread panicked, or the lock file cannot be written. In the second case all other
+    /// data is durable.
     pub fn close(mut self) -> io::Result<()> {
         if !self.stop() {
             return Err(io::Error::other("a store thread panicked"));
@@ -163,7 +170,7 @@ impl Storage {
             return true;
         };
         self.is_stopping.store(true, Ordering::Relaxed);
-        // A thread that has ended needs no request to stop.
+        // A send fails only if the thread has ended already, so the errors are ignored.
         drop(self.handle.snapshot_requests.send(SnapshotRequest::Stop));
         drop(self.handle.blobs.send(BlobRequest::Stop));
         drop(self.handle.journal.send(JournalRequest::Stop));
@@ -189,9 +196,10 @@ impl StorageHandle {
         enqueue(&self.journal, StorageThread::Journal, request)
     }
 
-    /// Appends to the write-ahead log. Messages signed by this node are checked against the sign-state
-    /// first, and recorded in it before the reply; only then may they be broadcast. The reply carries the
-    /// sequence number of the last entry.
+    /// Appends to the write-ahead log. Messages signed by this node are checked against the
+    /// sign-state first, and are recorded in it before the reply. The caller must not broadcast
+    /// them before the reply, which carries the sequence number of the last entry. If the
+    /// sign-state refuses a message, nothing is written and the process must exit.
     pub fn append_wal(
         &self,
         entries: Vec<WalEntry>,
@@ -206,8 +214,9 @@ impl StorageHandle {
         self.enqueue_journal(request)
     }
 
-    /// Commits a block with its certificate and its changes of the state. The reply comes once the block
-    /// is durable in the block log and the state lags by no more than eight blocks.
+    /// Commits a block with its certificate and its state changes. The reply comes once the block
+    /// is durable in the block log and the state database is at most `STATE_LAG_MAX` blocks behind.
+    /// A read of the chain index may therefore not see the block yet.
     pub fn commit_block(
         &self,
         block: CommittedBlock,
@@ -222,8 +231,8 @@ impl StorageHandle {
         })
     }
 
-    /// Appends a block to the block log without changing the state: it was fetched again after its segment
-    /// was set aside, or it is about to be replayed.
+    /// Appends a block to the block log without changing the state. This fills a gap in the log
+    /// with an old block that was fetched from a peer, for example after a segment was damaged.
     pub fn restore_block(
         &self,
         block: CommittedBlock,
@@ -236,8 +245,8 @@ impl StorageHandle {
         self.enqueue_journal(request)
     }
 
-    /// Records the commit to a result that this node makes for a seat of a job's committee. A different
-    /// commit for the same seat is refused.
+    /// Records this node's commit (the salted hash of a job result) for its seat in the job's
+    /// committee. A different commit for the same seat is refused.
     pub fn record_seat_commit(
         &self,
         seat: SeatKey,
@@ -251,7 +260,7 @@ impl StorageHandle {
         })
     }
 
-    /// Assigns the sign-state to another key of this host, which has replaced the previous one.
+    /// Assigns the sign-state to this node's new consensus key after a key rotation.
     pub fn change_key(
         &self,
         public_key: PublicKey,
@@ -270,7 +279,7 @@ impl StorageHandle {
         self.enqueue_journal(JournalRequest::StoreEvidence { id, bytes, reply })
     }
 
-    /// Removes evidence that was included in a block or has expired.
+    /// Removes evidence that was included in a block, has expired or is redundant.
     pub fn close_evidence(
         &self,
         id: Digest,
@@ -288,8 +297,8 @@ impl StorageHandle {
         self.enqueue_journal(JournalRequest::Audit { entry, reply })
     }
 
-    /// Writes a snapshot of a state, on a thread of its own. It is skipped while that thread writes an
-    /// earlier one, and for some time afterwards.
+    /// Asks the snapshot thread to write a snapshot of a state. The thread skips requests that
+    /// arrive while it writes an earlier snapshot, or in the pause afterwards (`PAUSE_FACTOR`).
     pub fn write_snapshot(
         &self,
         meta: StateMeta,
@@ -311,7 +320,8 @@ impl StorageHandle {
         &self.set_changes
     }
 
-    /// Hash of the newest audit checkpoint, for the node's next transaction.
+    /// Hash of the newest audit checkpoint. The node includes it in each validator transaction,
+    /// which makes a later truncation of the audit log detectable.
     #[must_use]
     pub fn audit_anchor(&self) -> Option<Digest> {
         self.status.audit_anchor()

@@ -1,4 +1,7 @@
-//! Lock of the home directory, and the file that names layout and chain of the data directory.
+//! Two files that guard a node's home directory. Both consist of `name=value` lines.
+//!
+//! `run/lock` keeps a second process out ([`HomeLock`]), and records how the last process ended.
+//! `STORE` names the layout version and the chain of the data directory ([`check_store`]).
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read, Seek, Write};
@@ -12,11 +15,11 @@ use protocol::units::TimeMs;
 use crate::durable_file;
 use crate::exit::ExitKind;
 
-/// The layout of the data directory written by this release.
+/// Version of the data directory layout that this release writes.
 pub const LAYOUT: u32 = 1;
 /// Name of the file that describes the data directory.
 pub const STORE: &str = "STORE";
-/// More than the lock file and STORE ever hold. What follows in a longer file is not read.
+/// Read limit for the lock file and the `STORE` file, far above their real size.
 const TEXT_BYTES_MAX: u64 = 4_096;
 
 /// Why a home directory cannot be used.
@@ -31,7 +34,7 @@ pub enum HomeError {
         pid: Option<u32>,
     },
     /// A newer release wrote the directory.
-    #[error("{path} has layout {found}, this binary knows {LAYOUT}")]
+    #[error("{path} has layout version {found}, but this binary supports {LAYOUT}")]
     NewerLayout { path: PathBuf, found: u32 },
     /// The directory belongs to another chain.
     #[error("{path} belongs to chain {found}, not {expected}")]
@@ -60,10 +63,11 @@ fn holder_name(pid: &Option<u32>) -> String {
 }
 
 impl HomeError {
-    /// How this ends the process.
+    /// The exit code that this error requires.
     #[must_use]
     pub const fn exit(&self) -> ExitKind {
         match self {
+            // A second process would sign with the same key.
             Self::Locked { .. } => ExitKind::SignState,
             Self::NewerLayout { .. } => ExitKind::NewerLayout,
             Self::OtherGenesis { .. } => ExitKind::Configuration,
@@ -87,11 +91,11 @@ pub struct PreviousRun {
     pub boot_id: String,
     /// When it shut down cleanly; `None` after a crash.
     pub stopped: Option<TimeMs>,
-    /// Whether it signed any consensus message. Then it had passed the doppelganger check. `false` after a crash,
-    /// because only a clean shutdown records it.
+    /// Whether it signed any consensus message, which implies that it had passed the doppelganger
+    /// check. Always `false` after a crash, because only a clean shutdown records this.
     pub signed: bool,
     /// Device and inode of the lock file, which differ in a copy of the directory.
-    file: String,
+    file_id: String,
 }
 
 /// The exclusive lock on a home, held until dropped or until the process ends.
@@ -103,7 +107,9 @@ pub struct HomeLock {
 }
 
 impl HomeLock {
-    /// Locks the file `run/lock` under `home`.
+    /// Locks the file `run/lock` under `home`, and erases its record of the last clean shutdown, so
+    /// that a crash is recognized. After any holder that does not call [`Self::release`], such as
+    /// `palisade doctor --profile deploy`, the next start does not skip the doppelganger check.
     ///
     /// # Errors
     /// When another process holds the lock, or the file cannot be created, read or written.
@@ -141,7 +147,7 @@ impl HomeLock {
                 .and_then(|time| time.parse().ok())
                 .map(TimeMs),
             signed: field(&text, "signed") == Some("true"),
-            file: field(&text, "file").unwrap_or_default().to_owned(),
+            file_id: field(&text, "file").unwrap_or_default().to_owned(),
         });
         let boot_id = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
         let boot_id = boot_id.trim().to_owned();
@@ -160,13 +166,16 @@ impl HomeLock {
         self.previous.as_ref()
     }
 
-    /// Time since the clean shutdown of the last process, if it had signed messages. `None` after a crash, in a
-    /// copy of the directory, or after a reboot of the machine: the key may have been used elsewhere since.
+    /// Time since the clean shutdown of the last process. The node skips the doppelganger check if
+    /// this time is short.
+    ///
+    /// Returns `None` if that process signed nothing or crashed, if the directory is a copy, or if
+    /// the machine was rebooted. In these cases the key may be in use elsewhere.
     #[must_use]
     pub fn stopped_ago(&self, now: TimeMs) -> Option<Duration> {
         let previous = self.previous.as_ref()?;
-        let is_here = previous.boot_id == self.boot_id && previous.file == self.file_id();
-        let stopped = previous.stopped.filter(|_| is_here && previous.signed)?;
+        let ran_here = previous.boot_id == self.boot_id && previous.file_id == self.file_id();
+        let stopped = previous.stopped.filter(|_| ran_here && previous.signed)?;
         now.0.checked_sub(stopped.0).map(Duration::from_millis)
     }
 
@@ -176,7 +185,7 @@ impl HomeLock {
         self.file.metadata().map(id).unwrap_or_default()
     }
 
-    /// Id of the machine's current boot.
+    /// Id of the machine's current boot; empty if `/proc` lacks it, and reboots then go unnoticed.
     #[must_use]
     pub fn boot_id(&self) -> &str {
         &self.boot_id
@@ -191,9 +200,10 @@ impl HomeLock {
         self.write(&format!("stopped={now}\nsigned={signed}\nfile={file}\n"))
     }
 
-    fn write(&mut self, more: &str) -> io::Result<()> {
+    /// Rewrites the lock file with the process id and the boot id, followed by `extra_lines`.
+    fn write(&mut self, extra_lines: &str) -> io::Result<()> {
         let (pid, boot) = (std::process::id(), &self.boot_id);
-        let text = format!("pid={pid}\nboot={boot}\n{more}");
+        let text = format!("pid={pid}\nboot={boot}\n{extra_lines}");
         // The file is overwritten before it is truncated, so that a concurrent reader sees whole lines.
         self.file.rewind()?;
         self.file.write_all(text.as_bytes())?;
@@ -219,12 +229,14 @@ fn read_text(file: &mut File) -> io::Result<String> {
     Ok(text)
 }
 
+/// The value of the line `name=value` in `text`.
 fn field<'a>(text: &'a str, name: &str) -> Option<&'a str> {
     text.lines()
         .find_map(|line| line.strip_prefix(name)?.strip_prefix('='))
 }
 
-/// Checks the STORE file of the data directory, or creates it in a new directory.
+/// Checks the STORE file of the data directory, or creates it in a new directory. `release` is the
+/// version of this binary, which a new file records.
 ///
 /// # Errors
 /// When the directory is of another layout or chain, or cannot be read or written.
@@ -247,8 +259,8 @@ pub fn check_store(data: &Path, chain: ChainId, release: &str) -> Result<(), Hom
         }
     };
     let layout = field(&text, "layout").and_then(|layout| layout.parse().ok());
-    let found = field(&text, "genesis").and_then(|genesis| genesis.parse::<Digest>().ok());
-    match (layout, found.map(ChainId)) {
+    let genesis = field(&text, "genesis").and_then(|hash| hash.parse::<Digest>().ok());
+    match (layout, genesis.map(ChainId)) {
         (Some(found), _) if found > LAYOUT => Err(HomeError::NewerLayout { path, found }),
         (Some(_), Some(found)) if found != chain => Err(HomeError::OtherGenesis {
             path,

@@ -1,12 +1,15 @@
-//! The journal thread: writes the record files and the sign-state, with one sync for a group of requests.
+//! The journal thread: writes the record files (`crate::record`) and the sign-state
+//! (`crate::sign`). It handles queued requests in groups, which share their syncs:
 //!
 //! ```text
-//!  drain the queue -> append all -> sync the WAL -> sync the sign-state slot -> reply
-//!                                -> sync the block log -> reply, pass the state change on
-//!                                -> sync seat commits, evidence, audit log -> reply
+//!  1. drain the queue, append all
+//!  2. sync the WAL -> sync the sign-state -> reply
+//!  3. sync the block log -> pass the state change on -> reply
+//!  4. sync seat commits, evidence and audit log, with replies after each
 //! ```
-//! State changes go to the state thread in order. If [`STATE_LAG_MAX`] of them wait there, the reply to
-//! `Commit` waits as well, but no other reply does.
+//! The state changes of committed blocks go to the state thread in order. While [`STATE_LAG_MAX`]
+//! of them are uncommitted there, the reply to a further `Commit` is delayed. Other replies are
+//! not.
 
 mod pending_replies;
 mod requests;
@@ -35,30 +38,34 @@ use pending_replies::PendingReplies;
 pub use requests::Durability;
 pub(crate) use requests::{JournalReply, JournalRequest};
 
-/// Blocks by which the state may lag behind the block log.
+/// Maximum number of acknowledged blocks whose state changes are not in the database yet.
 pub const STATE_LAG_MAX: u64 = 8;
-/// Requests that share one round of syncs.
+/// Maximum number of requests in a group.
 const GROUP_REQUESTS_MAX: usize = 256;
 /// Longest time from an audit record to the checkpoint that covers it.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(10);
 
-/// What this node has signed. A node without a consensus key has none.
+/// The records of what this node has signed. A node without a consensus key has no `Signer`.
 pub(crate) struct Signer {
     pub(crate) sign_state: SignState,
+    /// This node's commits to job results, one for each committee seat that it holds.
     pub(crate) seat_commits: SeatCommits,
 }
 
+/// The files and channels that the journal thread owns.
 pub(crate) struct Journal {
     pub(crate) wal: Wal,
     pub(crate) signer: Option<Signer>,
     pub(crate) blocks: BlockLog,
     pub(crate) evidence: EvidenceLog,
     pub(crate) audit: AuditLog,
+    /// The request queue of the state thread.
     pub(crate) state: SyncSender<StateRequest>,
     /// Number of blocks that were passed to the state thread and are not committed there yet.
     pub(crate) state_lag: Arc<AtomicU64>,
     pub(crate) status: Arc<SharedStatus>,
     pub(crate) observer: Arc<dyn Observer>,
+    /// State changes that the state thread has no room for yet, oldest first.
     pub(crate) queued_commits: VecDeque<QueuedCommit>,
 }
 
@@ -70,11 +77,15 @@ pub(crate) struct QueuedCommit {
 
 /// The replies of one group of requests, by the file whose sync they wait for.
 struct WriteGroup {
+    /// Replies that need only a write to the WAL (`Durability::Later`).
     wal_written: PendingReplies<u64>,
+    /// Replies that need a sync of the WAL.
     wal_durable: PendingReplies<u64>,
     /// Whether the group holds a message signed by this node.
     signed: bool,
+    /// Replies to `Commit` with their state changes, which need a sync of the block log.
     blocks: Vec<(Height, QueuedCommit)>,
+    /// Replies to `RestoreBlock`, which need a sync of the block log.
     restored: PendingReplies<()>,
     seat_commits: PendingReplies<()>,
     evidence: PendingReplies<()>,
@@ -92,7 +103,7 @@ impl Journal {
                 Err(RecvTimeoutError::Disconnected) => break,
             };
             if checkpoint_due <= clock::now() {
-                self.checkpoint();
+                self.checkpoint_audit_log();
                 checkpoint_due = clock::now() + CHECKPOINT_INTERVAL;
             }
             let drained = first
@@ -129,6 +140,8 @@ impl Journal {
         flow
     }
 
+    /// Buffers the data of a request and adds its reply to `group`. A request that fails is
+    /// answered at once, and so is `ChangeKey`, which syncs by itself.
     fn append(&mut self, request: JournalRequest, group: &mut WriteGroup) {
         match request {
             JournalRequest::Wal {
@@ -190,7 +203,9 @@ impl Journal {
         }
     }
 
-    /// Checks the batch against the last-signed watermark before anything of it is written.
+    /// Appends a batch to the WAL. The whole batch is first checked against the last-signed
+    /// watermark (the height, round and step that this node signed last), so no part of a refused
+    /// batch is written.
     fn append_wal(
         &mut self,
         entries: &[WalEntry],
@@ -202,7 +217,7 @@ impl Journal {
         let outcome = self.advance_last_signed(entries).and_then(|signed| {
             group.signed |= signed;
             durable |= signed;
-            let mut last = self.wal.end();
+            let mut last = self.wal.durable_seq();
             for entry in entries {
                 last = self.wal.append(entry)?;
             }
@@ -215,7 +230,8 @@ impl Journal {
         }
     }
 
-    /// Moves the watermark in memory past the messages signed by this node. False if there are none.
+    /// Checks the lengths of the entries, and advances the watermark in memory past the messages
+    /// signed by this node. Returns whether there are such messages.
     fn advance_last_signed(&mut self, entries: &[WalEntry]) -> Result<bool, JournalError> {
         entries.iter().try_for_each(WalEntry::check)?;
         let marks: Vec<_> = entries.iter().filter_map(WalEntry::mark).collect();
@@ -274,20 +290,21 @@ impl Journal {
         }
     }
 
-    /// Syncs the log first, then the sign-state slot that names its last record. So the next start detects a
-    /// lost log.
+    /// Syncs the WAL and then, if `signed`, the sign-state. The sign-state stores the last sequence
+    /// number of the WAL, so that the next start can detect lost WAL records.
     fn sync_wal(&mut self, signed: bool) -> Result<(), JournalError> {
-        let from = clock::now();
+        let started = clock::now();
         let end = self.wal.sync()?;
-        self.observer.flushed(StorePart::Wal, clock::now() - from);
+        self.observer
+            .flushed(StorePart::Wal, clock::now() - started);
         if !signed {
             return Ok(());
         }
-        let from = clock::now();
+        let started = clock::now();
         let signer = self.signer.as_mut().ok_or(JournalError::NoSigner)?;
         signer.sign_state.store(end)?;
         self.observer
-            .flushed(StorePart::SignState, clock::now() - from);
+            .flushed(StorePart::SignState, clock::now() - started);
         Ok(())
     }
 
@@ -307,7 +324,8 @@ impl Journal {
         let queued = blocks.into_iter().map(|(_, queued)| queued);
         self.queued_commits.extend(queued);
         self.forward_commits();
-        // The replies were sent first, because they need not wait for this.
+        // The WAL no longer needs the committed heights. They are deleted last, so that the replies
+        // do not wait for the deletion.
         let deleted = self
             .wal
             .delete_through(committed)
@@ -357,20 +375,21 @@ impl Journal {
         }
     }
 
-    fn checkpoint(&mut self) {
+    fn checkpoint_audit_log(&mut self) {
         let outcome = self.audit.checkpoint().and_then(|()| self.audit.sync());
         self.report_fatal(outcome.map_err(JournalError::from).err().as_ref());
         self.status.set_audit(&self.audit);
     }
 
+    /// Runs `sync`, and reports its duration and any fatal error to the observer.
     fn sync_part(
         &mut self,
         part: StorePart,
         sync: impl FnOnce(&mut Self) -> Result<(), JournalError>,
     ) -> Result<(), JournalError> {
-        let from = clock::now();
+        let started = clock::now();
         let outcome = sync(self);
-        self.observer.flushed(part, clock::now() - from);
+        self.observer.flushed(part, clock::now() - started);
         self.report_fatal(outcome.as_ref().err());
         outcome
     }
@@ -380,15 +399,17 @@ impl Journal {
         reply(Err(error));
     }
 
+    /// Notifies the observer if the error requires the process to exit.
     fn report_fatal(&self, error: Option<&JournalError>) {
         if let Some((error, exit)) = error.and_then(|error| Some((error, error.exit()?))) {
             self.observer.fatal(exit, &error.to_string());
         }
     }
 
-    /// Signs a last checkpoint, and waits until the state thread has taken all queued state changes.
+    /// Writes a last audit checkpoint, and waits until the state thread has taken all queued state
+    /// changes.
     fn stop(mut self) {
-        self.checkpoint();
+        self.checkpoint_audit_log();
         for QueuedCommit { state, reply } in self.queued_commits.drain(..) {
             self.state_lag.fetch_add(1, Ordering::AcqRel);
             let sent = self.state.send(StateRequest::Commit {

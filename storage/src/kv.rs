@@ -1,7 +1,7 @@
 //! Key-value database for state that can be rebuilt.
 //!
-//! The rest of the store uses a database only through [`Kv`]. Nodes use [`sled::SledKv`]; [`mem::MemKv`] is
-//! for simulations.
+//! The rest of the store uses a database only through [`Kv`]. Nodes use [`sled::SledKv`];
+//! [`mem::MemKv`] is for tests.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,6 +17,7 @@ pub mod mem;
 pub(crate) mod shared_kv;
 pub mod sled;
 
+/// Must not exceed the key length that `protocol::snapshot` assumes, so that any leaf fits a chunk.
 pub(crate) const KEY_BYTES_MAX: usize = 256;
 
 /// Why the key-value store failed.
@@ -27,7 +28,7 @@ pub enum StoreError {
     #[error("value of {found} bytes, limit {limit}")]
     ValueTooLong { found: usize, limit: usize },
     /// The key is empty or too long.
-    #[error("key of {found} bytes, allowed are 1 to {limit}")]
+    #[error("key of {found} bytes, expected 1 to {limit}")]
     KeyLength { found: usize, limit: usize },
     /// The database reported an error.
     #[error("database: {0}")]
@@ -53,20 +54,22 @@ pub enum StoreError {
     /// The database is being replaced or the store is shutting down.
     #[error("database is closed")]
     Closed,
+    /// Stored data is invalid; the text names the data.
     #[error("invalid state content: {0}")]
     Content(&'static str),
 }
 
 impl StoreError {
-    /// Whether the disk is full. The database is intact then and must not be set aside.
+    /// Whether the disk is full. The database is then intact and must not be discarded.
     #[must_use]
     pub fn is_full(&self) -> bool {
         use io::ErrorKind::{QuotaExceeded, StorageFull};
         matches!(self, Self::Io { source, .. } if [StorageFull, QuotaExceeded].contains(&source.kind()))
     }
 
-    /// How this ends the process; `None` if only the request is at fault. A full disk is no reason to
-    /// rebuild, which needs disk space itself.
+    /// The exit code that this error requires; `None` if the database is intact and rejected a key
+    /// or value, though the state thread treats that as fatal too. A full disk does not lead to a
+    /// rebuild, because a rebuild needs disk space.
     #[must_use]
     pub fn exit(&self) -> Option<ExitKind> {
         match self {
@@ -118,7 +121,7 @@ impl Batch {
         self.changes.is_empty()
     }
 
-    /// The changes in key order; `None` removes.
+    /// The changes in key order. A value of `None` deletes the key.
     pub fn changes(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
         self.changes
             .iter()
@@ -174,7 +177,7 @@ pub trait Kv: Send + Sync {
     /// Applies a batch atomically and returns when it is durable.
     ///
     /// # Errors
-    /// When the backend fails; it must not be used any more.
+    /// When the backend fails. The database must not be used afterwards.
     fn commit(&self, batch: &Batch) -> Result<(), StoreError>;
 }
 
@@ -184,16 +187,19 @@ mod tests {
 
     #[test]
     fn every_database_failure_but_a_full_disk_leads_to_a_rebuild() {
-        let of = |kind: io::ErrorKind| StoreError::Io {
+        let io_error = |kind: io::ErrorKind| StoreError::Io {
             action: "use",
             path: "db".into(),
             source: kind.into(),
         };
         for full in [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded] {
-            assert_eq!(of(full).exit(), Some(ExitKind::Durability), "{full}");
+            assert_eq!(io_error(full).exit(), Some(ExitKind::Durability), "{full}");
         }
-        assert_eq!(of(io::ErrorKind::Other).exit(), Some(ExitKind::Rebuild));
-        let ruined = StoreError::Panicked("corrupt".into());
-        assert_eq!(ruined.exit(), Some(ExitKind::Rebuild));
+        assert_eq!(
+            io_error(io::ErrorKind::Other).exit(),
+            Some(ExitKind::Rebuild)
+        );
+        let panicked = StoreError::Panicked("corrupt".into());
+        assert_eq!(panicked.exit(), Some(ExitKind::Rebuild));
     }
 }

@@ -8,20 +8,27 @@
 //!  files          record files, sign-state               sled database      files by hash  files by hash
 //! ```
 //!
-//! The record files and the sign-state are written with `fdatasync` and survive crashes and power cuts. The
-//! database holds only what can be rebuilt from them, and blobs can be fetched from peers again. Each request
-//! carries a reply, which the thread calls once the data is durable, except those that write a snapshot or pin blobs.
+//! Record files are append-only logs ([`record`]); the write-ahead log, the block log and the audit
+//! log are examples. The sign-state ([`sign`]) records what this validator has signed. Both are
+//! written with `fdatasync` and survive crashes and power cuts. The database holds only data that
+//! can be rebuilt from the block log and, if old blocks are missing, a snapshot. Blobs (the files
+//! of jobs) can be fetched from peers again.
+//!
+//! A request carries a reply callback, which the thread calls once the data is durable. Only the
+//! requests to write a snapshot and to pin blobs have no reply.
 //!
 //! Reading order: [`record::format`] and [`record::recovery`] (pure), [`record::log`], [`sign`],
-//! [`wal`], [`blocks`], [`state`], [`chain_index`], [`snapshots`], then [`open`] and [`handle`], which put them
-//! together.
+//! [`wal`], [`blocks`], [`state`], [`chain_index`], [`snapshots`], then [`open`] and [`handle`],
+//! which put the parts together.
 //!
 //! Invariants:
 //! - nothing is acknowledged before it is durable, except a batch for the write-ahead log with
 //!   [`Durability::Later`], and no failed sync is ever retried;
-//! - recovery never drops a record that was provably acknowledged;
+//! - recovery never silently drops a record that was provably acknowledged: a damaged segment of
+//!   the block log or a damaged audit log is set aside, and any other damaged log stops the start;
 //! - a signed message is durable in the write-ahead log, then in the sign-state, before the reply;
-//! - the state is ahead of the block log only after it was loaded from a snapshot.
+//! - the state is ahead of the block log only after it was loaded from a snapshot, or the log has
+//!   lost its last blocks to damage.
 //!
 //! This crate does not validate blocks, votes or state roots.
 #![forbid(unsafe_code)]

@@ -1,4 +1,8 @@
-//! Opening the store: recovers every file in turn, and checks each against those before it.
+//! Opening the store at startup: recovers its parts one after another, and starts its threads.
+//!
+//! The block log, the write-ahead log (WAL) and the state are opened before the sign-state, because
+//! its last-signed watermark (the height, round and step that this node signed last) must cover
+//! every signed message in the WAL and every committed height.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -40,6 +44,7 @@ use crate::wal::{Wal, WalRecord, last_signed};
 
 /// Settings of the store.
 pub struct StorageConfig {
+    /// Path of the data directory.
     pub data: PathBuf,
     pub chain: ChainId,
     /// Name of this release, recorded if the directory is created.
@@ -51,9 +56,9 @@ pub struct StorageConfig {
     /// Signs checkpoints of the audit log; without it there are none.
     pub checkpoint_signer: Option<Box<dyn CheckpointSigner>>,
     pub segments: SegmentSizes,
-    /// Limit of the total length of all blobs.
+    /// Maximum total length of all blobs.
     pub blob_quota_bytes: u64,
-    /// Number of blocks to keep at least. `None` keeps all.
+    /// Minimum number of recent blocks to keep. `None` keeps all.
     pub blocks_kept: Option<u64>,
     /// The database of the state.
     pub backend: Backend,
@@ -80,13 +85,13 @@ pub struct Recovered {
     pub wal: Vec<WalRecord>,
     /// The last-signed watermark; `None` without a signer.
     pub last_signed: Option<LastSigned>,
-    /// Result commits made so far, by seat.
+    /// This node's commits to job results, by committee seat.
     pub seat_commits: BTreeMap<SeatKey, Digest>,
     /// Evidence of equivocation that is neither included in a block nor expired, by id.
     pub open_evidence: Vec<(Digest, Vec<u8>)>,
-    /// The state. The ledger checks its root.
+    /// The stored state. The caller must verify its root.
     pub state: StateImage,
-    /// Why the state was set aside, if it was.
+    /// Why the stored state was discarded and must be rebuilt; `None` if it was kept.
     pub rebuilt: Option<RebuildCause>,
     /// Whether the write-ahead log had an unacknowledged tail, which was zeroed.
     pub wal_tail_zeroed: bool,
@@ -95,7 +100,7 @@ pub struct Recovered {
     pub audit_intact: bool,
     /// The last process that used the directory.
     pub previous: Option<PreviousRun>,
-    /// Time since its clean shutdown, as [`HomeLock::stopped_ago`].
+    /// Time since the clean shutdown of that process; see [`HomeLock::stopped_ago`].
     pub stopped_ago: Option<Duration>,
 }
 
@@ -121,7 +126,7 @@ pub enum OpenError {
 }
 
 impl OpenError {
-    /// How this ends the process.
+    /// The exit code that this error requires.
     #[must_use]
     pub fn exit(&self) -> ExitKind {
         match self {
@@ -136,7 +141,8 @@ impl OpenError {
     }
 }
 
-/// The signer with what it has signed so far.
+/// Result of `open_signer`: the open files for the journal thread, and copies of their content for
+/// [`Recovered`].
 struct RecoveredSigner {
     signer: Option<Signer>,
     last_signed: Option<LastSigned>,
@@ -146,7 +152,8 @@ struct RecoveredSigner {
 /// Opens the store in the home directory that `lock` holds, and starts its threads.
 ///
 /// # Errors
-/// When acknowledged data is lost or damaged, or files cannot be used.
+/// When acknowledged data is lost or damaged, or files cannot be used. Damaged blocks, state and
+/// audit records are no error: they are set aside, which [`Recovered`] reports.
 pub fn open(config: StorageConfig, lock: HomeLock) -> Result<(Storage, Recovered), OpenError> {
     let StorageConfig {
         data,
@@ -171,7 +178,7 @@ pub fn open(config: StorageConfig, lock: HomeLock) -> Result<(Storage, Recovered
         signer,
         last_signed,
         seat_commits,
-    } = open_signer(&config, logged, wal.end())?;
+    } = open_signer(&config, logged, wal.durable_seq())?;
     records.retain(|record| tip.is_none_or(|tip| record.entry.height() > tip.height));
     let evidence = EvidenceLog::open(
         Arc::clone(fs),
@@ -238,8 +245,9 @@ pub fn open(config: StorageConfig, lock: HomeLock) -> Result<(Storage, Recovered
     Ok((storage, recovered))
 }
 
-/// Opens the sign-state and the seat commits, if the node has a consensus key. `logged` is the last-signed
-/// watermark that follows from the WAL and the committed height; `wal_end` is the last sequence number of the WAL.
+/// Opens the sign-state and the seat commits, if the node has a consensus key. `logged` is the
+/// last-signed watermark that follows from the WAL and the committed height. `wal_end` is the last
+/// sequence number of the WAL.
 fn open_signer(
     config: &StorageConfig,
     logged: Option<LastSigned>,
@@ -258,6 +266,7 @@ fn open_signer(
         let identity = SignerIdentity { chain, public_key };
         SignState::open(&config.fs, &dir, identity, logged, wal_end)
     };
+    // After a key rotation, the sign-state may already belong to the next key.
     let sign_state = match (open(public_key), config.next_signer) {
         (Err(SignStateError::OtherKey { .. }), Some(next)) => open(next)?,
         (opened, _) => opened?,

@@ -1,4 +1,5 @@
-//! Names in the data directory, and sizes of record file segments.
+//! Names of the subdirectories of the data directory, and sizes of the segment files into which the
+//! append-only logs (`crate::record`) are split.
 
 pub const WAL: &str = "wal";
 pub const BLOCKS: &str = "blocks";
@@ -11,7 +12,7 @@ pub(crate) const SNAPSHOTS: &str = "snapshots";
 pub(crate) const HEADERS: &str = "headers";
 pub(crate) const BLOBS: &str = "blobs";
 
-/// Segment size of record files that grow slowly.
+/// Segment size of the logs that grow slowly: evidence and commits to job results.
 pub(crate) const SMALL_SEGMENT_BYTES: u64 = 1 << 20;
 
 /// Segment sizes of the large record files, in bytes.

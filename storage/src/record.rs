@@ -1,6 +1,12 @@
-//! Append-only record files, from which everything else in the store can be rebuilt.
+//! Record files: the crash-safe, append-only log format that the write-ahead log, the block log,
+//! the evidence log and the audit log share.
 //!
-//! [`format`] encodes records, [`recovery`] finds the valid ones after a crash, [`log`] appends.
+//! A record file is a directory of segments: preallocated files that are numbered by an `ordinal`.
+//! Records are appended to the active segment; earlier segments are closed (sealed). Each record
+//! has a checksum and a sequence number (`seq`).
+//!
+//! [`format`] encodes records, [`recovery`] finds the valid ones after a crash, and [`log`] appends
+//! them.
 
 mod error;
 mod fold;

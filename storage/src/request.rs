@@ -11,8 +11,8 @@ use crate::exit::ExitKind;
 use crate::record::log::LogError;
 use crate::sign::state::SignStateError;
 
-/// Called with the outcome of a request, on the thread that handled it. It must not block. If the thread
-/// ends after a failure, it is dropped without a call.
+/// Callback for the outcome of a request. It runs on the thread that handled the request and must
+/// not block. If that thread ends after a failure, the callback is dropped without being called.
 pub type Reply<T, E> = Box<dyn FnOnce(Result<T, E>) + Send>;
 
 /// Why a request could not be queued. Its reply is never called.
@@ -48,11 +48,11 @@ impl fmt::Display for StorageThread {
     }
 }
 
-/// A part of the store that is synced to disk by itself.
+/// A part of the store that has its own sync to disk, as reported to [`Observer::flushed`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum StorePart {
     Wal,
-    /// Last-signed watermark and result commits.
+    /// The last-signed watermark and this node's commits to job results.
     SignState,
     Blocks,
     Evidence,
@@ -60,7 +60,7 @@ pub enum StorePart {
     State,
 }
 
-/// What became of a snapshot of the state that was due.
+/// Outcome of an attempt to write a snapshot of the state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum SnapshotOutcome {
     Written,
@@ -74,12 +74,13 @@ pub trait Observer: Send + Sync {
     /// The store has failed, and the process must end with this exit code.
     fn fatal(&self, exit: ExitKind, reason: &str);
 
-    /// A part of the store was synced to disk, which took this long.
+    /// Reports that `part` was synced to disk, and how long the sync took.
     fn flushed(&self, part: StorePart, took: Duration) {
         let _ = (part, took);
     }
 
-    /// A snapshot of the state was written, or could not be.
+    /// A snapshot of the state was written, or could not be. Not called for a request that the
+    /// snapshot thread drops during its pause or at shutdown.
     fn snapshot_ended(&self, outcome: SnapshotOutcome) {
         let _ = outcome;
     }
@@ -92,23 +93,24 @@ pub enum JournalError {
     /// A record file failed.
     #[error(transparent)]
     Log(#[from] LogError),
-    /// Sign-state failed or refused.
+    /// The sign-state could not be written, or has another commit for this committee seat.
     #[error(transparent)]
     Sign(#[from] SignStateError),
-    /// The last-signed watermark forbids a signature of the batch, of which nothing was written.
+    /// The last-signed watermark forbids a signature in the batch. Nothing of the batch was
+    /// written. This is fatal, because consensus makes the same check before it signs.
     #[error(transparent)]
     Refused(#[from] SignRefused),
-    /// The block log failed or refused.
+    /// The block log could not be read or written, or holds another block at this height.
     #[error(transparent)]
     Block(#[from] BlockError),
-    /// The audit log failed or refused.
     #[error(transparent)]
     Audit(#[from] AuditError),
     /// The request records a signature, but this node has no consensus key.
     #[error("this store was opened without a signer")]
     NoSigner,
-    /// The write that this request shared with others failed. The first of them carries the error itself.
-    #[error("the group was not written: {0}")]
+    /// A write that this request shared with other requests failed. The first request of the group
+    /// gets the original error, and the rest get its text.
+    #[error("a write shared with other requests failed: {0}")]
     Group(String),
     /// The state thread has ended: the block is durable, but its state is not.
     #[error("the state thread has ended")]
@@ -116,7 +118,7 @@ pub enum JournalError {
 }
 
 impl JournalError {
-    /// How this ends the process; `None` if only the request is at fault.
+    /// The exit code that this error requires; `None` if only the request failed.
     #[must_use]
     pub const fn exit(&self) -> Option<ExitKind> {
         match self {

@@ -1,11 +1,15 @@
-//! Certified changes of the validator set, with which clients verify receipts, and joining nodes the state
-//! root of a snapshot.
+//! The headers at which the validator set changed, each with its commit certificate.
+//!
+//! A light client that trusts the genesis set follows these headers to a later set
+//! (`protocol::light_client`). Clients verify job receipts this way, and joining nodes verify the
+//! state root of a snapshot. The headers have files of their own, so they outlive pruned blocks:
 //!
 //! ```text
 //! headers/<height>     header, certificate, and the validator set of the next height
 //! ```
-//! All changes up to the height of a snapshot are recorded before the snapshot is written. A node that joined
-//! the chain from a snapshot stores instead the headers with which its peers proved the validator set to it.
+//! All changes up to the height of a snapshot are recorded before the snapshot is written. A node
+//! that joined the chain from a snapshot lacks the earlier blocks, so it stores the headers that
+//! its peers sent as proof of the snapshot's validator set.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -27,7 +31,7 @@ use crate::durable_file;
 use crate::handle::StorageHandle;
 use crate::kv::StoreError;
 
-/// How long to wait until the chain index has reached a height. It is a few blocks behind the block log.
+/// Timeout for the chain index to reach a height. The index is a few blocks behind the block log.
 const INDEX_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Why changes cannot be recorded or read.
@@ -37,7 +41,8 @@ pub enum SetChangeError {
     /// The chain index is behind, or is being built.
     #[error("the chain index has not reached height {height}")]
     IndexBehind { height: Height },
-    /// The block is missing in the log, and will be fetched from peers.
+    /// The block, or the validator set that follows it, is not stored. Blocks from
+    /// [`BlockReader::first`] on will be fetched from peers; older ones will not.
     #[error("block {height} is missing")]
     BlockMissing { height: Height },
     #[error(transparent)]
@@ -72,7 +77,7 @@ impl SetChanges {
         }))
     }
 
-    /// Heights above `after` and up to `through`, ascending, at most `limit`.
+    /// At most `limit` recorded heights in `(after, through]`, ascending.
     fn heights_between(&self, after: Height, through: Height, limit: usize) -> Vec<Height> {
         if after >= through {
             return Vec::new();
@@ -83,7 +88,7 @@ impl SetChanges {
         heights.range(range).take(limit).copied().collect()
     }
 
-    /// The changes whose headers are above `after` and up to `through`, oldest first, at most `limit`.
+    /// Reads at most `limit` changes with header heights in `(after, through]`, oldest first.
     ///
     /// # Errors
     /// When a file cannot be read.
@@ -102,7 +107,7 @@ impl SetChanges {
         heights.into_iter().map(read).collect()
     }
 
-    /// Records the changes after the last recorded one, up to the header of this height.
+    /// Records all changes that follow the last recorded one, up to and including height `through`.
     ///
     /// # Errors
     /// When the chain index or the block log lacks data, or writing fails.
@@ -128,8 +133,9 @@ impl SetChanges {
         self.heights_between(Height::ZERO, Height::MAX, usize::MAX)
     }
 
-    /// Replaces all recorded headers by those that lead from genesis to the snapshot by which this node joins the
-    /// chain. The old headers are not kept, because changes between them and the snapshot would be missing.
+    /// Replaces all recorded headers by `path`, which leads from genesis to the snapshot from which
+    /// this node joins the chain. The old headers are not kept, because changes between them and
+    /// the snapshot would be missing.
     ///
     /// # Errors
     /// When writing fails.
@@ -158,7 +164,8 @@ impl SetChanges {
     }
 }
 
-/// Heights up to `through` of the headers that change the validator set, after the recorded ones, ascending.
+/// Finds the headers that change the validator set and come after the `recorded` ones. Returns
+/// their heights up to `through`, ascending.
 fn unrecorded(
     recorded: &[Height],
     through: Height,
@@ -168,13 +175,14 @@ fn unrecorded(
     let last = recorded.last().copied().unwrap_or_default();
     // A node that has joined by a snapshot has no earlier headers.
     let last = last.max(blocks.first().previous());
-    // A set is named by the header before its first height. That of height 1 comes from genesis.
-    let first_heights = index.set_heights_between(last.next(), through.next())?;
+    // The header at height `h` commits to the set of height `h + 1`. The set of height 1 comes from
+    // genesis and has no such header.
+    let first_heights = index.validator_set_heights(last.next(), through.next())?;
     Ok(first_heights.into_iter().map(Height::previous).collect())
 }
 
-/// The headers by which a validator set, such as that of genesis, proves a certified header; `None` if this node
-/// lacks them.
+/// Finds a chain of headers with which a client that trusts the set `start`, such as the genesis
+/// set, can verify `certificate`. Returns `None` if this node's headers form no such chain.
 ///
 /// # Errors
 /// When the block log or the chain index lacks data.
@@ -186,9 +194,9 @@ pub fn trust_path(
     let (changes, blocks, index) = (storage.set_changes(), storage.blocks(), storage.index());
     let before = certificate.height.previous();
     let mut heights = changes.recorded();
-    let new = unrecorded(&heights, before, blocks, index)?;
+    let newer = unrecorded(&heights, before, blocks, index)?;
     heights.retain(|height| *height <= before);
-    heights.extend(new);
+    heights.extend(newer);
     TrustPath::find(start, &heights, certificate, |height| {
         let recorded = changes.between(height.previous(), height, 1)?.pop();
         recorded.map_or_else(|| certified_set(height, blocks, index), Ok)
@@ -198,8 +206,9 @@ pub fn trust_path(
 /// The header of a height with its certificate and the validator set of the next height.
 ///
 /// # Errors
-/// When the block log or the chain index lacks them, or the height is below the first one that is kept: a node
-/// that joined the chain again may still have older blocks, but not the changes of the set between them.
+/// When the block log or the chain index lacks them, or the height is below [`BlockReader::first`].
+/// A node that rejoined the chain from a snapshot may still have such older blocks, but it lacks
+/// the set changes between them and the snapshot.
 pub fn certified_set(
     height: Height,
     blocks: &BlockReader,

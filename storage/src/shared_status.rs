@@ -1,4 +1,5 @@
-//! Values that the threads of the store publish, to be read without a request.
+//! Values that the journal thread publishes, so that other threads can read them without sending a
+//! request.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -7,14 +8,14 @@ use protocol::digest::Digest;
 
 use crate::audit::log::AuditLog;
 
-/// Values published by the store's threads.
 #[derive(Debug, Default)]
 pub(crate) struct SharedStatus {
     /// Hash of the newest audit checkpoint.
     anchor: Mutex<Option<Digest>>,
     /// Number of audit records.
     audit_size: AtomicU64,
-    /// Whether a signature was recorded since the store was opened.
+    /// Whether a vote or proposal was signed since the store was opened. A clean shutdown saves it
+    /// as `PreviousRun::signed`, for the doppelganger check of the next start.
     signed: AtomicBool,
 }
 

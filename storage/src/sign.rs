@@ -1,11 +1,16 @@
 //! Sign-state: what this validator has signed, so that it never signs two contradicting messages.
 //!
-//! For votes and proposals this is the last-signed watermark ([`protocol::signing::LastSigned`]): nothing is signed
-//! below its height, round and step. [`state`] writes it to two slots in turn. A signed message is broadcast only
-//! after the WAL and then a slot are durable. At a start the watermark is the highest of the valid slots, the signed
-//! messages in the WAL, and the end of the last committed height, so it survives the damage of any single file.
+//! For votes and proposals, the record is the last-signed watermark
+//! ([`protocol::signing::LastSigned`]): nothing is signed below its height, round and step.
+//! [`state`] writes it alternately to two copies on disk, called slots. A signed message is
+//! broadcast only after it is durable in the write-ahead log (WAL) and then in a slot.
 //!
-//! For results of jobs, [`commits`] has the commit of each committee seat.
+//! At startup the watermark is the maximum of the valid slots, the signed messages in the WAL, and
+//! the end of the last committed height, so it survives damage to one slot. Without a valid slot
+//! the node does not start.
+//!
+//! For job results, [`commits`] records the result hash that this validator committed to in each
+//! job's committee.
 //!
 //! Never restore a sign-state from a backup: it would allow signatures that contradict those made since. [`export`]
 //! moves a key to another host.

@@ -1,5 +1,9 @@
-//! The snapshot thread: writes snapshots of the state and deletes old blocks, so that no other thread has to wait
-//! for that.
+//! The snapshot thread: writes snapshots of the state and prunes old blocks in the background.
+//!
+//! Requests come from `StorageHandle::write_snapshot` and have no reply. For each request, the
+//! thread records the changes of the validator set that peers need to verify the snapshot, writes
+//! the snapshot, and then deletes the blocks that are no longer needed. If the snapshot is skipped
+//! or fails, even for lack of disk space, no blocks are deleted.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -15,9 +19,9 @@ use crate::set_changes::{SetChangeError, SetChanges};
 use crate::snapshots::{LeafSource, SnapshotStore, SnapshotStoreError};
 use crate::state::StateMeta;
 
-/// After each snapshot the thread skips requests for this multiple of the time that it took. A node that
-/// catches up reaches the heights of snapshots quickly, and must not spend its disk and processor time on
-/// them.
+/// After a snapshot, the thread drops requests for this many times the duration of the write, so it
+/// is busy at most a tenth of the time. Otherwise a node that is catching up, and passes snapshot
+/// heights in quick succession, would spend its disk and CPU time on snapshots.
 const PAUSE_FACTOR: u32 = 9;
 
 pub(crate) enum SnapshotRequest {
@@ -33,7 +37,7 @@ pub(crate) struct SnapshotThread {
     pub(crate) set_changes: SetChanges,
     pub(crate) blocks: BlockReader,
     pub(crate) index: ChainIndex,
-    /// Number of blocks to keep at least; `None` keeps all.
+    /// Minimum number of recent blocks to keep; `None` keeps all.
     pub(crate) blocks_kept: Option<u64>,
     /// Becomes true when the store is closed. The thread then ends without finishing its snapshot.
     pub(crate) is_stopping: Arc<AtomicBool>,
@@ -44,12 +48,12 @@ impl SnapshotThread {
     pub(crate) fn run(self, requests: &Receiver<SnapshotRequest>) {
         let mut paused_until = clock::now();
         while let Ok(SnapshotRequest::Write { meta, source }) = requests.recv() {
-            let began = clock::now();
-            if began < paused_until {
+            let started = clock::now();
+            if started < paused_until {
                 continue;
             }
             let written = self.write(&meta, source.as_ref());
-            let took = clock::now() - began;
+            let took = clock::now() - started;
             paused_until = clock::now() + took * PAUSE_FACTOR;
             let height = meta.height;
             let outcome = match written {
@@ -81,13 +85,14 @@ impl SnapshotThread {
         Ok(())
     }
 
-    /// Deletes old blocks, except those that a peer needs after it has fetched the oldest snapshot.
-    fn delete_blocks(&self, tip: Height) {
-        let oldest = self.store.manifests().last().map(|found| found.height);
+    /// Deletes the blocks that are more than `blocks_kept` below the new snapshot. All blocks from
+    /// the oldest snapshot on stay, because a node that loads that snapshot must replay them.
+    fn delete_blocks(&self, snapshot_height: Height) {
+        let oldest = self.store.manifests().last().map(|oldest| oldest.height);
         let Some((kept, oldest)) = self.blocks_kept.zip(oldest) else {
             return;
         };
-        let below = tip.minus(kept).min(oldest);
+        let below = snapshot_height.minus(kept).min(oldest);
         if let Err(error) = self.blocks.prune(below) {
             tracing::warn!(%below, %error, "storage.blocks_not_deleted");
         }

@@ -1,13 +1,16 @@
 //! Snapshots of the state on disk, each in a directory of its own.
 //!
+//! A snapshot contains all leaves (key-value pairs) of the state at one height, split into chunks
+//! (see [`protocol::snapshot`]). New nodes fetch a snapshot instead of replaying the whole chain.
+//!
 //! ```text
 //! snapshots/<height>/manifest         describes the snapshot
 //! snapshots/<height>/<SHA-256>        a chunk
 //! snapshots/unfinished/               the snapshot that is being written, or fetched from peers
 //! ```
 //! A directory is renamed from `unfinished` once all its files are synced, so that a snapshot is either
-//! complete or absent. A damaged snapshot is removed. No failure here ends the process, because a node
-//! works without snapshots.
+//! complete or absent. A damaged snapshot is removed. A running node works without snapshots, so a
+//! failure here can end the process only at startup, when the state must be loaded from one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -56,7 +59,7 @@ pub enum SnapshotStoreError {
     DiskFull { free: ByteLen, needed: ByteLen },
     #[error("the state needs more than {SNAPSHOT_CHUNKS_MAX} chunks")]
     TooLarge,
-    /// Peers cannot verify the snapshot without the earlier changes of the validator set.
+    /// The changes of the validator set, which peers need to verify a snapshot, were not recorded.
     #[error(transparent)]
     SetChange(#[from] SetChangeError),
     /// The store is closed while the snapshot is being written.
@@ -159,8 +162,8 @@ impl SnapshotStore {
         read_leaves(self.dir_of(manifest.height), manifest)
     }
 
-    /// Reads a chunk of any snapshot; `None` if there is none with this hash. If it is damaged, the snapshot is
-    /// removed.
+    /// Reads a chunk of any snapshot; `None` if there is none with this hash. A chunk with wrong
+    /// content causes its snapshot to be removed; a missing or unreadable file does not.
     #[must_use]
     pub fn chunk(&self, hash: &Digest) -> Option<Vec<u8>> {
         let manifests = self.manifests();
@@ -189,11 +192,12 @@ impl SnapshotStore {
         Ok(SnapshotWriter { store: self, dir })
     }
 
-    /// As [`Self::begin`], for a snapshot whose chunks come from peers. Keeps those that an earlier attempt has
-    /// stored, and returns their hashes.
+    /// As [`Self::begin`], for a snapshot whose chunks come from peers. Keeps the chunks that an
+    /// earlier attempt has stored, and returns their hashes.
     ///
     /// # Errors
-    /// When the disk has too little space for the other chunks and the state, or the directory cannot be used.
+    /// When the disk has too little space for the missing chunks and the state, or the directory
+    /// cannot be used.
     pub fn resume(
         &self,
         manifest: &SnapshotManifest,
@@ -205,15 +209,15 @@ impl SnapshotStore {
         for entry in fs::read_dir(&dir).map_err(io_error("list"))?.flatten() {
             let path = entry.path();
             let hash = sha256(&fs::read(&path).map_err(io_error("read"))?);
-            // The name of a file is not its hash if the process ended while it was written.
+            // A file whose hash differs from its name was truncated by a crash.
             if path.ends_with(hash.to_string()) && missing.remove(&hash) {
                 stored.insert(hash);
             } else {
                 fs::remove_file(&path).map_err(io_error("remove a chunk of"))?;
             }
         }
-        // The database of the state will take as much space again. If it filled the disk, each start would leave
-        // another part of it there.
+        // Also require space for the state database, which is about as large as the snapshot. If
+        // loading filled the disk, every restart would leave another partial database behind.
         let bytes = (missing.len() + manifest.chunks.len()) * SNAPSHOT_CHUNK_BYTES_MAX;
         self.check_space(&dir, ByteLen(bytes as u64))?;
         Ok((SnapshotWriter { store: self, dir }, stored))
@@ -248,8 +252,8 @@ impl SnapshotStore {
         if let Err(error) = &written
             && !matches!(error, SnapshotStoreError::Stopping)
         {
-            // Otherwise the disk could stay nearly full until the next snapshot. A store that is being closed does
-            // not wait for this.
+            // Remove the partial snapshot, or the disk could stay nearly full until the next one.
+            // At shutdown this is skipped, so that the node stops quickly.
             remove_dir(&dir);
         }
         written
@@ -286,10 +290,10 @@ impl SnapshotStore {
         Ok(manifest)
     }
 
-    /// Checks that [`FREE_SPACE_MIN`] stays free if `more` bytes are written.
-    fn check_space(&self, dir: &Path, more: ByteLen) -> Result<(), SnapshotStoreError> {
+    /// Checks that [`FREE_SPACE_MIN`] stays free after writing `bytes`.
+    fn check_space(&self, dir: &Path, bytes: ByteLen) -> Result<(), SnapshotStoreError> {
         let free = (self.0.free_space)(dir).map_err(io_error("find space for"))?;
-        let needed = FREE_SPACE_MIN.saturating_add(more);
+        let needed = FREE_SPACE_MIN.saturating_add(bytes);
         if free < needed {
             return Err(SnapshotStoreError::DiskFull { free, needed });
         }
@@ -305,8 +309,8 @@ pub struct SnapshotWriter<'a> {
 }
 
 impl SnapshotWriter<'_> {
-    /// Stores a chunk under its hash. Each is synced by itself, so that other threads never wait for the sync of
-    /// a whole snapshot.
+    /// Stores a chunk under its hash. Each chunk is synced separately, so that the disk writes of
+    /// other threads never wait for the sync of a whole snapshot.
     ///
     /// # Errors
     /// When writing fails.
@@ -317,7 +321,8 @@ impl SnapshotWriter<'_> {
         Ok(hash)
     }
 
-    /// Reads the leaves that are stored so far, as [`SnapshotStore::leaves`].
+    /// Reads the leaves of the unfinished snapshot, like [`SnapshotStore::leaves`]. Yields an error
+    /// for a chunk of `manifest` that is not stored yet.
     pub fn leaves(
         &self,
         manifest: &SnapshotManifest,
@@ -362,8 +367,8 @@ fn read_leaves(
     };
     // `None` after the last chunk makes `read` check the numbers of chunks and leaves.
     let chunks = manifest.chunks.iter().map(Some).chain([None]);
-    chunks.map(read).flat_map(|read| {
-        let (leaves, error) = match read {
+    chunks.map(read).flat_map(|result| {
+        let (leaves, error) = match result {
             Ok(leaves) => (leaves, None),
             Err(error) => (Vec::new(), Some(Err(error))),
         };

@@ -1,4 +1,4 @@
-//! Snapshots leave space on the disk.
+//! Tests that writing or fetching a snapshot always leaves `FREE_SPACE_MIN` bytes free on the disk.
 
 use std::sync::atomic::AtomicU32;
 
@@ -6,8 +6,8 @@ use protocol::digest::BlockId;
 
 use super::*;
 
-/// Free space that is used up by the second chunk of a snapshot.
-fn shrinking(_: &Path) -> io::Result<ByteLen> {
+/// Reports enough free space for the first three checks, and a full disk afterwards.
+fn shrinking_free_space(_: &Path) -> io::Result<ByteLen> {
     static CALLS: AtomicU32 = AtomicU32::new(0);
     Ok(match CALLS.fetch_add(1, Ordering::Relaxed) {
         0..=2 => FREE_SPACE_MIN,
@@ -27,7 +27,7 @@ fn store_with(dir: &Path, free_space: fn(&Path) -> io::Result<ByteLen>) -> Snaps
 #[test]
 fn a_snapshot_that_fills_the_disk_is_removed() {
     let dir = tempfile::tempdir().unwrap();
-    let store = store_with(dir.path(), shrinking);
+    let store = store_with(dir.path(), shrinking_free_space);
     let meta = StateMeta {
         height: Height(1),
         block: BlockId::ZERO,
@@ -46,11 +46,12 @@ fn a_snapshot_that_fills_the_disk_is_removed() {
 fn snapshots_must_leave_space_on_the_disk() {
     let dir = tempfile::tempdir().unwrap();
     let store = SnapshotStore::open(dir.path(), ChainId::of_genesis(b"storage-tests"));
-    let refused = store.check_space(dir.path(), ByteLen::MAX);
-    assert!(matches!(refused, Err(SnapshotStoreError::DiskFull { .. })));
+    let result = store.check_space(dir.path(), ByteLen::MAX);
+    assert!(matches!(result, Err(SnapshotStoreError::DiskFull { .. })));
 }
 
-/// Goal: no snapshot is fetched whose state would fill the disk. Method: the disk has space for eight chunks.
+/// Fetching a snapshot needs twice its size: once for the chunks, and once for the state database
+/// that is built from them. With space for eight chunks, a snapshot of four fits but not of five.
 #[test]
 fn a_fetched_snapshot_leaves_space_for_its_state() {
     let dir = tempfile::tempdir().unwrap();
@@ -67,8 +68,8 @@ fn a_fetched_snapshot_leaves_space_for_its_state() {
         leaves: 5,
         chunks: (0..5).map(|number| Digest([number; 32])).collect(),
     };
-    let refused = store.resume(&manifest);
-    assert!(matches!(refused, Err(SnapshotStoreError::DiskFull { .. })));
+    let result = store.resume(&manifest);
+    assert!(matches!(result, Err(SnapshotStoreError::DiskFull { .. })));
     manifest.chunks.truncate(4);
     assert!(store.resume(&manifest).is_ok());
 }

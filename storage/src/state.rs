@@ -1,5 +1,8 @@
 //! The replicated state on disk, the events of recent heights, and the heights that actors have processed.
 //!
+//! They share one key-value database, which the state thread writes. A leaf is one key-value pair
+//! of the ledger's state. The first byte of a key, called its module, selects the kind of row:
+//!
 //! ```text
 //!  [module][kind][key]         leaves of the state, keyed by the ledger; module below 0xF0
 //!  [0xF0][1]                   meta: schema, height, block id, state root
@@ -7,7 +10,8 @@
 //!  [0xF2][1][actor]            last height that an actor has processed; not part of the state root
 //!  [0xF3]...                   the chain index, of which only the header is read at start
 //! ```
-//! All changes of a block are one batch. Everything here can be rebuilt from the block log.
+//! All changes of a block are written in one atomic batch. A database that cannot be read is set
+//! aside (renamed), and the state is rebuilt from a snapshot or genesis and the block log.
 
 mod events;
 mod image;
@@ -64,7 +68,7 @@ pub struct StateCommit {
     pub index: IndexRows,
 }
 
-/// An actor that stores the last height it has processed.
+/// Identifies an actor in the key under which its last processed height is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ActorId(pub u8);
 
@@ -82,7 +86,7 @@ pub struct StateImage {
 /// Which database holds the state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Backend {
-    /// sled on disk. Its panics at start are caught, and the state is rebuilt.
+    /// A sled database on disk. If sled panics at start, the state is rebuilt.
     #[default]
     Sled,
     /// In memory: lost when the process ends, so every start replays the block log.
@@ -103,7 +107,9 @@ pub struct StateStore {
     kv: SharedKv,
     dir: PathBuf,
     backend: Backend,
+    /// The heights that the chain index covers, shared with its readers.
     progress: Arc<IndexProgress>,
+    /// The sorted runs of rows of which the chain index consists (see [`crate::chain_index`]).
     runs: IndexRuns,
 }
 
@@ -116,7 +122,8 @@ impl std::fmt::Debug for StateStore {
 }
 
 impl StateStore {
-    /// Opens the state and reads all of it. If that fails, sets the directory aside and starts empty.
+    /// Opens the state and reads all of it. If that fails, sets the directory aside, starts empty
+    /// and returns the cause.
     ///
     /// # Errors
     /// When the disk is full, or an empty database cannot be created either.
@@ -150,7 +157,8 @@ impl StateStore {
             progress: Arc::default(),
             runs,
         };
-        // If the index ends at another height, a release without an index committed the last blocks.
+        // The index ends at a different height if the last blocks were committed by a release that
+        // had no index. All heights then count as missing, and are indexed again.
         let height = image.meta.map_or(Height::ZERO, |meta| meta.height);
         let is_current = coverage.last == height;
         store.progress.set(if is_current {
@@ -184,8 +192,9 @@ impl StateStore {
         self.commit_indexed(batch, rows, coverage)
     }
 
-    /// Adds leaves of a snapshot to an empty state. The last call has the meta record: without it, the next start
-    /// sets the state aside. The chain index then lacks all heights up to that of the snapshot.
+    /// Adds a batch of snapshot leaves to a state that started empty. The caller passes `meta` with
+    /// the last batch; if the node stops before that, the next start sets the partial state aside.
+    /// After loading, the chain index lacks all heights up to the height of the snapshot.
     ///
     /// # Errors
     /// When the database fails, or a leaf has a reserved key or is too long.
@@ -232,10 +241,10 @@ impl StateStore {
         let mut runs = self.runs.clone();
         self.kv.with(|kv| {
             rows.put_into(&mut batch, kv, &mut runs)?;
-            let contents = IndexHeader { coverage, runs };
-            contents.put_into(&mut batch)?;
+            let header = IndexHeader { coverage, runs };
+            header.put_into(&mut batch)?;
             kv.commit(&batch)?;
-            self.runs = contents.runs;
+            self.runs = header.runs;
             Ok(())
         })?;
         self.progress.set(coverage);
@@ -267,12 +276,12 @@ impl StateStore {
     /// When the database fails.
     pub fn events(&self, height: Height) -> Result<Option<Vec<u8>>, StoreError> {
         let mut events = None;
-        let mut take = |_: &[u8], chunk: &[u8]| {
+        let mut append = |_: &[u8], chunk: &[u8]| {
             events.get_or_insert_with(Vec::new).extend_from_slice(chunk);
             ControlFlow::Continue(())
         };
         self.kv
-            .with(|kv| kv.scan(&event_prefix(height), &mut take))?;
+            .with(|kv| kv.scan(&event_prefix(height), &mut append))?;
         Ok(events)
     }
 
@@ -296,12 +305,12 @@ impl StateStore {
             return Ok(());
         };
         let mut keys = Vec::new();
-        let mut take = |key: &[u8], _: &[u8]| {
+        let mut collect = |key: &[u8], _: &[u8]| {
             keys.push(key.to_vec());
             ControlFlow::Continue(())
         };
         self.kv
-            .with(|kv| kv.scan(&event_prefix(Height(old)), &mut take))?;
+            .with(|kv| kv.scan(&event_prefix(Height(old)), &mut collect))?;
         keys.into_iter().try_for_each(|key| batch.delete(key))
     }
 }
@@ -323,7 +332,7 @@ fn open_kv(dir: &Path, backend: Backend) -> Result<Box<dyn Kv>, StoreError> {
 
 fn check_leaf_key(key: &[u8]) -> Result<(), StoreError> {
     if key.first().is_none_or(|&module| module >= MODULE_RESERVED) {
-        return Err(StoreError::Content("leaf key in the store's own range"));
+        return Err(StoreError::Content("leaf key is empty or reserved"));
     }
     Ok(())
 }

@@ -1,4 +1,9 @@
-//! The state thread: writes the state changes of a few blocks in one database commit.
+//! The state thread: owns the state database and writes to it with group commit.
+//!
+//! The journal thread ([`crate::journal`]) sends the state changes of each block once the block is
+//! durable in the block log. This thread collects requests for up to [`GROUP_DELAY`] and writes the
+//! changes of several blocks in one database commit. Any other request that reads or writes the
+//! database first commits the pending changes, so requests take effect in order.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -19,8 +24,8 @@ use crate::state::{ActorId, StateCommit, StateMeta, StateStore};
 
 /// Maximum number of requests that are handled as one group.
 const GROUP_REQUESTS_MAX: usize = 64;
-/// How long a block waits for further requests that can share its commit, which costs some milliseconds
-/// of disk time. The block is in the block log already.
+/// How long the thread waits for more requests to share a commit, which costs a few milliseconds of
+/// disk time. The delay risks no data, because the blocks are already durable in the block log.
 const GROUP_DELAY: Duration = Duration::from_millis(40);
 /// With this many blocks a group is committed without further delay.
 const GROUP_BLOCKS: usize = 4;
@@ -30,7 +35,8 @@ const _: () = assert!(GROUP_BLOCKS as u64 * 2 <= STATE_LAG_MAX);
 type StateReply<T> = Reply<T, StoreError>;
 
 pub(crate) enum StateRequest {
-    /// The state change of a block. Requests of the journal thread have no reply, those of a replay have.
+    /// The state change of a block. `reply` is `None` if the journal thread sends it, and is set
+    /// when stored blocks are replayed.
     Commit {
         commit: Box<StateCommit>,
         reply: Option<StateReply<()>>,
@@ -107,10 +113,10 @@ impl StateThread {
         }
     }
 
-    /// Handles a group of requests. False if one of them was [`StateRequest::Stop`].
+    /// Handles a group of requests. Returns `false` if one of them was [`StateRequest::Stop`].
     fn handle_group(&mut self, requests: Vec<StateRequest>) -> Result<bool, DatabaseFailed> {
         let mut group = CommitGroup::default();
-        let mut continues = true;
+        let mut keep_running = true;
         for request in requests {
             match request {
                 StateRequest::ProcessedHeight {
@@ -153,11 +159,11 @@ impl StateThread {
                     let outcome = self.store.reset();
                     self.send_replies(outcome, vec![reply])?;
                 }
-                StateRequest::Stop => continues = false,
+                StateRequest::Stop => keep_running = false,
             }
         }
         self.commit(group)?;
-        Ok(continues)
+        Ok(keep_running)
     }
 
     fn commit(&mut self, group: CommitGroup) -> Result<(), DatabaseFailed> {
@@ -170,9 +176,10 @@ impl StateThread {
         if commits.is_empty() && processed_heights.is_empty() {
             return Ok(());
         }
-        let from = clock::now();
+        let start = clock::now();
         let outcome = self.store.commit(commits, &processed_heights);
-        self.observer.flushed(StorePart::State, clock::now() - from);
+        let elapsed = clock::now() - start;
+        self.observer.flushed(StorePart::State, elapsed);
         let result = self.send_replies(outcome, replies);
         if from_journal > 0 {
             self.state_lag.fetch_sub(from_journal, Ordering::AcqRel);
@@ -186,7 +193,7 @@ impl StateThread {
         outcome: Result<(), StoreError>,
         replies: Vec<StateReply<()>>,
     ) -> Result<(), DatabaseFailed> {
-        let text = outcome.as_ref().err().map(ToString::to_string);
+        let error_text = outcome.as_ref().err().map(ToString::to_string);
         if let Err(error) = &outcome {
             // A leaf that the database rejects is fatal as well: later blocks would be applied to a
             // state without it.
@@ -194,7 +201,7 @@ impl StateThread {
             self.observer.fatal(exit, &error.to_string());
         }
         for reply in replies {
-            let error = text.clone().map(StoreError::Database);
+            let error = error_text.clone().map(StoreError::Database);
             reply(error.map_or(Ok(()), Err));
         }
         outcome.map_err(|_| DatabaseFailed)
@@ -210,22 +217,22 @@ impl StateThread {
 
 /// Waits for requests that can share a commit with the first one.
 fn gather(first: StateRequest, requests: &Receiver<StateRequest>) -> Vec<StateRequest> {
-    let until = clock::now() + GROUP_DELAY;
+    let deadline = clock::now() + GROUP_DELAY;
     let mut group = vec![first];
     while group.len() < GROUP_REQUESTS_MAX && !is_urgent(&group) {
-        let timeout = until.saturating_duration_since(clock::now());
+        let timeout = deadline.saturating_duration_since(clock::now());
         match requests.recv_timeout(timeout) {
             Ok(request) => group.push(request),
             Err(_) => break,
         }
     }
-    let room = GROUP_REQUESTS_MAX.saturating_sub(group.len());
-    group.extend(requests.try_iter().take(room));
+    let remaining = GROUP_REQUESTS_MAX.saturating_sub(group.len());
+    group.extend(requests.try_iter().take(remaining));
     group
 }
 
-/// Whether the group has enough blocks, or a caller waits for a reply. Actors that store the height they
-/// have processed do not wait for theirs.
+/// Whether the group must be handled now, because it has enough blocks or a caller is waiting for
+/// a reply. `ProcessedHeight` has a reply too, but actors do not wait for it.
 fn is_urgent(group: &[StateRequest]) -> bool {
     let can_wait = |request: &&StateRequest| {
         matches!(

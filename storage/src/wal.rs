@@ -1,8 +1,10 @@
 //! The write-ahead log of consensus, for heights that are not committed yet.
 //!
-//! The kind of a record tells inputs, signed messages and blocks apart. Their bytes are encoded by `consensus`
-//! and opaque here. Only the point at which a message was signed is read, for the last-signed watermark at the
-//! next start.
+//! After a crash, consensus replays the log to return to its previous state. The log is a
+//! [`RecordLog`] with three kinds of records: inputs, own signed messages and blocks. `consensus`
+//! encodes their content, which is opaque here. This module reads only the height, to delete old
+//! segments, and the [`SignMark`] of own messages, to restore the last-signed watermark at start
+//! (see [`crate::sign`]).
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -17,16 +19,17 @@ use crate::file_system::FileSystem;
 use crate::record::format::{FileKind, Identity, array_at, take_array};
 use crate::record::log::{FoundRecord, LogConfig, LogError, LogReport, OnDamage, RecordLog};
 
-/// Limit of the bytes of an input or a signed message.
+/// Maximum size of an input or a signed message.
 pub const ENTRY_BYTES_MAX: usize = 64 << 10;
-/// Limit of the bytes of a block.
+/// Maximum size of a block entry.
 pub const BODY_BYTES_MAX: usize = BLOCK_BYTES_MAX + (64 << 10);
-/// Height, round, step and digest before the bytes of an entry.
+/// Size of the longest entry header: height, round, step and digest.
 const ENTRY_HEADER_BYTES_MAX: usize = 8 + 4 + 1 + 32;
 /// Record kinds of the variants of [`WalEntry`].
 const RECORD_INPUT: u8 = 1;
 const RECORD_OWN: u8 = 2;
 const RECORD_BODY: u8 = 3;
+// The largest record is a block entry, and a certificate fits into an input entry.
 const _: () = assert!(ENTRY_BYTES_MAX < BODY_BYTES_MAX);
 const _: () = assert!(CERTIFICATE_BYTES_MAX < ENTRY_BYTES_MAX);
 
@@ -86,7 +89,7 @@ impl WalEntry {
         }
     }
 
-    /// The kind of its record.
+    /// The kind byte of the record that stores this entry.
     #[must_use]
     pub const fn kind(&self) -> u8 {
         match self {
@@ -96,7 +99,7 @@ impl WalEntry {
         }
     }
 
-    /// Encodes the payload of its record, for [`WalEntry::decode`].
+    /// Encodes the entry as a record payload; the inverse of [`WalEntry::decode`].
     #[must_use]
     pub fn payload(&self) -> Vec<u8> {
         let mut out = Vec::new();
@@ -162,11 +165,12 @@ pub struct WalRecord {
 #[derive(Debug)]
 pub struct Wal {
     log: RecordLog,
-    /// Highest height in each segment, which is deleted once that height is committed.
+    /// Highest height in each segment, by ordinal. A segment is deleted once that height is
+    /// committed.
     height_max: BTreeMap<u32, Height>,
 }
 
-/// What every segment header of a chain's write-ahead log must contain.
+/// The values that every segment header of this chain's write-ahead log must contain.
 #[must_use]
 pub const fn identity(chain: ChainId) -> Identity {
     Identity {
@@ -185,12 +189,14 @@ pub(crate) fn log_config(dir: &Path, chain: ChainId, segment_bytes: u64) -> LogC
     }
 }
 
-/// The highest message signed by this node in a log.
+/// The watermark of the last message that this node has signed in `records`.
 pub(crate) fn last_signed(records: &[WalRecord]) -> Option<LastSigned> {
     let marks = records.iter().filter_map(|record| record.entry.mark());
     marks.map(LastSigned::from).reduce(LastSigned::max)
 }
 
+/// Decodes the records. One with an unknown kind or a malformed entry header is skipped without an
+/// error; damage on disk is detected earlier, by the checksums of the [`RecordLog`].
 pub(crate) fn decode_all(found: &[FoundRecord]) -> Vec<WalRecord> {
     let decode = |found: &FoundRecord| {
         let entry = WalEntry::decode(found.kind, &found.payload)?;
@@ -221,16 +227,17 @@ impl Wal {
             ..
         } = report;
         let mut height_max: BTreeMap<u32, Height> = BTreeMap::new();
-        for found in &found {
-            if let Some(height) = array_at(&found.payload, 0).map(u64::from_be_bytes) {
-                let max = height_max.entry(found.at.ordinal).or_default();
+        for record in &found {
+            // Every payload begins with the height of its entry.
+            if let Some(height) = array_at(&record.payload, 0).map(u64::from_be_bytes) {
+                let max = height_max.entry(record.at.ordinal).or_default();
                 *max = (*max).max(Height(height));
             }
         }
         Ok((Self { log, height_max }, decode_all(&found), tail_zeroed))
     }
 
-    /// Adds an entry to the open group and returns its seq.
+    /// Buffers an entry for the next write or sync, and returns its sequence number.
     ///
     /// # Errors
     /// When it is too long or the log fails.
@@ -242,7 +249,7 @@ impl Wal {
         Ok(seq)
     }
 
-    /// Writes the open group to the kernel without a sync to disk.
+    /// Writes the buffered entries to the file, without syncing it.
     ///
     /// # Errors
     /// When the write fails.
@@ -250,7 +257,7 @@ impl Wal {
         self.log.write()
     }
 
-    /// Makes everything appended so far durable, and returns the last seq.
+    /// Makes everything appended so far durable, and returns the last sequence number.
     ///
     /// # Errors
     /// When the write or the sync fails.
@@ -258,13 +265,13 @@ impl Wal {
         self.log.sync()
     }
 
-    /// The last durable seq.
+    /// Sequence number of the last durable entry.
     #[must_use]
-    pub const fn end(&self) -> u64 {
+    pub const fn durable_seq(&self) -> u64 {
         self.log.durable_seq()
     }
 
-    /// Deletes sealed segments that hold nothing above `committed`.
+    /// Deletes sealed segments, oldest first, until one holds a height above `committed`.
     ///
     /// # Errors
     /// When a deletion fails.

@@ -10,9 +10,9 @@ use protocol::manifest::{CHUNK_BYTES, FileDigest, ModelKind};
 use testnet::clock::poll;
 
 use crate::client::Client;
-use crate::cluster::PATIENCE;
+use crate::cluster::WAIT_TIMEOUT;
 use crate::honest::{HonestNet, honest_net};
-use crate::http::{connect_from, converse};
+use crate::http::{connect_from, http_exchange};
 use crate::manifests;
 use crate::witness::{get, head, run_attack};
 
@@ -32,14 +32,14 @@ fn wait_until_closed(mut streams: Vec<TcpStream>) {
     for stream in &streams {
         stream.set_nonblocking(true).unwrap();
     }
-    let ended = poll(PATIENCE, || {
+    let all_closed = poll(WAIT_TIMEOUT, || {
         streams.retain_mut(|stream| !is_closed(stream));
         streams.is_empty().then_some(())
     });
-    ended.unwrap_or_else(|| panic!("{} connections stay open", streams.len()));
+    all_closed.unwrap_or_else(|| panic!("{} connections stay open", streams.len()));
 }
 
-/// Opens connections that send only this text.
+/// Opens `count` connections from the IP address `source`, each of which sends only `text`.
 fn open_connections(api: &str, source: &str, count: usize, text: &str) -> Vec<TcpStream> {
     let open = || {
         let mut stream = connect_from(source, api);
@@ -50,7 +50,7 @@ fn open_connections(api: &str, source: &str, count: usize, text: &str) -> Vec<Tc
 }
 
 #[test]
-fn silent_and_slow_clients_are_ended() {
+fn silent_and_slow_clients_are_disconnected() {
     let net = honest_net();
     let api = net.api("alice");
     run_attack(&net, "127.4.0.1", || {
@@ -66,7 +66,7 @@ fn silent_and_slow_clients_are_ended() {
 }
 
 #[test]
-fn one_address_has_its_streams_and_no_more() {
+fn event_streams_are_limited_per_address() {
     let net = honest_net();
     let api = net.api("alice");
     run_attack(&net, "127.4.1.1", || {
@@ -78,9 +78,11 @@ fn one_address_has_its_streams_and_no_more() {
             stream.read_exact(&mut status).unwrap();
             (stream, status.ends_with(b"200"))
         };
+        // One address may have at most four event streams.
         let greedy: Vec<_> = (0..12).map(|_| open("127.4.1.2")).collect();
         assert_eq!(greedy.iter().filter(|(_, open)| *open).count(), 4);
-        // Sixteen addresses use up all connections, but a new address still gets one.
+        // Sixteen addresses with four streams each use up all 64 event streams of the node. A new
+        // address still gets a stream.
         let many: Vec<_> = (0..64)
             .map(|number| open(&format!("127.4.2.{}", 1 + number / 4)))
             .collect();
@@ -114,14 +116,14 @@ fn clients_that_never_read_cost_bounded_memory() {
         let mut unread = Vec::new();
         for number in 0..1_000 {
             let mut stream = connect_from(&format!("127.4.5.{}", 1 + number / 50), &api);
-            // An address that exceeds its share is rejected immediately.
-            let _ended = stream.write_all(requests.as_bytes()).is_err();
+            // The write can fail, because the node closes connections beyond an address's limit.
+            let _rejected = stream.write_all(requests.as_bytes()).is_err();
             unread.push(stream);
         }
-        // A client that reads gets a response of the same length. On a busy machine it may have to
-        // repeat the request.
-        let answer = poll(PATIENCE, || {
-            let answer = converse(connect_from("127.4.4.2", &api), &get(&api, &path));
+        // A client that reads its responses can still download the file. On a busy machine it may
+        // have to repeat the request.
+        let answer = poll(WAIT_TIMEOUT, || {
+            let answer = http_exchange(connect_from("127.4.4.2", &api), &get(&api, &path));
             (answer.0 != 503).then_some(answer)
         });
         let (status, text) = answer.expect("a response other than 503");
@@ -130,23 +132,23 @@ fn clients_that_never_read_cost_bounded_memory() {
     });
 }
 
-/// Announced bodies that never arrive use up the budget, but clients that send theirs are still
-/// served.
+/// Requests whose body never arrives use up the memory budget for request bodies. A client that
+/// sends its body is still served.
 #[test]
-fn unfinished_transactions_keep_nobody_out() {
+fn unfinished_requests_do_not_block_other_clients() {
     let net = honest_net();
     let api = net.api("alice");
     run_attack(&net, "127.4.10.1", || {
-        let announced = head(&api, "POST", "/v1/tx", 33_000);
+        let head_only = head(&api, "POST", "/v1/tx", 33_000);
         let unfinished: Vec<_> = (0..800)
             .map(|number| {
                 let mut stream = connect_from(&format!("127.4.11.{}", 1 + number / 50), &api);
-                let _ended = stream.write_all(announced.as_bytes()).is_err();
+                let _rejected = stream.write_all(head_only.as_bytes()).is_err();
                 stream
             })
             .collect();
         let whole = head(&api, "POST", "/v1/tx", 3) + "abc";
-        let (status, text) = converse(connect_from("127.4.10.2", &api), whole.as_bytes());
+        let (status, text) = http_exchange(connect_from("127.4.10.2", &api), whole.as_bytes());
         assert!(status == 400 && text.contains("tx.malformed"), "{text}");
         unfinished
     });

@@ -1,4 +1,5 @@
-//! Attacks with control messages of gossipsub, encoded by hand.
+//! Attacks with gossipsub control messages. The protobuf is encoded by hand, because libp2p would
+//! not send such messages. Each test checks that the honest validators are unharmed.
 
 use libp2p::StreamProtocol;
 
@@ -6,7 +7,21 @@ use crate::honest::{HonestNet, chain, honest_net};
 use crate::raw::{Raw, Reply, frame, hello};
 use crate::support::block_on;
 
-/// Encodes a protobuf field of type `bytes`.
+// Field numbers of gossipsub's protobuf message `RPC`.
+const SUBSCRIPTIONS: u8 = 1;
+const CONTROL: u8 = 3;
+// Field numbers of `ControlMessage`.
+const IHAVE: u8 = 1;
+const IWANT: u8 = 2;
+const GRAFT: u8 = 3;
+// Field numbers of `ControlIHave`, `ControlIWant`, `ControlGraft` and `SubOpts`.
+const IHAVE_TOPIC: u8 = 1;
+const IHAVE_IDS: u8 = 2;
+const IWANT_IDS: u8 = 1;
+const GRAFT_TOPIC: u8 = 1;
+const SUBSCRIPTION_TOPIC: u8 = 2;
+
+/// Encodes a length-delimited protobuf field (wire type 2).
 fn field(number: u8, bytes: &[u8]) -> Vec<u8> {
     [vec![number << 3 | 2], varint(bytes.len()), bytes.to_vec()].concat()
 }
@@ -21,13 +36,17 @@ fn varint(mut value: usize) -> Vec<u8> {
     out
 }
 
-/// Encodes a gossipsub RPC with its length prefix. Field 3 contains control messages: 1 is IHAVE,
-/// 2 is IWANT and 3 is GRAFT.
+/// Encodes a gossipsub RPC with its length prefix.
 fn rpc(fields: &[u8]) -> Vec<u8> {
     [varint(fields.len()), fields.to_vec()].concat()
 }
 
-fn topic() -> Vec<u8> {
+/// Encodes an RPC with one control message of this kind.
+fn control_rpc(kind: u8, message: &[u8]) -> Vec<u8> {
+    rpc(&field(CONTROL, &field(kind, message)))
+}
+
+fn consensus_topic() -> Vec<u8> {
     let prefix: String = chain().to_string().chars().take(8).collect();
     format!("/palisade/{prefix}/cons/1").into_bytes()
 }
@@ -51,56 +70,64 @@ fn send_gossip(net: &HonestNet, from: &str, streams: Vec<Vec<u8>>) {
     });
 }
 
-/// Random bytes, an oversized message, and a control message with a hundred thousand IDs.
+/// Sends invalid bytes, a huge length prefix, an IHAVE with a hundred thousand IDs, and a GRAFT
+/// with a topic name of 17 KiB.
 #[test]
-fn garbage_and_endless_control() {
+fn malformed_and_oversized_rpcs_do_no_harm() {
     let net = honest_net();
     let ids: Vec<u8> = (0..100_000u32)
-        .flat_map(|id| field(2, &id.to_be_bytes()))
+        .flat_map(|id| field(IHAVE_IDS, &id.to_be_bytes()))
         .collect();
-    let ihave = [field(1, &topic()), ids].concat();
-    let endless = rpc(&field(3, &field(1, &ihave)));
-    let padded = rpc(&field(3, &field(3, &field(1, &[b'x'; 17 << 10]))));
-    let streams = vec![vec![0xff; 4_096], varint(usize::MAX >> 1), endless, padded];
+    let ihave = [field(IHAVE_TOPIC, &consensus_topic()), ids].concat();
+    let huge_ihave = control_rpc(IHAVE, &ihave);
+    let huge_graft = control_rpc(GRAFT, &field(GRAFT_TOPIC, &[b'x'; 17 << 10]));
+    let streams = vec![
+        vec![0xff; 4_096],
+        varint(usize::MAX >> 1),
+        huge_ihave,
+        huge_graft,
+    ];
     send_gossip(&net, "127.85.1.1", streams);
     net.check_unharmed();
 }
 
 /// Announces messages that it never delivers, and requests messages that do not exist.
 #[test]
-fn empty_promises_and_endless_wishes() {
+fn ihave_and_iwant_floods_do_no_harm() {
     let net = honest_net();
     let ids = |from: u32| -> Vec<u8> {
         let ids = from..from + 1_000;
-        ids.flat_map(|id| field(2, &[&id.to_be_bytes()[..], &[7; 16]].concat()))
+        ids.flat_map(|id| field(IHAVE_IDS, &[&id.to_be_bytes()[..], &[7; 16]].concat()))
             .collect()
     };
-    let have: Vec<u8> = (0..10)
+    let ihaves: Vec<u8> = (0..10)
         .flat_map(|batch| {
-            let have = [field(1, &topic()), ids(batch * 1_000)].concat();
-            rpc(&field(3, &field(1, &have)))
+            let ihave = [field(IHAVE_TOPIC, &consensus_topic()), ids(batch * 1_000)].concat();
+            control_rpc(IHAVE, &ihave)
         })
         .collect();
     let unknown_ids: Vec<u8> = (0..1_000u32)
-        .flat_map(|id| field(1, &[&id.to_be_bytes()[..], &[7; 16]].concat()))
+        .flat_map(|id| field(IWANT_IDS, &[&id.to_be_bytes()[..], &[7; 16]].concat()))
         .collect();
-    let want: Vec<u8> = (0..50)
-        .flat_map(|_| rpc(&field(3, &field(2, &unknown_ids))))
+    let iwants: Vec<u8> = (0..50)
+        .flat_map(|_| control_rpc(IWANT, &unknown_ids))
         .collect();
-    send_gossip(&net, "127.85.2.1", vec![have, want]);
+    send_gossip(&net, "127.85.2.1", vec![ihaves, iwants]);
     net.check_unharmed();
 }
 
 /// Joins the mesh of a topic ten thousand times, and subscribes to a thousand unknown topics.
 #[test]
-fn grafts_and_topics() {
+fn graft_and_subscription_floods_do_no_harm() {
     let net = honest_net();
-    let graft = rpc(&field(3, &field(3, &field(1, &topic()))));
+    let graft = control_rpc(GRAFT, &field(GRAFT_TOPIC, &consensus_topic()));
     let grafts = graft.repeat(10_000);
     let topics: Vec<u8> = (0..1_000u32)
         .flat_map(|topic| {
-            let subscription = [vec![1 << 3, 1], field(2, topic.to_string().as_bytes())].concat();
-            field(1, &subscription)
+            // Field 1 of a subscription is the varint `subscribe`, here set to true.
+            let subscribe = vec![1 << 3, 1];
+            let name = field(SUBSCRIPTION_TOPIC, topic.to_string().as_bytes());
+            field(SUBSCRIPTIONS, &[subscribe, name].concat())
         })
         .collect();
     send_gossip(&net, "127.85.3.1", vec![grafts, rpc(&topics)]);

@@ -1,5 +1,5 @@
-//! Attacks of clients with files: access to those of others, exhaustion of storage, and false
-//! accusations.
+//! Attacks of API clients on the blob store: reading or deleting the files of other clients,
+//! exhausting the storage, and getting honest peers penalized.
 
 use protocol::codec::encode;
 use protocol::digest::{Digest, sha256};
@@ -13,29 +13,29 @@ use testnet::clock::poll;
 use crate::cli::number;
 use crate::client::{Client, Digits};
 use crate::clients::upload_public_file;
-use crate::cluster::PATIENCE;
+use crate::cluster::WAIT_TIMEOUT;
 use crate::honest::{HonestNet, honest_net};
-use crate::http::{connect_from, converse};
+use crate::http::{connect_from, http_exchange};
 use crate::witness::{get, head, run_attack};
 
 /// Unsigned uploads are rejected before their body is sent, so they use no memory.
 #[test]
-fn unfinished_uploads_of_strangers_take_no_room() {
+fn unsigned_uploads_are_rejected_before_their_body() {
     let net = honest_net();
     let api = net.api("alice");
     run_attack(&net, "127.4.6.1", || {
         let path = format!("/v1/blobs/{}", sha256(b"never sent"));
-        let announced = head(&api, "PUT", &path, CHUNK_BYTES);
+        let head_only = head(&api, "PUT", &path, CHUNK_BYTES);
         for number in 0..500 {
             let stream = connect_from(&format!("127.4.7.{}", 1 + number / 10), &api);
-            let (status, text) = converse(stream, announced.as_bytes());
+            let (status, text) = http_exchange(stream, head_only.as_bytes());
             assert_eq!(status, 401, "{text}");
         }
     });
 }
 
 #[test]
-fn an_account_stores_what_it_may_and_others_still_can() {
+fn upload_quotas_are_per_account() {
     let net = honest_net();
     let greedy = Client::new(&net.cluster, "operator-alice");
     let other = Client::new(&net.cluster, "client-0");
@@ -44,7 +44,7 @@ fn an_account_stores_what_it_may_and_others_still_can() {
         for number in 0..400_u32 {
             let mut chunk = vec![0; CHUNK_BYTES];
             chunk[..4].copy_from_slice(&number.to_le_bytes());
-            let answer = poll(PATIENCE, || {
+            let answer = poll(WAIT_TIMEOUT, || {
                 let answer = greedy.upload(&chunk);
                 (answer.body["code"] != "api.rate").then_some(answer)
             });
@@ -55,6 +55,8 @@ fn an_account_stores_what_it_may_and_others_still_can() {
             }
             stored += CHUNK_BYTES;
         }
+        // The quota is the testnet's largest model (64 MiB), its largest input (4 MiB), and 4 MiB
+        // extra.
         assert_eq!(stored, 72 << 20);
         assert_eq!(other.upload(b"another's").status, 201);
     });
@@ -62,7 +64,7 @@ fn an_account_stores_what_it_may_and_others_still_can() {
 
 /// A job with an invalid signature is rejected before its files are looked up.
 #[test]
-fn a_forged_job_makes_nobody_look_for_files() {
+fn a_forged_job_causes_no_file_lookup() {
     let net = honest_net();
     let api = net.api("alice");
     let client = Client::new(&net.cluster, "client-0");
@@ -87,35 +89,38 @@ fn a_forged_job_makes_nobody_look_for_files() {
         for path in ["/v1/tx", "/v1/tx/simulate"] {
             let head = head(&api, "POST", path, forged.len());
             let request = [head.as_bytes(), &forged].concat();
-            let (_, text) = converse(connect_from("127.4.9.2", &api), &request);
+            let (_, text) = http_exchange(connect_from("127.4.9.2", &api), &request);
             assert!(text.contains("tx.bad_signature"), "{path}: {text}");
         }
     });
 }
 
-/// The root of an input is public on the chain, but another client cannot use it for a job of its
-/// own. It could otherwise read the input with a model that copies it to the output.
+/// The manifest root of an input and its owner's proof of possession are public on the chain, but
+/// another client cannot use them for its own job. It could otherwise read the input with a model
+/// that copies it to the output.
 #[test]
-fn an_input_serves_only_who_has_it() {
+fn a_client_cannot_use_the_input_of_another_client() {
     let net = honest_net();
     let digits = Digits::put(&net.cluster);
     let (owner, thief) = (
         Client::new(&net.cluster, "client-0"),
         Client::new(&net.cluster, "client-1"),
     );
-    settles(&net, &owner, &digits);
-    let copied = input_proof(&owner.key.public().address(), &digits.bundle);
+    assert_job_settles(&net, &owner, &digits);
+    let owners_proof = input_proof(&owner.key.public().address(), &digits.bundle);
     let files = (digits.model.reference(), digits.input.reference());
-    let job = thief.ask(files, copied, Fuel(100_000_000)).unwrap();
-    let ended = net.cluster.job_end(&job.to_string());
+    let job = thief
+        .submit_job(files, owners_proof, Fuel(100_000_000))
+        .unwrap();
+    let ended = net.cluster.wait_for_job(&job.to_string());
     assert_eq!(ended["outcome"], "input_not_shown", "{ended}");
     assert!(number(&ended["paid"]) > 0, "validators are paid: {ended}");
 }
 
-/// A false manifest has the right file hash and wrong chunk hashes. Peers that serve the file are
-/// not penalized.
+/// A manifest with the right file hash and wrong chunk hashes is refused. Otherwise, peers that
+/// serve the real chunks would be penalized.
 #[test]
-fn false_chunks_blame_nobody() {
+fn a_manifest_with_false_chunk_hashes_penalizes_no_peer() {
     let net = honest_net();
     let digits = Digits::put(&net.cluster);
     let client = Client::new(&net.cluster, "client-1");
@@ -123,30 +128,30 @@ fn false_chunks_blame_nobody() {
     forged.file.chunks = vec![sha256(b"another chunk")];
     let put = client.post("/v1/blobs/manifests?kind=model", &encode(&forged));
     assert_eq!(put.body["code"], "model.refused", "{put:?}");
-    settles(&net, &client, &digits);
+    assert_job_settles(&net, &client, &digits);
     net.check_unharmed();
 }
 
 /// Assembling a file whose last chunk equals another client's whole file does not remove that file.
 #[test]
-fn a_file_takes_no_other_with_it() {
+fn assembling_a_file_does_not_delete_another_file() {
     let net = honest_net();
-    let victims = vec![9; 100];
+    let victim_file = vec![9; 100];
     let path = format!(
         "/v1/blobs/{}",
-        upload_public_file(&net, "client-2", &victims)
+        upload_public_file(&net, "client-2", &victim_file)
     );
-    let longer = [vec![8; CHUNK_BYTES], victims].concat();
+    let longer = [vec![8; CHUNK_BYTES], victim_file].concat();
     upload_public_file(&net, "client-3", &longer);
     let api = net.api("alice");
-    let (status, text) = converse(connect_from("127.4.12.1", &api), &get(&api, &path));
+    let (status, text) = http_exchange(connect_from("127.4.12.1", &api), &get(&api, &path));
     assert_eq!(status, 200, "{text}");
     net.check_unharmed();
 }
 
-/// Checks that a job of this client for the included model is settled.
-fn settles(net: &HonestNet, client: &Client, digits: &Digits) {
+/// Submits a job for the digits model and checks that it settles.
+fn assert_job_settles(net: &HonestNet, client: &Client, digits: &Digits) {
     let job = client.submit_digits(digits);
-    let ended = net.cluster.job_end(&job.to_string());
+    let ended = net.cluster.wait_for_job(&job.to_string());
     assert_eq!(ended["state"], "settled", "{ended}");
 }

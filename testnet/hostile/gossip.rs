@@ -1,4 +1,5 @@
-//! Attacks with gossip messages.
+//! Attacks with gossiped votes and transactions: forged signatures, replays, equivocation and
+//! floods. The attacker is a peer of the validator alice.
 
 use net::{ConsensusEvent, Topic};
 use protocol::digest::{BlockId, sha256};
@@ -9,12 +10,13 @@ use protocol::units::{Height, Round};
 use protocol::vote::{Vote, VoteKind};
 use testnet::clock::poll;
 
-use crate::cluster::PATIENCE;
+use crate::cluster::WAIT_TIMEOUT;
 use crate::honest::{HonestNet, chain, honest_net};
 use crate::support::Node;
 use crate::transfers::{bundle, forge, transfer_until};
 
-/// Creates a vote of `signer`, signed with `key`, which may be another one.
+/// Encodes a prevote that names `signer` and is signed with `key`. The signature is invalid unless
+/// `key` belongs to `signer`. Different values of `block` give different block ids.
 fn vote(signer: PublicKey, key: &SecretKey, height: u64, block: u32) -> Vec<u8> {
     let message = Vote {
         kind: VoteKind::Prevote,
@@ -46,7 +48,7 @@ fn forwarded_invalid(net: &HonestNet) -> f64 {
 
 /// Votes with invalid signatures. Their sender is banned, and none of them is forwarded.
 #[test]
-fn random_signatures() {
+fn invalid_vote_signatures_get_the_sender_banned() {
     let net = honest_net();
     let attacker = net.connect_peer(70, "127.84.1.1");
     let labels = [("reason", "bad_signature")];
@@ -61,41 +63,39 @@ fn random_signatures() {
     assert_eq!(
         forwarded_invalid(&net),
         forwarded_before,
-        "none was forwarded"
+        "alice forwarded an invalid message"
     );
 }
 
-/// Valid transactions, then the same ones with broken signatures together with a new one.
+/// One peer sends two valid transactions and a forged one. A second peer sends forged copies of the
+/// valid ones, each time together with a new valid transaction. No forgery is forwarded.
 #[test]
-fn known_transactions_with_broken_signatures() {
+fn forged_copies_of_transactions_are_not_forwarded() {
     let net = honest_net();
     let forwarded_before = forwarded_invalid(&net);
-    let until = Height(net.height() + 500);
-    let good = |seed| transfer_until(until, seed, 0);
+    let expiry = Height(net.height() + 500);
+    let good = |seed| transfer_until(expiry, seed, 0);
     let first = net.connect_peer(74, "127.84.4.1");
-    let parts = [good(100), good(101), forge(good(102))];
-    first.handle.publish_raw(Topic::Tx, bundle(&parts)).unwrap();
+    let txs = [good(100), good(101), forge(good(102))];
+    first.handle.publish_raw(Topic::Tx, bundle(&txs)).unwrap();
     let labels = [("topic", "tx"), ("outcome", "rejected")];
     net.wait_metric("p2p_messages_total", &labels, |count| count >= 1.0);
     let second = net.connect_peer(75, "127.84.5.1");
     for seed in 103..120 {
-        let parts = [forge(good(100)), forge(good(101)), good(seed)];
-        second
-            .handle
-            .publish_raw(Topic::Tx, bundle(&parts))
-            .unwrap();
+        let txs = [forge(good(100)), forge(good(101)), good(seed)];
+        second.handle.publish_raw(Topic::Tx, bundle(&txs)).unwrap();
     }
     net.check_unharmed();
     assert_eq!(
         forwarded_invalid(&net),
         forwarded_before,
-        "none was forwarded"
+        "alice forwarded an invalid message"
     );
 }
 
 /// Sends old votes of honest validators again and again, which does not lead to a ban.
 #[test]
-fn replayed_votes() {
+fn replayed_votes_cause_no_ban() {
     let net = honest_net();
     let mut attacker = net.connect_peer(71, "127.84.2.1");
     let received = (0..20).map(|_| {
@@ -123,36 +123,39 @@ fn replayed_votes() {
 
 /// A peer relays a thousand conflicting votes of one validator. Only this validator is slashed.
 #[test]
-fn a_thousand_votes_for_one_slot() {
+fn conflicting_votes_slash_only_their_signer() {
     let net = honest_net();
     let attacker = net.connect_peer(72, "127.84.3.1");
     let (key, height) = (HonestNet::faulty_key(), net.height());
     for block in 0..1_000 {
         publish_vote(&attacker, &vote(key.public(), &key, height, block));
     }
-    let slash = poll(PATIENCE, || net.faulty_slash());
+    let slash = poll(WAIT_TIMEOUT, || net.faulty_slash());
     assert!(slash.is_some(), "{}", net.cluster.logs());
     net.check_unharmed();
 }
 
-/// Well-formed transactions of empty accounts, a hundred times as many as a peer may send.
+/// A peer floods alice with well-formed transactions from unfunded accounts. The rate limit
+/// applies, and the chain continues.
 #[test]
 fn flood_keeps_finality() {
     let net = honest_net();
     let attacker = net.connect_peer(76, "127.84.6.1");
     let labels = [("topic", "tx")];
-    let limited = net.metric("alice", "p2p_rate_limited_total", &[]);
-    let until = Height(net.height() + 500);
+    let limited_before = net.metric("alice", "p2p_rate_limited_total", &[]);
+    let expiry = Height(net.height() + 500);
     for nonce in 0..5_000 {
         let seed = u8::try_from(nonce % 250).unwrap();
-        let parts = [transfer_until(until, seed, nonce)];
+        let txs = [transfer_until(expiry, seed, nonce)];
         // Messages dropped by the attacker's own queue do not matter.
         let _dropped = attacker
             .handle
-            .publish_raw(Topic::Tx, bundle(&parts))
+            .publish_raw(Topic::Tx, bundle(&txs))
             .is_err();
     }
     net.wait_metric("p2p_messages_total", &labels, |count| count > 0.0);
-    net.wait_metric("p2p_rate_limited_total", &[], |count| count > limited);
+    net.wait_metric("p2p_rate_limited_total", &[], |count| {
+        count > limited_before
+    });
     net.check_unharmed();
 }

@@ -1,4 +1,5 @@
-//! The attacked testnet, and the checks after every attack.
+//! The testnet that all attack tests share, and the checks that follow every attack. Tests call
+//! [`honest_net`] to get exclusive access to it.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -14,7 +15,7 @@ use testnet::clock::poll;
 use testnet::home::{KeySource, NodeKeys, random_key};
 
 use crate::cli::{arg, list, text};
-use crate::cluster::{Cluster, NAMES, PATIENCE, STAKE, alone};
+use crate::cluster::{Cluster, NAMES, STAKE, WAIT_TIMEOUT, alone};
 use crate::metrics::metric;
 use crate::support::{Node, Transport, stranger};
 
@@ -23,7 +24,7 @@ const FAULTY: &str = "eve";
 const FAULTY_STAKE: &str = "100 PAL";
 /// The seed of the manifest, from which all keys are derived.
 const SEED: u64 = 42;
-/// Ports of a validator. By default, validators listen only on the first one.
+/// Multiaddress suffixes of a validator's transports. By default, validators listen only on QUIC.
 const QUIC: &str = "/udp/8640/quic-v1";
 const TCP: &str = "/tcp/8640";
 /// Allowed growth of a node's memory during an attack: twice its budgets for requests and
@@ -51,7 +52,9 @@ impl Deref for NetGuard {
     type Target = HonestNet;
 
     fn deref(&self) -> &HonestNet {
-        self.0.as_ref().expect("it is up")
+        self.0
+            .as_ref()
+            .expect("`honest_net` has started the testnet")
     }
 }
 
@@ -86,16 +89,19 @@ impl HonestNet {
         let sections = NAMES.map(|name| format!("[node.{name}]\n")).concat();
         let faulty = format!("[node.{FAULTY}]\nstake = \"{FAULTY_STAKE}\"\n");
         // Upload quotas depend on the largest files, and a test fills them, so keep those small.
-        let steady = "[genesis]\nblock_time = \"500ms\"\nmodel_bytes_max = 67_108_864\ninput_bytes_max = 4_194_304\n";
-        let net =
-            format!("chain_name = \"palisade-local-1\"\nseed = {SEED}\n{steady}{sections}{faulty}");
-        std::fs::write(&manifest, net).unwrap();
+        let genesis = "[genesis]\nblock_time = \"500ms\"\nmodel_bytes_max = 67_108_864\ninput_bytes_max = 4_194_304\n";
+        let manifest_text = format!(
+            "chain_name = \"palisade-local-1\"\nseed = {SEED}\n{genesis}{sections}{faulty}"
+        );
+        std::fs::write(&manifest, manifest_text).unwrap();
+        // The first start creates the configuration files. Stop again to add a TCP listener to the
+        // first validator.
         cluster.start_again(&["-f", arg(&manifest)]);
         cluster.testnet("down", &[]);
         let file = cluster.file(&format!("nodes/{}/node.toml", NAMES[0]));
         let settings = std::fs::read_to_string(&file).unwrap();
-        let listens = settings.lines().find(|line| line.starts_with("listen = ["));
-        let quic = listens
+        let listen_line = settings.lines().find(|line| line.starts_with("listen = ["));
+        let quic = listen_line
             .unwrap()
             .trim_start_matches("listen = [")
             .trim_end_matches(']');
@@ -113,8 +119,8 @@ impl HonestNet {
         net
     }
 
-    /// QUIC address of the first validator. A QUIC connection comes from the address on which the
-    /// peer listens.
+    /// QUIC address of the first validator. QUIC dials from its listening socket, so an attacker
+    /// chooses its source IP by listening on it.
     pub(crate) fn quic_address(&self) -> Multiaddr {
         text(&self.cluster.endpoint(NAMES[0])["p2p"])
             .parse()
@@ -156,7 +162,8 @@ impl HonestNet {
         slashes.find(|slash| slash["validator"] == id)
     }
 
-    /// Starts a peer that is no validator and connects it to the first validator.
+    /// Starts a non-validator peer at the IP address `from`, and connects it to the first
+    /// validator. Its identity is derived from `seed`.
     pub(crate) fn connect_peer(&self, seed: u8, from: &str) -> Node {
         let mut config = stranger(seed, Transport::Quic);
         config.listen = vec![format!("/ip4/{from}/udp/0/quic-v1").parse().unwrap()];
@@ -176,10 +183,10 @@ impl HonestNet {
         &self,
         metric: &str,
         labels: &[(&str, &str)],
-        ok: impl Fn(f64) -> bool,
+        condition: impl Fn(f64) -> bool,
     ) {
         let read = || self.metric(NAMES[0], metric, labels);
-        let reached = poll(PATIENCE, || ok(read()).then_some(()));
+        let reached = poll(WAIT_TIMEOUT, || condition(read()).then_some(()));
         assert!(reached.is_some(), "{metric} {labels:?}: {}", read());
     }
 
@@ -188,7 +195,7 @@ impl HonestNet {
     pub(crate) fn check_unharmed(&self) {
         let height = self.height() + MIN_BLOCKS;
         self.cluster.wait(&format!("height >= {height} && agree"));
-        self.cluster.holds(&["supply_conserved"]);
+        self.cluster.assert_holds(&["supply_conserved"]);
         let validators = self.cluster.validators(NAMES[0]);
         for name in NAMES {
             let row = &validators[name];
@@ -211,7 +218,7 @@ impl HonestNet {
         let others = NAMES.into_iter().filter(|other| *other != name).map(id);
         let others: BTreeSet<String> = others.collect();
         let peers = || self.cluster.ask(name, &["net", "peers"]);
-        let linked = poll(PATIENCE, || {
+        let connected = poll(WAIT_TIMEOUT, || {
             let document = peers();
             let bans = list(&document["bans"]).iter();
             let banned = bans.filter(|ban| others.contains(text(&ban["peer_id"])));
@@ -224,7 +231,7 @@ impl HonestNet {
                 .all(|other| open.contains(other.as_str()))
                 .then_some(())
         });
-        assert!(linked.is_some(), "{name}: {}", peers());
+        assert!(connected.is_some(), "{name}: {}", peers());
     }
 
     /// Resident memory of the honest processes, in KiB.
@@ -242,8 +249,8 @@ impl HonestNet {
     }
 }
 
-/// Converts a multiaddress for use with raw sockets.
-pub(crate) fn socket(address: &Multiaddr) -> SocketAddr {
+/// Converts a multiaddress of the form `/ip4/HOST/tcp/PORT` to a socket address.
+pub(crate) fn socket_addr(address: &Multiaddr) -> SocketAddr {
     let parts: Vec<String> = address.to_string().split('/').map(str::to_owned).collect();
     format!("{}:{}", parts[2], parts[4]).parse().unwrap()
 }

@@ -1,4 +1,5 @@
-//! Attacks before the handshake, on the limits of pending and established connections.
+//! Attacks on the limits of pending and established peer connections. Attackers bind to different
+//! addresses in 127.0.0.0/8 to appear as many hosts and subnets.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
@@ -6,15 +7,15 @@ use libp2p::StreamProtocol;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 
-use crate::honest::{HonestNet, honest_net, socket};
+use crate::honest::{HonestNet, honest_net, socket_addr};
 use crate::raw::{Raw, Reply, frame, hello};
 use crate::support::{block_on, poll};
 
-const REFUSED: &str = "p2p_connections_refused_total";
+const REFUSED_METRIC: &str = "p2p_connections_refused_total";
 
 /// Number of connections that alice has refused because of limits per address.
 fn refused_by_address_limit(net: &HonestNet) -> f64 {
-    net.metric("alice", REFUSED, &[("reason", "ip_guard")])
+    net.metric("alice", REFUSED_METRIC, &[("reason", "ip_guard")])
 }
 
 /// Opens a TCP connection from a given address; `None` if it is refused.
@@ -27,14 +28,14 @@ async fn connect(from: Ipv4Addr, to: SocketAddr) -> Option<TcpStream> {
 /// Of two hundred sockets, half send nothing and half send one byte at a time. New peers can still
 /// connect, and every socket is closed.
 #[test]
-fn two_hundred_silent_sockets() {
+fn silent_and_slow_sockets_are_closed() {
     let net = honest_net();
-    let target = socket(&net.tcp_address());
-    let attack = tokio::runtime::Runtime::new().unwrap();
+    let target = socket_addr(&net.tcp_address());
+    let runtime = tokio::runtime::Runtime::new().unwrap();
     let sockets: Vec<_> = (0..200u8)
         .map(|number| {
             let from = Ipv4Addr::new(127, 80, number % 20, 1);
-            attack.spawn(async move {
+            runtime.spawn(async move {
                 let Some(mut socket) = connect(from, target).await else {
                     return;
                 };
@@ -44,6 +45,8 @@ fn two_hundred_silent_sockets() {
                     match tokio::time::timeout(interval, socket.read(&mut buffer)).await {
                         Ok(Ok(0) | Err(_)) => return,
                         Ok(Ok(_)) => {}
+                        // After each second without data, even sockets stay silent and odd ones
+                        // send a byte. 0x13 is the first byte of a multistream-select header.
                         Err(_) if number % 2 == 0 => {}
                         Err(_) if socket.write_all(&[0x13]).await.is_err() => return,
                         Err(_) => {}
@@ -60,13 +63,16 @@ fn two_hundred_silent_sockets() {
     poll("all closed", || {
         sockets.iter().all(|socket| socket.is_finished())
     });
-    net.wait_metric(REFUSED, &[("reason", "gave_way")], |count| count >= 1.0);
+    // `gave_way` counts the connections that were evicted in favour of new ones.
+    net.wait_metric(REFUSED_METRIC, &[("reason", "gave_way")], |count| {
+        count >= 1.0
+    });
     drop(newcomers);
 }
 
 /// Of sixteen identities at four addresses of one subnet, at most eight get a connection.
 #[test]
-fn many_identities() {
+fn connections_from_one_subnet_are_limited() {
     let net = honest_net();
     let before = refused_by_address_limit(&net);
     let runtime = tokio::runtime::Runtime::new().unwrap();
@@ -97,9 +103,9 @@ fn many_identities() {
 
 /// Connects fifty times and disconnects immediately.
 #[test]
-fn reconnecting_without_end() {
+fn rapid_reconnects_are_refused() {
     let net = honest_net();
-    let target = socket(&net.tcp_address());
+    let target = socket_addr(&net.tcp_address());
     let before = refused_by_address_limit(&net);
     block_on(async {
         for _ in 0..50 {
@@ -111,10 +117,10 @@ fn reconnecting_without_end() {
     net.check_unharmed();
 }
 
-/// 62 identities from as many subnets use up the connections. A restarted validator can still
-/// reconnect.
+/// 62 identities, each from its own subnet, use up the connection slots of the first validator. A
+/// restarted validator can still reconnect.
 #[test]
-fn throwaway_identities_and_a_restart() {
+fn a_validator_reconnects_despite_throwaway_identities() {
     let net = honest_net();
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let mut connections = Vec::new();

@@ -1,4 +1,5 @@
-//! Attacks of peers after the handshake: streams, requests and claims.
+//! Attacks of peers that have completed the handshake: request floods, truncated requests, never
+//! reading, and false claims about their height.
 
 use libp2p::{Multiaddr, StreamProtocol};
 use net::{RequestProtocol, Topic};
@@ -7,7 +8,7 @@ use crate::honest::{chain, honest_net};
 use crate::raw::{Raw, Reply, frame, hello};
 use crate::support::{block_on, vote};
 
-fn from(ip: &str) -> Option<Multiaddr> {
+fn source_address(ip: &str) -> Option<Multiaddr> {
     Some(format!("/ip4/{ip}/udp/0/quic-v1").parse().unwrap())
 }
 
@@ -18,13 +19,13 @@ fn protocol(kind: RequestProtocol) -> StreamProtocol {
 
 /// Sends ten thousand requests at once over one connection.
 #[test]
-fn ten_thousand_streams() {
+fn a_request_flood_gets_the_peer_disconnected() {
     let net = honest_net();
     block_on(async {
         let address = net.quic_address();
         let connected = Raw::dial(
             address,
-            from("127.86.1.1"),
+            source_address("127.86.1.1"),
             protocol(RequestProtocol::Status),
         )
         .await;
@@ -36,9 +37,9 @@ fn ten_thousand_streams() {
     net.check_unharmed();
 }
 
-/// Announces longer requests than it sends, on every protocol.
+/// On six request protocols, sends a length prefix of 32 bytes followed by only three bytes.
 #[test]
-fn half_a_request() {
+fn truncated_requests_fail() {
     let net = honest_net();
     let kinds = [
         RequestProtocol::Voteset,
@@ -51,8 +52,9 @@ fn half_a_request() {
     for (n, kind) in kinds.into_iter().enumerate() {
         block_on(async {
             let address = net.quic_address();
-            // A host may have few connections, and the node notices their end later.
-            let source = from(&format!("127.86.2.{}", n + 1));
+            // Use a new address each time: connections per host are limited, and the node may not
+            // have noticed yet that the previous one is closed.
+            let source = source_address(&format!("127.86.2.{}", n + 1));
             let connected = Raw::dial(address, source, protocol(kind)).await;
             let mut raw = connected.expect("connects");
             raw.send_hello(frame(&hello())).await;
@@ -62,15 +64,18 @@ fn half_a_request() {
     net.check_unharmed();
 }
 
-/// Completes the handshake and then never reads, while the connection stays open and messages for
-/// it wait.
+/// Completes the handshake and then stops polling its swarm, so it reads no more messages.
 #[test]
-fn a_peer_that_never_reads() {
+fn a_peer_that_never_reads_does_no_harm() {
     let net = honest_net();
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let meshsub = StreamProtocol::new("/meshsub/1.1.0");
     let mut raw = runtime
-        .block_on(Raw::dial(net.quic_address(), from("127.86.3.1"), meshsub))
+        .block_on(Raw::dial(
+            net.quic_address(),
+            source_address("127.86.3.1"),
+            meshsub,
+        ))
         .expect("connects");
     runtime.block_on(raw.send_hello(frame(&hello())));
     for _ in 0..3 {
@@ -81,23 +86,30 @@ fn a_peer_that_never_reads() {
 
 /// Claims a height far ahead of all others, without having its blocks.
 #[test]
-fn a_tip_beyond_all_heights() {
+fn a_false_height_claim_does_no_harm() {
     let net = honest_net();
     let mut claim = hello();
-    // The height follows after version, chain id, instance id and role.
+    // In the handshake message, the height follows the version, chain id, instance id and role.
     claim[2 + 32 + 8 + 1..][..8].copy_from_slice(&(1u64 << 63).to_be_bytes());
     block_on(async {
         let address = net.quic_address();
-        let connected =
-            Raw::dial(address, from("127.86.4.1"), protocol(RequestProtocol::Sync)).await;
+        let connected = Raw::dial(
+            address,
+            source_address("127.86.4.1"),
+            protocol(RequestProtocol::Sync),
+        )
+        .await;
         let mut raw = connected.expect("connects");
         let answered = raw.send_hello(frame(&claim)).await;
         assert!(matches!(answered, Reply::Answered(_)), "{answered:?}");
     });
     net.check_unharmed();
-    // A vote for a height beyond the window is such a claim, too.
+    // A vote for a far-future height also claims that its sender is ahead.
     let attacker = net.connect_peer(73, "127.86.5.1");
-    let far = protocol::envelope::seal_vote(&vote(6, 1 << 63, 0, b"block"));
-    attacker.handle.publish(Topic::Consensus, far).unwrap();
+    let future_vote = protocol::envelope::seal_vote(&vote(6, 1 << 63, 0, b"block"));
+    attacker
+        .handle
+        .publish(Topic::Consensus, future_vote)
+        .unwrap();
     net.check_unharmed();
 }

@@ -1,4 +1,5 @@
-//! A client that sends small requests during an attack and measures the response times.
+//! The witness: an honest API client that sends small requests during an attack and measures the
+//! response times. It shows that the attack does not slow down other clients.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -6,23 +7,26 @@ use std::time::Duration;
 use testnet::clock::Stopwatch;
 
 use crate::honest::HonestNet;
-use crate::http::{connect_from, converse};
+use crate::http::{connect_from, http_exchange};
 
 /// Minimum number of measured responses from each node.
 const MIN_RESPONSES: usize = 100;
 /// Limit for the 95th percentile of the response time during an attack.
 const RESPONSE_TIME_MAX: Duration = Duration::from_millis(300);
 
-/// Runs an attack on the first validator while a witness requests the status of that node and of
-/// one that is not attacked. Then makes the usual checks.
-pub(crate) fn run_attack<T>(net: &HonestNet, witness: &str, attack: impl FnOnce() -> T) {
-    let over = AtomicBool::new(false);
+/// Runs `attack` against the first validator. Meanwhile the witness, at the IP address
+/// `witness_ip`, polls the status of that node and of one that is not attacked. Checks the response
+/// times and that the testnet is unharmed.
+///
+/// The return value of `attack`, such as its open connections, is kept alive during these checks.
+pub(crate) fn run_attack<T>(net: &HonestNet, witness_ip: &str, attack: impl FnOnce() -> T) {
+    let is_finished = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let witness_thread = scope.spawn(|| {
             let mut times = [Vec::new(), Vec::new()];
-            while !over.load(Ordering::SeqCst) || times[0].len() < MIN_RESPONSES {
+            while !is_finished.load(Ordering::SeqCst) || times[0].len() < MIN_RESPONSES {
                 for (name, times) in ["alice", "bob"].into_iter().zip(&mut times) {
-                    times.push(response_time(&net.api(name), witness));
+                    times.push(response_time(&net.api(name), witness_ip));
                 }
                 std::thread::sleep(Duration::from_millis(30));
             }
@@ -35,14 +39,14 @@ pub(crate) fn run_attack<T>(net: &HonestNet, witness: &str, attack: impl FnOnce(
                 self.0.store(true, Ordering::SeqCst);
             }
         }
-        let set_on_drop = SetOnDrop(&over);
+        let set_on_drop = SetOnDrop(&is_finished);
         let resources = attack();
         net.check_unharmed();
         drop(set_on_drop);
         let [attacked, unattacked] = witness_thread.join().unwrap();
         drop(resources);
-        println!("{witness}: p95 {attacked:?}, {unattacked:?} of the node that is not attacked");
-        // The node that is not attacked shows how slow the machine is because of other programs.
+        println!("{witness_ip}: p95 {attacked:?}, {unattacked:?} of the node that is not attacked");
+        // On a busy machine all nodes are slow, so the limit grows with the time of the other node.
         let allowed = RESPONSE_TIME_MAX.max(3 * unattacked);
         assert!(
             attacked < allowed,
@@ -51,9 +55,9 @@ pub(crate) fn run_attack<T>(net: &HonestNet, witness: &str, attack: impl FnOnce(
     });
 }
 
-fn response_time(api: &str, witness: &str) -> Duration {
+fn response_time(api: &str, witness_ip: &str) -> Duration {
     let clock = Stopwatch::start();
-    let (status, text) = converse(connect_from(witness, api), &get(api, "/v1/status"));
+    let (status, text) = http_exchange(connect_from(witness_ip, api), &get(api, "/v1/status"));
     assert_eq!(status, 200, "{text}");
     clock.elapsed()
 }

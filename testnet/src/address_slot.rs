@@ -1,5 +1,6 @@
-//! Allocates loopback addresses, so that several testnets can run at the same time. Each has a slot from 77
-//! to 99, and its nodes listen on `127.<slot>.<i>.1`.
+//! Allocates loopback addresses, so that several testnets can run at the same time. Each testnet
+//! has a slot, a number from 77 to 99, and its node `i` listens on `127.<slot>.<i>.1`. A lock file
+//! in the temporary directory reserves the slot while the testnet runs.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -23,15 +24,17 @@ pub struct AddressSlot {
     _lock: File,
 }
 
-/// The only field of `plan.json` that is needed here.
+/// The slot in `plan.json`, the file that describes a testnet. The other fields are ignored.
 #[derive(Deserialize)]
 struct PlannedSlot {
     slot: u8,
 }
 
 impl AddressSlot {
-    /// Locks a free slot for a new testnet. Avoids the slots of stopped testnets in the same directory, whose
-    /// configuration files contain these addresses, unless there is no other.
+    /// Locks a free slot for a new testnet. Prefers a slot that no stopped testnet in the same
+    /// directory has, because the configuration files of that testnet contain the slot's addresses.
+    /// Commands hold this lock only while they write those files; the supervisor then takes it with
+    /// [`Self::acquire`].
     ///
     /// # Errors
     /// If running testnets use all slots.
@@ -39,7 +42,7 @@ impl AddressSlot {
         let others = slots_of_other_nets(dir);
         for number in SLOTS.filter(|number| !others.contains(number)) {
             if let Some(lock) = lock_slot(number)?
-                // Another testnet can have been written since the first check.
+                // Another testnet may have been created since the first check.
                 && !slots_of_other_nets(dir).contains(&number)
             {
                 return Ok(Self::with_lock(number, lock, dir));
@@ -50,14 +53,15 @@ impl AddressSlot {
                 return Ok(Self::with_lock(number, lock, dir));
             }
         }
-        let detail = format!("all {} slots are taken by running nets", SLOTS.count());
-        Err(CommandError::unavailable(detail, "`palisade testnet down` ends one").into())
+        let detail = format!("running testnets use all {} slots", SLOTS.count());
+        Err(CommandError::unavailable(detail, "`palisade testnet down` frees one").into())
     }
 
     /// Locks the slot of an existing testnet.
     ///
     /// # Errors
-    /// [`CommandError`] with the testnet that uses it.
+    /// If another testnet holds the slot, or `number` is not a slot: it is 0 for a testnet with
+    /// addresses from `testnet init --addr`.
     pub fn acquire(number: u8, dir: &NetDir) -> Result<Self> {
         if !SLOTS.contains(&number) {
             let detail = format!(
@@ -76,7 +80,7 @@ impl AddressSlot {
     fn with_lock(number: u8, mut lock: File, dir: &NetDir) -> Self {
         let folder = std::path::absolute(dir.path()).unwrap_or_else(|_| dir.path().to_owned());
         let line = format!("{} {}", std::process::id(), folder.display());
-        // Best effort: on a full disk, the file stays empty.
+        // `taken_error` reads this line to name the holder. On a full disk, the file stays empty.
         drop(lock::write_holder(&mut lock, &line));
         Self {
             number,
@@ -94,6 +98,7 @@ impl AddressSlot {
 /// The slots of other testnets in the same directory. Plans that cannot be read are skipped.
 fn slots_of_other_nets(dir: &NetDir) -> BTreeSet<u8> {
     let siblings = dir.path().parent().map(std::fs::read_dir);
+    // Skips a missing parent, an unreadable directory and unreadable entries.
     let entries = siblings.into_iter().flatten().flatten().flatten();
     let others = entries.map(|entry| NetDir::at(entry.path()));
     others
@@ -159,15 +164,15 @@ mod tests {
             AddressSlot::allocate(&other).unwrap().number()
         );
         let error = AddressSlot::acquire(taken.number(), &other).unwrap_err();
-        let known = error.downcast_ref::<CommandError>().unwrap();
-        assert_eq!(known.exit, 4);
-        let pid = format!("{}, pid {}", one.path().display(), std::process::id());
-        assert!(known.detail.ends_with(&pid), "{known}");
-        assert!(known.hint.contains("down --name one"), "{}", known.hint);
+        let error = error.downcast_ref::<CommandError>().unwrap();
+        assert_eq!(error.exit, 4);
+        let holder = format!("{}, pid {}", one.path().display(), std::process::id());
+        assert!(error.detail.ends_with(&holder), "{error}");
+        assert!(error.hint.contains("down --name one"), "{}", error.hint);
     }
 
     #[test]
-    fn the_slot_of_a_net_that_is_down_stays_its_own() {
+    fn a_new_net_avoids_the_slot_of_a_stopped_net() {
         let folder = tempfile::tempdir().unwrap();
         let [down, fresh] = ["down", "fresh"].map(|name| NetDir::at(folder.path().join(name)));
         let slot = AddressSlot::allocate(&down).unwrap().number();
@@ -178,7 +183,7 @@ mod tests {
         assert_eq!(
             slots_of_other_nets(&down),
             BTreeSet::new(),
-            "its own does not count"
+            "a testnet's own slot is not listed"
         );
         std::fs::write(down.file("plan.json"), "{").unwrap();
         assert_eq!(slots_of_other_nets(&fresh), BTreeSet::new());

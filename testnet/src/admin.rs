@@ -21,13 +21,15 @@ pub(crate) fn set_byzantine(home: &Path, profile: Option<&str>, from_height: u64
     post(home, "/v1/admin/byzantine", &body.to_string())
 }
 
+/// Sends an HTTP POST request to `run/admin.sock` in the home of a node.
 fn post(home: &Path, path: &str, body: &str) -> Result<()> {
-    let run = home.join("run");
-    // The path of a Unix socket has at most 108 bytes, so use the descriptor of the folder.
-    let folder = File::open(&run).with_context(|| run.display().to_string())?;
+    let run_dir = home.join("run");
+    // The path of a Unix socket has at most 108 bytes, and the home can be nested deeply. The
+    // path through the folder's file descriptor is always short.
+    let folder = File::open(&run_dir).with_context(|| run_dir.display().to_string())?;
     let socket = format!("/proc/self/fd/{}/admin.sock", folder.as_raw_fd());
     let mut stream = UnixStream::connect(socket)
-        .with_context(|| format!("no node runs in {}", home.display()))?;
+        .with_context(|| format!("no node is running in {}", home.display()))?;
     stream.set_read_timeout(Some(Duration::from_secs(5)))?;
     write!(
         stream,

@@ -1,5 +1,5 @@
-//! Command line arguments of `palisade testnet …`. Each command is implemented in its own file in
-//! [`crate::cmd`].
+//! Command line arguments of `palisade testnet …`. [`TestnetCommand::run`] dispatches to the
+//! implementations in [`crate::cmd`].
 
 use std::path::PathBuf;
 
@@ -31,7 +31,7 @@ pub enum Output {
 #[derive(Clone, Copy)]
 #[expect(missing_debug_implementations, reason = "it holds a trait object")]
 pub struct Context<'a> {
-    /// Writes homes and derives development keys.
+    /// Functions of the `node` crate that write home directories and derive development keys.
     pub services: &'a dyn NodeServices,
     pub output: Output,
     /// Whether progress messages are left out.
@@ -86,7 +86,7 @@ pub enum TestnetCommand {
         #[command(flatten)]
         net_args: NetArgs,
     },
-    /// Print the development accounts with their keys, which are public and worthless.
+    /// Print the development accounts; `--output json` adds their keys, which are public.
     Accounts {
         #[command(flatten)]
         net_args: NetArgs,
@@ -110,7 +110,7 @@ pub enum TestnetCommand {
         /// Expressions to check, such as `none(slashed, honest)`.
         #[arg(required = true)]
         expressions: Vec<String>,
-        /// Maximum time to wait until all of them are true, such as `10s`.
+        /// Total time to wait for them to become true, one after the other, such as `10s`.
         #[arg(long, default_value = "0s")]
         timeout: String,
     },
@@ -157,11 +157,11 @@ pub enum FaultKind {
     Restart,
     /// Cut all links of the nodes.
     Disconnect,
-    /// Cut the links between the nodes and all others.
+    /// Cut the links between the named nodes and all other nodes.
     Partition,
     /// Delay the links of the nodes in each direction, with `--by 80ms`.
     Delay,
-    /// Lose datagrams on the links of the nodes, with `--by 5%`.
+    /// Drop datagrams on the links of the nodes, with `--by 5%`.
     Loss,
     /// Undo all faults of the nodes' links.
     Heal,
@@ -173,12 +173,13 @@ pub struct FaultArgs {
     pub net_args: NetArgs,
     /// Fault to inject.
     pub kind: FaultKind,
-    /// Names of the nodes, such as `alice bob`; `heal` without names concerns all.
+    /// Names of the nodes, such as `alice bob`; `heal` without names applies to all nodes.
     pub nodes: Vec<String>,
-    /// Strength of `delay` or `loss`, such as `80ms` or `5%`.
+    /// Latency for `delay`, such as `80ms`, or packet loss for `loss`, such as `5%`.
     #[arg(long)]
     pub by: Option<String>,
-    /// Undo the fault after this time, such as `10s`.
+    /// Wait this long, such as `10s`, then undo the fault. For a link fault, this runs `heal` on
+    /// the nodes.
     #[arg(long = "for")]
     pub duration: Option<String>,
 }
@@ -187,7 +188,7 @@ pub struct FaultArgs {
 pub struct UpArgs {
     #[command(flatten)]
     pub net_args: NetArgs,
-    /// Manifest file; by default all nodes are honest and use the local parameters.
+    /// Manifest file; by default all nodes are honest and use the `local` parameter preset.
     #[arg(short = 'f', long)]
     pub file: Option<PathBuf>,
     /// Number of nodes, 1 to 16.
@@ -209,7 +210,7 @@ pub struct UpArgs {
     #[arg(long)]
     pub metrics_port: Option<u16>,
     /// Give every node a network namespace of its own, so that `testnet fault` can cut and slow
-    /// their links. Needs root. The testnet keeps this until `--fresh`.
+    /// their links. Needs root. The setting persists until `--fresh`.
     #[arg(long)]
     pub netns: bool,
     /// Write a Prometheus configuration for the nodes, and print how to use it. Each later `up`
@@ -219,7 +220,7 @@ pub struct UpArgs {
     /// Fund an account at genesis, as ADDRESS:AMOUNT in PAL, such as `pal1…:1000`.
     #[arg(long)]
     pub fund: Vec<String>,
-    /// Take jobs even without this sandbox layer: cgroup, landlock-abi or namespaces.
+    /// Run jobs even if this sandbox layer is unavailable: cgroup, landlock-abi or namespaces.
     #[arg(long, value_name = "NAME")]
     pub allow_degraded: Vec<String>,
 }
@@ -259,7 +260,7 @@ pub struct InitArgs {
 /// Source of the node keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum KeysFrom {
-    /// Derive them from a public seed: always the same keys, worthless.
+    /// Derive fixed keys from a public seed, for development only.
     Dev,
     /// Generate new random keys.
     Random,
@@ -274,7 +275,7 @@ pub struct LogsArgs {
     /// Keep printing new lines until interrupted.
     #[arg(short, long)]
     pub follow: bool,
-    /// Print only lines from the last `30s`, `500ms` or `5m`.
+    /// Print only lines newer than this duration, such as `30s` or `5m`.
     #[arg(long, value_name = "DURATION")]
     pub since: Option<String>,
     /// Print only lines of this event, such as `node_started`.
@@ -295,7 +296,7 @@ pub struct SubmitArgs {
     /// Number of jobs, submitted one after the other.
     #[arg(long, default_value_t = 1)]
     pub count: u32,
-    /// Wait for the end of each job.
+    /// Wait until each job has finished.
     #[arg(long)]
     pub watch: bool,
 }
@@ -304,7 +305,8 @@ impl TestnetCommand {
     /// Runs the command.
     ///
     /// # Errors
-    /// [`crate::error::CommandError`] if the exit code is not 1.
+    /// If the command fails. A [`crate::error::CommandError`] carries its own exit code; any other
+    /// error exits with code 1.
     pub fn run(self, context: &Context<'_>) -> Result<()> {
         match self {
             Self::Up(args) => cmd::up::run(&args, context),

@@ -38,7 +38,7 @@ impl ApiClient {
     /// Requests a path and parses the response as JSON.
     ///
     /// # Errors
-    /// If the node does not respond or returns an error, which is part of the message.
+    /// If the node does not respond or returns an error status. The error includes the response.
     pub fn get(&self, path: &str) -> Result<Value> {
         let text = self.text(path)?;
         serde_json::from_str(&text).with_context(|| format!("{path} is not JSON"))
@@ -77,15 +77,16 @@ impl ApiClient {
     }
 }
 
-/// Returns the member `key` as a number. It can be a JSON number or a decimal string.
+/// Returns the member `key` of a JSON object as a number. It can be a JSON number or a decimal
+/// string.
 ///
 /// # Errors
 /// If the member is missing or has another type.
 pub fn number(value: &Value, key: &str) -> Result<u64> {
-    let found = &value[key];
-    found
+    let member = &value[key];
+    member
         .as_u64()
-        .or_else(|| found.as_str().and_then(|text| text.parse().ok()))
+        .or_else(|| member.as_str().and_then(|text| text.parse().ok()))
         .with_context(|| format!("`{key}` is not a number in {value}"))
 }
 
@@ -96,7 +97,7 @@ pub fn number(value: &Value, key: &str) -> Result<u64> {
 pub fn text<'a>(value: &'a Value, key: &str) -> Result<&'a str> {
     value[key]
         .as_str()
-        .with_context(|| format!("`{key}` is not a text in {value}"))
+        .with_context(|| format!("`{key}` is not a string in {value}"))
 }
 
 /// Returns the member `key` as a list.
@@ -104,8 +105,8 @@ pub fn text<'a>(value: &'a Value, key: &str) -> Result<&'a str> {
 /// # Errors
 /// If the member is missing or has another type.
 pub fn list<'a>(value: &'a Value, key: &str) -> Result<&'a [Value]> {
-    let found = value[key]
+    let items = value[key]
         .as_array()
         .with_context(|| format!("`{key}` is not a list"))?;
-    Ok(found)
+    Ok(items)
 }

@@ -16,7 +16,7 @@ impl Deadline {
         Self(Instant::now() + duration)
     }
 
-    /// Whether it is past.
+    /// Whether the deadline has passed.
     #[must_use]
     pub fn passed(&self) -> bool {
         self.left().is_zero()
@@ -29,6 +29,7 @@ impl Deadline {
     }
 }
 
+/// Measures elapsed time on the monotonic clock.
 #[derive(Debug, Clone, Copy)]
 pub struct Stopwatch(Instant);
 
@@ -57,7 +58,7 @@ pub fn wall() -> TimeMs {
     actors::clock::wall()
 }
 
-/// Calls `condition` every 100 ms until it returns a value or the time is over, but at least once.
+/// Calls `condition` every 100 ms until it returns a value or `timeout` passes, but at least once.
 ///
 /// Commands wait for other processes with this function, so each wait has a condition and a time limit.
 pub fn poll<T>(timeout: Duration, mut condition: impl FnMut() -> Option<T>) -> Option<T> {

@@ -1,4 +1,5 @@
-//! Replaces the demo in builds without byzantine profiles.
+//! Stub for `palisade demo` in builds without the Cargo feature `byzantine`. The demo needs that
+//! feature to make a validator misbehave.
 
 use anyhow::Result;
 use clap::Args;

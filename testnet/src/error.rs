@@ -1,18 +1,19 @@
-//! Errors of the commands: a stable code, an exit code, and a hint.
+//! Errors of `palisade testnet` and `palisade demo`: a stable code, an exit code, and a hint.
 
 use std::borrow::Cow;
 use std::io::{self, ErrorKind};
 
 use thiserror::Error;
 
-/// Exit code for invalid arguments, and for features that this build lacks.
+/// Exit code for features that this build lacks. Invalid values get [`EXIT_CONFIG`] instead.
 const EXIT_USAGE: u8 = 2;
 pub(crate) const EXIT_NOT_FOUND: u8 = 3;
-/// Exit code if a node is unreachable or not ready, a wait times out, or a port is in use.
+/// Exit code if a node is unreachable or not ready, a wait times out, a port is in use, or a file
+/// of the testnet cannot be read or written.
 pub(crate) const EXIT_UNAVAILABLE: u8 = 4;
 /// Exit code if an assertion is false or a check fails.
 pub(crate) const EXIT_FALSE: u8 = 8;
-/// Exit code if data could not be written.
+/// Exit code for a failed write to stdout.
 pub(crate) const EXIT_STORAGE: u8 = 76;
 pub(crate) const EXIT_CONFIG: u8 = 78;
 
@@ -22,6 +23,7 @@ pub(crate) const EXIT_CONFIG: u8 = 78;
 pub struct CommandError {
     /// The process's exit code.
     pub exit: u8,
+    /// Stable identifier for scripts, such as `testnet.unavailable`.
     pub code: Cow<'static, str>,
     /// Description of the error.
     pub detail: String,
@@ -41,8 +43,8 @@ impl CommandError {
         }
     }
 
-    /// Converts I/O errors as [`Self::io_failure`] does, with the path in the message. Other errors
-    /// stay unchanged.
+    /// Converts an error with an I/O cause as [`Self::io_failure`] does, keeping its context in the
+    /// message. Other errors stay unchanged.
     #[must_use]
     pub fn from_io(error: anyhow::Error) -> anyhow::Error {
         let kind = error
@@ -65,7 +67,7 @@ impl CommandError {
             ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem => {
                 "give your user write access to this path, or run the command in another folder"
             }
-            _ => "remove the cause that the message names, then run the command again",
+            _ => "fix the cause of this error, then run the command again",
         };
         Self::unavailable(detail, hint)
     }
@@ -85,26 +87,26 @@ impl CommandError {
             exit: EXIT_STORAGE,
             code: "storage.failed".into(),
             detail: format!("cannot write to stdout: {error}"),
-            hint: "free disk space where stdout goes; `palisade testnet status` shows what runs"
+            hint: "free disk space for the output; `palisade testnet status` lists the nodes"
                 .into(),
         }
     }
 
     /// A file of a testnet cannot be read or parsed.
     #[must_use]
-    pub(crate) fn unreadable_file(path: &std::path::Path, why: &dyn std::fmt::Display) -> Self {
-        let detail = format!("{} cannot be read: {why}", path.display());
+    pub(crate) fn unreadable_file(path: &std::path::Path, cause: &dyn std::fmt::Display) -> Self {
+        let detail = format!("{} cannot be read: {cause}", path.display());
         let hint = "restore the file; `palisade testnet down` stops the testnet without it, and \
                     `palisade testnet up --fresh` starts a new one";
         Self::unavailable(detail, hint)
     }
 
-    /// This build has no byzantine profiles.
-    pub(crate) fn needs_byzantine_feature(what: &str) -> Self {
+    /// `operation` needs byzantine profiles, which this build does not have.
+    pub(crate) fn needs_byzantine_feature(operation: &str) -> Self {
         Self {
             exit: EXIT_USAGE,
             code: "testnet.left_out".into(),
-            detail: format!("{what} needs byzantine profiles, which this build does not have"),
+            detail: format!("{operation} needs byzantine profiles, which this build does not have"),
             hint: "build with the feature `byzantine`, on by default in the repository".into(),
         }
     }
@@ -122,7 +124,7 @@ impl CommandError {
 
     /// An assertion is not true.
     pub(crate) fn assertion(detail: impl Into<String>) -> Self {
-        let hint = "`palisade testnet status` and `palisade testnet logs` show the net".into();
+        let hint = "see `palisade testnet status` and `palisade testnet logs`".into();
         Self {
             exit: EXIT_FALSE,
             code: "testnet.false".into(),
@@ -156,7 +158,7 @@ mod tests {
         };
         assert!(hint(ErrorKind::StorageFull).contains("free disk space"));
         assert!(hint(ErrorKind::PermissionDenied).contains("write access"));
-        assert!(hint(ErrorKind::NotADirectory).contains("the message names"));
+        assert!(hint(ErrorKind::NotADirectory).contains("fix the cause"));
         let other = CommandError::from_io(anyhow::anyhow!("no file"));
         assert!(!other.is::<CommandError>());
     }

@@ -23,7 +23,7 @@ impl NetDir {
     /// The folder of the testnet with this name, below the working directory.
     ///
     /// # Errors
-    /// [`CommandError`] with exit code 78 if the name could be a path that leads out of [`NETS`].
+    /// [`CommandError`] with exit code 78 if the name is not a plain folder name.
     pub fn of(name: &str) -> Result<Self, CommandError> {
         check_name("--name", name)?;
         Ok(Self(Path::new(NETS).join(name)))
@@ -59,7 +59,7 @@ impl NetDir {
         self.0.join("nodes").join(node)
     }
 
-    /// Path of the home directory of a client, in testnets with random keys.
+    /// Path of the home directory of a client that `testnet init --client` has created.
     #[must_use]
     pub fn client(&self, name: &str) -> PathBuf {
         self.0.join("clients").join(name)
@@ -88,9 +88,9 @@ impl NetDir {
         })?))
     }
 
-    /// Removes a file of the folder, if it exists.
+    /// Removes a file of the folder. Ignores all errors.
     pub fn remove(&self, name: &str) {
-        // Ignore errors: the lock shows whether the remaining files are still valid.
+        // A stale file is harmless: only the supervisor's lock says whether a testnet runs.
         drop(fs::remove_file(self.file(name)));
     }
 
@@ -116,17 +116,19 @@ pub fn check_name(flag: &str, name: &str) -> Result<(), CommandError> {
     let shown: String = name.chars().take(NET_NAME_BYTES_MAX).collect();
     let detail = format!("{flag}: {shown:?} is not a valid folder name");
     let hint = format!(
-        "1 to {NET_NAME_BYTES_MAX} of a-z, A-Z, 0-9, - and _, not beginning with -: \
-         `{flag} {}`",
+        "use 1 to {NET_NAME_BYTES_MAX} characters of a-z, A-Z, 0-9, - and _, not beginning with -, \
+         such as `{flag} {}`",
         suggest_name(name)
     );
     Err(CommandError::config(detail, hint))
 }
 
-/// A valid name to suggest instead of a wrong one: its last part that is valid.
+/// Suggests a valid name: the last run of allowed characters in `name`, or `default`.
 fn suggest_name(name: &str) -> String {
-    let other = |c: char| !(c.is_ascii_alphanumeric() || matches!(c, '-' | '_'));
-    let mut parts = name.split(other).map(|part| part.trim_start_matches('-'));
+    let is_forbidden = |c: char| !(c.is_ascii_alphanumeric() || matches!(c, '-' | '_'));
+    let mut parts = name
+        .split(is_forbidden)
+        .map(|part| part.trim_start_matches('-'));
     let last = parts.rfind(|part| !part.is_empty());
     let kept = last.map(|part| part.chars().take(NET_NAME_BYTES_MAX).collect());
     kept.unwrap_or_else(|| "default".to_owned())
@@ -137,18 +139,19 @@ fn suggest_name(name: &str) -> String {
 /// # Errors
 /// If the file cannot be written; the message contains the path.
 pub(crate) fn write_atomically(path: &Path, bytes: &[u8]) -> Result<()> {
-    let named = || format!("cannot write {}", path.display());
+    let context = || format!("cannot write {}", path.display());
     if let Some(parent) = path.parent() {
-        fs::create_dir_all(parent).with_context(named)?;
+        fs::create_dir_all(parent).with_context(context)?;
     }
     let temporary = path.with_extension("tmp");
-    let mut file = File::create(&temporary).with_context(named)?;
-    file.write_all(bytes).with_context(named)?;
-    file.sync_all().with_context(named)?;
-    fs::rename(&temporary, path).with_context(named)
+    let mut file = File::create(&temporary).with_context(context)?;
+    file.write_all(bytes).with_context(context)?;
+    file.sync_all().with_context(context)?;
+    fs::rename(&temporary, path).with_context(context)
 }
 
-/// The file `endpoints.json`. It exists from the first block of every started node until the testnet stops.
+/// The file `endpoints.json`. The supervisor writes it once every started node has its first block,
+/// and removes it when the testnet stops.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Endpoints {
     /// Version of the format: `palisade.endpoints/1`.
@@ -168,7 +171,8 @@ pub struct Endpoints {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Endpoint {
     pub name: String,
-    /// Process id, while the node runs.
+    /// Process id, if the node ran when the file was written: at startup, and after each injected
+    /// process fault. A crash or a start at `start_at` does not update it.
     pub pid: Option<u32>,
     /// Validator id, starting with `palval1`.
     pub validator: String,
@@ -177,16 +181,18 @@ pub struct Endpoint {
     pub api: String,
     /// URL of its metrics.
     pub metrics: String,
+    /// Multiaddress of the node, ending in `/p2p/<peer id>`.
     pub p2p: String,
     /// Its byzantine profile in the manifest, if any.
     pub byzantine: Option<String>,
 }
 
-/// The file `accounts.json` with the development accounts, which are all worthless.
+/// The file `accounts.json`, which lists the development accounts. Their keys are publicly known.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Accounts {
     /// Version of the format: `palisade.accounts/1`.
     pub schema: String,
+    /// Always `true`. It marks the keys as development keys.
     pub dev: bool,
     /// Mnemonic from which the keys of wallets and operators are derived.
     pub mnemonic: String,
@@ -213,7 +219,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_those_of_plain_folders() {
+    fn only_plain_folder_names_are_accepted() {
         for good in [
             "default",
             "a",
@@ -249,7 +255,7 @@ mod tests {
             assert!(error.detail.contains("--name"), "{bad:?}: {error}");
             assert!(!error.detail.contains('\n'), "{bad:?}: {error}");
             assert!(
-                error.hint.contains("1 to 64 of a-z"),
+                error.hint.contains("1 to 64 characters of a-z"),
                 "{bad:?}: {}",
                 error.hint
             );
@@ -264,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_replaced_whole_and_missing_ones_are_none() {
+    fn json_files_are_replaced_and_read() {
         let dir = tempfile::tempdir().unwrap();
         let net = NetDir::at(dir.path());
         assert_eq!(net.read::<Vec<u8>>("x.json").unwrap(), None);
@@ -273,8 +279,11 @@ mod tests {
         assert_eq!(net.read("x.json").unwrap(), Some(vec![3]));
         fs::write(net.file("x.json"), b"{").unwrap();
         let error = net.read::<Vec<u8>>("x.json").unwrap_err();
-        let known = error.downcast_ref::<CommandError>().unwrap();
-        assert_eq!((known.exit, &*known.code), (4, "testnet.unavailable"));
-        assert!(known.detail.contains("x.json"), "{known}");
+        let command_error = error.downcast_ref::<CommandError>().unwrap();
+        assert_eq!(
+            (command_error.exit, &*command_error.code),
+            (4, "testnet.unavailable")
+        );
+        assert!(command_error.detail.contains("x.json"), "{command_error}");
     }
 }

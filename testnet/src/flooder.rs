@@ -1,4 +1,6 @@
 //! A peer without stake that publishes many more transactions than the rate limits allow.
+//!
+//! `palisade demo` uses it to check that the nodes ban such a peer.
 
 use std::io;
 use std::sync::Arc;
@@ -20,7 +22,8 @@ use crate::byzantine::{FLOOD_RATE, repeat_at_rate, unpayable_transfer};
 use crate::net::Net;
 use crate::setup::P2P_PORT;
 
-/// Third byte of the flooder's address, `127.<slot>.200.1`. For a node, this byte is its number, from 1.
+/// Third byte of the flooder's address, `127.<slot>.200.1`. Nodes have their number in this byte,
+/// so the flooder shares its address, and thus the limits per IP address, with no node.
 const HOST: u8 = 200;
 
 /// A flooding peer that is connected to all nodes of a testnet.
@@ -29,12 +32,12 @@ pub(crate) struct Flooder {
     handle: NetHandle,
     key: SecretKey,
     chain: ChainId,
-    /// The peer would stop if its event receivers were dropped.
+    /// Receivers of network events. They stay open, but the flooder never reads them.
     _queues: EventQueues,
 }
 
 impl Flooder {
-    /// Connects to all nodes as a client.
+    /// Starts to dial all nodes as a client, without waiting for the connections.
     ///
     /// # Errors
     /// If the network cannot be started.
@@ -58,7 +61,7 @@ impl Flooder {
                 .static_peers
                 .push(node.p2p.parse().context("a node's address")?);
         }
-        let node = NodeInterface::without_chain(Arc::new(NoMemory));
+        let node = NodeInterface::without_chain(Arc::new(NullPeerStore));
         let metrics = Metrics::new(&prometheus::Registry::new())?;
         let (handle, queues) = ::net::start(config, node, metrics)?;
         Ok(Self {
@@ -74,17 +77,17 @@ impl Flooder {
         self.handle.peer_id().to_string()
     }
 
-    /// Number of nodes it is connected to.
+    /// Number of nodes that the flooder is connected to.
     #[must_use]
     pub(crate) fn connections(&self) -> usize {
         self.handle.view().peers.len()
     }
 
-    /// Publishes transactions until it is stopped or the time is over. Returns their number.
+    /// Publishes transactions until `stop` is set or `duration` has passed. Returns their number.
     #[must_use]
-    pub(crate) fn flood(&self, limit: Duration, stop: &AtomicBool) -> u32 {
+    pub(crate) fn flood(&self, duration: Duration, stop: &AtomicBool) -> u32 {
         let mut sent = 0;
-        repeat_at_rate(FLOOD_RATE, limit, stop, |number| {
+        repeat_at_rate(FLOOD_RATE, duration, stop, |number| {
             let tx = unpayable_transfer(number, &self.key);
             let (bytes, until) = (encode(&tx), tx.valid_until);
             let signed = Signed::sign(tx, &self.key, &self.chain);
@@ -103,9 +106,9 @@ impl Drop for Flooder {
 }
 
 /// Stores neither bans nor peers.
-struct NoMemory;
+struct NullPeerStore;
 
-impl PeerStore for NoMemory {
+impl PeerStore for NullPeerStore {
     fn load_bans(&self) -> io::Result<Vec<Ban>> {
         Ok(Vec::new())
     }

@@ -1,9 +1,10 @@
 //! Computes percentiles of a histogram in a node's metrics, as Prometheus does.
 
-/// Returns a percentile of a histogram in milliseconds, rounded up. The histogram is in seconds.
+/// Returns a percentile in milliseconds, rounded up. `page` is the text of `/metrics`, and `name`
+/// is a histogram of seconds in it.
 ///
-/// Assumes that observations are evenly distributed within a bucket, as Prometheus does. Returns `u64::MAX`
-/// if the percentile is above the last bound, and `None` without observations. `page` is the text of `/metrics`.
+/// Interpolates linearly within a bucket, like `histogram_quantile`. Returns `u64::MAX` if the
+/// percentile is above the last finite bound, and `None` without observations.
 #[must_use]
 pub(crate) fn percentile_ms(page: &str, name: &str, percent: u32) -> Option<u64> {
     let buckets = buckets(page, name)?;
@@ -52,7 +53,7 @@ fn buckets(page: &str, name: &str) -> Option<Vec<Bucket>> {
     Some(buckets)
 }
 
-/// The integer part of a sample. Expressions compare only integers.
+/// Truncates a sample, because the expressions of [`crate::expect`] compare only integers.
 #[must_use]
 #[expect(
     clippy::cast_possible_truncation,
@@ -82,8 +83,8 @@ mod tests {
     }
 
     #[test]
-    fn percentiles_are_spread_evenly_within_their_bucket() {
-        // All of a hundred in the first bucket: the 95th is 95 % of the way to its bound.
+    fn percentiles_are_interpolated_within_their_bucket() {
+        // All observations are in the first bucket, so the result is 95 % of its bound.
         assert_eq!(
             percentile_ms(&page([100, 100, 100, 100]), NAME, 95),
             Some(475)
@@ -100,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn beyond_the_last_bound_is_above_every_bound() {
+    fn percentile_in_the_infinite_bucket_is_u64_max() {
         assert_eq!(
             percentile_ms(&page([90, 90, 90, 100]), NAME, 95),
             Some(u64::MAX)
@@ -108,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_observed_and_nothing_readable_is_no_number() {
+    fn empty_or_malformed_histogram_has_no_percentile() {
         assert_eq!(percentile_ms(&page([0; 4]), NAME, 95), None);
         assert_eq!(percentile_ms("", NAME, 95), None);
         assert_eq!(percentile_ms(&page([1; 4]), "palisade_y_seconds", 95), None);

@@ -8,16 +8,15 @@
 //!   net_lock               lock for creating, starting and removing a testnet
 //!   net ─ view ─ expect    access to a testnet; its state; expressions about the state
 //!        │
-//!   supervisor             parent process of all nodes, with link faults also their network
+//!   supervisor             parent process of all nodes; relays their traffic for link faults
 //!   setup ─ manifest       files that are written before the nodes start
 //!   byzantine/…, flooder   faulty nodes and peers
 //! ```
 //! Reading order: [`manifest`], [`setup`], [`supervisor`], [`net`], [`expect`], [`demo`].
 //!
-//! Invariants: when a testnet stops, all its processes end. Checks use public data only. Every wait has a
-//! condition and a time limit.
+//! When a testnet stops, all its processes end. Every wait has a condition and a time limit.
 //!
-//! It is not: a way to run a network for other people, because all keys are public.
+//! Do not run a network for other people with this crate: the default keys are public.
 #![forbid(unsafe_code)]
 
 pub mod address_slot;

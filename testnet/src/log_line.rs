@@ -1,7 +1,7 @@
-//! Parses event name and time of a line in a node's log.
+//! Parses the event name and the time of a line in a node's log.
 //!
-//! A node writes one JSON object per line, with `timestamp` (RFC 3339, UTC) and `message`, which is the name
-//! of the event. Other lines, such as those of a panic, belong to the line before them.
+//! A node writes one JSON object per line, with `timestamp` (RFC 3339, UTC) and `message`, which is
+//! the name of the event. Other lines, such as those of a panic, have neither a time nor an event.
 
 use protocol::units::TimeMs;
 use serde_json::Value;
@@ -9,7 +9,7 @@ use serde_json::Value;
 /// Whether a line is about this event.
 #[must_use]
 pub(crate) fn is_event(line: &str, event: &str) -> bool {
-    // Search the name first, because parsing every line would be slow.
+    // Search for the name first, because parsing every line would be slow.
     line.contains(event)
         && serde_json::from_str::<Value>(line).is_ok_and(|line| line["message"] == event)
 }
@@ -18,16 +18,16 @@ pub(crate) fn is_event(line: &str, event: &str) -> bool {
 #[must_use]
 pub(crate) fn time(line: &str) -> Option<TimeMs> {
     let line: Value = serde_json::from_str(line).ok()?;
-    read_time(line["timestamp"].as_str()?)
+    parse_time(line["timestamp"].as_str()?)
 }
 
 /// Parses a time such as `2026-09-21T14:13:20.123456Z`, in UTC and with any number of fractional digits. A
 /// leap second counts as the second after it.
-fn read_time(text: &str) -> Option<TimeMs> {
+fn parse_time(text: &str) -> Option<TimeMs> {
     let (date, clock) = text.strip_suffix('Z')?.split_once('T')?;
-    let (second, fraction) = clock.split_once('.').unwrap_or((clock, ""));
-    let [year, month, day] = numbers(date, '-')?;
-    let [hour, minute, second] = numbers(second, ':')?;
+    let (clock, fraction) = clock.split_once('.').unwrap_or((clock, ""));
+    let [year, month, day] = three_numbers(date, '-')?;
+    let [hour, minute, second] = three_numbers(clock, ':')?;
     let plausible = (1970..10_000).contains(&year)
         && (1..=12).contains(&month)
         && (1..=31).contains(&day)
@@ -39,11 +39,11 @@ fn read_time(text: &str) -> Option<TimeMs> {
     }
     let digits: String = fraction.chars().chain("000".chars()).take(3).collect();
     let milliseconds: u64 = digits.parse().ok()?;
-    let seconds = ((days(year, month, day) * 24 + hour) * 60 + minute) * 60 + second;
+    let seconds = ((days_since_epoch(year, month, day) * 24 + hour) * 60 + minute) * 60 + second;
     Some(TimeMs(seconds * 1000 + milliseconds))
 }
 
-fn numbers(text: &str, separator: char) -> Option<[u64; 3]> {
+fn three_numbers(text: &str, separator: char) -> Option<[u64; 3]> {
     let parts: Option<Vec<u64>> = text
         .split(separator)
         .map(|part| part.parse().ok())
@@ -55,7 +55,7 @@ fn numbers(text: &str, separator: char) -> Option<[u64; 3]> {
 const DAYS_TO_1970: u64 = 719_468;
 
 /// Days since 1970-01-01. Years are shifted to begin in March, so that a leap day is the last day of a year.
-const fn days(year: u64, month: u64, day: u64) -> u64 {
+const fn days_since_epoch(year: u64, month: u64, day: u64) -> u64 {
     let (year, month) = if month > 2 {
         (year, month - 3)
     } else {
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn times_are_read_or_absent() {
+    fn only_valid_times_are_parsed() {
         assert_eq!(time(LINE), Some(TimeMs(1_790_000_000_123)));
         for (text, expected) in [
             ("1970-01-01T00:00:00Z", 0),
@@ -92,7 +92,7 @@ mod tests {
             ("2100-02-28T23:59:59.999999Z", 4_107_542_399_999),
             ("2100-03-01T00:00:00Z", 4_107_542_400_000),
         ] {
-            assert_eq!(read_time(text), Some(TimeMs(expected)), "{text}");
+            assert_eq!(parse_time(text), Some(TimeMs(expected)), "{text}");
         }
         for bad in [
             "",
@@ -104,7 +104,7 @@ mod tests {
             "2026-09-21T14:13:20.+5Z",
             "99999999999999999999-01-01T00:00:00Z",
         ] {
-            assert_eq!(read_time(bad), None, "{bad}");
+            assert_eq!(parse_time(bad), None, "{bad}");
         }
         assert_eq!(time("thread panicked"), None);
     }

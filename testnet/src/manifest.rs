@@ -1,4 +1,8 @@
-//! The manifest of a testnet. It uses the terms of CometBFT's test manifests where possible.
+//! The manifest: a TOML file that describes the nodes, genesis, load, faults and expectations of a
+//! testnet (docs/reference/manifest.md).
+//!
+//! `testnet up -f` and `testnet run` read it. It uses the terms of CometBFT's end-to-end test
+//! manifests where possible.
 
 mod fund;
 mod params;
@@ -20,7 +24,7 @@ use crate::quantity::{amount, duration_ms};
 
 pub use self::perturb::Perturbation;
 
-/// Default names of nodes, in this order.
+/// Default names of nodes, in this order. Their number is also the maximum number of nodes.
 pub(crate) const NODE_NAMES: [&str; 16] = [
     "alice", "bob", "carol", "mallory", "dave", "erin", "frank", "grace", "heidi", "ivan", "judy",
     "kim", "leo", "mia", "nina", "oscar",
@@ -53,7 +57,7 @@ fn invalid_value(key: impl Into<String>, reason: impl Into<String>) -> ManifestE
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Manifest {
-    /// Part of the genesis bytes; local chains start with `palisade-local-` or `palisade-dev-`.
+    /// Name of the chain in the genesis. It must start with `palisade-local-` or `palisade-dev-`.
     pub chain_name: String,
     /// Seed from which the keys of the nodes are derived.
     #[serde(default = "default_seed")]
@@ -61,10 +65,10 @@ pub struct Manifest {
     /// Whether the nodes get network namespaces, which link faults and zones need.
     #[serde(default)]
     pub mode: Isolation,
-    /// Allows that nodes with a third of the stake or more are byzantine, start late or get faults.
+    /// Allows byzantine, late and perturbed nodes to hold a third of the stake or more.
     #[serde(default)]
     pub allow_unsafe: bool,
-    /// Parameters that differ from the preset `local`, and accounts.
+    /// Balances at genesis, and chain parameters that differ from [`Params::local`].
     #[serde(default)]
     pub genesis: GenesisSection,
     /// Jobs that are submitted during a `testnet run`.
@@ -93,8 +97,9 @@ pub struct GenesisSection {
     /// Balances at genesis, such as `"1000 PAL"`, by development name or address.
     #[serde(default)]
     pub fund: BTreeMap<String, String>,
-    /// Chain parameters by name. `block_time` sets `block_interval_ms` and adapts all time windows that are
-    /// not given. `idle_block_time` sets `idle_block_interval_ms`, which defaults to `block_time` if that is given.
+    /// Chain parameters by name. `block_time` sets `block_interval_ms`, and a short one also scales
+    /// the default periods, which are counted in blocks. `idle_block_time` sets
+    /// `idle_block_interval_ms`; it defaults to `block_time` if the manifest contains that key.
     #[serde(flatten)]
     pub params: BTreeMap<String, toml::Value>,
 }
@@ -118,7 +123,7 @@ pub struct NodeSection {
     /// Zone of the node, one of those in `[zones]`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zone: Option<String>,
-    /// Height of the other nodes at which this one is started.
+    /// Height that the chain must reach before the node is started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start_at: Option<u64>,
     /// Faults that a `testnet run` injects one after the other, 10 seconds apart.
@@ -133,7 +138,7 @@ pub struct NodeSection {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ByzantineSection {
-    /// A name of [`crate::byzantine::PROFILE_NAMES`].
+    /// One of [`crate::byzantine::PROFILE_NAMES`].
     pub profile: String,
     /// First height at which the node misbehaves.
     #[serde(default)]
@@ -146,10 +151,12 @@ pub struct ByzantineSection {
 pub struct ExpectSection {
     /// The expression that must be true, such as `agree`.
     pub that: String,
-    /// Maximum time until the expression is true; `60s` by default.
+    /// Maximum time until the expression is true; `60s` by default. With `always`, it is instead
+    /// the minimum time for which the expression is checked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub within: Option<String>,
-    /// The expression must be true at every check until the end of the run.
+    /// The expression must be true at every check until the end of the run. An unknown result is
+    /// ignored while a node is down or recovering from an injected fault.
     #[serde(default)]
     pub always: bool,
     /// First height at which the expression is checked.
@@ -220,7 +227,7 @@ impl Manifest {
             Some(text) => amount(text).ok_or_else(|| {
                 invalid_value(
                     format!("node.{name}.stake"),
-                    format!("`{text}` is not like \"1000 PAL\""),
+                    format!("`{text}` is not an amount such as \"1000 PAL\""),
                 )
             }),
         }
@@ -262,7 +269,7 @@ impl Manifest {
         {
             return Err(invalid_value(
                 "start_at",
-                "at least one node must start at once",
+                "at least one node must start without `start_at`",
             ));
         }
         self.link_delays()?;
@@ -279,7 +286,8 @@ impl Manifest {
         for expect in &self.expect {
             if let Some(within) = &expect.within {
                 duration_ms(within).ok_or_else(|| {
-                    invalid_value("expect.within", format!("`{within}` is not like 60s"))
+                    let reason = format!("`{within}` is not a duration such as 60s");
+                    invalid_value("expect.within", reason)
                 })?;
             }
         }
@@ -300,7 +308,7 @@ impl Manifest {
             let is_allowed = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-';
             let has_valid_start = name.bytes().next().is_some_and(|b| b != b'-');
             if !has_valid_start || !name.bytes().all(is_allowed) || !moniker_is_valid(name) {
-                let reason = "names are 1 to 32 of a-z, 0-9 and -, not beginning with -";
+                let reason = "use 1 to 32 characters of a-z, 0-9 and -, not beginning with -";
                 return Err(invalid_value(format!("node.{name:?}"), reason));
             }
         }
@@ -324,24 +332,25 @@ impl Manifest {
         if stake < stake_min {
             return Err(invalid_value(
                 key(),
-                format!("{stake} upal is below the bond of {stake_min}"),
+                format!("{stake} upal is below the minimum bond of {stake_min}"),
             ));
         }
         if !node.byzantine.is_empty() && stake == stake_min {
             return Err(invalid_value(
                 key(),
-                "a byzantine node at the bond falls below it when slashed",
+                "a byzantine node needs more than the minimum bond, or any slash takes it below",
             ));
         }
         if node.byzantine.len() > 1 {
             return Err(invalid_value(
                 format!("node.{name}.byzantine"),
-                "one profile at a time",
+                "a node can have only one profile",
             ));
         }
         self.check_perturbations(name)?;
         for section in &node.byzantine {
             let known = crate::byzantine::PROFILE_NAMES;
+            // A build without the feature `byzantine` has no names to check against.
             if !known.is_empty() && !known.contains(&section.profile.as_str()) {
                 let near = crate::expect::nearest(&section.profile, known.iter().copied());
                 let hint =
@@ -353,15 +362,15 @@ impl Manifest {
         Ok(())
     }
 
-    /// Checks that faulty nodes have less than a third of the stake. Otherwise the nodes could commit
-    /// different blocks, or none.
+    /// Checks that byzantine, late and perturbed nodes together have less than a third of the
+    /// stake. Otherwise the nodes could commit different blocks, or none.
     fn check_faulty_stake(&self) -> Result<(), ManifestError> {
         let (mut faulty, mut total) = (0_u128, 0_u128);
         let perturbed = self.perturbed_nodes();
         for (name, node) in &self.node {
             let stake = u128::from(self.stake(name)?.0);
-            let late = node.start_at.is_some() || perturbed.contains(name);
-            faulty += if late || !node.byzantine.is_empty() {
+            let is_unavailable = node.start_at.is_some() || perturbed.contains(name);
+            faulty += if is_unavailable || !node.byzantine.is_empty() {
                 stake
             } else {
                 0
@@ -372,13 +381,13 @@ impl Manifest {
             return Ok(());
         }
         let reason = "a third of the stake or more is byzantine, late or perturbed; \
-                      `allow_unsafe = true` if that is what you test";
+                      set `allow_unsafe = true` if this is intended";
         Err(invalid_value("node", reason))
     }
 }
 
-/// Converts a parameter value, which is an integer, an amount or a duration.
-fn number(value: &toml::Value) -> Option<u64> {
+/// Converts a parameter value: an integer, an amount (to upal) or a duration (to milliseconds).
+fn param_value(value: &toml::Value) -> Option<u64> {
     match value {
         toml::Value::Integer(number) => u64::try_from(*number).ok(),
         toml::Value::String(text) => amount(text).map(|a| a.0).or_else(|| duration_ms(text)),

@@ -1,4 +1,5 @@
-//! Parsing of manifests, and errors for invalid ones.
+//! Tests of `Manifest::parse`: valid testnet manifests round-trip, and the error for an invalid one
+//! names the mistake.
 
 use super::*;
 
@@ -31,34 +32,35 @@ fn the_example_parses_and_round_trips() {
 }
 
 #[test]
-fn mistakes_are_refused_by_name() {
-    let broken = |from: &str, to: &str| {
+fn errors_name_the_mistake() {
+    // The error message for `EXAMPLE` with `from` replaced by `to`.
+    let error_for = |from: &str, to: &str| {
         Manifest::parse(&EXAMPLE.replace(from, to))
             .unwrap_err()
             .to_string()
     };
-    assert!(broken("wrong-result", "wrong-resul").contains("did you mean `wrong-result`"));
-    assert!(broken("palisade-local-1", "mainnet").contains("palisade-local-"));
-    assert!(broken("stake = \"1000 PAL\"", "stake = \"0 PAL\"").contains("below the bond"));
-    assert!(broken("[node.bob]", "[node.bob]\nstart_at = 9").contains("third of the stake"));
-    assert!(broken("k = 3", "kk = 3").contains("no such parameter"));
-    assert!(broken("[genesis]", "[genesys]").contains("genesys"));
-    assert!(broken("slashed(mallory", "slashed(malory").contains("did you mean `mallory`"));
-    assert!(broken("\"60s\"", "\"soon\"").contains("is not like 60s"));
+    assert!(error_for("wrong-result", "wrong-resul").contains("did you mean `wrong-result`"));
+    assert!(error_for("palisade-local-1", "mainnet").contains("palisade-local-"));
+    assert!(error_for("stake = \"1000 PAL\"", "stake = \"0 PAL\"").contains("minimum bond"));
+    assert!(error_for("[node.bob]", "[node.bob]\nstart_at = 9").contains("third of the stake"));
+    assert!(error_for("k = 3", "kk = 3").contains("no such parameter"));
+    assert!(error_for("[genesis]", "[genesys]").contains("genesys"));
+    assert!(error_for("slashed(mallory", "slashed(malory").contains("did you mean `mallory`"));
+    assert!(error_for("\"60s\"", "\"soon\"").contains("is not a duration"));
     let load = "[load]\njobs_per_s = 1\nmodel = \"demo/ecko\"\n[node.bob]";
-    assert!(broken("[node.bob]", load).contains("demo/echo"));
+    assert!(error_for("[node.bob]", load).contains("demo/echo"));
     assert!(
-        broken("\"1000 PAL\"\n    [node.alice]", "\"x\"\n    [node.alice]")
-            .contains("genesis.fund.client-0: `x` is not like")
+        error_for("\"1000 PAL\"\n    [node.alice]", "\"x\"\n    [node.alice]")
+            .contains("genesis.fund.client-0: `x` is not an amount")
     );
-    assert!(broken("client-0 =", "client-O =").contains("did you mean `client-0`"));
+    assert!(error_for("client-0 =", "client-O =").contains("did you mean `client-0`"));
     for name in ["Bob", "b/b", "-bob", &"b".repeat(33)] {
-        let wrong = broken("[node.bob]", &format!("[node.{name:?}]"));
-        assert!(wrong.contains("1 to 32 of a-z, 0-9 and -"), "{wrong}");
+        let error = error_for("[node.bob]", &format!("[node.{name:?}]"));
+        assert!(error.contains("1 to 32 characters of a-z"), "{error}");
     }
 }
 
-const LINKS: &str = r#"
+const EXAMPLE_WITH_LINK_FAULTS: &str = r#"
     chain_name = "palisade-local-1"
     mode = "netns"
     [zones]
@@ -74,7 +76,7 @@ const LINKS: &str = r#"
 
 #[test]
 fn zones_delay_their_links_in_both_directions() {
-    let manifest = Manifest::parse(LINKS).unwrap();
+    let manifest = Manifest::parse(EXAMPLE_WITH_LINK_FAULTS).unwrap();
     let delays = manifest.link_delays().unwrap();
     let rows = delays.iter().map(|link| (&*link.from, &*link.to, link.ms));
     let rows: Vec<(&str, &str, u64)> = rows.collect();
@@ -84,7 +86,7 @@ fn zones_delay_their_links_in_both_directions() {
 }
 
 #[test]
-fn invalid_links_are_refused_by_name() {
+fn errors_name_the_invalid_link_setting() {
     for (from, to, reason) in [
         (
             "\"netns\"",
@@ -98,11 +100,11 @@ fn invalid_links_are_refused_by_name() {
             "\"1m\"",
             "node.bob.perturb: `1m` is not a delay",
         ),
-        ("\"5%\"", "\"5\"", "node.bob.perturb: `5` is not a share"),
+        ("\"5%\"", "\"5\"", "node.bob.perturb: `5` is not a rate"),
         ("[]", "[\"carl\"]", "node.bob.perturb: no node `carl`"),
         ("[]", "[\"carol\"]", "a third of the stake"),
     ] {
-        let error = Manifest::parse(&LINKS.replace(from, to)).unwrap_err();
+        let error = Manifest::parse(&EXAMPLE_WITH_LINK_FAULTS.replace(from, to)).unwrap_err();
         assert!(error.to_string().contains(reason), "{error}");
     }
 }

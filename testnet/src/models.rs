@@ -15,7 +15,8 @@ pub struct Model {
     input: &'static [u8],
 }
 
-/// All included models, from `examples/`.
+/// All included models, from `examples/`. `digits` classifies an image of a digit, `echo` returns
+/// its input, and `spin` computes for about a second.
 const MODELS: [Model; 3] = [
     Model {
         name: "demo/digits",

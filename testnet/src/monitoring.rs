@@ -1,4 +1,4 @@
-//! Prometheus configuration for a testnet.
+//! Writes the Prometheus configuration for `palisade testnet up --monitoring`.
 
 use anyhow::Result;
 use serde_json::{Value, json};
@@ -6,9 +6,10 @@ use serde_json::{Value, json};
 use crate::error::CommandError;
 use crate::files::{Endpoint, Endpoints, NetDir, write_atomically};
 
-/// The alert rules for operators, which hold for a testnet too.
+/// The alert rules that operators use. They apply to a testnet unchanged.
 const RULES: &str = include_str!("../../deploy/prometheus/alerts.yml");
-/// Scrapes the nodes that [`write_targets`] lists. An alert selects the job by its name.
+/// Content of `prometheus.yml`. It scrapes the nodes that [`write_targets`] lists. The job must be
+/// named `palisade`, because [`RULES`] selects it by that name.
 const CONFIG: &str = "# Written by `palisade testnet up --monitoring`.\n\
     global: { scrape_interval: 5s, evaluation_interval: 5s }\n\
     rule_files: [alerts.yml]\n\
@@ -46,7 +47,7 @@ pub(crate) fn write_targets(dir: &NetDir, endpoints: &Endpoints) -> Result<()> {
         .map_err(CommandError::from_io)
 }
 
-/// A node as a target group of Prometheus. The dashboards show its name.
+/// Returns the target group for a node. Its name is the label `instance`, which dashboards show.
 fn target(node: &Endpoint) -> Value {
     let address = node.metrics.trim_start_matches("http://");
     let address = address.trim_end_matches("/metrics");
@@ -84,7 +85,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let dir = NetDir::at(folder.path());
         write_targets(&dir, &endpoints("http://127.0.0.1:9464/metrics")).unwrap();
-        assert!(!dir.file("monitoring").exists(), "nobody asked for it");
+        assert!(!dir.file("monitoring").exists(), "monitoring is off");
 
         let command = write_prometheus_config(&dir).unwrap();
         let path = dir.file("monitoring").join("prometheus.yml");

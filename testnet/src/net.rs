@@ -1,4 +1,7 @@
-//! Access to a testnet: its folder, plan and supervisor.
+//! Handle with which commands start, stop and query a testnet.
+//!
+//! A testnet is a folder with a [`Plan`]. While the testnet runs, a [`crate::supervisor`] process
+//! owns its nodes, and [`Net`] sends requests to that process.
 
 use std::fs::File;
 use std::io::Read as _;
@@ -19,7 +22,8 @@ use crate::supervisor::{
 };
 use crate::view::LiveView;
 
-/// Maximum time until the supervisor has published the endpoints or failed.
+/// Maximum time until the supervisor has published the endpoints or failed. It exceeds the 60 s
+/// that the supervisor waits for the first block, so that the supervisor's own error is reported.
 const UP_TIMEOUT: Duration = Duration::from_secs(75);
 /// Maximum time until a testnet has stopped.
 const DOWN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -69,10 +73,11 @@ impl Net {
         running_pid(&self.dir)
     }
 
-    /// Starts the supervisor and waits until every node has its first block.
+    /// Starts the supervisor and waits until every node without `start_at` has its first block.
     ///
     /// # Errors
-    /// [`CommandError`] with the end of the supervisor's log.
+    /// [`CommandError`] if the testnet runs already, or the supervisor fails or times out. A
+    /// timeout does not stop the supervisor.
     pub fn start(&self, lifetime: Lifetime) -> Result<Endpoints> {
         self.require_down()?;
         self.dir.remove("endpoints.json");
@@ -86,7 +91,7 @@ impl Net {
                 .ok()
                 .flatten()
                 .map(Some),
-            // The supervisor has ended, so waiting is pointless.
+            // The supervisor has exited. `Some(None)` ends the polling without endpoints.
             Ok(Some(_)) | Err(_) => Some(None),
         });
         match endpoints.flatten() {
@@ -104,7 +109,7 @@ impl Net {
             return Ok(());
         };
         let detail = format!("`{}` is already up, pid {pid}", self.plan.name);
-        let hint = "`palisade testnet status` shows it, `palisade testnet down` ends it";
+        let hint = "`palisade testnet status` shows it, `palisade testnet down` stops it";
         Err(CommandError::unavailable(detail, hint).into())
     }
 
@@ -153,7 +158,7 @@ impl Net {
         let found = nodes.into_iter().find(|report| report.name == node);
         let report = found.ok_or_else(|| {
             let known = self.plan.names().join(", ");
-            CommandError::not_found(format!("no node `{node}`"), format!("there are {known}"))
+            CommandError::not_found(format!("no node `{node}`"), format!("choose from {known}"))
         })?;
         Ok(ApiClient::new(report.api))
     }
@@ -171,8 +176,8 @@ impl Net {
         let ready = || apis.iter().find(|api| api.is_success("/readyz")).cloned();
         poll(READY_TIMEOUT, ready).ok_or_else(|| {
             let detail = format!("no node of `{}` is ready", self.plan.name);
-            let hint = "`palisade testnet status` shows them, `palisade testnet fault resume` \
-                        starts one that was killed";
+            let hint = "`palisade testnet status` lists the nodes, and \
+                        `palisade testnet fault resume` restarts a killed one";
             CommandError::unavailable(detail, hint).into()
         })
     }
@@ -190,7 +195,8 @@ impl Net {
         ))
     }
 
-    /// Nodes that `testnet byzantine` ever switched to a profile. Those of the plan are not included.
+    /// Nodes that `testnet byzantine` has ever switched to a profile. Profiles from the manifest
+    /// are in the plan instead.
     ///
     /// # Errors
     /// If the list cannot be read.
@@ -223,17 +229,18 @@ impl Net {
 #[must_use]
 pub(crate) fn no_net_error(dir: &NetDir) -> CommandError {
     let hint = "`palisade testnet up` creates one";
-    CommandError::not_found(format!("no net in {}", dir.path().display()), hint)
+    CommandError::not_found(format!("no testnet in {}", dir.path().display()), hint)
 }
 
 fn send_request(dir: &NetDir, request: &Request) -> Result<Vec<NodeReport>> {
     let response = send_to_supervisor(dir, request).map_err(|error| {
-        CommandError::unavailable(format!("{error:#}"), "`palisade testnet up` starts the net")
+        CommandError::unavailable(format!("{error:#}"), "run `palisade testnet up` first")
     })?;
     Ok(response.nodes)
 }
 
-/// Stops the testnet in a folder and returns whether it ran. This also works if the plan is damaged.
+/// Stops the testnet in a folder and returns whether it was running. Unlike [`Net::open`], this
+/// does not need a readable plan.
 ///
 /// # Errors
 /// If the supervisor does not exit.
@@ -247,15 +254,17 @@ pub(crate) fn stop_net(dir: &NetDir) -> Result<bool> {
         running_pid(dir).ok().filter(Option::is_none)
     });
     ended.ok_or_else(|| {
-        let why = response
+        let cause = response
             .err()
             .map_or_else(String::new, |error| format!(": {error}"));
-        CommandError::unavailable(format!("the net does not end{why}"), "end its supervisor")
+        let detail = format!("the testnet did not stop{cause}");
+        CommandError::unavailable(detail, "kill its supervisor process")
     })?;
     Ok(true)
 }
 
-/// The error for a supervisor that has exited or is not ready in time, with its own message if there is one.
+/// The error for a supervisor that has exited or is not ready in time. It contains the message that
+/// the supervisor printed, if any.
 fn startup_error(child: &mut Child) -> CommandError {
     let mut output = String::new();
     match (child.try_wait(), child.stdout.take()) {
@@ -272,5 +281,6 @@ fn startup_error(child: &mut Child) -> CommandError {
     let hint = failure.hint.unwrap_or_else(|| {
         "`palisade testnet logs` and supervisor.log in the testnet's folder show more".to_owned()
     });
-    CommandError::unavailable(format!("the net did not start: {}", failure.detail), hint)
+    let detail = format!("the testnet did not start: {}", failure.detail);
+    CommandError::unavailable(detail, hint)
 }

@@ -1,6 +1,8 @@
 //! Lock on a testnet, so that only one process at a time creates, starts or removes it.
+//! `testnet init` does not take it.
 //!
-//! The lock file is next to the net's folder, because the folder itself can be removed.
+//! The lock file is next to the testnet's folder, because the folder itself can be removed. A
+//! running testnet does not hold this lock: its supervisor holds `supervisor.lock` instead.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -14,8 +16,8 @@ use crate::lock;
 use crate::net::{Net, stop_net};
 use crate::setup::Setup;
 
-/// Names by which a folder without `plan.json` is recognized as a testnet. Temporary files also end
-/// in `.tmp`.
+/// Entries that a testnet's folder can have. A folder that lacks `plan.json` or `nodes` counts as a
+/// testnet, and may be removed, only if it has nothing but these entries and `*.tmp` files.
 const NET_ENTRIES: [&str; 19] = [
     "accounts.json",
     "audit",
@@ -32,6 +34,7 @@ const NET_ENTRIES: [&str; 19] = [
     "plan.json",
     "receipt.json",
     "run.json",
+    // Written by the demo of earlier releases.
     "secret.txt",
     "supervisor.lock",
     "supervisor.log",
@@ -56,10 +59,10 @@ impl NetLock {
         let Some(mut lock) = try_lock(&path).map_err(CommandError::from_io)? else {
             let holder = fs::read_to_string(&path).unwrap_or_default();
             let detail = format!("another command is using `{name}`, pid {}", holder.trim());
-            let hint = "`palisade testnet status` shows the net once it is up";
+            let hint = "`palisade testnet status` shows the testnet once it is up";
             return Err(CommandError::unavailable(detail, hint).into());
         };
-        // Best effort: on a full disk, the file stays empty.
+        // The pid is only for error messages, so a failed write is ignored.
         drop(lock::write_holder(
             &mut lock,
             &std::process::id().to_string(),
@@ -82,7 +85,7 @@ impl NetLock {
         let path = self.dir.path().display();
         if self.is_net(&entries) {
             let detail = format!("{path} contains a testnet without plan.json");
-            let hint = "put plan.json back, or `palisade testnet up --fresh` to remove the net";
+            let hint = "restore plan.json, or start anew with `palisade testnet up --fresh`";
             return Err(CommandError::unavailable(detail, hint).into());
         }
         Err(self.not_a_net_error(&entries).into())
@@ -102,8 +105,8 @@ impl NetLock {
         }
         stop_net(&self.dir)?;
         let removed = remove_folder(self.dir.path());
-        let named = || format!("cannot remove {}", self.dir.path().display());
-        removed.with_context(named).map_err(CommandError::from_io)
+        let context = || format!("cannot remove {}", self.dir.path().display());
+        removed.with_context(context).map_err(CommandError::from_io)
     }
 
     /// Writes a new testnet into an empty folder. If that fails, removes the folder again.
@@ -127,8 +130,10 @@ impl NetLock {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
             listed => listed.and_then(Iterator::collect::<std::io::Result<Vec<_>>>),
         };
-        let named = || format!("cannot read {}", self.dir.path().display());
-        let listed = listed.with_context(named).map_err(CommandError::from_io)?;
+        let context = || format!("cannot read {}", self.dir.path().display());
+        let listed = listed
+            .with_context(context)
+            .map_err(CommandError::from_io)?;
         let name = |entry: fs::DirEntry| entry.file_name().to_string_lossy().into_owned();
         let mut names: Vec<String> = listed.into_iter().map(name).collect();
         names.sort();
@@ -142,13 +147,13 @@ impl NetLock {
     }
 
     fn not_a_net_error(&self, entries: &[String]) -> CommandError {
-        let other = entries.iter().find(|entry| !is_net_entry(entry));
+        let foreign = entries.iter().find(|entry| !is_net_entry(entry));
         let detail = format!(
-            "{} is no net: it holds {:?}",
+            "{} is not a testnet: it contains {:?}",
             self.dir.path().display(),
-            other.map_or("", String::as_str)
+            foreign.map_or("", String::as_str)
         );
-        CommandError::unavailable(detail, "give another name, or move that folder away")
+        CommandError::unavailable(detail, "choose another name, or move that folder away")
     }
 }
 
@@ -164,8 +169,8 @@ fn remove_folder(path: &Path) -> std::io::Result<()> {
     fs::remove_dir(path)
 }
 
-/// The entries of a folder, with `nodes` and `plan.json` last. So an interrupted removal leaves a
-/// folder that is recognized as a testnet, whatever other files are in it.
+/// Lists the entries of a folder, with `nodes` and `plan.json` last. This order ensures that
+/// [`NetLock::is_net`] still recognizes the folder after an interrupted removal.
 fn entries_to_remove(path: &Path) -> std::io::Result<Vec<fs::DirEntry>> {
     let mut entries = fs::read_dir(path)?.collect::<std::io::Result<Vec<_>>>()?;
     entries.sort_by_key(|entry| {
@@ -180,11 +185,11 @@ fn is_net_entry(entry: &str) -> bool {
 }
 
 fn try_lock(path: &Path) -> Result<Option<File>> {
-    let named = || format!("cannot make {}", path.display());
+    let context = || format!("cannot create {}", path.display());
     if let Some(parent) = path.parent() {
-        fs::create_dir_all(parent).with_context(named)?;
+        fs::create_dir_all(parent).with_context(context)?;
     }
-    lock::try_lock(path).with_context(named)
+    lock::try_lock(path).with_context(context)
 }
 
 #[cfg(test)]
@@ -204,13 +209,13 @@ mod tests {
 
     fn command_error(result: Result<()>) -> CommandError {
         let error = result.unwrap_err();
-        let known = error.downcast_ref::<CommandError>().unwrap().clone();
-        assert_eq!(known.exit, 4);
-        known
+        let error = error.downcast_ref::<CommandError>().unwrap().clone();
+        assert_eq!(error.exit, 4);
+        error
     }
 
     #[test]
-    fn a_folder_of_somebody_else_stays() {
+    fn a_folder_with_foreign_files_is_not_removed() {
         for entries in [
             &["important.txt"][..],
             &["important.txt", "supervisor.lock"],
@@ -220,7 +225,7 @@ mod tests {
             assert!(
                 command_error(net_lock.require_empty())
                     .detail
-                    .contains("/n is no net")
+                    .contains("/n is not a testnet")
             );
             assert!(
                 command_error(net_lock.remove_net())
@@ -232,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_net_without_a_plan_goes_on_demand_only() {
+    fn a_net_without_a_plan_is_removed_only_on_request() {
         let (_folder, net_lock) = locked_folder(&["nodes", "genesis.toml", "plan.tmp"]);
         assert!(
             command_error(net_lock.require_empty())
@@ -245,7 +250,7 @@ mod tests {
         net_lock.remove_net().unwrap();
     }
 
-    /// Method: interrupt the removal before each entry. One of the files is in no list.
+    /// Interrupts the removal before each entry. `a-new-file` is not in [`NET_ENTRIES`].
     #[test]
     fn interrupted_removal_can_be_repeated() {
         let entries = ["a-new-file", "nodes", "plan.json", "secret.txt"];
@@ -260,16 +265,16 @@ mod tests {
         }
     }
 
-    /// Goal: a demo that lost its `plan.json` can be removed.
+    /// The demo's folder can be removed even without its `plan.json`.
     #[test]
     fn files_of_the_demo_are_recognized() {
-        let entries = ["audit-tampered", "nodes", "receipt.json", "secret.txt"];
+        let entries = ["audit-tampered", "models", "nodes", "receipt.json"];
         let (_folder, net_lock) = locked_folder(&entries);
         net_lock.remove_net().unwrap();
     }
 
     #[test]
-    fn one_process_at_a_time() {
+    fn the_lock_is_exclusive() {
         let (_folder, net_lock) = locked_folder(&[]);
         let busy = command_error(NetLock::acquire(&net_lock.dir).map(drop));
         assert!(

@@ -1,4 +1,7 @@
-//! Network namespaces without any interface but loopback. They need root, but no other program.
+//! Creates network namespaces that have only a loopback interface.
+//!
+//! With `mode = "netns"`, the supervisor runs each node in its own namespace and relays the traffic
+//! between them. This needs root, but no external program such as `ip`.
 
 use std::fs::File;
 use std::io::{self, Read as _, Write as _};
@@ -20,7 +23,7 @@ const CURRENT: &str = "/proc/thread-self/ns/net";
 #[derive(Debug)]
 pub struct NetNamespace {
     own: File,
-    /// Namespace of the thread that created this one.
+    /// Namespace of the creating thread, to which [`Self::spawn`] returns.
     host: File,
 }
 
@@ -31,7 +34,7 @@ impl NetNamespace {
     /// [`CommandError`] if this process may not create namespaces; errors of `setup`.
     pub fn create<T: Send>(setup: impl FnOnce() -> io::Result<T> + Send) -> Result<(Self, T)> {
         let host = File::open(CURRENT)?;
-        // Another thread enters the namespace, so that this one never leaves its own.
+        // `unshare` moves the thread that calls it, so a temporary thread makes the call.
         let created = std::thread::scope(|scope| {
             let inside = scope.spawn(|| -> Result<(File, T)> {
                 unshare(CloneFlags::CLONE_NEWNET).map_err(creation_error)?;
@@ -61,8 +64,8 @@ impl NetNamespace {
 
     /// Starts a process in this namespace.
     ///
-    /// The calling thread enters the namespace for a moment. Another thread could not do this for
-    /// it, because the parent-death signal of a process is bound to the thread that started it.
+    /// The calling thread enters the namespace for a moment. A temporary thread cannot be used: the
+    /// child gets its parent-death signal as soon as the thread that started it ends.
     ///
     /// # Errors
     /// If the process does not start.
@@ -77,7 +80,7 @@ impl NetNamespace {
 fn creation_error(errno: Errno) -> CommandError {
     CommandError::unavailable(
         format!("cannot create network namespaces: {errno}"),
-        "run it as root, or `palisade testnet up` without `--netns` and `mode = \"netns\"`",
+        "run the command as root, or without `--netns` and `mode = \"netns\"`",
     )
 }
 
@@ -88,15 +91,16 @@ fn start_loopback() -> io::Result<()> {
     const LENGTH: u32 = 32;
     const RTM_NEWLINK: u16 = 16;
     const NLM_F_REQUEST_ACK: u16 = 0x5;
-    const SEQUENCE_PORT_FAMILY_TYPE: [u8; 12] = [0; 12];
-    const INDEX: i32 = 1;
+    // `nlmsg_seq`, `nlmsg_pid`, `ifi_family`, padding and `ifi_type` are all zero.
+    const ZERO_FIELDS: [u8; 12] = [0; 12];
+    const LOOPBACK_INDEX: i32 = 1;
     const IFF_UP: u32 = 1;
     let request = [
         &LENGTH.to_ne_bytes()[..],
         &RTM_NEWLINK.to_ne_bytes(),
         &NLM_F_REQUEST_ACK.to_ne_bytes(),
-        &SEQUENCE_PORT_FAMILY_TYPE,
-        &INDEX.to_ne_bytes(),
+        &ZERO_FIELDS,
+        &LOOPBACK_INDEX.to_ne_bytes(),
         // The new flags, and which of them to change.
         &IFF_UP.to_ne_bytes(),
         &IFF_UP.to_ne_bytes(),
@@ -108,7 +112,7 @@ fn start_loopback() -> io::Result<()> {
         SockProtocol::NetlinkRoute,
     )?);
     netlink.write_all(&request.concat())?;
-    // The answer is a `nlmsghdr` of 16 bytes and an error number, which is 0 for success.
+    // The answer is a `nlmsghdr` of 16 bytes and a negated error number, which is 0 for success.
     let mut answer = [0; 20];
     netlink.read_exact(&mut answer)?;
     let [.., a, b, c, d] = answer;
@@ -124,24 +128,25 @@ mod tests {
 
     use super::*;
 
-    /// Without root, the error says what is missing.
+    /// Without root, this test checks the error and its hint instead.
     #[test]
     fn a_namespace_has_loopback_addresses_of_its_own() {
-        let here = UdpSocket::bind("127.0.0.1:0").unwrap();
-        let address = here.local_addr().unwrap();
+        let host_socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+        let address = host_socket.local_addr().unwrap();
         let bind = || {
-            let there = UdpSocket::bind(address)?;
-            there.send_to(b"x", address)?;
-            there.recv(&mut [0])
+            let inner_socket = UdpSocket::bind(address)?;
+            inner_socket.send_to(b"x", address)?;
+            inner_socket.recv(&mut [0])
         };
         match NetNamespace::create(bind) {
             Ok((_, received)) => assert_eq!(received, 1),
             Err(error) => {
-                let known = error.downcast_ref::<CommandError>().unwrap();
-                assert_eq!(known.exit, 4, "{known}");
-                assert!(known.hint.contains("as root"), "{}", known.hint);
+                let error = error.downcast_ref::<CommandError>().unwrap();
+                assert_eq!(error.exit, 4, "{error}");
+                assert!(error.hint.contains("as root"), "{}", error.hint);
             }
         }
-        assert!(UdpSocket::bind(address).is_err(), "this thread has moved");
+        // This thread is still in the host's namespace, where `host_socket` occupies the address.
+        assert!(UdpSocket::bind(address).is_err());
     }
 }

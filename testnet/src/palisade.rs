@@ -1,4 +1,5 @@
-//! Runs commands of the `palisade` binary as a user would.
+//! Runs commands of the `palisade` binary in child processes, as a user would. The demo,
+//! `testnet submit` and the load of `testnet run` submit their jobs this way.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
@@ -10,10 +11,11 @@ use serde_json::Value;
 use crate::error::CommandError;
 use crate::files::NetDir;
 
-/// The program file of this process. This also works if a rebuild has replaced the file.
+/// Path of the running executable. It stays valid if a rebuild replaces the file.
 pub(crate) const OWN_BINARY: &str = "/proc/self/exe";
 
-/// The JSON error that a failed `palisade` command prints as the last line of stderr, without unused fields.
+/// The JSON error that a failed `palisade` command prints as the last line of stderr. Only the
+/// fields that [`CommandError`] needs are parsed.
 #[derive(Deserialize)]
 struct Problem {
     code: String,
@@ -22,7 +24,7 @@ struct Problem {
     exit_code: u8,
 }
 
-/// Converts the error of a command, with its code, exit code and hint.
+/// Converts the stderr of a failed command into an error with the same code, exit code and hint.
 fn command_error(arguments: &[&str], stderr: &[u8]) -> anyhow::Error {
     let stderr = String::from_utf8_lossy(stderr);
     let last = stderr.lines().last().unwrap_or("no message");
@@ -48,7 +50,7 @@ pub struct PalisadeCli {
 }
 
 impl PalisadeCli {
-    /// Creates a client for this API, which uses the development account client-0.
+    /// Creates a client for the API at this URL. It signs with the development account `client-0`.
     #[must_use]
     pub fn new(api: &str, dir: &NetDir) -> Self {
         Self {
@@ -159,9 +161,9 @@ mod tests {
                     \"status\":503,\"code\":\"api.unreachable\",\"detail\":\"d\",\
                     \"hint\":\"h\",\"exit_code\":4}\n";
         let error = command_error(&["job", "submit"], line.as_bytes());
-        let known = error.downcast_ref::<CommandError>().unwrap();
-        assert_eq!((known.exit, &*known.code), (4, "api.unreachable"));
-        assert_eq!((&*known.detail, &*known.hint), ("d", "h"));
+        let error = error.downcast_ref::<CommandError>().unwrap();
+        assert_eq!((error.exit, &*error.code), (4, "api.unreachable"));
+        assert_eq!((&*error.detail, &*error.hint), ("d", "h"));
         for noise in ["", "thread panicked\n"] {
             let error = command_error(&["job", "submit"], noise.as_bytes());
             assert!(!error.is::<CommandError>());

@@ -1,4 +1,5 @@
-//! The plan of a testnet, which tells the supervisor what to run. `testnet up` writes it.
+//! The plan of a testnet, which tells the supervisor what to run. [`crate::setup`] writes it.
+//! When `testnet up` resumes a testnet, it can change the ports, the mode and the addresses.
 
 use std::net::SocketAddr;
 
@@ -12,8 +13,8 @@ pub struct Plan {
     pub chain_name: String,
     /// Chain id as 64 hexadecimal digits.
     pub chain_id: String,
-    /// Address slot, the second byte of all p2p addresses. It is locked at every start. With addresses from
-    /// `testnet init --addr` it is 0, and `testnet up` refuses the testnet.
+    /// Second byte of all p2p addresses, see [`crate::address_slot`]. It is 0 if the addresses come
+    /// from `testnet init --addr`; `testnet up` refuses to start such a testnet.
     pub slot: u8,
     /// Required API port of the first node. If `None`, 8645 is tried first, then any free port.
     pub api_port: Option<u16>,
@@ -33,7 +34,7 @@ pub struct Plan {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Isolation {
-    /// As processes only, which share the host's network.
+    /// Each node is a process, and all nodes share the host's network.
     #[default]
     Process,
     /// Each node has a network namespace of its own, so that its links can fail. Needs root.
@@ -55,8 +56,9 @@ pub struct PlannedNode {
     /// Validator id, starting with `palval1`.
     pub validator: String,
     pub peer_id: String,
+    /// Multiaddress of the node: `/ip4/<ip>/udp/<port>/quic-v1/p2p/<peer id>`.
     pub p2p: String,
-    /// Height of the other nodes at which this one is started; `None` to start it immediately.
+    /// Height that the chain must reach before the node is started; `None` to start it immediately.
     pub start_at: Option<u64>,
     /// Byzantine profile and the first height at which the node uses it.
     pub byzantine: Option<(String, u64)>,
@@ -80,8 +82,9 @@ impl PlannedNode {
     /// The UDP address on which the node listens for its peers.
     ///
     /// # Errors
-    /// If it is not at the start of [`Self::p2p`].
+    /// If [`Self::p2p`] does not start with an IP address and a port.
     pub(crate) fn p2p_socket(&self) -> Result<SocketAddr> {
+        // Protocol names and their values alternate in a multiaddress.
         let mut values = self.p2p.split('/').skip(2).step_by(2);
         let (ip, port) = (values.next(), values.next());
         let socket = ip.zip(port).map(|(ip, port)| format!("{ip}:{port}"));

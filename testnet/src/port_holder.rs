@@ -42,7 +42,8 @@ pub fn describe_taken(transport: Transport, port: u16) -> String {
     }
 }
 
-/// Finds the process that uses a port, by the inode of the socket among all open descriptors.
+/// Finds the process that uses a port, by the inode of the socket among all open descriptors. IP
+/// addresses are not compared: if several sockets have this port, the first one listed is taken.
 fn holder(transport: Transport, port: u16) -> Option<(u32, String)> {
     let tables = transport.tables();
     let inode = tables
@@ -84,8 +85,8 @@ fn command_line(process: &Path) -> String {
         [] => fs::read_to_string(process.join("comm")).unwrap_or_default(),
         // Describe a supervisor by its testnet folder, because users never type `__supervise`.
         [_, mode, dir, ..] if mode == crate::supervisor::SUPERVISOR_MODE => {
-            let from = fs::read_link(process.join("cwd")).unwrap_or_default();
-            format!("palisade testnet up, in {}", from.join(dir).display())
+            let cwd = fs::read_link(process.join("cwd")).unwrap_or_default();
+            format!("palisade testnet up, in {}", cwd.join(dir).display())
         }
         [program, arguments @ ..] => {
             let name = Path::new(program).file_name().unwrap_or_default();
@@ -99,22 +100,22 @@ fn command_line(process: &Path) -> String {
 
 /// Makes the command line of another process safe to print: shortened, without control characters.
 fn to_printable(text: &str) -> String {
-    let plain = |c: char| if c.is_control() { '?' } else { c };
-    let mut printable: String = text.chars().take(COMMAND_CHARS_MAX).map(plain).collect();
+    let sanitize = |c: char| if c.is_control() { '?' } else { c };
+    let mut printable: String = text.chars().take(COMMAND_CHARS_MAX).map(sanitize).collect();
     if text.chars().nth(COMMAND_CHARS_MAX).is_some() {
         printable.push('…');
     }
     printable
 }
 
-/// Finds the inode of a socket by port and state. Field 2 is `address:port` in hexadecimal, field 4 the
-/// state, and field 10 the inode (proc(5), /proc/net/tcp).
+/// Finds the inode of a socket by port and state. Counted from 0, field 1 is `address:port` in
+/// hexadecimal, field 3 the state, and field 9 the inode (proc(5), /proc/net/tcp).
 fn listening_inode(table: &str, state: &str, port: u16) -> Option<u64> {
     table.lines().skip(1).find_map(|line| {
         let fields: Vec<&str> = line.split_whitespace().collect();
-        let (_, found) = fields.get(1)?.rsplit_once(':')?;
+        let (_, local_port) = fields.get(1)?.rsplit_once(':')?;
         let listens = *fields.get(3)? == state;
-        (listens && u16::from_str_radix(found, 16) == Ok(port))
+        (listens && u16::from_str_radix(local_port, 16) == Ok(port))
             .then(|| fields.get(9)?.parse().ok())
             .flatten()
     })
@@ -141,7 +142,7 @@ mod tests {
         }
     }
 
-    fn of(cmdline: &[u8]) -> String {
+    fn describe_process(cmdline: &[u8]) -> String {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("cmdline"), cmdline).unwrap();
         fs::write(dir.path().join("comm"), "exe\n").unwrap();
@@ -152,25 +153,25 @@ mod tests {
     #[test]
     fn commands_are_named_as_they_are_typed() {
         assert_eq!(
-            of(b"palisade\0--home\0x/nodes/alice\0node\0run\0"),
+            describe_process(b"palisade\0--home\0x/nodes/alice\0node\0run\0"),
             "palisade --home x/nodes/alice node run"
         );
         assert_eq!(
-            of(b"/usr/bin/python3\0-m\0http.server\0"),
+            describe_process(b"/usr/bin/python3\0-m\0http.server\0"),
             "python3 -m http.server"
         );
         assert_eq!(
-            of(b"palisade\0__supervise\0palisade-testnet/two\0--tied\09\0"),
+            describe_process(b"palisade\0__supervise\0palisade-testnet/two\0--tied\09\0"),
             "palisade testnet up, in /home/me/palisade-testnet/two"
         );
-        // A process that ended or belongs to the kernel has no line.
-        assert_eq!(of(b""), "exe");
+        // Zombies and kernel threads have an empty `cmdline`.
+        assert_eq!(describe_process(b""), "exe");
     }
 
     #[test]
-    fn a_foreign_command_line_cannot_write_on_the_terminal() {
-        assert_eq!(of(b"x\0\x1b[2J\nz\0"), "x ?[2J?z");
-        let long = of(&b"y".repeat(5000));
+    fn command_lines_are_sanitized_and_truncated() {
+        assert_eq!(describe_process(b"x\0\x1b[2J\nz\0"), "x ?[2J?z");
+        let long = describe_process(&b"y".repeat(5000));
         assert_eq!(long.chars().count(), COMMAND_CHARS_MAX + 1);
     }
 }

@@ -1,4 +1,7 @@
-//! Moves a stopped testnet to free addresses if another testnet uses its own.
+//! Moves a stopped testnet to another address slot if a running testnet occupies its slot.
+//!
+//! The slot is the second byte of the nodes' loopback addresses, see [`crate::address_slot`].
+//! `testnet up` calls this module before it starts an existing testnet.
 
 use std::fs;
 
@@ -9,11 +12,14 @@ use crate::error::CommandError;
 use crate::files::write_atomically;
 use crate::net::Net;
 
-/// Finds addresses for a stopped testnet, its own if they are free, and writes them to the plan and
-/// to the configuration of every node. So the next start completes a move that was interrupted.
+/// Chooses a free slot, preferably the current one, and writes it to the plan and to every node's
+/// configuration. The files are also updated if the slot stays, which repairs an interrupted move.
+/// The whole plan is saved, including the caller's changes. The slot is unlocked again on return;
+/// the supervisor locks it when it starts.
 ///
 /// # Errors
-/// [`CommandError`] if all addresses are in use, or a file cannot be written.
+/// [`CommandError`] if all slots are in use, the addresses come from `testnet init --addr`, or a
+/// file cannot be written.
 pub(crate) fn update_addresses(net: &mut Net) -> Result<()> {
     let slot = match AddressSlot::acquire(net.plan.slot, &net.dir) {
         Err(_) if SLOTS.contains(&net.plan.slot) => AddressSlot::allocate(&net.dir)?,
@@ -23,7 +29,7 @@ pub(crate) fn update_addresses(net: &mut Net) -> Result<()> {
     for node in &mut net.plan.nodes {
         node.p2p = with_slot(&node.p2p, slot.number());
         let path = net.dir.home(&node.name).join("node.toml");
-        // The node itself reports a configuration that cannot be read.
+        // An unreadable configuration is skipped here. The node reports it when it starts.
         let old = fs::read_to_string(&path).unwrap_or_default();
         let new = with_slot(&old, slot.number());
         if new != old {

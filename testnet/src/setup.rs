@@ -1,4 +1,5 @@
-//! Writes the files of a testnet: genesis, home directories, accounts and plan. Starts no process.
+//! Writes the files of a testnet from its [`Manifest`]: genesis, home directories, accounts and the
+//! [`Plan`]. It starts no process; [`crate::supervisor`] later starts the nodes of the plan.
 
 use anyhow::{Context, Result};
 use protocol::digest::ChainId;
@@ -22,7 +23,7 @@ const OPERATOR_BALANCE: Amount = Amount::pal(100);
 /// Index of the faucet's key in the wallet branch.
 const FAUCET_INDEX: u32 = 99;
 const FAUCET_BALANCE: Amount = Amount::pal(1_000_000);
-/// P2p port of all nodes, which have different addresses.
+/// Peer-to-peer port. All nodes use the same port, on different IP addresses.
 pub(crate) const P2P_PORT: u16 = 8640;
 
 /// Addresses on which the nodes listen.
@@ -47,8 +48,8 @@ pub struct Setup<'a> {
     pub fund: &'a [(protocol::digest::Address, Amount)],
     /// Name of a funded client with a random key and its own home directory.
     pub client: Option<&'a str>,
-    /// Time of the genesis block. Block times advance by at most a minute per block, so with a time long ago
-    /// the first blocks have wrong times and intervals.
+    /// Time of the genesis block. Block time advances by at most a minute per block, so a time far
+    /// in the past makes the first blocks lag behind the wall clock.
     pub genesis_time: TimeMs,
     /// Sandbox layers that may be missing on the host.
     pub allow_degraded: &'a [String],
@@ -74,6 +75,7 @@ struct NetFiles<'a> {
     chain_id: ChainId,
 }
 
+/// Keys, address and stake of one node.
 struct NodeSetup {
     name: String,
     keys: NodeKeys,
@@ -101,13 +103,14 @@ impl<'a> Setup<'a> {
         }
     }
 
-    /// Writes all files and returns the plan.
+    /// Writes all files and returns the plan. `plan.json` is written last, so it marks a complete
+    /// testnet.
     ///
     /// # Errors
     /// If the folder contains a testnet already, or a file cannot be written.
     pub fn write(&self, services: &dyn NodeServices) -> Result<Plan> {
         if self.dir.file("plan.json").exists() {
-            let detail = format!("{} holds a net already", self.dir.path().display());
+            let detail = format!("{} already contains a testnet", self.dir.path().display());
             let hint = "`testnet up --fresh` replaces it, `testnet init --if-missing` leaves it";
             return Err(CommandError::config(detail, hint).into());
         }
@@ -137,7 +140,8 @@ impl<'a> Setup<'a> {
     /// Checks the setup without writing anything.
     ///
     /// # Errors
-    /// As [`Self::write`], except for errors of the disk.
+    /// If the genesis or a name in `allow_degraded` is invalid, or if the manifest needs network
+    /// namespaces and this process may not create them.
     pub fn check(&self, services: &dyn NodeServices) -> Result<()> {
         services.check_degradations(self.allow_degraded)?;
         if self.manifest.mode == Isolation::Netns {
@@ -152,10 +156,10 @@ impl<'a> Setup<'a> {
         let client = self.client()?;
         let genesis = self.genesis(&nodes, &accounts, client.as_ref())?;
         let text = genesis.to_toml();
-        // Parse the text, as every node does.
+        // Parsing the text validates it and yields the chain id, as on every node.
         let parsed = Genesis::parse(text.as_bytes()).map_err(|error| {
-            let hint =
-                "stakes, --fund and [genesis.fund] add up: lower them, or correct the manifest";
+            let hint = "lower the sum of the stakes, --fund and [genesis.fund], or correct the \
+                        manifest";
             CommandError::config(format!("invalid genesis: {error}"), hint)
         })?;
         Ok(NetFiles {
@@ -170,6 +174,8 @@ impl<'a> Setup<'a> {
     fn nodes(&self, services: &dyn NodeServices) -> Result<Vec<NodeSetup>> {
         let mut nodes = Vec::new();
         for (index, name) in self.manifest.names().into_iter().enumerate() {
+            // Unlike the other keys, a development operator key does not depend on the seed. It
+            // comes from the development mnemonic, like the other keys in `accounts.json`.
             let operator = match self.keys {
                 KeySource::Dev(_) => {
                     services.dev_key(DevBranch::Operator, u32::try_from(index)?)?
@@ -180,11 +186,8 @@ impl<'a> Setup<'a> {
             let peer_id = services.peer_id(&keys.peer.public());
             let address = match &self.addresses {
                 Addresses::Slot(slot) => format!("127.{slot}.{}.1", index + 1),
-                Addresses::Given(given) => given.get(index).cloned().with_context(|| {
-                    format!(
-                        "{} addresses for more nodes: --addr takes one each",
-                        given.len()
-                    )
+                Addresses::Given(ips) => ips.get(index).cloned().with_context(|| {
+                    format!("--addr needs one address per node, found {}", ips.len())
                 })?,
             };
             let p2p = format!("/ip4/{address}/udp/{P2P_PORT}/quic-v1");
@@ -201,12 +204,12 @@ impl<'a> Setup<'a> {
     }
 
     fn client(&self) -> Result<Option<Client<'_>>> {
-        let made = |name| random_key().map(|key| Client { name, key });
-        self.client.map(made).transpose()
+        let with_random_key = |name| random_key().map(|key| Client { name, key });
+        self.client.map(with_random_key).transpose()
     }
 
-    /// Accounts whose private keys are public: on local chains, clients and faucet; with development keys,
-    /// also the operators.
+    /// Lists the accounts whose private keys are public. These are the clients and the faucet if
+    /// the chain is local, and the operators if the nodes have development keys.
     fn accounts(&self, services: &dyn NodeServices, nodes: &[NodeSetup]) -> Result<Accounts> {
         let mut accounts = Vec::new();
         if is_local_name(&self.manifest.chain_name) {
@@ -265,6 +268,7 @@ impl<'a> Setup<'a> {
                 balance,
             });
         }
+        // Operators with random keys are not in `accounts`, because their keys are secret.
         if self.keys == KeySource::Random {
             funded.extend(nodes.iter().map(|node| GenesisAccount {
                 address: node.keys.operator.public().address(),
@@ -275,12 +279,12 @@ impl<'a> Setup<'a> {
             address: client.key.public().address(),
             balance: CLIENT_BALANCE,
         }));
-        let named = self.manifest.funded_addresses()?;
+        let by_address = self.manifest.funded_addresses()?;
         funded.extend(
             self.fund
                 .iter()
                 .copied()
-                .chain(named)
+                .chain(by_address)
                 .map(|(address, balance)| GenesisAccount { address, balance }),
         );
         let validator = |node: &NodeSetup| GenesisValidator {
@@ -293,7 +297,7 @@ impl<'a> Setup<'a> {
             self_bond: node.stake,
         };
         Ok(Genesis {
-            // Every reader computes it from the text of the file.
+            // A placeholder: `Genesis::parse` computes the chain id from the text of the file.
             chain_id: ChainId::ZERO,
             chain_name: self.manifest.chain_name.clone(),
             time_ms: self.genesis_time,
@@ -322,6 +326,7 @@ impl<'a> Setup<'a> {
                     .map(|other| format!("{}/p2p/{}", other.p2p, other.peer_id))
                     .collect(),
                 allow_degraded: self.allow_degraded.to_vec(),
+                // The supervisor passes listening sockets, which replace these two addresses.
                 api: ([127, 0, 0, 1], 0).into(),
                 metrics: ([127, 0, 0, 1], 0).into(),
             })?;
@@ -335,6 +340,7 @@ impl<'a> Setup<'a> {
             let operator = node.keys.operator.public().address();
             PlannedNode {
                 name: node.name.clone(),
+                // Genesis validators have the registration nonce 0.
                 validator: protocol::digest::ValidatorId::derive(chain, &operator, 0).to_text(),
                 peer_id: node.peer_id.clone(),
                 p2p: format!("{}/p2p/{}", node.p2p, node.peer_id),
@@ -367,6 +373,7 @@ fn account(name: String, path: String, key: &SecretKey, balance: Amount) -> Acco
         name,
         address: key.public().address().to_string(),
         path,
+        // `Digest` is used only to format the bytes as hexadecimal digits.
         private_key: protocol::digest::Digest(*key.expose()).to_string(),
         balance: balance.to_string(),
     }

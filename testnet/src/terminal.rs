@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_reader_may_end_the_output() {
+    fn only_a_closed_pipe_is_ignored() {
         ignore_closed_pipe(Err(io::ErrorKind::BrokenPipe.into())).unwrap();
         let error = ignore_closed_pipe(Err(io::ErrorKind::StorageFull.into())).unwrap_err();
         let error = error.downcast_ref::<CommandError>().unwrap();

@@ -1,5 +1,8 @@
-//! State of a running net for expectations, from the public API of its nodes and from its
-//! supervisor.
+//! Evaluates the functions of the [`crate::expect`] language, such as `height` and `agree`, on a
+//! running testnet.
+//!
+//! The data comes from the nodes' APIs, metrics and logs, and from the supervisor. A method returns
+//! `None` if a node that it needs does not answer, which makes the term *unknown*.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -17,27 +20,28 @@ use crate::log_line::is_event;
 use crate::plan::Plan;
 use crate::supervisor::{NodeReport, NodeState};
 
-/// `agree` compares the common height and this many heights below it.
+/// `agree` compares the last height that all nodes have, and this many heights below it.
 const AGREE_DEPTH: u64 = 4;
 /// Number of the last blocks from which `commit_interval_p95` is computed.
 const INTERVAL_BLOCKS: u64 = 50;
 /// Histogram from which `finality_p95` is computed.
 const FINALITY_METRIC: &str = "palisade_consensus_commit_interval_seconds";
 
-/// State of a testnet at one moment. API responses are cached, so that one evaluation sees one state
-/// of each node.
+/// State of a running testnet, for one evaluation of an expression. Each API response is requested
+/// once and cached, so that it cannot change during the evaluation.
 #[derive(Debug)]
 pub struct LiveView<'a> {
     dir: &'a NetDir,
     plan: &'a Plan,
     nodes: BTreeMap<String, NodeReport>,
     byzantine_nodes: Vec<String>,
+    /// Cached API responses, keyed by node name and path.
     responses: RefCell<BTreeMap<String, Option<Rc<Value>>>>,
 }
 
 impl<'a> LiveView<'a> {
-    /// Creates a new view. `byzantine_nodes` are the nodes switched to a byzantine profile since
-    /// the start, in addition to those in the plan.
+    /// Creates a new view. `byzantine_nodes` are the nodes that `testnet byzantine` has switched to
+    /// a profile. The byzantine nodes of the plan are added to them.
     #[must_use]
     pub fn new(
         dir: &'a NetDir,
@@ -63,7 +67,7 @@ impl<'a> LiveView<'a> {
 
     /// Nodes whose processes run and that never had a byzantine profile.
     #[must_use]
-    pub fn honest(&self) -> Vec<String> {
+    pub fn running_honest(&self) -> Vec<String> {
         let runs = |name: &String| self.state(name) == Some(NodeState::Running);
         self.plan
             .names()
@@ -74,7 +78,7 @@ impl<'a> LiveView<'a> {
 
     /// The running honest nodes; `None` if there are none, so that no check passes without a node.
     fn nodes_to_check(&self) -> Option<Vec<String>> {
-        Some(self.honest()).filter(|nodes| !nodes.is_empty())
+        Some(self.running_honest()).filter(|nodes| !nodes.is_empty())
     }
 
     fn state(&self, node: &str) -> Option<NodeState> {
@@ -90,8 +94,8 @@ impl<'a> LiveView<'a> {
     /// GET request to a node's API; `None` if it did not answer.
     fn get(&self, node: &str, path: &str) -> Option<Rc<Value>> {
         let key = format!("{node} {path}");
-        if let Some(known) = self.responses.borrow().get(&key) {
-            return known.clone();
+        if let Some(cached) = self.responses.borrow().get(&key) {
+            return cached.clone();
         }
         let running = self.state(node) == Some(NodeState::Running);
         let answer = running
@@ -104,27 +108,31 @@ impl<'a> LiveView<'a> {
     /// GET request for chain state, which is the same on every node, to the first honest node that
     /// answers.
     fn get_replicated(&self, path: &str) -> Option<Rc<Value>> {
-        self.honest().iter().find_map(|node| self.get(node, path))
+        self.running_honest()
+            .iter()
+            .find_map(|node| self.get(node, path))
     }
 
     fn height_of(&self, node: &str) -> Option<u64> {
         number(self.get(node, "/v1/status")?.as_ref(), "height").ok()
     }
 
+    /// The lowest height among the running honest nodes.
     fn height(&self) -> Option<u64> {
         let heights: Option<Vec<u64>> = self
-            .honest()
+            .running_honest()
             .iter()
             .map(|node| self.height_of(node))
             .collect();
         heights?.into_iter().min()
     }
 
+    /// Whether the running honest nodes have the same block ids and state roots at recent heights.
     fn agree(&self) -> Option<bool> {
         let common = self.height()?;
         for height in common.saturating_sub(AGREE_DEPTH).max(1)..=common {
             let mut first: Option<(String, String)> = None;
-            for node in self.honest() {
+            for node in self.running_honest() {
                 let block = self.get(&node, &format!("/v1/blocks/{height}"))?;
                 let found = (
                     text(&block, "id").ok()?.to_owned(),
@@ -177,6 +185,7 @@ impl<'a> LiveView<'a> {
         )
     }
 
+    /// Counts the items that `keep` accepts in the list `key` of the response for `path`.
     fn count(&self, path: &str, key: &str, keep: impl Fn(&Value) -> bool) -> Option<u64> {
         let found = self.get_replicated(path)?;
         let kept = list(&found, key)
@@ -187,7 +196,8 @@ impl<'a> LiveView<'a> {
         u64::try_from(kept).ok()
     }
 
-    /// Number of jobs with this outcome, without those whose record the ledger has removed since.
+    /// Number of jobs that ended as `paid`, `refunded` or `failed`. Jobs whose record the ledger
+    /// has pruned are not counted.
     fn jobs(&self, outcome: &str) -> Option<u64> {
         let states: &[&str] = match outcome {
             "paid" => &["settled", "resolved"],
@@ -206,24 +216,25 @@ impl<'a> LiveView<'a> {
             let jobs = list(&page, "jobs").ok()?;
             count += u64::try_from(jobs.iter().filter(has_outcome).count()).ok()?;
             match page["after"].as_str() {
-                // Jobs come newest first, so after an empty page all older records have been removed too.
+                // Jobs come newest first. After an empty page, older ones are assumed to be pruned.
                 Some(last) if !jobs.is_empty() => path = format!("/v1/jobs?limit=100&after={last}"),
                 _ => return Some(count),
             }
         }
     }
 
+    /// Whether any running honest node has banned `peer`, which is a node name or a peer id.
     fn banned(&self, peer: &str) -> Option<bool> {
         let id = self.plan.node(peer).map_or(peer, |node| &node.peer_id);
-        let mut known = false;
-        for node in self.honest() {
+        let mut is_banned = false;
+        for node in self.nodes_to_check()? {
             let peers = self.get(&node, "/v1/peers")?;
-            known |= list(&peers, "bans")
+            is_banned |= list(&peers, "bans")
                 .ok()?
                 .iter()
                 .any(|ban| ban["peer_id"] == *id);
         }
-        Some(known)
+        Some(is_banned)
     }
 
     fn balance(&self, account: &str) -> Option<u64> {
@@ -238,22 +249,25 @@ impl<'a> LiveView<'a> {
         .ok()
     }
 
+    /// Whether the ledger's compartments, such as balances, bonds and escrow, add up to the genesis
+    /// supply on every running honest node.
     fn supply_conserved(&self) -> Option<bool> {
         for node in self.nodes_to_check()? {
             let chain = self.get(&node, "/v1/chain")?;
             let parts = chain["compartments"].as_object()?;
-            let sums: Option<Vec<u64>> = parts
+            let amounts: Option<Vec<u64>> = parts
                 .keys()
                 .map(|name| number(&chain["compartments"], name).ok())
                 .collect();
             let supply = number(&chain, "genesis_supply").ok()?;
-            if sums?.into_iter().sum::<u64>() != supply {
+            if amounts?.into_iter().sum::<u64>() != supply {
                 return Some(false);
             }
         }
         Some(true)
     }
 
+    /// Whether `palisade audit verify` accepts the audit log of every running honest node.
     fn audit_ok(&self) -> Option<bool> {
         for node in self.nodes_to_check()? {
             let verify = Command::new(crate::palisade::OWN_BINARY)
@@ -271,9 +285,9 @@ impl<'a> LiveView<'a> {
         Some(true)
     }
 
-    /// 95th percentile of the time between the last blocks by their headers, in milliseconds.
+    /// 95th percentile of the intervals between the header times of recent blocks, in milliseconds.
     fn commit_interval_p95(&self) -> Option<u64> {
-        let node = self.honest().into_iter().next()?;
+        let node = self.running_honest().into_iter().next()?;
         let top = self.height_of(&node)?;
         let from = top.saturating_sub(INTERVAL_BLOCKS).max(1);
         let times: Option<Vec<u64>> = (from..=top)
@@ -299,7 +313,7 @@ impl<'a> LiveView<'a> {
     /// milliseconds. A block is final when it is committed, so this is the time between commits.
     fn finality_p95(&self) -> Option<u64> {
         let p95 = |node: &String| percentile_ms(&self.metrics_page(node)?, FINALITY_METRIC, 95);
-        let found: Option<Vec<u64>> = self.honest().iter().map(p95).collect();
+        let found: Option<Vec<u64>> = self.running_honest().iter().map(p95).collect();
         found?.into_iter().max()
     }
 
@@ -312,6 +326,7 @@ impl<'a> LiveView<'a> {
         ApiClient::new(base).text(&format!("/{path}")).ok()
     }
 
+    /// Integer part of the metric `palisade_<name>`; `name` includes its labels, if it has any.
     fn metric(&self, node: &str, name: &str) -> Option<u64> {
         let page = self.metrics_page(node)?;
         let metric = format!("palisade_{name}");
@@ -322,6 +337,7 @@ impl<'a> LiveView<'a> {
         Some(integer_part(value))
     }
 
+    /// Number of lines for this event in the node's log.
     fn log(&self, node: &str, event: &str) -> Option<u64> {
         let text = std::fs::read_to_string(self.dir.log(node)).ok()?;
         let lines = text.lines().filter(|line| is_event(line, event));
@@ -374,7 +390,8 @@ impl NetView for LiveView<'_> {
                 .into(),
             "balance" => self.balance(first).into(),
             "jobs" => self.jobs(first).into(),
-            // The second argument is ignored: it can only be `accepted`, as the chain stores no other evidence.
+            // The second argument can only be `accepted`, and the chain stores no other evidence.
+            // Only double signing has evidence, so the count is 0 for other offences.
             "evidence" => self
                 .count("/v1/evidence", "evidence", |item| {
                     item["kind"]
@@ -412,14 +429,14 @@ impl NetView for LiveView<'_> {
 /// Converts `DoubleVote` and `double-vote` to `double_vote`.
 fn to_snake_case(name: &str) -> String {
     let mut text = String::new();
-    for letter in name.chars() {
-        if letter.is_ascii_uppercase() && !text.is_empty() {
+    for character in name.chars() {
+        if character.is_ascii_uppercase() && !text.is_empty() {
             text.push('_');
         }
-        text.push(if letter == '-' {
+        text.push(if character == '-' {
             '_'
         } else {
-            letter.to_ascii_lowercase()
+            character.to_ascii_lowercase()
         });
     }
     text

@@ -2,9 +2,12 @@
 //!
 //! Owns: the consensus machine and the ledger's state. Consumes: messages of peers, timeouts, transactions
 //! for a block from the mempool, confirmations of durable writes. Emits: messages to the network, records
-//! and blocks to storage, and after each commit the in-memory `ChainSnapshot`, the events of each domain, and the ids
-//! of included transactions. Blocks are validated by direct calls into the ledger; all other results arrive as
-//! messages, so that the machine never blocks.
+//! and blocks to storage, and after each commit the in-memory `ChainSnapshot`, the block's events
+//! for the other actors, and the ids of included transactions for the mempool.
+//!
+//! The pure `consensus::Machine` turns each input into effects, which this actor performs. Blocks
+//! are validated by direct calls into the ledger; the results of all other effects arrive as
+//! messages, so that the actor never blocks.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -40,6 +43,7 @@ use crate::network::sender::NetworkSender;
 use crate::supervisor::{Fatal, HaltReason, Supervisor};
 use crate::validator_keys::ValidatorKeys;
 
+/// The handles through which the actor performs effects.
 #[derive(Debug)]
 pub(crate) struct ConsensusParts {
     pub(crate) chain: ChainId,
@@ -48,6 +52,7 @@ pub(crate) struct ConsensusParts {
     pub(crate) mempool: Outbox<MempoolMessage>,
     pub(crate) network: NetworkSender,
     pub(crate) publisher: Publisher,
+    /// Shares a view of the machine with the network, which uses it to admit and serve messages.
     pub(crate) window: watch::Sender<Arc<AdmissionWindow>>,
     pub(crate) refetch: Refetch,
     pub(crate) snapshot_schedule: SnapshotSchedule,
@@ -72,8 +77,8 @@ pub(crate) struct ConsensusActor {
     pending_commit: Option<PendingCommit>,
     /// Effects from booting the machine. They are performed when the actor starts.
     boot_effects: Vec<Effect>,
-    /// The last round whose votes were exchanged with peers, so that a rebroadcast of several messages
-    /// does this once per round.
+    /// The last round whose votes were exchanged with peers in the current call of `drive`. A
+    /// rebroadcast of several messages of one round starts only one exchange.
     last_exchange: Option<(Height, Round)>,
 }
 
@@ -127,6 +132,8 @@ impl ConsensusActor {
                     self.parts.timers.set(TimerKey::Consensus(id), after);
                 }
                 Effect::CancelTimer(id) => self.parts.timers.cancel(TimerKey::Consensus(id)),
+                // `sign_mark` is not needed: storage takes the last-signed watermark from the
+                // records, here and when it opens the log.
                 Effect::Wal { records, seq, .. } => self.append(records, seq),
                 Effect::Commit {
                     block, certificate, ..
@@ -190,6 +197,7 @@ impl ConsensusActor {
 
     fn commit(&mut self, block: &Arc<[u8]>, certificate: CommitCertificate) {
         let (height, id) = (certificate.height, certificate.block);
+        // This usually returns the cached result of the block's earlier validation.
         let executed = match self.executor.validate(id, block) {
             Ok(executed) => executed,
             Err(error) => {
@@ -198,12 +206,12 @@ impl ConsensusActor {
             }
         };
         let commit = database_rows::from_block(&executed.applied);
-        let certified = encode(&certificate);
+        let encoded_certificate = encode(&certificate);
         let stored = CommittedBlock {
             height,
             id,
             block: block.to_vec(),
-            certificate: certified,
+            certificate: encoded_certificate,
         };
         self.pending_commit = Some(PendingCommit {
             executed,
@@ -217,10 +225,9 @@ impl ConsensusActor {
     fn broadcast(&mut self, message: consensus::Outgoing, delivery: consensus::Delivery) {
         if delivery == consensus::Delivery::Again {
             // Gossip would drop a repeated message as a duplicate, so votes are exchanged with peers directly.
-            let at = outbound::round_of(&message);
-            if self.last_exchange != Some(at) {
-                self.last_exchange = Some(at);
-                let (height, round) = at;
+            let (height, round) = outbound::round_of(&message);
+            if self.last_exchange != Some((height, round)) {
+                self.last_exchange = Some((height, round));
                 self.parts
                     .network
                     .send(|net| net.exchange_votes(height, round));
@@ -259,6 +266,7 @@ impl ConsensusActor {
         self.raise(reason, halt.to_string());
     }
 
+    /// Stops the node with a fatal error at the current height.
     fn raise(&self, reason: HaltReason, detail: String) {
         let height = Some(self.machine.height().0);
         self.parts.supervisor.raise(Fatal {
@@ -267,8 +275,8 @@ impl ConsensusActor {
         });
     }
 
-    /// Builds a block from the mempool's transactions and passes it to the machine, unless the height is
-    /// decided already.
+    /// Builds a block from the mempool's transactions and passes it to the machine. Does nothing if
+    /// the height is decided already, or if this host lacks the validator's session or VRF key.
     fn build_block(&mut self, height: Height, round: Round, txs: &[Arc<Verified<Tx>>]) {
         let stale = height != self.machine.height() || self.pending_commit.is_some();
         let builder = self.parts.keys.builder(self.executor.state());
@@ -305,6 +313,7 @@ impl ConsensusActor {
         }
     }
 
+    /// Stops the node after a failed write. `exit` is the exit code, if storage specifies one.
     fn storage_failed(&self, detail: String, exit: Option<u8>) {
         let reason = exit.map_or(HaltReason::Durability, HaltReason::from_exit_code);
         self.raise(reason, detail);
@@ -342,20 +351,21 @@ impl ConsensusActor {
         self.parts
             .keys
             .update_signer(&mut self.machine, &applied.state);
-        // A state determines the validators two heights ahead.
+        // The state after height h determines the roster (validators and proposer order) of h + 2.
         match applied.state.roster(height.plus(2)) {
             Some(roster) => self.drive([Input::Committed { height, roster }]),
             None => self.raise(
                 HaltReason::InvariantBroken,
-                format!("no set for {height} + 2"),
+                format!("no validator set for height {height} + 2"),
             ),
         }
     }
 
+    /// Handles an event from the network's consensus queue.
     pub(crate) fn inbound(&mut self, event: ConsensusEvent) {
-        let began = monotonic();
+        let started_at = monotonic();
         self.handle_inbound(event);
-        warn_if_slow("Inbound", began);
+        warn_if_slow("Inbound", started_at);
     }
 
     fn handle_inbound(&mut self, event: ConsensusEvent) {
@@ -377,11 +387,11 @@ impl ConsensusActor {
     }
 }
 
-/// Messages that take longer to handle are logged.
+/// A warning is logged if handling one message takes longer than this.
 const SLOW_MESSAGE: Duration = Duration::from_millis(500);
 
-fn warn_if_slow(message: &str, began: Instant) {
-    let took = began.elapsed();
+fn warn_if_slow(message: &str, started_at: Instant) {
+    let took = started_at.elapsed();
     if took > SLOW_MESSAGE {
         tracing::warn!(kind = message, ?took, "slow_message");
     }
@@ -398,7 +408,7 @@ impl Receive for ConsensusActor {
     }
 
     fn receive(&mut self, message: ConsensusMessage) {
-        let (name, began) = (message.name(), monotonic());
+        let (name, started_at) = (message.name(), monotonic());
         match message {
             ConsensusMessage::Timeout(id) => self.drive([Input::Timeout(id)]),
             ConsensusMessage::PendingTxs { height, round, txs } => {
@@ -423,6 +433,6 @@ impl Receive for ConsensusActor {
                 self.storage_failed(detail, exit);
             }
         }
-        warn_if_slow(name, began);
+        warn_if_slow(name, started_at);
     }
 }

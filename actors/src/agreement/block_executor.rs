@@ -1,7 +1,7 @@
 //! Builds, validates and applies blocks on the state of the last committed height.
 //!
-//! Blocks of the next height are executed on clones of that state. The results are cached until one of the
-//! blocks is decided.
+//! The consensus actor calls it for each proposed or decided block of the next height. Blocks are
+//! executed on clones of the state, and the results are cached until one block is committed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -69,7 +69,8 @@ impl BlockExecutor {
         &self.state
     }
 
-    /// Builds a block from the mempool's candidates on the current state.
+    /// Builds a block from the mempool's candidates on the current state. `clock` is this node's
+    /// wall-clock time, from which the block's time is derived.
     ///
     /// # Errors
     /// [`InvariantBroken`]: the state contradicts itself, and the node must stop.
@@ -102,7 +103,8 @@ impl BlockExecutor {
         })
     }
 
-    /// Validates and executes a block of the next height, or returns the cached result.
+    /// Validates and executes a block of the next height, or returns the cached result. `id` is
+    /// only the cache key: the caller must have checked that `bytes` are the block with this id.
     ///
     /// # Errors
     /// [`InvalidBlock`]: the bytes do not decode, or the block breaks a rule of the ledger.
@@ -127,12 +129,13 @@ impl BlockExecutor {
         Ok(executed)
     }
 
-    /// Replaces the state by that after a decided block.
+    /// Moves on to the state after a committed block, and clears the cache.
     pub fn advance(&mut self, state: State) {
         self.state = state;
         self.executed.clear();
     }
 
+    /// Decodes the transactions of a block and verifies their signatures.
     fn verify(&self, block: &Block) -> Result<Vec<Verified<Tx>>, BlockInvalid> {
         if block.body.0.len() > BLOCK_TXS_MAX {
             return Err(BlockInvalid::TooMany(block.body.0.len()));

@@ -1,5 +1,9 @@
 //! Restores the chain from storage at start: loads or rebuilds the state, then converts the write-ahead
 //! log for the consensus machine.
+//!
+//! The state database may lag behind the block log, so the blocks after the stored state are
+//! replayed. If that state is unusable, `rebuild` starts from a local snapshot or from genesis. If
+//! the blocks for that are missing, `join` fetches a snapshot from peers.
 
 mod join;
 mod rebuild;
@@ -36,12 +40,12 @@ use crate::supervisor::{Fatal, HaltReason};
 pub(crate) use join::JoinSettings;
 use rebuild::{StateDatabase, rebuild};
 
-/// Number of replayed blocks whose changes may wait for the state thread, which commits several at once. Those of a
-/// full block take megabytes, so the limit is no higher than in a running node.
+/// Maximum number of replayed blocks whose changes wait for the state thread of `storage`. The
+/// changes of a full block take megabytes, so the limit is no higher than in a running node.
 const COMMITS_PENDING_MAX: usize = 8;
 const _: () = assert!(COMMITS_PENDING_MAX as u64 <= STATE_LAG_MAX);
 /// Number of past heights at which the machine still detects equivocation, and needs the validator sets.
-const SETS_BACK: u64 = 128;
+const PAST_ROSTERS: u64 = 128;
 
 #[derive(Debug)]
 pub(crate) struct Restored {
@@ -67,7 +71,7 @@ fn send_request<T: Send + 'static>(
 ) -> Result<PendingReply<T>, Fatal> {
     let (sender, receiver) = sync_channel(1);
     let reply = Box::new(move |outcome: Result<T, StoreError>| {
-        // Sending fails only if nobody waits any more.
+        // Sending fails only if the receiver was dropped.
         let _gone = sender.send(outcome);
     });
     send(reply).map_err(storage_error)?;
@@ -88,25 +92,25 @@ fn request_state<T: Send + 'static>(
     wait_for_reply(&send_request(send)?)
 }
 
-/// Loads the state and applies the blocks that it does not contain yet. A state that is lost, damaged or
-/// older than the checkpoint is replaced. Blocks that are missing from the block log are fetched from peers
-/// later.
+/// Loads the state and applies the blocks that it does not contain yet. The state is replaced if it
+/// is lost, damaged, or older than `join.checkpoint`, the block that the operator trusts. Blocks
+/// that are missing from the block log are fetched from peers later.
 pub(crate) fn restore(
     genesis: &Genesis,
     storage: &StorageHandle,
     stored: &mut StateImage,
     join: &JoinSettings<'_>,
 ) -> Result<Restored, Fatal> {
-    join.check(storage)?;
+    join.check_block_log(storage)?;
     let loaded = load_state(genesis, stored).filter(|state| matches_block_log(storage, state));
     let state = match loaded.map(|state| replay_blocks(storage, state)) {
         Some(Ok(state)) if state.height() >= join.height_min() => state,
         // Other errors, such as those of the disk, would also stop a rebuild.
         Some(Err(error)) if error.reason != HaltReason::Divergence => return Err(error),
-        found => {
+        unusable => {
             let mut database = StateDatabase::Empty;
             if stored.meta.is_some() {
-                let detail = match found {
+                let detail = match unusable {
                     Some(Ok(state)) => format!("height {} is below the checkpoint", state.height()),
                     Some(Err(error)) => error.detail,
                     None => "the state does not match its root or the block log".to_owned(),
@@ -143,21 +147,21 @@ pub(crate) fn restore(
 /// Whether the block log has the last block of this state, or none at its height.
 fn matches_block_log(storage: &StorageHandle, state: &State) -> bool {
     let head = state.head();
-    let held = storage.blocks().id(head.height);
-    held.is_none_or(|held| held == head.block)
+    let stored_id = storage.blocks().id(head.height);
+    stored_id.is_none_or(|stored_id| stored_id == head.block)
 }
 
-/// Builds the state from the leaves that were read from disk, and removes these, because they take about as much
-/// memory. `None` if there is no state, or it is damaged.
+/// Builds the state from the leaves (its key-value pairs) in `stored`. Takes them out of `stored`,
+/// because they use about as much memory as the state. `None` if the state is absent or damaged.
 fn load_state(genesis: &Genesis, stored: &mut StateImage) -> Option<State> {
     let leaves = std::mem::take(&mut stored.leaves);
     state_of(genesis, &stored.meta?, leaves).ok()
 }
 
-/// The state with these leaves.
+/// Builds a state from `leaves`, and checks its height, block id and root against `meta`.
 ///
 /// # Errors
-/// A description, if they are not those of a state with this meta record.
+/// A description of the problem, if the leaves are invalid or do not match `meta`.
 fn state_of(
     genesis: &Genesis,
     meta: &StateMeta,
@@ -174,8 +178,8 @@ fn state_of(
     ))
 }
 
-/// Applies the following blocks of the log up to the first missing one. Later blocks are fetched
-/// from peers.
+/// Applies the stored blocks after `state`, up to the first gap in the block log. Later blocks are
+/// fetched from peers.
 fn replay_blocks(storage: &StorageHandle, mut state: State) -> Result<State, Fatal> {
     let tip = storage.blocks().contiguous_after(state.height());
     let mut commits = VecDeque::new();
@@ -221,10 +225,11 @@ fn load_head(storage: &StorageHandle, tip: Height) -> Result<Head, Fatal> {
     Ok((Some(block.header), Some(Arc::new(certificate))))
 }
 
-/// Loads the events of recent heights, oldest first.
+/// Loads the events of recent heights, oldest first, and at most `EVENTS_MAX` of them. A height
+/// whose events are missing or unreadable is skipped without an error.
 fn recent_events(storage: &StorageHandle, tip: Height) -> Vec<HeightEvents> {
-    let mut found = VecDeque::new();
-    let mut room = EVENTS_MAX;
+    let mut recent = VecDeque::new();
+    let mut capacity = EVENTS_MAX;
     let first = tip.minus(EVENT_HEIGHTS.saturating_sub(1)).0.max(1);
     for height in (first..=tip.0).rev().map(Height) {
         let bytes = request_state(|reply| storage.events(height, reply))
@@ -234,23 +239,23 @@ fn recent_events(storage: &StorageHandle, tip: Height) -> Vec<HeightEvents> {
         let Some(Events(events)) = events else {
             continue;
         };
-        let Some(left) = room.checked_sub(events.len()) else {
+        let Some(left) = capacity.checked_sub(events.len()) else {
             break;
         };
-        room = left;
-        found.push_front(HeightEvents {
+        capacity = left;
+        recent.push_front(HeightEvents {
             height,
             events: Arc::new(events),
         });
     }
-    found.into()
+    recent.into()
 }
 
 /// Returns the rosters (validator sets) that the consensus machine needs at start: those of recent heights, and of
 /// the next two, which the state determines already.
 pub(crate) fn rosters(state: &State) -> Vec<(Height, Roster)> {
     let committed = state.height();
-    let first = committed.minus(SETS_BACK).0.max(1);
+    let first = committed.minus(PAST_ROSTERS).0.max(1);
     (first..=committed.plus(2).0)
         .map(Height)
         .filter_map(|height| Some((height, state.roster(height)?)))
@@ -273,6 +278,7 @@ pub(crate) fn wal_records(recovered: &mut Recovered) -> Vec<Record> {
         .collect()
 }
 
+/// Converts a record of the consensus machine to an entry of the write-ahead log.
 pub(crate) fn wal_entry(record: Record) -> WalEntry {
     match record {
         Record::Input { height, bytes } => WalEntry::Input { height, bytes },

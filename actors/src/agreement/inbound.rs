@@ -1,10 +1,11 @@
-//! Converts events of the network to inputs of the consensus machine.
+//! Converts events of the network to inputs of the consensus machine. The consensus actor calls it
+//! for each event, and reports peers whose blocks or certificates fail the checks here.
 
 use consensus::{CertifiedBlock, Input, Peer, ReceivedMessage};
 use net::{ConsensusEvent, DecidedBlock, PeerId};
-use protocol::block::{HEADER_BYTES, Header};
+use protocol::block::is_block_with_id;
 use protocol::codec::decode_canonical;
-use protocol::digest::{BlockId, Tag, tagged_hash};
+use protocol::digest::BlockId;
 use protocol::units::Height;
 use protocol::vote::CommitCertificate;
 
@@ -32,7 +33,8 @@ pub(super) fn to_inputs(event: ConsensusEvent) -> InboundMessage {
         } => {
             let (from, id) = (to_peer(&peer), proposal.message().block);
             let message = Input::Message(from.clone(), ReceivedMessage::Proposal(proposal));
-            // A proposal requested with the votes of a round comes without its block.
+            // The block is absent if it is too large to inline, or if the proposal was requested
+            // with the votes of its round. The network has checked an inlined block's id.
             let block = block.filter(|bytes| !bytes.is_empty());
             let body = block.map(|bytes| Input::Block(from, id, bytes.into()));
             [Some(message), body].into_iter().flatten().collect()
@@ -50,7 +52,7 @@ pub(super) fn to_inputs(event: ConsensusEvent) -> InboundMessage {
             }]
         }
         ConsensusEvent::PeerAhead { peer, height } => {
-            // A node sends messages of a height after it has committed the one before.
+            // The peer sent a message of `height`, so it has committed the previous height.
             vec![Input::Status {
                 peer: to_peer(&peer),
                 tip: height.previous(),
@@ -68,11 +70,12 @@ pub(super) fn to_inputs(event: ConsensusEvent) -> InboundMessage {
     }
 }
 
+/// Converts the response to a block request; `bytes` is `None` if the peer sent no block.
 fn block_received(peer: PeerId, id: BlockId, bytes: Option<Vec<u8>>) -> InboundMessage {
     let Some(bytes) = bytes else {
         return InboundMessage::default();
     };
-    if matches_id(&bytes, &id) {
+    if is_block_with_id(&bytes, &id) {
         let inputs = vec![Input::Block(to_peer(&peer), id, bytes.into())];
         return InboundMessage {
             inputs,
@@ -85,22 +88,11 @@ fn block_received(peer: PeerId, id: BlockId, bytes: Option<Vec<u8>>) -> InboundM
     }
 }
 
-/// Whether the bytes match the block id. A matching but malformed body is the fault of the
-/// proposer, not of the sender; it is rejected when the block is validated.
-fn matches_id(bytes: &[u8], id: &BlockId) -> bool {
-    let Some((head, body)) = bytes.split_at_checked(HEADER_BYTES) else {
-        return false;
-    };
-    decode_canonical::<Header>(head).is_ok_and(|header| {
-        header.id() == *id && header.body_hash == tagged_hash(Tag::Body, &[body])
-    })
-}
-
 /// Converts synced blocks up to the first one whose certificate does not decode.
-fn blocks_received(peer: PeerId, from: Height, answer: Vec<DecidedBlock>) -> InboundMessage {
+fn blocks_received(peer: PeerId, from: Height, response: Vec<DecidedBlock>) -> InboundMessage {
     let mut blocks = Vec::new();
     let mut faulty = None;
-    for decided in answer {
+    for decided in response {
         let Ok(certificate) = decode_canonical::<CommitCertificate>(&decided.certificate) else {
             faulty = Some(peer);
             break;

@@ -15,11 +15,12 @@ use crate::mailbox::Outbox;
 #[derive(Debug)]
 pub(crate) struct Journal {
     pub(crate) storage: StorageHandle,
+    /// The consensus actor's own mailbox, which receives the replies of storage.
     pub(crate) own: Outbox<ConsensusMessage>,
 }
 
 impl Journal {
-    /// Appends to the write-ahead log; [`ConsensusMessage::WalDurable`] answers.
+    /// Appends to the write-ahead log. The result arrives as [`ConsensusMessage::WalDurable`].
     pub(super) fn append(&self, records: Vec<Record>, seq: WalSeq) -> Result<(), QueueError> {
         let entries = records.into_iter().map(boot::wal_entry).collect();
         let own = self.own.clone();
@@ -33,7 +34,8 @@ impl Journal {
         self.storage.append_wal(entries, Durability::Now, reply)
     }
 
-    /// Stores a decided block with its state changes; [`ConsensusMessage::BlockDurable`] answers.
+    /// Stores a decided block with its state changes. The result arrives as
+    /// [`ConsensusMessage::BlockDurable`].
     pub(super) fn commit(
         &self,
         block: CommittedBlock,
@@ -51,7 +53,7 @@ impl Journal {
     }
 }
 
-/// The exit code, if the failure ends the process.
+/// The exit code that storage specifies for a failure, if any. The actor stops the node either way.
 fn exit_code<T>(outcome: &Result<T, JournalError>) -> Option<u8> {
     let exit = outcome.as_ref().err().and_then(JournalError::exit);
     exit.map(ExitKind::code)

@@ -18,7 +18,7 @@ pub(crate) struct ConsensusMetrics {
     interval: Histogram,
     rounds_failed: IntCounter,
     online_stake: Gauge,
-    missed: IntCounter,
+    missed_signatures: IntCounter,
     /// Header time of the last block that was committed since the start of the node.
     last_header_time: Option<TimeMs>,
 }
@@ -44,12 +44,12 @@ impl ConsensusMetrics {
     pub(crate) fn new(registry: &Registry) -> Result<Self, prometheus::Error> {
         let interval = HistogramOpts::new(
             "palisade_consensus_commit_interval_seconds",
-            "Header time between a block and the one before",
+            "Time between consecutive blocks, by their header timestamps",
         )
         .buckets(vec![0.1, 0.25, 0.5, 0.75, 1.0, 2.0, 5.0, 10.0, 30.0]);
         let metrics = Self {
-            height: IntGauge::new("palisade_consensus_height", "Height being worked on")?,
-            round: IntGauge::new("palisade_consensus_round", "Round being worked on")?,
+            height: IntGauge::new("palisade_consensus_height", "Current consensus height")?,
+            round: IntGauge::new("palisade_consensus_round", "Current consensus round")?,
             committed_at: Gauge::new(
                 "palisade_consensus_last_commit_timestamp_seconds",
                 "Time when this node committed its last block",
@@ -57,15 +57,15 @@ impl ConsensusMetrics {
             interval: Histogram::with_opts(interval)?,
             rounds_failed: IntCounter::new(
                 "palisade_consensus_rounds_failed_total",
-                "Rounds before the deciding one",
+                "Rounds that ended without a decision",
             )?,
             online_stake: Gauge::new(
                 "palisade_consensus_online_stake_ratio",
-                "Share of power that signed the last commit",
+                "Share of the voting power that signed the last commit",
             )?,
-            missed: IntCounter::new(
+            missed_signatures: IntCounter::new(
                 "palisade_consensus_missed_signatures_total",
-                "Commits of our set without our signature",
+                "Commits without this validator's signature while it was in the set",
             )?,
             last_header_time: None,
         };
@@ -76,7 +76,7 @@ impl ConsensusMetrics {
             Box::new(metrics.interval.clone()),
             Box::new(metrics.rounds_failed.clone()),
             Box::new(metrics.online_stake.clone()),
-            Box::new(metrics.missed.clone()),
+            Box::new(metrics.missed_signatures.clone()),
         ];
         for collector in all {
             registry.register(collector)?;
@@ -89,7 +89,7 @@ impl ConsensusMetrics {
         self.round.set(to_i64(u64::from(round.0)));
     }
 
-    /// Counts a block that is committed now. `own` is this node's validator.
+    /// Updates the metrics for a newly committed block. `own` is this node's validator.
     pub(crate) fn committed(
         &mut self,
         header: &Header,
@@ -101,23 +101,26 @@ impl ConsensusMetrics {
             let interval = header.time_ms.saturating_sub(before);
             self.interval.observe(to_seconds(interval));
         }
-        // After a late start or a pause, header times are far behind: they advance by a minute per block.
+        // Use the wall clock: header times advance by at most a minute per block, so they lag far
+        // behind after a late start or a halt of the chain.
         self.committed_at.set(to_seconds(wall()));
         self.rounds_failed.inc_by(u64::from(certificate.round.0));
         let Some(set) = applied.state.validator_set(header.height) else {
             return;
         };
+        // The certificate holds only the precommits that had arrived at the decision, so it is
+        // often a bare quorum even if all validators are online.
         let signers = certificate.signatures.iter();
         let power = signers
             .filter_map(|signature| set.get_by_key(&signature.signer))
             .fold(0_u64, |sum, member| sum.saturating_add(member.power));
         self.online_stake
             .set(to_f64(power) / to_f64(set.total_power().max(1)));
-        let own = own
+        let own_key = own
             .and_then(|id| set.get(&id))
             .map(|member| member.consensus_key);
-        if own.is_some_and(|key| certificate.signatures.iter().all(|s| s.signer != key)) {
-            self.missed.inc();
+        if own_key.is_some_and(|key| certificate.signatures.iter().all(|s| s.signer != key)) {
+            self.missed_signatures.inc();
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Converts messages of the consensus machine to those that the network sends.
+//! Converts messages of the consensus machine to those that the network sends. The consensus actor
+//! calls it for each `Effect::Broadcast`.
 
 use protocol::digest::ChainId;
 use protocol::keys::SecretKey;
@@ -20,7 +21,9 @@ pub(super) fn round_of(message: &consensus::Outgoing) -> (Height, Round) {
     }
 }
 
-/// Converts a message for the network. Certificates are signed with the session key; `None` without one.
+/// Converts a message for the network. A certificate is signed with the session key; returns `None`
+/// if this node has no such key. [`Outgoing`] is defined in `byzantine` because test profiles
+/// replace these messages, but honest nodes use the same type.
 pub(super) fn to_network(
     message: consensus::Outgoing,
     session: Option<&SecretKey>,

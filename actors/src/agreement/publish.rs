@@ -1,5 +1,6 @@
-//! Publishes the results of a commit to the rest of the node: in-memory `ChainSnapshot`, event feed, and the events
-//! of each domain.
+//! Publishes the results of a commit from the consensus actor to the rest of the node: the
+//! in-memory `ChainSnapshot`, the event feed, and the events for each domain actor (staking,
+//! escrow, jobs, evidence).
 
 use std::sync::Arc;
 
@@ -28,6 +29,7 @@ pub(crate) struct Publisher {
 }
 
 impl Publisher {
+    /// Replaces the shared `ChainSnapshot`, and appends the block's events to the feed.
     pub(crate) fn publish(
         &self,
         executed: &ExecutedBlock,
@@ -44,9 +46,10 @@ impl Publisher {
     }
 
     /// Sends each domain actor its events of this height. Heights without events are sent as well,
-    /// because deadlines are heights. Execution gets none; it only runs what the jobs actor orders.
+    /// because the actors measure deadlines in heights. The execution actor gets no events; it
+    /// takes its orders from the jobs actor.
     pub(crate) fn send_events(&self, snapshot: &Arc<ChainSnapshot>, events: &[Event]) {
-        let of = |domain: Domain| DomainEvents {
+        let events_of = |domain: Domain| DomainEvents {
             height: snapshot.height,
             events: events
                 .iter()
@@ -56,12 +59,13 @@ impl Publisher {
             snapshot: snapshot.clone(),
         };
         self.staking
-            .tell(StakingMessage::Committed(of(Domain::Staking)));
+            .tell(StakingMessage::Committed(events_of(Domain::Staking)));
         self.escrow
-            .tell(EscrowMessage::Committed(of(Domain::Escrow)));
-        self.jobs.tell(JobsMessage::Committed(of(Domain::Jobs)));
+            .tell(EscrowMessage::Committed(events_of(Domain::Escrow)));
+        self.jobs
+            .tell(JobsMessage::Committed(events_of(Domain::Jobs)));
         self.evidence
-            .tell(EvidenceMessage::Committed(of(Domain::Evidence)));
+            .tell(EvidenceMessage::Committed(events_of(Domain::Evidence)));
     }
 
     /// Sends an equivocation to the evidence actor, as two signed envelopes.
@@ -75,6 +79,7 @@ impl Publisher {
         });
     }
 
+    /// Passes the commit to the byzantine test profile, if one is selected.
     pub(crate) fn notify_byzantine_profile(
         &self,
         byzantine: &ByzantineSwitch,

@@ -1,4 +1,8 @@
 //! Fetches committed blocks that are missing from the block log, in the background.
+//!
+//! Such gaps remain after a part of the log was lost. After a join by snapshot, the snapshot's own
+//! block is fetched, but no earlier ones. The consensus actor passes every network event through
+//! `Refetch`, and lets it send one request per commit.
 
 mod missing_blocks;
 
@@ -66,9 +70,12 @@ impl Refetch {
         }
     }
 
+    /// Checks the blocks of a response, highest first, and writes them to the block log.
     fn restore(&mut self, peer: PeerId, from: Height, blocks: &[DecidedBlock], state: &State) {
         let chain = state.chain_id();
         let is_valid = |certificate: &CommitCertificate| {
+            // The state knows the validator sets only as far back as it accepts evidence. The
+            // signatures of older certificates are not checked, but the block's id still is.
             let set = state.set_at(certificate.height);
             set.is_none_or(|set| certificate.verify(&set, &chain).is_ok())
         };
@@ -85,7 +92,8 @@ impl Refetch {
             };
             let height = block.height;
             let reply = Box::new(move |outcome: Result<(), JournalError>| {
-                // Storage reports fatal errors to the supervisor itself.
+                // Storage reports fatal errors to the supervisor itself. After any other error, the
+                // block stays missing until the next start.
                 if let Err(error) = outcome {
                     tracing::warn!(%height, %error, "block_not_put_back");
                 }

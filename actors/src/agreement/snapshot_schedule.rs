@@ -1,4 +1,7 @@
 //! Starts the writing of state snapshots ([`storage::snapshots`]) at regular heights.
+//!
+//! The consensus actor calls it after each commit with the new `ChainSnapshot`, the in-memory view
+//! of the chain. The snapshots on disk are used to rebuild a lost state and to serve joining nodes.
 
 use std::sync::Arc;
 
@@ -31,18 +34,18 @@ impl LeafSource for CommittedState {
 }
 
 impl SnapshotSchedule {
-    /// Called after each commit. Sends the state to the snapshot thread if an on-disk snapshot is due. The argument
-    /// `snapshot` is the in-memory view of the chain. Does not block.
-    pub(crate) fn committed(&self, snapshot: &Arc<ChainSnapshot>) {
-        if !snapshot.height.0.is_multiple_of(self.interval) {
+    /// Called after each commit. Sends the state to the snapshot thread if a snapshot is due. Does
+    /// not block.
+    pub(crate) fn committed(&self, chain: &Arc<ChainSnapshot>) {
+        if !chain.height.0.is_multiple_of(self.interval) {
             return;
         }
-        let (meta, source) = (database_rows::meta_of(&snapshot.state), snapshot.clone());
+        let (meta, source) = (database_rows::meta_of(&chain.state), chain.clone());
         let sent = self
             .storage
             .write_snapshot(meta, Box::new(CommittedState(source)));
         if let Err(error) = sent {
-            tracing::info!(height = %snapshot.height, %error, "snapshot_left_out");
+            tracing::info!(height = %chain.height, %error, "snapshot_left_out");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The blob fetch actor.
+//! The blob fetch actor, which downloads models, inputs and outputs (artifacts) from peers.
 //!
 //! Owns: the active transfers. Consumes: requests of the jobs actor, chunks from peers, replies
 //! from storage. Emits: requests to peers and to storage, `Fetched` to the jobs actor.
@@ -29,10 +29,12 @@ impl BlobFetchActor {
         }
     }
 
+    /// Handles a peer's response to a chunk request, or the failure of the request.
     pub(crate) fn received(&mut self, event: ChunkEvent) {
         self.step(|fetcher| fetcher.received(event.peer, event.request, event.outcome));
     }
 
+    /// Runs one step of the workflow at the current time, and performs the resulting intents.
     fn step(&mut self, step: impl FnOnce(&mut Fetcher) -> Vec<Intent>) {
         let now = monotonic().saturating_duration_since(self.started);
         self.workflow.set_time(now);

@@ -31,6 +31,7 @@ pub(crate) struct BlobFetchEffects {
     pub(crate) own: Outbox<BlobFetchMessage>,
     pub(crate) jobs: Outbox<JobsMessage>,
     pub(crate) timers: Timers<TimerKey>,
+    /// Fetched models are added to this list of blobs that any peer may request.
     pub(crate) public: PublicBlobs,
     /// Requests that storage was too busy to accept.
     pub(crate) deferred: Vec<Intent>,
@@ -41,7 +42,7 @@ pub(crate) struct BlobFetchEffects {
 }
 
 impl BlobFetchEffects {
-    /// Peers to request blobs from, validators first.
+    /// Peers to request blobs from: validators and their sentries, then full nodes, then the rest.
     pub(crate) fn peers(&self) -> Vec<PeerId> {
         let view = self.net.view();
         let mut rows: Vec<_> = view.peers.iter().collect();
@@ -52,6 +53,7 @@ impl BlobFetchEffects {
         rows.into_iter().map(|row| row.peer).collect()
     }
 
+    /// Connected peers that are proven sentries of any validator, not only of this one.
     pub(crate) fn sentries(&self) -> BTreeSet<PeerId> {
         let view = self.net.view();
         let sentries = view.peers.iter().filter(|row| row.role == Role::Sentry);
@@ -72,11 +74,14 @@ impl BlobFetchEffects {
         std::mem::take(&mut self.deferred)
     }
 
+    /// Drops the deferred requests for this artifact.
     pub(crate) fn forget(&mut self, artifact: Artifact) {
         self.deferred
             .retain(|intent| intent.artifact() != Some(artifact));
     }
 
+    /// Performs an intent. Requests that storage cannot accept are deferred to the next tick.
+    ///
     /// # Errors
     /// Returns the unsent request and its peer if the queue of the network is full.
     pub(crate) fn perform(&mut self, intent: Intent) -> Result<(), (PeerId, BlobRequest)> {
@@ -104,6 +109,7 @@ impl BlobFetchEffects {
         Ok(())
     }
 
+    /// Reads the stored manifest. An output has no manifest, so its whole blob is read instead.
     fn read_manifest(&mut self, artifact: Artifact) {
         let own = self.own.clone();
         let reply = Box::new(move |outcome: Result<Vec<u8>, _>| {
@@ -115,8 +121,8 @@ impl BlobFetchEffects {
             Artifact::Model(_) | Artifact::Input(_) => MANIFEST_BYTES_MAX as u64,
         };
         let storage = &self.storage;
-        let asked = storage.get_blob_within(artifact.root(), limit, reply);
-        if asked.is_err() {
+        let queued = storage.get_blob_within(artifact.root(), limit, reply);
+        if queued.is_err() {
             self.deferred.push(Intent::ReadManifest(artifact));
         }
     }
@@ -134,26 +140,26 @@ impl BlobFetchEffects {
 
     fn put(&mut self, artifact: Artifact, key: Digest, bytes: Vec<u8>) {
         let (storage, copy) = (&self.storage, bytes.clone());
-        let asked = match artifact {
-            Artifact::Output { .. } => storage.put_blob(key, copy, self.tell_stored(artifact)),
+        let queued = match artifact {
+            Artifact::Output { .. } => storage.put_blob(key, copy, self.stored_reply(artifact)),
             Artifact::Model(_) | Artifact::Input(_) => {
-                storage.put_chunk(key, copy, self.tell_stored(artifact))
+                storage.put_chunk(key, copy, self.stored_reply(artifact))
             }
         };
-        if asked.is_err() {
+        if queued.is_err() {
             self.deferred.push(Intent::Store(artifact, key, bytes));
         }
     }
 
     fn put_manifest(&mut self, artifact: Artifact, bytes: Vec<u8>) {
-        let (root, reply) = (artifact.root(), self.tell_stored(artifact));
+        let (root, reply) = (artifact.root(), self.stored_reply(artifact));
         let storage = &self.storage;
         if storage.put_manifest(root, bytes.clone(), reply).is_err() {
             self.deferred.push(Intent::PutManifest(artifact, bytes));
         }
     }
 
-    fn tell_stored(&self, artifact: Artifact) -> Reply<(), BlobError> {
+    fn stored_reply(&self, artifact: Artifact) -> Reply<(), BlobError> {
         let own = self.own.clone();
         Box::new(move |outcome| {
             let stored = outcome.is_ok();

@@ -1,4 +1,5 @@
-//! Transfers, peer by peer.
+//! Tests of [`Fetcher`], which downloads *artifacts* (models, inputs and outputs of jobs) from
+//! peers. The tests act as its actor: they check each intent and pass the outcome back.
 
 use net::FetchFailure::{NoAnswer, NotHeld};
 use net::{Chunk, FetchFailure};
@@ -35,7 +36,7 @@ fn input_of(bytes: &[u8]) -> (Artifact, InputManifest) {
     (Artifact::Input(manifest.root()), manifest)
 }
 
-/// An input of three chunks, its artifact and its manifest.
+/// An input of three chunks: its artifact, its manifest and its bytes.
 fn input() -> (Artifact, InputManifest, Vec<u8>) {
     let bytes: Vec<u8> = (0..CHUNK_BYTES * 2 + 4)
         .map(|n| u8::try_from(n % 251).unwrap())
@@ -51,7 +52,7 @@ fn request(key: Digest, chunk: usize) -> BlobRequest {
     }
 }
 
-/// The place of the chunk that is requested.
+/// Index of the requested chunk in its file.
 fn index(request: BlobRequest) -> usize {
     usize::try_from(request.offset).unwrap() / CHUNK_BYTES
 }
@@ -64,7 +65,7 @@ fn chunk(bytes: &[u8], index: usize) -> Vec<u8> {
     bytes[index * CHUNK_BYTES..bytes.len().min((index + 1) * CHUNK_BYTES)].to_vec()
 }
 
-/// What an honest peer that holds these bytes answers.
+/// An honest peer's response to the request for chunk `index` of this file.
 fn answer(bytes: &[u8], index: usize) -> Result<Chunk, FetchFailure> {
     Ok(Chunk {
         size: u64::try_from(bytes.len()).unwrap(),
@@ -78,16 +79,16 @@ fn fetcher(peers: &[PeerId]) -> Fetcher {
     fetcher
 }
 
-/// A fetcher that looks for an artifact it has nothing of.
-fn looking(artifact: Artifact, peers: &[PeerId]) -> (Fetcher, Vec<Intent>) {
+/// Starts to fetch an artifact that is not stored. Returns the fetcher and its first intents.
+fn start_fetch(artifact: Artifact, peers: &[PeerId]) -> (Fetcher, Vec<Intent>) {
     let mut fetcher = fetcher(peers);
     fetcher.fetch(artifact);
     let intents = fetcher.manifest_read(artifact, None);
     (fetcher, intents)
 }
 
-/// Goes as far as all chunks of the file being missing.
-fn missing_all(fetcher: &mut Fetcher, artifact: Artifact, file: &FileDigest) -> Vec<Intent> {
+/// Tells the fetcher that all chunks of the file are missing, and returns its requests.
+fn request_chunks(fetcher: &mut Fetcher, artifact: Artifact, file: &FileDigest) -> Vec<Intent> {
     fetcher.list_missing(artifact, file.clone());
     fetcher.missing_listed(artifact, Some(file.chunks.clone()))
 }
@@ -96,8 +97,8 @@ fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)
 }
 
-/// Time passes, as far as the shell notices it.
-fn after(fetcher: &mut Fetcher, time: Duration) -> Vec<Intent> {
+/// Advances the fetcher's clock and runs one tick.
+fn advance(fetcher: &mut Fetcher, time: Duration) -> Vec<Intent> {
     fetcher.set_time(fetcher.now + time);
     fetcher.tick()
 }
@@ -122,7 +123,7 @@ fn stored_artifacts_are_not_fetched() {
 fn pieces_are_fetched_and_verified() {
     let (artifact, manifest, bytes) = input();
     let (good, bad, other) = (peer(), peer(), peer());
-    let (mut fetcher, intents) = looking(artifact, &[bad, other, good]);
+    let (mut fetcher, intents) = start_fetch(artifact, &[bad, other, good]);
     let (root, encoded) = (root(artifact), encode(&manifest));
     assert_eq!(intents, [Intent::Request(bad, root)]);
     assert_eq!(
@@ -132,7 +133,7 @@ fn pieces_are_fetched_and_verified() {
     assert_eq!(
         fetcher.received(bad, root, answer(&encoded, 0)),
         [],
-        "nobody asked it again"
+        "an unsolicited response is ignored"
     );
     assert_eq!(
         fetcher.received(other, root, answer(&encoded, 0)),
@@ -152,7 +153,7 @@ fn pieces_are_fetched_and_verified() {
     assert_eq!(
         fetcher.received(other, request(file.sha256, 2), answer(&wrong, 2)),
         [Intent::Request(good, request(file.sha256, 2))],
-        "it is the manifest's word against the peer's"
+        "the peer is not reported, because the manifest may be wrong"
     );
     assert_eq!(
         fetcher.received(good, request(file.sha256, 2), answer(&bytes, 2)),
@@ -167,7 +168,7 @@ fn pieces_are_fetched_and_verified() {
     assert_eq!(
         fetcher.assembled(artifact, true),
         [Intent::PutManifest(artifact, encoded)],
-        "after its file"
+        "the manifest is stored after its file"
     );
     assert_eq!(
         fetcher.piece_stored(artifact, true),
@@ -179,7 +180,7 @@ fn pieces_are_fetched_and_verified() {
 fn an_artifact_that_no_peer_has_is_given_up() {
     let (artifact, ..) = input();
     let peers = [peer(), peer()];
-    let (mut fetcher, mut intents) = looking(artifact, &peers);
+    let (mut fetcher, mut intents) = start_fetch(artifact, &peers);
     let root = root(artifact);
     for round in 1..=ROUNDS_MAX {
         for peer in peers {
@@ -188,51 +189,51 @@ fn an_artifact_that_no_peer_has_is_given_up() {
         }
         if round < ROUNDS_MAX {
             assert_eq!(intents, [], "a pause after round {round}");
-            assert_eq!(after(&mut fetcher, ROUND_PAUSE / 2), []);
-            intents = after(&mut fetcher, ROUND_PAUSE / 2);
+            assert_eq!(advance(&mut fetcher, ROUND_PAUSE / 2), []);
+            intents = advance(&mut fetcher, ROUND_PAUSE / 2);
         }
     }
     assert_eq!(intents, [Intent::Finished(artifact, false)]);
 }
 
-/// A peer that is busy, or held to its quota, may have it: that is not the same as nobody having it.
+/// Goal: rounds in which a busy or rate-limited peer is silent do not count towards `ROUNDS_MAX`.
 #[test]
 fn a_missing_response_is_not_a_denial() {
     let (artifact, manifest, _) = input();
     let (holder, other) = (peer(), peer());
-    let (mut fetcher, mut intents) = looking(artifact, &[holder, other]);
+    let (mut fetcher, mut intents) = start_fetch(artifact, &[holder, other]);
     let root = root(artifact);
     for _ in 0..ROUNDS_MAX * 3 {
         assert_eq!(intents, [Intent::Request(holder, root)]);
         let next = fetcher.received(holder, root, Err(NoAnswer));
         assert_eq!(next, [Intent::Request(other, root)]);
         assert_eq!(fetcher.received(other, root, Err(NotHeld)), []);
-        intents = after(&mut fetcher, ROUND_PAUSE);
+        intents = advance(&mut fetcher, ROUND_PAUSE);
     }
-    let mut lasting = fetcher.clone();
+    let mut timed_out = fetcher.clone();
     assert_eq!(
         fetcher.received(holder, root, answer(&encode(&manifest), 0)),
         [Intent::ListMissing(artifact, manifest.bundle)]
     );
-    lasting.received(holder, root, Err(NoAnswer));
-    lasting.set_time(lasting.now + SILENCE_MAX);
+    timed_out.received(holder, root, Err(NoAnswer));
+    timed_out.set_time(timed_out.now + SILENCE_MAX);
     assert_eq!(
-        lasting.received(other, root, Err(NotHeld)),
+        timed_out.received(other, root, Err(NotHeld)),
         [Intent::Finished(artifact, false)],
-        "but it does not go on for ever"
+        "the fetch fails after `SILENCE_MAX`"
     );
 }
 
-/// Goal: a false manifest harms only the job that names it. Method: right file hash, false chunk hashes,
-/// an honest peer that serves the file.
+/// Goal: a false manifest harms only the job that names it. Method: the manifest has the right file
+/// hash but wrong chunk hashes, and the peers serve the true file.
 #[test]
 fn no_peer_is_reported_for_a_false_manifest() {
     let (_, mut manifest, bytes) = input();
     manifest.bundle.chunks = [5, 6, 7].map(|n| sha256(&[n])).to_vec();
     let artifact = Artifact::Input(manifest.root());
-    let (accomplice, honest) = (peer(), peer());
-    let (mut fetcher, _) = looking(artifact, &[accomplice, honest]);
-    fetcher.received(accomplice, root(artifact), answer(&encode(&manifest), 0));
+    let (first, honest) = (peer(), peer());
+    let (mut fetcher, _) = start_fetch(artifact, &[first, honest]);
+    fetcher.received(first, root(artifact), answer(&encode(&manifest), 0));
     let file = manifest.bundle.clone();
     let mut intents = fetcher.missing_listed(artifact, Some(file.chunks));
     let mut rounds = 0;
@@ -244,15 +245,15 @@ fn no_peer_is_reported_for_a_false_manifest() {
                 intents
             }
             Some(other) => panic!("{other:?}"),
-            None => after(&mut fetcher, ROUND_PAUSE),
+            None => advance(&mut fetcher, ROUND_PAUSE),
         };
         rounds += 1;
         assert!(rounds < 100, "not given up");
     }
 }
 
-/// A large file that one peer of three has: what the others say at once about all its pieces does
-/// not use up the patience that the one with the file, which sends few at a time, needs.
+/// Goal: peers that lack a large file are not asked for each of its pieces, and their quick
+/// `NotHeld` responses do not make the fetch fail. Method: only one peer of three has the file.
 #[test]
 fn a_large_file_is_fetched_from_its_only_holder() {
     let pieces = 264;
@@ -263,16 +264,16 @@ fn a_large_file_is_fetched_from_its_only_holder() {
     let holder = peer();
     let mut fetcher = fetcher(&[peer(), peer(), holder]);
     fetcher.fetch(artifact);
-    let mut intents = missing_all(&mut fetcher, artifact, &manifest.bundle);
-    let (mut asked_in_vain, mut put) = (0, 0);
+    let mut intents = request_chunks(&mut fetcher, artifact, &manifest.bundle);
+    let (mut denials, mut stored) = (0, 0);
     while let Some(intent) = intents.pop() {
-        // Whoever has nothing says so at once; the holder's answers come last.
+        // Peers without the file respond first, so requests to the holder are postponed.
         match intent {
             Intent::Request(peer, request) if peer == holder => {
-                let ready = intents
+                let only_holder_left = intents
                     .iter()
-                    .all(|of| matches!(of, Intent::Request(peer, _) if *peer == holder));
-                if ready {
+                    .all(|next| matches!(next, Intent::Request(peer, _) if *peer == holder));
+                if only_holder_left {
                     let answer = answer(&bytes, index(request));
                     intents.extend(fetcher.received(peer, request, answer));
                 } else {
@@ -280,30 +281,30 @@ fn a_large_file_is_fetched_from_its_only_holder() {
                 }
             }
             Intent::Request(peer, request) => {
-                asked_in_vain += 1;
+                denials += 1;
                 intents.extend(fetcher.received(peer, request, Err(NotHeld)));
             }
             Intent::Store(..) => {
-                put += 1;
+                stored += 1;
                 intents.extend(fetcher.piece_stored(artifact, true));
             }
             Intent::Assemble(..) => intents.extend(fetcher.assembled(artifact, true)),
             other => assert_eq!(other, Intent::Finished(artifact, true)),
         }
     }
-    assert_eq!(put, pieces);
+    assert_eq!(stored, pieces);
     assert!(fetcher.transfers.is_empty());
-    assert!(asked_in_vain <= 2 * PER_PEER_MAX, "{asked_in_vain}");
+    assert!(denials <= 2 * PER_PEER_MAX, "{denials}");
 }
 
-/// A node that has just started may have no peers yet: that says nothing about the artifact.
+/// Goal: a fetch does not fail while the node has no peers, as after a start.
 #[test]
 fn fetches_wait_for_the_first_peer() {
     let (artifact, ..) = input();
-    let (mut fetcher, intents) = looking(artifact, &[]);
+    let (mut fetcher, intents) = start_fetch(artifact, &[]);
     assert_eq!(intents, []);
     for _ in 0..ROUNDS_MAX * 2 {
-        assert_eq!(after(&mut fetcher, ROUND_PAUSE), []);
+        assert_eq!(advance(&mut fetcher, ROUND_PAUSE), []);
         assert!(fetcher.is_requesting());
     }
     let late = peer();
@@ -320,39 +321,39 @@ fn a_peer_may_serve_a_blob_of_another_type() {
         (Artifact::Model(artifact.root()), encode(&manifest)),
         (Artifact::Input(sha256(b"some file")), b"some file".to_vec()),
     ] {
-        let (mut fetcher, _) = looking(named, &[honest, other]);
+        let (mut fetcher, _) = start_fetch(named, &[honest, other]);
         assert_eq!(
             fetcher.received(honest, root(named), answer(&held, 0)),
             [Intent::Finished(named, false)],
-            "nobody can have the manifest"
+            "the hash matches, so no peer can have a valid manifest"
         );
     }
     let long = Artifact::Input(sha256(&bytes));
-    let (mut fetcher, _) = looking(long, &[honest, other]);
+    let (mut fetcher, _) = start_fetch(long, &[honest, other]);
     assert_eq!(
         fetcher.received(honest, root(long), answer(&bytes, 0)),
         [Intent::Request(other, root(long))],
-        "the start of a long file proves nothing"
+        "the first chunk of a long file cannot be verified"
     );
 }
 
-/// What is hashed to make a root has that root as its SHA-256. It must not pass for a file that the job
-/// names by mistake: then one peer could make every seat give up.
+/// Goal: a peer cannot end a fetch by sending the SHA-256 preimage of a manifest's root. The
+/// preimage has the requested hash, so it could be mistaken for a blob of another type.
 #[test]
 fn the_preimage_of_a_root_is_not_its_manifest() {
     let (artifact, manifest, _) = input();
     let tag = sha256(b"palisade/input/v1");
-    let impostor = [tag.as_ref(), tag.as_ref(), &encode(&manifest.reference())].concat();
-    assert_eq!(sha256(&impostor), artifact.root());
+    let preimage = [tag.as_ref(), tag.as_ref(), &encode(&manifest.reference())].concat();
+    assert_eq!(sha256(&preimage), artifact.root());
     let (bad, good) = (peer(), peer());
-    let (mut fetcher, _) = looking(artifact, &[bad, good]);
+    let (mut fetcher, _) = start_fetch(artifact, &[bad, good]);
     assert_eq!(
-        fetcher.received(bad, root(artifact), answer(&impostor, 0)),
+        fetcher.received(bad, root(artifact), answer(&preimage, 0)),
         [Intent::Report(bad), Intent::Request(good, root(artifact))]
     );
 }
 
-/// Two inputs over one file: each gets its pieces.
+/// Goal: two inputs whose manifests name the same file both receive its chunks.
 #[test]
 fn artifacts_that_share_a_file_do_not_starve_each_other() {
     let (artifact, manifest, bytes) = input();
@@ -382,13 +383,13 @@ fn artifacts_that_share_a_file_do_not_starve_each_other() {
     assert_eq!(stored, both);
 }
 
-/// How many requests go out for this key.
-fn asked(intents: &[Intent], key: Digest) -> usize {
-    let of_key = |intent: &&Intent| matches!(intent, Intent::Request(_, of) if of.key == key);
-    intents.iter().filter(of_key).count()
+/// Counts the requests for this key.
+fn count_requests(intents: &[Intent], key: Digest) -> usize {
+    let has_key = |intent: &&Intent| matches!(intent, Intent::Request(_, req) if req.key == key);
+    intents.iter().filter(has_key).count()
 }
 
-/// An input of so many distinct chunks, whose manifest is on disk.
+/// An input with this number of distinct chunks, and the digest of its file.
 fn long_input(chunks: u8) -> (Artifact, FileDigest) {
     let bytes: Vec<u8> = (0..chunks)
         .flat_map(|n| vec![n + chunks; CHUNK_BYTES])
@@ -397,33 +398,30 @@ fn long_input(chunks: u8) -> (Artifact, FileDigest) {
     (artifact, manifest.bundle)
 }
 
-/// Goal: what nobody sits for yet is never in a seat's way. Method: enough peers for every request at
-/// once, a file wanted ahead, then one for a seat.
+/// Goal: a prefetch does not delay a file that a committee seat needs. Method: prefetch one file,
+/// then fetch another, with enough peers to reach the limit of pending requests.
 #[test]
 fn seats_have_priority_over_prefetches() {
-    let ((ahead, early), (seat, urgent)) = (long_input(40), long_input(60));
+    let ((prefetched, prefetched_file), (needed, needed_file)) = (long_input(40), long_input(60));
     let peers: Vec<_> = (0..8).map(|_| peer()).collect();
     let mut fetcher = fetcher(&peers);
-    assert_ne!(fetcher.prefetch(ahead), []);
-    let first = missing_all(&mut fetcher, ahead, &early);
-    assert_eq!(asked(&first, early.sha256), PREFETCH_IN_FLIGHT_MAX);
-    assert_ne!(fetcher.fetch(seat), []);
-    let second = missing_all(&mut fetcher, seat, &urgent);
-    assert_eq!(
-        asked(&second, urgent.sha256),
-        IN_FLIGHT_MAX - PREFETCH_IN_FLIGHT_MAX
-    );
-    // What becomes free goes to the seat.
+    assert_ne!(fetcher.prefetch(prefetched), []);
+    let first = request_chunks(&mut fetcher, prefetched, &prefetched_file);
+    let prefetches = count_requests(&first, prefetched_file.sha256);
+    assert_eq!(prefetches, PREFETCH_IN_FLIGHT_MAX);
+    assert_ne!(fetcher.fetch(needed), []);
+    let second = request_chunks(&mut fetcher, needed, &needed_file);
+    let remaining = IN_FLIGHT_MAX - PREFETCH_IN_FLIGHT_MAX;
+    assert_eq!(count_requests(&second, needed_file.sha256), remaining);
+    // When a request of the prefetch ends, the next request is for the seat's file.
     let Some(Intent::Request(peer, request)) = first.first() else {
         panic!("{first:?}")
     };
     let next = fetcher.received(*peer, *request, Err(NotHeld));
-    assert_eq!(
-        (asked(&next, urgent.sha256), asked(&next, early.sha256)),
-        (1, 0)
-    );
-    // A seat after all: it has a share like any other.
-    assert_eq!(fetcher.fetch(ahead), []);
+    assert_eq!(count_requests(&next, needed_file.sha256), 1);
+    assert_eq!(count_requests(&next, prefetched_file.sha256), 0);
+    // If a seat needs the prefetched file, the transfer is not started again.
+    assert_eq!(fetcher.fetch(prefetched), []);
 }
 
 #[test]
@@ -432,7 +430,7 @@ fn a_prefetch_can_be_cancelled() {
     let only = peer();
     let mut fetcher = fetcher(&[only]);
     fetcher.prefetch(artifact);
-    let intents = missing_all(&mut fetcher, artifact, &file);
+    let intents = request_chunks(&mut fetcher, artifact, &file);
     let Some(Intent::Request(_, request)) = intents.first() else {
         panic!("{intents:?}")
     };
@@ -443,6 +441,6 @@ fn a_prefetch_can_be_cancelled() {
     assert_eq!(
         fetcher.fetch(artifact),
         [Intent::ReadManifest(artifact)],
-        "anew"
+        "a new fetch starts from the beginning"
     );
 }

@@ -9,12 +9,16 @@
 //!  Outputs, which have no manifest:
 //!  ReadManifest --not stored--> request all chunks from one peer --> Store
 //! ```
+//! An artifact is a model, an input or an output. A piece is the unit of one request: a manifest or
+//! a chunk of a file. [`Fetcher`] takes events and returns [`Intent`]s, which the actor performs.
+//!
 //! Every piece is verified before it is stored ([`responses`]). Peers serve a file completely or not at
 //! all, so after one failed piece a peer gets no requests for the others. If a response is late
 //! ([`pending_requests`]), the piece is requested from other peers, too, and the late peer is ranked lower
 //! ([`peer_ranking`]). After all peers have failed, there is a pause before the next round
 //! ([`peer_backoff`]). The fetch fails after 4 rounds without success in which every peer responded, or if
-//! a round fails 60 seconds or more after the first failed one.
+//! a round fails 60 seconds or more after the first failed one. While no peer is connected, no
+//! round ends and the fetch waits.
 #![cfg_attr(
     not(test),
     deny(
@@ -69,7 +73,7 @@ pub(crate) enum Intent {
     Assemble(Artifact, FileDigest),
     /// Store the manifest of a complete file; the result goes to [`Fetcher::piece_stored`].
     PutManifest(Artifact, Vec<u8>),
-    /// Report a peer whose response contradicts itself.
+    /// Report a peer whose data do not match the requested key or the size stated in its response.
     Report(PeerId),
     /// The fetch has ended. `true`: the artifact is complete and stored. `false`: no peer served it in
     /// time, it is invalid, or it could not be stored.
@@ -97,6 +101,7 @@ enum Stage {
     CheckingFile(FileDigest),
     FetchingChunks {
         file: FileDigest,
+        /// Number of chunks that are not stored yet.
         unstored: usize,
     },
     Assembling,
@@ -104,14 +109,15 @@ enum Stage {
     /// together.
     FetchingOutput {
         source: Option<PeerId>,
+        /// The chunks received so far, by offset.
         received: BTreeMap<u64, Vec<u8>>,
     },
     /// Storing the manifest of a complete file, or a complete output.
     StoringLast,
 }
 
-/// Identifies a piece: artifact, key of the blob, offset in bytes. Contains the artifact because two of
-/// them can share a file.
+/// Identifies a piece: artifact, key of the blob, offset in bytes. The artifact is part of the key
+/// because two artifacts can share a file.
 type PieceKey = (Artifact, Digest, u64);
 
 /// State of all transfers. Lost at a restart, after which the jobs actor repeats its requests.
@@ -119,7 +125,7 @@ type PieceKey = (Artifact, Digest, u64);
 pub(crate) struct Fetcher {
     now: Duration,
     transfers: BTreeMap<Artifact, Stage>,
-    /// Artifacts that no seat needs yet. They are fetched with low priority.
+    /// Artifacts that no committee seat of this node needs yet. They are fetched with low priority.
     prefetches: BTreeSet<Artifact>,
     /// Missing pieces with their expected hashes; `None` for manifests and outputs, which are verified as a
     /// whole.
@@ -152,7 +158,7 @@ impl Fetcher {
         !self.pieces.is_empty()
     }
 
-    /// Starts to fetch an artifact, unless this has started already.
+    /// Starts to fetch an artifact. If it is being prefetched, it gets normal priority instead.
     pub(crate) fn fetch(&mut self, artifact: Artifact) -> Vec<Intent> {
         self.prefetches.remove(&artifact);
         self.start(artifact)
@@ -187,7 +193,8 @@ impl Fetcher {
         if let Artifact::Output { size, .. } = artifact {
             return match bytes {
                 Some(bytes) => self.output_read(artifact, &bytes),
-                // The ledger rejects results with longer outputs. This bounds the number of pieces in any case.
+                // The ledger rejects results with longer outputs. The check is repeated here to
+                // bound the number of pieces.
                 None if size > OUTPUT_BYTES_MAX => self.finish(artifact, false),
                 None => self.fetch_output(artifact),
             };
@@ -202,7 +209,8 @@ impl Fetcher {
         }
     }
 
-    /// Called with the missing chunks of a file; `None` if the manifest contradicts a stored file.
+    /// Called with the missing chunks of a file; `None` if storage returned an error, for example
+    /// because the manifest contradicts a stored file.
     pub(crate) fn missing_listed(
         &mut self,
         artifact: Artifact,
@@ -297,6 +305,7 @@ impl Fetcher {
         vec![Intent::ListMissing(artifact, file)]
     }
 
+    /// Ends the fetch. `held` says whether the artifact is complete and stored.
     fn finish(&mut self, artifact: Artifact, held: bool) -> Vec<Intent> {
         self.forget(&artifact);
         vec![Intent::Finished(artifact, held)]
@@ -308,7 +317,7 @@ impl Fetcher {
         self.prefetches.remove(artifact);
         self.manifests.remove(artifact);
         self.backoff.forget(artifact);
-        self.pieces.retain(|(of, ..), _| of != artifact);
+        self.pieces.retain(|(owner, ..), _| owner != artifact);
     }
 }
 

@@ -1,6 +1,7 @@
-//! The engine that runs models in the sandbox, with the runner mode of the node's own binary.
+//! The engine that runs models in the sandbox. Each run starts a *runner*: a sandboxed process of
+//! the node's own binary, with a hidden subcommand that executes one model.
 //!
-//! This crate does not depend on `runner`. The binary depends on both, and passes a [`RunnerCodec`] that
+//! This crate does not depend on the `runner` crate, so the binary passes in a [`RunnerCodec`] that
 //! encodes requests to the runner and decodes its reports.
 
 use std::fmt;
@@ -23,10 +24,11 @@ pub trait RunnerCodec: Send + Sync + fmt::Debug + 'static {
     /// Encodes the request, which is the runner's first input.
     fn request(&self, work: &SeatWork) -> Vec<u8>;
 
-    /// Decodes the report that the runner wrote to `stdout`. It must be of the job's `engine`.
+    /// Decodes the report that the runner wrote to `stdout`. The report must name the engine
+    /// version of the job, `engine`.
     ///
     /// # Errors
-    /// The reason to decline the seat, also if the bytes are no report.
+    /// The reason to decline the seat, also if the bytes do not decode as a report.
     fn report(&self, engine: u16, stdout: &[u8]) -> Result<SeatResult, DeclineReason>;
 }
 
@@ -97,6 +99,7 @@ struct SandboxSlot {
 }
 
 impl SandboxSlot {
+    /// Describes the runner process for this work: arguments, limits and inputs.
     fn spec(&self, work: &SeatWork) -> std::io::Result<RunSpec> {
         let engine = work.order.spec.engine.to_string();
         let process_name = self.mode.as_str();
@@ -126,12 +129,12 @@ impl RunSlot for SandboxSlot {
                 return RunEnd::declined(DeclineReason::Unavailable, "setup_failed");
             }
         };
-        let end = match decline_reason(&run.outcome) {
+        let result = match decline_reason(&run.outcome) {
             None => self.codec.report(work.order.spec.engine, &run.stdout),
             Some(reason) => Err(reason),
         };
         RunEnd {
-            end,
+            result,
             outcome: run.outcome.label(),
             tier: run.tier.to_string(),
             wall_seconds: run.usage.wall.as_secs_f64(),

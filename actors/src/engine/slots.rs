@@ -1,4 +1,8 @@
 //! The slot threads: each takes the next order, loads its files, runs the model, and reports the end.
+//!
+//! A slot runs one model at a time, and has a *launcher*: the helper process that starts its
+//! sandboxed processes. The execution actor queues one `RunOrder` per committee seat through
+//! `Slots`, and receives the result by a callback.
 
 use std::collections::HashMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -17,7 +21,7 @@ use crate::engine::{Engine, RunEnd, RunSlot, SeatWork};
 use crate::execution::workflow::RunOrder;
 
 /// Maximum number of runs that wait for a slot. The jobs actor does not order more runs than there are
-/// slots.
+/// slots, but it orders the next run as soon as it stops one, which may take some time to end.
 const QUEUE_MAX: usize = 256;
 /// Maximum time to wait for the slot threads at shutdown. A slot gives its launcher one second to end.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
@@ -28,12 +32,13 @@ struct QueuedRun {
     cancel: CancelToken,
 }
 
-/// Called with the end of each run, on the thread of its slot; if the run cannot start, within [`Slots::start_run`].
+/// Receives the end of each run. It is called on the slot's thread, or from [`Slots::start_run`] if
+/// the run cannot be queued.
 pub(crate) type RunCallback = Arc<dyn Fn(SeatRef, RunEnd) + Send + Sync>;
 
 /// Starts and stops runs on the slot threads.
 pub(crate) struct Slots {
-    /// `None` during shutdown, which ends the threads.
+    /// Set to `None` at shutdown: the threads end when this sender is dropped.
     orders: Option<SyncSender<QueuedRun>>,
     /// Closed when the last thread has ended. Never receives a value.
     ended: Receiver<()>,
@@ -100,10 +105,12 @@ impl Slots {
         }
     }
 
+    /// Forgets a run whose end was reported.
     pub(crate) fn ended(&mut self, seat: &SeatRef) {
         self.running.remove(seat);
     }
 
+    /// Number of runs that are queued or in progress, without those that were stopped.
     pub(crate) fn running(&self) -> usize {
         self.running.len()
     }
@@ -156,6 +163,8 @@ impl SlotThread {
         }
     }
 
+    /// Loads the files of an order and runs it. The job fails without a run if the client has not
+    /// proved that it had the input's bytes and not only their hash (`JobSpec::proves_input`).
     fn serve(
         &self,
         slot: &mut Option<Box<dyn RunSlot>>,
@@ -183,10 +192,11 @@ impl SlotThread {
         }
     }
 
+    /// Returns the thread's slot, and creates it if there is none yet.
     fn slot<'a>(&self, slot: &'a mut Option<Box<dyn RunSlot>>) -> Option<&'a mut Box<dyn RunSlot>> {
         if slot.is_none() {
             match self.engine.slot(self.index) {
-                Ok(made) => *slot = Some(made),
+                Ok(created) => *slot = Some(created),
                 Err(reason) => tracing::warn!(target: LOG_TARGET, reason, "slot_failed"),
             }
         }
@@ -194,7 +204,7 @@ impl SlotThread {
     }
 
     /// Reads manifests and files. Storage verifies their hashes; the roots of the manifests are
-    /// verified here.
+    /// verified here. The error names the missing item.
     fn load(&self, order: RunOrder) -> Result<SeatWork, &'static str> {
         let (model, input) = (order.spec.model_root(), order.spec.input_root());
         let model: protocol::manifest::ModelManifest =

@@ -26,6 +26,7 @@ impl EscrowMetrics {
             let counters = IntCounterVec::new(Opts::new(name, help), &["kind"])?;
             let collector: Box<dyn Collector> = Box::new(counters.clone());
             registry.register(collector)?;
+            // Create each series, so that it is exported as zero before its first event.
             for kind in kinds {
                 counters.with_label_values(&[*kind]);
             }
@@ -34,12 +35,12 @@ impl EscrowMetrics {
         Ok(Self {
             flow: counters(
                 "palisade_escrow_flow_upal_total",
-                "Money through escrow since the start",
+                "Amount that has passed through escrow since the node started",
                 &["locked", "released", "refunded", "burned"],
             )?,
             own: counters(
                 "palisade_escrow_own_upal_total",
-                "Money that our operator locked for jobs, earned or got back since the start",
+                "Amount locked by, paid to or refunded to the operator since the node started",
                 &["locked", "released", "refunded"],
             )?,
         })
@@ -60,6 +61,7 @@ impl EscrowEffects {
         snapshot.state.validators.get(&own).map(|row| row.operator)
     }
 
+    /// Adds the escrow events of a height to the `flow` metric.
     pub(crate) fn measure(&self, committed: &DomainEvents) {
         for (kind, amount) in committed.events.iter().filter_map(escrow_flow) {
             let flow = self.metrics.flow.with_label_values(&[kind]);
@@ -76,7 +78,7 @@ impl EscrowEffects {
                 body,
             } => {
                 self.audit.record("escrow", action, job.to_string(), body);
-                // Apart from this prefix, actions are named as the kinds of the metric.
+                // The metric's `kind` label is the action without its prefix.
                 let kind = action.trim_start_matches("escrow_");
                 let own = self.metrics.own.with_label_values(&[kind]);
                 own.inc_by(amount.0);
@@ -88,7 +90,8 @@ impl EscrowEffects {
     }
 }
 
-/// Returns kind and amount of a movement of escrowed money. Fees are burned, too, but never were in escrow.
+/// Returns kind and amount of a movement of escrowed money. Burned transaction fees do not count,
+/// because they were never in escrow.
 fn escrow_flow(event: &Event) -> Option<(&'static str, Amount)> {
     match event {
         Event::Locked { amount, .. } => Some(("locked", *amount)),

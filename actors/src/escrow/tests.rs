@@ -1,4 +1,5 @@
-//! Goal: payments of this node's operator get audit records, and no height is processed twice.
+//! Tests of the escrow workflow: it writes an audit record for each escrow payment from or to this
+//! node's operator, and processes no height twice.
 
 use protocol::digest::{Address, JobId, sha256};
 use protocol::events::Event;
@@ -6,22 +7,23 @@ use protocol::units::{Amount, Height};
 
 use super::workflow::{Committed, Escrow, Intent};
 
-const OURS: Address = Address([1; 20]);
-const THEIRS: Address = Address([2; 20]);
+const OPERATOR: Address = Address([1; 20]);
+const OTHER_ACCOUNT: Address = Address([2; 20]);
 
 fn job() -> JobId {
     JobId(sha256(b"job"))
 }
 
-fn actions(intents: &[Intent]) -> Vec<&'static str> {
+/// Returns the actions of the audit records, and checks that each has the test's job and amount.
+fn audit_actions(intents: &[Intent]) -> Vec<&'static str> {
     let action = |intent: &Intent| match intent {
         Intent::Audit {
             action,
-            job: of,
+            job: audited_job,
             amount,
             body,
         } => {
-            assert_eq!((*of, *amount), (job(), Amount(5)));
+            assert_eq!((*audited_job, *amount), (job(), Amount(5)));
             assert_ne!(*body, protocol::digest::Digest::ZERO);
             Some(*action)
         }
@@ -33,7 +35,7 @@ fn actions(intents: &[Intent]) -> Vec<&'static str> {
 #[test]
 fn only_payments_of_the_own_operator_get_a_record() {
     let (job, amount, seat) = (job(), Amount(5), 0);
-    let (to, payer, tx) = (OURS, OURS, None);
+    let (to, payer, tx) = (OPERATOR, OPERATOR, None);
     let locked = Event::Locked { job, payer, amount };
     let released = Event::Released {
         job,
@@ -42,8 +44,8 @@ fn only_payments_of_the_own_operator_get_a_record() {
         seat,
     };
     let refunded = Event::Refunded { job, to, amount };
-    let (to, payer) = (THEIRS, THEIRS);
-    let rows = [
+    let (to, payer) = (OTHER_ACCOUNT, OTHER_ACCOUNT);
+    let cases = [
         (locked, vec!["escrow_locked"]),
         (Event::Locked { job, payer, amount }, vec![]),
         (released, vec!["escrow_released"]),
@@ -68,14 +70,14 @@ fn only_payments_of_the_own_operator_get_a_record() {
         ),
     ];
     let mut escrow = Escrow::new(Height(0));
-    escrow.set_operator(Some(OURS));
-    for (height, (event, expected)) in (1..).zip(rows) {
+    escrow.set_operator(Some(OPERATOR));
+    for (height, (event, expected)) in (1..).zip(cases) {
         let height = Height(height);
         let intents = escrow.step(&Committed {
             height,
             events: vec![event.clone()],
         });
-        assert_eq!(actions(&intents), expected, "{event:?}");
+        assert_eq!(audit_actions(&intents), expected, "{event:?}");
         assert_eq!(intents.last(), Some(&Intent::SaveHeight(height)));
     }
 }
@@ -84,7 +86,7 @@ fn only_payments_of_the_own_operator_get_a_record() {
 fn a_replayed_height_gets_no_second_record() {
     let event = Event::Refunded {
         job: job(),
-        to: OURS,
+        to: OPERATOR,
         amount: Amount(5),
     };
     let input = |height| Committed {
@@ -92,9 +94,9 @@ fn a_replayed_height_gets_no_second_record() {
         events: vec![event.clone()],
     };
     let mut escrow = Escrow::new(Height(7));
-    escrow.set_operator(Some(OURS));
+    escrow.set_operator(Some(OPERATOR));
     assert_eq!(escrow.step(&input(7)), []);
-    assert_eq!(actions(&escrow.step(&input(8))), ["escrow_refunded"]);
+    assert_eq!(audit_actions(&escrow.step(&input(8))), ["escrow_refunded"]);
     assert_eq!(escrow.step(&input(8)), []);
 }
 
@@ -103,7 +105,7 @@ fn a_node_without_a_validator_writes_no_records() {
     let mut escrow = Escrow::new(Height(0));
     let event = Event::Locked {
         job: job(),
-        payer: OURS,
+        payer: OPERATOR,
         amount: Amount(5),
     };
     let intents = escrow.step(&Committed {

@@ -40,7 +40,7 @@ pub enum Intent {
     SaveHeight(Height),
 }
 
-/// State of the reducer. `height` is durable, the rest is configuration.
+/// State of the reducer. Only `height`, the last processed height, survives a restart.
 #[derive(Clone, Debug)]
 pub struct Escrow {
     operator: Option<Address>,
@@ -48,7 +48,7 @@ pub struct Escrow {
 }
 
 impl Escrow {
-    /// `height` is the last processed one.
+    /// Creates a reducer that has processed all heights up to and including `height`.
     #[must_use]
     pub const fn new(height: Height) -> Self {
         Self {
@@ -62,6 +62,8 @@ impl Escrow {
         self.operator = operator;
     }
 
+    /// Returns the audit records of a height, followed by `SaveHeight`. Heights that were processed
+    /// already are ignored.
     pub fn step(&mut self, input: &Committed) -> Vec<Intent> {
         if input.height <= self.height {
             return Vec::new();

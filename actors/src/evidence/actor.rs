@@ -22,7 +22,7 @@ pub(crate) struct EvidenceActor {
     pub(crate) effects: EvidenceEffects,
     pub(crate) snapshot: Arc<ChainSnapshot>,
     /// Encoded pairs that were on disk at start.
-    pub(crate) stored: Vec<Vec<u8>>,
+    pub(crate) recovered_pairs: Vec<Vec<u8>>,
     /// Heights that were not processed before the restart. They are processed first.
     pub(crate) backlog: Vec<DomainEvents>,
 }
@@ -49,6 +49,7 @@ impl EvidenceActor {
         self.step(input);
     }
 
+    /// Handles a pair that a peer has gossiped.
     pub(crate) fn gossiped(&mut self, event: EvidenceEvent) {
         let pair = event.pair.message();
         // A relayed pair does not state its kind, so both kinds are tried. At most one of them verifies.
@@ -57,6 +58,8 @@ impl EvidenceActor {
         }
     }
 
+    /// Verifies a pair and passes it to the workflow. A pair that proves nothing is ignored; if it
+    /// came from the disk, it stays there.
     fn process_pair(
         &mut self,
         kind: EvidenceKind,
@@ -78,7 +81,7 @@ impl Receive for EvidenceActor {
     type Message = EvidenceMessage;
 
     fn started(&mut self) {
-        for bytes in std::mem::take(&mut self.stored) {
+        for bytes in std::mem::take(&mut self.recovered_pairs) {
             if let Some((kind, first, second)) = pairs::from_disk(&bytes) {
                 self.process_pair(kind, &first, &second, EvidenceSource::Disk);
             }

@@ -1,4 +1,5 @@
-//! Effects of the evidence actor: stores pairs, gossips them and submits reports.
+//! Effects of the evidence actor: stores pairs of conflicting signed messages, gossips them, and
+//! submits them in `SubmitEvidence` transactions.
 
 use std::collections::BTreeSet;
 
@@ -20,6 +21,7 @@ use crate::supervisor::{Fatal, HaltReason, Supervisor};
 
 #[derive(Clone, Debug)]
 pub(crate) struct EvidenceMetrics {
+    /// The outcome `submitted` counts attempts: one at each height until a block includes the pair.
     evidence: IntCounterVec,
     open: IntGauge,
 }
@@ -28,10 +30,16 @@ impl EvidenceMetrics {
     pub(crate) fn new(registry: &Registry) -> Result<Self, prometheus::Error> {
         let metrics = Self {
             evidence: IntCounterVec::new(
-                Opts::new("palisade_slashing_evidence_total", "Contradicting pairs"),
+                Opts::new(
+                    "palisade_slashing_evidence_total",
+                    "Evidence of equivocation that this node stored or submitted",
+                ),
                 &["offence", "outcome"],
             )?,
-            open: IntGauge::new("palisade_evidence_open", "Pairs not yet punished")?,
+            open: IntGauge::new(
+                "palisade_evidence_open",
+                "Evidence not yet included in a block",
+            )?,
         };
         let all: [Box<dyn Collector>; 2] = [
             Box::new(metrics.evidence.clone()),
@@ -57,6 +65,7 @@ pub(crate) struct EvidenceEffects {
     pub(crate) audit: AuditTrail,
     pub(crate) supervisor: Supervisor,
     pub(crate) metrics: EvidenceMetrics,
+    /// The last committed height that the actor has received.
     pub(crate) height: Height,
     /// Pairs that storage has accepted for writing.
     pub(crate) stored: BTreeSet<EvidenceId>,
@@ -100,6 +109,7 @@ impl EvidenceEffects {
             .inc();
     }
 
+    /// Relays a pair, signed with the session key. A node without one gossips no evidence.
     fn gossip(&self, proof: &EquivocationProof) {
         let Some(session) = self.submitter.session() else {
             return;
@@ -118,7 +128,8 @@ impl EvidenceEffects {
     }
 
     fn submit(&self, proof: &EquivocationProof) {
-        // Not the expiry of the transaction: this deadline only determines how urgent its broadcast is.
+        // The deadline only determines how urgent the broadcast is. It is not the transaction's
+        // expiry.
         let (body, deadline) = pairs::report(&proof.pair, self.height);
         self.metrics
             .evidence
@@ -134,7 +145,7 @@ impl EvidenceEffects {
             Intent::Submit(proof) => self.submit(&proof),
             Intent::RemovePair(id) => {
                 self.stored.remove(&id);
-                // If this fails, the pair is only processed again after a restart.
+                // A failure is harmless: the pair stays on disk and is processed after a restart.
                 let _processed_again = self
                     .submitter
                     .storage
@@ -150,21 +161,22 @@ impl EvidenceEffects {
                     height: Some(proof.pair.height().0),
                     ..Fatal::proven(
                         HaltReason::OwnKeyInEvidence,
-                        "our consensus key signed two values",
+                        "this node's consensus key signed two conflicting messages",
                         &[first, second],
                     )
                 });
             }
             Intent::OwnKeyPunished(id) => {
                 let detail = format!(
-                    "our consensus key signed two values, as evidence {id} in a block proves"
+                    "this node's consensus key signed two conflicting messages (evidence {id} in a block)"
                 );
                 self.halt_for_own_key(Fatal {
                     height: Some(self.height.0),
                     ..Fatal::new(HaltReason::OwnKeyInEvidence, detail)
                 });
             }
-            // A node that halts for its own key processes the height again after a restart, and halts again.
+            // A halting node does not save the height. If the height has evidence against its own
+            // key, the node processes it again after a restart, and halts again.
             Intent::SaveHeight(_) if self.supervisor.is_closed() => {}
             Intent::SaveHeight(height) => {
                 self.audit.save_processed_height(actor_id::EVIDENCE, height)
@@ -175,7 +187,7 @@ impl EvidenceEffects {
     /// There is evidence against this node's own key, so another process signs with it. The node
     /// halts, unless it has a byzantine profile.
     fn halt_for_own_key(&self, fatal: Fatal) {
-        // With the highest height, a profile counts even if its first height is not reached yet.
+        // `Height::MAX` finds the selected profile even if its first height is not reached yet.
         let profile = self.submitter.byzantine.at(Height::MAX);
         let is_ignored = profile.is_some_and(|(byzantine, _)| byzantine.ignores_own_evidence());
         if !is_ignored {

@@ -1,4 +1,7 @@
-//! Conflicting pairs of messages: verification, encoding on disk, and reports. Pure.
+//! Verifies, encodes and reports evidence for the evidence actor. Pure.
+//!
+//! A *pair* is two conflicting votes or proposals that one validator signed. A *report* is the
+//! `SubmitEvidence` transaction that puts a pair on the chain.
 #![cfg_attr(
     not(test),
     deny(
@@ -21,12 +24,12 @@ use protocol::units::Height;
 
 use crate::evidence::workflow::EquivocationProof;
 
-/// The deadline for the broadcast of a report is rounded up to a multiple of this. If it moved with each block, the
-/// report would never become urgent.
-const VALID_STEP: u64 = VALID_UNTIL_BLOCKS_MAX / 2;
+/// The broadcast deadline of a report advances in steps of this many blocks. The mempool sends the
+/// earliest deadline first, so a report whose deadline moved with each block would always wait.
+const DEADLINE_STEP_BLOCKS: u64 = VALID_UNTIL_BLOCKS_MAX / 2;
 
 /// Verifies a pair as the ledger does: first its form, then membership in the validator set, then the
-/// signatures. `None` if it proves no offence.
+/// signatures. Returns `None` if the pair proves no offence.
 #[must_use]
 pub fn prove(
     state: &State,
@@ -76,8 +79,8 @@ pub fn from_disk(bytes: &[u8]) -> Option<(EvidenceKind, Vec<u8>, Vec<u8>)> {
 pub fn report(pair: &Equivocation, height: Height) -> (TxBody, Height) {
     let (a, b) = envelopes(pair);
     let kind = pair.kind();
-    let steps = height.0.checked_div(VALID_STEP).unwrap_or(0);
-    let valid_until = steps.saturating_add(1).saturating_mul(VALID_STEP);
+    let steps = height.0.checked_div(DEADLINE_STEP_BLOCKS).unwrap_or(0);
+    let step_end = steps.saturating_add(1).saturating_mul(DEADLINE_STEP_BLOCKS);
     let body = TxBody::SubmitEvidence(SubmitEvidence { kind, a, b });
-    (body, Height(valid_until).next())
+    (body, Height(step_end).next())
 }

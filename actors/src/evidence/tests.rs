@@ -1,4 +1,5 @@
-//! The life of evidence from its detection to the slash, and evidence against this node's own key.
+//! Tests of the evidence workflow, from the detection of an equivocation to the slash. A *pair* is
+//! two conflicting votes or proposals that one validator signed.
 
 use protocol::digest::{BlockId, ChainId, EvidenceId, ValidatorId, sha256};
 use protocol::events::Event;
@@ -13,6 +14,7 @@ use super::workflow::{
     EquivocationProof, Evidence, GOSSIP_BLOCKS, Input, Intent, PAIRS_MAX, PAIRS_PER_VALIDATOR,
 };
 
+/// A proof that the validator with this key seed prevoted for two blocks at this height.
 fn proof(seed: u8, height: u64) -> EquivocationProof {
     let chain = ChainId::of_genesis(b"evidence");
     let key = SecretKey::from_bytes(&[seed; 32]).unwrap();
@@ -42,7 +44,7 @@ fn evidence() -> Evidence {
     Evidence::new(Some(own()), Height(9))
 }
 
-fn found(
+fn add_proof(
     evidence: &mut Evidence,
     proof: &EquivocationProof,
     source: EvidenceSource,
@@ -50,11 +52,12 @@ fn found(
     evidence.step(Input::Found(Box::new(proof.clone()), source))
 }
 
-fn height(evidence: &mut Evidence, height: u64, events: Vec<Event>) -> Vec<Intent> {
-    height_above(evidence, height, 0, events)
+fn commit_block(evidence: &mut Evidence, height: u64, events: Vec<Event>) -> Vec<Intent> {
+    commit_block_with_min(evidence, height, 0, events)
 }
 
-fn height_above(
+/// Commits a block. `height_min` is the lowest height whose evidence the chain still accepts.
+fn commit_block_with_min(
     evidence: &mut Evidence,
     height: u64,
     height_min: u64,
@@ -69,10 +72,10 @@ fn height_above(
 }
 
 fn accepted(evidence: EvidenceId) -> Event {
-    accepted_of(evidence, ValidatorId::ZERO)
+    accepted_against(evidence, ValidatorId::ZERO)
 }
 
-fn accepted_of(evidence: EvidenceId, validator: ValidatorId) -> Event {
+fn accepted_against(evidence: EvidenceId, validator: ValidatorId) -> Event {
     Event::EvidenceAccepted {
         evidence,
         kind: EvidenceKind::DoubleVote,
@@ -85,44 +88,50 @@ fn accepted_of(evidence: EvidenceId, validator: ValidatorId) -> Event {
 fn a_pair_is_durable_before_it_is_gossiped() {
     let (mut evidence, proof) = (evidence(), proof(2, 9));
     let id = proof.id();
-    let keep = Intent::StorePair(id, proof.clone());
-    let seen = found(&mut evidence, &proof, Consensus);
-    assert_eq!(seen, [Intent::Audit("evidence_seen", id), keep.clone()]);
+    let store = Intent::StorePair(id, proof.clone());
+    let on_found = add_proof(&mut evidence, &proof, Consensus);
     assert_eq!(
-        height(&mut evidence, 10, vec![]),
-        [keep, Intent::SaveHeight(Height(10))],
-        "not kept yet"
+        on_found,
+        [Intent::Audit("evidence_seen", id), store.clone()]
     );
-    let told = evidence.step(Input::PairStored(id));
-    assert_eq!(told, [Intent::Gossip(proof.clone()), Intent::Submit(proof)]);
+    assert_eq!(
+        commit_block(&mut evidence, 10, vec![]),
+        [store, Intent::SaveHeight(Height(10))],
+        "the write is retried until the pair is stored"
+    );
+    let on_stored = evidence.step(Input::PairStored(id));
+    assert_eq!(
+        on_stored,
+        [Intent::Gossip(proof.clone()), Intent::Submit(proof)]
+    );
     assert_eq!(evidence.step(Input::PairStored(id)), []);
 }
 
 #[test]
 fn evidence_of_one_offence_is_stored_once() {
     let (mut evidence, proof) = (evidence(), proof(2, 9));
-    let received = found(&mut evidence, &proof, Gossip);
+    let received = add_proof(&mut evidence, &proof, Gossip);
     assert_eq!(received[0], Intent::Audit("evidence_received", proof.id()));
-    assert_eq!(found(&mut evidence, &proof, Consensus), []);
+    assert_eq!(add_proof(&mut evidence, &proof, Consensus), []);
     assert_eq!(evidence.pending(), 1);
 }
 
 #[test]
 fn a_pair_is_reported_until_the_chain_has_it() {
     let (mut evidence, proof) = (evidence(), proof(2, 9));
-    found(&mut evidence, &proof, Consensus);
+    add_proof(&mut evidence, &proof, Consensus);
     evidence.step(Input::PairStored(proof.id()));
     let submit = Intent::Submit(proof.clone());
     assert_eq!(
-        height(&mut evidence, 10, vec![]),
+        commit_block(&mut evidence, 10, vec![]),
         [submit.clone(), Intent::SaveHeight(Height(10))]
     );
-    let again = height(&mut evidence, 9 + GOSSIP_BLOCKS, vec![]);
+    let again = commit_block(&mut evidence, 9 + GOSSIP_BLOCKS, vec![]);
     assert!(
         again.contains(&Intent::Gossip(proof.clone())),
-        "peers are told again"
+        "the pair is gossiped again"
     );
-    let done = height(&mut evidence, 20, vec![accepted(proof.id())]);
+    let done = commit_block(&mut evidence, 20, vec![accepted(proof.id())]);
     assert_eq!(
         done,
         [
@@ -137,11 +146,15 @@ fn a_pair_is_reported_until_the_chain_has_it() {
 #[test]
 fn expired_evidence_is_removed() {
     let (mut evidence, proof) = (evidence(), proof(2, 9));
-    found(&mut evidence, &proof, Consensus);
+    add_proof(&mut evidence, &proof, Consensus);
     evidence.step(Input::PairStored(proof.id()));
-    height_above(&mut evidence, 900, 9, vec![]);
-    assert_eq!(evidence.pending(), 1, "however many blocks that are");
-    let done = height_above(&mut evidence, 901, 10, vec![]);
+    commit_block_with_min(&mut evidence, 900, 9, vec![]);
+    assert_eq!(
+        evidence.pending(),
+        1,
+        "a pair expires by `height_min`, not by its age in blocks"
+    );
+    let done = commit_block_with_min(&mut evidence, 901, 10, vec![]);
     assert_eq!(
         done,
         [
@@ -155,10 +168,10 @@ fn expired_evidence_is_removed() {
 fn a_pair_from_disk_is_reported_at_once() {
     let (mut evidence, proof) = (evidence(), proof(2, 9));
     assert_eq!(
-        found(&mut evidence, &proof, Disk),
+        add_proof(&mut evidence, &proof, Disk),
         [Intent::Submit(proof.clone())]
     );
-    let next = height(&mut evidence, 10, vec![]);
+    let next = commit_block(&mut evidence, 10, vec![]);
     assert_eq!(
         next[..2],
         [Intent::Submit(proof.clone()), Intent::Gossip(proof)]
@@ -169,19 +182,19 @@ fn a_pair_from_disk_is_reported_at_once() {
 fn evidence_against_the_own_key_means_a_doppelganger() {
     let (mut evidence, proof) = (evidence(), proof(1, 9));
     assert_eq!(
-        found(&mut evidence, &proof, Gossip),
+        add_proof(&mut evidence, &proof, Gossip),
         [Intent::OwnKey(proof)]
     );
     assert_eq!(evidence.pending(), 0);
 }
 
-/// Goal: the node halts if it learns only from a block that its own key signed twice, before it saves the
+/// Goal: if a block shows that the node's own key signed twice, the node halts before it saves that
 /// height as processed.
 #[test]
 fn evidence_against_the_own_key_in_a_block_halts_the_node() {
     let (mut evidence, own) = (evidence(), proof(1, 9));
-    let events = vec![accepted_of(own.id(), own.validator)];
-    let intents = height(&mut evidence, 10, events);
+    let events = vec![accepted_against(own.id(), own.validator)];
+    let intents = commit_block(&mut evidence, 10, events);
     assert_eq!(intents[0], Intent::OwnKeyPunished(own.id()));
     assert_eq!(intents.last(), Some(&Intent::SaveHeight(Height(10))));
 }
@@ -195,27 +208,28 @@ fn a_flood_of_pairs_is_bounded() {
             validator,
             ..proof(2, 100)
         };
-        found(&mut evidence, &proof, Gossip);
+        add_proof(&mut evidence, &proof, Gossip);
     }
     assert_eq!(evidence.pending(), PAIRS_MAX);
 }
 
-/// Goal: one faulty validator cannot keep evidence against another one out of the pool. Method: it
-/// signs more contradictions than the pool holds; the other's single one must still be stored and
-/// reported.
+/// Goal: one faulty validator cannot keep evidence against another validator out of the pool.
+/// Method: it signs more pairs than the pool holds. A single pair of the other validator must still
+/// be stored.
 #[test]
 fn evidence_against_one_validator_does_not_displace_others() {
     let mut evidence = evidence();
     for height in 0..u64::try_from(PAIRS_MAX).unwrap() {
-        found(&mut evidence, &proof(2, 100 + height), Gossip);
+        add_proof(&mut evidence, &proof(2, 100 + height), Gossip);
     }
     assert_eq!(evidence.pending(), PAIRS_PER_VALIDATOR);
-    let accomplice = proof(3, 100);
-    let kept = found(&mut evidence, &accomplice, Gossip);
-    assert!(kept.contains(&Intent::StorePair(accomplice.id(), accomplice.clone())));
+    let other = proof(3, 100);
+    let intents = add_proof(&mut evidence, &other, Gossip);
+    assert!(intents.contains(&Intent::StorePair(other.id(), other.clone())));
 }
 
-/// Goal: evidence that the chain has already is not read again at every start.
+/// Goal: a stored pair that is on the chain already is deleted, so that it is not read at every
+/// start.
 #[test]
 fn a_redundant_pair_on_disk_is_removed() {
     let (mut evidence, proof) = (evidence(), proof(2, 9));
@@ -229,17 +243,17 @@ fn a_redundant_pair_on_disk_is_removed() {
     assert_eq!(evidence.pending(), 0);
 }
 
-/// Goal: after a validator is tombstoned, no further evidence against it is reported, which the chain would
-/// reject.
+/// Goal: the node reports no further evidence against a tombstoned validator, because the chain
+/// would reject it.
 #[test]
 fn a_tombstoned_validator_is_not_reported_again() {
     let (mut evidence, first, second) = (evidence(), proof(2, 9), proof(2, 10));
     for proof in [&first, &second] {
-        found(&mut evidence, proof, Consensus);
+        add_proof(&mut evidence, proof, Consensus);
         evidence.step(Input::PairStored(proof.id()));
     }
-    let events = vec![accepted_of(first.id(), first.validator)];
-    let intents = height(&mut evidence, 11, events);
+    let events = vec![accepted_against(first.id(), first.validator)];
+    let intents = commit_block(&mut evidence, 11, events);
     assert!(intents.contains(&Intent::RemovePair(second.id())));
     assert!(!intents.contains(&Intent::Submit(second)));
     assert_eq!(evidence.pending(), 0);
@@ -249,10 +263,10 @@ fn a_tombstoned_validator_is_not_reported_again() {
 #[test]
 fn a_pair_is_stored_again_after_a_full_queue() {
     let (mut evidence, proof) = (evidence(), proof(2, 9));
-    found(&mut evidence, &proof, Consensus);
-    let keep = Intent::StorePair(proof.id(), proof.clone());
-    assert!(height(&mut evidence, 10, vec![]).contains(&keep));
-    assert!(height(&mut evidence, 11, vec![]).contains(&keep));
+    add_proof(&mut evidence, &proof, Consensus);
+    let store = Intent::StorePair(proof.id(), proof.clone());
+    assert!(commit_block(&mut evidence, 10, vec![]).contains(&store));
+    assert!(commit_block(&mut evidence, 11, vec![]).contains(&store));
     evidence.step(Input::PairStored(proof.id()));
-    assert!(!height(&mut evidence, 12, vec![]).contains(&keep));
+    assert!(!commit_block(&mut evidence, 12, vec![]).contains(&store));
 }

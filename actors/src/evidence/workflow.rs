@@ -3,6 +3,9 @@
 //! ```text
 //!  proof found --> StorePair --pair is stored--> Gossip and Submit, repeated --on the chain--> RemovePair
 //! ```
+//! A *pair* is two conflicting votes or proposals that one validator signed. The evidence actor
+//! passes each [`Input`] to [`Evidence::step`] and performs the returned [`Intent`]s.
+//!
 //! A pair is durable before it is gossiped, so that it cannot be lost after others have seen it.
 #![cfg_attr(
     not(test),
@@ -29,6 +32,7 @@ use protocol::units::Height;
 
 /// Number of blocks after which a pending pair is gossiped again.
 pub(crate) const GOSSIP_BLOCKS: u64 = 5;
+/// Maximum number of pending pairs against all validators together.
 pub(crate) const PAIRS_MAX: usize = 512;
 /// Maximum number of pending pairs against one validator. One is enough to tombstone it, and a faulty
 /// validator must not be able to fill the pool and keep out evidence against others.
@@ -87,9 +91,10 @@ pub enum Intent {
     RemovePair(EvidenceId),
     /// Write an audit record with this action.
     Audit(&'static str, EvidenceId),
-    /// There is evidence against this node's own key, so another process signs with it.
+    /// Halt: there is evidence against this node's own key, so another process signs with it. The
+    /// pair is not gossiped or reported.
     OwnKey(EquivocationProof),
-    /// A block contains evidence against this node's own key.
+    /// Halt: a block contains evidence against this node's own key.
     OwnKeyPunished(EvidenceId),
     /// Store this height as processed by the actor.
     SaveHeight(Height),
@@ -112,7 +117,7 @@ pub struct Evidence {
 }
 
 impl Evidence {
-    /// `height` is the last processed one.
+    /// Creates the state without pending pairs. `height` is the last height that was processed.
     #[must_use]
     pub const fn new(own: Option<ValidatorId>, height: Height) -> Self {
         Self {
@@ -128,19 +133,22 @@ impl Evidence {
         self.pending.len()
     }
 
-    /// Whether the chain would reject this evidence, because it has it already or the validator is
-    /// tombstoned. Evidence against this node's own validator is never redundant: the node has to halt.
+    /// Whether the chain would reject this evidence, because the offence is recorded or the
+    /// validator is tombstoned. Evidence against this node's own validator is never redundant: the
+    /// node has to halt.
     #[must_use]
     pub fn is_redundant(&self, state: &State, proof: &EquivocationProof) -> bool {
-        let row = state.validators.get(&proof.validator);
-        let is_out = row.is_some_and(|row| matches!(row.exit, Some(Exit::Tombstoned(_))));
-        !self.is_own(proof) && (is_out || state.evidence.contains(&proof.id()))
+        let record = state.validators.get(&proof.validator);
+        let is_tombstoned =
+            record.is_some_and(|record| matches!(record.exit, Some(Exit::Tombstoned(_))));
+        !self.is_own(proof) && (is_tombstoned || state.evidence.contains(&proof.id()))
     }
 
     fn is_own(&self, proof: &EquivocationProof) -> bool {
         self.own == Some(proof.validator)
     }
 
+    /// Processes an input and returns the intents to perform, in order.
     pub fn step(&mut self, input: Input) -> Vec<Intent> {
         match input {
             Input::Found(proof, source) => self.found(*proof, source),
@@ -162,9 +170,9 @@ impl Evidence {
             return vec![Intent::OwnKey(proof)];
         }
         let id = proof.id();
-        let others = self.pending.values().map(|pair| pair.proof.validator);
-        let of_same = others.filter(|other| *other == proof.validator).count();
-        let is_full = self.pending.len() >= PAIRS_MAX || of_same >= PAIRS_PER_VALIDATOR;
+        let accused = self.pending.values().map(|pair| pair.proof.validator);
+        let against_signer = accused.filter(|other| *other == proof.validator).count();
+        let is_full = self.pending.len() >= PAIRS_MAX || against_signer >= PAIRS_PER_VALIDATOR;
         if self.pending.contains_key(&id) || is_full {
             return Vec::new();
         }
@@ -243,7 +251,7 @@ impl Evidence {
         });
         for (id, pair) in &mut self.pending {
             if !pair.is_stored {
-                // The journal may have been full. Storing a pair twice has no further effect.
+                // The storage queue may have been full. Storing a pair twice has no further effect.
                 intents.push(Intent::StorePair(*id, pair.proof.clone()));
                 continue;
             }

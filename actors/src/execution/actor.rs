@@ -1,7 +1,8 @@
-//! The execution actor.
+//! The execution actor, which runs the models of jobs in the sandbox.
 //!
-//! Owns: the sandbox slots and their runs. Consumes: requests of the jobs actor to start and stop runs,
-//! ends of runs from the slots. Emits: results of runs to the jobs actor.
+//! Owns: the sandbox slots, which are threads that run one model at a time. Consumes: requests of
+//! the jobs actor to start and stop runs, and the slots' reports of finished runs. Emits: the
+//! results of runs to the jobs actor.
 
 use crate::catalogue::ExecutionMessage;
 use crate::execution::effects::ExecutionEffects;
@@ -23,7 +24,10 @@ impl Receive for ExecutionActor {
             ExecutionMessage::Stop(seat) => Input::Stop(seat),
             ExecutionMessage::RunEnded { seat, end } => {
                 self.effects.ended(&seat, &end);
-                Input::RunEnded { seat, end: end.end }
+                Input::RunEnded {
+                    seat,
+                    end: end.result,
+                }
             }
         };
         if let Some(intent) = self.workflow.step(input) {

@@ -14,7 +14,7 @@ use crate::engine::slots::Slots;
 use crate::execution::workflow::Intent;
 use crate::mailbox::Outbox;
 
-/// Labels of all outcomes of the sandbox.
+/// Values of the `outcome` label: every way in which a sandboxed process can end.
 const OUTCOMES: [&str; 12] = [
     "exited",
     "signaled",
@@ -49,10 +49,7 @@ impl ExecutionMetrics {
         let mib = f64::from(1 << 20);
         let metrics = Self {
             executions: IntCounterVec::new(
-                Opts::new(
-                    "palisade_sandbox_executions_total",
-                    "Runs, by how they ended",
-                ),
+                Opts::new("palisade_sandbox_executions_total", "Model runs by outcome"),
                 &["outcome"],
             )?,
             seconds: histogram(
@@ -62,12 +59,12 @@ impl ExecutionMetrics {
             )?,
             setup: histogram(
                 "palisade_sandbox_setup_seconds",
-                "From the request to the program's first instruction",
+                "Time from the request until the sandboxed program starts",
                 &[0.001, 0.002, 0.005, 0.01, 0.05, 0.5],
             )?,
             memory: histogram(
                 "palisade_sandbox_peak_memory_bytes",
-                "Most memory a run held at once",
+                "Peak memory usage of a run",
                 &[
                     16.0 * mib,
                     64.0 * mib,
@@ -77,10 +74,10 @@ impl ExecutionMetrics {
                     2_048.0 * mib,
                 ],
             )?,
-            running: IntGauge::new("palisade_sandbox_running", "Runs under way")?,
-            slots: IntGauge::new("palisade_sandbox_slots", "Runs possible at once")?,
+            running: IntGauge::new("palisade_sandbox_running", "Runs queued or in progress")?,
+            slots: IntGauge::new("palisade_sandbox_slots", "Maximum concurrent runs")?,
             tier: IntGaugeVec::new(
-                Opts::new("palisade_sandbox_tier", "1 for the protection in force"),
+                Opts::new("palisade_sandbox_tier", "1 for the isolation tier in use"),
                 &["tier"],
             )?,
         };
@@ -102,12 +99,13 @@ impl ExecutionMetrics {
         Ok(metrics)
     }
 
-    /// Sets the number of slots and the sandbox tier.
+    /// Sets the number of slots and the sandbox tier, which is the level of isolation in use.
     pub(crate) fn set_host(&self, slots: usize, tier: &str) {
         self.slots.set(i64::try_from(slots).unwrap_or(i64::MAX));
         self.tier.with_label_values(&[tier]).set(1);
     }
 
+    /// A run for which no process was started counts too, with zero time and memory.
     fn ended(&self, end: &RunEnd) {
         self.executions.with_label_values(&[end.outcome]).inc();
         self.seconds.observe(end.wall_seconds);
@@ -133,15 +131,15 @@ impl fmt::Debug for ExecutionEffects {
 }
 
 impl ExecutionEffects {
-    /// Counts and records a finished run.
-    pub(crate) fn ended(&mut self, seat: &SeatRef, end: &RunEnd) {
+    /// Removes a finished run from the slots, updates the metrics, and writes an audit record.
+    pub(crate) fn ended(&mut self, seat: &SeatRef, run: &RunEnd) {
         self.slots.ended(seat);
         self.update_running();
-        self.metrics.ended(end);
-        let result = end.end.as_ref();
+        self.metrics.ended(run);
+        let result = run.result.as_ref();
         let root = result.map_or(Digest::ZERO, |result| result.result_root);
-        let subject = format!("{} seat {} {}", seat.job, seat.seat, end.outcome);
-        let body = sha256(format!("{} {}", root, end.tier).as_bytes());
+        let subject = format!("{} seat {} {}", seat.job, seat.seat, run.outcome);
+        let body = sha256(format!("{} {}", root, run.tier).as_bytes());
         self.audit
             .record("execution", "sandbox_outcome", subject, body);
     }

@@ -1,4 +1,5 @@
-//! Runs that end by themselves, and runs that are stopped and started again.
+//! Tests of the execution workflow, which starts and kills the model runs of this validator's
+//! committee seats and reports their results.
 
 use protocol::digest::{Address, Digest, JobId, sha256};
 use protocol::engine::ENGINE_ONNX;
@@ -35,6 +36,7 @@ fn order() -> Box<RunOrder> {
     })
 }
 
+/// The input that reports that the run of `order()` has failed for this reason.
 fn ended(reason: DeclineReason) -> Input {
     let seat = order().seat;
     let end = Err(reason);
@@ -57,8 +59,8 @@ fn a_run_is_started_once_and_its_result_is_reported() {
     assert_eq!(execution.step(Input::Stop(seat)), None);
 }
 
-/// Goal: the end of a killed run is never taken for that of the next one. Method: start the seat again
-/// before the killed process has ended.
+/// Goal: the end of a killed run is never mistaken for the end of the next run. Method: start the
+/// seat's run again before the killed process has ended.
 #[test]
 fn a_new_run_waits_for_the_end_of_the_killed_one() {
     let mut execution = Execution::default();
@@ -66,7 +68,11 @@ fn a_new_run_waits_for_the_end_of_the_killed_one() {
     execution.step(Input::Run(order.clone()));
     let killed = execution.step(Input::Stop(seat));
     assert_eq!(killed, Some(Intent::Kill(seat)));
-    assert_eq!(execution.step(Input::Stop(seat)), None, "once is enough");
+    assert_eq!(
+        execution.step(Input::Stop(seat)),
+        None,
+        "a run is killed only once"
+    );
     assert_eq!(execution.step(Input::Run(order.clone())), None);
     assert_eq!(
         execution.step(ended(DeclineReason::SandboxKilled)),

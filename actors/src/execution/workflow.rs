@@ -1,4 +1,5 @@
-//! Tracks the runs of this host, at most one for each seat. Pure.
+//! State machine of the execution actor. Tracks the model runs of this host, at most one for each
+//! *seat*: this validator's place in the committee of a job. Pure.
 //!
 //! ```text
 //!  Input::Run --> Running --run ended--> Intent::Report
@@ -37,7 +38,8 @@ pub struct RunOrder {
     /// The client that submitted the job.
     pub client: Address,
     pub spec: JobSpec,
-    /// The last height at which a block can include the seat's commit; in the reveal window, its reveal.
+    /// The last height at which a block can include the seat's commit. Once the reveal window has
+    /// opened, this equals `reveal_closes`.
     pub commit_closes: Height,
     /// The commit of this seat that is already on the chain, for example after a restart.
     pub committed: Option<Digest>,

@@ -1,8 +1,8 @@
-//! The jobs actor.
+//! The jobs actor, which serves this validator's seats (its places in the committees of jobs).
 //!
-//! Owns: the assignments of this validator. Consumes: job events of each height with the state after it,
-//! results of fetches and runs, confirmations of stored commits and outputs. Emits: requests to fetch files
-//! and to run models, and the transactions of seats.
+//! Owns: the progress of each seat. Consumes: the job events of each block with the state after it,
+//! results of fetches and runs, confirmations of stored commits and outputs. Emits: requests to
+//! fetch files and to run models, and the seats' transactions, such as commits and reveals.
 
 use protocol::job::{DeclineReason, SeatRef};
 
@@ -17,8 +17,8 @@ use crate::snapshot::ChainSnapshot;
 pub(crate) struct JobsActor {
     pub(crate) workflow: Jobs,
     pub(crate) effects: JobsEffects,
-    /// The state at start, which contains the open seats.
-    pub(crate) first: Option<std::sync::Arc<ChainSnapshot>>,
+    /// The state at start, which contains the open seats. `started` takes it.
+    pub(crate) startup_snapshot: Option<std::sync::Arc<ChainSnapshot>>,
     /// Heights that were not processed before the restart. They are processed first.
     pub(crate) backlog: Vec<DomainEvents>,
 }
@@ -29,13 +29,14 @@ impl JobsActor {
         for intent in intents {
             self.effects.perform(intent);
         }
-        self.effects.metrics.queued(self.workflow.waiting().count());
+        let waiting = self.workflow.waiting().count();
+        self.effects.metrics.set_waiting(waiting);
     }
 
     fn committed(&mut self, committed: DomainEvents) {
         let snapshot = &committed.snapshot;
         self.effects.set_snapshot(snapshot);
-        self.effects.measure(&committed);
+        self.effects.update_metrics(&committed);
         self.effects.pin_job_files(snapshot);
         self.effects.publish_escalated_files(&committed);
         let upcoming = self.effects.upcoming_jobs(&committed);
@@ -68,7 +69,7 @@ impl Receive for JobsActor {
     type Message = JobsMessage;
 
     fn started(&mut self) {
-        // This only advances the height. The open seats follow from the newest state.
+        // The backlog only advances the height, so no open seats are passed with it.
         for committed in std::mem::take(&mut self.backlog) {
             self.step(Input::Committed {
                 height: committed.height,
@@ -77,7 +78,7 @@ impl Receive for JobsActor {
             });
         }
         // The state contains all open seats, even those of heights that were processed before the restart.
-        if let Some(snapshot) = self.first.take() {
+        if let Some(snapshot) = self.startup_snapshot.take() {
             self.effects.set_snapshot(&snapshot);
             self.effects.pin_job_files(&snapshot);
             self.effects.restore_public_files(&snapshot);

@@ -1,5 +1,5 @@
-//! One assignment: a seat of this validator, from the draw to its reveal. See [`super::workflow`] for a
-//! diagram of its stages. Pure.
+//! State machine of one *seat*: this validator's place in the committee of a job, from the draw of
+//! the committee to the reveal of the result. See [`super::workflow`] for a diagram. Pure.
 #![cfg_attr(
     not(test),
     deny(
@@ -25,7 +25,7 @@ use super::workflow::{Artifact, Intent};
 use crate::execution::workflow::RunOrder;
 
 /// A seat that has no result this many blocks before its commit window closes is given up, so that its
-/// `Decline` is included in time.
+/// `Decline` is included in time. A reveal stops waiting for storage at the same margin.
 const GIVE_UP_BLOCKS: u64 = 2;
 const _: () = assert!(GIVE_UP_BLOCKS < SLACK_BLOCKS_MIN);
 
@@ -33,7 +33,7 @@ const _: () = assert!(GIVE_UP_BLOCKS < SLACK_BLOCKS_MIN);
 pub(super) enum Stage {
     /// Model and input are being fetched from peers.
     Fetching,
-    /// All files are stored; the run waits for a slot.
+    /// All files are stored; the run waits for a free sandbox slot.
     Ready,
     Running,
     /// The run has a result, and its commit is being stored.
@@ -41,8 +41,9 @@ pub(super) enum Stage {
     /// The commit is durable. It is submitted until a block includes it; then it is revealed.
     Submitting,
     /// The chain or storage has another commit for this seat, so a reveal of the last run would be invalid.
-    Silent,
-    /// There is no result: the files are unavailable (`None`), or the host failed.
+    /// The seat submits nothing.
+    Conflicting,
+    /// There is no result: the files are unavailable (`None`), or the seat is declined (`Some`).
     GivenUp(Option<DeclineReason>),
 }
 
@@ -53,9 +54,10 @@ pub(super) struct Assignment {
     pub(super) stage: Stage,
     /// Files that are being fetched.
     pub(super) missing: BTreeSet<Artifact>,
-    /// Files whose prefetch began before the draw. If it fails, they are requested again, because peers may
-    /// have got them since.
+    /// Files whose prefetch began before the draw. If the prefetch fails, the file is requested
+    /// once more, because peers may have received it since.
     prefetching: BTreeSet<Artifact>,
+    /// The result of the run with the preimage of its commit.
     opening: Option<Box<Opening>>,
     /// Whether the output is too long for the reveal, and not stored yet.
     is_output_unstored: bool,
@@ -77,7 +79,7 @@ impl Assignment {
         self.order.committed.is_some()
     }
 
-    /// Requests all files, even if they are stored.
+    /// Requests model and input. The blob fetch actor also confirms files that are stored already.
     pub(super) fn fetch_files(&mut self) -> Vec<Intent> {
         self.stage = Stage::Fetching;
         self.missing = files(&self.order);
@@ -118,10 +120,10 @@ impl Assignment {
             Ok(opening) => {
                 self.stage = match self.order.committed {
                     None => Stage::SavingCommit,
-                    Some(held) if held == opening.commit() => Stage::Submitting,
-                    Some(_) => Stage::Silent,
+                    Some(on_chain) if on_chain == opening.commit() => Stage::Submitting,
+                    Some(_) => Stage::Conflicting,
                 };
-                if self.stage != Stage::Silent {
+                if self.stage != Stage::Conflicting {
                     self.is_output_unstored = opening.result.output.len() > INLINE_OUTPUT_BYTES_MAX;
                     self.opening = Some(opening);
                 }
@@ -137,7 +139,7 @@ impl Assignment {
             return Vec::new();
         }
         if !allowed {
-            self.stage = Stage::Silent;
+            self.stage = Stage::Conflicting;
             self.is_output_unstored = false;
             return Vec::new();
         }
@@ -152,7 +154,8 @@ impl Assignment {
         self.pending_intents(height)
     }
 
-    /// Called after each height: gives up in time, tries again, and repeats pending intents.
+    /// Called after each block. Restarts a failed seat that must reveal, gives up a seat that is
+    /// about to miss its commit deadline, and repeats the pending intents.
     pub(super) fn tick(&mut self, height: Height) -> Vec<Intent> {
         // A seat with a commit on the chain must reveal, so it runs again after a failure.
         if self.has_committed() && matches!(self.stage, Stage::GivenUp(_)) {
@@ -183,10 +186,11 @@ impl Assignment {
             seat: self.order.seat,
             bytes: opening.result.output.clone(),
         });
-        store.into_iter().chain(self.message(height)).collect()
+        store.into_iter().chain(self.next_step(height)).collect()
     }
 
-    fn message(&self, height: Height) -> Option<Intent> {
+    /// Returns the intent that the current stage requires: save the commit or submit a transaction.
+    fn next_step(&self, height: Height) -> Option<Intent> {
         let seat = self.order.seat;
         let closes = self.order.commit_closes;
         let (body, valid_until) = match (self.stage, &self.opening) {
@@ -218,13 +222,14 @@ impl Assignment {
         Some(Intent::Submit { body, valid_until })
     }
 
-    /// Whether the reveal waits for its output to be stored. It does not wait until its window closes:
-    /// other seats have the output, too, but a missing reveal is punished.
+    /// Whether the reveal waits for its output to be stored. It stops waiting shortly before the
+    /// window closes, because a missing reveal is punished and other seats have the output too.
     fn delays_reveal(&self, height: Height, closes: Height) -> bool {
         self.is_output_unstored && height.plus(GIVE_UP_BLOCKS) < closes
     }
 }
 
+/// Returns the model and the input that a seat needs.
 pub(super) fn files(order: &RunOrder) -> BTreeSet<Artifact> {
     [
         Artifact::Model(order.spec.model_root()),

@@ -1,4 +1,7 @@
-//! Preimage and result of a commit. Pure.
+//! The opening of a commit in the commit-reveal scheme of jobs. Pure.
+//!
+//! Each committee member first publishes a salted hash of its result (the commit) and later the
+//! values behind it (the reveal), so that members cannot copy each other's results.
 
 use protocol::digest::{ChainId, Digest, ValidatorId};
 use protocol::job::{CommitPreimage, SeatRef};

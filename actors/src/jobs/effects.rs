@@ -1,5 +1,9 @@
 //! Effects of the jobs actor: fetches files, starts runs, stores commits and outputs, and submits the
-//! transactions of seats. Also reads inputs of the workflow from the snapshot.
+//! transactions of seats (this validator's places in committees). Also derives the workflow's
+//! inputs from the chain state.
+//!
+//! A job is *escalated* if its committee disagrees. The other candidates of its draw then run it
+//! too. Metrics call this stage `whole_set`.
 
 use std::collections::BTreeSet;
 
@@ -48,10 +52,13 @@ impl JobsMetrics {
                 Opts::new("palisade_jobs_settled_total", "Jobs that ended"),
                 &["outcome"],
             )?,
-            queue: IntGauge::new("palisade_jobs_queue_depth", "Own seats waiting")?,
+            queue: IntGauge::new(
+                "palisade_jobs_queue_depth",
+                "Committee seats of this validator that wait for files or a sandbox slot",
+            )?,
             past_deadline: IntGauge::new(
                 "palisade_jobs_past_deadline",
-                "Jobs whose deadline has passed",
+                "Open jobs whose deadline has passed",
             )?,
         };
         let all: [Box<dyn Collector>; 4] = [
@@ -72,26 +79,26 @@ impl JobsMetrics {
         Ok(metrics)
     }
 
-    pub(crate) fn queued(&self, count: usize) {
+    pub(crate) fn set_waiting(&self, count: usize) {
         self.queue.set(i64::try_from(count).unwrap_or(i64::MAX));
     }
 
-    fn event(&self, event: &Event) {
+    fn count_event(&self, event: &Event) {
         let stage = match event {
             Event::Queued { .. } => "queued",
             Event::Assigned { .. } => "assigned",
             Event::Escalated { .. } => "whole_set",
-            Event::Settled { .. } | Event::Resolved { .. } => return self.ended("paid"),
+            Event::Settled { .. } | Event::Resolved { .. } => return self.count_ended("paid"),
             Event::Ambiguous { .. } | Event::Cancelled { .. } | Event::Expired { .. } => {
-                return self.ended("refunded");
+                return self.count_ended("refunded");
             }
-            Event::Failed { .. } => return self.ended("failed"),
+            Event::Failed { .. } => return self.count_ended("failed"),
             _ => return,
         };
         self.stages.with_label_values(&[stage]).inc();
     }
 
-    fn ended(&self, outcome: &str) {
+    fn count_ended(&self, outcome: &str) {
         self.settled.with_label_values(&[outcome]).inc();
     }
 }
@@ -101,36 +108,39 @@ pub(crate) struct JobsEffects {
     pub(crate) submitter: Submitter,
     pub(crate) fetches: FetchRequests,
     pub(crate) execution: Outbox<ExecutionMessage>,
+    /// This actor's own mailbox, for the replies of storage.
     pub(crate) own: Outbox<JobsMessage>,
     pub(crate) public: PublicBlobs,
     pub(crate) submitted_jobs: SubmittedJobs,
-    /// Roots of the manifests that storage currently protects from eviction.
+    /// Roots of the manifests that storage protects from eviction; `None` until first set.
     pub(crate) pinned: Option<BTreeSet<Digest>>,
     pub(crate) metrics: JobsMetrics,
+    /// The last committed height.
     pub(crate) height: Height,
     /// This node's validator, if it was registered at `height` and this host has its keys.
     pub(crate) validator: Option<ValidatorId>,
 }
 
 impl JobsEffects {
+    /// Moves to the state after a new block, and resends the deferred fetch requests.
     pub(crate) fn set_snapshot(&mut self, snapshot: &ChainSnapshot) {
         self.height = snapshot.height;
         self.validator = self.submitter.keys.serving_validator(&snapshot.state);
         self.fetches.retry();
     }
 
-    pub(crate) fn measure(&self, committed: &DomainEvents) {
+    pub(crate) fn update_metrics(&self, committed: &DomainEvents) {
         committed
             .events
             .iter()
-            .for_each(|event| self.metrics.event(event));
+            .for_each(|event| self.metrics.count_event(event));
         let late = committed.snapshot.state.jobs_past_deadline();
         self.metrics
             .past_deadline
             .set(i64::try_from(late).unwrap_or(i64::MAX));
     }
 
-    /// Makes the files of jobs that were escalated at a height public.
+    /// Publishes the files of the jobs that the committed block has escalated.
     pub(crate) fn publish_escalated_files(&self, committed: &DomainEvents) {
         let escalated = committed.events.iter().filter_map(|event| match event {
             Event::Escalated { job, .. } => Some(*job),
@@ -145,7 +155,7 @@ impl JobsEffects {
     }
 
     /// Makes the files of escalated jobs public if they are stored here, so that anybody can verify the
-    /// result. Nodes without a validator need not: the committee has the files.
+    /// result. A node without a validator skips this, because the committee serves the files.
     fn publish_files(&self, snapshot: &ChainSnapshot, escalated: impl IntoIterator<Item = JobId>) {
         if self.validator.is_none() {
             return;
@@ -157,7 +167,7 @@ impl JobsEffects {
         }
     }
 
-    /// Returns jobs whose committee may include this validator, after the events of a height.
+    /// Returns the jobs whose committee is not drawn yet and may include this validator.
     pub(crate) fn upcoming_jobs(&self, committed: &DomainEvents) -> Vec<UpcomingJob> {
         let state = &committed.snapshot.state;
         self.validator
@@ -165,8 +175,8 @@ impl JobsEffects {
             .unwrap_or_default()
     }
 
-    /// Returns the outputs of ended jobs that were submitted through this node, because their clients will
-    /// request them here.
+    /// Returns the outputs of ended jobs that were submitted through this node. The node fetches
+    /// them because their clients will request them here.
     pub(crate) fn outputs_to_fetch(&self, committed: &DomainEvents) -> Vec<Artifact> {
         let state = &committed.snapshot.state;
         let ended = |event: &Event| match event {
@@ -176,7 +186,7 @@ impl JobsEffects {
         let jobs = committed.events.iter().filter_map(ended);
         jobs.filter(|job| {
             state
-                .submitted_by(job)
+                .submission_tx(job)
                 .is_some_and(|tx| self.submitted_jobs.contains(&tx))
         })
         .filter_map(|job| orders::output_of(state, job))
@@ -190,7 +200,7 @@ impl JobsEffects {
         let jobs = state.live_jobs().into_iter();
         let specs = jobs.filter_map(|job| Some(&state.requests.get(&job)?.spec));
         let roots: BTreeSet<Digest> = specs
-            .flat_map(|of| [of.model_root(), of.input_root()])
+            .flat_map(|spec| [spec.model_root(), spec.input_root()])
             .collect();
         if self.pinned.as_ref() != Some(&roots)
             && self.submitter.storage.pin_blobs(roots.clone()).is_ok()
@@ -212,6 +222,7 @@ impl JobsEffects {
         own: ValidatorId,
         result: SeatResult,
     ) -> Box<Opening> {
+        // On test networks, a byzantine profile may falsify the result.
         let result = match self.submitter.byzantine.at(self.height.next()) {
             Some((byzantine, _)) => byzantine.result(&order.seat, order.spec.k, result),
             None => result,
@@ -231,6 +242,7 @@ impl JobsEffects {
             Intent::SaveCommit { seat, commit } => self.save_commit(seat, commit),
             Intent::StoreOutput { seat, bytes } => self.store_output(seat, bytes),
             Intent::Submit { body, valid_until } => {
+                // `valid_until` only limits the broadcast; the submitter sets the expiry itself.
                 self.submitter.submit(*body, valid_until, self.height);
             }
             Intent::SaveHeight(height) => {
@@ -247,7 +259,7 @@ impl JobsEffects {
             seat: seat.seat,
         };
         let own = self.own.clone();
-        // After an error, and if the queue is full, the workflow repeats the intent at the next height.
+        // If the write fails or cannot be queued, the workflow retries at the next height.
         let reply = Box::new(move |outcome| match is_commit_allowed(outcome) {
             Ok(allowed) => own.tell(JobsMessage::CommitSaved { seat, allowed }),
             Err(error) => tracing::warn!(%error, "commit_not_marked"),
@@ -276,8 +288,8 @@ impl JobsEffects {
 }
 
 /// Whether a seat may send the commit that storage was asked to save. It may not if another commit was
-/// saved for the seat before. After any other error the commit may be on disk or not. Then it must not be
-/// sent yet, but saving the same one again is safe.
+/// saved for the seat before. Any other error is returned: it is then unknown whether the commit is
+/// on disk, so it must not be sent yet, but saving it again is safe.
 pub(super) fn is_commit_allowed(outcome: Result<(), JournalError>) -> Result<bool, JournalError> {
     match outcome {
         Ok(()) => Ok(true),

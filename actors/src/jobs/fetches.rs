@@ -1,4 +1,5 @@
-//! Sends requests to the blob fetch actor. If its mailbox is full, they are sent again at the next height.
+//! Sends the jobs actor's requests for models, inputs and outputs to the blob fetch actor. A fetch
+//! that finds the mailbox full is deferred and sent again after the next block.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +7,7 @@ use crate::catalogue::BlobFetchMessage;
 use crate::jobs::workflow::Artifact;
 use crate::mailbox::Outbox;
 
-/// Maximum number of deferred requests, many times the artifacts that own seats can need.
+/// Maximum number of deferred requests; far more than the jobs of one validator need at once.
 const DEFERRED_MAX: usize = 1_024;
 
 #[derive(Debug)]
@@ -23,7 +24,8 @@ impl FetchRequests {
         }
     }
 
-    /// Requests an artifact. If the mailbox is full, the request is deferred.
+    /// Requests an artifact. If the mailbox is full, the request is deferred, or dropped if
+    /// [`DEFERRED_MAX`] are deferred already.
     pub(crate) fn fetch(&mut self, artifact: Artifact) {
         if self.try_send(artifact) {
             return;
@@ -50,7 +52,8 @@ impl FetchRequests {
         self.blob_fetch.tell(BlobFetchMessage::FetchAhead(artifact));
     }
 
-    /// Cancels the request for an artifact. If it was sent and the mailbox is full, it continues.
+    /// Cancels the request for an artifact. If the mailbox is full, the cancellation is dropped and
+    /// a fetch that has started continues.
     pub(crate) fn cancel(&mut self, artifact: Artifact) {
         self.deferred.remove(&artifact);
         self.blob_fetch.tell(BlobFetchMessage::LeaveBlob(artifact));
@@ -80,7 +83,7 @@ mod tests {
             other_messages: 1,
         };
         let factory = MailboxFactory::new(metrics, Supervisor::new());
-        let (outbox, mut queue) = factory.queue("network", capacity);
+        let (outbox, mut queue) = factory.queue("blob_fetch", capacity);
         let mut fetches = FetchRequests::new(outbox);
         let (first, second) = (
             Artifact::Model(Digest([1; 32])),

@@ -1,4 +1,5 @@
-//! Inputs and effects of the jobs workflow.
+//! The [`Input`]s that the jobs workflow ([`super::workflow`]) consumes, and the [`Intent`]s that
+//! it returns for the actor to perform. A *seat* is a validator's place in the committee of a job.
 
 use protocol::digest::Digest;
 use protocol::events::Event;
@@ -21,7 +22,7 @@ pub enum Artifact {
         sha256: Digest,
         /// Length in bytes.
         size: u64,
-        /// The result on which the committee agreed. It covers hash and length.
+        /// Root of the result on which the committee agreed. It covers the blob's hash and length.
         result_root: Digest,
     },
 }
@@ -47,13 +48,15 @@ pub enum Capacity {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Input {
-    /// The open seats of this validator when the node starts.
+    /// The node has started. Contains this validator's open seats: those that still have to commit
+    /// or reveal.
     Started(Vec<RunOrder>),
     /// A job whose committee may include this validator.
     UpcomingJob(UpcomingJob),
-    /// From blob fetch: an artifact is stored completely, or no peer has it.
+    /// From blob fetch: the fetch of an artifact has ended.
     Fetched {
         artifact: Artifact,
+        /// False if no peer served it in time, it is invalid, or it could not be stored.
         held: bool,
     },
     RunEnded {

@@ -1,4 +1,5 @@
-//! Reads from the chain's state which seats a validator must serve, and which files it needs. Pure.
+//! Queries of the jobs actor on the chain state: which seats (places in the committees of jobs) a
+//! validator must serve, and which files it needs. Pure.
 #![cfg_attr(
     not(test),
     deny(
@@ -24,8 +25,9 @@ use crate::execution::workflow::RunOrder;
 use crate::jobs::prefetch::UpcomingJob;
 use crate::jobs::workflow::Artifact;
 
-/// Returns the jobs whose committee may include this validator, after a height with these events: first
-/// those whose candidate list was frozen at this height, then new ones.
+/// Returns the jobs whose committee is not drawn yet and may include the validator `own`. `events`
+/// are the events of the last block. The result starts with the jobs whose candidates for the draw
+/// were fixed in that block, followed by the jobs that were submitted in it.
 #[must_use]
 pub fn upcoming_jobs(state: &State, own: ValidatorId, events: &[Event]) -> Vec<UpcomingJob> {
     let submitted = events.iter().filter_map(|event| match event {
@@ -39,16 +41,17 @@ pub fn upcoming_jobs(state: &State, own: ValidatorId, events: &[Event]) -> Vec<U
             jobs.push(job);
         }
     }
-    let may = jobs.into_iter().filter(|job| state.may_be_drawn(job, &own));
-    may.filter_map(|job| {
-        let spec = &state.requests.get(&job)?.spec;
-        Some(UpcomingJob {
-            id: job,
-            model: spec.model_root(),
-            input: spec.input_root(),
+    jobs.into_iter()
+        .filter(|job| state.may_be_drawn(job, &own))
+        .filter_map(|job| {
+            let spec = &state.requests.get(&job)?.spec;
+            Some(UpcomingJob {
+                id: job,
+                model: spec.model_root(),
+                input: spec.input_root(),
+            })
         })
-    })
-    .collect()
+        .collect()
 }
 
 /// Returns the seats of this validator that still have to commit or reveal.
@@ -60,9 +63,12 @@ pub fn open_seats(state: &State, own: ValidatorId) -> Vec<RunOrder> {
         .collect()
 }
 
-/// Returns the escalated jobs whose records the state holds, those that have not ended first.
+/// Returns the escalated jobs in the state: those that all validators run, because the committee
+/// disagreed. Unfinished jobs come first: the caller queues storage reads in this order, and those
+/// that find the queue full are dropped.
 #[must_use]
 pub fn escalated_jobs(state: &State) -> Vec<JobId> {
+    // `k` is the size of the committee; only an escalation adds further seats.
     let is_escalated = |head: &JobHead| head.seats.len() > usize::from(head.k);
     let jobs = state.jobs.iter().filter(|(_, head)| is_escalated(head));
     let mut jobs: Vec<_> = jobs
@@ -101,7 +107,7 @@ pub fn output_of(state: &State, job: JobId) -> Option<Artifact> {
     seats.find_map(revealed_output)
 }
 
-/// Whether a reveal contains an output of this length.
+/// Whether an output of this length is sent inside the reveal instead of as a blob.
 fn is_inline(size: u64) -> bool {
     usize::try_from(size).is_ok_and(|size| size <= INLINE_OUTPUT_BYTES_MAX)
 }
@@ -111,7 +117,8 @@ fn orders_of(state: &State, own: ValidatorId, job: JobId) -> Vec<RunOrder> {
     let Some((head, request)) = state.jobs.get(&job).zip(state.requests.get(&job)) else {
         return Vec::new();
     };
-    // `level` is the committee or, after an escalation, the whole set. Only its seats are open.
+    // `level` says who runs the job now: the committee or, after an escalation, all validators.
+    // Only the seats of that level are open.
     let (level, reveal_closes) = match head.phase {
         Phase::Commit(level) => (level, None),
         Phase::Reveal(level) => (level, Some(head.deadline)),

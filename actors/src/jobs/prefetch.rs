@@ -1,8 +1,8 @@
 //! Prefetches the files of jobs whose committee may include this validator. Pure.
 //!
-//! Downloading a large model can take longer than a commit window, so it starts before the draw,
-//! for a few jobs at a time and with lower priority than files of seats. This is only an
-//! optimization: a seat requests its files in any case.
+//! Downloading a large model can take longer than a committee has to commit to its results. So the
+//! download starts before the committee is drawn, for a few jobs at a time and with low priority.
+//! This is only an optimization: a validator that is drawn requests the files in any case.
 #![cfg_attr(
     not(test),
     deny(
@@ -22,8 +22,8 @@ use protocol::digest::{Digest, JobId};
 
 use crate::jobs::workflow::Artifact;
 
-/// Maximum number of jobs whose files are prefetched at once. Their files have at most 2.3 GiB in total, of
-/// the 20 GiB that a node stores.
+/// Maximum number of jobs whose files are prefetched at once. Together they take at most 2.3 GiB of
+/// the blob store, whose default size is 20 GiB.
 const JOBS_MAX: usize = 4;
 
 /// A job whose committee is not drawn yet, and may include this validator.
@@ -43,7 +43,8 @@ impl Prefetches {
         Self(BTreeMap::new())
     }
 
-    /// Adds a job and returns its artifacts; returns none if the job is known, or there are too many jobs.
+    /// Adds a job and returns its artifacts. Returns an empty set if the job is known already or
+    /// [`JOBS_MAX`] is reached.
     pub(super) fn add(&mut self, job: &UpcomingJob) -> BTreeSet<Artifact> {
         if self.0.contains_key(&job.id) || self.0.len() >= JOBS_MAX {
             return BTreeSet::new();
@@ -53,13 +54,13 @@ impl Prefetches {
         artifacts
     }
 
-    /// Returns those of the given artifacts that are being prefetched.
-    pub(super) fn pending(&self, of: &BTreeSet<Artifact>) -> BTreeSet<Artifact> {
+    /// Returns the artifacts in `among` that are being prefetched.
+    pub(super) fn pending(&self, among: &BTreeSet<Artifact>) -> BTreeSet<Artifact> {
         let is_pending = |artifact: &&Artifact| self.0.values().any(|set| set.contains(artifact));
-        of.iter().filter(is_pending).copied().collect()
+        among.iter().filter(is_pending).copied().collect()
     }
 
-    /// Called when an artifact is stored, or no peer has it.
+    /// Called when the fetch of an artifact has succeeded or failed.
     pub(super) fn fetched(&mut self, artifact: &Artifact) {
         self.0.retain(|_, missing| {
             missing.remove(artifact);
@@ -69,8 +70,8 @@ impl Prefetches {
 
     /// Removes a job after its draw or its end. Returns the artifacts that no other job is waiting for.
     pub(super) fn remove(&mut self, job: JobId) -> BTreeSet<Artifact> {
-        let left = self.0.remove(&job).unwrap_or_default();
-        let others = self.pending(&left);
-        left.difference(&others).copied().collect()
+        let missing = self.0.remove(&job).unwrap_or_default();
+        let still_needed = self.pending(&missing);
+        missing.difference(&still_needed).copied().collect()
     }
 }

@@ -1,4 +1,5 @@
-//! The workflow of one host, from the draw of a seat to its reveal.
+//! Tests of the jobs workflow, and their shared fixtures. The workflow serves this validator's
+//! *seats*, its places in job committees, from the draw of a committee to the reveal of the result.
 
 mod answering;
 mod any_order;
@@ -16,13 +17,15 @@ use protocol::units::{Amount, Fuel, Height};
 use super::workflow::{Artifact, Input, Intent, Jobs};
 use crate::execution::workflow::RunOrder;
 
-/// The workflow, and the open seats of the newest state.
+/// The workflow under test, and the seats that are open on the chain: those that still have to
+/// commit or to reveal.
 struct Host {
     jobs: Jobs,
     open: Vec<RunOrder>,
 }
 
 impl Host {
+    /// Creates a host that can run `slots` models at a time and has processed height 9.
     fn new(slots: usize) -> Self {
         Self {
             jobs: Jobs::new(slots, Height(9)),
@@ -41,8 +44,8 @@ impl Host {
         self.open.retain(|open| open.seat != *seat);
     }
 
-    /// Adds a seat and restarts the workflow with it.
-    fn seat(&mut self, order: &RunOrder) -> Vec<Intent> {
+    /// Opens a seat and passes all open seats to the workflow, as the node does at its start.
+    fn start_seat(&mut self, order: &RunOrder) -> Vec<Intent> {
         self.open_seat(order);
         self.jobs.step(Input::Started(self.open.clone()))
     }
@@ -52,13 +55,14 @@ impl Host {
     }
 
     /// Completes the fetches of both files of a seat.
-    fn fetch(&mut self, order: &RunOrder) -> Vec<Intent> {
+    fn fetch_files(&mut self, order: &RunOrder) -> Vec<Intent> {
         let mut intents = self.fetched(model(order), true);
         intents.extend(self.fetched(input(order), true));
         intents
     }
 
-    fn height(&mut self, height: u64, events: Vec<Event>) -> Vec<Intent> {
+    /// Passes a committed block with these events to the workflow.
+    fn new_block(&mut self, height: u64, events: Vec<Event>) -> Vec<Intent> {
         self.jobs.step(Input::Committed {
             height: Height(height),
             events,
@@ -67,7 +71,8 @@ impl Host {
     }
 }
 
-/// Creates the order of a seat. Each seat belongs to another job.
+/// Creates the order to run a seat. Each seat number has its own job and input; all share one
+/// model.
 fn order(seat: u16, commit_closes: u64) -> RunOrder {
     let spec = JobSpec {
         model: ManifestRef::new(1, sha256(b"model")),
@@ -112,7 +117,8 @@ fn sent(intents: &[Intent]) -> Vec<&'static str> {
     intents.iter().filter_map(kind).collect()
 }
 
-fn run(intents: &[Intent]) -> Vec<SeatRef> {
+/// Returns the seats whose runs are started.
+fn started(intents: &[Intent]) -> Vec<SeatRef> {
     let seat = |intent: &Intent| match intent {
         Intent::Run(order) => Some(order.seat),
         _ => None,

@@ -1,5 +1,9 @@
 //! Serves the committee seats of this validator, from the draw to the reveal. Pure.
 //!
+//! A *seat* is a validator's place in the committee that is drawn to run a job. It is *open* while
+//! it still has to commit to its result or to reveal it. The jobs actor passes each [`Input`] to
+//! [`Jobs::step`] and performs the returned [`Intent`]s.
+//!
 //! Each open seat has an [`Assignment`] with one of these stages:
 //! ```text
 //!  Fetching --------> Ready --------> Running --------> SavingCommit --------> Submitting
@@ -8,7 +12,7 @@
 //!     | no peer has     | too late       | too late, or       | another commit
 //!     | them, too late  |                | the host failed    | exists
 //!     v                 v                v                    v
-//!  GivenUp <-----------------------------+                  Silent
+//!  GivenUp <-----------------------------+               Conflicting
 //!  InputUnavailable or Decline
 //! ```
 //! An assignment ends when the chain's state does not contain the open seat any more, or its window has
@@ -57,7 +61,7 @@ pub struct Jobs {
 }
 
 impl Jobs {
-    /// `height` is the last processed one.
+    /// Creates the state without assignments. `height` is the last height that was processed.
     #[must_use]
     pub const fn new(slots: usize, height: Height) -> Self {
         Self {
@@ -71,9 +75,10 @@ impl Jobs {
 
     /// Returns the seats that wait for files or for a slot.
     pub fn waiting(&self) -> impl Iterator<Item = SeatRef> {
-        let waits = |of: &&Assignment| matches!(of.stage, Stage::Fetching | Stage::Ready);
-        let waiting = self.assignments.values().filter(waits);
-        waiting.map(|assignment| assignment.order.seat)
+        self.assignments
+            .values()
+            .filter(|assignment| matches!(assignment.stage, Stage::Fetching | Stage::Ready))
+            .map(|assignment| assignment.order.seat)
     }
 
     /// Returns the order of a seat whose model is running.
@@ -83,6 +88,7 @@ impl Jobs {
         (assignment.stage == Stage::Running).then_some(&assignment.order)
     }
 
+    /// Processes an input and returns the intents to perform, in order.
     pub fn step(&mut self, input: Input) -> Vec<Intent> {
         let height = self.height;
         match input {
@@ -90,28 +96,34 @@ impl Jobs {
             Input::UpcomingJob(job) => self.prefetch(&job),
             Input::Fetched { artifact, held } => {
                 self.prefetches.fetched(&artifact);
-                let waiting = self.assignments.values_mut();
-                let intents = waiting.flat_map(|of| of.fetched(artifact, held, height));
-                let intents = intents.collect();
-                self.dispatch(intents)
+                let intents = self
+                    .assignments
+                    .values_mut()
+                    .flat_map(|assignment| assignment.fetched(artifact, held, height))
+                    .collect();
+                self.start_runs(intents)
             }
             Input::RunEnded { seat, end } => {
                 let running = self.assignments.get_mut(&seat);
-                match running.filter(|of| of.stage == Stage::Running) {
+                match running.filter(|assignment| assignment.stage == Stage::Running) {
                     Some(assignment) => {
                         let intents = assignment.run_ended(end, height);
-                        self.dispatch(intents)
+                        self.start_runs(intents)
                     }
                     None => Vec::new(),
                 }
             }
             Input::CommitSaved { seat, allowed } => {
-                let assignment = self.assignments.get_mut(&seat);
-                assignment.map_or_else(Vec::new, |of| of.commit_saved(allowed, height))
+                let Some(assignment) = self.assignments.get_mut(&seat) else {
+                    return Vec::new();
+                };
+                assignment.commit_saved(allowed, height)
             }
             Input::OutputStored(seat) => {
-                let assignment = self.assignments.get_mut(&seat);
-                assignment.map_or_else(Vec::new, |of| of.output_stored(height))
+                let Some(assignment) = self.assignments.get_mut(&seat) else {
+                    return Vec::new();
+                };
+                assignment.output_stored(height)
             }
             Input::Capacity(capacity) => {
                 self.capacity = capacity;
@@ -128,7 +140,7 @@ impl Jobs {
     fn started(&mut self, open: Vec<RunOrder>) -> Vec<Intent> {
         let (mut intents, _) = self.update_assignments(open);
         let assignments = self.assignments.values();
-        intents.extend(assignments.flat_map(|of| of.pending_intents(self.height)));
+        intents.extend(assignments.flat_map(|assignment| assignment.pending_intents(self.height)));
         intents
     }
 
@@ -147,31 +159,31 @@ impl Jobs {
             return Vec::new();
         }
         self.height = height;
-        let (mut intents, gone) = self.update_assignments(open);
+        let (mut intents, ended) = self.update_assignments(open);
         for event in events {
             if let (true, Some(job)) = (ends_prefetch(event), event.job()) {
-                intents.extend(self.cancel_fetches(job, &gone));
+                intents.extend(self.cancel_fetches(job, &ended));
             }
         }
         for assignment in self.assignments.values_mut() {
             intents.extend(assignment.tick(height));
         }
-        let mut intents = self.dispatch(intents);
+        let mut intents = self.start_runs(intents);
         intents.push(Intent::SaveHeight(height));
         intents
     }
 
-    /// Replaces the assignments by those of the newest state. Returns the intents that result, and the
-    /// assignments that have ended.
+    /// Creates, updates and removes assignments to match the `open` seats. Returns the intents that
+    /// fetch files for new seats and stop obsolete runs, and the removed assignments.
     fn update_assignments(&mut self, open: Vec<RunOrder>) -> (Vec<Intent>, Vec<Assignment>) {
-        let mut known = std::mem::take(&mut self.assignments);
+        let mut previous = std::mem::take(&mut self.assignments);
         let mut intents = Vec::new();
         for order in open {
             if has_expired(&order, self.height) {
                 continue;
             }
             let seat = order.seat;
-            let assignment = match known.remove(&seat) {
+            let assignment = match previous.remove(&seat) {
                 Some(mut assignment) => {
                     assignment.order = order;
                     assignment
@@ -184,16 +196,20 @@ impl Jobs {
             };
             self.assignments.insert(seat, assignment);
         }
-        let gone: Vec<Assignment> = known.into_values().collect();
-        let running = gone.iter().filter(|of| of.stage == Stage::Running);
-        intents.extend(running.map(|of| Intent::Stop(of.order.seat)));
-        (intents, gone)
+        let ended: Vec<Assignment> = previous.into_values().collect();
+        let running = ended
+            .iter()
+            .filter(|assignment| assignment.stage == Stage::Running);
+        intents.extend(running.map(|assignment| Intent::Stop(assignment.order.seat)));
+        (intents, ended)
     }
 
     fn accepts_seats(&self) -> bool {
         self.slots > 0 && self.capacity == Capacity::Open
     }
 
+    /// Creates the assignment of a new seat, and the intents that fetch its files. If this host
+    /// accepts no seats, it is declined, unless its commit is on the chain and must be revealed.
     fn assign(&self, order: RunOrder) -> (Assignment, Vec<Intent>) {
         let prefetching = self.prefetches.pending(&files(&order));
         let is_declined = !self.accepts_seats() && order.committed.is_none();
@@ -207,10 +223,14 @@ impl Jobs {
     }
 
     /// Called after the draw or the end of a job. Stops fetching its files, unless another seat or job
-    /// needs them. `gone` are the assignments that have ended.
-    fn cancel_fetches(&mut self, job: JobId, gone: &[Assignment]) -> Vec<Intent> {
-        let gone = gone.iter().filter(|of| of.order.seat.job == job);
-        let mut unneeded: BTreeSet<Artifact> = gone.flat_map(|of| &of.missing).copied().collect();
+    /// needs them. `ended` are the assignments that were removed at this height.
+    fn cancel_fetches(&mut self, job: JobId, ended: &[Assignment]) -> Vec<Intent> {
+        let mut unneeded: BTreeSet<Artifact> = ended
+            .iter()
+            .filter(|assignment| assignment.order.seat.job == job)
+            .flat_map(|assignment| &assignment.missing)
+            .copied()
+            .collect();
         unneeded.extend(self.prefetches.remove(job));
         for needed in self.prefetches.pending(&unneeded) {
             unneeded.remove(&needed);
@@ -221,14 +241,14 @@ impl Jobs {
         unneeded.into_iter().map(Intent::CancelFetch).collect()
     }
 
-    /// Adds intents to start runs while slots are free, the most urgent first.
-    fn dispatch(&mut self, mut intents: Vec<Intent>) -> Vec<Intent> {
-        let at = |stage| move |of: &&mut Assignment| of.stage == stage;
+    /// Appends intents to run ready seats while sandbox slots are free, earliest deadline first.
+    fn start_runs(&mut self, mut intents: Vec<Intent>) -> Vec<Intent> {
+        let at = |stage| move |assignment: &&mut Assignment| assignment.stage == stage;
         let running = self.assignments.values_mut().filter(at(Stage::Running));
         let free = self.slots.saturating_sub(running.count());
         let ready = self.assignments.values_mut().filter(at(Stage::Ready));
         let mut ready: Vec<&mut Assignment> = ready.collect();
-        ready.sort_by_key(|of| of.order.commit_closes);
+        ready.sort_by_key(|assignment| assignment.order.commit_closes);
         for assignment in ready.into_iter().take(free) {
             assignment.stage = Stage::Running;
             intents.push(Intent::Run(Box::new(assignment.order.clone())));
@@ -246,7 +266,8 @@ fn has_expired(order: &RunOrder, height: Height) -> bool {
     closes.is_some_and(|closes| height >= closes)
 }
 
-/// Whether the committee is drawn or the job has ended, so that only the files of own seats are needed.
+/// Whether an event makes the prefetch for its job obsolete: the committee is drawn, or the job has
+/// ended.
 const fn ends_prefetch(event: &Event) -> bool {
     matches!(
         event,

@@ -5,7 +5,7 @@
 //! one item of each queue is handled after every message.
 
 use std::pin::Pin;
-use std::task::{Context as Task, Poll};
+use std::task::{Context as TaskContext, Poll};
 
 use actix::Context;
 use actix::fut::ActorFuture;
@@ -19,12 +19,12 @@ const BATCH: usize = 16;
 /// A queue with the method of the actor that handles its items.
 pub(crate) trait InboundQueue<A>: Send {
     /// Handles one item. Returns false if the queue is empty or the node has stopped. If the queue is
-    /// empty, `task` is woken by the next item.
+    /// empty, `task` is woken by the next item; with `None`, no waker is registered.
     fn handle_next(
         &mut self,
         actor: &mut A,
         state: &MailboxState,
-        task: Option<&mut Task<'_>>,
+        task: Option<&mut TaskContext<'_>>,
     ) -> bool;
 }
 
@@ -46,7 +46,7 @@ impl<A, T: Send> InboundQueue<A> for Reader<A, T> {
         &mut self,
         actor: &mut A,
         state: &MailboxState,
-        task: Option<&mut Task<'_>>,
+        task: Option<&mut TaskContext<'_>>,
     ) -> bool {
         let next = match task.map(|task| self.queue.poll_recv(task)) {
             Some(Poll::Ready(next)) => next,
@@ -69,13 +69,13 @@ impl<A, T: Send> InboundQueue<A> for Reader<A, T> {
 
 impl<A> Shell<A> {
     /// Handles one item of each queue. Returns false if all are empty, or the node has stopped.
-    pub(super) fn read_inbound(&mut self, mut task: Option<&mut Task<'_>>) -> bool {
-        let mut found = false;
+    pub(super) fn read_inbound(&mut self, mut task: Option<&mut TaskContext<'_>>) -> bool {
+        let mut any_handled = false;
         // Every queue gets its turn, so there is no early exit.
         for queue in &mut self.inbound {
-            found |= queue.handle_next(&mut self.actor, &self.state, task.as_deref_mut());
+            any_handled |= queue.handle_next(&mut self.actor, &self.state, task.as_deref_mut());
         }
-        found
+        any_handled
     }
 }
 
@@ -89,13 +89,14 @@ impl<A: Receive> ActorFuture<Shell<A>> for ReadInbound {
         self: Pin<&mut Self>,
         shell: &mut Shell<A>,
         _: &mut Context<Shell<A>>,
-        task: &mut Task<'_>,
+        task: &mut TaskContext<'_>,
     ) -> Poll<()> {
         for _ in 0..BATCH {
             if !shell.read_inbound(Some(task)) {
                 return Poll::Pending;
             }
         }
+        // The queues may have more items. Yield to the mailbox, and ask to be polled again.
         task.waker().wake_by_ref();
         Poll::Pending
     }

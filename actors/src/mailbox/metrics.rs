@@ -1,4 +1,4 @@
-//! Metrics of the mailboxes.
+//! Prometheus metrics of the actors' mailboxes: depth, dropped messages and latency, by actor.
 
 use prometheus::core::Collector;
 use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, IntGaugeVec, Opts, Registry};

@@ -1,4 +1,5 @@
-//! One test per pitfall of actix: what actix does, and what our mailboxes do instead.
+//! Tests of the bounded actor mailboxes. Most tests name a pitfall of plain actix and show that the
+//! mailbox avoids it. [`MessageClass`] defines the classes `Vital`, `Flow`, `Shed` and `Ask`.
 
 use std::fmt;
 use std::sync::mpsc as std_mpsc;
@@ -10,6 +11,7 @@ use tokio::sync::mpsc;
 
 use super::*;
 
+/// Test message, with one variant for each message class and two that control the handler.
 #[derive(Debug)]
 enum Probe {
     Vital(u32),
@@ -60,7 +62,7 @@ impl ActorMessage for Probe {
 
 /// An actor that records the messages it has handled.
 struct Recorder {
-    seen: std_mpsc::Sender<u32>,
+    handled: std_mpsc::Sender<u32>,
 }
 
 impl Receive for Recorder {
@@ -68,9 +70,9 @@ impl Receive for Recorder {
 
     fn receive(&mut self, message: Probe) {
         match message {
-            Probe::Vital(n) | Probe::Flow(n) | Probe::Shed(n) => self.seen.send(n).unwrap(),
+            Probe::Vital(n) | Probe::Flow(n) | Probe::Shed(n) => self.handled.send(n).unwrap(),
             Probe::Ask(n, reply) => {
-                self.seen.send(n).unwrap();
+                self.handled.send(n).unwrap();
                 let _gone = reply.send(n + 1);
             }
             Probe::Hold(release) => {
@@ -83,10 +85,12 @@ impl Receive for Recorder {
 
 struct Fixture {
     outbox: Outbox<Probe>,
-    seen: std_mpsc::Receiver<u32>,
+    handled: std_mpsc::Receiver<u32>,
     supervisor: Supervisor,
     metrics: MailboxMetrics,
     arbiter: Arbiter,
+    /// The mailbox and the recorder's sender, until the actor is started. Messages queue up
+    /// meanwhile.
     mailbox: Option<(Mailbox<Recorder>, std_mpsc::Sender<u32>)>,
 }
 
@@ -101,11 +105,11 @@ impl Fixture {
         let supervisor = Supervisor::new();
         let factory = MailboxFactory::new(metrics.clone(), supervisor.clone());
         let (outbox, mailbox) = factory.mailbox::<Recorder>("scribe", CAPACITY);
-        let (sender, seen) = std_mpsc::channel();
+        let (sender, handled) = std_mpsc::channel();
         let mailbox = Some((mailbox, sender));
         Self {
             outbox,
-            seen,
+            handled,
             supervisor,
             metrics,
             arbiter: Arbiter::new(),
@@ -118,8 +122,8 @@ impl Fixture {
     }
 
     fn start_with(&mut self, inbound: Vec<Box<dyn InboundQueue<Recorder>>>) {
-        let (mailbox, seen) = self.mailbox.take().unwrap();
-        assert!(mailbox.start(&self.arbiter.handle(), Recorder { seen }, inbound));
+        let (mailbox, handled) = self.mailbox.take().unwrap();
+        assert!(mailbox.start(&self.arbiter.handle(), Recorder { handled }, inbound));
     }
 
     fn shed(&self) -> u64 {
@@ -142,7 +146,7 @@ fn run(test: impl AsyncFnOnce(Fixture)) {
     System::new().block_on(async move { test(Fixture::new()).await });
 }
 
-/// `do_send` ignores capacity: a sender that never looks would fill memory.
+/// actix's `do_send` ignores the capacity, so a fast sender could exhaust memory.
 #[test]
 fn a_full_mailbox_sheds_and_counts() {
     run(async |mut fixture| {
@@ -152,13 +156,14 @@ fn a_full_mailbox_sheds_and_counts() {
         assert_eq!((fixture.shed(), fixture.depth()), (7, 3));
         fixture.start();
         fixture.outbox.flush().await.unwrap();
-        assert_eq!(fixture.seen.try_iter().collect::<Vec<_>>(), [0, 1, 2]);
+        assert_eq!(fixture.handled.try_iter().collect::<Vec<_>>(), [0, 1, 2]);
         assert_eq!(fixture.depth(), 0);
         assert_eq!(fixture.reason(), None);
     });
 }
 
-/// Prometheus does not see the step from no counter to one.
+/// Drop counters exist from the start, because Prometheus misses the first increase of a new
+/// series.
 #[test]
 fn drops_are_counted_from_zero() {
     run(async |fixture| {
@@ -168,7 +173,8 @@ fn drops_are_counted_from_zero() {
     });
 }
 
-/// actix counts capacity per sender handle: a clone per message is a mailbox without bound.
+/// actix counts capacity per sender handle, so cloning the handle for each message evades the
+/// bound.
 #[test]
 fn clones_share_one_bound() {
     run(async |fixture| {
@@ -179,9 +185,9 @@ fn clones_share_one_bound() {
     });
 }
 
-/// A full mailbox gives Flow messages back: the sender keeps what it will offer again.
+/// A full mailbox returns a `Flow` message to its sender, which can send it again later.
 #[test]
-fn flow_messages_come_back() {
+fn a_full_mailbox_returns_flow_messages() {
     run(async |fixture| {
         for n in 0..3 {
             assert!(fixture.outbox.try_tell(Probe::Flow(n)).is_ok());
@@ -194,9 +200,8 @@ fn flow_messages_come_back() {
     });
 }
 
-/// Waiting for room is the sender's business and ends when there is room.
 #[test]
-fn tell_or_wait_waits_for_room() {
+fn tell_or_wait_waits_until_the_mailbox_has_capacity() {
     run(async |mut fixture| {
         for n in 0..3 {
             fixture.outbox.tell_or_wait(Probe::Flow(n)).await.unwrap();
@@ -208,12 +213,12 @@ fn tell_or_wait_waits_for_room() {
         fixture.start();
         waiter.await.unwrap().unwrap();
         fixture.outbox.flush().await.unwrap();
-        assert_eq!(fixture.seen.try_iter().collect::<Vec<_>>(), [0, 1, 2, 3]);
+        assert_eq!(fixture.handled.try_iter().collect::<Vec<_>>(), [0, 1, 2, 3]);
     });
 }
 
-/// A mailbox drains without budget and starves timers in its context; ours come from the clock
-/// thread as Vital messages, whose permits no flood can take.
+/// In actix, a busy mailbox starves the actor's timers. Our timers arrive as `Vital` messages,
+/// which have separate permits that a flood of other messages cannot use up.
 #[test]
 fn a_flood_leaves_room_for_vital_messages() {
     run(async |mut fixture| {
@@ -224,11 +229,11 @@ fn a_flood_leaves_room_for_vital_messages() {
         assert_eq!(fixture.reason(), None);
         fixture.start();
         fixture.outbox.flush().await.unwrap();
-        assert_eq!(fixture.seen.try_iter().last(), Some(7));
+        assert_eq!(fixture.handled.try_iter().last(), Some(7));
     });
 }
 
-/// A Vital message without room means a stuck actor: exit 69, not a silent gap.
+/// If the `Vital` permits run out, the actor is stuck. The node halts rather than lose the message.
 #[test]
 fn a_full_vital_reserve_is_fatal() {
     run(async |fixture| {
@@ -239,7 +244,7 @@ fn a_full_vital_reserve_is_fatal() {
     });
 }
 
-/// `do_send` to a closed mailbox drops silently.
+/// actix's `do_send` silently drops a message to a closed mailbox.
 #[test]
 fn a_vital_message_to_a_dead_actor_is_fatal() {
     run(async |mut fixture| {
@@ -252,17 +257,18 @@ fn a_vital_message_to_a_dead_actor_is_fatal() {
     });
 }
 
-/// actix skips a message whose asking future was dropped; a state change would be lost.
+/// actix skips a request if the sender has dropped the future of its reply, which would lose a
+/// state change.
 #[test]
 fn a_dropped_ask_is_still_handled() {
     run(async |mut fixture| {
         let asking = fixture.outbox.clone();
         let mut ask = Box::pin(asking.ask(|reply| Probe::Ask(5, reply)));
-        assert!(futures_poll_once(ask.as_mut()).await.is_none());
+        assert!(poll_once(ask.as_mut()).await.is_none());
         drop(ask);
         fixture.start();
         fixture.outbox.flush().await.unwrap();
-        assert_eq!(fixture.seen.try_recv(), Ok(5));
+        assert_eq!(fixture.handled.try_recv(), Ok(5));
         assert_eq!(
             fixture.outbox.ask(|reply| Probe::Ask(6, reply)).await,
             Ok(7)
@@ -270,8 +276,8 @@ fn a_dropped_ask_is_still_handled() {
     });
 }
 
-/// Async handlers interleave: ours are synchronous, so messages never overtake each other, whatever
-/// their class, once they are in the mailbox.
+/// Asynchronous handlers can interleave. Ours are synchronous, so messages of all classes are
+/// handled in the order in which they entered the mailbox.
 #[test]
 fn messages_keep_their_order() {
     run(async |mut fixture| {
@@ -283,12 +289,12 @@ fn messages_keep_their_order() {
         assert!(fixture.outbox.try_tell(Probe::Flow(3)).is_ok());
         release.send(()).unwrap();
         fixture.outbox.flush().await.unwrap();
-        assert_eq!(fixture.seen.try_iter().collect::<Vec<_>>(), [1, 2, 3]);
+        assert_eq!(fixture.handled.try_iter().collect::<Vec<_>>(), [1, 2, 3]);
     });
 }
 
-/// Goal: neither a busy mailbox nor a busy queue of the network keeps the other waiting. Method: both hold
-/// three items before the actor starts.
+/// Goal: the mailbox and an inbound network queue cannot starve each other. Method: both hold three
+/// items before the actor starts.
 #[test]
 fn queues_and_mailbox_take_turns() {
     run(async |mut fixture| {
@@ -297,20 +303,20 @@ fn queues_and_mailbox_take_turns() {
             fixture.outbox.tell(Probe::Vital(n));
             sender.try_send(n + 10).unwrap();
         }
-        let write = |recorder: &mut Recorder, n: u32| recorder.seen.send(n).unwrap();
+        let write = |recorder: &mut Recorder, n: u32| recorder.handled.send(n).unwrap();
         fixture.start_with(vec![inbound_queue(queue, write)]);
-        let seen: Vec<u32> = fixture.seen.iter().take(6).collect();
-        assert_eq!(seen, [0, 10, 1, 11, 2, 12]);
+        let handled: Vec<u32> = fixture.handled.iter().take(6).collect();
+        assert_eq!(handled, [0, 10, 1, 11, 2, 12]);
         sender.try_send(13).unwrap();
-        assert_eq!(fixture.seen.recv(), Ok(13), "an idle actor is woken");
+        assert_eq!(fixture.handled.recv(), Ok(13), "an idle actor is woken");
         fixture.supervisor.close();
         sender.try_send(14).unwrap();
         assert_eq!(fixture.outbox.flush().await, Err(AskError::Gone));
-        assert!(fixture.seen.try_recv().is_err(), "nothing after a stop");
+        assert!(fixture.handled.try_recv().is_err(), "nothing after a stop");
     });
 }
 
-/// A panicking actor dies quietly in actix, and a supervisor would keep the damaged state.
+/// In actix, a panicking actor dies unnoticed, and a restart would keep its damaged state.
 #[test]
 fn a_panicking_actor_stops_the_node() {
     run(async |mut fixture| {
@@ -322,9 +328,9 @@ fn a_panicking_actor_stops_the_node() {
     });
 }
 
-/// After a fault nothing more is handled, not even what was in the mailbox before it.
+/// After a fatal error, no message is handled, even if it was queued before the error.
 #[test]
-fn a_closed_node_handles_nothing() {
+fn no_message_is_handled_after_a_fatal_error() {
     run(async |mut fixture| {
         fixture.outbox.tell(Probe::Vital(1));
         fixture
@@ -336,12 +342,12 @@ fn a_closed_node_handles_nothing() {
             fixture.outbox.tell_or_wait(Probe::Flow(2)).await,
             Err(AskError::Gone)
         );
-        assert!(fixture.seen.try_recv().is_err());
+        assert!(fixture.handled.try_recv().is_err());
     });
 }
 
-/// Polls once and gives the result if it is there.
-async fn futures_poll_once<F: Future + Unpin>(mut future: F) -> Option<F::Output> {
+/// Polls the future once, and returns its output if it is ready.
+async fn poll_once<F: Future + Unpin>(mut future: F) -> Option<F::Output> {
     std::future::poll_fn(|context| {
         std::task::Poll::Ready(match std::pin::Pin::new(&mut future).poll(context) {
             std::task::Poll::Ready(output) => Some(output),

@@ -41,7 +41,10 @@ impl MempoolMetrics {
         let metrics = Self {
             waiting: IntGauge::new("palisade_mempool_transactions", "Transactions waiting")?,
             admissions: IntCounterVec::new(
-                Opts::new("palisade_mempool_admissions_total", "Transactions offered"),
+                Opts::new(
+                    "palisade_mempool_admissions_total",
+                    "Transactions offered to the mempool, by source and outcome",
+                ),
                 &["source", "outcome"],
             )?,
         };
@@ -79,6 +82,7 @@ impl MempoolMetrics {
 pub(crate) struct MempoolActor {
     admission: TxAdmission,
     rebroadcast: Rebroadcast,
+    /// Origin of the monotonic time that is passed to `rebroadcast`.
     started: Instant,
     timers: Timers<TimerKey>,
     snapshot: Arc<ChainSnapshot>,
@@ -103,7 +107,7 @@ impl MempoolActor {
     ) -> Self {
         Self {
             admission: TxAdmission::new(snapshot.state.chain_id()),
-            // The default limits, because those of peers are unknown.
+            // The rate limits of peers are unknown, so the defaults are assumed.
             rebroadcast: Rebroadcast::new(net::RateLimits::default().validator_tx.signer_messages),
             started: clock::monotonic(),
             timers,
@@ -124,13 +128,17 @@ impl MempoolActor {
         offered.admission
     }
 
+    /// Handles a transaction that a peer has gossiped.
     pub(crate) fn relayed(&mut self, event: TxEvent) {
         self.offer(event.tx, TxSource::Peer);
     }
 
+    /// Performs the effects of an offer: counts it and, if it was admitted, caches the verified
+    /// transaction and gossips it if it came from the API.
     fn perform(&self, offered: &Offered) {
         self.metrics.count(offered.source, &offered.admission);
-        let (Some(tx), AdmissionResult::Admitted(id)) = (&offered.taken, &offered.admission) else {
+        let (Some(tx), AdmissionResult::Admitted(id)) = (&offered.admitted_tx, &offered.admission)
+        else {
             return;
         };
         self.verified.insert(*id, tx.clone());
@@ -138,14 +146,15 @@ impl MempoolActor {
         if offered.source == TxSource::Api && tx.message().body.kind() == TxKind::SubmitJob {
             self.submitted_jobs.insert(*id);
         }
-        // The network forwards what peers relay, and `broadcast_own_txs` broadcasts what this node signs.
+        // The network itself forwards transactions of peers; `broadcast_own_txs` sends this node's.
         if offered.source == TxSource::Api {
             self.network.send(|net| net.broadcast_tx(tx));
         }
     }
 
-    /// Handles a validator transaction of this node. It is broadcast even if this pool refuses it, because
-    /// the pool may contain an earlier copy, be full, or be a block behind.
+    /// Handles a transaction that this node has signed. Unless no block can ever include it, it is
+    /// broadcast even if the pool refuses it, because the pool may contain an earlier copy, be
+    /// full, or be a block behind.
     fn submit_own(&mut self, tx: Verified<Tx>, deadline: Height) {
         if TxAdmission::validity(&self.snapshot.state, &tx) != Validity::Never {
             self.rebroadcast.add(Arc::new(tx.clone()), deadline);
@@ -169,6 +178,7 @@ impl MempoolActor {
         }
     }
 
+    /// Handles a committed block. `ids` are its transactions, and `snapshot` is the state after it.
     fn included(&mut self, ids: &[TxId], snapshot: Arc<ChainSnapshot>) {
         self.verified.remove(ids);
         // Deferred transactions are offered again, because this block may have made them valid.

@@ -1,6 +1,7 @@
-//! Admission of transactions: the ledger checks them, then the pool needs space for them. Validator
-//! transactions that arrive before the block that makes them valid are deferred. Pure;
-//! [`super::actor`] performs the effects.
+//! Admits a transaction to the mempool if the ledger accepts it and the pool has space for it.
+//! Validator transactions (signed with a session key, such as the reveal of a job's result) that
+//! arrive before the block that makes them valid are deferred. Pure; [`super::actor`] performs the
+//! effects.
 #![cfg_attr(
     not(test),
     deny(
@@ -56,7 +57,7 @@ pub struct Offered {
     pub admission: AdmissionResult,
     pub source: TxSource,
     /// The transaction, if it was added to the pool.
-    pub taken: Option<Arc<Verified<Tx>>>,
+    pub admitted_tx: Option<Arc<Verified<Tx>>>,
 }
 
 /// The pool with the deferred transactions. Lost at a restart.
@@ -83,7 +84,8 @@ impl TxAdmission {
         &self.pool
     }
 
-    /// Offers a transaction on the newest state.
+    /// Checks a transaction against the newest state, and adds, defers or refuses it. A deferred
+    /// transaction is reported as [`AdmissionResult::Refused`], although it may be added later.
     pub fn offer(&mut self, state: &State, tx: Verified<Tx>, source: TxSource) -> Offered {
         self.offer_since(state.height(), state, tx, source)
     }
@@ -91,7 +93,8 @@ impl TxAdmission {
     /// Updates the pool after a commit and offers the deferred transactions again; returns their
     /// results.
     pub fn included(&mut self, ids: &[TxId], state: &State) -> Vec<Offered> {
-        // Before the removal, so that later nonces do not count as following a missing one.
+        // Advance the nonces first. Otherwise, removing an included transaction would leave a nonce
+        // gap before the account's later transactions.
         self.pool
             .advance(state.height().next(), |address| view_of(state, address));
         self.forget(ids);
@@ -122,6 +125,7 @@ impl TxAdmission {
         }
     }
 
+    /// As [`Self::offer`]. `arrived` is the height at which the transaction was first offered.
     fn offer_since(
         &mut self,
         arrived: Height,
@@ -131,7 +135,7 @@ impl TxAdmission {
     ) -> Offered {
         let tx = Arc::new(tx);
         let admission = self.admit(state, &tx);
-        let taken = match &admission {
+        let admitted_tx = match &admission {
             AdmissionResult::Admitted(_) => Some(tx),
             AdmissionResult::Known(_) => None,
             AdmissionResult::Refused { code, .. } => {
@@ -144,7 +148,7 @@ impl TxAdmission {
         Offered {
             admission,
             source,
-            taken,
+            admitted_tx,
         }
     }
 
@@ -172,7 +176,7 @@ impl TxAdmission {
     }
 }
 
-/// An account as the pool needs it.
+/// Returns the nonce and balance of an account.
 #[must_use]
 pub(crate) fn view_of(state: &State, address: &Address) -> AccountView {
     let account = state.account(address);

@@ -1,4 +1,5 @@
-//! Deferred validator transactions: they arrived before the block that makes them valid.
+//! Holds validator transactions, such as the reveal of a job's result, that arrived before the
+//! block that makes them valid. The mempool offers them again after each block.
 //!
 //! Nodes apply a block at slightly different times, and gossip delivers a message only once. If this node
 //! dropped a transaction that arrives too early, it could not include it in its own blocks.
@@ -16,8 +17,9 @@ const DEFERRED_MAX: usize = 512;
 /// Number of blocks after which a transaction that is still invalid is dropped.
 const DEFERRED_BLOCKS: u64 = 2;
 
-/// Codes of errors that the next block may resolve.
-const NOT_YET: [&str; 4] = [
+/// Codes of errors that the next block may resolve. A heartbeat is also called stale if it names a
+/// block that this node does not have yet.
+const RETRYABLE_CODES: [&str; 4] = [
     "seat.wrong_phase",
     "seat.unknown",
     "job.unknown",
@@ -39,11 +41,11 @@ impl<S> Deferred<S> {
 
     /// Whether a refused transaction may become valid with the next blocks.
     pub(crate) fn may_apply_later(tx: &Tx, code: &str) -> bool {
-        tx.body.kind().is_validator_tx() && NOT_YET.contains(&code)
+        tx.body.kind().is_validator_tx() && RETRYABLE_CODES.contains(&code)
     }
 
-    /// Adds a transaction. If there are too many, the oldest one of the signer with the most is evicted, so
-    /// that a validator cannot evict those of others with transactions for jobs that do not exist.
+    /// Adds a transaction. If the queue is full, the signer with the most transactions loses its
+    /// oldest one, so that a flood from one validator cannot evict the transactions of others.
     pub(crate) fn add(&mut self, arrived: Height, tx: Verified<Tx>, source: S) {
         self.waiting.push_back((arrived, tx, source));
         if self.waiting.len() <= DEFERRED_MAX {
@@ -51,16 +53,12 @@ impl<S> Deferred<S> {
         }
         let signer = |(_, tx, _): &(Height, Verified<Tx>, S)| tx.message().signer;
         let mut counts: BTreeMap<PublicKey, usize> = BTreeMap::new();
-        for message in &self.waiting {
-            let count = counts.entry(signer(message)).or_default();
+        for entry in &self.waiting {
+            let count = counts.entry(signer(entry)).or_default();
             *count = count.saturating_add(1);
         }
         let largest = counts.into_iter().max_by_key(|(_, count)| *count);
-        let oldest_of = |key| {
-            self.waiting
-                .iter()
-                .position(|message| signer(message) == key)
-        };
+        let oldest_of = |key| self.waiting.iter().position(|entry| signer(entry) == key);
         if let Some(oldest) = largest.and_then(|(key, _)| oldest_of(key)) {
             self.waiting.remove(oldest);
         }
@@ -128,7 +126,7 @@ mod tests {
         assert_eq!((kept.len(), kept[0].2), (DEFERRED_MAX, 1));
     }
 
-    /// Goal: who invents jobs does not make this node forget what others said too early.
+    /// Goal: a flood of transactions for unknown jobs does not evict those of other signers.
     #[test]
     fn a_flood_of_one_signer_does_not_evict_others() {
         let mut deferred = Deferred::new();
@@ -142,13 +140,13 @@ mod tests {
 
     #[test]
     fn only_errors_that_the_next_block_may_resolve_are_deferred() {
-        let seat = decline(0);
+        let tx = decline(0);
         assert!(Deferred::<()>::may_apply_later(
-            seat.message(),
+            tx.message(),
             "seat.wrong_phase"
         ));
         assert!(!Deferred::<()>::may_apply_later(
-            seat.message(),
+            tx.message(),
             "seat.not_yours"
         ));
     }

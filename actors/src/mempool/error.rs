@@ -9,19 +9,20 @@ use crate::mempool::pool::SIGNER_REPORTS_MAX;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum PoolError {
-    /// Nothing that waits may be evicted for this transaction.
+    /// The eviction policy cannot free enough space for this transaction.
     #[error("the mempool is full")]
     Full,
-    #[error("the signer has {SIGNER_REPORTS_MAX} reports waiting")]
+    /// The signer has reached its limit of pending reports of evidence.
+    #[error("the signer already has {SIGNER_REPORTS_MAX} pending evidence reports")]
     SignerFull,
-    /// Another transaction has this nonce.
-    #[error("a replacement needs a fee of {needed}, offers {offered}")]
+    /// A pending transaction has the same nonce, and the new fee is too low to replace it.
+    #[error("a replacement needs a fee of {needed}, but the fee is {offered}")]
     ReplaceFee { needed: Amount, offered: Amount },
-    /// Validator transactions pay no fee, so the pool holds only one of each signer for the same purpose.
+    /// Validator transactions pay no fee, so the pool holds only one per signer and purpose.
     #[error("a transaction of this signer for the same seat, evidence or activation is pending")]
     SeatTaken,
-    /// The account cannot pay for this transaction and all that wait.
-    #[error("waiting transactions spend {spent}, the account holds {balance}")]
+    /// The account cannot pay for this transaction in addition to its pending ones.
+    #[error("pending transactions would spend {spent}, but the balance is {balance}")]
     Overspent { spent: Amount, balance: Amount },
 }
 

@@ -3,11 +3,15 @@
 //! | transaction | key | fee | space |
 //! |---|---|---|---|
 //! | of a wallet | account, nonce | paid | at most three quarters |
-//! | of a committee seat | seat, signer | free | the rest, and that of paid transactions if necessary |
-//! | report of evidence | evidence, signer | free | as seats |
+//! | of a committee seat | seat, signer | free | the whole pool; may evict paid transactions |
+//! | activation of stake | signer | free | as for seats |
+//! | report of evidence | evidence, signer | free | as for seats |
 //!
-//! The ledger decides which transactions may enter, and selects those of a block. `eviction` decides which
-//! ones leave a full pool.
+//! A *seat* is a validator's place in the committee of a job. The node signs free transactions with
+//! the validator's session key; they have no nonce.
+//!
+//! The ledger decides which transactions may enter the pool, and selects transactions for a block.
+//! The `eviction` module decides which ones leave a full pool.
 #![cfg_attr(
     not(test),
     deny(
@@ -65,6 +69,7 @@ struct PoolEntry {
     /// Maximum amount that it can take from the balance, computed by the ledger.
     spends: Amount,
     valid_until: Height,
+    /// Sequence number in the order of insertion.
     arrival: u64,
     key: PoolKey,
 }
@@ -76,7 +81,7 @@ enum PoolKey {
         account: Address,
         nonce: u64,
     },
-    /// `seat` is `None` for the validator transactions that do not concern a seat.
+    /// `seat` is `None` for an activation of stake.
     Seat {
         seat: Option<SeatRef>,
         signer: PublicKey,
@@ -89,6 +94,7 @@ enum PoolKey {
 }
 
 impl PoolEntry {
+    /// The bytes that the entry counts against the limits of the pool.
     fn size(&self) -> usize {
         self.bytes.max(TX_SIZE_MIN)
     }
@@ -106,6 +112,7 @@ pub struct Pool {
     limits: PoolLimits,
     /// Sum of the sizes of all entries.
     size: usize,
+    /// Sequence number of the next entry.
     arrivals: u64,
 }
 
@@ -113,13 +120,14 @@ pub struct Pool {
 struct WalletTxs {
     /// Nonce of the next transaction that a block can include.
     next: u64,
+    /// The waiting transactions, by nonce.
     waiting: BTreeMap<u64, TxId>,
-    /// What all waiting transactions spend together.
+    /// Sum of the amounts that the waiting transactions can spend.
     spends: Amount,
 }
 
 impl Pool {
-    /// Whether a transaction waits.
+    /// Whether the pool contains a transaction.
     #[must_use]
     pub fn contains(&self, id: &TxId) -> bool {
         self.entries.contains_key(id)
@@ -137,13 +145,13 @@ impl Pool {
         self.entries.len()
     }
 
-    /// Whether no transaction waits.
+    /// Whether the pool contains no transaction.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
-    /// The nonce for the next transaction of a client, after those that wait.
+    /// Returns the lowest nonce of an account that neither the chain nor the pool has used.
     #[must_use]
     pub fn next_nonce(&self, account: &Address, view: AccountView) -> u64 {
         let Some(wallet) = self.wallets.get(account) else {
@@ -185,7 +193,7 @@ impl Pool {
         Ok(())
     }
 
-    /// Removes a transaction if it waits.
+    /// Removes a transaction if the pool contains it.
     pub fn remove(&mut self, id: &TxId) {
         let Some(entry) = self.entries.remove(id) else {
             return;
@@ -217,44 +225,45 @@ impl Pool {
     }
 
     /// Removes transactions that the next block cannot include any more: expired ones, those with used
-    /// nonces, and those that their accounts cannot pay.
+    /// nonces, and those that their accounts cannot pay. `next` is the height of that block.
     pub fn advance(&mut self, next: Height, view: impl Fn(&Address) -> AccountView) {
-        let mut gone: BTreeSet<TxId> = BTreeSet::new();
+        let mut obsolete: BTreeSet<TxId> = BTreeSet::new();
         for (id, entry) in &self.entries {
             if entry.valid_until < next {
-                gone.insert(*id);
+                obsolete.insert(*id);
             }
         }
-        let mut moved: Vec<Address> = Vec::new();
+        let mut nonce_changed: Vec<Address> = Vec::new();
         for (account, wallet) in &mut self.wallets {
-            let now = view(account);
-            if std::mem::replace(&mut wallet.next, now.nonce) != now.nonce {
-                moved.push(*account);
+            let on_chain = view(account);
+            if std::mem::replace(&mut wallet.next, on_chain.nonce) != on_chain.nonce {
+                nonce_changed.push(*account);
             }
-            let mut left = Some(now.balance);
+            let mut remaining = Some(on_chain.balance);
             for (nonce, id) in &wallet.waiting {
                 if *nonce >= wallet.next {
-                    let spend = self.entries.get(id).map_or(Amount::ZERO, |of| of.spends);
-                    left = left.and_then(|left| left.checked_sub(spend));
+                    let entry = self.entries.get(id);
+                    let spend = entry.map_or(Amount::ZERO, |entry| entry.spends);
+                    remaining = remaining.and_then(|remaining| remaining.checked_sub(spend));
                 }
-                if *nonce < wallet.next || left.is_none() {
-                    gone.insert(*id);
+                if *nonce < wallet.next || remaining.is_none() {
+                    obsolete.insert(*id);
                 }
             }
         }
-        for id in gone {
+        for id in obsolete {
             self.remove(&id);
         }
-        for account in moved {
+        for account in nonce_changed {
             self.update_gaps(&account);
         }
     }
 
-    /// Removes free transactions for which `applies` is false, for example because a copy with another id was
-    /// included.
-    pub(crate) fn retain_free(&mut self, applies: impl Fn(&Verified<Tx>) -> bool) {
+    /// Removes free transactions for which `is_valid` returns false, for example because a block
+    /// has included a copy with another id.
+    pub(crate) fn retain_free(&mut self, is_valid: impl Fn(&Verified<Tx>) -> bool) {
         let free = self.sessions.values().flat_map(SessionTxs::ids);
-        let obsolete = free.filter(|id| self.get(id).is_some_and(|tx| !applies(&tx)));
+        let obsolete = free.filter(|id| self.get(id).is_some_and(|tx| !is_valid(&tx)));
         for id in obsolete.copied().collect::<Vec<TxId>>() {
             self.remove(&id);
         }
@@ -308,13 +317,11 @@ impl Pool {
         let replaced = wallet
             .and_then(|wallet| wallet.waiting.get(&nonce))
             .copied();
-        let before = replaced.and_then(|id| self.entries.get(&id));
-        if let Some(before) = before {
-            let needed = before
-                .fee
-                .saturating_add(before.fee.share(REPLACE_PERCENT, 100));
+        let old = replaced.and_then(|id| self.entries.get(&id));
+        if let Some(old) = old {
+            let needed = old.fee.saturating_add(old.fee.share(REPLACE_PERCENT, 100));
             // An equal fee is not enough, even if the percentage of a small one is rounded down to zero.
-            if entry.fee < needed || entry.fee == before.fee {
+            if entry.fee < needed || entry.fee == old.fee {
                 return Err(PoolError::ReplaceFee {
                     needed,
                     offered: entry.fee,
@@ -322,7 +329,7 @@ impl Pool {
             }
         }
         let waiting = wallet.map_or(Amount::ZERO, |wallet| wallet.spends);
-        let waiting = waiting.saturating_sub(before.map_or(Amount::ZERO, |before| before.spends));
+        let waiting = waiting.saturating_sub(old.map_or(Amount::ZERO, |old| old.spends));
         let spent = waiting.saturating_add(entry.spends);
         if spent > balance {
             return Err(PoolError::Overspent { spent, balance });
@@ -330,8 +337,8 @@ impl Pool {
         Ok(replaced)
     }
 
-    /// Checks that the pool has no free transaction with this key, and that the signer has no more reports
-    /// than allowed.
+    /// Checks that the pool has no free transaction with this key, and that the signer of a report
+    /// is below [`SIGNER_REPORTS_MAX`].
     fn check_free(&self, key: &PoolKey) -> Result<(), PoolError> {
         if self.free_keys.contains(key) {
             return Err(PoolError::SeatTaken);

@@ -1,4 +1,5 @@
-//! Every rule of the pool, accepting and refusing.
+//! Tests of the mempool's transaction pool: nonces, replacement by fee, balances, limits per
+//! signer, and removal after a block. The tests of eviction are in `pool/eviction_tests.rs`.
 
 use ledger::{TxClass, TxSender};
 use protocol::digest::ChainId;
@@ -14,11 +15,12 @@ use crate::seat::sign_validator_tx;
 #[path = "pool/eviction_tests.rs"]
 mod eviction;
 
+/// A new account that can pay for every transaction of these tests.
 const RICH: AccountView = AccountView {
     nonce: 0,
     balance: Amount(1_000_000),
 };
-const NEXT: Height = Height(10);
+const NEXT_HEIGHT: Height = Height(10);
 
 impl Pool {
     /// Inserts a transaction as the ledger would admit it; transfers spend amount and fee.
@@ -52,6 +54,7 @@ fn sign(tx: Tx, key: &SecretKey) -> Arc<Verified<Tx>> {
     Arc::new(Signed::sign(tx, key, &chain()).verify(&chain()).unwrap())
 }
 
+/// A transfer of 100 upal from the account with this key seed, valid until height 20.
 fn transfer(seed: u8, nonce: u64, fee: u64) -> Arc<Verified<Tx>> {
     let key = key(seed);
     let body = TxBody::Transfer(Transfer {
@@ -63,18 +66,20 @@ fn transfer(seed: u8, nonce: u64, fee: u64) -> Arc<Verified<Tx>> {
     sign(tx, &key)
 }
 
-fn session(seed: u8, body: TxBody) -> Arc<Verified<Tx>> {
+/// A validator transaction, which is signed with a session key and pays no fee.
+fn validator_tx(seed: u8, body: TxBody) -> Arc<Verified<Tx>> {
     let signed = sign_validator_tx(&key(seed), &chain(), body, Height(20), None);
     Arc::new(signed.verify(&chain()).unwrap())
 }
 
+/// A validator transaction that declines this seat in a job's committee.
 fn decline(seed: u8, seat: u16) -> Arc<Verified<Tx>> {
     let seat = SeatRef {
         job: protocol::digest::JobId(sha256(b"job")),
         attempt: 0,
         seat,
     };
-    session(
+    validator_tx(
         seed,
         TxBody::Decline(Decline {
             seat,
@@ -83,9 +88,10 @@ fn decline(seed: u8, seat: u16) -> Arc<Verified<Tx>> {
     )
 }
 
+/// An evidence report with `bytes` bytes of dummy content.
 fn evidence(seed: u8, bytes: usize) -> Arc<Verified<Tx>> {
     let (a, b) = (vec![seed; bytes], Vec::new());
-    session(
+    validator_tx(
         seed,
         TxBody::SubmitEvidence(SubmitEvidence {
             kind: EvidenceKind::DoubleVote,
@@ -95,7 +101,7 @@ fn evidence(seed: u8, bytes: usize) -> Arc<Verified<Tx>> {
     )
 }
 
-/// In order of arrival.
+/// The fees of all transactions in the pool, in order of arrival.
 fn fees(pool: &Pool) -> Vec<u64> {
     let fee = |tx: &Arc<Verified<Tx>>| tx.message().fee.0;
     pool.candidates().iter().map(fee).collect()

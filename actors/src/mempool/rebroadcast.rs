@@ -1,9 +1,10 @@
-//! Broadcast and rebroadcast of this node's own validator transactions. Pure.
+//! Schedules the gossip of the transactions that this node signs as a validator, such as commits
+//! and reveals of job results. The mempool actor calls [`Rebroadcast::next`] and sends them. Pure.
 //!
 //! Peers forward a limited number of messages per signer (`net::RateLimits`) and drop the rest. So a
 //! node stays below this limit and sends the most urgent transactions first. Gossip can also lose
-//! messages to full queues and restarts. So the actors sign each transaction again at each height until
-//! a block includes it, and it is broadcast again after `REBROADCAST_BLOCKS`.
+//! messages to full queues and restarts. So the actors sign a transaction again until a block
+//! includes it, and the newest copy is broadcast at most every `REBROADCAST_BLOCKS`.
 #![cfg_attr(
     not(test),
     deny(
@@ -33,11 +34,11 @@ use crate::mempool::token_bucket::TokenBucket;
 /// Blocks until a transaction is broadcast again. One would be too few, because the next proposer may have
 /// built its block already.
 const REBROADCAST_BLOCKS: u64 = 2;
-/// Maximum number of own transactions, many times the seats that one validator can serve. The least urgent
-/// one is dropped; its actor submits it again at the next height.
+/// Maximum number of waiting transactions; far more than one validator needs. Beyond it, the least
+/// urgent one is dropped, and its actor submits it again later.
 const OWN_MAX: usize = 2_048;
 
-/// Order of broadcast: deadline, number of broadcasts so far, arrival.
+/// Order of broadcast, lowest first: deadline, number of broadcasts so far, arrival.
 type Urgency = (Height, u32, u64);
 
 #[derive(Clone, Debug)]
@@ -50,8 +51,9 @@ struct OwnTx {
     broadcasts: u32,
     /// Height of the last broadcast.
     last_sent: Option<Height>,
-    /// Whether this copy has not been sent yet. Gossip drops identical bytes.
-    is_new: bool,
+    /// Whether this signed copy has not been sent yet. Each copy is sent only once, because gossip
+    /// drops identical bytes.
+    is_unsent: bool,
     /// Whether a block could have included it at some height.
     was_valid: bool,
 }
@@ -61,8 +63,10 @@ struct OwnTx {
 pub enum Validity {
     /// The next block may include it.
     Now,
-    /// A later block may include it. If it was valid before, it is included already.
+    /// The ledger refuses it with an error that a later block may resolve. If the transaction was
+    /// valid before, this means that a block has included it already.
     Later,
+    /// No block can include it.
     Never,
 }
 
@@ -72,8 +76,8 @@ impl OwnTx {
     }
 
     fn is_due(&self, height: Height) -> bool {
-        let is_over = |sent: Height| sent.plus(REBROADCAST_BLOCKS) <= height;
-        self.is_new && self.last_sent.is_none_or(is_over)
+        let has_waited = |sent: Height| sent.plus(REBROADCAST_BLOCKS) <= height;
+        self.is_unsent && self.last_sent.is_none_or(has_waited)
     }
 }
 
@@ -98,7 +102,8 @@ pub struct Rebroadcast {
 }
 
 impl Rebroadcast {
-    /// `peer_limit` is the number of messages of one signer that peers forward.
+    /// Creates an empty schedule. `peer_limit` is the rate at which peers forward the messages of
+    /// one signer.
     #[must_use]
     pub fn new(peer_limit: Rate) -> Self {
         Self {
@@ -110,9 +115,9 @@ impl Rebroadcast {
 
     /// Adds a transaction, or replaces the copy that waits. `deadline` is the last block for which it is broadcast.
     pub fn add(&mut self, tx: Arc<Verified<Tx>>, deadline: Height) {
-        let body = sha256(&encode(&tx.message().body));
-        if let Some(own) = self.waiting.get_mut(&body) {
-            own.is_new |= own.tx.signature != tx.signature;
+        let body_hash = sha256(&encode(&tx.message().body));
+        if let Some(own) = self.waiting.get_mut(&body_hash) {
+            own.is_unsent |= own.tx.signature != tx.signature;
             (own.tx, own.deadline) = (tx, deadline);
             return;
         }
@@ -123,21 +128,20 @@ impl Rebroadcast {
             arrival: self.arrivals,
             broadcasts: 0,
             last_sent: None,
-            is_new: true,
+            is_unsent: true,
             was_valid: false,
         };
-        self.waiting.insert(body, own);
+        self.waiting.insert(body_hash, own);
         if self.waiting.len() > OWN_MAX {
-            let urgencies = self.waiting.iter();
-            let last = urgencies.max_by_key(|(_, own)| own.urgency());
-            if let Some(body) = last.map(|(body, _)| *body) {
-                self.waiting.remove(&body);
+            let least_urgent = self.waiting.iter().max_by_key(|(_, own)| own.urgency());
+            if let Some(key) = least_urgent.map(|(key, _)| *key) {
+                self.waiting.remove(&key);
             }
         }
     }
 
-    /// Called after the block of this height. Removes transactions that are included, or cannot be any
-    /// more.
+    /// Called after the block of this height. Removes transactions that are included, are invalid,
+    /// or have reached their deadline.
     pub fn retain(&mut self, height: Height, validity: impl Fn(&Verified<Tx>) -> Validity) {
         self.waiting.retain(|_, own| {
             let validity = validity(&own.tx);
@@ -157,7 +161,7 @@ impl Rebroadcast {
             return NextBroadcast::Wait(wait);
         }
         own.broadcasts = own.broadcasts.saturating_add(1);
-        (own.last_sent, own.is_new) = (Some(height), false);
+        (own.last_sent, own.is_unsent) = (Some(height), false);
         NextBroadcast::Send(own.tx.clone())
     }
 }

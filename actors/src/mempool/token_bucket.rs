@@ -1,4 +1,8 @@
-//! A token bucket. Pure: the caller passes the time.
+//! A token bucket that limits how fast the node gossips its own transactions. Pure: the caller
+//! passes the time.
+//!
+//! Instead of counting tokens, it stores the time at which the bucket is full again, as in the
+//! generic cell rate algorithm (GCRA).
 #![cfg_attr(
     not(test),
     deny(
@@ -16,7 +20,7 @@ use std::time::Duration;
 
 use net::Rate;
 
-/// Allows a burst, then one token at a time.
+/// A rate limiter that allows a burst, and then one token per interval.
 #[derive(Clone, Copy, Debug)]
 pub struct TokenBucket {
     /// Time to regain one token.
@@ -41,10 +45,10 @@ impl TokenBucket {
     /// Takes a token.
     ///
     /// # Errors
-    /// The time until the next one.
+    /// Returns the time until the next token if the bucket is empty.
     pub fn take(&mut self, now: Duration) -> Result<(), Duration> {
-        let missing = self.full_at.saturating_sub(now);
-        match missing.checked_sub(self.burst_time) {
+        let until_full = self.full_at.saturating_sub(now);
+        match until_full.checked_sub(self.burst_time) {
             Some(wait) if wait > Duration::ZERO => Err(wait),
             _ => {
                 self.full_at = self.full_at.max(now).saturating_add(self.interval);
@@ -59,7 +63,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_burst_then_the_rate() {
+    fn allows_a_burst_and_then_the_steady_rate() {
+        // `sending` takes four fifths: 8 per second, with a burst of 32.
         let mut bucket = TokenBucket::new(Rate::per_second(10, 40).sending());
         let mut now = Duration::from_secs(7);
         let burst = (0..100).filter(|_| bucket.take(now).is_ok()).count();

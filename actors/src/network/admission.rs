@@ -1,4 +1,5 @@
-//! Decides which gossip messages are admitted, by their headers alone.
+//! Decides which gossip messages are admitted, by their headers alone. The `net` crate calls this
+//! policy before it verifies a signature, so that unwanted messages cost little.
 
 use std::sync::Arc;
 
@@ -12,7 +13,8 @@ use tokio::sync::watch;
 
 use crate::snapshot::ChainSnapshot;
 
-/// Receivers of the newest admission window of consensus and the newest in-memory chain state.
+/// Receivers of the newest chain state and the newest [`AdmissionWindow`], which is the consensus
+/// machine's snapshot of its height, round, validators and known messages.
 #[derive(Clone, Debug)]
 pub(crate) struct ChainViews {
     pub(crate) window: watch::Receiver<Arc<AdmissionWindow>>,
@@ -24,7 +26,7 @@ pub(crate) struct ChainViews {
 pub(crate) struct AdmissionPolicy(pub(crate) ChainViews);
 
 impl AdmissionPolicy {
-    /// Admits a transaction if the next block can include it, and it does not expire too late.
+    /// Admits a transaction if the next block can include it, and its expiry is not too far ahead.
     fn check_expiry(&self, valid_until: Height) -> Admission {
         let next = self.0.snapshots.borrow().height.next();
         if valid_until < next {
@@ -37,8 +39,8 @@ impl AdmissionPolicy {
         }
     }
 
-    /// Whether a validator has registered this session key, or had it when it was given a seat. If not, the
-    /// sender is not at fault: the key may have been registered in a block that this node does not have yet.
+    /// Whether this is a current, upcoming or recently replaced session key of a validator. If not,
+    /// the sender is not penalized: a block that this node lacks may have registered the key.
     fn is_session_key(&self, signer: &[u8; 33]) -> bool {
         PublicKey::from_bytes(*signer)
             .is_ok_and(|key| self.0.snapshots.borrow().state.is_recent_session_key(&key))
@@ -51,6 +53,7 @@ impl net::AdmissionPolicy for AdmissionPolicy {
             EnvelopeKind::Prevote | EnvelopeKind::Precommit | EnvelopeKind::Proposal => {
                 from_consensus(self.0.window.borrow().admit(header))
             }
+            // The validator that relays a certificate signs it with its session key.
             EnvelopeKind::Certificate => match from_consensus(self.0.window.borrow().admit(header))
             {
                 Admission::Admit | Admission::Late if !self.is_session_key(&header.signer) => {
@@ -63,6 +66,7 @@ impl net::AdmissionPolicy for AdmissionPolicy {
             EnvelopeKind::ValidatorTx if self.is_session_key(&header.signer) => {
                 self.check_expiry(header.height)
             }
+            // A pair is evidence of equivocation that a validator relays.
             EnvelopeKind::Pair if self.is_session_key(&header.signer) => Admission::Admit,
             EnvelopeKind::ValidatorTx | EnvelopeKind::Pair => Admission::Ignore,
         }

@@ -7,25 +7,25 @@ use protocol::digest::sha256;
 
 use crate::audit::AuditTrail;
 
-/// The current bans that the audit log holds, by peer and start in milliseconds since 1970.
+/// The active bans that are logged already, each as peer and start time in Unix milliseconds.
 #[derive(Debug)]
-pub(crate) struct BanLog(BTreeSet<(PeerId, u64)>);
+pub(crate) struct LoggedBans(BTreeSet<(PeerId, u64)>);
 
-impl BanLog {
+impl LoggedBans {
     /// Reads the stored bans, which an earlier process has logged.
     ///
     /// # Errors
     /// [`StartError::PeerStore`] if they cannot be read.
     pub(crate) fn load(store: &dyn PeerStore) -> Result<Self, StartError> {
         let stored = store.load_bans().map_err(StartError::PeerStore)?;
-        Ok(Self::of(&stored))
+        Ok(Self::from_bans(&stored))
     }
 
-    fn of(bans: &[Ban]) -> Self {
+    fn from_bans(bans: &[Ban]) -> Self {
         Self(bans.iter().map(|ban| (ban.peer, ban.since_ms)).collect())
     }
 
-    /// Logs all further bans.
+    /// Spawns a task that logs each new ban.
     pub(crate) fn start(mut self, net: &NetHandle, audit: AuditTrail) {
         let mut views = net.watch_view();
         net.spawn(async move {
@@ -41,7 +41,7 @@ impl BanLog {
 
     /// Replaces the known bans by the current ones, and returns those that are new.
     fn update<'a>(&mut self, current: &'a [Ban]) -> Vec<&'a Ban> {
-        let Self(known) = std::mem::replace(self, Self::of(current));
+        let Self(known) = std::mem::replace(self, Self::from_bans(current));
         let is_new = |ban: &&Ban| !known.contains(&(ban.peer, ban.since_ms));
         current.iter().filter(is_new).collect()
     }
@@ -63,9 +63,9 @@ mod tests {
             ip: None,
         };
         let (stored, next) = ([ban(1)], [ban(2)]);
-        let mut log = BanLog::of(&stored);
-        assert!(log.update(&stored).is_empty());
-        assert_eq!(log.update(&next), [&next[0]]);
-        assert!(log.update(&next).is_empty());
+        let mut logged = LoggedBans::from_bans(&stored);
+        assert!(logged.update(&stored).is_empty());
+        assert_eq!(logged.update(&next), [&next[0]]);
+        assert!(logged.update(&next).is_empty());
     }
 }

@@ -1,5 +1,5 @@
 //! Signs and renews the proofs that this node and its sentries belong to a validator. Peers verify them in
-//! the handshake.
+//! the handshake. A proof is a signature of the validator's session key over a peer id and a role.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -35,7 +35,8 @@ impl ProofSigner {
         }
     }
 
-    /// The validator and its session key; `None` if it is not registered.
+    /// The validator and its session key; `None` if it is not registered, or this host lacks its
+    /// current keys.
     fn signer(&self, snapshot: &ChainSnapshot) -> Option<(ValidatorId, Arc<SecretKey>)> {
         let state = &snapshot.state;
         Some((
@@ -44,8 +45,7 @@ impl ProofSigner {
         ))
     }
 
-    /// Signs the proof of this node, and those of its sentries. `None` if no validator has registered the
-    /// session key.
+    /// Signs the proof of this node, and those of its sentries. `None` without a [`Self::signer`].
     fn sign(&self, snapshot: &ChainSnapshot) -> Option<(PeerProof, Vec<PeerProof>)> {
         let (validator, key) = self.signer(snapshot)?;
         let (chain, now) = (snapshot.state.chain_id(), wall().0);
@@ -54,7 +54,7 @@ impl ProofSigner {
         Some((sign(self.role, self.peer), sentries.collect()))
     }
 
-    /// Adds the proofs to the configuration of the network, unless it has one of this node.
+    /// Adds the proofs to the network configuration, unless it already has a proof for this node.
     pub(crate) fn add_to(&self, config: &mut net::Config, snapshot: &ChainSnapshot) {
         if config.proof.is_none()
             && let Some((own, sentries)) = self.sign(snapshot)
@@ -64,8 +64,8 @@ impl ProofSigner {
         }
     }
 
-    /// Starts a task that passes the proofs to the network as soon as the session key is registered and after
-    /// each rotation, and renews them.
+    /// Spawns a task that passes new proofs to the network: when the session key is registered,
+    /// after each key rotation, and every [`RENEW_AFTER`].
     pub(crate) fn start_renewal(
         self,
         net: &NetHandle,
@@ -86,7 +86,7 @@ impl ProofSigner {
                     network.send(|net| net.set_proofs(own, sentries));
                     sent = signer.map(|key| (key, monotonic()));
                 }
-                // A halted chain has no new snapshots, but proofs expire there, too.
+                // The timeout renews the proofs even if the chain has halted.
                 let changed = tokio::time::timeout(RENEW_AFTER, snapshots.changed()).await;
                 if changed.is_ok_and(|changed| changed.is_err()) {
                     return;

@@ -1,4 +1,5 @@
-//! The blobs that every peer may download.
+//! The blobs that every peer may download. All other blobs, such as the inputs and outputs of
+//! jobs, are served only to peers that belong to a validator.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, PoisonError, RwLock};
@@ -11,22 +12,25 @@ use storage::handle::StorageHandle;
 /// Maximum number of public blobs: manifests and files of 16,000 models.
 const PUBLIC_BLOBS_MAX: usize = 1 << 15;
 
-/// Keys of the blobs that peers without a validator's proof may download, too: models, and the files of
-/// escalated jobs. After a restart these files and the models of open jobs are public again.
+/// Keys of the public blobs: models, and the files of escalated jobs (jobs with a disputed result).
+///
+/// The set is in memory only. After a restart, the node adds the models of open jobs again, and a
+/// validator also adds the files of escalated jobs.
 #[derive(Clone, Debug, Default)]
 pub struct PublicBlobs {
-    inner: Arc<RwLock<PublicKeys>>,
+    inner: Arc<RwLock<BlobKeys>>,
 }
 
 #[derive(Debug, Default)]
-struct PublicKeys {
+struct BlobKeys {
     keys: BTreeSet<Digest>,
+    /// The same keys, oldest first.
     order: VecDeque<Digest>,
 }
 
 impl PublicBlobs {
-    /// Makes a blob public. If there are too many, the oldest one is removed; a model that is still in
-    /// use is added again with its next job.
+    /// Makes a blob public. If there are too many, the oldest one is removed. A model is added
+    /// again whenever it is uploaded to this node, or this node needs it for a job.
     pub fn add(&self, key: Digest) {
         let mut public = self.inner.write().unwrap_or_else(PoisonError::into_inner);
         if !public.keys.insert(key) {
@@ -82,7 +86,7 @@ impl PublicBlobs {
             }
         });
         // If storage is busy, the blob stays private until it is added again.
-        let _not_taken = storage.get_manifest(root, reply);
+        let _queue_full = storage.get_manifest(root, reply);
     }
 }
 

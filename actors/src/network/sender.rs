@@ -1,4 +1,4 @@
-//! Sends commands to the network's event loop.
+//! Sends the actors' commands to the network's event loop, and handles failures to enqueue them.
 
 use net::{CommandError, NetHandle};
 
@@ -16,9 +16,9 @@ impl NetworkSender {
         Self { net, supervisor }
     }
 
-    /// Sends a command, unless the node has halted. A stuck event loop halts the node. If the queue
-    /// is full, the command is dropped: actors repeat transactions at each height, and requests after a
-    /// timeout.
+    /// Sends a command, unless the node has halted. A full queue of urgent commands, such as votes,
+    /// means that the event loop is stuck, and halts the node. Any other command that finds no room
+    /// is dropped. Actors repeat their requests, but a client's transaction is gossiped only once.
     pub(crate) fn send(&self, command: impl FnOnce(&NetHandle) -> Result<(), CommandError>) {
         if self.supervisor.is_closed() {
             return;

@@ -1,4 +1,5 @@
-//! Serves votes, blocks, blobs and snapshots to peers.
+//! Serves votes, blocks, blobs and snapshots to peers. The `net` crate calls the traits that are
+//! implemented here to answer requests.
 
 use std::sync::{Arc, OnceLock};
 
@@ -15,18 +16,20 @@ use crate::byzantine::{ByzantineProfile, ByzantineSwitch};
 use crate::network::admission::{AdmissionPolicy, ChainViews};
 use crate::network::{PublicBlobs, snapshot_offer};
 
-/// Size in bytes after which a response to a sync request gets no further block.
+/// No further block is read for a sync request after this many bytes. It is the size limit of a
+/// response; `net` leaves out a last block that does not fit.
 const SYNC_BYTES_MAX: usize = 4 << 20;
 
 #[derive(Debug)]
 pub(crate) struct ServedData {
-    /// The validators that genesis names.
+    /// The validator set of the genesis file.
     genesis_set: TrustedSet,
     /// The current consensus messages and in-memory chain state, not the state-sync snapshots in `storage`.
     views: ChainViews,
     storage: StorageHandle,
     public: PublicBlobs,
-    /// Fault injection that makes this node misbehave. Set after the network has started, because it uses the network.
+    /// Fault injection that makes this node misbehave. Set after the network has started, because
+    /// it uses the network.
     pub(crate) byzantine: OnceLock<ByzantineSwitch>,
 }
 
@@ -60,7 +63,8 @@ impl ServedData {
 
     fn byzantine(&self) -> Option<Arc<dyn ByzantineProfile>> {
         let next = self.views.snapshots.borrow().height.next();
-        Some(self.byzantine.get()?.at(next)?.0)
+        let (profile, _) = self.byzantine.get()?.at(next)?;
+        Some(profile)
     }
 }
 
@@ -89,25 +93,25 @@ impl net::Chain for ServedData {
     }
 
     fn decided_blocks(&self, from: Height, count_max: usize) -> Vec<DecidedBlock> {
-        let mut found = Vec::new();
+        let mut blocks = Vec::new();
         let mut bytes: usize = 0;
         let mut height = from;
-        while found.len() < count_max && bytes < SYNC_BYTES_MAX {
+        while blocks.len() < count_max && bytes < SYNC_BYTES_MAX {
             let Ok(Some(stored)) = self.storage.blocks().block(height) else {
                 break;
             };
             bytes = bytes
                 .saturating_add(stored.block.len())
                 .saturating_add(stored.certificate.len());
-            found.push(DecidedBlock {
+            blocks.push(DecidedBlock {
                 block: stored.block,
                 certificate: stored.certificate,
             });
             height = height.next();
         }
         match self.byzantine() {
-            Some(byzantine) => byzantine.decided_blocks(found),
-            None => found,
+            Some(byzantine) => byzantine.decided_blocks(blocks),
+            None => blocks,
         }
     }
 
@@ -128,7 +132,7 @@ impl net::Blobs for ServedData {
             return None;
         }
         if let Some(byzantine) = self.byzantine() {
-            // This runs on a thread for blocking reads.
+            // Sleeping is allowed here, because `net` calls this on a thread for blocking reads.
             std::thread::sleep(byzantine.file_delay());
         }
         let size = blobs::length(&self.storage, request.key)?;

@@ -1,4 +1,7 @@
 //! Builds the offer of a state snapshot, with the headers by which a joining node verifies it.
+//!
+//! The joining node names the height of a header that it trusts. From there it follows each change
+//! of the validator set up to the snapshot, as a light client does.
 
 use protocol::codec::decode_canonical;
 use protocol::snapshot::{CertifiedSnapshot, OFFER_PATH_MAX, SnapshotManifest, SnapshotOffer};
@@ -7,37 +10,43 @@ use protocol::validators::ValidatorSet;
 use storage::handle::StorageHandle;
 use storage::set_changes::{certified_set, trust_path};
 
-/// Number of headers in one offer that lead from genesis to the requested one, which is the last of them. Longer
-/// paths are left out. The joining node needs them only to make receipts.
+/// An offer starts with the headers that lead from genesis up to and including the trusted header,
+/// unless there are more than this many. They are optional, because the joining node needs them
+/// only to issue receipts for jobs.
 const FROM_GENESIS_MAX: usize = OFFER_PATH_MAX / 2;
 
-/// Offers the newest snapshot that is certified, with the headers from this height up to it. `None` if the
-/// snapshot is older, or the block of this height is not stored.
+/// Offers the newest certified snapshot, with the headers that lead from the height `from` to it.
+/// If they do not all fit, the offer contains headers only. Returns `None` if there is no such
+/// snapshot at or after `from`, or the block at `from` is not stored.
 pub(crate) fn make(
     storage: &StorageHandle,
     genesis: &ValidatorSet,
     from: Height,
 ) -> Option<SnapshotOffer> {
     let manifests = storage.snapshots().manifests();
-    let snapshot = manifests.iter().find_map(|found| certify(storage, found))?;
-    let through = snapshot.manifest.height;
-    if through < from {
+    let snapshot = manifests
+        .iter()
+        .find_map(|manifest| certify(storage, manifest))?;
+    let snapshot_height = snapshot.manifest.height;
+    if snapshot_height < from {
         return None;
     }
-    let first = certified_set(from, storage.blocks(), storage.index()).ok()?;
-    let proof = trust_path(storage, genesis, &first.certificate);
+    let requested = certified_set(from, storage.blocks(), storage.index()).ok()?;
+    let proof = trust_path(storage, genesis, &requested.certificate);
     let mut path = match proof {
-        Ok(Some(proof)) if proof.links.len() < FROM_GENESIS_MAX => proof.through(first),
-        _ => vec![first],
+        Ok(Some(proof)) if proof.links.len() < FROM_GENESIS_MAX => proof.through(requested),
+        _ => vec![requested],
     };
     let changes_max = OFFER_PATH_MAX.saturating_sub(path.len());
-    let changes = storage.set_changes().between(from, through, changes_max);
-    let changes = changes.ok()?;
-    let is_whole = changes.len() < changes_max;
+    let changes = storage
+        .set_changes()
+        .between(from, snapshot_height, changes_max)
+        .ok()?;
+    let reaches_snapshot = changes.len() < changes_max;
     path.extend(changes);
     Some(SnapshotOffer {
         path,
-        snapshot: is_whole.then_some(snapshot),
+        snapshot: reaches_snapshot.then_some(snapshot),
     })
 }
 

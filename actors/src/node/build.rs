@@ -38,7 +38,7 @@ use crate::mailbox::inbound_queue;
 use crate::mempool::SubmittedJobs;
 use crate::mempool::actor::MempoolActor;
 use crate::network::PublicBlobs;
-use crate::network::ban_audit::BanLog;
+use crate::network::ban_audit::LoggedBans;
 use crate::network::peer_proof::ProofSigner;
 use crate::network::sender::NetworkSender;
 use crate::network::served_data::ServedData;
@@ -61,8 +61,8 @@ pub struct NodeParts {
     /// Number of blocks between two snapshots of the state,
     /// [`SNAPSHOT_INTERVAL`](crate::agreement::snapshot_schedule::SNAPSHOT_INTERVAL) except in tests.
     pub snapshot_interval: u64,
-    /// A recent block that the operator trusts. If the stored state is older and stored blocks do not reach it, the
-    /// node fetches a snapshot from peers before it starts.
+    /// A recent block that the operator trusts. If neither the stored state nor the stored blocks
+    /// reach it, the node fetches a snapshot from peers before it starts.
     pub checkpoint: Option<Checkpoint>,
     pub net: net::Config,
     /// Persistent bans and addresses of peers.
@@ -93,7 +93,7 @@ pub enum StartError {
     /// A metric is registered twice.
     #[error("metrics: {0}")]
     Metrics(#[from] prometheus::Error),
-    #[error("start thread: {0}")]
+    #[error("cannot start a thread: {0}")]
     Thread(#[from] io::Error),
     #[error(transparent)]
     Key(#[from] KeyError),
@@ -130,10 +130,10 @@ pub fn start(mut parts: NodeParts) -> Result<NodeHandle, StartError> {
     let public_blobs = PublicBlobs::default();
 
     let proofs = ProofSigner::new(keys.clone(), &parts.net);
-    // Sent in the first handshake, so that peers recognise a restarted validator at once.
+    // With the proofs in the first handshake, peers recognise a restarted validator at once.
     proofs.add_to(&mut parts.net, &snapshot);
     let served = ServedData::new(&parts.genesis, &views, &storage, &public_blobs);
-    let ban_log = BanLog::load(parts.peer_store.as_ref())?;
+    let logged_bans = LoggedBans::load(parts.peer_store.as_ref())?;
     let interface = served.node_interface(parts.peer_store);
     let (net, queues) = net::start(parts.net, interface, metrics.net.clone())?;
     let network = NetworkSender::new(net.clone(), supervisor.clone());
@@ -145,7 +145,7 @@ pub fn start(mut parts: NodeParts) -> Result<NodeHandle, StartError> {
         chain,
     };
     let context = keys.byzantine_context(&snapshot.state, Arc::new(sender));
-    // `served` was created before the network, on which the byzantine profiles depend.
+    // Set late: byzantine profiles need the network, which in turn needs `served` to start.
     let byzantine = served
         .byzantine
         .get_or_init(|| ByzantineSwitch::new(parts.profiles, context));
@@ -177,7 +177,7 @@ pub fn start(mut parts: NodeParts) -> Result<NodeHandle, StartError> {
     };
     let system = start_actors(&node, &startup, consensus, mailboxes, queues, status_sender)?;
     proofs.start_renewal(&node.net, node.network.clone(), node.snapshots.clone());
-    ban_log.start(&node.net, node.audit.clone());
+    logged_bans.start(&node.net, node.audit.clone());
     Ok(NodeHandle::new(node, parts.storage, system))
 }
 
@@ -225,7 +225,7 @@ fn start_actors(
     mailboxes
         .blob_fetch
         .start(domains, blob_fetch, vec![answers]);
-    // Validator transactions have a separate queue, so that those of users cannot delay them.
+    // Validator transactions have a separate queue, so that user transactions cannot delay them.
     let relayed =
         [queues.validator_tx, queues.tx].map(|queue| inbound_queue(queue, MempoolActor::relayed));
     mailboxes

@@ -1,4 +1,4 @@
-//! Creates the consensus, mempool and blob fetch actors.
+//! Creates the consensus, mempool and blob fetch actors, as a step of [`super::start`].
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
@@ -28,8 +28,8 @@ use crate::supervisor::{Fatal, HaltReason};
 pub(super) struct ConsensusStart {
     pub(super) machine: Machine,
     pub(super) effects: Vec<Effect>,
-    pub(super) windows: watch::Sender<Arc<AdmissionWindow>>,
-    pub(super) snapshots: watch::Sender<Arc<ChainSnapshot>>,
+    pub(super) window_sender: watch::Sender<Arc<AdmissionWindow>>,
+    pub(super) snapshot_sender: watch::Sender<Arc<ChainSnapshot>>,
     pub(super) missing: MissingBlocks,
     pub(super) snapshot_interval: u64,
 }
@@ -51,13 +51,16 @@ pub(super) fn boot(
         signer,
         last_signed: parts.recovered.last_signed,
         log: boot::wal_records(&mut parts.recovered),
-        // Epochs tell old timers from new ones. No timer outlives a restart.
+        // Epochs distinguish stale timers. No timer outlives a restart, so they can start at zero.
         epoch: 0,
+        // A random seed for the order of equally ranked peers.
         peer_order: RandomState::new().hash_one(()),
     };
     let stopped_ago = parts.recovered.stopped_ago;
-    let is_exempt = parts.genesis.is_local() || was_down_briefly(stopped_ago, restore_time);
-    let booted = if is_exempt || boot.signer.is_none() {
+    // The doppelganger check delays signing to detect another host that uses the same key. Local
+    // test networks and quick restarts skip it.
+    let skips_check = parts.genesis.is_local() || was_down_briefly(stopped_ago, restore_time);
+    let booted = if skips_check || boot.signer.is_none() {
         Machine::boot(boot)
     } else {
         tracing::info!("doppelganger_check_started");
@@ -68,16 +71,17 @@ pub(super) fn boot(
         Fatal::new(reason, halt.to_string())
     };
     let (machine, effects) = booted.map_err(fatal)?;
+    // The write-ahead log lacks the last signed message, so the node signs only after `through`.
     if let Some(through) = machine.silent_through() {
         tracing::warn!(tip = %snapshot.height, %through, "sign_state_above_tip");
     }
-    let (windows, window) = watch::channel(Arc::new(machine.window()));
+    let (window_sender, window) = watch::channel(Arc::new(machine.window()));
     let (snapshot_sender, snapshots) = watch::channel(snapshot.clone());
     let start = ConsensusStart {
         machine,
         effects,
-        windows,
-        snapshots: snapshot_sender,
+        window_sender,
+        snapshot_sender,
         missing,
         snapshot_interval: parts.snapshot_interval,
     };
@@ -123,14 +127,14 @@ pub(super) fn consensus(node: &Node, startup: &Startup, start: ConsensusStart) -
         mempool: actors.mempool.clone(),
         network: node.network.clone(),
         publisher: Publisher {
-            snapshots: start.snapshots,
+            snapshots: start.snapshot_sender,
             feed: node.feed.clone(),
             staking: actors.staking.clone(),
             escrow: actors.escrow.clone(),
             jobs: actors.jobs.clone(),
             evidence: actors.evidence.clone(),
         },
-        window: start.windows,
+        window: start.window_sender,
         refetch: Refetch::new(start.missing, node.storage.clone(), node.network.clone()),
         snapshot_schedule: SnapshotSchedule {
             storage: node.storage.clone(),

@@ -1,4 +1,4 @@
-//! Creates the five domain actors.
+//! Creates the staking, escrow, jobs, execution and evidence actors, as a step of [`super::start`].
 
 use std::collections::BTreeSet;
 use std::io;
@@ -32,6 +32,7 @@ use crate::staking::effects::StakingEffects;
 use crate::staking::workflow::{Staking, ValidatorStatus};
 
 impl Startup {
+    /// Returns the last height that an actor processed before the restart.
     fn processed(&self, actor: ActorId) -> Height {
         let heights = &self.recovered.state.processed_heights;
         heights.get(&actor).copied().unwrap_or(Height::ZERO)
@@ -39,13 +40,13 @@ impl Startup {
 
     /// Returns the events that an actor has not processed, as far as they are still stored.
     fn backlog(&self, feed: &EventFeed, actor: ActorId, domain: Domain) -> Vec<DomainEvents> {
-        let of = |entry: HeightEvents| DomainEvents {
+        let to_domain_events = |entry: HeightEvents| DomainEvents {
             height: entry.height,
             events: entry.in_domain(domain),
             snapshot: self.snapshot.clone(),
         };
         let unprocessed = feed.after(self.processed(actor));
-        unprocessed.into_iter().map(of).collect()
+        unprocessed.into_iter().map(to_domain_events).collect()
     }
 }
 
@@ -63,7 +64,7 @@ pub(super) fn staking(
             audit: node.audit.clone(),
             metrics: startup.metrics.staking.clone(),
         },
-        first: Some(startup.snapshot.clone()),
+        startup_snapshot: Some(startup.snapshot.clone()),
         backlog: startup.backlog(&node.feed, actor_id::STAKING, Domain::Staking),
     }
 }
@@ -95,7 +96,7 @@ pub(super) fn jobs(node: &Node, startup: &Startup) -> JobsActor {
             height: startup.snapshot.height,
             validator: None,
         },
-        first: Some(startup.snapshot.clone()),
+        startup_snapshot: Some(startup.snapshot.clone()),
         backlog: startup.backlog(&node.feed, actor_id::JOBS, Domain::Jobs),
     }
 }
@@ -104,9 +105,9 @@ pub(super) fn execution(node: &Node, startup: &Startup) -> io::Result<ExecutionA
     let engine = &node.engine;
     let metrics = &startup.metrics.execution;
     metrics.set_host(engine.slots(), &engine.tier());
-    let ends = node.actors.execution.clone();
+    let outbox = node.actors.execution.clone();
     let report = Arc::new(move |seat, end| {
-        ends.tell(ExecutionMessage::RunEnded {
+        outbox.tell(ExecutionMessage::RunEnded {
             seat,
             end: Box::new(end),
         });
@@ -138,7 +139,7 @@ pub(super) fn evidence(node: &Node, startup: &Startup) -> EvidenceActor {
             stored: BTreeSet::new(),
         },
         snapshot: startup.snapshot.clone(),
-        stored: pairs.map(|(_, bytes)| bytes.clone()).collect(),
+        recovered_pairs: pairs.map(|(_, bytes)| bytes.clone()).collect(),
         backlog: startup.backlog(&node.feed, actor_id::EVIDENCE, Domain::Evidence),
     }
 }

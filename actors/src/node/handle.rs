@@ -1,4 +1,4 @@
-//! Handle to a running node.
+//! Handle through which the HTTP API and the binary query and control a running node.
 
 use std::fmt;
 use std::io;
@@ -156,7 +156,8 @@ impl NodeHandle {
         self.node.validator_status.borrow().clone()
     }
 
-    /// Whether the validator still waits, without signing, for messages of another host with its key.
+    /// Whether the validator still refrains from signing while it checks that no other host uses
+    /// its key.
     #[must_use]
     pub fn is_checking_for_doppelganger(&self) -> bool {
         self.node.window.borrow().is_checking_for_doppelganger()
@@ -170,36 +171,39 @@ impl NodeHandle {
         key.map(|key| key.public())
     }
 
-    /// The public session key of the next height, as [`Self::consensus_key`].
+    /// The public session key of the next height. `None` in the same cases as for
+    /// [`Self::consensus_key`].
     #[must_use]
     pub fn session_key(&self) -> Option<PublicKey> {
         let key = self.node.keys.session(&self.snapshot().state);
         key.map(|key| key.public())
     }
 
-    /// Adds a consensus or session key of a rotation. The chain determines the height from which it signs.
+    /// Adds a new consensus or session key for a key rotation. The chain determines the height from
+    /// which the node signs with it.
     pub fn add_key(&self, key: SecretKey) {
         self.node.keys.add([key]);
     }
 
-    /// Adds the VRF key of a rotation, as [`Self::add_key`].
+    /// Adds a new VRF key for a key rotation; see [`Self::add_key`].
     pub fn add_vrf_key(&self, key: VrfSecretKey) {
         self.node.keys.add_vrf([key]);
     }
 
-    /// Number of model runs that are possible at once. With zero, all seats are declined.
+    /// Number of models that can run at once. With zero, the validator declines all jobs.
     #[must_use]
     pub fn slots(&self) -> usize {
         self.node.engine.slots()
     }
 
-    /// Name of the sandbox tier under which models run.
+    /// Name of the sandbox tier (level of isolation) under which models run.
     #[must_use]
     pub fn tier(&self) -> String {
         self.node.engine.tier()
     }
 
-    /// Sets how many seats can run at once, or declines all new ones.
+    /// Sets whether the validator accepts or declines new jobs. If the mailbox of the jobs actor is
+    /// full, the change is dropped with a warning.
     pub fn set_capacity(&self, capacity: Capacity) {
         let jobs = &self.node.actors.jobs;
         if jobs.try_tell(JobsMessage::Capacity(capacity)).is_err() {
@@ -207,8 +211,8 @@ impl NodeHandle {
         }
     }
 
-    /// Signs a heartbeat over the newest block with the validator's keys. `None` if the node lacks
-    /// a key or no block was committed yet.
+    /// Signs a heartbeat, which shows that a host with the validator's keys has the newest block.
+    /// `None` if the node lacks a key, the validator is not registered, or there is no block yet.
     #[must_use]
     pub fn heartbeat(&self) -> Option<Heartbeat> {
         self.node.keys.heartbeat(&self.snapshot())

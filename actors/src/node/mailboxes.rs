@@ -1,4 +1,7 @@
 //! The mailboxes of all actors, and their capacities.
+//!
+//! A mailbox without room for a vital message stops the node (see `MessageClass`). Messages of
+//! peers use none of this capacity: they wait in the queues of the network.
 
 use prometheus::Registry;
 
@@ -29,14 +32,14 @@ const BLOB_FETCH: MailboxCapacity = MailboxCapacity {
     vital_messages: 4_096,
     other_messages: 1_024,
 };
-/// Domain actors receive one message per height from consensus, and few others.
+/// Capacity for each of the staking, escrow, jobs, execution and evidence actors.
 const DOMAIN: MailboxCapacity = MailboxCapacity {
     vital_messages: 4_096,
     other_messages: 256,
 };
 
-/// Metrics label of the blob fetch actor. It is part of the public interface, so it keeps the actor's former
-/// name.
+/// Metrics label of the blob fetch actor. It differs from the actor's name because labels are a
+/// stable interface.
 const BLOB_FETCH_LABEL: &str = "network";
 
 /// An outbox to every actor.

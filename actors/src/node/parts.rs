@@ -38,6 +38,7 @@ pub(super) struct Node {
     pub(super) feed: EventFeed,
     pub(super) storage: StorageHandle,
     pub(super) net: NetHandle,
+    /// Wraps `net` for commands whose failure may have to stop the node.
     pub(super) network: NetworkSender,
     pub(super) public_blobs: PublicBlobs,
     pub(super) engine: Arc<dyn Engine>,

@@ -1,13 +1,15 @@
-//! A restart after a short downtime needs no doppelganger check.
+//! Decides whether a restart was quick enough to skip the doppelganger check, in which a validator
+//! delays signing to detect another host that uses its key.
 
 use std::time::Duration;
 
-/// After a shorter downtime, the doppelganger check is skipped: a second host with the same key could not
-/// have started and synced in this time.
+/// The check is skipped if the downtime is below this limit. It is assumed that no second host
+/// with the same key starts and syncs in that time.
 const SHORT_DOWNTIME: Duration = Duration::from_secs(60);
 
 /// Whether the node was down only briefly. The time to restore the state counts as downtime, because
-/// fetching a snapshot can take hours.
+/// fetching a snapshot can take hours. `stopped_ago` is the time since the last clean shutdown,
+/// or `None` if the key may be in use elsewhere (see `HomeLock::stopped_ago` in `storage`).
 pub(super) fn was_down_briefly(stopped_ago: Option<Duration>, restore_time: Duration) -> bool {
     stopped_ago.is_some_and(|ago| ago.saturating_add(restore_time) < SHORT_DOWNTIME)
 }

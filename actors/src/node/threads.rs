@@ -18,7 +18,7 @@ pub(super) struct Arbiters {
     pub(super) domains: ArbiterHandle,
 }
 
-/// The actix system, which ends when this is dropped.
+/// The running actix system. Dropping it stops the system; [`Self::stop`] also waits for that.
 #[derive(Debug)]
 pub(super) struct ActorSystem {
     stop: oneshot::Sender<()>,
@@ -40,7 +40,7 @@ impl ActorSystem {
                 let _stopped = stopped.await;
                 for arbiter in arbiters {
                     arbiter.stop();
-                    // The supervisor knows of a panic already.
+                    // A panic of an actor has been reported to the supervisor already.
                     let _panicked = arbiter.join();
                 }
             });

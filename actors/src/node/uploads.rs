@@ -1,4 +1,7 @@
 //! Upload and download of models, inputs and outputs through the API.
+//!
+//! A client uploads a file in chunks, and then the *manifest* that lists the chunks' hashes. Jobs
+//! refer to a model or an input by the *root*, a hash that identifies its manifest.
 
 use protocol::codec::decode_canonical;
 use protocol::digest::{Digest, sha256};
@@ -17,12 +20,12 @@ use crate::jobs::workflow::Artifact;
 /// Why a blob could not be stored or read.
 #[derive(Debug, Error)]
 #[non_exhaustive]
-pub enum PutError {
-    #[error("content has SHA-256 {found}, sent as {claimed}")]
+pub enum BlobAccessError {
+    #[error("content has SHA-256 {found}, but was uploaded as {claimed}")]
     WrongHash { found: Digest, claimed: Digest },
     #[error("chunk of {0} bytes, at most {CHUNK_BYTES} allowed")]
     TooLong(usize),
-    /// The bytes are no manifest, or an invalid one.
+    /// The bytes are not a valid manifest.
     #[error("manifest: {0}")]
     Manifest(String),
     /// Storage is busy or has ended.
@@ -32,6 +35,7 @@ pub enum PutError {
     Blob(#[from] BlobError),
 }
 
+/// Result of [`NodeHandle::put_manifest`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ManifestPut {
     pub root: Digest,
@@ -43,14 +47,14 @@ impl NodeHandle {
     /// Stores one chunk under its SHA-256.
     ///
     /// # Errors
-    /// [`PutError`] if the bytes have another hash, are too long, or cannot be stored.
-    pub async fn put_chunk(&self, claimed: Digest, bytes: Vec<u8>) -> Result<(), PutError> {
+    /// [`BlobAccessError`] if the bytes have another hash, are too long, or cannot be stored.
+    pub async fn put_chunk(&self, claimed: Digest, bytes: Vec<u8>) -> Result<(), BlobAccessError> {
         if bytes.len() > CHUNK_BYTES {
-            return Err(PutError::TooLong(bytes.len()));
+            return Err(BlobAccessError::TooLong(bytes.len()));
         }
         let found = sha256(&bytes);
         if found != claimed {
-            return Err(PutError::WrongHash { found, claimed });
+            return Err(BlobAccessError::WrongHash { found, claimed });
         }
         self.request_blobs(|storage, reply| storage.put_chunk(claimed, bytes, reply))
             .await
@@ -59,8 +63,9 @@ impl NodeHandle {
     /// Returns the missing chunks of a manifest's file.
     ///
     /// # Errors
-    /// [`PutError`] if the manifest is invalid or does not match its file, or storage does not reply.
-    pub async fn missing_chunks(&self, manifest: &[u8]) -> Result<Vec<Digest>, PutError> {
+    /// [`BlobAccessError`] if the manifest is invalid or does not match its file, or storage does
+    /// not reply.
+    pub async fn missing_chunks(&self, manifest: &[u8]) -> Result<Vec<Digest>, BlobAccessError> {
         let (_, file) = read_manifest(manifest)?;
         self.request_blobs(|storage, reply| storage.chunks_to_upload(file, reply))
             .await
@@ -70,8 +75,10 @@ impl NodeHandle {
     /// under its root. This makes a model public.
     ///
     /// # Errors
-    /// [`PutError`] if the manifest is invalid, does not match its file, or cannot be stored.
-    pub async fn put_manifest(&self, bytes: Vec<u8>) -> Result<ManifestPut, PutError> {
+    /// [`BlobAccessError`] if the manifest is invalid, does not match its file, or cannot be
+    /// stored. A file in the format of a job's output is rejected too, because a manifest could
+    /// otherwise expose the output of another client.
+    pub async fn put_manifest(&self, bytes: Vec<u8>) -> Result<ManifestPut, BlobAccessError> {
         let (artifact, file) = read_manifest(&bytes)?;
         let root = artifact.root();
         let missing = self
@@ -90,27 +97,33 @@ impl NodeHandle {
     /// Returns the length of a blob in bytes, if it is stored.
     ///
     /// # Errors
-    /// [`PutError`] if storage does not reply.
-    pub async fn blob_length(&self, key: Digest) -> Result<Option<u64>, PutError> {
+    /// [`BlobAccessError`] if storage does not reply.
+    pub async fn blob_length(&self, key: Digest) -> Result<Option<u64>, BlobAccessError> {
         self.request_blobs(|storage, reply| storage.blob_length(key, reply))
             .await
     }
 
-    /// Whether a manifest is stored together with its file. Reads little, even if `root` is the key of a
-    /// large blob.
+    /// Whether a manifest is stored together with its file. Storage reads only a bounded number of
+    /// bytes, even if `root` is the key of a large blob.
     ///
     /// # Errors
-    /// [`PutError`] if storage does not reply.
-    pub async fn has_manifest(&self, root: Digest) -> Result<bool, PutError> {
+    /// [`BlobAccessError`] if storage does not reply.
+    pub async fn has_manifest(&self, root: Digest) -> Result<bool, BlobAccessError> {
         self.request_blobs(|storage, reply| storage.has_file_of(root, reply))
             .await
     }
 
-    /// Reads an output blob and checks that it has the result on which the committee agreed.
+    /// Reads an output blob and checks it against `result_root`, on which the committee agreed.
+    /// The committee does not agree on `sha256`, so a faulty member can name a wrong blob. Such a
+    /// blob is reported as missing.
     ///
     /// # Errors
-    /// [`PutError`] if the blob is missing or damaged, or has another result.
-    pub async fn output(&self, sha256: Digest, result_root: Digest) -> Result<Vec<u8>, PutError> {
+    /// [`BlobAccessError`] if the blob is missing or damaged.
+    pub async fn output(
+        &self,
+        sha256: Digest,
+        result_root: Digest,
+    ) -> Result<Vec<u8>, BlobAccessError> {
         let read = |storage: &StorageHandle, reply: Reply<Vec<u8>, BlobError>| {
             storage.get_blob_within(sha256, OUTPUT_BYTES_MAX, reply)
         };
@@ -125,22 +138,23 @@ impl NodeHandle {
     async fn request_blobs<T: Send + 'static>(
         &self,
         send: impl FnOnce(&StorageHandle, Reply<T, BlobError>) -> Result<(), QueueError>,
-    ) -> Result<T, PutError> {
+    ) -> Result<T, BlobAccessError> {
         let (sender, answer) = oneshot::channel();
         let reply = Box::new(move |outcome: Result<T, BlobError>| {
             // Sending fails only if the request was cancelled.
             let _gone = sender.send(outcome);
         });
         send(&self.node.storage, reply)?;
-        let ended = PutError::Queue(QueueError::Ended(storage::request::StorageThread::Blobs));
+        let ended =
+            BlobAccessError::Queue(QueueError::Ended(storage::request::StorageThread::Blobs));
         Ok(answer.await.map_err(|_| ended)??)
     }
 }
 
-/// Decodes and checks a manifest. Bytes that are of neither kind do not show which one was meant, so the
-/// error gives the reasons for both.
-fn read_manifest(bytes: &[u8]) -> Result<(Artifact, FileDigest), PutError> {
-    let broken_rule = |error: ManifestError| PutError::Manifest(error.to_string());
+/// Decodes and checks the manifest of a model or an input. If the bytes decode as neither, the
+/// intended kind is unknown, so the error gives both reasons.
+fn read_manifest(bytes: &[u8]) -> Result<(Artifact, FileDigest), BlobAccessError> {
+    let broken_rule = |error: ManifestError| BlobAccessError::Manifest(error.to_string());
     let not_a_model = match decode_canonical::<ModelManifest>(bytes) {
         Ok(model) => {
             model.check().map_err(broken_rule)?;
@@ -149,8 +163,8 @@ fn read_manifest(bytes: &[u8]) -> Result<(Artifact, FileDigest), PutError> {
         Err(error) => error,
     };
     let input = decode_canonical::<InputManifest>(bytes).map_err(|not_an_input| {
-        PutError::Manifest(format!(
-            "neither of a model ({not_a_model}) nor of an input ({not_an_input})"
+        BlobAccessError::Manifest(format!(
+            "invalid for a model ({not_a_model}) and for an input ({not_an_input})"
         ))
     })?;
     input.check().map_err(broken_rule)?;
@@ -164,8 +178,8 @@ mod tests {
 
     use super::*;
 
-    /// Goal: the error for a damaged manifest of a model says what is wrong with it as one, and the error for
-    /// one that breaks a rule names only the rule.
+    /// Goal: if a model manifest does not decode, the error says why. If it decodes but breaks a
+    /// rule, the error names only that rule.
     #[test]
     fn errors_of_model_manifests_are_about_models() {
         let model = ModelManifest {
@@ -179,7 +193,7 @@ mod tests {
         };
         let error = |bytes: &[u8]| read_manifest(bytes).unwrap_err().to_string();
         let damaged = error(&[encode(&model), vec![0]].concat());
-        let expected = "manifest: neither of a model (1 trailing bytes) nor of an input (";
+        let expected = "manifest: invalid for a model (1 trailing bytes) and for an input (";
         assert!(damaged.starts_with(expected), "{damaged}");
         let rule = model.check().unwrap_err();
         assert_eq!(error(&encode(&model)), format!("manifest: {rule}"));

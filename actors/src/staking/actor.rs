@@ -1,8 +1,8 @@
 //! The staking actor.
 //!
-//! Owns: the last published status of the node's own validator. Consumes: staking events of each height.
-//! Emits: the admitted validators to the network, the status of the own validator, audit records about it,
-//! and `Activate` transactions when its stake can be activated.
+//! It receives the staking events of each committed height. In response it tells the network which
+//! validators to admit, publishes the status of this node's validator, writes audit records about
+//! that validator, and submits an `Activate` transaction when its stake can be activated.
 
 use crate::catalogue::{DomainEvents, StakingMessage};
 use crate::mailbox::Receive;
@@ -15,15 +15,15 @@ pub(crate) struct StakingActor {
     pub(crate) workflow: Staking,
     pub(crate) effects: StakingEffects,
     /// The state at start, from which the admitted validators and the status are published.
-    pub(crate) first: Option<std::sync::Arc<ChainSnapshot>>,
+    pub(crate) startup_snapshot: Option<std::sync::Arc<ChainSnapshot>>,
     /// Heights that were not processed before the restart. They are processed first.
     pub(crate) backlog: Vec<DomainEvents>,
 }
 
 impl StakingActor {
-    fn committed(&mut self, committed: &DomainEvents) {
+    fn on_committed(&mut self, committed: &DomainEvents) {
         let snapshot = &committed.snapshot;
-        let own = self.effects.own(snapshot);
+        let own = self.effects.own_validator(snapshot);
         self.workflow.set_validator(own);
         let input = Committed {
             height: committed.height,
@@ -42,12 +42,12 @@ impl Receive for StakingActor {
 
     fn started(&mut self) {
         for committed in std::mem::take(&mut self.backlog) {
-            self.committed(&committed);
+            self.on_committed(&committed);
         }
         // Publishes the status even if the last height was processed before the restart.
-        if let Some(snapshot) = self.first.take() {
+        if let Some(snapshot) = self.startup_snapshot.take() {
             let (height, events) = (snapshot.height, Vec::new());
-            self.committed(&DomainEvents {
+            self.on_committed(&DomainEvents {
                 height,
                 events,
                 snapshot,
@@ -57,7 +57,7 @@ impl Receive for StakingActor {
 
     fn receive(&mut self, message: StakingMessage) {
         match message {
-            StakingMessage::Committed(committed) => self.committed(&committed),
+            StakingMessage::Committed(committed) => self.on_committed(&committed),
         }
     }
 }

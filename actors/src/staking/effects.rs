@@ -32,26 +32,32 @@ impl StakingMetrics {
             state: IntGaugeVec::new(
                 Opts::new(
                     "palisade_validator_state",
-                    "1 for the state our validator is in",
+                    "1 for the current state of this node's validator",
                 ),
                 &["state"],
             )?,
-            stake: IntGauge::new("palisade_validator_stake_upal", "Stake of our validator")?,
+            stake: IntGauge::new(
+                "palisade_validator_stake_upal",
+                "Bonded stake of this node's validator",
+            )?,
             last_jail: IntGaugeVec::new(
                 Opts::new(
                     "palisade_validator_last_jail",
-                    "1 for the cause for which our validator was jailed last, since the start",
+                    "1 for the cause of this validator's last jailing since the node started",
                 ),
                 &["cause"],
             )?,
             slashes: IntCounterVec::new(
-                Opts::new("palisade_slashing_slashes_total", "Slashes seen"),
+                Opts::new(
+                    "palisade_slashing_slashes_total",
+                    "Slashes of any validator in committed blocks",
+                ),
                 &["offence", "self"],
             )?,
             slashed: IntCounterVec::new(
                 Opts::new(
                     "palisade_slashing_slashed_upal_total",
-                    "Stake taken by slashes seen",
+                    "Stake slashed from any validator in committed blocks",
                 ),
                 &["offence"],
             )?,
@@ -66,6 +72,7 @@ impl StakingMetrics {
         for collector in all {
             registry.register(collector)?;
         }
+        // Creates each series, so that it is exported with the value zero from the start.
         for cause in JAIL_CAUSES {
             metrics.last_jail.with_label_values(&[cause.name()]);
         }
@@ -95,7 +102,7 @@ pub(crate) struct StakingEffects {
 
 impl StakingEffects {
     /// Returns the validator that has registered this node's consensus key.
-    pub(crate) fn own(&self, snapshot: &ChainSnapshot) -> Option<ValidatorId> {
+    pub(crate) fn own_validator(&self, snapshot: &ChainSnapshot) -> Option<ValidatorId> {
         self.submitter.keys.validator(&snapshot.state)
     }
 
@@ -103,10 +110,10 @@ impl StakingEffects {
         match intent {
             Intent::Admit => self.admit(snapshot),
             Intent::Publish(status) => self.publish(status),
-            Intent::Activate { valid_until } => self.activate(snapshot, valid_until),
+            Intent::Activate { deadline } => self.activate(snapshot, deadline),
             Intent::Audit { action, body } => {
                 let subject = self
-                    .own(snapshot)
+                    .own_validator(snapshot)
                     .map(|own| own.to_text())
                     .unwrap_or_default();
                 self.audit.record("staking", action, subject, body);
@@ -132,8 +139,9 @@ impl StakingEffects {
         }
     }
 
-    /// Admits all validators that have not left for good. Jailed ones still need blocks to learn when
-    /// they can be unjailed.
+    /// Tells the network to admit all validators that have not exited. This includes jailed
+    /// validators, which need blocks to learn when they can be unjailed. A failure is not retried
+    /// until the validator set or a key changes.
     fn admit(&self, snapshot: &ChainSnapshot) {
         let rows = snapshot.state.validators.iter();
         let members = rows
@@ -149,22 +157,19 @@ impl StakingEffects {
         }
     }
 
-    fn activate(&self, snapshot: &ChainSnapshot, valid_until: Height) {
+    fn activate(&self, snapshot: &ChainSnapshot, deadline: Height) {
         if let Some(heartbeat) = self.submitter.keys.heartbeat(snapshot) {
             tracing::info!(height = %heartbeat.height, "validator_activation_sent");
             let body = TxBody::Activate(heartbeat);
-            self.submitter.submit(body, valid_until, snapshot.height);
+            self.submitter.submit(body, deadline, snapshot.height);
         }
     }
 
     fn publish(&self, status: ValidatorStatus) {
-        if let ValidatorState::Jailed {
-            cause: Some(last), ..
-        } = status.state
-        {
-            for cause in JAIL_CAUSES {
-                let gauge = self.metrics.last_jail.with_label_values(&[cause.name()]);
-                gauge.set(i64::from(cause == last));
+        if let ValidatorState::Jailed { cause, .. } = status.state {
+            for label in JAIL_CAUSES {
+                let gauge = self.metrics.last_jail.with_label_values(&[label.name()]);
+                gauge.set(i64::from(label == cause));
             }
         }
         self.metrics.state.reset();

@@ -1,4 +1,6 @@
-//! Which status is published, which validators are admitted, and which events are audited.
+//! Tests of the staking workflow. After each block it publishes this validator's status, updates
+//! the validators that the network admits (`Intent::Admit`), activates new stake, and writes audit
+//! records.
 
 use protocol::digest::{Address, Digest, EvidenceId, ValidatorId, sha256};
 use protocol::events::{Event, JailCause, Offence};
@@ -18,7 +20,8 @@ fn active() -> ValidatorStatus {
     }
 }
 
-fn at(height: u64, events: Vec<Event>, status: ValidatorStatus, set: &[u8]) -> Committed {
+/// The input for a committed block. The hash of `set` stands for the digest of the validator set.
+fn committed(height: u64, events: Vec<Event>, status: ValidatorStatus, set: &[u8]) -> Committed {
     Committed {
         height: Height(height),
         events,
@@ -42,7 +45,7 @@ fn slashed(validator: ValidatorId) -> Event {
 fn changes_are_published_once() {
     let mut staking = Staking::new(Height(0));
     staking.set_validator(Some(id(b"me")));
-    let first = staking.step(&at(1, vec![], active(), b"set"));
+    let first = staking.step(&committed(1, vec![], active(), b"set"));
     assert_eq!(
         first,
         [
@@ -52,19 +55,19 @@ fn changes_are_published_once() {
         ]
     );
     assert_eq!(
-        staking.step(&at(2, vec![], active(), b"set")),
+        staking.step(&committed(2, vec![], active(), b"set")),
         [Intent::SaveHeight(Height(2))]
     );
-    let changed = staking.step(&at(3, vec![], active(), b"other set"));
+    let changed = staking.step(&committed(3, vec![], active(), b"other set"));
     assert_eq!(changed, [Intent::Admit, Intent::SaveHeight(Height(3))]);
 }
 
-/// Goal: the network admits the node of a new validator before its stake is active, and knows the keys of
-/// the others.
+/// Goal: the network admits the node of a new validator before its stake is active, and learns of
+/// rotated keys.
 #[test]
 fn registered_and_rotated_keys_update_the_admitted_validators() {
     let mut staking = Staking::new(Height(0));
-    staking.step(&at(1, vec![], active(), b"set"));
+    staking.step(&committed(1, vec![], active(), b"set"));
     let registered = Event::Registered {
         validator: id(b"new"),
         operator: Address([1; 20]),
@@ -77,7 +80,7 @@ fn registered_and_rotated_keys_update_the_admitted_validators() {
     };
     for (height, event) in (2..).zip([registered, rotated]) {
         assert_eq!(
-            staking.step(&at(height, vec![event], active(), b"set")),
+            staking.step(&committed(height, vec![event], active(), b"set")),
             [Intent::Admit, Intent::SaveHeight(Height(height))]
         );
     }
@@ -86,36 +89,40 @@ fn registered_and_rotated_keys_update_the_admitted_validators() {
 #[test]
 fn a_restart_publishes_the_status_of_a_processed_height() {
     let mut staking = Staking::new(Height(9));
-    let intents = staking.step(&at(9, vec![slashed(id(b"me"))], active(), b"set"));
+    let intents = staking.step(&committed(9, vec![slashed(id(b"me"))], active(), b"set"));
     assert_eq!(
         intents,
         [Intent::Admit, Intent::Publish(active())],
-        "but no event is audited again"
+        "no event is audited again"
     );
 }
 
-/// Goal: the node activates stake with a heartbeat, and sends another one if the first is lost. Method:
-/// stake waits for twelve heights, then is active, then waits again.
+/// Goal: the node activates new stake with a heartbeat transaction, and sends another one if the
+/// first is lost. Method: stake awaits a heartbeat for twelve heights, is active, and awaits one
+/// again.
 #[test]
-fn stake_that_waits_is_activated_by_its_node() {
+fn the_node_activates_pending_stake_with_a_heartbeat() {
     let mut staking = Staking::new(Height(0));
-    let waits = ValidatorStatus {
+    let awaiting = ValidatorStatus {
         awaits_heartbeat: true,
         ..active()
     };
+    // Returns the height and the last valid height of the heartbeat, if one is sent.
     let mut sent = |height: u64, status: &ValidatorStatus| {
-        let intents = staking.step(&at(height, vec![], status.clone(), b"set"));
+        let intents = staking.step(&committed(height, vec![], status.clone(), b"set"));
         let until = intents.iter().find_map(|intent| match intent {
-            Intent::Activate { valid_until } => Some(valid_until.0),
+            Intent::Activate { deadline } => Some(deadline.0),
             _ => None,
         });
         until.map(|until| (height, until))
     };
     assert_eq!(sent(1, &active()), None);
-    let found: Vec<_> = (2..14).filter_map(|height| sent(height, &waits)).collect();
+    let found: Vec<_> = (2..14)
+        .filter_map(|height| sent(height, &awaiting))
+        .collect();
     assert_eq!(found, [(2, 7), (8, 13)]);
     assert_eq!(sent(14, &active()), None);
-    assert_eq!(sent(15, &waits), Some((15, 20)));
+    assert_eq!(sent(15, &awaiting), Some((15, 20)));
 }
 
 #[test]
@@ -127,7 +134,7 @@ fn only_events_of_the_own_validator_are_audited() {
         cause: JailCause::Absence,
         until: Height(9),
     };
-    let rows = [
+    let cases = [
         (jailed(me), Some("validator_jailed")),
         (jailed(id(b"other")), None),
         (
@@ -151,8 +158,8 @@ fn only_events_of_the_own_validator_are_audited() {
     ];
     let mut staking = Staking::new(Height(0));
     staking.set_validator(Some(me));
-    for (height, (event, expected)) in (1..).zip(rows) {
-        let intents = staking.step(&at(height, vec![event.clone()], active(), b"set"));
+    for (height, (event, expected)) in (1..).zip(cases) {
+        let intents = staking.step(&committed(height, vec![event.clone()], active(), b"set"));
         let found = intents.iter().find_map(|intent| match intent {
             Intent::Audit { action, .. } => Some(*action),
             _ => None,
@@ -166,8 +173,8 @@ fn slashes_of_all_validators_are_counted() {
     let me = id(b"me");
     let mut staking = Staking::new(Height(0));
     staking.set_validator(Some(me));
-    staking.step(&at(1, vec![], active(), b"set"));
-    let intents = staking.step(&at(
+    staking.step(&committed(1, vec![], active(), b"set"));
+    let intents = staking.step(&committed(
         2,
         vec![slashed(id(b"other")), slashed(me)],
         active(),

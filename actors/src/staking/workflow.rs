@@ -1,5 +1,8 @@
-//! Tracks the state of this node's validator, the validators to admit, and when to send a
-//! heartbeat. Pure.
+//! The pure reducer of the staking actor: turns each committed height into [`Intent`]s.
+//!
+//! It tracks the status of this node's validator, notices changes of the validator set, and decides
+//! when to send a heartbeat. A heartbeat is a signature over a recent block, sent in an `Activate`
+//! transaction; bonded stake becomes active only through a heartbeat.
 #![cfg_attr(
     not(test),
     deny(
@@ -21,35 +24,36 @@ use protocol::events::{Event, JailCause};
 use protocol::limits::HEARTBEAT_BLOCKS_MAX;
 use protocol::units::{Amount, Height};
 
-/// Number of blocks that may include an `Activate` transaction before a new one is sent.
+/// Number of blocks to wait for an `Activate` transaction to be included before sending a new one.
 const ACTIVATE_BLOCKS: u64 = 5;
 const _: () = assert!(ACTIVATE_BLOCKS < HEARTBEAT_BLOCKS_MAX);
 
+/// State of this node's validator in the ledger.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ValidatorState {
     /// No validator is registered with the keys of this node.
     Unregistered,
     /// Registered, but not active yet.
     Waiting {
-        /// Height from which on the node can activate it.
+        /// First height at which the node can activate the stake.
         active_from: Height,
     },
     /// Can be a member of the validator set and of committees, if its stake is high enough.
     Active,
     BelowMinBond {
+        /// The minimum bond of the chain.
         needed: Amount,
     },
     Jailed {
-        /// The reason, if known.
-        cause: Option<JailCause>,
-        /// Height from which on it can be unjailed.
+        cause: JailCause,
+        /// First height at which the validator can be unjailed.
         until: Height,
     },
-    /// It has withdrawn all stake, or was removed after a third wrong result.
+    /// The validator has unbonded all its stake, or was removed after three wrong results within
+    /// `jail_doubling_blocks`.
     Gone,
-    Tombstoned {
-        evidence: Option<EvidenceId>,
-    },
+    /// The validator was removed permanently for equivocation.
+    Tombstoned { evidence: EvidenceId },
 }
 
 impl ValidatorState {
@@ -90,12 +94,10 @@ impl ValidatorStatus {
         };
         let needed = state.params().self_bond_min;
         let validator_state = match (row.exit, row.jail) {
-            (Some(Exit::Tombstoned(evidence)), _) => ValidatorState::Tombstoned {
-                evidence: Some(evidence),
-            },
+            (Some(Exit::Tombstoned(evidence)), _) => ValidatorState::Tombstoned { evidence },
             (Some(Exit::Gone), _) => ValidatorState::Gone,
             (None, Some(jail)) => ValidatorState::Jailed {
-                cause: Some(jail.cause),
+                cause: jail.cause,
                 until: jail.until,
             },
             (None, None) if row.bonded < needed => ValidatorState::BelowMinBond { needed },
@@ -124,25 +126,28 @@ pub struct Committed {
     pub set: Digest,
 }
 
+/// An action that the reducer asks the staking actor to perform.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Intent {
-    /// Update the validators that the network admits.
+    /// Update the validators that the network admits (see [`crate::staking`]).
     Admit,
     Publish(ValidatorStatus),
     /// Sign and submit an `Activate` transaction with a heartbeat.
     Activate {
-        /// The last block for which it is broadcast.
-        valid_until: Height,
+        /// The last height for which the transaction is broadcast.
+        deadline: Height,
     },
-    /// Write an event of the own validator into the audit log.
+    /// Write an event about this node's validator into the audit log.
     Audit {
         action: &'static str,
         /// Hash of the event's canonical bytes.
         body: Digest,
     },
+    /// Count a slash of any validator in the metrics.
     Slashed {
         offence: protocol::events::Offence,
         amount: Amount,
+        /// Whether this node's validator was slashed.
         own: bool,
     },
     /// Store this height as processed by the actor.
@@ -154,14 +159,16 @@ pub enum Intent {
 pub struct Staking {
     validator: Option<ValidatorId>,
     status: Option<ValidatorStatus>,
+    /// Digest of the validator set at the last [`Intent::Admit`].
     set: Option<Digest>,
+    /// The last processed height.
     height: Height,
-    /// Height at which the last `Activate` transaction was sent, if it is still needed.
-    activated: Option<Height>,
+    /// Height at which the last `Activate` transaction was sent; `None` if no stake awaits one.
+    activation_sent_at: Option<Height>,
 }
 
 impl Staking {
-    /// `height` is the last processed one.
+    /// Creates the reducer. `height` is the last height that was processed before this start.
     #[must_use]
     pub const fn new(height: Height) -> Self {
         Self {
@@ -169,7 +176,7 @@ impl Staking {
             status: None,
             set: None,
             height,
-            activated: None,
+            activation_sent_at: None,
         }
     }
 
@@ -194,7 +201,8 @@ impl Staking {
         intents.extend(self.activate(input));
         if input.height > self.height {
             self.height = input.height;
-            intents.extend(input.events.iter().flat_map(|event| self.event(event)));
+            let events = input.events.iter();
+            intents.extend(events.flat_map(|event| self.event_intents(event)));
             intents.push(Intent::SaveHeight(input.height));
         }
         intents
@@ -202,22 +210,22 @@ impl Staking {
 
     fn activate(&mut self, input: &Committed) -> Option<Intent> {
         if !input.status.awaits_heartbeat {
-            self.activated = None;
+            self.activation_sent_at = None;
             return None;
         }
-        let valid_until = |sent: Height| sent.plus(ACTIVATE_BLOCKS);
-        let waits = |sent: Height| input.height <= valid_until(sent);
-        if self.activated.is_some_and(waits) {
+        let deadline = |sent: Height| sent.plus(ACTIVATE_BLOCKS);
+        let is_pending = |sent: Height| input.height <= deadline(sent);
+        if self.activation_sent_at.is_some_and(is_pending) {
             return None;
         }
-        self.activated = Some(input.height);
+        self.activation_sent_at = Some(input.height);
         Some(Intent::Activate {
-            valid_until: valid_until(input.height),
+            deadline: deadline(input.height),
         })
     }
 
     fn is_own(&self, event: &Event) -> bool {
-        let about = match event {
+        let subject = match event {
             Event::Registered { validator, .. }
             | Event::Bonded { validator, .. }
             | Event::Unbonding { validator, .. }
@@ -230,10 +238,10 @@ impl Staking {
             | Event::Tombstoned { validator, .. } => validator,
             _ => return false,
         };
-        self.validator.as_ref() == Some(about)
+        self.validator.as_ref() == Some(subject)
     }
 
-    fn event(&self, event: &Event) -> Vec<Intent> {
+    fn event_intents(&self, event: &Event) -> Vec<Intent> {
         let own = self.is_own(event);
         let mut intents = Vec::new();
         if let Event::Slashed {

@@ -1,5 +1,5 @@
-//! Goal: a burst of audit records that exceeds the journal's queue does not stop the node. This
-//! happens at a start after the state was lost, when all stored events are processed again.
+//! Goal: a burst of audit records that exceeds the queue of the storage writer does not stop the
+//! node. Such a burst happens when a node that lost its state processes all stored events again.
 
 use protocol::digest::Digest;
 
@@ -18,15 +18,15 @@ fn thousands_of_records_at_once_are_all_written() {
     }
     let written = || {
         let families = node.registry.gather();
-        let of_burst = families
+        let counter = families
             .iter()
             .filter(|family| family.name() == "palisade_audit_records_total")
             .flat_map(|family| family.get_metric())
             .find(|metric| metric.get_label()[0].value() == "burst");
-        of_burst.map_or(0.0, |metric| metric.get_counter().get_value())
+        counter.map_or(0.0, |metric| metric.get_counter().get_value())
     };
     let before = node.handle.snapshot().height;
-    cluster.wait(0, "blocks go on while all of it is written", |snapshot| {
+    cluster.wait(0, "new blocks, and all records written", |snapshot| {
         snapshot.height > before.plus(1) && written() >= f64::from(RECORDS)
     });
 }

@@ -1,10 +1,12 @@
-//! Goal: `docs/messages.md` matches the message catalogue. Method: read both as text and compare
-//! rows.
+//! Goal: the table in `docs/messages.md` matches `src/catalogue.rs`, which declares all messages
+//! between actors. Method: parse both as text and compare their rows.
 
+/// Sender, receiver, name and class of a message.
 type Row = (String, String, String, String);
 
-/// Rows of the catalogue's source: the comment line before each variant, and the variant.
-fn of_source(source: &str) -> Vec<Row> {
+/// Parses the catalogue's source. Each message has a comment `/// from -> to; Class`, followed by a
+/// line that begins with `Class Name`.
+fn parse_source(source: &str) -> Vec<Row> {
     let mut rows = Vec::new();
     let mut lines = source.lines().map(str::trim).peekable();
     while let Some(line) = lines.next() {
@@ -30,7 +32,8 @@ fn of_source(source: &str) -> Vec<Row> {
     rows
 }
 
-fn of_page(page: &str) -> Vec<Row> {
+/// Parses the Markdown table of messages.
+fn parse_page(page: &str) -> Vec<Row> {
     let table = page
         .split_once("| from | to |")
         .expect("the table of messages")
@@ -54,8 +57,8 @@ fn of_page(page: &str) -> Vec<Row> {
 fn the_page_of_messages_equals_the_catalogue() {
     let source = include_str!("../../src/catalogue.rs");
     let page = include_str!("../../../docs/messages.md");
-    let (source, page) = (of_source(source), of_page(page));
-    assert!(source.len() > 30, "the source was read");
+    let (source, page) = (parse_source(source), parse_page(page));
+    assert!(source.len() > 30, "too few messages were parsed");
     assert_eq!(source, page);
 }
 
@@ -64,6 +67,6 @@ fn a_changed_class_would_be_noticed() {
     let source = "/// api -> mempool; Ask\n        Ask Submit { tx: u8 },";
     let page =
         "| from | to | message | class |\n|---|---|---|---|\n| api | mempool | `Submit` | Shed |\n";
-    assert_eq!(of_source(source).len(), 1);
-    assert_ne!(of_source(source), of_page(page));
+    assert_eq!(parse_source(source).len(), 1);
+    assert_ne!(parse_source(source), parse_page(page));
 }

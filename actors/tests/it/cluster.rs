@@ -27,8 +27,9 @@ use crate::fake::Gate;
 use crate::node::{JOINER_SEED, NODES_MAX, Node, key, node_key, start_node, vrf_key};
 
 /// Timeout for all conditions, far longer than any of them needs.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(180);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(180);
 
+/// Number of funded wallets in the genesis. Their seeds begin at 1.
 pub(crate) const WALLETS: u8 = 40;
 
 pub(crate) fn wallet(seed: u8) -> SecretKey {
@@ -39,10 +40,11 @@ pub(crate) fn operator(seed: u8) -> SecretKey {
     key(seed, "operator")
 }
 
-/// A local chain of this many equal validators and some rich wallets, a little faster than usual.
+/// The genesis of a local chain with this many validators of equal stake, funded wallets and a
+/// block interval of 200 ms.
 ///
-/// Its windows are long, so that no seat is late on a busy machine. Jobs still end as soon as all
-/// seats have sent their messages.
+/// The commit and reveal windows of jobs are long, so that no committee member is late on a busy
+/// machine. A job still ends as soon as all members have revealed their results.
 pub(crate) fn genesis(validators: u8) -> Genesis {
     let account = |key: SecretKey, pal| GenesisAccount {
         address: key.public().address(),
@@ -86,7 +88,7 @@ pub(crate) fn transfer(to: Address, amount: Amount) -> TxBody {
     TxBody::Transfer(Transfer { to, amount })
 }
 
-/// Whether this key has signed for the snapshot's block.
+/// Whether the commit certificate of the snapshot's block has a signature of this key.
 pub(crate) fn is_signed_by(snapshot: &ChainSnapshot, key: PublicKey) -> bool {
     let certificate = snapshot.certificate.as_ref();
     certificate.is_some_and(|found| found.signatures.iter().any(|part| part.signer == key))
@@ -110,11 +112,12 @@ pub(crate) struct Cluster {
     dir: TempDir,
     pub(crate) genesis: Genesis,
     pub(crate) runtime: Runtime,
+    /// The nodes by index; `None` for a node that is not running.
     pub(crate) nodes: Vec<Option<Node>>,
     profiles: Arc<dyn Profiles>,
     /// Checkpoint of the nodes that are started from now on.
     pub(crate) checkpoint: Option<Checkpoint>,
-    /// Gates that delay the runs of each node.
+    /// One gate for each node. While it is closed, the node's model runs are blocked.
     pub(crate) gates: Vec<Gate>,
 }
 
@@ -127,7 +130,7 @@ impl fmt::Debug for Cluster {
 impl Cluster {
     /// Starts this many nodes.
     pub(crate) fn start(count: u8) -> Self {
-        Self::of(count).start_all()
+        Self::new(count).start_all()
     }
 
     /// Starts four nodes, the last `byzantine` of which follow a byzantine profile from height 2 on.
@@ -135,7 +138,7 @@ impl Cluster {
         byzantine: usize,
         profile: impl ByzantineProfile + 'static,
     ) -> Self {
-        let (name, mut cluster) = (profile.name(), Self::of(4));
+        let (name, mut cluster) = (profile.name(), Self::new(4));
         cluster.profiles = Arc::new(OnlyProfile(Arc::new(profile)));
         let cluster = cluster.start_all();
         cluster.wait_height(2);
@@ -153,8 +156,8 @@ impl Cluster {
         self
     }
 
-    /// A chain of this many validators of which none runs yet.
-    pub(crate) fn of(count: u8) -> Self {
+    /// Creates a cluster of this many validators without starting any node.
+    pub(crate) fn new(count: u8) -> Self {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .enable_all()
@@ -178,7 +181,7 @@ impl Cluster {
         self.dir.path().join(format!("node-{}", index + 1))
     }
 
-    /// Starts a node that is down; it dials those that are up.
+    /// Starts a stopped node, which dials all running nodes, and waits until it listens.
     pub(crate) fn start_node(&mut self, index: usize) {
         let node = start_node(
             &self.genesis,
@@ -193,7 +196,7 @@ impl Cluster {
         let mut views = node.handle.net().watch_view();
         let listens = views.wait_for(|view| !view.listening.is_empty());
         self.runtime.block_on(async {
-            tokio::time::timeout(PATIENCE, listens)
+            tokio::time::timeout(TIMEOUT, listens)
                 .await
                 .unwrap()
                 .unwrap();
@@ -206,13 +209,13 @@ impl Cluster {
         self.nodes.iter().flatten().map(Node::address).collect()
     }
 
-    /// Ends a node in good order.
+    /// Shuts a node down gracefully and waits until its network has stopped.
     pub(crate) fn stop_node(&mut self, index: usize) {
         let node = self.nodes[index].take().unwrap();
         node.handle.shutdown().unwrap();
         let mut ended = node.handle.net().ended();
         self.runtime.block_on(async {
-            tokio::time::timeout(PATIENCE, ended.wait_for(|ended| *ended))
+            tokio::time::timeout(TIMEOUT, ended.wait_for(|ended| *ended))
                 .await
                 .unwrap()
                 .unwrap();
@@ -227,17 +230,18 @@ impl Cluster {
         self.nodes.iter().flatten().map(|node| &node.handle)
     }
 
-    /// Waits until a node's snapshot satisfies the condition.
+    /// Waits until the newest chain state of a node satisfies the condition. On timeout, panics
+    /// with `description`.
     pub(crate) fn wait(
         &self,
         index: usize,
-        what: &str,
+        description: &str,
         condition: impl Fn(&ChainSnapshot) -> bool,
     ) -> Arc<ChainSnapshot> {
         let mut snapshots = self.node(index).watch_snapshot();
         let wait = snapshots.wait_for(|snapshot| condition(snapshot));
         let waited = self.runtime.block_on(async {
-            tokio::time::timeout(PATIENCE, wait)
+            tokio::time::timeout(TIMEOUT, wait)
                 .await
                 .map(|s| s.unwrap().clone())
         });
@@ -245,7 +249,7 @@ impl Cluster {
             let node = self.node(index);
             let at = node.snapshot().height;
             panic!(
-                "node {index}: {what}; height {at}, peers {:?}, {:?}",
+                "node {index}: {description}; height {at}, peers {:?}, {:?}",
                 node.network().peers.len(),
                 node.fatal().borrow()
             )
@@ -261,15 +265,22 @@ impl Cluster {
         }
     }
 
-    /// Signs with a wallet and submits to one node, which admits the transaction.
+    /// Signs a transaction with the account's next nonce, submits it to one node, and asserts that
+    /// the node admits it.
     pub(crate) fn submit(&self, index: usize, key: &SecretKey, body: TxBody) {
         let next = self.node(index).next_nonce(key.public().address());
         let nonce = self.runtime.block_on(next).unwrap();
-        self.submit_at(index, key, nonce, body);
+        self.submit_with_nonce(index, key, nonce, body);
     }
 
-    /// As [`Self::submit`], with a nonce.
-    pub(crate) fn submit_at(&self, index: usize, key: &SecretKey, nonce: u64, body: TxBody) {
+    /// As [`Self::submit`], with an explicit nonce.
+    pub(crate) fn submit_with_nonce(
+        &self,
+        index: usize,
+        key: &SecretKey,
+        nonce: u64,
+        body: TxBody,
+    ) {
         let height = self.node(index).snapshot().height;
         let tx = Tx {
             fee: Amount(100_000),
@@ -312,47 +323,47 @@ impl Cluster {
     pub(crate) fn wait_event(
         &self,
         index: usize,
-        what: &str,
+        description: &str,
         matches: impl Fn(&Event) -> bool,
     ) -> (Height, Event) {
         let found = || {
             let mut events = self.events(index).into_iter();
             events.find(|(_, event)| matches(event))
         };
-        self.wait(index, what, |_| found().is_some());
+        self.wait(index, description, |_| found().is_some());
         found().unwrap()
     }
 
-    /// Waits until so many events of a sort have happened on one node.
+    /// Waits until a node has committed `count` matching events.
     pub(crate) fn wait_events(
         &self,
         index: usize,
-        what: &str,
+        description: &str,
         count: usize,
         matches: impl Fn(&Event) -> bool,
     ) {
-        self.wait(index, what, |_| {
+        self.wait(index, description, |_| {
             let events = self.events(index);
             events.iter().filter(|(_, event)| matches(event)).count() >= count
         });
     }
 
-    /// Waits until so many jobs are settled on one node.
+    /// Waits until `count` jobs are settled on one node.
     pub(crate) fn wait_settled(&self, index: usize, count: u8) {
         let settled = |event: &Event| matches!(event, Event::Settled { .. });
         self.wait_events(index, "all jobs settled", count.into(), settled);
     }
 
-    /// No running node has stopped itself or been convicted of a contradiction.
-    pub(crate) fn assert_faultless(&self) {
+    /// Asserts that no running node has halted, and that the chain has no evidence of equivocation.
+    pub(crate) fn assert_no_faults(&self) {
         for node in self.running() {
             assert_eq!(*node.fatal().borrow(), None);
             let evidence = &node.snapshot().state.evidence;
-            assert!(evidence.is_empty(), "nobody contradicted itself");
+            assert!(evidence.is_empty(), "a validator has equivocated");
         }
     }
 
-    /// All nodes that run hold the same block at each height up to the lowest tip.
+    /// Asserts that all running nodes have the same block at each height up to the lowest tip.
     pub(crate) fn assert_agreement(&self) {
         let lowest = self
             .running()

@@ -1,4 +1,5 @@
-//! Goal: four nodes agree on blocks, empty ones and full ones.
+//! Goal: nodes commit the same blocks, with and without transactions, and export metrics about
+//! them.
 
 use std::time::Duration;
 
@@ -21,7 +22,7 @@ fn four_nodes_commit_and_a_transfer_reaches_all() {
 
 /// Goal: metrics that dashboards and alerts rely on keep their names.
 #[test]
-fn a_running_node_shows_its_metrics() {
+fn a_running_node_exports_its_metrics() {
     let cluster = Cluster::start(1);
     cluster.wait_height(2);
     let names: Vec<String> = cluster.nodes[0]
@@ -50,10 +51,10 @@ fn a_running_node_shows_its_metrics() {
     }
 }
 
-/// Goal: a chain whose nodes are started long after its genesis does not look stalled. Its first headers are
-/// far behind the clock.
+/// Goal: the metric of the last commit uses the wall clock, not the block time. On a chain that
+/// starts long after its genesis, block times lag far behind, and the chain would look stalled.
 #[test]
-fn time_of_the_last_commit_is_by_the_clock() {
+fn the_last_commit_timestamp_uses_the_wall_clock() {
     let began = Duration::from_millis(wall().0).as_secs_f64();
     let cluster = Cluster::start(1);
     cluster.wait_height(2);

@@ -1,6 +1,6 @@
 //! Goal: transactions that are valid alone but not together do not keep others out of a block.
-//! Method: many clients submit jobs paid by one sponsor, whose balance covers only one. They pay
-//! higher fees than an honest client, and fill a block.
+//! Method: many clients submit jobs that one sponsor is to pay, whose balance covers only one job.
+//! Their transactions pay higher fees than an honest client's, and exceed the size of a block.
 
 use std::sync::Arc;
 
@@ -25,10 +25,10 @@ use crate::cluster::{WALLETS, genesis, transfer, wallet};
 use crate::node::{key, vrf_key};
 
 /// Pending transactions of one client: the next nonce and sixteen future ones.
-const EACH: u64 = 17;
+const TXS_PER_CLIENT: u64 = 17;
 
-/// A chain on which the sponsor can pay one job.
-fn chain() -> (Genesis, SecretKey) {
+/// Returns a genesis and the key of a sponsor whose balance covers one job.
+fn sponsored_genesis() -> (Genesis, SecretKey) {
     let mut genesis = genesis(1);
     let sponsor = SecretKey::from_bytes(&[7; 32]).unwrap();
     genesis.accounts.push(GenesisAccount {
@@ -80,25 +80,28 @@ fn job(genesis: &Genesis, client: &SecretKey, nonce: u64, sponsor: Option<&Secre
 
 #[test]
 fn conflicting_transactions_do_not_fill_a_block() {
-    let (genesis, sponsor) = chain();
+    let (genesis, sponsor) = sponsored_genesis();
     let state = State::genesis(&genesis).unwrap();
     let mut pool = Pool::default();
-    let mut offered = 0;
-    let mut take = |tx: Verified<Tx>| {
-        let admitted = state.admit(&tx).expect("each applies by itself");
-        offered += tx.byte_len();
+    let mut offered_bytes = 0;
+    let mut insert = |tx: Verified<Tx>| {
+        let admitted = state.admit(&tx).expect("each transaction is valid alone");
+        offered_bytes += tx.byte_len();
         pool.insert(Arc::new(tx), &admitted).unwrap();
     };
     for seed in 2..=WALLETS {
-        for nonce in 0..EACH {
+        for nonce in 0..TXS_PER_CLIENT {
             let client = wallet(seed);
             let body = job(&genesis, &client, nonce, Some(&sponsor));
-            take(sign(&client, nonce, 50_000, body, &genesis.chain_id));
+            insert(sign(&client, nonce, 50_000, body, &genesis.chain_id));
         }
     }
     let honest = job(&genesis, &wallet(1), 0, None);
-    take(sign(&wallet(1), 0, 10_000, honest, &genesis.chain_id));
-    assert!(offered > BLOCK_BYTES_MAX, "{offered} bytes fill a block");
+    insert(sign(&wallet(1), 0, 10_000, honest, &genesis.chain_id));
+    assert!(
+        offered_bytes > BLOCK_BYTES_MAX,
+        "{offered_bytes} bytes do not fill a block"
+    );
 
     let executor = BlockExecutor::new(state.clone(), VerifiedTxs::default());
     let (session, vrf) = (key(1, "session"), vrf_key(1));
@@ -112,17 +115,17 @@ fn conflicting_transactions_do_not_fill_a_block() {
     let txs = built.block.body.0.iter();
     let signer = |bytes: &Vec<u8>| Signed::<Tx>::from_bytes(bytes).unwrap().message.signer;
     let signers: Vec<_> = txs.map(signer).collect();
-    assert_eq!(signers.len(), 2, "one job of the crowd can be paid");
+    assert_eq!(signers.len(), 2, "one sponsored job and the honest job");
     assert!(signers.contains(&wallet(1).public()));
     assert_eq!(
         built.dropped.len() + signers.len(),
         pool.len(),
-        "the rest of the crowd leaves the pool"
+        "the other sponsored jobs are dropped"
     );
 }
 
-/// Goal: the amount that a transaction burns counts against the balance, too. Method: an account
-/// that can pay for one new address submits transfers to two.
+/// Goal: the mempool counts `ACCOUNT_FEE`, which a transfer to a new address burns, against the
+/// sender's balance. Method: an account that can pay for one new address submits transfers to two.
 #[test]
 fn waiting_transactions_reserve_what_they_burn() {
     let mut genesis = genesis(1);

@@ -16,11 +16,11 @@ use protocol::vote::{Vote, VoteKind};
 use crate::cluster::{Cluster, genesis, wallet};
 use crate::node::key;
 
-/// Adds to each vote for a block a second one for another.
+/// Byzantine profile that sends, with each vote, a second vote for another block.
 #[derive(Debug)]
-struct Twice;
+struct DoubleVoter;
 
-impl ByzantineProfile for Twice {
+impl ByzantineProfile for DoubleVoter {
     fn name(&self) -> &'static str {
         "twice"
     }
@@ -39,7 +39,7 @@ impl ByzantineProfile for Twice {
 
 #[test]
 fn a_double_vote_is_tombstoned() {
-    let cluster = Cluster::start_byzantine(1, Twice);
+    let cluster = Cluster::start_byzantine(1, DoubleVoter);
     let unknown = Some(("unknown", Height(0)));
     assert!(cluster.node(3).set_byzantine_profile(unknown).is_err());
     let faulty = cluster.validator(3);
@@ -48,8 +48,8 @@ fn a_double_vote_is_tombstoned() {
         "the tombstone",
         |event| matches!(event, Event::Tombstoned { validator, .. } if *validator == faulty),
     );
-    // Three equal validators go on without it.
-    cluster.wait(0, "life after it", |s| s.height >= height.plus(4));
+    // The three remaining validators continue to commit blocks.
+    cluster.wait(0, "four more blocks", |s| s.height >= height.plus(4));
     let state = cluster.node(0).snapshot().state.clone();
     let events = cluster.events(0).into_iter();
     let slashed: Amount = events
@@ -57,7 +57,7 @@ fn a_double_vote_is_tombstoned() {
             Event::Slashed {
                 validator, amount, ..
             } => {
-                assert_eq!(validator, faulty, "nobody else is touched");
+                assert_eq!(validator, faulty, "only the faulty validator is slashed");
                 Some(amount)
             }
             _ => None,
@@ -79,8 +79,9 @@ fn a_double_vote_is_tombstoned() {
     cluster.assert_agreement();
 }
 
-/// Goal: a pair against a node's own key is not ignored because a block contains it already. Method: the
-/// state after such a block, as the node of that key and another one see it.
+/// Goal: evidence that is on the chain already is ignored, unless it accuses the node's own key.
+/// Method: apply a block with the evidence, then check the same evidence as another validator and
+/// as the accused one.
 #[test]
 fn included_evidence_is_redundant_except_against_the_own_key() {
     let genesis = genesis(4);

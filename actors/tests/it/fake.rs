@@ -1,4 +1,5 @@
-//! A fake engine that replaces the sandbox.
+//! A fake model engine for the cluster tests. It replaces the sandbox and runs no model: the output
+//! of a job is the sum of the bytes of its input (the *bundle*).
 
 use std::sync::{Arc, Condvar, Mutex};
 
@@ -9,10 +10,12 @@ use protocol::result::{Dtype, OutputTensor, encode_blob, result_root};
 use protocol::units::Fuel;
 use sandbox::CancelToken;
 
-/// A bundle that begins so makes the slot panic.
-pub(crate) const PANICS: u8 = 254;
+/// An input that begins with this byte makes the slot's thread panic.
+pub(crate) const PANIC_BYTE: u8 = 254;
+/// An input that begins with this byte gives an output of several chunks.
+pub(crate) const LONG_OUTPUT_BYTE: u8 = 255;
 
-/// Delays runs while it is closed.
+/// Blocks model runs while it is closed. The `bool` is true if it is closed; a new gate is open.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Gate(Arc<(Mutex<bool>, Condvar)>);
 
@@ -26,13 +29,13 @@ impl Gate {
         self.0.1.notify_all();
     }
 
-    fn pass(&self) {
+    fn wait_until_open(&self) {
         let closed = self.0.0.lock().unwrap();
         drop(self.0.1.wait_while(closed, |closed| *closed).unwrap());
     }
 }
 
-/// Returns one small tensor for every run.
+/// An engine with one slot, so that it runs one job at a time.
 #[derive(Debug)]
 pub(crate) struct FakeEngine(pub(crate) Gate);
 
@@ -54,18 +57,17 @@ impl Engine for FakeEngine {
 
 impl RunSlot for FakeSlot {
     fn run(&mut self, work: &SeatWork, _: &CancelToken) -> RunEnd {
-        self.0.pass();
+        self.0.wait_until_open();
         assert_ne!(
             work.bundle.first(),
-            Some(&PANICS),
-            "a bundle that kills its slot"
+            Some(&PANIC_BYTE),
+            "the input requests a panic"
         );
         let sum = work
             .bundle
             .iter()
             .fold(0, |sum: u8, byte| sum.wrapping_add(*byte));
-        // An input that begins with 255 gives an output of several chunks.
-        let count: u32 = if work.bundle.first() == Some(&255) {
+        let count: u32 = if work.bundle.first() == Some(&LONG_OUTPUT_BYTE) {
             300_000
         } else {
             1
@@ -84,7 +86,7 @@ impl RunSlot for FakeSlot {
             code: 0,
         };
         RunEnd {
-            end: Ok(result),
+            result: Ok(result),
             outcome: "exited",
             tier: "fake".to_owned(),
             wall_seconds: 0.001,

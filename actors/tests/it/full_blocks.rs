@@ -1,31 +1,31 @@
 //! Goal: blocks that are too large for a proposal message are fetched, validated and committed.
-//! Method: forty wallets send sixteen transfers each while two of four nodes are down and no block is
-//! made; then the others join.
+//! Method: forty wallets send sixteen transfers each while only two of four nodes run, so that no
+//! block is committed. Then the other two nodes start.
 
 use protocol::digest::Address;
 use protocol::units::{Amount, Height};
 
 use crate::cluster::{Cluster, WALLETS, transfer, wallet};
 
-const EACH: u64 = 16;
-/// Longer blocks do not fit into a proposal, whose message has at most this length.
-const INLINE_BYTES: usize = 48 << 10;
+const TRANSFERS_PER_WALLET: u64 = 16;
+/// Maximum length of a gossip message. A longer block cannot be inlined in its proposal.
+const GOSSIP_MESSAGE_BYTES_MAX: usize = 48 << 10;
 
 #[test]
 fn large_blocks_are_fetched_separately() {
-    let mut cluster = Cluster::of(4);
+    let mut cluster = Cluster::new(4);
     cluster.start_node(0);
     cluster.start_node(1);
     let to = Address([9; 20]);
-    for nonce in 0..EACH {
+    for nonce in 0..TRANSFERS_PER_WALLET {
         for seed in 1..=WALLETS {
             let index = usize::from(seed) % 2;
-            cluster.submit_at(index, &wallet(seed), nonce, transfer(to, Amount(1)));
+            cluster.submit_with_nonce(index, &wallet(seed), nonce, transfer(to, Amount(1)));
         }
     }
     cluster.start_node(2);
     cluster.start_node(3);
-    let sum = Amount(EACH * u64::from(WALLETS));
+    let sum = Amount(TRANSFERS_PER_WALLET * u64::from(WALLETS));
     cluster.wait_balance(0..4, to, sum);
     cluster.assert_agreement();
     let tip = cluster.node(0).snapshot().height;
@@ -35,7 +35,7 @@ fn large_blocks_are_fetched_separately() {
         .map(|stored| stored.block.len())
         .max();
     assert!(
-        longest > Some(INLINE_BYTES),
+        longest > Some(GOSSIP_MESSAGE_BYTES_MAX),
         "the longest block has {longest:?} bytes"
     );
 }

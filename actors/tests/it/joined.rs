@@ -1,5 +1,5 @@
-//! Goal: a node without keys follows the chain and takes transactions; one with fresh keys becomes a
-//! validator while it runs.
+//! Goal: nodes can join a running chain. An observer, which has no validator keys, follows it and
+//! accepts transactions. A node with new keys becomes a validator without a restart.
 
 use actors::staking::workflow::ValidatorState;
 use protocol::digest::Address;
@@ -10,7 +10,7 @@ use crate::cluster::{Cluster, is_signed_by, operator, transfer, wallet};
 use crate::node::{JOINER, JOINER_SEED, OBSERVER, key, node_key, vrf_key};
 
 #[test]
-fn an_observer_follows_and_takes_transactions() {
+fn an_observer_follows_the_chain_and_accepts_transactions() {
     let mut cluster = Cluster::start(4);
     cluster.wait_height(3);
     cluster.start_node(OBSERVER);
@@ -24,7 +24,7 @@ fn an_observer_follows_and_takes_transactions() {
     );
     assert!(
         cluster.node(OBSERVER).heartbeat().is_none(),
-        "no key, no sign of life"
+        "an observer cannot sign a heartbeat"
     );
     cluster.assert_agreement();
 }
@@ -49,7 +49,7 @@ fn a_registered_node_votes_after_its_activation() {
     let peer_id = node_key(JOINER_SEED).peer_id().to_string();
     let body = registrant.register("joiner".to_owned(), peer_id, Amount::pal(1_000), keys);
     cluster.submit(0, &operator, TxBody::RegisterValidator(body));
-    cluster.wait(0, "a signature of the newcomer", |snapshot| {
+    cluster.wait(0, "a signature of the new validator", |snapshot| {
         is_signed_by(snapshot, consensus.public())
     });
     cluster.wait(JOINER, "its own activation", |_| {
@@ -58,7 +58,7 @@ fn a_registered_node_votes_after_its_activation() {
     let heartbeat = cluster
         .node(JOINER)
         .heartbeat()
-        .expect("both keys and a block");
+        .expect("a registered validator can sign a heartbeat");
     assert!(cluster.node(0).storage().blocks().id(heartbeat.height) == Some(heartbeat.block));
     cluster.assert_agreement();
 }

@@ -1,5 +1,6 @@
-//! Goal: a node with a checkpoint starts from a snapshot of its peers, and follows the chain without the blocks
-//! before it. It gets another snapshot if it loses its state, without a checkpoint and after an interrupted attempt.
+//! Goal: a node with a trusted checkpoint starts from a state snapshot of its peers, and follows
+//! the chain without the earlier blocks. If it loses its state later, it fetches another snapshot,
+//! even without a checkpoint and after an interrupted attempt to join.
 
 use std::fs;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use crate::cluster::Cluster;
 use crate::fake::Gate;
 use crate::node::{OBSERVER, SNAPSHOT_INTERVAL, start_node};
 
-/// The first height whose block the joined node keeps, when it has all blocks from there on.
+/// Waits until the observer's block log has no gaps, and returns the first height in it.
 fn first_height(cluster: &Cluster) -> Height {
     let blocks = cluster.node(OBSERVER).storage().blocks().clone();
     cluster.wait(OBSERVER, "the block of the snapshot", |snapshot| {
@@ -39,18 +40,22 @@ fn a_node_joins_by_a_snapshot() {
     let changes = cluster.node(OBSERVER).storage().set_changes().clone();
     let path = changes.between(Height::ZERO, height, 9).unwrap();
     let end = path.last().map(|link| link.header.id());
-    assert_eq!(end, Some(block), "what proves the checkpoint is kept");
+    assert_eq!(end, Some(block), "the checkpoint's header is stored");
 
     cluster.stop_node(OBSERVER);
     cluster.start_node(OBSERVER);
-    assert_eq!(first_height(&cluster), first, "it has its state");
+    assert_eq!(
+        first_height(&cluster),
+        first,
+        "a restart fetches no new snapshot"
+    );
 
     cluster.stop_node(OBSERVER);
     let data = cluster.home(OBSERVER).join("data");
     for lost in ["state", "snapshots"] {
         fs::remove_dir_all(data.join(lost)).unwrap();
     }
-    // As if an attempt to join had ended before the node had the state.
+    // Simulate an attempt to join that set the first height of the block log but stored no state.
     fs::write(data.join("blocks/first"), "1000000\n").unwrap();
     cluster.checkpoint = None;
     cluster.start_node(OBSERVER);
@@ -60,9 +65,9 @@ fn a_node_joins_by_a_snapshot() {
     cluster.assert_agreement();
 }
 
-/// Puts a block that does not apply after each height of a snapshot that the node does not have yet. Returns its last
-/// height before.
-fn add_false_blocks(cluster: &Cluster, index: usize) -> Height {
+/// Appends an invalid block to a stopped node's log after each snapshot height above its tip.
+/// Returns the tip from before this change.
+fn append_invalid_blocks(cluster: &Cluster, index: usize) -> Height {
     let dir = cluster.home(index).join("data/blocks");
     let (chain, bytes) = (cluster.genesis.chain_id, SegmentSizes::local().blocks);
     let (mut log, _) = BlockLog::open(Arc::new(OsFileSystem), &dir, chain, bytes).unwrap();
@@ -77,18 +82,18 @@ fn add_false_blocks(cluster: &Cluster, index: usize) -> Height {
     tip
 }
 
-/// Goal: a node whose own blocks do not fit a certified state says so. It must not blame its peers, and ask them for
-/// another snapshot for ever.
+/// Goal: a node halts if its stored blocks do not apply to a certified snapshot. It must not blame
+/// its peers and request other snapshots for ever.
 #[test]
-fn own_blocks_that_do_not_fit_a_snapshot_end_the_start() {
+fn the_start_fails_if_stored_blocks_contradict_the_snapshot() {
     let mut cluster = Cluster::start(4);
     cluster.start_node(OBSERVER);
     cluster.wait(OBSERVER, "a block", |snapshot| snapshot.height >= Height(2));
     cluster.stop_node(OBSERVER);
-    let held = add_false_blocks(&cluster, OBSERVER);
-    let tip = cluster.wait(0, "a checkpoint without a false block", |snapshot| {
+    let stored_tip = append_invalid_blocks(&cluster, OBSERVER);
+    let tip = cluster.wait(0, "a checkpoint without an invalid block", |snapshot| {
         let height = snapshot.height;
-        height >= held.plus(2) && height.0.is_multiple_of(SNAPSHOT_INTERVAL)
+        height >= stored_tip.plus(2) && height.0.is_multiple_of(SNAPSHOT_INTERVAL)
     });
     let (height, block) = (tip.height, tip.block);
     let profiles: Arc<dyn Profiles> = Arc::new(NoProfiles);

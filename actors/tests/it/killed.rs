@@ -15,14 +15,16 @@ use crate::cluster::{Cluster, genesis, is_signed_by};
 use crate::fake::Gate;
 use crate::node::start_node;
 
-const HOME: &str = "PALISADE_TEST_HOME";
-const PEERS: &str = "PALISADE_TEST_PEERS";
+/// Environment variables that pass the home directory and the peers to the child process.
+const HOME_VAR: &str = "PALISADE_TEST_HOME";
+const PEERS_VAR: &str = "PALISADE_TEST_PEERS";
 const FOURTH: usize = 3;
 
-/// The fourth node, when this binary is started as one; nothing otherwise. It ends with its parent.
+/// Not a test, but the entry point of the child process that `spawn` starts. It runs the fourth
+/// node until the parent closes stdin. In an ordinary test run, it returns at once.
 #[test]
 fn the_fourth_node() {
-    let (Ok(home), Ok(peers)) = (std::env::var(HOME), std::env::var(PEERS)) else {
+    let (Ok(home), Ok(peers)) = (std::env::var(HOME_VAR), std::env::var(PEERS_VAR)) else {
         return;
     };
     let peers: Vec<Multiaddr> = peers.split(',').map(|text| text.parse().unwrap()).collect();
@@ -37,13 +39,14 @@ fn the_fourth_node() {
         &Gate::default(),
     )
     .unwrap();
-    let mut closed = [0];
+    let mut buffer = [0];
     while std::io::stdin()
-        .read(&mut closed)
+        .read(&mut buffer)
         .is_ok_and(|count| count > 0)
     {}
 }
 
+/// Starts the fourth node in a child process, by running this test binary again.
 fn spawn(cluster: &Cluster) -> Child {
     let peers: Vec<String> = cluster
         .addresses()
@@ -52,8 +55,8 @@ fn spawn(cluster: &Cluster) -> Child {
         .collect();
     Command::new(std::env::current_exe().unwrap())
         .args(["--exact", "killed::the_fourth_node", "--nocapture"])
-        .env(HOME, cluster.home(FOURTH))
-        .env(PEERS, peers.join(","))
+        .env(HOME_VAR, cluster.home(FOURTH))
+        .env(PEERS_VAR, peers.join(","))
         .stdin(Stdio::piped())
         .stdout(Stdio::null())
         .stderr(Stdio::null())
@@ -71,7 +74,7 @@ fn wait_signature(cluster: &Cluster, key: PublicKey, above: Height) -> Height {
 
 #[test]
 fn a_killed_node_comes_back_and_signs() {
-    let mut cluster = Cluster::of(4);
+    let mut cluster = Cluster::new(4);
     for index in 0..FOURTH {
         cluster.start_node(index);
     }
@@ -79,19 +82,23 @@ fn a_killed_node_comes_back_and_signs() {
     let mut child = spawn(&cluster);
     let mut height = wait_signature(&cluster, key, Height(0));
     for round in 0..5 {
-        // Vary the moment of the kill within a height.
-        cluster.wait(0, "another moment", |s| s.height >= height.plus(round % 3));
+        // Vary the number of blocks between the node's first signature and the kill.
+        cluster.wait(0, "the height of the kill", |s| {
+            s.height >= height.plus(round % 3)
+        });
         child.kill().unwrap();
         child.wait().unwrap();
-        let down = cluster.node(0).snapshot().height;
-        cluster.wait(0, "life without it", |s| s.height >= down.plus(2));
-        let up = cluster.node(0).snapshot().height;
+        let killed_at = cluster.node(0).snapshot().height;
+        cluster.wait(0, "two blocks without the killed node", |s| {
+            s.height >= killed_at.plus(2)
+        });
+        let restarted_at = cluster.node(0).snapshot().height;
         child = spawn(&cluster);
-        height = wait_signature(&cluster, key, up);
+        height = wait_signature(&cluster, key, restarted_at);
     }
     child.kill().unwrap();
     child.wait().unwrap();
-    cluster.assert_faultless();
+    cluster.assert_no_faults();
     // Check that it has the same blocks on disk as the others.
     cluster.start_node(FOURTH);
     let tip = cluster.node(0).snapshot().height;

@@ -1,5 +1,6 @@
-//! Four whole nodes in one process: real stores, real network on loopback, real machine and ledger.
-//! Only the engine that runs models is fake; the sandbox has its own tests.
+//! Integration tests that run several complete nodes, mostly four, in one process (`cluster`).
+//! Storage, networking on loopback, consensus and the ledger are real. Only the engine that runs
+//! models is replaced (`fake`); the sandbox has its own tests.
 
 mod audit_burst;
 mod catalogue;

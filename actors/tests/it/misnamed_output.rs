@@ -1,6 +1,6 @@
-//! Goal: the client gets the output even if one seat reveals the right result with a wrong blob
-//! hash. Method: one node does so in all its reveals. The outputs must arrive at the node that
-//! accepted the jobs.
+//! Goal: the client gets a job's output even if one committee member reveals the right result with
+//! a wrong hash of the output's blob. Method: one validator does so in all its reveals. The outputs
+//! must still arrive at the node that accepted the jobs.
 
 use actors::byzantine::{ByzantineContext, ByzantineProfile};
 use ledger::execution::{Output, Reveal, SeatState};
@@ -10,34 +10,36 @@ use protocol::result::root_of_blob;
 use protocol::tx::{RevealResult, RevealedOutput, TxBody};
 
 use crate::cluster::Cluster;
+use crate::fake::LONG_OUTPUT_BYTE;
 use crate::paid_job;
 
+/// Byzantine profile that replaces the blob hash in each reveal.
 #[derive(Debug)]
-struct Misnames;
+struct WrongBlobHash;
 
-impl ByzantineProfile for Misnames {
+impl ByzantineProfile for WrongBlobHash {
     fn name(&self) -> &'static str {
         "misnames"
     }
 
     fn seat_message(&self, mut body: TxBody, _: &ByzantineContext) -> Vec<TxBody> {
         if let TxBody::RevealResult(RevealResult {
-            output: RevealedOutput::Blob { sha256: named, .. },
+            output: RevealedOutput::Blob { sha256: hash, .. },
             ..
         }) = &mut body
         {
-            *named = sha256(named.as_ref());
+            *hash = sha256(hash.as_ref());
         }
         vec![body]
     }
 }
 
-/// The result of each job, and the blob hashes that the agreeing seats revealed.
-fn answers(cluster: &Cluster) -> Vec<(Digest, Vec<Digest>)> {
+/// For each decided job: the root of its result, and the blob hashes that its seats revealed.
+fn revealed_outputs(cluster: &Cluster) -> Vec<(Digest, Vec<Digest>)> {
     let state = cluster.node(0).snapshot().state.clone();
     let of_job = |(job, head): (&_, &ledger::jobs::JobHead)| {
         let result_root = head.answer?.result_root;
-        let named = (0_u16..).zip(&head.seats).filter_map(|(seat, _)| {
+        let hashes = (0_u16..).zip(&head.seats).filter_map(|(seat, _)| {
             let (job, attempt) = (*job, head.attempt);
             match state.seats.get(&SeatRef { job, attempt, seat })?.state {
                 SeatState::Revealed(Reveal {
@@ -47,7 +49,7 @@ fn answers(cluster: &Cluster) -> Vec<(Digest, Vec<Digest>)> {
                 _ => None,
             }
         });
-        Some((result_root, named.collect()))
+        Some((result_root, hashes.collect()))
     };
     state.jobs.iter().filter_map(of_job).collect()
 }
@@ -56,21 +58,21 @@ const JOBS: u8 = 8;
 
 #[test]
 fn a_wrongly_revealed_output_hash_does_not_hide_the_output() {
-    let cluster = Cluster::start_byzantine(1, Misnames);
+    let cluster = Cluster::start_byzantine(1, WrongBlobHash);
     for client in 1..=JOBS {
-        paid_job::submit_with(&cluster, client, [255, 2, 3, client]);
+        paid_job::submit_with(&cluster, client, [LONG_OUTPUT_BYTE, 2, 3, client]);
     }
     cluster.wait_settled(0, JOBS);
-    let answers = answers(&cluster);
-    assert_eq!(answers.len(), usize::from(JOBS));
+    let jobs = revealed_outputs(&cluster);
+    assert_eq!(jobs.len(), usize::from(JOBS));
     let node = cluster.node(0);
-    for (result_root, named) in answers {
-        let holds = |blob: &Digest| {
+    for (result_root, hashes) in jobs {
+        let has_output = |blob: &Digest| {
             let bytes = actors::blobs::read(node.storage(), *blob);
             bytes.is_some_and(|bytes| root_of_blob(&bytes) == Ok(result_root))
         };
-        cluster.wait(0, "the output", |_| named.iter().any(holds));
-        let found = named.iter().find(|blob| holds(blob)).unwrap();
+        cluster.wait(0, "the output", |_| hashes.iter().any(has_output));
+        let found = hashes.iter().find(|blob| has_output(blob)).unwrap();
         let output = cluster.runtime.block_on(node.output(*found, result_root));
         assert_eq!(root_of_blob(&output.unwrap()), Ok(result_root));
         let other = cluster.runtime.block_on(node.output(*found, *found));

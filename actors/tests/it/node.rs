@@ -1,4 +1,4 @@
-//! One node of a cluster, with its home and its keys.
+//! Starts one node of a test cluster, and derives its keys from a seed: the node's index plus one.
 
 use std::collections::HashSet;
 use std::net::IpAddr;
@@ -30,9 +30,9 @@ use crate::fake::{FakeEngine, Gate};
 /// Number of blocks between two snapshots of the state.
 pub(crate) const SNAPSHOT_INTERVAL: u64 = 5;
 
-/// Index of a node that holds keys which no validator has yet.
+/// Index of a node whose keys are not in the genesis, so that it can register as a new validator.
 pub(crate) const JOINER: usize = 10;
-/// Index of a node without keys.
+/// Index of a node without validator keys.
 pub(crate) const OBSERVER: usize = 11;
 pub(crate) const NODES_MAX: usize = 12;
 /// Seed of the joiner's keys.
@@ -64,7 +64,8 @@ impl Node {
     }
 }
 
-/// Starts node `index` of a chain on a home, which is made if need be.
+/// Starts node `index` in the directory `home`. At the first start, it creates the data directory
+/// and the sign state.
 pub(crate) fn start_node(
     genesis: &Genesis,
     home: &Path,
@@ -132,7 +133,7 @@ fn net_config(genesis: &Genesis, seed: u8, peers: Vec<Multiaddr>) -> net::Config
     config.ip_exempt = HashSet::from([IpAddr::from([127, 0, 0, 1])]);
     config.listen = vec!["/ip4/127.0.0.1/udp/0/quic-v1".parse().unwrap()];
     config.limits = net::RateLimits::local();
-    // With five blocks a second, a short window is enough.
+    // At five blocks a second, a short window is enough to detect a validator that sends no gossip.
     config.silence_window = Duration::from_secs(1);
     config.static_peers = peers;
     config

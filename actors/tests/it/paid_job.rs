@@ -1,5 +1,6 @@
-//! Goal: a job is completed and paid: the committee downloads model and input from the node that
-//! accepted them, seats commit and reveal, and escrow pays them.
+//! Goal: a job is completed and paid. Its committee downloads model and input from the node that
+//! accepted them, each member (*seat*) commits to its result and reveals it, and the escrow pays
+//! the seats. Other tests use the helpers of this file to submit jobs.
 
 use ledger::execution::{Output, Reveal, SeatState};
 use protocol::codec::encode;
@@ -15,8 +16,9 @@ use protocol::tx::{SubmitJob, TxBody};
 use protocol::units::{Amount, Fuel};
 
 use crate::cluster::{Cluster, wallet};
+use crate::fake::LONG_OUTPUT_BYTE;
 
-/// Larger than one chunk, so that it has to be assembled.
+/// A dummy model file. It is larger than one chunk, so that it has to be assembled.
 fn model_file() -> Vec<u8> {
     (0..300_000_u32)
         .map(|n| u8::try_from(n % 251).unwrap())
@@ -57,7 +59,8 @@ fn input(bundle: &[u8]) -> InputManifest {
     }
 }
 
-fn put(cluster: &Cluster, index: usize, file: &[u8], manifest: Vec<u8>) {
+/// Uploads a file and its encoded manifest to a node.
+fn upload(cluster: &Cluster, index: usize, file: &[u8], manifest: Vec<u8>) {
     let node = cluster.node(index);
     cluster.runtime.block_on(async {
         for chunk in file.chunks(protocol::manifest::CHUNK_BYTES) {
@@ -69,17 +72,18 @@ fn put(cluster: &Cluster, index: usize, file: &[u8], manifest: Vec<u8>) {
     });
 }
 
-/// Submits a job to the first node and gives the payment that was locked for it.
+/// Submits a job with three seats to the first node. Returns the amount that it locks in escrow.
 pub(crate) fn submit(cluster: &Cluster) -> Amount {
     submit_with(cluster, 1, [1, 2, 3, 4])
 }
 
+/// As [`submit`], for the wallet with the seed `client`, and with `bundle` as the input.
 pub(crate) fn submit_with(cluster: &Cluster, client: u8, bundle: [u8; 4]) -> Amount {
-    submit_to(cluster, client, bundle, (3, Fuel(2_000_000_000)))
+    submit_with_terms(cluster, client, bundle, (3, Fuel(2_000_000_000)))
 }
 
-/// As [`submit`], for another client, with so many seats and so much fuel.
-pub(crate) fn submit_to(
+/// As [`submit_with`], with `k` seats and this fuel limit.
+pub(crate) fn submit_with_terms(
     cluster: &Cluster,
     client: u8,
     bundle: [u8; 4],
@@ -87,8 +91,8 @@ pub(crate) fn submit_to(
 ) -> Amount {
     let file = model_file();
     let (model, input) = (model(&file), input(&bundle));
-    put(cluster, 0, &file, encode(&model));
-    put(cluster, 0, &bundle, encode(&input));
+    upload(cluster, 0, &file, encode(&model));
+    upload(cluster, 0, &bundle, encode(&input));
     let max_price = Amount::pal(2);
     let spec = JobSpec {
         model: model.reference(),
@@ -109,8 +113,8 @@ pub(crate) fn submit_to(
     max_price
 }
 
-/// Whether an event ends a job that no one disputes.
-pub(crate) fn is_end(event: &Event) -> bool {
+/// Whether the event ends a job whose result is not disputed.
+pub(crate) fn is_job_end(event: &Event) -> bool {
     matches!(
         event,
         Event::Settled { .. } | Event::Failed { .. } | Event::Expired { .. }
@@ -122,7 +126,7 @@ fn a_job_is_run_revealed_and_paid() {
     let cluster = Cluster::start(4);
     cluster.wait_height(2);
     let locked = submit(&cluster);
-    let (_, settled) = cluster.wait_event(1, "the end of the job", is_end);
+    let (_, settled) = cluster.wait_event(1, "the end of the job", is_job_end);
     let Event::Settled { job, outcome, .. } = settled else {
         panic!("{settled:?}")
     };
@@ -145,10 +149,10 @@ fn the_node_that_accepted_a_job_fetches_its_output() {
     let cluster = Cluster::start(4);
     cluster.wait_height(2);
     let own = cluster.validator(0);
-    // Three of four nodes are in each committee. The probability that the first node is in all is 1
-    // in 5,000.
+    // Each committee has three of the four nodes. The probability that the first node is in all
+    // committees is below 1 in 5,000.
     for client in 1..=JOBS {
-        submit_with(&cluster, client, [255, 2, 3, client]);
+        submit_with(&cluster, client, [LONG_OUTPUT_BYTE, 2, 3, client]);
     }
     cluster.wait_settled(1, JOBS);
     let snapshot = cluster.node(1).snapshot();
@@ -169,6 +173,6 @@ fn the_node_that_accepted_a_job_fetches_its_output() {
         panic!("a long output is a blob");
     };
     let node = cluster.node(0);
-    let held = || actors::blobs::length(node.storage(), sha256);
-    cluster.wait(0, "the output", |_| held() == Some(size));
+    let stored_size = || actors::blobs::length(node.storage(), sha256);
+    cluster.wait(0, "the output", |_| stored_size() == Some(size));
 }

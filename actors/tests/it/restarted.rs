@@ -19,7 +19,7 @@ fn a_stopped_node_catches_up() {
     cluster.start_node(3);
     cluster.wait_height(tip.plus(8).0);
     cluster.assert_agreement();
-    cluster.assert_faultless();
+    cluster.assert_no_faults();
 }
 
 #[test]
@@ -46,7 +46,7 @@ fn a_lost_state_is_rebuilt_from_the_block_log() {
     cluster.start_node(2);
     assert!(
         cluster.node(2).snapshot().height >= Height(4),
-        "before any peer could have helped"
+        "the state is rebuilt before the node syncs from peers"
     );
     let tip = cluster.node(0).snapshot().height;
     cluster.wait_height(tip.plus(2).0);
@@ -98,8 +98,9 @@ fn snapshot_heights(data: &Path) -> Vec<u64> {
     heights
 }
 
-/// Goal: a lost state is restored from the newest intact snapshot, or from genesis if none is. Method: damage
-/// none, one and all snapshots; the chain index lacks the blocks that were not applied again.
+/// Goal: a lost state is restored from the newest intact snapshot, or from genesis if there is
+/// none. Method: damage no snapshot, one, and all. The chain index shows which snapshot was used,
+/// because it lacks all heights up to that snapshot.
 #[test]
 fn a_lost_state_is_restored_from_a_snapshot() {
     let mut cluster = Cluster::start(4);

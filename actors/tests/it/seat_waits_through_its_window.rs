@@ -1,15 +1,17 @@
-//! Goal: a seat that waits for a slot while its reveal window opens still reveals in time.
+//! Goal: a seat (a validator's place in a job's committee) reveals its result in time, even if its
+//! reveal window opens while it waits for the node's only run slot.
 //!
-//! Method: a node commits for two seats and restarts. The first seat occupies its only slot while
-//! both reveal windows open, so the second window is open before that seat runs.
+//! Method: a node commits to the results of two jobs and restarts, so that it must run both again.
+//! The first run blocks the slot until the reveal windows of both jobs are open.
 
 use protocol::events::Event;
 use protocol::units::Fuel;
 
 use crate::cluster::Cluster;
-use crate::paid_job::{is_end, submit_to};
+use crate::paid_job::{is_job_end, submit_with_terms};
 
-/// The node that restarts; the others hold their commits back until it is up again.
+/// Index of the node that restarts. The runs of the other nodes are blocked until it is up again,
+/// which keeps the reveal windows from opening earlier.
 const RESTARTED: usize = 3;
 
 #[test]
@@ -20,7 +22,7 @@ fn a_seat_that_waits_while_its_window_opens_is_revealed() {
     }
     cluster.wait_height(2);
     for client in [1, 2] {
-        submit_to(
+        submit_with_terms(
             &cluster,
             client,
             [1, 2, 3, client],
@@ -42,7 +44,7 @@ fn a_seat_that_waits_while_its_window_opens_is_revealed() {
     let window = |event: &Event| matches!(event, Event::RevealWindow { .. });
     cluster.wait_events(RESTARTED, "both windows", 2, window);
     cluster.gates[RESTARTED].open();
-    cluster.wait_events(0, "the ends of both jobs", 2, is_end);
+    cluster.wait_events(0, "the ends of both jobs", 2, is_job_end);
     let revealed =
         |event: &Event| matches!(event, Event::Revealed { validator, .. } if *validator == own);
     let events = cluster.events(0);

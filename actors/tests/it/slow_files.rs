@@ -1,5 +1,6 @@
-//! Goal: validators that delay requests for files do not make others miss their seats. Method: all
-//! but one do so, and every job has an input that only this one has.
+//! Goal: validators that delay their responses to file requests cannot make a committee member miss
+//! its deadline. Method: three of four validators delay them, and each job's input is uploaded only
+//! to the honest one.
 
 use std::time::Duration;
 
@@ -9,11 +10,11 @@ use ledger::execution::SeatState;
 use crate::cluster::Cluster;
 use crate::paid_job;
 
-/// Longer than the timeout of a request.
+/// Byzantine profile that delays each response to a file request by 11 seconds.
 #[derive(Debug)]
-struct Stalls;
+struct StallingServer;
 
-impl ByzantineProfile for Stalls {
+impl ByzantineProfile for StallingServer {
     fn name(&self) -> &'static str {
         "stalls"
     }
@@ -27,14 +28,14 @@ const JOBS: u8 = 10;
 
 #[test]
 fn a_stalled_file_request_does_not_make_a_seat_give_up() {
-    let cluster = Cluster::start_byzantine(3, Stalls);
+    let cluster = Cluster::start_byzantine(3, StallingServer);
     for client in 1..=JOBS {
         paid_job::submit_with(&cluster, client, [1, 2, 3, client]);
     }
     cluster.wait_settled(1, JOBS);
     let snapshot = cluster.node(1).snapshot();
-    for (place, seat) in snapshot.state.seats.iter() {
-        let served = matches!(seat.state, SeatState::Revealed(_));
-        assert!(served, "{place:?}: {:?}", seat.state);
+    for (seat_ref, seat) in snapshot.state.seats.iter() {
+        let has_revealed = matches!(seat.state, SeatState::Revealed(_));
+        assert!(has_revealed, "{seat_ref:?}: {:?}", seat.state);
     }
 }

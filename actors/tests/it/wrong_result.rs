@@ -1,5 +1,6 @@
-//! Goal: a validator that reveals a wrong result is slashed exactly by the rules, the client gets
-//! the right result, and no other validator is affected.
+//! Goal: a validator that reveals a wrong job result is slashed by the exact amount and jailed, and
+//! no other validator is slashed. The differing results *escalate* the job: all validators run it
+//! and vote on the result.
 
 use actors::byzantine::{ByzantineProfile, SeatResult};
 use protocol::digest::{JobId, sha256};
@@ -11,6 +12,7 @@ use protocol::units::Amount;
 use crate::cluster::Cluster;
 use crate::paid_job;
 
+/// Byzantine profile that replaces the result of each run with a wrong one.
 #[derive(Debug)]
 struct FaultySeat;
 
@@ -34,7 +36,7 @@ impl ByzantineProfile for FaultySeat {
     }
 }
 
-/// Goal: peers can still download the input of an escalated job after a restart of a node that has it.
+/// Asserts that a restarted node still lets every peer download the input of an escalated job.
 fn assert_input_is_public_after_restart(cluster: &mut Cluster, index: usize, job: JobId) {
     let snapshot = cluster.node(index).snapshot();
     let input = snapshot.state.requests.get(&job).unwrap().spec.input_root();
@@ -48,24 +50,25 @@ fn assert_input_is_public_after_restart(cluster: &mut Cluster, index: usize, job
 fn a_wrong_result_is_slashed_after_escalation() {
     let mut cluster = Cluster::start_byzantine(1, FaultySeat);
     let faulty = cluster.validator(3);
-    // Three of four sit: some job soon draws the faulty validator.
-    let mut seated = None;
-    for round in 0..8 {
+    // Each committee has three of the four validators. Submit jobs until one has the faulty
+    // validator.
+    let mut faulty_job = None;
+    for submitted in 0..8 {
         paid_job::submit(&cluster);
         let drawn = |event: &Event| match event {
             Event::Assigned { job, seats, .. } => Some((*job, seats.contains(&faulty))),
             _ => None,
         };
-        let count = |event: &Event| drawn(event).is_some();
-        cluster.wait_events(1, "another draw", round + 1, count);
+        let is_draw = |event: &Event| drawn(event).is_some();
+        cluster.wait_events(1, "another draw", submitted + 1, is_draw);
         let events = cluster.events(1);
         let mut draws = events.iter().filter_map(|(_, event)| drawn(event));
-        seated = draws.find_map(|(job, seated)| seated.then_some(job));
-        if seated.is_some() {
+        faulty_job = draws.find_map(|(job, has_faulty)| has_faulty.then_some(job));
+        if faulty_job.is_some() {
             break;
         }
     }
-    let job = seated.expect("three of four seats, eight times");
+    let job = faulty_job.expect("one of eight committees has the faulty validator");
     let (_, end) = cluster.wait_event(1, "the end of the job", |event| {
         event.job() == Some(job)
             && matches!(
@@ -74,11 +77,11 @@ fn a_wrong_result_is_slashed_after_escalation() {
             )
     });
     let events = cluster.events(1);
-    let story: Vec<_> = events
+    let job_events: Vec<_> = events
         .iter()
         .filter(|(_, event)| event.job() == Some(job))
         .collect();
-    assert!(matches!(end, Event::Resolved { .. }), "{story:#?}");
+    assert!(matches!(end, Event::Resolved { .. }), "{job_events:#?}");
     let slashes: Vec<_> = events
         .iter()
         .filter_map(|(_, event)| match event {
@@ -97,7 +100,7 @@ fn a_wrong_result_is_slashed_after_escalation() {
     let (_, paid) = cluster.wait_event(
         1,
         "a payment",
-        |event| matches!(event, Event::Released { job: of, .. } if *of == job),
+        |event| matches!(event, Event::Released { job: paid_for, .. } if *paid_for == job),
     );
     assert!(matches!(paid, Event::Released { .. }));
     assert_input_is_public_after_restart(&mut cluster, 3, job);

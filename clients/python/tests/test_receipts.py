@@ -103,7 +103,7 @@ def test_errors_read_as_those_of_the_binary() -> None:
         "trust: the header of height 279 does not follow height 279": {"trust_path": [link, link]},
         "trust: header of the path: ": {"trust_path": [link | {"header": "00"}]},
         "certificate: the certificate is for another block": {"certificate": link["certificate"]},
-        "inclusion: the leaf there is not the one claimed": {"record": other["record"]},
+        "inclusion: proof does not match the key and value": {"record": other["record"]},
         "signatures: 1 reveals match the result in the record, 2 needed": {
             "reveals": whole["reveals"][:1]
         },
@@ -150,7 +150,7 @@ def test_a_block_is_proved_by_the_validators_of_its_height() -> None:
         return forge.to_bytes(draft.receipt())
 
     assert verify_header(proof(299), forge.CHAIN).height == 300
-    with pytest.raises(FalseReceiptError, match="the path ends at 298, not before 300"):
+    with pytest.raises(FalseReceiptError, match="height 298, not at the parent of height 300"):
         verify_header(proof(298), forge.CHAIN)
 
 

@@ -1,4 +1,4 @@
-//! Height, address, value and signing scheme of the core's context.
+//! The height, address, value and signing scheme types that [`Ctx`] supplies to Malachite's core.
 
 use std::fmt;
 
@@ -35,7 +35,8 @@ impl core::Height for CoreHeight {
     }
 }
 
-/// A consensus key; `None` is an observer, who is in no set.
+/// A validator's consensus key. `None` is the address of an observer: a node without a consensus
+/// key, which is in no validator set.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct CoreAddress(pub(crate) Option<PublicKey>);
 
@@ -76,7 +77,7 @@ impl core::ProposalPart<Ctx> for NoParts {
     }
 }
 
-/// secp256k1 as `protocol` does it. The core never holds a private key.
+/// The secp256k1 keys and signatures of the `protocol` crate. The core never holds a private key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Scheme;
 

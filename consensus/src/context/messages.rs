@@ -1,4 +1,8 @@
-//! Conversion of votes and proposals for the core.
+//! Votes and proposals as Malachite's core uses them ([`CoreVote`], [`CoreProposal`]), and
+//! conversions to and from the signed types of the `protocol` crate, called "ours" here.
+//!
+//! The core's types can hold a nil round or the address of an observer, which has no key. Ours
+//! cannot, so conversions to our types return `None` in these cases.
 
 use arc_malachitebft_core_types::{
     self as core, NilOrVal, Round, SignedExtension, SignedMessage, VoteType,
@@ -10,7 +14,7 @@ use protocol::vote::{BodyPlace, Proposal, Vote, VoteKind};
 
 use super::{CoreAddress, CoreHeight, CoreValue, Ctx, SignedProposal, SignedVote};
 
-/// `None` for the core's nil round.
+/// Converts a round of the core; `None` for the nil round.
 pub(crate) fn our_round(round: Round) -> Option<units::Round> {
     round.as_u32().map(units::Round)
 }
@@ -129,12 +133,13 @@ pub(crate) struct CoreProposal {
     pub(crate) value: CoreValue,
     pub(crate) pol_round: Round,
     pub(crate) address: CoreAddress,
-    /// Whether the block is inlined, which is decided when the proposal is signed.
+    /// Whether the block is sent inline with the proposal or separately. Set when the proposal is
+    /// signed.
     pub(crate) place: BodyPlace,
 }
 
-/// Equality ignores where the block is sent: replay derives the proposal again and must recognise
-/// the one in the log.
+/// Equality ignores `place`: during replay the core derives its proposal again, and the result must
+/// equal the proposal in the write-ahead log.
 impl PartialEq for CoreProposal {
     fn eq(&self, other: &Self) -> bool {
         (

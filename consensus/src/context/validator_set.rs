@@ -1,4 +1,5 @@
-//! Validator set for Malachite's core, with an index by key for the look-up at every vote.
+//! The validator set that Malachite's core uses. It wraps a [`Roster`] (the validators of a height
+//! and their proposer order) and adds an index by key, because every vote needs a lookup.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -47,25 +48,27 @@ impl core::Validator<Ctx> for Member {
 
 #[derive(PartialEq, Eq, Debug)]
 struct Members {
+    /// The first entry of `all`: the fallback that makes [`CoreSet::proposer`] infallible.
     first: Member,
     all: Vec<Member>,
+    /// Index into `all` by consensus key.
     by_key: BTreeMap<PublicKey, usize>,
-    total: u64,
+    total_power: u64,
 }
 
 impl Members {
-    /// `None` for an unusable set: empty, with one key twice, or with a power out of range.
+    /// Returns `None` if the set is empty, repeats a key, or has a total power out of range.
     fn new(set: &ValidatorSet) -> Option<Self> {
         let all: Vec<Member> = set.members().iter().map(Member::from).collect();
         let by_key: BTreeMap<_, _> = all.iter().enumerate().map(|(i, m)| (m.key, i)).collect();
         let first = *all.first()?;
-        let total = set.total_power();
-        let is_usable = by_key.len() == all.len() && total > 0 && total <= SUPPLY_MAX;
+        let total_power = set.total_power();
+        let is_usable = by_key.len() == all.len() && total_power > 0 && total_power <= SUPPLY_MAX;
         is_usable.then_some(Self {
             first,
             all,
             by_key,
-            total,
+            total_power,
         })
     }
 }
@@ -79,12 +82,12 @@ pub(crate) struct CoreSet {
 }
 
 impl CoreSet {
-    /// `None` if the set is empty, repeats a key, or has a total power out of range. Shares the members
-    /// of the last height if they are the same.
-    pub(crate) fn new(roster: Roster, last: Option<&Self>) -> Option<Self> {
-        let same = last.filter(|last| last.roster.set() == roster.set());
-        let members = match same {
-            Some(last) => Arc::clone(&last.members),
+    /// Returns `None` if the set is empty, repeats a key, or has a total power out of range. Shares
+    /// the members with `previous`, the set of the previous height, if they are unchanged.
+    pub(crate) fn new(roster: Roster, previous: Option<&Self>) -> Option<Self> {
+        let unchanged = previous.filter(|previous| previous.roster.set() == roster.set());
+        let members = match unchanged {
+            Some(previous) => Arc::clone(&previous.members),
             None => Arc::new(Members::new(roster.set())?),
         };
         let roster = Arc::new(roster);
@@ -103,12 +106,12 @@ impl CoreSet {
         self.members.all.get(*self.members.by_key.get(key)?)
     }
 
-    /// Whether this is more than a third of the power, and so includes an honest validator.
+    /// Whether `power` is more than a third of the total, and so includes an honest validator.
     pub(crate) fn is_above_third(&self, power: u64) -> bool {
-        u128::from(power).saturating_mul(3) > u128::from(self.members.total)
+        u128::from(power).saturating_mul(3) > u128::from(self.members.total_power)
     }
 
-    /// The proposer of a round; the first validator if the roster names none.
+    /// The proposer of a round. The fallback is unreachable, because the set is not empty.
     pub(crate) fn proposer(&self, round: Round) -> &Member {
         self.roster
             .proposer(round)
@@ -127,7 +130,7 @@ impl core::ValidatorSet<Ctx> for CoreSet {
     }
 
     fn total_voting_power(&self) -> u64 {
-        self.members.total
+        self.members.total_power
     }
 
     fn get_by_address(&self, address: &CoreAddress) -> Option<&Member> {

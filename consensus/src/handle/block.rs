@@ -1,4 +1,8 @@
-//! Fetching and validating blocks, and passing the results to the core.
+//! Handles the inputs `Block`, `Built` and `Verdict`: fetches proposed blocks, has the driver
+//! validate them, and passes the results to Malachite's core.
+//!
+//! [`crate::pending_blocks`] shows the states that a block goes through. A block *has a quorum* if
+//! it has a polka (prevotes of more than two thirds of the power) or a commit certificate.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,14 +36,14 @@ impl Machine {
         let host = &mut self.host;
         let earlier_requests = host.blocks.count_request(height, id);
         let announcer = host.blocks.next_peer(height, id);
-        // All peers that announced a block may withhold it, so retries also go to another one.
-        let other = if earlier_requests == 0 && announcer.is_some() {
+        // All peers that announced a block may withhold it, so retries also go to another peer.
+        let fallback = if earlier_requests == 0 && announcer.is_some() {
             None
         } else {
             host.sync.any_peer(earlier_requests)
         };
-        let other = other.filter(|other| Some(other) != announcer.as_ref());
-        for peer in [announcer, other].into_iter().flatten() {
+        let fallback = fallback.filter(|peer| Some(peer) != announcer.as_ref());
+        for peer in [announcer, fallback].into_iter().flatten() {
             host.out.push(Effect::FetchBlock { id, peer });
         }
         self.schedule_fetch_retry();
@@ -61,6 +65,7 @@ impl Machine {
         }
     }
 
+    /// Stores the bytes of a received block and requests its validation, if the block is wanted.
     pub(crate) fn on_block(&mut self, id: BlockId, block: Arc<[u8]>) {
         let current = self.host.height;
         let height = [current, current.next()]
@@ -69,8 +74,9 @@ impl Machine {
         let Some(height) = height.filter(|height| self.should_keep(*height, id)) else {
             return;
         };
-        // Wrong bytes are not held against the peer, which may only have relayed them. Another peer
-        // is asked at once, but only a few times, so that wrong answers cannot speed up requests.
+        // A node drops wrong bytes and penalizes their sender before they get here, but the machine
+        // does not rely on its driver for that. The first few retries are immediate; later ones
+        // wait, so that wrong answers cause no request flood.
         if !is_block_with_id(&block, &id) {
             return if self.host.blocks.must_delay_request(height, id) {
                 self.schedule_fetch_retry();
@@ -82,6 +88,7 @@ impl Machine {
         self.validate_new_blocks();
     }
 
+    /// Proposes the block that the driver has built, unless its round is over.
     pub(crate) fn on_built(&mut self, height: Height, round: Round, id: BlockId, block: Arc<[u8]>) {
         if height != self.host.height || round != self.round() || self.host.is_decided() {
             return;
@@ -117,9 +124,11 @@ impl Machine {
         )));
     }
 
-    /// Requests validation of the new blocks of this height. A block built for a later round waits for that
-    /// round. Each builder's block gives the chain another random beacon, and proposers of earlier rounds could
-    /// otherwise choose among those of later ones.
+    /// Requests validation of the new blocks of this height.
+    ///
+    /// A block that was built for a later round waits until that round, unless it has a quorum. The
+    /// random beacon depends on a block's builder, so a proposer could otherwise bias the beacon by
+    /// choosing among the blocks of later proposers.
     pub(crate) fn validate_new_blocks(&mut self) {
         let (height, round) = (self.host.height, self.round());
         if self.host.is_decided() {
@@ -141,6 +150,8 @@ impl Machine {
         }
     }
 
+    /// Handles the result of a block's validation. A valid block whose timestamp is too far in the
+    /// future is postponed.
     pub(crate) fn on_verdict(&mut self, height: Height, id: BlockId, verdict: BlockValidity) {
         if height != self.host.height || self.host.is_decided() {
             return;
@@ -168,7 +179,8 @@ impl Machine {
         }
     }
 
-    /// Passes a postponed block to the core, once its timestamp is reached or it has a quorum.
+    /// Passes a postponed block to the core, once the local clock is close enough to its timestamp
+    /// or it has a quorum.
     pub(crate) fn release_postponed(&mut self, id: BlockId) {
         let pending = self.host.blocks.get(self.host.height, id);
         if pending.is_some_and(|pending| pending.status == BlockStatus::Postponed) {
@@ -176,7 +188,8 @@ impl Machine {
         }
     }
 
-    /// Logs a valid block, then passes the result of its validation to the core.
+    /// Passes the result of a block's validation to the core, after logging the block if it is
+    /// valid. Halts if an invalid block has a commit certificate.
     pub(crate) fn finish_validation(&mut self, id: BlockId, validity: Validity) {
         let height = self.host.height;
         let Some(pending) = self.host.blocks.get_mut(height, id) else {
@@ -189,6 +202,8 @@ impl Machine {
         let Some(value) = self.proposed_value(id, validity) else {
             return;
         };
+        // A certified block is reported as synced, which exempts it from the core's limit of values
+        // per round.
         let origin = match self
             .host
             .blocks
@@ -223,6 +238,7 @@ impl Machine {
         })
     }
 
+    /// Appends a block to the write-ahead log, unless the log already holds it.
     fn log_block(&mut self, height: Height, id: BlockId) {
         let Some(pending) = self.host.blocks.get_mut(height, id) else {
             return;
@@ -236,8 +252,8 @@ impl Machine {
         }
     }
 
-    /// Marks the blocks that have a polka, including those whose proposal never arrived, and resumes
-    /// their processing.
+    /// Marks the blocks for which the core holds a polka certificate, even if their proposal never
+    /// arrived, and fetches or validates each newly marked block.
     pub(crate) fn mark_blocks_with_polka(&mut self) {
         let height = self.host.height;
         let polkas: Vec<(BlockId, Round)> = self
@@ -261,7 +277,8 @@ impl Machine {
     }
 }
 
-/// The round under which the core expects a block.
+/// The round with which a block is reported to the core: that of its commit certificate, else of
+/// its proposal, else of its polka.
 fn round_of(pending: &PendingBlock) -> Round {
     let proposed = pending.proposal.map(|proposal| proposal.round);
     let round = pending.commit_round.or(proposed).or(pending.polka_round);

@@ -1,8 +1,9 @@
-//! Choice of the blocks to fetch and validate.
+//! Decides which proposed blocks are fetched and validated.
 //!
-//! A proposal costs its signer nothing, but fetching and validating its block costs every node up to a
-//! mebibyte of traffic and the time to execute it. So a node processes only blocks that it can vote for now,
-//! and blocks with a quorum. After an invalid block, other blocks of its proposer are ignored at this height.
+//! A proposal costs its signer nothing, but fetching and validating its block costs every node up
+//! to a mebibyte of traffic and the time to execute it. So a node processes only blocks that it can
+//! vote for now, and blocks with a quorum (a polka or a commit certificate). After a proposer sends
+//! an invalid block, its other blocks are ignored at this height.
 
 use protocol::digest::BlockId;
 use protocol::fault_injection::InjectedFault;
@@ -22,12 +23,14 @@ impl Machine {
             || InjectedFault::UnprovedProposal.is_active()
     }
 
-    /// Whether to keep the bytes of a received block: it is processed now, or proposed in the next round.
+    /// Whether the bytes of a received block are kept. They are if the block is processed now, or
+    /// is proposed in the next round.
     pub(crate) fn should_keep(&self, height: Height, id: BlockId) -> bool {
         let next = self.round_at(height).saturating_add(Round(1));
         self.should_process(height, id) || self.is_proposed(height, id, next)
     }
 
+    /// The current round of `height`; zero for a height that has not started.
     fn round_at(&self, height: Height) -> Round {
         if height == self.host.height {
             self.round()
@@ -47,21 +50,24 @@ impl Machine {
         }
         let pending = self.host.blocks.get(height, id);
         let proposal = pending.and_then(|pending| pending.proposal);
+        // A pending block records only its first proposal; the pool has those of later rounds.
         proposal.is_some_and(|proposal| proposal.round == round)
             || self.host.pool.proposed_block(proposer, height, round) == Some(id)
     }
 
-    /// Validates and fetches blocks when a round starts: its proposal may have arrived before.
+    /// Validates and fetches pending blocks once per round, because a proposal may arrive before
+    /// its round starts.
     pub(crate) fn review_blocks_of_new_round(&mut self) {
-        let now = (self.host.height, self.round());
-        if self.host.last_review != now {
-            self.host.last_review = now;
+        let position = (self.host.height, self.round());
+        if self.host.last_review != position {
+            self.host.last_review = position;
             self.validate_new_blocks();
             self.fetch_missing_blocks();
         }
     }
 
-    /// Refuses the proposer of an invalid block for this height, unless the block has a quorum.
+    /// Ignores further blocks from the proposer of the invalid block `id` at this height, unless
+    /// that block has a quorum, which shows that honest validators found it valid.
     pub(crate) fn refuse_proposer(&mut self, id: BlockId) {
         let pending = self.host.blocks.get(self.host.height, id);
         let without_quorum = pending.filter(|pending| !pending.has_quorum());
@@ -100,7 +106,8 @@ impl Machine {
         }
     }
 
-    /// Continues with the next step for a block of this height that now has a quorum.
+    /// Fetches, validates or releases a block of this height that has just reached a quorum,
+    /// depending on its status.
     pub(crate) fn resume_block(&mut self, id: BlockId) {
         let height = self.host.height;
         let Some(status) = self.host.blocks.get(height, id).map(|block| block.status) else {

@@ -1,7 +1,8 @@
 //! Block sync: requests decided blocks from peers while this node is behind.
 //!
-//! A peer's claim to have a height only makes it a candidate for requests. A height is decided by a
-//! block whose commit certificate verifies. [`crate::sync`] chooses the peers.
+//! The height that a peer claims is not trusted: it only makes the peer a candidate for requests.
+//! The node advances only when a block's commit certificate verifies. [`crate::sync`] chooses the
+//! peers.
 
 use protocol::fault_injection::InjectedFault;
 use protocol::units::{Height, Round};
@@ -14,13 +15,14 @@ use crate::sync::SyncedBlock;
 use crate::timers::TimerKind;
 
 impl Machine {
-    /// Handles a peer's last committed height. A node that may not sign yet, or is more than one height behind,
-    /// requests blocks at once. A lag of one height is normal, so that block is requested only after a timeout.
+    /// Handles a peer's last committed height. A node that may not sign yet, or is more than one
+    /// height behind, requests blocks at once. A lag of one height is normal, so the node then
+    /// requests the block only after a round timeout.
     pub(crate) fn on_status(&mut self, peer: &Peer, tip: Height) {
-        let is_first = !self.host.sync.has_peers();
+        let is_first_peer = !self.host.sync.has_peers();
         self.host.sync.record_tip(peer, tip);
-        if is_first {
-            self.host.await_quiet_minute();
+        if is_first_peer {
+            self.host.restart_quiet_minute();
         }
         if self.host.is_silent() || tip > self.host.height {
             self.request_missing_blocks();
@@ -28,8 +30,9 @@ impl Machine {
     }
 
     /// Handles decided blocks from a peer. An answer that was not requested, or came too late, may
-    /// still decide the current height, but its later blocks are dropped. Blocks of decided heights are
-    /// compared with the decisions: an answer improves the rank of its sender, so it has to be true.
+    /// still decide the current height, but its later blocks are dropped. Blocks of earlier heights
+    /// are compared with this node's decisions, so that a peer cannot improve its rank with false
+    /// blocks.
     pub(crate) fn on_blocks_response(
         &mut self,
         peer: &Peer,
@@ -64,8 +67,8 @@ impl Machine {
         self.request_missing_blocks();
     }
 
-    /// Decides the current height by a block from a peer. False if it is invalid; its sender is then
-    /// distrusted.
+    /// Handles a peer's decided block of the current height. Returns false, and distrusts the peer,
+    /// if the certificate is invalid or does not match the block.
     fn apply_synced_block(&mut self, synced: SyncedBlock) -> bool {
         let SyncedBlock {
             peer,
@@ -87,7 +90,8 @@ impl Machine {
         self.request_missing_blocks();
     }
 
-    /// Applies the block queued for a height that starts, and requests more while the node is behind.
+    /// Applies the queued block of the height that has just started. Requests more blocks if this
+    /// block or the previous one came from block sync.
     pub(crate) fn catch_up(&mut self) {
         let height = self.host.height;
         if let Some(synced) = self.host.sync.take_block(height) {
@@ -98,8 +102,8 @@ impl Machine {
         }
     }
 
-    /// Whether a valid commit certificate of the next height is queued. Only that proves that this
-    /// node is behind. If the queued certificate is invalid, its sender is distrusted.
+    /// Whether a valid commit certificate of the next height is queued, which is the only proof
+    /// that this node is behind. If the queued certificate is invalid, its sender is distrusted.
     pub(crate) fn verify_next_certificate(&mut self) -> bool {
         let next = self.host.height.next();
         if InjectedFault::UnprovedTip.is_active() {
@@ -116,15 +120,17 @@ impl Machine {
         false
     }
 
-    /// Whether the bytes of the block that has a commit certificate are here.
+    /// Whether this node has a commit certificate of the current height, and the bytes of its
+    /// block.
     fn has_certified_block(&self) -> bool {
         let certified = self.host.certified.as_ref();
         let pending = certified.and_then(|c| self.host.blocks.get(self.host.height, c.block));
         pending.is_some_and(|pending| pending.block.is_some())
     }
 
-    /// The first height whose decided block is to be requested: the current one, or the next if peers
-    /// delivered the current one.
+    /// Returns the height from which to request blocks, if any: the current height while its
+    /// decided block is missing, or the next height if block sync delivered the current block and
+    /// the next block is not queued.
     fn first_missing_height(&self) -> Option<Height> {
         let (height, sync) = (self.host.height, &self.host.sync);
         if !self.host.is_decided() && !self.has_certified_block() {
@@ -148,8 +154,9 @@ impl Machine {
         self.send_requests(height, count);
     }
 
-    /// Handles a tick without the missing block. Once all pending requests are late, about as many further
-    /// peers are asked, so that slow ones cannot delay a height.
+    /// Handles the sync timer, which ticks while a requested block is missing. Once all pending
+    /// requests are late, their number is roughly doubled, so that slow peers cannot delay a
+    /// height.
     pub(crate) fn on_sync_tick(&mut self) {
         self.host.sync.tick();
         let Some(height) = self.first_missing_height() else {
@@ -159,14 +166,15 @@ impl Machine {
         let count = if in_time > 0 || InjectedFault::SingleSyncSource.is_active() {
             0
         } else {
-            let room = SYNC_PENDING_REQUESTS_MAX.saturating_sub(pending);
+            let free_requests = SYNC_PENDING_REQUESTS_MAX.saturating_sub(pending);
             pending
                 .clamp(SYNC_INITIAL_REQUESTS, SYNC_FURTHER_REQUESTS_MAX)
-                .min(room)
+                .min(free_requests)
         };
         self.send_requests(height, count);
     }
 
+    /// Requests the blocks starting at `from` from up to `count` peers, and starts the sync timer.
     fn send_requests(&mut self, from: Height, count: usize) {
         for _ in 0..count {
             if let Some(peer) = self.host.sync.start_request(from) {

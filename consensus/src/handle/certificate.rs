@@ -1,4 +1,8 @@
-//! Certificates relayed by peers. The votes in them are not verified when they arrive.
+//! Handles polka, round and commit certificates that other validators relay.
+//!
+//! The relay signs the certificate with its session key, and the network verifies only that
+//! signature. The votes inside are verified here or by Malachite's core. Honest nodes relay only
+//! polka and round certificates; they send commit certificates in block sync.
 
 use protocol::block::is_block_with_id;
 use protocol::signed::{Message, Signed};
@@ -13,8 +17,9 @@ use crate::message_pool::PoolMessage;
 use crate::verifier::{polka_to_core, round_to_core};
 
 impl Machine {
-    /// Handles a relayed certificate, of which only the relay's signature is verified yet. If another
-    /// signature is invalid, the relay's key is refused, not the peer that forwarded the message.
+    /// Handles a relayed certificate. If a vote in it has an invalid signature, further
+    /// certificates signed by that relay are ignored at this height. `peer` only forwarded the
+    /// message and is not penalized.
     pub(crate) fn on_certificate(&mut self, peer: &Peer, relayed: RelayedCertificate) {
         let RelayedCertificate {
             certificate,
@@ -24,18 +29,21 @@ impl Machine {
         if self.host.refused_signers.contains(&signer) {
             return;
         }
+        // A certificate of a later height implies that the peer has committed the height before it.
         if height > self.host.height {
             self.host.sync.record_tip(peer, height.previous());
         }
-        let failures = self.host.verifier.failures();
-        if self.detect_equivocation(&certificate) {
+        let failures_before = self.host.verifier.failures();
+        if self.pool_conflicting_votes(&certificate) {
             self.apply_certificate(peer, certificate);
         }
-        if self.host.verifier.failures() > failures {
+        if self.host.verifier.failures() > failures_before {
             self.host.refused_signers.insert(signer);
         }
     }
 
+    /// Applies a certificate of the current height. One of another height is only checked for a
+    /// fork; unlike a vote, it is not queued for the next height.
     fn apply_certificate(&mut self, peer: &Peer, certificate: Certificate) {
         let height = certificate.height();
         if height != self.host.height {
@@ -53,15 +61,17 @@ impl Machine {
                 self.feed(CoreInput::RoundCertificate(round_to_core(&round)));
             }
             Certificate::Commit(commit) => {
-                // If a signature is invalid, `on_certificate` refuses the key of the relay.
+                // The result is not needed: `on_certificate` detects an invalid signature by the
+                // verifier's count of failures.
                 let _is_valid = self.on_commit_certificate(peer, &commit, None);
             }
         }
     }
 
-    /// Adds votes that contradict one in the pool: the certificate may hold their only copy. Only
-    /// such votes are verified. False if one of them has an invalid signature.
-    fn detect_equivocation(&mut self, certificate: &Certificate) -> bool {
+    /// Adds to the message pool those votes of a certificate that prove equivocation, because the
+    /// certificate may hold their only copy. Only these votes are verified. Returns false if one of
+    /// them has an invalid signature.
+    fn pool_conflicting_votes(&mut self, certificate: &Certificate) -> bool {
         for vote in votes_of(certificate) {
             let message = PoolMessage::Vote(vote.clone());
             let height = vote.message.height;
@@ -74,12 +84,12 @@ impl Machine {
                 continue;
             }
             let digest = vote.message.signing_digest(&self.host.chain);
-            let is_good = self.host.verifier.is_valid_signature(
+            let is_valid = self.host.verifier.is_valid_signature(
                 Some(digest),
                 &vote.message.signer,
                 &vote.signature,
             );
-            if !is_good {
+            if !is_valid {
                 return false;
             }
             self.host.add_to_pool(message);
@@ -87,29 +97,34 @@ impl Machine {
         true
     }
 
-    /// Stops this node if a valid certificate is for another block than the one decided at its height.
+    /// Halts with a fork if `commit` is valid and names a different block than this node decided at
+    /// that height.
     pub(crate) fn check_conflicting_commit(&mut self, commit: &CommitCertificate) {
-        let Some(ours) = self.host.decided.get(&commit.height) else {
+        let Some(decided) = self.host.decided.get(&commit.height) else {
             return;
         };
-        if ours.block == commit.block {
+        if decided.block == commit.block {
             return;
         }
         if self.host.is_valid_commit(commit) {
-            let ours = ours.clone();
-            self.host.halt_for_fork(ours, commit.clone());
+            let decided = decided.clone();
+            self.host.halt_for_fork(decided, commit.clone());
         }
     }
 
-    /// Whether a peer's block is the one that this node has decided at its height, or that decision is
-    /// too old to be known. The certificate is only verified if it is for another block.
+    /// Whether a peer's block is the one that this node decided at its height. Also true if this
+    /// node no longer has that decision. The certificate is verified only if it names a different
+    /// block; if it is then valid, the machine halts with a fork.
     pub(crate) fn is_decided_block(&mut self, commit: &CommitCertificate, block: &[u8]) -> bool {
         self.check_conflicting_commit(commit);
-        let ours = self.host.decided.get(&commit.height);
-        ours.is_none_or(|ours| ours.block == commit.block && is_block_with_id(block, &ours.block))
+        let decided = self.host.decided.get(&commit.height);
+        decided.is_none_or(|decided| {
+            decided.block == commit.block && is_block_with_id(block, &decided.block)
+        })
     }
 }
 
+/// Reconstructs the signed votes that a certificate contains.
 fn votes_of(certificate: &Certificate) -> Vec<Signed<Vote>> {
     let (height, round) = (certificate.height(), certificate.round());
     let vote = |kind, block, signer, signature| {
@@ -123,8 +138,8 @@ fn votes_of(certificate: &Certificate) -> Vec<Signed<Vote>> {
         Signed { message, signature }
     };
     let votes_for = |kind, block, parts: &[CertificateSignature]| {
-        let vote = |part: &CertificateSignature| vote(kind, block, part.signer, part.signature);
-        parts.iter().map(vote).collect::<Vec<_>>()
+        let to_vote = |part: &CertificateSignature| vote(kind, block, part.signer, part.signature);
+        parts.iter().map(to_vote).collect::<Vec<_>>()
     };
     match certificate {
         Certificate::Polka(polka) => {

@@ -1,4 +1,5 @@
-//! Commit certificates of the current height, and reports that its block is committed.
+//! The end of a height: handles commit certificates that peers send for the current height, and the
+//! driver's report that the decided block is committed.
 
 use std::sync::Arc;
 
@@ -17,8 +18,8 @@ use crate::machine::Machine;
 use crate::pending_blocks::BlockStatus;
 use crate::verifier::commit_to_core;
 
-/// Placeholder for the peer id that the core wants: [`crate::sync`] keeps track of peers. It is a
-/// multihash whose SHA-256 digest is all zeros.
+/// A dummy peer id for the core's sync responses. The core requires an id, but [`crate::sync`]
+/// tracks the real peers. The id is a multihash whose SHA-256 digest is all zeros.
 const PLACEHOLDER_PEER: [u8; 34] = {
     const SHA2_256: u8 = 0x12;
     const DIGEST_BYTES: u8 = 32;
@@ -29,7 +30,8 @@ const PLACEHOLDER_PEER: [u8; 34] = {
 };
 
 impl Machine {
-    /// Handles the report that the decided block is stored and applied.
+    /// Handles the report that the decided block is stored and applied. `roster` holds the
+    /// validators of `height + 2`, which the state after this block determines.
     pub(crate) fn on_committed(&mut self, height: Height, roster: Roster) {
         if height != self.host.height || !self.host.is_decided() {
             return;
@@ -47,9 +49,10 @@ impl Machine {
         self.request_missing_blocks();
     }
 
-    /// Handles a certificate of the current height, with or without its block. False if the
-    /// certificate is invalid or the block is not the one it names. Once the height is decided, only
-    /// the block is checked.
+    /// Handles a commit certificate of the current height, with or without its block. Returns false
+    /// if the certificate is invalid or does not name `block`. If the height is already decided,
+    /// both are only compared with that decision. Halts with a fork if the certificate is valid and
+    /// another block of this height is already certified or decided.
     pub(crate) fn on_commit_certificate(
         &mut self,
         peer: &Peer,
@@ -84,10 +87,11 @@ impl Machine {
         if let Some(block) = block {
             self.host.blocks.store_bytes(height, id, block);
         }
-        let core = commit_to_core(certificate);
+        let core_certificate = commit_to_core(certificate);
         match arc_malachitebft_core_consensus::PeerId::from_bytes(&PLACEHOLDER_PEER) {
             Ok(peer) => {
-                let response = ValueResponse::new(peer, Default::default(), core);
+                // The response carries no block bytes: the core knows blocks only by id.
+                let response = ValueResponse::new(peer, Default::default(), core_certificate);
                 self.feed(CoreInput::SyncValueResponse(response));
             }
             Err(_) => self
@@ -97,7 +101,9 @@ impl Machine {
         true
     }
 
-    /// Continues after the core accepted a commit certificate: it needs the block and its validity.
+    /// Continues after the core has accepted a commit certificate. To decide, the core still needs
+    /// the validity of the block, so this fetches the block, validates it, or reports the known
+    /// result.
     pub(crate) fn on_certificate_accepted(&mut self, id: BlockId, round: Round) {
         let height = self.host.height;
         if self.host.is_decided() {

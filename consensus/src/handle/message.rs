@@ -1,5 +1,7 @@
-//! Votes and proposals from peers: checked for equivocation, then passed to the core, which queues
-//! those of the next height.
+//! Handles votes and proposals from peers, whose signatures the network has verified.
+//!
+//! Each message first goes to the message pool, which detects equivocation. Messages of the current
+//! and the next height then go to Malachite's core, which queues those of the next height.
 
 use protocol::digest::BlockId;
 use protocol::fault_injection::InjectedFault;
@@ -70,9 +72,12 @@ impl Machine {
         }
     }
 
-    /// Adds a message to the pool. True if it is to be passed to the core.
+    /// Adds a message to the pool, unless it is out of range, redundant, over its signer's limit,
+    /// or signed with our own key. Returns true if the core should get the message as well. Halts
+    /// if another host signed the message with our key.
     fn admit_to_core(&mut self, peer: &Peer, message: PoolMessage) -> bool {
         let (point, signer) = (message.point(), message.signer());
+        // A message of a later height implies that the peer has committed the height before it.
         if point.height > self.host.height {
             self.host.sync.record_tip(peer, point.height.previous());
         }
@@ -95,14 +100,15 @@ impl Machine {
         }
     }
 
-    /// `None` if the signer is no validator at that height, or the height or round is too far ahead.
+    /// Classifies a message by its height and round. Returns `None` if the signer is not a
+    /// validator at that height, or if the height or round is too far ahead.
     fn use_of_message(&self, signer: PublicKey, point: SignPoint) -> Option<MessageUse> {
         self.host.schedule.get(point.height)?.power_of(&signer)?;
         let current = self.host.height;
         if point.height < current {
             return Some(MessageUse::Evidence);
         }
-        let base = if point.height == current {
+        let current_round = if point.height == current {
             self.round()
         } else {
             Round::ZERO
@@ -111,11 +117,11 @@ impl Machine {
             return Some(MessageUse::Consensus);
         }
         let is_near = point.height <= current.next()
-            && point.round <= base.saturating_add(Round(ROUNDS_AHEAD_MAX));
+            && point.round <= current_round.saturating_add(Round(ROUNDS_AHEAD_MAX));
         is_near.then_some(MessageUse::Consensus)
     }
 
-    /// Counts a validator's messages of the next height. False if it has sent too many.
+    /// Counts a message of the next height. Returns false if its signer has sent too many.
     fn count_early_message(&mut self, signer: PublicKey) -> bool {
         let early_messages = &mut self.host.block_interval.early_messages;
         let count = early_messages.entry(signer).or_default();
@@ -123,6 +129,7 @@ impl Machine {
         *count <= EARLY_MESSAGES_PER_VALIDATOR
     }
 
+    /// Caches a signature that the network has verified, so that the core's check is a cache hit.
     fn cache_signature(&self, message: &impl Message, signature: Signature) {
         let digest = message.signing_digest(&self.host.chain);
         self.host
@@ -157,7 +164,7 @@ impl Machine {
         }
     }
 
-    /// Records which proposal named a block. The first one counts.
+    /// Records which proposal named a block. Only the first such proposal is kept.
     pub(crate) fn record_proposal(&mut self, height: Height, id: BlockId, proposal: ProposalInfo) {
         if let Some(pending) = self.host.blocks.entry(height, id) {
             pending.proposal.get_or_insert(proposal);

@@ -1,4 +1,5 @@
-//! Handling of timers that fired.
+//! Handles `Input::Timeout`. Timeouts of a round go to Malachite's core; the machine's own timers
+//! go to the module that set them.
 
 use crate::context::CoreInput;
 use crate::core_effects::timeout_of;
@@ -18,6 +19,7 @@ impl Machine {
                 if let Some(timeout) = timeout_of(id.kind, id.round) {
                     self.feed(CoreInput::TimeoutElapsed(timeout));
                 }
+                // The round may be stalled because peers have already decided this height.
                 self.request_missing_blocks();
             }
             TimerKind::BlockInterval => self.on_block_interval(),

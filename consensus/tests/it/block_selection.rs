@@ -1,4 +1,5 @@
-//! Which blocks a machine fetches and validates.
+//! Tests of which proposed blocks the consensus machine fetches and validates. Each test drives one
+//! machine by hand and signs the messages of the other three validators.
 
 use consensus::{BlockValidity, Input};
 use protocol::vote::{BodyPlace, VoteKind};
@@ -8,13 +9,13 @@ use crate::messages::block;
 use crate::node::Node;
 use crate::world::peer;
 
-/// The test answers requests to validate blocks.
+/// Starts a machine whose requests to validate a block stay pending until the test answers them.
 fn driver() -> ManualDriver {
     ManualDriver::boot(Node::validator(OWN), None)
 }
 
-/// Goal: proposals for rounds that have not begun cost no transfer and no check, whether their blocks ride
-/// along or not, at this height and at the next; in its own round each does.
+/// Goal: the block of a proposal for a later round or the next height is neither fetched nor
+/// validated, even if it is inlined. It is validated when its round begins.
 #[test]
 fn blocks_of_later_rounds_wait_for_their_round() {
     for body in [BodyPlace::Separate, BodyPlace::Inline] {
@@ -46,8 +47,9 @@ fn blocks_of_later_rounds_wait_for_their_round() {
     }
 }
 
-/// Goal: after one refused block no further block of its signer is fetched or validated at that
-/// height, unless it has a quorum. Other proposers are not affected.
+/// Goal: after a proposer's block was invalid, its other blocks at that height are not fetched for
+/// its proposals, but only once other validators precommit to them. Other proposers are not
+/// affected.
 #[test]
 fn further_blocks_of_a_refused_proposer_are_ignored() {
     let mut driver = driver();
@@ -64,25 +66,26 @@ fn further_blocks_of_a_refused_proposer_are_ignored() {
         id,
         verdict,
     });
-    let mut last = None;
+    let mut last_of_signer = None;
     for (round, node) in turns.into_iter().skip(1) {
         driver.enter(round);
         let id = driver.propose((HEIGHT, round), BodyPlace::Separate);
         let is_fetched = driver.fetched.contains(&id);
         assert_eq!(is_fetched, node != signer, "round {round} of {node}");
-        last = (node == signer).then_some((round, id)).or(last);
+        last_of_signer = (node == signer).then_some((round, id)).or(last_of_signer);
     }
-    let (round, id) = last.expect("the signer has a second turn in ten rounds");
+    let (round, id) = last_of_signer.expect("the signer has a second turn in ten rounds");
     (0..2).for_each(|node| driver.vote(node, VoteKind::Precommit, round, Some(id)));
     assert!(
         driver.fetched.contains(&id),
-        "somebody honest precommitted to it"
+        "of two precommits, at least one is honest"
     );
 }
 
-/// Goal: bytes that are not the proposed block make the machine ask for it, and blame nobody.
+/// Goal: if the received bytes are not the proposed block, the machine requests the block again.
+/// Only the first few retries are immediate.
 #[test]
-fn proposed_block_is_fetched_if_the_inlined_one_is_wrong() {
+fn proposed_block_is_requested_again_after_wrong_bytes() {
     let mut driver = driver();
     let (round, node) = driver.turns(HEIGHT, 0..3)[0];
     if round > 0 {
@@ -97,7 +100,10 @@ fn proposed_block_is_fetched_if_the_inlined_one_is_wrong() {
     for _ in 0..20 {
         driver.step(Input::Block(peer(node), id, other.clone()));
     }
-    assert!(driver.fetched.len() < 5, "wrong answers set no rate");
+    assert!(
+        driver.fetched.len() < 5,
+        "wrong answers cause no flood of requests"
+    );
     driver.step(Input::Block(peer(node), id, bytes));
     assert_eq!(driver.checked, [id]);
 }

@@ -1,4 +1,6 @@
-//! Claims of peers without proof: they only change which peers are asked for blocks.
+//! Tests of a peer's unproven claim to be at a later height, and of commit certificates that arrive
+//! early. A claim only affects which peers are asked for blocks. Only a certificate of a later
+//! height ends the block interval, the pause between two heights.
 
 use consensus::Input;
 use protocol::units::Height;
@@ -7,7 +9,8 @@ use protocol::vote::Certificate;
 use crate::node::Role;
 use crate::world::{Faults, World, peer, secret};
 
-/// Shows every node the certificate of this height, and lets a peer claim to be far ahead.
+/// Sends every node the commit certificate of this height, and a peer's false claim to be far
+/// ahead.
 fn send_certificate_and_claim(world: &mut World, height: Height) {
     let decided = (0..4).find_map(|node| world.nodes[node].blocks.get(&height));
     let certificate = decided.unwrap().1.clone();
@@ -31,25 +34,27 @@ fn run_with_early_certificate(world: &mut World, height: Height) {
 fn early_certificates_and_claims_do_not_shorten_the_interval() {
     let mut world = World::started(90);
     (1..=20).for_each(|height| run_with_early_certificate(&mut world, Height(height)));
+    // There are 19 block intervals of 500 ms between 20 heights.
     assert!(world.now >= 19 * 500, "{} ms for 20 heights", world.now);
 }
 
 /// Goal: the certificate of a later height ends the block interval at once, also for an observer.
 #[test]
 fn certificate_of_the_next_height_ends_the_interval() {
-    let mut donor = World::started(91);
-    assert!(donor.run_until(60_000, |w| w.tip(0) >= Height(30)));
+    // A separate run supplies 30 decided blocks, which node 0 then serves to the observer.
+    let mut source = World::started(91);
+    assert!(source.run_until(60_000, |w| w.tip(0) >= Height(30)));
     let mut world = World::new(5, 93, Faults::default());
     world.nodes[4].role = Role::Observer;
-    world.nodes[0].blocks = donor.nodes[0].blocks.clone();
+    world.nodes[0].blocks = source.nodes[0].blocks.clone();
     world.boot(4);
-    let (peer, tip) = (peer(0), donor.tip(0));
+    let (peer, tip) = (peer(0), source.tip(0));
     world.step(4, Input::Status { peer, tip });
     assert!(world.run_until(5_000, |w| w.tip(4) >= Height(30)));
 }
 
-/// Goal: early certificates do not make current heights look like old ones. Otherwise a node in its
-/// doppelganger check would stay silent for ever.
+/// Goal: a node ends its doppelganger check after ten live heights even if their certificates
+/// arrive early. If it took them for old heights that it syncs, it would never sign again.
 #[test]
 fn early_certificates_do_not_prolong_the_doppelganger_check() {
     let mut world = World::started(94);

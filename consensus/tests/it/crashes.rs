@@ -1,4 +1,6 @@
-//! Crashes: the log is replayed, and no slot is signed twice (invariant O3 of the world).
+//! Crash recovery tests: a restarted consensus machine replays its write-ahead log and never signs
+//! two values for one height, round and step. The simulated network (`World`) checks this at every
+//! broadcast, as invariant O3. `crash(n)` keeps only the first `n` unsynced log records.
 
 use consensus::{Effect, Halt, Machine, Outgoing, Record};
 use protocol::signing::{LastSigned, Step};
@@ -7,8 +9,8 @@ use protocol::units::Height;
 use crate::node::Node;
 use crate::world::{Faults, Wire, World};
 
-/// Goal: machines that die at any moment, in the middle of a write too, sign nothing else afterwards,
-/// and the chain goes on.
+/// Goal: nodes that crash at any moment, even during a write, sign no conflicting message
+/// afterwards, and the chain continues.
 #[test]
 fn restart_mid_height_never_double_signs() {
     for seed in 0..10 {
@@ -31,8 +33,8 @@ fn restart_mid_height_never_double_signs() {
     }
 }
 
-/// Goal: all nodes lose power at once, between precommit and commit too; the block that they are
-/// locked on is in their logs.
+/// Goal: the chain continues after all nodes crash at once, even between precommit and commit,
+/// because the logs contain the block that the nodes are locked on.
 #[test]
 fn chain_continues_after_a_power_cut_of_all_nodes() {
     for seed in 0..20 {
@@ -54,9 +56,9 @@ fn chain_continues_after_a_power_cut_of_all_nodes() {
     }
 }
 
-/// Goal: a proposer that dies again and again between building a block and proposing it proposes the
-/// next one, and after one more restart still knows what it voted for. Method: what its disk keeps ends
-/// right before the proposal's record, and votes of that height are lost until its first rounds are over.
+/// Goal: a proposer that repeatedly crashes between building a block and proposing it proposes a
+/// new block, and recovers its votes after one more restart. Method: each crash cuts the log just
+/// before the proposal's record. The votes of that height are dropped for the first 20 seconds.
 #[test]
 fn proposer_that_crashed_before_proposing_continues() {
     const HEIGHT: Height = Height(3);
@@ -69,24 +71,25 @@ fn proposer_that_crashed_before_proposing_continues() {
     };
     let mut world = World::new(4, 5, faults);
     world.boot_all();
-    let proposes = |record: &Record| {
+    let is_proposal = |record: &Record| {
         matches!(record, Record::Own { mark, .. }
             if mark.point.step == Step::Propose && mark.point.height == HEIGHT)
     };
-    let about_to = |world: &World| {
+    // Finds a node with an unsynced proposal, and the number of unsynced records before that one.
+    let unsynced_proposal = |world: &World| {
         world.nodes.iter().enumerate().find_map(|(node, state)| {
             let mut records = state.unsynced.iter().flat_map(|(_, records, _)| records);
-            Some((node, records.position(proposes)?))
+            Some((node, records.position(is_proposal)?))
         })
     };
     for _ in 0..2 {
-        assert!(world.run_until(60_000, |world| about_to(world).is_some()));
-        let (node, kept) = about_to(&world).unwrap();
+        assert!(world.run_until(60_000, |world| unsynced_proposal(world).is_some()));
+        let (node, kept) = unsynced_proposal(&world).unwrap();
         world.nodes[node].crash(kept);
         world.boot(node);
     }
-    assert!(world.run_until(60_000, |world| about_to(world).is_some()));
-    let (node, _) = about_to(&world).unwrap();
+    assert!(world.run_until(60_000, |world| unsynced_proposal(world).is_some()));
+    let (node, _) = unsynced_proposal(&world).unwrap();
     assert!(world.run_until(60_000, |world| world.nodes[node].unsynced.is_empty()));
     world.nodes[node].crash(0);
     world.boot(node);
@@ -96,6 +99,7 @@ fn proposer_that_crashed_before_proposing_continues() {
     assert!(done, "{states:?}");
 }
 
+/// The last height, round and step that the node has signed according to this log.
 pub(crate) fn last_signed(log: &[Record]) -> Option<LastSigned> {
     let marks = log.iter().filter_map(|r| match r {
         Record::Own { mark, .. } => Some(LastSigned::from(*mark)),
@@ -104,7 +108,8 @@ pub(crate) fn last_signed(log: &[Record]) -> Option<LastSigned> {
     marks.max_by_key(|last| last.point)
 }
 
-/// The log of a node in the middle of a height, with rounds behind it.
+/// A node whose log has several rounds of an undecided height. All blocks of that height are
+/// invalid.
 fn node_with_log() -> Node {
     let faults = Faults {
         is_invalid: |height, _| height == Height(3),
@@ -116,7 +121,8 @@ fn node_with_log() -> Node {
     world.nodes.swap_remove(1)
 }
 
-/// Goal: a log cut after any record starts a machine that neither halts nor signs another value.
+/// Goal: a machine that starts from a log truncated after any record neither halts nor signs a
+/// second value for a step.
 #[test]
 fn log_cut_after_every_record_replays() {
     let mut node = node_with_log();
@@ -134,23 +140,24 @@ fn log_cut_after_every_record_replays() {
             Machine::boot(node.start_values(|_| crate::world::members(4))).unwrap();
         let halt = effects.iter().find(|e| matches!(e, Effect::Halt(_)));
         assert_eq!(halt, None, "cut after {cut} of {} records", log.len());
-        // What it signs anew must be above what the cut log holds.
+        // Every new signature must be for a later step than the last one in the truncated log.
         for effect in &effects {
             if let Effect::Wal { records, .. } = effect {
-                let known = last_signed(&node.log).map(|last| last.point);
-                let fresh = records.iter().filter_map(|r| match r {
+                let last_point = last_signed(&node.log).map(|last| last.point);
+                let new_points = records.iter().filter_map(|r| match r {
                     Record::Own { mark, .. } => Some(mark.point),
                     _ => None,
                 });
-                fresh.for_each(|point| assert!(Some(point) > known));
+                new_points.for_each(|point| assert!(Some(point) > last_point));
             }
         }
+        // The recovered machine must also handle these calls without a panic.
         drop(machine.window());
         let _ = machine.step(consensus::Input::Durable(consensus::WalSeq(u64::MAX)));
     }
 }
 
-/// Goal: a damaged record is noticed, not skipped.
+/// Goal: the machine halts at a log record that it cannot decode, instead of skipping the record.
 #[test]
 fn malformed_record_halts() {
     let mut node = node_with_log();
@@ -165,8 +172,8 @@ fn malformed_record_halts() {
     assert!(effects.contains(&Effect::Halt(Halt::Record)));
 }
 
-/// Goal: the invariant check can fail. A node that loses its log and sign-state signs a slot twice,
-/// and the world notices.
+/// Goal: the check of invariant O3 can fail. A node that loses its log and its last-signed
+/// watermark signs two values for one step, and the check detects this.
 #[test]
 #[should_panic(expected = "O3")]
 fn lost_log_and_sign_state_double_sign() {

@@ -1,5 +1,6 @@
-//! Doppelganger protection: it finds a second host with the same key, and delays a cluster that starts
-//! all at once by a minute.
+//! Tests of doppelganger protection. After a start, a node signs nothing until other validators
+//! have decided ten heights, or until a minute has passed without a commit. It halts if it sees a
+//! message that another host has signed with its key.
 
 use consensus::{Halt, Outgoing};
 use protocol::digest::{BlockId, sha256};
@@ -12,7 +13,7 @@ use crate::messages::vote;
 use crate::node::Node;
 use crate::world::{Faults, World, chain, members, peer, secret};
 
-/// Goal: a node that comes back into a running net is silent for ten heights, then votes again.
+/// Goal: a node that restarts in a running network signs nothing for ten heights, then votes again.
 #[test]
 fn node_is_silent_for_ten_heights() {
     let mut world = World::started(70);
@@ -34,8 +35,9 @@ fn node_is_silent_for_ten_heights() {
     assert_eq!(world.nodes[3].halted, None);
 }
 
-/// Goal: when all start at once nobody commits, so all wait a minute and then continue from their
-/// logs, locks included. Invariant O3 covers the votes of the height that was interrupted.
+/// Goal: if all nodes restart at once, no block is committed, so all wait a minute and then
+/// continue from their logs. The test network asserts that no node signs twice at the interrupted
+/// height.
 #[test]
 fn cluster_started_at_once_continues_after_a_minute() {
     for seed in 71..81 {
@@ -49,7 +51,8 @@ fn cluster_started_at_once_continues_after_a_minute() {
         }
         let before = world.now;
         for node in 0..4 {
-            // At different times, so that the first node that signs does so while others still wait.
+            // The starts are staggered, so that the first node signs while others are still
+            // waiting.
             let pause = world.draw(3_000);
             world.run_for(pause);
             world.boot(node);
@@ -81,14 +84,15 @@ fn node_without_peers_goes_on_waiting() {
     assert!(world.run_until(30_000, |w| w.tip(3) >= Height(3)));
 }
 
-/// Goal: a second host with a key that is at work ends within its wait, before it has signed anything.
+/// Goal: a second host with the key of an active validator halts during its check, before it has
+/// signed anything.
 #[test]
 fn second_host_with_the_key_halts_before_it_signs() {
     let mut world = World::started(82);
     assert!(world.run_until(60_000, |w| w.tip(3) >= Height(6)));
-    let mut double = Node::validator(3);
-    double.doppelganger_check = true;
-    world.nodes.push(double);
+    let mut second_host = Node::validator(3);
+    second_host.doppelganger_check = true;
+    world.nodes.push(second_host);
     world.boot(4);
     assert!(world.run_until(30_000, |w| w.nodes[4].halted.is_some()));
     let halted = world.nodes[4].halted.clone().unwrap();
@@ -104,7 +108,7 @@ fn certificate_does_not_hide_the_vote_of_a_second_host() {
     assert!(world.run_until(60_000, |w| w.tip(0) >= Height(3)));
     let (height, block) = (Height(2), BlockId(sha256(b"another block")));
     let vote = vote(0, VoteKind::Prevote, (height, 0), Some(block));
-    let part = CertificateSignature {
+    let signature = CertificateSignature {
         signer: secret(0).public(),
         signature: vote.signature,
     };
@@ -112,7 +116,7 @@ fn certificate_does_not_hide_the_vote_of_a_second_host() {
         height,
         round: Round(0),
         block,
-        signatures: vec![part],
+        signatures: vec![signature],
     };
     world.relay(peer(1), 0, Certificate::Polka(polka));
     assert_eq!(world.nodes[0].halted, None);
@@ -124,34 +128,34 @@ fn certificate_does_not_hide_the_vote_of_a_second_host() {
     );
 }
 
-/// Goal: a node that signs halts at a block whose certificate holds a precommit of its key that it did not
-/// sign, but not at its own of an earlier run. Method: it is down while the others decide heights, and one
-/// of their certificates gets the precommit of a second host.
+/// Goal: a node whose check is over halts if a commit certificate has a precommit of its key that
+/// it did not sign. Method: the node is down while the others decide some heights, and a second
+/// host's precommit is added to one of their certificates.
 #[test]
 fn signing_node_halts_at_a_foreign_precommit_in_a_certificate() {
     let mut world = World::started(85);
     assert!(world.run_until(60_000, |w| w.tip(3) >= Height(6)));
     world.nodes[3].crash(0);
-    let foreign = world.tip(3).plus(3);
-    assert!(world.run_until(60_000, |w| (0..3).all(|n| w.tip(n) > foreign)));
+    let foreign_height = world.tip(3).plus(3);
+    assert!(world.run_until(60_000, |w| (0..3).all(|n| w.tip(n) > foreign_height)));
     let signer = secret(3).public();
     for node in &mut world.nodes[..3] {
-        let (_, certificate) = node.blocks.get_mut(&foreign).unwrap();
+        let (_, certificate) = node.blocks.get_mut(&foreign_height).unwrap();
         let vote = Signed::sign(certificate.vote(signer), &secret(3), &chain());
         let signature = vote.signature;
         let signatures = &mut certificate.signatures;
         signatures.push(CertificateSignature { signer, signature });
-        signatures.sort_by_key(|part| part.signer);
+        signatures.sort_by_key(|signature| signature.signer);
     }
     world.boot(3);
     assert!(world.run_until(60_000, |w| w.nodes[3].halted.is_some()));
     let Some(Halt::OwnKeyElsewhere { found, .. }) = world.nodes[3].halted else {
         panic!("{:?}", world.nodes[3].halted);
     };
-    assert_eq!(found.height, foreign);
+    assert_eq!(found.height, foreign_height);
 }
 
-/// Goal: a chain of one has nobody to wait for and starts after a minute.
+/// Goal: the only validator of a chain starts to sign after a minute, although it has no peers.
 #[test]
 fn lone_validator_starts_after_a_minute() {
     let faults = Faults {

@@ -1,4 +1,11 @@
-//! The driver of a virtual node: performs its effects and checks the invariants.
+//! The driver of the simulated nodes: it performs the effects of each consensus machine on the
+//! virtual network, disk and clock of [`World`], and checks these invariants:
+//!
+//! * O1: all nodes commit the same block at a height.
+//! * O2: each commit certificate verifies against the validator set of its height.
+//! * O3: no key signs two values for one height, round and step, even across crashes.
+//! * W: nothing is sent or committed before its write-ahead log records are durable.
+//! * A1: each reported equivocation is provable and accuses a byzantine node.
 
 use std::sync::Arc;
 
@@ -13,6 +20,7 @@ use crate::node::Node;
 use crate::world::{Local, Wire, World, chain, member, secret};
 
 impl World {
+    /// Performs a node's effects, and hashes them into `trace`, by which tests compare two runs.
     pub(crate) fn perform(&mut self, node: usize, effects: Vec<Effect>) {
         for effect in effects {
             let line = format!(
@@ -30,7 +38,7 @@ impl World {
                 let after = u64::try_from(after.as_millis()).unwrap();
                 self.local(node, after, Local::Timer(id));
             }
-            // Timers are never taken back here: the machine must cope with late ones.
+            // Timers are never cancelled here, which tests that the machine ignores stale ones.
             Effect::CancelTimer(_) => {}
             Effect::Wal {
                 records,
@@ -46,7 +54,7 @@ impl World {
                 message,
                 delivery,
             } => {
-                self.check_release(node, after, &message, delivery);
+                self.check_broadcast(node, after, &message, delivery);
                 self.send_all(node, &message);
             }
             Effect::Commit {
@@ -56,10 +64,11 @@ impl World {
             } => {
                 assert!(
                     self.nodes[node].durable >= after,
-                    "W: committed before the log"
+                    "W: committed before the log was durable"
                 );
                 self.commit(node, block, certificate);
             }
+            // A test peer's id begins with the index of its node.
             Effect::FetchBlock { id, peer } => {
                 self.send(node, usize::from(peer.as_bytes()[0]), Wire::BodyRequest(id));
             }
@@ -77,7 +86,7 @@ impl World {
                 assert_eq!(
                     pair.verify(&chain()),
                     Ok(()),
-                    "A1: a pair that proves nothing"
+                    "A1: the equivocation proof is invalid"
                 );
                 let honest = (0..self.nodes.len()).filter(|n| !self.byzantine.contains(n));
                 let accused = honest
@@ -91,14 +100,19 @@ impl World {
         }
     }
 
-    fn check_release(
+    /// Checks W and O3 for a message that a node broadcasts. `after` is the log batch that it
+    /// depends on.
+    fn check_broadcast(
         &mut self,
         node: usize,
         after: WalSeq,
         message: &Outgoing,
         delivery: Delivery,
     ) {
-        assert!(self.nodes[node].durable >= after, "W: sent before the log");
+        assert!(
+            self.nodes[node].durable >= after,
+            "W: sent before the log was durable"
+        );
         let (point, digest, signer) = match message {
             Outgoing::Vote(vote) => {
                 let vote = &vote.message;
@@ -144,7 +158,7 @@ impl World {
         self.local(node, delay, Local::Committed(height));
     }
 
-    /// A block whose builder, height and round are its only transaction.
+    /// Builds a block and passes it to the machine after 2 ms.
     fn build(&mut self, node: usize, height: Height, round: Round) {
         let block = self.make_block(node, height, round);
         let (id, block) = (block.id(), Arc::from(block.to_bytes()));
@@ -157,16 +171,18 @@ impl World {
         self.local(node, 2, Local::Input(Box::new(input)));
     }
 
+    /// Creates a block with two dummy transactions: the builder's index with the round, and
+    /// padding.
     pub(crate) fn make_block(&self, node: usize, height: Height, round: Round) -> Block {
-        let mut text = vec![node as u8];
-        text.extend_from_slice(&round.0.to_be_bytes());
-        // Every third height is too large to ride on its proposal.
-        let filler = if height.0.is_multiple_of(3) {
+        let mut tag = vec![node as u8];
+        tag.extend_from_slice(&round.0.to_be_bytes());
+        // At every third height, the block is too large to be inlined in its proposal.
+        let padding = if height.0.is_multiple_of(3) {
             60_000
         } else {
             10
         };
-        let body = Body(vec![text, vec![7; filler]]);
+        let body = Body(vec![tag, vec![7; padding]]);
         let parent = self.nodes[node].blocks.get(&height.previous());
         let header = Header {
             height,
@@ -181,16 +197,17 @@ impl World {
         Block { header, body }
     }
 
-    /// Validity is a pure function of the parent and the block.
+    /// Validates a block and passes the verdict to the machine. A block is valid if it extends the
+    /// node's chain and `Faults::is_invalid` does not reject it.
     fn validate(&mut self, node: usize, height: Height, id: BlockId, bytes: &[u8]) {
         let block = Block::from_bytes(bytes).unwrap();
         let round = Round(u32::from_be_bytes(block.body.0[0][1..].try_into().unwrap()));
         let parent = self.nodes[node].blocks.get(&height.previous());
         let expected = parent.map_or(chain().0, |(_, certificate)| certificate.block.0);
-        let is_good = block.header.height == height
+        let is_valid = block.header.height == height
             && block.header.parent == expected
             && !(self.faults.is_invalid)(height, round);
-        let verdict = if is_good {
+        let verdict = if is_valid {
             BlockValidity::Valid {
                 early_by_ms: (self.faults.early_by_ms)(self.now, height, round),
             }

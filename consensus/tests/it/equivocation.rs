@@ -1,4 +1,5 @@
-//! Validators that contradict themselves, and signatures in a non-canonical form.
+//! Tests that a node detects equivocation (two conflicting messages of one validator) and rejects
+//! malleated signatures.
 
 use consensus::{Input, Outgoing, ReceivedMessage};
 use protocol::digest::{BlockId, sha256};
@@ -12,7 +13,7 @@ use protocol::vote::{
 };
 
 use crate::messages;
-use crate::world::{Faults, World, chain, peer, secret, synced};
+use crate::world::{Faults, World, blocks_response, chain, peer, secret};
 
 /// A vote of node 3, whose machine does not run.
 pub(crate) fn vote(
@@ -25,6 +26,7 @@ pub(crate) fn vote(
     messages::vote(3, kind, (height, round), block)
 }
 
+/// Starts nodes 0 to 2 of four validators. The test sends the messages of node 3.
 pub(crate) fn three_honest(seed: u64) -> World {
     let mut world = World::new(4, seed, Faults::default());
     world.byzantine.insert(3);
@@ -36,7 +38,7 @@ fn send(world: &mut World, to: usize, vote: &Signed<Vote>) {
     world.gossip(peer(3), to, Outgoing::Vote(vote.clone()));
 }
 
-/// Goal: a second vote that comes after its height was decided still is evidence.
+/// Goal: a conflicting vote is evidence even if it arrives after its height was decided.
 #[test]
 fn late_second_vote_is_evidence() {
     let mut world = three_honest(41);
@@ -59,14 +61,15 @@ fn late_second_vote_is_evidence() {
     assert_eq!(
         world.nodes[0].equivocations.len(),
         1,
-        "once, however many follow"
+        "further conflicting votes are not reported again"
     );
     assert_eq!(world.nodes[0].equivocations[0].signer(), secret(3).public());
 }
 
-/// Goal: a second vote for a round below the lock, whose votes the core has forgotten, is evidence.
+/// Goal: a conflicting vote is evidence even in a round before the one in which the node locked,
+/// although Malachite's core has discarded the votes of that round.
 #[test]
-fn pre_lock_round_is_evidence() {
+fn double_vote_in_a_round_before_the_lock_is_evidence() {
     let faults = Faults {
         is_invalid: |height, round| height == Height(2) && round == Round(0),
         lose: |_, _, _, wire| {
@@ -75,6 +78,7 @@ fn pre_lock_round_is_evidence() {
         },
         ..Faults::default()
     };
+    // Height 2 stays undecided: its first block is invalid, and precommits for a block are lost.
     let mut world = World::new(4, 42, faults);
     world.byzantine.insert(3);
     world.boot_all();
@@ -100,7 +104,7 @@ fn pre_lock_round_is_evidence() {
     assert_eq!(world.nodes[0].equivocations.len(), 1);
 }
 
-/// Goal: two proposals for one round are evidence, whichever comes first.
+/// Goal: two different proposals for one round are evidence.
 #[test]
 fn double_proposal_is_evidence() {
     let mut world = three_honest(43);
@@ -119,7 +123,7 @@ fn double_proposal_is_evidence() {
     ));
 }
 
-/// Goal: a certificate may hold the only copy of a contradicting vote; it is found there.
+/// Goal: a conflicting vote is detected even if the node sees it only inside a certificate.
 #[test]
 fn vote_inside_a_certificate_is_evidence() {
     let mut world = three_honest(44);
@@ -139,20 +143,21 @@ fn vote_inside_a_certificate_is_evidence() {
     world.relay(peer(1), 0, Certificate::Polka(polka(Signature([5; 64]))));
     assert!(
         world.nodes[0].equivocations.is_empty(),
-        "a forged part proves nothing"
+        "a forged signature is not evidence"
     );
     world.relay(peer(1), 0, Certificate::Polka(polka(part.signature)));
     assert!(
         world.nodes[0].equivocations.is_empty(),
-        "who signed a false certificate is not heard again at this height"
+        "the relayer of an invalid certificate is ignored for the rest of the height"
     );
     world.relay(peer(2), 0, Certificate::Polka(polka(part.signature)));
     assert_eq!(world.nodes[0].equivocations.len(), 1);
 }
 
-/// Goal: with two double voters of seven the chain goes on and both are found.
+/// Goal: if two of seven validators vote twice, the chain advances and every honest node detects
+/// both.
 #[test]
-fn two_equivocators_of_seven() {
+fn two_equivocators_of_seven_are_detected() {
     let faults = Faults {
         set: |_| crate::world::members(7),
         ..Faults::default()
@@ -162,12 +167,12 @@ fn two_equivocators_of_seven() {
     world.boot_all();
     for height in 1..15 {
         assert!(world.run_until(30_000, |w| w.machine(0).height() >= Height(height)));
-        for hostile in [5, 6] {
+        for faulty in [5, 6] {
             for kind in [VoteKind::Prevote, VoteKind::Precommit] {
-                let block = BlockId(sha256(&[hostile as u8]));
+                let block = BlockId(sha256(&[faulty as u8]));
                 let [nil, block] = [None, Some(block)].map(|block| {
                     let turn = (Height(height), 0);
-                    Outgoing::Vote(messages::vote(hostile, kind, turn, block))
+                    Outgoing::Vote(messages::vote(faulty, kind, turn, block))
                 });
                 for to in 0..5 {
                     let (first, second) = if to % 2 == 0 {
@@ -175,8 +180,8 @@ fn two_equivocators_of_seven() {
                     } else {
                         (&block, &nil)
                     };
-                    world.gossip(peer(hostile), to, first.clone());
-                    world.send(hostile, to, crate::world::Wire::Gossip(second.clone()));
+                    world.gossip(peer(faulty), to, first.clone());
+                    world.send(faulty, to, crate::world::Wire::Gossip(second.clone()));
                 }
             }
         }
@@ -192,56 +197,61 @@ fn two_equivocators_of_seven() {
     }
 }
 
-/// `n - s` for the order n of secp256k1.
-fn high_s_twin(signature: &Signature) -> Signature {
+/// Turns the signature `(r, s)` into `(r, n - s)`, where `n` is the order of secp256k1.
+fn malleate(signature: &Signature) -> Signature {
     const ORDER: [u8; 32] = [
         0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff,
         0xfe, 0xba, 0xae, 0xdc, 0xe6, 0xaf, 0x48, 0xa0, 0x3b, 0xbf, 0xd2, 0x5e, 0x8c, 0xd0, 0x36,
         0x41, 0x41,
     ];
-    let mut twin = signature.0;
+    let mut malleated = signature.0;
     let mut borrow = 0;
     for index in (0..32).rev() {
         let difference = i32::from(ORDER[index]) - i32::from(signature.0[32 + index]) - borrow;
         borrow = i32::from(difference < 0);
-        twin[32 + index] = difference.rem_euclid(256) as u8;
+        malleated[32 + index] = difference.rem_euclid(256) as u8;
     }
-    Signature(twin)
+    Signature(malleated)
 }
 
-/// Goal: the form `(r, n - s)` of a good signature is invalid everywhere, in certificates too.
+/// Goal: the high-S form `(r, n - s)` of a valid signature is rejected in votes and certificates.
 #[test]
-fn high_s_twin_rejected() {
+fn high_s_signature_is_rejected() {
     let good = vote(Height(1), 0, VoteKind::Prevote, None);
-    let twin = Signed {
-        signature: high_s_twin(&good.signature),
+    let malleated = Signed {
+        signature: malleate(&good.signature),
         ..good.clone()
     };
-    assert_ne!(twin.signature, good.signature);
-    assert_eq!(high_s_twin(&twin.signature), good.signature);
-    assert!(twin.verify(&chain()).is_err());
+    assert_ne!(malleated.signature, good.signature);
+    assert_eq!(malleate(&malleated.signature), good.signature);
+    assert!(malleated.verify(&chain()).is_err());
 
     let mut world = three_honest(46);
     world.nodes[2].crash(0);
     assert!(world.run_until(3_000, |w| w.tip(0) == Height(0)));
-    let mut donor = three_honest(46);
-    assert!(donor.run_until(9_000, |w| w.tip(0) == Height(1)));
-    let (block, certificate) = donor.nodes[0].blocks[&Height(1)].clone();
+    let mut source = three_honest(46);
+    assert!(source.run_until(9_000, |w| w.tip(0) == Height(1)));
+    let (block, certificate) = source.nodes[0].blocks[&Height(1)].clone();
     let mut forged = certificate.clone();
-    forged.signatures[0].signature = high_s_twin(&forged.signatures[0].signature);
-    world.step(0, synced(peer(1), block.clone(), forged));
+    forged.signatures[0].signature = malleate(&forged.signatures[0].signature);
+    world.step(0, blocks_response(peer(1), block.clone(), forged));
     world.run_for(100);
-    assert_eq!(world.tip(0), Height(0), "the twin was refused");
-    world.step(0, synced(peer(2), block, certificate));
+    assert_eq!(
+        world.tip(0),
+        Height(0),
+        "the high-S certificate is rejected"
+    );
+    world.step(0, blocks_response(peer(2), block, certificate));
     assert!(
         world.run_until(1_000, |w| w.tip(0) == Height(1)),
-        "the genuine one is taken"
+        "the original certificate is accepted"
     );
 }
 
-/// Goal: a duplicate costs no verification, not even of what the core checks again by itself.
+/// Goal: the machine does not verify a message again that the network has verified, neither for
+/// duplicates nor when Malachite's core asks for it.
 #[test]
-fn duplicate_costs_no_verify() {
+fn verified_messages_are_not_verified_again() {
     let mut world = three_honest(47);
     let message = vote(Height(1), 0, VoteKind::Prevote, None)
         .verify(&chain())
@@ -257,7 +267,7 @@ fn duplicate_costs_no_verify() {
         assert_eq!(
             world.machine(node).verifications(),
             0,
-            "all were verified before they came, or made here"
+            "every signature was verified on arrival or made by this node"
         );
     }
 }

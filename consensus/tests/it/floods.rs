@@ -1,4 +1,5 @@
-//! Floods of votes, blocks and timers.
+//! Tests that floods of votes and blocks from a faulty validator, and stale timers, do not disturb
+//! consensus.
 
 use std::sync::Arc;
 
@@ -13,12 +14,12 @@ use crate::equivocation::{three_honest, vote};
 use crate::messages::proposal;
 use crate::world::{chain, peer, secret};
 
-/// Goal: a member's flood of votes for the next height and beyond, forged or signed, keeps no honest vote
-/// out: every height is decided by all, in the first round wherever an honest node proposes.
+/// Goal: a validator that floods forged and signed votes for later heights displaces no honest
+/// vote. All honest nodes decide every height, in round 1 at the latest.
 #[test]
-fn flood_future_votes() {
+fn flood_of_future_votes_displaces_no_honest_vote() {
     let mut world = three_honest(51);
-    for goal in 1..12 {
+    for target in 1..12 {
         for to in 0..3 {
             let current = world.machine(to).height();
             for n in 0..60 {
@@ -37,8 +38,8 @@ fn flood_future_votes() {
             }
         }
         assert!(
-            world.run_until(20_000, |w| (0..3).all(|n| w.tip(n) >= Height(goal))),
-            "height {goal}"
+            world.run_until(20_000, |w| (0..3).all(|n| w.tip(n) >= Height(target))),
+            "height {target}"
         );
     }
     let late = world.nodes[0]
@@ -49,7 +50,8 @@ fn flood_future_votes() {
     assert_eq!(late, 0, "at most the flooder's own round is lost");
 }
 
-/// Goal: copies of an honest early vote, however many peers bring it, do not use up its sender's quota.
+/// Goal: duplicates of a vote for the next height do not count against its signer's quota of early
+/// messages.
 #[test]
 fn copies_do_not_use_up_the_quota() {
     let mut world = three_honest(55);
@@ -61,34 +63,34 @@ fn copies_do_not_use_up_the_quota() {
     let later = vote(next, 0, VoteKind::Precommit, None);
     world.gossip(peer(1), 0, Outgoing::Vote(later));
     let held = world.machine(0).window().messages(next, Round(0));
-    assert_eq!(held.len(), 2, "the later vote was taken too");
+    assert_eq!(held.len(), 2, "the precommit is accepted too");
 }
 
-/// Goal: votes of validators outside the set are refused by header, before any signature is checked.
+/// Goal: a vote of a non-validator is rejected by its header, before its signature is checked.
 #[test]
 fn votes_of_non_validators_are_rejected_by_header() {
     let mut world = three_honest(52);
-    let stranger = secret(77);
+    let non_validator = secret(77);
     let mut message = vote(Height(1), 0, VoteKind::Prevote, None).message;
-    message.signer = stranger.public();
-    let signed = Signed::sign(message, &stranger, &chain());
+    message.signer = non_validator.public();
+    let signed = Signed::sign(message, &non_validator, &chain());
     world.gossip(peer(3), 0, Outgoing::Vote(signed));
-    assert_eq!(world.foreign, 1);
-    // A member proposes out of turn: refused alike.
+    assert_eq!(world.not_allowed, 1);
+    // A proposal of a validator that is not the round's proposer is rejected in the same way.
     let window = world.machine(0).window();
     let is_other = |r: &u32| window.proposer(Height(1), Round(*r)) != Some(secret(3).public());
     let turn = (Height(1), (0..4).find(is_other).unwrap());
     let signed = proposal(3, turn, BlockId::ZERO, BodyPlace::Separate);
     world.gossip(peer(3), 0, Outgoing::Proposal(signed, None));
-    assert_eq!(world.foreign, 2);
+    assert_eq!(world.not_allowed, 2);
 }
 
-/// Goal: blocks that nobody named, and bytes that are not the block they claim, never block the real
-/// one. The core holds two values per round; two pieces of junk would have filled it.
+/// Goal: the node drops blocks that no proposal names, and bytes that do not match their block id.
+/// Malachite's core holds two values per round, so two such blocks could displace the proposed one.
 #[test]
 fn invalid_blocks_do_not_displace_the_proposed_one() {
     let mut world = three_honest(53);
-    for goal in 1..8 {
+    for target in 1..8 {
         for to in 0..3 {
             let height = world.machine(to).height();
             for n in 0..20 {
@@ -104,13 +106,14 @@ fn invalid_blocks_do_not_displace_the_proposed_one() {
             }
         }
         assert!(
-            world.run_until(20_000, |w| (0..3).all(|n| w.tip(n) >= Height(goal))),
-            "height {goal}"
+            world.run_until(20_000, |w| (0..3).all(|n| w.tip(n) >= Height(target))),
+            "height {target}"
         );
     }
 }
 
-/// Goal: a timer of an earlier height or life does nothing.
+/// Goal: a timer with an outdated epoch, as from an earlier height or before a restart, has no
+/// effect.
 #[test]
 fn stale_timers_are_ignored() {
     let mut world = three_honest(54);

@@ -1,4 +1,5 @@
-//! Nodes that are behind, and observers.
+//! Tests of block sync: nodes that are behind catch up, even if peers send forged blocks, and
+//! observers follow the chain.
 
 use std::sync::Arc;
 
@@ -9,7 +10,8 @@ use protocol::vote::CommitCertificate;
 use crate::node::Role;
 use crate::world::{Faults, Wire, World, members, peer};
 
-/// Node 3 receives no votes of height 3; then node 2 dies, so that no height is decided without node 3.
+/// Builds a network in which node 3 is one height behind, because it receives no votes of height 3.
+/// Node 2 then crashes, so the chain cannot advance without node 3.
 fn one_behind(drop_block_request: fn(u64) -> bool) -> World {
     let faults = Faults {
         lose: |_, _, to, wire| {
@@ -38,7 +40,8 @@ fn one_behind_recovers() {
     assert!(world.run_until(30_000, |w| [0, 1, 3].iter().all(|n| w.tip(*n) >= Height(8))));
 }
 
-/// Goal: the test above can fail. If nodes only ask from two heights behind, the same network stops.
+/// Goal: control for `one_behind_recovers`. The same network stalls if nodes request blocks only
+/// when they are at least two heights behind.
 #[test]
 fn naive_sync_rule_stalls() {
     let mut world = one_behind(|gap| gap < 2);
@@ -55,6 +58,7 @@ fn far_behind_catches_up_without_intervals() {
     assert!(world.run_until(60_000, |w| w.tip(0) >= Height(80)));
     world.boot(3);
     let before = world.now;
+    // The 78 missed heights must take less than a quarter of the 500 ms block interval each.
     assert!(world.run_until(60_000, |w| w.tip(3) >= Height(80)));
     assert!(
         world.now - before < 78 * 500 / 4,
@@ -63,7 +67,7 @@ fn far_behind_catches_up_without_intervals() {
     );
 }
 
-/// Goal: a node without a key follows by votes and certificates, logs nothing, signs nothing.
+/// Goal: a node without a consensus key follows the chain and writes nothing to its log.
 #[test]
 fn observer_follows() {
     let mut world = World::new(5, 23, Faults::default());
@@ -73,9 +77,9 @@ fn observer_follows() {
     assert!(world.nodes[4].log.is_empty() && world.nodes[4].unsynced.is_empty());
 }
 
-/// Goal: a false tip of a faulty validator costs one request and delays nothing.
+/// Goal: a peer that claims a huge height does not stall the chain.
 #[test]
-fn false_status_costs_one_request() {
+fn false_status_does_not_stall_the_chain() {
     let mut world = World::started(24);
     let (peer, tip) = (peer(2), Height(1 << 63));
     world.step(0, Input::Status { peer, tip });
@@ -85,9 +89,9 @@ fn false_status_costs_one_request() {
 /// How a faulty validator changes a decided block and its certificate.
 type Forgery = fn(&mut Arc<[u8]>, &mut CommitCertificate);
 
-/// A network of seven, where node 0 is silent and answers requests for decided blocks with these forgeries,
-/// and node 6 was offline for sixty heights. Returns how long node 6 takes, in milliseconds.
-fn catch_up_beside_a_forger(seed: u64, forge: Forgery) -> u64 {
+/// Returns the milliseconds that node 6 of seven needs to catch up on sixty heights. Node 0 does
+/// not vote, and answers block sync requests with blocks changed by `forge`.
+fn catch_up_ms_with_forging_peer(seed: u64, forge: Forgery) -> u64 {
     let faults = Faults {
         set: |_| members(7),
         ..Faults::default()
@@ -115,25 +119,26 @@ fn catch_up_beside_a_forger(seed: u64, forge: Forgery) -> u64 {
     world.now - before
 }
 
-/// Goal: a batch of false answers costs its one request: none of it is kept, and another peer is asked
-/// at once rather than at the next timeout, for each of the sixty.
+/// Goal: forged blocks hardly delay block sync. The node discards the whole answer and asks another
+/// peer at once, instead of waiting for a timeout at each of the sixty heights.
 #[test]
-fn forged_answers_cost_one_request() {
+fn forged_answers_do_not_delay_catching_up() {
     let forgeries: [Forgery; 3] = [
         |_, certificate| certificate.signatures[0].signature.0[9] ^= 1,
         |_, certificate| certificate.signatures.truncate(1),
         |block, _| *block = Arc::from(&block[..block.len() - 1]),
     ];
     for (seed, forge) in (60..).zip(forgeries) {
-        let took = catch_up_beside_a_forger(seed, forge);
+        let took = catch_up_ms_with_forging_peer(seed, forge);
         assert!(took < 5_000, "seed {seed}: {took} ms");
     }
 }
 
-/// Goal: a peer whose first answer is true and whose later ones are forged gets no further than one forgery.
+/// Goal: block sync is also fast if an answer starts with valid blocks, because the node discards
+/// the rest of the answer at the first forged one.
 #[test]
-fn one_false_answer_spoils_the_rest_of_the_batch() {
-    let took = catch_up_beside_a_forger(63, |_, certificate| {
+fn answer_is_discarded_from_its_first_forged_block() {
+    let took = catch_up_ms_with_forging_peer(63, |_, certificate| {
         if certificate.height > Height(10) {
             certificate.signatures[0].signature.0[9] ^= 1;
         }

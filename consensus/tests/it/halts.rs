@@ -1,5 +1,5 @@
-//! Faults that stop a machine: its key in use elsewhere, a certified invalid block, contradicting
-//! certificates, and incomplete start values.
+//! Tests of the faults that halt a machine: its key in use on another host, a certified invalid
+//! block, conflicting commit certificates, and incomplete start values.
 
 use consensus::{Halt, Input, Machine, Outgoing};
 use protocol::signed::Signed;
@@ -10,8 +10,9 @@ use protocol::vote::{CertificateSignature, CommitCertificate, VoteKind};
 use crate::equivocation::three_honest;
 use crate::messages::vote;
 use crate::node::Node;
-use crate::world::{Faults, World, chain, peer, secret, synced};
+use crate::world::{Faults, World, blocks_response, chain, peer, secret};
 
+/// A commit certificate of round 0, signed by all four validators.
 fn certificate(height: Height, block: protocol::digest::BlockId) -> CommitCertificate {
     let mut certificate = CommitCertificate {
         height,
@@ -31,7 +32,7 @@ fn certificate(height: Height, block: protocol::digest::BlockId) -> CommitCertif
     certificate
 }
 
-/// Goal: a message of our own key that this host did not sign stops the node (a cloned host).
+/// Goal: a node halts when it receives a message that another host signed with its key.
 #[test]
 fn own_key_elsewhere_halts() {
     let mut world = three_honest(61);
@@ -46,10 +47,15 @@ fn own_key_elsewhere_halts() {
         tip: Height(9),
     };
     let machine: &mut Machine = world.nodes[0].machine.as_mut().unwrap();
-    assert_eq!(machine.step(input), vec![], "nothing follows a halt");
+    assert_eq!(
+        machine.step(input),
+        vec![],
+        "a halted machine has no effects"
+    );
 }
 
-/// Goal: a quorum commits a block that our ledger refuses: the node halts with the exit code for it.
+/// Goal: if a quorum commits a block that this node finds invalid, the node halts with exit code
+/// 73.
 #[test]
 fn certified_invalid_block_halts() {
     let faults = Faults {
@@ -61,7 +67,7 @@ fn certified_invalid_block_halts() {
     let block = world.make_block(1, Height(1), Round(9));
     let certificate = certificate(Height(1), block.id());
     let block = block.to_bytes().into();
-    world.step(0, synced(peer(1), block, certificate));
+    world.step(0, blocks_response(peer(1), block, certificate));
     world.run_for(100);
     let halted = world.nodes[0].halted.clone();
     assert!(
@@ -71,18 +77,19 @@ fn certified_invalid_block_halts() {
     assert_eq!(halted.map(|h| h.exit_code()), Some(73));
 }
 
-/// Goal: two valid certificates for one height stop the node; it signs and commits nothing more.
+/// Goal: a node commits no further block after it has seen valid commit certificates for two blocks
+/// of one height. A certificate without a quorum is not reported as a fork.
 #[test]
 fn a_fork_halts() {
     let mut world = World::started(63);
     assert!(world.run_until(20_000, |w| w.tip(0) >= Height(3)));
     let block = world.make_block(1, Height(2), Round(0));
-    let second = certificate(Height(2), block.id());
-    let mut weak = second.clone();
-    weak.signatures.truncate(2);
-    for (certificate, is_fork) in [(weak, false), (second, true)] {
+    let conflicting = certificate(Height(2), block.id());
+    let mut below_quorum = conflicting.clone();
+    below_quorum.signatures.truncate(2);
+    for (certificate, is_fork) in [(below_quorum, false), (conflicting, true)] {
         let block = block.to_bytes().into();
-        world.step(0, synced(peer(1), block, certificate));
+        world.step(0, blocks_response(peer(1), block, certificate));
         assert_eq!(world.nodes[0].fork.is_some(), is_fork);
     }
     let tip = world.tip(0);
@@ -90,7 +97,7 @@ fn a_fork_halts() {
     assert_eq!(world.tip(0), tip);
 }
 
-/// Goal: incomplete start values are refused with a named reason.
+/// Goal: a machine refuses to start if a validator set that it needs is missing or empty.
 #[test]
 fn boot_without_sets_is_refused() {
     let node = Node::validator(0);

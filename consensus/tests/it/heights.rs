@@ -1,10 +1,11 @@
-//! Heights with at most ordinary faults: lost messages, invalid blocks and early headers.
+//! Tests that validators commit heights in normal operation and under ordinary faults: lost
+//! messages, invalid blocks and block timestamps in the future.
 
 use protocol::units::{Height, Round};
 
 use crate::world::{Faults, World, members};
 
-fn run(seed: u64) -> World {
+fn run_fifty_heights(seed: u64) -> World {
     let mut world = World::started(seed);
     assert!(
         world.run_until(120_000, |w| (0..4).all(|n| w.tip(n) >= Height(50))),
@@ -13,10 +14,11 @@ fn run(seed: u64) -> World {
     world
 }
 
-/// Goal: four machines agree on fifty heights, a block interval apart, in the first round each.
+/// Goal: four machines commit fifty heights, one per block interval (500 ms), nearly all in round
+/// 0.
 #[test]
 fn four_machines_commit_fifty_heights() {
-    let world = run(1);
+    let world = run_fifty_heights(1);
     let rounds: Vec<Round> = world.nodes[0]
         .blocks
         .values()
@@ -28,12 +30,12 @@ fn four_machines_commit_fifty_heights() {
     );
     assert!(
         world.now >= 49 * 500,
-        "the interval is kept: {} ms",
+        "faster than the block interval: {} ms",
         world.now
     );
     assert!(
         world.now < 60 * 500,
-        "and not exceeded by much: {} ms",
+        "much slower than the block interval: {} ms",
         world.now
     );
     assert!(
@@ -44,19 +46,23 @@ fn four_machines_commit_fifty_heights() {
     );
 }
 
-/// Goal: no clock, no randomness, no hash order: same seed, same effects, byte for byte.
+/// Goal: the machine is deterministic, so runs with the same seed produce the same effects.
 #[test]
-fn digest_equal_over_three_runs() {
-    let first = run(7).trace;
-    assert_eq!(first, run(7).trace);
-    assert_eq!(first, run(7).trace);
-    assert_ne!(first, run(8).trace, "the digest does see the run");
+fn same_seed_gives_the_same_effects() {
+    let first = run_fifty_heights(7).trace;
+    assert_eq!(first, run_fifty_heights(7).trace);
+    assert_eq!(first, run_fifty_heights(7).trace);
+    assert_ne!(
+        first,
+        run_fifty_heights(8).trace,
+        "another seed gives another trace"
+    );
 }
 
-/// Goal: a lone validator's precommit decides inside the core before it is published. The commit
-/// still waits for the log and mark of that precommit (invariant W of the world).
+/// Goal: with a single validator, Malachite's core decides as soon as the node signs its precommit.
+/// The commit must still wait until that precommit is durable (invariant W in `world.rs`).
 #[test]
-fn decide_inside_own_precommit() {
+fn single_validator_commits_after_its_precommit_is_durable() {
     let faults = Faults {
         set: |_| members(1),
         ..Faults::default()
@@ -72,7 +78,7 @@ fn decide_inside_own_precommit() {
     assert_eq!(own, 30, "a proposal and two votes a height are in the log");
 }
 
-/// Goal: lost messages cost rounds, not agreement.
+/// Goal: the nodes agree and advance although a fifth of the messages are lost in the first 15 s.
 #[test]
 fn lossy_network_agrees() {
     for seed in 0..24 {
@@ -90,7 +96,7 @@ fn lossy_network_agrees() {
     }
 }
 
-/// Goal: a block that honest nodes find invalid gets their nil prevotes, and the next round decides.
+/// Goal: honest nodes prevote nil for an invalid block, and the next round decides.
 #[test]
 fn invalid_block_gets_nil_prevotes() {
     let faults = Faults {
@@ -104,9 +110,10 @@ fn invalid_block_gets_nil_prevotes() {
     assert_eq!(world.nodes[0].blocks[&Height(2)].1.round, Round(1));
 }
 
-/// Goal: a header from the future delays the vote, never changes it.
+/// Goal: a node delays its vote for a block whose timestamp is more than one second ahead of its
+/// clock. The block is decided in its round only if the delay fits into the proposal timeout.
 #[test]
-fn early_header_is_held_then_voted() {
+fn future_timestamp_delays_the_vote() {
     let faults = Faults {
         early_by_ms: |_, height, round| {
             if height == Height(2) && round == Round(0) {
@@ -120,7 +127,7 @@ fn early_header_is_held_then_voted() {
     let mut world = World::new(4, 6, faults);
     world.boot_all();
     assert!(world.run_until(30_000, |w| (0..4).all(|n| w.tip(n) >= Height(3))));
-    // 150 ms of holding fit into the proposal timeout: the block is decided in its own round.
+    // The vote waits 150 ms, which is less than the proposal timeout.
     assert_eq!(world.nodes[0].blocks[&Height(2)].1.round, Round(0));
 
     let faults = Faults {
@@ -138,6 +145,6 @@ fn early_header_is_held_then_voted() {
     assert!(world.run_until(60_000, |w| (0..4).all(|n| w.tip(n) >= Height(3))));
     assert!(
         world.nodes[0].blocks[&Height(2)].1.round > Round(0),
-        "eight seconds do not fit"
+        "a delay of eight seconds exceeds the proposal timeout"
     );
 }

@@ -1,4 +1,5 @@
-//! Late answers of peers: to requests that were given up, or for heights that are decided.
+//! Tests of block sync with answers that are forged or late, or that concern a height which is
+//! already decided.
 
 use consensus::{Effect, Input, Machine, Peer, TimerId};
 use protocol::digest::BlockId;
@@ -7,26 +8,29 @@ use protocol::vote::CommitCertificate;
 
 use crate::messages::block;
 use crate::node::Node;
-use crate::world::{World, members, peer, synced};
+use crate::world::{World, blocks_response, members, peer};
 
-fn asked(effects: &[Effect]) -> Option<Peer> {
+/// The peer to which these effects send a block sync request.
+fn requested_peer(effects: &[Effect]) -> Option<Peer> {
     effects.iter().find_map(|effect| match effect {
         Effect::RequestBlocks { peer, .. } => Some(peer.clone()),
         _ => None,
     })
 }
 
-fn timer_of(effects: &[Effect]) -> Option<TimerId> {
-    let asks = effects
+/// The timer that these effects set after a block sync request.
+fn request_timer(effects: &[Effect]) -> Option<TimerId> {
+    let from_request = effects
         .iter()
         .skip_while(|effect| !matches!(effect, Effect::RequestBlocks { .. }));
-    asks.into_iter().find_map(|effect| match effect {
+    from_request.into_iter().find_map(|effect| match effect {
         Effect::SetTimer(id, _) => Some(*id),
         _ => None,
     })
 }
 
-fn forged() -> Input {
+/// An answer of peer 1 whose certificate has no signatures.
+fn forged_response() -> Input {
     let (id, bytes) = block((Height(1), 0));
     let certificate = CommitCertificate {
         height: Height(1),
@@ -34,21 +38,20 @@ fn forged() -> Input {
         block: id,
         signatures: Vec::new(),
     };
-    synced(peer(1), bytes, certificate)
+    blocks_response(peer(1), bytes, certificate)
 }
 
-/// Lets the clock of a request run until its source is late.
-fn wait(machine: &mut Machine, timer: TimerId) -> Vec<Effect> {
+/// Fires the sync timer twice, after which a request is late. Returns the second tick's effects.
+fn tick_until_late(machine: &mut Machine, timer: TimerId) -> Vec<Effect> {
     let next = machine.step(Input::Timeout(timer));
-    assert_eq!(asked(&next), None, "not late yet");
+    assert_eq!(requested_peer(&next), None, "not late yet");
     let [Effect::SetTimer(timer, _)] = next[..] else {
         panic!("{next:?}")
     };
     machine.step(Input::Timeout(timer))
 }
 
-/// Goal: a late answer of a faulty validator does not stop the timer of another request whose
-/// answer was lost.
+/// Goal: a forged answer does not stop the sync timer while requests to other peers are unanswered.
 #[test]
 fn late_forged_answer_keeps_the_timer_of_another_request() {
     let boot = Node::validator(0).start_values(|_| members(4));
@@ -58,26 +61,41 @@ fn late_forged_answer_keeps_the_timer_of_another_request() {
         tip: Height(9),
     };
     let first = machine.step(status(1));
-    assert_eq!(asked(&first), Some(peer(1)), "who is far ahead is asked");
+    assert_eq!(
+        requested_peer(&first),
+        Some(peer(1)),
+        "a peer far ahead is asked"
+    );
     for index in [2, 3] {
         let next = machine.step(status(index));
-        assert_eq!(asked(&next), Some(peer(index)), "three at once");
+        assert_eq!(
+            requested_peer(&next),
+            Some(peer(index)),
+            "three peers are asked at once"
+        );
     }
-    assert_eq!(asked(&machine.step(status(4))), None, "and no more");
-    let instead = machine.step(forged());
     assert_eq!(
-        asked(&instead),
+        requested_peer(&machine.step(status(4))),
+        None,
+        "a fourth peer is not asked"
+    );
+    let instead = machine.step(forged_response());
+    assert_eq!(
+        requested_peer(&instead),
         Some(peer(4)),
-        "in the faulty validator's place"
+        "another peer replaces the faulty one"
     );
     machine.step(status(5));
-    let late = wait(&mut machine, timer_of(&first).unwrap());
-    assert_eq!(asked(&late), Some(peer(5)), "silence: somebody else");
+    let late = tick_until_late(&mut machine, request_timer(&first).unwrap());
+    assert_eq!(
+        requested_peer(&late),
+        Some(peer(5)),
+        "late answers cause a further request"
+    );
 }
 
-/// Goal: once a height is decided, a forged block for it does not count as delivered, while the right
-/// one still does. Method: a block that counts makes the node request the next one from a peer that
-/// claims it.
+/// Goal: for a decided height, only the decided block counts as delivered by a peer. Method: the
+/// node shows that a block counted by requesting the next height from a peer that claims it.
 #[test]
 fn forged_block_of_a_decided_height_does_not_count() {
     let mut world = World::started(97);
@@ -90,7 +108,11 @@ fn forged_block_of_a_decided_height_does_not_count() {
         peer: peer_ahead.clone(),
         tip,
     });
-    assert_eq!(asked(&claimed), None, "the claim proves nothing");
+    assert_eq!(
+        requested_peer(&claimed),
+        None,
+        "a claim of one height ahead causes no request"
+    );
 
     let other = CommitCertificate {
         block: BlockId::ZERO,
@@ -98,13 +120,17 @@ fn forged_block_of_a_decided_height_does_not_count() {
     };
     let noise = vec![7_u8; 1 << 20].into();
     for (block, certificate) in [(noise, certificate.clone()), (block.clone(), other)] {
-        let forged = machine.step(synced(peer(2), block, certificate));
-        assert_eq!(asked(&forged), None, "a forged block");
+        let forged = machine.step(blocks_response(peer(2), block, certificate));
+        assert_eq!(
+            requested_peer(&forged),
+            None,
+            "a forged block does not count"
+        );
     }
-    let late = machine.step(synced(peer_ahead.clone(), block, certificate));
+    let late = machine.step(blocks_response(peer_ahead.clone(), block, certificate));
     assert_eq!(
-        asked(&late),
+        requested_peer(&late),
         Some(peer_ahead),
-        "not punished for being late"
+        "the correct block counts although it is late"
     );
 }

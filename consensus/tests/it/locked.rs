@@ -1,5 +1,5 @@
-//! Goal: the block that a machine is locked on is at hand after a restart, however many other blocks
-//! the height saw.
+//! Tests of the blocks that a machine keeps across the rounds of a height: the block it is locked
+//! on, and blocks that were built for a later round.
 
 use consensus::{BlockValidity, Record};
 use protocol::units::Round;
@@ -8,20 +8,22 @@ use protocol::vote::{BodyPlace, VoteKind};
 use crate::manual_driver::{HEIGHT, ManualDriver, OWN};
 use crate::node::Node;
 
-/// Every block is valid.
+/// Starts a machine whose driver finds every block valid.
 fn boot(disk: Node) -> ManualDriver {
     ManualDriver::boot(disk, Some(BlockValidity::Valid { early_by_ms: 0 }))
 }
 
-fn bodies(driver: &ManualDriver) -> usize {
-    let is_body = |record: &&Record| matches!(record, Record::Block { .. });
-    driver.disk.log.iter().filter(is_body).count()
+fn logged_blocks(driver: &ManualDriver) -> usize {
+    let is_block = |record: &&Record| matches!(record, Record::Block { .. });
+    driver.disk.log.iter().filter(is_block).count()
 }
 
+/// Goal: the block that a machine is locked on is available after a restart, however many other
+/// blocks were proposed at that height.
 #[test]
 fn locked_block_survives_the_replay_of_many_others() {
     let mut driver = boot(Node::validator(OWN));
-    // The first block that is not our own gets its polka, and we lock on it.
+    // The machine locks on the first block of another proposer, after a polka (prevote quorum).
     let mut round = 0;
     let locked = loop {
         if driver.proposer((HEIGHT, round)) != OWN {
@@ -31,8 +33,8 @@ fn locked_block_survives_the_replay_of_many_others() {
         driver.enter(round);
     };
     (0..2).for_each(|node| driver.vote(node, VoteKind::Prevote, round, Some(locked)));
-    // Then others come, each valid, none with a polka: enough to push out the oldest twice over.
-    while bodies(&driver) < 17 {
+    // Sixteen valid blocks without a polka follow: twice as many as the machine keeps per height.
+    while logged_blocks(&driver) < 17 {
         round += 1;
         driver.enter(round);
         if driver.proposer((HEIGHT, round)) != OWN {
@@ -40,14 +42,21 @@ fn locked_block_survives_the_replay_of_many_others() {
         }
         assert!(round < 100);
     }
-    assert!(driver.machine.window().block(&locked).is_some(), "before");
-    let again = boot(driver.disk);
-    assert!(again.machine.window().block(&locked).is_some(), "after");
-    assert_eq!(again.machine.round(), Round(round));
+    assert!(
+        driver.machine.window().block(&locked).is_some(),
+        "before the restart"
+    );
+    let restarted = boot(driver.disk);
+    assert!(
+        restarted.machine.window().block(&locked).is_some(),
+        "after the restart"
+    );
+    assert_eq!(restarted.machine.round(), Round(round));
 }
 
-/// Goal: a proposer cannot show the block of an accomplice whose turn comes later, and so choose between
-/// two beacons. Method: such a block gets its verdict, which is logged, when it is proposed in its round.
+/// Goal: a block is not accepted before the round that it was built for. Otherwise a proposer could
+/// choose between its own random beacon and that in the block of a colluding later proposer.
+/// Method: the machine logs a block when it accepts it, so the test counts logged blocks.
 #[test]
 fn a_block_waits_for_the_round_it_was_built_for() {
     let mut driver = boot(Node::validator(OWN));
@@ -63,8 +72,8 @@ fn a_block_waits_for_the_round_it_was_built_for() {
     let early = driver.propose_built(turn, built, BodyPlace::Inline);
     for later in round + 1..round + 3 {
         driver.enter(later);
-        assert_eq!(bodies(&driver), 0, "in round {later}");
+        assert_eq!(logged_blocks(&driver), 0, "in round {later}");
     }
     assert_eq!(driver.propose(built, BodyPlace::Inline), early);
-    assert_eq!(bodies(&driver), 1);
+    assert_eq!(logged_blocks(&driver), 1);
 }

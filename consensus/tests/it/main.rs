@@ -1,4 +1,6 @@
-//! Machines on a virtual network: one thread, a virtual clock, every choice drawn from one seed.
+//! Integration tests of the consensus `Machine`. Most run several machines on a simulated network
+//! (`world`), with one thread, a virtual clock and seeded randomness. The others feed the inputs to
+//! a single machine (`manual_driver`).
 #![allow(
     missing_docs,
     clippy::cast_possible_truncation,

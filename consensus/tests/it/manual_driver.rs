@@ -1,4 +1,5 @@
-//! The driver of one machine by hand, whose peers' keys the test holds. Every write is durable at once.
+//! Test driver for a single machine in a set of four validators. The test signs the messages of the
+//! other three and supplies each input itself. Every write is durable at once.
 
 use std::ops::Range;
 
@@ -18,12 +19,13 @@ pub(crate) const OWN: usize = 3;
 
 pub(crate) struct ManualDriver {
     pub(crate) machine: Machine,
-    /// What the machine's disk holds.
+    /// Holds the machine's log and last-signed watermark, for restarts.
     pub(crate) disk: Node,
+    /// The blocks that the machine requested from peers.
     pub(crate) fetched: Vec<BlockId>,
     /// The blocks that the machine asked to validate.
     pub(crate) checked: Vec<BlockId>,
-    /// The answer to requests to validate a block. `None` leaves it to the test.
+    /// The answer to every request to validate a block. With `None`, the test answers itself.
     verdict: Option<BlockValidity>,
 }
 
@@ -76,24 +78,25 @@ impl ManualDriver {
         }
     }
 
+    /// The index of the validator that proposes at this height and round.
     pub(crate) fn proposer(&self, (height, round): Turn) -> usize {
         let key = self.machine.window().proposer(height, Round(round));
         let is_key = |node: &usize| Some(secret(*node).public()) == key;
         (0..4).find(is_key).unwrap()
     }
 
-    /// Rounds of others, each with its proposer.
+    /// Those of `rounds` in which another validator proposes, each with the index of the proposer.
     pub(crate) fn turns(&self, height: Height, rounds: Range<u32>) -> Vec<(u32, usize)> {
         let turns = rounds.map(|round| (round, self.proposer((height, round))));
         turns.filter(|(_, node)| *node != OWN).collect()
     }
 
-    /// The proposer of this turn proposes the block built for it.
+    /// Delivers the proposal of this turn's proposer, for a block that was built for this turn.
     pub(crate) fn propose(&mut self, turn: Turn, body: BodyPlace) -> BlockId {
         self.propose_built(turn, turn, body)
     }
 
-    /// As [`Self::propose`], with the block built for another turn.
+    /// Like [`Self::propose`], but proposes the block that was built for the turn `built`.
     pub(crate) fn propose_built(&mut self, turn: Turn, built: Turn, body: BodyPlace) -> BlockId {
         let node = self.proposer(turn);
         let (id, bytes) = block(built);
@@ -112,7 +115,7 @@ impl ManualDriver {
         self.step(Input::Message(peer(node), message));
     }
 
-    /// Others are in this round, and so is the machine.
+    /// Makes the machine skip to `round`, with nil prevotes of two other validators in that round.
     pub(crate) fn enter(&mut self, round: u32) {
         (0..2).for_each(|node| self.vote(node, VoteKind::Prevote, round, None));
         assert_eq!(self.machine.round(), Round(round));

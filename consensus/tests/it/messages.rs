@@ -1,4 +1,4 @@
-//! Signed messages and blocks, as the nodes of a test would make them.
+//! Test helpers that build signed votes, signed proposals and blocks.
 
 use std::sync::Arc;
 
@@ -46,7 +46,8 @@ pub(crate) fn proposal(
     Signed::sign(message, &secret(node), &chain())
 }
 
-/// The block of a set of four that was built for this turn, and its bytes.
+/// Builds a block for this height and round, with a set of four validators. Returns its id and its
+/// encoding.
 pub(crate) fn block((height, round): Turn) -> (BlockId, Arc<[u8]>) {
     let body = Body(vec![round.to_be_bytes().to_vec()]);
     let header = Header {

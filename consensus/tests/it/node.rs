@@ -1,4 +1,4 @@
-//! One node: a machine and what its disk holds.
+//! A node of the simulated network: a consensus machine and the contents of its simulated disk.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,13 +24,17 @@ pub(crate) struct Node {
     pub(crate) index: usize,
     pub(crate) role: Role,
     pub(crate) timing: Timing,
+    /// `None` while the node is not running.
     pub(crate) machine: Option<Machine>,
-    /// Whether it starts with the doppelganger check.
+    /// Whether the machine starts with the doppelganger check.
     pub(crate) doppelganger_check: bool,
-    pub(crate) life: u64,
+    /// Increases with each start and crash, so that events of an earlier run can be dropped.
+    pub(crate) incarnation: u64,
+    /// The durable part of the write-ahead log.
     pub(crate) log: Vec<Record>,
     pub(crate) last_signed: Option<LastSigned>,
     pub(crate) durable: WalSeq,
+    /// Log batches that are written but not yet durable.
     pub(crate) unsynced: Vec<(WalSeq, Vec<Record>, Option<SignMark>)>,
     pub(crate) blocks: BTreeMap<Height, (Arc<[u8]>, CommitCertificate)>,
     pub(crate) equivocations: Vec<Equivocation>,
@@ -46,7 +50,7 @@ impl Node {
             timing: timing(),
             machine: None,
             doppelganger_check: false,
-            life: 0,
+            incarnation: 0,
             log: Vec::new(),
             last_signed: None,
             durable: WalSeq(0),
@@ -58,10 +62,12 @@ impl Node {
         }
     }
 
+    /// The last committed height.
     pub(crate) fn tip(&self) -> Height {
         self.blocks.keys().next_back().copied().unwrap_or_default()
     }
 
+    /// The arguments with which a machine starts from this disk.
     pub(crate) fn start_values(&self, set: fn(Height) -> ValidatorSet) -> Boot {
         let committed = self.tip();
         let heights = committed.minus(5).next().0..=committed.plus(2).0;
@@ -75,13 +81,13 @@ impl Node {
             signer: (self.role == Role::Validator).then(|| Signer::new(secret(self.index))),
             last_signed: self.last_signed,
             log: self.log.clone(),
-            epoch: self.life << 32,
-            peer_order: self.life,
+            epoch: self.incarnation << 32,
+            peer_order: self.incarnation,
         }
     }
 
     pub(crate) fn boot(&mut self, set: fn(Height) -> ValidatorSet) -> Vec<Effect> {
-        self.life += 1;
+        self.incarnation += 1;
         self.durable = WalSeq(0);
         let values = self.start_values(set);
         let started = match self.doppelganger_check {
@@ -93,10 +99,11 @@ impl Node {
         effects
     }
 
-    /// Loses everything that was not synced, except a prefix of what was being written.
+    /// Stops the machine. Of the log records that are not durable, only the first `kept_records`
+    /// survive.
     pub(crate) fn crash(&mut self, kept_records: usize) {
         self.machine = None;
-        self.life += 1;
+        self.incarnation += 1;
         let pending = std::mem::take(&mut self.unsynced);
         self.log.extend(
             pending
@@ -106,13 +113,14 @@ impl Node {
         );
     }
 
+    /// Makes the log batches up to `seq` durable.
     pub(crate) fn sync_disk(&mut self, seq: WalSeq) {
-        let (done, left) = std::mem::take(&mut self.unsynced)
+        let (synced, pending) = std::mem::take(&mut self.unsynced)
             .into_iter()
             .partition(|(s, _, _)| *s <= seq);
-        self.unsynced = left;
-        let done: Vec<(WalSeq, Vec<Record>, Option<SignMark>)> = done;
-        for (_, records, mark) in done {
+        self.unsynced = pending;
+        let synced: Vec<(WalSeq, Vec<Record>, Option<SignMark>)> = synced;
+        for (_, records, mark) in synced {
             self.log.extend(records);
             self.last_signed = mark.map(LastSigned::from).or(self.last_signed);
         }
@@ -126,6 +134,7 @@ impl Node {
             .map(|(block, _)| Arc::clone(block))
     }
 
+    /// The answer to a block sync request: up to 64 committed blocks from `height` on.
     pub(crate) fn decided_from(&self, height: Height) -> Vec<CertifiedBlock> {
         let decided = self.blocks.range(height..).take(64);
         let decided = decided.map(|(_, (block, certificate))| CertifiedBlock {

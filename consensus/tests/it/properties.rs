@@ -1,4 +1,4 @@
-//! What holds for every schedule, drawn at random and shrunk to the smallest that breaks it.
+//! Property tests of the consensus machine, with random schedules, crashes and messages.
 
 use std::collections::BTreeMap;
 
@@ -18,12 +18,12 @@ use crate::world::{Faults, World, members, secret};
 /// Rounds ahead of the current one for which the core accepts messages.
 const ROUNDS_AHEAD: u32 = 10;
 
-/// Something that happens to a node.
+/// A crash of node `victim`, `after_ms` after the previous restart, that lasts `down_ms`.
 #[derive(Clone, Copy, Debug)]
 struct Crash {
     victim: usize,
     after_ms: u64,
-    /// Records of the batches in flight that reached the disk all the same.
+    /// Number of log records that survive the crash although they were not yet durable.
     kept: usize,
     down_ms: u64,
 }
@@ -42,8 +42,8 @@ fn crash() -> impl Strategy<Value = Crash> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 24, failure_persistence: None, ..Default::default() })]
 
-    /// Goal: under any interleaving and durability delay no slot gets two signatures. The world's
-    /// invariants O3 and W are checked for every message that is sent, across crashes.
+    /// Goal: no node signs two values for one height, round and step, whatever the crashes and disk
+    /// delays. The world checks this for every message sent (invariants O3 and W in `world.rs`).
     #[test]
     fn no_slot_gets_two_signatures(
         seed in any::<u64>(),
@@ -65,24 +65,25 @@ proptest! {
     }
 }
 
-/// A message of a member that the window has not seen.
+/// A vote or proposal of a validator at the current height.
 #[derive(Clone, Copy, Debug)]
-struct Fresh {
+struct TestMessage {
     signer: usize,
-    /// Counted from the lowest round.
+    /// The test caps this at `ROUNDS_AHEAD` above the current round.
     round: u32,
+    /// `None` stands for a proposal.
     kind: Option<VoteKind>,
     block: Option<u8>,
 }
 
-fn fresh() -> impl Strategy<Value = Fresh> {
+fn test_message() -> impl Strategy<Value = TestMessage> {
     let kind = prop_oneof![
         Just(None),
         Just(Some(VoteKind::Prevote)),
         Just(Some(VoteKind::Precommit)),
     ];
     (0..4_usize, 0..16_u32, kind, any::<Option<u8>>()).prop_map(|(signer, round, kind, block)| {
-        Fresh {
+        TestMessage {
             signer,
             round,
             kind,
@@ -91,7 +92,7 @@ fn fresh() -> impl Strategy<Value = Fresh> {
     })
 }
 
-fn envelope(height: Height, round: Round, message: Fresh, signer: usize) -> Vec<u8> {
+fn envelope(height: Height, round: Round, message: TestMessage, signer: usize) -> Vec<u8> {
     let id = |byte: u8| BlockId(sha256(&[byte]));
     let turn = (height, round.0);
     match message.kind {
@@ -106,13 +107,14 @@ fn envelope(height: Height, round: Round, message: Fresh, signer: usize) -> Vec<
 proptest! {
     #![proptest_config(ProptestConfig { cases: 24, failure_persistence: None, ..Default::default() })]
 
-    /// Goal: the filter lets every valid message of the current height within the lookahead in, unless
-    /// its slot holds two already: then it can prove nothing more.
+    /// Goal: admission accepts every valid message of the current height within `ROUNDS_AHEAD`,
+    /// unless two messages of that signer, round and kind are held, which already prove
+    /// equivocation.
     #[test]
     fn filter_admits_every_valid_message_of_the_height(
         seed in any::<u64>(),
         pause in 0..4_000_u64,
-        messages in prop::collection::vec(fresh(), 1..24),
+        messages in prop::collection::vec(test_message(), 1..24),
     ) {
         // Every third height goes through several rounds.
         let faults = Faults {
@@ -146,8 +148,8 @@ proptest! {
     }
 }
 
-/// What a log says was signed.
-fn signed(log: &[Record]) -> BTreeMap<SignPoint, Digest> {
+/// The digests of the node's own messages in a log, by height, round and step.
+fn signed_digests(log: &[Record]) -> BTreeMap<SignPoint, Digest> {
     let marks = log.iter().filter_map(|record| match record {
         Record::Own { mark, .. } => Some((mark.point, mark.digest)),
         _ => None,
@@ -158,8 +160,8 @@ fn signed(log: &[Record]) -> BTreeMap<SignPoint, Digest> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 6, failure_persistence: None, ..Default::default() })]
 
-    /// Goal: a log cut after any record replays: no halt, nothing signed again, nothing signed twice,
-    /// and no record of the cut log written a second time.
+    /// Goal: a machine replays a log that is truncated after any record. It does not halt, does not
+    /// sign again at a height, round and step of the log, and does not log a block a second time.
     #[test]
     fn log_cut_anywhere_replays(seed in any::<u64>(), pause in 600..4_000_u64, node in 0..4_usize) {
         let faults = Faults {
@@ -171,22 +173,22 @@ proptest! {
         world.run_for(pause);
         let node = &mut world.nodes[node];
         let tip = node.tip();
-        let whole: Vec<Record> = node.log.iter().filter(|r| r.height() > tip).cloned().collect();
-        for cut in 0..=whole.len() {
-            node.log = whole[..cut].to_vec();
+        let full_log: Vec<Record> = node.log.iter().filter(|r| r.height() > tip).cloned().collect();
+        for cut in 0..=full_log.len() {
+            node.log = full_log[..cut].to_vec();
             node.last_signed = last_signed(&node.log);
-            let before = signed(&node.log);
+            let before = signed_digests(&node.log);
             let (mut machine, mut effects) = Machine::boot(node.start_values(|_| members(4))).unwrap();
             effects.extend(machine.step(consensus::Input::Durable(consensus::WalSeq(u64::MAX))));
             for effect in effects {
                 match effect {
                     Effect::Halt(halt) => {
-                        let said = format!("cut {cut} of {}: {halt}", whole.len());
-                        return Err(TestCaseError::fail(said));
+                        let reason = format!("cut {cut} of {}: {halt}", full_log.len());
+                        return Err(TestCaseError::fail(reason));
                     }
                     Effect::Wal { records, .. } => {
-                        let again = signed(&records).into_keys().find(|point| before.contains_key(point));
-                        prop_assert_eq!(again, None, "cut {} of {}", cut, whole.len());
+                        let signed_again = signed_digests(&records).into_keys().find(|point| before.contains_key(point));
+                        prop_assert_eq!(signed_again, None, "cut {} of {}", cut, full_log.len());
                         let body = records.iter().find(|r| {
                             matches!(r, Record::Block { .. }) && node.log.contains(r)
                         });

@@ -1,4 +1,4 @@
-//! Changes of the validator set.
+//! Tests that consensus continues when the validator set or a validator's key changes.
 
 use std::collections::BTreeSet;
 
@@ -9,23 +9,23 @@ use protocol::validators::{ValidatorEntry, ValidatorSet};
 
 use crate::world::{Faults, World, member, members, secret};
 
-/// Four members; from height 6 on node 4 instead of node 0.
-fn shifting(height: Height) -> ValidatorSet {
+/// Four validators. From height 6 on, node 4 replaces node 0.
+fn set_with_replaced_member(height: Height) -> ValidatorSet {
     if height < Height(6) {
         return members(4);
     }
     ValidatorSet::new((1..5).map(|index| member(index, 10)).collect())
 }
 
-/// Goal: the state after height h fixes the set of h+2. A newcomer observes until then and signs afterwards,
-/// the one that left follows and signs no more, and certificates verify against each height's set (O2).
+/// Goal: a new validator signs only from the height at which it joins, and a removed one follows
+/// the chain without signing. The driver announces the set of height h+2 when it commits height h.
 #[test]
 fn set_change_at_h_plus_two() {
     let mut world = World::new(
         5,
         31,
         Faults {
-            set: shifting,
+            set: set_with_replaced_member,
             ..Faults::default()
         },
     );
@@ -48,12 +48,12 @@ fn set_change_at_h_plus_two() {
     );
 }
 
-/// The index of the secret key that replaces that of node 0 at this height.
+/// The index of the secret key that node 0 uses from `ROTATED_AT` on.
 const NEW_KEY: usize = 9;
 const ROTATED_AT: Height = Height(8);
 
-/// Four members, of which one votes with another key from a height on.
-fn rotating(height: Height) -> ValidatorSet {
+/// Four validators. Node 0 has a new consensus key from `ROTATED_AT` on.
+fn set_with_rotated_key(height: Height) -> ValidatorSet {
     let rotated = member(0, 10).id;
     let members = members(4).members().to_vec();
     let entry = |mut entry: ValidatorEntry| {
@@ -65,12 +65,12 @@ fn rotating(height: Height) -> ValidatorSet {
     ValidatorSet::new(members.into_iter().map(entry).collect())
 }
 
-/// Goal: a validator changes its key without missing a height: the old one signs up to the height before, the
-/// new one from there on. Method: its driver hands the key over when that height is committed.
+/// Goal: a validator changes its key without missing a height. Method: the test gives the machine
+/// the new key after the last height of the old key is committed.
 #[test]
 fn a_key_is_replaced_between_two_heights() {
     let faults = Faults {
-        set: rotating,
+        set: set_with_rotated_key,
         ..Faults::default()
     };
     let mut world = World::new(4, 33, faults);
@@ -94,14 +94,14 @@ fn a_key_is_replaced_between_two_heights() {
     assert!(world.nodes.iter().all(|node| node.equivocations.is_empty()));
 }
 
-/// Goal: sets may change at every height.
+/// Goal: the chain advances although members and voting power change at every height.
 #[test]
 fn set_changes_each_height() {
     let set = |height: Height| {
-        let out = height.0 % 5;
+        let excluded = height.0 % 5;
         ValidatorSet::new(
             (0..5)
-                .filter(|i| *i as u64 != out)
+                .filter(|i| *i as u64 != excluded)
                 .map(|i| member(i, 5 + height.0))
                 .collect(),
         )

@@ -1,6 +1,9 @@
-//! A sign-state above what the log leads to: an import on a fresh directory, `sign-state init`, a
-//! block log that lost its end. Nothing is signed up to the end of that height, the heights come from
-//! others, and then the node signs again.
+//! Tests of a node whose sign-state (the last-signed watermark) is ahead of its write-ahead log.
+//! This happens after an import into an empty directory, after `sign-state init`, or when the block
+//! log has lost its end.
+//!
+//! The node is then silent: it follows the chain without signing through the watermark's height,
+//! and signs again afterwards.
 
 use consensus::{Halt, Input, ReceivedMessage};
 use protocol::signing::{LastSigned, SignPoint, Step};
@@ -10,7 +13,7 @@ use protocol::vote::VoteKind;
 use crate::messages::vote;
 use crate::world::{World, chain, peer, secret};
 
-/// A watermark whose digest nobody knows any more.
+/// A watermark without the digest of the signed message.
 fn last_signed(height: Height, round: u32, step: Step) -> LastSigned {
     LastSigned {
         point: SignPoint::new(height, Round(round), step),
@@ -18,13 +21,17 @@ fn last_signed(height: Height, round: u32, step: Step) -> LastSigned {
     }
 }
 
-/// A net at some height, and its node 3 moved to an empty directory with this sign-state alone.
-fn moved(seed: u64, at: fn(Height) -> LastSigned) -> (World, LastSigned) {
+/// Runs a network to height 8, then restarts node 3 with no blocks, no log and only the watermark
+/// that `watermark_for` returns for its next height.
+fn with_imported_sign_state(
+    seed: u64,
+    watermark_for: fn(Height) -> LastSigned,
+) -> (World, LastSigned) {
     let mut world = World::started(seed);
     assert!(world.run_until(60_000, |w| w.tip(3) >= Height(8)));
     let node = &mut world.nodes[3];
     node.crash(0);
-    let last_signed = at(node.tip().next());
+    let last_signed = watermark_for(node.tip().next());
     node.blocks.clear();
     node.log.clear();
     node.last_signed = Some(last_signed);
@@ -32,8 +39,8 @@ fn moved(seed: u64, at: fn(Height) -> LastSigned) -> (World, LastSigned) {
     (world, last_signed)
 }
 
-/// Goal: an imported sign-state on a fresh directory neither stops the node nor lets it sign a
-/// height again, at whatever step it was taken. Invariant O3 covers every signature.
+/// Goal: a node with an imported sign-state catches up and signs only above the watermark's height,
+/// whatever the watermark's round and step.
 #[test]
 fn imported_sign_state_on_a_fresh_directory_catches_up_and_signs_above() {
     let imported: [fn(Height) -> LastSigned; 4] = [
@@ -42,30 +49,38 @@ fn imported_sign_state_on_a_fresh_directory_catches_up_and_signs_above() {
         |height| last_signed(height, 3, Step::Prevote),
         |height| last_signed(height.plus(5), u32::MAX, Step::Precommit),
     ];
-    for (seed, at) in (30..).zip(imported) {
-        let (mut world, last) = moved(seed, at);
+    for (seed, watermark_for) in (30..).zip(imported) {
+        let (mut world, last) = with_imported_sign_state(seed, watermark_for);
         let key = secret(3).public();
         let before = world.signed_by(key);
         let machine = world.machine(3);
         assert_eq!(machine.silent_through(), Some(last.point.height));
-        let goal = last.point.height.plus(10);
-        let done = world.run_until(60_000, |w| (0..4).all(|n| w.tip(n) >= goal));
+        let target = last.point.height.plus(10);
+        let done = world.run_until(60_000, |w| (0..4).all(|n| w.tip(n) >= target));
         assert!(done, "seed {seed}: {:?}", world.nodes[3].halted);
-        let (silent, signed): (Vec<_>, Vec<_>) = world
+        let (signed_below, signed_above): (Vec<_>, Vec<_>) = world
             .signed_by(key)
             .into_iter()
             .filter(|point| !before.contains(point))
             .partition(|point| point.height <= last.point.height);
-        assert_eq!(silent, [], "seed {seed}: signed at or below the watermark");
-        assert!(signed.len() > 10, "seed {seed}: it signs again: {signed:?}");
+        assert_eq!(
+            signed_below,
+            [],
+            "seed {seed}: signed at or below the watermark"
+        );
+        assert!(
+            signed_above.len() > 10,
+            "seed {seed}: too few signatures: {signed_above:?}"
+        );
         assert!(world.nodes.iter().all(|node| node.halted.is_none()));
     }
 }
 
-/// Goal: a node that may not sign asks for blocks when it hears of them, not when its timers run out.
+/// Goal: a silent node requests blocks as soon as a peer reports its height, without a timeout.
 #[test]
 fn silent_node_asks_at_the_first_status() {
-    let (mut world, last) = moved(41, |height| last_signed(height, 0, Step::Precommit));
+    let (mut world, last) =
+        with_imported_sign_state(41, |height| last_signed(height, 0, Step::Precommit));
     let tip = world.tip(0);
     let (before, from) = (world.now, peer(0));
     world.step(3, Input::Status { peer: from, tip });
@@ -74,8 +89,8 @@ fn silent_node_asks_at_the_first_status() {
     assert!(took < 500, "{took} ms for {tip} heights");
 }
 
-/// Goal: the log of a height that the node was in the middle of explains the watermark, so an ordinary
-/// restart keeps its vote.
+/// Goal: an ordinary restart does not make a node silent, because its log contains the last signed
+/// message.
 #[test]
 fn node_keeps_voting_if_the_log_holds_the_last_signature() {
     for seed in 0..10 {
@@ -91,10 +106,9 @@ fn node_keeps_voting_if_the_log_holds_the_last_signature() {
     }
 }
 
-/// Goal: a log that lost its end, with the slots intact, does not vote in the height again, though the
-/// rest of the log replays.
+/// Goal: a node whose log lacks the last signed message does not vote again at that height.
 #[test]
-fn log_behind_the_slots_is_silent_for_the_height() {
+fn node_is_silent_for_the_height_if_the_log_lacks_the_last_signature() {
     let mut world = World::started(44);
     assert!(world.run_until(60_000, |w| w.tip(3) >= Height(5)));
     let node = &mut world.nodes[3];
@@ -114,10 +128,12 @@ fn own_vote(height: Height, round: u32) -> Input {
     Input::Message(peer(1), ReceivedMessage::Vote(vote))
 }
 
-/// Goal: what this key signed on its former host is no second host, what it signs above is one.
+/// Goal: a vote of the node's key at the imported watermark is from its former host and harmless. A
+/// vote above the watermark shows that a second host is signing, so the node halts.
 #[test]
 fn own_vote_at_the_imported_watermark_is_no_doppelganger() {
-    let (mut world, last) = moved(42, |height| last_signed(height, 0, Step::Precommit));
+    let (mut world, last) =
+        with_imported_sign_state(42, |height| last_signed(height, 0, Step::Precommit));
     let height = last.point.height;
     assert!(world.run_until(60_000, |w| w.tip(3) >= height.previous()));
     world.step(3, own_vote(height, 0));

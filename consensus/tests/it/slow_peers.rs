@@ -1,4 +1,5 @@
-//! Peers that answer correctly but slowly: one block at a time, just before the timeout.
+//! Tests of block sync with peers that answer correctly but slowly: one block per request, after
+//! 1.7 s.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use crate::node::Role;
 use crate::world::{Faults, World, peer};
 
 const BLOCKS: u64 = 200;
-/// The node that was away; all others have the blocks.
+/// The node that has to catch up; all others have the blocks.
 const AWAY: usize = 3;
 const NODES: usize = 12;
 
@@ -24,12 +25,12 @@ fn faults() -> Faults {
     }
 }
 
-/// How long a node that returns takes for the blocks it missed, in milliseconds, if these sources answer
+/// Returns the milliseconds that node `AWAY` needs to fetch `chain` if the `slow` peers answer
 /// slowly.
 fn catch_up(seed: u64, chain: &Chain, slow: impl IntoIterator<Item = usize>) -> u64 {
     let mut world = World::new(NODES, seed, faults());
     world.slow.extend(slow);
-    // The certificates hold votes of its key, which it would take for those of a second host.
+    // As a validator, the node would halt: the certificates contain votes of its own key.
     world.nodes[AWAY].role = Role::Observer;
     world.boot(AWAY);
     for node in (0..NODES).filter(|node| *node != AWAY) {
@@ -41,20 +42,20 @@ fn catch_up(seed: u64, chain: &Chain, slow: impl IntoIterator<Item = usize>) -> 
     world.now
 }
 
-/// Goal: a node that returns takes a hundred blocks a second, whether one of its sources is slow or all
-/// but one are.
+/// Goal: a node syncs at least a hundred blocks per second, whether none, one or all but one of its
+/// peers are slow.
 #[test]
 fn slow_peers_do_not_delay_catching_up() {
-    let mut donor = World::new(4, 95, faults());
-    donor.boot_all();
-    assert!(donor.run_until(400_000, |w| w.tip(0) >= Height(BLOCKS)));
-    let mut chain = donor.nodes[0].blocks.clone();
+    let mut source = World::new(4, 95, faults());
+    source.boot_all();
+    assert!(source.run_until(400_000, |w| w.tip(0) >= Height(BLOCKS)));
+    let mut chain = source.nodes[0].blocks.clone();
     chain.retain(|height, _| *height <= Height(BLOCKS));
-    for honest in [0, 5, 11] {
+    for chosen in [0, 5, 11] {
         let undisturbed = catch_up(96, &chain, []);
-        let one = catch_up(96, &chain, [honest]);
-        let all_but_one = catch_up(96, &chain, (0..NODES).filter(|node| *node != honest));
-        let took = [undisturbed, one, all_but_one];
+        let one_slow = catch_up(96, &chain, [chosen]);
+        let one_fast = catch_up(96, &chain, (0..NODES).filter(|node| *node != chosen));
+        let took = [undisturbed, one_slow, one_fast];
         let is_fast = took.iter().all(|ms| *ms <= BLOCKS * 10);
         assert!(is_fast, "{took:?} ms for {BLOCKS} blocks");
     }

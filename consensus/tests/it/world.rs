@@ -1,8 +1,13 @@
-//! The world: nodes, a heap of events ordered by (time, number), and invariant checks.
+//! Simulated network for the consensus tests. A [`World`] holds the nodes and a queue of events,
+//! which it delivers in the order of virtual time.
 //!
-//! Invariants, checked at every effect: one id per height (O1); each certificate verifies against
-//! that height's set (O2); no honest key signs two values for a slot, across crashes (O3); nothing
-//! leaves before its batch and sign mark are durable (W); nobody honest is accused (A1).
+//! `driver.rs` performs the effects of the machines and checks these invariants:
+//! - O1: all nodes commit the same block at a height.
+//! - O2: each commit certificate verifies against the validator set of its height.
+//! - O3: no honest key signs two values for one height, round and step, even across crashes.
+//! - W: a node sends a message or commits a block only after the write-ahead log records and the
+//!   last-signed watermark that it depends on are durable.
+//! - A1: no honest validator is accused of equivocation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,13 +29,15 @@ use protocol::vote::{Certificate, CommitCertificate, RelayedCertificate};
 
 use crate::node::Node;
 
-/// What travels between nodes.
+/// A message on the simulated network.
 #[derive(Clone, Debug)]
 pub(crate) enum Wire {
     Gossip(Outgoing),
     BodyRequest(BlockId),
     Body(BlockId, Arc<[u8]>),
+    /// Block sync: a request for the decided blocks from this height on.
     HeightRequest(Height),
+    /// The answer to a `HeightRequest`.
     Synced(Height, Vec<CertifiedBlock>),
 }
 
@@ -41,11 +48,11 @@ pub(crate) enum Event {
         to: usize,
         wire: Wire,
     },
-    /// Meant for one life of a node only.
+    /// An event within one node. It is dropped if the node has crashed or restarted since.
     Local {
         node: usize,
-        life: u64,
-        what: Local,
+        incarnation: u64,
+        event: Local,
     },
 }
 
@@ -59,13 +66,17 @@ pub(crate) enum Local {
 
 /// The faults of a run. They are pure functions, so that a run depends only on its seed.
 pub(crate) struct Faults {
+    /// Whether the network drops a message.
     pub(crate) lose: fn(now: u64, from: usize, to: usize, &Wire) -> bool,
+    /// Whether the block built for this height and round fails validation.
     pub(crate) is_invalid: fn(Height, Round) -> bool,
+    /// How far the timestamp of that block is ahead of the local clock.
     pub(crate) early_by_ms: fn(now: u64, Height, Round) -> u64,
-    /// Whether a request for decided blocks is dropped, by how far the node is behind.
+    /// Whether a request for decided blocks is dropped, given how many heights the node is behind.
     pub(crate) drop_block_request: fn(gap: u64) -> bool,
+    /// The validator set of each height.
     pub(crate) set: fn(Height) -> ValidatorSet,
-    /// A batch is durable after less than this many milliseconds.
+    /// Maximum time until a log batch is durable, in milliseconds.
     pub(crate) disk_ms: u64,
 }
 
@@ -83,21 +94,28 @@ impl Default for Faults {
 }
 
 pub(crate) struct World {
+    /// Virtual time in milliseconds.
     pub(crate) now: u64,
     pub(crate) nodes: Vec<Node>,
     pub(crate) faults: Faults,
+    /// The block that was committed first at each height (invariant O1).
     pub(crate) ids: BTreeMap<Height, BlockId>,
+    /// Running hash of all effects, for comparing runs.
     pub(crate) trace: Digest,
-    pub(crate) foreign: u64,
-    /// Nodes whose messages the test makes itself.
+    /// Number of messages rejected with `MessageAdmission::NotAllowed`.
+    pub(crate) not_allowed: u64,
+    /// Nodes whose machines are not started; the test sends their messages itself.
     pub(crate) byzantine: BTreeSet<usize>,
     /// Nodes that answer requests for decided blocks with one block, after 1.7 s.
     pub(crate) slow: BTreeSet<usize>,
-    /// Heights at which anybody prevoted nil.
+    /// Heights at which any node prevoted nil.
     pub(crate) nil_prevotes: BTreeSet<Height>,
+    /// Pending events by time and sequence number.
     events: BTreeMap<(u64, u64), Event>,
-    next: u64,
+    last_event_seq: u64,
+    /// State of the random number generator.
     pub(crate) random: u64,
+    /// Digest of each message sent, by signer and by height, round and step (invariant O3).
     pub(crate) signed: BTreeMap<(PublicKey, SignPoint), Digest>,
 }
 
@@ -113,8 +131,12 @@ pub(crate) fn peer(index: usize) -> Peer {
     Peer::new(&[index as u8])
 }
 
-/// An answer of one block.
-pub(crate) fn synced(peer: Peer, block: Arc<[u8]>, certificate: CommitCertificate) -> Input {
+/// A block sync answer that contains one block.
+pub(crate) fn blocks_response(
+    peer: Peer,
+    block: Arc<[u8]>,
+    certificate: CommitCertificate,
+) -> Input {
     Input::BlocksResponse {
         peer,
         from: certificate.height,
@@ -135,7 +157,7 @@ pub(crate) fn members(count: usize) -> ValidatorSet {
     ValidatorSet::new((0..count).map(|index| member(index, 10)).collect())
 }
 
-/// The same lot at every height: who has which turn is not what these tests are about.
+/// The proposer order of a height. Its seed is constant, because these tests have no beacon.
 pub(crate) fn roster(set: fn(Height) -> ValidatorSet, height: Height) -> Roster {
     Roster::new(&chain(), height, &Digest::ZERO, set(height))
 }
@@ -152,12 +174,12 @@ impl World {
             faults,
             ids: BTreeMap::new(),
             trace: Digest::ZERO,
-            foreign: 0,
+            not_allowed: 0,
             byzantine: BTreeSet::new(),
             slow: BTreeSet::new(),
             nil_prevotes: BTreeSet::new(),
             events: BTreeMap::new(),
-            next: 0,
+            last_event_seq: 0,
             random: seed,
             signed: BTreeMap::new(),
         };
@@ -175,7 +197,7 @@ impl World {
             .for_each(|n| self.boot(n));
     }
 
-    /// Four validators without faults, started.
+    /// Starts four validators without faults.
     pub(crate) fn started(seed: u64) -> Self {
         let mut world = Self::new(4, seed, Faults::default());
         world.boot_all();
@@ -194,7 +216,7 @@ impl World {
         }
     }
 
-    /// Tells a node and all others that run of each other's heights, as their handshakes do.
+    /// Exchanges heights between a node and all other running nodes, as their handshakes would.
     fn connect(&mut self, node: usize) {
         for other in (0..self.nodes.len()).filter(|other| *other != node) {
             if self.nodes[other].machine.is_none() {
@@ -207,29 +229,38 @@ impl World {
         }
     }
 
-    /// A pseudo-random number below `below` (splitmix64).
-    pub(crate) fn draw(&mut self, below: u64) -> u64 {
+    /// Returns a pseudo-random number in `0..bound` (splitmix64).
+    pub(crate) fn draw(&mut self, bound: u64) -> u64 {
         self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.random;
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (z ^ (z >> 31)) % below
+        (z ^ (z >> 31)) % bound
     }
 
-    fn at(&mut self, delay: u64, event: Event) {
-        self.next += 1;
-        self.events.insert((self.now + delay, self.next), event);
+    fn schedule(&mut self, delay: u64, event: Event) {
+        self.last_event_seq += 1;
+        self.events
+            .insert((self.now + delay, self.last_event_seq), event);
     }
 
-    pub(crate) fn local(&mut self, node: usize, delay: u64, what: Local) {
-        let life = self.nodes[node].life;
-        self.at(delay, Event::Local { node, life, what });
+    /// Schedules an event within a node, `delay` milliseconds from now.
+    pub(crate) fn local(&mut self, node: usize, delay: u64, event: Local) {
+        let incarnation = self.nodes[node].incarnation;
+        self.schedule(
+            delay,
+            Event::Local {
+                node,
+                incarnation,
+                event,
+            },
+        );
     }
 
     pub(crate) fn send(&mut self, from: usize, to: usize, wire: Wire) {
         if !(self.faults.lose)(self.now, from, to, &wire) {
             let delay = 5 + self.draw(20);
-            self.at(delay, Event::Deliver { from, to, wire });
+            self.schedule(delay, Event::Deliver { from, to, wire });
         }
     }
 
@@ -239,7 +270,7 @@ impl World {
         }
     }
 
-    /// Runs until the condition holds. False if virtual time runs out first.
+    /// Runs until `done` holds. Returns false if `limit_ms` passes or the events run out first.
     pub(crate) fn run_until(&mut self, limit_ms: u64, done: impl Fn(&Self) -> bool) -> bool {
         let end = self.now + limit_ms;
         while !done(self) {
@@ -247,7 +278,7 @@ impl World {
                 return false;
             };
             if time > end {
-                self.at(time - self.now, event);
+                self.schedule(time - self.now, event);
                 self.now = end;
                 return false;
             }
@@ -261,7 +292,7 @@ impl World {
         self.run_until(ms, |_| false);
     }
 
-    /// All that this key has signed.
+    /// The heights, rounds and steps at which this key has signed a message.
     pub(crate) fn signed_by(&self, key: PublicKey) -> Vec<SignPoint> {
         let own = self.signed.keys().filter(|(signer, _)| *signer == key);
         own.map(|(_, point)| *point).collect()
@@ -274,7 +305,11 @@ impl World {
     fn handle(&mut self, event: Event) {
         match event {
             Event::Deliver { from, to, wire } => self.deliver(from, to, wire),
-            Event::Local { node, life, what } if self.nodes[node].life == life => match what {
+            Event::Local {
+                node,
+                incarnation,
+                event,
+            } if self.nodes[node].incarnation == incarnation => match event {
                 Local::Timer(id) => self.step(node, Input::Timeout(id)),
                 Local::Durable(seq) => {
                     self.nodes[node].sync_disk(seq);
@@ -299,9 +334,9 @@ impl World {
     }
 
     fn deliver(&mut self, from: usize, to: usize, wire: Wire) {
-        let by = peer(from);
+        let sender = peer(from);
         match wire {
-            Wire::Gossip(message) => self.gossip(by, to, message),
+            Wire::Gossip(message) => self.gossip(sender, to, message),
             Wire::BodyRequest(id) => {
                 let block = self.nodes[to]
                     .machine
@@ -311,27 +346,28 @@ impl World {
                     self.send(to, from, Wire::Body(id, block));
                 }
             }
-            Wire::Body(id, block) => self.step(to, Input::Block(by, id, block)),
+            Wire::Body(id, block) => self.step(to, Input::Block(sender, id, block)),
             Wire::HeightRequest(height) => {
                 let mut blocks = self.nodes[to].decided_from(height);
                 if self.slow.contains(&to) {
                     blocks.truncate(1);
                     let wire = Wire::Synced(height, blocks);
                     let (from, to) = (to, from);
-                    self.at(1_700, Event::Deliver { from, to, wire });
+                    self.schedule(1_700, Event::Deliver { from, to, wire });
                 } else {
                     self.send(to, from, Wire::Synced(height, blocks));
                 }
             }
             Wire::Synced(from, blocks) => {
-                let peer = by;
+                let peer = sender;
                 self.step(to, Input::BlocksResponse { peer, from, blocks });
             }
         }
     }
 
-    /// As the network does: admission by header, then the signature, then the machine.
-    pub(crate) fn gossip(&mut self, by: Peer, to: usize, message: Outgoing) {
+    /// Delivers a gossip message at once, with the checks of the real network: first admission by
+    /// header, then verification of the signature.
+    pub(crate) fn gossip(&mut self, sender: Peer, to: usize, message: Outgoing) {
         let header = match &message {
             Outgoing::Vote(vote) => EnvelopeHeader::parse(&seal_vote(vote)).ok(),
             Outgoing::Proposal(proposal, _) => {
@@ -347,10 +383,10 @@ impl World {
                 MessageAdmission::Admit | MessageAdmission::Late => {}
                 MessageAdmission::Ahead => {
                     let tip = header.height.previous();
-                    return self.step(to, Input::Status { peer: by, tip });
+                    return self.step(to, Input::Status { peer: sender, tip });
                 }
                 MessageAdmission::NotAllowed => {
-                    self.foreign += 1;
+                    self.not_allowed += 1;
                     return;
                 }
                 _ => return,
@@ -359,7 +395,7 @@ impl World {
         match message {
             Outgoing::Vote(vote) => {
                 if let Ok(vote) = vote.verify(&chain()) {
-                    self.step(to, Input::Message(by, ReceivedMessage::Vote(vote)));
+                    self.step(to, Input::Message(sender, ReceivedMessage::Vote(vote)));
                 }
             }
             Outgoing::Proposal(proposal, block) => {
@@ -367,20 +403,20 @@ impl World {
                 if let Ok(proposal) = proposal.verify(&chain()) {
                     self.step(
                         to,
-                        Input::Message(by.clone(), ReceivedMessage::Proposal(proposal)),
+                        Input::Message(sender.clone(), ReceivedMessage::Proposal(proposal)),
                     );
                     if let Some(block) = block {
-                        self.step(to, Input::Block(by, id, block));
+                        self.step(to, Input::Block(sender, id, block));
                     }
                 }
             }
-            Outgoing::Certificate(certificate) => self.relay(by, to, certificate),
+            Outgoing::Certificate(certificate) => self.relay(sender, to, certificate),
         }
     }
 
-    /// A certificate that this peer's validator signed.
-    pub(crate) fn relay(&mut self, by: Peer, to: usize, certificate: Certificate) {
-        let relay = secret(100 + usize::from(by.as_bytes()[0]));
+    /// Delivers a certificate in an envelope that is signed with a key specific to `sender`.
+    pub(crate) fn relay(&mut self, sender: Peer, to: usize, certificate: Certificate) {
+        let relay = secret(100 + usize::from(sender.as_bytes()[0]));
         let message = RelayedCertificate {
             certificate,
             signer: relay.public(),
@@ -390,7 +426,7 @@ impl World {
             .unwrap();
         self.step(
             to,
-            Input::Message(by, ReceivedMessage::Certificate(verified)),
+            Input::Message(sender, ReceivedMessage::Certificate(verified)),
         );
     }
 }

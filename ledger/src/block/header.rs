@@ -1,4 +1,8 @@
 //! Block headers: validation against the state, and creation by the builder.
+//!
+//! The builder is the proposer that created the block, in round `build_round`; later rounds may
+//! propose the same block again. Its VRF proof advances the beacon, the chain's source of
+//! randomness ([`protocol::beacon`]).
 
 use protocol::beacon;
 use protocol::block::{Body, HEADER_VERSION, Header};
@@ -46,8 +50,8 @@ impl State {
             return Err(BlockInvalid::Parent { found, expected });
         }
         let step = header.time_ms.checked_sub(head.time_ms).map(|step| step.0);
-        let steps = BLOCK_TIME_STEP_MS_MIN..=BLOCK_TIME_STEP_MS_MAX;
-        if !step.is_some_and(|step| steps.contains(&step)) {
+        let allowed_steps = BLOCK_TIME_STEP_MS_MIN..=BLOCK_TIME_STEP_MS_MAX;
+        if !step.is_some_and(|step| allowed_steps.contains(&step)) {
             let (found, parent) = (header.time_ms, head.time_ms);
             return Err(BlockInvalid::Time { found, parent });
         }
@@ -58,11 +62,11 @@ impl State {
                 expected: root,
             });
         }
-        let next = self.set_digest(header.height.next());
-        if header.next_set != next {
+        let next_set = self.validator_set_digest(header.height.next());
+        if header.next_set != next_set {
             return Err(BlockInvalid::NextSet {
                 found: header.next_set,
-                expected: next,
+                expected: next_set,
             });
         }
         Ok(BlockContext {
@@ -74,9 +78,11 @@ impl State {
         })
     }
 
-    /// Verifies that the builder is the proposer of the build round and has signed the header; returns the
-    /// new beacon. If every member could build, colluding members could choose among their VRF outputs. For
-    /// the same reason `consensus` has no block validated before its build round.
+    /// Verifies that the builder is the proposer of the build round and has signed the header, and
+    /// returns the new beacon.
+    ///
+    /// If any validator could build, colluding validators could pick the VRF output that suits
+    /// them. For the same reason, `consensus` does not validate a block before its build round.
     fn check_builder(&self, header: &Header) -> Result<Digest, BlockInvalid> {
         let (chain, builder, round) = (self.chain_id(), header.builder, header.build_round);
         let roster = self.roster(header.height);
@@ -87,9 +93,9 @@ impl State {
         if proposer.is_none_or(|proposer| proposer.id != builder) {
             return Err(BlockInvalid::BuildRound { builder, round });
         }
-        let signed = header.signing_digest(&chain);
-        let signature = row.session_pk.verify(&signed, &header.signature);
-        signature.map_err(|_| BlockInvalid::BuilderSignature)?;
+        let digest = header.signing_digest(&chain);
+        let verified = row.session_pk.verify(&digest, &header.signature);
+        verified.map_err(|_| BlockInvalid::BuilderSignature)?;
         let previous = self.beacon();
         let alpha = beacon::alpha(&chain, header.height, &previous);
         let output = row.vrf_pk.verify(alpha.as_ref(), &header.proof);
@@ -97,7 +103,8 @@ impl State {
         Ok(beacon::next(&previous, &output))
     }
 
-    fn set_digest(&self, height: Height) -> Digest {
+    /// The digest of the validator set of a height; zero if that set is not known.
+    fn validator_set_digest(&self, height: Height) -> Digest {
         self.validator_set(height)
             .map(ValidatorSet::digest)
             .unwrap_or_default()
@@ -122,7 +129,7 @@ impl State {
             parent: head.block.0,
             state_root: self.root(),
             body_hash: body.hash(),
-            next_set: self.set_digest(height.next()),
+            next_set: self.validator_set_digest(height.next()),
             builder: builder.id,
             build_round: round,
             proof: builder.vrf.prove(alpha.as_ref()),
@@ -131,7 +138,7 @@ impl State {
         header.signed(builder.session, &self.chain_id())
     }
 
-    /// The time nearest to the clock's that the next header may have.
+    /// Clamps the local time `clock` to the range that is valid for the next header.
     #[must_use]
     pub fn clamp_time(&self, clock: TimeMs) -> TimeMs {
         let parent = self.head().time_ms.0;

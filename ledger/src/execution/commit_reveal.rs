@@ -1,4 +1,7 @@
-//! Commit and reveal: seats commit to salted hashes of their results before any result is public.
+//! Commit and reveal: the transactions that a validator sends for its [`Seat`] in a job. Each seat
+//! commits to a salted hash of its result before any seat of its [`Level`] reveals, so committee
+//! members cannot copy each other's results. Escalation voters commit after the committee has
+//! revealed and can copy its results (`docs/economics.md`).
 //!
 //! The commit window closes at the end of a block, so no block contains both the last commit and a reveal.
 
@@ -15,8 +18,9 @@ use crate::context::Context;
 use crate::error::TxError;
 use crate::jobs::{self, Phase};
 
-/// The seat that a transaction names, if the sender holds it and may send this transaction now. `level_of` gives
-/// the level (committee or whole set) that may send it in a phase, if any.
+/// Returns the seat that a transaction names, if the sender holds it and the job's phase allows the
+/// transaction. `level_of` maps a phase to the [`Level`] (committee or whole set) whose seats may
+/// send the transaction in that phase, if any.
 fn find_seat(
     ctx: &Context,
     sender: ValidatorId,
@@ -52,7 +56,7 @@ fn reveal_level(phase: Phase) -> Option<Level> {
     }
 }
 
-fn open_seat(ctx: &Context, sender: ValidatorId, seat_ref: &SeatRef) -> Result<Seat, TxError> {
+fn find_open_seat(ctx: &Context, sender: ValidatorId, seat_ref: &SeatRef) -> Result<Seat, TxError> {
     let seat = find_seat(ctx, sender, seat_ref, commit_level)?;
     if seat.state == SeatState::Open {
         Ok(seat)
@@ -61,8 +65,8 @@ fn open_seat(ctx: &Context, sender: ValidatorId, seat_ref: &SeatRef) -> Result<S
     }
 }
 
-/// Stores the new state of a seat. If no other seat is left to send anything, the phase ends with this
-/// block.
+/// Stores the new state of a seat. If this was the last seat that the phase was waiting for, the
+/// phase ends with this block.
 fn set_seat_state(
     ctx: &mut Context,
     seat_ref: SeatRef,
@@ -74,13 +78,14 @@ fn set_seat_state(
     Ok(())
 }
 
+/// Records the commit of an open seat.
 pub(crate) fn commit(
     ctx: &mut Context,
     sender: ValidatorId,
     body: &CommitResult,
     tx: TxId,
 ) -> Result<(), TxError> {
-    let seat = open_seat(ctx, sender, &body.seat)?;
+    let seat = find_open_seat(ctx, sender, &body.seat)?;
     let SeatRef {
         job,
         attempt,
@@ -102,13 +107,13 @@ pub(crate) fn commit(
     set_seat_state(ctx, body.seat, seat, SeatState::Committed(commit))
 }
 
-/// Declines a seat for a reason of the host, such as overload.
+/// Declines a seat because of a problem on the validator's host, such as overload.
 pub(crate) fn decline(
     ctx: &mut Context,
     sender: ValidatorId,
     body: &Decline,
 ) -> Result<(), TxError> {
-    release_seat(
+    decline_seat(
         ctx,
         sender,
         body.seat,
@@ -123,17 +128,18 @@ pub(crate) fn report_unavailable(
     sender: ValidatorId,
     body: &InputUnavailable,
 ) -> Result<(), TxError> {
-    release_seat(ctx, sender, body.seat, None, SeatState::Unavailable)
+    decline_seat(ctx, sender, body.seat, None, SeatState::Unavailable)
 }
 
-fn release_seat(
+/// Gives up an open seat. `reason` is `None` if the model or input was unavailable.
+fn decline_seat(
     ctx: &mut Context,
     sender: ValidatorId,
     seat_ref: SeatRef,
     reason: Option<DeclineReason>,
     state: SeatState,
 ) -> Result<(), TxError> {
-    let seat = open_seat(ctx, sender, &seat_ref)?;
+    let seat = find_open_seat(ctx, sender, &seat_ref)?;
     let SeatRef {
         job,
         attempt,
@@ -149,6 +155,7 @@ fn release_seat(
     set_seat_state(ctx, seat_ref, seat, state)
 }
 
+/// Records the result of a seat, if it matches the seat's commit.
 pub(crate) fn reveal(
     ctx: &mut Context,
     sender: ValidatorId,
@@ -216,7 +223,8 @@ fn preimage(ctx: &Context, validator: ValidatorId, body: &RevealResult) -> Commi
     }
 }
 
-/// Checks that the output fits the outcome and matches the result root, and that the reserved work digest is zero.
+/// Checks that the output fits the outcome and matches the result root. `work_digest` is reserved
+/// for future use and must be zero.
 fn check_output(ctx: &Context, job: JobId, body: &RevealResult) -> Result<Output, TxError> {
     let bad = |what| TxError::BadOutput { what };
     if body.work_digest != Digest::ZERO {
@@ -246,8 +254,8 @@ fn check_output(ctx: &Context, job: JobId, body: &RevealResult) -> Result<Output
             })
         }
         (RevealedOutput::Blob { sha256, size }, Outcome::Ok) => {
-            let inline = u64::try_from(INLINE_OUTPUT_BYTES_MAX).unwrap_or(u64::MAX);
-            if *size <= inline || *size > bytes_max {
+            let inline_max = u64::try_from(INLINE_OUTPUT_BYTES_MAX).unwrap_or(u64::MAX);
+            if *size <= inline_max || *size > bytes_max {
                 return Err(bad(
                     "an output that is not inline must have more than 4 KiB and at most out_bytes",
                 ));

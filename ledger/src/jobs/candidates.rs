@@ -1,11 +1,15 @@
 //! Candidates for the committee of a queued job.
 //!
 //! The list of candidates and their stakes is frozen `draw_delay_blocks` before the draw
-//! ([`super::committee`]), so that nobody can change it when the seed of the draw is known. A frozen list
-//! locks no stake; otherwise a client could lock the stake of all validators for a fee. A drawn validator
-//! may therefore have no free stake or seat left, and then counts as a no-show. To keep that rare, a list
-//! is frozen only if the free stake covers its own bonds and twice those that other frozen lists may lock;
-//! seats are reserved in a similar way (`state/capacity.rs`).
+//! ([`super::committee`]), so that nobody can change it once the seed of the draw is known.
+//!
+//! A drawn validator gets a seat, which locks a part of its stake as a bond. Seats may lock half of
+//! a validator's stake; the unlocked part of that half is its free stake. A frozen list locks no
+//! stake; otherwise a client could lock the stake of all validators for a fee. By the time of the
+//! draw, a validator may therefore have too little free stake or hold too many seats, and then
+//! counts as a no-show. To keep that rare, a list is frozen only if the free stake covers the bonds
+//! of this job plus twice the bonds of all other frozen lists. Seats are reserved in a similar way
+//! (`state/capacity.rs`).
 
 use bincode::{Decode, Encode};
 use protocol::codec::Canonical;
@@ -24,7 +28,7 @@ pub struct Candidate {
     pub validator: ValidatorId,
     /// Stake at the freeze: weight in the draw, voting power in an escalation, and base of slashes.
     pub stake: Amount,
-    /// Whether it may be drawn. The others get seats only in an escalation.
+    /// Whether it may be drawn. Ineligible candidates get a seat only if the job is escalated.
     pub eligible: bool,
 }
 
@@ -72,13 +76,14 @@ impl CandidateList {
 /// Whether enough validators have a free seat for new candidate lists.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Capacity {
-    /// Those with a free seat hold at least two thirds of the stake.
+    /// Validators with a free seat hold at least two thirds of the stake.
     Free,
-    /// They hold less, so all queued jobs have to wait.
+    /// Validators with a free seat hold less than two thirds, so all queued jobs have to wait.
     Full,
 }
 
-/// Freezes the candidate list of a queued job, or schedules the next attempt.
+/// Freezes the candidate list of a queued job, or schedules the next attempt. Changes nothing if it
+/// returns [`Capacity::Full`].
 pub(super) fn freeze_candidates(
     ctx: &mut Context,
     job: JobId,
@@ -91,9 +96,9 @@ pub(super) fn freeze_candidates(
     let draw_at = height.plus(ctx.state.params().draw_delay_blocks);
     let expiry = request.spec.expiry;
     let members = candidates(&ctx.state, &head, request);
-    let suffices = suffice_for_draw(&ctx.state, request, &members)
+    let can_draw = has_enough_eligible(&ctx.state, request, &members)
         && free_stake_suffices(ctx, request, &members);
-    if suffices && draw_at <= expiry {
+    if can_draw && draw_at <= expiry {
         ctx.state.candidate_lists.put(
             job,
             CandidateList {
@@ -109,8 +114,9 @@ pub(super) fn freeze_candidates(
     Ok(Capacity::Free)
 }
 
-/// All active validators. Those with a free seat and enough free stake are eligible, except validators of
-/// the client or payer, and validators that were refuted on this model and engine.
+/// Lists all active validators. A validator is eligible if it has a free seat and enough free
+/// stake, is not operated by the client or payer, and was not refuted on this model and engine
+/// ([`super::cohort`]).
 pub(super) fn candidates(state: &State, head: &JobHead, request: &JobRequest) -> Vec<Candidate> {
     let refuted = cohort::refuted(state, request);
     let work = state.params().work_of(&request.spec);
@@ -134,9 +140,9 @@ pub(super) fn candidates(state: &State, head: &JobHead, request: &JobRequest) ->
         .collect()
 }
 
-/// Whether there are enough eligible candidates, by number and by stake, so that no validator dominates
-/// the draw.
-fn suffice_for_draw(state: &State, request: &JobRequest, members: &[Candidate]) -> bool {
+/// Whether there are enough eligible candidates, by number and by stake, so that no validator
+/// dominates the draw. They must hold `eligible_stake_thirds` thirds of the stake of the list.
+fn has_enough_eligible(state: &State, request: &JobRequest, members: &[Candidate]) -> bool {
     let params = state.params();
     let needed = params.candidates_min(request.spec.k);
     let (mut count, mut eligible_stake, mut all_stake) = (0_u64, 0_u128, 0_u128);
@@ -174,18 +180,18 @@ impl State {
         let Some((head, request)) = self.jobs.get(job).zip(self.requests.get(job)) else {
             return false;
         };
-        let listed = |members: &[Candidate]| {
+        let is_eligible_in = |members: &[Candidate]| {
             let mut members = members.iter();
             members.any(|member| member.validator == *validator && member.eligible)
         };
         match head.phase {
             Phase::Frozen => {
                 let list = self.candidate_lists.get(job);
-                list.is_some_and(|list| listed(&list.members))
+                list.is_some_and(|list| is_eligible_in(&list.members))
             }
             Phase::Queued => {
                 let members = candidates(self, head, request);
-                listed(&members) && suffice_for_draw(self, request, &members)
+                is_eligible_in(&members) && has_enough_eligible(self, request, &members)
             }
             _ => false,
         }

@@ -1,7 +1,10 @@
 //! Circuit breaker for models. A cohort is one model together with one engine that runs it.
 //!
-//! If the whole set refutes most of a committee, a fault of the engine is more likely than that many
-//! faulty validators. Then nobody is slashed, and jobs of this model and engine are refused for a while.
+//! When the results of a committee differ, all validators (the whole set) vote on the result. They
+//! refute each committee member that revealed a different one. If they refute more than half of the
+//! members that revealed, a fault of the engine is more likely than that many faulty validators. In
+//! such an incident nobody is slashed, and the cohort is frozen: its new jobs are refused for a
+//! while.
 
 use bincode::{Decode, Encode};
 use protocol::codec::Canonical;
@@ -18,12 +21,12 @@ use crate::money::InvariantBroken;
 use crate::state::State;
 use crate::table::Record;
 
-/// The time for which jobs of a cohort are refused doubles with each incident (a refuted committee), at most this
-/// many times. It is never permanent, because validators with a fifth of the stake can cause incidents on any
-/// model: they need only wait for a committee in which they have most seats.
+/// The duration of a freeze doubles with each incident, at most this many times. A freeze is never
+/// permanent, because a minority of faulty validators can cause an incident on any model: they only
+/// have to wait for a committee in which they hold most seats.
 const FREEZE_DOUBLINGS_MAX: u32 = 4;
 
-/// A model and engine on which the whole set has refuted most of a committee.
+/// A model and engine that has had at least one incident. The record is never deleted.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Cohort {
     pub version: u8,
@@ -31,7 +34,9 @@ pub struct Cohort {
     pub times: u32,
     /// Jobs are accepted again from this height.
     pub frozen_until: Height,
-    /// Validators that were refuted, by id. They get no seats of this model and engine any more.
+    /// Refuted validators, sorted by id; at most `VALIDATORS_MAX`. Their results for this cohort
+    /// have proved wrong, so they get no further seats in its jobs, not even as escalation voters
+    /// (ADR 8). The exclusion outlasts the freeze: no rule removes an entry.
     pub refuted: Vec<ValidatorId>,
 }
 
@@ -58,7 +63,8 @@ pub(super) fn refuted<'a>(state: &'a State, request: &JobRequest) -> &'a [Valida
         .unwrap_or_default()
 }
 
-/// Ends a job after the whole set refuted most of its committee, and freezes its model and engine.
+/// Records an incident: freezes the job's cohort and ends the job as failed. `answer` is the result
+/// of the whole set, and `wrong` lists the refuted committee members.
 pub(super) fn freeze_cohort(
     ctx: &mut Context,
     job: JobId,

@@ -1,7 +1,11 @@
 //! Committees: the draw of validators for a job, and the length of their commit window.
 //!
 //! A committee is drawn from the frozen list of candidates, weighted by stake ([`protocol::committee_draw`]).
-//! The seed is the beacon of the block in which it is drawn, which is unknown when the list is frozen.
+//! The seed comes from the beacon (the random value) of the block in which the committee is drawn,
+//! which is unknown when the list is frozen. Each drawn validator gets a [`Seat`].
+//!
+//! If the committee's results differ, [`super::escalation`] uses the same functions to give seats
+//! to the other candidates. [`Level`] distinguishes the two kinds of seats.
 
 use protocol::committee_draw::{committee_seed, draw};
 use protocol::digest::{JobId, ValidatorId};
@@ -40,8 +44,9 @@ pub(super) fn draw_committee(ctx: &mut Context, job: JobId) -> Result<(), Invari
     open_commits(ctx, job, Level::Committee)
 }
 
-/// Creates the seats of a level in this order and locks their bonds. Holders that are jailed, have
-/// exited, or have no free seat or stake are no-shows.
+/// Creates a seat for each of `holders`, in order, and locks `bond` of its stake. A holder that is
+/// jailed, has exited, or lacks capacity or unlocked stake gets a [`SeatState::NoShow`] seat. It
+/// is neither replaced nor punished.
 pub(super) fn assign_seats(
     ctx: &mut Context,
     job: JobId,
@@ -52,12 +57,13 @@ pub(super) fn assign_seats(
     let list = ctx.candidate_list(job)?;
     let work = ctx.state.seat_work(&job);
     for id in holders {
-        let has_no_seat = level == Level::Committee && !ctx.state.has_committee_capacity(id, work);
+        // Whole-set seats always fit, because the number of escalated jobs is limited.
+        let is_full = level == Level::Committee && !ctx.state.has_committee_capacity(id, work);
         let head = ctx.job(job)?;
         let row = ctx.state.validators.get(id);
         let row = row.ok_or_else(|| InvariantBroken(format!("validator {id} is missing")))?;
-        let has_no_stake = row.free_seat_bond() < bond;
-        let is_no_show = has_no_seat || has_no_stake || row.jail.is_some() || row.exit.is_some();
+        let lacks_stake = row.free_seat_bond() < bond;
+        let is_no_show = is_full || lacks_stake || row.jail.is_some() || row.exit.is_some();
         let session_pk = row.session_pk;
         let number = u16::try_from(head.seats.len()).unwrap_or(u16::MAX);
         let seat_ref = SeatRef {
@@ -93,27 +99,28 @@ pub(super) fn assign_seats(
     Ok(())
 }
 
-/// The maximum work that a holder of an open seat of this level has for its other seats.
+/// The largest amount of work that any holder of an open seat of this level has pending in other
+/// jobs.
 fn max_other_work(ctx: &Context, job: JobId, level: Level) -> Result<Fuel, InvariantBroken> {
-    let own = ctx.state.seat_work(&job);
+    let job_work = ctx.state.seat_work(&job);
     let head = ctx.job(job)?;
     let seats = ctx.state.seats_of(job, &head, level);
     let open = seats
         .iter()
         .filter(|(_, seat)| seat.state == SeatState::Open);
-    let most = open.map(|(_, seat)| ctx.state.open_work(&seat.validator));
-    Ok(most.max().unwrap_or(own).saturating_sub(own))
+    let pending = open.map(|(_, seat)| ctx.state.open_work(&seat.validator));
+    Ok(pending.max().unwrap_or(job_work).saturating_sub(job_work))
 }
 
-/// Opens the commit window of a level. It is long enough for the work of the holders' other seats, so
-/// that clients cannot make them miss a seat by submitting more jobs.
+/// Opens the commit window of a level. The window also allows for the work that the holders have in
+/// other jobs, so that clients cannot make them miss the deadline by submitting more jobs.
 pub(super) fn open_commits(
     ctx: &mut Context,
     job: JobId,
     level: Level,
 ) -> Result<(), InvariantBroken> {
-    let own = ctx.state.params().work_of(&ctx.request(job)?.spec);
-    let work = own.saturating_add(max_other_work(ctx, job, level)?);
+    let job_work = ctx.state.params().work_of(&ctx.request(job)?.spec);
+    let work = job_work.saturating_add(max_other_work(ctx, job, level)?);
     let blocks = ctx.state.params().commit_window_blocks(work);
     let closes = ctx.block.height.plus(blocks);
     let attempt = ctx.job(job)?.attempt;

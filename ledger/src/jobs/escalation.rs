@@ -1,9 +1,10 @@
-//! Escalation: if the results of a committee differ, all validators of the candidate list vote on the
-//! result.
+//! Escalation: if the results of a committee differ, all validators of the job's candidate list
+//! (the whole set) vote on the result. The committee's reveals count as its votes; the others run
+//! the job, commit and reveal. A result wins with more than two thirds of the stake of all seats.
 //!
-//! Every validator runs such a job, so the number of escalated jobs at a time is limited
-//! (`state/capacity.rs`), and faulty validators cannot overload honest hosts with conflicts. Further jobs
-//! wait in order, at most `evidence_age_blocks`. A faulty validator cannot withdraw its stake during that wait,
+//! The number of jobs that are escalated at a time is limited (`state/capacity.rs`), so that faulty
+//! validators cannot overload honest hosts by provoking conflicts. Further jobs wait in order, for
+//! at most `evidence_age_blocks`. A faulty validator cannot withdraw its stake during that wait,
 //! because unbonding takes longer.
 
 use std::collections::BTreeMap;
@@ -18,6 +19,8 @@ use crate::context::Context;
 use crate::execution::SeatState;
 use crate::money::InvariantBroken;
 
+/// Escalates a job if there is capacity and no other job is waiting; otherwise the job waits in
+/// `Phase::Disputed`.
 pub(super) fn escalate_or_queue(ctx: &mut Context, job: JobId) -> Result<(), InvariantBroken> {
     if ctx.state.first_dispute().is_none() && ctx.state.has_escalation_capacity(&job) {
         return escalate(ctx, job);
@@ -103,6 +106,8 @@ pub(super) fn decide_by_whole_set(ctx: &mut Context, job: JobId) -> Result<(), I
     let wrong: Vec<ValidatorId> = wrong_seats(&committee, answer)
         .map(|seat| seat.validator)
         .collect();
+    // If most of the committee's reveals are wrong, the engine is the likely cause, so nobody is
+    // slashed.
     if wrong.len().saturating_mul(2) > reveals {
         return cohort::freeze_cohort(ctx, job, answer, &wrong);
     }
@@ -121,9 +126,9 @@ fn quorum_answer(committee: &Seats, whole_set: &Seats) -> Option<JobAnswer> {
             *weight = weight.saturating_add(stake);
         }
     }
-    let needed = total.saturating_mul(2);
+    let twice_total = total.saturating_mul(2);
     weights
         .into_iter()
-        .find(|(_, weight)| weight.saturating_mul(3) > needed)
+        .find(|(_, weight)| weight.saturating_mul(3) > twice_total)
         .map(|(answer, _)| answer)
 }

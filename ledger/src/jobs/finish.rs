@@ -1,4 +1,6 @@
-//! The end of a job: refund, release of seat bonds, attendance records.
+//! The last step of every job: refunds the remaining escrow, releases the stake that the seats
+//! locked, and records which validators served their seats. Validators that miss too many seats are
+//! jailed (`staking/jail.rs`). A seat is a validator's place in a job ([`crate::jobs`]).
 
 use protocol::digest::JobId;
 use protocol::events::{Event, Level};
@@ -32,8 +34,9 @@ pub(super) fn end_job(
     ctx.move_job(job, phase, ctx.block.height)
 }
 
-/// Ends a job without a valid result, and pays `seat_base` to seats that satisfy `is_paid`. `answer` is
-/// the whole set's, if it refuted most of the committee.
+/// Ends a job without a valid result. Pays the parameter `seat_base` to each seat that satisfies
+/// `is_paid`, and burns it for each seat that declined. `answer` is set only if the job ends
+/// because its model and engine are frozen ([`super::cohort`]).
 pub(super) fn end_without_result(
     ctx: &mut Context,
     job: JobId,
@@ -50,6 +53,7 @@ pub(super) fn end_without_result(
     end_job(ctx, job, end, answer)
 }
 
+/// Ends a job that reached its expiry while it was queued.
 pub(super) fn end_expired(ctx: &mut Context, job: JobId) -> Result<(), InvariantBroken> {
     ctx.emit(Event::Expired { job });
     end_job(ctx, job, Phase::Expired, None)
@@ -58,14 +62,16 @@ pub(super) fn end_expired(ctx: &mut Context, job: JobId) -> Result<(), Invariant
 fn release_bonds(ctx: &mut Context, job: JobId, head: &JobHead) -> Result<(), InvariantBroken> {
     for (_, seat) in ctx.state.seats_of(job, head, Level::Committee) {
         ctx.update_validator(seat.validator, |row| {
+            // A slash or an expulsion may have lowered `seat_locked` below the sum of the bonds.
             row.seat_locked = row.seat_locked.saturating_sub(seat.bond);
         })?;
     }
     Ok(())
 }
 
-/// Records a miss for each seat that sent no transaction in a closing window. Declining is not a miss,
-/// because the reason cannot be proved, and the client of a job can cause it.
+/// Records a miss for each seat that satisfies `is_missed` when a commit or reveal window closes.
+/// Declining is not a miss: its reason cannot be verified, and a client could make seats decline by
+/// submitting a job that no host can run.
 pub(super) fn record_missed(
     ctx: &mut Context,
     seats: &[(u16, Seat)],
@@ -79,6 +85,7 @@ pub(super) fn record_missed(
 
 /// Records the seats that have served. Misses were recorded when their windows closed.
 fn record_served(ctx: &mut Context, job: JobId, head: &JobHead) -> Result<(), InvariantBroken> {
+    // If the job ends in the committee's commit phase, no seat had the chance to reveal.
     let reveal_expected = head.phase != Phase::Commit(Level::Committee);
     for level in [Level::Committee, Level::WholeSet] {
         for (_, seat) in ctx.state.seats_of(job, head, level) {

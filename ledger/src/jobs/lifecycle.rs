@@ -1,4 +1,5 @@
-//! Phase transitions of jobs at the end of a block.
+//! Phase transitions of jobs at the end of a block. The parent module has the diagram of the phases
+//! and explains the terms.
 
 use protocol::digest::JobId;
 use protocol::events::{Event, FailCode, Level};
@@ -10,22 +11,24 @@ use crate::context::Context;
 use crate::execution::SeatState;
 use crate::money::InvariantBroken;
 
-/// Performs the transitions that are due, at most [`TRANSITIONS_PER_BLOCK`] in this order: deadlines,
-/// expiries, escalations, new candidate lists. [`EXPIRIES_PER_BLOCK`] of them are reserved for
-/// expiries, so that deadlines cannot delay refunds for ever. Lists are frozen last, after all slashes
-/// and jailings of the block.
+/// Performs at most [`TRANSITIONS_PER_BLOCK`] transitions that are due, in this order: phase
+/// deadlines, expiries of queued jobs, escalations, new candidate lists.
+///
+/// [`EXPIRIES_PER_BLOCK`] transitions are reserved for expiries, so that deadlines cannot delay
+/// refunds for ever. Candidate lists are frozen last, after all slashes and jailings of the block.
 pub(crate) fn end_block(ctx: &mut Context) -> Result<(), InvariantBroken> {
     let height = ctx.block.height;
-    // Selected before any transition, so that each job has at most one in a block.
+    // These jobs are selected first, so that none makes two transitions in one block. The exception
+    // is a job that enters `Disputed`: `escalate_queued` may escalate it in the same block.
     let mut expired = ctx.state.expired_jobs(height, TRANSITIONS_PER_BLOCK);
     let reserved = expired.len().min(EXPIRIES_PER_BLOCK);
     let due = ctx
         .state
         .due_jobs(height, TRANSITIONS_PER_BLOCK.saturating_sub(reserved));
-    let left = TRANSITIONS_PER_BLOCK.saturating_sub(due.len());
-    expired.truncate(left);
-    let left = left.saturating_sub(expired.len());
-    let to_freeze = ctx.state.waiting_jobs(height, left);
+    let budget = TRANSITIONS_PER_BLOCK.saturating_sub(due.len());
+    expired.truncate(budget);
+    let budget = budget.saturating_sub(expired.len());
+    let to_freeze = ctx.state.waiting_jobs(height, budget);
     let spent = due.len().saturating_add(expired.len());
     for job in due {
         match ctx.job(job)?.phase {
@@ -39,9 +42,9 @@ pub(crate) fn end_block(ctx: &mut Context) -> Result<(), InvariantBroken> {
     for job in expired {
         finish::end_expired(ctx, job)?;
     }
-    let left = TRANSITIONS_PER_BLOCK.saturating_sub(spent);
-    let left = left.saturating_sub(escalation::escalate_queued(ctx, left)?);
-    for job in to_freeze.into_iter().take(left) {
+    let budget = TRANSITIONS_PER_BLOCK.saturating_sub(spent);
+    let budget = budget.saturating_sub(escalation::escalate_queued(ctx, budget)?);
+    for job in to_freeze.into_iter().take(budget) {
         if candidates::freeze_candidates(ctx, job)? == Capacity::Full {
             break;
         }
@@ -49,8 +52,8 @@ pub(crate) fn end_block(ctx: &mut Context) -> Result<(), InvariantBroken> {
     prune_records(ctx)
 }
 
-/// Deletes the records of jobs that ended `job_record_blocks` ago. Those of jobs that never had a committee are
-/// kept for at most `UNSERVED_RECORD_BLOCKS`.
+/// Deletes the records of jobs that ended `job_record_blocks` ago. The record of a job that never
+/// had a committee is kept for at most `UNSERVED_RECORD_BLOCKS`.
 fn prune_records(ctx: &mut Context) -> Result<(), InvariantBroken> {
     for job in ctx.state.retiring_jobs(ctx.block.height) {
         let head = ctx.job(job)?;
@@ -59,13 +62,15 @@ fn prune_records(ctx: &mut Context) -> Result<(), InvariantBroken> {
     Ok(())
 }
 
-/// Opens the reveal window if a quorum has committed, else ends the job.
+/// Closes a commit window. Opens the reveal window if a quorum of the committee, or any seat of the
+/// whole set, has committed. Otherwise ends the job. The whole set needs no quorum of seats,
+/// because its votes are counted by stake, together with the committee's reveals.
 fn close_commits(ctx: &mut Context, job: JobId, level: Level) -> Result<(), InvariantBroken> {
     let head = ctx.job(job)?;
     let seats = ctx.state.seats_of(job, &head, level);
     finish::record_missed(ctx, &seats, SeatState::is_open)?;
-    let count = |counts: fn(&SeatState) -> bool| {
-        let count = seats.iter().filter(|(_, seat)| counts(&seat.state)).count();
+    let count = |wanted: fn(&SeatState) -> bool| {
+        let count = seats.iter().filter(|(_, seat)| wanted(&seat.state)).count();
         u16::try_from(count).unwrap_or(u16::MAX)
     };
     let commits = count(SeatState::is_committed);
@@ -87,6 +92,7 @@ fn close_commits(ctx: &mut Context, job: JobId, level: Level) -> Result<(), Inva
     } else {
         Phase::Expired
     };
+    // If a quorum reported that the job cannot be run, no seat is paid.
     let is_paid: fn(&SeatState) -> bool = match end {
         Phase::Expired => SeatState::is_committed,
         _ => |_| false,
@@ -141,6 +147,6 @@ pub(crate) fn end_phase_early(ctx: &mut Context, job: JobId) -> Result<(), Invar
     if seats.iter().any(|(_, seat)| is_awaited(&seat.state)) {
         return Ok(());
     }
-    // A job that is overdue keeps its place in the queue.
+    // An overdue job keeps its earlier deadline, and thus its place in the queue of due jobs.
     ctx.move_job(job, head.phase, head.deadline.min(ctx.block.height))
 }

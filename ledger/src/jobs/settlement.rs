@@ -1,14 +1,17 @@
-//! Payment of the seats of an ended job.
+//! Payment of the seats of an ended job. Committee seats belong to the validators drawn for the
+//! job. Whole-set seats belong to the escalation voters, which decide if the committee's results
+//! differ ([`super::escalation`]).
 //!
 //! |end of the job|committee seats|whole-set seats|
 //! |---|---|---|
 //! |settled: all results agree|[`seat_reward`] each, from escrow|none|
 //! |resolved: the whole set decided|correct seats, as above|correct seats, from the slashes and then from escrow|
 //! |failed: a quorum declined, or could not fetch model or input|none|none|
-//! |any other|`seat_base` if they sent the transactions that were due|as the committee|
+//! |any other|the parameter `seat_base`, if they sent the transactions that were due|the same|
 //!
-//! The protocol keeps two percent of what settled and resolved jobs pay; the rest of the price is
-//! refunded ([`crate::escrow`]). The amounts of the slashes are in `crate::staking::slashing`.
+//! The protocol fee is 2 % of the pay that settled and resolved jobs take from escrow. Other jobs
+//! burn `seat_base` for each seat that declined. The rest of the price is refunded
+//! ([`crate::escrow`]). Slash amounts are in `crate::staking::slashing`.
 
 use protocol::digest::{Address, JobId, ValidatorId};
 use protocol::events::{Event, Level, Offence};
@@ -83,7 +86,7 @@ pub(super) fn wrong_seats(seats: &Seats, answer: JobAnswer) -> impl Iterator<Ite
     seats
         .iter()
         .map(|(_, seat)| seat)
-        .filter(move |seat| seat.answer().is_some_and(|given| given != answer))
+        .filter(move |seat| seat.answer().is_some_and(|other| other != answer))
 }
 
 /// The slash of one seat, while it is being distributed.
@@ -91,6 +94,7 @@ struct Penalty {
     validator: ValidatorId,
     offence: Offence,
     slashed: Amount,
+    /// The part of `slashed` that has not been paid out yet.
     left: SlashedStake,
     /// Reserved for the client. Escalation voters are paid from the rest.
     compensation_max: Amount,
@@ -173,11 +177,11 @@ fn pay_from_penalties(
 ) -> Result<Amount, InvariantBroken> {
     let mut paid = Amount::ZERO;
     for penalty in penalties {
-        let free = penalty
+        let available = penalty
             .left
             .total()
             .saturating_sub(penalty.compensation_max);
-        let part = free.min(amount.saturating_sub(paid));
+        let part = available.min(amount.saturating_sub(paid));
         let to = Compartment::Balance(operator);
         let part = penalty
             .left
@@ -187,7 +191,8 @@ fn pay_from_penalties(
     Ok(paid)
 }
 
-/// Pays the client from one slash and burns the rest of it; returns the cost that is still not compensated.
+/// Compensates `payer` (the client or its sponsor) from one slash, and burns the rest of the slash.
+/// Returns the part of `cost` that is still not compensated.
 fn compensate_client(
     ctx: &mut Context,
     job: JobId,
@@ -211,8 +216,8 @@ fn compensate_client(
     Ok(cost.saturating_sub(paid))
 }
 
-/// Pays `seat_base` to each seat that satisfies the condition, and burns as much for each that
-/// declined. So a job that no host can run is not free for its client, and declining is not rewarded.
+/// Pays `seat_base` to each seat that satisfies `is_paid`, and burns `seat_base` for each seat that
+/// declined. A job that no host can run thus costs its client money, but declining earns nothing.
 pub(super) fn pay_base(
     ctx: &mut Context,
     job: JobId,
@@ -220,16 +225,16 @@ pub(super) fn pay_base(
 ) -> Result<(), InvariantBroken> {
     let head = ctx.job(job)?;
     let base = ctx.state.params().seat_base;
-    let mut unpaid = Amount::ZERO;
+    let mut to_burn = Amount::ZERO;
     for level in [Level::Committee, Level::WholeSet] {
         for (number, seat) in ctx.state.seats_of(job, &head, level) {
             if is_paid(&seat.state) {
                 let operator = ctx.operator_of(&seat.validator)?;
                 escrow::pay_seat(ctx, job, number, operator, base)?;
             } else if matches!(seat.state, SeatState::Declined(_) | SeatState::Unavailable) {
-                unpaid = unpaid.saturating_add(base);
+                to_burn = to_burn.saturating_add(base);
             }
         }
     }
-    escrow::burn(ctx, job, unpaid, Reason::DeclinedPay)
+    escrow::burn(ctx, job, to_burn, Reason::DeclinedPay)
 }

@@ -1,4 +1,5 @@
-//! Submission and cancellation of jobs by their clients.
+//! The transactions `SubmitJob` and `CancelJob`. Submission validates the job, locks its maximum
+//! price in escrow and queues it; `lifecycle` performs all later steps.
 
 use protocol::digest::{Address, JobId, TxId};
 use protocol::engine::{ENGINE_ONNX, ENGINE_PROBE};
@@ -18,7 +19,8 @@ use crate::error::TxError;
 use crate::escrow::{self, EscrowAmounts};
 use crate::money::Reason;
 
-/// Locks the price and queues the job. Its candidate list may be frozen at the end of this block already.
+/// Locks the price and queues the job. Its candidate list can be frozen as early as the end of this
+/// block.
 pub(crate) fn submit(
     ctx: &mut Context,
     client: Address,
@@ -27,8 +29,8 @@ pub(crate) fn submit(
     tx: TxId,
 ) -> Result<(), TxError> {
     let spec = &body.spec;
-    check_terms(ctx, spec)?;
-    check_expiry_and_freeze(ctx, spec)?;
+    check_spec(ctx, spec)?;
+    check_expiry_and_cohort(ctx, spec)?;
     let live = ctx.state.account(&client).live_jobs;
     if live >= CLIENT_JOBS_MAX {
         return Err(TxError::TooManyJobs { live });
@@ -59,6 +61,7 @@ pub(crate) fn submit(
         tx,
         spec: spec.clone(),
         seat_bond,
+        // Each live job of the client moves its new job back in the queue.
         queue_rank: height.plus(QUEUE_DELAY_BLOCKS.saturating_mul(live.into())),
     };
     ctx.state.add_job(job, head, request);
@@ -85,7 +88,7 @@ fn payer(client: Address, body: &SubmitJob, job: JobId) -> Result<Address, TxErr
 }
 
 /// Checks engine, committee size, fuel limit, price, lengths and outputs.
-fn check_terms(ctx: &Context, spec: &JobSpec) -> Result<(), TxError> {
+fn check_spec(ctx: &Context, spec: &JobSpec) -> Result<(), TxError> {
     let params = ctx.state.params();
     let engine_known = match spec.engine {
         ENGINE_PROBE => ctx.state.is_local(),
@@ -115,9 +118,10 @@ fn check_terms(ctx: &Context, spec: &JobSpec) -> Result<(), TxError> {
     check_outputs(&spec.params.outputs)
 }
 
+/// Checks that each size in the spec is between 1 and the chain's limit.
 fn check_sizes(params: &Params, spec: &JobSpec) -> Result<(), TxError> {
-    let job = &spec.params;
-    let rows = [
+    let requested = &spec.params;
+    let limits = [
         (
             spec.model.file_bytes,
             params.model_bytes_max,
@@ -129,20 +133,20 @@ fn check_sizes(params: &Params, spec: &JobSpec) -> Result<(), TxError> {
             "an input must have 1 to input_bytes_max bytes",
         ),
         (
-            job.out_bytes,
+            requested.out_bytes,
             params.output_bytes_max,
             "out_bytes must be 1 to output_bytes_max",
         ),
         (
-            job.mem_bytes,
+            requested.mem_bytes,
             params.job_mem_bytes_max,
             "mem_bytes must be 1 to job_mem_bytes_max",
         ),
     ];
-    let wrong = rows
+    let violated = limits
         .iter()
-        .find(|(value, most, _)| *value == 0 || value > most);
-    wrong.map_or(Ok(()), |(_, _, what)| Err(TxError::BadParams { what }))
+        .find(|(value, max, _)| *value == 0 || value > max);
+    violated.map_or(Ok(()), |(_, _, what)| Err(TxError::BadParams { what }))
 }
 
 fn check_outputs(names: &[String]) -> Result<(), TxError> {
@@ -159,15 +163,16 @@ fn check_outputs(names: &[String]) -> Result<(), TxError> {
     if names
         .iter()
         .enumerate()
-        .any(|(at, name)| names.iter().skip(at).skip(1).any(|n| n == name))
+        .any(|(index, name)| names.iter().skip(index).skip(1).any(|later| later == name))
     {
         return refuse("an output is requested twice");
     }
     Ok(())
 }
 
-/// Checks that the expiry leaves time for a draw, and that the model is not frozen.
-fn check_expiry_and_freeze(ctx: &Context, spec: &JobSpec) -> Result<(), TxError> {
+/// Checks that the expiry leaves time for a draw and is not too far ahead, and that the model is
+/// not suspended ([`super::cohort`]).
+fn check_expiry_and_cohort(ctx: &Context, spec: &JobSpec) -> Result<(), TxError> {
     let height = ctx.block.height;
     let first = height.plus(ctx.state.params().job_expiry_blocks_min());
     let last = height.plus(JOB_EXPIRY_BLOCKS_MAX);
@@ -201,12 +206,13 @@ pub(crate) fn cancel(ctx: &mut Context, client: Address, body: &CancelJob) -> Re
     if !matches!(head.phase, Phase::Queued | Phase::Frozen) {
         return Err(TxError::NotQueued);
     }
-    // A frozen list reserves seats that other jobs may be waiting for.
+    // The charge applies because a frozen list reserves seats that other jobs may be waiting for.
     if head.phase == Phase::Frozen {
         let (base, seats) = (ctx.state.params().seat_base, u64::from(head.k));
         let cost = base.0.saturating_mul(seats);
         escrow::burn(ctx, job, Amount(cost), Reason::CancelledDraw)?;
-        // Releases the reserved seats, which requires the list.
+        // Leaving `Frozen` releases the reserved seats. That needs the list, which `end_job`
+        // deletes.
         ctx.move_job(job, Phase::Queued, ctx.block.height)?;
     }
     ctx.emit(Event::Cancelled { job });

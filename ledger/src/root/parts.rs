@@ -1,16 +1,19 @@
-//! The root of a set of leaves that may not fit into memory: the leaves are read once for each part of the tree.
+//! Computes the state root of more leaves than fit into memory, so that a node can verify a
+//! snapshot from peers before it loads the state.
 //!
-//! So a snapshot from peers can be verified before its state is loaded.
+//! The tree is split into subtrees ("parts") that are small enough, and each is hashed separately.
+//! Every part takes one pass over all leaves.
 
 use protocol::digest::{Digest, sha256};
 use protocol::snapshot::Leaf;
 
 use super::{DEPTH_MAX, EMPTY, inner_hash, is_right, leaf_hash, position};
 
-/// Number of leaves in a part. In memory each takes 64 bytes.
+/// Maximum number of leaves in a part. Each takes 64 bytes of memory.
 const PART_LEAVES_MAX: usize = 1 << 20;
 
-/// Computes the root of the leaves that `read` returns, in any order. Each call must return the same ones.
+/// Computes the root of the leaves that `read` returns. Every call of `read` must return the same
+/// leaves, in any order.
 ///
 /// # Errors
 /// The first error of `read`.
@@ -21,8 +24,8 @@ where
     root_of_part(&read, &[], PART_LEAVES_MAX)
 }
 
-/// Computes the hash of the subtree at the end of a path, whose steps are `true` for the right branch. If it has more
-/// leaves than `leaves_max`, those of its two children are read separately.
+/// Computes the hash of the subtree at `path`, in which `true` is the right branch. A subtree with
+/// more than `leaves_max` leaves is split, and its two children are computed separately.
 fn root_of_part<I, E>(read: &impl Fn() -> I, path: &[bool], leaves_max: usize) -> Result<Digest, E>
 where
     I: Iterator<Item = Result<Leaf, E>>,
@@ -30,9 +33,9 @@ where
     let mut leaves = Vec::new();
     for leaf in read() {
         let (key, value) = leaf?;
-        let at = position(&key);
+        let pos = position(&key);
         let mut steps = path.iter().enumerate();
-        if !steps.all(|(depth, right)| is_right(&at, depth) == *right) {
+        if !steps.all(|(depth, right)| is_right(&pos, depth) == *right) {
             continue;
         }
         if leaves.len() >= leaves_max && path.len() < DEPTH_MAX {
@@ -40,7 +43,7 @@ where
             let child = |right| root_of_part(read, &[path, &[right]].concat(), leaves_max);
             return Ok(inner_hash(&child(false)?, &child(true)?));
         }
-        leaves.push((at, sha256(&value)));
+        leaves.push((pos, sha256(&value)));
     }
     leaves.sort_unstable();
     Ok(root_of(&leaves, path.len()))
@@ -50,9 +53,9 @@ where
 fn root_of(leaves: &[(Digest, Digest)], depth: usize) -> Digest {
     match leaves {
         [] => EMPTY,
-        [(at, value), rest @ ..] if rest.is_empty() || depth >= DEPTH_MAX => leaf_hash(at, value),
+        [(pos, value), rest @ ..] if rest.is_empty() || depth >= DEPTH_MAX => leaf_hash(pos, value),
         _ => {
-            let middle = leaves.partition_point(|(at, _)| !is_right(at, depth));
+            let middle = leaves.partition_point(|(pos, _)| !is_right(pos, depth));
             let (left, right) = leaves.split_at(middle);
             let below = depth.saturating_add(1);
             inner_hash(&root_of(left, below), &root_of(right, below))

@@ -1,4 +1,5 @@
-//! Merkle proofs that a key has a value under a root, or is absent.
+//! Merkle proofs that a key has a value under a state root, or is absent. The parent module defines
+//! the tree, its hashes and the position of a key.
 
 use bincode::{Decode, Encode};
 use protocol::codec::Canonical;
@@ -17,6 +18,7 @@ pub struct Proof {
 }
 
 impl Canonical for Proof {
+    /// The length prefix and the hashes of `siblings`, then the tag and the two hashes of `leaf`.
     const BYTES_MAX: usize = 8 + DEPTH_MAX * 32 + 1 + 64;
 }
 
@@ -27,8 +29,7 @@ pub enum ProofError {
     TooDeep(usize),
     #[error("proof leads to root {found}, expected {expected}")]
     Root { found: Digest, expected: Digest },
-    /// The leaf at the key's position is not the claimed one.
-    #[error("the leaf there is not the one claimed")]
+    #[error("proof does not match the key and value")]
     Leaf,
 }
 
@@ -46,26 +47,29 @@ impl Proof {
         if self.siblings.len() > DEPTH_MAX {
             return Err(ProofError::TooDeep(self.siblings.len()));
         }
-        let at = position(key);
-        let holds = match (self.leaf, value) {
-            (Some((position, hash)), Some(value)) => position == at && hash == sha256(value),
-            (Some((position, _)), None) => position != at && self.shares_path(&position, &at),
+        let key_pos = position(key);
+        // A key is absent if its path ends in an empty subtree or in the leaf of another key.
+        let leaf_matches = match (self.leaf, value) {
+            (Some((leaf_pos, hash)), Some(value)) => leaf_pos == key_pos && hash == sha256(value),
+            (Some((leaf_pos, _)), None) => {
+                leaf_pos != key_pos && self.shares_path(&leaf_pos, &key_pos)
+            }
             (None, None) => true,
             (None, Some(_)) => false,
         };
-        if !holds {
+        if !leaf_matches {
             return Err(ProofError::Leaf);
         }
         let bottom = self
             .leaf
-            .map_or(EMPTY, |(position, hash)| leaf_hash(&position, &hash));
+            .map_or(EMPTY, |(leaf_pos, hash)| leaf_hash(&leaf_pos, &hash));
         let found =
             self.siblings
                 .iter()
                 .enumerate()
                 .rev()
                 .fold(bottom, |below, (depth, sibling)| {
-                    if is_right(&at, depth) {
+                    if is_right(&key_pos, depth) {
                         inner_hash(sibling, &below)
                     } else {
                         inner_hash(&below, sibling)
@@ -81,6 +85,7 @@ impl Proof {
         }
     }
 
+    /// Whether two positions take the same branches down to the end of this proof.
     fn shares_path(&self, a: &Digest, b: &Digest) -> bool {
         (0..self.siblings.len()).all(|depth| is_right(a, depth) == is_right(b, depth))
     }

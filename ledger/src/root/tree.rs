@@ -1,4 +1,6 @@
-//! The Merkle tree. Nodes are immutable and shared between versions.
+//! The in-memory sparse Merkle tree of the state; the parent module defines its hashes and
+//! positions. Nodes are immutable: an update copies the changed paths and shares all other nodes
+//! with the previous version.
 
 use std::sync::Arc;
 
@@ -20,11 +22,12 @@ enum Node {
     },
 }
 
+/// A subtree; `None` if it is empty.
 type Link = Option<Arc<Node>>;
 /// A position with its new value hash; `None` removes the leaf.
 type Change = (Digest, Option<Digest>);
 
-/// One version of the tree. Cloning is free.
+/// One version of the tree. Cloning copies only a pointer.
 #[derive(Clone, Debug, Default)]
 pub struct Tree {
     root: Link,
@@ -61,40 +64,42 @@ fn join(left: Link, right: Link) -> Link {
 }
 
 /// Builds a new subtree from sorted changes.
-fn grow(depth: usize, changes: &[Change]) -> Link {
+fn build(depth: usize, changes: &[Change]) -> Link {
     let mut kept = changes
         .iter()
-        .filter_map(|(at, value)| value.map(|value| (*at, value)));
-    let (at, value) = kept.next()?;
+        .filter_map(|(pos, value)| value.map(|value| (*pos, value)));
+    let (pos, value) = kept.next()?;
     if kept.next().is_none() || depth >= DEPTH_MAX {
-        return leaf(at, value);
+        return leaf(pos, value);
     }
     let (left, right) = split(depth, changes);
     let below = depth.saturating_add(1);
-    join(grow(below, left), grow(below, right))
+    join(build(below, left), build(below, right))
 }
 
 /// Splits sorted changes of a subtree between its children.
 fn split(depth: usize, changes: &[Change]) -> (&[Change], &[Change]) {
-    changes.split_at(changes.partition_point(|(at, _)| !is_right(at, depth)))
+    changes.split_at(changes.partition_point(|(pos, _)| !is_right(pos, depth)))
 }
 
+/// Applies sorted changes to the subtree at this depth, and returns the new subtree.
 fn update(link: &Link, depth: usize, changes: &[Change]) -> Link {
     if changes.is_empty() {
         return link.clone();
     }
     match link.as_deref() {
-        None => grow(depth, changes),
+        None => build(depth, changes),
         Some(Node::Leaf {
             position,
             value_hash,
             ..
-        }) => match changes.binary_search_by(|(at, _)| at.cmp(position)) {
-            Ok(_) => grow(depth, changes),
+        }) => match changes.binary_search_by(|(pos, _)| pos.cmp(position)) {
+            // The subtree is rebuilt with the old leaf, unless a change replaces or removes it.
+            Ok(_) => build(depth, changes),
             Err(index) => {
                 let mut with_old = changes.to_vec();
                 with_old.insert(index, (*position, Some(*value_hash)));
-                grow(depth, &with_old)
+                build(depth, &with_old)
             }
         },
         Some(Node::Inner { left, right, .. }) => {
@@ -127,9 +132,10 @@ impl Tree {
     /// As [`Self::update`], with the positions of the keys and the hashes of the values.
     #[must_use]
     pub(crate) fn update_hashed(&self, mut changes: Vec<Change>) -> Self {
+        // The sort is stable and `dedup` keeps the first entry, so reversing keeps the last change.
         changes.reverse();
-        changes.sort_by_key(|(at, _)| *at);
-        changes.dedup_by_key(|(at, _)| *at);
+        changes.sort_by_key(|(pos, _)| *pos);
+        changes.dedup_by_key(|(pos, _)| *pos);
         Self {
             root: update(&self.root, 0, &changes),
         }
@@ -138,7 +144,7 @@ impl Tree {
     /// Proves the value of a key, or its absence.
     #[must_use]
     pub fn prove(&self, key: &[u8]) -> Proof {
-        let at = position(key);
+        let pos = position(key);
         let mut siblings = Vec::new();
         let mut link = &self.root;
         let mut depth: usize = 0;
@@ -161,7 +167,7 @@ impl Tree {
                     };
                 }
                 Some(Node::Inner { left, right, .. }) => {
-                    let (next, sibling) = if is_right(&at, depth) {
+                    let (next, sibling) = if is_right(&pos, depth) {
                         (right, left)
                     } else {
                         (left, right)

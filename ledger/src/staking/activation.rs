@@ -1,4 +1,6 @@
-//! Activation: bonded stake gets voting power when a heartbeat proves that the validator's node runs.
+//! Activation: bonded stake gets voting power once the validator's node shows that it is running.
+//! The node sends an `Activate` transaction with a [`Heartbeat`], which signs a recent block with
+//! each of the validator's keys.
 
 use protocol::digest::ValidatorId;
 use protocol::events::Event;
@@ -33,8 +35,9 @@ pub(crate) fn activate(
     Ok(())
 }
 
-/// Checks that the validator has at least the minimum bond, and that all its keys have signed a recent block, which
-/// must not be older than the later of the end of the activation delay and the last increase of the bond.
+/// Checks that the validator has the minimum bond and that all its keys have signed a recent block.
+/// That block must not precede `active_from`, which is the end of the activation delay or the last
+/// increase of the bond, whichever is later.
 pub(super) fn check_heartbeat(
     ctx: &Context,
     id: ValidatorId,

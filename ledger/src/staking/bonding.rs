@@ -1,4 +1,6 @@
-//! Bonding and unbonding of stake.
+//! Bonding and unbonding of stake: the transactions `Bond` and `Unbond`, and the payout of
+//! withdrawn stake at the end of a block. Withdrawn stake waits in an [`Unbonding`] row, where it
+//! can still be slashed, until the unbonding period has passed in both blocks and time.
 
 use bincode::{Decode, Encode};
 use protocol::codec::Canonical;
@@ -22,7 +24,7 @@ use crate::table::Record;
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Unbonding {
     pub version: u8,
-    /// The amount after slashes (I6).
+    /// The amount that remains after slashes.
     pub amount: Amount,
     /// The amount before slashes.
     pub started_with: Amount,
@@ -42,8 +44,8 @@ impl Record for Unbonding {
     const KIND: u8 = 1;
 }
 
-/// Checks that a change has the minimum amount, which exists because every change of voting power adds a row
-/// to the state.
+/// Checks that a bond changes by at least the minimum amount. The minimum exists because every
+/// change of voting power adds a row to the state.
 fn check_bond_change(ctx: &Context, amount: Amount) -> Result<(), TxError> {
     let min = ctx.state.params().bond_change_min();
     if amount == Amount::ZERO {
@@ -55,7 +57,8 @@ fn check_bond_change(ctx: &Context, amount: Amount) -> Result<(), TxError> {
     Ok(())
 }
 
-/// Adds stake. The next heartbeat activates it and must sign this block or a later one.
+/// Adds stake. It gets voting power with the next heartbeat ([`super::activation`]), which must
+/// sign this block or a later one.
 pub(crate) fn bond(ctx: &mut Context, operator: Address, body: &Bond) -> Result<(), TxError> {
     let (validator, row) = operated_validator(ctx, &operator)?;
     check_bond_change(ctx, body.amount)?;
@@ -81,22 +84,25 @@ pub(crate) fn bond(ctx: &mut Context, operator: Address, body: &Bond) -> Result<
     Ok(())
 }
 
-/// Withdraws stake; a validator that withdraws all of it has exited.
+/// Withdraws stake. A validator that withdraws all of it has exited for ever. One that keeps less
+/// than `self_bond_min` only becomes inactive, and may bond again.
 pub(crate) fn unbond(ctx: &mut Context, operator: Address, body: &Unbond) -> Result<(), TxError> {
     let (id, row) = operated_validator(ctx, &operator)?;
+    // The minimum does not apply to withdrawing all stake.
     if body.amount == Amount::ZERO || body.amount != row.bonded {
         check_bond_change(ctx, body.amount)?;
     }
-    let left = row
+    let remaining = row
         .bonded
         .checked_sub(body.amount)
         .ok_or(TxError::NotBonded {
             bonded: row.bonded,
             asked: body.amount,
         })?;
-    if left.share(1, 2) < row.seat_locked {
+    // Committee seats may lock at most half of the stake that stays bonded.
+    if remaining.share(1, 2) < row.seat_locked {
         return Err(TxError::SeatBondsLocked {
-            bonded: left,
+            bonded: remaining,
             locked: row.seat_locked,
         });
     }
@@ -106,7 +112,7 @@ pub(crate) fn unbond(ctx: &mut Context, operator: Address, body: &Unbond) -> Res
         });
     }
     start_unbonding(ctx, id, body.amount)?;
-    if left == Amount::ZERO {
+    if remaining == Amount::ZERO {
         ctx.update_validator(id, |row| row.exit = Some(Exit::Gone))?;
     }
     Ok(())
@@ -130,6 +136,7 @@ pub(crate) fn start_unbonding(
     };
     let matures = ctx.block.height.plus(period);
     let matures_ms = ctx.block.time_ms.saturating_add(params.unbonding_ms);
+    // The row starts empty, and `move_money` below moves the stake into it.
     let row = Unbonding {
         version: 1,
         amount: Amount::ZERO,
@@ -162,8 +169,8 @@ pub(crate) fn pay_matured(ctx: &mut Context, limit: usize) -> Result<(), Invaria
                 "unbonding {number} of {id} is missing"
             )));
         };
-        // The stake still votes until the next validator set is in force, and evidence against it may
-        // be submitted later.
+        // Withdrawn stake still votes at the height after its withdrawal, so it must stay slashable
+        // until evidence of that height has expired.
         let unbonded_at = row.matures.minus(ctx.state.params().unbonding_blocks);
         let (now, time) = (ctx.block.height, ctx.block.time_ms);
         let is_slashable = !ctx.state.evidence_expired(unbonded_at.next(), now, time);

@@ -6,7 +6,8 @@
 //! |wrong result of a committee seat|`jail_wrong_blocks`, doubled for the second within `jail_doubling_blocks`; the third removes the validator|
 //! |double signing|tombstoned: removed for ever ([`crate::evidence`])|
 //!
-//! After its term, a validator stays jailed until the operator sends an Unjail transaction.
+//! A seat is a validator's place in the committee of a job ([`crate::jobs`]). After its term, a
+//! validator stays jailed until the operator sends an Unjail transaction.
 
 use bincode::{Decode, Encode};
 use protocol::digest::{Address, EvidenceId, ValidatorId};
@@ -43,7 +44,7 @@ pub enum Exit {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Attendance {
     Served,
-    /// A window closed without a transaction from the seat.
+    /// A commit or reveal window closed without a transaction from the seat.
     Missed,
 }
 
@@ -52,9 +53,9 @@ pub(crate) enum Attendance {
 pub(crate) fn record_attendance(
     ctx: &mut Context,
     id: ValidatorId,
-    record: Attendance,
+    attendance: Attendance,
 ) -> Result<(), InvariantBroken> {
-    let window = 1_u32
+    let window_mask = 1_u32
         .checked_shl(MISS_WINDOW_SEATS)
         .map_or(u32::MAX, |bit| bit.saturating_sub(1));
     let mut missed_too_many = false;
@@ -62,8 +63,8 @@ pub(crate) fn record_attendance(
         if row.jail.is_some() || row.exit.is_some() {
             return;
         }
-        row.misses = row.misses.wrapping_shl(1) & window;
-        if record == Attendance::Missed {
+        row.misses = row.misses.wrapping_shl(1) & window_mask;
+        if attendance == Attendance::Missed {
             row.misses |= 1;
             missed_too_many = row.misses.count_ones() >= MISSES_TO_JAIL;
         }
@@ -74,9 +75,9 @@ pub(crate) fn record_attendance(
     Ok(())
 }
 
-/// Jails an absent validator and clears its attendance record. It is not jailed if the remaining voters
-/// would hold less than two thirds of the stake that is bonded now, jailed or not, or of that which was
-/// bonded [`ABSENCE_REFERENCE_BLOCKS`] ago, so that jailing for absence cannot stop the chain.
+/// Jails an absent validator, unless the remaining active validators would hold less than two
+/// thirds of [`reference_stake`]. Without this limit, a minority could gain all voting power by
+/// making honest validators miss seats (ADR 29). The attendance record is cleared in both cases.
 fn jail_for_absence(ctx: &mut Context, id: ValidatorId) -> Result<(), InvariantBroken> {
     ctx.update_validator(id, |row| row.misses = 0)?;
     let height = ctx.block.height;
@@ -92,22 +93,23 @@ fn jail_for_absence(ctx: &mut Context, id: ValidatorId) -> Result<(), InvariantB
     put_in_jail(ctx, id, JailCause::Absence, until)
 }
 
-/// The larger of the bonded stake now and [`ABSENCE_REFERENCE_BLOCKS`] ago.
+/// The larger of `State::bonded_stake` now and [`ABSENCE_REFERENCE_BLOCKS`] ago, so that stake that
+/// leaves does not lower the limit at once. If the chain is not that old, its oldest block is used.
 fn reference_stake(ctx: &Context, height: Height) -> Amount {
-    let at = height.minus(ABSENCE_REFERENCE_BLOCKS);
-    let known = ctx
+    let past_height = height.minus(ABSENCE_REFERENCE_BLOCKS);
+    let past_block = ctx
         .state
         .blocks
-        .get(&at)
+        .get(&past_height)
         .or_else(|| ctx.state.blocks.first().map(|(_, b)| b));
-    let before = known.map_or(Amount::ZERO, |block| block.bonded_stake);
-    before.max(ctx.state.bonded_stake())
+    let past_stake = past_block.map_or(Amount::ZERO, |block| block.bonded_stake);
+    past_stake.max(ctx.state.bonded_stake())
 }
 
 /// Number of wrong results within `jail_doubling_blocks` for which a validator is removed.
 const WRONG_RESULTS_TO_EXPEL: usize = 3;
 
-/// Jails the holder of a committee seat that the whole set has refuted.
+/// Jails the holder of a committee seat whose result lost the vote of all validators.
 pub(crate) fn jail_for_wrong_result(
     ctx: &mut Context,
     id: ValidatorId,
@@ -120,7 +122,8 @@ pub(crate) fn jail_for_wrong_result(
     ctx.update_validator(id, |row| {
         row.wrong_results.retain(|at| *at >= oldest);
         row.wrong_results.push(height);
-        // Validators that were removed can be refuted again, but the row has a maximum length.
+        // A removed validator can still have wrong results in open jobs. The list is capped because
+        // the row has a maximum length.
         if row.wrong_results.len() > WRONG_RESULTS_TO_EXPEL {
             row.wrong_results.remove(0);
         }
@@ -149,6 +152,7 @@ pub(crate) fn jail_for_wrong_result(
     Ok(())
 }
 
+/// Jails a validator. If it is jailed already, the later end and the new cause apply.
 fn put_in_jail(
     ctx: &mut Context,
     id: ValidatorId,
@@ -175,6 +179,7 @@ fn put_in_jail(
 pub(crate) fn expel(ctx: &mut Context, id: ValidatorId, exit: Exit) -> Result<(), InvariantBroken> {
     ctx.update_validator(id, |row| {
         row.exit = Some(exit);
+        // No stake stays bonded for open seats to lock. It remains slashable while it unbonds.
         row.seat_locked = Amount::ZERO;
     })?;
     let rest = ctx.held(Compartment::Bonded(id));

@@ -13,7 +13,9 @@ use crate::error::TxError;
 use crate::fees;
 use crate::money::{Compartment, Reason};
 
-/// Registers a validator and bonds its initial stake, which has no voting power until it is activated.
+/// Registers a validator and bonds its initial stake, which has no voting power until it is
+/// activated. An account may register again once its validator has exited or was tombstoned. If a
+/// check fails, the caller's rollback restores the storage fee.
 pub(crate) fn register(
     ctx: &mut Context,
     operator: Address,
@@ -61,7 +63,8 @@ pub(crate) fn register(
     Ok(())
 }
 
-/// Checks the bond, moniker, peer id and keys. Every key must be new and give a proof of possession.
+/// Checks the bond, moniker, peer id and keys. Every key must be new and come with a proof of
+/// possession.
 fn check_registration(
     ctx: &Context,
     operator: Address,
@@ -99,7 +102,8 @@ fn check_registration(
         .map_err(|_| TxError::BadPossession)
 }
 
-/// The validator that an account operates, unless it has exited.
+/// The validator that an account operates, unless it has exited. If several have exited, nodes may
+/// differ in which error they return; the state does not depend on it.
 pub(super) fn operated_validator(
     ctx: &Context,
     operator: &Address,

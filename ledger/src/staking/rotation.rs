@@ -3,13 +3,14 @@
 //! ```text
 //! RotateKey in block h ----- activation delay -----> height `from`: the new keys replace the old ones
 //! ```
-//! Votes of a height are signed with the key that is valid at that height, so evidence against the old key
-//! is accepted for the heights before `from` until it expires. Committee seats keep the session key to
-//! which they were assigned, which is in the record of the job: receipts are verified with it, and the salt
-//! of a seat's commit is derived from it.
+//! Votes are signed with the key that is valid at their height. Evidence against the old key is
+//! therefore accepted for heights before `from`, until it expires. A seat in a job's committee
+//! keeps the session key that the validator had when the seat was assigned, because receipts are
+//! verified with that key and the salt of the seat's commit is derived from it.
 //!
-//! Nobody can choose between the random values of two VRF keys: their input at `from` depends on what all
-//! builders in between contribute to the beacon, which is unknown when the rotation is included.
+//! A validator cannot bias the chain's randomness ([`protocol::beacon`]) by choosing between its
+//! old and new VRF key. The VRF input at `from` depends on all blocks in between, so it is unknown
+//! when the rotation is included.
 
 use bincode::{Decode, Encode};
 use protocol::codec::Canonical;
@@ -31,8 +32,9 @@ use crate::money::InvariantBroken;
 use crate::state::State;
 use crate::table::Record;
 
-/// The keys of a validator from the height in the row's key until its next row. A validator that has never
-/// changed its keys has no row. Rows are never deleted, so that no key can be registered again.
+/// The signing keys of a validator, valid from the height in the row's `PeriodKey` until the
+/// validator's next row. A validator that has never changed its keys has no row. Rows are never
+/// deleted, so that no key can be registered again.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct SigningKeys {
     pub version: u8,
@@ -53,8 +55,9 @@ impl Record for SigningKeys {
     const KIND: u8 = 3;
 }
 
-/// The first height at which new keys are valid if the block of height `included` contains their rotation. The
-/// validator sets of the two heights after that block are fixed already.
+/// The first height at which new keys are valid if the block of height `included` contains their
+/// rotation. The delay includes [`SET_DELAY_BLOCKS`], because validator sets contain the consensus
+/// keys and are fixed that far ahead.
 #[must_use]
 pub const fn new_keys_valid_from(included: Height, params: &Params) -> Height {
     included
@@ -62,8 +65,8 @@ pub const fn new_keys_valid_from(included: Height, params: &Params) -> Height {
         .plus(params.activation_blocks)
 }
 
-/// Schedules new keys for the sender's validator. Jailed validators may do this too, because a compromised
-/// host may be the reason for the jail.
+/// Schedules new keys for the sender's validator. Jailed validators may do this too, because a
+/// compromised host may have caused their offence.
 pub(crate) fn rotate(
     ctx: &mut Context,
     operator: Address,
@@ -89,14 +92,15 @@ pub(crate) fn rotate(
     }
     check_new_keys(ctx, operator, nonce, body)?;
     fees::burn_storage_fee(ctx, operator, VALIDATOR_FEE, tx)?;
-    let next = |new: Option<NewKey>, old: PublicKey| new.map_or(old, |new| new.key);
+    let new_or = |new: Option<NewKey>, old: PublicKey| new.map_or(old, |new| new.key);
     let keys = SigningKeys {
         version: 1,
         serial,
-        consensus_pk: next(body.consensus, current.consensus_pk),
-        session_pk: next(body.session, current.session_pk),
+        consensus_pk: new_or(body.consensus, current.consensus_pk),
+        session_pk: new_or(body.session, current.session_pk),
         vrf_pk: body.vrf.map_or(current.vrf_pk, |new| new.key),
     };
+    // The first rotation also stores the registration keys, as the row of height 0.
     if current.serial == 0 {
         ctx.state.add_keys((id, Height::ZERO), current);
     }
@@ -105,23 +109,23 @@ pub(crate) fn rotate(
     Ok(())
 }
 
-/// Checks that the new keys were never registered before, and their proofs of possession.
+/// Checks that the new keys were never registered before and have valid proofs of possession.
 fn check_new_keys(
     ctx: &Context,
     operator: Address,
     nonce: u64,
     body: &RotateKey,
 ) -> Result<(), TxError> {
-    let new: Vec<NewKey> = body.consensus.into_iter().chain(body.session).collect();
+    let new_keys: Vec<NewKey> = body.consensus.into_iter().chain(body.session).collect();
     let is_taken = |new: &NewKey| ctx.state.key_holder(&new.key).is_some();
     let is_vrf_taken = body
         .vrf
         .is_some_and(|new| ctx.state.is_vrf_key_taken(&new.key));
-    let are_equal = matches!(new.as_slice(), [one, other] if one.key == other.key);
-    if new.is_empty() && body.vrf.is_none() {
+    let are_equal = matches!(new_keys.as_slice(), [first, second] if first.key == second.key);
+    if new_keys.is_empty() && body.vrf.is_none() {
         return Err(TxError::NoNewKey);
     }
-    if are_equal || is_vrf_taken || new.iter().any(is_taken) {
+    if are_equal || is_vrf_taken || new_keys.iter().any(is_taken) {
         return Err(TxError::KeyTaken);
     }
     let registrant = Registrant {
@@ -129,10 +133,11 @@ fn check_new_keys(
         operator,
         nonce,
     };
-    let vrf = body.vrf.iter().map(|new| registrant.check_vrf_key(new));
-    let mut proofs = new.iter().map(|new| registrant.check_key(new)).chain(vrf);
-    proofs
-        .try_for_each(|proof| proof)
+    let key_checks = new_keys.iter().map(|new| registrant.check_key(new));
+    let vrf_check = body.vrf.iter().map(|new| registrant.check_vrf_key(new));
+    key_checks
+        .chain(vrf_check)
+        .try_for_each(|result| result)
         .map_err(|_| TxError::BadPossession)
 }
 
@@ -164,8 +169,8 @@ impl State {
     /// The keys of a validator at a height; `None` if it has never changed them.
     #[must_use]
     pub fn keys_at(&self, id: &ValidatorId, height: Height) -> Option<SigningKeys> {
-        let ((of, _), keys) = self.signing_keys.last_up_to(&(*id, height))?;
-        (of == id).then(|| keys.clone())
+        let ((owner, _), keys) = self.signing_keys.last_up_to(&(*id, height))?;
+        (owner == id).then(|| keys.clone())
     }
 
     /// Rotations of a validator that take effect at this height or later, oldest first.
@@ -176,12 +181,12 @@ impl State {
     ) -> impl Iterator<Item = (Height, &SigningKeys)> {
         // The row of height 0 has the keys of the registration.
         let rows = self.signing_keys.range_from((id, height.max(Height(1))));
-        rows.take_while(move |((of, _), _)| *of == id)
+        rows.take_while(move |((owner, _), _)| *owner == id)
             .map(|((_, from), keys)| (*from, keys))
     }
 
-    /// Refuses a rotation in the block of this height while another has not taken effect, and more than
-    /// [`KEY_ROTATIONS_MAX`] within an unbonding period.
+    /// Checks that a validator may rotate its keys at this height: its previous rotation has taken
+    /// effect, and it stays within [`KEY_ROTATIONS_MAX`] rotations per unbonding period.
     ///
     /// # Errors
     /// [`TxError::RotationPending`] and [`TxError::TooManyRotations`].
@@ -235,14 +240,14 @@ impl State {
         else {
             return false;
         };
-        let mut next = self.keys_since(id, self.height().next());
-        let has_use = row.consensus_pk == *key
+        let mut scheduled = self.keys_since(id, self.height().next());
+        let is_in_use = row.consensus_pk == *key
             || row.session_pk == *key
-            || next.any(|(_, keys)| keys.consensus_pk == *key || keys.session_pk == *key);
+            || scheduled.any(|(_, keys)| keys.consensus_pk == *key || keys.session_pk == *key);
         let jobs = self.live_jobs().into_iter();
         let mut seats = jobs
             .filter_map(|job| self.jobs.get(&job))
             .flat_map(|job| &job.seats);
-        !has_use && !seats.any(|seat| seat.session_pk == *key)
+        !is_in_use && !seats.any(|seat| seat.session_pk == *key)
     }
 }

@@ -3,11 +3,13 @@
 //! |offence|slashed|paid out of it|
 //! |---|---|---|
 //! |double signing ([`crate::evidence`])|5 % of the stake in the set of that height|5 % to the reporter, at most 1,000 PAL|
-//! |wrong result of a committee seat|the seat's bond, but at least 5 % of the stake|correct members of the whole set, and up to 25 % to the client|
-//! |wrong result in the whole set|0.5 % of the stake|as above|
+//! |wrong result of a committee seat|the seat's bond, but at least 5 % of the stake|rewards of the correct escalation voters, and up to 25 % to the client|
+//! |wrong result of an escalation voter|0.5 % of the stake|as above|
 //!
-//! Stakes of wrong results are those of the frozen candidate list. What is not paid out is burned.
-//! Jail terms are in `jail`.
+//! If the results of a job's committee differ, all validators (the whole set) vote on the result in
+//! an escalation, which determines the wrong results. These slashes are based on the stake in the
+//! job's [`CandidateList`](crate::jobs::CandidateList). Slashed stake that is not paid out is
+//! burned. Jail terms are in `jail`.
 
 use protocol::digest::ValidatorId;
 use protocol::events::Level;
@@ -20,7 +22,7 @@ use crate::money::{Compartment, InvariantBroken, Reason};
 
 const REPORTER_REWARD_MAX: Amount = Amount::pal(1_000);
 
-/// The slash for double signing, by the stake that the validator voted with.
+/// The slash for double signing; `stake` is the voting power at the height of the offence.
 pub(crate) fn for_double_signing(stake: Amount) -> Amount {
     stake.share(5, 100)
 }
@@ -38,7 +40,7 @@ pub(crate) fn for_wrong_result(seat: &Seat) -> Amount {
     }
 }
 
-/// The most that the client of a job receives out of one slash for a wrong result.
+/// The maximum that the client of a job receives out of one slash for a wrong result.
 pub(crate) fn client_compensation_max(slashed: Amount) -> Amount {
     slashed.share(25, 100)
 }
@@ -50,14 +52,14 @@ pub(crate) struct SlashedStake {
 }
 
 impl SlashedStake {
-    /// What has not been paid out yet.
+    /// The amount that has not been paid out yet.
     pub(crate) fn total(&self) -> Amount {
         self.sources
             .iter()
             .fold(Amount::ZERO, |sum, (_, amount)| sum.saturating_add(*amount))
     }
 
-    /// Pays out at most this amount; returns what was paid.
+    /// Pays out at most `amount`, and returns the amount paid.
     pub(crate) fn pay(
         &mut self,
         ctx: &mut Context,
@@ -75,15 +77,17 @@ impl SlashedStake {
         Ok(paid)
     }
 
-    /// Burns what is left; returns how much that was.
+    /// Burns the remainder, and returns the amount burned.
     pub(crate) fn burn(mut self, ctx: &mut Context) -> Result<Amount, InvariantBroken> {
         let rest = self.total();
         self.pay(ctx, Compartment::Burned, rest, Reason::SlashBurn)
     }
 }
 
-/// Slashes a validator by this amount, or by all its stake if that is less. Bonded and unbonding stake
-/// are slashed in proportion. Locked seat bonds are reduced to at most half of the remaining bond.
+/// Slashes a validator by `amount`, or by all its stake if that is less. Bonded and unbonding stake
+/// are slashed in proportion, including stake that began to unbond before the offence. The stake
+/// that seats lock is capped at half of the remaining bonded stake. No money moves until the caller
+/// pays out or burns the returned [`SlashedStake`].
 pub(crate) fn slash(
     ctx: &mut Context,
     id: ValidatorId,
@@ -110,13 +114,14 @@ pub(crate) fn slash(
         left = left.saturating_sub(share);
         shares.push((*from, *held, share));
     }
-    // Rounding down leaves less than one upal for each source, which the first sources with stake pay.
+    // The shares were rounded down. The first sources that still have stake cover the difference.
     let mut slashed = SlashedStake::default();
     for (from, held, share) in shares {
         let extra = left.min(held.saturating_sub(share));
         left = left.saturating_sub(extra);
         slashed.sources.push((from, share.saturating_add(extra)));
     }
+    // The first source is the bonded stake.
     let from_bonded = slashed
         .sources
         .first()

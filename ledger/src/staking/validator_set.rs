@@ -1,7 +1,9 @@
-//! The validator set of each height. It depends only on the state [`SET_DELAY_BLOCKS`] blocks before.
+//! The validator set of each height. The set that is computed at the end of a block takes effect
+//! [`SET_DELAY_BLOCKS`] heights later.
 //!
-//! The state stores one row for each change of one validator's power, not whole sets, so that a
-//! transaction that changes a stake pays for about as many bytes as it adds.
+//! The state does not store whole sets. It stores one [`Power`] row for each change of a
+//! validator's voting power, so that a staking transaction adds about as many bytes as its fee
+//! covers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,14 +46,14 @@ impl State {
     /// most stake. They are the voters and the candidates for committees.
     #[must_use]
     pub fn active_validators(&self) -> Vec<(ValidatorId, Amount)> {
-        let least = self.params().self_bond_min;
-        let mut active = self.largest(|row| row.is_active(least));
+        let self_bond_min = self.params().self_bond_min;
+        let mut active = self.largest(|row| row.is_active(self_bond_min));
         active.sort_by_key(|(id, _)| *id);
         active
     }
 
-    /// The stake of the validator set if nobody were jailed. Limits on jailing refer to it, because
-    /// jailing does not change it.
+    /// The total `active_stake` (not `bonded`) of the `validators_max` largest validators that have
+    /// not exited. The limit on jailing for absence uses it, because jailing does not change it.
     #[must_use]
     pub fn bonded_stake(&self) -> Amount {
         self.largest(|row| row.exit.is_none())
@@ -59,7 +61,7 @@ impl State {
             .fold(Amount::ZERO, |sum, (_, stake)| sum.saturating_add(stake))
     }
 
-    /// Validators that satisfy the condition, by falling stake, at most `validators_max`.
+    /// Validators that satisfy the condition, largest stake first, at most `validators_max`.
     fn largest(&self, condition: impl Fn(&Validator) -> bool) -> Vec<(ValidatorId, Amount)> {
         let rows = self.validators.iter().filter(|(_, row)| condition(row));
         let mut found: Vec<_> = rows.map(|(id, row)| (*id, row.active_stake)).collect();
@@ -77,7 +79,8 @@ impl State {
         self.recent_set(height)
     }
 
-    /// As [`Self::validator_set`], and for all heights of which evidence is still accepted.
+    /// Like [`Self::validator_set`], but also covers the past heights that still have a block
+    /// record. These include all heights whose evidence is still accepted.
     #[must_use]
     pub fn set_at(&self, height: Height) -> Option<ValidatorSet> {
         if let Some(set) = self.validator_set(height) {
@@ -86,8 +89,9 @@ impl State {
         self.set_from_powers(height)
     }
 
-    /// The validator set of a height with its order of proposers, for the heights of [`Self::set_at`]
-    /// except the two oldest.
+    /// The validator set of a height with its order of proposers. The order is seeded by the block
+    /// [`SET_DELAY_BLOCKS`] earlier, so it is unknown for the two oldest heights of
+    /// [`Self::set_at`] once block records have been pruned.
     #[must_use]
     pub fn roster(&self, height: Height) -> Option<Roster> {
         let set = self.set_at(height)?;
@@ -95,7 +99,8 @@ impl State {
         Some(Roster::new(&self.chain_id(), height, &seed, set))
     }
 
-    /// As [`Self::set_at`], without the index of recent sets.
+    /// Rebuilds the set of a height from the [`Power`] rows, without using the index of recent
+    /// sets.
     pub(crate) fn set_from_powers(&self, height: Height) -> Option<ValidatorSet> {
         if !self.knows_set(height) {
             return None;
@@ -105,7 +110,8 @@ impl State {
         Some(ValidatorSet::new(members)).filter(|set| !set.is_empty())
     }
 
-    /// The member that votes with this consensus key at a height; for the heights of [`Self::set_at`].
+    /// The member that votes with this consensus key at a height. Covers the same heights as
+    /// [`Self::set_at`].
     #[must_use]
     pub fn member_at(&self, height: Height, key: &PublicKey) -> Option<ValidatorEntry> {
         if !self.knows_set(height) {
@@ -115,7 +121,8 @@ impl State {
         (entry.consensus_key == *key).then_some(entry)
     }
 
-    /// All validator sets of which evidence is still accepted, each with its first height, oldest first.
+    /// The validator sets of all heights that [`Self::set_at`] covers, oldest first, each with the
+    /// first of these heights at which it is in force.
     #[must_use]
     pub fn set_history(&self) -> Vec<(Height, ValidatorSet)> {
         let oldest = self.blocks.first().map_or(Height::ZERO, |(from, _)| *from);
@@ -126,19 +133,20 @@ impl State {
         let sets = first_heights.into_iter();
         let sets = sets.filter_map(|from| Some((from, self.set_at(from)?)));
         let mut history: Vec<_> = sets.collect();
-        // A new session key changes no set.
+        // A rotation of only the session or VRF key leaves the set unchanged.
         history.dedup_by(|(_, later), (_, earlier)| later == earlier);
         history
     }
 
+    /// Whether the set of this height is already fixed and its rows have not been pruned.
     fn knows_set(&self, height: Height) -> bool {
         let oldest = self.blocks.first().map_or(Height::ZERO, |(from, _)| *from);
         height >= oldest && height <= self.height().plus(SET_DELAY_BLOCKS)
     }
 
     fn entry_at(&self, id: ValidatorId, height: Height) -> Option<ValidatorEntry> {
-        let ((of, _), row) = self.powers.last_up_to(&(id, height))?;
-        if *of != id || row.power == Amount::ZERO {
+        let ((owner, _), row) = self.powers.last_up_to(&(id, height))?;
+        if *owner != id || row.power == Amount::ZERO {
             return None;
         }
         let consensus_key = self.consensus_key_at(&id, height)?;
@@ -178,6 +186,7 @@ impl State {
 
     /// Stores the validator set that is in force from a height on, as rows for the powers that change.
     fn store_set(&mut self, from: Height, set: ValidatorSet) {
+        // Every previous member starts with power 0, which remains if it has left the set.
         let mut changed: BTreeMap<ValidatorId, u64> = BTreeMap::new();
         if let Some(last) = self.last_set() {
             changed.extend(last.members().iter().map(|member| (member.id, 0)));
@@ -198,8 +207,8 @@ impl State {
     }
 }
 
-/// Determines, at the end of a block, the validator set of [`SET_DELAY_BLOCKS`] blocks later; returns
-/// it if it has changed.
+/// Computes the validator set that takes effect [`SET_DELAY_BLOCKS`] heights after this block.
+/// Stores and returns the set if it has changed.
 pub(crate) fn schedule_set(ctx: &mut Context) -> Option<ValidatorSet> {
     let height = ctx.block.height;
     let from = height.plus(SET_DELAY_BLOCKS);

@@ -1,13 +1,16 @@
-//! Capacity of validators: the seats that each holds, and its open work for them.
+//! Capacity of validators: how many seats each one holds, and how much work they still require.
 //!
+//! A seat is a validator's place in a job, and work is measured in fuel. The phases of a job
+//! ([`crate::jobs`]) use capacity as follows:
 //! ```text
-//! frozen list:       reserves a part of a seat for each eligible candidate
-//! committee drawn:   a seat is held until it has revealed or declined, or the job has ended
-//! job escalated:     every validator of the candidate list holds a seat, in the same way
+//! candidate list frozen:  a fraction of a seat is reserved for each eligible candidate
+//! committee drawn:        each member holds a seat until it reveals or declines, or the job ends
+//! job escalated:          the other validators of the list get a seat too, in the same way
 //! ```
-//! A validator holds at most `seats_max` seats. Committees may use three quarters of them. The rest
-//! limits the number of escalated jobs at a time. Open work has limits, too, which bound the commit
-//! window. The ledger counts both, so that validators cannot claim to be busy.
+//! A validator holds at most `seats_max` seats. Committees may use three quarters of them. The last
+//! quarter is for escalated jobs, and so limits their number. Unfinished ("open") work is limited
+//! too, which bounds the length of the commit window. The ledger counts seats and work itself, so
+//! that validators cannot claim to be busy.
 
 use protocol::committee_draw::capped_weight;
 use protocol::digest::{JobId, ValidatorId};
@@ -24,7 +27,7 @@ use crate::money::InvariantBroken;
 /// One seat. Seats are counted in thousandths, because candidate lists reserve fractions of them.
 const SEAT_IN_MILLISEATS: u64 = 1_000;
 
-/// A number of seats, and the fuel of the runs that are still open for them.
+/// A number of seats, and their unfinished work.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 struct Load {
     milliseats: u64,
@@ -46,8 +49,9 @@ impl Load {
         }
     }
 
-    /// This load with a safety margin: a fractional number of seats is rounded up and one seat is added. This makes
-    /// it unlikely that a validator is drawn from so many lists that it has no free seat.
+    /// Adds a safety margin to a reserved load, so that a validator is rarely drawn for more seats
+    /// than it has free. A fractional number of seats is rounded up and one more seat is added. A
+    /// whole number is unchanged: if each list has reserved a whole seat, no draw can exceed it.
     fn with_margin(self) -> Self {
         let whole = self.milliseats.next_multiple_of(SEAT_IN_MILLISEATS);
         let margin = if whole == self.milliseats {
@@ -61,18 +65,19 @@ impl Load {
         }
     }
 
-    const fn fits(self, seats: u64, work: Fuel) -> bool {
-        self.milliseats <= seats.saturating_mul(SEAT_IN_MILLISEATS) && self.work.0 <= work.0
+    const fn fits(self, seats_max: u64, work_max: Fuel) -> bool {
+        self.milliseats <= seats_max.saturating_mul(SEAT_IN_MILLISEATS) && self.work.0 <= work_max.0
     }
 }
 
+/// The load of one validator, by cause.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 struct Loads {
-    /// Of committee seats.
+    /// Seats that it holds in committees.
     committee: Load,
-    /// Of seats in escalated jobs.
+    /// Seats that it holds in escalated jobs, which the whole validator set runs.
     whole_set: Load,
-    /// Reserved by frozen lists from which it may be drawn.
+    /// Fractions of seats that frozen candidate lists have reserved for it.
     reserved: Load,
 }
 
@@ -80,7 +85,7 @@ struct Loads {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct LoadIndex {
     validators: RedBlackTreeMapSync<ValidatorId, Loads>,
-    /// Escalated jobs, each as one seat.
+    /// The load of all escalated jobs. Each job counts as one seat.
     escalated_jobs: Load,
 }
 
@@ -98,9 +103,9 @@ impl LoadIndex {
         self.validators.get(id).copied().unwrap_or_default()
     }
 
-    fn change(&mut self, id: ValidatorId, with: impl FnOnce(&mut Loads)) {
+    fn change(&mut self, id: ValidatorId, update: impl FnOnce(&mut Loads)) {
         let mut loads = self.of(&id);
-        with(&mut loads);
+        update(&mut loads);
         if loads == Loads::default() {
             self.validators.remove_mut(&id);
         } else {
@@ -124,7 +129,7 @@ impl LoadUpdate {
     }
 }
 
-/// The load of one seat: its work until it has committed, and the seat until it has revealed.
+/// The load of one seat. The work counts until the holder commits, the seat until it reveals.
 const fn seat_load(seat: &Seat, work: Fuel) -> Load {
     match seat.state {
         SeatState::Open => Load {
@@ -149,30 +154,31 @@ const fn is_escalated(phase: Phase) -> bool {
     )
 }
 
-/// The part of a seat that a frozen list reserves for each eligible candidate, in milliseats: three
-/// times the probability that it is drawn, at most a whole seat. So a candidate of several lists is rarely
-/// drawn for more seats than it may hold.
+/// The milliseats that a frozen list reserves for each eligible candidate for a committee of `k`:
+/// three times the probability that the candidate is drawn, at most a whole seat. With this margin,
+/// a candidate of several lists is rarely drawn for more seats than it may hold.
 fn reservations(members: &[Candidate], k: u16) -> Vec<(ValidatorId, u64)> {
     let eligible = || members.iter().filter(|member| member.eligible);
     let total = eligible().fold(0_u64, |sum, member| sum.saturating_add(member.stake.0));
     let weight = |member: &Candidate| u128::from(capped_weight(member.stake.0, total, k));
-    let all = eligible().fold(0_u128, |sum, member| sum.saturating_add(weight(member)));
-    let reserved_in_all = u128::from(k)
+    let weight_sum = eligible().fold(0_u128, |sum, member| sum.saturating_add(weight(member)));
+    let total_reserved = u128::from(k)
         .saturating_mul(3)
         .saturating_mul(u128::from(SEAT_IN_MILLISEATS));
-    let part = |member: &Candidate| {
-        let part = weight(member)
-            .saturating_mul(reserved_in_all)
-            .checked_div(all);
-        let part = u64::try_from(part.unwrap_or(0)).unwrap_or(u64::MAX);
-        part.min(SEAT_IN_MILLISEATS)
+    let milliseats_of = |member: &Candidate| {
+        let share = weight(member)
+            .saturating_mul(total_reserved)
+            .checked_div(weight_sum);
+        let share = u64::try_from(share.unwrap_or(0)).unwrap_or(u64::MAX);
+        share.min(SEAT_IN_MILLISEATS)
     };
     eligible()
-        .map(|member| (member.validator, part(member)))
+        .map(|member| (member.validator, milliseats_of(member)))
         .collect()
 }
 
 impl State {
+    /// The work that one seat of a job adds to its holder's load.
     pub(crate) fn seat_work(&self, job: &JobId) -> Fuel {
         let request = self.requests.get(job);
         request.map_or(Fuel::ZERO, |request| {
@@ -213,6 +219,7 @@ impl State {
         }
     }
 
+    /// Stores a seat and updates its holder's load.
     pub(crate) fn put_seat(&mut self, seat_ref: SeatRef, seat: Seat) {
         if let Some(before) = self.seats.get(&seat_ref).cloned() {
             self.update_seat_load(&seat_ref.job, &before, LoadUpdate::Remove);
@@ -256,12 +263,14 @@ impl State {
             .collect()
     }
 
+    /// Rebuilds the load index from the jobs that have not ended.
     pub(super) fn recount_loads(&mut self) {
         self.index.loads = LoadIndex::default();
         for job in self.live_jobs() {
             let Some(head) = self.jobs.get(&job).cloned() else {
                 continue;
             };
+            // A queued job has no load, so a change from `Queued` adds the full load of the phase.
             let queued = JobHead {
                 phase: Phase::Queued,
                 ..head.clone()
@@ -282,19 +291,19 @@ impl State {
                 "the load index differs from the seats".to_owned(),
             ));
         }
-        let most = self.params().seats_max;
+        let seats_max = self.params().seats_max;
         for (id, _) in &self.index.loads.validators {
             let held = self.seats_held(id);
-            if held > most {
+            if held > seats_max {
                 return Err(InvariantBroken(format!(
-                    "{id} holds {held} seats of {most}"
+                    "{id} holds {held} seats, at most {seats_max} allowed"
                 )));
             }
         }
         Ok(())
     }
 
-    /// Seats of a validator that have not revealed or declined yet.
+    /// The number of seats for which a validator still owes a commit or a reveal.
     #[must_use]
     pub fn seats_held(&self, id: &ValidatorId) -> u64 {
         let loads = self.index.loads.of(id);
@@ -302,19 +311,21 @@ impl State {
         held.checked_div(SEAT_IN_MILLISEATS).unwrap_or(0)
     }
 
+    /// The work of the seats for which a validator has not committed yet.
     pub(crate) fn open_work(&self, id: &ValidatorId) -> Fuel {
         let loads = self.index.loads.of(id);
         loads.committee.plus(loads.whole_set).work
     }
 
+    /// Whether `load` plus one seat with this `work` stays within the limits for committee seats.
     fn fits_committee(&self, load: Load, work: Fuel) -> bool {
         let params = self.params();
         let seat = Load {
             milliseats: SEAT_IN_MILLISEATS,
             work: params.open_work(work),
         };
-        let (seats, work) = (params.committee_seats_max(), params.committee_work_max());
-        load.plus(seat).fits(seats, work)
+        let (seats_max, work_max) = (params.committee_seats_max(), params.committee_work_max());
+        load.plus(seat).fits(seats_max, work_max)
     }
 
     pub(crate) fn has_committee_capacity(&self, id: &ValidatorId, work: Fuel) -> bool {
@@ -341,14 +352,14 @@ impl State {
         free.saturating_mul(3) >= total.saturating_mul(2)
     }
 
-    /// Whether the whole set has capacity for one more job.
+    /// Whether the validator set has capacity for one more escalated job.
     pub(crate) fn has_escalation_capacity(&self, job: &JobId) -> bool {
         let one_job = Load {
             milliseats: SEAT_IN_MILLISEATS,
             work: self.seat_work(job),
         };
         let params = self.params();
-        let all = self.index.loads.escalated_jobs.plus(one_job);
-        all.fits(params.whole_sets_max(), params.whole_set_work_max())
+        let load = self.index.loads.escalated_jobs.plus(one_job);
+        load.fits(params.whole_sets_max(), params.whole_set_work_max())
     }
 }

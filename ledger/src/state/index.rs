@@ -17,15 +17,16 @@ use crate::staking::{Power, SigningKeys, Unbonding, Validator};
 #[derive(Clone, Debug)]
 pub(super) struct Index {
     operators: RedBlackTreeMapSync<Address, ValidatorId>,
+    /// All consensus and session keys: past, current and scheduled.
     keys: RedBlackTreeMapSync<PublicKey, ValidatorId>,
     vrf_keys: RedBlackTreeSetSync<VrfPublicKey>,
     pub(super) jobs: JobQueues,
     pub(super) loads: LoadIndex,
-    /// Unbonding rows by number, in which order they mature.
+    /// Unbonding rows by sequence number, which is the order in which they mature.
     maturing: RedBlackTreeSetSync<(u64, ValidatorId)>,
-    /// Powers that are valid only until a height, by that height.
+    /// Rows of `State::powers` that can be pruned, by the height from which they are not needed.
     superseded: RedBlackTreeSetSync<(Height, PeriodKey)>,
-    /// Keys of rotations that are not valid yet, by the first height at which they will be.
+    /// Pending key rotations, by the height at which the new keys become valid.
     scheduled_keys: RedBlackTreeSetSync<(Height, ValidatorId)>,
     /// The validator sets of the last block and the next two, by their first heights.
     sets: RedBlackTreeMapSync<Height, ValidatorSet>,
@@ -70,7 +71,7 @@ impl Index {
         self.maturing.insert_mut((number, id));
     }
 
-    /// Adds keys, which are scheduled if they are not valid at the next height.
+    /// Indexes the keys of a validator. Schedules them if they become valid after height `next`.
     fn index_keys(&mut self, (id, from): PeriodKey, keys: &SigningKeys, next: Height) {
         self.keys.insert_mut(keys.consensus_pk, id);
         self.keys.insert_mut(keys.session_pk, id);
@@ -80,12 +81,13 @@ impl Index {
         }
     }
 
-    /// Adds a row, which supersedes the row before it. A row with power zero is deleted together with that one,
-    /// because a validator without a row has no power either.
-    fn index_power(&mut self, key: PeriodKey, before: Option<PeriodKey>, power: Amount) {
+    /// Indexes a row of voting power, which supersedes the validator's `previous` row. A row with
+    /// power zero is pruned together with `previous`, because a validator without a row has no
+    /// power either.
+    fn index_power(&mut self, key: PeriodKey, previous: Option<PeriodKey>, power: Amount) {
         let (_, from) = key;
-        if let Some(before) = before {
-            self.superseded.insert_mut((from, before));
+        if let Some(previous) = previous {
+            self.superseded.insert_mut((from, previous));
         }
         if power == Amount::ZERO {
             self.superseded.insert_mut((from, key));
@@ -116,12 +118,12 @@ impl State {
         self.unbonding.remove(&key);
     }
 
-    /// Adds a power, whose height must be greater than those of all others of its validator.
+    /// Adds a row of voting power. Its height must exceed those of the validator's other rows.
     pub(crate) fn add_power(&mut self, key: PeriodKey, row: Power) {
         let (validator, _) = key;
-        let before = self.powers.last_up_to(&key).map(|(before, _)| *before);
-        let before = before.filter(|(of, _)| *of == validator);
-        self.index.index_power(key, before, row.power);
+        let previous = self.powers.last_up_to(&key).map(|(previous, _)| *previous);
+        let previous = previous.filter(|(owner, _)| *owner == validator);
+        self.index.index_power(key, previous, row.power);
         self.powers.put(key, row);
     }
 
@@ -131,7 +133,7 @@ impl State {
         self.signing_keys.put(key, row);
     }
 
-    /// The scheduled keys that become valid next.
+    /// The height and validator of the earliest pending key rotation.
     pub(crate) fn first_scheduled_keys(&self) -> Option<(Height, ValidatorId)> {
         self.index.scheduled_keys.first().copied()
     }
@@ -140,7 +142,7 @@ impl State {
         self.index.scheduled_keys.remove_mut(&scheduled);
     }
 
-    /// Deletes powers that no validator set from this height on depends on.
+    /// Deletes the rows of voting power that no validator set from `height_min` on depends on.
     pub(crate) fn prune_powers(&mut self, height_min: Height) {
         while let Some((until, key)) = self.index.superseded.first().copied() {
             if until > height_min {
@@ -151,10 +153,11 @@ impl State {
         }
     }
 
-    /// The validator set of a height, if the index contains it.
+    /// The newest set in the index that starts at or before `height`. The caller must check that
+    /// the set of `height` is already fixed.
     pub(crate) fn recent_set(&self, height: Height) -> Option<&ValidatorSet> {
-        let mut until = self.index.sets.range(..=height);
-        until.next_back().map(|(_, set)| set)
+        let mut started = self.index.sets.range(..=height);
+        started.next_back().map(|(_, set)| set)
     }
 
     /// The newest validator set, which may not be in force yet.
@@ -166,8 +169,9 @@ impl State {
         self.index.sets.insert_mut(from, set);
     }
 
-    /// Removes sets from the index that ended before this height.
+    /// Removes the validator sets that ended before `height` from the index.
     pub(crate) fn remove_ended_sets(&mut self, height: Height) {
+        // A set ends where the next one starts.
         let oldest_ended = |sets: &RedBlackTreeMapSync<Height, ValidatorSet>| {
             let mut first_heights = sets.keys();
             let oldest = first_heights.next().copied()?;
@@ -179,7 +183,8 @@ impl State {
         }
     }
 
-    /// The sets of the last block and the next two, by their first heights.
+    /// The sets of the last block and the next two, by their first heights. In a state that was
+    /// loaded, no first height is below the height at which it was loaded.
     pub fn recent_sets(&self) -> impl Iterator<Item = (&Height, &ValidatorSet)> {
         self.index.sets.iter()
     }
@@ -208,15 +213,17 @@ impl State {
             let request = self.requests.get(job);
             index.jobs.insert(*job, head, request, kept_for);
         }
-        let mut before: Option<PeriodKey> = None;
+        // Rows are sorted by validator, then by height.
+        let mut previous: Option<PeriodKey> = None;
         for (key, row) in self.powers.iter() {
             let (validator, _) = *key;
-            let before_of_same = before.filter(|(of, _)| *of == validator);
-            index.index_power(*key, before_of_same, row.power);
-            before = Some(*key);
+            let previous_of_validator = previous.filter(|(owner, _)| *owner == validator);
+            index.index_power(*key, previous_of_validator, row.power);
+            previous = Some(*key);
         }
         self.index = index;
         self.recount_loads();
+        // The index holds the validator sets of the last block and of the next two heights.
         let now = self.height();
         for height in [now, now.plus(1), now.plus(2)] {
             match self.set_from_powers(height) {

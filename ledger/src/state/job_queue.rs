@@ -1,4 +1,7 @@
-//! Queues of jobs: by deadline, and by the order in which queued jobs get a committee.
+//! Index of jobs by the height at which the ledger must next act on them.
+//!
+//! At the end of each block, the ledger takes from these queues the jobs that change phase, get a
+//! candidate list, expire or are deleted. [`crate::jobs`] describes the phases.
 
 use protocol::digest::{JobId, TxId};
 use protocol::limits::UNSERVED_RECORD_BLOCKS;
@@ -10,20 +13,23 @@ use crate::context::Context;
 use crate::jobs::{CandidateList, JobHead, JobRequest, Phase};
 use crate::money::InvariantBroken;
 
-/// Jobs by the height at which they are due.
+/// Jobs sorted by a height, then by id.
 type Queue = RedBlackTreeSetSync<(Height, JobId)>;
 
-/// Every job is in exactly one of these queues; queued jobs are in `expiring` as well.
+/// The queues of all jobs. Each job is in exactly one queue, except that a queued job is
+/// additionally in `expiring`.
 #[derive(Clone, Debug)]
 pub(super) struct JobQueues {
     /// Jobs with a committee or a frozen candidate list, by deadline.
     due: Queue,
-    /// Queued jobs before the first attempt to freeze a list, by [`JobRequest::queue_rank`].
+    /// Queued jobs before the first attempt to freeze a candidate list, by
+    /// [`JobRequest::queue_rank`].
     fresh: Queue,
-    /// Queued jobs after a failed attempt, by the height of the next one.
+    /// Queued jobs after a failed attempt, by the height of the next attempt.
     retries: Queue,
+    /// All queued jobs, by the height at which they expire.
     expiring: Queue,
-    /// Jobs that wait for capacity of the whole set, by the height at which they end without it.
+    /// Jobs that wait for capacity to be escalated to the whole validator set, by deadline.
     disputed: Queue,
     /// Ended jobs, by the height at which their records are deleted.
     retiring: Queue,
@@ -79,7 +85,9 @@ fn due_by(queue: &Queue, height: Height, limit: usize) -> Vec<JobId> {
 }
 
 impl JobQueues {
-    /// The queue of a job, and its entry there. Records are kept for `kept_for` blocks after the end.
+    /// The queue that a job belongs in, and its entry there. The record of a job is kept for
+    /// `kept_for` blocks after its end, or for at most `UNSERVED_RECORD_BLOCKS` if it never had a
+    /// committee.
     fn entry(
         &mut self,
         job: JobId,
@@ -142,7 +150,8 @@ impl JobQueues {
 }
 
 impl State {
-    /// All jobs that have not ended, by deadline; newly queued jobs are sorted in by their queue rank instead.
+    /// All jobs that have not ended, sorted by deadline. For newly queued jobs, the queue rank
+    /// takes the place of the deadline.
     #[must_use]
     pub fn live_jobs(&self) -> Vec<JobId> {
         let jobs = &self.index.jobs;
@@ -152,16 +161,16 @@ impl State {
         live.into_iter().map(|(_, job)| *job).collect()
     }
 
-    /// Estimates the number of blocks until all open jobs are served, if each takes `job_blocks`. Clients
-    /// choose the expiry of a new job by it.
+    /// Estimates the number of blocks until all live jobs are served, if each takes `job_blocks`.
+    /// Clients use the estimate to choose the expiry of a new job.
     #[must_use]
     pub fn queue_blocks(&self, job_blocks: u64) -> u64 {
         let active = u64::try_from(self.active_validators().len()).unwrap_or(u64::MAX);
-        let free = active.saturating_mul(self.params().committee_seats_max());
+        let capacity = active.saturating_mul(self.params().committee_seats_max());
         let live = self.live_jobs();
         let heads = live.iter().filter_map(|job| self.jobs.get(job));
-        let wanted = heads.fold(0_u64, |seats, head| seats.saturating_add(head.k.into()));
-        wanted.div_ceil(free.max(1)).saturating_mul(job_blocks)
+        let demand = heads.fold(0_u64, |seats, head| seats.saturating_add(head.k.into()));
+        demand.div_ceil(capacity.max(1)).saturating_mul(job_blocks)
     }
 
     /// Whether any job has not ended.
@@ -179,6 +188,7 @@ impl State {
         self.requests.put(job, request);
     }
 
+    /// Deletes the records of an ended job and its seats.
     pub(crate) fn retire_job(&mut self, job: JobId, head: &JobHead) {
         let kept_for = self.config.params.job_record_blocks;
         let request = self.requests.get(&job);
@@ -214,21 +224,23 @@ impl State {
         due_by(&self.index.jobs.expiring, height, limit)
     }
 
-    /// At most `limit` queued jobs whose candidate list may be frozen now. A quarter is for retries,
-    /// which also get what new jobs leave of the rest, so that neither can starve the other.
+    /// At most `limit` queued jobs whose candidate list may be frozen now. Retries get a quarter of
+    /// the limit and new jobs the rest, so that neither kind can starve the other. Each kind may
+    /// also use the share that the other leaves unused.
     pub(crate) fn waiting_jobs(&self, height: Height, limit: usize) -> Vec<JobId> {
         let jobs = &self.index.jobs;
         // The rank only determines the order of new jobs; all of them may be tried.
         let mut fresh = self.waiting_in(&jobs.fresh, Height::MAX, height, limit);
         let for_retries = limit.div_ceil(4).max(limit.saturating_sub(fresh.len()));
         let mut waiting = self.waiting_in(&jobs.retries, height, height, for_retries);
-        // The queue sorts retries of the same height by id, which clients can influence.
+        // Sort by rank: the queue orders retries of one height by id, which clients can influence.
         waiting.sort_by_key(|job| (QueueHeights::of(self.requests.get(job)).rank, *job));
         fresh.truncate(limit.saturating_sub(waiting.len()));
         waiting.append(&mut fresh);
         waiting
     }
 
+    /// At most `limit` jobs of `queue` whose key is at most `last` and that expire after `height`.
     fn waiting_in(&self, queue: &Queue, last: Height, height: Height, limit: usize) -> Vec<JobId> {
         let expiry = |job: &JobId| QueueHeights::of(self.requests.get(job)).expiry;
         let due = queue.iter().take_while(|(at, _)| *at <= last);
@@ -244,13 +256,13 @@ impl State {
         self.index.jobs.reserved_bonds
     }
 
-    /// Ended jobs whose records are to be deleted. There is no limit, because they are as many as ended in
-    /// one or two earlier blocks.
+    /// Ended jobs whose records are due for deletion. No limit is needed: there are only two
+    /// retention periods, so the jobs that are due at one height ended in at most two blocks.
     pub(crate) fn retiring_jobs(&self, height: Height) -> Vec<JobId> {
         due_by(&self.index.jobs.retiring, height, usize::MAX)
     }
 
-    /// The job that has waited longest for the whole set, and the height at which it ends without it.
+    /// The deadline and id of the job that has waited longest to be escalated.
     pub(crate) fn first_dispute(&self) -> Option<(Height, JobId)> {
         self.index.jobs.disputed.first().copied()
     }
@@ -265,7 +277,7 @@ impl State {
 
     /// The transaction that submitted a job.
     #[must_use]
-    pub fn submitted_by(&self, job: &JobId) -> Option<TxId> {
+    pub fn submission_tx(&self, job: &JobId) -> Option<TxId> {
         self.requests.get(job).map(|request| request.tx)
     }
 }

@@ -1,4 +1,5 @@
-//! Export and import of the state as key-value leaves, for storage.
+//! Export and import of the state, for storage and snapshots. Each row of a table becomes one leaf
+//! of the Merkle tree: a key and a value in bytes.
 
 use protocol::digest::sha256;
 use protocol::genesis::Genesis;
@@ -9,6 +10,7 @@ use thiserror::Error;
 use super::State;
 use crate::root::position;
 
+/// Why [`State::from_leaves`] failed.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum LoadError {
@@ -52,7 +54,7 @@ impl State {
         leaves: impl IntoIterator<Item = (K, V)>,
     ) -> Result<Self, LoadError> {
         let mut state = Self::empty(genesis);
-        // Only hashes are kept, because the leaves would take as much memory again as the state.
+        // The tree is built from hashes: keeping the leaves would double the memory use.
         let mut hashed = Vec::new();
         for (key, value) in leaves {
             let (key, value) = (key.as_ref(), value.as_ref());

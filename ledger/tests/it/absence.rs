@@ -1,5 +1,8 @@
-//! Jailing for absence: it affects only validators that send nothing from their seats, whatever
-//! clients and other seats do.
+//! Tests of jailing for absence. A validator misses a seat (its place in a job's committee) if it
+//! sends nothing for it, and is jailed for three misses among its last twenty seats.
+//!
+//! It is not jailed if the remaining validators would hold less than two thirds of the reference
+//! stake: the bonded stake now or 1,000 blocks ago, whichever is larger.
 
 use ledger::jobs::Phase;
 use protocol::digest::JobId;
@@ -8,13 +11,13 @@ use protocol::events::{Event, JailCause};
 use crate::staking::unbond;
 use crate::world::{Conduct, World, address};
 
-const NINE: [&str; 9] = ["a", "b", "c", "d", "e", "f", "g", "h", "i"];
+const NAMES: [&str; 9] = ["a", "b", "c", "d", "e", "f", "g", "h", "i"];
 
-fn nine() -> World {
+fn nine_validators() -> World {
     World::of_equals(9)
 }
 
-fn absentees(world: &World) -> usize {
+fn absence_jailings(world: &World) -> usize {
     let absent = |event: &&Event| {
         matches!(
             event,
@@ -27,99 +30,103 @@ fn absentees(world: &World) -> usize {
     world.events.iter().filter(absent).count()
 }
 
-fn in_jail(world: &World) -> usize {
-    let rows = NINE.iter().map(|name| world.row(name));
+fn jailed_count(world: &World) -> usize {
+    let rows = NAMES.iter().map(|name| world.row(name));
     rows.filter(|row| row.jail.is_some()).count()
 }
 
-/// A job whose committee is known, and the names of its seats.
-fn drawn(world: &mut World, round: usize) -> (JobId, Vec<String>) {
-    world.draw(&format!("m{round}"))
+/// Submits a job for the model with this index. Returns the job and the names of its committee.
+fn draw_job(world: &mut World, index: usize) -> (JobId, Vec<String>) {
+    world.draw(&format!("m{index}"))
 }
 
-/// Goal: a client and two of nine validators cannot have others jailed by jobs that no honest host can
-/// finish. Method: the two answer differently, so that everybody must sit; or alike, so that the job
-/// settles against those who declined; honest hosts decline, or lack the input.
+/// Goal: a client and two of nine validators cannot get others jailed with jobs that no honest host
+/// can run. Method: the honest hosts decline or lack the input. The two faulty validators reveal
+/// either different results, which escalates the job to all validators, or the same result, which
+/// settles it.
 #[test]
 fn jobs_that_no_host_can_run_jail_nobody() {
-    for (honest, second) in [
+    for (honest, second_code) in [
         (Conduct::Decline, 8),
         (Conduct::Decline, 7),
         (Conduct::Unavailable, 8),
         (Conduct::Unavailable, 7),
     ] {
-        let mut world = nine();
-        world.tell(NINE, honest);
+        let mut world = nine_validators();
+        world.tell(NAMES, honest);
         world.tell(["h"], Conduct::Bad(7));
-        world.tell(["i"], Conduct::Bad(second));
+        world.tell(["i"], Conduct::Bad(second_code));
         let mut ends = Vec::new();
-        for round in 0..60 {
-            let (job, _) = drawn(&mut world, round);
+        for index in 0..60 {
+            let (job, _) = draw_job(&mut world, index);
             ends.push(world.run(job));
         }
-        let together = if second == 7 {
+        let end_with_both_faulty = if second_code == 7 {
             Phase::Settled
         } else {
             Phase::Ambiguous
         };
-        assert!(ends.contains(&together), "both hostile seats met: {ends:?}");
-        assert_eq!(absentees(&world), 0);
-        for name in &NINE[..7] {
-            assert_eq!(world.row(name).misses, 0, "{name} spoke");
+        assert!(
+            ends.contains(&end_with_both_faulty),
+            "no committee had both faulty validators: {ends:?}"
+        );
+        assert_eq!(absence_jailings(&world), 0);
+        for name in &NAMES[..7] {
+            assert_eq!(world.row(name).misses, 0, "{name} answered for every seat");
         }
     }
 }
 
-/// Goal: jailing does not lower the limit that protects the chain from it. Method: five of nine
-/// send nothing for longer than the rule looks back, while some of them are in jail; two thirds
-/// always stay.
+/// Goal: jailed stake stays part of the reference stake. Method: five of nine validators are silent
+/// for several periods of 1,000 blocks, and no more than three are ever jailed.
 #[test]
 fn jailing_does_not_lower_the_reference_stake() {
-    let mut world = nine();
-    world.tell(&NINE[..5], Conduct::Silent);
-    for round in 0..3 {
+    let mut world = nine_validators();
+    world.tell(&NAMES[..5], Conduct::Silent);
+    for batch in 0..3 {
         for job in 0..30 {
-            let (job, _) = drawn(&mut world, round * 30 + job);
+            let (job, _) = draw_job(&mut world, batch * 30 + job);
             world.run(job);
-            assert!(in_jail(&world) <= 3);
+            assert!(jailed_count(&world) <= 3);
         }
-        assert_eq!(in_jail(&world), 3);
+        assert_eq!(jailed_count(&world), 3);
         world.blocks(1_001);
     }
 }
 
-/// Goal: the limit does not fall at once with stake that leaves either. Method: three are in jail
-/// and one leaves; the others have to hold two thirds of what was bonded a thousand blocks ago.
+/// Goal: stake that was unbonded recently stays part of the reference stake. Method: two of nine
+/// validators are jailed and one unbonds, after which no further silent validator is jailed.
 #[test]
 fn unbonding_lowers_the_reference_stake_only_later() {
-    let mut world = nine();
-    world.tell(&NINE[..4], Conduct::Silent);
-    let mut round = 0;
-    while in_jail(&world) < 2 {
-        let (job, _) = drawn(&mut world, round);
+    let mut world = nine_validators();
+    world.tell(&NAMES[..4], Conduct::Silent);
+    let mut index = 0;
+    while jailed_count(&world) < 2 {
+        let (job, _) = draw_job(&mut world, index);
         world.run(job);
-        round += 1;
+        index += 1;
     }
     world.block(&[unbond(&world, "i/operator", 1_000)]);
     for more in 0..40 {
-        let (job, _) = drawn(&mut world, round + more);
+        let (job, _) = draw_job(&mut world, index + more);
         world.run(job);
     }
-    assert_eq!(in_jail(&world), 2, "six of nine are left");
+    assert_eq!(jailed_count(&world), 2, "six of nine are left");
 }
 
-/// Goal: a miss counts when it happens. Method: three misses have no effect because of the limit,
-/// or lead to a jail term; later seats are served, and nobody is jailed for the earlier ones.
+/// Goal: only a miss can trigger a jailing. Method: two of four validators are silent, and the
+/// limit of two thirds spares one. Both then serve their seats, and neither is jailed for old
+/// misses.
 #[test]
 fn a_served_seat_never_jails() {
     let mut world = World::new();
     world.tell(["carol", "mallory"], Conduct::Silent);
-    for round in 0..30 {
-        let (job, _) = drawn(&mut world, round);
+    for index in 0..30 {
+        let (job, _) = draw_job(&mut world, index);
         world.run(job);
     }
     assert_eq!(
-        absentees(&world),
+        absence_jailings(&world),
         1,
         "jailing the other would leave too little stake"
     );
@@ -133,11 +140,11 @@ fn a_served_seat_never_jails() {
     world.blocks(20);
     let unjail = crate::staking::unjail(&world, jailed, world.height());
     world.block(&[unjail]);
-    for round in 30..60 {
-        let (job, _) = drawn(&mut world, round);
+    for index in 30..60 {
+        let (job, _) = draw_job(&mut world, index);
         assert_eq!(world.run(job), Phase::Settled);
     }
-    assert_eq!(absentees(&world), 1);
+    assert_eq!(absence_jailings(&world), 1);
 }
 
 /// Goal: seats missed while a validator is in jail do not count afterwards. Method: a faulty
@@ -152,14 +159,14 @@ fn windows_that_close_in_jail_are_no_misses() {
     world.block(&txs);
     world.blocks(2);
     let id = world.validator("mallory");
-    let sits = |world: &World, job: &JobId| {
+    let has_seat = |world: &World, job: &JobId| {
         let head = world.head(*job);
         head.seats.iter().any(|seat| seat.validator == id)
     };
     let seated: Vec<JobId> = jobs
         .iter()
         .copied()
-        .filter(|job| sits(&world, job))
+        .filter(|job| has_seat(&world, job))
         .collect();
     assert!(seated.len() > 3, "{}", seated.len());
     while !jobs.iter().all(|job| world.phase(*job).is_end()) {
@@ -178,5 +185,5 @@ fn windows_that_close_in_jail_are_no_misses() {
     let jail = world.row("mallory").jail.unwrap();
     assert_eq!(jail.cause, JailCause::WrongResult);
     assert_eq!(world.row("mallory").misses, 0);
-    assert_eq!(absentees(&world), 0);
+    assert_eq!(absence_jailings(&world), 0);
 }

@@ -1,4 +1,5 @@
-//! Transfers, nonces and fees: every accepted and every refused case.
+//! Tests of transfers, nonces and fees, with the reasons for which the ledger refuses a
+//! transaction.
 
 use ledger::{BlockInvalid, TxError};
 use protocol::tx::{KeyKind, TxBody};
@@ -6,12 +7,15 @@ use protocol::units::Amount;
 
 use crate::world::{World, address, transfer_to};
 
+/// Half of the fee goes to the operator of the block's builder, and half is burned. The sender also
+/// pays 10,000 upal, which are burned, for creating the recipient's account.
 #[test]
-fn a_transfer_moves_and_its_fee_is_halved() {
+fn a_transfer_moves_money_and_splits_its_fee() {
     let mut world = World::new();
     let builder_operator = world.name_of(&world.header(&[]).builder) + "/operator";
     let tx = world.transfer("client-0", "newcomer", Amount(77));
     let fee = tx.message().fee;
+    // The fee consists of the base, 2 upal for each of 156 bytes, and one signature check.
     assert_eq!(fee, Amount(100 + 2 * 156 + 500));
     world.block(&[tx]);
     assert_eq!(world.balance("newcomer"), Amount(77));
@@ -26,38 +30,42 @@ fn a_transfer_moves_and_its_fee_is_halved() {
     assert_eq!(world.state.pools().burned, Amount(10_000 + fee.0 / 2));
     assert_eq!(world.state.pools().fee_pool, Amount(fee.0 % 2));
     assert_eq!(world.state.account(&address("client-0")).nonce, 1);
-    // The builder's operator got only a part of the fee.
-    let concerned = ["client-0", "newcomer"].map(address);
-    assert_eq!(world.last.unwrap().outcomes[0].accounts, concerned);
+    // The outcome lists sender and recipient, but not the operator that received part of the fee.
+    let affected = ["client-0", "newcomer"].map(address);
+    assert_eq!(world.last.unwrap().outcomes[0].accounts, affected);
 }
 
-/// Goal: rows that everybody keeps for ever are paid for. Method: the first transfer to an address burns
-/// the price of an account, the second does not; whoever cannot pay both makes no account.
+/// Goal: creating an account costs a storage fee, because nodes keep it for ever. Method: only the
+/// first transfer to an address burns that fee, and a sender that cannot pay it creates no account.
 #[test]
 fn new_accounts_cost_more_than_a_transaction_fee() {
     let mut world = World::new();
     let burned = |world: &World| world.state.pools().burned.0;
     let first = world.transfer("client-0", "newcomer", Amount(1));
-    let half = first.message().fee.0 / 2;
+    let half_fee = first.message().fee.0 / 2;
     assert_eq!(
         world.state.admit(&first).unwrap().spends.0,
         1 + 10_000 + first.message().fee.0
     );
     world.block(&[first]);
-    assert_eq!(burned(&world), 10_000 + half);
+    assert_eq!(burned(&world), 10_000 + half_fee);
     let second = world.transfer("client-0", "newcomer", Amount(1));
     world.block(&[second]);
-    assert_eq!(burned(&world), 10_000 + 2 * half, "once for each account");
-    let left = world.balance("rich").0;
-    let all = world.transfer("rich", "nobody", Amount(left - 2 * half - 9_999));
-    let error = world.refused(all);
+    assert_eq!(
+        burned(&world),
+        10_000 + 2 * half_fee,
+        "once for each account"
+    );
+    let balance = world.balance("rich").0;
+    let one_upal_short = world.transfer("rich", "nobody", Amount(balance - 2 * half_fee - 9_999));
+    let error = world.refused(one_upal_short);
     assert!(
         matches!(error, TxError::InsufficientBalance { .. }),
         "{error:?}"
     );
     assert!(!world.state.accounts.contains(&address("nobody")));
-    let known = world.transfer("client-1", "rich", Amount(1));
-    world.block(&[known]);
+    let to_existing = world.transfer("client-1", "rich", Amount(1));
+    world.block(&[to_existing]);
 }
 
 #[test]
@@ -83,11 +91,12 @@ fn failed_transactions_only_pay_their_fee() {
     assert_eq!(world.state.account(&address("client-0")).nonce, 1);
     let zero = world.transfer("client-0", "x", Amount::ZERO);
     assert_eq!(world.refused(zero), TxError::ZeroAmount);
-    let concerned = [address("client-0")];
-    assert_eq!(world.last.unwrap().outcomes[0].accounts, concerned);
+    let affected = [address("client-0")];
+    assert_eq!(world.last.unwrap().outcomes[0].accounts, affected);
 }
 
-/// Goal: what nobody honest includes makes the block invalid, each for its own reason.
+/// Goal: a transaction that no honest proposer would include makes the block invalid, with a
+/// specific error code.
 #[test]
 fn invalid_nonce_balance_fee_or_expiry_makes_a_block_invalid() {
     let mut world = World::new();
@@ -107,8 +116,8 @@ fn invalid_nonce_balance_fee_or_expiry_makes_a_block_invalid() {
     assert_eq!(code(&mut world, stale), "tx.stale_nonce");
     let gap = world.wallet_at("client-0", 2, body());
     assert_eq!(code(&mut world, gap), "tx.nonce_gap");
-    let broke = world.wallet_at("x", 0, body());
-    assert_eq!(code(&mut world, broke), "tx.insufficient_balance");
+    let unfunded = world.wallet_at("x", 0, body());
+    assert_eq!(code(&mut world, unfunded), "tx.insufficient_balance");
     let draft = world.draft("client-0", KeyKind::Wallet, 1, body());
     let cheap = world.sign("client-0", draft.clone());
     assert_eq!(code(&mut world, cheap), "tx.fee_too_low");

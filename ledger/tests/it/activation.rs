@@ -1,4 +1,5 @@
-//! Activation: stake gives no voting power before a heartbeat of its own node.
+//! Tests of activation: bonded stake gives voting power only after the validator's node has sent a
+//! heartbeat, which proves that the node runs and holds the validator's keys.
 
 use ledger::TxError;
 use protocol::digest::{BlockId, sha256};
@@ -12,8 +13,8 @@ use crate::world::{Conduct, World, vrf};
 
 fn power(world: &World, name: &str) -> Amount {
     let id = world.validator(name);
-    let standing = world.state.active_validators();
-    let found = standing.iter().find(|(other, _)| *other == id);
+    let active = world.state.active_validators();
+    let found = active.iter().find(|(other, _)| *other == id);
     found.map_or(Amount::ZERO, |(_, stake)| *stake)
 }
 
@@ -23,7 +24,8 @@ fn bond(world: &mut World, operator: &str, pal: u64) {
     world.block(&[tx]);
 }
 
-/// A world with a newcomer that holds more than half of what the others have, past its delay.
+/// A chain on which the validator `late` has registered with 3,000 PAL and its activation delay has
+/// passed. The four other validators hold 4,000 PAL together.
 fn with_newcomer() -> World {
     let mut world = World::new();
     world.names.push("late".to_owned());
@@ -65,7 +67,7 @@ fn heartbeats_must_be_recent_complete_and_of_the_same_validator() {
     assert!(matches!(early, TxError::StaleHeartbeat { .. }), "{early}");
     world.blocks(40);
     let good = heartbeat(&world, "late", world.height());
-    let say =
+    let activation_tx =
         |world: &World, name: &str, body: Heartbeat| world.session(name, TxBody::Activate(body));
     let old = heartbeat(&world, "late", world.height().minus(20));
     let unknown = Heartbeat {
@@ -73,48 +75,48 @@ fn heartbeats_must_be_recent_complete_and_of_the_same_validator() {
         ..good
     };
     for body in [old, unknown] {
-        let error = world.refused(say(&world, "late", body));
+        let error = world.refused(activation_tx(&world, "late", body));
         assert!(matches!(error, TxError::StaleHeartbeat { .. }), "{error}");
     }
-    let (mut first, mut second, mut third) = (good, good, good);
-    first.consensus = Signature([3; 64]);
-    second.session = good.consensus;
-    third.vrf = vrf("alice").prove(b"late");
+    let (mut bad_consensus, mut bad_session, mut bad_vrf) = (good, good, good);
+    bad_consensus.consensus = Signature([3; 64]);
+    bad_session.session = good.consensus;
+    bad_vrf.vrf = vrf("alice").prove(b"late");
     let other = heartbeat(&world, "alice", world.height());
-    for body in [first, second, third, other] {
+    for body in [bad_consensus, bad_session, bad_vrf, other] {
         assert_eq!(
-            world.refused(say(&world, "late", body)),
+            world.refused(activation_tx(&world, "late", body)),
             TxError::BadHeartbeat
         );
     }
-    // Sent by another validator it concerns that one, all of whose stake is active.
+    // The transaction applies to its sender, and all of bob's stake is already active.
     assert_eq!(
-        world.refused(say(&world, "bob", good)),
+        world.refused(activation_tx(&world, "bob", good)),
         TxError::AlreadyActive
     );
     let wallet = world.wallet("rich", TxBody::Activate(good));
     assert_eq!(world.refused(wallet).code(), "tx.wrong_key");
 }
 
-/// Goal: no series of bonds, however small, gives power to a node that is off, and an old heartbeat
-/// covers no later bond. Method: bonds one by one, with the last heartbeat sent again after each.
+/// Goal: added stake, however small, gives no power until a new heartbeat. Method: the operator
+/// bonds 1 PAL five times and replays the old heartbeat after each bond.
 #[test]
 fn every_bond_waits_for_a_later_heartbeat() {
     let mut world = with_newcomer();
-    let said = activate(&world, "late");
-    world.block(std::slice::from_ref(&said));
+    let first_activation = activate(&world, "late");
+    world.block(std::slice::from_ref(&first_activation));
     for round in 1..6 {
         bond(&mut world, "rich", 1);
         assert_eq!(power(&world, "late"), Amount::pal(3_000));
         assert_eq!(world.row("late").bonded, Amount::pal(3_000 + round));
-        let error = world.refused(said.clone());
+        let error = world.refused(first_activation.clone());
         assert!(matches!(error, TxError::StaleHeartbeat { .. }), "{error}");
     }
     world.block(&[activate(&world, "late")]);
     assert_eq!(power(&world, "late"), Amount::pal(3_005));
 }
 
-/// Several newcomers of one height need a heartbeat each.
+/// Validators that register in the same block each need their own heartbeat.
 #[test]
 fn newcomers_of_one_height_are_activated_one_by_one() {
     let mut world = World::new();
@@ -130,6 +132,8 @@ fn newcomers_of_one_height_are_activated_one_by_one() {
     assert_eq!(power(&world, "y"), Amount::ZERO);
 }
 
+/// Unbonding takes inactive stake first. Inactive stake also does not count in `bonded_stake`, the
+/// reference for the limit on jailing.
 #[test]
 fn inactive_stake_is_taken_first_and_not_part_of_the_reference_stake() {
     let mut world = World::new();
@@ -139,8 +143,8 @@ fn inactive_stake_is_taken_first_and_not_part_of_the_reference_stake() {
     let tx = world.wallet("alice/operator", TxBody::Unbond(Unbond { amount }));
     world.block(&[tx]);
     assert_eq!(power(&world, "alice"), Amount::pal(900));
-    let nothing = world.refused(activate(&world, "alice"));
-    assert_eq!(nothing, TxError::AlreadyActive);
+    let error = world.refused(activate(&world, "alice"));
+    assert_eq!(error, TxError::AlreadyActive);
 }
 
 #[test]

@@ -1,4 +1,5 @@
-//! Admission to the mempool: the rules of the next height, applied without changing the state.
+//! Tests of mempool admission, which applies the rules of the next height without changing the
+//! state.
 
 use ledger::{TxClass, TxError, TxSender};
 use protocol::tx::{TxBody, TxKind};
@@ -7,7 +8,7 @@ use protocol::units::Amount;
 use crate::growth::example;
 use crate::world::{World, address, transfer_to};
 
-fn body(amount: u64) -> TxBody {
+fn transfer_body(amount: u64) -> TxBody {
     transfer_to("x", Amount(amount))
 }
 
@@ -41,13 +42,13 @@ fn nonces_may_be_sixteen_ahead() {
         assert!(
             world
                 .state
-                .admit(&world.wallet_at("client-0", 1 + ahead, body(1)))
+                .admit(&world.wallet_at("client-0", 1 + ahead, transfer_body(1)))
                 .is_ok()
         );
     }
     let gap = world
         .state
-        .admit(&world.wallet_at("client-0", 18, body(1)))
+        .admit(&world.wallet_at("client-0", 18, transfer_body(1)))
         .unwrap_err();
     assert_eq!(
         gap,
@@ -58,7 +59,7 @@ fn nonces_may_be_sixteen_ahead() {
     );
     let stale = world
         .state
-        .admit(&world.wallet_at("client-0", 0, body(1)))
+        .admit(&world.wallet_at("client-0", 0, transfer_body(1)))
         .unwrap_err();
     assert_eq!(
         stale,
@@ -70,12 +71,12 @@ fn nonces_may_be_sixteen_ahead() {
 }
 
 #[test]
-fn codes_are_unique_but_for_shared_words_and_well_formed() {
+fn error_codes_are_unique_and_well_formed() {
     let mut codes = TxError::CODES.to_vec();
-    let all = codes.len();
+    let count = codes.len();
     codes.sort_unstable();
     codes.dedup();
-    assert_eq!(codes.len(), all, "two reasons share a code");
+    assert_eq!(codes.len(), count, "two reasons share a code");
     for code in codes {
         let (domain, name) = code.split_once('.').unwrap();
         let domains = ["tx", "staking", "job", "seat", "evidence", "ledger"];
@@ -87,9 +88,9 @@ fn codes_are_unique_but_for_shared_words_and_well_formed() {
     }
 }
 
-/// Goal: the mempool reserves all that a transaction takes from its sender, whatever its kind; a kind
-/// that were forgotten would let an account promise its money twice. Method: one of each kind is
-/// admitted, then included.
+/// Goal: admission reports all that a transaction takes from its sender. Otherwise the mempool
+/// could accept transactions that spend the same money twice. Method: one transaction of each kind
+/// is admitted and then included in a block.
 #[test]
 fn admission_reserves_what_each_kind_takes() {
     for kind in TxKind::ALL {

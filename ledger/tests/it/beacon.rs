@@ -1,5 +1,6 @@
-//! Nobody chooses who sits in a committee: a builder has one output for each height, whatever it puts
-//! into its block, and nobody can use another's.
+//! Tests of the randomness beacon, from which committees and proposers are drawn. The beacon comes
+//! from the VRF proof of a block's builder. A builder has one valid proof per height, whatever its
+//! block contains, and cannot use the proof of another validator.
 
 use ledger::BlockInvalid;
 use protocol::beacon;
@@ -15,8 +16,8 @@ fn committee(world: &World, job: JobId) -> Vec<ValidatorId> {
     seats.map(|(_, seat)| seat.validator).collect()
 }
 
-/// Goal: the proposer of a draw cannot try blocks until it likes the committee. Method: the same draw in
-/// blocks of many contents and times.
+/// Goal: a proposer cannot influence a committee by trying different blocks. Method: blocks with
+/// different contents and times must give the same beacon and committee.
 #[test]
 fn a_committee_does_not_depend_on_the_block_that_draws_it() {
     let mut world = World::new();
@@ -39,23 +40,23 @@ fn a_committee_does_not_depend_on_the_block_that_draws_it() {
     }
 }
 
-/// Goal: with the same content, beacons differ between heights and between chains.
+/// Goal: the first beacon is derived from the chain id, and empty blocks never repeat a beacon.
 #[test]
 fn every_height_has_a_beacon_of_its_own() {
     let mut world = World::new();
     let first = world.state.beacon();
     assert_eq!(first, beacon::genesis(&world.chain()));
-    let mut seen = vec![first];
+    let mut beacons = vec![first];
     for _ in 0..10 {
         world.blocks(1);
         let beacon = world.state.beacon();
-        assert!(!seen.contains(&beacon));
-        seen.push(beacon);
+        assert!(!beacons.contains(&beacon));
+        beacons.push(beacon);
     }
 }
 
-/// Goal: nobody can arrange its own blocks ahead. Method: one more round that stays silent, and every
-/// later height may be another's.
+/// Goal: the proposer order is known for the next two heights only. Method: blocks of two different
+/// builders lead to the same order for those heights and to different orders for the third.
 #[test]
 fn proposers_are_known_two_heights_in_advance() {
     let mut world = World::new();
@@ -72,20 +73,20 @@ fn proposers_are_known_two_heights_in_advance() {
     let orders = [one, two].map(|state| state.roster(known.next()).unwrap());
     assert_ne!(
         orders[0], orders[1],
-        "the same order by chance in 1 of 24 tries"
+        "the proposer order must depend on the beacon"
     );
 }
 
-/// A block that is refused for its header alone, whatever it holds.
-fn refusal(world: &World, change: impl FnOnce(&mut protocol::block::Header)) -> BlockInvalid {
-    let none: [Verified<Tx>; 0] = [];
-    let mut header = world.header(&none);
+/// Changes the header of an empty block without signing it again, and returns the resulting error.
+fn header_error(world: &World, change: impl FnOnce(&mut protocol::block::Header)) -> BlockInvalid {
+    let no_txs: [Verified<Tx>; 0] = [];
+    let mut header = world.header(&no_txs);
     change(&mut header);
-    world.state.apply(&header, &none).unwrap_err()
+    world.state.apply(&header, &no_txs).unwrap_err()
 }
 
 #[test]
-fn a_proof_serves_one_height_and_one_builder() {
+fn a_proof_is_valid_for_one_height_and_one_builder() {
     let mut world = World::new();
     world.blocks(2);
     let old = world.header(&[]).proof;
@@ -97,35 +98,35 @@ fn a_proof_serves_one_height_and_one_builder() {
         let refused = world.state.apply(&world.signed(header), &[]);
         assert_eq!(refused.unwrap_err(), BlockInvalid::BeaconProof);
     }
-    // A member's own proof for this height, shown by the proposer of the round.
+    // The proposer uses a proof that another validator made for this height.
     let mut header = world.header(&[]);
     header.proof = world.header_of_round(Round(1), &[]).proof;
     let refused = world.state.apply(&world.signed(header), &[]);
     assert_eq!(refused.unwrap_err(), BlockInvalid::BeaconProof);
 }
 
-/// Goal: a published proof is of no use for another body, and colluding members cannot choose among
-/// their outputs. Method: everything a proposer could change in another's header, and a header of
-/// its own for a round that is somebody else's.
+/// Goal: a published proof cannot be reused for another block, and colluding validators cannot
+/// choose among their proofs. Method: the test changes the body hash and the time of a signed
+/// header, then lets validators build for a round in which they are not the proposer.
 #[test]
 fn only_the_proposer_of_the_build_round_can_build() {
     let mut world = World::new();
     world.blocks(2);
     let body = protocol::block::Body(vec![vec![1]]).hash();
-    let refused = refusal(&world, |header| header.body_hash = body);
+    let refused = header_error(&world, |header| header.body_hash = body);
     assert_eq!(refused, BlockInvalid::BuilderSignature);
-    let refused = refusal(&world, |header| header.time_ms.0 += 1);
+    let refused = header_error(&world, |header| header.time_ms.0 += 1);
     assert_eq!(refused, BlockInvalid::BuilderSignature);
 
     let next = world.height().next();
     let roster = world.state.roster(next).unwrap();
-    let turn = |round| roster.proposer(Round(round)).unwrap().id;
+    let proposer = |round| roster.proposer(Round(round)).unwrap().id;
     for round in 1..4 {
         let mut header = world.header_of_round(Round(round), &[]);
         assert!(world.state.apply(&header, &[]).is_ok());
         header.build_round = Round::ZERO;
         let expected = BlockInvalid::BuildRound {
-            builder: turn(round),
+            builder: proposer(round),
             round: Round::ZERO,
         };
         let refused = world.state.apply(&world.signed(header), &[]);
@@ -133,7 +134,7 @@ fn only_the_proposer_of_the_build_round_can_build() {
     }
 }
 
-/// Goal: who registers holds the VRF key it names, so that its blocks can be valid at all.
+/// Goal: a new validator builds valid blocks with the VRF key from its registration.
 #[test]
 fn a_newcomer_builds_with_the_key_it_registered() {
     let mut world = World::new();

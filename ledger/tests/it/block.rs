@@ -1,4 +1,4 @@
-//! Header rules, body rules, and that a refused block changes nothing.
+//! Tests of block validation: the checks of header and body, and the determinism of the state root.
 
 use ledger::{BlockInvalid, verify_body};
 use protocol::block::{Body, Header};
@@ -7,8 +7,8 @@ use protocol::units::{Amount, Height, TimeMs};
 
 use crate::world::World;
 
-type Change = fn(&mut Header);
-type Expect = fn(&BlockInvalid) -> bool;
+type HeaderChange = fn(&mut Header);
+type IsExpectedError = fn(&BlockInvalid) -> bool;
 
 #[test]
 fn every_header_field_is_checked() {
@@ -16,7 +16,8 @@ fn every_header_field_is_checked() {
     world.blocks(3);
     let header = world.header(&[]);
     assert!(world.state.apply(&header, &[]).is_ok());
-    let rows: [(&str, Change, Expect); 10] = [
+    // The valid header is 500 ms after its parent; the allowed range is 1 ms to 60 s.
+    let rows: [(&str, HeaderChange, IsExpectedError); 10] = [
         (
             "version",
             |h| h.version = 2,
@@ -28,7 +29,7 @@ fn every_header_field_is_checked() {
             |e| matches!(e, BlockInvalid::Height { .. }),
         ),
         (
-            "again",
+            "repeated height",
             |h| h.height = Height(3),
             |e| matches!(e, BlockInvalid::Height { .. }),
         ),
@@ -81,7 +82,7 @@ fn every_header_field_is_checked() {
 }
 
 #[test]
-fn headers_carry_the_root_before_and_chain_to_genesis() {
+fn headers_link_to_their_parent_and_carry_its_state_root() {
     let mut world = World::new();
     let first = world.header(&[]);
     assert_eq!(first.parent, world.chain().0);
@@ -124,16 +125,16 @@ fn bodies_are_decoded_and_verified() {
         protocol::params::Params::local(),
         &[("alice", 200), ("bob", 200), ("carol", 200)],
     );
-    let foreign = other.transfer("client-0", "x", Amount(1)).to_bytes();
+    let other_chain_tx = other.transfer("client-0", "x", Amount(1)).to_bytes();
     assert_eq!(
-        verify_body(&world.state, &Body(vec![foreign])).unwrap_err(),
+        verify_body(&world.state, &Body(vec![other_chain_tx])).unwrap_err(),
         BlockInvalid::Signature { index: 0 },
         "another chain's transaction"
     );
 }
 
 #[test]
-fn same_blocks_same_state() {
+fn same_blocks_give_the_same_state() {
     let run = || {
         let mut world = World::new();
         let job = world.submit(world.spec("m"));
@@ -143,7 +144,7 @@ fn same_blocks_same_state() {
     assert_eq!(run(), run());
 }
 
-/// A golden root: any change of a leaf's layout shows here.
+/// Pins two state roots, so that any change to the encoding of a leaf fails this test.
 #[test]
 fn golden_roots() {
     let mut world = World::new();

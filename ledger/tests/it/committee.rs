@@ -1,4 +1,5 @@
-//! Committees of jobs: who sits in them, and what their members are told to do.
+//! Test helpers of `World` for jobs and their committees: they submit jobs, look up members and set
+//! how validators behave in their seats.
 
 use ledger::jobs::JobHead;
 use protocol::digest::JobId;
@@ -10,11 +11,12 @@ use protocol::units::{Amount, Height};
 use crate::world::{Conduct, World, address};
 
 impl World {
+    /// The job's record in the state.
     pub(crate) fn head(&self, job: JobId) -> &JobHead {
         self.state.jobs.get(&job).unwrap()
     }
 
-    /// A job of any account, signed with its next nonce.
+    /// Signs a job submission with the next nonce of the account `name`. Returns the job's id too.
     pub(crate) fn job_of(&self, name: &str, spec: JobSpec) -> (JobId, Verified<Tx>) {
         let nonce = self.state.account(&address(name)).nonce;
         self.submission(name, nonce, spec)
@@ -26,7 +28,8 @@ impl World {
         seats.map(|seat| self.name_of(&seat.validator)).collect()
     }
 
-    /// Submits a job of client-0, and returns it with its committee.
+    /// Submits a job of client-0 and applies blocks until its committee is drawn. Returns the job
+    /// and the names of the members.
     pub(crate) fn draw(&mut self, model: &str) -> (JobId, Vec<String>) {
         let job = self.submit(self.spec(model));
         self.blocks(2);
@@ -40,7 +43,7 @@ impl World {
         name.unwrap().clone()
     }
 
-    /// Sets what these validators do with their seats.
+    /// Sets how these validators behave in their seats from now on.
     pub(crate) fn tell<T: AsRef<str>>(
         &mut self,
         names: impl IntoIterator<Item = T>,

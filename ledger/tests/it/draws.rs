@@ -1,4 +1,6 @@
-//! Lists, draws and queues under clients and validators that abuse them.
+//! Tests of the job queue and the draw of committees, with clients and validators that abuse them.
+//! Two blocks before a job's draw, the ledger freezes its candidate list: the validators and stakes
+//! from which the committee is drawn.
 
 use ledger::TxError;
 use ledger::execution::SeatState;
@@ -10,14 +12,14 @@ use protocol::signed::Verified;
 use protocol::tx::{CancelJob, Tx, TxBody, Unbond};
 use protocol::units::{Amount, Height};
 
-use crate::capacity::roomy;
+use crate::capacity::high_capacity_params;
 use crate::world::{Conduct, World, address};
 
-fn eight() -> World {
+fn eight_validators() -> World {
     World::of_equals(8)
 }
 
-/// This many jobs of client-1, in one block.
+/// Submits `count` jobs of client-1 in one block.
 fn flood(world: &mut World, count: u64) -> Vec<JobId> {
     let first = world.state.account(&address("client-1")).nonce;
     let (jobs, txs): (Vec<_>, Vec<_>) = (0..count)
@@ -27,11 +29,12 @@ fn flood(world: &mut World, count: u64) -> Vec<JobId> {
     jobs
 }
 
-/// Goal: a client that submits and cancels ties up nobody's stake, and pays for the draws it calls off.
+/// Goal: a client that submits and cancels jobs locks no validator's stake, and pays for each
+/// cancelled draw.
 #[test]
 fn frozen_lists_lock_no_stake() {
     let stakes = [("a", 1_000), ("b", 1_000), ("c", 1_000), ("d", 1_000)];
-    let mut world = World::with(roomy(), &stakes);
+    let mut world = World::with(high_capacity_params(), &stakes);
     let jobs = flood(&mut world, 40);
     for name in world.names.clone() {
         assert_eq!(world.row(&name).seat_locked, Amount::ZERO);
@@ -46,23 +49,24 @@ fn frozen_lists_lock_no_stake() {
         .collect();
     let burned = world.state.pools().burned;
     world.block(&cancels);
-    let half = |sum: u64, tx: &Verified<Tx>| sum + tx.message().fee.0 / 2;
-    let fees = cancels.iter().fold(0, half);
-    let cost = world.state.pools().burned.0 - burned.0 - fees;
+    let add_half_fee = |sum: u64, tx: &Verified<Tx>| sum + tx.message().fee.0 / 2;
+    let burned_fees = cancels.iter().fold(0, add_half_fee);
+    let cost = world.state.pools().burned.0 - burned.0 - burned_fees;
     assert_eq!(
         cost,
         40 * 3 * 10_000,
-        "what the seats would have earned at least"
+        "`seat_base` for each of the three seats of 40 jobs"
     );
     assert_eq!(world.state.reserved_bonds(), 0);
 }
 
-/// Goal: an operator under a stream of jobs leaves within the longest job, whatever clients do.
+/// Goal: a stream of jobs cannot keep an operator's stake locked for longer than the longest job.
+/// Method: the operator first unbonds all stake that its seats do not need, and later the rest.
 #[test]
 fn operators_can_unbond_while_jobs_are_submitted() {
-    let mut world = eight();
+    let mut world = eight_validators();
     let longest = world.state.params().longest_job_blocks();
-    let mut left_at = None;
+    let mut unbonded_at = None;
     for round in 0..60 + longest {
         let _jobs = flood(&mut world, 3);
         let messages: Vec<_> = world
@@ -73,16 +77,16 @@ fn operators_can_unbond_while_jobs_are_submitted() {
             .collect();
         world.block(&messages);
         let locked = world.row("a").seat_locked;
-        match left_at {
+        match unbonded_at {
             None if round >= 10 && locked > Amount::ZERO => {
                 let amount = Amount(Amount::pal(1_000).0 - 2 * locked.0);
                 let body = TxBody::Unbond(Unbond { amount });
                 world.block(&[world.wallet("a/operator", body)]);
-                left_at = Some(round);
+                unbonded_at = Some(round);
             }
             Some(_) if locked == Amount::ZERO => break,
             Some(at) => assert!(round < at + longest, "seats still lock its stake"),
-            None => assert!(round < 50, "the stream keeps it busy"),
+            None => assert!(round < 50, "the validator never got a seat"),
         }
     }
     let amount = world.row("a").bonded;
@@ -91,11 +95,12 @@ fn operators_can_unbond_while_jobs_are_submitted() {
     assert!(world.row("a").exit.is_some());
 }
 
-/// Goal: draws never lock more than half of anybody's stake (I7, checked each block), a burst waits
-/// instead of being drawn without stake, and nobody misses a seat it never had.
+/// Goal: if a burst needs more seat bonds than the stake covers, its jobs wait in order and no
+/// validator misses a seat. Each block checks that seats lock at most half of a stake (I7 in
+/// `ledger/src/invariants.rs`).
 #[test]
 fn a_burst_beyond_all_stake_waits_its_turn() {
-    let mut params = roomy();
+    let mut params = high_capacity_params();
     params.seat_bond_min = Amount::pal(50);
     let stakes = [("a", 1_000), ("b", 1_000), ("c", 1_000), ("d", 1_000)];
     let mut world = World::with(params, &stakes);
@@ -104,7 +109,8 @@ fn a_burst_beyond_all_stake_waits_its_turn() {
         .iter()
         .filter(|job| world.phase(**job) == Phase::Frozen);
     let frozen = frozen.count();
-    // 2,000 PAL are free and a committee takes 150: 150 + 2 * 150 * m fits up to m = 6.
+    // 2,000 PAL are free for bonds, and a committee needs 150. With m lists frozen, another one
+    // needs 150 + 2 * 150 * m PAL, which fits up to m = 6.
     assert_eq!(frozen, 7);
     assert_eq!(world.state.reserved_bonds(), 7 * 150_000_000);
     let mut drawn = Vec::new();
@@ -130,17 +136,18 @@ fn a_burst_beyond_all_stake_waits_its_turn() {
     assert_eq!(settled.count(), 60);
     assert!(
         drawn.is_sorted(),
-        "clients can choose ids, not their turn: {drawn:?}"
+        "jobs leave the queue in order of submission: {drawn:?}"
     );
     for name in ["a", "b", "c", "d"] {
         assert_eq!(world.row(name).misses, 0);
     }
 }
 
-/// Goal: the list stays as frozen, and whoever has spent its stake elsewhere meanwhile is a no-show.
-/// Method: an operator takes out all but twice its locked stake between freeze and draw.
+/// Goal: a frozen list does not change. A drawn validator that no longer has the stake for the
+/// seat's bond is a no-show, which is not a miss. Method: two operators unbond nearly all stake
+/// between the freeze and the draw.
 #[test]
-fn winners_without_free_stake_are_no_shows() {
+fn drawn_validators_without_free_stake_are_no_shows() {
     let mut world = World::new();
     let job = world.submit(world.spec("m"));
     let members = world
@@ -163,9 +170,16 @@ fn winners_without_free_stake_are_no_shows() {
     );
     for (_, seat) in world.seats(job) {
         let name = world.name_of(&seat.validator);
-        let poor = name == "alice" || name == "bob";
-        assert_eq!(seat.state == SeatState::NoShow, poor, "{name}");
-        assert_eq!(seat.bond, if poor { Amount::ZERO } else { Amount::pal(5) });
+        let unbonded = name == "alice" || name == "bob";
+        assert_eq!(seat.state == SeatState::NoShow, unbonded, "{name}");
+        assert_eq!(
+            seat.bond,
+            if unbonded {
+                Amount::ZERO
+            } else {
+                Amount::pal(5)
+            }
+        );
         assert_eq!(world.row(&name).seat_locked, seat.bond);
     }
     world.run(job);
@@ -173,19 +187,19 @@ fn winners_without_free_stake_are_no_shows() {
     assert_eq!(world.row("alice").seat_locked, Amount::ZERO);
 }
 
-/// Goal: jobs that wait for a committee delay no deadline. Method: 600 that can never be drawn are
-/// retried again and again; a job with a committee still moves at its very heights.
+/// Goal: queued jobs delay no deadline. Method: the ledger keeps retrying 600 jobs that ask for
+/// more seats than there are validators, and other jobs must still change phase exactly on time.
 #[test]
 fn waiting_jobs_delay_no_deadline() {
     let mut world = World::of_equals(4);
     let mut names = Vec::new();
     for account in 0..6 {
         let name = format!("crowd-{account}");
-        let gift = world.transfer("rich", &name, Amount::pal(300));
-        world.block(&[gift]);
+        let funding = world.transfer("rich", &name, Amount::pal(300));
+        world.block(&[funding]);
         names.push(name);
     }
-    let mut crowd = Vec::new();
+    let mut oversized_jobs = Vec::new();
     for name in &names {
         let txs = (0..100).map(|nonce| {
             let mut spec = world.spec("never");
@@ -195,7 +209,7 @@ fn waiting_jobs_delay_no_deadline() {
         });
         let (jobs, txs): (Vec<_>, Vec<_>) = txs.unzip();
         world.block(&txs);
-        crowd.extend(jobs);
+        oversized_jobs.extend(jobs);
     }
     world.tell(["b", "c", "d"], Conduct::Silent);
     for round in 0..4 {
@@ -214,16 +228,17 @@ fn waiting_jobs_delay_no_deadline() {
         assert_eq!(world.height(), closes, "not one block late");
         assert_eq!(world.state.jobs_past_deadline(), 0);
     }
-    for job in crowd {
+    for job in oversized_jobs {
         assert_eq!(world.phase(job), Phase::Queued);
     }
 }
 
-/// Goal: of more deadlines than one block performs the rest comes first in the next, and lists wait until
-/// they are done. Method: nobody speaks, and the window of one job closes in the block that draws 256.
+/// Goal: deadlines that exceed a block's limit of 256 transitions come first in the next block, and
+/// no list is frozen while any is overdue. Method: the commit window of one job closes in the block
+/// that draws 256 committees.
 #[test]
 fn deadlines_come_before_lists() {
-    let mut params = roomy();
+    let mut params = high_capacity_params();
     (params.seat_bond_min, params.seat_bond_multiple) = (Amount(1), 0);
     let stakes = [("a", 1_000), ("b", 1_000), ("c", 1_000), ("d", 1_000)];
     let mut world = World::with(params, &stakes);
@@ -258,15 +273,16 @@ fn deadlines_come_before_lists() {
     assert_eq!(world.phase(fresh), Phase::Frozen);
 }
 
-/// Goal: a validator that was refuted on a model gets no more seats for it, neither in jobs drawn
-/// later nor in one that was under way. Method: two jobs of one model; the first refutes two of its
-/// seats, then the second escalates.
+/// Goal: a validator whose result for a model was refuted (outvoted by all validators) gets no more
+/// seats for that model, even in a running job. Method: of two jobs for one model, the first
+/// refutes two validators, and then the second escalates.
 #[test]
 fn refuted_validators_get_no_seats() {
-    let mut tried = 0;
-    for salt in 0..40 {
-        let mut world = eight();
-        world.blocks(salt);
+    let mut suitable_draws = 0;
+    // Tries start heights until the two faulty validators are not in the second job's committee.
+    for offset in 0..40 {
+        let mut world = eight_validators();
+        world.blocks(offset);
         let first = world.submit(world.spec("m"));
         let second = world.submit(world.spec("m"));
         world.blocks(2);
@@ -277,62 +293,71 @@ fn refuted_validators_get_no_seats() {
                 .map(|seat| seat.validator)
                 .collect::<Vec<ValidatorId>>()
         };
-        let (one, two) = (seats(&world, first), seats(&world, second));
-        let faulty = [one[0], one[1]];
-        if faulty.iter().any(|id| two.contains(id)) {
+        let (first_seats, second_seats) = (seats(&world, first), seats(&world, second));
+        let faulty = [first_seats[0], first_seats[1]];
+        if faulty.iter().any(|id| second_seats.contains(id)) {
             continue;
         }
-        tried += 1;
+        suitable_draws += 1;
         for id in faulty {
             world.tell([world.name_of(&id)], Conduct::Bad(7));
         }
         assert_eq!(world.run(first), Phase::Failed(FailCode::CohortFrozen));
         world.conduct.clear();
-        world.tell([world.name_of(&two[0])], Conduct::Bad(8));
+        world.tell([world.name_of(&second_seats[0])], Conduct::Bad(8));
         assert_eq!(world.run(second), Phase::Resolved, "the rest is enough");
-        let all = seats(&world, second);
-        assert_eq!(all.len(), 6, "eight less the two refuted");
-        assert!(faulty.iter().all(|id| !all.contains(id)));
-        let asked = world.events.iter().any(|event| {
+        let all_seats = seats(&world, second);
+        assert_eq!(all_seats.len(), 6, "eight less the two refuted");
+        assert!(faulty.iter().all(|id| !all_seats.contains(id)));
+        let escalated = world.events.iter().any(|event| {
             matches!(event, Event::Escalated { job, voters, .. }
                 if *job == second && voters.len() == 3)
         });
-        assert!(asked);
-        assert_eq!(world.row(&world.name_of(&two[0])).bonded, Amount::pal(950));
+        assert!(escalated);
+        assert_eq!(
+            world.row(&world.name_of(&second_seats[0])).bonded,
+            Amount::pal(950)
+        );
         let spec = world.spec("m");
         let cohort = (spec.model_root(), spec.engine);
         let cohort = world.state.cohorts.get(&cohort).unwrap();
         assert_eq!(cohort.refuted.len(), 2);
         break;
     }
-    assert_eq!(tried, 1, "no draw fitted");
+    assert_eq!(
+        suitable_draws, 1,
+        "no start height gave suitable committees"
+    );
 }
 
-/// Goal: a client that shows its input to some seats and not to others gets nobody into jail. Method:
-/// thirty jobs in which one seat, always the same validator, never gets the input.
+/// Goal: a client cannot get a validator jailed by withholding the input from it. Method: one
+/// validator never gets the input in thirty jobs.
 #[test]
 fn an_unavailable_input_is_not_a_miss() {
     let mut world = World::new();
     world.tell(["mallory"], Conduct::Unavailable);
-    let mut sat = 0;
+    let mut times_unavailable = 0;
     for round in 0..30 {
         let job = world.submit(world.spec(&format!("m{round}")));
         assert_eq!(world.run(job), Phase::Settled, "two of three are enough");
         let amounts = world.head(job).amounts;
-        let hidden = world
+        let was_unavailable = world
             .seats(job)
             .iter()
             .any(|(_, s)| s.state == SeatState::Unavailable);
-        sat += u32::from(hidden);
-        let served = if hidden { 2 } else { 3 };
+        times_unavailable += u32::from(was_unavailable);
+        let served = if was_unavailable { 2 } else { 3 };
         assert_eq!(amounts.paid, Amount(served * 15_000), "no pay without work");
     }
-    assert!(sat >= 3, "it sat {sat} times");
+    assert!(
+        times_unavailable >= 3,
+        "mallory had only {times_unavailable} seats"
+    );
     assert_eq!(
         (world.row("mallory").misses, world.row("mallory").jail),
         (0, None)
     );
-    // Hidden from a quorum, the client pays the rule's amount, and still nobody missed anything.
+    // If a quorum lacks the input, `seat_base` is burned for each such seat, and none is a miss.
     world.tell(["alice", "bob", "carol"], Conduct::Unavailable);
     let job = world.submit(world.spec("hidden"));
     assert_eq!(world.run(job), Phase::Failed(FailCode::InputUnavailable));
@@ -346,7 +371,7 @@ fn an_unavailable_input_is_not_a_miss() {
     }
 }
 
-/// A job for three seats on a chain that asks for fewer.
+/// A job with three seats, for a chain whose default committee is smaller.
 pub(crate) fn spec_for_three(world: &World) -> JobSpec {
     let spec = world.spec("m");
     let max_price = world.state.params().price_min(3, spec.fuel_limit);
@@ -357,7 +382,6 @@ pub(crate) fn spec_for_three(world: &World) -> JobSpec {
     }
 }
 
-/// A queued job can be cancelled free of charge.
 #[test]
 fn cancelling_a_queued_job_is_free() {
     let mut world = World::of_equals(2);

@@ -1,4 +1,5 @@
-//! Double signing: what proves it, what it costs, and what is no proof.
+//! Tests of evidence of double signing: the penalty, the reporter's reward, invalid evidence and
+//! expiry.
 
 use ledger::TxError;
 use ledger::staking::Exit;
@@ -15,7 +16,7 @@ use protocol::vote::{BodyPlace, Proposal, Vote, VoteKind};
 use crate::staking::unbond;
 use crate::world::{World, address, key};
 
-fn vote(world: &World, signer: &str, height: Height, block: &[u8]) -> Vec<u8> {
+fn signed_precommit(world: &World, signer: &str, height: Height, block: &[u8]) -> Vec<u8> {
     let consensus = key(signer);
     let vote = Vote {
         kind: VoteKind::Precommit,
@@ -27,14 +28,14 @@ fn vote(world: &World, signer: &str, height: Height, block: &[u8]) -> Vec<u8> {
     seal_vote(&Signed::sign(vote, &consensus, &world.chain()))
 }
 
-fn votes(world: &World, name: &str, height: Height) -> SubmitEvidence {
-    votes_with(world, &format!("{name}/consensus"), height)
+fn conflicting_votes(world: &World, name: &str, height: Height) -> SubmitEvidence {
+    conflicting_votes_with(world, &format!("{name}/consensus"), height)
 }
 
-fn votes_with(world: &World, signer: &str, height: Height) -> SubmitEvidence {
+fn conflicting_votes_with(world: &World, signer: &str, height: Height) -> SubmitEvidence {
     let (a, b) = (
-        vote(world, signer, height, b"a"),
-        vote(world, signer, height, b"b"),
+        signed_precommit(world, signer, height, b"a"),
+        signed_precommit(world, signer, height, b"b"),
     );
     SubmitEvidence {
         kind: EvidenceKind::DoubleVote,
@@ -43,14 +44,17 @@ fn votes_with(world: &World, signer: &str, height: Height) -> SubmitEvidence {
     }
 }
 
-/// Evidence of a double vote, reported by `rich`.
+/// A transaction in which the account `rich` reports a double vote of this validator.
 pub(crate) fn double_vote(world: &World, name: &str, height: Height) -> Verified<Tx> {
-    world.wallet("rich", TxBody::SubmitEvidence(votes(world, name, height)))
+    world.wallet(
+        "rich",
+        TxBody::SubmitEvidence(conflicting_votes(world, name, height)),
+    )
 }
 
-/// As [`double_vote`], signed with the key of this name.
+/// Like [`double_vote`], but `signer` names the key that signs the two votes.
 pub(crate) fn double_vote_with(world: &World, signer: &str, height: Height) -> Verified<Tx> {
-    let body = votes_with(world, signer, height);
+    let body = conflicting_votes_with(world, signer, height);
     world.wallet("rich", TxBody::SubmitEvidence(body))
 }
 
@@ -74,8 +78,8 @@ fn double_proposal(world: &World, name: &str, height: Height) -> SubmitEvidence 
     }
 }
 
-/// 1,000 PAL: 5 % is 50 PAL, of which the reporter gets 5 %, 2.5 PAL; the rest burns, the stake
-/// unbonds, the validator is out for ever.
+/// Of 1,000 PAL, 5 % (50 PAL) are slashed. The reporter gets 5 % of that (2.5 PAL), and the rest is
+/// burned. The remaining stake unbonds, and the validator is removed for ever.
 #[test]
 fn a_double_vote_costs_five_percent_and_tombstones() {
     let mut world = World::new();
@@ -86,7 +90,7 @@ fn a_double_vote_costs_five_percent_and_tombstones() {
     assert_eq!(
         world.balance("rich"),
         Amount(5_000_000_000 + 2_500_000),
-        "and the fee returns"
+        "the reporter gets the reward and pays no fee"
     );
     assert_eq!(world.state.pools().burned, Amount(burned.0 + 47_500_000));
     let row = world.row("mallory");
@@ -120,8 +124,8 @@ fn a_double_proposal_costs_the_same_and_session_keys_report_for_free() {
     assert!(world.balance("alice/operator").0 >= before.0 + 2_500_000);
 }
 
-/// 30,000 PAL of stake: 5 % is 1,500, 5 % of that 75; only above 400,000 PAL would the cap of 1,000
-/// bind, so a stake of 500,000 PAL shows it.
+/// A stake of 500,000 PAL is slashed by 25,000 PAL. The reporter's 5 % would be 1,250 PAL, but the
+/// reward is capped at 1,000 PAL.
 #[test]
 fn the_reporters_share_is_capped() {
     let mut world = World::with(Params::local(), &[("a", 1_000), ("whale", 500_000)]);
@@ -152,24 +156,24 @@ fn nothing_is_punished_twice() {
 fn invalid_evidence_is_refused_and_pays_its_fee() {
     let mut world = World::new();
     world.blocks(2);
-    let honest = SubmitEvidence {
-        b: vote(&world, "mallory/consensus", Height(2), b"a"),
-        ..votes(&world, "mallory", Height(2))
+    let identical = SubmitEvidence {
+        b: signed_precommit(&world, "mallory/consensus", Height(2), b"a"),
+        ..conflicting_votes(&world, "mallory", Height(2))
     };
-    let tx = world.wallet("rich", TxBody::SubmitEvidence(honest.clone()));
+    let tx = world.wallet("rich", TxBody::SubmitEvidence(identical.clone()));
     let fee = tx.message().fee;
     assert_eq!(world.refused(tx).code(), "evidence.not_contradicting");
     assert_eq!(world.balance("rich"), Amount(5_000_000_000 - fee.0));
-    let free = world.session("alice", TxBody::SubmitEvidence(honest));
+    let free = world.session("alice", TxBody::SubmitEvidence(identical));
     assert!(
         world.try_block(&[free]).is_err(),
-        "free of fee: the block is invalid"
+        "invalid evidence without a fee makes the block invalid"
     );
     let future = double_vote(&world, "mallory", world.height().plus(2));
     assert_eq!(world.refused(future).code(), "evidence.future");
-    let stranger = double_vote(&world, "stranger", Height(2));
-    assert_eq!(world.refused(stranger), TxError::NotMember);
-    let mut forged = votes(&world, "mallory", Height(2));
+    let non_validator = double_vote(&world, "stranger", Height(2));
+    assert_eq!(world.refused(non_validator), TxError::NotMember);
+    let mut forged = conflicting_votes(&world, "mallory", Height(2));
     let last = forged.b.len() - 1;
     forged.b[last] ^= 1;
     let tx = world.wallet("rich", TxBody::SubmitEvidence(forged));
@@ -177,7 +181,7 @@ fn invalid_evidence_is_refused_and_pays_its_fee() {
     assert_eq!(world.row("mallory").bonded, Amount::pal(1_000));
 }
 
-/// A candidate's consensus key is known before it votes: no member, no evidence.
+/// Evidence is refused if the validator was registered but not in the set at the votes' height.
 #[test]
 fn only_members_of_that_height_can_double_sign() {
     let mut world = World::new();
@@ -194,8 +198,8 @@ fn only_members_of_that_height_can_double_sign() {
     assert!(world.row("late").exit.is_some());
 }
 
-/// Past both limits, blocks and time: 40 blocks and 20 s. At 500 ms a block both fall together at 41;
-/// with slow time the blocks alone do not forgive.
+/// Evidence expires once it is older than both 40 blocks and 20 s. Blocks are 500 ms apart, so with
+/// a time limit of 30 s the evidence is still valid after 50 blocks.
 #[test]
 fn evidence_expires_past_both_limits_only() {
     let mut world = World::new();
@@ -204,7 +208,7 @@ fn evidence_expires_past_both_limits_only() {
     assert_eq!(
         world.state.admit(&tx).err(),
         None,
-        "41 - 1 is 40 blocks: not past yet"
+        "admission uses the last block's time, which is exactly 20 s later"
     );
     world.blocks(1);
     let tx = double_vote(&world, "mallory", Height(1));
@@ -252,9 +256,17 @@ fn records_and_old_sets_are_dropped_when_nothing_can_refer_to_them() {
             .iter()
             .any(|event| matches!(event, Event::EvidenceExpired { .. }))
     );
-    assert_eq!(world.state.powers.len(), 5, "four joined, one left");
+    assert_eq!(
+        world.state.powers.len(),
+        5,
+        "power rows: four from genesis and one for the exit"
+    );
     world.blocks(1_010);
-    assert_eq!(world.state.powers.len(), 3, "only those in force are left");
+    assert_eq!(
+        world.state.powers.len(),
+        3,
+        "only the current power rows remain"
+    );
     assert_eq!(world.state.blocks.len(), 1_001);
 }
 
@@ -282,7 +294,7 @@ fn nonces_of_reporting_wallets_advance() {
     assert_eq!(world.refused(tx).code(), "tx.stale_nonce");
 }
 
-/// The block limit alone, time being long past: forty blocks are in, forty-one are out.
+/// With the time limit long past, evidence is valid at an age of 40 blocks and expired at 41.
 #[test]
 fn the_block_limit_is_inclusive() {
     let mut params = Params::local();
@@ -296,9 +308,9 @@ fn the_block_limit_is_inclusive() {
     assert_eq!(world.state.admit(&tx).err(), None);
     let older = world.wallet(
         "rich",
-        TxBody::SubmitEvidence(votes(&world, "mallory", Height(0))),
+        TxBody::SubmitEvidence(conflicting_votes(&world, "mallory", Height(0))),
     );
-    assert!(world.state.admit(&older).is_err(), "no block, no votes");
+    assert!(world.state.admit(&older).is_err(), "height 0 has no votes");
     world.blocks(1);
     let tx = double_vote(&world, "mallory", Height(1));
     assert_eq!(world.refused(tx), TxError::EvidenceExpired);

@@ -1,6 +1,9 @@
-//! Goal: nobody who pays for deadlines holds back the refund of a job that nobody could serve.
-//! Method: more committees than one block can draw or close, and beside them jobs with more seats than
-//! there are validators, which expire in blocks of the deadlines' own choosing.
+//! Tests that a flood of jobs cannot delay the refund of a queued job that expires.
+//!
+//! A block performs at most `TRANSITIONS_PER_BLOCK` phase changes of jobs and reserves
+//! `EXPIRIES_PER_BLOCK` of them for expiries. The tests submit oversized jobs, which ask for more
+//! seats than there are validators and so must expire, together with more ordinary jobs than one
+//! block can advance.
 
 use std::collections::BTreeMap;
 
@@ -10,41 +13,41 @@ use protocol::digest::JobId;
 use protocol::limits::{EXPIRIES_PER_BLOCK, TRANSITIONS_PER_BLOCK};
 use protocol::units::{Amount, Height};
 
-use crate::capacity::roomy;
+use crate::capacity::high_capacity_params;
 use crate::world::World;
 
-/// A little more than one block can move on.
+/// Number of ordinary jobs: a few more than `TRANSITIONS_PER_BLOCK`.
 const FLOOD: u64 = 300;
-/// Longer than any job that is too large may wait.
+/// Number of blocks within which every oversized job has expired.
 const BLOCKS: u64 = 24;
 
 /// Three validators whose stake covers any number of seats.
 fn world() -> World {
-    let mut params = roomy();
+    let mut params = high_capacity_params();
     (params.seat_bond_min, params.seat_bond_multiple) = (Amount(1), 0);
     World::with(params, &[("a", 1_000), ("b", 1_000), ("c", 1_000)])
 }
 
-fn heads(world: &World) -> BTreeMap<JobId, (Phase, Height)> {
+fn phases_and_deadlines(world: &World) -> BTreeMap<JobId, (Phase, Height)> {
     let rows = world.state.jobs.iter();
     rows.map(|(job, head)| (*job, (head.phase, head.deadline)))
         .collect()
 }
 
-/// One job too large for the set for each of these terms and, a block later, a flood of three other
-/// clients.
-fn submit(world: &mut World, terms: &[u64]) -> Vec<JobId> {
-    let (jobs, too_large): (Vec<_>, Vec<_>) = (0_u64..)
-        .zip(terms)
-        .map(|(nonce, term)| {
+/// Submits one oversized job for each of `lifetimes` (blocks until its expiry), and the flood in
+/// the next block. Returns the oversized jobs.
+fn submit_with_flood(world: &mut World, lifetimes: &[u64]) -> Vec<JobId> {
+    let (jobs, oversized): (Vec<_>, Vec<_>) = (0_u64..)
+        .zip(lifetimes)
+        .map(|(nonce, lifetime)| {
             let mut spec = world.spec(&format!("too large {nonce}"));
             spec.k = 5;
             spec.max_price = world.state.params().price_min(5, spec.fuel_limit);
-            spec.expiry = world.height().plus(1 + term);
+            spec.expiry = world.height().plus(1 + lifetime);
             world.submission("client-0", nonce, spec)
         })
         .unzip();
-    world.block(&too_large);
+    world.block(&oversized);
     let flooders = ["client-1", "rich", "sponsor"];
     let txs: Vec<_> = (0..FLOOD)
         .map(|n| {
@@ -57,12 +60,13 @@ fn submit(world: &mut World, terms: &[u64]) -> Vec<JobId> {
     jobs
 }
 
-/// Runs the flood out. No block moves more than the limit, and none leaves a deadline for a list.
-fn run_out(world: &mut World) {
+/// Applies `BLOCKS` empty blocks. Checks that none exceeds `TRANSITIONS_PER_BLOCK`, and that none
+/// freezes a job's candidate list while deadlines are overdue.
+fn run_blocks(world: &mut World) {
     for _ in 0..BLOCKS {
-        let before = heads(world);
+        let before = phases_and_deadlines(world);
         world.block(&[]);
-        let after = heads(world);
+        let after = phases_and_deadlines(world);
         let height = world.height();
         let moved = after
             .iter()
@@ -75,7 +79,8 @@ fn run_out(world: &mut World) {
     }
 }
 
-fn ended_at(world: &World, job: &JobId) -> Height {
+/// Checks that the job expired with a full refund, and returns the height at which it ended.
+fn expired_at(world: &World, job: &JobId) -> Height {
     let head = world.head(*job);
     assert_eq!(head.phase, Phase::Expired);
     assert_eq!(head.amounts.refunded, head.amounts.locked);
@@ -85,35 +90,38 @@ fn ended_at(world: &World, job: &JobId) -> Height {
 #[test]
 fn a_refund_is_on_time_in_the_block_of_a_flood_of_deadlines() {
     let mut world = world();
-    let began = world.height().next();
-    // The draws of the first 256 lists are due two blocks after the flood.
-    let jobs = submit(&mut world, &[3; EXPIRIES_PER_BLOCK]);
+    let submitted_at = world.height().next();
+    // The jobs expire in the block in which the first 256 committees of the flood are due.
+    let jobs = submit_with_flood(&mut world, &[3; EXPIRIES_PER_BLOCK]);
     world.blocks(2);
     for job in &jobs {
-        assert_eq!(ended_at(&world, job), began.plus(3));
+        assert_eq!(expired_at(&world, job), submitted_at.plus(3));
     }
-    assert!(world.state.jobs_past_deadline() > 0, "deadlines gave way");
+    assert!(
+        world.state.jobs_past_deadline() > 0,
+        "the expiries postponed some deadlines"
+    );
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(6))]
 
-    /// With no more expiries a block than it is sure of, each is on time; with more, the earlier expiry
-    /// goes first, and the backlog falls by no less than that share a block.
+    /// Jobs expire in the order of their expiry heights, and at least `EXPIRIES_PER_BLOCK` of those
+    /// that are due expire in each block.
     #[test]
-    fn expiries_wait_for_earlier_expiries_alone(
-        terms in prop::collection::vec(3_u64..12, 0..100),
+    fn expiries_wait_only_for_earlier_expiries(
+        lifetimes in prop::collection::vec(3_u64..12, 0..100),
     ) {
         let mut world = world();
-        let began = world.height().next();
-        let jobs = submit(&mut world, &terms);
-        run_out(&mut world);
-        for (job, term) in jobs.iter().zip(&terms) {
-            let not_later = terms.iter().filter(|other| *other <= term).count();
+        let submitted_at = world.height().next();
+        let jobs = submit_with_flood(&mut world, &lifetimes);
+        run_blocks(&mut world);
+        for (job, lifetime) in jobs.iter().zip(&lifetimes) {
+            let not_later = lifetimes.iter().filter(|other| *other <= lifetime).count();
             let blocks = u64::try_from(not_later.div_ceil(EXPIRIES_PER_BLOCK)).unwrap();
-            let ended = ended_at(&world, job);
-            prop_assert!(ended >= began.plus(*term), "{ended}");
-            prop_assert!(ended < began.plus(term + blocks), "{ended}, due in {term}");
+            let ended = expired_at(&world, job);
+            prop_assert!(ended >= submitted_at.plus(*lifetime), "{ended}");
+            prop_assert!(ended < submitted_at.plus(lifetime + blocks), "{ended}, due in {lifetime}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The genesis of small chains.
+//! Test helpers that build the genesis of a small chain and start a `World` from it.
 
 use protocol::digest::ChainId;
 use protocol::genesis::{Genesis, GenesisAccount, GenesisValidator};
@@ -16,14 +16,17 @@ impl World {
         Self::with(params, &names.map(|name| (name, 1_000)))
     }
 
-    /// So many validators of 1,000 PAL each, called a, b, c and so on; local parameters.
+    /// A chain with local parameters and `count` validators of 1,000 PAL each, named a, b, c and so
+    /// on.
     pub(crate) fn of_equals(count: usize) -> Self {
         let stakes = NAMES.map(|name| (name, 1_000));
         Self::with(Params::local(), &stakes[..count])
     }
 }
 
-/// Founders that are fewer than a committee ask for a smaller one: no genesis is legal otherwise.
+/// Builds a genesis from validator names and their stakes in PAL. Four clients and all operators
+/// get 5,000 PAL each. The committee size is capped at the number of validators, as a valid genesis
+/// requires.
 pub(crate) fn genesis_of(mut params: Params, stakes: &[(&str, u64)]) -> Genesis {
     params.k = params.k.min(u16::try_from(stakes.len()).unwrap());
     let validators = stakes.iter().map(|(name, pal)| GenesisValidator {

@@ -1,7 +1,7 @@
-//! Random operations against the invariants and a naive model of balances.
+//! Applies blocks of random transactions and checks the invariants of `ledger/src/invariants.rs`.
 //!
-//! The seed is printed on failure. Every block recounts all money and checks I1 to I7 (debug builds
-//! do), and this test checks I8 and I9 by replaying every movement on a map of its own.
+//! In debug builds, every block checks I1 to I7. These tests add I8 and I9 by replaying all money
+//! movements on a separate model of the balances. The seed is printed on failure.
 
 use std::collections::BTreeMap;
 
@@ -16,11 +16,11 @@ use protocol::units::{Amount, Fuel};
 use crate::evidence::double_vote_with;
 use crate::world::{Conduct, World, address, transfer_to};
 
-/// splitmix64: small, seeded, and the same everywhere.
-struct Dice(u64);
+/// Seeded random number generator (splitmix64).
+struct Rng(u64);
 
-impl Dice {
-    fn roll(&mut self) -> u64 {
+impl Rng {
+    fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -29,7 +29,7 @@ impl Dice {
     }
 
     fn below(&mut self, bound: u64) -> u64 {
-        self.roll() % bound
+        self.next_u64() % bound
     }
 
     fn pick<'a, T>(&mut self, from: &'a [T]) -> &'a T {
@@ -37,10 +37,10 @@ impl Dice {
     }
 }
 
-/// What every compartment holds, by movements alone.
-struct Model(BTreeMap<Compartment, u64>);
+/// The amount in each compartment (a place that holds money), computed only from the movements.
+struct BalanceModel(BTreeMap<Compartment, u64>);
 
-impl Model {
+impl BalanceModel {
     fn of(world: &World) -> Self {
         let mut map = BTreeMap::new();
         for (address, row) in world.state.accounts.iter() {
@@ -52,7 +52,7 @@ impl Model {
         Self(map)
     }
 
-    fn follow(&mut self, moves: &[Move]) {
+    fn replay(&mut self, moves: &[Move]) {
         for movement in moves {
             assert_ne!(
                 movement.from,
@@ -66,7 +66,7 @@ impl Model {
         }
     }
 
-    fn compare(&self, world: &World) {
+    fn assert_matches(&self, world: &World) {
         for (compartment, amount) in &self.0 {
             let state = &world.state;
             let found = match compartment {
@@ -80,7 +80,7 @@ impl Model {
                 Compartment::FeePool => state.pools().fee_pool.0,
                 Compartment::Burned => state.pools().burned.0,
             };
-            assert_eq!(found, *amount, "{compartment:?} moved without a move");
+            assert_eq!(found, *amount, "{compartment:?} changed without a `Move`");
         }
     }
 }
@@ -88,14 +88,15 @@ impl Model {
 const WALLETS: [&str; 4] = ["client-0", "client-1", "sponsor", "rich"];
 const VALIDATORS: [&str; 6] = ["alice", "bob", "carol", "dave", "erin", "mallory"];
 
+/// A chain that receives random transactions; `oracle.rs` uses it too.
 pub(crate) struct Run {
     pub(crate) world: World,
-    dice: Dice,
-    model: Model,
+    rng: Rng,
+    model: BalanceModel,
     jobs: Vec<JobId>,
     operations: u64,
-    effective: BTreeMap<&'static str, u64>,
-    fresh: u64,
+    successes: BTreeMap<&'static str, u64>,
+    registered: u64,
 }
 
 impl Run {
@@ -106,32 +107,32 @@ impl Run {
         params.job_record_blocks = 40;
         params.unbonding_ms.0 = 30_000;
         let world = World::with(params, &stakes);
-        let model = Model::of(&world);
-        let (jobs, effective) = (Vec::new(), BTreeMap::new());
+        let model = BalanceModel::of(&world);
+        let (jobs, successes) = (Vec::new(), BTreeMap::new());
         Self {
             world,
-            dice: Dice(seed),
+            rng: Rng(seed),
             model,
             jobs,
             operations: 0,
-            effective,
-            fresh: 0,
+            successes,
+            registered: 0,
         }
     }
 
-    /// Runs to this many operations and checks the end; returns what had an effect.
-    fn whole(seed: u64, operations: u64) -> BTreeMap<&'static str, u64> {
+    /// Runs `operations` transactions and the final checks. Returns the successes by kind.
+    fn run_to_end(seed: u64, operations: u64) -> BTreeMap<&'static str, u64> {
         let mut run = Self::new(seed);
         while run.operations < operations {
             run.block();
         }
         run.drain();
         run.check_end();
-        run.effective
+        run.successes
     }
 
     fn conduct(&mut self) -> Conduct {
-        match self.dice.below(40) {
+        match self.rng.below(40) {
             0..=28 => Conduct::Honest,
             29..=31 => Conduct::Bad(50),
             32 => Conduct::Bad(51),
@@ -143,17 +144,17 @@ impl Run {
     }
 
     fn job_body(&mut self) -> TxBody {
-        let mut spec = self.world.spec(&format!("m{}", self.dice.below(30)));
-        spec.fuel_limit = Fuel(1 + self.dice.below(4_000_000_000));
-        spec.k = 3 + u16::try_from(self.dice.below(3)).unwrap();
-        let least = self
+        let mut spec = self.world.spec(&format!("m{}", self.rng.below(30)));
+        spec.fuel_limit = Fuel(1 + self.rng.below(4_000_000_000));
+        spec.k = 3 + u16::try_from(self.rng.below(3)).unwrap();
+        let price_min = self
             .world
             .state
             .params()
             .price_min(spec.k, spec.fuel_limit)
             .0;
-        spec.max_price = Amount(least - 1 + self.dice.below(100_000));
-        spec.expiry = self.world.height().plus(3 + self.dice.below(40));
+        spec.max_price = Amount(price_min - 1 + self.rng.below(100_000));
+        spec.expiry = self.world.height().plus(3 + self.rng.below(40));
         TxBody::SubmitJob(SubmitJob {
             spec,
             sponsor: None,
@@ -161,19 +162,16 @@ impl Run {
     }
 
     fn operation(&mut self) -> Option<(String, TxBody)> {
-        let wallet = (*self.dice.pick(&WALLETS)).to_owned();
-        let operator = format!("{}/operator", self.dice.pick(&self.world.names.clone()));
-        let amount = Amount(self.dice.below(60_000_000));
-        Some(match self.dice.below(100) {
-            0..=39 => (
-                wallet,
-                transfer_to(self.dice.pick::<&str>(&WALLETS), amount),
-            ),
+        let wallet = (*self.rng.pick(&WALLETS)).to_owned();
+        let operator = format!("{}/operator", self.rng.pick(&self.world.names.clone()));
+        let amount = Amount(self.rng.below(60_000_000));
+        Some(match self.rng.below(100) {
+            0..=39 => (wallet, transfer_to(self.rng.pick::<&str>(&WALLETS), amount)),
             40..=54 => (wallet, self.job_body()),
             55..=59 => {
                 let job = *self
                     .jobs
-                    .get(usize::try_from(self.dice.below(400)).unwrap())?;
+                    .get(usize::try_from(self.rng.below(400)).unwrap())?;
                 (wallet, TxBody::CancelJob(CancelJob { job }))
             }
             60..=74 => (operator, TxBody::Bond(Bond { amount })),
@@ -184,7 +182,7 @@ impl Run {
     }
 
     /// Unjails validators whose terms have ended, and sometimes rotates keys.
-    fn rare(&mut self) -> Vec<Verified<Tx>> {
+    fn unjails_and_rotations(&mut self) -> Vec<Verified<Tx>> {
         let world = &self.world;
         let mut txs = Vec::new();
         for name in world.names.clone() {
@@ -195,9 +193,9 @@ impl Run {
             }
             if served {
                 txs.push(crate::staking::unjail(world, &name, world.height()));
-            } else if self.dice.below(40) == 0 {
+            } else if self.rng.below(40) == 0 {
                 let roles = [crate::rotation::ALL, &["consensus"], &["session", "vrf"]];
-                let roles = self.dice.pick(&roles);
+                let roles = self.rng.pick(&roles);
                 txs.push(crate::rotation::rotation(world, &name, roles));
             }
         }
@@ -205,28 +203,28 @@ impl Run {
     }
 
     fn evidence(&mut self) -> Vec<Verified<Tx>> {
-        if self.world.height().0 < 3 || self.dice.below(40) != 0 {
+        if self.world.height().0 < 3 || self.rng.below(40) != 0 {
             return Vec::new();
         }
-        let name = self.dice.pick(&self.world.names.clone()).clone();
-        let height = self.world.height().minus(self.dice.below(12));
+        let name = self.rng.pick(&self.world.names.clone()).clone();
+        let height = self.world.height().minus(self.rng.below(12));
         let signer = crate::rotation::voting_key(&self.world, &name, height);
         vec![double_vote_with(&self.world, &signer, height)]
     }
 
-    /// Keeps the chain populated: operators whose validator is out start another with fresh keys.
-    fn recruits(&mut self) -> Vec<Verified<Tx>> {
+    /// Registers a new validator for each operator whose validator has exited.
+    fn registrations(&mut self) -> Vec<Verified<Tx>> {
         let mut txs = Vec::new();
         for name in VALIDATORS {
             let operator = format!("{name}/operator");
-            let out = self
+            let has_exited = self
                 .world
                 .state
                 .validator_of_operator(&address(&operator))
                 .is_none_or(|(_, row)| row.exit.is_some());
-            if out && self.world.balance(&operator) > Amount::pal(400) {
-                self.fresh += 1;
-                let fresh = format!("fresh-{}", self.fresh);
+            if has_exited && self.world.balance(&operator) > Amount::pal(400) {
+                self.registered += 1;
+                let fresh = format!("fresh-{}", self.registered);
                 let body = crate::staking::registration_body(&self.world, &fresh, &operator, 300);
                 txs.push(
                     self.world
@@ -239,9 +237,9 @@ impl Run {
 
     pub(crate) fn block(&mut self) {
         let mut txs = self.evidence();
-        let mut used: BTreeMap<String, u64> = BTreeMap::new();
+        let mut nonces_used: BTreeMap<String, u64> = BTreeMap::new();
         if !txs.is_empty() {
-            used.insert("rich".to_owned(), 1);
+            nonces_used.insert("rich".to_owned(), 1);
         }
         for name in self.world.names.clone() {
             let conduct = self.conduct();
@@ -250,21 +248,21 @@ impl Run {
         for job in self.world.state.live_jobs() {
             txs.extend(self.world.seat_messages(job));
         }
-        let special: Vec<_> = self.recruits();
-        let busy: Vec<_> = special.iter().map(|tx| tx.message().signer).collect();
-        txs.extend(special);
-        for tx in self.rare_for(&busy) {
-            used.insert(tx.0, 1);
-            txs.push(tx.1);
+        let registrations: Vec<_> = self.registrations();
+        let registering: Vec<_> = registrations.iter().map(|tx| tx.message().signer).collect();
+        txs.extend(registrations);
+        for (operator, tx) in self.operator_txs(&registering) {
+            nonces_used.insert(operator, 1);
+            txs.push(tx);
         }
         for _ in 0..30 {
             let Some((from, body)) = self.operation() else {
                 continue;
             };
-            if busy.contains(&crate::world::key(&from).public()) {
+            if registering.contains(&crate::world::key(&from).public()) {
                 continue;
             }
-            let ahead = used.entry(from.clone()).or_default();
+            let ahead = nonces_used.entry(from.clone()).or_default();
             let nonce = self.world.state.account(&address(&from)).nonce + *ahead;
             *ahead += 1;
             txs.push(self.world.wallet_at(&from, nonce, body));
@@ -272,23 +270,26 @@ impl Run {
         self.apply(&txs);
     }
 
-    fn rare_for(&mut self, busy: &[protocol::keys::PublicKey]) -> Vec<(String, Verified<Tx>)> {
+    fn operator_txs(
+        &mut self,
+        registering: &[protocol::keys::PublicKey],
+    ) -> Vec<(String, Verified<Tx>)> {
         let names: BTreeMap<_, _> = VALIDATORS
             .iter()
             .map(|name| format!("{name}/operator"))
             .map(|name| (crate::world::key(&name).public(), name))
             .collect();
-        let rare = self
-            .rare()
+        let txs = self
+            .unjails_and_rotations()
             .into_iter()
-            .filter(|tx| !busy.contains(&tx.message().signer));
-        rare.filter_map(|tx| Some((names.get(&tx.message().signer)?.clone(), tx)))
+            .filter(|tx| !registering.contains(&tx.message().signer));
+        txs.filter_map(|tx| Some((names.get(&tx.message().signer)?.clone(), tx)))
             .collect()
     }
 
     fn apply(&mut self, txs: &[Verified<Tx>]) {
         let burned = self.world.state.pools().burned;
-        // Some senders ran out of money on the way: leave out what a proposer would.
+        // Selects as a proposer does, which drops the transactions that would fail.
         let refs: Vec<_> = txs.iter().collect();
         let header = self.world.header(txs);
         let chosen = ledger::select(
@@ -306,7 +307,7 @@ impl Run {
             .map(|(at, _)| *at)
             .collect();
         let mut block: Vec<Verified<Tx>> = chosen.taken.iter().map(|at| txs[*at].clone()).collect();
-        // A careless proposer also includes a few that pay without effect, if their nonce fits.
+        // Adds back a few failing transactions that can pay their fee, as a proposer may.
         for at in dropped {
             let mut with = block.clone();
             with.push(txs[at].clone());
@@ -318,13 +319,13 @@ impl Run {
             {
                 block = with;
             }
-            if self.dice.below(4) != 0 {
+            if self.rng.below(4) != 0 {
                 break;
             }
         }
         self.world.try_block(&block).unwrap();
         let last = self.world.last.as_ref().unwrap();
-        self.model.follow(&last.moves);
+        self.model.replay(&last.moves);
         self.world.names = self
             .world
             .state
@@ -335,7 +336,7 @@ impl Run {
         for (tx, outcome) in block.iter().zip(&last.outcomes) {
             if outcome.refused.is_none() {
                 *self
-                    .effective
+                    .successes
                     .entry(tx.message().body.kind().name())
                     .or_default() += 1;
             }
@@ -349,7 +350,7 @@ impl Run {
         }
     }
 
-    /// No more input: every job ends by itself.
+    /// Applies empty blocks until every job has ended.
     fn drain(&mut self) {
         for _ in 0..400 {
             if self.world.state.live_jobs().is_empty() {
@@ -364,7 +365,7 @@ impl Run {
     }
 
     fn check_end(&self) {
-        self.model.compare(&self.world);
+        self.model.assert_matches(&self.world);
         for job in &self.jobs {
             let head = self.world.state.jobs.get(job);
             let ended =
@@ -384,18 +385,18 @@ impl Run {
     }
 }
 
-/// 60,000 random operations, four seeds; the invariants hold after every block.
+/// The invariants hold after every block of four runs with 15,000 random transactions each.
 #[test]
 fn fuzz_invariants() {
-    let mut effective: BTreeMap<&'static str, u64> = BTreeMap::new();
+    let mut successes: BTreeMap<&'static str, u64> = BTreeMap::new();
     let runs = std::thread::scope(|scope| {
-        let handles = [1, 2, 3, 4].map(|seed| scope.spawn(move || Run::whole(seed, 15_000)));
+        let handles = [1, 2, 3, 4].map(|seed| scope.spawn(move || Run::run_to_end(seed, 15_000)));
         handles.map(|handle| handle.join().unwrap())
     });
     for (kind, count) in runs.into_iter().flatten() {
-        *effective.entry(kind).or_default() += count;
+        *successes.entry(kind).or_default() += count;
     }
-    println!("{effective:?}");
+    println!("{successes:?}");
     for kind in [
         "transfer",
         "register_validator",
@@ -412,17 +413,17 @@ fn fuzz_invariants() {
         "rotate_key",
     ] {
         assert!(
-            effective.get(kind).is_some_and(|count| *count > 5),
-            "{kind}: {effective:?}"
+            successes.get(kind).is_some_and(|count| *count > 5),
+            "{kind}: {successes:?}"
         );
     }
 }
 
-/// Every combination of conducts of a committee of three and its whole-set member ends, and every end is
-/// reached but the frozen cohort's, for which four validators are too few.
+/// A job ends for every combination of conducts of its three seats and the escalation voter, and
+/// the listed end phases all occur. `CohortFrozen` needs more than four validators.
 #[test]
 fn every_job_terminates() {
-    let all = [
+    let conducts = [
         Conduct::Honest,
         Conduct::Bad(50),
         Conduct::Bad(51),
@@ -435,20 +436,19 @@ fn every_job_terminates() {
     let (job, mut names) = world.draw("m");
     names.push(world.unseated(&names));
     let mut ends: BTreeMap<String, u32> = BTreeMap::new();
-    for code in 0..all.len().pow(4) {
+    for combination in 0..conducts.len().pow(4) {
         let mut trial = world.fork();
-        let mut rest = code;
+        let mut rest = combination;
         for name in &names {
-            trial.conduct.insert(name.clone(), all[rest % all.len()]);
-            rest /= all.len();
+            trial
+                .conduct
+                .insert(name.clone(), conducts[rest % conducts.len()]);
+            rest /= conducts.len();
         }
         let phase: Phase = trial.run(job);
         *ends.entry(format!("{phase:?}")).or_default() += 1;
-        assert!(
-            trial.height() <= world.height().plus(40),
-            "{:?}",
-            trial.conduct
-        );
+        let height_max = world.height().plus(40);
+        assert!(trial.height() <= height_max, "{:?}", trial.conduct);
         assert_eq!(trial.head(job).amounts.held, Amount::ZERO);
     }
     for end in [

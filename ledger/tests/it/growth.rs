@@ -1,6 +1,8 @@
-//! Goal: whoever makes the state grow pays for it, and what leaves it leaves as fast as it came. Method:
-//! each kind of transaction in a block of its own, beside the same chain without it: the difference in
-//! bytes at once, and when all windows are over.
+//! Tests that every transaction pays for the state that it adds.
+//!
+//! Each kind of transaction is applied in its own block, and the size of the state is compared with
+//! that of the same chain without it: once immediately, and once after all temporary rows have
+//! expired.
 
 use ledger::jobs::Phase;
 use ledger::money::Reason;
@@ -17,21 +19,22 @@ use crate::rotation::{ALL, rotation};
 use crate::staking::{activate, registration, unjail};
 use crate::world::{Conduct, World, address};
 
-/// Key and value of an account's leaf.
+/// Length of the key and value of an account's leaf.
 const ACCOUNT_BYTES: u64 = 43;
-/// Longer than every window of the chain under test; the absence rule looks back a thousand blocks.
+/// Number of blocks after which all temporary rows have expired. The longest window is the 1,000
+/// blocks of the rule on jailing for absence.
 const ALL_WINDOWS: u64 = 1_050;
 
-/// Who pays for what a transaction leaves for a while.
+/// Who pays for the temporary rows that a transaction adds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Payer {
-    /// Its sender, by the fee.
+    /// The sender, with the transaction fee and any storage fee.
     Sender,
-    /// The client of a job: at least the least pay of a seat, for each seat.
+    /// The client of the job, who pays at least `seat_base` for each seat.
     Job,
     /// A validator that is slashed.
     Offender,
-    /// The registration that it completes: there is one to each registration or raise of a bond.
+    /// The operator, who paid for the registration or bond that the transaction activates.
     Registration,
 }
 
@@ -44,8 +47,8 @@ fn world() -> World {
     World::with_params(params)
 }
 
-/// A chain whose job is at the point where its seats speak as told.
-fn seated(conduct: Conduct) -> (World, JobId) {
+/// A chain with a job whose commit window is open. All validators behave according to `conduct`.
+fn with_open_seats(conduct: Conduct) -> (World, JobId) {
     let mut world = world();
     world.tell(world.names.clone(), conduct);
     let (job, _) = world.draw("m");
@@ -58,7 +61,7 @@ fn first_message(world: World, job: JobId) -> (World, Verified<Tx>) {
 }
 
 /// A chain on which mallory has served its jail term.
-fn jailed() -> World {
+fn with_served_jail_term() -> World {
     let mut world = world();
     world.tell(["mallory"], Conduct::Silent);
     while world.row("mallory").jail.is_none() {
@@ -69,9 +72,9 @@ fn jailed() -> World {
     world
 }
 
-/// One of each kind, on a chain where it applies. A new kind needs its line here.
+/// Returns a transaction of this kind, a chain on which it is valid, and the payer of its rows.
 pub(crate) fn example(kind: TxKind) -> (Payer, (World, Verified<Tx>)) {
-    let sent = |name: &str, body: TxBody| {
+    let wallet_tx = |name: &str, body: TxBody| {
         let world = world();
         let tx = world.wallet(name, body);
         (world, tx)
@@ -90,14 +93,14 @@ pub(crate) fn example(kind: TxKind) -> (Payer, (World, Verified<Tx>)) {
         }
         TxKind::Bond => (
             Payer::Sender,
-            sent("alice/operator", TxBody::Bond(Bond { amount })),
+            wallet_tx("alice/operator", TxBody::Bond(Bond { amount })),
         ),
         TxKind::Unbond => {
             let body = TxBody::Unbond(Unbond { amount });
-            (Payer::Sender, sent("alice/operator", body))
+            (Payer::Sender, wallet_tx("alice/operator", body))
         }
         TxKind::Unjail => {
-            let world = jailed();
+            let world = with_served_jail_term();
             let tx = unjail(&world, "mallory", world.height());
             (Payer::Sender, (world, tx))
         }
@@ -113,21 +116,21 @@ pub(crate) fn example(kind: TxKind) -> (Payer, (World, Verified<Tx>)) {
             (Payer::Sender, (world, tx))
         }
         TxKind::CommitResult => {
-            let (world, job) = seated(Conduct::Honest);
+            let (world, job) = with_open_seats(Conduct::Honest);
             (Payer::Job, first_message(world, job))
         }
         TxKind::RevealResult => {
-            let (mut world, job) = seated(Conduct::Honest);
+            let (mut world, job) = with_open_seats(Conduct::Honest);
             let commits = world.seat_messages(job);
             world.block(&commits);
             (Payer::Job, first_message(world, job))
         }
         TxKind::Decline => {
-            let (world, job) = seated(Conduct::Decline);
+            let (world, job) = with_open_seats(Conduct::Decline);
             (Payer::Job, first_message(world, job))
         }
         TxKind::InputUnavailable => {
-            let (world, job) = seated(Conduct::Unavailable);
+            let (world, job) = with_open_seats(Conduct::Unavailable);
             (Payer::Job, first_message(world, job))
         }
         TxKind::SubmitEvidence => {
@@ -153,18 +156,19 @@ pub(crate) fn example(kind: TxKind) -> (Payer, (World, Verified<Tx>)) {
     }
 }
 
-fn bytes_of(world: &World, counts: impl Fn(&[u8]) -> bool) -> u64 {
-    let leaves = world.state.leaves().filter(|(key, _)| counts(key));
+fn bytes_of(world: &World, is_counted: impl Fn(&[u8]) -> bool) -> u64 {
+    let leaves = world.state.leaves().filter(|(key, _)| is_counted(key));
     let len = leaves.map(|(key, value)| key.len() + value.len());
     u64::try_from(len.fold(0, usize::saturating_add)).unwrap()
 }
 
-fn bytes(world: &World) -> u64 {
+fn state_bytes(world: &World) -> u64 {
     bytes_of(world, |_| true)
 }
 
-/// Without powers: each validator has one for as long as it has any, backed by its stake.
-fn bytes_kept(world: &World) -> u64 {
+/// The size of the state without the rows of voting power (key prefix `[2, 2]`). A validator has
+/// such a row only while it has stake in the set.
+fn state_bytes_without_powers(world: &World) -> u64 {
     bytes_of(world, |key| !key.starts_with(&[2, 2]))
 }
 
@@ -178,21 +182,22 @@ fn every_transaction_pays_for_the_rows_it_leaves() {
         without.block(&[]);
         let moves = &with.last.as_ref().unwrap().moves;
         let moved = |reason: Reason| {
-            let those = moves.iter().filter(|movement| movement.reason == reason);
-            those.fold(0, |sum, movement| sum + movement.amount.0)
+            let matching = moves.iter().filter(|movement| movement.reason == reason);
+            matching.fold(0, |sum, movement| sum + movement.amount.0)
         };
-        let (for_ever, slashed) = (moved(Reason::StorageFee), moved(Reason::SlashBurn));
+        let (storage_fee, slashed) = (moved(Reason::StorageFee), moved(Reason::SlashBurn));
         let paid = match payer {
-            Payer::Sender => fee + for_ever,
+            Payer::Sender => fee + storage_fee,
             Payer::Job => fee + with.state.params().seat_base.0,
             Payer::Offender => slashed,
             Payer::Registration => VALIDATOR_FEE.0,
         };
-        let added = bytes(&with).saturating_sub(bytes(&without));
+        let added = state_bytes(&with).saturating_sub(state_bytes(&without));
         assert!(
             added * FEE_PER_BYTE <= paid,
             "{kind:?} leaves {added} bytes for {paid} upal"
         );
+        // Bytes that stay for ever must cost at least as much as the bytes of a new account.
         let mut kept = added;
         for _ in 0..ALL_WINDOWS / 50 {
             if kept == 0 {
@@ -200,24 +205,25 @@ fn every_transaction_pays_for_the_rows_it_leaves() {
             }
             with.blocks(50);
             without.blocks(50);
-            kept = bytes_kept(&with).saturating_sub(bytes_kept(&without));
+            kept = state_bytes_without_powers(&with)
+                .saturating_sub(state_bytes_without_powers(&without));
         }
         assert!(
-            kept * ACCOUNT_FEE.0 <= (for_ever + slashed) * ACCOUNT_BYTES,
-            "{kind:?} leaves {kept} bytes for ever for {for_ever} upal"
+            kept * ACCOUNT_FEE.0 <= (storage_fee + slashed) * ACCOUNT_BYTES,
+            "{kind:?} leaves {kept} bytes for ever for {storage_fee} upal"
         );
     }
 }
 
-/// Goal: a client that submits and takes back leaves nothing. Method: eight hundred times in one block,
-/// more than a block moves jobs on; all their records go in one block too.
+/// Goal: cancelled jobs leave no rows. Method: one block submits and cancels 800 jobs, which is
+/// more than its limit of phase changes. A single block deletes all their records 100 blocks later.
 #[test]
 fn jobs_cancelled_at_once_leave_no_rows() {
     let mut world = World::new();
     let names: Vec<String> = (0..8).map(|n| format!("regret {n}")).collect();
     for name in &names {
-        let gift = world.transfer("rich", name, Amount::pal(20));
-        world.block(&[gift]);
+        let funding = world.transfer("rich", name, Amount::pal(20));
+        world.block(&[funding]);
     }
     let before = world.fork();
     let mut txs = Vec::new();
@@ -236,7 +242,7 @@ fn jobs_cancelled_at_once_leave_no_rows() {
     for job in &jobs {
         assert_eq!(world.phase(*job), Phase::Cancelled);
     }
-    let added = bytes(&world) - bytes(&before);
+    let added = state_bytes(&world) - state_bytes(&before);
     assert!(
         added * FEE_PER_BYTE <= fees,
         "{added} bytes for {fees} upal"

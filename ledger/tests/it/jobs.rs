@@ -1,4 +1,4 @@
-//! Jobs: every path through the state machine with its exact amounts, and every error at
+//! Tests of a job's phases (`ledger::jobs`): each path with its exact amounts, and each error at
 //! submission.
 
 use ledger::TxError;
@@ -10,15 +10,17 @@ use protocol::params::Params;
 use protocol::tx::{CancelJob, SubmitJob, TxBody};
 use protocol::units::{Amount, Fuel, Height};
 
-use crate::capacity::roomy;
+use crate::capacity::high_capacity_params;
 use crate::draws::spec_for_three;
 use crate::world::{Conduct, World, address, key};
 
-const R: u64 = 15_000;
+/// Pay of one seat in upal: the base (`seat_base`) of 10,000, plus 5,000 for the fuel.
+const SEAT_REWARD: u64 = 15_000;
+/// Price of the default job in upal: three seat rewards, plus the protocol fee of 2 %.
 const PRICE: u64 = 45_900;
 
-/// What of a job's price was paid to seats, burned and refunded.
-fn split(world: &World, job: JobId) -> [u64; 3] {
+/// The parts of a job's price that were paid to seats, burned and refunded.
+fn price_split(world: &World, job: JobId) -> [u64; 3] {
     let amounts = world.head(job).amounts;
     [amounts.paid, amounts.burned, amounts.refunded].map(|amount| amount.0)
 }
@@ -34,11 +36,11 @@ fn unanimous_jobs_settle_and_pay_to_the_unit() {
     let amounts = world.head(job).amounts;
     assert_eq!(
         (amounts.locked, amounts.paid),
-        (Amount(PRICE), Amount(3 * R))
+        (Amount(PRICE), Amount(3 * SEAT_REWARD))
     );
     assert_eq!((amounts.fee, amounts.refunded), (Amount(900), Amount::ZERO));
     for name in names {
-        assert!(world.balance(&format!("{name}/operator")).0 >= 5_000_000_000 + R);
+        assert!(world.balance(&format!("{name}/operator")).0 >= 5_000_000_000 + SEAT_REWARD);
     }
     assert_eq!(world.balance("client-0"), Amount(before.0 - PRICE - fee.0));
     assert_eq!(
@@ -73,8 +75,7 @@ fn the_rest_of_the_price_is_refunded() {
     spec.max_price = Amount::pal(5);
     let job = world.submit(spec);
     assert_eq!(world.run(job), Phase::Settled);
-    let amounts = world.head(job).amounts;
-    assert_eq!(amounts.refunded, Amount(5_000_000 - PRICE));
+    assert_eq!(world.head(job).amounts.refunded, Amount(5_000_000 - PRICE));
 }
 
 #[test]
@@ -112,8 +113,8 @@ fn too_few_commits_expire_and_cost_the_base() {
     let (job, names) = world.draw("m");
     world.tell(&names[1..], Conduct::Silent);
     assert_eq!(world.run(job), Phase::Expired);
-    assert_eq!(split(&world, job), [10_000, 0, PRICE - 10_000]);
-    assert_eq!(world.row(&names[0]).misses, 0, "a commit was served");
+    assert_eq!(price_split(&world, job), [10_000, 0, PRICE - 10_000]);
+    assert_eq!(world.row(&names[0]).misses, 0, "a commit is not a miss");
     assert_eq!(world.row(&names[1]).misses, 1);
     assert_eq!(
         world.height(),
@@ -128,7 +129,7 @@ fn a_quorum_of_declines_fails_the_job_and_is_no_miss() {
     let (job, names) = world.draw("m");
     world.tell(&names[..2], Conduct::Decline);
     assert_eq!(world.run(job), Phase::Failed(FailCode::Declined));
-    assert_eq!(split(&world, job), [0, 20_000, PRICE - 20_000]);
+    assert_eq!(price_split(&world, job), [0, 20_000, PRICE - 20_000]);
     assert_eq!(
         (world.row(&names[0]).misses, world.row(&names[1]).misses),
         (0, 0)
@@ -141,19 +142,19 @@ fn a_quorum_without_input_burns_the_base_and_pays_nobody() {
     let (job, names) = world.draw("m");
     world.tell([&names[0], &names[2]], Conduct::Unavailable);
     assert_eq!(world.run(job), Phase::Failed(FailCode::InputUnavailable));
-    assert_eq!(split(&world, job), [0, 20_000, PRICE - 20_000]);
+    assert_eq!(price_split(&world, job), [0, 20_000, PRICE - 20_000]);
 }
 
-/// Goal: no way of giving up together makes a job free for its client. Method: one seat declines, one
-/// lacks the input, one commits; then the whole set is called in vain.
+/// Goal: the client pays the base for each seat that declines or lacks the input, however the job
+/// ends. Method: one such job expires, and another is escalated and ends without a majority.
 #[test]
-fn seats_that_give_up_cost_the_client_whatever_the_job_ends_as() {
+fn the_client_pays_for_seats_that_give_up() {
     let mut world = World::new();
     let (job, names) = world.draw("m");
     world.tell([&names[0]], Conduct::Decline);
     world.tell([&names[1]], Conduct::Unavailable);
     assert_eq!(world.run(job), Phase::Expired);
-    assert_eq!(split(&world, job), [10_000, 20_000, PRICE - 30_000]);
+    assert_eq!(price_split(&world, job), [10_000, 20_000, PRICE - 30_000]);
     let mut world = World::new();
     let (job, names) = world.draw("m");
     let voter = world.unseated(&names);
@@ -161,7 +162,7 @@ fn seats_that_give_up_cost_the_client_whatever_the_job_ends_as() {
     world.tell([&names[1]], Conduct::Bad(8));
     world.tell([&names[2], &voter], Conduct::Decline);
     assert_eq!(world.run(job), Phase::Ambiguous);
-    assert_eq!(split(&world, job), [20_000, 20_000, PRICE - 40_000]);
+    assert_eq!(price_split(&world, job), [20_000, 20_000, PRICE - 40_000]);
 }
 
 #[test]
@@ -170,7 +171,7 @@ fn one_decline_is_unpaid_and_the_rest_settle() {
     let (job, names) = world.draw("m");
     world.tell([&names[1]], Conduct::Decline);
     assert_eq!(world.run(job), Phase::Settled);
-    assert_eq!(world.head(job).amounts.paid, Amount(2 * R));
+    assert_eq!(world.head(job).amounts.paid, Amount(2 * SEAT_REWARD));
     assert_eq!(world.row(&names[1]).misses, 0, "only silence is a miss");
 }
 
@@ -180,12 +181,12 @@ fn withheld_reveals_end_without_quorum() {
     let (job, names) = world.draw("m");
     world.tell(&names[..2], Conduct::Withhold);
     assert_eq!(world.run(job), Phase::Failed(FailCode::NoQuorum));
-    assert_eq!(split(&world, job), [10_000, 0, PRICE - 10_000]);
+    assert_eq!(price_split(&world, job), [10_000, 0, PRICE - 10_000]);
     assert_eq!(world.row(&names[0]).misses, 1);
     assert_eq!(world.row(&names[2]).misses, 0);
 }
 
-/// Four validators, three of them faulty, with three different answers: no answer reaches two thirds.
+/// Three of four validators reveal different wrong results, so no result reaches two thirds.
 #[test]
 fn no_majority_is_ambiguous_and_slashes_nobody() {
     let mut world = World::new();
@@ -194,15 +195,16 @@ fn no_majority_is_ambiguous_and_slashes_nobody() {
         world.tell([name], Conduct::Bad(code));
     }
     assert_eq!(world.run(job), Phase::Ambiguous);
-    // The base each for three seats and the voter.
-    assert_eq!(split(&world, job), [40_000, 0, PRICE - 40_000]);
+    // The three committee seats and the escalation voter each get the base.
+    assert_eq!(price_split(&world, job), [40_000, 0, PRICE - 40_000]);
     for name in &names {
         assert_eq!(world.row(name).bonded, Amount::pal(1_000));
         assert_eq!(world.row(name).jail, None);
     }
 }
 
-/// Two of three seats are refuted by the whole set: three times, the last one for ever.
+/// If all validators outvote (refute) two of three seats, the ledger suspects an engine fault and
+/// refuses jobs for the cohort (that model and engine). Each incident doubles the freeze.
 #[test]
 fn a_refuted_majority_freezes_the_cohort_and_slashes_nobody() {
     // Twelve validators: refuted ones get no seat, and the rest must still hold two thirds.
@@ -228,7 +230,7 @@ fn a_refuted_majority_freezes_the_cohort_and_slashes_nobody() {
         assert_eq!(world.refused(again), TxError::CohortFrozen { until });
         let other = world.submit(world.spec("another model"));
         world.conduct.clear();
-        assert_eq!(world.run(other), Phase::Settled, "the scope is one model");
+        assert_eq!(world.run(other), Phase::Settled, "others are not frozen");
         if freeze < 4_000 {
             world.blocks(freeze);
             let (job, _) = world.draw("m");
@@ -240,7 +242,7 @@ fn a_refuted_majority_freezes_the_cohort_and_slashes_nobody() {
 }
 
 #[test]
-fn too_few_eligible_wait_and_then_get_everything_back() {
+fn a_job_without_enough_candidates_expires_with_a_full_refund() {
     let mut world = World::of_equals(2);
     let mut spec = spec_for_three(&world);
     spec.expiry = Height(25);
@@ -254,7 +256,7 @@ fn too_few_eligible_wait_and_then_get_everything_back() {
 }
 
 #[test]
-fn a_waiting_job_is_drawn_once_enough_can_sit() {
+fn a_queued_job_is_drawn_once_there_are_enough_candidates() {
     let mut world = World::of_equals(2);
     world.names.push("late".to_owned());
     let job = world.submit(spec_for_three(&world));
@@ -270,8 +272,8 @@ fn only_the_client_cancels_and_only_while_queued() {
     let mut world = World::new();
     let before = world.balance("client-0");
     let job = world.submit(world.spec("m"));
-    let foreign = world.wallet("client-1", TxBody::CancelJob(CancelJob { job }));
-    assert_eq!(world.refused(foreign), TxError::NotClient);
+    let by_other_client = world.wallet("client-1", TxBody::CancelJob(CancelJob { job }));
+    assert_eq!(world.refused(by_other_client), TxError::NotClient);
     let unknown = world.wallet(
         "client-0",
         TxBody::CancelJob(CancelJob { job: JobId::ZERO }),
@@ -284,13 +286,13 @@ fn only_the_client_cancels_and_only_while_queued() {
     let cancel = world.wallet("client-0", TxBody::CancelJob(CancelJob { job }));
     world.block(&[cancel]);
     assert_eq!(world.phase(job), Phase::Cancelled);
-    // A called-off draw costs the base.
-    assert_eq!(split(&world, job), [0, 30_000, PRICE - 30_000]);
+    // The candidate list was already frozen, so the base is burned for each seat.
+    assert_eq!(price_split(&world, job), [0, 30_000, PRICE - 30_000]);
     let again = world.wallet("client-0", TxBody::CancelJob(CancelJob { job }));
     assert_eq!(world.refused(again), TxError::NotQueued);
     assert!(
         world.balance("client-0") < before,
-        "transaction fees never return"
+        "transaction fees are not refunded"
     );
 }
 
@@ -319,9 +321,9 @@ fn sponsors_lock_and_get_the_rest_back() {
     let tx = world.wallet("client-0", body(sponsor));
     let fee = tx.message().fee;
     world.block(&[tx]);
-    let concerned = ["client-0", "sponsor"].map(address);
+    let affected = ["client-0", "sponsor"].map(address);
     let outcomes = &world.last.as_ref().unwrap().outcomes;
-    assert_eq!(outcomes[0].accounts, concerned);
+    assert_eq!(outcomes[0].accounts, affected);
     assert_eq!(world.balance("sponsor"), Amount(5_000_000_000 - 100_000));
     assert_eq!(world.balance("client-0"), Amount(5_000_000_000 - fee.0));
     world.run(job);
@@ -329,7 +331,7 @@ fn sponsors_lock_and_get_the_rest_back() {
 }
 
 #[test]
-fn clients_never_sit_on_their_own_jobs() {
+fn the_clients_validator_gets_no_seat() {
     let mut world = World::new();
     let (job, tx) = world.job_of("alice/operator", world.spec("m"));
     world.block(&[tx]);
@@ -340,7 +342,7 @@ fn clients_never_sit_on_their_own_jobs() {
 }
 
 #[test]
-fn every_term_is_checked_at_submission() {
+fn every_field_of_the_spec_is_checked_at_submission() {
     let mut world = World::new();
     type Change = fn(&mut JobSpec);
     let rows: [(&str, Change); 18] = [
@@ -378,7 +380,7 @@ fn every_term_is_checked_at_submission() {
         assert_eq!(world.refused(tx).code(), code);
     }
     let mut probe = world.spec("m");
-    probe.engine = 0;
+    probe.engine = protocol::engine::ENGINE_PROBE;
     world.submit(probe);
 }
 
@@ -393,10 +395,10 @@ fn a_client_has_a_hundred_live_jobs_at_most() {
     assert_eq!(world.refused(more), TxError::TooManyJobs { live: 100 });
 }
 
-/// 257 lists to freeze in one block, then 257 draws: 256 at once, one a block later.
+/// Of 257 jobs, one has its candidate list frozen, and its committee drawn, a block later.
 #[test]
 fn one_block_performs_256_transitions() {
-    let mut params = roomy();
+    let mut params = high_capacity_params();
     (params.seat_bond_min, params.seat_bond_multiple) = (Amount(1), 0);
     let stakes = [("a", 1_000), ("b", 1_000), ("c", 1_000)];
     let mut world = World::with(params, &stakes);
@@ -408,8 +410,8 @@ fn one_block_performs_256_transitions() {
         })
         .unzip();
     let count = |world: &World, phase: Phase| {
-        let those = jobs.iter().filter(|job| world.phase(**job) == phase);
-        those.count()
+        let matching = jobs.iter().filter(|job| world.phase(**job) == phase);
+        matching.count()
     };
     world.block(&txs);
     assert_eq!(count(&world, Phase::Frozen), 256);
@@ -450,39 +452,33 @@ fn escalations_emit_their_events_in_order() {
     assert!(at("Escalated") < at("Resolved") && at("Slashed") < at("Resolved"));
     let escalated = world.events.iter().find_map(|event| match event {
         Event::Escalated {
-            job: of,
+            job: escalated_job,
             first_seat,
             voters,
             ..
-        } if *of == job => Some((*first_seat, voters.len())),
+        } if *escalated_job == job => Some((*first_seat, voters.len())),
         _ => None,
     });
     assert_eq!(escalated, Some((3, 1)));
 }
 
-/// Two of three equal stakes are exactly two thirds: not more, so nothing is decided. Nobody is left to
-/// be a whole-set member, so the tally is at once.
+/// A result needs more than two thirds of the stake, so two of three equal stakes do not decide.
+/// All validators are in the committee, so the escalation ends at once without a second window.
 #[test]
 fn exactly_two_thirds_decide_nothing() {
     let mut world = World::of_equals(3);
     world.tell(["a"], Conduct::Bad(9));
     let job = world.submit(world.spec("m"));
     assert_eq!(world.run(job), Phase::Ambiguous);
-    let reveals = world.height();
-    assert_eq!(world.head(job).deadline, reveals);
+    let last_reveal_height = world.height();
+    assert_eq!(world.head(job).deadline, last_reveal_height);
     assert!(!world.names_of_events(job).contains(&"Slashed"));
-    assert_eq!(
-        world
-            .names_of_events(job)
-            .iter()
-            .filter(|n| **n == "CommitWindow")
-            .count(),
-        1
-    );
+    let events = world.names_of_events(job);
+    assert_eq!(events.iter().filter(|n| **n == "CommitWindow").count(), 1);
     assert_eq!(world.row("a").bonded, Amount::pal(1_000));
 }
 
-/// Half of a committee refuted is not most of it: both are slashed, no cohort freezes.
+/// Two wrong seats of four are not a majority, so both are slashed and the model is not frozen.
 #[test]
 fn half_a_committee_refuted_is_slashed() {
     let mut world = World::of_equals(8);
@@ -500,7 +496,7 @@ fn half_a_committee_refuted_is_slashed() {
 }
 
 #[test]
-fn neither_the_clients_nor_the_sponsors_validator_sits() {
+fn validators_of_client_and_sponsor_get_no_seat() {
     let mut world = World::of_equals(5);
     let (client, payer) = ("a/operator", "b/operator");
     let spec = world.spec("m");

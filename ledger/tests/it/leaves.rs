@@ -1,11 +1,13 @@
-//! Leaves out and in: storage must get back the state it was given.
+//! Tests of the state's leaves, the key-value pairs of its Merkle tree: a state that is loaded from
+//! its stored leaves equals the original, and a job's leaf can be proved against the state root.
 
 use ledger::{LoadError, State};
 use std::collections::BTreeMap;
 
 use crate::world::{Conduct, World};
 
-fn busy() -> World {
+/// A chain with four ended jobs, one live job and a validator that reveals wrong results.
+fn busy_world() -> World {
     let mut world = World::new();
     world.tell(["mallory"], Conduct::Bad(9));
     for round in 0..4 {
@@ -17,14 +19,17 @@ fn busy() -> World {
 }
 
 #[test]
-fn from_leaves_gives_the_same_root_and_the_same_future() {
-    let mut world = busy();
+fn a_state_loaded_from_leaves_has_the_same_root_now_and_later() {
+    let mut world = busy_world();
     let loaded = State::from_leaves(&world.genesis, world.state.leaves()).unwrap();
     assert_eq!(loaded.root(), world.state.root());
     assert!(loaded.leaves().eq(world.state.leaves()));
     let mut backwards: Vec<_> = world.state.leaves().collect();
     let mut pairs = backwards.windows(2);
-    assert!(pairs.all(|pair| pair[0].0 < pair[1].0), "as in snapshots");
+    assert!(
+        pairs.all(|pair| pair[0].0 < pair[1].0),
+        "leaves are sorted by key, as in snapshots"
+    );
     backwards.reverse();
     assert_eq!(
         State::from_leaves(&world.genesis, backwards)
@@ -34,7 +39,7 @@ fn from_leaves_gives_the_same_root_and_the_same_future() {
     );
     let mut other = World {
         state: loaded,
-        ..busy()
+        ..busy_world()
     };
     for _ in 0..60 {
         let live = world.state.live_jobs();
@@ -52,31 +57,31 @@ fn from_leaves_gives_the_same_root_and_the_same_future() {
 #[test]
 fn changes_of_each_block_replay_to_the_same_leaves() {
     let mut world = World::new();
-    let mut kept: BTreeMap<Vec<u8>, Vec<u8>> = world.state.leaves().collect();
+    let mut stored: BTreeMap<Vec<u8>, Vec<u8>> = world.state.leaves().collect();
     let job = world.submit(world.spec("m"));
-    let mut follow = |world: &World| {
+    let mut apply_changes = |world: &World| {
         for change in &world.last.as_ref().unwrap().changes {
             match &change.value {
-                Some(value) => kept.insert(change.key.clone(), value.clone()),
-                None => kept.remove(&change.key),
+                Some(value) => stored.insert(change.key.clone(), value.clone()),
+                None => stored.remove(&change.key),
             };
         }
-        assert_eq!(kept.clone().into_iter().collect::<Vec<_>>(), {
+        assert_eq!(stored.clone().into_iter().collect::<Vec<_>>(), {
             let mut leaves: Vec<_> = world.state.leaves().collect();
             leaves.sort();
             leaves
         });
     };
-    follow(&world);
+    apply_changes(&world);
     while !world.phase(job).is_end() {
         let messages = world.seat_messages(job);
         world.block(&messages);
-        follow(&world);
+        apply_changes(&world);
     }
 }
 
 #[test]
-fn foreign_leaves_are_refused() {
+fn invalid_leaves_are_refused() {
     let world = World::new();
     let load = |extra: (Vec<u8>, Vec<u8>)| {
         let leaves = world.state.leaves().chain([extra]);
@@ -91,15 +96,15 @@ fn foreign_leaves_are_refused() {
         load((vec![1, 0], vec![0; 40_000])),
         LoadError::TooLong { len: 40_000 }
     );
-    let none: [(Vec<u8>, Vec<u8>); 0] = [];
+    let no_leaves: [(Vec<u8>, Vec<u8>); 0] = [];
     assert_eq!(
-        State::from_leaves(&world.genesis, none).unwrap_err(),
+        State::from_leaves(&world.genesis, no_leaves).unwrap_err(),
         LoadError::Incomplete
     );
 }
 
 #[test]
-fn job_records_are_proved_to_strangers() {
+fn job_records_verify_against_the_state_root() {
     let mut world = World::new();
     let job = world.submit(world.spec("m"));
     world.run(job);

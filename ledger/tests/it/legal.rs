@@ -1,7 +1,9 @@
-//! Goal: a legal genesis makes a chain that works, and any other is refused by a named rule. Method:
-//! parameters drawn at random, many at the very edge of what is legal; then a job of the largest size, a
-//! double vote in the last block before leaving, reported in the last block that takes it, and stake that
-//! comes back.
+//! Property tests of chain parameters: valid parameters give a working chain, and `Params::check`
+//! names the rule that invalid ones break.
+//!
+//! The parameters are random, and many are at the bounds of their valid range. A chain counts as
+//! working if it settles the largest possible job, slashes a double vote that is reported at the
+//! last moment, and pays out unbonded stake.
 
 use ledger::jobs::Phase;
 use ledger::money::Reason;
@@ -15,41 +17,41 @@ use crate::world::{World, address};
 
 const NAMES: [&str; 8] = ["a", "b", "c", "d", "e", "f", "g", "h"];
 
-/// So many founders with little more than the least bond.
-fn chain(params: Params, founders: usize) -> World {
+/// A chain whose validators each have the minimum bond, rounded up to whole PAL.
+fn world_with_min_bonds(params: Params, validators: usize) -> World {
     let pal = params.self_bond_min.0.div_ceil(1_000_000);
     let stakes: Vec<_> = NAMES
         .iter()
-        .take(founders)
+        .take(validators)
         .map(|name| (*name, pal))
         .collect();
     World::with(params, &stakes)
 }
 
-/// Seats speak one block later than they could.
-fn largest_job_settles(world: &mut World) {
+/// Runs a job with the maximum fuel limit, whose seats send each transaction one block late.
+fn assert_largest_job_settles(world: &mut World) {
     let params = world.state.params().clone();
     let mut spec = world.spec("largest");
     spec.fuel_limit = params.job_fuel_max;
     spec.max_price = params.price_min(spec.k, spec.fuel_limit);
     let job = world.submit(spec);
-    let mut late = Vec::new();
+    let mut delayed = Vec::new();
     for _ in 0..2 * params.longest_job_blocks() {
         if world.phase(job).is_end() {
             break;
         }
-        let now = if late.is_empty() {
+        let now = if delayed.is_empty() {
             world.seat_messages(job)
         } else {
             Vec::new()
         };
-        world.block(&late);
-        late = now;
+        world.block(&delayed);
+        delayed = now;
     }
     assert_eq!(world.phase(job), Phase::Settled, "{params:?}");
 }
 
-fn leave(world: &World, name: &str) -> protocol::signed::Verified<protocol::tx::Tx> {
+fn unbond_all(world: &World, name: &str) -> protocol::signed::Verified<protocol::tx::Tx> {
     let amount = world.row(name).bonded;
     world.wallet(
         &format!("{name}/operator"),
@@ -57,15 +59,16 @@ fn leave(world: &World, name: &str) -> protocol::signed::Verified<protocol::tx::
     )
 }
 
-/// Two leave in one block. One of them votes twice in the last block it stands for, and is reported as
-/// late as can be: its stake is still there. The other's comes back whole.
-fn stake_is_there_until_no_evidence_counts(world: &mut World) {
+/// Validators a and b unbond in one block. Validator a votes twice at its last height in the set
+/// and is reported in the last block before the evidence expires; it must still be slashed.
+/// Validator b must get its whole stake back.
+fn assert_unbonding_outlasts_evidence(world: &mut World) {
     let params = world.state.params().clone();
     let interval = params.block_interval_ms.0;
-    let honest = world.row("b").bonded;
-    let txs = [leave(world, "a"), leave(world, "b")];
+    let honest_stake = world.row("b").bonded;
+    let txs = [unbond_all(world, "a"), unbond_all(world, "b")];
     world.block(&txs);
-    let rich = world.balance("b/operator");
+    let balance_before = world.balance("b/operator");
     let offence = world.height().next();
     world.blocks(1);
     loop {
@@ -95,19 +98,19 @@ fn stake_is_there_until_no_evidence_counts(world: &mut World) {
         world.state.unbonding.is_empty(),
         "stake never comes back: {params:?}"
     );
-    assert!(world.balance("b/operator") >= rich.saturating_add(honest));
+    assert!(world.balance("b/operator") >= balance_before.saturating_add(honest_stake));
 }
 
-fn works(params: Params, founders: usize) {
-    let mut world = chain(params, founders);
-    largest_job_settles(&mut world);
-    stake_is_there_until_no_evidence_counts(&mut world);
+fn assert_chain_works(params: Params, validators: usize) {
+    let mut world = world_with_min_bonds(params, validators);
+    assert_largest_job_settles(&mut world);
+    assert_unbonding_outlasts_evidence(&mut world);
     assert!(world.state.accounts.contains(&address("rich")));
 }
 
 prop_compose! {
-    /// Committees, windows and work; then what follows from them.
-    fn shape()(
+    /// Random committee sizes, windows and fuel limits.
+    fn job_params()(
         k in 1_u16..4,
         eligible_per_seat in 1_u64..3,
         eligible_stake_thirds in 0_u64..3,
@@ -130,21 +133,21 @@ prop_compose! {
 }
 
 prop_compose! {
-    /// Legal, with every relation between windows and bonds at its edge.
-    fn edge()(
-        shape in shape(),
+    /// Valid parameters whose windows and bonds are at the bounds that `Params::check` allows.
+    fn boundary_params()(
+        job_params in job_params(),
         interval in prop::sample::select(vec![1_u64, 500, 60_000]),
         evidence_age_blocks in 10_u64..30,
         seat_base in prop::sample::select(vec![1_u64, 10_000, 100_000_000]),
         seat_bond_multiple in prop::sample::select(vec![0_u64, 25]),
         activation_blocks in prop::sample::select(vec![2_u64, 100_000_000]),
     ) -> Params {
-        let fuel_per_block = shape.fuel_per_block.0.min(interval * 1_000_000);
+        let fuel_per_block = job_params.fuel_per_block.0.min(interval * 1_000_000);
         let mut params = Params {
             block_interval_ms: TimeMs(interval),
             idle_block_interval_ms: TimeMs(interval),
             fuel_per_block: Fuel(fuel_per_block),
-            job_fuel_max: Fuel(shape.job_fuel_max.0.min(8 * fuel_per_block)),
+            job_fuel_max: Fuel(job_params.job_fuel_max.0.min(8 * fuel_per_block)),
             evidence_age_blocks,
             evidence_age_ms: TimeMs(10 * interval),
             unbonding_ms: TimeMs(12 * interval),
@@ -155,7 +158,7 @@ prop_compose! {
             jail_wrong_blocks: 1,
             jail_doubling_blocks: 3,
             job_record_blocks: 1,
-            ..shape
+            ..job_params
         };
         params.validators_max = 8;
         params.unbonding_blocks = evidence_age_blocks + params.longest_job_blocks();
@@ -169,13 +172,13 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(16))]
 
     #[test]
-    fn chains_with_parameters_at_their_bounds_work(params in edge(), more in 0_usize..2) {
+    fn chains_with_parameters_at_their_bounds_work(params in boundary_params(), extra in 0_usize..2) {
         prop_assert_eq!(params.check(), Ok(()));
         let eligible = usize::from(params.k) * usize::try_from(params.eligible_per_seat).unwrap();
-        works(params, (eligible + more).clamp(2, 8));
+        assert_chain_works(params, (eligible + extra).clamp(2, 8));
     }
 
-    /// One value of the local preset is replaced by any other, the largest and the smallest among them.
+    /// Replaces one parameter of the local preset with an arbitrary value, including the extremes.
     #[test]
     fn one_arbitrary_parameter_is_refused_or_works(
         name in prop::sample::select(Params::NAMES),
@@ -192,12 +195,12 @@ proptest! {
         match params.check() {
             Ok(()) => {
                 let blocks = params.unbonding_blocks.max(params.unbonding_ms.0 / params.block_interval_ms.0);
-                let founders = u64::from(params.k) * params.eligible_per_seat;
-                let founders = usize::try_from(founders.max(2)).unwrap();
-                // What takes too long to wait for, or more founders than there are names, is only
-                // checked.
-                if blocks < 1_000 && founders <= NAMES.len() && params.self_bond_min < Amount::pal(1_000_000) {
-                    works(params, founders);
+                let validators = u64::from(params.k) * params.eligible_per_seat;
+                let validators = usize::try_from(validators.max(2)).unwrap();
+                // The chain is not run if unbonding takes too long, or if it needs too many
+                // validators or too large a bond.
+                if blocks < 1_000 && validators <= NAMES.len() && params.self_bond_min < Amount::pal(1_000_000) {
+                    assert_chain_works(params, validators);
                 }
             }
             Err(ParamsError::Zero(zero)) => prop_assert_eq!(zero, name),
@@ -207,7 +210,8 @@ proptest! {
     }
 }
 
-/// Heights and times that saturate would never be reached; none does on a legal chain.
+/// The length of the longest job stays small even for extreme valid parameters. A deadline that
+/// saturated would never be reached.
 #[test]
 fn windows_of_the_largest_valid_parameters_are_finite() {
     let params = Params {

@@ -1,5 +1,6 @@
-//! Tests of the ledger's public interface: blocks in; states, events and errors out. One file per
-//! domain or fault.
+//! Integration tests of the ledger: they apply blocks and check the resulting states, events and
+//! errors. `world`, `founders` and `committee` contain the shared helpers; every other module tests
+//! one domain or fault.
 
 mod absence;
 mod account;

@@ -1,4 +1,5 @@
-//! The state root compared with another implementation, and the published layout with the real one.
+//! Compares the state root with that of the crate `jmt`, an independent Jellyfish Merkle Tree, and
+//! checks the example leaves in `docs/protocol/state.md`.
 
 use std::collections::BTreeMap;
 
@@ -15,19 +16,19 @@ use protocol::vrf::VrfSecretKey;
 
 use crate::fuzz;
 
-/// A Jellyfish Merkle Tree of the crate that the format comes from.
-struct Oracle {
+/// A tree of the crate `jmt`, whose hash format the ledger uses.
+struct ReferenceTree {
     store: MockTreeStore,
     version: u64,
 }
 
-impl Oracle {
+impl ReferenceTree {
     fn new() -> Self {
         let store = MockTreeStore::default();
         Self { store, version: 0 }
     }
 
-    /// Applies a batch as the next version and says the root.
+    /// Applies a batch of changes as the next version and returns the new root.
     fn update<'a>(
         &mut self,
         changes: impl Iterator<Item = (&'a Vec<u8>, Option<&'a Vec<u8>>)>,
@@ -42,14 +43,14 @@ impl Oracle {
     }
 }
 
-/// Goal: the root is what others compute from the same leaves. Method: thousands of random operations;
-/// after every block the changed leaves go into a foreign tree, whose root must be ours.
+/// Goal: another implementation computes the same root from the same leaves. Method: after each of
+/// 120 random blocks, the changed leaves are applied to the reference tree.
 #[test]
-fn state_roots_equal_those_of_a_foreign_tree() {
+fn state_roots_equal_those_of_the_reference_tree() {
     let mut run = fuzz::Run::new(11);
-    let mut oracle = Oracle::new();
+    let mut reference = ReferenceTree::new();
     let leaves: Vec<_> = run.world.state.leaves().collect();
-    let first = oracle.update(leaves.iter().map(|(key, value)| (key, Some(value))));
+    let first = reference.update(leaves.iter().map(|(key, value)| (key, Some(value))));
     assert_eq!(first, run.world.state.root());
     let (mut added, mut removed) = (0, 0);
     for _ in 0..120 {
@@ -63,7 +64,7 @@ fn state_roots_equal_those_of_a_foreign_tree() {
             .iter()
             .filter(|change| change.value.is_none())
             .count();
-        let root = oracle.update(changes.iter().map(|c| (&c.key, c.value.as_ref())));
+        let root = reference.update(changes.iter().map(|c| (&c.key, c.value.as_ref())));
         let height = run.world.height();
         assert_eq!(root, run.world.state.root(), "height {height}");
     }
@@ -77,8 +78,8 @@ fn public(byte: u8) -> protocol::keys::PublicKey {
     SecretKey::from_bytes(&[byte; 32]).unwrap().public()
 }
 
-/// The chain of docs/protocol/state.md.
-fn published() -> State {
+/// The genesis state that `docs/protocol/state.md` uses as its example.
+fn documented_state() -> State {
     let genesis = Genesis {
         chain_id: ChainId::of_genesis(b"palisade-local"),
         chain_name: "palisade-local".to_owned(),
@@ -101,12 +102,12 @@ fn published() -> State {
     State::genesis(&genesis).unwrap()
 }
 
-/// Goal: whoever follows the page gets our bytes. Method: the page's leaves are those of the chain it
-/// describes, and their root, computed by the foreign tree, is the page's and ours.
+/// Goal: `docs/protocol/state.md` lists the real leaves and root of its example chain, and the
+/// reference tree computes the same root from them.
 #[test]
 fn the_published_leaves_are_the_real_ones() {
     let page = include_str!("../../../docs/protocol/state.md");
-    let state = published();
+    let state = documented_state();
     let mut expected = String::new();
     for (key, value) in state.leaves() {
         let (key, value) = (hex::encode(key), hex::encode(value));
@@ -124,5 +125,5 @@ fn the_published_leaves_are_the_real_ones() {
         .collect();
     assert_eq!(listed.len(), 6);
     let leaves = listed.iter().map(|(key, value)| (key, Some(value)));
-    assert_eq!(Oracle::new().update(leaves), state.root());
+    assert_eq!(ReferenceTree::new().update(leaves), state.root());
 }

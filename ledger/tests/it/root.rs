@@ -1,4 +1,5 @@
-//! The tree against a naive model: recursive halving of the sorted leaves.
+//! Tests of the state's Merkle tree and its proofs. The tree is compared with a naive
+//! implementation that splits the leaves recursively by the bits of their positions.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +7,9 @@ use ledger::root::{EMPTY, Proof, ProofError, Tree, position};
 use proptest::prelude::*;
 use protocol::digest::{Digest, sha256};
 
-fn naive(leaves: &[(Digest, Digest)], depth: usize) -> Digest {
+/// Hashes pairs of position and value hash. The prefixes, including the spelling `IntrnalNode`, are
+/// those of the Jellyfish Merkle Tree.
+fn naive_subtree_root(leaves: &[(Digest, Digest)], depth: usize) -> Digest {
     let bit = |at: &Digest| at.as_bytes()[depth / 8] >> (7 - depth % 8) & 1 == 1;
     match leaves {
         [] => EMPTY,
@@ -15,7 +18,10 @@ fn naive(leaves: &[(Digest, Digest)], depth: usize) -> Digest {
         }
         many => {
             let (right, left): (Vec<_>, Vec<_>) = many.iter().partition(|(at, _)| bit(at));
-            let (left, right) = (naive(&left, depth + 1), naive(&right, depth + 1));
+            let (left, right) = (
+                naive_subtree_root(&left, depth + 1),
+                naive_subtree_root(&right, depth + 1),
+            );
             sha256(
                 &[
                     b"JMT::IntrnalNode".as_slice(),
@@ -33,29 +39,29 @@ fn naive_root(model: &BTreeMap<Vec<u8>, Vec<u8>>) -> Digest {
         .iter()
         .map(|(key, value)| (position(key), sha256(value)))
         .collect();
-    naive(&leaves, 0)
+    naive_subtree_root(&leaves, 0)
 }
 
-fn set(key: &[u8], value: &[u8]) -> Tree {
+fn single_leaf_tree(key: &[u8], value: &[u8]) -> Tree {
     Tree::default().update([(key, Some(value))])
 }
 
 #[test]
-fn small_trees_by_hand() {
+fn small_trees_have_the_hand_computed_roots() {
     assert_eq!(Tree::default().root(), EMPTY);
     assert_eq!(EMPTY.as_bytes(), b"SPARSE_MERKLE_PLACEHOLDER_HASH__");
     let (k, v) = (sha256(b"k"), sha256(b"v"));
     let leaf = [b"JMT::LeafNode".as_slice(), k.as_ref(), v.as_ref()].concat();
-    assert_eq!(set(b"k", b"v").root(), sha256(&leaf));
-    let emptied = set(b"k", b"v").update([(b"k".as_slice(), None)]);
+    assert_eq!(single_leaf_tree(b"k", b"v").root(), sha256(&leaf));
+    let emptied = single_leaf_tree(b"k", b"v").update([(b"k".as_slice(), None)]);
     assert_eq!(emptied.root(), EMPTY);
-    let last_counts =
+    let last_write_wins =
         Tree::default().update([(b"k".as_slice(), None), (b"k".as_slice(), Some(&b"v"[..]))]);
-    assert_eq!(last_counts.root(), set(b"k", b"v").root());
+    assert_eq!(last_write_wins.root(), single_leaf_tree(b"k", b"v").root());
 }
 
 #[test]
-fn forged_proofs_show_nothing() {
+fn forged_proofs_are_rejected() {
     let leaves: Vec<(Vec<u8>, Vec<u8>)> = (0..64_u8).map(|n| (vec![n], vec![n, n])).collect();
     let tree = Tree::default().update(leaves.iter().map(|(k, v)| (&k[..], Some(&v[..]))));
     let root = tree.root();
@@ -90,19 +96,19 @@ fn forged_proofs_show_nothing() {
         deep.verify(&root, &[7], None),
         Err(ProofError::TooDeep(257))
     );
-    let borrowed = tree.prove(&[200]);
-    assert_eq!(borrowed.verify(&root, &[200], None), Ok(()));
+    let absence_proof = tree.prove(&[200]);
+    assert_eq!(absence_proof.verify(&root, &[200], None), Ok(()));
     assert!(
-        borrowed.verify(&root, &[7], None).is_err(),
-        "absence of another key"
+        absence_proof.verify(&root, &[7], None).is_err(),
+        "a proof of absence is valid only for its own key"
     );
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// Any sequence of batches gives the naive root, proves every key, and the order of leaves does
-    /// not matter.
+    /// After any sequence of batches, the tree has the naive root and proves the value or absence
+    /// of every key. The root does not depend on the order of insertion.
     #[test]
     fn tree_matches_naive_model(
         batches in prop::collection::vec(
@@ -111,7 +117,7 @@ proptest! {
         let mut model: BTreeMap<Vec<u8>, Vec<u8>> = BTreeMap::new();
         let mut tree = Tree::default();
         for batch in &batches {
-            let before = (tree.clone(), naive_root(&model));
+            let (old_tree, old_root) = (tree.clone(), naive_root(&model));
             let changes: Vec<_> =
                 batch.iter().map(|(k, v)| (vec![*k], v.map(|v| vec![v]))).collect();
             tree = tree.update(changes.iter().map(|(k, v)| (&k[..], v.as_deref())));
@@ -122,7 +128,7 @@ proptest! {
                 };
             }
             prop_assert_eq!(tree.root(), naive_root(&model));
-            prop_assert_eq!(before.0.root(), before.1, "an older version changed");
+            prop_assert_eq!(old_tree.root(), old_root, "an older version changed");
         }
         for key in 0..40_u8 {
             let value = model.get(&vec![key]).map(Vec::as_slice);

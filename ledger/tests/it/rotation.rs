@@ -1,5 +1,8 @@
-//! Key rotation: which key signs before and after it, and that double signing with the old key stays
-//! punishable.
+//! Key rotation: which key signs before and after it, and that double signing with the old key can
+//! still be slashed.
+//!
+//! Test keys are derived from names. Alice's first session key is `alice/session`, and that of her
+//! rotation with serial number 1 is `alice/session 1`.
 
 use std::collections::BTreeMap;
 
@@ -19,12 +22,13 @@ use crate::evidence::double_vote_with;
 use crate::staking::{registration_body, unbond};
 use crate::world::{World, address, key, vrf};
 
-/// Blocks from the transaction to the first height of the new keys: the activation delay, and the two
-/// heights whose validator sets are fixed.
+/// Number of blocks from a rotation to the first height of its keys: the activation delay of five
+/// blocks, and two heights whose validator sets are already fixed.
 const DELAY: u64 = 7;
+/// The roles of all keys that a validator can rotate.
 pub(crate) const ALL: &[&str] = &["consensus", "session", "vrf"];
 
-/// The name of a validator's key that has this public key: those of a rotation end with its serial number.
+/// Finds the name of a validator's key from its role and public key.
 pub(crate) fn key_name(validator: &str, role: &str, public: PublicKey) -> String {
     let first = format!("{validator}/{role}");
     let later = (1..100).map(|serial| format!("{first} {serial}"));
@@ -32,14 +36,15 @@ pub(crate) fn key_name(validator: &str, role: &str, public: PublicKey) -> String
     names.find(|name| key(name).public() == public).unwrap()
 }
 
-/// The VRF key of a validator that has this public key.
+/// Finds a validator's secret VRF key from its public key.
 pub(crate) fn vrf_key(validator: &str, public: VrfPublicKey) -> VrfSecretKey {
     let later = (1..100).map(|serial| vrf(&format!("{validator}/vrf {serial}")));
     let mut keys = std::iter::once(vrf(validator)).chain(later);
     keys.find(|key| key.public() == public).unwrap()
 }
 
-/// The name of the key with which a validator votes at a height; of its present one if it does not vote.
+/// The name of a validator's consensus key at a height, or of its current key if the validator is
+/// not in the set of that height.
 pub(crate) fn voting_key(world: &World, name: &str, height: Height) -> String {
     let set = world.state.set_at(height);
     let id = world.validator(name);
@@ -48,57 +53,59 @@ pub(crate) fn voting_key(world: &World, name: &str, height: Height) -> String {
     key_name(name, "consensus", public)
 }
 
-fn serial(world: &World, name: &str) -> u32 {
+/// The serial number of a validator's current keys; 0 before its first rotation.
+fn current_serial(world: &World, name: &str) -> u32 {
     let keys = world.state.keys_at(&world.validator(name), world.height());
     keys.map_or(0, |keys| keys.serial)
 }
 
-fn body(world: &World, name: &str, serial: u32, roles: &[&str]) -> RotateKey {
+fn rotation_body(world: &World, name: &str, serial: u32, roles: &[&str]) -> RotateKey {
     let operator = address(&format!("{name}/operator"));
     let registrant = Registrant {
         chain: world.chain(),
         operator,
         nonce: world.state.account(&operator).nonce,
     };
-    let new = |role: &str| {
-        let is_asked = roles.contains(&role);
-        is_asked.then(|| registrant.prove(&key(&format!("{name}/{role} {serial}"))))
+    let new_key = |role: &str| {
+        let is_rotated = roles.contains(&role);
+        is_rotated.then(|| registrant.prove(&key(&format!("{name}/{role} {serial}"))))
     };
     let new_vrf = roles
         .contains(&"vrf")
         .then(|| vrf(&format!("{name}/vrf {serial}")));
     RotateKey {
         serial,
-        consensus: new("consensus"),
-        session: new("session"),
+        consensus: new_key("consensus"),
+        session: new_key("session"),
         vrf: new_vrf.map(|key| registrant.prove_vrf(&key)),
     }
 }
 
 /// A rotation of these roles to the keys with the next serial number.
 pub(crate) fn rotation(world: &World, name: &str, roles: &[&str]) -> Verified<Tx> {
-    let body = body(world, name, serial(world, name) + 1, roles);
+    let body = rotation_body(world, name, current_serial(world, name) + 1, roles);
     world.wallet(&format!("{name}/operator"), TxBody::RotateKey(body))
 }
 
-/// Goal: no public key was ever registered twice, in whatever role, and all are found by their validator.
+/// Asserts that each current or past signing key has one validator and one role, and that
+/// `State::key_holder` finds this validator.
 pub(crate) fn check_keys_are_unique(state: &State) {
-    let mut users: BTreeMap<PublicKey, (ValidatorId, &str)> = BTreeMap::new();
+    let mut owners: BTreeMap<PublicKey, (ValidatorId, &str)> = BTreeMap::new();
     let validators = state.validators.iter();
-    let now = validators.map(|(id, row)| (*id, row.consensus_pk, row.session_pk));
+    let current = validators.map(|(id, row)| (*id, row.consensus_pk, row.session_pk));
     let rows = state.signing_keys.iter();
-    let ever = rows.map(|((id, _), row)| (*id, row.consensus_pk, row.session_pk));
-    for (id, consensus, session) in now.chain(ever) {
+    let stored = rows.map(|((id, _), row)| (*id, row.consensus_pk, row.session_pk));
+    for (id, consensus, session) in current.chain(stored) {
         for (public, role) in [(consensus, "consensus"), (session, "session")] {
-            let first = *users.entry(public).or_insert((id, role));
+            let first = *owners.entry(public).or_insert((id, role));
             assert_eq!(first, (id, role), "{public} has two uses");
             assert_eq!(state.key_holder(&public), Some(id));
         }
     }
 }
 
-/// Goal: the keys change at one height, for votes, headers and validator transactions, on nodes that saw it
-/// and on those that load the state. Method: a copy is loaded from the leaves before every block.
+/// Goal: the consensus key and the session key change at the same height, also on a node that has
+/// just loaded its state. Method: the state is reloaded from its Merkle leaves before every block.
 #[test]
 fn new_keys_are_valid_from_one_height_on() {
     let mut world = World::new();
@@ -146,7 +153,7 @@ fn new_keys_are_valid_from_one_height_on() {
 }
 
 #[test]
-fn keys_that_are_not_named_stay() {
+fn a_rotation_replaces_only_the_keys_that_it_contains() {
     let mut world = World::new();
     world.block(&[
         rotation(&world, "alice", &["consensus"]),
@@ -165,7 +172,7 @@ fn keys_that_are_not_named_stay() {
 fn rotations_are_refused_for_each_reason() {
     type Change = fn(&mut RotateKey);
     let mut world = World::new();
-    let rows: [(&str, Change); 10] = [
+    let cases: [(&str, Change); 10] = [
         ("staking.key_serial", |b| b.serial = 0),
         ("staking.key_serial", |b| b.serial = 2),
         ("staking.no_new_key", |b| {
@@ -191,30 +198,33 @@ fn rotations_are_refused_for_each_reason() {
             b.session.as_mut().unwrap().proof = b.consensus.unwrap().proof;
         }),
     ];
-    for (code, change) in rows {
-        let mut body = body(&world, "alice", 1, ALL);
+    for (code, change) in cases {
+        let mut body = rotation_body(&world, "alice", 1, ALL);
         change(&mut body);
         let tx = world.wallet("alice/operator", TxBody::RotateKey(body));
         assert_eq!(world.refused(tx).code(), code);
     }
-    let foreign = body(&world, "alice", 1, ALL);
+    let foreign = rotation_body(&world, "alice", 1, ALL);
     let tx = world.wallet("rich", TxBody::RotateKey(foreign));
     assert_eq!(world.refused(tx), TxError::NotOperator);
-    let replayed = body(&world, "alice", 1, ALL);
+    let replayed = rotation_body(&world, "alice", 1, ALL);
     world.block(&[world.transfer("alice/operator", "x", Amount(1))]);
     let tx = world.wallet("alice/operator", TxBody::RotateKey(replayed));
     assert_eq!(world.refused(tx), TxError::BadPossession);
-    let tx = world.session("alice", TxBody::RotateKey(body(&world, "alice", 1, ALL)));
+    let tx = world.session(
+        "alice",
+        TxBody::RotateKey(rotation_body(&world, "alice", 1, ALL)),
+    );
     assert!(matches!(world.refused(tx), TxError::WrongKey { .. }));
     world.block(&[unbond(&world, "alice/operator", 1_000)]);
     let tx = rotation(&world, "alice", ALL);
     assert_eq!(world.refused(tx), TxError::Exited);
 }
 
-/// Goal: a copy of the host cannot take the validator over with keys of its own, keys of a rotation belong to
-/// their validator at once, and rotations are rare.
+/// Also shows that no other validator can register the keys of a pending rotation, and that a
+/// serial number cannot be used twice.
 #[test]
-fn rotations_wait_for_each_other_and_for_the_unbonding_period() {
+fn one_rotation_may_be_pending_and_four_fit_in_an_unbonding_period() {
     let mut world = World::new();
     let first = world.height().next();
     for serial in 1..=4 {
@@ -227,12 +237,15 @@ fn rotations_wait_for_each_other_and_for_the_unbonding_period() {
         let taken = world.wallet("rich", TxBody::RegisterValidator(taken));
         assert_eq!(world.refused(taken), TxError::KeyTaken);
         world.blocks(DELAY);
-        let copy = TxBody::RotateKey(body(&world, "alice", serial, ALL));
-        let copy = world.wallet("alice/operator", copy);
+        let repeated = TxBody::RotateKey(rotation_body(&world, "alice", serial, ALL));
+        let repeated = world.wallet("alice/operator", repeated);
         if serial < 4 {
             let expected = serial + 1;
             let found = serial;
-            assert_eq!(world.refused(copy), TxError::KeySerial { found, expected });
+            assert_eq!(
+                world.refused(repeated),
+                TxError::KeySerial { found, expected }
+            );
         }
     }
     let until = first
@@ -245,8 +258,8 @@ fn rotations_wait_for_each_other_and_for_the_unbonding_period() {
     check_keys_are_unique(&world.state);
 }
 
-/// Goal: what was signed with the old key stays punishable for the evidence window, whenever it was signed
-/// and reported, and each key counts only for the heights at which it was valid.
+/// Goal: a double vote with the old key can be slashed until the evidence expires. Each key counts
+/// only for the heights at which it was valid.
 #[test]
 fn double_votes_with_the_old_key_are_slashed_after_the_rotation() {
     let mut world = World::new();
@@ -279,10 +292,9 @@ fn double_votes_with_the_old_key_are_slashed_after_the_rotation() {
     assert_eq!(world.refused(late), TxError::EvidenceExpired);
 }
 
-/// Goal: nobody chooses between the random values of two VRF keys, because only one counts at each height, and
-/// the change was fixed while the input of both was unknown.
+/// Goal: a proposer cannot choose between the random values of its old and its new VRF key.
 #[test]
-fn a_new_vrf_key_counts_from_its_height_on() {
+fn exactly_one_vrf_key_is_valid_at_each_height() {
     let mut world = World::with(Params::local(), &[("alice", 1_000)]);
     world.block(&[rotation(&world, "alice", &["vrf"])]);
     let from = world.height().plus(DELAY);
@@ -300,8 +312,9 @@ fn a_new_vrf_key_counts_from_its_height_on() {
     }
 }
 
-/// Goal: committee seats and receipts survive a rotation. Method: keys change while a job waits for its
-/// reveals; its seats must sign with the keys to which they were assigned.
+/// Goal: a seat (a validator's place in a job's committee) survives a rotation. Method: the keys
+/// change between the commits and the reveals of a job. The reveals must still be signed with the
+/// old keys.
 #[test]
 fn seats_are_served_with_the_key_that_they_were_assigned_to() {
     let mut world = World::new();
@@ -335,9 +348,10 @@ fn seats_are_served_with_the_key_that_they_were_assigned_to() {
     }
 }
 
-/// Goal: nodes agree on the set even if no validator is active, so that the last set stays, with new keys.
+/// The last validator set stays in force after all validators have unbonded. Goal: its keys still
+/// rotate, and a node that reloads its state computes the same set.
 #[test]
-fn the_last_set_goes_on_with_its_new_keys() {
+fn rotations_take_effect_when_no_validator_is_active() {
     let mut world = World::with(Params::local(), &[("a", 100), ("b", 100)]);
     world.block(&[rotation(&world, "a", ALL)]);
     let txs = [

@@ -1,4 +1,6 @@
-//! Selection of transactions for a block: which are taken, in which order, and which are dropped.
+//! Tests of `ledger::select`, with which a proposer chooses the transactions of a block: which it
+//! takes, in which order, and which it drops. A selection lists transactions by their index in the
+//! pool.
 
 use ledger::{BlockInvalid, State, select};
 use protocol::job::{Sponsor, sponsor_digest};
@@ -8,6 +10,7 @@ use protocol::units::{Amount, Height, TimeMs};
 
 use crate::world::{World, address, key, transfer_to};
 
+/// A small transfer with this nonce and fee.
 fn with_fee(world: &World, from: &str, nonce: u64, fee: u64) -> Verified<Tx> {
     let body = transfer_to("x", Amount(1));
     let mut tx = world.draft(from, KeyKind::Wallet, nonce, body);
@@ -15,6 +18,7 @@ fn with_fee(world: &World, from: &str, nonce: u64, fee: u64) -> Verified<Tx> {
     world.sign(from, tx)
 }
 
+/// Selects transactions from `pool` for the next block, whose body may have `bytes_max` bytes.
 fn choose(world: &World, pool: &[Verified<Tx>], bytes_max: usize) -> ledger::Selection {
     let refs: Vec<_> = pool.iter().collect();
     let builder = world
@@ -27,30 +31,33 @@ fn choose(world: &World, pool: &[Verified<Tx>], bytes_max: usize) -> ledger::Sel
     select(&world.state, builder, time, &refs, bytes_max).unwrap()
 }
 
-/// Goal: a state that contradicts itself stops the node that builds on it, as it stops one that
-/// applies; the transaction that shows it is not dropped. Method: a state loaded without the request
-/// of a job, which its client takes back.
+/// Goal: a corrupt state is an error for the proposer, as it is for a node that applies the block.
+/// The proposer must not just drop the transaction that reveals it. Method: a client cancels a job
+/// whose request is missing from the state.
 #[test]
-fn a_broken_invariant_is_no_reason_to_drop_a_transaction() {
+fn a_broken_invariant_fails_the_selection() {
     let mut world = World::new();
     let job = world.submit(world.spec("m"));
-    // Module 4, kind 1: see docs/protocol/state.md.
+    // The keys of job requests start with `[4, 1]` (docs/protocol/state.md).
     let leaves = world.state.leaves();
-    let torn: Vec<_> = leaves
+    let without_requests: Vec<_> = leaves
         .filter(|(key, _)| !key.starts_with(&[4, 1]))
         .collect();
-    world.state = State::from_leaves(&world.genesis, torn).unwrap();
+    world.state = State::from_leaves(&world.genesis, without_requests).unwrap();
     let cancel = world.wallet("client-0", TxBody::CancelJob(CancelJob { job }));
     let builder = world.validator("alice");
     let time = TimeMs(world.state.head().time_ms.0 + 500);
-    let breach = select(&world.state, builder, time, &[&cancel], 1 << 20).unwrap_err();
-    assert_eq!(breach.0, format!("request of job {job} is missing"));
+    let broken = select(&world.state, builder, time, &[&cancel], 1 << 20).unwrap_err();
+    assert_eq!(broken.0, format!("request of job {job} is missing"));
     let refused = world.try_block(&[cancel]).unwrap_err();
-    assert_eq!(refused, BlockInvalid::InvariantBroken(breach));
+    assert_eq!(refused, BlockInvalid::InvariantBroken(broken));
 }
 
+/// Evidence (7) comes first, then the commits of the committee (4 to 6), then transfers by fee. The
+/// earlier arrival wins a tie (0, 1), and a high fee (2) must wait for its sender's lower nonce
+/// (3).
 #[test]
-fn evidence_then_seats_then_fee_and_arrival_with_nonces_in_order() {
+fn transactions_are_ordered_by_class_fee_and_nonce() {
     let mut world = World::new();
     let job = world.submit(world.spec("m"));
     world.blocks(2);
@@ -76,8 +83,9 @@ fn blocks_have_at_most_the_given_length() {
     let pool: Vec<_> = (0..10)
         .map(|nonce| with_fee(&world, "client-0", nonce, 2_000))
         .collect();
-    let each = pool[0].to_bytes().len() + 8;
-    let selection = choose(&world, &pool, 8 + 4 * each);
+    // The body and each transaction in it have a length prefix of 8 bytes.
+    let bytes_per_tx = pool[0].to_bytes().len() + 8;
+    let selection = choose(&world, &pool, 8 + 4 * bytes_per_tx);
     assert_eq!(selection.taken, [0, 1, 2, 3]);
     let body = protocol::block::Body(
         selection
@@ -88,7 +96,7 @@ fn blocks_have_at_most_the_given_length() {
     );
     assert_eq!(
         protocol::codec::encode(&body).len(),
-        8 + 4 * each,
+        8 + 4 * bytes_per_tx,
         "the bound is exact"
     );
     let txs: Vec<_> = selection.taken.iter().map(|at| pool[*at].clone()).collect();
@@ -106,13 +114,13 @@ fn blocks_have_at_most_the_given_length() {
 }
 
 #[test]
-fn gaps_wait_and_what_does_not_apply_is_dropped_with_its_reason() {
+fn a_future_nonce_stays_in_the_pool_and_an_overdraft_is_dropped() {
     let world = World::new();
-    let poor = {
+    let overdraft = {
         let body = transfer_to("x", Amount::pal(9_999));
         world.wallet_at("client-1", 0, body)
     };
-    let pool = vec![with_fee(&world, "client-0", 1, 2_000), poor];
+    let pool = vec![with_fee(&world, "client-0", 1, 2_000), overdraft];
     let selection = choose(&world, &pool, 1 << 20);
     assert!(selection.taken.is_empty());
     assert_eq!(selection.dropped.len(), 1);
@@ -120,14 +128,14 @@ fn gaps_wait_and_what_does_not_apply_is_dropped_with_its_reason() {
     assert_eq!(selection.dropped[0].1.code(), "tx.insufficient_balance");
 }
 
-/// Goal: a sender that cannot go on holds up nobody and keeps no place. Method: one whose first
-/// transaction does not apply, with two that would follow it.
+/// Goal: a sender whose first transaction fails neither delays other senders nor keeps its later
+/// transactions in the pool.
 #[test]
-fn what_is_refused_is_dropped_with_what_follows_it() {
+fn a_failing_transaction_is_dropped_with_the_later_ones_of_its_sender() {
     let mut world = World::new();
-    let all = transfer_to("x", Amount::pal(9_999));
+    let too_much = transfer_to("x", Amount::pal(9_999));
     let pool = [
-        world.wallet_at("client-0", 0, all),
+        world.wallet_at("client-0", 0, too_much),
         with_fee(&world, "client-0", 1, 9_000),
         with_fee(&world, "client-0", 2, 9_000),
         with_fee(&world, "client-1", 0, 2_000),
@@ -144,7 +152,8 @@ fn what_is_refused_is_dropped_with_what_follows_it() {
     world.block(&[pool[3].clone()]);
 }
 
-/// A job on the sponsor's money, all of which it asks for.
+/// Submits a job that the account `sponsor` pays for, and whose price is that account's whole
+/// balance.
 fn sponsored(world: &World, client: &str, fee: u64) -> Verified<Tx> {
     let mut spec = world.spec("m");
     spec.max_price = world.balance("sponsor");
@@ -163,13 +172,17 @@ fn sponsored(world: &World, client: &str, fee: u64) -> Verified<Tx> {
     world.sign(client, tx)
 }
 
-/// Goal: whoever lets many transactions fail keeps nobody out of a block and pays for it. Method: eighty
-/// clients offer ten times an honest payer's fee for jobs on the same money.
+/// Goal: an attacker whose transactions fail cannot keep others out of a block, and pays fees.
+/// Method: 80 clients submit jobs that all spend the same balance, at ten times the fee of an
+/// honest transfer. The first job succeeds, the next 64 (`FREE_DROPS_MAX`) are dropped, and the
+/// remaining 15 are included after the transfer and fail.
 #[test]
 fn many_failing_transactions_pay_their_fees_at_the_end_of_the_block() {
-    const CROWD: usize = 80;
+    const ATTACKERS: usize = 80;
     let mut world = World::new();
-    let names: Vec<String> = (0..CROWD).map(|number| format!("crowd-{number}")).collect();
+    let names: Vec<String> = (0..ATTACKERS)
+        .map(|number| format!("crowd-{number}"))
+        .collect();
     let fund = |(nonce, name): (u64, &String)| {
         let (to, amount) = (address(name), Amount::pal(1));
         world.wallet_at("rich", nonce, TxBody::Transfer(Transfer { to, amount }))
@@ -177,21 +190,25 @@ fn many_failing_transactions_pay_their_fees_at_the_end_of_the_block() {
     let funds: Vec<_> = (0..).zip(&names).map(fund).collect();
     world.block(&funds);
 
-    let crowd = names.iter().map(|name| sponsored(&world, name, 20_000));
-    let mut pool: Vec<_> = crowd.collect();
+    let attacks = names.iter().map(|name| sponsored(&world, name, 20_000));
+    let mut pool: Vec<_> = attacks.collect();
     assert!(pool.iter().all(|tx| world.state.admit(tx).is_ok()));
     pool.push(with_fee(&world, "client-0", 0, 2_000));
     let selection = choose(&world, &pool, 1 << 20);
-    let free: Vec<usize> = selection.dropped.iter().map(|(at, _)| *at).collect();
-    assert_eq!(free, (1..=64).collect::<Vec<_>>());
-    let paying: Vec<usize> = [0, CROWD].into_iter().chain(65..CROWD).collect();
+    let dropped_without_fee: Vec<usize> = selection.dropped.iter().map(|(at, _)| *at).collect();
+    assert_eq!(dropped_without_fee, (1..=64).collect::<Vec<_>>());
+    let paying: Vec<usize> = [0, ATTACKERS].into_iter().chain(65..ATTACKERS).collect();
     assert_eq!(selection.taken, paying);
 
     let txs: Vec<_> = selection.taken.iter().map(|at| pool[*at].clone()).collect();
     world.try_block(&txs).unwrap();
     let outcomes = &world.last.as_ref().unwrap().outcomes;
     let without_effect = outcomes.iter().filter(|tx| tx.refused.is_some());
-    assert_eq!(without_effect.count(), CROWD - 65);
-    assert_eq!(world.balance("crowd-79"), Amount(980_000), "it paid");
+    assert_eq!(without_effect.count(), ATTACKERS - 65);
+    assert_eq!(
+        world.balance("crowd-79"),
+        Amount(980_000),
+        "it paid its fee"
+    );
     assert_eq!(world.balance("crowd-1"), Amount::pal(1));
 }

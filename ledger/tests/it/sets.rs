@@ -1,4 +1,6 @@
-//! Validator sets: what a change of one of them leaves behind, and for how long.
+//! Validator sets: who is a member, how much state a change adds, and how long past sets can be
+//! looked up. The state stores one row in `powers` for each change of a voting power, and rebuilds
+//! the sets from these rows.
 
 use ledger::{State, TxError};
 use protocol::params::Params;
@@ -29,7 +31,7 @@ fn unbond(world: &World, name: &str, amount: Amount) -> Verified<Tx> {
     )
 }
 
-/// But for the record of each block, which every block adds.
+/// The size of the state in bytes, without the records that every block adds (key prefix `[0, 1]`).
 fn state_bytes(world: &World) -> usize {
     let leaves = world.state.leaves();
     leaves
@@ -37,8 +39,9 @@ fn state_bytes(world: &World) -> usize {
         .fold(0, |sum, (key, value)| sum + key.len() + value.len())
 }
 
-/// Goal: whoever changes its own stake again and again makes the chain keep no more than it pays for.
-/// Method: forty changes of one of twelve members; each adds less than its own transaction has bytes.
+/// Goal: a validator that changes its stake repeatedly adds no more state than its fees pay for.
+/// Method: one of twelve validators bonds forty times. Each change must add fewer bytes than its
+/// transaction has.
 #[test]
 fn a_changed_bond_does_not_store_a_whole_set() {
     let mut world = world();
@@ -46,47 +49,57 @@ fn a_changed_bond_does_not_store_a_whole_set() {
     let mut before = state_bytes(&world);
     for round in 0..40 {
         let tx = bond(&world, "a", Amount::pal(1));
-        let paid_for = tx.byte_len();
-        // The bond before this one gets its heartbeat now, and changes the set.
-        let alive = (round > 0).then(|| crate::staking::activate(&world, "a"));
-        world.block(&alive.into_iter().chain([tx]).collect::<Vec<_>>());
+        let tx_bytes = tx.byte_len();
+        // Added stake counts only after a heartbeat. This one activates the previous round's bond.
+        let heartbeat = (round > 0).then(|| crate::staking::activate(&world, "a"));
+        world.block(&heartbeat.into_iter().chain([tx]).collect::<Vec<_>>());
         let grown = state_bytes(&world) - before;
-        assert!(grown < paid_for, "{grown} bytes for {paid_for}");
+        assert!(
+            grown < tx_bytes,
+            "{grown} bytes of state for a transaction of {tx_bytes}"
+        );
         before = state_bytes(&world);
     }
+    // Twelve rows come from genesis. The last of the forty bonds has not been activated.
     assert_eq!(world.state.powers.len(), 12 + 39);
     assert_eq!(world.state.recent_sets().count(), 3);
 }
 
 #[test]
-fn changes_below_a_hundredth_of_the_least_bond_are_refused() {
+fn changes_below_a_hundredth_of_the_minimum_bond_are_refused() {
     let mut world = world();
-    let least = Amount::pal(1);
+    let min_change = Amount::pal(1);
     for amount in [Amount(1), Amount(999_999)] {
-        let error = TxError::BondChangeTooSmall { amount, min: least };
+        let error = TxError::BondChangeTooSmall {
+            amount,
+            min: min_change,
+        };
         let tx = bond(&world, "a", amount);
         assert_eq!(world.refused(tx), error);
         let tx = unbond(&world, "a", amount);
         assert_eq!(world.refused(tx), error);
     }
-    world.block(&[bond(&world, "a", least), unbond(&world, "b", least)]);
-    // All of it may be less than the least change: a slash can leave so little.
-    let most = Amount(Amount::pal(999).0 - 5);
-    world.block(&[unbond(&world, "b", most)]);
+    world.block(&[
+        bond(&world, "a", min_change),
+        unbond(&world, "b", min_change),
+    ]);
+    // A validator may always unbond its whole stake, even if that is less than the minimum change.
+    let nearly_all = Amount(Amount::pal(999).0 - 5);
+    world.block(&[unbond(&world, "b", nearly_all)]);
     world.block(&[unbond(&world, "b", Amount(5))]);
     assert!(world.row("b").exit.is_some());
 }
 
-/// Goal: the set of each height of the window is told right from the powers, by a state as it grew and
-/// by one loaded from its leaves; and nothing is left of what no rule looks back on.
+/// Goal: the set of each recent height is rebuilt correctly, both by a running state and by one
+/// that is loaded from its Merkle leaves. Rows that no rule needs any more are deleted.
 #[test]
 fn old_sets_are_rebuilt_from_powers_and_then_forgotten() {
     let mut world = world();
-    let mut known: Vec<(Height, ValidatorSet)> = Vec::new();
-    let mut note = |world: &World| {
+    let mut expected_sets: Vec<(Height, ValidatorSet)> = Vec::new();
+    let mut record_set = |world: &World| {
         let height = world.height();
         let set = world.state.validator_set(height).unwrap().clone();
-        known.push((height, set));
+        expected_sets.push((height, set));
     };
     for round in 0..30 {
         let name = NAMES[round % 5];
@@ -101,11 +114,11 @@ fn old_sets_are_rebuilt_from_powers_and_then_forgotten() {
             _ => Vec::new(),
         };
         world.block(&txs);
-        note(&world);
+        record_set(&world);
     }
     let loaded = State::from_leaves(&world.genesis, world.state.leaves()).unwrap();
     for state in [&world.state, &loaded] {
-        for (height, set) in &known {
+        for (height, set) in &expected_sets {
             assert_eq!(state.set_at(*height).as_ref(), Some(set), "height {height}");
             for member in set.members() {
                 let found = state.member_at(*height, &member.consensus_key);
@@ -113,7 +126,7 @@ fn old_sets_are_rebuilt_from_powers_and_then_forgotten() {
             }
         }
         let history = state.set_history();
-        for (height, set) in &known {
+        for (height, set) in &expected_sets {
             let at = history.iter().rev().find(|(from, _)| from <= height);
             assert_eq!(at.map(|(_, set)| set), Some(set), "height {height}");
         }
@@ -132,21 +145,22 @@ fn old_sets_are_rebuilt_from_powers_and_then_forgotten() {
     assert_eq!(
         world.state.member_at(Height(3), &session),
         None,
-        "no voting key"
+        "a session key is not a consensus key"
     );
-    let out = crate::world::key("k/consensus").public();
-    assert!(world.state.member_at(Height(3), &out).is_some());
+    let exited_key = crate::world::key("k/consensus").public();
+    assert!(world.state.member_at(Height(3), &exited_key).is_some());
+    // Once the old rows have expired, one row remains for each validator except `k` and `l`.
     world.blocks(1_060);
     assert_eq!(world.state.powers.len(), 10);
     assert_eq!(
         world.state.set_at(Height(3)),
         None,
-        "forgotten, not guessed"
+        "the set is too old to be rebuilt"
     );
-    assert_eq!(world.state.member_at(Height(3), &out), None);
+    assert_eq!(world.state.member_at(Height(3), &exited_key), None);
 }
 
-/// A set of a genesis with one validator is found at heights 1 and 2 and not at 0.
+/// The genesis state has the validator sets of heights 1 and 2, and no others.
 #[test]
 fn genesis_fixes_the_first_two_sets() {
     let genesis = genesis_of(Params::local(), &[("a", 1_000)]);
@@ -162,7 +176,7 @@ fn genesis_fixes_the_first_two_sets() {
 }
 
 #[test]
-fn the_set_holds_the_largest_stakes_ties_to_the_lower_id() {
+fn the_set_has_the_largest_stakes_and_the_lower_id_wins_a_tie() {
     let mut params = Params::local();
     params.validators_max = 3;
     let mut world = World::with(params, &[("a", 500), ("b", 500)]);
@@ -175,8 +189,8 @@ fn the_set_holds_the_largest_stakes_ties_to_the_lower_id() {
         world.block(&[registration(&world, name, operator, pal)]);
     }
     world.blocks(5);
-    let alive = ["x", "y", "z"].map(|name| activate(&world, name));
-    world.block(&alive);
+    let heartbeats = ["x", "y", "z"].map(|name| activate(&world, name));
+    world.block(&heartbeats);
     world.blocks(3);
     let set = world.state.validator_set(world.height()).unwrap().clone();
     let third = world.validator("x").min(world.validator("y"));
@@ -190,7 +204,7 @@ fn the_set_holds_the_largest_stakes_ties_to_the_lower_id() {
 }
 
 #[test]
-fn the_last_set_goes_on_when_nobody_is_active() {
+fn the_last_set_stays_in_force_when_no_validator_is_active() {
     let mut world = World::with(Params::local(), &[("a", 100), ("b", 100)]);
     let txs = [
         staking::unbond(&world, "a/operator", 100),

@@ -1,4 +1,9 @@
-//! Slash amounts and destinations, to the unit.
+//! Slashing and jailing for wrong results and for absence, with exact amounts. `Amount(n)` counts
+//! upal, millionths of a PAL.
+//!
+//! A job has a committee of three *seats*, and each seat locks a *seat bond* of its validator. If
+//! their results differ, the remaining validators run the job as *whole-set members*, and the
+//! majority decides. `Conduct::Bad` makes a validator reveal a wrong result.
 
 use ledger::jobs::Phase;
 use protocol::digest::ValidatorId;
@@ -9,10 +14,12 @@ use protocol::units::Amount;
 use crate::staking::unbond;
 use crate::world::{Conduct, World};
 
-const R: u64 = 15_000;
+/// Reward of one seat for a test job: 10,000 upal for taking part, and 5,000 for the fuel.
+const SEAT_REWARD: u64 = 15_000;
 
+/// All slashes so far, as `(validator, offence, slashed amount, burned part)`.
 fn slashed(world: &World) -> Vec<(ValidatorId, Offence, Amount, Amount)> {
-    let each = world.events.iter().filter_map(|event| match event {
+    let slashes = world.events.iter().filter_map(|event| match event {
         Event::Slashed {
             validator,
             offence,
@@ -22,20 +29,20 @@ fn slashed(world: &World) -> Vec<(ValidatorId, Offence, Amount, Amount)> {
         } => Some((*validator, *offence, *amount, *burned)),
         _ => None,
     });
-    each.collect()
+    slashes.collect()
 }
 
-/// A faulty validator with 1,000 PAL: 5 % (50 PAL) above the seat bond of 5. The whole-set member's pay
-/// and the client's cost come out of it, the rest burns; the client is made whole but for its
-/// transaction fee.
+/// The faulty validator loses 5 % of its 1,000 PAL, which is more than the seat bond of 5 PAL. The
+/// slash pays the whole-set member and the client's cost of the job, and the rest is burned.
 #[test]
-fn a_wrong_result_costs_five_percent_and_the_client_is_made_whole() {
+fn a_wrong_result_costs_five_percent_and_the_client_is_compensated() {
     let mut world = World::new();
     let job = world.run_with_seat("mallory", Conduct::Bad(9));
     assert_eq!(world.phase(job), Phase::Resolved);
     let mallory = world.validator("mallory");
-    let cost = 2 * R + 600;
-    let burned = 50_000_000 - R - cost;
+    // The client pays the two correct seats and a protocol fee of 2 %.
+    let cost = 2 * SEAT_REWARD + 600;
+    let burned = 50_000_000 - SEAT_REWARD - cost;
     assert_eq!(
         slashed(&world),
         [(
@@ -47,12 +54,15 @@ fn a_wrong_result_costs_five_percent_and_the_client_is_made_whole() {
     );
     assert_eq!(world.row("mallory").bonded, Amount::pal(950));
     let amounts = world.head(job).amounts;
-    assert_eq!((amounts.paid, amounts.fee), (Amount(2 * R), Amount(600)));
+    assert_eq!(
+        (amounts.paid, amounts.fee),
+        (Amount(2 * SEAT_REWARD), Amount(600))
+    );
     assert_eq!(amounts.compensated, Amount(cost));
     assert_eq!(
         amounts.refunded.0 + amounts.compensated.0,
         amounts.locked.0,
-        "made whole"
+        "the client gets its whole escrow back"
     );
     let jail = world.row("mallory").jail.unwrap();
     assert_eq!(jail.cause, JailCause::WrongResult);
@@ -63,9 +73,9 @@ fn a_wrong_result_costs_five_percent_and_the_client_is_made_whole() {
     }
 }
 
-/// At the smallest bond the seat bond, 5 PAL, is what five percent is too; a larger one rules.
+/// The seat bond is 60 PAL here, and 5 % of the stake is 50 PAL.
 #[test]
-fn the_seat_bond_rules_when_it_is_more_than_five_percent() {
+fn the_seat_bond_is_slashed_if_it_exceeds_five_percent() {
     let mut params = Params::local();
     params.seat_bond_min = Amount::pal(60);
     params.self_bond_min = Amount::pal(120);
@@ -85,21 +95,18 @@ fn the_client_gets_a_quarter_at_most() {
     let amounts = world.head(job).amounts;
     assert_eq!(amounts.compensated, Amount(12_500_000));
     let voter_from_slash = 37_500_000;
-    let each = 40_005_000;
+    let seat_reward = 40_005_000;
     assert_eq!(
         amounts.paid.0,
-        2 * each + (each - voter_from_slash),
-        "then from escrow"
+        2 * seat_reward + (seat_reward - voter_from_slash),
+        "escrow pays the rest of the whole-set member's reward"
     );
-    assert_eq!(
-        slashed(&world)[0].3,
-        Amount::ZERO,
-        "nothing is left to burn"
-    );
+    let (_, _, _, burned) = slashed(&world)[0];
+    assert_eq!(burned, Amount::ZERO, "nothing is left to burn");
 }
 
 #[test]
-fn wrong_whole_set_members_lose_half_a_percent_and_stay() {
+fn wrong_whole_set_members_lose_half_a_percent_and_are_not_jailed() {
     let mut world = World::of_equals(8);
     let (job, names) = world.draw("m");
     let voter = world.unseated(&names);
@@ -108,12 +115,12 @@ fn wrong_whole_set_members_lose_half_a_percent_and_stay() {
     assert_eq!(world.row(&names[0]).bonded, Amount::pal(950));
     assert_eq!(world.row(&voter).bonded, Amount::pal(995));
     assert_eq!(world.row(&voter).jail, None);
-    let paid: Vec<_> = slashed(&world)
+    let slashes: Vec<_> = slashed(&world)
         .iter()
         .map(|(_, offence, amount, _)| (*offence, *amount))
         .collect();
     assert_eq!(
-        paid,
+        slashes,
         [
             (Offence::WrongResult, Amount::pal(50)),
             (Offence::WrongEscalationVote, Amount::pal(5))
@@ -121,14 +128,15 @@ fn wrong_whole_set_members_lose_half_a_percent_and_stay() {
     );
 }
 
-/// Jail doubles with the second wrong result; the third ends the validator, its rest unbonds.
+/// After the third wrong result, the remaining stake starts to unbond. Each slash takes 5 % of the
+/// stake that the previous one has left.
 #[test]
-fn wrong_results_double_the_jail_and_the_third_ends_it() {
+fn the_second_wrong_result_doubles_the_jail_term_and_the_third_expels() {
     let mut world = World::new();
-    for (term, wrongs) in [(40_u64, 1), (80, 2)] {
+    for (term, wrong_results) in [(40_u64, 1), (80, 2)] {
         world.run_with_seat("mallory", Conduct::Bad(9));
         let row = world.row("mallory");
-        assert_eq!(row.wrong_results.len(), wrongs);
+        assert_eq!(row.wrong_results.len(), wrong_results);
         assert_eq!(row.jail.unwrap().until, world.height().plus(term));
         world.conduct.clear();
         world.blocks(term);
@@ -146,11 +154,11 @@ fn wrong_results_double_the_jail_and_the_third_ends_it() {
     assert_eq!(rest, 857_375_000);
 }
 
-/// Goal: unbonding stake pays its share. Method: the faulty validator unbonds most of its stake
-/// after the freeze and reveals a wrong result; the slash is still five percent of what it was
-/// drawn with, by shares.
+/// Goal: a validator cannot avoid a slash by unbonding. Method: it unbonds most of its stake after
+/// the draw and reveals a wrong result. It loses 5 % of the stake that it was drawn with, taken in
+/// proportion from bonded and unbonding stake.
 #[test]
-fn slash_follows_unbonding() {
+fn unbonding_stake_is_slashed_too() {
     let mut world = World::new();
     for _ in 0..40 {
         let (job, committee) = world.draw("m");
@@ -161,7 +169,8 @@ fn slash_follows_unbonding() {
         world.block(&[unbond(&world, "mallory/operator", 800)]);
         world.tell(["mallory"], Conduct::Bad(9));
         assert_eq!(world.run(job), Phase::Resolved);
-        assert_eq!(slashed(&world)[0].2, Amount::pal(50));
+        let (_, _, amount, _) = slashed(&world)[0];
+        assert_eq!(amount, Amount::pal(50));
         assert_eq!(world.row("mallory").bonded, Amount::pal(190));
         assert_eq!(world.unbonding("mallory"), [Amount::pal(760)]);
         return;
@@ -169,7 +178,8 @@ fn slash_follows_unbonding() {
     panic!("mallory was never drawn");
 }
 
-/// Three misses of twenty jail, unless two thirds of the stake could then not vote any more.
+/// A validator that misses three of its last twenty seats is jailed, unless less than two thirds of
+/// the stake would remain active.
 #[test]
 fn absence_jails_but_never_below_two_thirds() {
     let mut world = World::new();
@@ -186,7 +196,7 @@ fn absence_jails_but_never_below_two_thirds() {
     };
     assert!(
         jailed("carol") != jailed("mallory"),
-        "one of four may go, two may not"
+        "exactly one of the two absent validators is jailed"
     );
     assert!(!jailed("alice") && !jailed("bob"));
     assert!(
@@ -209,11 +219,11 @@ fn jail_takes_effect_two_blocks_later() {
     let mut world = World::new();
     world.run_with_seat("mallory", Conduct::Bad(9));
     let at = world.height();
-    let sits = |height| world.is_member("mallory", height);
-    assert!(sits(at) && sits(at.plus(1)) && !sits(at.plus(2)));
+    let is_member = |height| world.is_member("mallory", height);
+    assert!(is_member(at) && is_member(at.plus(1)) && !is_member(at.plus(2)));
     assert_eq!(
         world.state.validator_set(at.plus(3)),
         None,
-        "not decided yet"
+        "this set is not decided yet"
     );
 }

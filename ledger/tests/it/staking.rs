@@ -1,4 +1,5 @@
-//! Registration, bonds, jail terms, and who is in the set.
+//! Staking transactions: registration, bonding, unbonding and unjailing, and their effect on the
+//! validator set. Other test files use the builders of these transactions too.
 
 use ledger::TxError;
 use ledger::staking::Exit;
@@ -40,6 +41,8 @@ pub(crate) fn registration(world: &World, name: &str, operator: &str, pal: u64) 
     world.wallet(operator, TxBody::RegisterValidator(body))
 }
 
+/// A validator's proof that its node is running: signatures of the block at `height` with all its
+/// keys.
 pub(crate) fn heartbeat(world: &World, name: &str, height: Height) -> Heartbeat {
     let block = world.state.blocks.get(&height).unwrap().block;
     let row = world.row(name);
@@ -58,7 +61,7 @@ pub(crate) fn unjail(world: &World, name: &str, height: Height) -> Verified<Tx> 
     world.wallet(&format!("{name}/operator"), body)
 }
 
-/// The transaction that a node sends by itself once its stake can be activated.
+/// The heartbeat with which a node activates its validator's stake after the activation delay.
 pub(crate) fn activate(world: &World, name: &str) -> Verified<Tx> {
     world.session(
         name,
@@ -85,7 +88,7 @@ pub(crate) fn unbond(world: &World, operator: &str, pal: u64) -> Verified<Tx> {
 }
 
 #[test]
-fn candidates_vote_after_their_delay_a_heartbeat_and_two_blocks() {
+fn a_new_validator_joins_the_set_two_blocks_after_its_activation() {
     let mut world = World::new();
     world.names.push("late".to_owned());
     let tx = registration(&world, "late", "rich", 300);
@@ -96,7 +99,7 @@ fn candidates_vote_after_their_delay_a_heartbeat_and_two_blocks() {
     assert_eq!(world.row("late").active_from, Height(6));
     world.blocks(5);
     world.block(&[activate(&world, "late")]);
-    let set = |world: &World, height: u64| {
+    let power_at = |world: &World, height: u64| {
         world
             .state
             .validator_set(Height(height))
@@ -104,9 +107,9 @@ fn candidates_vote_after_their_delay_a_heartbeat_and_two_blocks() {
             .get(&id)
             .map(|entry| entry.power)
     };
-    assert_eq!(set(&world, 8), None);
+    assert_eq!(power_at(&world, 8), None);
     assert_eq!(
-        set(&world, 9),
+        power_at(&world, 9),
         Some(300_000_000),
         "activated at 7, in force from 9"
     );
@@ -119,12 +122,12 @@ fn registrations_are_refused_for_each_reason() {
     assert_eq!(world.refused(own).code(), "staking.already_operator");
     let low = registration(&world, "late", "rich", 99);
     assert!(matches!(world.refused(low), TxError::BelowMinBond { .. }));
-    let broke = registration(&world, "late", "rich", 9_000);
-    assert_eq!(world.refused(broke).code(), "tx.insufficient_balance");
+    let overdraft = registration(&world, "late", "rich", 9_000);
+    assert_eq!(world.refused(overdraft).code(), "tx.insufficient_balance");
     let taken = registration(&world, "alice", "rich", 200);
     assert_eq!(world.refused(taken), TxError::KeyTaken);
     type Change = fn(&mut RegisterValidator);
-    let rows: [(&str, Change); 8] = [
+    let cases: [(&str, Change); 8] = [
         ("staking.key_taken", |b| b.session_pk = b.consensus_pk),
         ("staking.key_taken", |b| b.vrf_pk = vrf("alice").public()),
         ("staking.bad_possession", |b| {
@@ -142,7 +145,7 @@ fn registrations_are_refused_for_each_reason() {
             b.peer_id = "not base58!".to_owned()
         }),
     ];
-    for (code, change) in rows {
+    for (code, change) in cases {
         let mut body = registration_body(&world, "late", "rich", 200);
         change(&mut body);
         let tx = world.wallet("rich", TxBody::RegisterValidator(body));
@@ -155,12 +158,12 @@ fn registrations_are_refused_for_each_reason() {
     assert_eq!(
         world.refused(replay),
         TxError::BadPossession,
-        "a proof is for one nonce"
+        "a proof of possession is valid for one nonce only"
     );
 }
 
-/// A validator that builds none of the next three blocks: no fee comes back to its operator.
-fn bystander(world: &World) -> String {
+/// A validator that builds none of the next three blocks, so that its operator receives no fees.
+fn non_proposer(world: &World) -> String {
     let set = world.state.validator_set(world.height().next()).unwrap();
     let mut ahead = world.fork();
     let builders = [1, 2, 3].map(|_| {
@@ -178,27 +181,28 @@ fn bystander(world: &World) -> String {
 }
 
 #[test]
-fn bonds_move_and_only_for_operators() {
+fn bond_changes_need_an_operator_and_a_valid_amount() {
     let mut world = World::new();
-    let name = bystander(&world);
+    let name = non_proposer(&world);
     let operator = format!("{name}/operator");
     world.block(&[bond(&world, &operator, 50)]);
     assert_eq!(world.row(&name).bonded, Amount::pal(1_050));
     let stranger = bond(&world, "rich", 1);
     assert_eq!(world.refused(stranger), TxError::NotOperator);
-    let broke = bond(&world, &operator, 50_000);
-    assert_eq!(world.refused(broke).code(), "tx.insufficient_balance");
+    let overdraft = bond(&world, &operator, 50_000);
+    assert_eq!(world.refused(overdraft).code(), "tx.insufficient_balance");
     let zero = bond(&world, &operator, 0);
     assert_eq!(world.refused(zero), TxError::ZeroAmount);
-    let much = unbond(&world, &operator, 2_000);
-    assert!(matches!(world.refused(much), TxError::NotBonded { .. }));
+    let too_much = unbond(&world, &operator, 2_000);
+    assert!(matches!(world.refused(too_much), TxError::NotBonded { .. }));
     let zero = unbond(&world, &operator, 0);
     assert_eq!(world.refused(zero), TxError::ZeroAmount);
 }
 
-/// Both limits: 800 blocks and 60 s. Blocks of 500 ms reach the time first; faster blocks wait for it.
+/// Blocks are 500 ms apart. With the local limits of 800 blocks and 60 s, the block limit is
+/// reached last. With a time limit of 450 s, unbonding takes 900 blocks.
 #[test]
-fn unbonding_matures_past_both_limits() {
+fn unbonding_waits_for_both_the_block_limit_and_the_time_limit() {
     let mut world = World::new();
     let tx = unbond(&world, "alice/operator", 100);
     world.block(&[tx]);
@@ -217,14 +221,14 @@ fn unbonding_matures_past_both_limits() {
     assert_eq!(
         world.row("alice").unbonding_entries,
         1,
-        "blocks alone do not free stake"
+        "the time limit has not been reached"
     );
     world.blocks(1);
     assert_eq!(world.row("alice").unbonding_entries, 0);
 }
 
 #[test]
-fn unbonding_everything_ends_the_validator_and_a_new_one_may_follow() {
+fn an_operator_that_unbonds_everything_exits_and_can_register_again() {
     let mut world = World::new();
     world.block(&[unbond(&world, "alice/operator", 1_000)]);
     assert_eq!(world.row("alice").exit, Some(Exit::Gone));
@@ -234,7 +238,7 @@ fn unbonding_everything_ends_the_validator_and_a_new_one_may_follow() {
     assert_eq!(
         world.refused(old_keys),
         TxError::KeyTaken,
-        "old keys stay accountable"
+        "the keys of an exited validator cannot be registered again"
     );
     world.names.push("second".to_owned());
     let fresh = registration(&world, "second", "alice/operator", 200);
@@ -251,8 +255,9 @@ fn unbonding_everything_ends_the_validator_and_a_new_one_may_follow() {
     );
 }
 
-/// Goal: what an operator's audit anchor changes depends on the leaves alone. Method: operators whose
-/// validators have all left send an anchor to a state as it grew and to one loaded from its leaves.
+/// An anchor is the hash of a checkpoint of the sender's audit log. Goal: its effect does not
+/// depend on whether a node has reloaded its state. Method: operators with two exited validators
+/// each send anchors to a running state, and to a state that is loaded from its Merkle leaves.
 #[test]
 fn anchors_of_exited_validators_are_not_stored() {
     let mut world = World::new();
@@ -264,9 +269,9 @@ fn anchors_of_exited_validators_are_not_stored() {
         world.block(&[fresh]);
         world.block(&[unbond(&world, &operator, 200)]);
     }
-    let grown = world.state.clone();
-    let loaded = ledger::State::from_leaves(&world.genesis, grown.leaves()).unwrap();
-    assert_eq!(loaded.root(), grown.root());
+    let running = world.state.clone();
+    let loaded = ledger::State::from_leaves(&world.genesis, running.leaves()).unwrap();
+    assert_eq!(loaded.root(), running.root());
     let anchored = |world: &World, operator: &str| {
         let mut tx = world
             .transfer(operator, "client-0", Amount(1))
@@ -287,8 +292,9 @@ fn anchors_of_exited_validators_are_not_stored() {
     assert_eq!(world.state.root(), root);
 }
 
+/// A seat in a job's committee locks 5 PAL, so 10 PAL must stay bonded until the job ends.
 #[test]
-fn seat_bonds_hold_half_of_the_stake() {
+fn unbonding_must_leave_twice_the_locked_seat_bonds() {
     let mut world = World::with(Params::local(), &[("a", 100), ("b", 100), ("c", 100)]);
     let job = world.submit(world.spec("m"));
     world.blocks(2);
@@ -317,7 +323,8 @@ fn at_most_32_amounts_unbond_at_once() {
     assert_eq!(world.refused(tx), TxError::TooManyUnbonding { entries: 32 });
 }
 
-/// Goal: whoever holds less than the minimum neither votes nor sits, by whatever way it got there.
+/// Goal: a validator below the minimum bond is in no validator set and in no committee, whether it
+/// has unbonded or was slashed.
 #[test]
 fn below_min_bond_never_in_set() {
     let stakes = [
@@ -352,15 +359,16 @@ fn below_min_bond_never_in_set() {
 }
 
 #[test]
-fn unjail_needs_time_served_and_a_live_node() {
+fn unjail_needs_a_served_term_and_a_recent_heartbeat() {
     let mut world = World::new();
-    let free = unjail(&world, "alice", Height(0));
-    assert_eq!(world.refused(free), TxError::NotJailed);
+    let not_jailed = unjail(&world, "alice", Height(0));
+    assert_eq!(world.refused(not_jailed), TxError::NotJailed);
     world.run_with_seat("mallory", Conduct::Bad(9));
     let until = world.row("mallory").jail.unwrap().until;
     let early = unjail(&world, "mallory", world.height());
     assert_eq!(world.refused(early), TxError::Jailed { until });
     world.blocks(40);
+    // A heartbeat may be 20 blocks older than the block that includes it. This one is 21 older.
     let stale = unjail(&world, "mallory", world.height().minus(20));
     assert_eq!(world.refused(stale).code(), "staking.stale_heartbeat");
     let good = unjail(&world, "mallory", world.height());

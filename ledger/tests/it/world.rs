@@ -1,4 +1,9 @@
-//! A small chain under test: keys, a genesis, blocks, and validators that behave as told.
+//! [`World`], the fixture of the ledger tests: a small chain that builds and applies its own
+//! blocks. `founders` and `committee` add more methods to it.
+//!
+//! Accounts and keys are derived from names: validator `alice` has the account `alice/operator` and
+//! the keys `alice/consensus` and `alice/session`. A *seat* is a validator's place in a job's
+//! committee. No model runs: seats reveal an error code as the result of each job.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -28,7 +33,7 @@ use crate::founders::genesis_of;
 use crate::rotation::{key_name, vrf_key};
 
 thread_local! {
-    /// Making a key costs a multiplication on the curve; names are few.
+    /// Cache of keys by name, because deriving a public key is slow.
     static KEYS: RefCell<BTreeMap<String, Rc<SecretKey>>> = const { RefCell::new(BTreeMap::new()) };
 }
 
@@ -56,37 +61,44 @@ pub(crate) fn transfer_to(name: &str, amount: Amount) -> TxBody {
     TxBody::Transfer(Transfer { to, amount })
 }
 
-/// What a validator does with its seats.
+/// How a validator behaves when it holds a seat.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Conduct {
     Honest,
-    /// Reveals this error code in place of the right one.
+    /// Reveals this error code instead of [`HONEST_CODE`].
     Bad(u32),
+    /// Sends no transaction for its seat.
     Silent,
+    /// Commits, but does not reveal.
     Withhold,
     Decline,
+    /// Reports that it cannot fetch the model or the input.
     Unavailable,
 }
 
+/// The error code that honest seats reveal as the result of each job.
 pub(crate) const HONEST_CODE: u32 = 1;
 pub(crate) const JOB_FUEL: u64 = 500_000_000;
 
 pub(crate) struct World {
     pub(crate) genesis: Genesis,
     pub(crate) state: State,
+    /// Behaviour by validator name. Validators without an entry are honest.
     pub(crate) conduct: BTreeMap<String, Conduct>,
+    /// Names of the validators. A test that registers a validator adds its name.
     pub(crate) names: Vec<String>,
     pub(crate) events: Vec<Event>,
+    /// The result of the latest block.
     pub(crate) last: Option<AppliedBlock>,
 }
 
 impl World {
-    /// Four validators of 1,000 PAL each, local parameters.
+    /// A chain with four validators of 1,000 PAL each and the local parameters.
     pub(crate) fn new() -> Self {
         Self::with_params(Params::local())
     }
 
-    /// The same chain, on its own from here.
+    /// An independent copy of the chain, without its past events.
     pub(crate) fn fork(&self) -> Self {
         Self {
             genesis: self.genesis.clone(),
@@ -98,6 +110,7 @@ impl World {
         }
     }
 
+    /// A chain with these genesis validators, each given as `(name, stake in PAL)`.
     pub(crate) fn with(params: Params, stakes: &[(&str, u64)]) -> Self {
         let genesis = genesis_of(params, stakes);
         let state = State::genesis(&genesis).unwrap();
@@ -132,6 +145,7 @@ impl World {
             .0
     }
 
+    /// The record of a validator in the state.
     pub(crate) fn row(&self, name: &str) -> ledger::staking::Validator {
         self.state
             .validators
@@ -154,7 +168,7 @@ impl World {
             .unwrap()
     }
 
-    /// A transaction of an account, with its next nonce and the smallest fee.
+    /// A transaction signed by an account, with its next nonce and the minimum fee.
     pub(crate) fn wallet(&self, name: &str, body: TxBody) -> Verified<Tx> {
         self.wallet_at(name, self.state.account(&address(name)).nonce, body)
     }
@@ -165,6 +179,7 @@ impl World {
         self.sign(name, tx)
     }
 
+    /// An unsigned transaction without a fee.
     pub(crate) fn draft(&self, name: &str, key_kind: KeyKind, nonce: u64, body: TxBody) -> Tx {
         Tx {
             version: TX_VERSION,
@@ -178,15 +193,16 @@ impl World {
         }
     }
 
-    /// A transaction of a validator, with the session key that it has now or that its seat was assigned to.
+    /// A transaction signed with a validator's session key. For a seat of this validator, it uses
+    /// the key that the seat was assigned to; otherwise the current key.
     pub(crate) fn session(&self, validator: &str, body: TxBody) -> Verified<Tx> {
         let row = self.row(validator);
         let seat = body.seat().and_then(|seat| {
             let seats = &self.state.jobs.get(&seat.job)?.seats;
             seats.get(usize::from(seat.seat)).copied()
         });
-        let own = seat.filter(|seat| seat.validator == self.validator(validator));
-        let public = own.map_or(row.session_pk, |seat| seat.session_pk);
+        let own_seat = seat.filter(|seat| seat.validator == self.validator(validator));
+        let public = own_seat.map_or(row.session_pk, |seat| seat.session_pk);
         let name = key_name(validator, "session", public);
         let tx = self.draft(&name, KeyKind::Session, 0, body);
         self.sign(&name, tx)
@@ -200,7 +216,7 @@ impl World {
         self.header_of_round(Round::ZERO, txs)
     }
 
-    /// What the proposer of a round builds.
+    /// The header that the proposer of `round` builds for the next block.
     pub(crate) fn header_of_round(&self, round: Round, txs: &[Verified<Tx>]) -> Header {
         let body = Body(txs.iter().map(|tx| tx.to_bytes()).collect());
         let next = self.height().next();
@@ -216,7 +232,7 @@ impl World {
         self.state.header_for(&body, (builder, round), clock)
     }
 
-    /// A changed header, signed by its builder again.
+    /// Signs a modified header again with the builder's first session key.
     pub(crate) fn signed(&self, header: Header) -> Header {
         let session = key(&format!("{}/session", self.name_of(&header.builder)));
         header.signed(&session, &self.chain())
@@ -230,7 +246,7 @@ impl World {
         Ok(())
     }
 
-    /// Applies a block in which every transaction must have its effect.
+    /// Applies a block, and asserts that all its transactions succeed.
     pub(crate) fn block(&mut self, txs: &[Verified<Tx>]) {
         self.try_block(txs).unwrap();
         for outcome in &self.last.as_ref().unwrap().outcomes {
@@ -238,33 +254,36 @@ impl World {
         }
     }
 
-    /// Applies a block with one transaction, which is refused for this reason.
+    /// Returns the error of a transaction, and asserts that mempool admission and block execution
+    /// agree on it. If the transaction may fail inside a valid block, that block is applied.
     pub(crate) fn refused(&mut self, tx: Verified<Tx>) -> TxError {
-        let admitted = self.state.admit(&tx).map(|_| ()).unwrap_err();
+        let admission_error = self.state.admit(&tx).map(|_| ()).unwrap_err();
         match self.try_block(&[tx]) {
             Ok(()) => {
                 let outcome = self.last.as_ref().unwrap().outcomes[0].clone();
                 assert_eq!(
                     outcome.refused.as_ref(),
-                    Some(&admitted),
-                    "pool and block differ"
+                    Some(&admission_error),
+                    "mempool and block disagree"
                 );
-                admitted
+                admission_error
             }
             Err(BlockInvalid::Tx { error, .. }) => {
-                assert_eq!(error, admitted, "pool and block differ");
+                assert_eq!(error, admission_error, "mempool and block disagree");
                 error
             }
             Err(other) => panic!("{other}"),
         }
     }
 
+    /// Applies `count` empty blocks.
     pub(crate) fn blocks(&mut self, count: u64) {
         for _ in 0..count {
             self.block(&[]);
         }
     }
 
+    /// A job for the model with this name, at the minimum price.
     pub(crate) fn spec(&self, name: &str) -> JobSpec {
         let params = self.state.params();
         JobSpec {
@@ -298,7 +317,7 @@ impl World {
         seats
     }
 
-    /// A job of any account, signed with this nonce of it.
+    /// The id of a job and the transaction that submits it from an account with this nonce.
     pub(crate) fn submission(
         &self,
         name: &str,
@@ -313,7 +332,7 @@ impl World {
         (job, self.wallet_at(name, nonce, body))
     }
 
-    fn answer(conduct: Conduct) -> (Outcome, u32) {
+    fn result_of(conduct: Conduct) -> (Outcome, u32) {
         match conduct {
             Conduct::Bad(code) => (Outcome::EngineRefused, code),
             _ => (Outcome::EngineRefused, HONEST_CODE),
@@ -322,14 +341,14 @@ impl World {
 
     pub(crate) fn reveal_body(
         &self,
-        place: SeatRef,
+        seat_ref: SeatRef,
         validator: ValidatorId,
         conduct: Conduct,
     ) -> RevealResult {
-        let (outcome, code) = Self::answer(conduct);
+        let (outcome, code) = Self::result_of(conduct);
         RevealResult {
-            seat: place,
-            salt: sha256(&[validator.as_ref(), place.job.as_ref()].concat()),
+            seat: seat_ref,
+            salt: sha256(&[validator.as_ref(), seat_ref.job.as_ref()].concat()),
             outcome,
             result_root: outcome.root(code).unwrap(),
             work_digest: Digest::ZERO,
@@ -352,35 +371,35 @@ impl World {
         .hash()
     }
 
-    /// What every seat of a job would say now, by its holder's conduct.
+    /// The transactions that the seats of a job send now, according to their holders' [`Conduct`].
     pub(crate) fn seat_messages(&self, job: JobId) -> Vec<Verified<Tx>> {
         let head = self.head(job).clone();
         let mut messages = Vec::new();
         for (number, seat) in self.seats(job) {
             let name = self.name_of(&seat.validator);
             let conduct = self.conduct.get(&name).copied().unwrap_or(Conduct::Honest);
-            let place = SeatRef {
+            let seat_ref = SeatRef {
                 job,
                 attempt: head.attempt,
                 seat: number,
             };
-            let reveal = self.reveal_body(place, seat.validator, conduct);
+            let reveal = self.reveal_body(seat_ref, seat.validator, conduct);
             let open = head.phase == Phase::Commit(seat.level) && seat.state == SeatState::Open;
             let committed = head.phase == Phase::Reveal(seat.level)
                 && matches!(seat.state, SeatState::Committed(_));
             let body = match conduct {
                 Conduct::Silent => continue,
                 Conduct::Decline if open => TxBody::Decline(Decline {
-                    seat: place,
+                    seat: seat_ref,
                     reason: DeclineReason::HostTimeout,
                 }),
                 Conduct::Unavailable if open => {
-                    TxBody::InputUnavailable(InputUnavailable { seat: place })
+                    TxBody::InputUnavailable(InputUnavailable { seat: seat_ref })
                 }
                 Conduct::Honest | Conduct::Bad(_) | Conduct::Withhold if open => {
                     let commit = self.commit_to(seat.validator, &reveal);
                     TxBody::CommitResult(CommitResult {
-                        seat: place,
+                        seat: seat_ref,
                         commit,
                     })
                 }
@@ -392,7 +411,7 @@ impl World {
         messages
     }
 
-    /// Blocks until the job has ended, seats speaking as their holders do.
+    /// Applies blocks with the seats' transactions until the job ends, and returns its last phase.
     pub(crate) fn run(&mut self, job: JobId) -> Phase {
         for _ in 0..300 {
             if self.phase(job).is_end() {
@@ -404,14 +423,14 @@ impl World {
         panic!("job {job} did not end");
     }
 
-    /// Submits and runs a job until this validator sits in its committee; at most 60 tries.
+    /// Runs jobs until validator `name` is drawn, and returns that job, in which it has `conduct`.
     pub(crate) fn run_with_seat(&mut self, name: &str, conduct: Conduct) -> JobId {
-        for round in 0..60 {
-            let (job, committee) = self.draw(&format!("model-{round}"));
-            let sits = committee.iter().any(|member| member == name);
-            self.tell([name], if sits { conduct } else { Conduct::Honest });
+        for attempt in 0..60 {
+            let (job, committee) = self.draw(&format!("model-{attempt}"));
+            let has_seat = committee.iter().any(|member| member == name);
+            self.tell([name], if has_seat { conduct } else { Conduct::Honest });
             self.run(job);
-            if sits {
+            if has_seat {
                 return job;
             }
         }

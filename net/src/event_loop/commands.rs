@@ -1,4 +1,7 @@
-//! Execution of the commands of [`crate::NetHandle`].
+//! Executes the commands that [`crate::NetHandle`] sends to the event loop.
+//!
+//! They arrive on two channels, so that bulk commands (fetches and dials) cannot delay urgent ones,
+//! such as publishing a vote.
 
 use libp2p::swarm::dial_opts::DialOpts;
 

@@ -1,4 +1,5 @@
-//! Events of the swarm: connections, and events of its behaviours.
+//! Handles the events of the swarm: tracks connections as they open, close or fail, and dispatches
+//! the events of the behaviours to the other modules of the event loop.
 
 use std::time::Duration;
 
@@ -15,8 +16,9 @@ use crate::ip_guard::{IpRefused, ip_address};
 use crate::peers::{Connection, Direction, transport_label};
 use crate::request_protocol::RequestProtocol;
 
-/// Two connections within this time are taken for simultaneous dials of both sides. Peers that
-/// restart faster are recognised by their [`InstanceId`](crate::messages::InstanceId).
+/// Two connections to one peer that open within this time are treated as simultaneous dials by both
+/// sides. A peer that restarts within this time is recognised by its
+/// [`InstanceId`](crate::messages::InstanceId) instead.
 const SIMULTANEOUS_DIAL_WINDOW: Duration = Duration::from_secs(1);
 
 impl EventLoop {
@@ -151,9 +153,12 @@ impl EventLoop {
         }
     }
 
-    /// Closes all connections to a peer if a second one shows that the peer has lost the first, for
-    /// example by a restart: nodes do not dial connected peers. After simultaneous dials both stay,
-    /// because gossipsub sends its subscriptions only on the first one.
+    /// Disconnects a peer that has reconnected. Nodes do not dial connected peers, so a second
+    /// connection means that the peer has lost the first, for example by a restart. The new
+    /// connection is closed too, because gossipsub sends its subscriptions only on the first one.
+    ///
+    /// Simultaneous dials are the exception: they produce one inbound and one outbound connection
+    /// within [`SIMULTANEOUS_DIAL_WINDOW`], and both stay open.
     fn close_stale_connections(&mut self, peer: PeerId) {
         let Some(entry) = self.peers.get(&peer) else {
             return;
@@ -171,8 +176,8 @@ impl EventLoop {
         }
     }
 
-    /// Disconnects the peers that see this node at an IP address that the host has lost. Nothing arrives on these
-    /// connections any more, but they would time out only after half a minute.
+    /// Disconnects the peers that see this node at an IP address that the host has lost. Nothing
+    /// arrives on these connections any more, but QUIC's idle timeout would take 30 s to end them.
     fn disconnect_from_lost_ip(&mut self, lost: &Multiaddr) {
         let Some(lost) = ip_address(lost) else {
             return;
@@ -191,7 +196,7 @@ impl EventLoop {
         };
         let now = self.now();
         let Some(handshake) = removed.handshake else {
-            return self.dial_targets.on_refused(peer, now);
+            return self.dial_targets.on_closed_before_handshake(peer, now);
         };
         let book = &mut self.address_book;
         self.dial_targets
@@ -202,6 +207,7 @@ impl EventLoop {
         self.refresh_view();
     }
 
+    /// Counts a failed or denied inbound connection in the metrics.
     fn on_inbound_error(&mut self, transport: &str, error: ListenError) {
         let failure = match error {
             ListenError::Denied { cause } => {
@@ -249,13 +255,14 @@ impl EventLoop {
         {
             self.dial_targets.on_wrong_peer(peer, address);
         }
+        // An error that names no address is counted under the label `tcp`.
         let (transport, reason) = match error {
             DialError::WrongPeerId { address, .. } => (transport_label(address), "wrong_peer"),
             DialError::Transport(errors) => {
-                let first = errors
+                let transport = errors
                     .first()
                     .map_or("tcp", |(address, _)| transport_label(address));
-                (first, "transport")
+                (transport, "transport")
             }
             DialError::Denied { .. } => ("tcp", "denied"),
             _ => return,

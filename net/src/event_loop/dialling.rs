@@ -1,4 +1,5 @@
-//! Dials the peers that are due, after DNS names in their addresses were resolved.
+//! Dials the peers that [`crate::dial_targets`] reports as due. DNS names in their addresses are
+//! resolved first, without blocking the event loop.
 
 use std::time::Duration;
 
@@ -21,6 +22,7 @@ impl EventLoop {
             *peer == local || peers.is_connected(peer) || bans.is_banned(peer, now_ms)
         };
         let (targets, book) = (&mut self.dial_targets, &mut self.address_book);
+        // Seeds and validators behind sentries do not dial peers from the address book.
         if self.config.role != Role::Seed && self.config.sentries.is_empty() {
             targets.add_known_peers(now, book, is_connected, is_excluded);
         }
@@ -40,9 +42,10 @@ impl EventLoop {
         }
     }
 
-    /// Dials the addresses of a peer, or only the first address if its peer id is not known.
+    /// Dials the addresses of a peer, or only the first address if its peer id is not known:
+    /// libp2p accepts several addresses for one dial only together with a peer id.
     pub(super) fn dial_peer(&mut self, dial: &Dial) {
-        let addresses = self.dial_targets.right_addresses(dial);
+        let addresses = self.dial_targets.addresses_to_dial(dial);
         match (dial.peer, addresses.first()) {
             (Some(peer), _) => self.dial(
                 DialOpts::peer_id(peer)

@@ -1,9 +1,13 @@
 //! Peer discovery: nodes announce their address records and ask for those of others.
 //!
-//! One request does both. It goes to each peer that this node has dialled, to all peers when the own
-//! addresses change, and to any peer at intervals that grow from 2 s to 5 min and are short again after
-//! something new was learned or a peer was lost. Records of peers are only used to dial: the handshake
-//! verifies the identity of the node at an address.
+//! A `peers` request does both: it carries this node's record, and the response carries those of
+//! other nodes. This node sends the request:
+//! - to each peer that it has dialled;
+//! - to all peers when it has signed a new record;
+//! - to a random peer, at intervals that double from 2 s to 5 min. The interval is reset when a new
+//!   address is learned or a peer disconnects.
+//!
+//! Records are only used to dial: the identity of the node at an address is verified on connecting.
 
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
@@ -23,8 +27,8 @@ const REQUEST_INTERVAL_MIN: Duration = Duration::from_secs(2);
 const REQUEST_INTERVAL_MAX: Duration = Duration::from_secs(300);
 /// Minimal time between two records of this node, in case its addresses keep changing.
 const RECORD_INTERVAL_MS: u64 = 10_000;
-/// Number of connected peers that are dialled first after a restart. So an attacker who has filled the
-/// address book meanwhile cannot choose all peers of this node.
+/// Maximal number of anchors: connected peers that are stored and dialled first after a restart.
+/// They prevent an attacker who has filled the address book from choosing all peers of this node.
 const ANCHORS_MAX: usize = 2;
 /// Time after which a seed disconnects a peer, to have room for others.
 const SEED_CONNECTION_TIME: Duration = Duration::from_secs(60);
@@ -33,10 +37,11 @@ const SEED_CONNECTION_TIME: Duration = Duration::from_secs(60);
 pub(super) struct Discovery {
     /// The address record of this node; `None` if it must not be announced.
     own_record: Option<PeerRecord>,
+    /// The delay that follows the next request to a random peer. It doubles each time.
     interval: Duration,
     next_request_at: Duration,
-    /// The last peer of the last response. The next request continues there.
-    position: PeerId,
+    /// The last peer id in the latest response. A later request may start at this id.
+    cursor: PeerId,
     /// Whether addresses were learned that are not stored yet.
     pub(super) has_unsaved_addresses: bool,
 }
@@ -47,7 +52,7 @@ impl Discovery {
             own_record: None,
             interval: REQUEST_INTERVAL_MIN,
             next_request_at: Duration::ZERO,
-            position: local,
+            cursor: local,
             has_unsaved_addresses: false,
         }
     }
@@ -76,10 +81,11 @@ impl EventLoop {
         }
     }
 
-    /// Signs a new record if the addresses of this node have changed or half of its lifetime is over, and
-    /// sends it to all peers.
+    /// Signs a new record and sends it to all peers, if this node's addresses have changed or the
+    /// current record has reached half of its lifetime.
     fn update_own_record(&mut self) {
         let addresses = match &self.config.announce {
+            // Clients do not listen, and validators behind sentries must stay private.
             _ if self.config.role == Role::Client || !self.config.sentries.is_empty() => Vec::new(),
             Some(announce) => {
                 let addresses = announce.iter().filter_map(NodeAddress::from_multiaddr);
@@ -97,6 +103,8 @@ impl EventLoop {
             if !has_moved && age_ms < RECORD_LIFETIME_MS / 2 {
                 return;
             }
+            // Peers store only newer records, so the time must increase even if the clock was set
+            // back.
             issued_ms = issued_ms.max(record.issued_ms().saturating_add(1));
         }
         if addresses.is_empty() {
@@ -113,19 +121,23 @@ impl EventLoop {
         }
     }
 
-    /// Sends the record of this node to a peer and asks for others. The peer id at which the response starts is
-    /// chosen at random among: dial targets that are not connected, validators whose addresses are not known, and
-    /// the end of the last response. Always continuing at that end would let a hostile peer choose it so as to skip
-    /// validators.
+    /// Sends this node's record to a peer and asks for the records of others.
+    ///
+    /// The response lists records in the order of peer ids, starting at an id that the request
+    /// names. That id is chosen at random among the dial targets that are not connected, the
+    /// validators whose addresses are unknown, and the cursor. If it were always the cursor, which
+    /// the last response has set, a hostile peer could make this node skip validators.
     pub(super) fn request_records(&mut self, peer: PeerId) {
         let local = *self.swarm.local_peer_id();
         let is_found = |peer: &PeerId| *peer == local || self.peers.is_connected(peer);
-        let mut wanted = self.dial_targets.missing(is_found);
+        let mut start_ids = self.dial_targets.missing(is_found);
         let validators = self.address_book.missing_validators();
-        wanted.extend(validators.filter(|peer| !is_found(peer)));
-        wanted.push(self.discovery.position);
+        start_ids.extend(validators.filter(|peer| !is_found(peer)));
+        start_ids.push(self.discovery.cursor);
         let random = RandomState::new();
-        let first = wanted.into_iter().min_by_key(|peer| random.hash_one(peer));
+        let first = start_ids
+            .into_iter()
+            .min_by_key(|peer| random.hash_one(peer));
         let request = PeersRequest {
             first: first.unwrap_or(local),
             own: self.discovery.own_record.clone(),
@@ -155,15 +167,15 @@ impl EventLoop {
     /// Stores the records that a peer has returned.
     pub(super) fn on_records(&mut self, records: Vec<PeerRecord>) -> Result<(), WireError> {
         if let Some(last) = records.last() {
-            self.discovery.position = last.peer();
+            self.discovery.cursor = last.peer();
         }
         records
             .into_iter()
             .try_for_each(|record| self.add_record(record))
     }
 
-    /// Stores a record if it is new, except for those of peers that must stay private. An invalid signature
-    /// is an offence of the sending peer, which had to verify it.
+    /// Stores a record if it is new, unless it describes this node or a validator behind this
+    /// sentry. An invalid signature is an offence of the sender, which should have verified it.
     fn add_record(&mut self, record: PeerRecord) -> Result<(), WireError> {
         let (peer, now_ms) = (record.peer(), self.now_ms());
         let is_private = self.config.private_peers.contains(&peer);
@@ -182,7 +194,7 @@ impl EventLoop {
         Ok(())
     }
 
-    /// The peers that this node has dialled and been connected to for longest.
+    /// The [`ANCHORS_MAX`] outbound peers that have been connected the longest.
     pub(super) fn anchors(&self) -> Vec<PeerId> {
         let dialled = self.peers.iter().filter(|(_, peer)| {
             let first = peer.connections.first();
@@ -200,11 +212,11 @@ impl EventLoop {
     }
 
     /// For seeds: disconnects the peers that have been connected for `SEED_CONNECTION_TIME`.
-    pub(super) fn disconnect_after_introduction(&mut self, now: Duration) {
+    pub(super) fn disconnect_old_peers(&mut self, now: Duration) {
         let is_old = |since: Duration| now.saturating_sub(since) >= SEED_CONNECTION_TIME;
         let peers = self.peers.iter().filter(|(_, peer)| is_old(peer.since));
-        let introduced: Vec<PeerId> = peers.map(|(id, _)| *id).collect();
-        for peer in introduced {
+        let old_peers: Vec<PeerId> = peers.map(|(id, _)| *id).collect();
+        for peer in old_peers {
             self.disconnect(&peer);
         }
     }

@@ -22,8 +22,8 @@ use crate::gossip::tx_bundle;
 use crate::gossip::vote_slots::has_slot;
 use crate::topic::Topic;
 
-/// Time from the first validated consensus message until all that have arrived are forwarded. Each
-/// hop between validators without a direct connection takes that much longer.
+/// How long validated consensus messages are collected before they are forwarded together. It adds
+/// to the latency of each hop between validators that have no direct connection.
 const FORWARD_DELAY: Duration = Duration::from_millis(10);
 
 /// Validated consensus messages that are not forwarded yet.
@@ -64,15 +64,16 @@ impl EventLoop {
         }
     }
 
-    /// Forwards the consensus messages that have waited.
+    /// Forwards all delayed consensus messages.
     pub(super) fn forward_delayed(&mut self) {
         for (peer, id, validated) in std::mem::take(&mut self.delayed_forwards).waiting {
             self.forward_now(Topic::Consensus, peer, &id, validated);
         }
     }
 
-    /// Forwards a message unchanged if all its parts are valid and new and the rate limit allows all
-    /// of them. Otherwise the allowed transactions of a bundle are forwarded in a new one.
+    /// Forwards a message unchanged if all its parts are valid, new and within the rate limit.
+    /// Otherwise, if it is a bundle of transactions, publishes those that qualify in a new bundle.
+    /// The parts of a bundle are its transactions; any other message is a single part.
     fn forward_now(
         &mut self,
         topic: Topic,
@@ -82,7 +83,7 @@ impl EventLoop {
     ) {
         let mut parts = validated.forwardable;
         let allowed = self.take_forward_tokens(topic, &parts);
-        if validated.is_complete && allowed == parts.len() {
+        if validated.is_fully_forwardable && allowed == parts.len() {
             return self.report_validation(id, &peer, MessageAcceptance::Accept);
         }
         self.report_validation(id, &peer, MessageAcceptance::Ignore);
@@ -93,22 +94,25 @@ impl EventLoop {
     }
 
     /// Counts parts of a message against our rate limit, and returns how many of them it allows.
-    /// Peers count forwarded messages and our own ones together, so ours go first. Votes and
+    /// Peers apply one limit to the messages that we forward and publish, so nothing is forwarded
+    /// while our own messages wait for tokens, which consensus messages never do. Votes and
     /// proposals are always forwarded, because a signer has few of them in a round.
     fn take_forward_tokens(&self, topic: Topic, parts: &[Vec<u8>]) -> usize {
         let queue = &self.publish_queues[topic.index()];
-        // Own transactions that do not fill a bundle may wait only for its timer, not for the rate limit.
+        // Less than a full bundle of our own transactions may just be waiting for the bundle timer,
+        // so it does not stop forwarding.
         let bundle_size = if topic == Topic::Tx {
             tx_bundle::TXS_MAX
         } else {
             1
         };
         let is_allowed = |part: &&Vec<u8>| {
-            let is_vote = EnvelopeHeader::parse(part).is_ok_and(|header| has_slot(header.kind));
-            if is_vote {
+            let is_vote_or_proposal =
+                EnvelopeHeader::parse(part).is_ok_and(|header| has_slot(header.kind));
+            if is_vote_or_proposal {
                 queue.count_sent(part.len());
             }
-            is_vote || queue.take_tokens(part.len())
+            is_vote_or_proposal || queue.take_tokens(part.len())
         };
         let allowed = if queue.waiting.len() >= bundle_size {
             0

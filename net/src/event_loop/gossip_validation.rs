@@ -1,12 +1,13 @@
 //! Validation of gossip messages, the cheapest checks first.
 //!
-//! 1. [`crate::gossip::filter`]: topic, size, standing and rate limits of the peer.
+//! 1. [`crate::gossip::filter`]: topic, size, whether the peer may gossip, and its rate limits.
 //! 2. `validate`: header, admission policy, rate limit of the signer, duplicates.
 //! 3. [`crate::verify`]: the signature.
 //! 4. `on_verify_result`: duplicates again, rate limit of the signer, delivery to the node, forwarding.
 //!
-//! Invalid messages are reported to gossipsub as ignored, not as rejected, because it would penalize
-//! every peer that has forwarded a copy. [`super::penalties`] penalizes the peer that sent it to us.
+//! Invalid messages are reported to gossipsub as ignored, not as rejected, because gossipsub would
+//! penalize every peer that has forwarded a copy. [`super::penalties`] penalizes only the peer
+//! whose copy was validated.
 
 use std::time::Duration;
 
@@ -30,6 +31,9 @@ use crate::topic::Topic;
 use crate::verify::{
     EnvelopeSource, VerifiedMessage, VerifyJob, VerifyOutcome, VerifyResult, topic_of,
 };
+
+/// Minimal time between two [`ConsensusEvent::PeerAhead`] events about one peer.
+const PEER_AHEAD_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Validation result of one part of a message: a transaction of a bundle, or the whole message.
 struct PartResult {
@@ -92,7 +96,7 @@ impl EventLoop {
     }
 
     /// Finishes one part of a message: counts it, penalizes the peer for an offence, and forwards
-    /// the message after its last part. `forwardable` is the part itself if it is valid and new.
+    /// the message after its last part. `forwardable` is the part itself if it was accepted.
     fn finish_part(
         &mut self,
         topic: Topic,
@@ -118,7 +122,8 @@ impl EventLoop {
         }
     }
 
-    /// Validates envelopes that a peer has sent in a request or response.
+    /// Validates the envelopes of a `Voteset` exchange, whether we have asked for them or the peer
+    /// has offered them. Valid ones are delivered to the node, but not forwarded.
     pub(super) fn validate_requested(&mut self, peer: PeerId, envelopes: Vec<Vec<u8>>) {
         for bytes in envelopes {
             if let Err(PartResult {
@@ -131,7 +136,7 @@ impl EventLoop {
         }
     }
 
-    /// Drops the messages of a peer that still wait for verification, after it was refused or banned.
+    /// Drops a banned peer's messages that still wait for verification, except wallet transactions.
     pub(super) fn discard_queued(&mut self, peer: &PeerId) {
         for job in self.verify_pool.remove_peer(peer) {
             self.mark_round_incomplete(&job.header);
@@ -140,7 +145,8 @@ impl EventLoop {
         }
     }
 
-    /// Checks an envelope without its signature, and queues it for [`crate::verify`].
+    /// Checks an envelope (one signed message in its wire format) except for its signature, and
+    /// queues it for [`crate::verify`]. Returns `Err` with the final result if it was not queued.
     fn validate(
         &mut self,
         topic: Topic,
@@ -167,8 +173,8 @@ impl EventLoop {
                 return Err(PartResult::without_offence("ignored"));
             }
         }
-        // The peer was refused, but its connection is not closed yet. Wallets' transactions are accepted:
-        // one invalid transaction in a bundle must not suppress the others.
+        // Drop what a banned peer has sent before its connection closed. Wallet transactions are
+        // exempt: one invalid transaction in a bundle must not suppress the others.
         if topic != Topic::Tx && self.bans.is_banned(&peer, self.now_ms()) {
             self.mark_round_incomplete(&header);
             return Err(PartResult::without_offence("ignored"));
@@ -180,12 +186,11 @@ impl EventLoop {
         let requested = matches!(source, EnvelopeSource::Request);
         match self.history.lookup(&header, digest) {
             SlotState::Open => {}
-            // Requested again, because the event of the first copy may have been dropped.
+            // A requested duplicate passes, because consensus may have missed the first copy.
             SlotState::Known if requested => {}
             SlotState::Known => return Err(PartResult::without_offence("duplicate")),
             SlotState::Full => return Err(PartResult::without_offence("ignored")),
         }
-        let since = self.now();
         let job = VerifyJob {
             topic,
             peer,
@@ -194,7 +199,7 @@ impl EventLoop {
             admission,
             digest,
             bytes,
-            since,
+            submitted_at: self.now(),
         };
         self.verify_pool.submit(job).map_err(|job| {
             self.mark_round_incomplete(&job.header);
@@ -211,18 +216,20 @@ impl EventLoop {
 
     /// Counts a new verified message against the limit of its signer; `false` if it exceeds it.
     fn charge_signer(&mut self, job: &VerifyJob) -> bool {
-        let (now, topic) = (self.now(), job.topic.index());
-        let charged = self.signer_limits[topic].charge(&job.header.signer);
-        // Votes have a slot that detects repetitions. Proposals that come without their block have none.
-        if charged
+        let (now, topic_index) = (self.now(), job.topic.index());
+        let is_allowed = self.signer_limits[topic_index].charge(&job.header.signer);
+        // Remember the message so that a repetition is not charged again. Votes need no entry,
+        // because `history.slots` records them. Proposals do, because `history.slots` omits those
+        // that arrive without their block.
+        if is_allowed
             && !matches!(
                 job.header.kind,
                 EnvelopeKind::Prevote | EnvelopeKind::Precommit
             )
         {
-            self.history.charged[topic].insert(&job.digest, now);
+            self.history.charged[topic_index].insert(&job.digest, now);
         }
-        charged
+        is_allowed
     }
 
     /// Handles a result of [`crate::verify`].
@@ -272,7 +279,8 @@ impl EventLoop {
             let now = self.now();
             self.history.seen.insert(&job.digest, now);
         }
-        // Transactions do not count, because anybody can create them.
+        // Useful peers are evicted last. Wallet transactions do not make a peer useful, because
+        // anybody can create them.
         if is_new && job.topic != Topic::Tx {
             self.swarm
                 .behaviour_mut()
@@ -292,6 +300,7 @@ impl EventLoop {
         }
     }
 
+    /// Sends a verified message to the event queue of its consumer.
     fn deliver(&self, peer: PeerId, topic: Topic, message: VerifiedMessage) -> SendResult {
         match message {
             VerifiedMessage::Vote(vote) => {
@@ -315,7 +324,8 @@ impl EventLoop {
         }
     }
 
-    /// Reports to consensus that a peer may be ahead of us, at most four times a second.
+    /// Reports to consensus that a peer may be ahead of us, at most once per
+    /// [`PEER_AHEAD_INTERVAL`].
     fn report_peer_ahead(&mut self, peer: PeerId, height: Height) {
         let now = self.now();
         let Some(entry) = self.peers.get_mut(&peer) else {
@@ -324,12 +334,12 @@ impl EventLoop {
         if entry.next_ahead_event_at > now {
             return;
         }
-        entry.next_ahead_event_at = now + Duration::from_millis(250);
+        entry.next_ahead_event_at = now + PEER_AHEAD_INTERVAL;
         self.send_to_consensus(ConsensusEvent::PeerAhead { peer, height });
     }
 }
 
-/// Whether this is a proposal without the block that it announces.
+/// Whether `message` is a proposal that declares its block as inline but arrived without it.
 fn lacks_block(message: &VerifiedMessage) -> bool {
     matches!(message, VerifiedMessage::Proposal(proposal, None)
         if proposal.message().body == BodyPlace::Inline)

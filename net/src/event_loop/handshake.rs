@@ -1,7 +1,8 @@
 //! The handshake: both sides exchange [`Hello`] messages after a connection is established.
 //!
-//! It checks the chain, and the proof if a peer claims to belong to a validator. Gossip of a peer is
-//! dropped until its handshake is complete.
+//! The dialling side sends its `Hello` as a request, and the other side responds with its own. Each
+//! side checks the chain id and, if the peer claims to belong to a validator, its [`PeerProof`]. A
+//! peer's gossip is dropped until its handshake is complete.
 
 use std::collections::{BTreeSet, HashSet};
 use std::net::IpAddr;
@@ -91,7 +92,8 @@ impl EventLoop {
         }
     }
 
-    /// Checks a handshake message, and disconnects or penalizes the peer if it is not acceptable.
+    /// Returns whether a handshake message is acceptable. If not, disconnects or penalizes the
+    /// peer.
     fn check_hello(&mut self, peer: PeerId, hello: &Hello) -> bool {
         if hello.chain != self.config.chain {
             self.on_wrong_chain(peer);
@@ -122,8 +124,9 @@ impl EventLoop {
         previous.is_some_and(|previous| previous.instance != instance)
     }
 
-    /// Updates which peers belong to validators: those that have proved it or are registered. Validators dial
-    /// those whose addresses they know.
+    /// Updates the known peers of each validator: the node that it has registered on the chain, and
+    /// one peer that has sent a valid proof, which is remembered after it disconnects. Passes them
+    /// on to the dial targets, address book, bans and connection limits.
     fn update_validator_peers(&mut self) {
         for (peer, validator) in self
             .peers
@@ -145,8 +148,8 @@ impl EventLoop {
         self.update_protected_peers();
     }
 
-    /// Verifies a peer's proof. Returns the validator if it is admitted and has fewer than
-    /// [`PEERS_PER_VALIDATOR`] other peers.
+    /// Returns the validator that a peer's proof names, if the proof is valid, the validator is in
+    /// `session_keys`, and it has fewer than [`PEERS_PER_VALIDATOR`] other peers.
     fn verify_proof(&self, peer: PeerId, proof: &PeerProof) -> Option<ValidatorId> {
         let session_key = self.session_keys.get(&proof.validator)?;
         let others = self
@@ -202,7 +205,8 @@ impl EventLoop {
         self.update_validator_peers();
     }
 
-    /// Updates the standing and application score of a peer in the gossip filter.
+    /// Passes a peer's standing (whether it has handshaked, or is muted or quarantined) and its
+    /// gossipsub application score to the gossip filter.
     pub(super) fn update_standing(&mut self, peer: PeerId) {
         let Some(entry) = self.peers.get(&peer) else {
             return;
@@ -239,7 +243,8 @@ impl EventLoop {
         let mut ips: HashSet<IpAddr> = self.protected_ips.values().copied().collect();
         ips.extend(self.dial_targets.static_ips());
         ips.extend(self.address_book.reached_ips(&protected));
-        // Stored bans are also enforced by firewalls, which do not know the protected peers.
+        // Exempting protected addresses in `ip_guard` is not enough: a firewall may also enforce
+        // the stored bans, so the addresses are removed from the ban table too.
         self.bans_changed |= self.bans.release_ips(&ips);
         let behaviour = self.swarm.behaviour_mut();
         behaviour.connection_limiter.set_protected(protected);
@@ -258,13 +263,14 @@ impl EventLoop {
         }
     }
 
-    /// Handles a failed handshake request; tries again if another connection to the peer exists.
+    /// Handles a failed handshake request; tries again if its connection closed and another one
+    /// exists. A repeated handshake, which carries a renewed proof, is not retried.
     pub(super) fn on_hello_failure(&mut self, peer: PeerId, error: &OutboundFailure) {
         if self.peers.is_handshaked(&peer) {
             return;
         }
         match error {
-            // Protocol names contain the chain id.
+            // Protocol names are derived from the chain id, so the peer is on another chain.
             OutboundFailure::UnsupportedProtocols => self.on_wrong_chain(peer),
             OutboundFailure::ConnectionClosed if self.peers.is_connected(&peer) => {
                 self.send_hello(peer);
@@ -274,7 +280,8 @@ impl EventLoop {
     }
 
     /// Disconnects a peer of another chain. It is penalized only if it used the Noise prologue of
-    /// our chain, which cannot happen by mistake.
+    /// our chain, which cannot happen by mistake. That is certain only with [`TcpSecurity::Noise`],
+    /// because TLS and QUIC have no prologue.
     fn on_wrong_chain(&mut self, peer: PeerId) {
         let transport = self.peers.get(&peer).map_or("tcp", peer_transport_label);
         tracing::info!(event = "wrong_chain", %peer);
@@ -288,8 +295,8 @@ impl EventLoop {
         self.disconnect(&peer);
     }
 
-    /// Sends an event to consensus that may be lost: it is dropped if the queue is full. Seeds do not
-    /// follow the chain, so they send none.
+    /// Sends an event to consensus, or drops it if the queue is full. Seeds do not follow the
+    /// chain, so they send no events.
     pub(super) fn send_to_consensus(&self, event: ConsensusEvent) {
         if self.config.role == Role::Seed {
             return;

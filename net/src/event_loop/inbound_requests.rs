@@ -1,4 +1,8 @@
 //! Answers requests from peers, within their rate limits.
+//!
+//! Responses that need the disk (`sync`, `blob`, `snapshot`) are read on blocking threads and
+//! return to the event loop as [`PreparedResponse`]. A request is refused by dropping its response
+//! channel, which the peer sees as a failure.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -43,7 +47,8 @@ pub(crate) struct PreparedResponse {
 #[derive(Debug)]
 enum ReadResponse {
     Bytes(Vec<u8>),
-    /// This node does not have the blob.
+    /// This node does not have the blob, or the peer may not read it. [`super::relayed_blobs`]
+    /// then either relays the request or responds that the blob is missing.
     MissingBlob(BlobRequest),
 }
 
@@ -65,7 +70,7 @@ impl EventLoop {
             return;
         }
         let limits = &self.request_limits[protocol.index()];
-        if !self.is_relay(protocol, &peer) && limits.inbound.take(&peer, 1) != Taken::Yes {
+        if !self.is_relayed_blob(protocol, &peer) && limits.inbound.take(&peer, 1) != Taken::Yes {
             self.metrics.count_request(protocol, "refused");
             self.on_rate_limit_exceeded(peer, "request", 1);
             return;
@@ -81,9 +86,10 @@ impl EventLoop {
         }
     }
 
-    /// Whether this is a blob request from one of this validator's sentries. These are exempt from per-peer limits:
-    /// the sentry limits each peer that it relays for, and one of those could use up a shared limit for all.
-    fn is_relay(&self, protocol: RequestProtocol, peer: &PeerId) -> bool {
+    /// Whether this is a blob request from one of this validator's sentries. Such requests are
+    /// exempt from per-peer limits. The sentry relays them for many peers and limits each peer
+    /// itself; with one limit for the sentry, a single peer could use it up for all.
+    fn is_relayed_blob(&self, protocol: RequestProtocol, peer: &PeerId) -> bool {
         protocol == RequestProtocol::Blob && self.config.sentries.contains(peer)
     }
 
@@ -149,9 +155,10 @@ impl EventLoop {
         Ok(())
     }
 
-    /// Returns the messages of a round that the peer lacks, and validates those that it has sent.
-    /// Only votes and proposals of this round are accepted. Those that we have are not verified
-    /// again, even with another signature or block.
+    /// Returns the votes and proposals of a round that the peer lacks, and validates those that it
+    /// offers in the request. Offering anything else is an error. Offered messages that this node
+    /// already has are not verified again, even if their signature or attached block differs.
+    /// They are removed here because `validate_requested` lets duplicates pass.
     fn serve_voteset(
         &mut self,
         peer: PeerId,
@@ -243,7 +250,8 @@ impl EventLoop {
         }
     }
 
-    /// Sends a response. The request fails if it exceeds the rate limit of the peer or the uplink.
+    /// Sends a response, or refuses the request if the response would exceed the byte limit for
+    /// this peer or, for a blob, the limit of the uplink.
     pub(super) fn respond(
         &mut self,
         protocol: RequestProtocol,
@@ -253,7 +261,7 @@ impl EventLoop {
     ) {
         let length = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
         let peer_limit = &self.request_limits[protocol.index()].response_bytes;
-        let allowed = (self.is_relay(protocol, &peer)
+        let allowed = (self.is_relayed_blob(protocol, &peer)
             || peer_limit.take(&peer, length) == Taken::Yes)
             && (protocol != RequestProtocol::Blob || self.uplink.take(&(), length) == Taken::Yes);
         if !allowed {

@@ -1,4 +1,5 @@
-//! Duplicate detection for received messages, before their signatures are verified.
+//! Duplicate detection for received messages. [`super::gossip_validation`] looks each message up
+//! here before its signature is verified, and records the message afterwards.
 
 use std::time::Duration;
 
@@ -11,19 +12,21 @@ use crate::gossip::seen_cache::SeenCache;
 use crate::gossip::vote_slots::{SlotState, VoteSlots, has_slot};
 use crate::topic::Topic;
 
-/// Lifetime of [`MessageHistory::charged`]. It exceeds the validity of a transaction, which is at most 1,000 blocks
-/// of usually two seconds each.
+/// Lifetime of the entries in [`MessageHistory::charged`]. It exceeds the validity of a
+/// transaction: at most 1,000 blocks, at a default block interval of two seconds. Under heavy
+/// load a [`SeenCache`] fills up and drops entries sooner.
 const CHARGED_LIFETIME: Duration = Duration::from_secs(3_600);
 
-/// Messages seen before, and messages that are being verified.
+/// Messages that were verified before, and messages that are being verified.
 #[derive(Debug)]
 pub(super) struct MessageHistory {
     /// Digests of verified votes and proposals.
     pub(super) slots: VoteSlots,
-    /// Digests of verified wallet transactions.
+    /// Digests of the wallet transactions that this node has verified or published.
     pub(super) seen: SeenCache,
-    /// Messages that have been counted against the limit of their signer, by topic. Otherwise anybody
-    /// could use it up by repeating messages after two minutes, when gossipsub has forgotten them.
+    /// For each topic, the messages that have been counted against the rate limit of their signer.
+    /// Each message counts only once. Otherwise anybody could use up a signer's limit by replaying
+    /// its messages after they have left gossipsub's two-minute duplicate cache.
     pub(super) charged: [SeenCache; 4],
     pub(super) pending: PendingMessages,
 }
@@ -40,13 +43,15 @@ impl Default for MessageHistory {
 }
 
 impl MessageHistory {
-    /// Drops entries that are older than the lifetime of their cache.
+    /// Starts a new generation in each [`SeenCache`] that is due, which drops its oldest entries.
     pub(super) fn rotate(&mut self, now: Duration) {
         self.seen.rotate(now);
-        self.charged.iter_mut().for_each(|topic| topic.rotate(now));
+        self.charged.iter_mut().for_each(|cache| cache.rotate(now));
     }
 
     /// Whether a message with this digest was verified before, or conflicts with two others.
+    /// Certificates, evidence and validator transactions are always [`SlotState::Open`]: only
+    /// gossipsub's cache drops their duplicates.
     pub(super) fn lookup(&self, header: &EnvelopeHeader, digest: Digest) -> SlotState {
         match header.kind {
             EnvelopeKind::Tx if self.seen.contains(&digest) => SlotState::Known,
@@ -55,16 +60,18 @@ impl MessageHistory {
     }
 }
 
-/// The hash that identifies a message; `None` if the envelope is incomplete. It does not cover the
-/// signature of votes and proposals, because the same vote signed twice is no double signing. It covers
-/// that of all other messages, so that a copy with an invalid signature does not count as verified.
+/// The hash that identifies a message; `None` if the envelope is truncated.
+///
+/// For votes and proposals the hash excludes the signature, because two signatures of the same vote
+/// are not an equivocation. For all other messages it includes the signature, so that a copy with
+/// an invalid signature is not mistaken for the verified message.
 pub(super) fn message_digest(header: &EnvelopeHeader, bytes: &[u8]) -> Option<Digest> {
     let signed = signed_part(header, bytes)?;
     let hashed = if has_slot(header.kind) { signed } else { bytes };
     Some(sha256(hashed))
 }
 
-/// The signed part of an envelope, without magic, signature and block; `None` if it is incomplete.
+/// The signed part of an envelope, without magic, signature and block; `None` if truncated.
 pub(super) fn signed_part<'a>(header: &EnvelopeHeader, bytes: &'a [u8]) -> Option<&'a [u8]> {
     bytes.get(MAGIC.len()..ENVELOPE_HEADER_BYTES.saturating_add(header.payload_len))
 }

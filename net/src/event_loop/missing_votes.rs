@@ -1,5 +1,9 @@
-//! Requests the votes of a round from peers: when the round takes long, and after this node has dropped messages
-//! of it.
+//! Recovers votes and proposals that gossip did not deliver, with [`RequestProtocol::Voteset`].
+//!
+//! There are two triggers:
+//! - Consensus asks for an exchange of votes when a round takes long.
+//! - This node drops a consensus message, for example because a queue is full. It then marks the
+//!   round as incomplete and requests the round's messages on a later tick.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -13,13 +17,15 @@ use crate::request_protocol::RequestProtocol;
 use crate::topic::Topic;
 use crate::verify::topic_of;
 
-/// Maximal number of marked rounds; the lowest ones are dropped first.
+/// Maximal number of rounds marked as incomplete; the lowest rounds are dropped first.
 const INCOMPLETE_ROUNDS_MAX: usize = 64;
 /// Maximal number of rounds requested again in one tick.
 const ROUNDS_PER_TICK: usize = 4;
 
 impl EventLoop {
-    /// Exchanges the votes and proposal of a round with all peers of validators, or else with all peers.
+    /// Exchanges the votes and proposal of a round with all peers that belong to validators. If no
+    /// such peer is connected, it exchanges them with all peers. Only the first [`OFFERED_MAX`]
+    /// messages are offered, which need not include our own; a peer gets the rest when it asks.
     pub(super) fn exchange_votes(&mut self, height: Height, round: Round) {
         let validators: HashSet<PeerId> = self.peers.validators();
         let held = self.node.chain.round_messages(height, round);
@@ -42,7 +48,8 @@ impl EventLoop {
         }
     }
 
-    /// Marks round 0 of the next height, after messages were dropped before their own height and round were read.
+    /// Marks round 0 of the next height as incomplete. This is a guess for messages that the gossip
+    /// filter dropped without reading their height and round.
     pub(super) fn mark_next_height_incomplete(&mut self) {
         let next = Height(self.node.chain.tip().height.0.saturating_add(1));
         self.mark_incomplete(next, Round(0));
@@ -55,7 +62,8 @@ impl EventLoop {
         }
     }
 
-    /// Requests the votes of some marked rounds, each from two peers.
+    /// Requests the votes of up to [`ROUNDS_PER_TICK`] incomplete rounds, each from two peers.
+    /// Rounds of committed heights are discarded.
     pub(super) fn request_missing_votes(&mut self) {
         let tip = self.node.chain.tip().height;
         let rounds = std::mem::take(&mut self.incomplete_rounds);

@@ -1,4 +1,5 @@
 //! Sends requests to peers, and queues those that would exceed the peers' limits.
+//! [`super::responses`] handles the responses.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -17,7 +18,7 @@ use crate::metrics::OUTBOUND;
 use crate::rate_limits::token_bucket::Taken;
 use crate::request_protocol::RequestProtocol;
 
-/// What was requested. The event that reports the response repeats it.
+/// The kind of a request, with the arguments that the event for its response or failure needs.
 #[derive(Clone, Debug)]
 pub(super) enum RequestKind {
     Hello,
@@ -33,21 +34,21 @@ pub(super) enum RequestKind {
     Blob {
         request: BlobRequest,
     },
-    /// A request of another peer that this node, a sentry, passes on ([`super::relayed_blobs`]).
+    /// A blob request of another peer that this sentry relays ([`super::relayed_blobs`]).
     RelayedBlob {
-        number: u64,
+        relay_id: u64,
     },
     Snapshot {
         from: Height,
     },
 }
 
-/// A request without a response yet.
+/// A request that was sent and has no response yet.
 #[derive(Clone, Debug)]
 pub(super) struct InFlight {
     pub(super) peer: PeerId,
     pub(super) kind: RequestKind,
-    pub(super) since: Duration,
+    pub(super) sent_at: Duration,
 }
 
 /// A request that waits for a free stream or the rate limit.
@@ -59,7 +60,9 @@ pub(super) struct QueuedRequest {
 
 /// Maximal number of queued requests for each peer and protocol.
 const QUEUED_REQUESTS_MAX: usize = 16;
-/// Protocols whose requests wait for the rate limit, which nodes would exceed while they catch up.
+/// Protocols whose requests are queued until our outbound rate limit allows them. A node that is
+/// catching up would otherwise exceed the limits of its peers. `Hello`, `Status` and `Block`
+/// requests are not checked against that limit; they wait only for a free stream.
 const PACED_PROTOCOLS: [RequestProtocol; 4] = [
     RequestProtocol::Voteset,
     RequestProtocol::Sync,
@@ -104,8 +107,9 @@ impl EventLoop {
             self.fail_request(peer, kind, FetchFailure::NoAnswer);
             return;
         }
-        // Above the rate limit, requests for blobs fail instead of waiting: a file takes many of them, and
-        // the caller can send them to other peers. Validators behind this sentry have no such limit for it.
+        // Above the rate limit, blob requests fail instead of waiting: a file takes many requests,
+        // and the caller can send them to other peers. Requests to the validators behind this
+        // sentry (`private_peers`) are exempt, because validators do not limit their sentries.
         let is_limited =
             protocol == RequestProtocol::Blob && !self.config.private_peers.contains(&peer);
         if is_limited && !self.take_request_token(peer, protocol) {
@@ -132,14 +136,15 @@ impl EventLoop {
         let in_flight_count = self
             .in_flight
             .iter()
-            .filter(|((used, _), in_flight)| *used == protocol && in_flight.peer == peer)
+            .filter(|((sent_on, _), in_flight)| *sent_on == protocol && in_flight.peer == peer)
             .count();
         let is_paced = PACED_PROTOCOLS.contains(&protocol);
         in_flight_count < protocol.streams_max()
             && (!is_paced || self.take_request_token(peer, protocol))
     }
 
-    /// Counts a request against our own limit, which is below that of the peer; `false` above it.
+    /// Takes a token from our outbound rate limit, which is lower than the peer's inbound limit.
+    /// Returns `false` if no token is left.
     fn take_request_token(&self, peer: PeerId, protocol: RequestProtocol) -> bool {
         let limits = &self.request_limits[protocol.index()];
         limits.outbound.take(&peer, 1) == Taken::Yes
@@ -156,7 +161,8 @@ impl EventLoop {
         }
     }
 
-    /// Two peers to request votes from, if possible of validators. `request_number` rotates through the peers.
+    /// Chooses two peers to request votes from, among those that belong to validators if there are
+    /// any. Successive values of `request_number` rotate through the peers.
     pub(super) fn peers_for_round(&self, request_number: usize) -> Vec<PeerId> {
         let validators = self.peers.validators();
         let mut peers = self.peers.handshaked();
@@ -174,13 +180,17 @@ impl EventLoop {
         self.metrics.count_bytes(OUTBOUND, bytes.len() as u64);
         let requests = self.swarm.behaviour_mut().requests(protocol);
         let id = requests.send_request(&peer, Request::Bytes(bytes));
-        let since = self.now();
-        self.in_flight
-            .insert((protocol, id), InFlight { peer, kind, since });
+        let sent_at = self.now();
+        let in_flight = InFlight {
+            peer,
+            kind,
+            sent_at,
+        };
+        self.in_flight.insert((protocol, id), in_flight);
     }
 
-    /// Sends the oldest queued request if that is possible now; otherwise it stays the first. If the
-    /// peer has disconnected, all of them fail.
+    /// Sends the oldest queued request if the limits allow it now. If the peer has disconnected,
+    /// all its queued requests of this protocol fail.
     pub(super) fn send_next_request(&mut self, peer: PeerId, protocol: RequestProtocol) {
         if !self.peers.is_handshaked(&peer) {
             let queue = self.queued_requests.remove(&(peer, protocol));
@@ -219,7 +229,8 @@ impl EventLoop {
         self.request(peer, encode_tip(&tip), RequestKind::Status);
     }
 
-    /// Requests the messages of a round that are not in `held`, and sends the `offered` ones along.
+    /// Requests the messages of a round that are not in `held`. The request also carries the
+    /// `offered` messages, which the peer may lack.
     pub(super) fn request_voteset(
         &mut self,
         peer: PeerId,
@@ -237,9 +248,10 @@ impl EventLoop {
         self.request(peer, request.encode(), RequestKind::Voteset);
     }
 
-    /// Reports to the node that a request has failed.
+    /// Reports a failed request to the component that waits for its response, if there is one.
     pub(super) fn fail_request(&mut self, peer: PeerId, kind: RequestKind, failure: FetchFailure) {
         let sent = match kind {
+            // No component waits for these responses, so there is no event to queue.
             RequestKind::Hello
             | RequestKind::Status
             | RequestKind::Voteset
@@ -259,8 +271,8 @@ impl EventLoop {
                 request,
                 outcome: Err(failure),
             }),
-            RequestKind::RelayedBlob { number } => {
-                return self.on_relayed_blob_failure(number, failure);
+            RequestKind::RelayedBlob { relay_id } => {
+                return self.on_relayed_blob_failure(relay_id, failure);
             }
             RequestKind::Snapshot { from } => self.events.snapshot(SnapshotEvent {
                 peer,

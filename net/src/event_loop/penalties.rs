@@ -1,9 +1,12 @@
 //! Consequences of offences: muting, quarantine and bans.
 //!
-//! Peers that exceed a rate limit of gossip are muted. Peers of validators are banned only by the
-//! operator, because bans could stop the chain. Instead they are quarantined: they may send only
-//! consensus messages.
-//! All other peers lose score ([`crate::peer_score`]) and may be banned ([`crate::bans`]).
+//! A peer that exceeds a gossip rate limit is *muted*: its gossip is dropped for a few seconds.
+//! Offences also lower its score ([`crate::peer_score`]), and can get it banned or *refused*, which
+//! is a short ban ([`crate::bans`]).
+//!
+//! A peer that belongs to a validator is banned only by the operator, because automatic bans could
+//! stop the chain. It is *quarantined* instead: for a while it may gossip only consensus messages.
+//! Unlike a ban, a mute or quarantine ends when the peer disconnects.
 
 use std::time::Duration;
 
@@ -49,7 +52,8 @@ impl EventLoop {
         }
     }
 
-    /// Handles messages (scope `relayer`) or requests (scope `request`) above a rate limit.
+    /// Penalizes a peer that has exceeded a rate limit `count` times. `scope` is the metric label
+    /// of the limit: `relayer` for gossip messages, `request` for requests.
     pub(super) fn on_rate_limit_exceeded(&mut self, peer: PeerId, scope: &str, count: u32) {
         self.metrics.count_rate_limited(scope, u64::from(count));
         let now = self.now();
@@ -57,19 +61,22 @@ impl EventLoop {
             return;
         };
         entry.rate_limited = entry.rate_limited.saturating_add(u64::from(count));
-        let is_validator = entry.validator().is_some();
-        if !is_validator && scope == "relayer" && entry.muted_until.is_none() {
+        // A validator's peer without a proof is muted too, but its quarantine takes precedence.
+        let has_proof = entry.validator().is_some();
+        if !has_proof && scope == "relayer" && entry.muted_until.is_none() {
             entry.muted_until = Some(now + MUTE_DURATION);
             tracing::info!(event = "peer_muted", %peer);
             self.update_standing(peer);
         }
+        // Excess requests have been refused already, and are no reason to quarantine a validator.
         if scope == "request" && self.belongs_to_validator(&peer) {
             return;
         }
         self.penalize(peer, Offence::Overflow, count);
     }
 
-    /// Whether a peer has proved that it belongs to an admitted validator, or is registered by one.
+    /// Whether a peer belongs to a validator: it has shown a valid [`crate::PeerProof`], a
+    /// validator has registered it on the chain, or it is a validator behind this sentry.
     pub(super) fn belongs_to_validator(&self, peer: &PeerId) -> bool {
         let has_proof = self
             .peers
@@ -92,6 +99,8 @@ impl EventLoop {
             return;
         }
         let reason = offence.name();
+        // The peer may only have relayed an invalid gossip message. It is then refused for a while,
+        // but its score and its IP address are not affected.
         let ban = if offence.is_relayed() {
             let duration = self.scores.next_refusal(peer, now);
             self.bans.refuse(peer, reason, now_ms, duration)
@@ -109,8 +118,9 @@ impl EventLoop {
         self.enforce_ban(peer, reason);
     }
 
-    /// Limits a validator to consensus messages, which also blocks its transactions. Only offences on
-    /// gossip lead to this, because an invalid file may be the fault of another node.
+    /// Quarantines a peer that belongs to a validator: all its gossip except consensus messages is
+    /// dropped. Only gossip offences lead to a quarantine. Other offences are just logged, because
+    /// an invalid chunk or block may be the fault of another node.
     fn quarantine(&mut self, peer: PeerId, offence: Offence) {
         let until = self.now() + QUARANTINE_DURATION;
         let Some(entry) = self.peers.get_mut(&peer) else {
@@ -148,7 +158,7 @@ impl EventLoop {
         self.enforce_ban(peer, OPERATOR);
     }
 
-    /// Lifts bans of peers that turn out to belong to validators, except those by the operator.
+    /// Lifts the automatic bans of peers that turn out to belong to validators.
     pub(super) fn unban_validators(&mut self) {
         let banned = self
             .bans
@@ -190,7 +200,7 @@ impl EventLoop {
         self.refresh_view();
     }
 
-    /// Enforces stored bans after a start.
+    /// Blocks the peers and IP addresses of the stored bans when the network starts.
     pub(super) fn block_banned_peers(&mut self) {
         let now_ms = self.now_ms();
         let banned: Vec<PeerId> = self.bans.active(now_ms).map(|ban| ban.peer).collect();
@@ -200,7 +210,7 @@ impl EventLoop {
         self.refresh_ip_bans();
     }
 
-    /// Accepts peers and IP addresses again whose bans have expired.
+    /// Unblocks the peers and IP addresses whose bans have expired.
     pub(super) fn expire_bans(&mut self) {
         let now_ms = self.now_ms();
         let expired: Vec<PeerId> = self
@@ -223,7 +233,7 @@ impl EventLoop {
             .set(i64::try_from(banned).unwrap_or(i64::MAX));
     }
 
-    /// Updates which IP addresses are refused.
+    /// Passes the current set of banned IP addresses to [`crate::ip_guard`].
     fn refresh_ip_bans(&mut self) {
         let banned = self.bans.banned_ips(self.now_ms());
         self.swarm.behaviour_mut().ip_guard.set_banned(banned);

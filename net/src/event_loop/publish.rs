@@ -1,4 +1,8 @@
-//! Publishing of this node's own messages on gossip, within our rate limits.
+//! Publishes this node's own messages on gossip.
+//!
+//! Peers penalize a node that exceeds their rate limits, so messages wait in one queue per topic
+//! until our own, lower limit allows them. Consensus messages skip the queue. Wallet transactions
+//! are sent in bundles ([`tx_bundle`]).
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -16,7 +20,8 @@ use crate::rate_limits::TopicLimits;
 use crate::rate_limits::token_bucket::{Taken, TokenBuckets};
 use crate::topic::Topic;
 
-/// Maximal number of messages that wait for our rate limit, for each topic.
+/// Maximal number of messages that wait for our rate limit, for each topic. Further messages are
+/// dropped, which only a metric shows.
 const PUBLISH_QUEUE_MAX: usize = 512;
 
 /// Messages to publish on one topic, and our own rate limit, which is below the limit of our peers.
@@ -39,12 +44,12 @@ impl PublishQueue {
         }
     }
 
-    /// Counts a message of this length against the rate limit; `false` if it exceeds the limit, and
-    /// then it costs nothing.
+    /// Counts a message of `length` bytes against the rate limit. Returns `false`, and counts
+    /// nothing, if the message exceeds the limit.
     pub(super) fn take_tokens(&self, length: usize) -> bool {
         let length = u32::try_from(length).unwrap_or(u32::MAX);
         let has_token = self.has_spare_token.take() || self.messages.take(&(), 1) == Taken::Yes;
-        // A message above the burst would wait for ever, so `Taken::Oversize` does not stop it.
+        // A message longer than the burst (`Taken::Oversize`) is allowed, or it would wait forever.
         let is_allowed = has_token && self.bytes.take(&(), length) != Taken::Empty;
         self.has_spare_token.set(has_token && !is_allowed);
         is_allowed
@@ -53,14 +58,15 @@ impl PublishQueue {
     /// Counts a message that is sent even if it exceeds the rate limit.
     pub(super) fn count_sent(&self, length: usize) {
         if !self.take_tokens(length) {
+            // The message is sent, so it uses up the token that `take_tokens` may have kept.
             self.has_spare_token.set(false);
         }
     }
 }
 
 impl EventLoop {
-    /// Publishes an envelope of this node. Consensus messages are never delayed, but count against
-    /// the rate limit for forwarding certificates.
+    /// Publishes an envelope of this node. Consensus messages are never delayed, but they take
+    /// tokens from the rate limit, which leaves fewer for forwarding certificates.
     pub(super) fn publish(&mut self, topic: Topic, bytes: Vec<u8>) {
         let queue = &mut self.publish_queues[topic.index()];
         if topic == Topic::Consensus {
@@ -75,6 +81,7 @@ impl EventLoop {
         }
         queue.waiting.push_back(bytes);
         match topic {
+            // A bundle was sent recently and the next one is not full: wait for the timer.
             Topic::Tx
                 if self.bundle_timer.is_some() && queue.waiting.len() < tx_bundle::TXS_MAX => {}
             Topic::Tx => self.publish_bundles(),
@@ -83,7 +90,7 @@ impl EventLoop {
     }
 
     /// Publishes the waiting transactions that the rate limit allows, in bundles. While no peer
-    /// subscribes they are kept, because clients have been told that they were accepted.
+    /// subscribes to the topic they stay queued, because the API has already accepted them.
     pub(super) fn publish_bundles(&mut self) {
         while self.peers.has_subscriber(Topic::Tx) {
             let queue = &mut self.publish_queues[Topic::Tx.index()];
@@ -123,7 +130,8 @@ impl EventLoop {
         }
     }
 
-    /// Publishes the waiting messages that the rate limit allows.
+    /// Publishes the waiting messages that the rate limit allows. Unlike wallet transactions, they
+    /// are lost if no peer subscribes to the topic.
     pub(super) fn publish_queued(&mut self, topic: Topic) {
         loop {
             let queue = &mut self.publish_queues[topic.index()];
@@ -142,7 +150,7 @@ impl EventLoop {
     /// Publishes a message regardless of rate limits; returns whether it was sent.
     pub(super) fn publish_now(&mut self, topic: Topic, bytes: Vec<u8>) -> bool {
         let length = bytes.len() as u64;
-        let parts = match topic {
+        let message_count = match topic {
             Topic::Tx => tx_bundle::claimed_count(&bytes),
             _ => 1,
         };
@@ -165,7 +173,8 @@ impl EventLoop {
                 "send_failed"
             }
         };
-        self.metrics.count_messages(topic, OUTBOUND, outcome, parts);
+        self.metrics
+            .count_messages(topic, OUTBOUND, outcome, message_count);
         sent
     }
 }
@@ -177,7 +186,8 @@ mod tests {
     use super::*;
     use crate::rate_limits::Rate;
 
-    /// A queue that allows four messages, and 800 bytes a second.
+    /// A queue that allows a burst of four messages, and 800 bytes per second. That is four fifths
+    /// of the peer limits below.
     fn queue(clock: &Clock) -> PublishQueue {
         let messages = Rate {
             count: 1,

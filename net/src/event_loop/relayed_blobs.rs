@@ -1,15 +1,20 @@
-//! Relays requests for blobs between the validators behind this sentry and all other peers, because those
-//! validators have no other connections.
+//! Relays blob requests at a sentry. A blob is a file such as a model or the input of a job. The
+//! validators behind a sentry have no other connections, so they exchange blobs through it.
 //!
-//! A request for a blob that this node lacks is passed on: from a validator behind it to all other peers,
-//! and from peers of other validators to those behind it. They are asked one after another.
+//! The sentry relays requests for blobs that it lacks. A request from a validator behind the sentry
+//! goes to all other peers, the *outside* peers. A request from an outside peer goes to the
+//! validators behind the sentry, but only if that peer belongs to a validator, because they
+//! grant the sentry access to the inputs and outputs of all jobs ([`crate::BlobAccess`]). The
+//! sentry asks these *sources* one after another.
 //!
-//! A sentry has no manifests, which contain the hashes of chunks, so it cannot verify them. The validator does,
-//! and repeats a request whose response was invalid or late. The sentry then asks another peer.
+//! A sentry cannot verify chunks, because it does not have the manifests that list their hashes.
+//! The requester verifies them, and repeats a request whose response was invalid or late. The
+//! sentry then asks another source first.
 //!
-//! Peers apply one rate limit to the sentry, whoever it relays for. Each validator behind it gets an equal share of
-//! that limit, so that none can use it up for the others. In the other direction these validators do not limit the
-//! sentry; the sentry limits each peer whose requests it relays.
+//! An outside peer applies one rate limit to the sentry, regardless of which validator a request
+//! came from. Each validator behind the sentry gets an equal share of that limit, so that none can
+//! starve the others. In the other direction, the validators do not limit their sentry; the sentry
+//! limits each peer whose requests it relays.
 
 use std::collections::HashMap;
 
@@ -31,6 +36,7 @@ const ASKED_MAX: usize = 512;
 /// A request that this node has passed on.
 #[derive(Debug)]
 struct RelayedRequest {
+    /// The peer that sent the request and waits for the response.
     peer: PeerId,
     request: BlobRequest,
     channel: ResponseChannel<Vec<u8>>,
@@ -40,12 +46,13 @@ struct RelayedRequest {
     is_missing: bool,
 }
 
-/// What is remembered about the requests of a peer.
+/// The sources that were used for the earlier requests of one peer.
 #[derive(Debug, Default)]
 struct Requester {
-    /// The peer that has served its last blob. It is asked first, because files take many requests.
+    /// The source that served the last chunk. It is asked first, because it probably has the rest
+    /// of the file.
     last_source: Option<PeerId>,
-    /// The last peer that was asked for each of its latest requests.
+    /// For each recent request, the source that was asked last.
     asked: HashMap<BlobRequest, PeerId>,
 }
 
@@ -57,7 +64,8 @@ impl Requester {
         self.asked.insert(request, source);
     }
 
-    /// Sorts the sources of a request so that the first one to ask is at the end.
+    /// Sorts `sources`, which are asked from the end. `last_source` is asked first, but the source
+    /// that already got this same request is asked last.
     fn sort(&self, sources: &mut [PeerId], request: BlobRequest) {
         let asked = self.asked.get(&request);
         let last = self.last_source.as_ref();
@@ -65,24 +73,26 @@ impl Requester {
     }
 }
 
+/// The relay state of a sentry.
 #[derive(Debug)]
 pub(super) struct RelayedRequests {
+    /// Requests that wait for a response from a source, by relay id.
     waiting: HashMap<u64, RelayedRequest>,
-    last_number: u64,
+    last_relay_id: u64,
     requesters: HashMap<PeerId, Requester>,
-    /// Requests of each validator behind this sentry to each other peer.
+    /// Each validator's share of a source's rate limit, keyed by `(validator, source)`.
     shares: TokenBuckets<(PeerId, PeerId)>,
 }
 
 impl RelayedRequests {
     pub(super) fn new(config: &Config, clock: &Clock) -> Self {
-        let validators = u32::try_from(config.private_peers.len()).unwrap_or(u32::MAX);
-        let accepted = config.limits.blob.requests.sending();
+        let validator_count = u32::try_from(config.private_peers.len()).unwrap_or(u32::MAX);
+        let outbound_limit = config.limits.blob.requests.sending();
         Self {
             waiting: HashMap::new(),
-            last_number: 0,
+            last_relay_id: 0,
             requesters: HashMap::new(),
-            shares: TokenBuckets::new(accepted.part(validators), clock),
+            shares: TokenBuckets::new(outbound_limit.part(validator_count), clock),
         }
     }
 
@@ -106,12 +116,15 @@ impl EventLoop {
         let belongs_to_validator = self
             .peers
             .get(peer)
-            .is_some_and(|it| it.validator().is_some());
+            .is_some_and(|entry| entry.validator().is_some());
         if !is_private && !belongs_to_validator {
             return Vec::new();
         }
         let mut sources = self.peers.handshaked();
+        // Relay only across the sentry: from a private peer to outside peers, or the reverse.
         sources.retain(|source| source != peer && private.contains(source) != is_private);
+        // `handshaked` lists the peers that belong to validators first, and the last source is
+        // asked first.
         sources.reverse();
         if let Some(requester) = self.relayed_requests.requesters.get(peer) {
             requester.sort(&mut sources, request);
@@ -119,8 +132,8 @@ impl EventLoop {
         sources
     }
 
-    /// Relays a request for a blob that this node does not have. If no peer has it, responds that it is
-    /// missing.
+    /// Relays a request for a blob that this node does not have. If no source has it, responds
+    /// that it is missing. A node that is not a sentry has no sources, so it responds at once.
     pub(super) fn relay_blob_request(
         &mut self,
         peer: PeerId,
@@ -134,17 +147,18 @@ impl EventLoop {
             sources: self.blob_sources(&peer, request),
             is_missing: true,
         };
-        self.relayed_requests.last_number += 1;
-        let number = self.relayed_requests.last_number;
-        self.relayed_requests.waiting.insert(number, relayed);
-        self.ask_next_source(number);
+        self.relayed_requests.last_relay_id += 1;
+        let relay_id = self.relayed_requests.last_relay_id;
+        self.relayed_requests.waiting.insert(relay_id, relayed);
+        self.ask_next_source(relay_id);
     }
 
-    fn ask_next_source(&mut self, number: u64) {
-        let Some(relayed) = self.relayed_requests.waiting.get_mut(&number) else {
+    /// Sends a relayed request to its next source, or ends the request if no source is left.
+    fn ask_next_source(&mut self, relay_id: u64) {
+        let Some(relayed) = self.relayed_requests.waiting.get_mut(&relay_id) else {
             return;
         };
-        // After its timeout nobody waits for the response.
+        // The request has timed out or the requester has disconnected, so stop asking.
         if !relayed.channel.is_open() {
             relayed.sources.clear();
         }
@@ -157,13 +171,14 @@ impl EventLoop {
             {
                 self.metrics
                     .count_request(RequestProtocol::Blob, "held_back");
-                return self.on_relayed_blob_failure(number, FetchFailure::NoAnswer);
+                return self.on_relayed_blob_failure(relay_id, FetchFailure::NoAnswer);
             }
-            let kind = RequestKind::RelayedBlob { number };
+            let kind = RequestKind::RelayedBlob { relay_id };
             return self.request(source, request.encode(), kind);
         }
-        // If any peer failed to respond, so does this node: the blob may still exist there.
-        if let Some(relayed) = self.relayed_requests.waiting.remove(&number)
+        // Respond "missing" only if every source did. Otherwise the blob may exist, and dropping
+        // the channel makes the request fail.
+        if let Some(relayed) = self.relayed_requests.waiting.remove(&relay_id)
             && relayed.is_missing
         {
             let missing = encode_blob_response(None);
@@ -177,8 +192,8 @@ impl EventLoop {
     }
 
     /// Passes a response on to the peer that has requested the blob.
-    pub(super) fn on_relayed_blob(&mut self, number: u64, source: PeerId, response: Vec<u8>) {
-        if let Some(relayed) = self.relayed_requests.waiting.remove(&number) {
+    pub(super) fn on_relayed_blob(&mut self, relay_id: u64, source: PeerId, response: Vec<u8>) {
+        if let Some(relayed) = self.relayed_requests.waiting.remove(&relay_id) {
             let requester = self.relayed_requests.requesters.entry(relayed.peer);
             requester.or_default().last_source = Some(source);
             self.respond(
@@ -190,11 +205,11 @@ impl EventLoop {
         }
     }
 
-    pub(super) fn on_relayed_blob_failure(&mut self, number: u64, failure: FetchFailure) {
-        if let Some(relayed) = self.relayed_requests.waiting.get_mut(&number) {
+    pub(super) fn on_relayed_blob_failure(&mut self, relay_id: u64, failure: FetchFailure) {
+        if let Some(relayed) = self.relayed_requests.waiting.get_mut(&relay_id) {
             relayed.is_missing &= failure == FetchFailure::NotHeld;
         }
-        self.ask_next_source(number);
+        self.ask_next_source(relay_id);
     }
 }
 
@@ -206,7 +221,8 @@ mod tests {
     use crate::node_key::NodeKey;
     use crate::role::Role;
 
-    /// A peer that sends invalid data for each request would otherwise always be asked first.
+    /// The source of the last chunk is normally asked first. A repeated request must go to another
+    /// source, or a peer that always sends invalid data would block the download.
     #[test]
     fn repeated_requests_go_to_another_peer() {
         let [faulty, honest, third] = [(); 3].map(|()| PeerId::random());
@@ -232,19 +248,19 @@ mod tests {
     }
 
     #[test]
-    fn validators_behind_a_sentry_share_what_its_peers_accept() {
+    fn validators_behind_a_sentry_share_its_rate_limit() {
         let [greedy, other, source] = [(); 3].map(|()| PeerId::random());
         let key = NodeKey::from_bytes([1; 32]).unwrap();
         let mut config = Config::new(ChainId::of_genesis(b"sentry"), key, Role::Sentry);
         config.private_peers = [greedy, other].into();
         let relayed = RelayedRequests::new(&config, &Clock::manual());
-        let taken = |validator| {
+        let share_of = |validator| {
             let taken = (0..100).filter(|_| relayed.take_share(validator, source));
             u32::try_from(taken.count()).unwrap()
         };
-        let (first, second) = (taken(greedy), taken(other));
+        let (first, second) = (share_of(greedy), share_of(other));
         assert_eq!(first, second);
-        let accepted = config.limits.blob.requests.sending().burst;
-        assert_eq!(first + second, accepted);
+        let outbound_limit = config.limits.blob.requests.sending().burst;
+        assert_eq!(first + second, outbound_limit);
     }
 }

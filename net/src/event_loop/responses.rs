@@ -1,4 +1,5 @@
-//! Handles responses to our requests, and requests that failed.
+//! Handles the events of libp2p's request-response behaviours: responses to our requests, and
+//! failures. Requests from peers are passed on to [`super::inbound_requests`].
 
 use std::io;
 
@@ -60,7 +61,7 @@ impl EventLoop {
         id: OutboundRequestId,
     ) -> Option<InFlight> {
         let in_flight = self.in_flight.remove(&(protocol, id))?;
-        let seconds = self.now().saturating_sub(in_flight.since).as_secs_f64();
+        let seconds = self.now().saturating_sub(in_flight.sent_at).as_secs_f64();
         self.metrics
             .request_seconds
             .with_label_values(&[protocol.name()])
@@ -86,13 +87,14 @@ impl EventLoop {
         self.metrics.count_request(protocol, outcome);
     }
 
-    /// Decodes a response and delivers it to the event queue of its consumer.
+    /// Decodes a response, and handles it here or delivers it to the event queue of its consumer.
     fn deliver_response(
         &mut self,
         peer: PeerId,
         kind: RequestKind,
         bytes: &[u8],
     ) -> Result<(), WireError> {
+        // Arms that queue no event return `Queued`, which only means that nothing was dropped.
         let sent = match kind {
             RequestKind::Hello => {
                 let hello = Hello::decode(bytes)?;
@@ -135,10 +137,10 @@ impl EventLoop {
                     outcome,
                 })
             }
-            RequestKind::RelayedBlob { number } => {
+            RequestKind::RelayedBlob { relay_id } => {
                 match decode_blob_response(bytes)? {
-                    Some(_) => self.on_relayed_blob(number, peer, bytes.to_vec()),
-                    None => self.on_relayed_blob_failure(number, FetchFailure::NotHeld),
+                    Some(_) => self.on_relayed_blob(relay_id, peer, bytes.to_vec()),
+                    None => self.on_relayed_blob_failure(relay_id, FetchFailure::NotHeld),
                 }
                 SendResult::Queued
             }
@@ -182,7 +184,7 @@ impl EventLoop {
 
     fn on_inbound_failure(&self, protocol: RequestProtocol, error: &InboundFailure) {
         match error {
-            // We dropped the response channel, and counted the request where we did.
+            // We dropped the response channel on purpose. Refusals are counted where they happen.
             InboundFailure::ResponseOmission => {}
             InboundFailure::Timeout => self.metrics.count_request(protocol, "timeout"),
             _ => self.metrics.count_request(protocol, "failed"),
@@ -190,7 +192,7 @@ impl EventLoop {
     }
 }
 
-/// Whether the peer sent a malformed frame. All other failures may not be its fault.
+/// Whether the peer sent a malformed frame. Other I/O errors also happen with honest peers.
 fn is_malformed(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::InvalidData
 }

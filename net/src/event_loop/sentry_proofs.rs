@@ -1,5 +1,6 @@
-//! Proofs that sentries belong to a validator. The validator's node signs them and sends each sentry its
-//! own in the handshake; the sentry shows it to its other peers.
+//! Distributes the [`PeerProof`]s of sentries. A validator's node signs one proof for each of its
+//! sentries and sends it to that sentry in the handshake. The sentry then presents the proof to its
+//! other peers, to show that it belongs to the validator.
 
 use std::collections::HashMap;
 
@@ -10,8 +11,8 @@ use crate::peer_proof::PeerProof;
 use crate::role::Role;
 
 impl EventLoop {
-    /// Replaces the proofs that this node and its sentries belong to its validator, and sends them to
-    /// all peers.
+    /// Replaces the proofs of this node and of its sentries, and repeats the handshake with all
+    /// peers so that they receive the new proofs.
     pub(super) fn set_proofs(&mut self, own: PeerProof, sentries: Vec<PeerProof>) {
         self.proof = Some(own);
         self.sentry_proofs = by_peer(sentries);
@@ -20,16 +21,18 @@ impl EventLoop {
         }
     }
 
-    /// Accepts the proof that this sentry belongs to a validator, if a validator behind it has sent the
-    /// proof. It replaces an earlier one of the same validator, or an expired one.
+    /// Adopts a proof for this sentry, if a validator behind it has sent the proof. An existing
+    /// proof is replaced only by one that expires later, and, unless it has expired, only by one of
+    /// the same validator: a sentry presents one proof, even if several validators are behind it.
+    /// The signature is not verified here, but by the peers that receive the proof.
     pub(super) fn accept_sentry_proof(&mut self, from: PeerId, proof: PeerProof) {
         let is_ours = self.config.private_peers.contains(&from)
             && proof.role == Role::Sentry
             && proof.peer == *self.swarm.local_peer_id();
         let now_ms = self.now_ms();
-        let is_newer = self.proof.as_ref().is_none_or(|own| {
-            let replaces = own.validator == proof.validator || own.expires_ms <= now_ms;
-            replaces && own.expires_ms < proof.expires_ms
+        let is_newer = self.proof.as_ref().is_none_or(|current| {
+            let may_replace = current.validator == proof.validator || current.expires_ms <= now_ms;
+            may_replace && current.expires_ms < proof.expires_ms
         });
         if is_ours && is_newer {
             tracing::info!(event = "sentry_proof_received", validator = %proof.validator);
@@ -38,7 +41,7 @@ impl EventLoop {
     }
 }
 
-/// Proofs by the peer that they are for.
+/// Indexes proofs by the peer that each of them names.
 pub(super) fn by_peer(proofs: Vec<PeerProof>) -> HashMap<PeerId, PeerProof> {
     let proofs = proofs.into_iter().map(|proof| (proof.peer, proof));
     proofs.collect()

@@ -12,13 +12,15 @@ use crate::peers::{Direction, peer_transport_label};
 use crate::role::Role;
 use crate::topic::Topic;
 
-/// Interval of metrics, the expiry of bans, and the storage of changed bans and peers.
+/// Interval at which bans expire, peers are discovered, metrics are updated and changes are stored.
 const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval of `status` requests to all peers.
 const STATUS_INTERVAL: Duration = Duration::from_secs(10);
+/// Interval at which unused rate limit buckets and negligible peer scores are removed. Peer
+/// proofs are checked at the same interval, so an expired one can count for this much longer.
 const PRUNE_INTERVAL: Duration = Duration::from_secs(60);
 
-/// When each task ran last that does not run in every tick.
+/// The time of the last run of each task that has a longer interval than the tick.
 #[derive(Debug, Default)]
 pub(super) struct PeriodicTasks {
     housekeeping: Duration,
@@ -37,11 +39,12 @@ fn take_due(last: &mut Duration, interval: Duration, now: Duration) -> bool {
 }
 
 impl EventLoop {
+    /// Runs the tasks of every tick, and those with a longer interval that are due.
     pub(super) fn on_tick(&mut self) {
         let now = self.now();
         self.disconnect_without_handshake(now);
         if self.config.role == Role::Seed {
-            self.disconnect_after_introduction(now);
+            self.disconnect_old_peers(now);
         }
         self.end_mutes_and_quarantines(now);
         for topic in [Topic::Evidence, Topic::ValidatorTx] {
@@ -73,8 +76,9 @@ impl EventLoop {
         }
     }
 
+    /// Disconnects peers that have not completed the handshake within [`HANDSHAKE_TIMEOUT`].
     fn disconnect_without_handshake(&mut self, now: Duration) {
-        let late: Vec<(PeerId, &'static str)> = self
+        let timed_out: Vec<(PeerId, &'static str)> = self
             .peers
             .iter()
             .filter(|(_, peer)| {
@@ -82,28 +86,31 @@ impl EventLoop {
             })
             .map(|(id, peer)| (*id, peer_transport_label(peer)))
             .collect();
-        for (peer, transport) in late {
+        for (peer, transport) in timed_out {
             self.metrics
                 .count_handshake_failure(transport, "hello_timeout");
             self.disconnect(&peer);
         }
     }
 
+    /// Frees the rate limit buckets and scores that are no longer needed, and checks whether the
+    /// proofs of peers have expired.
     fn prune(&mut self, now: Duration) {
         self.swarm.behaviour().gossip_filter.prune();
         self.swarm.behaviour().ip_guard.prune();
         self.signer_limits
             .iter_mut()
-            .for_each(|topic| topic.prune(now));
-        for protocol in &self.request_limits {
-            protocol.inbound.prune();
-            protocol.outbound.prune();
-            protocol.response_bytes.prune();
+            .for_each(|buckets| buckets.prune(now));
+        for buckets in &self.request_limits {
+            buckets.inbound.prune();
+            buckets.outbound.prune();
+            buckets.response_bytes.prune();
         }
         let peers = &self.peers;
         self.relayed_requests.prune(|peer| peers.is_connected(peer));
         self.scores.prune(now);
         self.recheck_proofs();
+        // Addresses learned from peers change often, so they are stored only at this interval.
         self.address_book_changed |= std::mem::take(&mut self.discovery.has_unsaved_addresses);
     }
 
@@ -139,11 +146,12 @@ impl EventLoop {
         let behaviour = self.swarm.behaviour_mut();
         let evicted =
             behaviour.ip_guard.take_evicted() + behaviour.connection_limiter.take_evicted();
+        // The label `gave_way` counts connections that were evicted in favour of other connections.
         let refused = &self.metrics.connections_refused;
         refused.with_label_values(&["gave_way"]).inc_by(evicted);
         for topic in Topic::ALL {
-            let mesh = &self.swarm.behaviour().gossip_filter.gossip;
-            let count = mesh.mesh_peers(self.topics.hash(topic)).count();
+            let gossip = &self.swarm.behaviour().gossip_filter.gossip;
+            let count = gossip.mesh_peers(self.topics.hash(topic)).count();
             let gauge = self.metrics.mesh_peers.with_label_values(&[topic.name()]);
             gauge.set(i64::try_from(count).unwrap_or(i64::MAX));
         }

@@ -1,7 +1,9 @@
-//! Collects the validation results of all parts of a gossip message.
+//! Collects the validation results of all parts of a gossip message. Each transaction in a bundle
+//! is a part and is verified separately; any other message has one part.
 //!
-//! Peers penalize a node for every invalid message that it forwards. So it forwards only parts that
-//! are valid and new, and a message unchanged only if all its parts are.
+//! Peers penalize a node for every invalid message that it forwards. So [`super::forwarding`]
+//! forwards a message unchanged only if all its parts are valid and new, and otherwise forwards
+//! only the parts that are.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -15,35 +17,35 @@ struct PendingMessage {
     parts_left: usize,
     /// Parts that are valid and new.
     forwardable: Vec<Vec<u8>>,
-    /// Whether a part must not be forwarded.
+    /// Whether any part must not be forwarded, for example because it is invalid or a duplicate.
     has_excluded_part: bool,
 }
 
-/// A message all parts of which are validated.
+/// A message whose parts all have a validation result.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct ValidatedMessage {
     pub(super) received_at: Duration,
     /// Parts that are valid and new.
     pub(super) forwardable: Vec<Vec<u8>>,
-    /// Whether these are all parts of the message.
-    pub(super) is_complete: bool,
+    pub(super) is_fully_forwardable: bool,
 }
 
-/// Messages that are being verified. Every part gets a result, so no message stays here.
+/// Messages that are being verified. Entries need no timeout, because every part gets a result.
 #[derive(Debug, Default)]
 pub(super) struct PendingMessages(HashMap<MessageId, PendingMessage>);
 
 impl PendingMessages {
-    pub(super) fn add(&mut self, id: &MessageId, parts: usize, received_at: Duration) {
+    pub(super) fn add(&mut self, id: &MessageId, part_count: usize, received_at: Duration) {
         let message = PendingMessage {
             received_at,
-            parts_left: parts,
+            parts_left: part_count,
             ..PendingMessage::default()
         };
         self.0.insert(id.clone(), message);
     }
 
-    /// Records one part, with its bytes if it is valid and new. Returns the message after the last one.
+    /// Records the result of one part: `forwardable` holds its bytes if it is valid and new.
+    /// Returns the message once its last part is recorded.
     pub(super) fn finish_part(
         &mut self,
         id: &MessageId,
@@ -61,7 +63,7 @@ impl PendingMessages {
         self.0.remove(id).map(|message| ValidatedMessage {
             received_at: message.received_at,
             forwardable: message.forwardable,
-            is_complete: !message.has_excluded_part,
+            is_fully_forwardable: !message.has_excluded_part,
         })
     }
 }
@@ -78,8 +80,8 @@ mod tests {
         let finish = |pending: &mut PendingMessages, part: &Option<u8>| {
             pending.finish_part(&id, part.map(|byte| vec![byte]))
         };
-        let (last, first) = parts.split_last().unwrap();
-        for part in first {
+        let (last, earlier) = parts.split_last().unwrap();
+        for part in earlier {
             assert!(finish(&mut pending, part).is_none(), "too early");
         }
         let validated = finish(&mut pending, last).unwrap();
@@ -88,8 +90,8 @@ mod tests {
     }
 
     #[test]
-    fn only_messages_without_excluded_parts_are_complete() {
-        for (parts, forwardable, is_complete) in [
+    fn one_excluded_part_prevents_forwarding_the_whole_message() {
+        for (parts, forwardable, is_fully_forwardable) in [
             (&[Some(1)][..], &[1][..], true),
             (&[None], &[], false),
             (&[Some(1), Some(2)], &[1, 2], true),
@@ -100,7 +102,7 @@ mod tests {
             let expected = ValidatedMessage {
                 received_at: RECEIVED_AT,
                 forwardable: forwardable.iter().map(|byte| vec![*byte]).collect(),
-                is_complete,
+                is_fully_forwardable,
             };
             assert_eq!(validated(parts), expected, "{parts:?}");
         }

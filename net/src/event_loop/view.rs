@@ -8,10 +8,11 @@ use libp2p::PeerId;
 use super::EventLoop;
 use crate::gossip::filter::PeerStanding;
 use crate::handle::NetworkView;
-use crate::metrics::FLOODERS;
+use crate::metrics::FLOODING_STANDINGS;
 use crate::peers::{Peer, PeerInfo};
 
 impl EventLoop {
+    /// Publishes a new [`NetworkView`], and updates the gauges of muted and quarantined peers.
     pub(super) fn refresh_view(&mut self) {
         let (now, now_ms) = (self.now(), self.now_ms());
         let mut peers: Vec<PeerInfo> = self
@@ -20,7 +21,7 @@ impl EventLoop {
             .filter_map(|(id, peer)| self.peer_info(*id, peer, now))
             .collect();
         peers.sort_by_key(|info| info.peer);
-        for standing in FLOODERS {
+        for standing in FLOODING_STANDINGS {
             let count = peers
                 .iter()
                 .filter(|info| info.standing == standing)
@@ -53,7 +54,7 @@ impl EventLoop {
             rate_limited: peer.rate_limited,
             topics: peer.topics.len(),
             standing: match peer.standing() {
-                // Peers without a handshake are not in the view.
+                // Unreachable: this function has returned early for a peer without a handshake.
                 PeerStanding::NoHandshake => "stranger",
                 PeerStanding::Open => "open",
                 PeerStanding::Muted => "muted",

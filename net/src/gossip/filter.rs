@@ -1,4 +1,5 @@
-//! Filter in front of gossipsub: checks topic, size, and the standing and rate limits of the peer.
+//! A filter in front of gossipsub. It checks the topic and size of each received message, and the
+//! sender's rate limits and [`PeerStanding`].
 //!
 //! Gossipsub adds the id of a message to its duplicate cache before we can validate it. If the message
 //! is ignored later, gossipsub also drops the copies that other peers send. So messages that a peer may
@@ -29,16 +30,19 @@ pub(crate) type Gossip = gossipsub::Behaviour<IdentityTransform, SubscriptionFil
 type HandlerEvent =
     <<Gossip as NetworkBehaviour>::ConnectionHandler as ConnectionHandler>::ToBehaviour;
 
-/// What a peer may send on gossip.
+/// Determines which gossip messages a peer may send. `event_loop::penalties` mutes and quarantines
+/// peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PeerStanding {
-    /// Nothing: its handshake is not complete.
+    /// The peer may send nothing, because its handshake is not complete.
     NoHandshake,
-    /// Everything within its rate limits.
+    /// The peer may send on all topics, within its rate limits.
     Open,
-    /// Nothing for a while, because it exceeded a limit. Dropped messages count as further offences.
+    /// The peer exceeded a limit and may send nothing for a while. Messages that it sends anyway
+    /// count as further offences.
     Muted,
-    /// [`Topic::Consensus`] only, at a tenth of the limit: for validators after an offence.
+    /// The peer belongs to a validator and has committed an offence. It may send only on
+    /// [`Topic::Consensus`], at a tenth of the normal limit.
     Quarantined,
 }
 
@@ -49,9 +53,11 @@ pub(crate) enum DropReason {
     NoHandshake,
     /// Above a rate limit, or sent while muted.
     Overflow,
-    /// Sent in quarantine, above its limits but within the usual ones. Does not prolong it.
+    /// Within the normal limits, but not allowed in quarantine. This does not extend the
+    /// quarantine.
     Quarantined,
-    /// Too long, on an unknown topic, or signed by libp2p.
+    /// Too long, on an unknown topic, or invalid for gossipsub (for example with a libp2p
+    /// signature).
     Malformed,
 }
 
@@ -76,7 +82,7 @@ struct FilteredPeer {
     event_count: u64,
 }
 
-/// Swarm behaviour that contains gossipsub.
+/// A swarm behaviour that wraps gossipsub and filters the messages that reach it.
 pub(crate) struct GossipFilter {
     pub(crate) gossip: Gossip,
     topics: Topics,
@@ -102,7 +108,8 @@ impl GossipFilter {
         }
     }
 
-    /// Sets the standing of a connected peer, and its application score in gossipsub.
+    /// Sets the standing of a connected peer, and its application score in gossipsub. A peer that
+    /// may send nothing gets [`SCORE_SILENCED`] instead of `score`.
     pub(crate) fn set_standing(&mut self, peer: &PeerId, standing: PeerStanding, score: f64) {
         if let Some(entry) = self.peers.get_mut(peer) {
             entry.standing = standing;
@@ -114,7 +121,8 @@ impl GossipFilter {
         }
     }
 
-    /// Number of gossip events of a peer since the last call.
+    /// Number of events from a peer's connections since the last call. Every RPC counts, even if it
+    /// has only control messages or duplicates.
     pub(crate) fn take_event_count(&mut self, peer: &PeerId) -> u64 {
         self.peers
             .get_mut(peer)
@@ -130,7 +138,8 @@ impl GossipFilter {
         self.buckets.prune();
     }
 
-    /// Checks whether a peer may send a message, and counts it against its rate limits.
+    /// Checks whether a peer may send a message, and counts it against the rate limits. The error
+    /// has the topic of the message, if known, and the reason to drop it.
     fn check(
         &mut self,
         peer: &PeerId,
@@ -197,7 +206,7 @@ impl GossipFilter {
     }
 }
 
-/// The weight of a message in rate limits: for bundles the number of transactions that they claim.
+/// The weight of a message in rate limits: 1, or for a bundle its declared number of transactions.
 fn message_count(topic: Option<Topic>, message: &RawMessage) -> u32 {
     let max = u32::try_from(tx_bundle::TXS_MAX).unwrap_or(u32::MAX);
     match topic {

@@ -11,10 +11,11 @@ use protocol::digest::Digest;
 
 /// Default lifetime of a generation.
 const DEFAULT_LIFETIME: Duration = Duration::from_secs(60);
-/// Maximal number of digests in a generation; a full one ends early.
+/// Maximal number of digests in a generation. A new generation starts early at this size.
 const GENERATION_MAX: usize = 65_536;
 
-/// Half of a digest, to save memory. With a collision signers can only suppress their own messages.
+/// The first half of a digest, to save memory. An attacker could at best find a collision between
+/// two of its own messages, which would suppress only those.
 type ShortDigest = [u8; 16];
 
 fn shorten(digest: &Digest) -> ShortDigest {
@@ -23,7 +24,9 @@ fn shorten(digest: &Digest) -> ShortDigest {
     short
 }
 
-/// Digests in two generations, so that each is kept for one to two lifetimes.
+/// A set of digests in two generations. New digests enter the current generation, and a rotation
+/// drops the previous one, so each digest is kept for one to two lifetimes, or less if
+/// generations fill up ([`GENERATION_MAX`]).
 #[derive(Debug)]
 pub(crate) struct SeenCache {
     current: HashSet<ShortDigest>,
@@ -41,7 +44,7 @@ impl Default for SeenCache {
 }
 
 impl SeenCache {
-    /// A cache with this lifetime of generations.
+    /// Creates a cache that starts a new generation after each `lifetime`.
     pub(crate) fn with_lifetime(lifetime: Duration) -> Self {
         Self {
             current: HashSet::new(),
@@ -56,7 +59,8 @@ impl SeenCache {
         self.current.contains(&digest) || self.previous.contains(&digest)
     }
 
-    /// Adds the digest of a verified message. Digests of unverified ones could suppress valid messages.
+    /// Adds the digest of a message. The message must be verified, or a forgery could suppress a
+    /// valid message.
     pub(crate) fn insert(&mut self, digest: &Digest, now: Duration) {
         self.rotate(now);
         self.current.insert(shorten(digest));

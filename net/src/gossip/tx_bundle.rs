@@ -3,9 +3,9 @@
 //! ```text
 //! u16 count, 1 to 64 | count times: u32 length, envelope
 //! ```
-//! Handling a gossip message costs several times more than the bytes of one transaction, so
-//! transactions that arrive within `BUNDLE_DELAY` are sent together. Each has its own envelope and
-//! signature, and counts as a message in all rate limits.
+//! Each gossip message has a fixed overhead that is large compared with one transaction, so
+//! `event_loop::publish` sends transactions that arrive close together in one message. Each
+//! transaction has its own envelope and signature, and counts as a message in all rate limits.
 
 use crate::gossip::PAYLOAD_BYTES_MAX;
 use crate::wire::{COUNT_BYTES, LENGTH_BYTES, Reader, WireError, put_count, put_var_bytes};
@@ -15,7 +15,8 @@ pub(crate) const TXS_MAX: usize = 64;
 /// Maximal length of an envelope in a bundle.
 pub(crate) const ENVELOPE_BYTES_MAX: usize = PAYLOAD_BYTES_MAX - COUNT_BYTES - LENGTH_BYTES;
 
-/// How many envelopes of at most [`ENVELOPE_BYTES_MAX`] fit into one bundle, from the front.
+/// The number of leading `envelopes` that fit into one bundle. Each must be at most
+/// [`ENVELOPE_BYTES_MAX`] long.
 pub(crate) fn count_fitting<'a>(envelopes: impl Iterator<Item = &'a Vec<u8>>) -> usize {
     let mut bytes_left = PAYLOAD_BYTES_MAX - COUNT_BYTES;
     let fits = |envelope: &&Vec<u8>| {
@@ -56,7 +57,8 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Vec<Vec<u8>>, WireError> {
     Ok(envelopes)
 }
 
-/// The number of transactions that a bundle claims to contain. [`decode`] refuses it if it has more.
+/// The transaction count in the header of a bundle, at least 1. Rate limits can rely on it before
+/// decoding, because [`decode`] rejects a bundle that contains more transactions.
 pub(crate) fn claimed_count(bytes: &[u8]) -> u32 {
     let count = Reader::new(bytes).u16().unwrap_or(1);
     u32::from(count).max(1)

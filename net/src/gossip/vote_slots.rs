@@ -1,8 +1,9 @@
 //! Digests of verified votes and proposals, to detect duplicates before their signature is verified.
 //!
-//! A signer has one slot for each kind of message, height and round. A second, different message in a
-//! slot is evidence of double signing, so it is verified and forwarded as well; further ones are
-//! ignored. Only verified messages get a slot, or forged ones could fill those of other signers.
+//! A *slot* is a combination of signer, message kind, height and round. An honest signer sends one
+//! message per slot. A second, different message is evidence of double signing, so it is verified
+//! and forwarded as well; further messages are ignored. Only verified messages are stored, because
+//! forged ones could otherwise fill the slots of honest signers.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -13,10 +14,10 @@ use protocol::units::{Height, Round};
 /// Public key of the signer, kind, height and round.
 type VoteSlot = ([u8; 33], EnvelopeKind, Height, Round);
 
-/// Maximal number of slots; the oldest are removed first.
+/// Maximal number of slots: over 100 rounds of 256 validators. The oldest are removed first.
 const SLOTS_MAX: usize = 65_536;
 
-/// State of a slot with regard to one message.
+/// The result of looking a message up in its slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SlotState {
     /// The message is new, and the slot contains at most one other.
@@ -58,7 +59,8 @@ impl VoteSlots {
         }
     }
 
-    /// Adds a verified message; returns the state of its slot before.
+    /// Adds a verified message, and returns the state that its slot had before. Kinds without slots
+    /// are not stored and always return [`SlotState::Open`].
     pub(crate) fn insert(&mut self, header: &EnvelopeHeader, digest: Digest) -> SlotState {
         if !has_slot(header.kind) {
             return SlotState::Open;
@@ -130,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn bounded_and_certificates_have_no_slot() {
+    fn table_is_bounded_and_certificates_have_no_slot() {
         let mut slots = VoteSlots::default();
         for height in 0..SLOTS_MAX as u64 + 10 {
             slots.insert(&header(EnvelopeKind::Prevote, height), sha256(b"x"));

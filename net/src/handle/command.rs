@@ -1,4 +1,5 @@
-//! Commands from [`super::NetHandle`] to the event loop.
+//! Commands from [`super::NetHandle`] to the event loop. They use two bounded queues, so that
+//! requests to peers ([`BulkCommand`]) cannot delay votes and other [`UrgentCommand`]s.
 
 use libp2p::{Multiaddr, PeerId};
 use protocol::digest::BlockId;
@@ -14,10 +15,10 @@ use crate::topic::Topic;
 
 /// Size of the queue of urgent commands. If it is full, the event loop is stuck.
 pub(crate) const URGENT_COMMANDS_MAX: usize = 256;
-/// Part of that queue that transactions may not use. Otherwise a burst of transactions could fill it,
-/// and the event loop would seem to be stuck.
+/// Number of slots in the urgent queue that wallet transactions may not use. Otherwise a burst of
+/// transactions could fill the queue, and the event loop would seem to be stuck.
 const URGENT_COMMANDS_RESERVED: usize = URGENT_COMMANDS_MAX / 4;
-/// Size of the queue of other commands.
+/// Size of the queue of bulk commands.
 pub(crate) const BULK_COMMANDS_MAX: usize = 64;
 
 /// Why a command was not accepted.
@@ -28,11 +29,12 @@ pub enum CommandError {
     /// for a stuck component, 69.
     #[error("network loop is stuck: {URGENT_COMMANDS_MAX} urgent commands waiting")]
     Stuck,
+    /// The queue has no room for this command now. The caller may retry later.
     #[error("network is busy")]
     Busy,
     #[error("network has ended")]
     Ended,
-    /// The message does not fit into a gossip frame.
+    /// The envelope does not fit into a gossip message.
     #[error("envelope of {len} bytes, at most {max} allowed")]
     TooLarge { len: usize, max: usize },
 }
@@ -40,7 +42,7 @@ pub enum CommandError {
 /// Checks that the queue has room for a transaction.
 ///
 /// # Errors
-/// [`CommandError::Busy`] if only its reserved part is free.
+/// [`CommandError::Busy`] if at most [`URGENT_COMMANDS_RESERVED`] slots are free.
 pub(super) fn check_room_for_tx(urgent: &mpsc::Sender<UrgentCommand>) -> Result<(), CommandError> {
     if urgent.capacity() > URGENT_COMMANDS_RESERVED {
         Ok(())

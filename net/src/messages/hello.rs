@@ -1,4 +1,5 @@
-//! Encoding of the handshake message, with the chain, role and proof of a node.
+//! Encoding of [`Hello`], the message that two nodes exchange first on a new connection
+//! (`event_loop::handshake`).
 
 use std::hash::{BuildHasher, RandomState};
 
@@ -15,7 +16,8 @@ const HELLO_VERSION: u16 = 3;
 
 pub(super) const AGENT_BYTES_MAX: usize = 64;
 
-/// Version, chain, instance, role, tip, agent with its length, and two proofs with their flags.
+/// Maximal length of an encoded [`Hello`]. The terms are the version, chain, instance, role, tip,
+/// the agent with its length, and two proofs with their flags.
 const HELLO_BYTES_MAX: usize =
     2 + 32 + 8 + 1 + (8 + 32) + (1 + AGENT_BYTES_MAX) + 2 * (1 + PROOF_BYTES_MAX);
 const _: () = assert!(HELLO_BYTES_MAX <= RequestProtocol::Hello.request_bytes_max());
@@ -37,6 +39,7 @@ pub(crate) struct Hello {
     pub(crate) instance: InstanceId,
     pub(crate) role: Role,
     pub(crate) tip: Tip,
+    /// Name and version of the software of the sender.
     pub(crate) agent: String,
     /// Proof that the sender belongs to a validator.
     pub(crate) proof: Option<PeerProof>,

@@ -1,5 +1,5 @@
-//! Encoding of [`RequestProtocol::Peers`]: requests with the address record of the requesting node, and
-//! responses with those of others.
+//! Encoding of the peer exchange, [`RequestProtocol::Peers`]. A request carries the address record
+//! of the requesting node, and the response carries the records that the responder knows.
 
 use libp2p::PeerId;
 use protocol::limits::PEER_ID_BYTES_MAX;
@@ -11,7 +11,7 @@ use crate::wire::{COUNT_BYTES, Reader, WireError, put_count, put_peer_id};
 /// Maximal number of records in a response.
 pub(crate) const RECORDS_MAX: usize = 32;
 
-/// First peer with its length, and record with its flag.
+/// Maximal length of an encoded request: `first` with its length byte, and `own` with its flag.
 const REQUEST_BYTES_MAX: usize = (1 + PEER_ID_BYTES_MAX) + (1 + RECORD_BYTES_MAX);
 const _: () = assert!(REQUEST_BYTES_MAX <= RequestProtocol::Peers.request_bytes_max());
 const _: () = assert!(
@@ -21,8 +21,8 @@ const _: () = assert!(
 /// Request for address records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PeersRequest {
-    /// The response has the records of this peer and of those that follow in the order of ids. So a request
-    /// can ask for one peer, and repeated requests reach all.
+    /// After the responder's own record, the response lists records in the order of peer ids, from
+    /// this id on and wrapping around. A node can thus look up one peer, or page through them all.
     pub(crate) first: PeerId,
     /// The record of the requesting node, if it accepts connections.
     pub(crate) own: Option<PeerRecord>,

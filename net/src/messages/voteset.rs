@@ -1,4 +1,6 @@
-//! Encoding of requests and responses that exchange the votes and proposal of a round.
+//! Encoding of [`RequestProtocol::Voteset`], which recovers votes and proposals that gossip did not
+//! deliver. The request lists the messages of a round that the sender has, and the response carries
+//! the other messages that the receiver has, as signed envelopes.
 
 use protocol::envelope::EnvelopeKind;
 use protocol::units::{Height, Round};
@@ -8,20 +10,22 @@ use crate::wire::{COUNT_BYTES, LENGTH_BYTES, Reader, WireError, put_count, put_v
 
 /// Maximal length of [`VotesetRequest::offered`].
 pub(crate) const OFFERED_MAX: usize = 32;
-/// Maximal length of [`VotesetRequest::have`].
+/// Maximal length of [`VotesetRequest::have`]. A round of a large validator set has more messages
+/// than this (two for each validator), so the list may be incomplete.
 pub(super) const HAVE_MAX: usize = 300;
 /// Maximal number of envelopes in a response.
 const MISSING_MAX: usize = 400;
-/// Encoded length of a [`VoteKey`].
+/// Encoded length of a [`VoteKey`]: the kind and a compressed public key.
 const VOTE_KEY_BYTES: usize = 1 + 33;
 
-// A full list `have` fits into a request, with height, round and the counts of both lists.
+// A request with `HAVE_MAX` keys fits, with its height, its round and the counts of both lists.
 const _: () = assert!(
     8 + 4 + 2 * COUNT_BYTES + HAVE_MAX * VOTE_KEY_BYTES
         <= RequestProtocol::Voteset.request_bytes_max()
 );
 
-/// Identifies a vote or proposal within a round.
+/// Identifies a vote or proposal within a round. Conflicting messages of one signer share a key, so
+/// a node that lists one of them does not get the other in the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct VoteKey {
     pub(crate) kind: EnvelopeKind,
@@ -41,7 +45,8 @@ pub(crate) struct VotesetRequest {
 }
 
 impl VotesetRequest {
-    /// Encodes as much as the size limit allows. Messages omitted in `have` are sent to us again.
+    /// Encodes the request, and truncates both lists to their limits. Truncating `have` is
+    /// harmless: the peer only sends some messages that we already have.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let have = &self.have[..self.have.len().min(HAVE_MAX)];
         let mut out = self.height.0.to_be_bytes().to_vec();

@@ -1,4 +1,8 @@
 //! Rate limits of gossip for each peer, by messages and by bytes.
+//!
+//! The gossip filter (`crate::gossip::filter`) checks them before gossipsub sees a message. A
+//! validator that has sent excessive or invalid gossip is quarantined instead of banned
+//! (`crate::event_loop::penalties`), and must then also stay within a much lower limit.
 
 use libp2p::PeerId;
 
@@ -7,7 +11,10 @@ use crate::rate_limits::token_bucket::{Taken, TokenBuckets};
 use crate::rate_limits::{Rate, RateLimits};
 use crate::topic::Topic;
 
-/// Limits by messages and by bytes.
+/// The quarantine limit is the limit of [`Topic::Consensus`] divided by this number.
+const QUARANTINE_DIVISOR: u32 = 10;
+
+/// Two token buckets for each peer: one counts messages, the other bytes.
 #[derive(Debug)]
 struct GossipBuckets {
     messages: TokenBuckets<PeerId>,
@@ -34,7 +41,7 @@ impl GossipBuckets {
     }
 }
 
-/// Limits for each topic, and those of quarantined validators.
+/// The buckets of all peers: one set for each topic, and one for quarantined validators.
 #[derive(Debug)]
 pub(crate) struct PeerBuckets {
     topics: [GossipBuckets; 4],
@@ -49,8 +56,8 @@ impl PeerBuckets {
         });
         let consensus = limits.topic(Topic::Consensus);
         let quarantine = GossipBuckets::new(
-            consensus.peer_messages.part(10),
-            consensus.peer_bytes.part(10),
+            consensus.peer_messages.part(QUARANTINE_DIVISOR),
+            consensus.peer_bytes.part(QUARANTINE_DIVISOR),
             clock,
         );
         Self { topics, quarantine }
@@ -73,6 +80,7 @@ impl PeerBuckets {
         topic == Topic::Consensus && self.quarantine.take(peer, messages, bytes)
     }
 
+    /// Frees the buckets of inactive peers.
     pub(crate) fn prune(&self) {
         self.topics.iter().for_each(GossipBuckets::prune);
         self.quarantine.prune();
@@ -81,8 +89,11 @@ impl PeerBuckets {
 
 #[cfg(test)]
 mod tests {
+    use protocol::limits::VOTE_ENVELOPE_BYTES;
+
     use super::*;
 
+    /// Number of messages that `take` accepts when a new peer floods it.
     fn passed(take: impl Fn(&PeerId) -> bool) -> usize {
         let peer = PeerId::random();
         (0..5_000).filter(|_| take(&peer)).count()
@@ -100,9 +111,10 @@ mod tests {
     #[test]
     fn quarantined_validators_may_send_a_tenth_of_consensus_messages() {
         let buckets = PeerBuckets::new(&RateLimits::default(), &Clock::manual());
-        let open = passed(|peer| buckets.take(peer, Topic::Consensus, 1, 154));
-        let kept = |topic| passed(|peer| buckets.take_quarantined(peer, topic, 1, 154));
-        assert_eq!((open, kept(Topic::Consensus)), (1_500, 150));
-        assert_eq!(kept(Topic::Tx), 0);
+        let bytes = VOTE_ENVELOPE_BYTES;
+        let normal = passed(|peer| buckets.take(peer, Topic::Consensus, 1, bytes));
+        let quarantined = |topic| passed(|peer| buckets.take_quarantined(peer, topic, 1, bytes));
+        assert_eq!((normal, quarantined(Topic::Consensus)), (1_500, 150));
+        assert_eq!(quarantined(Topic::Tx), 0);
     }
 }

@@ -1,7 +1,8 @@
-//! Rate limits of gossip for each signer, for its messages from all peers together.
+//! Rate limits of gossip for each signing key, whichever peers relay its messages.
 //!
-//! Only verified messages count, so that nobody can use up the limit of others with forged headers.
-//! Messages of a signer that has reached its limit are dropped before their signatures are checked.
+//! Only verified messages take tokens, so that a forged header cannot use up another key's limit.
+//! `event_loop::gossip_validation` therefore calls [`SignerBuckets::may_send`] before it checks a
+//! signature, and [`SignerBuckets::charge`] afterwards.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -10,9 +11,10 @@ use crate::clock::Clock;
 use crate::rate_limits::Rate;
 use crate::rate_limits::token_bucket::TokenBuckets;
 
+/// The compressed public key in the header of a message.
 type Signer = [u8; 33];
 
-/// Buckets of one topic.
+/// The token buckets of all signers on one topic.
 #[derive(Debug)]
 pub(crate) struct SignerBuckets {
     buckets: TokenBuckets<Signer>,
@@ -28,7 +30,8 @@ impl SignerBuckets {
         }
     }
 
-    /// Whether the signer is below its limit. Takes no token, because the message may be forged.
+    /// `false` from a failed [`Self::charge`] until the signer gets its next token. Takes no token,
+    /// because the message may be forged.
     pub(crate) fn may_send(&self, signer: &Signer, now: Duration) -> bool {
         let limited_until = self.limited_until.get(signer);
         limited_until.is_none_or(|until| *until <= now)
@@ -45,6 +48,7 @@ impl SignerBuckets {
         }
     }
 
+    /// Frees the entries of inactive signers.
     pub(crate) fn prune(&mut self, now: Duration) {
         self.buckets.prune();
         self.limited_until.retain(|_, until| *until > now);

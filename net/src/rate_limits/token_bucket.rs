@@ -1,4 +1,7 @@
-//! Token buckets, one for each key.
+//! Token buckets, one for each key, on top of the `governor` crate.
+//!
+//! A bucket holds up to [`Rate::burst`] tokens and is refilled at a constant rate. The rate limits
+//! of peers, signers and signature checks are built from this type.
 
 use std::hash::Hash;
 use std::num::NonZeroU32;
@@ -22,11 +25,11 @@ pub(crate) enum Taken {
     Yes,
     /// Not enough tokens; none were taken.
     Empty,
-    /// More than the burst: the bucket can never hold so many.
+    /// More tokens were requested than the bucket can ever hold; none were taken.
     Oversize,
 }
 
-/// Converts a rate to the quota of `governor`.
+/// Converts a rate to the quota of `governor`, which accepts neither a burst nor a period of zero.
 fn quota(rate: Rate) -> Quota {
     let burst = NonZeroU32::new(rate.burst).unwrap_or(NonZeroU32::MIN);
     let period = rate.per.checked_div(rate.count).unwrap_or(rate.per);
@@ -56,7 +59,7 @@ impl<K: Hash + Eq + Clone> TokenBuckets<K> {
     /// Takes one token.
     ///
     /// # Errors
-    /// The time at which the next token is added.
+    /// If the bucket is empty, returns the time on the [`Clock`] at which it gets its next token.
     pub(crate) fn take_one(&self, key: &K) -> Result<(), Duration> {
         let taken = self.limiter.check_key(key);
         taken.map_err(|not_until| not_until.earliest_possible())
@@ -93,10 +96,10 @@ mod tests {
             .count();
         assert_eq!(burst, 30, "the burst and no more");
         clock.advance(Duration::from_secs(1));
-        let second = (0..100)
+        let refilled = (0..100)
             .filter(|_| buckets.take(&1, 1) == Taken::Yes)
             .count();
-        assert_eq!(second, 10, "then the rate");
+        assert_eq!(refilled, 10, "then the rate");
         assert_eq!(
             buckets.take(&2, 1),
             Taken::Yes,

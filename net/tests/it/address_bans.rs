@@ -1,5 +1,5 @@
-//! Goal: three banned peers of one IP address ban the address, also after a restart, and lifting their
-//! bans lifts that.
+//! Goal: a node bans an IP address when three peers at that address are banned. The ban survives a
+//! restart, and ends when the bans of the peers are lifted.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -14,7 +14,8 @@ fn start_host(world: Arc<World>) -> Node {
     Node::start_in(host, world)
 }
 
-/// Lets a node that is not banned dial the host, which must refuse its address.
+/// Dials `host` from `newcomer`, which is not banned itself, and waits until `host` refuses its IP
+/// address.
 fn assert_refused(host: &Node, newcomer: &Node) {
     newcomer.handle.dial(host.address()).unwrap();
     host.wait_metric(
@@ -27,28 +28,30 @@ fn assert_refused(host: &Node, newcomer: &Node) {
 #[test]
 fn an_address_is_open_again_once_its_bans_are_lifted() {
     let host = start_host(Arc::new(World::default()));
-    let guests: Vec<Node> = (50..53)
+    let peers_to_ban: Vec<Node> = (50..53)
         .map(|seed| Node::join(stranger(seed, Transport::Quic), &host))
         .collect();
     host.wait_for_peers(3);
-    for guest in &guests {
-        host.handle.ban(guest.handle.peer_id()).unwrap();
+    for peer in &peers_to_ban {
+        host.handle.ban(peer.handle.peer_id()).unwrap();
     }
-    host.wait("gone", |view| view.peers.is_empty() && view.bans.len() == 3);
+    host.wait("the peers are banned and disconnected", |view| {
+        view.peers.is_empty() && view.bans.len() == 3
+    });
     let newcomer = Node::start(stranger(60, Transport::Quic));
     assert_refused(&host, &newcomer);
 
-    poll("stored", || lock(&host.world.bans).len() == 3);
+    poll("the bans are stored", || lock(&host.world.bans).len() == 3);
     let host = start_host(host.stop());
     assert_refused(&host, &newcomer);
 
-    for guest in &guests {
-        host.handle.unban(guest.handle.peer_id()).unwrap();
+    for peer in &peers_to_ban {
+        host.handle.unban(peer.handle.peer_id()).unwrap();
     }
-    host.wait("lifted", |view| view.bans.is_empty());
+    host.wait("the bans are lifted", |view| view.bans.is_empty());
     newcomer.handle.dial(host.address()).unwrap();
     let newcomer = newcomer.handle.peer_id();
-    host.wait("let in", |view| {
+    host.wait("the newcomer is connected", |view| {
         view.peers.iter().any(|row| row.peer == newcomer)
     });
 }

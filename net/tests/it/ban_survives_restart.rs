@@ -9,11 +9,14 @@ fn banned_peer_is_refused_after_a_restart() {
     let guest = Node::join(stranger(50, Transport::Quic), &host);
     host.wait_for_peers(1);
     host.handle.ban(guest.handle.peer_id()).unwrap();
-    host.wait("gone", |view| view.peers.is_empty() && view.bans.len() == 1);
-    poll("stored", || lock(&host.world.bans).len() == 1);
+    host.wait("the peer is banned and disconnected", |view| {
+        view.peers.is_empty() && view.bans.len() == 1
+    });
+    poll("the ban is stored", || lock(&host.world.bans).len() == 1);
 
+    // Restart the host with the storage of its first run.
     let host = Node::start_in(config(1, Transport::Quic), host.stop());
-    host.wait("remembered", |view| view.bans.len() == 1);
+    host.wait("the ban is loaded", |view| view.bans.len() == 1);
     guest.handle.dial(host.address()).unwrap();
     host.wait_metric(
         "p2p_connections_refused_total",
@@ -23,7 +26,7 @@ fn banned_peer_is_refused_after_a_restart() {
     assert!(host.handle.view().peers.is_empty());
 
     host.handle.unban(guest.handle.peer_id()).unwrap();
-    host.wait("lifted", |view| view.bans.is_empty());
+    host.wait("the ban is lifted", |view| view.bans.is_empty());
     guest.handle.dial(host.address()).unwrap();
     host.wait_for_peers(1);
 }

@@ -1,6 +1,9 @@
-//! Goal: peers are penalized only for their own faults, and once for a burst of invalid messages.
-//! Method: unproven peers send any bytes to a host, and a further node is connected to the host
-//! alone.
+//! Goal: peers are penalized only for their own faults, and only once for a burst of invalid
+//! messages. Method: peers publish hand-made messages to a host. Some tests add a neighbour, which
+//! is connected only to the host and shows what the host forwards.
+//!
+//! A *bundle* is a gossip message with several transactions. A *refusal* is a short ban, which does
+//! not make later bans longer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,56 +12,62 @@ use net::{Ban, Clock, Config, ConsensusEvent, Rate, RateLimits, Topic};
 use protocol::envelope::{seal_proposal, seal_vote};
 use protocol::units::Height;
 
-use crate::bundles::{messages, next_tx, say, wait_messages};
+use crate::bundles::{next_tx, publish_bundle, tx_count, wait_tx_count};
 use crate::support::{Node, Transport, block, config, member, node_key, proposal, stranger, vote};
 use crate::transfers::{bundle, forged, transfer};
 use crate::world::{World, lock};
 
-/// A node without the proof of a validator, which can therefore be refused.
-fn unproven(seed: u8) -> Config {
+/// The configuration of a node that does not prove that it belongs to a validator, so its peers may
+/// ban it.
+fn without_proof(seed: u8) -> Config {
     let mut config = config(seed, Transport::Quic);
     config.proof = None;
     config
 }
 
-/// The first peer sends two valid parts and an invalid one. The second peer repeats the valid ones
-/// with broken signatures, together with a new one.
+/// The first peer sends two valid transactions and a forged one. The second peer repeats the valid
+/// ones with broken signatures, together with a new valid one.
 #[test]
-fn known_parts_with_broken_signatures_go_no_further() {
-    let mut host = Node::start(unproven(1));
-    let mut neighbour = Node::connect(unproven(2), &host);
+fn forged_copies_of_known_transactions_are_not_forwarded() {
+    let mut host = Node::start(without_proof(1));
+    let mut neighbour = Node::connect(without_proof(2), &host);
     let first = Node::connect(stranger(50, Transport::Quic), &host);
-    say(
+    publish_bundle(
         &first,
         bundle(&[transfer(100, 0), transfer(101, 0), forged(102, 0)]),
     );
     let second = Node::connect(stranger(51, Transport::Quic), &host);
-    say(
+    publish_bundle(
         &second,
         bundle(&[forged(100, 0), forged(101, 0), transfer(103, 0)]),
     );
     for node in [&mut host, &mut neighbour] {
-        let mut got: Vec<u8> = (0..3).map(|_| next_tx(node).0).collect();
-        got.sort_unstable();
-        assert_eq!(got, [100, 101, 103]);
+        let mut received: Vec<u8> = (0..3).map(|_| next_tx(node).0).collect();
+        received.sort_unstable();
+        assert_eq!(received, [100, 101, 103]);
     }
-    wait_messages(&host, "rejected", 3.0);
-    assert_eq!(messages(&neighbour, "rejected"), 0.0);
-    assert_eq!(neighbour.handle.view().bans, [], "the host is not to blame");
+    wait_tx_count(&host, "rejected", 3.0);
+    assert_eq!(tx_count(&neighbour, "rejected"), 0.0);
+    assert_eq!(
+        neighbour.handle.view().bans,
+        [],
+        "the neighbour does not ban the host"
+    );
 }
 
-/// 64 invalid parts, and as many more in messages that are in flight together, lead to one short
-/// refusal and do not count towards a ban. The next refusal is longer.
+/// A bundle of 64 forged transactions and 63 more forged bundles right after it lead to one
+/// refusal. The refusal for the next offence is twice as long.
 #[test]
 fn a_burst_is_one_offence() {
     let host = Node::start(config(1, Transport::Quic));
     let guest = Node::connect(stranger(50, Transport::Quic), &host);
-    let parts: Vec<Vec<u8>> = (0..64).map(|seed| forged(100 + seed, 0)).collect();
-    say(&guest, bundle(&parts));
+    let txs: Vec<Vec<u8>> = (0..64).map(|seed| forged(100 + seed, 0)).collect();
+    publish_bundle(&guest, bundle(&txs));
     for nonce in 1..64 {
-        say(&guest, bundle(&[forged(100, nonce)]));
+        publish_bundle(&guest, bundle(&[forged(100, nonce)]));
     }
-    let refusal = |longer_than: u64| {
+    // Waits for a refusal of more than `longer_than` milliseconds, and returns its duration.
+    let wait_for_refusal = |longer_than: u64| {
         let view = host.wait("refused", |view| {
             view.bans
                 .iter()
@@ -68,8 +77,8 @@ fn a_burst_is_one_offence() {
         assert_eq!((ban.peer, ban.level), (guest.handle.peer_id(), 0));
         ban.until_ms - ban.since_ms
     };
-    let first = refusal(0);
-    host.wait("let in again", |view| {
+    let first = wait_for_refusal(0);
+    host.wait("the peer is connected again", |view| {
         view.bans.is_empty() && view.peers.len() == 1
     });
     assert_eq!(
@@ -78,17 +87,17 @@ fn a_burst_is_one_offence() {
     );
     guest.wait_for_peers(1);
     host.wait_for_peers(1);
-    say(&guest, bundle(&[forged(200, 0)]));
-    assert_eq!(refusal(first), 2 * first);
+    publish_bundle(&guest, bundle(&[forged(200, 0)]));
+    assert_eq!(wait_for_refusal(first), 2 * first);
 }
 
-/// A validator that relays invalid messages may still send consensus messages.
+/// The validator is quarantined instead: it may still send consensus messages.
 #[test]
-fn a_validator_is_never_cut_off() {
+fn a_validator_that_relays_invalid_messages_is_not_banned() {
     let mut host = Node::start(config(1, Transport::Quic));
     let guest = Node::connect(config(2, Transport::Quic), &host);
     for nonce in 0..20 {
-        say(&guest, bundle(&[forged(100, nonce)]));
+        publish_bundle(&guest, bundle(&[forged(100, nonce)]));
     }
     host.wait("quarantined", |view| {
         view.peers.iter().any(|row| row.standing == "quarantined")
@@ -107,9 +116,9 @@ fn a_validator_is_never_cut_off() {
 
 /// The signature of a proposal does not cover the inline block, so a relay can replace the block.
 #[test]
-fn a_swapped_block_hides_no_proposal() {
+fn a_copy_with_a_replaced_block_does_not_suppress_the_proposal() {
     let mut host = Node::start(config(1, Transport::Quic));
-    let neighbour = Node::connect(unproven(2), &host);
+    let neighbour = Node::connect(without_proof(2), &host);
     let (id, block) = block(b"body");
     let proposal = proposal(3, 0, id);
     let mut swapped = seal_proposal(&proposal, &block);
@@ -128,9 +137,10 @@ fn a_swapped_block_hides_no_proposal() {
     assert_eq!(neighbour.metric("p2p_messages_total", &labels), 0.0);
 }
 
-/// A stored ban is lifted when the peer proves to belong to a validator.
+/// Two peers with stored bans turn out to be the nodes of validators. The ban for an offence is
+/// lifted, but the ban by the operator is not.
 #[test]
-fn a_stored_ban_keeps_no_validator_out() {
+fn an_automatic_ban_is_lifted_when_the_peer_becomes_a_validator() {
     let world = Arc::new(World::default());
     let now_ms = Clock::system().unix_ms();
     let ban = |seed, reason: &str| Ban {
@@ -150,13 +160,17 @@ fn a_stored_ban_keeps_no_validator_out() {
     host.handle
         .set_validators(vec![registered(2), registered(3)])
         .unwrap();
-    let view = host.wait("one is lifted", |view| view.bans.len() == 1);
-    assert_eq!(view.bans[0].reason, "operator", "a person's word stands");
+    let view = host.wait("one ban is lifted", |view| view.bans.len() == 1);
+    assert_eq!(
+        view.bans[0].reason, "operator",
+        "the operator's ban remains"
+    );
     Node::connect(config(2, Transport::Quic), &host);
 }
 
-/// Limits whose token buckets do not refill while a test runs.
-fn frozen(mut config: Config) -> Config {
+/// Slows the per-peer rate limits for transactions, so that their token buckets do not refill
+/// during a test.
+fn without_refill(mut config: Config) -> Config {
     let tx = &mut config.limits.tx;
     for rate in [&mut tx.peer_messages, &mut tx.peer_bytes] {
         *rate = Rate {
@@ -169,29 +183,29 @@ fn frozen(mut config: Config) -> Config {
 
 /// Three peers, each within its limit, send more together than the host may forward.
 #[test]
-fn what_is_forwarded_stays_within_the_neighbours_quota() {
-    let host = Node::start(frozen(unproven(1)));
-    let neighbour = Node::connect(frozen(unproven(2)), &host);
-    let each = u64::from(RateLimits::default().tx.peer_messages.sending().burst);
-    let mut said = 0.0;
+fn forwarding_stays_within_the_rate_limit_of_the_neighbour() {
+    let host = Node::start(without_refill(without_proof(1)));
+    let neighbour = Node::connect(without_refill(without_proof(2)), &host);
+    let txs_per_peer = u64::from(RateLimits::default().tx.peer_messages.sending().burst);
+    let mut sent = 0.0;
     for guest in 0..3 {
-        let node = Node::connect(frozen(stranger(50 + guest, Transport::Quic)), &host);
-        for number in 0..each {
+        let node = Node::connect(without_refill(stranger(50 + guest, Transport::Quic)), &host);
+        for number in 0..txs_per_peer {
             let seed = 100 + u8::try_from(number % 120).unwrap();
-            let nonce = u64::from(guest) * each + number;
-            say(&node, bundle(&[transfer(seed, nonce)]));
-            said += 1.0;
+            let nonce = u64::from(guest) * txs_per_peer + number;
+            publish_bundle(&node, bundle(&[transfer(seed, nonce)]));
+            sent += 1.0;
             // Gossipsub drops messages that have waited for two seconds, so send few at once.
             if (number + 1) % 40 == 0 {
                 let labels = [("topic", "tx"), ("direction", "in")];
-                host.wait_count("p2p_messages_total", &labels, said);
+                host.wait_count("p2p_messages_total", &labels, sent);
             }
         }
     }
     host.wait_metric("p2p_rate_limited_total", &[("scope", "forward")], |count| {
         count > 0.0
     });
-    // Messages of a connection stay in order, so all forwarded ones arrive before this.
+    // Messages of a connection stay in order, so all forwarded ones arrive before this vote.
     let last = vote(3, 9, 0, b"last");
     host.broadcast_vote(&last);
     let mut neighbour = neighbour;
@@ -200,22 +214,23 @@ fn what_is_forwarded_stays_within_the_neighbours_quota() {
     assert_eq!((row.rate_limited, row.standing), (0, "open"));
 }
 
-/// A peer repeats an old message of another signer after gossipsub has forgotten it.
+/// A peer replays a transaction of another signer each time the host has forgotten it. The signer,
+/// whose limit is two transactions, can still send its second one.
 #[test]
-fn repetition_spends_nobodys_quota() {
+fn replays_do_not_use_up_the_rate_limit_of_their_signer() {
     let clock = Clock::manual();
-    let mut frugal = config(1, Transport::Quic);
-    frugal.clock = clock.clone();
-    frugal.limits.tx.signer_messages = Rate {
+    let mut host_config = config(1, Transport::Quic);
+    host_config.clock = clock.clone();
+    host_config.limits.tx.signer_messages = Rate {
         count: 1,
         per: Duration::from_secs(1_000_000),
         burst: 2,
     };
-    let mut host = Node::start(frugal);
+    let mut host = Node::start(host_config);
     let guest = Node::connect(stranger(50, Transport::Quic), &host);
     let mut repeated = 0;
     for filler in 0..20 {
-        say(
+        publish_bundle(
             &guest,
             bundle(&[transfer(100, 0), transfer(101 + filler, 0)]),
         );
@@ -224,7 +239,7 @@ fn repetition_spends_nobodys_quota() {
         }
         clock.advance(Duration::from_secs(61));
     }
-    assert!(repeated > 2, "more often than its signer may speak");
-    say(&guest, bundle(&[transfer(100, 1)]));
+    assert!(repeated > 2, "the replays outnumber the signer's limit");
+    publish_bundle(&guest, bundle(&[transfer(100, 1)]));
     while next_tx(&mut host) != (100, 1) {}
 }

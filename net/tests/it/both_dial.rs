@@ -1,12 +1,12 @@
 //! Goal: gossip works in both directions between two nodes that dial each other at the same time.
-//! Method: fixed addresses used only by this test, so that each node knows the other from the
-//! start.
+//! Method: the addresses are chosen before the nodes start, so that each has the other as a static
+//! peer. The test repeats the race five times.
 
 use net::{Config, Multiaddr};
 
 use crate::support::{Node, Transport, config, node_key, vote};
 
-/// An address for this run only: each run of the test uses another port.
+/// A QUIC address with a free port, on a loopback IP that only this node and attempt use.
 fn address(seed: u8, attempt: u8) -> Multiaddr {
     let host = format!("127.92.{attempt}.{seed}");
     let socket = std::net::UdpSocket::bind((host.as_str(), 0)).unwrap();
@@ -14,11 +14,17 @@ fn address(seed: u8, attempt: u8) -> Multiaddr {
     format!("/ip4/{host}/udp/{port}/quic-v1").parse().unwrap()
 }
 
-fn node(seed: u8, own: &Multiaddr, other: u8, others: &Multiaddr) -> Config {
+/// The configuration of node `seed`, which has node `peer_seed` as a static peer.
+fn node_config(
+    seed: u8,
+    own_address: &Multiaddr,
+    peer_seed: u8,
+    peer_address: &Multiaddr,
+) -> Config {
     let mut config = config(seed, Transport::Quic);
-    config.listen = vec![own.clone()];
-    let peer = node_key(other).peer_id();
-    config.static_peers = vec![others.clone().with_p2p(peer).unwrap()];
+    config.listen = vec![own_address.clone()];
+    let peer = node_key(peer_seed).peer_id();
+    config.static_peers = vec![peer_address.clone().with_p2p(peer).unwrap()];
     config
 }
 
@@ -26,7 +32,7 @@ fn node(seed: u8, own: &Multiaddr, other: u8, others: &Multiaddr) -> Config {
 fn simultaneous_dials_lose_no_subscription() {
     for attempt in 1..=5 {
         let (a, b) = (address(1, attempt), address(2, attempt));
-        let configs = [node(1, &a, 2, &b), node(2, &b, 1, &a)];
+        let configs = [node_config(1, &a, 2, &b), node_config(2, &b, 1, &a)];
         let starting = configs.map(|config| std::thread::spawn(move || Node::start(config)));
         let [mut one, mut two] = starting.map(|thread| thread.join().unwrap());
         one.wait_for_peers(1);

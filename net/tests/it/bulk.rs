@@ -1,5 +1,5 @@
-//! Goal: bodies, decided blocks and chunks are fetched completely, and every request gets a
-//! response.
+//! Goal: proposed blocks, decided blocks, snapshot offers and chunks of blobs (model and job files)
+//! are fetched completely, and every request ends with a response or a failure.
 
 use net::{
     BlobAccess, BlobRequest, CHUNK_BYTES, ChunkEvent, ConsensusEvent, DecidedBlock, FetchFailure,
@@ -14,42 +14,43 @@ use protocol::vote::CommitCertificate;
 use crate::support::{Node, Transport, chain, cluster, config, header, next, stranger};
 use crate::world::lock;
 
-fn body(node: &mut Node) -> Option<Vec<u8>> {
-    node.next("a body", |event| match event {
+/// Waits for the result of the next block request; `None` if it has failed.
+fn next_block(node: &mut Node) -> Option<Vec<u8>> {
+    node.next("a block", |event| match event {
         ConsensusEvent::Block { bytes, .. } => Some(bytes),
         _ => None,
     })
 }
 
-fn synced(node: &mut Node) -> Vec<DecidedBlock> {
+fn next_decided_blocks(node: &mut Node) -> Vec<DecidedBlock> {
     node.next("blocks", |event| match event {
         ConsensusEvent::DecidedBlocks { blocks, .. } => Some(blocks),
         _ => None,
     })
 }
 
-fn chunk(node: &mut Node) -> ChunkEvent {
+fn next_chunk(node: &mut Node) -> ChunkEvent {
     next(&mut node.events.bulk, "a chunk", Some)
 }
 
 #[test]
-fn largest_body_and_a_missing_one() {
+fn the_largest_block_is_fetched_and_an_unknown_one_is_not() {
     let mut nodes = cluster(2, Transport::Quic);
-    let held = BlockId(sha256(b"held"));
+    let block_id = BlockId(sha256(b"held"));
     let bytes = vec![3; 1 << 20];
-    lock(&nodes[0].world.bodies).insert(held, bytes.clone());
+    lock(&nodes[0].world.bodies).insert(block_id, bytes.clone());
     let peer = nodes[0].handle.peer_id();
-    nodes[1].handle.fetch_block(peer, held).unwrap();
-    assert_eq!(body(&mut nodes[1]), Some(bytes));
+    nodes[1].handle.fetch_block(peer, block_id).unwrap();
+    assert_eq!(next_block(&mut nodes[1]), Some(bytes));
     nodes[1]
         .handle
         .fetch_block(peer, BlockId(sha256(b"other")))
         .unwrap();
-    assert_eq!(body(&mut nodes[1]), None);
+    assert_eq!(next_block(&mut nodes[1]), None);
 }
 
 #[test]
-fn sixty_four_blocks_at_a_time() {
+fn a_sync_response_has_at_most_64_blocks() {
     let mut nodes = cluster(2, Transport::Quic);
     let block = |height: u8| DecidedBlock {
         block: vec![height; 900],
@@ -61,7 +62,7 @@ fn sixty_four_blocks_at_a_time() {
         .handle
         .fetch_decided_blocks(peer, Height(10))
         .unwrap();
-    let blocks = synced(&mut nodes[1]);
+    let blocks = next_decided_blocks(&mut nodes[1]);
     assert_eq!(blocks, (10..74).map(block).collect::<Vec<_>>());
 }
 
@@ -99,15 +100,18 @@ fn snapshot_offers_are_served_up_to_the_largest() {
         let decoded = decode_canonical::<SnapshotOffer>(&event.offer.unwrap());
         assert_eq!(decoded, Ok(offer));
     }
-    let nobody = PeerId::random();
+    let unknown_peer = PeerId::random();
     let node = &mut nodes[1];
-    node.handle.fetch_snapshot_offer(nobody, Height(3)).unwrap();
+    node.handle
+        .fetch_snapshot_offer(unknown_peer, Height(3))
+        .unwrap();
     let event = next(&mut node.events.snapshot, "a failure", Some);
-    assert_eq!((event.peer, event.offer), (nobody, None));
+    assert_eq!((event.peer, event.offer), (unknown_peer, None));
 }
 
+/// The host tells its blob store whether the requester belongs to a validator (`BlobAccess`).
 #[test]
-fn chunks_of_a_blob_and_access_to_them() {
+fn blobs_are_fetched_in_chunks_with_the_access_of_the_requester() {
     let host = Node::start(config(1, Transport::Quic));
     let blob: Vec<u8> = (0..CHUNK_BYTES + 1_000)
         .map(|at| u8::try_from(at % 251).unwrap())
@@ -117,13 +121,13 @@ fn chunks_of_a_blob_and_access_to_them() {
     let mut fetched = Vec::new();
     let mut guest = Node::join(config(2, Transport::Quic), &host);
     guest.wait_for_peers(1);
-    host.wait("proven", |view| {
+    host.wait("the guest is known as a validator", |view| {
         view.peers.iter().any(|row| row.validator.is_some())
     });
     for offset in [0, CHUNK_BYTES as u64] {
         let request = BlobRequest { key, offset };
         guest.fetch_chunk(&host, request);
-        let chunk = chunk(&mut guest).outcome.unwrap();
+        let chunk = next_chunk(&mut guest).outcome.unwrap();
         assert_eq!(chunk.size, blob.len() as u64);
         fetched.extend_from_slice(&chunk.bytes);
     }
@@ -136,7 +140,7 @@ fn chunks_of_a_blob_and_access_to_them() {
         offset: 0,
     };
     other.fetch_chunk(&host, request);
-    assert_eq!(chunk(&mut other).outcome, Err(FetchFailure::NotHeld));
+    assert_eq!(next_chunk(&mut other).outcome, Err(FetchFailure::NotHeld));
     let accesses = lock(&host.world.accesses).clone();
     assert_eq!(
         accesses,
@@ -148,36 +152,36 @@ fn chunks_of_a_blob_and_access_to_them() {
     );
 }
 
-/// A file of 64 MiB takes 256 requests, more than a peer accepts at once. The node delays them, so
-/// that it never exceeds the peer's rate limit.
+/// A large file takes more requests than a peer accepts at once. The node fails the excess requests
+/// locally instead of sending them, so that it never exceeds the peer's rate limit.
 #[test]
 fn chunk_requests_stay_within_the_limit_of_the_peer() {
-    let slow = |key: u8| {
-        let mut config = config(key, Transport::Quic);
+    let without_refill = |seed: u8| {
+        let mut config = config(seed, Transport::Quic);
         // The token buckets must not refill during the test.
         config.limits.blob.requests.per *= 1_000;
         config
     };
-    let host = Node::start(slow(1));
-    let guest = slow(2);
-    let takes = guest.limits.blob.requests;
+    let host = Node::start(without_refill(1));
+    let guest = without_refill(2);
+    let limit = guest.limits.blob.requests;
     let mut guest = Node::join(guest, &host);
     guest.wait_for_peers(1);
     let blob = vec![7_u8; 1_000];
     let key = sha256(&blob);
     *lock(&host.world.blob) = blob;
     let (mut answered, mut held_back) = (0, 0);
-    for _ in 0..2 * takes.burst {
+    for _ in 0..2 * limit.burst {
         let request = BlobRequest { key, offset: 0 };
         guest.fetch_chunk(&host, request);
-        match chunk(&mut guest).outcome {
+        match next_chunk(&mut guest).outcome {
             Ok(_) => answered += 1,
             Err(FetchFailure::NoAnswer) => held_back += 1,
             Err(other) => panic!("{other:?}"),
         }
     }
-    assert_eq!(answered, takes.sending().burst);
-    assert_eq!(answered + held_back, 2 * takes.burst);
+    assert_eq!(answered, limit.sending().burst);
+    assert_eq!(answered + held_back, 2 * limit.burst);
     let refused = [("protocol", "blob"), ("outcome", "refused")];
     host.wait_count("p2p_requests_total", &refused, 0.0);
     host.wait_count("p2p_rate_limited_total", &[("scope", "request")], 0.0);
@@ -187,7 +191,7 @@ fn chunk_requests_stay_within_the_limit_of_the_peer() {
 fn requests_wait_for_a_free_stream() {
     let mut nodes = cluster(2, Transport::Quic);
     let peer = nodes[0].handle.peer_id();
-    // There are two streams; the other requests wait for a free one.
+    // The block protocol allows two streams to a peer, so ten of these requests must wait.
     for _ in 0..12 {
         nodes[1]
             .handle
@@ -195,7 +199,7 @@ fn requests_wait_for_a_free_stream() {
             .unwrap();
     }
     for _ in 0..12 {
-        assert_eq!(body(&mut nodes[1]), None);
+        assert_eq!(next_block(&mut nodes[1]), None);
     }
     nodes[0].wait_count(
         "p2p_requests_total",
@@ -207,34 +211,36 @@ fn requests_wait_for_a_free_stream() {
 #[test]
 fn requests_to_a_disconnected_peer_fail() {
     let mut nodes = cluster(2, Transport::Quic);
-    let mut outbound = nodes.pop().unwrap();
+    let mut requester = nodes.pop().unwrap();
     let leaving = nodes.pop().unwrap();
     for _ in 0..12 {
-        outbound
+        requester
             .handle
             .fetch_block(leaving.handle.peer_id(), BlockId(sha256(b"x")))
             .unwrap();
     }
     drop(leaving);
     for _ in 0..12 {
-        assert_eq!(body(&mut outbound), None);
+        assert_eq!(next_block(&mut requester), None);
     }
 }
 
 #[test]
 fn requests_to_an_unknown_peer_fail() {
     let mut node = Node::start(config(1, Transport::Quic));
-    let nobody = PeerId::random();
+    let unknown_peer = PeerId::random();
     node.handle
-        .fetch_block(nobody, BlockId(sha256(b"x")))
+        .fetch_block(unknown_peer, BlockId(sha256(b"x")))
         .unwrap();
-    assert_eq!(body(&mut node), None);
-    node.handle.fetch_decided_blocks(nobody, Height(1)).unwrap();
-    assert!(synced(&mut node).is_empty());
+    assert_eq!(next_block(&mut node), None);
+    node.handle
+        .fetch_decided_blocks(unknown_peer, Height(1))
+        .unwrap();
+    assert!(next_decided_blocks(&mut node).is_empty());
     let request = BlobRequest {
         key: sha256(b"x"),
         offset: 0,
     };
-    node.handle.fetch_chunk(nobody, request).unwrap();
-    assert_eq!(chunk(&mut node).outcome, Err(FetchFailure::NoAnswer));
+    node.handle.fetch_chunk(unknown_peer, request).unwrap();
+    assert_eq!(next_chunk(&mut node).outcome, Err(FetchFailure::NoAnswer));
 }

@@ -1,20 +1,21 @@
-//! Goal: each transaction of a bundle is verified, rate-limited, delivered and forwarded on its
-//! own, and repeated ones are dropped. Method: a peer sends hand-made bundles (`u16 count | u32
-//! length, envelope …`).
+//! Transactions are gossiped in *bundles*, several in one gossipsub message. Goal: each transaction
+//! of a bundle is verified, rate-limited, delivered and forwarded on its own, and repeated ones are
+//! dropped. Method: a peer sends hand-made bundles to a host.
 
 use std::collections::BTreeSet;
 
 use net::Topic;
 
-use crate::forged_envelopes::pair;
+use crate::forged_envelopes::host_and_stranger;
 use crate::support::{Node, Transport, cluster, config, consensus_key, next};
 use crate::transfers::{bundle, forged, transfer};
 
-pub(crate) fn say(node: &Node, bytes: Vec<u8>) {
+/// Publishes bytes on the transaction topic as they are, without bundling them.
+pub(crate) fn publish_bundle(node: &Node, bytes: Vec<u8>) {
     node.handle.publish_raw(Topic::Tx, bytes).unwrap();
 }
 
-/// Waits for the next transaction and returns its account and nonce.
+/// Waits for the next transaction, and returns the key seed of its signer and its nonce.
 pub(crate) fn next_tx(node: &mut Node) -> (u8, u64) {
     next(&mut node.events.tx, "a transaction", |event| {
         let tx = event.tx.message();
@@ -23,18 +24,19 @@ pub(crate) fn next_tx(node: &mut Node) -> (u8, u64) {
     })
 }
 
-pub(crate) fn messages(node: &Node, outcome: &str) -> f64 {
+/// The number of received transactions with this outcome, from the node's metrics.
+pub(crate) fn tx_count(node: &Node, outcome: &str) -> f64 {
     let labels = [("topic", "tx"), ("direction", "in"), ("outcome", outcome)];
     node.metric("p2p_messages_total", &labels)
 }
 
-pub(crate) fn wait_messages(node: &Node, outcome: &str, expected: f64) {
+pub(crate) fn wait_tx_count(node: &Node, outcome: &str, expected: f64) {
     let labels = [("topic", "tx"), ("direction", "in"), ("outcome", outcome)];
     node.wait_count("p2p_messages_total", &labels, expected);
 }
 
-/// A node that is connected to the host alone, so it receives only what the host forwards.
-fn beyond(host: &Node) -> Node {
+/// Starts a node that is connected only to the host, so it receives only what the host forwards.
+fn neighbour_of(host: &Node) -> Node {
     let node = Node::join(config(2, Transport::Quic), host);
     host.wait_count("p2p_gossip_mesh_peers", &[("topic", "tx")], 2.0);
     node
@@ -50,9 +52,9 @@ fn all_transactions_of_a_burst_arrive_once() {
         nodes[0].publish(Topic::Tx, envelope);
     }
     for node in &mut nodes[1..] {
-        let got: BTreeSet<(u8, u64)> = sent.iter().map(|_| next_tx(node)).collect();
-        assert_eq!(got, sent);
-        assert_eq!(messages(node, "accepted"), sent.len() as f64);
+        let received: BTreeSet<(u8, u64)> = sent.iter().map(|_| next_tx(node)).collect();
+        assert_eq!(received, sent);
+        assert_eq!(tx_count(node, "accepted"), sent.len() as f64);
     }
 }
 
@@ -64,69 +66,78 @@ fn transactions_wait_for_a_subscriber() {
         host.publish(Topic::Tx, transfer(seed, 0));
     }
     let mut late = Node::join(config(2, Transport::Quic), &host);
-    let got: BTreeSet<(u8, u64)> = (100..110).map(|_| next_tx(&mut late)).collect();
-    assert_eq!(got, (100..110).map(|seed| (seed, 0)).collect());
+    let received: BTreeSet<(u8, u64)> = (100..110).map(|_| next_tx(&mut late)).collect();
+    assert_eq!(received, (100..110).map(|seed| (seed, 0)).collect());
 }
 
 /// A forged transaction is dropped and its relayer penalized; the valid one in the same bundle is
 /// forwarded.
 #[test]
 fn forged_transactions_of_a_bundle_are_not_forwarded() {
-    let (mut host, guest) = pair();
-    let mut beyond = beyond(&host);
-    say(&guest, bundle(&[transfer(100, 0), forged(101, 0)]));
-    assert_eq!(next_tx(&mut host), (100, 0), "what is good is good");
-    assert_eq!(next_tx(&mut beyond), (100, 0), "and worth forwarding");
-    let view = host.wait("refused", |view| !view.bans.is_empty());
+    let (mut host, guest) = host_and_stranger();
+    let mut neighbour = neighbour_of(&host);
+    publish_bundle(&guest, bundle(&[transfer(100, 0), forged(101, 0)]));
+    assert_eq!(
+        next_tx(&mut host),
+        (100, 0),
+        "the valid transaction is delivered"
+    );
+    assert_eq!(
+        next_tx(&mut neighbour),
+        (100, 0),
+        "the valid transaction is forwarded"
+    );
+    let view = host.wait("the relayer is refused", |view| !view.bans.is_empty());
     assert_eq!(view.bans[0].peer, guest.handle.peer_id());
-    assert_eq!(messages(&host, "rejected"), 1.0);
-    assert_eq!(messages(&beyond, "rejected"), 0.0);
+    assert_eq!(tx_count(&host, "rejected"), 1.0);
+    assert_eq!(tx_count(&neighbour, "rejected"), 0.0);
 }
 
 /// Bytes that are not a bundle count as one malformed message.
 #[test]
 fn malformed_bundles_are_rejected() {
     let mut wrong_count = bundle(&[transfer(100, 0), transfer(101, 0)]);
+    // A bundle starts with its number of transactions, as a big-endian `u16`.
     wrong_count[1] = 1;
     for bytes in [transfer(100, 0), bundle(&[]), wrong_count] {
-        let (host, guest) = pair();
-        say(&guest, bytes);
-        wait_messages(&host, "rejected", 1.0);
-        assert_eq!(messages(&host, "accepted"), 0.0);
+        let (host, guest) = host_and_stranger();
+        publish_bundle(&guest, bytes);
+        wait_tx_count(&host, "rejected", 1.0);
+        assert_eq!(tx_count(&host, "accepted"), 0.0);
     }
 }
 
 /// A valid transaction in forty bundles is verified once, and counts once against the limit of its
 /// signer.
 #[test]
-fn a_repeated_transaction_costs_its_signer_nothing() {
-    let (mut host, guest) = pair();
+fn a_repeated_transaction_counts_once_against_its_signer() {
+    let (mut host, guest) = host_and_stranger();
     for filler in 0..40 {
-        say(
+        publish_bundle(
             &guest,
             bundle(&[transfer(100, 0), transfer(101 + filler, 0)]),
         );
         while next_tx(&mut host) != (101 + filler, 0) {}
     }
-    wait_messages(&host, "duplicate", 39.0);
-    say(&guest, bundle(&[transfer(100, 1)]));
+    wait_tx_count(&host, "duplicate", 39.0);
+    publish_bundle(&guest, bundle(&[transfer(100, 1)]));
     assert_eq!(next_tx(&mut host), (100, 1));
 }
 
 /// A bundle without new transactions is not forwarded, however it is composed.
 #[test]
-fn repetition_is_not_forwarded() {
-    let (mut host, guest) = pair();
-    let beyond = beyond(&host);
+fn repeated_transactions_are_not_forwarded() {
+    let (mut host, guest) = host_and_stranger();
+    let neighbour = neighbour_of(&host);
     let (one, other) = (transfer(100, 0), transfer(101, 0));
-    say(&guest, bundle(&[one.clone(), other.clone()]));
+    publish_bundle(&guest, bundle(&[one.clone(), other.clone()]));
     next_tx(&mut host);
     next_tx(&mut host);
-    wait_messages(&beyond, "accepted", 2.0);
-    say(&guest, bundle(&[other, one.clone()]));
-    wait_messages(&host, "duplicate", 2.0);
+    wait_tx_count(&neighbour, "accepted", 2.0);
+    publish_bundle(&guest, bundle(&[other, one.clone()]));
+    wait_tx_count(&host, "duplicate", 2.0);
     // The next new transaction is forwarded alone, without the repeated one of its bundle.
-    say(&guest, bundle(&[one, transfer(102, 0)]));
-    wait_messages(&beyond, "accepted", 3.0);
-    assert_eq!(messages(&beyond, "duplicate"), 0.0);
+    publish_bundle(&guest, bundle(&[one, transfer(102, 0)]));
+    wait_tx_count(&neighbour, "accepted", 3.0);
+    assert_eq!(tx_count(&neighbour, "duplicate"), 0.0);
 }

@@ -1,28 +1,28 @@
-//! Goal: traffic between nodes is encrypted: it shows neither messages nor topic names. Method: two
-//! nodes communicate through a relay that records every byte. The record is searched for a canary
-//! that was sent as gossip and as a blob.
+//! Goal: traffic between nodes is encrypted, and shows neither messages nor topic names. Method:
+//! two nodes communicate through a relay that records every byte. The test searches the recording
+//! for a canary, a known string that was sent as gossip and as a blob.
 
 use net::{BlobRequest, ConsensusEvent, Multiaddr};
 use protocol::digest::sha256;
 
-use crate::relay::{Relay, socket};
+use crate::relay::{Relay, socket_address};
 use crate::support::{Node, Transport, block, config, next, proposal};
 use crate::world::lock;
 
 const CANARY: &[u8; 32] = b"canary-7f3a-4411-9d07-b2c85e0f61";
 
-/// Sends the canary as gossip and as a blob through a relay.
-fn talk_through(transport: Transport) -> Relay {
+/// Sends the canary as gossip and as a blob through a relay, and returns the relay.
+fn send_canary(transport: Transport) -> Relay {
     let relay = Relay::new();
     let host = Node::start(config(1, transport));
-    let target = socket(&host.address());
-    let through = match transport {
+    let target = socket_address(&host.address());
+    let relay_address = match transport {
         Transport::Quic => format!("/ip4/127.0.0.1/udp/{}/quic-v1", relay.udp(target).port()),
         _ => format!("/ip4/127.0.0.1/tcp/{}", relay.tcp(target).port()),
     };
     let mut guest = config(2, transport);
     guest.static_peers = vec![
-        through
+        relay_address
             .parse::<Multiaddr>()
             .unwrap()
             .with_p2p(host.handle.peer_id())
@@ -39,7 +39,7 @@ fn talk_through(transport: Transport) -> Relay {
         ConsensusEvent::Proposal { block, .. } => block,
         _ => None,
     });
-    assert!(arrived.ends_with(CANARY), "the canary did travel");
+    assert!(arrived.ends_with(CANARY), "the canary arrived by gossip");
     *lock(&host.world.blob) = CANARY.to_vec();
     let request = BlobRequest {
         key: sha256(CANARY),
@@ -49,36 +49,41 @@ fn talk_through(transport: Transport) -> Relay {
     let chunk = next(&mut guest.events.bulk, "the chunk", |event| {
         event.outcome.ok()
     });
-    assert_eq!(chunk.bytes, CANARY, "twice");
+    assert_eq!(chunk.bytes, CANARY, "the canary arrived as a blob");
     relay
 }
 
 #[test]
 fn wire_shows_no_plaintext() {
-    for (transport, visible) in [
+    for (transport, security_protocol) in [
         (Transport::Noise, Some("/noise")),
         (Transport::Tls, Some("/tls/1.0.0")),
         (Transport::Quic, None),
     ] {
-        let relay = talk_through(transport);
+        let relay = send_canary(transport);
         assert!(
-            lock(&relay.tape).len() > 1_000,
-            "{transport:?}: the relay recorded"
+            lock(&relay.recording).len() > 1_000,
+            "{transport:?}: the traffic went through the relay"
         );
-        if let Some(security) = visible {
+        // TCP negotiates its encryption in plaintext. Finding that text shows that the search
+        // works.
+        if let Some(security) = security_protocol {
             assert!(
-                relay.saw(b"/multistream/1.0.0"),
+                relay.has_recorded(b"/multistream/1.0.0"),
                 "{transport:?}: the recording can be read"
             );
             assert!(
-                relay.saw(security.as_bytes()),
+                relay.has_recorded(security.as_bytes()),
                 "{transport:?}: {security} was negotiated"
             );
         }
-        assert!(!relay.saw(CANARY), "{transport:?}: canary in the clear");
+        assert!(
+            !relay.has_recorded(CANARY),
+            "{transport:?}: canary in the clear"
+        );
         for secret in ["/palisade/", "/meshsub/", "PLS1", "palisade/0"] {
             assert!(
-                !relay.saw(secret.as_bytes()),
+                !relay.has_recorded(secret.as_bytes()),
                 "{transport:?}: {secret} in the clear"
             );
         }

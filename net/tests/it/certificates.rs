@@ -1,5 +1,5 @@
-//! Goal: forwarding certificates does not use up the limit that peers apply to a node's own
-//! messages.
+//! Goal: a node that forwards commit certificates does not use up the rate limit that its peers
+//! apply to it, so its own votes still arrive.
 
 use std::time::Duration;
 
@@ -32,8 +32,9 @@ pub(crate) fn certificate(seed: u8, height: u64) -> Signed<RelayedCertificate> {
     )
 }
 
-/// A node that accepts ten consensus messages from each peer, and then none for an hour.
-fn frugal(seed: u8) -> Config {
+/// The configuration of a node that accepts ten consensus messages from each peer, and then one an
+/// hour.
+fn with_low_limit(seed: u8) -> Config {
     let mut config = config(seed, Transport::Quic);
     config.limits.consensus.peer_messages = Rate {
         count: 1,
@@ -43,12 +44,12 @@ fn frugal(seed: u8) -> Config {
     config
 }
 
-/// Three peers, each within its limit, send more certificates than the next node accepts from the
-/// host.
+/// Three peers, each within its limit, together send more certificates than the neighbour accepts
+/// from the host.
 #[test]
 fn forwarded_certificates_leave_room_for_votes() {
-    let host = Node::start(frugal(1));
-    let mut neighbour = Node::join(frugal(2), &host);
+    let host = Node::start(with_low_limit(1));
+    let mut neighbour = Node::join(with_low_limit(2), &host);
     host.wait_count("p2p_gossip_mesh_peers", &[("topic", "cons")], 1.0);
     for seed in 3..6 {
         let guest = connect_stranger(&host, 50 + seed);
@@ -57,10 +58,10 @@ fn forwarded_certificates_leave_room_for_votes() {
             guest.handle.broadcast_certificate(&certificate).unwrap();
         }
         let labels = [("topic", "cons"), ("outcome", "accepted")];
-        let said = f64::from(seed - 2) * 5.0;
-        host.wait_count("p2p_messages_total", &labels, said);
+        let sent = f64::from(seed - 2) * 5.0;
+        host.wait_count("p2p_messages_total", &labels, sent);
     }
-    // Messages of a connection stay in order, so all forwarded ones arrive before this.
+    // Messages of a connection stay in order, so all forwarded ones arrive before this vote.
     let last = vote(1, 9, 0, b"last");
     host.broadcast_vote(&last);
     assert_eq!(neighbour.next_vote(), last.message);

@@ -1,5 +1,6 @@
-//! Goal: nodes that know one bootnode find all others, and reconnect after the bootnode has failed or hosts
-//! have new addresses. Method: each node has its own loopback address, and each test its own network.
+//! Goal: nodes that know one bootnode find all other nodes, and reconnect after the bootnode has
+//! failed or their addresses have changed. Method: each node has its own loopback address, and each
+//! test its own /24 network.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use crate::support::{Node, Transport, config};
 use crate::world::World;
 
 /// Configuration of node `seed`, which announces that it listens on `127.95.{network}.{host}`.
-fn announcing(seed: u8, network: u8, host: u8, static_peers: Vec<Multiaddr>) -> Config {
+fn node_config(seed: u8, network: u8, host: u8, static_peers: Vec<Multiaddr>) -> Config {
     let mut config = config(seed, Transport::Quic);
     config.allow_private = true;
     let address = format!("/ip4/127.95.{network}.{host}/udp/0/quic-v1");
@@ -21,12 +22,13 @@ fn announcing(seed: u8, network: u8, host: u8, static_peers: Vec<Multiaddr>) -> 
     config
 }
 
-/// Starts a bootnode with seed 1 and others that know only it, and waits until all are connected.
+/// Starts `count` nodes and waits until all are connected. Node 1 is the bootnode, and the others
+/// know only its address.
 fn start_all(network: u8, count: u8) -> Vec<Node> {
-    let mut nodes = vec![Node::start(announcing(1, network, 1, Vec::new()))];
+    let mut nodes = vec![Node::start(node_config(1, network, 1, Vec::new()))];
     let bootnode = nodes[0].address();
     for seed in 2..=count {
-        let config = announcing(seed, network, seed, vec![bootnode.clone()]);
+        let config = node_config(seed, network, seed, vec![bootnode.clone()]);
         nodes.push(Node::start(config));
     }
     assert_all_connected(&nodes);
@@ -40,14 +42,14 @@ fn assert_all_connected(nodes: &[Node]) {
 }
 
 /// The address that a node listens on, without its peer id.
-fn listening(node: &Node) -> Multiaddr {
+fn listen_address(node: &Node) -> Multiaddr {
     node.handle.view().listening[0].clone()
 }
 
 #[test]
 fn a_newcomer_reaches_all_nodes_through_one_bootnode() {
     let mut nodes = start_all(1, 4);
-    let newcomer = announcing(5, 1, 5, vec![nodes[0].address()]);
+    let newcomer = node_config(5, 1, 5, vec![nodes[0].address()]);
     nodes.push(Node::start(newcomer));
     assert_all_connected(&nodes);
 }
@@ -60,47 +62,48 @@ fn nodes_restart_without_their_bootnode() {
     nodes.remove(0).stop();
     let stopped: Vec<(Multiaddr, Arc<World>)> = nodes
         .into_iter()
-        .map(|node| (listening(&node), node.stop()))
+        .map(|node| (listen_address(&node), node.stop()))
         .collect();
     let mut restarted = Vec::new();
     for (seed, (address, world)) in (2..).zip(stopped) {
-        let mut config = announcing(seed, 2, seed, vec![bootnode.clone()]);
+        let mut config = node_config(seed, 2, seed, vec![bootnode.clone()]);
         config.listen = vec![address];
         restarted.push(Node::start_in(config, world));
     }
     assert_all_connected(&restarted);
 }
 
-/// One after the other, all nodes get another address, the bootnode first.
+/// The nodes restart at new addresses one after the other, the bootnode first.
 #[test]
-fn all_nodes_move() {
+fn nodes_reconnect_after_all_addresses_have_changed() {
     let mut nodes = start_all(3, 4);
     let bootnode = nodes[0].address();
     for seed in 1..=4 {
         let world = nodes.remove(0).stop();
-        let moved = announcing(seed, 3, 10 + seed, vec![bootnode.clone()]);
+        let moved = node_config(seed, 3, 10 + seed, vec![bootnode.clone()]);
         nodes.push(Node::start_in(moved, world));
         assert_all_connected(&nodes);
     }
 }
 
-/// A full node that dials only the bootnode restarts with another address and without its files. Another
-/// node then connects to it at this address.
+/// A full node that dials only the bootnode restarts with another address and without its files.
+/// Another node then connects to it at this address.
 #[test]
 fn a_moved_node_is_dialled_at_its_new_address() {
-    let bootnode = Node::start(announcing(1, 4, 1, Vec::new()));
+    let bootnode = Node::start(node_config(1, 4, 1, Vec::new()));
     let full_node = |seed, host| {
-        let mut config = announcing(seed, 4, host, vec![bootnode.address()]);
+        let mut config = node_config(seed, 4, host, vec![bootnode.address()]);
         config.role = Role::Full;
         config.proof = None;
         config
     };
     let host = Node::start(full_node(20, 20));
-    for address in [21, 22] {
-        let mut guest = full_node(21, address);
+    for last_octet in [21, 22] {
+        let mut guest = full_node(21, last_octet);
+        // Static peers are exempt from this limit, so the guest dials only the bootnode.
         guest.connections.pending_out = 0;
         let guest = Node::start(guest);
-        let (peer, address) = (guest.handle.peer_id(), listening(&guest).to_string());
+        let (peer, address) = (guest.handle.peer_id(), listen_address(&guest).to_string());
         host.wait("the guest is dialled", |view| {
             view.peers.iter().any(|row| {
                 let is_there = row.address.to_string().starts_with(&address);

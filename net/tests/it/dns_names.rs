@@ -1,5 +1,5 @@
-//! Goal: a static peer with a DNS name is found again after its host has moved. Method: a DNS server on
-//! loopback, whose answer changes.
+//! Goal: a static peer with a DNS name is found again after its IP address has changed. Method: a
+//! DNS server on loopback, whose answer changes.
 
 use std::net::{Ipv4Addr, UdpSocket};
 use std::sync::{Arc, Mutex};
@@ -10,20 +10,20 @@ use crate::name_server;
 use crate::support::{Node, Transport, config};
 use crate::world::lock;
 
-const BEFORE: Ipv4Addr = Ipv4Addr::new(127, 94, 0, 1);
-const AFTER: Ipv4Addr = Ipv4Addr::new(127, 94, 0, 2);
+const OLD_IP: Ipv4Addr = Ipv4Addr::new(127, 94, 0, 1);
+const NEW_IP: Ipv4Addr = Ipv4Addr::new(127, 94, 0, 2);
 
 #[test]
 fn names_are_resolved_anew_for_each_dial() {
-    let ip = Arc::new(Mutex::new(BEFORE));
-    let port = UdpSocket::bind((BEFORE, 0)).unwrap().local_addr().unwrap();
-    let port = port.port();
+    let ip = Arc::new(Mutex::new(OLD_IP));
+    let free_address = UdpSocket::bind((OLD_IP, 0)).unwrap().local_addr().unwrap();
+    let port = free_address.port();
     let start_host = |ip: Ipv4Addr| {
         let mut host = config(1, Transport::Quic);
         host.listen = vec![format!("/ip4/{ip}/udp/{port}/quic-v1").parse().unwrap()];
         Node::start(host)
     };
-    let host = start_host(BEFORE);
+    let host = start_host(OLD_IP);
     let mut guest = config(2, Transport::Quic);
     let name: Multiaddr = format!("/dns4/boot.palisade.example/udp/{port}/quic-v1")
         .parse()
@@ -40,10 +40,10 @@ fn names_are_resolved_anew_for_each_dial() {
             peers.any(|row| row.address.to_string().contains(&ip.to_string()))
         });
     };
-    wait_for_host_at(BEFORE);
+    wait_for_host_at(OLD_IP);
 
     host.stop();
-    *lock(&ip) = AFTER;
-    let _host = start_host(AFTER);
-    wait_for_host_at(AFTER);
+    *lock(&ip) = NEW_IP;
+    let _host = start_host(NEW_IP);
+    wait_for_host_at(NEW_IP);
 }

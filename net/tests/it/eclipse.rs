@@ -1,4 +1,5 @@
-//! Goal: an attacker with many peer ids at few IP addresses cannot be all that a node is connected to.
+//! Eclipse attack. Goal: an attacker with many peer ids at a few IP addresses cannot take all
+//! connections of a node, the victim.
 
 use libp2p::multiaddr::Protocol;
 use net::{
@@ -9,26 +10,27 @@ use protocol::keys::SecretKey;
 use protocol::units::Height;
 use tokio::runtime::Runtime;
 
-use crate::poisoned_records::{invented, known, record};
+use crate::poisoned_records::{fake_record, known_peer, record};
 use crate::raw::{Raw, Reply, frame, hello, protocol_name};
 use crate::support::{Node, Transport, chain, config, member, node_secret, vote};
 use crate::world::World;
 
-/// The seed of the honest validator's node.
+/// The key seed of the honest validator's node.
 const HONEST: u8 = 2;
 /// Number of hostile peers, at three IP addresses.
 const HOSTILE: u8 = 60;
-/// How many of them wait until the node dials them. The others connect to it.
+/// Number of hostile peers that wait until the victim dials them. The others dial the victim.
 const WAITING: u8 = 24;
-/// Number of invented nodes in an answer, which has room for one more.
-const INVENTED: u16 = 31;
-/// Peers that the node dials: eight from its address book, and the bootnode.
+/// Number of records of nonexistent nodes in a response. The sender's own record fills the last
+/// place.
+const FAKE_RECORDS: u16 = 31;
+/// Number of peers that the victim dials: eight from its address book, and the bootnode.
 const DIALLED: usize = 9;
-/// Connections that it accepts: four from each IP address.
+/// Number of connections that the victim accepts: four from each IP address.
 const ACCEPTED: usize = 12;
 
 /// The address that a hostile peer listens on and connects from.
-fn source(number: u8) -> Option<Multiaddr> {
+fn hostile_address(number: u8) -> Option<Multiaddr> {
     let address = format!("/ip4/127.96.{}.1/udp/0/quic-v1", number % 3);
     address.parse().ok()
 }
@@ -43,27 +45,30 @@ fn record_of(key: &SecretKey, address: &Multiaddr) -> Vec<u8> {
     record(key, &chain(), now_ms, (*ip, *port))
 }
 
-/// Lets a hostile peer answer each request for peers with the records of itself and of invented nodes.
-/// Returns what an address book has about it after a connection.
+/// Spawns a hostile peer that answers each `peers` request with its own record and fake ones.
+/// Returns the entry that an address book has for this peer after a connection.
 fn serve(runtime: &Runtime, number: u8, peer: Raw) -> KnownPeer {
     let address = peer.address();
     let own = record_of(&peer.node_key(), &address);
-    let mut answer = (INVENTED + 1).to_be_bytes().to_vec();
+    let mut answer = (FAKE_RECORDS + 1).to_be_bytes().to_vec();
     answer.extend_from_slice(&own);
-    for port in 1..=INVENTED {
-        answer.extend(invented(&chain(), u16::from(number) * INVENTED + port));
+    for port in 1..=FAKE_RECORDS {
+        answer.extend(fake_record(
+            &chain(),
+            u16::from(number) * FAKE_RECORDS + port,
+        ));
     }
     drop(runtime.spawn(peer.serve(frame(&answer))));
     KnownPeer {
         addresses: vec![address],
-        ..known(&own)
+        ..known_peer(&own)
     }
 }
 
 /// Connects a hostile peer; `None` if it is refused.
 async fn connect(number: u8, victim: Multiaddr) -> Option<Raw> {
     let protocol = protocol_name(RequestProtocol::Peers);
-    let mut peer = Raw::dial(victim, source(number), protocol).await?;
+    let mut peer = Raw::dial(victim, hostile_address(number), protocol).await?;
     let reply = peer.send_hello(frame(&hello())).await;
     matches!(reply, Reply::Answered(_)).then_some(peer)
 }
@@ -83,17 +88,17 @@ fn without_proof(seed: u8, role: Role) -> Config {
     }
 }
 
-/// The node restarts and knows only hostile peers. It dials eight of them before its bootnode, a seed, tells it
-/// of a validator's node.
+/// The victim starts with only hostile peers in its address book, and dials eight of them. Its
+/// bootnode, a seed node, has the address of an honest validator.
 ///
-/// This fails unless `DialTargets::add_known_peers` adds validators even if enough peers are connected: the
-/// eight would stay connected, so the node would never dial another one.
+/// This test fails unless `DialTargets::add_known_peers` adds validators even if enough peers are
+/// connected: the eight never disconnect, so the victim would never dial another peer.
 #[test]
 fn a_node_among_hostile_peers_reaches_a_validator() {
     let runtime = Runtime::new().unwrap();
     let waiting = (0..WAITING).map(|number| {
         let protocol = protocol_name(RequestProtocol::Peers);
-        let peer = runtime.block_on(Raw::start(source(number), protocol));
+        let peer = runtime.block_on(Raw::start(hostile_address(number), protocol));
         serve(&runtime, number, peer)
     });
     let address_book = World::that_knows(waiting);
@@ -101,7 +106,7 @@ fn a_node_among_hostile_peers_reaches_a_validator() {
     let honest = Node::start(config(HONEST, Transport::Quic));
     let record = record_of(&node_secret(HONEST), &honest.address());
     let bootnode = without_proof(3, Role::Seed);
-    let bootnode = Node::start_in(bootnode, World::that_knows([known(&record)]));
+    let bootnode = Node::start_in(bootnode, World::that_knows([known_peer(&record)]));
     let mut victim = without_proof(1, Role::Full);
     victim.static_peers = vec![bootnode.address()];
     let mut victim = Node::start_in(victim, address_book);
@@ -126,9 +131,10 @@ fn a_node_among_hostile_peers_reaches_a_validator() {
             serve(&runtime, number, peer);
         }
     }
-    victim.wait("hostile peers have all places", |view| {
-        count(view, Direction::Inbound) == ACCEPTED
-    });
+    victim.wait(
+        "hostile peers have reached the limits of their IP addresses",
+        |view| count(view, Direction::Inbound) == ACCEPTED,
+    );
     honest.wait_for_peers(1);
     honest.broadcast_vote(&vote(HONEST, 5, 0, b"block"));
     assert_eq!(victim.next_vote().height, Height(5));

@@ -1,5 +1,6 @@
-//! Goal: a flood gets its sender limited, and does not affect consensus.
-//! Method: a node without limits of its own publishes well-formed transactions as fast as it can.
+//! Goal: a peer that floods a node is rate-limited and penalized, and consensus messages still
+//! arrive. Method: a node with raised rate limits publishes well-formed transactions as fast as it
+//! can.
 
 use net::{CommandError, Config, RateLimits, Topic};
 
@@ -8,8 +9,8 @@ use protocol::units::Height;
 use crate::support::{Node, Transport, cluster, config, stranger, vote};
 use crate::transfers::transfer;
 
-/// Removes the rate limit that an honest node applies to its own messages.
-fn unpaced(mut config: Config) -> Config {
+/// Raises the rate limits for transactions, which an honest node also applies to its own messages.
+fn with_raised_limits(mut config: Config) -> Config {
     let mut limits = RateLimits::default();
     limits.tx.peer_messages = limits.tx.peer_messages.times(1_000);
     limits.tx.peer_bytes = limits.tx.peer_bytes.times(100);
@@ -17,10 +18,10 @@ fn unpaced(mut config: Config) -> Config {
     config
 }
 
-/// Publishes until the condition holds or 20,000 messages are out.
-fn flood(flooder: &Node, mut until: impl FnMut() -> bool) {
+/// Publishes transactions until `is_done` returns true or 20,000 have been sent.
+fn flood(flooder: &Node, mut is_done: impl FnMut() -> bool) {
     for nonce in 0..20_000 {
-        if nonce % 64 == 0 && until() {
+        if nonce % 64 == 0 && is_done() {
             return;
         }
         let bytes = transfer(77, nonce);
@@ -33,7 +34,7 @@ fn flood(flooder: &Node, mut until: impl FnMut() -> bool) {
 #[test]
 fn flooder_is_rate_limited_then_banned() {
     let host = Node::start(config(1, Transport::Quic));
-    let flooder = Node::join(unpaced(stranger(50, Transport::Quic)), &host);
+    let flooder = Node::join(with_raised_limits(stranger(50, Transport::Quic)), &host);
     flooder.wait_for_peers(1);
     flood(&flooder, || !host.handle.view().bans.is_empty());
     let view = host.wait("banned", |view| !view.bans.is_empty());
@@ -41,16 +42,21 @@ fn flooder_is_rate_limited_then_banned() {
     assert_eq!(view.bans[0].reason, "overflow");
     host.wait("disconnected", |view| view.peers.is_empty());
     let limited = host.metric("p2p_rate_limited_total", &[("scope", "relayer")]);
-    // The first 49 are free, and 20 more lead to a refusal.
-    assert!(limited >= 69.0, "rate-limited before: {limited}");
+    // The first 49 messages above the limit are not penalized. Each further one costs one point of
+    // score, and a score of -20 leads to a short ban.
+    assert!(
+        limited >= 69.0,
+        "only {limited} messages were rate-limited before the ban"
+    );
     host.wait_count("p2p_bans_total", &[("reason", "overflow")], 1.0);
     host.wait_count("p2p_banned_peers", &[], 1.0);
 }
 
+/// A quarantined peer may gossip only consensus messages for a while.
 #[test]
 fn validator_is_quarantined_not_banned() {
     let mut host = Node::start(config(1, Transport::Quic));
-    let flooder = Node::join(unpaced(config(2, Transport::Quic)), &host);
+    let flooder = Node::join(with_raised_limits(config(2, Transport::Quic)), &host);
     host.wait("the handshake", |view| {
         view.peers.iter().any(|row| row.validator.is_some())
     });
@@ -67,21 +73,21 @@ fn validator_is_quarantined_not_banned() {
             .first()
             .is_some_and(|row| row.standing == "quarantined")
     });
-    assert!(view.bans.is_empty(), "rate alone bans no validator");
-    assert_eq!(view.peers[0].score, 0.0, "nor does it cost score");
+    assert!(view.bans.is_empty(), "the validator is not banned");
+    assert_eq!(view.peers[0].score, 0.0, "the validator keeps its score");
     flooder.broadcast_vote(&vote(2, 9, 0, b"still here"));
-    assert_eq!(host.next_vote().height, Height(9), "its votes still count");
+    assert_eq!(host.next_vote().height, Height(9), "its votes still arrive");
 }
 
 #[test]
 fn other_messages_arrive_during_a_flood() {
     let mut nodes = cluster(3, Transport::Quic);
-    let mut guest = unpaced(stranger(50, Transport::Quic));
+    let mut guest = with_raised_limits(stranger(50, Transport::Quic));
     guest.static_peers = nodes.iter().map(Node::address).collect();
     let flooder = Node::start(guest);
     flooder.wait_for_peers(3);
     let all_banned = |nodes: &[Node]| nodes.iter().all(|node| !node.handle.view().bans.is_empty());
-    // At most one burst of the signer's limit gets through, however long the flood lasts.
+    // Send at most one burst of votes, so that the signer's rate limit drops none of them.
     let burst = u64::from(RateLimits::default().consensus.signer_messages.burst);
     let mut height = 0;
     flood(&flooder, || {
@@ -97,7 +103,7 @@ fn other_messages_arrive_during_a_flood() {
             (1..=height).map(|_| node.next_vote().height.0).collect();
         assert_eq!(heights.len() as u64, height, "every vote arrived");
         let view = node.handle.view();
-        assert_eq!(view.bans.len(), 1, "and no honest peer was banned");
+        assert_eq!(view.bans.len(), 1, "no honest peer was banned");
         assert_eq!(view.bans[0].peer, flooder.handle.peer_id());
     }
 }

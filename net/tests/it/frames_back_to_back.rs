@@ -1,5 +1,6 @@
-//! Goal: no message is lost when frames of maximal size arrive back to back. With less headroom
-//! below its transmit limit, gossipsub would silently drop most of them.
+//! Goal: no gossip message is lost when frames of maximal size arrive back to back. Gossipsub
+//! applies its size limit to its whole read buffer, and silently drops frames that exceed it
+//! together. `PAYLOAD_BYTES_MAX` must therefore stay well below that limit.
 
 use net::{Config, ConsensusEvent, PAYLOAD_BYTES_MAX};
 use protocol::block::HEADER_BYTES;
@@ -15,13 +16,15 @@ const FRAMES: u32 = 200;
 /// would need longer for more of them.
 const AT_ONCE: u32 = 20;
 
-fn roomy(mut config: Config) -> Config {
+/// Raises the rate limits for consensus messages, so that they drop no frame.
+fn with_raised_limits(mut config: Config) -> Config {
     let consensus = &mut config.limits.consensus;
     consensus.peer_bytes = consensus.peer_bytes.times(100);
     consensus.signer_messages = consensus.signer_messages.times(100);
     config
 }
 
+/// A proposal and a block whose envelope has exactly `PAYLOAD_BYTES_MAX` bytes.
 fn full_frame(round: u32) -> (Signed<Proposal>, Vec<u8>) {
     let empty = proposal(1, round, BlockId::ZERO);
     let overhead = seal_proposal(&empty, &[]).len() + HEADER_BYTES;
@@ -32,8 +35,8 @@ fn full_frame(round: u32) -> (Signed<Proposal>, Vec<u8>) {
 #[test]
 fn two_hundred_full_frames_all_arrive() {
     for transport in [Transport::Quic, Transport::Noise] {
-        let host = Node::start(roomy(config(1, transport)));
-        let mut guest = Node::join(roomy(config(2, transport)), &host);
+        let host = Node::start(with_raised_limits(config(1, transport)));
+        let mut guest = Node::join(with_raised_limits(config(2, transport)), &host);
         host.wait_for_peers(1);
         guest.wait_for_peers(1);
         let mut rounds = Vec::new();

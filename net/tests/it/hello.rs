@@ -1,4 +1,6 @@
-//! Goal: a peer has no rights before the handshake, and its claims are verified.
+//! Tests of the handshake (`hello`). Goal: a node disconnects peers of other chains and peers that
+//! send no handshake, and verifies the `PeerProof` with which a peer claims to belong to a
+//! validator.
 
 use net::{Clock, Config, PROOF_LIFETIME_MS_MAX, PeerProof, RequestProtocol, Role};
 use protocol::digest::{ChainId, Digest};
@@ -17,7 +19,7 @@ fn chain_with_our_prefix() -> ChainId {
     ChainId(Digest(bytes))
 }
 
-/// Node 2 of the given chain dials node 1 of ours.
+/// Starts a host on our chain, and a peer on the chain `other` that dials it.
 fn dial_from(other: ChainId, transport: Transport) -> (Node, Node) {
     let host = Node::start(config(1, transport));
     let guest = Config {
@@ -35,20 +37,23 @@ fn wrong_chain_stops_at_hello() {
         for other in [elsewhere, chain_with_our_prefix()] {
             let (host, guest) = dial_from(other, transport);
             let labels = [("transport", label), ("reason", "wrong_chain")];
-            let seen = |node: &Node| node.metric("p2p_handshake_failures_total", &labels);
+            let failures = |node: &Node| node.metric("p2p_handshake_failures_total", &labels);
             // The first node to read the other's handshake closes the connection; the other may not
             // learn why.
-            poll("one of them sees it", || seen(&host) + seen(&guest) >= 1.0);
+            poll("one node counts the failure", || {
+                failures(&host) + failures(&guest) >= 1.0
+            });
             assert!(host.handle.view().peers.is_empty());
             assert!(guest.handle.view().peers.is_empty());
             assert!(
                 guest.handle.view().bans.is_empty(),
-                "an honest mistake over TLS"
+                "a wrong chain over TLS is not an offence"
             );
         }
     }
 }
 
+/// The Noise prologue contains the chain id, so the connection fails before any `hello`.
 #[test]
 fn wrong_chain_fails_in_the_noise_handshake() {
     let (host, guest) = dial_from(chain_with_our_prefix(), Transport::Noise);
@@ -75,7 +80,7 @@ fn wrong_chain_fails_in_the_noise_handshake() {
 }
 
 #[test]
-fn foreign_proof_is_fatal() {
+fn a_peer_with_the_proof_of_another_peer_is_banned() {
     let host = Node::start(config(1, Transport::Quic));
     let mut faulty = stranger(2, Transport::Quic);
     faulty.proof = Some(proof(3));
@@ -85,29 +90,29 @@ fn foreign_proof_is_fatal() {
     assert_eq!(view.bans[0].reason, "foreign_proof");
     assert!(
         view.bans[0].until_ms - view.bans[0].since_ms >= 15 * 60_000,
-        "a ban, not a refusal"
+        "the ban lasts at least 15 minutes"
     );
-    host.wait("and gone", |view| view.peers.is_empty());
+    host.wait("the peer is disconnected", |view| view.peers.is_empty());
 }
 
 #[test]
-fn expired_unsigned_and_missing_proofs_give_no_role() {
+fn expired_forged_and_missing_proofs_give_no_role() {
     let host = Node::start(config(1, Transport::Quic));
     let long_ago = Clock::system().unix_ms() - 2 * PROOF_LIFETIME_MS_MAX;
     let peer = |seed| node_key(seed).peer_id();
-    let sign = |key, seed, at| {
+    let sign = |signer_seed, seed, issued_ms| {
         PeerProof::sign(
-            &session_key(key),
+            &session_key(signer_seed),
             &chain(),
             Role::Validator,
             validator(seed),
             peer(seed),
-            at,
+            issued_ms,
         )
     };
     let expired = sign(2, 2, long_ago);
-    let unsigned = sign(9, 3, Clock::system().unix_ms());
-    let cases = [(2, Some(expired)), (3, Some(unsigned)), (4, None)];
+    let forged = sign(9, 3, Clock::system().unix_ms());
+    let cases = [(2, Some(expired)), (3, Some(forged)), (4, None)];
     let mut guests = Vec::new();
     for (seed, proof) in cases {
         let mut guest = config(seed, Transport::Quic);
@@ -125,6 +130,7 @@ fn expired_unsigned_and_missing_proofs_give_no_role() {
     }
 }
 
+/// Test nodes start with validators 1 to 8, so the host does not know validator 20 at first.
 #[test]
 fn proof_counts_once_its_validator_is_admitted() {
     let host = Node::start(config(1, Transport::Quic));
@@ -135,11 +141,13 @@ fn proof_counts_once_its_validator_is_admitted() {
     host.handle
         .set_validators(vec![crate::support::member(20)])
         .unwrap();
-    host.wait("admitted", |view| {
+    host.wait("the peer has its validator", |view| {
         view.peers[0].validator == Some(validator(20))
     });
     host.handle.set_validators(Vec::new()).unwrap();
-    host.wait("dismissed", |view| view.peers[0].validator.is_none());
+    host.wait("the peer has lost its validator", |view| {
+        view.peers[0].validator.is_none()
+    });
     drop(guest);
 }
 

@@ -1,4 +1,5 @@
-//! Goal: votes that were lost in gossip are requested again.
+//! Goal: a node recovers votes that it has missed in gossip. It does so with `voteset` requests, in
+//! which two peers exchange the messages of a round.
 
 use std::time::Duration;
 
@@ -10,19 +11,27 @@ use crate::support::{Node, Transport, cluster, config, vote};
 use crate::world::lock;
 
 #[test]
-fn offered_round_is_exchanged_both_ways() {
+fn one_request_exchanges_votes_in_both_directions() {
     let mut nodes = cluster(2, Transport::Quic);
-    let [ours, theirs] = [vote(1, 5, 3, b"block"), vote(2, 5, 3, b"block")];
-    lock(&nodes[0].world.rounds).insert((5, 3), vec![seal_vote(&ours)]);
-    lock(&nodes[1].world.rounds).insert((5, 3), vec![seal_vote(&theirs)]);
+    let [requester_vote, responder_vote] = [vote(1, 5, 3, b"block"), vote(2, 5, 3, b"block")];
+    lock(&nodes[0].world.rounds).insert((5, 3), vec![seal_vote(&requester_vote)]);
+    lock(&nodes[1].world.rounds).insert((5, 3), vec![seal_vote(&responder_vote)]);
     nodes[0].handle.exchange_votes(Height(5), Round(3)).unwrap();
-    assert_eq!(nodes[1].next_vote(), ours.message, "what was offered");
-    assert_eq!(nodes[0].next_vote(), theirs.message, "what was missing");
+    assert_eq!(
+        nodes[1].next_vote(),
+        requester_vote.message,
+        "the request carries a vote"
+    );
+    assert_eq!(
+        nodes[0].next_vote(),
+        responder_vote.message,
+        "the response carries a vote"
+    );
     nodes[0].wait_count("p2p_pull_repairs_total", &[], 1.0);
 }
 
 #[test]
-fn votes_above_the_signers_quota_are_pulled_later() {
+fn votes_above_the_rate_limit_of_their_signer_are_requested_later() {
     let host = Node::start(config(1, Transport::Quic));
     let mut guest = config(2, Transport::Quic);
     // A manual clock makes the rate limits independent of the speed of the machine.

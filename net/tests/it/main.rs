@@ -1,4 +1,6 @@
-//! Integration tests of the network over real sockets on loopback.
+//! Integration tests of the `net` crate over real sockets on loopback, one file for each subject.
+//! The helpers are in `support` (test nodes), `world` (their chain and storage), `transfers`
+//! (transactions), `raw` (a peer that sends any bytes), `relay` and `name_server`.
 
 mod address_bans;
 mod ban_survives_restart;
@@ -36,7 +38,7 @@ mod world;
 
 use protocol::digest::ChainId;
 
-/// The chain of all nodes here.
+/// The chain id of the test nodes.
 pub(crate) fn chain() -> ChainId {
     ChainId::of_genesis(b"palisade-local-net-tests")
 }

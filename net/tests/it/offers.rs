@@ -1,5 +1,6 @@
-//! Goal: messages sent along with a `voteset` request are not verified again if they are known, and
-//! do not make missing ones count as duplicates.
+//! A `voteset` request asks for the missing messages of a round, and may *offer* messages that the
+//! receiver lacks. Goal: known offered messages are not verified again, and an offered proposal
+//! without its block does not make the complete proposal count as a duplicate.
 
 use net::{ConsensusEvent, RequestProtocol};
 use protocol::envelope::{seal_certificate, seal_proposal, seal_vote};
@@ -13,20 +14,21 @@ use crate::world::lock;
 /// A request for round 0 of height 5 that lists no known messages and contains this envelope.
 fn offer(envelope: &[u8]) -> Vec<u8> {
     let mut request = 5_u64.to_be_bytes().to_vec();
+    // The round (`u32`), the number of known messages (`u16`) and that of offered ones (`u16`).
     request.extend_from_slice(&[0, 0, 0, 0, 0, 0, 0, 1]);
     request.extend_from_slice(&frame(envelope));
     frame(&request)
 }
 
-/// Sends a request with each envelope in turn and returns how each ended.
-fn offered(host: &Node, envelopes: &[Vec<u8>]) -> Vec<Reply> {
+/// Sends one request for each envelope from a new peer, and returns the replies.
+fn send_offers(host: &Node, envelopes: &[Vec<u8>]) -> Vec<Reply> {
     block_on(async {
         let mut raw = Raw::handshaked(host.address(), RequestProtocol::Voteset).await;
-        let mut ended = Vec::new();
+        let mut replies = Vec::new();
         for envelope in envelopes {
-            ended.push(raw.request(offer(envelope)).await);
+            replies.push(raw.request(offer(envelope)).await);
         }
-        ended
+        replies
     })
 }
 
@@ -37,8 +39,8 @@ fn next_block(node: &mut Node) -> Option<Vec<u8>> {
     })
 }
 
-/// Proposals are stored without their blocks. A known one counts as a duplicate if it comes with
-/// its block.
+/// The host stores proposals without their blocks. A stored proposal is a duplicate even if it is
+/// offered with its block.
 #[test]
 fn known_proposals_are_not_verified_again() {
     let mut host = Node::start(config(1, Transport::Quic));
@@ -46,23 +48,27 @@ fn known_proposals_are_not_verified_again() {
     let proposal = proposal(2, 0, id);
     lock(&host.world.rounds).insert((5, 0), vec![seal_proposal(&proposal, &[])]);
     let whole = seal_proposal(&proposal, &block);
-    let news = seal_vote(&vote(3, 5, 0, b"block"));
-    let ended = offered(&host, &[whole.clone(), whole.clone(), whole, news]);
-    assert!(ended.iter().all(|end| matches!(end, Reply::Answered(_))));
-    let is_vote = host.next("what is taken", |event| match event {
+    let new_vote = seal_vote(&vote(3, 5, 0, b"block"));
+    let replies = send_offers(&host, &[whole.clone(), whole.clone(), whole, new_vote]);
+    assert!(
+        replies
+            .iter()
+            .all(|reply| matches!(reply, Reply::Answered(_)))
+    );
+    let is_vote = host.next("the first delivered message", |event| match event {
         ConsensusEvent::Proposal { .. } => Some(false),
         ConsensusEvent::Vote { .. } => Some(true),
         _ => None,
     });
-    assert!(is_vote, "the proposal was held");
+    assert!(is_vote, "the known proposal is not delivered again");
 }
 
-/// Honest nodes never send certificates with these requests, because they are not stored.
+/// Honest nodes offer only the votes and proposals of a round.
 #[test]
-fn certificates_are_not_offered() {
+fn a_request_that_offers_a_certificate_is_malformed() {
     let host = Node::start(config(1, Transport::Quic));
-    let ended = offered(&host, &[seal_certificate(&certificate(2, 5))]);
-    assert_eq!(ended, [Reply::Failed]);
+    let replies = send_offers(&host, &[seal_certificate(&certificate(2, 5))]);
+    assert_eq!(replies, [Reply::Failed]);
     let labels = [("protocol", "voteset"), ("outcome", "broken")];
     host.wait_count("p2p_requests_total", &labels, 1.0);
 }
@@ -71,14 +77,18 @@ fn certificates_are_not_offered() {
 #[test]
 fn a_proposal_without_its_block_does_not_hide_the_whole_one() {
     let mut host = Node::start(config(1, Transport::Quic));
-    let mut beyond = Node::join(config(2, Transport::Quic), &host);
+    let mut neighbour = Node::join(config(2, Transport::Quic), &host);
     host.wait_count("p2p_gossip_mesh_peers", &[("topic", "cons")], 1.0);
     let honest = connect_stranger(&host, 50);
     let (id, block) = block(b"body");
     let proposal = proposal(3, 0, id);
-    offered(&host, &[seal_proposal(&proposal, &[])]);
+    send_offers(&host, &[seal_proposal(&proposal, &[])]);
     assert_eq!(next_block(&mut host), None);
     honest.handle.broadcast_proposal(&proposal, &block).unwrap();
     assert_eq!(next_block(&mut host), Some(block.clone()));
-    assert_eq!(next_block(&mut beyond), Some(block), "and it travels on");
+    assert_eq!(
+        next_block(&mut neighbour),
+        Some(block),
+        "the complete proposal is forwarded"
+    );
 }

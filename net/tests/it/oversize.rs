@@ -1,4 +1,5 @@
-//! Goal: a malformed frame closes its stream and is penalized, and no memory is allocated for it.
+//! Goal: a node does not serve requests that are too long, are malformed or come before the
+//! handshake. The first two kinds lower the score of their sender.
 
 use net::RequestProtocol;
 
@@ -17,39 +18,44 @@ fn oversize_length_prefix_closes_the_stream() {
         RequestProtocol::Snapshot,
     ] {
         let host = Node::start(config(1, Transport::Noise));
-        // Keep the runtime after the requests, because the host would forget a disconnected peer.
+        // The runtime keeps the connection open until the end, because the score is read from the
+        // host's list of connected peers.
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .enable_all()
             .build()
             .unwrap();
         let mut raw = runtime.block_on(Raw::handshaked(host.address(), protocol));
-        let over = u32::try_from(protocol.request_bytes_max() + 1).unwrap();
-        for prefix in [over, 1 << 31] {
-            let ended = runtime.block_on(raw.request(prefix.to_be_bytes().to_vec()));
-            assert_eq!(ended, Reply::Failed);
+        let too_long = u32::try_from(protocol.request_bytes_max() + 1).unwrap();
+        for prefix in [too_long, 1 << 31] {
+            let reply = runtime.block_on(raw.request(prefix.to_be_bytes().to_vec()));
+            assert_eq!(reply, Reply::Failed);
         }
         let labels = [("protocol", protocol.name()), ("outcome", "broken")];
         host.wait_count("p2p_requests_total", &labels, 2.0);
-        let view = host.wait("charged", |view| {
+        // Each malformed request costs five points, and the score recovers slowly.
+        let view = host.wait("the score is lowered", |view| {
             view.peers.iter().any(|row| row.score < -9.0)
         });
-        assert!(view.bans.is_empty(), "two mistakes are no ban");
+        assert!(
+            view.bans.is_empty(),
+            "two malformed requests do not lead to a ban"
+        );
     }
 }
 
 #[test]
-fn four_broken_requests_end_in_a_refusal() {
+fn repeated_malformed_requests_lead_to_a_ban_of_one_minute() {
     let host = Node::start(config(1, Transport::Quic));
     let peer = block_on(async {
         let mut raw = Raw::handshaked(host.address(), RequestProtocol::Block).await;
-        let mut answered = 0;
+        let mut failed = 0;
         while raw.request(frame(b"short")).await == Reply::Failed {
-            answered += 1;
+            failed += 1;
         }
-        assert!(answered >= 3, "disconnected after {answered}");
+        assert!(failed >= 3, "disconnected after {failed}");
         raw.peer_id()
     });
-    let view = host.wait("refused", |view| view.bans.len() == 1);
+    let view = host.wait("the peer is banned", |view| view.bans.len() == 1);
     assert_eq!(
         (view.bans[0].peer, view.bans[0].reason.as_str()),
         (peer, "broken_request")

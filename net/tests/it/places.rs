@@ -1,4 +1,6 @@
-//! Goal: messages that cost nothing do not protect a connection from eviction.
+//! Goal: a peer cannot protect its connection from eviction by sending transactions, which cost
+//! nothing to sign. A node evicts an inbound connection when a new peer arrives at its connection
+//! limit.
 
 use net::{ConsensusEvent, Topic};
 
@@ -6,8 +8,8 @@ use crate::forged_envelopes::connect_stranger;
 use crate::support::{Node, Transport, config, next, stranger};
 use crate::transfers::transfer;
 
-/// Of two unprotected peers, the first has sent a transaction. It is still evicted first, as the
-/// older one.
+/// The host has room for two peers. When a third connects, the oldest is evicted although it has
+/// sent a transaction.
 #[test]
 fn transactions_do_not_protect_from_eviction() {
     let mut host = config(1, Transport::Quic);
@@ -18,7 +20,7 @@ fn transactions_do_not_protect_from_eviction() {
     next(&mut host.events.tx, "the transaction", Some);
     let _second = connect_stranger(&host, 51);
     let _third = Node::join(stranger(52, Transport::Quic), &host);
-    first.next("its place is another's", |event| {
+    first.next("the first peer is evicted", |event| {
         matches!(event, ConsensusEvent::PeerDown { .. }).then_some(())
     });
 }

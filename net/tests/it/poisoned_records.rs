@@ -1,4 +1,5 @@
-//! Goal: a node cannot announce addresses of other nodes, replay old records, or fill address books with
+//! Nodes find each other by passing on signed address records (`PeerRecord`). Goal: a node cannot
+//! announce the record of another node as its own, replay old records, or fill address books with
 //! addresses that must not be dialled.
 
 use std::net::Ipv4Addr;
@@ -20,10 +21,11 @@ pub(crate) fn record(
     issued_ms: u64,
     (ip, port): (Ipv4Addr, u16),
 ) -> Vec<u8> {
-    let mut out = vec![1];
+    let (version, address_count, quic) = (1, 1, 0);
+    let mut out = vec![version];
     out.extend_from_slice(key.public().as_bytes());
     out.extend_from_slice(&issued_ms.to_be_bytes());
-    out.extend_from_slice(&[1, 0]);
+    out.extend_from_slice(&[address_count, quic]);
     out.extend_from_slice(&ip.to_ipv6_mapped().octets());
     out.extend_from_slice(&port.to_be_bytes());
     let digest = tagged_hash(Tag::PeerRecord, &[chain.as_ref(), &out]);
@@ -32,14 +34,14 @@ pub(crate) fn record(
 }
 
 /// The record of a node that does not exist.
-pub(crate) fn invented(chain: &ChainId, port: u16) -> Vec<u8> {
+pub(crate) fn fake_record(chain: &ChainId, port: u16) -> Vec<u8> {
     let key = SecretKey::from_bytes(sha256(&port.to_be_bytes()).as_bytes()).unwrap();
     let now_ms = Clock::system().unix_ms();
     record(&key, chain, now_ms, (Ipv4Addr::LOCALHOST, port))
 }
 
-/// A peer that another one has described by this record.
-pub(crate) fn known(record: &[u8]) -> KnownPeer {
+/// The address book entry of a peer that is known only from this record.
+pub(crate) fn known_peer(record: &[u8]) -> KnownPeer {
     let record = PeerRecord::from_bytes(record).unwrap();
     KnownPeer {
         peer: record.peer(),
@@ -49,9 +51,11 @@ pub(crate) fn known(record: &[u8]) -> KnownPeer {
     }
 }
 
-/// A request for the records from this peer on, with or without a record of the requesting node.
+/// A `peers` request for the records that start at the peer with key `first`. `own` is the record
+/// that the requester announces for itself.
 fn request(first: &PublicKey, own: Option<&[u8]>) -> Vec<u8> {
-    // An identity hash of libp2p's protobuf message with a secp256k1 key.
+    // The length of the peer id (39), the header of its identity multihash (0, 37), and the
+    // protobuf header of a secp256k1 key of 33 bytes.
     let mut out = vec![39, 0, 37, 8, 2, 18, 33];
     out.extend_from_slice(first.as_bytes());
     out.push(u8::from(own.is_some()));
@@ -63,7 +67,8 @@ fn contains(answer: &[u8], part: &[u8]) -> bool {
     answer.windows(part.len()).any(|window| window == part)
 }
 
-/// A peer announces records, and after each of them another one asks for its record.
+/// One peer announces a series of records to the host. After each, a second peer asks the host for
+/// the record of the first.
 #[test]
 fn only_the_latest_valid_record_is_passed_on() {
     let mut host = config(1, Transport::Quic);
@@ -74,20 +79,20 @@ fn only_the_latest_valid_record_is_passed_on() {
         let connect = || Raw::handshaked(host.address(), RequestProtocol::Peers);
         let (mut peer, mut other) = (connect().await, connect().await);
         let key = peer.node_key();
-        let at = |issued_ms, port| {
+        let record_at = |issued_ms, port| {
             let address = (Ipv4Addr::LOCALHOST, port);
             record(&key, &chain(), issued_ms, address)
         };
-        let (first, latest) = (at(now_ms, 3), at(now_ms + 1, 5));
+        let (first, latest) = (record_at(now_ms, 3), record_at(now_ms + 1, 5));
         for (name, announced, expected) in [
-            ("expired", at(now_ms - 25 * HOUR_MS, 1), None),
-            ("from the future", at(now_ms + HOUR_MS, 2), None),
+            ("expired", record_at(now_ms - 25 * HOUR_MS, 1), None),
+            ("from the future", record_at(now_ms + HOUR_MS, 2), None),
             ("valid", first.clone(), Some(&first)),
-            ("replayed", at(now_ms - 1, 4), Some(&first)),
+            ("replayed", record_at(now_ms - 1, 4), Some(&first)),
             ("later", latest.clone(), Some(&latest)),
         ] {
-            let announced = peer.request(request(&key.public(), Some(&announced))).await;
-            assert!(matches!(announced, Reply::Answered(_)), "{name}");
+            let reply = peer.request(request(&key.public(), Some(&announced))).await;
+            assert!(matches!(reply, Reply::Answered(_)), "{name}");
             let Reply::Answered(answer) = other.request(request(&key.public(), None)).await else {
                 panic!("{name}: no answer");
             };
@@ -98,10 +103,10 @@ fn only_the_latest_valid_record_is_passed_on() {
                 "{name}"
             );
         }
-        let elsewhere = ChainId::of_genesis(b"elsewhere");
+        let other_chain = ChainId::of_genesis(b"elsewhere");
         let address = (Ipv4Addr::LOCALHOST, 6);
-        let forged = record(&key, &elsewhere, now_ms + 2, address);
-        let foreign = at(now_ms + 3, 7);
+        let forged = record(&key, &other_chain, now_ms + 2, address);
+        let foreign = record_at(now_ms + 3, 7);
         let refused = [
             peer.request(request(&key.public(), Some(&forged))).await,
             other.request(request(&key.public(), Some(&foreign))).await,
@@ -112,10 +117,11 @@ fn only_the_latest_valid_record_is_passed_on() {
     host.wait_count("p2p_requests_total", &labels, 2.0);
 }
 
-/// Lets a node ask another one that returns only the records of invented nodes. Returns the number of peers
-/// that it knows afterwards.
+/// Connects a node to a hostile peer that serves fake records signed for `chain`, and waits for a
+/// `peers` request with this `outcome`. Returns the number of peers that the node has stored, which
+/// includes the hostile peer.
 fn peers_known_after(chain: &ChainId, allow_private: bool, outcome: &str) -> usize {
-    let peers = (1..=1_000).map(|port| known(&invented(chain, port)));
+    let peers = (1..=1_000).map(|port| known_peer(&fake_record(chain, port)));
     let mut hostile = config(2, Transport::Quic);
     hostile.allow_private = true;
     let hostile = Node::start_in(hostile, World::that_knows(peers));
@@ -135,6 +141,6 @@ fn private_addresses_are_not_stored() {
 
 #[test]
 fn forged_records_are_not_stored() {
-    let elsewhere = ChainId::of_genesis(b"elsewhere");
-    assert_eq!(peers_known_after(&elsewhere, true, "broken"), 1);
+    let other_chain = ChainId::of_genesis(b"elsewhere");
+    assert_eq!(peers_known_after(&other_chain, true, "broken"), 1);
 }

@@ -1,5 +1,5 @@
-//! Goal: every protocol has a rate limit that is enforced, and nodes stay within the limits of
-//! others.
+//! Goal: every gossip topic and request protocol has a rate limit, nodes enforce the limits of
+//! requests, and they stay within the limits of their peers.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use protocol::units::{Height, Round};
 use crate::raw::{Raw, Reply, frame, hello};
 use crate::support::{Node, Transport, block_on, config};
 
-/// A well-formed request of each protocol.
+/// A well-formed request of this protocol. Most consist of zeros of the right length.
 fn request(protocol: RequestProtocol) -> Vec<u8> {
     frame(&match protocol {
         RequestProtocol::Hello => hello(),
@@ -18,23 +18,25 @@ fn request(protocol: RequestProtocol) -> Vec<u8> {
         RequestProtocol::Block => vec![0; 32],
         RequestProtocol::Sync | RequestProtocol::Snapshot => vec![0; 8],
         RequestProtocol::Blob => vec![0; 40],
-        // A peer id of 34 bytes, an identity hash, and no record.
+        // The length of a peer id (34), its identity multihash of 32 zeros, and a zero for "no
+        // record".
         RequestProtocol::Peers => [vec![34, 0, 32], vec![0; 33]].concat(),
     })
 }
 
-fn finite(rate: Rate) -> bool {
+/// Whether a rate neither blocks everything nor is practically unlimited.
+fn is_real_limit(rate: Rate) -> bool {
     rate.count > 0 && rate.burst > 0 && !rate.per.is_zero() && rate.burst < 1 << 30
 }
 
 #[test]
-fn limits_every_protocol_has_a_quota() {
+fn every_topic_and_protocol_has_a_rate_limit() {
     for limits in [RateLimits::default(), RateLimits::local()] {
         for topic in Topic::ALL {
             let row = limits.topic(topic);
-            assert!(finite(row.peer_messages), "{topic:?}");
-            assert!(finite(row.peer_bytes), "{topic:?}");
-            assert!(finite(row.signer_messages), "{topic:?}");
+            assert!(is_real_limit(row.peer_messages), "{topic:?}");
+            assert!(is_real_limit(row.peer_bytes), "{topic:?}");
+            assert!(is_real_limit(row.signer_messages), "{topic:?}");
             assert!(limits.verify_share(topic) > 0, "{topic:?}");
             let largest = u32::try_from(net::PAYLOAD_BYTES_MAX).unwrap();
             assert!(
@@ -42,13 +44,13 @@ fn limits_every_protocol_has_a_quota() {
                 "{topic:?}: a full frame must fit"
             );
         }
-        // A full bundle has 64 transactions. It must fit into our own limit and into those of
-        // peers.
+        // One gossip message can bundle 64 transactions. They must fit into our sending limit,
+        // which is lower than the limit of our peers.
         assert!(limits.tx.peer_messages.sending().burst >= 64);
         for protocol in RequestProtocol::ALL {
             let row = limits.protocol(protocol);
-            assert!(finite(row.requests), "{protocol:?}");
-            assert!(finite(row.response_bytes), "{protocol:?}");
+            assert!(is_real_limit(row.requests), "{protocol:?}");
+            assert!(is_real_limit(row.response_bytes), "{protocol:?}");
             let largest = u32::try_from(protocol.response_bytes_max()).unwrap();
             assert!(
                 row.response_bytes.burst >= largest,
@@ -84,11 +86,12 @@ fn requests_above_the_burst_are_refused(protocol: RequestProtocol) {
     let host = Node::start(config);
     block_on(async {
         let mut raw = Raw::handshaked(host.address(), protocol).await;
+        // The handshake has already used one `hello` request.
         let spent = u32::from(protocol == RequestProtocol::Hello);
         for nth in spent..burst {
-            let ended = raw.request(request(protocol)).await;
+            let reply = raw.request(request(protocol)).await;
             assert!(
-                matches!(ended, Reply::Answered(_)),
+                matches!(reply, Reply::Answered(_)),
                 "{protocol:?}: {nth} of {burst}"
             );
         }
@@ -103,8 +106,9 @@ fn requests_above_the_burst_are_refused(protocol: RequestProtocol) {
     host.wait_count("p2p_rate_limited_total", &[("scope", "request")], 1.0);
 }
 
-/// A node that accepts five `voteset` requests from each peer, and then none for an hour.
-fn frugal(seed: u8) -> Config {
+/// The configuration of a node that accepts five `voteset` requests from each peer, and then one an
+/// hour.
+fn with_low_limit(seed: u8) -> Config {
     let mut config = config(seed, Transport::Quic);
     config.limits.voteset.requests = Rate {
         count: 1,
@@ -114,9 +118,9 @@ fn frugal(seed: u8) -> Config {
     config
 }
 
-/// A host with [`frugal`] limits, and a connected validator.
-fn host_and(guest: Config) -> (Node, Node) {
-    let host = Node::start(frugal(1));
+/// Starts a host with [`with_low_limit`], and a connected validator with the configuration `guest`.
+fn start_host_and_guest(guest: Config) -> (Node, Node) {
+    let host = Node::start(with_low_limit(1));
     let guest = Node::join(guest, &host);
     guest.wait_for_peers(1);
     host.wait("a validator", |view| {
@@ -135,24 +139,26 @@ fn request_round(guest: &Node, round: u32, outcome: &str, count: f64) {
     guest.wait_metric("p2p_requests_total", &labels, |found| found >= count);
 }
 
+/// The host refuses the sixth request, but still accepts the validator's gossip: its standing stays
+/// `open`.
 #[test]
 fn a_validator_with_too_many_requests_is_not_muted() {
-    let (host, guest) = host_and(config(2, Transport::Quic));
+    let (host, guest) = start_host_and_guest(config(2, Transport::Quic));
     for round in 0..5 {
         request_round(&guest, round, "ok", f64::from(round + 1));
     }
     request_round(&guest, 5, "failed", 1.0);
-    let view = host.wait("counted", |view| {
+    let view = host.wait("the refused request is counted", |view| {
         view.peers.iter().any(|row| row.rate_limited > 0)
     });
     assert_eq!(view.peers[0].standing, "open");
 }
 
-/// The node sends four fifths of what the host accepts. Sixteen more requests wait, and the next
-/// one fails.
+/// The guest sends only four of the five requests that the host would accept. It queues sixteen
+/// more, and the next one fails because the queue is full.
 #[test]
 fn vote_requests_stay_within_the_limit_of_the_peer() {
-    let (host, guest) = host_and(frugal(2));
+    let (host, guest) = start_host_and_guest(with_low_limit(2));
     for round in 0..4 {
         request_round(&guest, round, "ok", f64::from(round + 1));
     }

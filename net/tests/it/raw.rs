@@ -1,4 +1,6 @@
-//! A test peer that speaks the transport and one request protocol, and can send any bytes.
+//! [`Raw`], a test peer that can send any bytes as a request. It supports the real transports, the
+//! handshake protocol and one more request protocol, but no gossip. The hostile-peer tests in
+//! `testnet/hostile` use it too.
 
 use std::io;
 
@@ -10,7 +12,7 @@ use libp2p::{Multiaddr, PeerId, StreamProtocol, Swarm, SwarmBuilder, noise, tls,
 use net::RequestProtocol;
 use protocol::keys::SecretKey;
 
-use crate::support::{PATIENCE, chain};
+use crate::support::{WAIT_TIMEOUT, chain};
 
 /// Codec that writes requests unchanged, including the length prefix, and reads any response.
 #[derive(Clone, Copy, Debug)]
@@ -75,6 +77,7 @@ type Requests = request_response::Behaviour<Bytes>;
 #[derive(NetworkBehaviour)]
 pub(crate) struct RawBehaviour {
     hello: Requests,
+    /// The request protocol under test.
     other: Requests,
 }
 
@@ -86,15 +89,17 @@ pub(crate) fn protocol_name(protocol: RequestProtocol) -> StreamProtocol {
 
 fn requests(protocol: StreamProtocol) -> Requests {
     let config = request_response::Config::default()
-        .with_request_timeout(PATIENCE)
+        .with_request_timeout(WAIT_TIMEOUT)
         .with_max_concurrent_streams(100);
     Requests::with_codec(Bytes, [(protocol, ProtocolSupport::Full)], config)
 }
 
+/// A libp2p swarm with a random identity. It makes progress only while one of its async methods
+/// runs.
 pub(crate) struct Raw {
     key: Keypair,
     swarm: Swarm<RawBehaviour>,
-    /// The peer that it has dialled, or itself.
+    /// The receiver of all requests: the dialled peer. Before a dial, it is this peer's own id.
     target: PeerId,
 }
 
@@ -106,7 +111,7 @@ pub(crate) enum Reply {
     Disconnected,
 }
 
-/// A frame with the right length prefix.
+/// Prepends the length as a big-endian `u32`.
 pub(crate) fn frame(bytes: &[u8]) -> Vec<u8> {
     let mut out = u32::try_from(bytes.len()).unwrap().to_be_bytes().to_vec();
     out.extend_from_slice(bytes);
@@ -115,25 +120,33 @@ pub(crate) fn frame(bytes: &[u8]) -> Vec<u8> {
 
 /// The handshake message of a client at height zero, encoded by hand.
 pub(crate) fn hello() -> Vec<u8> {
-    let mut out = vec![0, 3];
-    out.extend_from_slice(chain().as_ref());
-    out.extend_from_slice(&[7; 8]);
-    out.push(3);
-    out.extend_from_slice(&[0; 40]);
-    out.extend_from_slice(&[3]);
-    out.extend_from_slice(b"raw");
-    out.extend_from_slice(&[0; 2]);
-    out
+    let version = 3_u16.to_be_bytes();
+    let instance_id = [7; 8];
+    let client_role = [3];
+    let tip = [0; 40];
+    let agent_with_length = b"\x03raw";
+    let no_proofs = [0; 2];
+    [
+        version.as_slice(),
+        chain().as_ref(),
+        &instance_id,
+        &client_role,
+        &tip,
+        agent_with_length,
+        &no_proofs,
+    ]
+    .concat()
 }
 
 impl Raw {
     /// Connects without a handshake.
     pub(crate) async fn connect(address: Multiaddr, protocol: RequestProtocol) -> Self {
         let connected = Self::dial(address, None, protocol_name(protocol)).await;
-        connected.expect("connects")
+        connected.expect("the connection is accepted")
     }
 
-    /// Starts a peer that is not connected, with a QUIC listener if its address is given.
+    /// Starts an unconnected peer that supports the request protocol `other`. If `from` is given,
+    /// the peer listens on this QUIC address and also dials from it.
     pub(crate) async fn start(from: Option<Multiaddr>, other: StreamProtocol) -> Self {
         let key = Keypair::generate_secp256k1();
         let prologue = [b"palisade/p2p/1/".as_slice(), chain().as_ref()].concat();
@@ -155,7 +168,7 @@ impl Raw {
             .with_quic()
             .with_behaviour(move |_| behaviour)
             .unwrap()
-            .with_swarm_config(|config| config.with_idle_connection_timeout(PATIENCE))
+            .with_swarm_config(|config| config.with_idle_connection_timeout(WAIT_TIMEOUT))
             .build();
         if let Some(from) = from {
             swarm.listen_on(from).unwrap();
@@ -168,8 +181,8 @@ impl Raw {
         Self { key, swarm, target }
     }
 
-    /// Connects, from a QUIC listener if one is given, with a protocol of any name. `None` if the
-    /// other side refuses.
+    /// Starts a peer as [`Self::start`] does, and connects it to `address` without a handshake.
+    /// Returns `None` if the connection is refused.
     pub(crate) async fn dial(
         address: Multiaddr,
         from: Option<Multiaddr>,
@@ -177,7 +190,7 @@ impl Raw {
     ) -> Option<Self> {
         let mut raw = Self::start(from, other).await;
         raw.swarm.dial(address).unwrap();
-        let connected = tokio::time::timeout(PATIENCE, async {
+        let connected = tokio::time::timeout(WAIT_TIMEOUT, async {
             loop {
                 match raw.swarm.select_next_some().await {
                     SwarmEvent::ConnectionEstablished { peer_id, .. } => return Some(peer_id),
@@ -186,11 +199,14 @@ impl Raw {
                 }
             }
         });
-        raw.target = connected.await.expect("an end")?;
+        raw.target = connected
+            .await
+            .expect("the dial succeeds or fails in time")?;
         Some(raw)
     }
 
-    /// Answers handshakes, and all other requests with the same bytes, until it is dropped.
+    /// Answers handshakes, and answers every other request with `response`, until the future is
+    /// dropped.
     pub(crate) async fn serve(mut self, response: Vec<u8>) {
         loop {
             let event = self.swarm.select_next_some().await;
@@ -218,8 +234,8 @@ impl Raw {
     /// Connects and completes the handshake.
     pub(crate) async fn handshaked(address: Multiaddr, protocol: RequestProtocol) -> Self {
         let mut raw = Self::connect(address, protocol).await;
-        let ended = raw.send_hello(frame(&hello())).await;
-        assert!(matches!(ended, Reply::Answered(_)), "{ended:?}");
+        let reply = raw.send_hello(frame(&hello())).await;
+        assert!(matches!(reply, Reply::Answered(_)), "{reply:?}");
         raw
     }
 
@@ -242,12 +258,12 @@ impl Raw {
             .behaviour_mut()
             .hello
             .send_request(&self.target, bytes);
-        self.end().await
+        self.next_reply().await
     }
 
     pub(crate) async fn request(&mut self, bytes: Vec<u8>) -> Reply {
         self.send_requests(1, &bytes);
-        self.end().await
+        self.next_reply().await
     }
 
     /// Sends `count` requests without waiting for responses.
@@ -260,12 +276,12 @@ impl Raw {
 
     /// Waits until the other side disconnects.
     pub(crate) async fn disconnected(&mut self) {
-        while self.end().await != Reply::Disconnected {}
+        while self.next_reply().await != Reply::Disconnected {}
     }
 
-    /// Waits for the next request or connection to end.
-    async fn end(&mut self) -> Reply {
-        let ended = tokio::time::timeout(PATIENCE, async {
+    /// Waits until a request gets its response or fails, or until the connection closes.
+    async fn next_reply(&mut self) -> Reply {
+        let reply = tokio::time::timeout(WAIT_TIMEOUT, async {
             loop {
                 match self.swarm.select_next_some().await {
                     SwarmEvent::ConnectionClosed { .. } => return Reply::Disconnected,
@@ -285,6 +301,6 @@ impl Raw {
                 }
             }
         });
-        ended.await.expect("ends")
+        reply.await.expect("a reply arrives in time")
     }
 }

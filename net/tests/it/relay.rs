@@ -1,4 +1,5 @@
-//! A relay between two nodes that records every byte. Dropping it cuts the connection.
+//! A TCP and UDP proxy that tests put between two nodes, to record their traffic or to cut their
+//! connection.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -9,12 +10,13 @@ use tokio::net::{TcpListener, TcpStream, UdpSocket};
 
 use crate::world::lock;
 
-pub(crate) type Tape = Arc<Mutex<Vec<u8>>>;
+/// All relayed bytes of both directions.
+pub(crate) type Recording = Arc<Mutex<Vec<u8>>>;
 
-/// Relays in the background for as long as its runtime lives.
+/// Relays in the background until it is dropped.
 pub(crate) struct Relay {
     runtime: tokio::runtime::Runtime,
-    pub(crate) tape: Tape,
+    pub(crate) recording: Recording,
 }
 
 impl Relay {
@@ -26,54 +28,56 @@ impl Relay {
             .unwrap();
         Self {
             runtime,
-            tape: Tape::default(),
+            recording: Recording::default(),
         }
     }
 
+    /// Relays TCP connections to `target`, and returns the address to connect to.
     pub(crate) fn tcp(&self, target: SocketAddr) -> SocketAddr {
         let listener = self
             .runtime
             .block_on(TcpListener::bind("127.0.0.1:0"))
             .unwrap();
         let address = listener.local_addr().unwrap();
-        let tape = Arc::clone(&self.tape);
+        let recording = Arc::clone(&self.recording);
         self.runtime.spawn(async move {
             while let Ok((inbound, _)) = listener.accept().await {
                 let outbound = TcpStream::connect(target).await.unwrap();
-                let (from_a, to_a) = inbound.into_split();
-                let (from_b, to_b) = outbound.into_split();
-                tokio::spawn(copy(from_a, to_b, Arc::clone(&tape)));
-                tokio::spawn(copy(from_b, to_a, Arc::clone(&tape)));
+                let (client_read, client_write) = inbound.into_split();
+                let (target_read, target_write) = outbound.into_split();
+                tokio::spawn(copy(client_read, target_write, Arc::clone(&recording)));
+                tokio::spawn(copy(target_read, client_write, Arc::clone(&recording)));
             }
         });
         address
     }
 
+    /// Relays datagrams between `target` and the latest client, and returns the address to send to.
     pub(crate) fn udp(&self, target: SocketAddr) -> SocketAddr {
-        let near = self
+        let client_side = self
             .runtime
             .block_on(UdpSocket::bind("127.0.0.1:0"))
             .unwrap();
-        let far = self
+        let target_side = self
             .runtime
             .block_on(UdpSocket::bind("127.0.0.1:0"))
             .unwrap();
-        let address = near.local_addr().unwrap();
-        let tape = Arc::clone(&self.tape);
+        let address = client_side.local_addr().unwrap();
+        let recording = Arc::clone(&self.recording);
         self.runtime.spawn(async move {
-            let (mut a, mut b) = (vec![0; 65_536], vec![0; 65_536]);
+            let (mut to_target, mut to_client) = (vec![0; 65_536], vec![0; 65_536]);
             let mut client = None;
             loop {
                 tokio::select! {
-                    Ok((len, from)) = near.recv_from(&mut a) => {
+                    Ok((len, from)) = client_side.recv_from(&mut to_target) => {
                         client = Some(from);
-                        lock(&tape).extend_from_slice(&a[..len]);
-                        far.send_to(&a[..len], target).await.unwrap();
+                        lock(&recording).extend_from_slice(&to_target[..len]);
+                        target_side.send_to(&to_target[..len], target).await.unwrap();
                     }
-                    Ok((len, _)) = far.recv_from(&mut b) => {
-                        lock(&tape).extend_from_slice(&b[..len]);
+                    Ok((len, _)) = target_side.recv_from(&mut to_client) => {
+                        lock(&recording).extend_from_slice(&to_client[..len]);
                         if let Some(client) = client {
-                            near.send_to(&b[..len], client).await.unwrap();
+                            client_side.send_to(&to_client[..len], client).await.unwrap();
                         }
                     }
                 }
@@ -82,8 +86,8 @@ impl Relay {
         address
     }
 
-    pub(crate) fn saw(&self, needle: &[u8]) -> bool {
-        lock(&self.tape)
+    pub(crate) fn has_recorded(&self, needle: &[u8]) -> bool {
+        lock(&self.recording)
             .windows(needle.len())
             .any(|window| window == needle)
     }
@@ -92,18 +96,19 @@ impl Relay {
 async fn copy(
     mut from: tokio::net::tcp::OwnedReadHalf,
     mut to: tokio::net::tcp::OwnedWriteHalf,
-    tape: Tape,
+    recording: Recording,
 ) {
     let mut buffer = vec![0; 65_536];
     while let Ok(len @ 1..) = from.read(&mut buffer).await {
-        lock(&tape).extend_from_slice(&buffer[..len]);
+        lock(&recording).extend_from_slice(&buffer[..len]);
         if to.write_all(&buffer[..len]).await.is_err() {
             return;
         }
     }
 }
 
-pub(crate) fn socket(address: &Multiaddr) -> SocketAddr {
+/// The IP address and port of a multiaddress of the form `/ip4/<ip>/<tcp or udp>/<port>/…`.
+pub(crate) fn socket_address(address: &Multiaddr) -> SocketAddr {
     let parts: Vec<String> = address.to_string().split('/').map(str::to_owned).collect();
     format!("{}:{}", parts[2], parts[4]).parse().unwrap()
 }

@@ -1,86 +1,93 @@
-//! Goal: after a crash and restart of a peer, gossip with it works again at once. Method: the first
-//! instance connects through a relay that is cut, so that its host considers the QUIC connection
-//! alive for half a minute. The second instance, with the same key, dials directly.
+//! Goal: gossip with a peer works again at once after that peer has crashed and restarted. Method:
+//! the peer's first instance connects to a host through a relay. The test cuts the relay, so the
+//! host considers the QUIC connection alive for half a minute. The second instance has the same key
+//! and dials the host directly.
 
 use std::time::Duration;
 
-use net::{Config, Multiaddr};
+use net::{Config, Multiaddr, Topic};
 
-use crate::relay::{Relay, socket};
-use crate::support::{Node, PATIENCE, Transport, config, vote};
+use crate::relay::{Relay, socket_address};
+use crate::support::{Node, Transport, WAIT_TIMEOUT, config, vote};
 
 /// Shorter than the timeout of a dead connection, half a minute, after which gossip would recover
 /// anyway.
 const BEFORE_CONNECTION_TIMES_OUT: Duration = Duration::from_secs(20);
+/// Gossip with a peer works once it has subscribed to this many topics.
+const TOPIC_COUNT: usize = Topic::ALL.len();
 
-/// Sets a long silence window, so that the reconnection to silent validators does not hide a fault.
-fn patient(mut config: Config) -> Config {
-    config.silence_window = PATIENCE * 10;
+/// Nodes reconnect to validators whose gossip has stopped for `silence_window`. That would hide a
+/// fault in these tests, so the window is set longer than any test runs.
+fn without_silence_check(mut config: Config) -> Config {
+    config.silence_window = WAIT_TIMEOUT * 10;
     config
 }
 
 /// The address of a node through a relay that can be cut.
-fn relayed(relay: &Relay, node: &Node) -> Multiaddr {
-    let port = relay.udp(socket(&node.address())).port();
-    let through: Multiaddr = format!("/ip4/127.0.0.1/udp/{port}/quic-v1")
+fn relayed_address(relay: &Relay, node: &Node) -> Multiaddr {
+    let port = relay.udp(socket_address(&node.address())).port();
+    let address: Multiaddr = format!("/ip4/127.0.0.1/udp/{port}/quic-v1")
         .parse()
         .unwrap();
-    through.with_p2p(node.handle.peer_id()).unwrap()
+    address.with_p2p(node.handle.peer_id()).unwrap()
 }
 
 /// Configuration of a peer that dials its host through a relay.
-fn through(relay: &Relay, host: &Node) -> Config {
-    let mut guest = patient(config(2, Transport::Quic));
-    guest.static_peers = vec![relayed(relay, host)];
+fn guest_via_relay(relay: &Relay, host: &Node) -> Config {
+    let mut guest = without_silence_check(config(2, Transport::Quic));
+    guest.static_peers = vec![relayed_address(relay, host)];
     guest
 }
 
-/// Both connections arrive within one second, in which two are otherwise taken for simultaneous
-/// dials of both sides.
+/// The two connections open within one second. The host must recognize the restart, and not treat
+/// them as simultaneous dials of both sides.
 #[test]
 fn gossip_works_after_a_restart_within_a_second() {
-    let mut host = Node::start(patient(config(1, Transport::Quic)));
+    let mut host = Node::start(without_silence_check(config(1, Transport::Quic)));
     let relay = Relay::new();
-    let guest = through(&relay, &host);
+    let guest = guest_via_relay(&relay, &host);
     let first = Node::start(guest.clone());
     host.wait("the handshake", |view| {
-        view.peers.iter().any(|row| row.topics == 4)
+        view.peers.iter().any(|row| row.topics == TOPIC_COUNT)
     });
     drop(relay);
     drop(first);
 
     let mut second = Node::join(guest, &host);
-    let subscribed = |view: &net::NetworkView| view.peers.iter().any(|row| row.topics == 4);
+    let subscribed =
+        |view: &net::NetworkView| view.peers.iter().any(|row| row.topics == TOPIC_COUNT);
     second.wait_within(
         BEFORE_CONNECTION_TIMES_OUT,
         "the host's subscriptions",
         subscribed,
     );
-    let young = |view: &net::NetworkView| view.peers.len() == 1 && view.peers[0].topics == 4;
+    let has_one_subscribed_peer =
+        |view: &net::NetworkView| view.peers.len() == 1 && view.peers[0].topics == TOPIC_COUNT;
     host.wait_within(
         BEFORE_CONNECTION_TIMES_OUT,
         "one peer after the handshake",
-        young,
+        has_one_subscribed_peer,
     );
-    let news = vote(2, 7, 0, b"back");
-    second.broadcast_vote(&news);
+    let guest_vote = vote(2, 7, 0, b"back");
+    second.broadcast_vote(&guest_vote);
     assert_eq!(host.next_vote().height.0, 7);
-    let answer = vote(1, 8, 0, b"welcome");
-    host.broadcast_vote(&answer);
+    let host_vote = vote(1, 8, 0, b"welcome");
+    host.broadcast_vote(&host_vote);
     assert_eq!(second.next_vote().height.0, 8);
 }
 
 /// The host dials a peer. After `seconds` the peer crashes, restarts and dials the host.
-fn dialled_and_back_after(seconds: u64) {
+fn restart_dialled_peer_after(seconds: u64) {
     let relay = Relay::new();
-    let guest = patient(config(2, Transport::Quic));
+    let guest = without_silence_check(config(2, Transport::Quic));
     let first = Node::start(guest.clone());
-    let mut host = patient(config(1, Transport::Quic));
-    host.static_peers = vec![relayed(&relay, &first)];
+    let mut host = without_silence_check(config(1, Transport::Quic));
+    host.static_peers = vec![relayed_address(&relay, &first)];
     let host = Node::start(host);
     host.wait("the handshake", |view| {
-        let old = |row: &net::PeerInfo| row.topics == 4 && row.connected_seconds >= seconds;
-        view.peers.iter().any(old)
+        let is_old_enough =
+            |row: &net::PeerInfo| row.topics == TOPIC_COUNT && row.connected_seconds >= seconds;
+        view.peers.iter().any(is_old_enough)
     });
     drop(relay);
     drop(first);
@@ -89,38 +96,38 @@ fn dialled_and_back_after(seconds: u64) {
     second.wait_within(
         BEFORE_CONNECTION_TIMES_OUT,
         "the host's subscriptions",
-        |view| view.peers.iter().any(|row| row.topics == 4),
+        |view| view.peers.iter().any(|row| row.topics == TOPIC_COUNT),
     );
 }
 
 /// The peer dials back after two seconds, which is too late to be taken for a simultaneous dial.
 #[test]
 fn a_dialled_peer_reconnects_after_a_restart() {
-    dialled_and_back_after(2);
+    restart_dialled_peer_after(2);
 }
 
 /// The peer dials back within one second, in which both sides could have dialled at the same time.
 #[test]
 fn a_just_dialled_peer_reconnects_after_a_restart() {
-    dialled_and_back_after(0);
+    restart_dialled_peer_after(0);
 }
 
 #[test]
 fn second_instance_connects_before_the_first_times_out() {
-    let mut host = Node::start(patient(config(1, Transport::Quic)));
+    let mut host = Node::start(without_silence_check(config(1, Transport::Quic)));
     let relay = Relay::new();
-    let guest = through(&relay, &host);
+    let guest = guest_via_relay(&relay, &host);
     let first = Node::start(guest.clone());
     let handshake = host.wait("the handshake", |view| {
         view.peers.iter().any(|row| row.connected_seconds > 2)
     });
-    let relayed = handshake.peers[0].address.clone();
+    let old_address = handshake.peers[0].address.clone();
     drop(relay);
     drop(first);
 
     let mut second = Node::join(guest, &host);
     let replaced =
-        |view: &net::NetworkView| view.peers.len() == 1 && view.peers[0].address != relayed;
+        |view: &net::NetworkView| view.peers.len() == 1 && view.peers[0].address != old_address;
     host.wait_within(
         BEFORE_CONNECTION_TIMES_OUT,
         "the old connection is gone",

@@ -1,11 +1,13 @@
-//! Goal: a validator behind a sentry takes part in consensus and file transfers, and only its sentry is
-//! connected to it. Method: the hidden validator 1, its sentry and the public validator 3.
+//! Goal: a validator behind a sentry takes part in consensus and file transfers, and only its
+//! sentry is connected to it. Method: three nodes in a line: the hidden validator, its sentry, and
+//! a public validator.
 
 use std::collections::HashSet;
 use std::time::Duration;
 
 use net::{
     BlobRequest, Clock, Config, ConsensusEvent, PeerProof, Rate, RateLimits, RequestLimits, Role,
+    Topic,
 };
 use protocol::digest::sha256;
 
@@ -14,11 +16,13 @@ use crate::support::{
 };
 use crate::world::lock;
 
+// Key seeds of the three nodes.
 const HIDDEN: u8 = 1;
 const SENTRY: u8 = 2;
 const PUBLIC: u8 = 3;
 
-/// The three nodes, once the public one knows whose sentry it is connected to.
+/// Starts `(hidden, sentry, public)`, and waits until both validators have verified the sentry's
+/// role.
 fn start() -> (Node, Node, Node) {
     start_with(&RateLimits::default())
 }
@@ -53,12 +57,13 @@ fn start_with(limits: &RateLimits) -> (Node, Node, Node) {
             let mut rows = view.peers.iter();
             rows.any(|row| {
                 (row.role, row.validator) == (Role::Sentry, Some(validator(HIDDEN)))
-                    && row.topics == 4
+                    && row.topics == Topic::ALL.len()
             })
         });
     }
     sentry.wait_for_peers(2);
-    // The hidden validator is no part of the mesh: it gets every message.
+    // The sentry sends every message to the hidden validator, so only the public one is in its
+    // mesh.
     sentry.wait_count("p2p_gossip_mesh_peers", &[("topic", "cons")], 1.0);
     (hidden, sentry, public)
 }
@@ -77,18 +82,20 @@ fn votes_and_files_pass_a_sentry() {
         vote(PUBLIC, 5, 0, b"").message.signer
     );
 
+    // Each validator fetches a blob from the other through the sentry. The blob is the peer id of
+    // the requester, so that the two blobs differ.
     let sentry = sentry.handle.peer_id();
-    for (holder, guest) in [
+    for (holder, requester) in [
         (&public.world, &hidden.handle),
         (&hidden.world, &public.handle),
     ] {
-        let blob = guest.peer_id().to_bytes();
+        let blob = requester.peer_id().to_bytes();
         let request = BlobRequest {
             key: sha256(&blob),
             offset: 0,
         };
         *lock(&holder.blob) = blob;
-        guest.fetch_chunk(sentry, request).unwrap();
+        requester.fetch_chunk(sentry, request).unwrap();
     }
     for node in [&mut hidden, &mut public] {
         let own = node.handle.peer_id().to_bytes();
@@ -97,20 +104,21 @@ fn votes_and_files_pass_a_sentry() {
     }
 }
 
-/// Goal: no validator can use up what a hidden one serves through its sentry. Method: two validators request as
-/// many blobs as they may, together more than one peer may.
+/// Goal: one requester cannot use up the rate limit for the blobs of a hidden validator. Method:
+/// two validators send four requests each through the sentry, together more than the limit of five
+/// for one peer.
 #[test]
 fn each_requester_has_its_own_limit_at_a_sentry() {
     let blob = vec![7; 1_000];
-    let within_an_hour = |burst| Rate {
+    let without_refill = |burst| Rate {
         count: 1,
         per: Duration::from_secs(3_600),
         burst,
     };
     let limits = RateLimits {
         blob: RequestLimits {
-            requests: within_an_hour(5),
-            response_bytes: within_an_hour(5_000),
+            requests: without_refill(5),
+            response_bytes: without_refill(5_000),
         },
         ..RateLimits::default()
     };
@@ -154,7 +162,7 @@ fn only_its_sentry_reaches_a_hidden_validator() {
 }
 
 #[test]
-fn a_seed_has_peers_for_a_minute() {
+fn a_seed_node_disconnects_its_peers_after_a_minute() {
     let mut seed = config(SENTRY, Transport::Quic);
     seed.role = Role::Seed;
     seed.proof = None;
@@ -166,7 +174,7 @@ fn a_seed_has_peers_for_a_minute() {
     let view = guest.wait("the handshake", |view| !view.peers.is_empty());
     assert_eq!((view.peers[0].role, view.peers[0].topics), (Role::Seed, 0));
     clock.advance(std::time::Duration::from_secs(61));
-    guest.next("the end", |event| {
+    guest.next("the seed disconnects", |event| {
         matches!(event, ConsensusEvent::PeerDown { .. }).then_some(())
     });
 }

@@ -1,17 +1,17 @@
 //! Goal: a node reconnects to a validator if gossip has stopped on a connection that is still open.
-//! Method: of two validators, one sends messages and the other none, which looks like a dead gossip
-//! stream to the host.
+//! Method: two validators connect to a host node. One publishes votes and the other publishes
+//! nothing, which looks like a dead gossip stream to the host.
 
 use std::time::Duration;
 
 use crate::support::{Node, Transport, config, poll, vote};
 
 #[test]
-fn silent_validator_is_redialled_while_others_speak() {
+fn silent_validator_is_redialled_while_others_publish() {
     let mut host = config(1, Transport::Quic);
     host.silence_window = Duration::from_millis(300);
     let host = Node::start(host);
-    let guests: Vec<Node> = [2, 3]
+    let validators: Vec<Node> = [2, 3]
         .map(|seed| Node::join(config(seed, Transport::Quic), &host))
         .into();
     host.wait("two validators", |view| {
@@ -21,12 +21,14 @@ fn silent_validator_is_redialled_while_others_speak() {
             .count()
             == 2
     });
-    let before = host.metric("p2p_gossip_redials_total", &[]);
+    let redials_before = host.metric("p2p_gossip_redials_total", &[]);
     let mut height = 0;
-    poll("redialled", || {
+    poll("a redial", || {
         height += 1;
-        guests[0].broadcast_vote(&vote(2, height, 0, b"block"));
-        host.metric("p2p_gossip_redials_total", &[]) > before
+        validators[0].broadcast_vote(&vote(2, height, 0, b"block"));
+        host.metric("p2p_gossip_redials_total", &[]) > redials_before
     });
-    host.wait("and back", |view| view.peers.len() == 2);
+    host.wait("both validators are connected again", |view| {
+        view.peers.len() == 2
+    });
 }

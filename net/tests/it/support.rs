@@ -1,4 +1,9 @@
-//! Test nodes, whose chain and storage are in memory, and helpers that wait for conditions.
+//! Shared helpers of the network tests: [`Node`], which runs the real network stack on loopback
+//! with an in-memory chain and storage ([`World`]), signed test messages, and functions that wait
+//! for conditions.
+//!
+//! A `seed` is the number of a test node. All keys and ids of the node are derived from it. Every
+//! node admits the validators with seeds 1 to 8.
 
 use std::collections::HashSet;
 use std::net::IpAddr;
@@ -23,7 +28,10 @@ pub(crate) use crate::chain;
 use crate::world::World;
 
 /// Timeout for all conditions, far longer than any of them needs.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
+pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Number of gossip topics. A peer that has subscribed to all of them is ready to receive gossip.
+const TOPIC_COUNT: usize = Topic::ALL.len();
 
 pub(crate) fn validator(seed: u8) -> ValidatorId {
     ValidatorId(Digest([seed; 32]))
@@ -53,6 +61,7 @@ pub(crate) fn node_key(seed: u8) -> NodeKey {
     NodeKey::from_secret(&node_secret(seed)).unwrap()
 }
 
+/// The entry of validator `seed` in the list of admitted validators.
 pub(crate) fn member(seed: u8) -> ValidatorIdentity {
     ValidatorIdentity {
         validator: validator(seed),
@@ -61,6 +70,7 @@ pub(crate) fn member(seed: u8) -> ValidatorIdentity {
     }
 }
 
+/// A proof that node `seed` is the node of validator `seed`.
 pub(crate) fn proof(seed: u8) -> PeerProof {
     let now_ms = net::Clock::system().unix_ms();
     let peer = node_key(seed).peer_id();
@@ -74,6 +84,7 @@ pub(crate) fn proof(seed: u8) -> PeerProof {
     )
 }
 
+/// A prevote of validator `seed` for the block whose id is the hash of `block`.
 pub(crate) fn vote(seed: u8, height: u64, round: u32, block: &[u8]) -> Signed<Vote> {
     let key = consensus_key(seed);
     let message = Vote {
@@ -97,13 +108,13 @@ pub(crate) fn header(body: &[u8]) -> Header {
     }
 }
 
-/// A block with this body, and its id.
+/// The id and the encoding of a block with this body.
 pub(crate) fn block(body: &[u8]) -> (BlockId, Vec<u8>) {
     let header = header(body);
     (header.id(), [encode(&header), body.to_vec()].concat())
 }
 
-/// A proposal of validator `seed` with its block inline.
+/// A proposal of validator `seed` for height 5, marked as having its block inline.
 pub(crate) fn proposal(seed: u8, round: u32, block: BlockId) -> Signed<Proposal> {
     let key = consensus_key(seed);
     let message = Proposal {
@@ -125,7 +136,7 @@ pub(crate) enum Transport {
     Tls,
 }
 
-/// A running node; ends with its value.
+/// A running test node. Dropping it shuts the node down.
 pub(crate) struct Node {
     pub(crate) handle: NetHandle,
     pub(crate) events: EventQueues,
@@ -139,7 +150,7 @@ impl Drop for Node {
     }
 }
 
-/// Configuration of node `seed`, which is validator `seed` if it shows its proof.
+/// Configuration of node `seed`, with the proof that it is validator `seed`.
 pub(crate) fn config(seed: u8, transport: Transport) -> Config {
     let mut config = Config::new(chain(), node_key(seed), Role::Validator);
     config.ip_exempt = HashSet::from([IpAddr::from([127, 0, 0, 1])]);
@@ -156,7 +167,7 @@ pub(crate) fn config(seed: u8, transport: Transport) -> Config {
     config
 }
 
-/// Configuration of a node without a validator's proof.
+/// Configuration of a client node, which has no proof that it belongs to a validator.
 pub(crate) fn stranger(seed: u8, transport: Transport) -> Config {
     let mut config = config(seed, transport);
     config.role = Role::Client;
@@ -169,6 +180,7 @@ impl Node {
         Self::start_in(config, Arc::new(World::default()))
     }
 
+    /// Starts a node with the chain and storage in `world`, and waits until it listens.
     pub(crate) fn start_in(config: Config, world: Arc<World>) -> Self {
         let registry = Registry::new();
         let node = NodeInterface {
@@ -198,14 +210,14 @@ impl Node {
         Self::start(config)
     }
 
-    /// As [`Self::join`], and waits until each receives what the other publishes.
+    /// Like [`Self::join`], but also waits until both nodes see each other's gossip subscriptions.
     pub(crate) fn connect(config: Config, host: &Self) -> Self {
         let node = Self::join(config, host);
         node.wait_for_peers(1);
         let id = node.handle.peer_id();
-        host.wait("it listens", |view| {
+        host.wait("the new peer has subscribed", |view| {
             let mut peers = view.peers.iter();
-            peers.any(|row| row.peer == id && row.topics == 4)
+            peers.any(|row| row.peer == id && row.topics == TOPIC_COUNT)
         });
         node
     }
@@ -223,7 +235,7 @@ impl Node {
         self.handle.fetch_chunk(peer, request).unwrap();
     }
 
-    /// Ends the node and returns what it has stored.
+    /// Shuts the node down and returns its storage, for a restart with [`Self::start_in`].
     pub(crate) fn stop(self) -> Arc<World> {
         let (world, mut ended) = (Arc::clone(&self.world), self.handle.ended());
         drop(self);
@@ -242,20 +254,22 @@ impl Node {
             .unwrap()
     }
 
-    /// Waits until the view satisfies the condition.
+    /// Waits until the node's [`NetworkView`] satisfies the condition. On a timeout, it panics with
+    /// `description`.
     pub(crate) fn wait(
         &self,
-        what: &str,
+        description: &str,
         condition: impl Fn(&NetworkView) -> bool,
     ) -> Arc<NetworkView> {
-        self.wait_within(PATIENCE, what, condition)
+        self.wait_within(WAIT_TIMEOUT, description, condition)
     }
 
-    /// As [`Self::wait`] with another timeout, where something else would make it true later.
+    /// Like [`Self::wait`], with a custom timeout. Use it if a slower mechanism, such as a
+    /// connection timeout, would also make the condition true.
     pub(crate) fn wait_within(
         &self,
         limit: Duration,
-        what: &str,
+        description: &str,
         condition: impl Fn(&NetworkView) -> bool,
     ) -> Arc<NetworkView> {
         let mut views = self.handle.watch_view();
@@ -263,24 +277,33 @@ impl Node {
             let waited = tokio::time::timeout(limit, views.wait_for(|view| condition(view)));
             match waited.await {
                 Ok(Ok(view)) => Arc::clone(&view),
-                other => panic!("{what}: {:?}; view {:?}", other.is_ok(), self.handle.view()),
+                other => panic!(
+                    "{description}: {:?}; view {:?}",
+                    other.is_ok(),
+                    self.handle.view()
+                ),
             }
         })
     }
 
+    /// Waits until exactly `count` peers have subscribed to all topics.
     pub(crate) fn wait_for_peers(&self, count: usize) {
-        self.wait("peers that listen", |view| {
-            view.peers.iter().filter(|row| row.topics == 4).count() == count
+        self.wait("subscribed peers", |view| {
+            view.peers
+                .iter()
+                .filter(|row| row.topics == TOPIC_COUNT)
+                .count()
+                == count
         });
     }
 
     /// Waits for the next consensus event for which `pick` returns a value, and skips others.
     pub(crate) fn next<T>(
         &mut self,
-        what: &str,
+        description: &str,
         pick: impl FnMut(ConsensusEvent) -> Option<T>,
     ) -> T {
-        next(&mut self.events.consensus, what, pick)
+        next(&mut self.events.consensus, description, pick)
     }
 
     pub(crate) fn next_vote(&mut self) -> Vote {
@@ -290,7 +313,8 @@ impl Node {
         })
     }
 
-    /// Whether the queue contains an event for which `pick` returns true.
+    /// Consumes queued consensus events until `pick` returns true for one, and returns whether it
+    /// did. Does not wait for new events.
     pub(crate) fn has(&mut self, mut pick: impl FnMut(ConsensusEvent) -> bool) -> bool {
         while let Ok(event) = self.events.consensus.try_recv() {
             if pick(event) {
@@ -300,8 +324,8 @@ impl Node {
         false
     }
 
-    /// The sum of a metric over all rows that carry these labels; of a histogram, the number of
-    /// observations.
+    /// The sum of a metric over all series that have these labels. For a histogram, it is the
+    /// number of observations.
     pub(crate) fn metric(&self, name: &str, labels: &[(&str, &str)]) -> f64 {
         let families = self.registry.gather();
         let family = families
@@ -335,33 +359,38 @@ impl Node {
         &self,
         name: &str,
         labels: &[(&str, &str)],
-        ok: impl Fn(f64) -> bool,
+        condition: impl Fn(f64) -> bool,
     ) {
         poll(&format!("{name} {labels:?}"), || {
-            ok(self.metric(name, labels))
+            condition(self.metric(name, labels))
         });
     }
 }
 
-/// Polls a condition every ten milliseconds; fails the test after [`PATIENCE`].
-pub(crate) fn poll(what: &str, mut condition: impl FnMut() -> bool) {
+/// Polls a condition every ten milliseconds; fails the test after [`WAIT_TIMEOUT`].
+pub(crate) fn poll(description: &str, mut condition: impl FnMut() -> bool) {
     block_on(async {
-        let waited = tokio::time::timeout(PATIENCE, async {
+        let waited = tokio::time::timeout(WAIT_TIMEOUT, async {
             while !condition() {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         });
-        assert!(waited.await.is_ok(), "{what}: not within {PATIENCE:?}");
+        assert!(
+            waited.await.is_ok(),
+            "{description}: not within {WAIT_TIMEOUT:?}"
+        );
     });
 }
 
+/// Waits for the next event in `queue` for which `pick` returns a value, and discards earlier
+/// events.
 pub(crate) fn next<E, T>(
     queue: &mut Receiver<E>,
-    what: &str,
+    description: &str,
     mut pick: impl FnMut(E) -> Option<T>,
 ) -> T {
     block_on(async {
-        let found = tokio::time::timeout(PATIENCE, async {
+        let found = tokio::time::timeout(WAIT_TIMEOUT, async {
             while let Some(event) = queue.recv().await {
                 if let Some(found) = pick(event) {
                     return Some(found);
@@ -371,8 +400,8 @@ pub(crate) fn next<E, T>(
         });
         match found.await {
             Ok(Some(found)) => found,
-            Ok(None) => panic!("{what}: the network ended"),
-            Err(_) => panic!("{what}: not within {PATIENCE:?}"),
+            Ok(None) => panic!("{description}: the network ended"),
+            Err(_) => panic!("{description}: not within {WAIT_TIMEOUT:?}"),
         }
     })
 }
@@ -385,7 +414,7 @@ pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
         .block_on(future)
 }
 
-/// Starts nodes 1..=count; each knows those before it.
+/// Starts validators `1..=count` and waits until all of them are connected to each other.
 pub(crate) fn cluster(count: u8, transport: Transport) -> Vec<Node> {
     let mut nodes: Vec<Node> = Vec::new();
     for seed in 1..=count {
@@ -397,7 +426,7 @@ pub(crate) fn cluster(count: u8, transport: Transport) -> Vec<Node> {
         node.wait("all known as validators", |view| {
             view.peers
                 .iter()
-                .filter(|row| row.validator.is_some() && row.topics == 4)
+                .filter(|row| row.validator.is_some() && row.topics == TOPIC_COUNT)
                 .count()
                 == usize::from(count) - 1
         });

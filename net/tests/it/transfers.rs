@@ -1,4 +1,5 @@
-//! Signed transfers as envelopes, valid and forged.
+//! Test transactions: transfers with valid or forged signatures. They are encoded as envelopes, the
+//! format of gossip messages (`protocol::envelope`).
 
 use protocol::codec::encode;
 use protocol::envelope::{EnvelopeKind, seal_tx};
@@ -8,12 +9,12 @@ use protocol::units::{Amount, Height};
 
 use crate::support::{chain, consensus_key};
 
-/// A transfer of account `seed`, as an envelope.
+/// The envelope of a transfer from test account `seed` to itself, valid until height 100.
 pub(crate) fn transfer(seed: u8, nonce: u64) -> Vec<u8> {
     transfer_until(Height(100), seed, nonce)
 }
 
-/// A transfer that is valid until a given height.
+/// Like [`transfer`], but valid until the height `until`.
 pub(crate) fn transfer_until(until: Height, seed: u8, nonce: u64) -> Vec<u8> {
     let key = consensus_key(seed);
     let (to, amount) = (key.public().address(), Amount(1));
@@ -25,19 +26,20 @@ pub(crate) fn transfer_until(until: Height, seed: u8, nonce: u64) -> Vec<u8> {
     seal_tx(EnvelopeKind::Tx, &encode(message), signer, until, signature)
 }
 
-/// The same transfer with a broken signature.
+/// Like [`transfer`], but with an invalid signature.
 pub(crate) fn forged(seed: u8, nonce: u64) -> Vec<u8> {
     forge(transfer(seed, nonce))
 }
 
-/// Breaks the signature of an envelope.
+/// Invalidates the signature of an envelope by flipping a bit of its last byte.
 pub(crate) fn forge(mut envelope: Vec<u8>) -> Vec<u8> {
     let last = envelope.len() - 1;
     envelope[last] ^= 1;
     envelope
 }
 
-/// Encodes envelopes as a bundle: `u16 count | u32 length, envelope …`.
+/// Encodes several envelopes as one gossip message: a `u16` count, then a `u32` length and the
+/// bytes of each envelope.
 pub(crate) fn bundle(envelopes: &[Vec<u8>]) -> Vec<u8> {
     let mut out = u16::try_from(envelopes.len())
         .unwrap()

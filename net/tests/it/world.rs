@@ -1,4 +1,5 @@
-//! In-memory implementation of the node's interface to the network.
+//! [`World`], an in-memory fake of everything that the network asks of the rest of a node: message
+//! admission, the chain, blobs and the peer store. Tests set its fields to choose the responses.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,24 +17,28 @@ use protocol::units::{Height, Round};
 /// Envelopes by height and round.
 type Rounds = BTreeMap<(u64, u32), Vec<Vec<u8>>>;
 
-/// Implements all traits that [`net::NodeInterface`] needs, and records calls.
+/// Implements all traits that [`net::NodeInterface`] needs.
 #[derive(Default)]
 pub(crate) struct World {
-    /// Results of the admission policy by height, instead of the default.
+    /// Results of the admission policy by height. Messages of other heights are admitted.
     pub(crate) admissions: Mutex<BTreeMap<u64, Admission>>,
     pub(crate) tip: Mutex<Tip>,
     pub(crate) rounds: Mutex<Rounds>,
+    /// Encoded blocks that peers can request by id.
     pub(crate) bodies: Mutex<BTreeMap<BlockId, Vec<u8>>>,
+    /// Decided blocks for block sync, indexed by height.
     pub(crate) decided: Mutex<Vec<DecidedBlock>>,
+    /// The only file that the node serves. Its key is its SHA-256 hash.
     pub(crate) blob: Mutex<Vec<u8>>,
     pub(crate) snapshot: Mutex<SnapshotOffer>,
+    /// The access level of each chunk request so far.
     pub(crate) accesses: Mutex<Vec<BlobAccess>>,
     pub(crate) bans: Mutex<Vec<Ban>>,
     pub(crate) known: Mutex<Vec<KnownPeer>>,
 }
 
 impl World {
-    /// The storage of a node that has run before and knows these peers.
+    /// Creates the storage of a node that has saved these peers in an earlier run.
     pub(crate) fn that_knows(peers: impl IntoIterator<Item = KnownPeer>) -> Arc<Self> {
         let world = Self::default();
         lock(&world.known).extend(peers);

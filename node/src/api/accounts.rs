@@ -1,4 +1,4 @@
-//! Accounts: balance and nonces, and the transactions that concern one.
+//! Routes for an account: its balance and nonce, and the list of its transactions.
 
 use std::sync::Arc;
 
@@ -19,22 +19,23 @@ use crate::problem::Problem;
 /// pending transactions of this node.
 pub(crate) async fn account(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let address: Address = request.parse_param(0, "account.malformed")?;
-    let row = shared.snapshot().state.account(&address);
-    let next = next_nonce(&shared, address).await.unwrap_or(row.nonce);
+    let account = shared.snapshot().state.account(&address);
+    let next = next_nonce(&shared, address).await.unwrap_or(account.nonce);
     Ok(ApiResponse::Json(json!({
         "schema": "palisade.account/1", "address": address.to_string(),
-        "balance": row.balance.to_string(), "nonce": row.nonce, "next_nonce": next,
+        "balance": account.balance.to_string(), "nonce": account.nonce, "next_nonce": next,
     })))
 }
 
-/// The nonce that the account's next transaction needs, as the mempool sees it.
+/// The nonce that the account's next transaction needs, as the mempool sees it; `None` if the
+/// node is stopping.
 pub(crate) async fn next_nonce(shared: &ApiState, account: Address) -> Option<u64> {
     shared.node.next_nonce(account).await.ok()
 }
 
-/// `GET /v1/accounts/{address}/txs`: the transactions that concern an account, newest first, as far as this node
-/// keeps their blocks. It fails rather than return a list with gaps: a client that does not see its payment might
-/// send it again.
+/// `GET /v1/accounts/{address}/txs`: the transactions that involve an account, newest first, except
+/// those in pruned blocks. The route fails rather than return a list with gaps, because a client
+/// that does not see its payment might send it again.
 pub(crate) async fn txs(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let account: Address = request.parse_param(0, "account.malformed")?;
     let after = request.query.get("after").map(|text| text.parse());
@@ -46,6 +47,8 @@ pub(crate) async fn txs(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult
     listed.map(ApiResponse::Json)
 }
 
+/// Builds one page of the list. `after` is the last transaction of the previous page; the list is
+/// newest first, so this page has the transactions before it in the chain.
 fn list_txs(
     shared: &ApiState,
     account: &Address,
@@ -62,39 +65,41 @@ fn list_txs(
         }
         None => None,
     };
-    let mut found = index.account_txs(account, before, limit.saturating_add(1))?;
-    let first = history.first_height();
-    found.retain(|tx| tx.height >= first);
-    let mut more = found.len() > limit;
-    found.truncate(limit);
-    let (mut rows, mut read) = (Vec::new(), 0);
-    for in_block in found.chunk_by(|a, b| a.height == b.height) {
+    let mut positions = index.account_txs(account, before, limit.saturating_add(1))?;
+    let first_height = history.first_height();
+    positions.retain(|tx| tx.height >= first_height);
+    let mut has_more = positions.len() > limit;
+    positions.truncate(limit);
+    let (mut rows, mut bytes_read) = (Vec::new(), 0);
+    for in_block in positions.chunk_by(|a, b| a.height == b.height) {
         let stored = in_block.first().and_then(|tx| history.block(tx.height));
-        // The page ends early after enough bytes, or at a block that the disk has lost and peers must send again.
-        let Some(stored) = stored.filter(|_| read <= LISTED_BYTES_MAX) else {
-            more = true;
+        // The page ends early at the byte limit, or at a damaged block that peers must send again.
+        let Some(stored) = stored.filter(|_| bytes_read <= LISTED_BYTES_MAX) else {
+            has_more = true;
             break;
         };
         let txs = stored.block.body.0;
-        read += txs.iter().map(Vec::len).sum::<usize>();
+        bytes_read += txs.iter().map(Vec::len).sum::<usize>();
         for tx in in_block {
             let bytes = usize::try_from(tx.index).ok().and_then(|at| txs.get(at));
             let row = bytes.map(|bytes| tx_json(shared, *tx, bytes));
             rows.extend(row.transpose()?);
         }
     }
-    if rows.is_empty() && more {
-        let text = "the block with the next transaction is lost, until a peer sends it again";
+    if rows.is_empty() && has_more {
+        let text = "the block of the next transaction is unavailable until a peer sends it again";
         return Err(Problem::new("check.sync", text));
     }
-    let next = rows.last().filter(|_| more).map(|row| row["id"].clone());
+    let last = rows.last().filter(|_| has_more);
+    let next = last.map(|row| row["id"].clone());
     Ok(json!({
         "schema": "palisade.account-txs/1", "address": account.to_string(),
         "txs": rows, "after": next,
     }))
 }
 
-/// A transaction with its effect on accounts. `error` is the code of the failure, if it had no effect.
+/// One row of the list. `from` is set only if a wallet signed, `to` and `amount` only for
+/// transfers. `error` is the error code of a transaction that was included but failed.
 fn tx_json(shared: &ApiState, position: TxPosition, bytes: &[u8]) -> Result<Value, Problem> {
     let signed = decode_tx(bytes)?;
     let (id, tx) = (signed.tx_id(&shared.chain.id), &signed.message);

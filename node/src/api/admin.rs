@@ -1,4 +1,7 @@
-//! Routes to administer the node. Only the admin listener serves them.
+//! Routes under `/v1/admin`: validator keys, draining, bans and settings of the node.
+//!
+//! Only the admin listener serves them: the node's unix socket, or `api.admin_listen` for clients
+//! with a TLS certificate. The CLI calls them through `crate::admin`.
 
 use std::sync::Arc;
 
@@ -32,7 +35,8 @@ struct ByzantineRequest {
     from_height: u64,
 }
 
-/// `POST /v1/admin/byzantine`: switches a byzantine profile on or off. Local chains only.
+/// `POST /v1/admin/byzantine`: makes the node misbehave in the named way, such as `double-vote`, or
+/// behave correctly again. The route exists on local test chains only.
 pub(crate) fn byzantine(shared: &Arc<ApiState>, request: &ApiRequest) -> ApiResult {
     let body: ByzantineRequest = request.json()?;
     let profile = body.profile.as_deref().filter(|name| *name != "off");
@@ -50,13 +54,13 @@ pub(crate) fn byzantine(shared: &Arc<ApiState>, request: &ApiRequest) -> ApiResu
     ))
 }
 
-/// `POST /v1/admin/heartbeat`: a heartbeat over the newest block, signed with the validator's keys,
-/// as an `Unjail` transaction needs it.
+/// `POST /v1/admin/heartbeat`: signs the newest block with each key of the validator. An `Unjail`
+/// transaction needs this heartbeat as proof that the node is running.
 pub(crate) fn heartbeat(shared: &Arc<ApiState>, _: &ApiRequest) -> ApiResult {
     let unregistered = || {
         Problem::new(
             "check.registered",
-            "no validator has this node's keys, or no block yet",
+            "no validator has this node's keys, or the chain has no block yet",
         )
     };
     let heartbeat = shared.node.heartbeat().ok_or_else(unregistered)?;
@@ -74,8 +78,9 @@ struct RegistrationRequest {
     nonce: u64,
 }
 
-/// `POST /v1/admin/registration`: the encoded body of a transaction that registers this node as a validator, with
-/// no stake filled in. It is valid only in the operator's transaction with this nonce.
+/// `POST /v1/admin/registration`: the encoded body of a transaction that registers this node as a
+/// validator. The caller fills in the stake. The proofs of possession in the body are bound to the
+/// account `operator` and its transaction nonce `nonce`.
 pub(crate) fn registration(shared: &Arc<ApiState>, request: &ApiRequest) -> ApiResult {
     let body: RegistrationRequest = request.json()?;
     let operator = body.operator.parse::<Address>();
@@ -86,7 +91,7 @@ pub(crate) fn registration(shared: &Arc<ApiState>, request: &ApiRequest) -> ApiR
     };
     let moniker = shared.config.node.moniker.clone();
     let registration = shared.node.registration(&registrant, moniker);
-    let missing = || Problem::new("check.keys", "this node has no keys of a validator");
+    let missing = || Problem::new("check.keys", "this node has no validator keys");
     let bytes = encode(&registration.ok_or_else(missing)?);
     Ok(ApiResponse::Json(
         json!({"schema": "palisade.registration/1", "registration": hex::encode(bytes)}),
@@ -101,36 +106,40 @@ struct RotationRequest {
     roles: Vec<KeyRole>,
 }
 
-/// `POST /v1/admin/rotation`: makes new keys for these roles, with proofs of possession for the operator's
-/// `RotateKey` transaction with this nonce. Further requests return the same keys until they are registered on
-/// the chain, or the transaction has expired. The node signs with them from the height that the chain sets.
+/// `POST /v1/admin/rotation`: creates a new key for each of `roles`, with a proof of possession for
+/// the operator's `RotateKey` transaction with `nonce`. Further requests return the same keys until
+/// they are registered on the chain or the transaction has expired. The node switches to the new
+/// keys at the height that the chain sets.
 pub(crate) async fn rotation(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let body: RotationRequest = request.json()?;
     let prepared = run_blocking(move || prepare_rotation(&shared, &body)).await;
     prepared.map(ApiResponse::Json)
 }
 
+/// Checks that the validator may rotate its keys now, then creates the keys and hands them to the
+/// running node.
 fn prepare_rotation(shared: &ApiState, body: &RotationRequest) -> Result<Value, Problem> {
     let snapshot = shared.snapshot();
     let state = &snapshot.state;
-    let own = shared.validator(&snapshot).ok_or_else(|| {
+    let validator_id = shared.validator(&snapshot).ok_or_else(|| {
         let text = "no validator has this node's keys";
         Problem::new("check.registered", text)
     })?;
     let operator = body.operator.parse::<Address>();
     let operator = operator.map_err(|error| Problem::new("account.malformed", error))?;
-    let row = state.validators.get(&own);
+    let row = state.validators.get(&validator_id);
     if row.is_none_or(|row| row.operator != operator) {
-        // The keys never leave this host, so the validator of another operator could not use them.
+        // The new keys never leave this host, so they are only of use to this node's validator.
         let text = format!("{operator} does not operate the validator of this node");
         return Err(Problem::new(TxError::NotOperator.code(), text));
     }
-    let next = snapshot.height.next();
-    let allowed = state.check_rotation_rate(own, next);
+    let next_height = snapshot.height.next();
+    let allowed = state.check_rotation_rate(validator_id, next_height);
     allowed.map_err(|error| Problem::new(error.code(), error))?;
     let sync = SyncReport::new(shared, &snapshot);
     if !sync.is_synced() {
-        // `until` below would be too low, and the keys could be archived before the block that registers them.
+        // Unregistered keys are archived after `valid_until`. A node that is behind would set that
+        // height too low, and could archive the keys before the block that registers them.
         let (code, detail) = sync.describe();
         return Err(Problem::new(code, detail));
     }
@@ -139,7 +148,8 @@ fn prepare_rotation(shared: &ApiState, body: &RotationRequest) -> Result<Value, 
         operator,
         nonce: body.nonce,
     };
-    let current = state.keys_at(&own, next);
+    let current = state.keys_at(&validator_id, next_height);
+    // `serial` is the number of this rotation; the first one of a validator has number 1.
     let serial = current.map_or(1, |keys| keys.serial.saturating_add(1));
     let mut response = json!({"schema": "palisade.rotation/1", "serial": serial});
     for role in &body.roles {
@@ -147,8 +157,8 @@ fn prepare_rotation(shared: &ApiState, body: &RotationRequest) -> Result<Value, 
             let text = format!("{role} keys cannot be rotated");
             return Err(Problem::new("api.bad_request", text));
         }
-        let until = next.plus(VALID_UNTIL_BLOCKS_MAX);
-        let key = shared.key_folder.next_key(*role, until)?;
+        let valid_until = next_height.plus(VALID_UNTIL_BLOCKS_MAX);
+        let key = shared.key_folder.next_key(*role, valid_until)?;
         let (public, proof, is_registered) = if *role == KeyRole::Vrf {
             let key = VrfSecretKey::from_bytes(&key.expose());
             let NewVrfKey { key: public, proof } = registrant.prove_vrf(&key);
@@ -161,6 +171,7 @@ fn prepare_rotation(shared: &ApiState, body: &RotationRequest) -> Result<Value, 
             let is_registered = state.key_holder(&public).is_some();
             (public.to_string(), hex::encode(proof.0), is_registered)
         };
+        // The chain has this key from an earlier rotation, which the node has not finished yet.
         if is_registered {
             return Err(Problem::new("key.rotating", format!("{role} key {public}")));
         }
@@ -175,8 +186,9 @@ struct DrainRequest {
     on: bool,
 }
 
-/// `POST /v1/admin/quiesce`: starts or ends draining. A draining node accepts no new jobs, but
-/// votes.
+/// `POST /v1/admin/quiesce`: starts or ends draining; a restart ends it, too. A draining node
+/// declines new committee seats, but still votes in consensus. The field `quiet` of the response
+/// says whether the node is draining.
 pub(crate) fn drain(shared: &Arc<ApiState>, request: &ApiRequest) -> ApiResult {
     let body: DrainRequest = request.json()?;
     shared.set_draining(body.on);
@@ -203,7 +215,7 @@ fn parse_peer_id(text: &str) -> Result<PeerId, Problem> {
         .map_err(|_| Problem::new("api.bad_request", format!("{text:?} is not a peer id")))
 }
 
-/// `POST /v1/admin/bans`: bans a peer.
+/// `POST /v1/admin/bans`: bans a peer for 15 minutes; repeated bans last longer, up to a day.
 pub(crate) fn ban(shared: &Arc<ApiState>, request: &ApiRequest) -> ApiResult {
     let body: BanRequest = request.json()?;
     let peer = parse_peer_id(&body.peer_id)?;
@@ -237,16 +249,16 @@ pub(crate) fn config(shared: &Arc<ApiState>, _: &ApiRequest) -> ApiResult {
     ))
 }
 
-/// `GET /v1/admin/keys`: the public keys of the home, with their roles.
+/// `GET /v1/admin/keys`: the public keys in the node's key directory, with their roles.
 pub(crate) async fn keys(shared: Arc<ApiState>, _: ApiRequest) -> ApiResult {
-    let found = run_blocking(move || file::list(&shared.home.keys_dir())).await?;
+    let key_files = run_blocking(move || file::list(&shared.home.keys_dir())).await?;
     let row = |KeyFile { name, label, .. }: &KeyFile| {
         json!({
             "name": name, "role": label.role, "public_key": label.public_key,
             "created": label.created, "dev": label.dev, "moved": label.moved,
         })
     };
-    let rows: Vec<Value> = found.iter().map(row).collect();
+    let rows: Vec<Value> = key_files.iter().map(row).collect();
     Ok(ApiResponse::Json(
         json!({"schema": "palisade.node-keys/1", "keys": rows}),
     ))

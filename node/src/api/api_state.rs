@@ -1,4 +1,4 @@
-//! [`ApiState`], which all route handlers share.
+//! [`ApiState`], the state that all route handlers of the HTTP API share.
 
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
@@ -37,21 +37,25 @@ pub(crate) struct ApiState {
     pub(crate) certificate: Option<Arc<Certificate>>,
     pub(crate) log_filter: LogFilter,
     pub(crate) peer_id: String,
+    /// Stored blocks, and the index of their transactions, jobs and events.
     pub(crate) history: History,
     pub(crate) model_list: ModelList,
     pub(crate) host: HostInfo,
+    /// The metrics of the whole node, which `GET /metrics` exports.
     pub(crate) registry: Registry,
     pub(crate) metrics: ApiMetrics,
+    /// Nonces of recent signed requests, kept to reject replays.
     pub(crate) nonces: Mutex<UsedNonces>,
     pub(crate) rate_limits: RateLimits,
     pub(crate) budgets: Budgets,
-    /// The folder in which the keys of a rotation are created.
+    /// The directory in which `POST /v1/admin/rotation` creates new validator keys.
     pub(crate) key_folder: KeyFolder,
-    /// Whether the node accepts no new jobs, at the request of its operator.
+    /// Whether the node declines new committee seats, at the request of its operator.
     pub(crate) draining: AtomicBool,
     /// Whether other hosts can connect to a listener without TLS.
     pub(crate) plaintext_exposed: bool,
-    /// Set when the node has halted. The servers run a little longer, so that Prometheus can read the reason.
+    /// Set when the node has halted. The HTTP servers run a little longer, so that Prometheus can
+    /// scrape the reason.
     pub(crate) halted: AtomicBool,
 }
 
@@ -67,7 +71,7 @@ pub(crate) struct Budgets {
 }
 
 impl Budgets {
-    /// Unused budgets for a chain with these parameters.
+    /// Creates the budgets. The upload quotas depend on the size limits in `params`.
     pub(crate) fn new(params: &Params) -> Self {
         Self {
             connections: Connections::default(),
@@ -80,11 +84,13 @@ impl Budgets {
 }
 
 impl ApiState {
+    /// An immutable view of the ledger after the newest committed block.
     pub(crate) fn snapshot(&self) -> Arc<ChainSnapshot> {
         self.node.snapshot()
     }
 
-    /// The validator that has registered this node's session key, if there is one.
+    /// The validator that this node runs, if any. It is identified by the session key, with which
+    /// the node signs its transactions.
     pub(crate) fn validator(&self, snapshot: &ChainSnapshot) -> Option<ValidatorId> {
         snapshot.session_holder(&self.node.session_key()?)
     }

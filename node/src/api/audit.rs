@@ -1,5 +1,8 @@
-//! The audit log of this node: its newest checkpoint, its records, and proofs that it has them. The log
-//! contains only hashes of details, so it is public.
+//! Routes for the audit log of this node (`storage::audit`): checkpoints, records and proofs.
+//!
+//! The records are the leaves of a Merkle tree, and a checkpoint signs its size and root. A
+//! validator publishes the hash of its newest checkpoint on the chain; that hash is its *anchor*.
+//! These routes are public: a record shows actor, action and subject, and only a hash of details.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -22,8 +25,8 @@ pub(crate) fn checkpoint(shared: &Arc<ApiState>, _: &ApiRequest) -> ApiResult {
     })))
 }
 
-/// `GET /v1/audit/anchors`: the checkpoints of audit logs on the chain, for all validators. A log that does
-/// not contain its checkpoint was truncated or rewritten.
+/// `GET /v1/audit/anchors`: the anchor of each validator that has published one. An audit log that
+/// lacks the anchored checkpoint was truncated or rewritten.
 pub(crate) fn anchors(shared: &Arc<ApiState>, _: &ApiRequest) -> ApiResult {
     let snapshot = shared.snapshot();
     let validators = snapshot.state.validators.iter();
@@ -53,19 +56,19 @@ pub(crate) async fn records(shared: Arc<ApiState>, request: ApiRequest) -> ApiRe
     };
     let limit = request.page_limit()?;
     let (dir, chain) = (log_dir(&shared), shared.chain.id);
-    let found = run_blocking(move || read::records(&dir, chain, from, limit + 1)).await;
-    let mut found = found.map_err(unreadable)?;
-    let more = found.len() > limit;
-    found.truncate(limit);
-    let next = found.last().filter(|_| more).map(|record| record.seq);
-    let rows: Vec<Value> = found.iter().map(record_json).collect();
+    let page = run_blocking(move || read::records(&dir, chain, from, limit + 1)).await;
+    let mut page = page.map_err(unreadable)?;
+    let has_more = page.len() > limit;
+    page.truncate(limit);
+    let next = page.last().filter(|_| has_more).map(|record| record.seq);
+    let rows: Vec<Value> = page.iter().map(record_json).collect();
     Ok(ApiResponse::Json(
         json!({"schema": "palisade.audit-records/1", "records": rows, "after": next}),
     ))
 }
 
-/// The query string with which [`records`] returns the last `limit` records before `index`, or all if there are
-/// fewer.
+/// Builds the query string with which [`records`] returns up to `limit` records that directly
+/// precede `index`. The explorer uses it to page backwards through the log.
 pub(crate) fn query_before(index: u64, limit: usize) -> String {
     let count = u64::try_from(limit).map_or(index, |limit| limit.min(index));
     match index.checked_sub(count + 1) {
@@ -74,8 +77,8 @@ pub(crate) fn query_before(index: u64, limit: usize) -> String {
     }
 }
 
-/// `GET /v1/audit/proof?record=N`: proves that the log has a record, by the first signed checkpoint
-/// that covers it.
+/// `GET /v1/audit/proof?record=N`: the Merkle inclusion proof of record `N`, against the first
+/// signed checkpoint that covers it.
 pub(crate) async fn proof(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     if !request.query.contains_key("record") {
         return Err(Problem::new("api.bad_request", "?record=INDEX is missing"));

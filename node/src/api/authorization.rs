@@ -1,5 +1,7 @@
-//! Determines the roles of a caller, from its connection and the key that signed the request, and compares them
-//! with the roles that the route allows.
+//! Authorization of API requests, a step of `dispatch`.
+//!
+//! A caller gets its [`Role`]s from its connection (the unix user, or a TLS client certificate) and
+//! from the key that signed the request. It needs one of the roles that the route allows.
 
 use actix_web::HttpRequest;
 use protocol::digest::sha256;
@@ -44,17 +46,17 @@ pub(super) fn role_of_connection(
     if let Some(CertificateRole(role)) = request.conn_data() {
         return Ok(Some(*role));
     }
-    let own = nix::unistd::geteuid().as_raw();
+    let node_uid = nix::unistd::geteuid().as_raw();
     match request.conn_data() {
-        Some(PeerUid(uid)) if [own, ROOT_UID].contains(uid) => Ok(Some(Role::Operator)),
+        Some(PeerUid(uid)) if [node_uid, ROOT_UID].contains(uid) => Ok(Some(Role::Operator)),
         _ => {
-            let text = "neither the node's user nor a certificate with a role";
+            let text = "the caller is not the node's user and has no certificate with a role";
             Err(Problem::new("api.forbidden", text))
         }
     }
 }
 
-/// Rejects requests for a route that does not exist on this chain.
+/// Rejects a request for a route of local test chains, such as the faucet, on any other chain.
 pub(super) fn check_scope(route: &Route, shared: &ApiState) -> Result<(), Problem> {
     match route.scope {
         Scope::Local if !shared.chain.genesis.is_local() => {
@@ -64,8 +66,9 @@ pub(super) fn check_scope(route: &Route, shared: &ApiState) -> Result<(), Proble
     }
 }
 
-/// Whether a request to this route has to be signed. Over TLS, changes have to be: otherwise a web page
-/// could make a browser send them with the certificate of its user.
+/// Whether a request to this route has to be signed. A client certificate is not enough for admin
+/// requests other than `GET`, because a web page could make a browser send them with the
+/// certificate of its user.
 pub(super) fn signing(route: &Route, request: &HttpRequest) -> Signing {
     let has_certificate = request.conn_data::<CertificateRole>().is_some();
     match route.listener {
@@ -76,14 +79,15 @@ pub(super) fn signing(route: &Route, request: &HttpRequest) -> Signing {
     }
 }
 
-/// The roles of a key that signs requests to a listener. Consensus keys have none, because they must not be
-/// used for requests.
+/// The roles that `key` gets by signing a request to `listener`. On the public listener, a
+/// validator's keys get none, except its current session key: a consensus key must sign only
+/// consensus messages.
 pub(super) fn roles_of(key: &PublicKey, listener: ListenerKind, shared: &ApiState) -> Vec<Role> {
-    let is_key = |text: &String| text.parse::<PublicKey>().is_ok_and(|named| named == *key);
-    let is_named = |keys: &[String]| keys.iter().any(is_key);
+    let is_key = |text: &String| text.parse::<PublicKey>().is_ok_and(|other| other == *key);
+    let is_listed = |keys: &[String]| keys.iter().any(is_key);
     let api = &shared.config.api;
     if listener == ListenerKind::Admin {
-        let role = is_named(&api.operators).then_some(Role::Operator);
+        let role = is_listed(&api.operators).then_some(Role::Operator);
         return role.into_iter().collect();
     }
     let snapshot = shared.snapshot();
@@ -95,21 +99,21 @@ pub(super) fn roles_of(key: &PublicKey, listener: ListenerKind, shared: &ApiStat
     let roles = [
         (Role::Client, has_account),
         (Role::Validator, is_session_key),
-        (Role::Auditor, is_named(&api.auditors)),
+        (Role::Auditor, is_listed(&api.auditors)),
     ];
     let proved = roles.into_iter().filter(|(_, is_proved)| *is_proved);
     proved.map(|(role, _)| role).collect()
 }
 
-/// The caller of a request, if one of its roles may use the route. If both the connection and a key prove
-/// roles, the caller has only those that both prove.
+/// Returns the caller if one of its roles may use the route. If the connection proves a role and
+/// the request is signed, the signing key must have that role, too; otherwise the caller has none.
 pub(super) fn authorize(
     route: &Route,
-    connection: Option<Role>,
+    connection_role: Option<Role>,
     signer: Option<Caller>,
     metrics: &ApiMetrics,
 ) -> Result<Caller, Problem> {
-    let caller = match (connection, signer) {
+    let caller = match (connection_role, signer) {
         (Some(role), Some(signer)) if signer.has_any(&[role]) => signer,
         (Some(_), Some(signer)) => Caller::new([], signer.key),
         (None, Some(signer)) => signer,
@@ -121,11 +125,11 @@ pub(super) fn authorize(
         return Ok(caller);
     }
     let names: Vec<&str> = route.roles.iter().map(|role| role.name()).collect();
-    let text = format!("only for the role {}", names.join(" or "));
+    let text = format!("this route requires the role {}", names.join(" or "));
     Err(Problem::new("auth.role", text))
 }
 
-/// Records a change by an operator in the audit log, before it is made.
+/// Records a state-changing admin request in the audit log, before its handler runs.
 pub(super) fn record_change(
     request: &HttpRequest,
     caller: &Caller,

@@ -1,10 +1,15 @@
-//! Models, inputs and outputs: chunks under their own hash, manifests under their root.
+//! Routes to upload and download blobs: the models, inputs and outputs of jobs.
+//!
+//! A client uploads a file in chunks of 256 KiB, each addressed by its SHA-256 hash, and then posts
+//! the manifest that lists the chunks (`protocol::manifest`). The node assembles the file from
+//! them. Jobs refer to a file by the hash of its manifest, the *root*. Uploads count against the
+//! quota of the signing account ([`UploadQuotas`]).
 
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
 use std::sync::{Arc, MutexGuard, PoisonError};
 
-use actors::node::PutError;
+use actors::node::BlobAccessError;
 use protocol::codec::decode_canonical;
 use protocol::digest::{Address, Digest};
 use protocol::manifest::{FileDigest, InputManifest, ModelKind, ModelManifest};
@@ -21,13 +26,14 @@ use crate::clock;
 use crate::panic::run_blocking;
 use crate::problem::Problem;
 
-fn put_problem(error: PutError) -> Problem {
+/// Converts an error of storing a chunk or a manifest to an API error.
+fn access_problem(error: BlobAccessError) -> Problem {
     let code = match &error {
-        PutError::Blob(error) => return blob_problem(error),
-        PutError::WrongHash { .. } => "blob.digest",
-        PutError::TooLong(_) => "api.body_too_large",
-        PutError::Manifest(_) => "model.refused",
-        PutError::Queue(_) => "api.overloaded",
+        BlobAccessError::Blob(error) => return blob_problem(error),
+        BlobAccessError::WrongHash { .. } => "blob.digest",
+        BlobAccessError::TooLong(_) => "api.body_too_large",
+        BlobAccessError::Manifest(_) => "model.refused",
+        BlobAccessError::Queue(_) => "api.overloaded",
         _ => "internal",
     };
     Problem::new(code, error)
@@ -68,7 +74,8 @@ fn count_upload(
     })
 }
 
-/// Calls `change` with the upload quotas and a test for roots that an open job refers to.
+/// Calls `change` with the locked upload quotas and a predicate that tells whether a job in the
+/// ledger refers to a root. The roots of all jobs are collected on the first call of the predicate.
 fn with_uploads<T>(
     shared: &ApiState,
     change: impl FnOnce(&mut UploadQuotas, &dyn Fn(&Digest) -> bool) -> T,
@@ -100,33 +107,36 @@ fn lock_uploads(shared: &ApiState) -> MutexGuard<'_, UploadQuotas> {
 pub(crate) async fn put(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let key: Digest = request.parse_param(0, "api.bad_request")?;
     let account = signer_account(&request)?;
-    let known = shared.node.blob_length(key).await.map_err(put_problem)?;
-    if known.is_none() {
+    let length = shared.node.blob_length(key).await.map_err(access_problem)?;
+    let is_new = length.is_none();
+    if is_new {
         count_upload(&shared, account, key, request.body.len())?;
     }
     let stored = shared.node.put_chunk(key, request.body).await;
-    if stored.is_err() && known.is_none() {
+    if stored.is_err() && is_new {
         lock_uploads(&shared).remove(&account, &key);
     }
-    stored.map_err(put_problem)?;
-    if known.is_some() {
-        // The chunk takes no more space, but from now on this account may refer to it.
+    stored.map_err(access_problem)?;
+    if !is_new {
+        // A known chunk costs only the minimum charge. It lets the account refer to the chunk, so
+        // it is counted only after `put_chunk` has checked the bytes.
         count_upload(&shared, account, key, 0)?;
     }
     Ok(ApiResponse::Created)
 }
 
 /// `GET /v1/blobs/{sha256}?offset=N`: the chunk of a blob at this offset, a multiple of 256 KiB.
-/// Models are public. Other blobs can be read only by auditors, the operator and accounts whose
-/// upload of them still counts (see [`UploadQuotas`]); the rest get 404.
+/// Anybody can read the blobs in `actors::network::PublicBlobs`: models and the files of disputed
+/// jobs. Any other blob can be read only by auditors, the operator, and an account that has
+/// recently uploaded it as a chunk (see [`UploadQuotas`]). All other callers get 404.
 pub(crate) async fn get(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let key: Digest = request.parse_param(0, "blob.missing")?;
     let offset = request.query_number("offset", 0)?;
     let missing = || Problem::new("blob.missing", format!("{key} at {offset}"));
-    let own = |account| lock_uploads(&shared).has_uploaded(&account, &key);
+    let has_uploaded = |account| lock_uploads(&shared).has_uploaded(&account, &key);
     let is_allowed = request.caller.sees_all()
         || shared.node.public_blobs().contains(&key)
-        || request.caller.account().is_some_and(own);
+        || request.caller.account().is_some_and(has_uploaded);
     if !is_allowed {
         return Err(missing());
     }
@@ -140,6 +150,7 @@ pub(crate) async fn is_stored(shared: &Arc<ApiState>, root: Digest) -> bool {
     matches!(shared.node.has_manifest(root).await, Ok(true))
 }
 
+/// The fields of a model's or an input's manifest that an upload needs.
 struct DecodedManifest {
     root: Digest,
     file: FileDigest,
@@ -164,13 +175,13 @@ impl DecodedManifest {
         })
     }
 
-    /// Whether the stored file looks like a model, judged by its beginning. Clients can upload other files
-    /// with the manifest of a model; jobs for them end as `engine_refused`.
+    /// Whether the stored file begins like a model. A client can upload any file with a model's
+    /// manifest; such a file is not listed as a model, and jobs for it end as `engine_refused`.
     fn is_model(&self, storage: &StorageHandle) -> bool {
         match self.model {
             Some(ModelKind::Onnx) => actors::blobs::chunk(storage, self.file.sha256, 0)
                 .is_some_and(|start| begins_like_model(&start, self.file.size)),
-            // The file contains the name of an attack of the sandbox tests.
+            // A probe tests the sandbox. Its file is only the name of an attack to try.
             Some(ModelKind::Probe) => true,
             None => false,
         }
@@ -185,15 +196,15 @@ async fn chunks_to_upload(
     account: Address,
     file: &FileDigest,
     manifest: &[u8],
-) -> Result<Vec<Digest>, PutError> {
+) -> Result<Vec<Digest>, BlobAccessError> {
     let missing = shared.node.missing_chunks(manifest).await;
     let is_public = shared.node.public_blobs().contains(&file.sha256);
     let uploads = lock_uploads(shared);
     let must_upload = |chunk: &Digest| !is_public && !uploads.has_uploaded(&account, chunk);
     let missing: BTreeSet<Digest> = match missing {
         Ok(missing) => missing.into_iter().collect(),
-        // This error would reveal that the file is stored here.
-        Err(PutError::Blob(BlobError::ManifestMismatch { .. }))
+        // This error would reveal that the file is stored here, so ask for the chunks instead.
+        Err(BlobAccessError::Blob(BlobError::ManifestMismatch { .. }))
             if file.chunks.iter().any(must_upload) =>
         {
             BTreeSet::new()
@@ -204,8 +215,8 @@ async fn chunks_to_upload(
     Ok(file.chunks.iter().filter(is_required).copied().collect())
 }
 
-/// Assembles the file of a manifest from uploaded chunks, after its size was counted, and stores
-/// the manifest. Returns the chunks that are still missing.
+/// Counts the file of a manifest against the account's quota, assembles it from uploaded chunks and
+/// stores the manifest. Returns the chunks that the account still has to upload.
 async fn assemble_file(
     shared: &ApiState,
     account: Address,
@@ -213,24 +224,25 @@ async fn assemble_file(
     manifest: Vec<u8>,
 ) -> Result<Vec<Digest>, Problem> {
     let (root, file) = (decoded.root, &decoded.file);
-    let refuse = |error: PutError| {
-        if let PutError::Blob(BlobError::ManifestMismatch { .. }) = &error {
+    // A failed attempt costs quota, too, so that a client cannot repeat it without limit.
+    let refuse = |error: BlobAccessError| {
+        if let BlobAccessError::Blob(BlobError::ManifestMismatch { .. }) = &error {
             lock_uploads(shared).add_failed(account, root, file.size, clock::instant());
         }
-        put_problem(error)
+        access_problem(error)
     };
     let missing = chunks_to_upload(shared, account, file, &manifest).await;
     let missing = missing.map_err(refuse)?;
     if !missing.is_empty() {
         return Ok(missing);
     }
-    let known = shared
+    let stored_length = shared
         .node
         .blob_length(file.sha256)
         .await
-        .map_err(put_problem)?;
+        .map_err(access_problem)?;
     with_uploads(shared, |uploads, is_used| {
-        if known.is_some() {
+        if stored_length.is_some() {
             uploads.merge_chunks(account, root, &file.chunks);
             return Ok(());
         }
@@ -244,24 +256,25 @@ async fn assemble_file(
 /// lists the chunks that are missing.
 pub(crate) async fn manifest(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let account = signer_account(&request)?;
-    let unread = || Problem::new("model.refused", "the body is not a manifest");
-    let decoded = DecodedManifest::parse(&request.body).ok_or_else(unread)?;
+    let malformed = || Problem::new("model.refused", "the body is not a manifest");
+    let decoded = DecodedManifest::parse(&request.body).ok_or_else(malformed)?;
     let root = decoded.root;
-    // A file that is stored already is not counted again.
+    // A manifest that is stored already is not counted again, and any account may repeat it without
+    // uploading the chunks. Storing it again makes a model public again, as needed after a restart.
     let missing = if is_stored(&shared, root).await {
         lock_uploads(&shared).merge_chunks(account, root, &decoded.file.chunks);
         let put = shared.node.put_manifest(request.body).await;
-        put.map_err(put_problem)?.missing
+        put.map_err(access_problem)?.missing
     } else {
         count_upload(&shared, account, root, request.body.len())?;
         assemble_file(&shared, account, &decoded, request.body).await?
     };
     if missing.is_empty() {
-        let list = move || match decoded.is_model(shared.node.storage()) {
+        let add_to_list = move || match decoded.is_model(shared.node.storage()) {
             true => shared.model_list.add(root),
             false => Ok(()),
         };
-        let listed = run_blocking(list).await;
+        let listed = run_blocking(add_to_list).await;
         listed.map_err(|error| Problem::new("storage.failed", error))?;
     }
     let missing: Vec<String> = missing.iter().map(ToString::to_string).collect();

@@ -1,4 +1,4 @@
-//! Blocks and their certificates.
+//! Routes for committed blocks, their commit certificates and proofs of their headers.
 
 use std::sync::Arc;
 
@@ -17,16 +17,18 @@ use crate::panic::run_blocking;
 use crate::problem::Problem;
 
 /// Reads a block with its certificate.
-async fn stored(shared: &Arc<ApiState>, height: Height) -> Result<StoredBlock, Problem> {
+async fn read_block(shared: &Arc<ApiState>, height: Height) -> Result<StoredBlock, Problem> {
     let history = shared.history.clone();
-    let read = run_blocking(move || history.block(height)).await;
-    read.ok_or_else(|| shared.history.no_block(height))
+    let stored = run_blocking(move || history.block(height)).await;
+    stored.ok_or_else(|| shared.history.no_block(height))
 }
 
-/// Bytes of block bodies after which a list ends early. The next request continues with `?after`.
+/// A page of a list ends early once this many bytes of block bodies were read from disk. The client
+/// gets the rest with `?after`.
 pub(super) const LISTED_BYTES_MAX: usize = 4 << 20;
 
-/// `GET /v1/blocks`: the newest blocks, or those below height `?after`, newest first.
+/// `GET /v1/blocks`: the newest blocks, or those below height `?after`, newest first. The page ends
+/// without an error at the first block that is pruned or unreadable.
 pub(crate) async fn list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let tip = shared.snapshot().height;
     let before = match request.query_number("after", 0)? {
@@ -34,15 +36,16 @@ pub(crate) async fn list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResul
         _ => tip.0.saturating_add(1),
     };
     let mut rows = Vec::new();
-    let lowest = before.saturating_sub(u64::try_from(request.page_limit()?).unwrap_or(20));
-    let mut read = 0;
+    let limit = u64::try_from(request.page_limit()?).unwrap_or(u64::MAX);
+    let lowest = before.saturating_sub(limit);
+    let mut bytes_read = 0;
     for height in (lowest.max(1)..before).rev() {
-        let Ok(stored) = stored(&shared, Height(height)).await else {
+        let Ok(stored) = read_block(&shared, Height(height)).await else {
             break;
         };
         rows.push(block_json(&shared, &stored));
-        read += stored.block.body.0.iter().map(Vec::len).sum::<usize>();
-        if read > LISTED_BYTES_MAX {
+        bytes_read += stored.block.body.0.iter().map(Vec::len).sum::<usize>();
+        if bytes_read > LISTED_BYTES_MAX {
             break;
         }
     }
@@ -51,7 +54,8 @@ pub(crate) async fn list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResul
     ))
 }
 
-/// The height that the path names: a height, or the id of a block, or a unique prefix of it.
+/// Resolves the path parameter to a height. It can be a height, a block id or a unique id prefix.
+/// Text that parses as a decimal number is always taken as a height.
 fn find_height(shared: &ApiState, request: &ApiRequest) -> Result<Height, Problem> {
     let text = request.path_param(0);
     if let Ok(height) = text.parse() {
@@ -60,49 +64,54 @@ fn find_height(shared: &ApiState, request: &ApiRequest) -> Result<Height, Proble
     let range = IdRange::parse(text, "block.unknown")?;
     let (first, last) = (BlockId(range.first), BlockId(range.last));
     let index = shared.history.index();
-    // One more than an error lists, so that it can say that there are more.
-    let found = index.blocks_between(&first, &last, LISTED_MAX + 1)?;
-    let id = unique_match(text, found.iter().map(|(id, _)| *id))?;
-    let known = found.iter().find(|(other, _)| Some(*other) == id);
+    // The extra match lets the error for an ambiguous prefix say that its list is incomplete.
+    let matches = index.blocks_between(&first, &last, LISTED_MAX + 1)?;
+    let id = unique_match(text, matches.iter().map(|(id, _)| *id))?;
+    let entry = matches.iter().find(|(other, _)| Some(*other) == id);
     let unknown = || Problem::new("block.unknown", text);
-    known.map(|(_, height)| *height).ok_or_else(unknown)
+    entry.map(|(_, height)| *height).ok_or_else(unknown)
 }
 
 /// `GET /v1/blocks/{height or id}`: one block, as JSON or in its canonical encoding.
 pub(crate) async fn show(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let height = find_height(&shared, &request)?;
-    let found = stored(&shared, height).await?;
+    let stored = read_block(&shared, height).await?;
     if request.wants_bytes {
-        return Ok(ApiResponse::Bytes(found.block.to_bytes()));
+        return Ok(ApiResponse::Bytes(stored.block.to_bytes()));
     }
-    Ok(ApiResponse::Json(block_json(&shared, &found)))
+    Ok(ApiResponse::Json(block_json(&shared, &stored)))
 }
 
 /// `GET /v1/blocks/{height or id}/certificate`: the precommit signatures that committed a block.
 pub(crate) async fn certificate(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let height = find_height(&shared, &request)?;
-    let found = stored(&shared, height).await?;
+    let stored = read_block(&shared, height).await?;
     if request.wants_bytes {
         return Ok(ApiResponse::Bytes(protocol::codec::encode(
-            &found.certificate,
+            &stored.certificate,
         )));
     }
-    let signatures: Vec<Value> = found
+    let signatures: Vec<Value> = stored
         .certificate
         .signatures
         .iter()
-        .map(|part| json!({"signer": part.signer.to_string(), "signature": hex::encode(part.signature.0)}))
+        .map(|entry| {
+            let signature = hex::encode(entry.signature.0);
+            json!({"signer": entry.signer.to_string(), "signature": signature})
+        })
         .collect();
     Ok(ApiResponse::Json(json!({
-        "schema": "palisade.certificate/1", "height": found.certificate.height.0,
-        "round": found.certificate.round.0, "block": found.certificate.block.to_string(),
+        "schema": "palisade.certificate/1", "height": stored.certificate.height.0,
+        "round": stored.certificate.round.0, "block": stored.certificate.block.to_string(),
         "signatures": signatures,
     })))
 }
 
-/// `GET /v1/blocks/{height or id}/proof`: the header of a block, with the proof that it is one of this chain.
+/// `GET /v1/blocks/{height or id}/proof`: the header of a block, with a light-client proof that
+/// the validators of this chain have committed it.
 pub(crate) async fn proof(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let height = find_height(&shared, &request)?;
+    // The index lags slightly behind the chain, so wait for it, but only up to the newest block.
     let committed = height.min(shared.snapshot().height);
     shared.history.wait_until_indexed(committed).await;
     let history = shared.history.clone();
@@ -126,6 +135,7 @@ fn block_json(shared: &ApiState, stored: &StoredBlock) -> Value {
         "height": header.height.0,
         "id": header.id().to_string(),
         "parent": header.parent.to_string(),
+        // The state before this block. `/v1/status` reports the state after the newest block.
         "state_root": header.state_root.to_string(),
         "time_ms": header.time_ms.0,
         "builder": header.builder.to_text(),
@@ -135,7 +145,7 @@ fn block_json(shared: &ApiState, stored: &StoredBlock) -> Value {
     })
 }
 
-/// The ids of the validators that signed a certificate. Keys whose validator is not known are left out.
+/// The ids of the validators that signed a certificate. Keys of unknown validators are left out.
 fn signers(shared: &ApiState, height: Height, certificate: &CommitCertificate) -> Vec<String> {
     let snapshot = shared.snapshot();
     let set = shared.history.index().validator_set(height).ok().flatten();
@@ -148,7 +158,7 @@ fn signers(shared: &ApiState, height: Height, certificate: &CommitCertificate) -
     certificate
         .signatures
         .iter()
-        .filter_map(|part| id_of(&part.signer))
+        .filter_map(|entry| id_of(&entry.signer))
         .map(|id| id.to_text())
         .collect()
 }

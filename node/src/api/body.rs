@@ -1,4 +1,7 @@
-//! Reads request bodies. `Content-Length` must be given and fit the budget before any byte is read.
+//! Reads request bodies within limits on memory and time.
+//!
+//! `dispatch` checks the declared length ([`content_length`]), reserves that much memory
+//! ([`BodyBudget::reserve`]), and only then receives the body ([`read`]).
 
 use std::time::Duration;
 
@@ -14,12 +17,13 @@ use super::routes::Route;
 use crate::clock;
 use crate::problem::Problem;
 
+/// Time limit for receiving a whole body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// After this time, the client must have sent one KiB for each further second.
 const GRACE_PERIOD: Duration = Duration::from_secs(2);
 const KIB: usize = 1 << 10;
-/// Maximum size of all bodies together that are read or handled at the same time. Unsigned requests
-/// have a budget of their own, so that they cannot use up that of signed ones.
+/// Maximum total size of the bodies that are being read or handled. Unsigned requests have a
+/// separate budget, so that they cannot starve signed requests. Admin requests count as signed.
 const UNSIGNED_BYTES_MAX: usize = 16 << 20;
 const SIGNED_BYTES_MAX: usize = 48 << 20;
 
@@ -39,10 +43,11 @@ impl Default for BodyBudget {
     }
 }
 
-/// The length of a body in bytes. Checks it against the limit of the route, and the content type.
+/// Returns the declared length of the body in bytes, after checking the route's size limit and the
+/// content type.
 pub(crate) fn content_length(route: &Route, headers: &HeaderMap) -> Result<usize, Problem> {
     if headers.contains_key(TRANSFER_ENCODING) {
-        let text = "no Content-Length, but Transfer-Encoding";
+        let text = "Transfer-Encoding is not supported; send a Content-Length";
         return Err(Problem::new("api.length_required", text));
     }
     let length = match headers.get(CONTENT_LENGTH) {
@@ -63,18 +68,21 @@ pub(crate) fn content_length(route: &Route, headers: &HeaderMap) -> Result<usize
 }
 
 impl BodyBudget {
-    /// Reserves budget for a body until the permit is dropped. If there is none, stalled
-    /// connections are closed to free some.
+    /// Reserves `length` bytes until the permit is dropped; an empty body needs no permit. If the
+    /// budget is used up, other connections that are sending a body may be closed to free it.
+    ///
+    /// `has_credentials` selects the budget of signed requests. `dispatch` verifies the signature
+    /// right after this call, so a forged one holds no memory while a body is read.
     pub(crate) async fn reserve(
         &self,
         length: usize,
-        is_signed: bool,
+        has_credentials: bool,
         connection: Option<&ConnectionHandle>,
     ) -> Result<Option<SemaphorePermit<'_>>, Problem> {
         if length == 0 {
             return Ok(None);
         }
-        let budget = if is_signed {
+        let budget = if has_credentials {
             &self.signed_kib
         } else {
             &self.unsigned_kib
@@ -136,7 +144,7 @@ mod tests {
             other => panic!("{other:?}"),
         };
         let (get, post) = (route("GET", "/v1/status"), route("POST", "/v1/faucet"));
-        let ask = |route: &Route, pairs: &[(HeaderName, &str)]| {
+        let check = |route: &Route, pairs: &[(HeaderName, &str)]| {
             let mut headers = HeaderMap::new();
             for (name, value) in pairs {
                 headers.append(name.clone(), HeaderValue::from_str(value).unwrap());
@@ -144,9 +152,9 @@ mod tests {
             content_length(route, &headers).map_err(|problem| problem.code)
         };
         let json = (CONTENT_TYPE, "application/json");
-        assert_eq!(ask(get, &[]), Ok(0));
-        assert_eq!(ask(get, &[(CONTENT_LENGTH, "0")]), Ok(0));
-        assert_eq!(ask(post, &[(CONTENT_LENGTH, "7"), json.clone()]), Ok(7));
+        assert_eq!(check(get, &[]), Ok(0));
+        assert_eq!(check(get, &[(CONTENT_LENGTH, "0")]), Ok(0));
+        assert_eq!(check(post, &[(CONTENT_LENGTH, "7"), json.clone()]), Ok(7));
         type Headers<'a> = &'a [(HeaderName, &'a str)];
         let refused: [(&Route, Headers<'_>, &str); 8] = [
             (get, &[(CONTENT_LENGTH, "1")], "api.body_too_large"),
@@ -167,7 +175,11 @@ mod tests {
             (post, &[(CONTENT_LENGTH, "0")], "api.content_type"),
         ];
         for (route, pairs, code) in refused {
-            assert_eq!(ask(route, pairs).unwrap_err(), code, "{route:?} {pairs:?}");
+            assert_eq!(
+                check(route, pairs).unwrap_err(),
+                code,
+                "{route:?} {pairs:?}"
+            );
         }
     }
 }

@@ -1,8 +1,11 @@
-//! Rejects requests that a foreign web page makes a browser send (CSRF).
+//! Protection against cross-site request forgery (CSRF).
 //!
-//! A page can send a `POST` with a simple content type to any site without a preflight request, and
-//! does harm even if it cannot read the response. Other requests need a preflight (`OPTIONS`),
-//! which no route answers. Clients that are not browsers send none of these headers.
+//! A web page can make a browser send a `POST` with a simple content type, such as `text/plain`, to
+//! any site without a CORS preflight request. Such a request can do harm even if the page cannot
+//! read the response. Other content types need a preflight (`OPTIONS`), which no route answers.
+//!
+//! The API therefore rejects simple content types, and state-changing requests whose `Origin` or
+//! `Sec-Fetch-Site` header indicates another site. Only browsers send these two headers.
 
 use actix_web::http::header::{CONTENT_TYPE, HeaderMap, HeaderName, ORIGIN};
 
@@ -13,22 +16,23 @@ const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 /// Content types that a browser sends across sites only after a preflight request.
 const PREFLIGHTED_TYPES: [&str; 2] = ["application/json", "application/octet-stream"];
 
-/// Rejects a state-changing request from a page of another site. `host` is the requested authority.
+/// Rejects a state-changing request from a page of another site. `host` is its `Host` header.
 pub(crate) fn check_origin(route: &Route, headers: &HeaderMap, host: &str) -> Result<(), Problem> {
     if route.method == Method::GET {
         return Ok(());
     }
-    let text = |name: &HeaderName| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
-    if let Some(origin) = text(&ORIGIN) {
+    let header = |name: &HeaderName| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
+    if let Some(origin) = header(&ORIGIN) {
         let authority = ["http://", "https://"]
             .iter()
             .find_map(|scheme| origin.strip_prefix(scheme));
-        // Browsers send `Origin: null` for pages without an origin, such as sandboxed frames.
+        // This also rejects `Origin: null`, which browsers send for sandboxed frames.
         if !authority.is_some_and(|authority| authority.eq_ignore_ascii_case(host)) {
             return Err(Problem::new("api.cross_site", format!("Origin {origin:?}")));
         }
     }
-    match text(&FETCH_SITE) {
+    match header(&FETCH_SITE) {
+        // `none` means that the user started the request, for example from the address bar.
         None | Some("same-origin" | "none") => Ok(()),
         Some(site) => {
             let text = format!("Sec-Fetch-Site {site:?}");
@@ -37,16 +41,16 @@ pub(crate) fn check_origin(route: &Route, headers: &HeaderMap, host: &str) -> Re
     }
 }
 
-/// Rejects bodies without a content type or with one that needs no preflight request.
+/// Requires exactly one `Content-Type` header, with one of the [`PREFLIGHTED_TYPES`].
 pub(crate) fn check_content_type(headers: &HeaderMap) -> Result<(), Problem> {
-    let mut given = headers.get_all(CONTENT_TYPE);
-    let (first, second) = (given.next(), given.next());
+    let mut values = headers.get_all(CONTENT_TYPE);
+    let (first, second) = (values.next(), values.next());
     let text = first.map_or("", |value| value.to_str().unwrap_or("?"));
-    let essence = text.split(';').next().unwrap_or_default().trim();
-    let known = PREFLIGHTED_TYPES
+    let media_type = text.split(';').next().unwrap_or_default().trim();
+    let is_preflighted = PREFLIGHTED_TYPES
         .iter()
-        .any(|name| name.eq_ignore_ascii_case(essence));
-    if known && second.is_none() {
+        .any(|name| name.eq_ignore_ascii_case(media_type));
+    if is_preflighted && second.is_none() {
         return Ok(());
     }
     let text = format!("{text:?}, allowed: {}", PREFLIGHTED_TYPES.join(", "));
@@ -81,7 +85,7 @@ mod tests {
         let allowed = |pairs: &[(&HeaderName, &str)]| {
             check_origin(post, &headers(pairs), "localhost:8645").map_err(|problem| problem.code)
         };
-        let own: [&[(&HeaderName, &str)]; 4] = [
+        let same_origin: [&[(&HeaderName, &str)]; 4] = [
             &[],
             &[(&ORIGIN, "http://localhost:8645")],
             &[
@@ -90,7 +94,7 @@ mod tests {
             ],
             &[(&FETCH_SITE, "none")],
         ];
-        for pairs in own {
+        for pairs in same_origin {
             assert_eq!(allowed(pairs), Ok(()), "{pairs:?}");
         }
         for pairs in [
@@ -113,12 +117,12 @@ mod tests {
 
     #[test]
     fn simple_content_types_are_rejected() {
-        for known in [
+        for content_type in [
             "application/json",
             "Application/JSON; charset=utf-8",
             "application/octet-stream",
         ] {
-            assert!(check_content_type(&headers(&[(&CONTENT_TYPE, known)])).is_ok());
+            assert!(check_content_type(&headers(&[(&CONTENT_TYPE, content_type)])).is_ok());
         }
         for simple in [
             "text/plain",

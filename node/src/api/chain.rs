@@ -12,7 +12,7 @@ use super::response::{ApiResponse, ApiResult};
 use super::validators::api_state_name;
 use crate::problem::{Problem, find_error_code};
 
-/// `GET /v1/status`: sync state, last block, validator and failing checks of this node.
+/// `GET /v1/status`: the sync state, last block, validator and health checks of this node.
 pub(crate) fn status(shared: &Arc<ApiState>, _: &ApiRequest) -> ApiResult {
     let snapshot = shared.snapshot();
     let report = checks::run_checks(shared, &snapshot);
@@ -38,19 +38,22 @@ pub(crate) fn status(shared: &Arc<ApiState>, _: &ApiRequest) -> ApiResult {
         "signing": report.signing,
         "sync": report.sync.to_json(),
         "can_earn": report.can_earn(),
+        // Whether the node can vote in consensus, and serve on the committees of jobs.
         "votes": report.can_vote(),
         "seats": report.can_take_seats(),
         "reason": report.first_failure(),
         "checks": report.checks_json(),
         "sandbox": {"tier": shared.host.tier, "open": shared.host.sandbox_error.is_none()},
         "byzantine": shared.node.byzantine_profile(),
+        // Whether the node is draining, see `POST /v1/admin/quiesce`.
         "quiet": shared.draining.load(std::sync::atomic::Ordering::SeqCst),
         "plain_off_loopback": shared.plaintext_exposed,
         "version": env!("CARGO_PKG_VERSION"),
     })))
 }
 
-/// `GET /v1/chain`: newest height, state root, and how the money supply is distributed.
+/// `GET /v1/chain`: the newest height, the state root, and the distribution of the money supply.
+/// Each unit of money is in exactly one compartment, so `total` must equal `genesis_supply`.
 pub(crate) fn chain(shared: &Arc<ApiState>, _: &ApiRequest) -> ApiResult {
     let snapshot = shared.snapshot();
     let state = &snapshot.state;
@@ -119,9 +122,9 @@ pub(crate) fn genesis(shared: &Arc<ApiState>, _: &ApiRequest) -> ApiResult {
 /// `GET /v1/problems/{code}`: title, hint, HTTP status and exit code of an error code.
 pub(crate) fn problem(_: &Arc<ApiState>, request: &ApiRequest) -> ApiResult {
     let code = request.path_param(0);
-    let known = find_error_code(code).ok_or_else(|| Problem::new("code.unknown", code))?;
+    let entry = find_error_code(code).ok_or_else(|| Problem::new("code.unknown", code))?;
     Ok(ApiResponse::Json(json!({
-        "schema": "palisade.explain/1", "code": known.code, "title": known.title,
-        "hint": known.hint, "status": known.status, "exit_code": known.exit.code(),
+        "schema": "palisade.explain/1", "code": entry.code, "title": entry.title,
+        "hint": entry.hint, "status": entry.status, "exit_code": entry.exit.code(),
     })))
 }

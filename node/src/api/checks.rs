@@ -1,14 +1,21 @@
-//! Health checks of this node: whether it can vote and take seats in the committees of jobs, and
-//! which check fails otherwise.
-//! `status`, `/readyz` and the metrics all use this table.
+//! Health checks of this node, which `/v1/status`, `/readyz` and the metrics report.
 //!
-//! Checks for voting: keys, sync, peers, clock, version, registered, stake, active, jail,
-//! doppelganger, signing. Checks for seats: sandbox, models, seat_bond, disk, quiesce.
+//! A validator earns money by voting in consensus and by taking seats, that is, places in the
+//! committees that run jobs. Each check belongs to one of the two. The checks only report; the node
+//! does not consult them before it votes or takes a seat.
+//!
+//! - voting: `keys`, `sync`, `peers`, `clock`, `version`, `registered`, `stake`, `active`, `jail`,
+//!   `doppelganger`, `signing`;
+//! - seats: `sandbox`, `models` (the processor can run them), `seat_bond`, `disk`, `quiesce` (the
+//!   node is not draining).
+//!
+//! `/readyz` depends only on `sync`, `peers` and the age of the last commit.
 
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 
 use actors::snapshot::ChainSnapshot;
+use ledger::staking::Validator;
 use protocol::keys::PublicKey;
 use protocol::units::Height;
 use serde_json::{Value, json};
@@ -20,7 +27,7 @@ use super::sync_state::SyncReport;
 use crate::amount::format_pal;
 use crate::problem::find_error_code;
 
-/// Number of last blocks that are searched for a signature of this node.
+/// Number of recent blocks that are searched for a signature of this node.
 const SIGNING_BLOCKS: usize = 20;
 
 /// Properties of this host, determined when the node starts.
@@ -52,11 +59,13 @@ impl CheckScope {
     }
 }
 
+/// The result of one check.
 #[derive(Clone, Debug)]
 struct Check {
     name: &'static str,
     scope: CheckScope,
     ok: bool,
+    /// The error code to report if the check fails. It also selects the hint for the operator.
     code: &'static str,
     detail: String,
 }
@@ -65,9 +74,10 @@ struct Check {
 #[derive(Clone, Debug)]
 pub(crate) struct HealthReport {
     checks: Vec<Check>,
-    /// Whether one of the last blocks is signed by this node.
+    /// Whether this node has signed one of the last [`SIGNING_BLOCKS`] blocks.
     pub(crate) signing: bool,
     pub(super) sync: SyncReport,
+    /// Whether the node has a peer, or needs none because the chain has only one validator.
     peers_ok: bool,
 }
 
@@ -112,7 +122,6 @@ impl HealthReport {
     fn add_voting_checks(&mut self, shared: &ApiState, snapshot: &ChainSnapshot) {
         use CheckScope::Votes;
         let state = &snapshot.state;
-        let min = state.params().self_bond_min;
         let has_keys = shared.node.consensus_key().is_some() && shared.node.session_key().is_some();
         self.add(
             Votes,
@@ -146,42 +155,41 @@ impl HealthReport {
             own.is_some(),
             "session key on the chain",
         );
-        let Some(row) = own else {
-            self.add(
-                Votes,
-                "signing",
-                "check.signing",
-                self.signing,
-                format!("last {SIGNING_BLOCKS} blocks"),
-            );
-            return;
-        };
-        let standing = row.state_name(min);
-        let [stake, active] = ["check.stake", "check.active"].map(|code| cause(standing, code));
-        let detail = format!("{} bonded, {min} needed", row.bonded);
-        self.add(Votes, "stake", stake, row.bonded >= min, detail);
-        let jailed = matches!(standing, "jailed" | "tombstoned" | "gone");
+        if let Some(validator) = own {
+            self.add_validator_checks(shared, snapshot, validator);
+        }
+        let detail = format!("last {SIGNING_BLOCKS} blocks");
+        self.add(Votes, "signing", "check.signing", self.signing, detail);
+    }
+
+    /// Adds the voting checks that apply only to a registered validator.
+    fn add_validator_checks(
+        &mut self,
+        shared: &ApiState,
+        snapshot: &ChainSnapshot,
+        validator: &Validator,
+    ) {
+        use CheckScope::Votes;
+        let min_bond = snapshot.state.params().self_bond_min;
+        let state_name = validator.state_name(min_bond);
+        let code = stake_error_code(state_name, "check.stake");
+        let detail = format!("{} bonded, {min_bond} needed", validator.bonded);
+        self.add(Votes, "stake", code, validator.bonded >= min_bond, detail);
+        let is_excluded = matches!(state_name, "jailed" | "tombstoned" | "gone");
         self.add(
             Votes,
             "active",
-            active,
-            row.active_stake >= min,
-            activation_detail(row, snapshot.height),
+            stake_error_code(state_name, "check.active"),
+            validator.active_stake >= min_bond,
+            activation_detail(validator, snapshot.height),
         );
-        self.add(Votes, "jail", "check.jail", !jailed, standing);
-        let silent = shared.node.is_checking_for_doppelganger();
-        let detail = match silent {
-            true => "silent until ten blocks without its signature, or a minute without any block",
-            false => "no other host signs with this key",
+        self.add(Votes, "jail", "check.jail", !is_excluded, state_name);
+        let passed = !shared.node.is_checking_for_doppelganger();
+        let detail = match passed {
+            true => "no other host signs with this key",
+            false => "not signing until others commit ten blocks, or none for a minute",
         };
-        self.add(Votes, "doppelganger", "check.doppelganger", !silent, detail);
-        self.add(
-            Votes,
-            "signing",
-            "check.signing",
-            self.signing,
-            format!("last {SIGNING_BLOCKS} blocks"),
-        );
+        self.add(Votes, "doppelganger", "check.doppelganger", passed, detail);
     }
 
     fn add_seat_checks(&mut self, shared: &ApiState, snapshot: &ChainSnapshot) {
@@ -194,29 +202,31 @@ impl HealthReport {
         let error = shared.host.cpu_error.clone();
         let detail = error
             .clone()
-            .unwrap_or_else(|| "this processor can run them".to_owned());
+            .unwrap_or_else(|| "this processor can run models".to_owned());
         self.add(Seats, "models", "check.models", error.is_none(), detail);
+        // Each seat locks a part of the validator's stake until its job ends.
         let own = shared
             .validator(snapshot)
             .and_then(|id| snapshot.state.validators.get(&id));
         let free = own.map(|row| row.free_seat_bond()).unwrap_or_default();
-        let least = snapshot.state.params().seat_bond_min;
+        let seat_bond_min = snapshot.state.params().seat_bond_min;
         self.add(
             Seats,
             "seat_bond",
             "check.seat_bond",
-            free >= least,
-            format!("{free} free, {least} needed for a seat"),
+            free >= seat_bond_min,
+            format!("{free} free, {seat_bond_min} needed for a seat"),
         );
         let space = disk::space(&shared.host.data).ok();
-        let enough = space.is_none_or(|space| space.free >= disk::FREE_SPACE_MIN);
-        let free = space.map_or(0, |space| space.free.0);
+        // If the free space cannot be determined, the check passes and shows 0 MiB.
+        let has_space = space.is_none_or(|space| space.free >= disk::FREE_SPACE_MIN);
+        let free_bytes = space.map_or(0, |space| space.free.0);
         self.add(
             Seats,
             "disk",
             "check.disk",
-            enough,
-            format!("{} MiB free", free >> 20),
+            has_space,
+            format!("{} MiB free", free_bytes >> 20),
         );
         let draining = shared.draining.load(Ordering::SeqCst);
         self.add(
@@ -290,18 +300,19 @@ impl HealthReport {
     }
 }
 
-/// The error code of a check of the stake: `code`, unless the validator's state (`standing`) says that it has left
-/// or was tombstoned. Bonding more does not help then.
-fn cause(standing: &str, code: &'static str) -> &'static str {
-    match standing {
+/// The error code of a failed stake check: normally `code`. A validator that has left for good
+/// (`gone`) or is `tombstoned` gets a different code, because bonding more stake would not help it.
+fn stake_error_code(state_name: &str, code: &'static str) -> &'static str {
+    match state_name {
         "gone" => "check.left",
         "tombstoned" => "check.jail",
         _ => code,
     }
 }
 
-/// How much of a validator's stake counts, and what the rest waits for.
-fn activation_detail(row: &ledger::staking::Validator, height: Height) -> String {
+/// Describes how much of a validator's bonded stake has voting power, and when the rest gets it.
+/// Stake becomes active through a heartbeat, a transaction that proves that the node is running.
+fn activation_detail(row: &Validator, height: Height) -> String {
     let (active, bonded) = (format_pal(row.active_stake.0), format_pal(row.bonded.0));
     if row.active_stake == row.bonded {
         format!("all of {bonded} is active")
@@ -320,8 +331,8 @@ mod tests {
     /// Goal: for each cause of too little stake, the hint names a remedy that works.
     #[test]
     fn too_little_stake_has_a_remedy_for_each_cause() {
-        let remedy = |standing| {
-            find_error_code(cause(standing, "check.stake"))
+        let remedy = |state_name| {
+            find_error_code(stake_error_code(state_name, "check.stake"))
                 .unwrap()
                 .hint
         };

@@ -1,12 +1,13 @@
-//! The address of a client: that of the connection, or the one that a trusted proxy forwards.
+//! Determines the IP address of a client. `X-Forwarded-For` is honoured only from trusted proxies.
 
 use std::net::IpAddr;
 
 use actix_web::http::header::{HeaderMap, HeaderName};
 
-const HEADER: HeaderName = HeaderName::from_static("x-forwarded-for");
+const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 
-/// The address that rate limits use: the peer's, or the one that a trusted proxy forwards.
+/// The address for which a request is rate-limited. This is `peer`, the remote address of the
+/// connection, unless `peer` is one of the `trusted` proxies and forwards another address.
 pub(crate) fn client(peer: IpAddr, headers: &HeaderMap, trusted: &[IpAddr]) -> IpAddr {
     let peer = peer.to_canonical();
     let is_trusted =
@@ -15,11 +16,11 @@ pub(crate) fn client(peer: IpAddr, headers: &HeaderMap, trusted: &[IpAddr]) -> I
         return peer;
     }
     let lines: Vec<&str> = headers
-        .get_all(HEADER)
+        .get_all(FORWARDED_FOR)
         .map(|value| value.to_str().unwrap_or_default())
         .collect();
-    // Each proxy appends the address that it saw. Entries to the left of the first untrusted
-    // address are written by the client itself.
+    // Each proxy appends the address of its own peer, so the list is read from the right. The first
+    // untrusted address is the client, which could have forged all entries further to the left.
     let mut client = peer;
     for text in lines.iter().rev().flat_map(|line| line.rsplit(',')) {
         let Ok(address) = text.trim().parse::<IpAddr>() else {
@@ -52,7 +53,7 @@ mod tests {
             ("127.0.0.1", &["6.6.6.6, 192.0.2.1,10.0.0.9"], "192.0.2.1"),
             ("127.0.0.1", &["garbage, 2001:db8::1"], "2001:db8::1"),
             ("127.0.0.1", &["10.0.0.9"], "10.0.0.9"),
-            // Without a header, or with one that no proxy writes, it is the proxy's own request.
+            // If the header is missing or malformed, the request counts for the proxy itself.
             ("127.0.0.1", &[], "127.0.0.1"),
             ("127.0.0.1", &[""], "127.0.0.1"),
             ("127.0.0.1", &["6.6.6.6, unknown"], "127.0.0.1"),
@@ -64,7 +65,7 @@ mod tests {
         for (peer, lines, expected) in rows {
             let mut headers = HeaderMap::new();
             for line in lines {
-                headers.append(HEADER, HeaderValue::from_str(line).unwrap());
+                headers.append(FORWARDED_FOR, HeaderValue::from_str(line).unwrap());
             }
             let found = client(ip(peer), &headers, &trusted);
             assert_eq!(found, ip(expected), "{peer} {lines:?}");

@@ -1,4 +1,8 @@
 //! Limits the number of requests that are handled at once.
+//!
+//! Each route has a [`CostClass`]. `dispatch` acquires a permit of that class before it calls the
+//! route's handler. It releases the permit before the response is sent, so open event streams hold
+//! none; `connections` limits those.
 
 use std::time::Duration;
 
@@ -7,10 +11,10 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use super::rate_limits::CostClass;
 use crate::problem::Problem;
 
-/// Requests of one cost class that are handled at once; others wait.
+/// Maximum number of concurrent requests in each cheap and in each expensive class.
 const LIGHT_REQUESTS_MAX: usize = 64;
 const HEAVY_REQUESTS_MAX: usize = 16;
-/// A request that has waited this long is rejected.
+/// A request that has waited this long for a permit is rejected.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// A semaphore for each cost class, so that downloads do not delay status requests.
@@ -36,7 +40,7 @@ impl Default for ConcurrencyLimits {
 }
 
 impl ConcurrencyLimits {
-    /// Waits until a request of this class may be handled. Health requests need no permit.
+    /// Waits for a permit of this class. Returns `None` for health requests, which need no permit.
     pub(crate) async fn acquire(
         &self,
         class: CostClass,

@@ -2,9 +2,9 @@
 //!
 //! actix has timeouts for idle connections and request heads, but none for clients that send a body
 //! slowly or never read a response. Each connection is therefore registered here with a duplicate
-//! of its socket's descriptor, through which it can be shut down. If the listener is full, a
-//! connection of the address with the most of them is closed, if possible an idle one. [`table`]
-//! makes these decisions; this file has the clock and the sockets.
+//! of its socket's descriptor, through which it can be shut down. If the listener is full, the
+//! network (IPv4 address or IPv6 /64) with the most connections loses one, preferably an idle one.
+//! [`table`] makes these decisions; this file reads the clock and closes the sockets.
 
 mod table;
 
@@ -18,11 +18,10 @@ use nix::sys::socket::{MsgFlags, Shutdown, send, setsockopt, shutdown, sockopt};
 
 use crate::clock;
 use crate::problem::Problem;
-pub(crate) use table::{Activity, CONNECTIONS_PER_ADDRESS, StreamOwner};
+pub(crate) use table::{Activity, CONNECTIONS_PER_NETWORK, StreamOwner};
 use table::{ConnectionTable, Eviction};
 
-/// Number of attempts to reserve budget while other connections are closed, and the pause between
-/// them.
+/// Number of attempts in [`ConnectionHandle::reserve`], and the pause between two attempts.
 const RESERVE_TRIES: usize = 400;
 const RETRY_PAUSE: Duration = Duration::from_millis(5);
 
@@ -33,6 +32,7 @@ struct OpenConnections {
     sockets: BTreeMap<u64, OwnedFd>,
 }
 
+/// Shared registry of the open connections of one listener.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Connections {
     open: Arc<Mutex<OpenConnections>>,
@@ -51,14 +51,14 @@ impl OpenConnections {
         let Some(socket) = self.sockets.get(&id) else {
             return;
         };
-        let at_once = nix::libc::linger {
+        let no_linger = nix::libc::linger {
             l_onoff: 1,
             l_linger: 0,
         };
-        let set = setsockopt(socket, sockopt::Linger, &at_once);
+        let set = setsockopt(socket, sockopt::Linger, &no_linger);
         let shut = shutdown(socket.as_raw_fd(), Shutdown::Both);
         // Both calls fail if the peer has closed the connection already.
-        let _gone = (set.is_err(), shut.is_err());
+        let _ignored = (set.is_err(), shut.is_err());
     }
 }
 
@@ -67,26 +67,27 @@ impl Connections {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Registers a new connection, if necessary by closing an idle one. If there is no room, sends
-    /// `refusal`, shuts the connection down and returns `None`. For `limit` see
-    /// [`ConnectionTable::register`].
+    /// Registers a new connection, if necessary by closing another one. If there is no room, sends
+    /// `overloaded_response`, shuts the connection down and returns `None`. `limit` is the maximum
+    /// number of connections from the network of `peer`, or `None` for a trusted proxy (see
+    /// [`ConnectionTable::register`]).
     pub(crate) fn register(
         &self,
         socket: impl AsFd,
         peer: IpAddr,
         limit: Option<usize>,
-        refusal: &[u8],
+        overloaded_response: &[u8],
     ) -> Option<Connection> {
         let duplicate = socket.as_fd().try_clone_to_owned().ok()?;
         let mut open = self.lock();
         let registered = open.table.register(peer, limit, clock::instant());
         let Some((id, evicted)) = registered else {
             let socket = duplicate.as_raw_fd();
-            // A new socket has room for a short text, so this does not wait.
+            // The send buffer of a new socket is empty, so a short message fits without blocking.
             let flags = MsgFlags::MSG_DONTWAIT | MsgFlags::MSG_NOSIGNAL;
-            let sent = send(socket, refusal, flags);
+            let sent = send(socket, overloaded_response, flags);
             // Both calls fail if the peer has closed the connection already.
-            let _gone = (sent.is_err(), shutdown(socket, Shutdown::Both).is_err());
+            let _ignored = (sent.is_err(), shutdown(socket, Shutdown::Both).is_err());
             return None;
         };
         if let Some(other) = evicted {
@@ -105,12 +106,12 @@ impl Connections {
         self.lock().table.streams()
     }
 
-    /// Closes overdue connections, once a second.
+    /// Runs forever and closes the connections that have timed out, once a second.
     pub(crate) async fn reap(self) {
         loop {
             tokio::time::sleep(table::REAP_INTERVAL).await;
             let mut open = self.lock();
-            for id in open.table.overdue(clock::instant()) {
+            for id in open.table.mark_overdue(clock::instant()) {
                 open.reset(id);
             }
         }
@@ -118,7 +119,7 @@ impl Connections {
 }
 
 impl Connection {
-    /// A handle of this connection, also for a response that outlives its request.
+    /// Returns a cloneable handle, which a streaming response can keep after its handler returns.
     pub(crate) fn handle(&self) -> ConnectionHandle {
         ConnectionHandle {
             connections: self.connections.clone(),
@@ -143,34 +144,35 @@ pub(crate) struct ConnectionHandle {
 }
 
 impl ConnectionHandle {
-    /// The head of a request has arrived, or its whole body.
+    /// Reports that the head or the whole body of a request has arrived and is being processed.
     pub(crate) fn serving(&self) {
         self.set(Activity::Serving);
     }
 
-    /// The request comes from this client, which may be behind a proxy.
+    /// Attributes the connection to the client of the current request, which may be behind a proxy.
     pub(crate) fn set_client(&self, client: IpAddr) {
         let mut open = self.connections.lock();
         open.table.set_client(self.id, client);
     }
 
-    /// The next part of the body is awaited.
+    /// Reports that the server waits for the next part of the request body.
     pub(crate) fn reading(&self) {
         self.set(Activity::Reading);
     }
 
-    /// Another piece of the response was handed to the socket.
+    /// Reports that another part of the response was handed to the socket.
     pub(crate) fn sending(&self) {
         self.set(Activity::Sending);
     }
 
-    /// The response is complete.
+    /// Reports that the response is complete.
     pub(crate) fn idle(&self) {
         self.set(Activity::Idle);
     }
 
-    /// Reserves memory for a request body or a response by calling `take`. While that fails, other connections with
-    /// this activity are closed to free some, for up to two seconds.
+    /// Reserves memory for a request body or a response by calling `take`. While `take` fails, this
+    /// method closes other connections with the same `activity` and retries, for up to two seconds.
+    /// It gives up at once if [`ConnectionTable::evict`] allows it to close none.
     pub(crate) async fn reserve<T>(
         &self,
         activity: Activity,
@@ -188,17 +190,16 @@ impl ConnectionHandle {
         None
     }
 
-    /// Closes another connection with this activity. Returns whether that will free budget.
+    /// Tries to close another connection with this activity. Returns whether memory will be freed.
     fn evict(&self, activity: Activity) -> bool {
         let mut open = self.connections.lock();
         match open.table.evict(self.id, activity, clock::instant()) {
-            Eviction::Soon(other) => {
-                if let Some(other) = other {
-                    open.reset(other);
-                }
+            Eviction::Close(other) => {
+                open.reset(other);
                 true
             }
-            Eviction::Never => false,
+            Eviction::InProgress => true,
+            Eviction::Denied => false,
         }
     }
 
@@ -207,12 +208,12 @@ impl ConnectionHandle {
         open.table.set(self.id, activity, clock::instant());
     }
 
-    /// Turns this connection into an event stream of `owner`. If all streams are in use, one of the
-    /// owner with the most streams is closed.
+    /// Turns this connection into an event stream of `owner`. If all streams are in use, the owner
+    /// with the most streams may lose one (see [`ConnectionTable::open_stream`]).
     pub(crate) fn open_stream(&self, owner: StreamOwner) -> Result<(), Problem> {
         let mut open = self.connections.lock();
-        let opened = open.table.open_stream(self.id, owner, clock::instant())?;
-        if let Some(other) = opened {
+        let evicted = open.table.open_stream(self.id, owner, clock::instant())?;
+        if let Some(other) = evicted {
             open.reset(other);
         }
         Ok(())
@@ -234,12 +235,12 @@ mod tests {
         let connect = || {
             let client = TcpStream::connect(address).unwrap();
             let (server, peer) = listener.accept().unwrap();
-            let limit = Some(CONNECTIONS_PER_ADDRESS);
+            let limit = Some(CONNECTIONS_PER_NETWORK);
             let connection = connections.register(&server, peer.ip(), limit, b"too many");
             (client, server, connection)
         };
         // Connections that are being served are not closed for others.
-        let served: Vec<_> = (0..CONNECTIONS_PER_ADDRESS).map(|_| connect()).collect();
+        let served: Vec<_> = (0..CONNECTIONS_PER_NETWORK).map(|_| connect()).collect();
         for (_, _, connection) in &served {
             connection.as_ref().unwrap().handle().serving();
         }

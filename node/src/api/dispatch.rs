@@ -1,6 +1,13 @@
-//! The checks of a request in their order: target, host, route, connection, rate limit, origin,
-//! signature headers, budget for the body, signature, roles, body, handler. Cheap checks come first, and a
-//! body that must be signed is read only after its signature was verified.
+//! Entry point of all HTTP requests: [`dispatch`] checks a request and calls its route's handler.
+//!
+//! The checks run in this order, the cheap ones first:
+//! 1. the request target and the `Host` header, then the lookup of the route;
+//! 2. the role that the connection proves, the rate limit of the client's address, and CSRF;
+//! 3. the form of the signature headers, and the memory budget for the body;
+//! 4. the signature, and the roles of the caller.
+//!
+//! The body is read last, and only if the caller is authorized. The signature covers a digest of
+//! the body, which is compared afterwards.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -24,6 +31,7 @@ use super::{body, browser, client_address, response};
 use crate::clock;
 use crate::problem::Problem;
 
+/// Applies only while a handler awaits something; a synchronous handler is never interrupted.
 const HANDLER_TIMEOUT: Duration = Duration::from_secs(10);
 const HEADERS_MAX: usize = 64;
 /// Maximum size of the target and of all names and values of headers.
@@ -38,11 +46,11 @@ pub(crate) struct ListenerData {
     pub(crate) listener: ListenerKind,
 }
 
-/// The address of this host that a connection came to.
+/// The local address on which a connection was accepted.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LocalAddress(pub(crate) SocketAddr);
 
-/// A rejected request, with the headers that its response needs.
+/// Why a request failed, with the headers that the error response needs.
 struct Rejection {
     problem: Problem,
     /// The `Retry-After` header, in seconds.
@@ -83,6 +91,7 @@ pub(crate) async fn dispatch(
     let connection = request.conn_data::<Connection>().map(Connection::handle);
     match &connection {
         Some(connection) => connection.serving(),
+        // Connections to the admin socket are not registered.
         None if data.listener == ListenerKind::Admin => {}
         // The connection was rejected when it was opened.
         None => return HttpResponse::ServiceUnavailable().finish(),
@@ -107,10 +116,11 @@ pub(crate) async fn dispatch(
     let response = match result {
         Ok(response) => response,
         Err(rejection) => {
-            shared.metrics.count_error(&rejection.problem.code);
+            let code = &rejection.problem.code;
+            shared.metrics.count_signature_failure(code);
             let response = error_response(rejection, &id, error_format(route, &request));
             let responses = &shared.budgets.responses;
-            // Error responses are short, so there is always room for them.
+            // Short responses need no budget, so `send` can fail only for an unusually long error.
             let sent = responses.send(response, connection.as_ref()).await;
             sent.unwrap_or_else(|_| HttpResponse::ServiceUnavailable().finish())
         }
@@ -124,7 +134,8 @@ pub(crate) async fn dispatch(
     with_request_id(response, &id)
 }
 
-/// HTML for routes that serve pages, and for requests that match no route and accept HTML; otherwise JSON.
+/// Chooses the format of an error: HTML for explorer pages, and for requests that match no route
+/// and accept HTML; otherwise JSON.
 fn error_format(route: Option<&Route>, request: &HttpRequest) -> ErrorFormat {
     let accept = request.headers().get(ACCEPT);
     let accepts_html = accept
@@ -154,7 +165,8 @@ fn with_request_id(mut response: HttpResponse, id: &str) -> HttpResponse {
     response
 }
 
-/// Checks a request and calls its handler. Sets `matched` once the route is known.
+/// Checks a request and calls its handler. Sets `matched` once the route is known, so that the
+/// caller can label its metrics and format an error even if a later step fails.
 async fn handle(
     request: &HttpRequest,
     payload: web::Payload,
@@ -181,8 +193,8 @@ async fn handle(
     let signature = signature::parse(signing(route, request), headers, shared)?;
     let length = body::content_length(route, headers)?;
     let bodies = &shared.budgets.bodies;
-    let is_known = role.is_some() || signature.is_some();
-    let _reserved = bodies.reserve(length, is_known, connection).await?;
+    let has_credentials = role.is_some() || signature.is_some();
+    let _reserved = bodies.reserve(length, has_credentials, connection).await?;
     let signer = signature
         .as_ref()
         .map(|signature| authenticate(signature, route, request, &host, shared));
@@ -194,19 +206,20 @@ async fn handle(
     if role.is_some() && route.method != Method::GET {
         record_change(request, &caller, &body, shared);
     }
-    let text = |name: &str| headers.get(name)?.to_str().ok().map(str::to_owned);
+    let header_text = |name: &str| headers.get(name)?.to_str().ok().map(str::to_owned);
     let api_request = ApiRequest {
         target: request.uri().to_string(),
         path_params,
         query: parse_query(request.query_string())?,
         body,
-        last_event_id: text("last-event-id"),
-        wants_bytes: text("accept").is_some_and(|form| form == "application/octet-stream"),
+        last_event_id: header_text("last-event-id"),
+        wants_bytes: header_text("accept").is_some_and(|mime| mime == "application/octet-stream"),
         caller,
         client,
         connection: connection.cloned(),
     };
-    // Held until the response has its budget, so that few responses wait for theirs.
+    // The permit is held until memory is reserved for the response. This bounds the number of
+    // responses that wait for memory.
     let _permit = shared.budgets.handlers.acquire(route.class).await?;
     let handler = (route.handler)(shared.clone(), api_request);
     match tokio::time::timeout(HANDLER_TIMEOUT, handler).await {
@@ -219,25 +232,27 @@ async fn handle(
     }
 }
 
-/// Checks the request target and the headers: origin form, plain characters, no repeated `Host` or
-/// `Content-Length`. Two parsers must not be able to read them differently.
+/// Rejects oversized heads, and requests that a proxy and this server might parse differently. The
+/// target must be a normalized path of unreserved characters, and neither `Host` nor
+/// `Content-Length` may be repeated.
 fn check_target(uri: &Uri, headers: &HeaderMap) -> Result<(), Problem> {
     let bad = |why: &str| Err(Problem::new("api.bad_request", why));
     if uri.scheme().is_some() || uri.authority().is_some() {
         return bad("the target must be a path");
     }
     let path = uri.path();
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/_.~-".contains(&byte);
-    if !path.bytes().all(plain)
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"/_.~-".contains(&byte);
+    if !path.bytes().all(is_allowed)
         || path.contains("//")
         || path.split('/').any(|part| part == "." || part == "..")
     {
-        return bad("the path has characters or segments that no route has");
+        return bad("the path has an invalid character or segment");
     }
-    let head = headers
+    let header_bytes: usize = headers
         .iter()
-        .map(|(name, value)| name.as_str().len() + value.len());
-    if headers.len() > HEADERS_MAX || uri.to_string().len() + head.sum::<usize>() > HEAD_BYTES_MAX {
+        .map(|(name, value)| name.as_str().len() + value.len())
+        .sum();
+    if headers.len() > HEADERS_MAX || uri.to_string().len() + header_bytes > HEAD_BYTES_MAX {
         let text = format!("at most {HEADERS_MAX} headers, {HEAD_BYTES_MAX} bytes with the target");
         return Err(Problem::new("api.head_too_large", text));
     }
@@ -259,15 +274,15 @@ fn check_host(
     let host = header(request.headers(), HOST.as_str())
         .map_err(|problem| Problem::new("api.bad_request", problem.detail))?;
     let host = host.to_ascii_lowercase();
-    let own = match request.conn_data() {
-        Some(LocalAddress(own)) => own,
+    let local = match request.conn_data() {
+        Some(LocalAddress(local)) => local,
         // The unix socket has no address, and no web page reaches it.
         None if listener == ListenerKind::Admin => return Ok(host),
         None => return Err(Problem::new("api.host", "the connection has no address")),
     };
-    let port = own.port();
+    let port = local.port();
     let names = [
-        own.to_string(),
+        local.to_string(),
         format!("localhost:{port}"),
         format!("127.0.0.1:{port}"),
         format!("[::1]:{port}"),
@@ -302,7 +317,8 @@ fn match_route(
     }
 }
 
-/// Takes a token from the rate limit of the client's address. The unix socket has none.
+/// Takes a token from the rate limit of the client's address. Clients of the unix socket have no
+/// address and are not limited.
 fn check_rate_limit(
     route: &Route,
     client: Option<IpAddr>,

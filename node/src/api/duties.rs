@@ -1,4 +1,6 @@
-//! The upcoming work of a validator: its seats in the committees of jobs, and the heights it will propose.
+//! The route that lists the upcoming work of a validator: the heights it will propose, and its
+//! seats. A seat is a place in the committee that runs a job. Its holder first commits to a hash of
+//! its result and then reveals the result, each before a deadline.
 
 use std::sync::Arc;
 
@@ -39,22 +41,23 @@ pub(crate) fn duties(shared: &Arc<ApiState>, request: &ApiRequest) -> ApiResult 
     })))
 }
 
-/// Heights whose proposer in round 0 is this validator, as far as validator sets are known.
+/// The upcoming heights at which this validator proposes in round 0. Validator sets are known only
+/// for the next [`SET_DELAY_BLOCKS`] heights.
 fn proposals(id: &ValidatorId, state: &State) -> Vec<u64> {
-    let known = (1..=SET_DELAY_BLOCKS).map(|ahead| state.height().plus(ahead));
-    let is_own = |height: &protocol::units::Height| {
+    let heights = (1..=SET_DELAY_BLOCKS).map(|ahead| state.height().plus(ahead));
+    let is_proposer = |height: &protocol::units::Height| {
         let roster = state.roster(*height);
         roster.is_some_and(|roster| roster.proposer(Round::ZERO).is_some_and(|m| m.id == *id))
     };
-    known.filter(is_own).map(|height| height.0).collect()
+    heights.filter(is_proposer).map(|height| height.0).collect()
 }
 
-/// The seats that a validator holds in jobs that have not ended, by job.
+/// The seats that a validator holds in jobs that have not ended, ordered by job.
 fn seats(id: &ValidatorId, state: &State) -> Vec<Value> {
-    let own = state.seats.iter().filter(|(_, seat)| seat.validator == *id);
-    own.filter_map(|(seat_ref, seat)| {
-        let head = state.jobs.get(&seat_ref.job)?;
-        (!head.phase.is_end()).then(|| seat_json(seat_ref, seat, head.phase, head.deadline.0))
+    let held = state.seats.iter().filter(|(_, seat)| seat.validator == *id);
+    held.filter_map(|(seat_ref, seat)| {
+        let job = state.jobs.get(&seat_ref.job)?;
+        (!job.phase.is_end()).then(|| seat_json(seat_ref, seat, job.phase, job.deadline.0))
     })
     .collect()
 }
@@ -69,7 +72,8 @@ fn seat_json(seat_ref: &SeatRef, seat: &Seat, phase: Phase, deadline: u64) -> Va
 }
 
 /// The message that a seat still has to send in this phase. A seat that declined sends nothing
-/// more, and one without a commit cannot reveal.
+/// more, and a seat without a commit cannot reveal. A phase concerns only the seats of its level:
+/// the job's committee, or the whole validator set if the committee has disagreed.
 fn due_message(phase: Phase, seat: &Seat) -> Option<&'static str> {
     match (phase, &seat.state) {
         (Phase::Commit(level), SeatState::Open) if level == seat.level => Some("commit"),

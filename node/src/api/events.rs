@@ -1,4 +1,9 @@
-//! The chain's events as a server-sent event stream that can be resumed at any event.
+//! `GET /v1/events`: the events of committed blocks as a server-sent event stream.
+//!
+//! The id of an event is `<height>-<index in the block>`, and a client resumes with the
+//! `Last-Event-ID` header. Events come from the node's in-memory feed of recent blocks. The stream
+//! adds two notices of its own: `gap` if requested events have left the feed, and `behind` if the
+//! client has seen a higher block than this node.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::pin::pin;
@@ -21,8 +26,8 @@ use super::response::{ApiResponse, ApiResult};
 use crate::problem::Problem;
 
 /// An idle stream gets a comment line this often, so that proxies keep the connection open.
-const COMMENT_INTERVAL: Duration = Duration::from_secs(15);
-/// With this many encoded events in the queue of a client, the next block waits.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
+/// No further block is encoded for a client while this many events wait in its queue.
 const QUEUED_MAX: usize = 256;
 
 /// An event's fields as JSON. Amounts are decimal strings, as in the whole API.
@@ -35,6 +40,8 @@ pub(crate) fn event_fields(event: &Event) -> Value {
 }
 
 fn field_json(name: &str, field: Field) -> Value {
+    // `Field::Number` does not tell amounts from other numbers, so this lists the names of all
+    // event fields of type `Amount`.
     const AMOUNTS: [&str; 5] = ["amount", "bonded", "burned", "self_bond", "stake"];
     match field {
         Field::Number(number) if AMOUNTS.contains(&name) => json!(number.to_string()),
@@ -48,7 +55,7 @@ fn field_json(name: &str, field: Field) -> Value {
     }
 }
 
-/// An event with its id, as the stream and the job routes show it.
+/// An event with its height and index, as the stream and the job routes show it.
 pub(crate) fn event_json(id: EventId, event: &Event) -> Value {
     let mut value = event_fields(event);
     value["schema"] = json!("palisade.event/1");
@@ -57,25 +64,28 @@ pub(crate) fn event_json(id: EventId, event: &Event) -> Value {
     value
 }
 
+/// The state of one client's stream.
 struct EventStream {
     shared: Arc<ApiState>,
     heights: watch::Receiver<Height>,
     connection: ConnectionHandle,
+    /// The event categories that the client has requested; `None` for all of them.
     domains: Option<BTreeSet<&'static str>>,
-    /// All events up to this height have been sent.
-    sent: Height,
-    /// Number of events of the next height that the client has already.
+    /// All events up to this height have been queued or sent.
+    queued_height: Height,
+    /// Number of events at the next height that the client received before it reconnected.
     skip: u32,
     queue: VecDeque<Bytes>,
 }
 
-/// `GET /v1/events`: the event stream from `Last-Event-ID` on, with the domains in `?topics`.
+/// `GET /v1/events`: streams the events after `Last-Event-ID`, or only new events without that
+/// header. `?topics` is a comma-separated list of the [`Domain`]s to include.
 pub(crate) fn stream(shared: &Arc<ApiState>, request: &ApiRequest) -> ApiResult {
     let domains = requested_domains(request)?;
     let heights = shared.node.feed().watch();
     let newest = shared.snapshot().height.max(*heights.borrow());
     let last_seen = request.last_event_id.as_deref().map(parse_event_id);
-    let (sent, skip) = match last_seen {
+    let (queued_height, skip) = match last_seen {
         // Height 0 has no events, so this id asks for everything that is stored.
         Some(Some(id)) if id.height == Height::ZERO => (Height::ZERO, 0),
         Some(Some(id)) => (id.height.previous(), id.index.saturating_add(1)),
@@ -91,13 +101,13 @@ pub(crate) fn stream(shared: &Arc<ApiState>, request: &ApiRequest) -> ApiResult 
     let connection = request.connection.clone().zip(request.client);
     let (connection, client) = connection.ok_or_else(unregistered)?;
     let account = request.caller.account().map(StreamOwner::Account);
-    connection.open_stream(account.unwrap_or_else(|| StreamOwner::address(client)))?;
+    connection.open_stream(account.unwrap_or_else(|| StreamOwner::network(client)))?;
     let mut state = EventStream {
         heights,
         shared: shared.clone(),
         connection,
         domains,
-        sent,
+        queued_height,
         skip,
         queue: VecDeque::from([Bytes::from_static(b": palisade events\n\n")]),
     };
@@ -128,7 +138,7 @@ fn requested_domains(request: &ApiRequest) -> Result<Option<BTreeSet<&'static st
             .iter()
             .map(|domain| domain.name())
             .find(|known| *known == name);
-        known.ok_or_else(|| Problem::new("api.bad_request", format!("no topic {name}")))
+        known.ok_or_else(|| Problem::new("api.bad_request", format!("unknown topic {name}")))
     };
     topics
         .split(',')
@@ -146,22 +156,23 @@ fn parse_event_id(text: &str) -> Option<EventId> {
 }
 
 impl EventStream {
-    /// Skips events that are no longer stored, and reports them by a `gap` event.
+    /// Skips the heights that have left the feed, and queues a `gap` event with their range.
     fn skip_gap(&mut self) {
         let Some(oldest) = self.shared.node.feed().oldest() else {
             return;
         };
-        if self.sent.next() < oldest {
-            let data = json!({"from": self.sent.next().0, "to": oldest.previous().0});
+        if self.queued_height.next() < oldest {
+            let data = json!({"from": self.queued_height.next().0, "to": oldest.previous().0});
             self.queue
                 .push_back(Bytes::from(format!("event: gap\ndata: {data}\n\n")));
-            self.sent = oldest.previous();
+            self.queued_height = oldest.previous();
             self.skip = 0;
         }
     }
 
-    /// Reports the newest block of this node to a client that has seen a later one. There may be no
-    /// events for a long time, or for ever if the client has followed another chain.
+    /// Queues a `behind` event for a client that has seen a later block than `newest`. Such a
+    /// client gets no events until this node catches up, which may never happen if the client has
+    /// followed another chain.
     fn report_behind(&mut self, newest: Height) {
         let data = json!({"newest": newest.0});
         self.queue
@@ -170,7 +181,7 @@ impl EventStream {
 
     /// The next part of the response; `None` if the node stops.
     async fn next(&mut self) -> Option<Bytes> {
-        let mut comment_due = pin!(tokio::time::sleep(COMMENT_INTERVAL));
+        let mut keep_alive = pin!(tokio::time::sleep(KEEP_ALIVE_INTERVAL));
         loop {
             if let Some(bytes) = self.queue.pop_front() {
                 return Some(bytes);
@@ -181,18 +192,19 @@ impl EventStream {
                 continue;
             }
             tokio::select! {
-                // Blocks without an event for this stream do not delay the comment.
+                // The timer is polled first, so that a run of blocks without matching events cannot
+                // delay the keep-alive comment.
                 biased;
-                () = &mut comment_due => return Some(Bytes::from_static(b": still here\n\n")),
+                () = &mut keep_alive => return Some(Bytes::from_static(b": still here\n\n")),
                 changed = self.heights.changed() => changed.ok()?,
             }
         }
     }
 
-    /// Encodes the stored events that follow [`Self::sent`].
+    /// Encodes the stored events that follow [`Self::queued_height`].
     fn queue_events(&mut self) {
         self.skip_gap();
-        for entry in self.shared.node.feed().after(self.sent) {
+        for entry in self.shared.node.feed().after(self.queued_height) {
             if self.queue.len() >= QUEUED_MAX {
                 return;
             }
@@ -215,7 +227,7 @@ impl EventStream {
                     self.queue.push_back(Bytes::from(text));
                 }
             }
-            self.sent = entry.height;
+            self.queued_height = entry.height;
             self.skip = 0;
         }
     }

@@ -1,4 +1,4 @@
-//! Evidence of double signing, and slashes.
+//! Routes for the evidence of double signing that the chain has accepted, and for slashed stake.
 
 use std::sync::Arc;
 
@@ -31,7 +31,7 @@ fn evidence_json(row: &IndexedEvidence) -> Value {
     })
 }
 
-/// The accepted evidence that the path names by its id, or by a unique prefix of it.
+/// Finds the evidence that the path parameter names, by its id or by a unique id prefix.
 fn find_evidence(shared: &ApiState, request: &ApiRequest) -> Result<IndexedEvidence, Problem> {
     let text = request.path_param(0);
     let range = IdRange::parse(text, "evidence.unknown")?;
@@ -71,6 +71,7 @@ pub(crate) fn slashes(shared: &Arc<ApiState>, _: &ApiRequest) -> ApiResult {
     ))
 }
 
+/// A `Slashed` event as JSON; `None` for any other event.
 fn slash_json(slash: &IndexedEvent) -> Option<Value> {
     let Event::Slashed {
         validator,

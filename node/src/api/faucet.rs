@@ -1,4 +1,5 @@
-//! The faucet of a local chain. It pays from a development account whose key is public.
+//! The faucet of a local test chain. It pays from a development account whose secret key is known
+//! to everyone.
 
 use std::sync::Arc;
 
@@ -18,7 +19,7 @@ use crate::keys::dev;
 use crate::problem::Problem;
 
 const AMOUNT: Amount = Amount::pal(10);
-/// Blocks in which the faucet's transaction can be included.
+/// Number of blocks after which the faucet's transaction expires.
 const VALID_BLOCKS: u64 = 100;
 
 #[derive(Deserialize)]
@@ -50,7 +51,8 @@ pub(crate) async fn pay(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult
         anchor: None,
         body: TxBody::Transfer(Transfer { to, amount: AMOUNT }),
     };
-    // The fee depends on the encoded length, which is the same for all fees.
+    // The minimum fee depends on the length of the signed transaction, so sign it once to measure
+    // it. Setting the fee does not change that length.
     tx.fee = Signed::sign(tx.clone(), &key, &shared.chain.id).fee_min();
     let signed = Signed::sign(tx, &key, &shared.chain.id);
     let id = signed.tx_id(&shared.chain.id);

@@ -1,4 +1,4 @@
-//! Liveness, readiness and the metrics page.
+//! Routes for monitoring: the liveness and readiness probes, and the Prometheus metrics.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,7 +16,7 @@ use crate::problem::Problem;
 /// Actors that have not answered a ping within this time count as stuck.
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// `GET /livez`: whether every actor answers a ping.
+/// `GET /livez`: status 200 if the node has not halted and every actor answers a ping, else 503.
 pub(crate) async fn live(shared: Arc<ApiState>, _: ApiRequest) -> ApiResult {
     if shared.halted.load(Ordering::SeqCst) {
         return Ok(ApiResponse::Status(
@@ -35,8 +35,8 @@ pub(crate) async fn live(shared: Arc<ApiState>, _: ApiRequest) -> ApiResult {
     ))
 }
 
-/// `GET /readyz`: status 200 if the node is in sync and has a recent block and peers, else 503 with the failing
-/// checks.
+/// `GET /readyz`: status 200 if the node is in sync and has a recent block and peers, else 503 with
+/// the failing checks.
 pub(crate) fn ready(shared: &Arc<ApiState>, _: &ApiRequest) -> ApiResult {
     let snapshot = shared.snapshot();
     let report = checks::run_checks(shared, &snapshot);
@@ -48,7 +48,8 @@ pub(crate) fn ready(shared: &Arc<ApiState>, _: &ApiRequest) -> ApiResult {
     ))
 }
 
-/// `GET /metrics`: all metrics in the Prometheus text format.
+/// `GET /metrics`: all metrics in the Prometheus text format. The gauges are refreshed first,
+/// unless the node has halted: its actors and storage are then shut down.
 pub(crate) fn metrics(shared: &Arc<ApiState>, _: &ApiRequest) -> ApiResult {
     if !shared.halted.load(Ordering::SeqCst) {
         let snapshot = shared.snapshot();

@@ -1,4 +1,7 @@
-//! Lookup of ids by a prefix of their hexadecimal digits.
+//! Lookup of ids by a prefix of their hexadecimal digits, like abbreviated hashes in Git.
+//!
+//! A route turns the prefix into an [`IdRange`], looks up the ids in that range, and passes them to
+//! [`unique_match`].
 
 use protocol::digest::Digest;
 
@@ -7,7 +10,7 @@ use crate::problem::Problem;
 /// Minimum length of a prefix. Shorter ones are too often ambiguous.
 pub(crate) const PREFIX_DIGITS_MIN: usize = 8;
 const ID_DIGITS: usize = 64;
-/// Number of matches that an error about an ambiguous prefix lists.
+/// Maximum number of matches in an error about an ambiguous prefix, and of each kind in a search.
 pub(crate) const LISTED_MAX: usize = 5;
 
 /// All ids with a given prefix: those from `first` to `last`.
@@ -18,33 +21,33 @@ pub(crate) struct IdRange {
 }
 
 impl IdRange {
-    /// Parses a prefix; `None` if it is not hexadecimal or too short.
+    /// Parses a prefix; `None` if it is not hexadecimal, too short or too long.
     fn try_parse(text: &str) -> Option<Self> {
-        let digits = text.bytes().all(|byte| byte.is_ascii_hexdigit());
-        if !digits || !(PREFIX_DIGITS_MIN..=ID_DIGITS).contains(&text.len()) {
+        let is_hex = text.bytes().all(|byte| byte.is_ascii_hexdigit());
+        if !is_hex || !(PREFIX_DIGITS_MIN..=ID_DIGITS).contains(&text.len()) {
             return None;
         }
-        let filled = |with: &str| {
-            let rest = with.repeat(ID_DIGITS - text.len());
+        let padded = |digit: &str| {
+            let rest = digit.repeat(ID_DIGITS - text.len());
             format!("{text}{rest}").parse().ok()
         };
         Some(Self {
-            first: filled("0")?,
-            last: filled("f")?,
+            first: padded("0")?,
+            last: padded("f")?,
         })
     }
 
-    /// Parses a prefix. `unknown` is the error code for a malformed one, such as `job.unknown`.
-    pub(crate) fn parse(text: &str, unknown: &str) -> Result<Self, Problem> {
+    /// Parses a prefix. A malformed prefix is reported with `error_code`, such as `job.unknown`.
+    pub(crate) fn parse(text: &str, error_code: &str) -> Result<Self, Problem> {
         Self::try_parse(text).ok_or_else(|| {
             let text = format!(
-                "{text}: an id has {ID_DIGITS} hexadecimal digits, and its first {PREFIX_DIGITS_MIN} are needed"
+                "{text}: an id has {ID_DIGITS} hexadecimal digits; give at least the first {PREFIX_DIGITS_MIN}"
             );
-            Problem::new(unknown, text)
+            Problem::new(error_code, text)
         })
     }
 
-    /// Whether the prefix is a complete id, so that the range has only that one.
+    /// Whether the prefix is a complete id, so that the range contains exactly one id.
     pub(crate) fn is_single(&self) -> bool {
         self.first == self.last
     }
@@ -54,8 +57,9 @@ impl IdRange {
     }
 }
 
-/// The only match, `None` without one, or a problem that lists several. `matches` needs no more
-/// than [`LISTED_MAX`]` + 1` items: the last one shows that there are more than the problem lists.
+/// Returns the only id that matches the prefix `text`, or `None` if `matches` is empty. Several
+/// matches are an error that lists up to [`LISTED_MAX`] of them. Callers should pass one more than
+/// that, so that the error can say that its list is incomplete.
 pub(crate) fn unique_match<T: Copy + ToString>(
     text: &str,
     matches: impl IntoIterator<Item = T>,
@@ -65,21 +69,21 @@ pub(crate) fn unique_match<T: Copy + ToString>(
         [] => Ok(None),
         [only] => Ok(Some(*only)),
         several => {
-            let named: Vec<String> = several.iter().map(ToString::to_string).collect();
-            Err(ambiguous(text, &named))
+            let ids: Vec<String> = several.iter().map(ToString::to_string).collect();
+            Err(ambiguous(text, &ids))
         }
     }
 }
 
-/// The problem for a prefix that several ids have.
+/// The error for a prefix that several ids share.
 fn ambiguous(text: &str, ids: &[String]) -> Problem {
-    let named = ids.get(..LISTED_MAX).unwrap_or(ids).join(", ");
+    let listed = ids.get(..LISTED_MAX).unwrap_or(ids).join(", ");
     let more = if ids.len() > LISTED_MAX {
         " and more"
     } else {
         ""
     };
-    Problem::new("id.ambiguous", format!("{text} matches {named}{more}"))
+    Problem::new("id.ambiguous", format!("{text} matches {listed}{more}"))
 }
 
 #[cfg(test)]
@@ -119,8 +123,8 @@ mod tests {
         assert_eq!(unique_match("x", [ids[0]]).unwrap(), Some(ids[0]));
         let two = unique_match("aaaaaaaa", [ids[0], ids[1]]).unwrap_err();
         assert_eq!((two.code.as_str(), two.exit_code), ("id.ambiguous", 3));
-        for named in [ids[0], ids[1]] {
-            assert!(two.detail.contains(&named.to_string()), "{two}");
+        for id in [ids[0], ids[1]] {
+            assert!(two.detail.contains(&id.to_string()), "{two}");
         }
         assert!(!two.detail.contains("more"), "{two}");
         let many = unique_match("aaaaaaaa", ids).unwrap_err();

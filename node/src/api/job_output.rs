@@ -1,4 +1,11 @@
-//! The output of a job. Until the job is disputed, only its parties may read it.
+//! The route that returns the output of a job.
+//!
+//! Validators publish their results in `RevealResult` transactions, which contain either the output
+//! or, if it is large, the hash of its blob. The route finds the reveals of the agreed result and
+//! takes the output from them. Only the parties to the job (its client, its payer and the members
+//! of its committee), auditors and the operator may use the route, unless the job was escalated
+//! to the whole validator set. This keeps only large outputs private: an output of up to 4 KiB is
+//! part of a block, which everybody can read.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,22 +26,23 @@ use super::roles::Caller;
 use crate::panic::run_blocking;
 use crate::problem::Problem;
 
-/// How long a request waits for the output blob. A node that did not run the job starts to fetch the blob when the
-/// job ends, which is also when clients ask for it.
+/// How long a request waits for the output blob. A node that did not run the job starts to fetch
+/// the blob only when the job ends, which is also when clients ask for it. The wait is shorter
+/// than the handler timeout of `dispatch`, so that it ends with `blob.missing`.
 const FETCH_TIME_MAX: Duration = Duration::from_secs(8);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// `GET /v1/jobs/{id}/output`: the output blob of the agreed result.
 pub(crate) async fn output(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let id = find_job_id(&shared, request.path_param(0))?;
-    let history = shared.history.job(&id)?;
+    let indexed = shared.history.job(&id)?;
     let snapshot = shared.snapshot();
     let head = snapshot.state.jobs.get(&id);
-    let head = head.ok_or_else(|| no_record(&id, &history, &snapshot.state))?;
-    check_access(&request.caller, &id, head, &history)?;
+    let head = head.ok_or_else(|| no_record(&id, &indexed, &snapshot.state))?;
+    check_access(&request.caller, &id, head, &indexed)?;
     let missing = || Problem::new("blob.missing", format!("job {id} has no output here"));
     let agreed_root = head.answer.ok_or_else(missing)?.result_root;
-    let reveals: Vec<_> = history
+    let reveals: Vec<_> = indexed
         .events
         .iter()
         .filter_map(|entry| match &entry.event {
@@ -44,7 +52,7 @@ pub(crate) async fn output(shared: Arc<ApiState>, request: ApiRequest) -> ApiRes
             _ => None,
         })
         .collect();
-    let mut blobs = Vec::new();
+    let mut blob_hashes = Vec::new();
     for tx in reveals {
         let history = shared.history.clone();
         let Some(bytes) = run_blocking(move || history.tx_bytes(&tx)).await else {
@@ -58,21 +66,23 @@ pub(crate) async fn output(shared: Arc<ApiState>, request: ApiRequest) -> ApiRes
         };
         match reveal.output {
             RevealedOutput::Inline(blob) => return Ok(ApiResponse::Bytes(blob)),
-            RevealedOutput::Blob { sha256, .. } => blobs.push(sha256),
+            RevealedOutput::Blob { sha256, .. } => blob_hashes.push(sha256),
+            // The run failed, so the reveal has an error code instead of an output.
             RevealedOutput::Code(_) => {}
         }
     }
-    if blobs.is_empty() {
+    if blob_hashes.is_empty() {
         return Err(missing());
     }
-    let blob = timeout(FETCH_TIME_MAX, stored_output(&shared, &blobs, agreed_root)).await;
+    let stored = wait_for_output(&shared, &blob_hashes, agreed_root);
+    let blob = timeout(FETCH_TIME_MAX, stored).await;
     blob.map(ApiResponse::Bytes).map_err(|_| missing())
 }
 
-/// Waits until one of these blobs is stored and has the agreed result.
-async fn stored_output(shared: &ApiState, blobs: &[Digest], agreed_root: Digest) -> Vec<u8> {
+/// Waits until one of these blobs is stored and matches the agreed result hash, and returns it.
+async fn wait_for_output(shared: &ApiState, hashes: &[Digest], agreed_root: Digest) -> Vec<u8> {
     loop {
-        for sha256 in blobs {
+        for sha256 in hashes {
             if let Ok(blob) = shared.node.output(*sha256, agreed_root).await {
                 return blob;
             }
@@ -81,21 +91,21 @@ async fn stored_output(shared: &ApiState, blobs: &[Digest], agreed_root: Digest)
     }
 }
 
-/// Rejects callers that are no party to a job. The output of a disputed job is public, so that
-/// everybody can check who was wrong. The error does not depend on whether this node has the output.
+/// Rejects callers that may not read the output. The output of an escalated job is public, so that
+/// everybody can check who was wrong. The error does not reveal whether this node has the output.
 fn check_access(
     caller: &Caller,
     id: &JobId,
     head: &JobHead,
-    history: &IndexedJob,
+    indexed: &IndexedJob,
 ) -> Result<(), Problem> {
-    let mut events = history.events.iter();
+    let mut events = indexed.events.iter();
     let is_public = events.any(|entry| matches!(entry.event, Event::Escalated { .. }));
-    let is_client = |account| account == head.client || account == head.payer;
+    let is_client_or_payer = |account| account == head.client || account == head.payer;
     let has_seat = |key| head.seats.iter().any(|seat| seat.session_pk == key);
     if is_public
         || caller.sees_all()
-        || caller.account().is_some_and(is_client)
+        || caller.account().is_some_and(is_client_or_payer)
         || caller.key.is_some_and(has_seat)
     {
         return Ok(());
@@ -105,7 +115,7 @@ fn check_access(
         return Err(Problem::new("auth.required", text));
     }
     Err(Problem::new("auth.role", text)
-        .hint("Only its client and payer read it: name that key with --key."))
+        .hint("Select the key of the job's client or payer with --key."))
 }
 
 #[cfg(test)]
@@ -140,22 +150,22 @@ mod tests {
                 session_pk: holder,
             }],
         };
-        let mut history = IndexedJob::default();
+        let mut indexed = IndexedJob::default();
         let id = JobId::ZERO;
-        let code = |role, key, history: &IndexedJob| {
-            let access = check_access(&Caller::new([role], key), &id, &head, history);
+        let code = |role, key, indexed: &IndexedJob| {
+            let access = check_access(&Caller::new([role], key), &id, &head, indexed);
             access.err().map(|problem| problem.code)
         };
         for party in [client, payer, holder] {
-            assert_eq!(code(Role::Client, Some(party), &history), None);
+            assert_eq!(code(Role::Client, Some(party), &indexed), None);
         }
-        assert_eq!(code(Role::Auditor, Some(other), &history), None);
+        assert_eq!(code(Role::Auditor, Some(other), &indexed), None);
         let refused = [
             (Role::Client, Some(other), "auth.role"),
             (Role::Anyone, None, "auth.required"),
         ];
         for (role, key, expected) in refused {
-            assert_eq!(code(role, key, &history).as_deref(), Some(expected));
+            assert_eq!(code(role, key, &indexed).as_deref(), Some(expected));
         }
         let event = Event::Escalated {
             job: id,
@@ -165,9 +175,9 @@ mod tests {
         };
         let height = Height(5);
         let id = EventId { height, index: 0 };
-        history.events.push(IndexedEvent { id, event });
+        indexed.events.push(IndexedEvent { id, event });
         for (role, key, _) in refused {
-            assert_eq!(code(role, key, &history), None);
+            assert_eq!(code(role, key, &indexed), None);
         }
     }
 }

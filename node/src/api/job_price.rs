@@ -1,4 +1,7 @@
-//! The price of a job, without running it.
+//! The route that estimates the price and the duration of a job before it is submitted.
+//!
+//! A job runs on a committee of `k` validators, each of which holds one seat. The reward of a seat
+//! depends on the fuel that the run uses; fuel measures computation, like gas in Ethereum.
 
 use std::sync::Arc;
 
@@ -15,9 +18,10 @@ use crate::problem::Problem;
 #[serde(deny_unknown_fields)]
 struct PriceRequest {
     fuel_limit: u64,
-    /// Number of seats in the committee; the chain's `k` by default.
+    /// Number of seats in the committee; the chain's `k` is the default and the minimum.
     k: Option<u16>,
-    /// Length of model and input in bytes. It extends the commit window by the fetch time.
+    /// Total size of the model and the input. Larger files give the committee more time to commit,
+    /// because its members have to download them.
     #[serde(default)]
     file_bytes: u64,
 }
@@ -27,9 +31,10 @@ pub(crate) fn estimate(shared: &Arc<ApiState>, request: &ApiRequest) -> ApiResul
     let body: PriceRequest = request.json()?;
     let params = &shared.chain.genesis.params;
     let fuel = Fuel(body.fuel_limit);
-    let (k, most) = (body.k.unwrap_or(params.k), params.committee_size_max());
-    if k < params.k || u64::from(k) > most {
-        let text = format!("k {k}, {} to {most} allowed", params.k);
+    let k = body.k.unwrap_or(params.k);
+    let k_max = params.committee_size_max();
+    if k < params.k || u64::from(k) > k_max {
+        let text = format!("k {k}, {} to {k_max} allowed", params.k);
         return Err(Problem::new("api.bad_request", text));
     }
     if fuel > params.job_fuel_max || fuel == Fuel::ZERO {
@@ -57,8 +62,10 @@ pub(crate) fn estimate(shared: &Arc<ApiState>, request: &ApiRequest) -> ApiResul
     Ok(ApiResponse::Json(json!({
         "schema": "palisade.job-price/1", "fuel_limit": fuel.0, "k": k,
         "seat_reward": params.seat_reward(fuel).to_string(),
+        // The lowest `max_price` that the chain accepts for such a job.
         "max_price": params.price_min(k, fuel).to_string(),
         "commit_blocks": commit_blocks,
+        // Estimated number of blocks until the jobs that are open now have been served.
         "queue_blocks": snapshot.state.queue_blocks(job_blocks),
     })))
 }

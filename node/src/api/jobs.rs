@@ -1,4 +1,8 @@
-//! Jobs with the seats of their committees, their events and receipts.
+//! Routes for jobs: the list, and the state, events and receipt of one job.
+//!
+//! The ledger has the current record of a job ([`JobHead`]) and its seats, one for each validator
+//! that runs it. The chain index adds the job's past events ([`IndexedJob`]). `ledger::jobs`
+//! describes the phases of a job.
 
 use std::sync::Arc;
 
@@ -21,7 +25,9 @@ use crate::panic::run_blocking;
 use crate::problem::Problem;
 use crate::receipt::Receipt;
 
-/// `GET /v1/jobs`: jobs, newest first.
+/// `GET /v1/jobs`: jobs, newest first. A job that [`show`] cannot return, such as one whose record
+/// the ledger has deleted, is left out. A page can therefore be short or empty and still have a
+/// next one.
 pub(crate) fn list(shared: &Arc<ApiState>, request: &ApiRequest) -> ApiResult {
     let after = request.query.get("after").map(|text| text.parse());
     let after = after
@@ -30,13 +36,13 @@ pub(crate) fn list(shared: &Arc<ApiState>, request: &ApiRequest) -> ApiResult {
     let limit = request.page_limit()?;
     let index = shared.history.index();
     let mut ids = index.jobs(after.as_ref(), limit.saturating_add(1))?;
-    let more = ids.len() > limit;
+    let has_more = ids.len() > limit;
     ids.truncate(limit);
     let rows: Vec<Value> = ids
         .iter()
         .filter_map(|id| job_json(shared, id).ok())
         .collect();
-    let next = ids.last().filter(|_| more).map(ToString::to_string);
+    let next = ids.last().filter(|_| has_more).map(ToString::to_string);
     Ok(ApiResponse::Json(
         json!({"schema": "palisade.jobs/1", "jobs": rows, "after": next}),
     ))
@@ -49,7 +55,7 @@ pub(super) fn find_job_id(shared: &ApiState, text: &str) -> Result<JobId, Proble
         return Ok(JobId(range.first));
     }
     let (first, last) = (JobId(range.first), JobId(range.last));
-    // One more than an error lists, so that it can say that there are more.
+    // The extra match lets the error for an ambiguous prefix say that its list is incomplete.
     let matches = shared
         .history
         .index()
@@ -67,37 +73,39 @@ pub(crate) fn show(shared: &Arc<ApiState>, request: &ApiRequest) -> ApiResult {
 /// combined with the state of the height that it has reached, never with a newer one.
 fn job_json(shared: &ApiState, id: &JobId) -> Result<Value, Problem> {
     let (state, history) = match shared.history.job_with_state(id)? {
-        Some(known) => known,
+        Some(indexed) => indexed,
         None => (shared.snapshot().state.clone(), IndexedJob::default()),
     };
     let head = state.jobs.get(id);
     let head = head.ok_or_else(|| no_record(id, &history, &state))?;
-    // Payments are made when a job ends, so before that the index has nothing to add.
+    // The payments of an ended job are computed from its events, so the index must have its end.
     if history.record.is_none() && head.phase.is_end() {
         // The deadline of an ended job is the height of its end.
-        let first = shared.history.first_height();
-        if head.deadline <= first {
-            let text = format!("job {id} ended before block {first}, the first one here");
+        let first_height = shared.history.first_height();
+        if head.deadline <= first_height {
+            let text = format!("job {id} ended before this node's first block, {first_height}");
             return Err(Problem::new("block.pruned", text));
         }
-        let text = format!("the history has not reached the end of job {id} yet");
+        let text = format!("the chain index has not reached the end of job {id} yet");
         return Err(Problem::new("check.sync", text));
     }
     let request = state.requests.get(id);
     Ok(head_json(&state, id, head, request, &history))
 }
 
-/// The error for a job that the state has no record of. If the history has its events, the record was deleted.
+/// The error for a job that is not in the ledger. If the index has events of the job, it has ended
+/// and the ledger has deleted its record; otherwise the id is unknown.
 pub(super) fn no_record(id: &JobId, history: &IndexedJob, state: &State) -> Problem {
     if history.events.is_empty() {
         return Problem::new("job.unknown", id);
     }
     let kept = state.params().job_record_blocks;
     let text = format!("job {id} has ended; the chain keeps its record for at most {kept} blocks");
-    let hint = format!("Its receipt may still be here: palisade receipt fetch {id}");
+    let hint = format!("This node may still have its receipt: palisade receipt fetch {id}");
     Problem::new("job.unknown", text).hint(hint)
 }
 
+/// Renders the record of a job, with its seats and what each seat was paid.
 fn head_json(
     state: &State,
     id: &JobId,
@@ -115,7 +123,7 @@ fn head_json(
         Some((number, state.seats.get(&seat_ref)?))
     });
     let seats: Vec<(u16, &Seat)> = seats.collect();
-    let pay = SeatPay::of((head, request), &seats, &history.events, state.params());
+    let pay = SeatPay::of(head, request, &seats, &history.events, state.params());
     let seat_row = |(number, seat): &(u16, &Seat)| {
         let validator = state.validators.get(&seat.validator);
         let moniker = validator.map(|row| row.moniker.clone());
@@ -153,7 +161,7 @@ fn head_json(
     })
 }
 
-/// What a job waits for, or why it ended without an agreed result.
+/// Explains what a job is waiting for, or why it ended without an agreed result.
 fn phase_reason(phase: Phase) -> Value {
     match phase {
         Phase::Failed(code) => json!(code.name()),
@@ -164,7 +172,7 @@ fn phase_reason(phase: Phase) -> Value {
         Phase::Commit(_) => json!("the seats run the model"),
         Phase::Disputed => json!("the committee disagrees; the whole validator set decides"),
         Phase::Reveal(_) => json!("the seats reveal their results"),
-        Phase::Ambiguous => json!("no result has two thirds of all stake"),
+        Phase::Ambiguous => json!("no result got more than two thirds of the stake in time"),
         Phase::Expired => json!("too few seats were filled or committed"),
         Phase::Settled | Phase::Resolved | Phase::Cancelled => Value::Null,
     }

@@ -1,4 +1,7 @@
-//! Metrics of the API, of the health checks, and of stake and escrow in the ledger.
+//! Prometheus metrics of the API, of the health checks, and of stake and escrow in the ledger.
+//!
+//! Counters are incremented as requests are handled. Gauges are computed from a snapshot of the
+//! chain just before each scrape ([`ApiMetrics::update`]).
 
 use std::time::Duration;
 
@@ -19,11 +22,11 @@ use super::routes::ROUTES;
 #[derive(Clone, Debug)]
 pub(crate) struct ApiMetrics {
     requests: IntCounterVec,
-    seconds: HistogramVec,
+    request_seconds: HistogramVec,
     streams: IntGauge,
     pub(crate) throttled: IntCounterVec,
     pub(crate) panics: IntCounter,
-    authorized: IntCounterVec,
+    auth_requests: IntCounterVec,
     signature_failures: IntCounterVec,
     checks: IntGaugeVec,
     sync: IntGaugeVec,
@@ -37,12 +40,13 @@ pub(crate) struct ApiMetrics {
     supply_ok: IntGauge,
     disk_free: Gauge,
     disk_size: Gauge,
-    missed: IntGauge,
+    missed_blocks: IntGauge,
 }
 
 /// Reasons for rejecting a signature: error codes without `auth.`.
 const SIGNATURE_FAILURES: [&str; 4] = ["bad_signature", "expired", "form", "replay"];
 const SYNC_STATES: [&str; 3] = ["synced", "syncing", "stalled"];
+/// The values of `Validator::state_name`.
 const VALIDATOR_STATES: [&str; 6] = [
     "active",
     "jailed",
@@ -52,7 +56,7 @@ const VALIDATOR_STATES: [&str; 6] = [
     "below_min_bond",
 ];
 
-fn gauges(
+fn gauge_vec(
     registry: &Registry,
     name: &str,
     help: &str,
@@ -75,7 +79,7 @@ fn int_gauge(registry: &Registry, name: &str, help: &str) -> prometheus::Result<
     Ok(metric)
 }
 
-fn counters(
+fn counter_vec(
     registry: &Registry,
     name: &str,
     help: &str,
@@ -87,55 +91,56 @@ fn counters(
 }
 
 impl ApiMetrics {
-    /// Registers the metrics. Those of each route and halt reason exist at zero from the start.
+    /// Registers the metrics. The series of known routes and reasons start at zero, because
+    /// Prometheus computes no increase for the first sample of a series.
     pub(crate) fn new(registry: &Registry) -> prometheus::Result<Self> {
-        let seconds = HistogramVec::new(
+        let request_seconds = HistogramVec::new(
             HistogramOpts::new("palisade_http_request_seconds", "Time to answer a request"),
             &["route"],
         )?;
-        registry.register(Box::new(seconds.clone()))?;
+        registry.register(Box::new(request_seconds.clone()))?;
         let panics = IntCounter::new("palisade_http_panics_total", "Handlers that panicked")?;
         registry.register(Box::new(panics.clone()))?;
-        let build = gauges(registry, "palisade_build_info", "This binary", &["version"])?;
+        let build = gauge_vec(registry, "palisade_build_info", "Build info", &["version"])?;
         build.with_label_values(&[env!("CARGO_PKG_VERSION")]).set(1);
         let metrics = Self {
-            requests: counters(
+            requests: counter_vec(
                 registry,
                 "palisade_http_requests_total",
                 "Requests answered",
                 &["method", "route", "status_class"],
             )?,
-            seconds,
+            request_seconds,
             streams: int_gauge(registry, "palisade_http_sse_clients", "Event streams open")?,
-            throttled: counters(
+            throttled: counter_vec(
                 registry,
                 "palisade_http_throttled_total",
-                "Requests turned away for going too fast",
+                "Requests rejected by the rate limit of their IP address",
                 &["route"],
             )?,
             panics,
-            authorized: counters(
+            auth_requests: counter_vec(
                 registry,
                 "palisade_auth_requests_total",
                 "Requests by the highest role of the caller",
                 &["role", "outcome"],
             )?,
-            signature_failures: counters(
+            signature_failures: counter_vec(
                 registry,
                 "palisade_auth_signature_failures_total",
                 "Requests whose signature was rejected",
                 &["reason"],
             )?,
-            checks: gauges(
+            checks: gauge_vec(
                 registry,
                 "palisade_check_ok",
-                "Checks of `palisade status`",
+                "1 if this check of `palisade status` passes",
                 &["scope", "check"],
             )?,
-            sync: gauges(
+            sync: gauge_vec(
                 registry,
                 "palisade_sync_state",
-                "1 for the present state",
+                "1 for the current sync state of this node",
                 &["state"],
             )?,
             lag: int_gauge(
@@ -143,24 +148,24 @@ impl ApiMetrics {
                 "palisade_consensus_height_lag",
                 "Blocks behind the peers",
             )?,
-            halted: gauges(
+            halted: gauge_vec(
                 registry,
                 "palisade_halted",
                 "1 for the reason this node halted",
                 &["reason"],
             )?,
-            chain: gauges(
+            chain: gauge_vec(
                 registry,
                 "palisade_chain_info",
-                "Which chain and role",
+                "Always 1; the labels name the chain and this node's role",
                 &["chain_name", "chain_id", "role"],
             )?,
             block_time: gauge(
                 registry,
                 "palisade_chain_block_time_seconds",
-                "The chain's block interval while there is nothing to do",
+                "Block interval of the chain while it is idle",
             )?,
-            validators: gauges(
+            validators: gauge_vec(
                 registry,
                 "palisade_staking_validators",
                 "Validators by state",
@@ -190,7 +195,7 @@ impl ApiMetrics {
                 "palisade_storage_disk_size_bytes",
                 "Size of the data volume",
             )?,
-            missed: int_gauge(
+            missed_blocks: int_gauge(
                 registry,
                 "palisade_validator_missed_recent",
                 "Recent blocks without this node's signature",
@@ -213,7 +218,8 @@ impl ApiMetrics {
         Ok(metrics)
     }
 
-    pub(crate) fn count_request(&self, method: &str, route: &str, status: u16, took: Duration) {
+    /// Counts an answered request. Unknown methods share one label, which bounds the cardinality.
+    pub(crate) fn count_request(&self, method: &str, route: &str, status: u16, duration: Duration) {
         const METHODS: [&str; 4] = ["GET", "POST", "PUT", "DELETE"];
         let method = METHODS
             .into_iter()
@@ -228,33 +234,33 @@ impl ApiMetrics {
         self.requests
             .with_label_values(&[method, route, class])
             .inc();
-        self.seconds
+        self.request_seconds
             .with_label_values(&[route])
-            .observe(took.as_secs_f64());
+            .observe(duration.as_secs_f64());
     }
 
-    /// Counts a request whose caller is known, and whether the caller may use the route.
+    /// Counts an authorization decision, by the highest role of the caller.
     pub(crate) fn count_caller(&self, role: Role, is_allowed: bool) {
         let outcome = if is_allowed { "allowed" } else { "forbidden" };
-        self.authorized
+        self.auth_requests
             .with_label_values(&[role.name(), outcome])
             .inc();
     }
 
-    /// Counts an error if it is about a signature.
-    pub(crate) fn count_error(&self, code: &str) {
+    /// Counts an error code that reports a rejected signature, and ignores all other codes.
+    pub(crate) fn count_signature_failure(&self, code: &str) {
         let reason = code.strip_prefix("auth.").unwrap_or_default();
         if SIGNATURE_FAILURES.contains(&reason) {
             self.signature_failures.with_label_values(&[reason]).inc();
         }
     }
 
-    /// Sets the halt reason, which the last scrapes before the end read.
+    /// Records why the node has halted, so that Prometheus can scrape it before the process exits.
     pub(crate) fn set_halted(&self, reason: &str) {
         self.halted.with_label_values(&[reason]).set(1);
     }
 
-    /// Updates all gauges before a scrape.
+    /// Recomputes the gauges before a scrape.
     pub(crate) fn update(
         &self,
         shared: &ApiState,
@@ -282,7 +288,7 @@ impl ApiMetrics {
             .set(to_float(shared.chain.genesis.params.idle_block_interval_ms.0) / 1000.0);
         self.streams
             .set(i64::try_from(shared.budgets.connections.streams()).unwrap_or(i64::MAX));
-        self.observe_ledger(snapshot);
+        self.update_ledger_gauges(snapshot);
         if let Ok(space) = disk::space(&shared.host.data) {
             self.disk_free.set(to_float(space.free.0));
             self.disk_size.set(to_float(space.size.0));
@@ -291,16 +297,17 @@ impl ApiMetrics {
             let own = shared.validator(snapshot);
             let is_own = |key: &PublicKey| own.is_some() && snapshot.state.key_holder(key) == own;
             let missed = shared.history.missed_recently(is_own);
-            self.missed.set(i64::try_from(missed).unwrap_or(i64::MAX));
+            self.missed_blocks
+                .set(i64::try_from(missed).unwrap_or(i64::MAX));
         }
     }
 
-    fn observe_ledger(&self, snapshot: &ChainSnapshot) {
+    fn update_ledger_gauges(&self, snapshot: &ChainSnapshot) {
         let state = &snapshot.state;
         let min = state.params().self_bond_min;
         for name in VALIDATOR_STATES {
-            let of = |row: &ledger::staking::Validator| row.state_name(min) == name;
-            let rows = state.validators.iter().filter(|(_, row)| of(row));
+            let rows = state.validators.iter();
+            let rows = rows.filter(|(_, row)| row.state_name(min) == name);
             let (count, stake) = rows.fold((0, 0_u64), |(count, stake), (_, row)| {
                 (count + 1, stake.saturating_add(row.bonded.0))
             });
@@ -311,10 +318,10 @@ impl ApiMetrics {
             sum.saturating_add(job.amounts.held.0)
         });
         self.escrow.set(to_float(held));
-        let whole = state
+        let is_conserved = state
             .total_money()
             .is_ok_and(|total| total == state.pools().supply);
-        self.supply_ok.set(i64::from(whole));
+        self.supply_ok.set(i64::from(is_conserved));
     }
 }
 
@@ -330,7 +337,7 @@ mod tests {
 
     use super::*;
 
-    /// Prometheus does not see the step from no counter to one.
+    /// Goal: an alert sees the first 5xx response, which needs a series that starts at zero.
     #[test]
     fn server_errors_are_counted_from_zero() {
         let registry = Registry::new();

@@ -1,13 +1,13 @@
-//! The HTTP API: reading the chain, submitting signed transactions, running the node.
+//! The HTTP API: reading the chain, submitting signed transactions, administering the node.
 //!
 //! ```text
 //! socket -> connections -> dispatch (checks, route, signature, body) -> handler -> response
 //! ```
-//! The API runs on its own threads. Handlers read immutable snapshots and the chain index; blocks
-//! and files are read on a blocking pool. With a certificate the API speaks TLS; without one,
-//! listening off loopback needs `api.allow_plain` and a TLS proxy in front. IP addresses grant no
-//! access: private data needs a signed request or the admin listener. Each row of [`routes`] names
-//! the [`roles`] that may use it.
+//! The API runs on its own threads. Handlers read immutable snapshots of the state and the chain
+//! index; blocks and files are read on a blocking pool. With a certificate the API uses TLS.
+//! Without a certificate, listening on an address other than loopback needs `api.allow_plain` and a
+//! TLS proxy in front. IP addresses grant no access: private data needs a signed request or the
+//! admin listener. Each row of [`routes`] names the [`roles`] that may use the route.
 
 mod accounts;
 mod admin;

@@ -1,5 +1,8 @@
-//! The models of this node: a list of their manifest roots. The blob store cannot list them, because it does not
-//! record which blobs are models.
+//! Routes under `/v1/models`, and the list of the models that were uploaded to this node.
+//!
+//! A model is identified by its root, the hash of its manifest. The blob store does not record
+//! which blobs are models, so [`ModelList`] keeps their roots in a file. The store may evict a
+//! model at any time; its root is then removed when the list is opened or paged through.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, OpenOptions};
@@ -23,31 +26,31 @@ use crate::keys::file::write_private;
 use crate::panic::run_blocking;
 use crate::problem::Problem;
 
-/// Maximum number of cached rows, because anybody may upload models. A full cache is cleared.
-const ROWS_MAX: usize = 4_096;
+/// Maximum number of cached summaries, because anybody may upload models. A full cache is cleared.
+const SUMMARIES_MAX: usize = 4_096;
 
 #[derive(Debug)]
 pub(crate) struct ModelList {
     /// Text file with one root in each line.
     file: PathBuf,
     roots: Mutex<BTreeSet<Digest>>,
-    /// Cached list rows of models whose manifests were read.
-    rows: Mutex<BTreeMap<Digest, Value>>,
+    /// Cache of the JSON summaries of models whose manifests were read.
+    summaries: Mutex<BTreeMap<Digest, Value>>,
 }
 
 impl ModelList {
     /// Opens the list. A damaged line loses one model, which can be uploaded again.
     pub(crate) fn open(file: PathBuf, storage: &StorageHandle) -> Self {
-        Self::read(file, |root| is_evicted(storage, root))
+        Self::load_and_compact(file, |root| is_evicted(storage, root))
     }
 
-    /// Reads the list, and writes it back without evicted models to keep it short.
-    fn read(file: PathBuf, is_evicted: impl Fn(Digest) -> bool) -> Self {
+    /// Reads the list, and rewrites the file if it has evicted, repeated or damaged lines.
+    fn load_and_compact(file: PathBuf, is_evicted: impl Fn(Digest) -> bool) -> Self {
         let mut roots = BTreeSet::new();
-        let mut lines = 0_usize;
-        let text = File::open(&file).map(|file| BufReader::new(file).split(b'\n'));
-        for line in text.into_iter().flatten().map_while(Result::ok) {
-            lines += 1;
+        let mut line_count = 0_usize;
+        let lines = File::open(&file).map(|file| BufReader::new(file).split(b'\n'));
+        for line in lines.into_iter().flatten().map_while(Result::ok) {
+            line_count += 1;
             let root = std::str::from_utf8(&line).ok();
             let root: Option<Digest> = root.and_then(|text| text.parse().ok());
             if let Some(root) = root
@@ -57,7 +60,7 @@ impl ModelList {
                 roots.insert(root);
             }
         }
-        if lines != roots.len() {
+        if line_count != roots.len() {
             let text: String = roots.iter().map(|root| format!("{root}\n")).collect();
             if let Err(problem) = write_private(&file, text.as_bytes()) {
                 tracing::warn!(%problem, "models_list_not_shortened");
@@ -66,7 +69,7 @@ impl ModelList {
         Self {
             file,
             roots: Mutex::new(roots),
-            rows: Mutex::default(),
+            summaries: Mutex::default(),
         }
     }
 
@@ -89,7 +92,8 @@ impl ModelList {
         Ok(())
     }
 
-    /// The next stored models, and whether there are more. Removes evicted ones from the list.
+    /// Returns up to `limit` stored models with roots above `after`, and whether there are more.
+    /// Removes evicted models from the list.
     fn page(
         &self,
         mut after: Option<Digest>,
@@ -117,7 +121,8 @@ impl ModelList {
         (found, more)
     }
 
-    /// The first stored models whose roots are in this range.
+    /// The models that match an id prefix, for the search. Only the first [`LISTED_MAX`] matches
+    /// are considered, and evicted ones among them are left out.
     pub(super) fn stored_in(&self, range: &IdRange, storage: &StorageHandle) -> Vec<Digest> {
         let range = range.first..=range.last;
         let roots: BTreeSet<Digest> = self
@@ -130,19 +135,21 @@ impl ModelList {
         stored.collect()
     }
 
-    fn row(&self, root: Digest, storage: &StorageHandle) -> Option<Value> {
-        let rows = || self.rows.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = rows().get(&root).cloned();
-        if known.is_some() {
-            return known;
+    /// The summary of a model, from the cache or its manifest; `None` if that cannot be read.
+    fn cached_summary(&self, root: Digest, storage: &StorageHandle) -> Option<Value> {
+        let summaries = &self.summaries;
+        let lock_cache = || summaries.lock().unwrap_or_else(PoisonError::into_inner);
+        let cached = lock_cache().get(&root).cloned();
+        if cached.is_some() {
+            return cached;
         }
-        let row = summary(&root, &manifest(storage, root)?);
-        let mut rows = rows();
-        if rows.len() >= ROWS_MAX {
-            rows.clear();
+        let value = summary(&root, &manifest(storage, root)?);
+        let mut cache = lock_cache();
+        if cache.len() >= SUMMARIES_MAX {
+            cache.clear();
         }
-        rows.insert(root, row.clone());
-        Some(row)
+        cache.insert(root, value.clone());
+        Some(value)
     }
 }
 
@@ -150,8 +157,8 @@ impl ModelList {
 fn is_evicted(storage: &StorageHandle, root: Digest) -> bool {
     let (sender, receiver) = sync_channel(1);
     let reply = Box::new(move |length| {
-        // The receiver waits below.
-        let _gone = sender.send(length);
+        // Sending cannot fail, because the receiver waits below.
+        let _sent = sender.send(length);
     });
     storage.blob_length(root, reply).is_ok() && matches!(receiver.recv(), Ok(Ok(None)))
 }
@@ -159,7 +166,7 @@ fn is_evicted(storage: &StorageHandle, root: Digest) -> bool {
 fn manifest(storage: &StorageHandle, root: Digest) -> Option<ModelManifest> {
     let bytes = actors::blobs::manifest(storage, root)?;
     let model: ModelManifest = decode_canonical(&bytes).ok()?;
-    // Storage also returns an uploaded chunk whose SHA-256 is `root`.
+    // Storage also returns an uploaded chunk whose SHA-256 is `root`, so the root is verified.
     (model.root() == root).then_some(model)
 }
 
@@ -175,7 +182,7 @@ pub(crate) async fn list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResul
         let (roots, more) = model_list.page(after, limit, |root| is_evicted(storage, root));
         let rows = roots
             .iter()
-            .filter_map(|root| model_list.row(*root, storage));
+            .filter_map(|root| model_list.cached_summary(*root, storage));
         let rows: Vec<Value> = rows.collect();
         let next = roots.last().filter(|_| more).map(ToString::to_string);
         json!({"schema": "palisade.models/1", "models": rows, "after": next})
@@ -184,13 +191,16 @@ pub(crate) async fn list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResul
 }
 
 /// `GET /v1/models/{root}`: name, licence, inputs and outputs of a model.
+///
+/// As a side effect, a listed model becomes downloadable by everybody again. The set of public
+/// blobs is in memory only: after a restart, a listed model stays private until it is requested
+/// here, uploaded again or needed for a job.
 pub(crate) async fn show(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let root: Digest = request.parse_param(0, "model.unknown")?;
     let node = shared.node.clone();
     let found = run_blocking(move || manifest(node.storage(), root)).await;
     let model = found.ok_or_else(|| Problem::new("model.unknown", root))?;
     if shared.model_list.roots().contains(&root) {
-        // Listed models are public. After a restart they have to be marked as public again.
         for key in [root, model.file.sha256] {
             shared.node.public_blobs().add(key);
         }
@@ -238,7 +248,7 @@ mod tests {
     fn a_model_that_was_not_written_is_added_again() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("data/models.list");
-        let model_list = ModelList::read(file.clone(), |_| false);
+        let model_list = ModelList::load_and_compact(file.clone(), |_| false);
         let root = sha256(b"model");
         assert!(model_list.add(root).is_err());
         std::fs::create_dir(dir.path().join("data")).unwrap();
@@ -246,7 +256,7 @@ mod tests {
         assert_eq!(std::fs::read_to_string(file).unwrap(), format!("{root}\n"));
     }
 
-    /// Goal: no number of models hides one, neither in the list nor at the next start.
+    /// Goal: a list of any length is read and paged completely, without evicted models.
     #[test]
     fn long_model_list_is_paged_completely() {
         let dir = tempfile::tempdir().unwrap();
@@ -256,19 +266,19 @@ mod tests {
         assert!(text.len() > 1 << 20);
         std::fs::write(&file, text + "torn").unwrap();
         let evicted = *all.first().unwrap();
-        let model_list = ModelList::read(file.clone(), |root| root == evicted);
+        let model_list = ModelList::load_and_compact(file.clone(), |root| root == evicted);
         let kept = std::fs::read_to_string(&file).unwrap();
         assert_eq!(kept.lines().count(), all.len() - 1);
 
-        let (mut seen, mut more) = (Vec::new(), true);
+        let (mut paged, mut more) = (Vec::new(), true);
         while more {
-            let page = model_list.page(seen.last().copied(), 100, |_| false);
-            seen.extend(page.0);
-            more = page.1;
+            let (roots, has_more) = model_list.page(paged.last().copied(), 100, |_| false);
+            paged.extend(roots);
+            more = has_more;
         }
-        assert!(seen.iter().eq(all.iter().skip(1)));
+        assert!(paged.iter().eq(all.iter().skip(1)));
 
-        let last = seen.pop().unwrap();
+        let last = paged.pop().unwrap();
         assert_eq!(
             model_list.page(None, 1, |root| root != last),
             (vec![last], false)

@@ -1,4 +1,7 @@
-//! The peers of this node, and the validators to which they belong.
+//! Routes `/v1/network` and `/v1/peers`: the peers of this node, and their validators.
+//!
+//! If this node is a sentry, the validators behind it (`net.private_peer_ids`) are hidden from
+//! public callers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +16,8 @@ use super::peer_heights;
 use super::request::ApiRequest;
 use super::response::{ApiResponse, ApiResult};
 
-/// Maximum number of agent names in a response. Peers choose them freely, so each peer could have its own.
+/// Maximum number of agent names (software and version) in a response. Peers choose these names
+/// freely, so every peer could report a different one.
 const AGENTS_MAX: usize = 16;
 
 /// The peers that are shown to all callers: all but the validators behind this sentry.
@@ -22,7 +26,8 @@ fn public_peers<'a>(peers: &'a [PeerInfo], private_ids: &[String]) -> Vec<&'a Pe
     peers.iter().filter(is_public).collect()
 }
 
-/// `GET /v1/network`: peers by direction and standing, validators in reach, and agent versions.
+/// `GET /v1/network`: numbers of peers by direction and gossip standing (muted, quarantined), the
+/// directly connected validators, and the peers' software versions.
 pub(crate) fn network(shared: &Arc<ApiState>, _: &ApiRequest) -> ApiResult {
     let network = shared.node.network();
     let peers = public_peers(&network.peers, &shared.config.net.private_peer_ids);
@@ -31,7 +36,8 @@ pub(crate) fn network(shared: &Arc<ApiState>, _: &ApiRequest) -> ApiResult {
     let count = |keep: &dyn Fn(&PeerInfo) -> bool| peers.iter().filter(|p| keep(p)).count();
     let count_standing = |standing: &str| count(&|peer| peer.standing == standing);
     let peer_validators = peers.iter().filter_map(|peer| peer.validator);
-    let own = shared.validator(&snapshot);
+    let own_validator = shared.validator(&snapshot);
+    let connected = own_validator.into_iter().chain(peer_validators);
     Ok(ApiResponse::Json(json!({
         "schema": "palisade.network/1",
         "chain_id": shared.chain.id.to_string(),
@@ -47,7 +53,7 @@ pub(crate) fn network(shared: &Arc<ApiState>, _: &ApiRequest) -> ApiResult {
             "muted": count_standing("muted"),
             "quarantined": count_standing("quarantined"),
         },
-        "validators": reachable_validators(&snapshot.next_validator_set(), own.into_iter().chain(peer_validators)),
+        "validators": reachable_validators(&snapshot.next_validator_set(), connected),
         "bans": network.bans.len(),
         "agents": agents(peers.iter().map(|peer| peer.agent.as_str())),
     })))
@@ -86,6 +92,7 @@ pub(crate) fn peers(shared: &Arc<ApiState>, request: &ApiRequest) -> ApiResult {
     })))
 }
 
+/// The banned peers as JSON rows, for `/v1/peers` and `/v1/admin/bans`.
 pub(crate) fn bans(shared: &ApiState) -> Vec<Value> {
     let network = shared.node.network();
     network
@@ -100,8 +107,8 @@ pub(crate) fn bans(shared: &ApiState) -> Vec<Value> {
         .collect()
 }
 
-/// Splits the next height's validator set into members that are this node or direct peers, and the
-/// others, whose blocks and votes are relayed.
+/// Splits `set` into the members in `ids` (this node and its direct peers) and the remaining
+/// members, whose blocks and votes arrive through other nodes.
 fn reachable_validators(set: &ValidatorSet, ids: impl Iterator<Item = ValidatorId>) -> Value {
     let ids: Vec<ValidatorId> = ids.collect();
     let (direct, relayed): (Vec<&ValidatorEntry>, Vec<&ValidatorEntry>) =
@@ -145,7 +152,7 @@ mod tests {
             power: u64::from(n) * 10,
         };
         let set = ValidatorSet::new(vec![entry(1), entry(2), entry(3)]);
-        // A validator that is in no set any more, and one that speaks through two peers.
+        // Validator 9 is not in the set, and validator 3 is connected through two peers.
         let found = reachable_validators(&set, [id(1), id(9), id(3), id(3)].into_iter());
         assert_eq!((&found["total"], &found["reached"]), (&json!(3), &json!(2)));
         assert_eq!(found["not_reached"], json!([id(2).to_text()]));

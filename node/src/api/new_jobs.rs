@@ -1,4 +1,5 @@
-//! Whether this node accepts new jobs: not while it drains, and not while its disk is nearly full.
+//! Tells the jobs actor whether to accept new jobs. The node declines them while the operator
+//! drains it, and while its disk is nearly full.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,19 +14,21 @@ use super::api_state::ApiState;
 const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 impl ApiState {
-    /// Starts or ends draining: a draining node accepts no new jobs. It votes all the same, because
-    /// the chain needs a quorum.
+    /// Starts or ends draining. A draining node accepts no new jobs, but keeps voting on blocks,
+    /// because the chain needs a quorum.
     pub(crate) fn set_draining(&self, draining: bool) {
         self.draining.store(draining, Ordering::SeqCst);
         self.update_capacity();
     }
 
-    /// Declines new jobs while the disk is nearly full, because a failed write ends the node.
+    /// Polls the free disk space and declines new jobs while the disk is nearly full, because a
+    /// failed write stops the node. Never returns.
     pub(crate) async fn watch_disk(self: Arc<Self>) {
         let mut was_full = false;
         loop {
             let is_full = self.is_disk_nearly_full();
-            // Repeated while the disk is full, because a busy actor can miss a message.
+            // The update is dropped if the actor's mailbox is full, so it is repeated while the
+            // disk is full. The update that reopens the node is sent only once, as is a drain.
             if is_full || was_full {
                 self.update_capacity();
             }

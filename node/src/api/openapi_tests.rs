@@ -1,5 +1,5 @@
-//! Compares the OpenAPI document of the public listener, and the page about administration, with the route
-//! table and the error codes.
+//! Checks that the API documentation (`docs/reference/openapi.json` and
+//! `docs/operations/administration.md`) matches the route table and the error codes.
 
 use std::collections::BTreeSet;
 
@@ -13,13 +13,14 @@ fn read_document() -> Value {
     serde_json::from_str(include_str!("../../../docs/reference/openapi.json")).unwrap()
 }
 
-/// The routes that the document describes: all but the explorer's pages.
+/// The routes that the OpenAPI document must describe: those of the public listener, except for the
+/// web pages of the explorer.
 fn public_routes() -> impl Iterator<Item = &'static Route> {
     let is_public = |route: &&Route| route.listener == ListenerKind::Public && !route.is_page;
     ROUTES.iter().filter(is_public)
 }
 
-/// Method, path and description of each operation in the document.
+/// The method, path and JSON object of each operation in the document.
 fn operations(document: &Value) -> Vec<(String, &str, &Value)> {
     let mut found = Vec::new();
     for (path, methods) in document["paths"].as_object().unwrap() {
@@ -35,7 +36,7 @@ fn parameter_name(segment: &str) -> Option<&str> {
     segment.strip_prefix('{')?.strip_suffix('}')
 }
 
-/// The path as the route table has it, with `{}` for each parameter.
+/// Converts a path to the notation of the route table, which has `{}` for each parameter.
 fn path_pattern(path: &str) -> String {
     let segments = path.split('/').map(|segment| {
         if parameter_name(segment).is_some() {
@@ -59,13 +60,13 @@ fn document_has_exactly_the_public_routes() {
 }
 
 #[test]
-fn administrative_routes_have_a_row() {
+fn admin_routes_are_listed_in_the_administration_page() {
     let page = include_str!("../../../docs/operations/administration.md");
     let is_row = |line: &&str| line.starts_with("| `");
     let rows: String = page.lines().filter(is_row).collect();
     for route in ROUTES {
         let is_administrative = route.path.starts_with("/v1/admin/");
-        // Routes for local chains are for tests.
+        // Routes that exist only on local chains are for tests and need no documentation.
         if is_administrative && route.scope != Scope::Local {
             let path = route.path.trim_end_matches("{}");
             assert!(rows.contains(path), "{route:?}");
@@ -73,6 +74,8 @@ fn administrative_routes_have_a_row() {
     }
 }
 
+/// Goal: the path parameters, signature requirement and request body of each operation match its
+/// route.
 #[test]
 fn operations_agree_with_their_routes() {
     let document = read_document();
@@ -98,8 +101,8 @@ fn operations_agree_with_their_routes() {
     }
 }
 
-/// Goal: each error code in the document exists, and its responses have the status that it says.
-/// In the description of an error, only codes have backticks.
+/// Goal: each error code in the document exists and is listed under its HTTP status. The test takes
+/// every word in backticks in the description of an error response as a code.
 #[test]
 fn error_codes_have_the_status_of_their_response() {
     let document = read_document();
@@ -115,8 +118,9 @@ fn error_codes_have_the_status_of_their_response() {
             assert!(!codes.is_empty(), "{name}");
             for code in codes {
                 let entry = find_error_code(code).unwrap_or_else(|| panic!("{name}: {code}"));
-                let fits = status == "default" || status.parse::<u16>() == Ok(entry.status);
-                assert!(fits, "{method} {path}, {status}: {code}");
+                let status_matches =
+                    status == "default" || status.parse::<u16>() == Ok(entry.status);
+                assert!(status_matches, "{method} {path}, {status}: {code}");
             }
         }
     }

@@ -1,6 +1,7 @@
-//! Routes of the explorer ([`crate::pages`]).
+//! Route handlers of the explorer, the node's web interface.
 //!
-//! Each page gets its documents from handlers of the API, so it shows the same data.
+//! Each handler calls handlers of the JSON API and renders their documents with [`crate::pages`],
+//! so a page shows the same data as the API.
 
 use std::sync::Arc;
 
@@ -19,7 +20,7 @@ use crate::client::number;
 use crate::pages::{self, Asset, Html, Overview};
 use crate::problem::Problem;
 
-/// The document in a response of the API.
+/// Extracts the JSON document from the result of an API handler.
 fn document(response: ApiResult) -> Result<Value, Problem> {
     match response? {
         ApiResponse::Json(document) => Ok(document),
@@ -27,21 +28,23 @@ fn document(response: ApiResult) -> Result<Value, Problem> {
     }
 }
 
-/// A page with the state of the chain in its header. `source` is the API path of the JSON that the page shows.
-fn page_of(
+/// Renders a page with the status of the chain in its header. `source` is the API path of the JSON
+/// that the page shows.
+fn page_with_source(
     shared: &Arc<ApiState>,
     request: &ApiRequest,
-    (title, source): (&str, &str),
+    title: &str,
+    source: &str,
     body: &Html,
 ) -> ApiResult {
     let status = document(chain::status(shared, request))?;
     Ok(ApiResponse::Page(pages::page(title, source, &status, body)))
 }
 
-/// A page whose document has the same path below `/v1`.
+/// Renders a page whose JSON source has the same path with the prefix `/v1`.
 fn page(shared: &Arc<ApiState>, request: &ApiRequest, title: &str, body: &Html) -> ApiResult {
     let source = format!("/v1{}", request.target);
-    page_of(shared, request, (title, &source), body)
+    page_with_source(shared, request, title, &source, body)
 }
 
 /// `GET /`: the state of the chain and of this node.
@@ -69,8 +72,8 @@ pub(crate) async fn validator(shared: Arc<ApiState>, request: ApiRequest) -> Api
     let validator = document(validators::show(&shared, &request))?;
     let id = validators::validator_id(&request)?;
     let snapshot = shared.snapshot();
-    let is_own = |key: &PublicKey| snapshot.state.key_holder(key) == Some(id);
-    let signed = shared.history.signed_blocks(is_own);
+    let is_validator_key = |key: &PublicKey| snapshot.state.key_holder(key) == Some(id);
+    let signed = shared.history.signed_blocks(is_validator_key);
     let evidence = document(evidence::list(&shared, &request))?;
     let slashes = document(evidence::slashes(&shared, &request))?;
     let body = pages::validators::show(&validator, &signed, &evidence, &slashes);
@@ -83,6 +86,7 @@ pub(crate) async fn block_list(shared: Arc<ApiState>, request: ApiRequest) -> Ap
 }
 
 pub(crate) async fn block(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+    // The page needs the block as JSON, whatever the `Accept` header asks for.
     let request = ApiRequest {
         wants_bytes: false,
         ..request
@@ -104,7 +108,7 @@ pub(crate) async fn job_list(shared: Arc<ApiState>, request: ApiRequest) -> ApiR
 
 pub(crate) async fn job(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let job = document(jobs::show(&shared, &request))?;
-    // The chain index gets the first event shortly after the state gets the job.
+    // A new job may have no events yet, because the chain index lags slightly behind the state.
     let events = document(jobs::events(&shared, &request)).unwrap_or_default();
     page(&shared, &request, "Job", &pages::jobs::show(&job, &events))
 }
@@ -118,7 +122,7 @@ pub(crate) async fn evidence_list(shared: Arc<ApiState>, request: ApiRequest) ->
 
 pub(crate) async fn evidence_item(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let evidence = document(evidence::show(&shared, &request))?;
-    // The block with the messages may have been deleted.
+    // The block that contains the two conflicting messages may have been pruned.
     let messages = evidence::raw(shared.clone(), request.clone()).await;
     let body = pages::evidence::show(&evidence, &document(messages).unwrap_or_default());
     page(&shared, &request, "Evidence", &body)
@@ -145,8 +149,8 @@ pub(crate) async fn audit_log(shared: Arc<ApiState>, mut request: ApiRequest) ->
     request.query = parse_query(&query)?;
     let records = document(audit::records(shared.clone(), request.clone()).await)?;
     let source = format!("/v1/audit/records?{query}");
-    let title = ("Audit log", source.as_str());
-    page_of(&shared, &request, title, &pages::audit::show(&records))
+    let body = pages::audit::show(&records);
+    page_with_source(&shared, &request, "Audit log", &source, &body)
 }
 
 pub(crate) async fn model_list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
@@ -162,7 +166,7 @@ pub(crate) async fn model(shared: Arc<ApiState>, request: ApiRequest) -> ApiResu
 pub(crate) async fn account(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let account = document(accounts::account(shared.clone(), request.clone()).await)?;
     let txs = document(accounts::txs(shared.clone(), request.clone()).await);
-    // The balance is shown even while transactions cannot be listed.
+    // `check.sync` means that transactions cannot be listed yet. The balance is still shown.
     let txs = txs.or_else(|problem| match problem.code.as_str() {
         "check.sync" => Ok(json!({"unavailable": problem.detail})),
         _ => Err(problem),
@@ -179,7 +183,7 @@ pub(crate) async fn transaction(shared: Arc<ApiState>, request: ApiRequest) -> A
 
 /// `GET /search?q=TEXT`: redirects to the page of the only match, or lists all matches.
 pub(crate) async fn search_results(shared: Arc<ApiState>, mut request: ApiRequest) -> ApiResult {
-    // Forms write spaces as `+`.
+    // HTML forms encode spaces as `+`.
     let text = request.query.remove("q").unwrap_or_default();
     let text = text.replace('+', " ").trim().to_owned();
     let mut found = Value::Null;
@@ -197,8 +201,8 @@ pub(crate) async fn search_results(shared: Arc<ApiState>, mut request: ApiReques
 
 /// `GET /docs`: the routes of the API.
 pub(crate) async fn docs(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
-    let title = ("HTTP API", "/openapi.json");
-    page_of(&shared, &request, title, &pages::docs::show())
+    let body = pages::docs::show();
+    page_with_source(&shared, &request, "HTTP API", "/openapi.json", &body)
 }
 
 /// `GET /assets/{name}`: the style sheet or the script of the pages.

@@ -1,19 +1,25 @@
-//! Compares this node's clock and release with those of its peers. The clock is compared with the
-//! times in block headers, because votes for a block wait until its time has come.
+//! Two health checks, called by `checks`, that compare this node's clock and release with those of
+//! the validators.
+//!
+//! The clock is compared with the times in block headers. It matters because a node delays its vote
+//! while the time of a block is more than one second ahead of its own clock.
 
 use net::PeerInfo;
 
-/// Tolerated lag of our clock. From one second on, the node's votes are late.
+/// Tolerated lag of our clock, well below the one second at which the node's votes are delayed.
 const BEHIND_MS_MAX: i64 = 250;
-/// Tolerated lead of our clock, in block intervals, and at least 10 seconds. Failed rounds can make
-/// a new block this old.
+/// Tolerated lead of our clock, in block intervals. After failed rounds, a block can be this old
+/// when it is committed.
 const AHEAD_BLOCKS_MAX: i64 = 20;
+/// Lower bound of the tolerated lead, for chains with short block intervals.
 const AHEAD_MS_MIN: i64 = 10_000;
 
-/// Whether our clock agrees with the validators', and a description. `offset_ms` is the time of the
-/// newest header minus ours. Before the node is synced, headers are old and can show only a lag.
-pub(super) fn check_clock(offset_ms: i64, block_ms: u64, synced: bool) -> (bool, String) {
-    let interval = i64::try_from(block_ms).unwrap_or(i64::MAX);
+/// Returns whether our clock agrees with the validators' clocks, and a description.
+///
+/// `offset_ms` is the time in a header minus our clock when the block was committed, as the median
+/// of the newest blocks. Until the node is synced, headers are old, so only a lag is reported.
+pub(super) fn check_clock(offset_ms: i64, block_interval_ms: u64, synced: bool) -> (bool, String) {
+    let interval = i64::try_from(block_interval_ms).unwrap_or(i64::MAX);
     let ahead_max = interval.saturating_mul(AHEAD_BLOCKS_MAX).max(AHEAD_MS_MIN);
     let behind = offset_ms > BEHIND_MS_MAX;
     let ahead = synced && offset_ms < -ahead_max;
@@ -25,29 +31,33 @@ pub(super) fn check_clock(offset_ms: i64, block_ms: u64, synced: bool) -> (bool,
     (!behind && !ahead, detail)
 }
 
-/// Whether this major release is recent enough, and a description. Agent names are unverified, so
-/// more than half of the validators among the peers must report a newer one.
+/// Returns whether this node's major release is recent enough, and a description. Agent names are
+/// unverified, so the check fails only if more than half of the validator peers report a newer
+/// release.
 pub(super) fn check_version(peers: &[PeerInfo]) -> (bool, String) {
-    let own =
+    let own_release =
         major_release(concat!("palisade/", env!("CARGO_PKG_VERSION_MAJOR"))).unwrap_or_default();
-    let theirs: Vec<u64> = peers
+    let peer_releases: Vec<u64> = peers
         .iter()
         .filter(|peer| peer.validator.is_some())
         .filter_map(|peer| major_release(&peer.agent))
         .collect();
-    compare_releases(own, &theirs)
+    compare_releases(own_release, &peer_releases)
 }
 
-fn compare_releases(own: u64, theirs: &[u64]) -> (bool, String) {
-    let newer = theirs.iter().filter(|release| **release > own).count();
+fn compare_releases(own_release: u64, peer_releases: &[u64]) -> (bool, String) {
+    let newer = peer_releases
+        .iter()
+        .filter(|release| **release > own_release)
+        .count();
     let detail = format!(
         "{newer} of {} validators among the peers run a newer release",
-        theirs.len()
+        peer_releases.len()
     );
-    (newer * 2 <= theirs.len(), detail)
+    (newer * 2 <= peer_releases.len(), detail)
 }
 
-/// The major version in a peer's agent name, such as 1 for `palisade/1.2`; `None` for other software.
+/// The major version in an agent name, such as 1 for `palisade/1.2`; `None` for other software.
 fn major_release(agent: &str) -> Option<u64> {
     let rest = agent.strip_prefix("palisade/")?;
     rest.split('.').next()?.parse().ok()

@@ -1,5 +1,9 @@
-//! Estimates the height of the chain and the voting power in reach from the claims of the peers. A
-//! single peer's claim proves nothing.
+//! Estimates the height of the chain (its tip) and the reachable voting power, for `sync_state` and
+//! `/v1/network`.
+//!
+//! Each peer claims a height and may lie, so no single claim is trusted. In this file, `own` is the
+//! validator of this node, if it has one. A sentry is a node that relays for a hidden validator and
+//! proves to peers that it belongs to that validator.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,8 +12,9 @@ use protocol::digest::ValidatorId;
 use protocol::units::Height;
 use protocol::validators::ValidatorSet;
 
-/// The highest tip claimed by peers with more than a third of the voting power, of whom at least one is honest. If
-/// the peers have less power, the highest tip that more than half of them claim or exceed.
+/// The highest tip that peers with more than a third of the voting power claim or exceed; at least
+/// one of these peers is honest. If all peers together have less power, returns the highest tip
+/// that more than half of the peers claim or exceed.
 pub(super) fn credible_tip(peers: &[PeerInfo], set: &ValidatorSet) -> Height {
     let mut claims = BTreeMap::<ValidatorId, Height>::new();
     for peer in peers {
@@ -28,14 +33,15 @@ pub(super) fn credible_tip(peers: &[PeerInfo], set: &ValidatorSet) -> Height {
     })
 }
 
-/// Whether [`credible_tip`] can be relied on: this node and its peers have more than a third of the
-/// voting power, without which no block is committed, or a peer is a sentry of this node's validator.
+/// Whether [`credible_tip`] can be relied on. That is the case if this node and its peers have more
+/// than a third of the voting power, because no block is committed without some of them, or if a
+/// peer is a sentry of this node's validator.
 pub(super) fn can_know_tip(
     peers: &[PeerInfo],
     set: &ValidatorSet,
     own: Option<ValidatorId>,
 ) -> bool {
-    let power = power_in_reach(peers, set, own);
+    let power = reachable_power(peers, set, own);
     u128::from(power) * 3 > u128::from(set.total_power()) || has_sentry(peers, own)
 }
 
@@ -46,14 +52,14 @@ pub(super) fn percent_below_quorum(
     set: &ValidatorSet,
     own: Option<ValidatorId>,
 ) -> Option<u64> {
-    let power = power_in_reach(peers, set, own);
+    let power = reachable_power(peers, set, own);
     let percent = u128::from(power) * 100 / u128::from(set.total_power().max(1));
     let is_enough = set.is_quorum(power) || has_sentry(peers, own);
     (!is_enough).then(|| u64::try_from(percent).unwrap_or(100))
 }
 
 /// Voting power of this node and of the validators that its peers belong to.
-fn power_in_reach(peers: &[PeerInfo], set: &ValidatorSet, own: Option<ValidatorId>) -> u64 {
+fn reachable_power(peers: &[PeerInfo], set: &ValidatorSet, own: Option<ValidatorId>) -> u64 {
     let peers = peers.iter().filter_map(|peer| peer.validator);
     let ids: BTreeSet<ValidatorId> = peers.chain(own).collect();
     ids.iter()
@@ -61,13 +67,14 @@ fn power_in_reach(peers: &[PeerInfo], set: &ValidatorSet, own: Option<ValidatorI
         .fold(0, u64::saturating_add)
 }
 
-/// Whether a peer has proved to belong to this node's own validator.
+/// Whether a peer has proved that it belongs to this node's validator, and so is its sentry.
 fn has_sentry(peers: &[PeerInfo], own: Option<ValidatorId>) -> bool {
     own.is_some() && peers.iter().any(|peer| peer.validator == own)
 }
 
-/// The highest tip that validators with more than a third of the power claim, or exceed. `None` if
-/// all claims together have a third of the power or less.
+/// The highest tip that validators with more than a third of the `total` power claim or exceed.
+/// Each claim is a tip with the validator's power. `None` if all claims together have a third of
+/// the power or less.
 fn tip_by_power(mut claims: Vec<(Height, u64)>, total: u64) -> Option<Height> {
     claims.sort_unstable_by(|a, b| b.cmp(a));
     let mut supporting_power = 0_u64;

@@ -1,4 +1,9 @@
-//! Rate limits of the API for each address and each account.
+//! Rate limits of the API: a token bucket per [`CostClass`] for each client IP address and each
+//! account.
+//!
+//! `dispatch` takes a token of the IP address for every request over TCP, and also a token of the
+//! account if the request has an HTTP signature. The signature inside a transaction does not count
+//! as one.
 
 use std::hash::Hash;
 use std::net::{IpAddr, Ipv6Addr};
@@ -11,9 +16,9 @@ use governor::state::keyed::DefaultKeyedStateStore;
 use governor::{Quota, RateLimiter};
 use protocol::digest::Address;
 
-/// Factor for the limits on local chains, where all programs of a developer have the same address.
+/// Factor for the limits on local (development) chains, where all clients share one IP address.
 pub(crate) const LOCAL_FACTOR: u32 = 8;
-/// Number of addresses or accounts above which idle ones are removed.
+/// Number of keys (IP addresses or accounts) in a limiter above which idle keys are removed.
 const KEYS_MAX: usize = 100_000;
 
 /// How costly a route is. Each class has a rate limit and a limit on concurrent requests.
@@ -24,6 +29,7 @@ pub(crate) enum CostClass {
     Heavy,
     Tx,
     Blob,
+    /// Streams of server-sent events.
     Sse,
     /// Health and metrics. They have their own limit, so that other requests cannot exhaust it.
     Health,
@@ -46,14 +52,14 @@ struct ClassLimiters<K: Clone + Eq + Hash, C: Clock> {
 /// The rate limits of a node's API. Tests replace the clock.
 #[derive(Debug)]
 pub(crate) struct RateLimits<C: Clock = DefaultClock> {
-    addresses: ClassLimiters<IpAddr, C>,
+    ips: ClassLimiters<IpAddr, C>,
     accounts: ClassLimiters<Address, C>,
 }
 
 fn quota(per_second: u32, burst: u32, factor: u32) -> Quota {
-    let times =
+    let scaled =
         |number: u32| NonZeroU32::new(number.saturating_mul(factor)).unwrap_or(NonZeroU32::MIN);
-    Quota::per_second(times(per_second)).allow_burst(times(burst))
+    Quota::per_second(scaled(per_second)).allow_burst(scaled(burst))
 }
 
 fn new_limiter<K: Clone + Eq + Hash, C: Clock + Clone>(quota: Quota, clock: &C) -> Limiter<K, C> {
@@ -68,6 +74,7 @@ fn take<K: Clone + Eq + Hash, C: Clock>(limiter: &Limiter<K, C>, key: &K) -> Res
     }
     limiter.check_key(key).map_err(|not_until| {
         let wait = not_until.wait_time_from(limiter.clock().now());
+        // Round up to whole seconds, the unit of `Retry-After`.
         wait.saturating_add(Duration::from_millis(999))
             .as_secs()
             .max(1)
@@ -88,29 +95,29 @@ impl<K: Clone + Eq + Hash, C: Clock> ClassLimiters<K, C> {
 }
 
 impl RateLimits {
-    /// The limits for a local or public chain. `tx_factor` is the setting `limits.tx_factor`, which multiplies the
-    /// limits of the class `Tx`.
-    pub(crate) fn new(local: bool, tx_factor: u32) -> Self {
-        Self::with_clock(&DefaultClock::default(), local, tx_factor)
+    /// Creates the limits. On a local chain they are multiplied by [`LOCAL_FACTOR`]. The limits of
+    /// the class `Tx` are also multiplied by `tx_factor`, the setting `limits.tx_factor`.
+    pub(crate) fn new(is_local: bool, tx_factor: u32) -> Self {
+        Self::with_clock(&DefaultClock::default(), is_local, tx_factor)
     }
 }
 
 impl<C: Clock + Clone> RateLimits<C> {
-    fn with_clock(clock: &C, local: bool, tx_factor: u32) -> Self {
-        let factor = if local { LOCAL_FACTOR } else { 1 };
+    fn with_clock(clock: &C, is_local: bool, tx_factor: u32) -> Self {
+        let factor = if is_local { LOCAL_FACTOR } else { 1 };
         let tx_factor = factor.saturating_mul(tx_factor);
-        let by_address = |per_second, burst| new_limiter(quota(per_second, burst, factor), clock);
+        let by_ip = |per_second, burst| new_limiter(quota(per_second, burst, factor), clock);
         let by_account = |per_second, burst| new_limiter(quota(per_second, burst, factor), clock);
-        // Each row has the requests per second, and how many may come at once. The closures differ
-        // only in the type of the limiter's key.
+        // The arguments are the requests per second and the burst size. Two closures are needed
+        // because the key types differ.
         Self {
-            addresses: ClassLimiters {
-                read: by_address(20, 60),
-                heavy: by_address(5, 10),
+            ips: ClassLimiters {
+                read: by_ip(20, 60),
+                heavy: by_ip(5, 10),
                 tx: new_limiter(quota(10, 20, tx_factor), clock),
-                blob: by_address(8, 32),
-                sse: by_address(1, 4),
-                health: by_address(10, 30),
+                blob: by_ip(8, 32),
+                sse: by_ip(1, 4),
+                health: by_ip(10, 30),
             },
             accounts: ClassLimiters {
                 read: by_account(40, 120),
@@ -123,9 +130,9 @@ impl<C: Clock + Clone> RateLimits<C> {
         }
     }
 
-    /// Takes a token of an address. The error is the number of seconds until the next one.
+    /// Takes a token of an IP address. The error is the number of seconds until the next token.
     pub(crate) fn take(&self, class: CostClass, client: IpAddr) -> Result<(), u64> {
-        take(self.addresses.limiter(class), &network_of(client))
+        take(self.ips.limiter(class), &network_of(client))
     }
 
     /// Takes a token of the account that signed a request. The error is as for [`Self::take`].
@@ -134,7 +141,8 @@ impl<C: Clock + Clone> RateLimits<C> {
     }
 }
 
-/// The network that an address counts for. For IPv6 it is the /64 prefix, usually one customer.
+/// The key under which an IP address is limited: an IPv4 address itself, or the /64 prefix of an
+/// IPv6 address, which usually belongs to one customer.
 pub(crate) fn network_of(peer: IpAddr) -> IpAddr {
     match peer {
         IpAddr::V4(_) => peer,
@@ -159,14 +167,14 @@ mod tests {
         let clock = FakeRelativeClock::default();
         let limits = RateLimits::with_clock(&clock, false, 1);
         let (one, other) = ("192.0.2.1".parse().unwrap(), "192.0.2.2".parse().unwrap());
-        let pass = || {
-            let asked = (0..50).map(|_| limits.take(CostClass::Heavy, one));
-            asked.filter(Result::is_ok).count()
+        let count_allowed = || {
+            let results = (0..50).map(|_| limits.take(CostClass::Heavy, one));
+            results.filter(Result::is_ok).count()
         };
-        assert_eq!(pass(), 10);
+        assert_eq!(count_allowed(), 10);
         assert_eq!(limits.take(CostClass::Heavy, one), Err(1));
         clock.advance(Duration::from_secs(1));
-        assert_eq!(pass(), 5);
+        assert_eq!(count_allowed(), 5);
         assert!(limits.take(CostClass::Heavy, other).is_ok());
         // Health probes have their own limit.
         assert!(limits.take(CostClass::Health, one).is_ok());
@@ -176,8 +184,8 @@ mod tests {
     fn accounts_have_their_own_limit() {
         let limits = RateLimits::with_clock(&FakeRelativeClock::default(), false, 1);
         let (one, other) = (Address([1; 20]), Address([2; 20]));
-        let asked = (0..200).map(|_| limits.take_account(CostClass::Blob, &one));
-        assert_eq!(asked.filter(Result::is_ok).count(), 64);
+        let results = (0..200).map(|_| limits.take_account(CostClass::Blob, &one));
+        assert_eq!(results.filter(Result::is_ok).count(), 64);
         assert!(limits.take_account(CostClass::Blob, &other).is_ok());
     }
 

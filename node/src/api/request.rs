@@ -1,4 +1,4 @@
-//! A request that has passed all checks in `dispatch`.
+//! [`ApiRequest`], which `dispatch` passes to a route handler after all checks, and query parsing.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -11,7 +11,7 @@ use super::connections::ConnectionHandle;
 use super::roles::Caller;
 use crate::problem::Problem;
 
-/// The largest number in a query: that of the format `int64` in the OpenAPI document.
+/// The largest number in a query. The OpenAPI document declares these numbers as `int64`.
 const QUERY_NUMBER_MAX: u64 = i64::MAX.unsigned_abs();
 
 /// A validated request, as route handlers get it.
@@ -26,10 +26,10 @@ pub(crate) struct ApiRequest {
     pub(crate) body: Vec<u8>,
     /// The `Last-Event-ID` header: the last event that a resuming reader of `/v1/events` has seen.
     pub(crate) last_event_id: Option<String>,
-    /// Whether canonical bytes are preferred to JSON.
+    /// Whether the `Accept` header asks for the canonical binary encoding instead of JSON.
     pub(crate) wants_bytes: bool,
     pub(crate) caller: Caller,
-    /// The client's address, used for rate limits only. `None` on the unix socket.
+    /// The client's IP address, used only for per-client limits. `None` on the unix socket.
     pub(crate) client: Option<IpAddr>,
     /// The connection of the request. `None` on the unix socket.
     pub(crate) connection: Option<ConnectionHandle>,
@@ -41,18 +41,18 @@ impl ApiRequest {
         self.path_params.get(index).map_or("", String::as_str)
     }
 
-    /// Parses a `{}` segment. `unknown` is the error code to return if that fails, such as `job.unknown`.
+    /// Parses a `{}` segment. If that fails, the problem has `error_code`, such as `job.unknown`.
     pub(crate) fn parse_param<T: FromStr>(
         &self,
         index: usize,
-        unknown: &str,
+        error_code: &str,
     ) -> Result<T, Problem> {
         self.path_param(index)
             .parse()
-            .map_err(|_| Problem::new(unknown, self.path_param(index)))
+            .map_err(|_| Problem::new(error_code, self.path_param(index)))
     }
 
-    /// Parses a number in the query, from 0 to 2^63 - 1. A missing one is `default`.
+    /// Parses a number in the query, from 0 to 2^63 - 1. Returns `default` if `key` is missing.
     pub(crate) fn query_number(&self, key: &str, default: u64) -> Result<u64, Problem> {
         let Some(text) = self.query.get(key) else {
             return Ok(default);
@@ -65,12 +65,13 @@ impl ApiRequest {
         })
     }
 
-    /// Number of rows to list: `?limit`, from 1 to 100, 20 by default.
+    /// Number of rows to list: `?limit`, clamped to `1..=100`; 20 by default.
     pub(crate) fn page_limit(&self) -> Result<usize, Problem> {
         let limit = self.query_number("limit", 20)?.clamp(1, 100);
         Ok(usize::try_from(limit).unwrap_or(100))
     }
 
+    /// Parses the body as JSON.
     pub(crate) fn json<T: DeserializeOwned>(&self) -> Result<T, Problem> {
         serde_json::from_slice(&self.body)
             .map_err(|error| Problem::new("api.bad_request", format!("body: {error}")))
@@ -86,8 +87,9 @@ pub(crate) fn parse_query(text: &str) -> Result<BTreeMap<String, String>, Proble
         .collect()
 }
 
-/// Decodes `%` and two hexadecimal digits to a byte. All bytes together must be UTF-8.
+/// Decodes `%XX` escapes. Fails if an escape is malformed or the result is not UTF-8.
 fn percent_decode(text: &str) -> Result<String, Problem> {
+    // `percent_decode_str` leaves malformed escapes unchanged, so they are detected here.
     let is_escape = |after_percent: &str| {
         let digits = after_percent.as_bytes().get(..2);
         digits.is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit))

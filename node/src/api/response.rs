@@ -11,8 +11,8 @@ use serde_json::Value;
 use crate::pages::{self, Asset};
 use crate::problem::Problem;
 
-/// Content security policy of pages: they may load only the style sheet, the script and the API of their
-/// own origin.
+/// Content security policy of the explorer's pages: they may load styles, scripts, images and API
+/// responses only from their own origin.
 const PAGE_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
     connect-src 'self'; img-src 'self' data:; frame-ancestors 'none'; base-uri 'none'; \
     form-action 'self'";
@@ -27,6 +27,7 @@ pub(crate) enum ApiResponse {
     Json(Value),
     /// Status 202 with a JSON document, for work that has been accepted but not finished.
     Accepted(Value),
+    /// Status 201 without a body.
     Created,
     /// Status 200 with binary data (`application/octet-stream`).
     Bytes(Vec<u8>),
@@ -34,12 +35,14 @@ pub(crate) enum ApiResponse {
     Text(&'static str, String),
     /// Status 200 with an HTML page.
     Page(String),
-    /// Status 200 with a style sheet or script, which browsers may cache for ever.
+    /// Status 200 with a style sheet or script. Browsers may cache it for a year, because its file
+    /// name contains a hash of its content.
     Asset(&'static Asset),
     /// Status 303, a redirect to this path.
     SeeOther(String),
     /// The given status with a JSON document.
     Status(u16, Value),
+    /// A response that the handler has built itself, for a stream of server-sent events.
     Stream(HttpResponse),
 }
 
@@ -88,11 +91,12 @@ fn page(status: StatusCode, html: String) -> HttpResponse {
         .body(html)
 }
 
-/// The form of an error.
+/// The format of an error response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ErrorFormat {
     /// A problem document (RFC 9457).
     Json,
+    /// An HTML page of the explorer.
     Page,
 }
 

@@ -1,8 +1,9 @@
 //! Limits the memory of responses that are being sent.
 //!
 //! actix keeps a whole response in memory until the client has read it, so clients that never read
-//! could use up the memory of a node. Long responses therefore reserve bytes of a common budget.
-//! Stalled clients lose their connection when others need the budget.
+//! could use up the memory of a node. `dispatch` therefore reserves the size of each long response
+//! from a shared budget. When the budget is used up, a stalled connection is closed, or else one of
+//! a client that receives more responses (see `connections`).
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -18,10 +19,10 @@ use super::connections::{Activity, ConnectionHandle};
 use crate::problem::Problem;
 
 const KIB: usize = 1 << 10;
-/// Maximum size of all responses together that are not completely sent.
+/// Maximum total size of the responses that are not completely sent.
 const UNSENT_BYTES_MAX: usize = 64 << 20;
-/// Size of the pieces in which responses are handed to actix. Shorter responses use no budget; the
-/// number of connections bounds them.
+/// Size of the chunks in which responses are handed to actix. A response of at most one chunk uses
+/// no budget, because the connection limit bounds the memory of such responses.
 const CHUNK_BYTES: usize = 16 * KIB;
 
 /// Memory for responses, as a semaphore with one permit for each KiB.
@@ -39,7 +40,8 @@ impl Default for ResponseBudget {
 }
 
 impl ResponseBudget {
-    /// Reserves budget for a response. Connections that stall are closed to free some.
+    /// Reserves budget for a response, if necessary by closing other connections. Returns `None`
+    /// for a short response, which needs no budget.
     async fn reserve(
         &self,
         bytes: usize,
@@ -67,7 +69,7 @@ impl ResponseBudget {
         let length = match response.body().size() {
             BodySize::Sized(length) => usize::try_from(length).unwrap_or(usize::MAX),
             BodySize::None => 0,
-            // Event streams report their own progress.
+            // Event streams need no budget, and update the state of their connection themselves.
             BodySize::Stream => return Ok(response),
         };
         let permit = self.reserve(length, connection).await?;
@@ -84,16 +86,16 @@ impl ResponseBudget {
                         _permit: permit,
                     })
                 }
-                // Only a stream is not in memory as a whole. It needs no budget, so the permit is
-                // dropped.
+                // The conversion fails only for a streamed body, which needs no budget, so the
+                // permit is dropped.
                 Err(body) => body,
             }),
         )
     }
 }
 
-/// A body of known length that actix takes in chunks of [`CHUNK_BYTES`]. Each chunk taken is
-/// progress of the connection. The budget is free again when the body is dropped.
+/// A body of known length that actix takes in chunks of [`CHUNK_BYTES`]. Each chunk taken marks the
+/// connection as not stalled. Dropping the body releases its budget.
 struct ChunkedBody {
     remaining: Bytes,
     connection: Option<ConnectionHandle>,

@@ -1,4 +1,5 @@
-//! Roles of callers. Each row of the route table lists those that may use the route.
+//! Roles of API callers. Each row of the route table lists the roles that may use the route, and
+//! `authorization` determines the roles of a caller.
 
 use std::collections::BTreeSet;
 
@@ -7,19 +8,23 @@ use protocol::keys::PublicKey;
 
 use crate::tls::ClientRole;
 
-/// An authenticated role of a caller. A caller can have several roles, and no role includes another.
+/// An authenticated role of a caller. A caller can have several roles, and no role implies another.
+/// The order of the variants matters only for [`Caller::highest_role`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Role {
     /// All callers, even without a signature.
     Anyone,
-    /// The request is signed by a wallet that has an account.
+    /// The request is signed by a key that has an account on the chain, usually a wallet.
     Client,
-    /// The request is signed by the session key of a validator.
+    /// The request is signed by the session key of a validator: the key with which its node signs
+    /// transactions.
     Validator,
-    /// The request is signed by a key of `api.auditors`, or the certificate of the client says so.
+    /// The request is signed by a key of `api.auditors`, or comes with an auditor's client
+    /// certificate.
     Auditor,
-    /// The request comes from the node's own user over the admin socket, or with the certificate of
-    /// an operator. Changes over TLS are also signed by a key of `api.operators`.
+    /// The request comes from the node's own user or root over the admin socket, or over TLS with
+    /// an operator's client certificate. Over TLS, a request other than `GET` must also be signed
+    /// by a key of `api.operators`.
     Operator,
 }
 
@@ -49,10 +54,10 @@ impl From<ClientRole> for Role {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scope {
     All,
-    /// Public objects and those of the caller; auditors and operators may read all. The handler checks
-    /// this.
+    /// The caller may read public objects and its own; auditors and operators may read all objects.
+    /// The handler checks this.
     Own,
-    /// The route exists on local chains only.
+    /// The route exists only on local (development) chains.
     Local,
 }
 
@@ -80,7 +85,7 @@ impl Caller {
         self.roles.last().copied().unwrap_or(Role::Anyone)
     }
 
-    /// Whether the caller may read private objects of others.
+    /// Whether the caller may read the private objects of all accounts.
     pub(crate) fn sees_all(&self) -> bool {
         self.has_any(&[Role::Auditor, Role::Operator])
     }

@@ -1,4 +1,5 @@
-//! Route table of the HTTP API. Requests that match no row get 404.
+//! Route table of the HTTP API, in which `dispatch` looks up each request. A path that matches no
+//! row gets 404, and a known path with the wrong method gets 405.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -27,8 +28,8 @@ pub(crate) enum ListenerKind {
     Public,
     /// The metrics port, scraped by Prometheus.
     Metrics,
-    /// The admin socket in the home, for the node's own user, and `api.admin_listen`, for clients with
-    /// a certificate.
+    /// Administration. The node's own user connects to a unix socket in the home directory; clients
+    /// with a certificate connect to `api.admin_listen`.
     Admin,
 }
 
@@ -60,11 +61,12 @@ pub(crate) struct Route {
     /// A caller needs one of these roles. [`authorization`](super::authorization) checks that.
     pub(crate) roles: &'static [Role],
     pub(crate) scope: Scope,
+    /// Selects the rate and concurrency limits. Admin routes that change state use `Read`, too.
     pub(crate) class: CostClass,
     /// Maximum size of the body in bytes. With 0, no body is allowed.
     pub(crate) body_max: usize,
-    /// Whether it is a page of the explorer. Its errors are HTML pages, too, and the OpenAPI document does
-    /// not contain it.
+    /// Whether the route is a page of the explorer. Such a route returns errors as HTML, and is not
+    /// in the OpenAPI document.
     pub(crate) is_page: bool,
     pub(crate) handler: Handler,
 }
@@ -76,10 +78,13 @@ impl std::fmt::Debug for Route {
 }
 
 const KIB: usize = 1 << 10;
-/// A transaction that is slightly too long is read, so that the error can say so.
+/// Body limit of transactions. The margin lets the handler read a slightly too long transaction and
+/// report that specific error.
 const TX_BODY_MAX: usize = SIGNED_TX_BYTES_MAX + KIB;
 
-// A row: method, path, listener, [roles], scope, cost class, maximum body size, kind of handler, handler.
+// Builds `ROUTES`. A row has the fields of `Route`: method, path, listener, [roles], scope, cost
+// class and maximum body size, then the kind of the handler and the handler. The kind is `sync`
+// (a plain function), `async`, or `page` (an async handler of the explorer).
 // `node/tests/it/route_table.rs` parses the rows as text, so each must stay on one line.
 macro_rules! routes {
     ($($method:ident $path:literal $listener:ident [$($role:ident)+] $scope:ident $class:ident $body:expr => $kind:ident $handler:path;)*) => {
@@ -193,13 +198,14 @@ pub(crate) enum RouteMatch {
     NotFound,
 }
 
-/// Looks up the route for a method and a path. At most one fits, because no two patterns of a method overlap. As
-/// in OpenAPI documents, a path without parameters hides the patterns of other methods that match it.
+/// Looks up the route for a method and a path. At most one route matches, because no two patterns
+/// of a method overlap. As in OpenAPI, a literal path such as `/v1/jobs/estimate` takes precedence
+/// over a pattern such as `/v1/jobs/{}`, even if only the pattern has the method.
 pub(crate) fn find_route(listener: ListenerKind, method: &str, path: &str) -> RouteMatch {
     let routes = ROUTES.iter().filter(|route| route.listener == listener);
-    let is_fixed = routes.clone().any(|route| route.path == path);
+    let has_literal_route = routes.clone().any(|route| route.path == path);
     let mut methods = Vec::new();
-    for route in routes.filter(|route| !is_fixed || route.path == path) {
+    for route in routes.filter(|route| !has_literal_route || route.path == path) {
         let Some(path_params) = match_path(route.path, path) else {
             continue;
         };
@@ -222,7 +228,7 @@ fn match_path(pattern: &str, path: &str) -> Option<Vec<String>> {
         match (pattern.next(), path.next()) {
             (None, None) => return Some(path_params),
             (Some("{}"), Some(value)) if !value.is_empty() => path_params.push(value.to_owned()),
-            (Some(word), Some(value)) if word == value => {}
+            (Some(literal), Some(value)) if literal == value => {}
             _ => return None,
         }
     }
@@ -232,21 +238,21 @@ fn match_path(pattern: &str, path: &str) -> Option<Vec<String>> {
 mod tests {
     use super::*;
 
-    /// Routes for everybody that take a body: transactions have a signature of their own, and the
-    /// others change nothing.
+    /// `POST` routes that need no request signature: a transaction has its own signature, and the
+    /// other two routes change nothing.
     const UNSIGNED_POSTS: [&str; 3] = ["/v1/tx", "/v1/tx/simulate", "/v1/jobs/estimate"];
 
-    /// Goal: each row follows the rules for its listener, so that one with the wrong roles stands out.
+    /// Goal: each row follows the access rules of its listener, so a row with wrong roles fails.
     #[test]
-    fn rbac_matrix_is_total() {
+    fn roles_of_routes_fit_their_listener() {
         for route in ROUTES {
             let is_read = route.method == Method::GET;
             let is_open = route.roles.contains(&Role::Anyone);
             let is_administration = route.path.starts_with("/v1/admin/");
             match route.listener {
                 ListenerKind::Admin => {
-                    // Besides administration, this listener has public routes that return more to the
-                    // operator.
+                    // This listener also serves some public paths, for which it returns private
+                    // data as well.
                     let is_public = |other: &Route| {
                         other.listener == ListenerKind::Public && other.path == route.path
                     };
@@ -260,10 +266,11 @@ mod tests {
                 }
                 ListenerKind::Metrics => assert!(is_read && is_open, "{route:?}"),
                 ListenerKind::Public => {
+                    // A public route lists either `Anyone` alone, or several other roles.
                     assert!(!is_administration && is_open == (route.roles.len() == 1));
-                    let may_change = !is_open || route.scope == Scope::Local;
+                    let is_restricted = !is_open || route.scope == Scope::Local;
                     let is_harmless = is_read || UNSIGNED_POSTS.contains(&route.path);
-                    assert!(may_change || is_harmless, "{route:?}");
+                    assert!(is_restricted || is_harmless, "{route:?}");
                 }
             }
             let takes_body = matches!(route.method, Method::POST | Method::PUT);
@@ -282,8 +289,12 @@ mod tests {
         };
         for (index, route) in ROUTES.iter().enumerate() {
             for other in &ROUTES[index + 1..] {
-                let is_alike = (route.listener, route.method) == (other.listener, other.method);
-                assert!(!is_alike || !overlap(route, other), "{route:?}, {other:?}");
+                let is_same_method =
+                    (route.listener, route.method) == (other.listener, other.method);
+                assert!(
+                    !is_same_method || !overlap(route, other),
+                    "{route:?}, {other:?}"
+                );
             }
         }
     }

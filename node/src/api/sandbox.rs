@@ -1,4 +1,5 @@
-//! The sandbox route: isolation tier, waived layers, and outcomes of past runs.
+//! The route `/v1/sandbox`, which reports on the sandbox in which this node runs models. The
+//! numbers of runs are read from the node's Prometheus registry.
 
 use std::sync::Arc;
 
@@ -9,7 +10,8 @@ use super::api_state::ApiState;
 use super::request::ApiRequest;
 use super::response::{ApiResponse, ApiResult};
 
-/// Outcomes that the sandbox did not cause by enforcing a limit.
+/// Outcomes of runs that do not count as kills. Any other outcome means that the run hit a limit of
+/// the sandbox or made a forbidden system call.
 const NOT_KILLS: [&str; 5] = [
     "exited",
     "signaled",
@@ -18,7 +20,9 @@ const NOT_KILLS: [&str; 5] = [
     "launcher_lost",
 ];
 
-/// `GET /v1/sandbox`: tier, slots in use, and outcomes of the runs since the node started.
+/// `GET /v1/sandbox`: the isolation tier (`full`, or what the host lacks), the isolation layers
+/// that the operator has waived, the slots for concurrent runs, and the outcomes of the runs since
+/// the node started.
 pub(crate) fn sandbox(shared: &Arc<ApiState>, _: &ApiRequest) -> ApiResult {
     let metrics = shared.registry.gather();
     let (ended, kills) = outcomes(&metrics);
@@ -31,6 +35,7 @@ pub(crate) fn sandbox(shared: &Arc<ApiState>, _: &ApiRequest) -> ApiResult {
         "runs_models": shared.host.cpu_error.is_none(),
         "unfit_because": shared.host.cpu_error,
         "waived": shared.config.sandbox.allow_degraded,
+        // Whether the operator drains the node, so that it accepts no new jobs.
         "quiet": shared.draining.load(std::sync::atomic::Ordering::SeqCst),
         "slots": shared.node.slots(),
         "running": running,
@@ -39,7 +44,7 @@ pub(crate) fn sandbox(shared: &Arc<ApiState>, _: &ApiRequest) -> ApiResult {
     })))
 }
 
-/// Runs since the node started, by outcome, and those of them that the sandbox ended, by cause.
+/// Returns two JSON objects that count runs by outcome: all ended runs, and only the kills.
 fn outcomes(metrics: &[MetricFamily]) -> (Value, Value) {
     let (mut ended, mut kills) = (Map::new(), Map::new());
     for metric in metrics_named(metrics, "palisade_sandbox_executions_total") {
@@ -69,6 +74,7 @@ fn metrics_named<'a>(
 
 /// Converts the value of a counter or gauge, which Prometheus keeps as a float.
 fn to_count(value: f64) -> u64 {
+    // std has no checked conversion from `f64` to `u64`, so the value goes through text.
     format!("{value:.0}").parse().unwrap_or(u64::MAX)
 }
 
@@ -98,6 +104,6 @@ mod tests {
         );
         assert_eq!(kills, json!({"memory_limit": 2}));
         assert_eq!(gauge(&metrics, "palisade_sandbox_running"), 3);
-        assert_eq!(gauge(&metrics, "palisade_sandbox_walking"), 0);
+        assert_eq!(gauge(&metrics, "no_such_metric"), 0);
     }
 }

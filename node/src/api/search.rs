@@ -1,4 +1,5 @@
-//! Search for blocks, transactions, jobs, accounts, validators, evidence and models, for explorers.
+//! The route `/v1/search`, which finds blocks, transactions, jobs, accounts, validators, evidence
+//! and models. The search box of the explorer uses it.
 
 use std::sync::Arc;
 
@@ -12,11 +13,12 @@ use super::response::{ApiResponse, ApiResult};
 use crate::panic::run_blocking;
 use crate::problem::Problem;
 
-/// A search result: its kind, its id, and the collection in its path `/v1/<collection>/<id>`, such as `blocks`.
+/// A search result: its kind, its id, and the collection in its path `/v1/<collection>/<id>`.
 type Match = (&'static str, String, &'static str);
 
-/// `GET /v1/search?q=TEXT`: blocks by height; blocks, transactions, jobs, evidence and models by id or its first
-/// digits; accounts by address; validators by id, peer id or a part of their moniker.
+/// `GET /v1/search?q=TEXT`: finds blocks by height; blocks, transactions, jobs, evidence and models
+/// by id or id prefix; accounts by address; validators by id, peer id or a part of their moniker.
+/// Returns at most [`LISTED_MAX`] matches of each kind, and does not say whether there are more.
 pub(crate) async fn search(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let text = request.query.get("q").map_or("", |text| text.trim());
     if text.is_empty() {
@@ -30,8 +32,8 @@ pub(crate) async fn search(shared: Arc<ApiState>, request: ApiRequest) -> ApiRes
         }
         Ok(found)
     });
-    let row = |(kind, id, route): Match| {
-        let path = format!("/v1/{route}/{id}");
+    let row = |(kind, id, collection): Match| {
+        let path = format!("/v1/{collection}/{id}");
         json!({"kind": kind, "id": id, "path": path})
     };
     let rows: Vec<Value> = found.await?.into_iter().map(row).collect();
@@ -40,7 +42,7 @@ pub(crate) async fn search(shared: Arc<ApiState>, request: ApiRequest) -> ApiRes
     ))
 }
 
-/// Matches of heights, addresses, and ids, peer ids or monikers of validators.
+/// Finds a block by height, an account by address, and validators by id, peer id or moniker.
 fn find_by_name(shared: &ApiState, text: &str) -> Vec<Match> {
     let snapshot = shared.snapshot();
     let mut found: Vec<Match> = Vec::new();
@@ -50,19 +52,19 @@ fn find_by_name(shared: &ApiState, text: &str) -> Vec<Match> {
     let account = text.parse::<Address>().ok();
     let account = account.filter(|address| snapshot.state.accounts.contains(address));
     found.extend(account.map(|address| ("account", address.to_string(), "accounts")));
-    let wanted = text.to_lowercase();
+    let lowercase = text.to_lowercase();
     let validators = snapshot.state.validators.iter().filter(|(id, row)| {
-        id.to_text() == wanted
-            || id.to_string() == wanted
+        id.to_text() == lowercase
+            || id.to_string() == lowercase
             || row.peer_id == text
-            || row.moniker.to_lowercase().contains(&wanted)
+            || row.moniker.to_lowercase().contains(&lowercase)
     });
     let validators = validators.map(|(id, _)| ("validator", id.to_text(), "validators"));
     found.extend(validators.take(LISTED_MAX));
     found
 }
 
-/// Objects whose id is in `range`, that is, starts with the searched digits. The number of each kind is limited.
+/// Finds objects whose id is in `range`, that is, starts with the searched digits.
 fn find_by_id(shared: &ApiState, range: &IdRange) -> Result<Vec<Match>, Problem> {
     let (first, last, index) = (range.first, range.last, shared.history.index());
     let mut found: Vec<Match> = Vec::new();

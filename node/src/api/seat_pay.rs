@@ -1,9 +1,11 @@
-//! Payments to the seats of a job.
+//! Reconstructs from the events of a job what each seat was paid, for `GET /v1/jobs/{id}`. A seat
+//! is the place of one validator in the job's committee.
 //!
-//! If a committee disagrees, the whole validator set runs the job and votes on the result: the job is escalated.
-//! These voters are paid from the slashes first, then from the price of the job (`ledger/src/jobs/settlement.rs`).
-//! The events of a job contain each payment from its price, but only the sum of those from slashes. These go to
-//! the voters in the order of their seats.
+//! If a committee disagrees, the job is escalated: the whole validator set runs it and votes on the
+//! result. The correct voters are paid from the slashed stake first, then from the price of the job
+//! (`ledger/src/jobs/settlement.rs`). The events list each payment from the price, but give only
+//! the total paid from slashes. This module splits that total as the ledger does: each correct
+//! voter gets the full reward, in the order of the seats, until nothing is left.
 
 use std::collections::BTreeMap;
 
@@ -22,32 +24,33 @@ pub(super) struct SeatPay {
 }
 
 impl SeatPay {
-    /// The payments to these seats, which are ordered by their numbers.
+    /// Computes the payments of a job. `seats` are pairs of number and seat, ordered by number.
     pub(super) fn of(
-        (head, request): (&JobHead, Option<&JobRequest>),
+        head: &JobHead,
+        request: Option<&JobRequest>,
         seats: &[(u16, &Seat)],
         events: &[IndexedEvent],
         params: &Params,
     ) -> Self {
-        let (mut payments, mut slashes) = (Vec::new(), Amount::ZERO);
+        let (mut payments, mut unburned) = (Vec::new(), Amount::ZERO);
         for entry in events {
             match &entry.event {
                 Event::Released { seat, amount, .. } => payments.push((*seat, *amount)),
                 Event::Slashed { amount, burned, .. } => {
-                    slashes = slashes.saturating_add(amount.saturating_sub(*burned));
+                    unburned = unburned.saturating_add(amount.saturating_sub(*burned));
                 }
                 _ => {}
             }
         }
-        // What is not burned goes to the client, as `compensated`, and to the voters.
-        let from_slashes = slashes.saturating_sub(head.amounts.compensated);
+        // The voters get the slashed stake that is neither burned nor paid to the client.
+        let from_slashes = unburned.saturating_sub(head.amounts.compensated);
         if let Some(answer) = head.answer {
             // Fuel above the client's limit is not paid.
             let fuel_limit = request.map_or(answer.fuel, |request| request.spec.fuel_limit);
             let reward = params.seat_reward(answer.fuel.min(fuel_limit));
-            let is_paid =
+            let is_correct_voter =
                 |seat: &Seat| seat.level == Level::WholeSet && seat.answer() == Some(answer);
-            let voters = seats.iter().filter(|(_, seat)| is_paid(seat));
+            let voters = seats.iter().filter(|(_, seat)| is_correct_voter(seat));
             payments.extend(split(
                 from_slashes,
                 reward,
@@ -73,13 +76,13 @@ impl SeatPay {
 
 /// Pays each voter the reward until nothing is left.
 fn split(
-    mut left: Amount,
+    mut remaining: Amount,
     reward: Amount,
     voters: impl Iterator<Item = u16>,
 ) -> Vec<(u16, Amount)> {
     let pay = |voter| {
-        let part = reward.min(left);
-        left = left.saturating_sub(part);
+        let part = reward.min(remaining);
+        remaining = remaining.saturating_sub(part);
         (voter, part)
     };
     voters.map(pay).collect()
@@ -91,8 +94,8 @@ mod tests {
 
     #[test]
     fn first_voters_are_paid_from_slashes() {
-        let paid = |left| {
-            let parts = split(Amount(left), Amount(10), 3..6);
+        let paid = |remaining| {
+            let parts = split(Amount(remaining), Amount(10), 3..6);
             parts.iter().map(|(_, part)| part.0).collect::<Vec<_>>()
         };
         assert_eq!(paid(0), [0, 0, 0]);

@@ -1,4 +1,7 @@
-//! Listeners, and the limits that hold before a request is read.
+//! Starts and stops the HTTP servers: the public API, metrics and administration.
+//!
+//! Each listener has its own actix server, which passes all requests to `dispatch`. This module
+//! also sets the connection limits and timeouts that apply before a request is read.
 
 use std::any::Any;
 use std::net::{IpAddr, TcpListener};
@@ -20,7 +23,7 @@ use rustls::ServerConfig;
 
 use super::api_state::ApiState;
 use super::authorization::PeerUid;
-use super::connections::{CONNECTIONS_PER_ADDRESS, Connection, Connections};
+use super::connections::{CONNECTIONS_PER_NETWORK, Connection, Connections};
 use super::dispatch::{ListenerData, LocalAddress, dispatch};
 use super::rate_limits::LOCAL_FACTOR;
 use super::routes::ListenerKind;
@@ -38,18 +41,22 @@ pub(super) const BACKLOG: u32 = 256;
 pub(super) const HEAD_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time for which an idle connection stays open.
 pub(super) const KEEP_ALIVE: Duration = Duration::from_secs(15);
+/// Time after which a connection that is being closed is dropped.
 pub(super) const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time that running requests get to finish when the servers stop.
 pub(super) const SHUTDOWN_SECONDS: u64 = 2;
 
+/// The bound sockets that [`serve`] takes over.
 #[derive(Debug)]
 pub(crate) struct Listeners {
     pub(crate) api: TcpListener,
     pub(crate) metrics: TcpListener,
-    /// The unix socket in the home, for the node's own user.
+    /// The unix socket in the home directory, for the node's own user.
     pub(crate) admin: UnixListener,
     /// The listener for administration over TLS, if there is one.
     pub(crate) admin_tls: Option<(TcpListener, ServerConfig)>,
-    /// The API speaks TLS with this certificate, and so do the metrics off loopback; plain HTTP without one.
+    /// The TLS certificate of the API, and of the metrics if `Config::metrics_use_tls` says so.
+    /// Without it, both use plain HTTP.
     pub(crate) certificate: Option<Arc<Certificate>>,
 }
 
@@ -60,35 +67,37 @@ pub(crate) struct RunningServers {
     thread: JoinHandle<()>,
 }
 
-/// Creates the admin socket in the directory `run`, replacing a stale one. The caller must hold the home's lock.
-pub(crate) fn admin_socket(run: &Path) -> Result<UnixListener> {
-    // Through the open directory, because the path of a socket is limited to 108 bytes.
-    let dir = std::fs::File::open(run).with_context(|| run.display().to_string())?;
+/// Creates the admin socket in `run_dir`, replacing a stale socket. The caller must hold the lock
+/// of the home directory.
+pub(crate) fn admin_socket(run_dir: &Path) -> Result<UnixListener> {
+    // The path of a socket is limited to 108 bytes and `run_dir` may be longer, so the socket is
+    // bound through the directory's file descriptor.
+    let dir = std::fs::File::open(run_dir).with_context(|| run_dir.display().to_string())?;
     let path = format!("/proc/self/fd/{}/admin.sock", dir.as_raw_fd());
     if let Err(error) = std::fs::remove_file(&path)
         && error.kind() != std::io::ErrorKind::NotFound
     {
-        return Err(error).with_context(|| format!("{}/admin.sock", run.display()));
+        return Err(error).with_context(|| format!("{}/admin.sock", run_dir.display()));
     }
     let listener =
-        UnixListener::bind(&path).with_context(|| format!("{}/admin.sock", run.display()))?;
+        UnixListener::bind(&path).with_context(|| format!("{}/admin.sock", run_dir.display()))?;
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600))?;
     Ok(listener)
 }
 
-/// Starts serving on threads of its own.
+/// Starts all servers from a new thread with its own runtime, and returns once they are started.
 pub(crate) fn serve(shared: Arc<ApiState>, listeners: Listeners) -> Result<RunningServers> {
-    let (send, receive) = sync_channel(1);
+    let (sender, receiver) = sync_channel(1);
     let work = move || {
         System::new().block_on(async move {
             let started = start_servers(shared, listeners);
             let running = match started {
                 Ok((handles, running)) => {
-                    drop(send.send(Ok(handles)));
+                    drop(sender.send(Ok(handles)));
                     running
                 }
                 Err(error) => {
-                    drop(send.send(Err(error)));
+                    drop(sender.send(Err(error)));
                     return;
                 }
             };
@@ -96,7 +105,7 @@ pub(crate) fn serve(shared: Arc<ApiState>, listeners: Listeners) -> Result<Runni
         });
     };
     let thread = std::thread::Builder::new().name("api".into()).spawn(work)?;
-    let handles = receive.recv().context("the API thread has ended")??;
+    let handles = receiver.recv().context("the API thread has ended")??;
     Ok(RunningServers { handles, thread })
 }
 
@@ -144,7 +153,8 @@ fn start_servers(shared: Arc<ApiState>, listeners: Listeners) -> Result<StartedS
     ))
 }
 
-// A macro, because the type of the server contains closures, which a function could not name.
+// Configures a plain HTTP server. It is a macro because the type of the server contains closures,
+// which a function signature cannot name.
 macro_rules! server {
     ($shared:expr, $listener:expr, $on_connect:expr) => {{
         let shared = web::Data::from($shared);
@@ -171,20 +181,22 @@ macro_rules! server {
     }};
 }
 
-/// Admits new connections to a listener within the limits of their address.
+/// Admits new connections to a listener, within the limit for the client's network: its IPv4
+/// address or IPv6 /64 prefix.
 #[derive(Clone)]
 pub(super) struct ConnectionGuard {
     connections: Connections,
-    trusted: Vec<IpAddr>,
-    /// Connections allowed from one address. Trusted proxies have no such limit.
-    per_address_max: usize,
-    /// The response to a client whose connection is refused. Empty with TLS, as there was no handshake yet.
-    refusal: Vec<u8>,
+    trusted_proxies: Vec<IpAddr>,
+    /// Connections allowed from one network. Trusted proxies have no such limit.
+    per_network_max: usize,
+    /// The bytes sent to a client whose connection is rejected. Empty with TLS, because nothing can
+    /// be sent before the handshake.
+    overloaded_response: Vec<u8>,
 }
 
-/// The HTTP response for a client whose address has too many connections.
-fn refusal() -> Vec<u8> {
-    let problem = Problem::new("api.overloaded", "too many connections of this address");
+/// The HTTP response for a rejected connection. The text is the same if the whole listener is full.
+fn overloaded_response() -> Vec<u8> {
+    let problem = Problem::new("api.overloaded", "too many connections from this address");
     let body = problem.to_json_line();
     let head = format!(
         "HTTP/1.1 503 Service Unavailable\r\nContent-Type: application/problem+json\r\n\
@@ -195,15 +207,15 @@ fn refusal() -> Vec<u8> {
 }
 
 impl ConnectionGuard {
-    /// Registers a connection, or shuts it down if there is no room for it.
+    /// Registers a connection. If a limit is reached, shuts it down and returns `None`.
     pub(super) fn register(&self, stream: &TcpStream) -> Option<Connection> {
         let peer = stream.peer_addr().ok()?.ip();
         // A proxy forwards requests of many clients, which are limited by their own addresses.
-        let mut trusted = self.trusted.iter();
-        let is_proxy = trusted.any(|proxy| proxy.to_canonical() == peer.to_canonical());
-        let limit = (!is_proxy).then_some(self.per_address_max);
+        let mut proxies = self.trusted_proxies.iter();
+        let is_proxy = proxies.any(|proxy| proxy.to_canonical() == peer.to_canonical());
+        let limit = (!is_proxy).then_some(self.per_network_max);
         self.connections
-            .register(stream, peer, limit, &self.refusal)
+            .register(stream, peer, limit, &self.overloaded_response)
     }
 }
 
@@ -214,18 +226,20 @@ fn start_tcp(
     connections: Connections,
     tls: Option<ServerConfig>,
 ) -> Result<actix_web::dev::Server> {
-    // The task ends with the runtime of this thread.
+    // This task closes connections that have timed out. It ends with the runtime of this thread.
     let _reaper = actix_web::rt::spawn(connections.clone().reap());
-    let per_address_max = match shared.chain.genesis.is_local() {
-        true => CONNECTIONS_PER_ADDRESS.saturating_mul(usize::try_from(LOCAL_FACTOR)?),
-        false => CONNECTIONS_PER_ADDRESS,
+    let per_network_max = match shared.chain.genesis.is_local() {
+        true => CONNECTIONS_PER_NETWORK.saturating_mul(usize::try_from(LOCAL_FACTOR)?),
+        false => CONNECTIONS_PER_NETWORK,
     };
-    let trusted = shared.config.api.trusted_proxies.clone();
+    let trusted_proxies = shared.config.api.trusted_proxies.clone();
     let guard = ConnectionGuard {
         connections,
-        trusted,
-        per_address_max,
-        refusal: tls.as_ref().map_or_else(refusal, |_| Vec::new()),
+        trusted_proxies,
+        per_network_max,
+        overloaded_response: tls
+            .as_ref()
+            .map_or_else(overloaded_response, |_| Vec::new()),
     };
     if let Some(config) = tls {
         let listener = ListenerData { listener };
@@ -235,9 +249,9 @@ fn start_tcp(
         let Some(stream) = connection.downcast_ref::<TcpStream>() else {
             return;
         };
-        if let (Some(connection), Ok(own)) = (guard.register(stream), stream.local_addr()) {
+        if let (Some(connection), Ok(local)) = (guard.register(stream), stream.local_addr()) {
             data.insert(connection);
-            data.insert(LocalAddress(own));
+            data.insert(LocalAddress(local));
         }
     };
     Ok(server!(shared, listener, on_connect).listen(socket)?.run())
@@ -260,6 +274,7 @@ impl RunningServers {
     pub(crate) fn stop(self) {
         for handle in &self.handles {
             // The server stops whether or not the future is awaited.
+            // `true` asks for a graceful shutdown.
             drop(handle.stop(true));
         }
         drop(self.thread.join());

@@ -1,5 +1,8 @@
-//! Authenticates signed requests in two steps: the parameters of the signature are checked early,
-//! the signature itself after all other checks of the head, because that is expensive.
+//! Authenticates signed requests for `dispatch`; [`crate::auth`] defines the signature format.
+//!
+//! [`parse`] runs early and makes the cheap checks of form, expiry and nonce. Verifying the
+//! signature is expensive, so [`RequestSignature::verify`] runs later. The body is read last, and
+//! [`RequestSignature::check_body`] compares it with the signed digest.
 
 use std::sync::{MutexGuard, PoisonError};
 
@@ -18,6 +21,7 @@ use crate::problem::Problem;
 #[derive(Debug)]
 pub(super) struct RequestSignature<'a> {
     parsed: ParsedSignature,
+    /// The `Content-Digest` header, which the signature covers.
     digest: &'a str,
 }
 
@@ -37,7 +41,8 @@ fn nonces(shared: &ApiState) -> MutexGuard<'_, UsedNonces> {
     shared.nonces.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Validates the signature headers, unless there are none and none are needed.
+/// Parses and checks the signature headers. Returns `None` if the route ignores signatures, or if a
+/// signature is optional and absent.
 pub(super) fn parse<'a>(
     signing: Signing,
     headers: &'a HeaderMap,
@@ -59,7 +64,8 @@ pub(super) fn parse<'a>(
 }
 
 impl RequestSignature<'_> {
-    /// Verifies the signature and returns the signer, whose key must have a role.
+    /// Verifies the signature, records its nonce as used, and returns the signer. A key without a
+    /// role is rejected, even on a route that would accept the request unsigned.
     pub(super) fn verify(
         &self,
         request: &HttpRequest,
@@ -79,7 +85,8 @@ impl RequestSignature<'_> {
         if roles.is_empty() {
             return Err(Problem::new("auth.role", key));
         }
-        // Nonces of forged signatures and unknown keys must not fill the table.
+        // The nonce is recorded only now, so that forged signatures and unknown keys cannot fill
+        // the nonce table.
         nonces(shared).take(&self.parsed, clock::unix_seconds())?;
         Ok(Caller::new(roles, Some(key)))
     }
@@ -91,7 +98,7 @@ impl RequestSignature<'_> {
         }
         Err(Problem::new(
             "auth.form",
-            "Content-Digest is not the body's",
+            "Content-Digest does not match the body",
         ))
     }
 }

@@ -1,4 +1,7 @@
-//! Whether this node is in sync with the chain, and the reason if not.
+//! Determines whether this node is in sync with the chain, for `/v1/status` and the health checks.
+//!
+//! The state follows from the node's height, the tip that its peers claim (`peer_heights`) and the
+//! age of the last block.
 
 use actors::snapshot::ChainSnapshot;
 use protocol::units::Height;
@@ -10,11 +13,12 @@ use crate::clock;
 
 /// A node is in sync if it is at most this many blocks behind its peers.
 const LAG_MAX: u64 = 2;
-/// The chain has stalled after this many block intervals without a block, and at least a minute.
+/// The chain has stalled after this many block intervals without a block, but not before
+/// `STALL_MS_MIN` has passed.
 const STALL_BLOCKS: u64 = 20;
 const STALL_MS_MIN: u64 = 60_000;
-/// The next block is late after this many block intervals plus `LATE_MS`. If the reachable voting power is below a
-/// quorum, a late block already counts as a stall.
+/// The next block is late after this many block intervals plus `LATE_MS`. If the reachable voting
+/// power is below a quorum, a late block already counts as a stall.
 const LATE_BLOCKS: u64 = 10;
 const LATE_MS: u64 = 5_000;
 
@@ -23,9 +27,10 @@ enum SyncState {
     Synced,
     /// Peers have blocks that this node lacks.
     Behind,
-    /// The chain makes no blocks, for this reason.
+    /// The chain produces no blocks. The text gives the reason.
     Stalled(String),
-    /// The first block can still come, or too few validators have reported their heights.
+    /// The first block has not been committed yet, or too few validators are connected to know the
+    /// height of the chain.
     Unknown,
 }
 
@@ -41,6 +46,7 @@ pub(super) struct SyncReport {
     commit_age_ms: Option<u64>,
     /// Start of the chain in milliseconds since the Unix epoch, if it is in the future.
     start_ms: Option<u64>,
+    /// The interval between the blocks of an idle chain, in milliseconds.
     pub(super) block_ms: u64,
 }
 
@@ -51,21 +57,23 @@ impl SyncReport {
         let (set, own) = (snapshot.next_validator_set(), shared.validator(snapshot));
         let height = snapshot.height;
         let highest = peer_heights::credible_tip(peers, &set).max(height);
+        // The history reports the time 0 before the first block.
         let age_of = |ms: u64| (ms > 0).then(|| clock::unix_millis().saturating_sub(ms));
         let commit_age_ms = age_of(shared.history.committed_ms());
         let genesis = &shared.chain.genesis;
         let block_ms = genesis.params.idle_block_interval_ms.0;
-        // A quorum has signed the newest header. If that is recent, the chain has few later blocks.
+        // The time in the newest header is signed by a quorum. If it is recent, this node is close
+        // to the tip, whichever peers it has.
         let header_age_ms = age_of(shared.history.header_ms());
         let is_tip_known = header_age_ms.is_some_and(|age| age <= late_time_ms(block_ms))
             || peer_heights::can_know_tip(peers, &set, own);
-        let missing_quorum = peer_heights::percent_below_quorum(peers, &set, own);
+        let percent_below_quorum = peer_heights::percent_below_quorum(peers, &set, own);
         let (now_ms, start_ms) = (clock::unix_millis(), genesis.time_ms.0);
         let stalled = if height == Height::ZERO {
             let chain_age_ms = now_ms.saturating_sub(start_ms);
-            missing_first_block(chain_age_ms, block_ms, missing_quorum)
+            missing_first_block(chain_age_ms, block_ms, percent_below_quorum)
         } else {
-            stall_reason(commit_age_ms, block_ms, missing_quorum)
+            stall_reason(commit_age_ms, block_ms, percent_below_quorum)
         };
         Self {
             state: classify(height, highest, is_tip_known, stalled),
@@ -92,7 +100,7 @@ impl SyncReport {
         self.highest.0.saturating_sub(self.height.0)
     }
 
-    /// The member `sync` of `/v1/status`.
+    /// The field `sync` of `/v1/status`.
     pub(super) fn to_json(&self) -> Value {
         let (height, highest, lag) = (self.height.0, self.highest.0, self.lag());
         match &self.state {
@@ -104,7 +112,7 @@ impl SyncReport {
         }
     }
 
-    /// The error code and description of the reason why the node is not in sync.
+    /// Explains why the node is not in sync, as an error code and a description.
     pub(super) fn describe(&self) -> (&'static str, String) {
         let has_no_block = self.height == Height::ZERO;
         let detail = match &self.state {
@@ -118,7 +126,7 @@ impl SyncReport {
                 None => "no block yet".to_owned(),
             },
             SyncState::Unknown => {
-                let text = "the height of the chain is not known: too few validators in reach";
+                let text = "the height of the chain is not known: too few reachable validators";
                 format!("{text}; this node is at {}", self.height)
             }
         };
@@ -146,8 +154,9 @@ fn classify(
     }
 }
 
-/// Why the chain has stalled; `None` if it has not. If this node and its peers have at most two thirds of
-/// the voting power, their share is `percent_below_quorum`, and the stall is reported earlier.
+/// Why the chain has stalled; `None` if it has not. `age_ms` is the age of the last block.
+/// `percent_below_quorum` is the reachable share of the voting power if that is too small for a
+/// quorum; the stall is then reported earlier.
 fn stall_reason(
     age_ms: Option<u64>,
     block_ms: u64,
@@ -163,8 +172,9 @@ fn stall_reason(
     (age > stall_time_ms(block_ms)).then(|| format!("no block for {seconds} s"))
 }
 
-/// Why the first block is missing, if it is late and the reachable voting power is below a quorum. With a quorum,
-/// no stall is reported, because the validators may still be running their doppelganger check.
+/// Why the first block is missing, if it is late and the reachable voting power is below a quorum.
+/// With a quorum, no stall is reported, because the validators may still be running their
+/// doppelganger check, during which they do not vote.
 fn missing_first_block(
     chain_age_ms: u64,
     block_ms: u64,
@@ -179,7 +189,7 @@ fn missing_power(percent: u64) -> String {
     format!("{percent} % of the voting power is reachable, and blocks need more than two thirds")
 }
 
-/// Time without a block that is unusual, but can have a harmless cause.
+/// Time without a block after which the next block counts as late. The cause can be harmless.
 const fn late_time_ms(block_ms: u64) -> u64 {
     LATE_BLOCKS.saturating_mul(block_ms).saturating_add(LATE_MS)
 }
@@ -199,7 +209,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_that_knows_no_height_of_the_chain_is_not_synced() {
+    fn a_node_that_does_not_know_the_tip_is_not_synced() {
         let state =
             |highest, is_tip_known| classify(Height(240), Height(highest), is_tip_known, None);
         assert_eq!(state(240, false), SyncState::Unknown);
@@ -226,7 +236,7 @@ mod tests {
         assert!(reason(11_000, Some(50)).unwrap().contains("11 s: 50 %"));
         assert_eq!(reason(60_000, None), None);
         assert_eq!(reason(61_000, None).unwrap(), "no block for 61 s");
-        assert_eq!(stall_reason(None, 500, Some(0)), None, "nothing began yet");
+        assert_eq!(stall_reason(None, 500, Some(0)), None, "no block yet");
     }
 
     #[test]

@@ -1,8 +1,9 @@
 //! HTTP server with TLS, for the API, metrics and administration.
 //!
-//! actix registers a connection after its TLS handshake, and accepts no others while too many
-//! handshakes are pending: a few silent sockets would block all clients. Here a connection is
-//! registered before the handshake, so that the limits of plain HTTP hold for TLS as well.
+//! actix's `HttpServer` reports a connection only after its TLS handshake, and stops accepting
+//! while too many handshakes are pending, so a few silent sockets would block all clients. This
+//! module builds the server from actix's lower layers and registers each connection with the
+//! [`ConnectionGuard`] before the handshake. The limits of plain HTTP then hold for TLS as well.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -36,7 +37,8 @@ use crate::tls::ClientRole;
 /// Connections of one worker that are in their TLS handshake, by client address.
 type Handshaking = Rc<RefCell<BTreeMap<SocketAddr, Connection>>>;
 
-/// The role in the certificate of a client. Only the admin listener asks for one, and has verified it.
+/// The role in a client's certificate. Only the admin listener requests client certificates, and
+/// rustls has verified them during the handshake.
 fn certificate_role(session: &ServerConnection) -> Option<CertificateRole> {
     let certificate = session.peer_certificates()?.first()?;
     ClientRole::of(certificate).map(|role| CertificateRole(role.into()))
@@ -63,15 +65,15 @@ pub(super) fn start(
             .map_err(|error: actix_web::Error| error.error_response());
         let handshaking = Handshaking::default();
         let registered = handshaking.clone();
-        let on_handshake = move |stream: &TlsStream<TcpStream>, data: &mut Extensions| {
+        let after_handshake = move |stream: &TlsStream<TcpStream>, data: &mut Extensions| {
             let (stream, session) = stream.get_ref();
             let peer = stream.peer_addr().ok();
             let connection = peer.and_then(|peer| registered.borrow_mut().remove(&peer));
-            let (Some(connection), Ok(own)) = (connection, stream.local_addr()) else {
+            let (Some(connection), Ok(local)) = (connection, stream.local_addr()) else {
                 return;
             };
             data.insert(connection);
-            data.insert(LocalAddress(own));
+            data.insert(LocalAddress(local));
             if let Some(role) = certificate_role(session) {
                 data.insert(role);
             }
@@ -80,26 +82,27 @@ pub(super) fn start(
             .keep_alive(KEEP_ALIVE)
             .client_request_timeout(HEAD_TIMEOUT)
             .client_disconnect_timeout(DISCONNECT_TIMEOUT)
-            .on_connect_ext(on_handshake)
+            .on_connect_ext(after_handshake)
             .h1(map_config(app, |()| AppConfig::default()))
             .rustls_0_23(config.clone());
         let guard = guard.clone();
+        // Runs for each accepted socket, before the handshake.
         apply_fn_factory(http, move |stream: TcpStream, http| {
             let peer = stream.peer_addr().ok();
             let admitted = peer.and_then(|peer| Some((peer, guard.register(&stream)?)));
-            let served = admitted.map(|(peer, connection)| {
+            let serving = admitted.map(|(peer, connection)| {
                 handshaking.borrow_mut().insert(peer, connection);
                 (peer, http.call(stream))
             });
             let handshaking = handshaking.clone();
             async move {
-                let Some((peer, served)) = served else {
+                let Some((peer, serving)) = serving else {
                     return Ok(());
                 };
-                let ended = served.await;
+                let result = serving.await;
                 // If the handshake failed, the entry is still in the map.
                 handshaking.borrow_mut().remove(&peer);
-                ended
+                result
             }
         })
     };

@@ -24,14 +24,15 @@ pub(super) fn decode_tx(body: &[u8]) -> Result<Signed<Tx>, Problem> {
 async fn verify_tx(shared: &Arc<ApiState>, signed: Signed<Tx>) -> Result<Verified<Tx>, Problem> {
     let chain = shared.chain.id;
     let verified = run_blocking(move || signed.verify(&chain)).await;
-    verified.map_err(|_| Problem::new("tx.bad_signature", "not signed for this chain by its key"))
+    verified.map_err(|_| Problem::new("tx.bad_signature", "wrong signing key or wrong chain"))
 }
 
-/// `POST /v1/tx`: hands a signed transaction to the mempool. Model and input of a job must be on this node already.
+/// `POST /v1/tx`: hands a signed transaction to the mempool. If it submits a job, the model and the
+/// input must be stored on this node already.
 pub(crate) async fn submit(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let signed = decode_tx(&request.body)?;
-    // A client without a response may send the job again to another node, which can have the transaction
-    // from the first node, but not the files.
+    // The files are not checked if the transaction is already in the mempool. A client that got no
+    // response may resend it to this node, which has it from gossip but lacks the files.
     if let TxBody::SubmitJob(submit) = &signed.message.body
         && !is_pending(&shared, &signed).await
     {
@@ -56,15 +57,15 @@ async fn is_pending(shared: &ApiState, signed: &Signed<Tx>) -> bool {
 async fn check_files_stored(shared: &Arc<ApiState>, roots: [Digest; 2]) -> Result<(), Problem> {
     for root in roots {
         if !blobs::is_stored(shared, root).await {
-            let text = format!("{root} or a part of it");
+            let text = format!("{root} is missing or incomplete");
             return Err(Problem::new("job.blob_missing", text));
         }
     }
     Ok(())
 }
 
-/// Hands a transaction to the mempool. One that is pending or included already counts as accepted,
-/// so that a client can retry after a lost response.
+/// Hands a transaction to the mempool. A transaction that is already pending or included counts as
+/// accepted, so that a client can retry after a lost response.
 pub(crate) async fn submit_to_mempool(shared: &ApiState, signed: Signed<Tx>) -> ApiResult {
     let document = |id: TxId| json!({"schema": "palisade.tx-submit/1", "id": id.to_string()});
     let id = signed.tx_id(&shared.chain.id);
@@ -95,7 +96,7 @@ pub(crate) async fn simulate(shared: Arc<ApiState>, request: ApiRequest) -> ApiR
     ))
 }
 
-/// Parses the id of a transaction, or finds the included one with this unique prefix.
+/// Parses a full transaction id, or finds the only included transaction with this id prefix.
 fn find_tx_id(shared: &ApiState, text: &str) -> Result<TxId, Problem> {
     let range = IdRange::parse(text, "tx.unknown")?;
     if range.is_single() {
@@ -103,7 +104,7 @@ fn find_tx_id(shared: &ApiState, text: &str) -> Result<TxId, Problem> {
     }
     let (first, last) = (TxId(range.first), TxId(range.last));
     let index = shared.history.index();
-    // One more than an error lists, so that it can say that there are more.
+    // Fetch one extra match, so that the error for an ambiguous prefix can say that there are more.
     let matches = index.txs_between(&first, &last, LISTED_MAX + 1)?;
     unique_match(text, matches)?.ok_or_else(|| {
         let text = format!("no id of an included transaction begins with {text}");
@@ -113,27 +114,33 @@ fn find_tx_id(shared: &ApiState, text: &str) -> Result<TxId, Problem> {
 }
 
 /// `GET /v1/tx/{id}`: status of a transaction, by its id or, once it is included, a prefix of it.
+/// An unknown full id gets 200 with the status `unknown`; a prefix without a match gets 404.
 pub(crate) async fn show(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let id = find_tx_id(&shared, request.path_param(0))?;
     let mut included = shared.history.index().tx(&id)?;
     if included.is_none() {
         if let Ok(Some(tx)) = shared.node.pending_tx(id).await {
             let job = submitted_job(&shared.chain.id, tx.message());
-            return Ok(document(id, "pending", None, job));
+            return Ok(status_response(id, "pending", None, job));
         }
         included = find_included(&shared, &id).await?;
     }
     let Some(tx) = included else {
-        return Ok(document(id, "unknown", None, None));
+        return Ok(status_response(id, "unknown", None, None));
     };
     let job = match tx.failure {
         Some(_) => None,
         None => included_job(&shared, id).await,
     };
-    Ok(document(id, "included", Some(&tx), job))
+    Ok(status_response(id, "included", Some(&tx), job))
 }
 
-fn document(id: TxId, status: &str, tx: Option<&IndexedTx>, job: Option<JobId>) -> ApiResponse {
+fn status_response(
+    id: TxId,
+    status: &str,
+    tx: Option<&IndexedTx>,
+    job: Option<JobId>,
+) -> ApiResponse {
     ApiResponse::Json(json!({
         "schema": "palisade.tx/1", "id": id.to_string(), "status": status,
         "height": tx.map(|tx| tx.height.0), "index": tx.map(|tx| tx.index),
@@ -141,14 +148,14 @@ fn document(id: TxId, status: &str, tx: Option<&IndexedTx>, job: Option<JobId>) 
     }))
 }
 
-/// The job that an included transaction has opened.
+/// The id of the job that an included transaction has submitted, if any.
 async fn included_job(shared: &ApiState, id: TxId) -> Option<JobId> {
     let history = shared.history.clone();
     let bytes = run_blocking(move || history.tx_bytes(&id)).await?;
     submitted_job(&shared.chain.id, &decode_tx(&bytes).ok()?.message)
 }
 
-/// The job that a transaction opens, if it submits one.
+/// The id of the job that `tx` submits; `None` for other kinds of transactions.
 fn submitted_job(chain: &ChainId, tx: &Tx) -> Option<JobId> {
     let TxBody::SubmitJob(submit) = &tx.body else {
         return None;
@@ -157,8 +164,8 @@ fn submitted_job(chain: &ChainId, tx: &Tx) -> Option<JobId> {
     Some(submit.spec.job_id(chain, &client, tx.nonce))
 }
 
-/// The transaction from the chain index, once the index has reached the newest height. A
-/// transaction leaves the mempool a moment before the index has it.
+/// Looks up a transaction in the chain index, after waiting for the index to reach the newest
+/// height. The wait is needed because a transaction leaves the mempool before it is indexed.
 async fn find_included(shared: &ApiState, id: &TxId) -> Result<Option<IndexedTx>, Problem> {
     let newest = shared.snapshot().height;
     shared.history.wait_until_indexed(newest).await;

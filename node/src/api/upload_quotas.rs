@@ -1,7 +1,12 @@
-//! Upload quotas: bytes that accounts have stored on this node and no job refers to yet.
+//! Limits the bytes that each account may upload to this node before a job refers to them.
 //!
-//! Uploads are free until a job refers to them, so each account has a quota. An upload is counted
-//! for an hour; after that the store's own quota applies, which evicts unreferenced blobs.
+//! Uploads cost no fee, so the routes in `blobs` charge them to a quota. A client uploads a file as
+//! chunks, followed by a manifest from which the node assembles the file. An upload stops counting
+//! when a job refers to it, or after an hour. From then on only the blob store's own quota applies,
+//! which evicts unreferenced blobs.
+//!
+//! Such uploads are removed from the table lazily, when any account needs more than
+//! [`GUARANTEED_BYTES`].
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -18,7 +23,7 @@ const EXTRA_BYTES: u64 = 4 << 20;
 const TOTAL_BYTES: u64 = 6 << 30;
 /// Quota that every account has even if [`TOTAL_BYTES`] is used up: an input and a small model.
 const GUARANTEED_BYTES: u64 = 8 << 20;
-/// Minimum that an upload counts, because small files need a directory entry, too.
+/// Minimum charge for an upload, because small files need a directory entry, too.
 const UPLOAD_BYTES_MIN: u64 = 16 << 10;
 /// Time for which an upload is counted.
 const COUNTED_TIME: Duration = Duration::from_secs(3_600);
@@ -33,7 +38,7 @@ struct Upload {
 #[derive(Debug)]
 pub(crate) struct UploadQuotas {
     /// Quota of each account while the total is not used up.
-    account_bytes: u64,
+    account_quota: u64,
     accounts: BTreeMap<Address, BTreeMap<Digest, Upload>>,
 }
 
@@ -44,7 +49,7 @@ impl UploadQuotas {
             .model_bytes_max
             .saturating_add(params.input_bytes_max);
         Self {
-            account_bytes: files.saturating_add(EXTRA_BYTES),
+            account_quota: files.saturating_add(EXTRA_BYTES),
             accounts: BTreeMap::new(),
         }
     }
@@ -54,7 +59,9 @@ impl UploadQuotas {
         bytes.fold(0, u64::saturating_add)
     }
 
-    /// Counts bytes before they are stored. `is_used` tells whether a job refers to a root.
+    /// Charges an upload to the account before it is stored, or fails if the quota is exceeded.
+    /// Bytes that are already counted under `key` are not charged again. `is_used` tells whether a
+    /// job refers to a root.
     pub(crate) fn count(
         &mut self,
         account: Address,
@@ -68,8 +75,8 @@ impl UploadQuotas {
             .get(&account)
             .and_then(|uploads| uploads.get(&key));
         let before = before.map_or(0, |upload| upload.bytes);
-        let more = bytes.max(UPLOAD_BYTES_MIN).saturating_sub(before);
-        self.increase(account, key, more, now, is_used)
+        let added_bytes = bytes.max(UPLOAD_BYTES_MIN).saturating_sub(before);
+        self.increase(account, key, added_bytes, now, is_used)
     }
 
     /// Counts a file before it is assembled. A chunk can occur in it many times, so a file can be
@@ -86,27 +93,29 @@ impl UploadQuotas {
         self.count(account, root, file.size, now, is_used)
     }
 
+    /// Adds `added_bytes` to the count of `key`, unless the account would exceed its quota.
     fn increase(
         &mut self,
         account: Address,
         key: Digest,
-        more: u64,
+        added_bytes: u64,
         now: Instant,
         is_used: impl Fn(&Digest) -> bool,
     ) -> Result<(), Problem> {
-        let own = self.accounts.get(&account).map_or(0, Self::total);
-        if own.saturating_add(more) > GUARANTEED_BYTES {
-            self.remove_expired(now, &is_used);
-            let own = self.accounts.get(&account).map_or(0, Self::total);
+        let counted = self.accounts.get(&account).map_or(0, Self::total);
+        // Within the guaranteed quota, the scan of all accounts' uploads is skipped.
+        if counted.saturating_add(added_bytes) > GUARANTEED_BYTES {
+            self.remove_expired_and_used(now, &is_used);
+            let counted = self.accounts.get(&account).map_or(0, Self::total);
             let total = self.accounts.values().map(Self::total);
             let total = total.fold(0, u64::saturating_add);
-            let quota = if total.saturating_add(more) > TOTAL_BYTES {
+            let quota = if total.saturating_add(added_bytes) > TOTAL_BYTES {
                 GUARANTEED_BYTES
             } else {
-                self.account_bytes.max(GUARANTEED_BYTES)
+                self.account_quota.max(GUARANTEED_BYTES)
             };
-            if own.saturating_add(more) > quota {
-                let text = format!("{own} bytes that no job uses, {quota} allowed for now");
+            if counted.saturating_add(added_bytes) > quota {
+                let text = format!("{counted} bytes not used by a job; the quota is now {quota}");
                 return Err(Problem::new("blob.quota", text));
             }
         }
@@ -115,37 +124,37 @@ impl UploadQuotas {
             bytes: 0,
             since: now,
         });
-        upload.bytes = upload.bytes.saturating_add(more);
+        upload.bytes = upload.bytes.saturating_add(added_bytes);
         Ok(())
     }
 
-    /// Counts chunks as part of an assembled file, under the root of its manifest. They still count
-    /// as uploaded by this account.
+    /// Moves the counted bytes of `chunks` to the entry of their file, `root`. The entries of the
+    /// chunks remain with zero bytes, so [`Self::has_uploaded`] still finds them.
     pub(crate) fn merge_chunks(&mut self, account: Address, root: Digest, chunks: &[Digest]) {
         let Some(uploads) = self.accounts.get_mut(&account) else {
             return;
         };
-        let (mut bytes, mut first) = (0_u64, None);
-        for part in chunks {
-            if let Some(part) = uploads.get_mut(part) {
-                bytes = bytes.saturating_add(std::mem::take(&mut part.bytes));
-                first.get_or_insert(part.since);
+        let (mut bytes, mut first_since) = (0_u64, None);
+        for hash in chunks {
+            if let Some(chunk) = uploads.get_mut(hash) {
+                bytes = bytes.saturating_add(std::mem::take(&mut chunk.bytes));
+                first_since.get_or_insert(chunk.since);
             }
         }
-        let Some(since) = first else { return };
-        let whole = uploads.entry(root).or_insert(Upload { bytes: 0, since });
-        whole.bytes = whole.bytes.saturating_add(bytes);
+        let Some(since) = first_since else { return };
+        let file = uploads.entry(root).or_insert(Upload { bytes: 0, since });
+        file.bytes = file.bytes.saturating_add(bytes);
     }
 
-    /// Removes the count of bytes that were not stored after all.
+    /// Removes all that is counted under `key`. Called for a chunk that could not be stored.
     pub(crate) fn remove(&mut self, account: &Address, key: &Digest) {
         if let Some(uploads) = self.accounts.get_mut(account) {
             uploads.remove(key);
         }
     }
 
-    /// Charges the account for a failed attempt to assemble a file: one whose content did not match its manifest.
-    /// Unlike with `count`, repeated attempts add up.
+    /// Charges the account for an attempt to assemble a file whose content did not match its
+    /// manifest. Unlike with [`Self::count`], repeated attempts add up.
     pub(crate) fn add_failed(&mut self, account: Address, root: Digest, bytes: u64, now: Instant) {
         let uploads = self.accounts.entry(account).or_default();
         let upload = uploads.entry(root).or_insert(Upload {
@@ -155,13 +164,15 @@ impl UploadQuotas {
         upload.bytes = upload.bytes.saturating_add(bytes.max(UPLOAD_BYTES_MIN));
     }
 
-    /// Whether an upload of this blob is still counted for this account.
+    /// Whether the table still has an upload of this blob by this account, even an expired one.
+    /// `blobs` takes this as proof that the account may read the chunk and use it in a manifest.
     pub(crate) fn has_uploaded(&self, account: &Address, key: &Digest) -> bool {
         let uploads = self.accounts.get(account);
         uploads.is_some_and(|uploads| uploads.contains_key(key))
     }
 
-    fn remove_expired(&mut self, now: Instant, is_used: &impl Fn(&Digest) -> bool) {
+    /// Removes the uploads that are older than [`COUNTED_TIME`] or that a job refers to.
+    fn remove_expired_and_used(&mut self, now: Instant, is_used: &impl Fn(&Digest) -> bool) {
         for uploads in self.accounts.values_mut() {
             uploads.retain(|key, upload| {
                 now.saturating_duration_since(upload.since) < COUNTED_TIME && !is_used(key)
@@ -177,6 +188,7 @@ mod tests {
     use crate::clock;
 
     const MIB: u64 = 1 << 20;
+    /// Quota of an account in these tests: a model of 512 MiB, an input of 84 MiB, `EXTRA_BYTES`.
     const ACCOUNT_BYTES: u64 = 600 * MIB;
 
     fn uploads() -> UploadQuotas {
@@ -194,7 +206,7 @@ mod tests {
         Address([number; 20])
     }
 
-    fn first_total(uploads: &UploadQuotas) -> u64 {
+    fn total_of_account_1(uploads: &UploadQuotas) -> u64 {
         UploadQuotas::total(&uploads.accounts[&account(1)])
     }
 
@@ -205,19 +217,19 @@ mod tests {
         let add = |uploads: &mut UploadQuotas, number, now, used: Option<Digest>| {
             uploads.count(account(1), key(number), MIB, now, |key| Some(*key) == used)
         };
-        let most = ACCOUNT_BYTES / MIB;
-        for number in 0..most {
+        let max_uploads = ACCOUNT_BYTES / MIB;
+        for number in 0..max_uploads {
             add(&mut uploads, number, now, None).unwrap();
         }
-        let refused = add(&mut uploads, most, now, None).unwrap_err();
+        let refused = add(&mut uploads, max_uploads, now, None).unwrap_err();
         assert_eq!(refused.code, "blob.quota");
         // Chunks that become part of a file are not counted again.
         let chunks: Vec<Digest> = (0..64).map(key).collect();
         uploads.merge_chunks(account(1), key(1_000), &chunks);
-        assert_eq!(first_total(&uploads), ACCOUNT_BYTES);
+        assert_eq!(total_of_account_1(&uploads), ACCOUNT_BYTES);
         assert!(add(&mut uploads, 2_000, now, None).is_err());
         add(&mut uploads, 2_000, now, Some(key(1_000))).unwrap();
-        assert_eq!(first_total(&uploads), (most - 63) * MIB);
+        assert_eq!(total_of_account_1(&uploads), (max_uploads - 63) * MIB);
         for number in 3_000..3_063 {
             add(&mut uploads, number, now, None).unwrap();
         }
@@ -225,8 +237,8 @@ mod tests {
         add(&mut uploads, 4_000, now + COUNTED_TIME, None).unwrap();
     }
 
-    /// Goal: a file costs its size, however few chunks were sent for it. Method: one chunk that
-    /// occurs in it again and again, in files of different lengths.
+    /// Goal: a file is charged its full size, however few chunks were uploaded for it. Method:
+    /// files of different lengths that all repeat one chunk.
     #[test]
     fn repeated_chunks_count_each_time() {
         let (mut uploads, now) = (uploads(), clock::instant());
@@ -246,7 +258,7 @@ mod tests {
         assert_eq!(make(12, 1).unwrap_err().code, "blob.quota");
         // Asking again for the same file costs nothing new.
         make(10, 500).unwrap();
-        assert_eq!(first_total(&uploads), ACCOUNT_BYTES);
+        assert_eq!(total_of_account_1(&uploads), ACCOUNT_BYTES);
         assert!(uploads.has_uploaded(&account(1), &key(1)));
         assert!(!uploads.has_uploaded(&account(2), &key(1)));
     }
@@ -255,14 +267,14 @@ mod tests {
     #[test]
     fn failed_files_count_each_time() {
         let (mut uploads, now) = (uploads(), clock::instant());
-        let tried = (0..1_000).take_while(|_| {
+        let allowed = (0..1_000).take_while(|_| {
             uploads.add_failed(account(1), key(1), 100 * MIB, now);
             uploads.count(account(1), key(2), 1, now, |_| false).is_ok()
         });
-        assert_eq!(tried.count(), 5);
+        assert_eq!(allowed.count(), 5);
     }
 
-    /// Goal: many accounts cannot use up the minimum quota of another.
+    /// Goal: an account keeps its guaranteed quota when other accounts have used up the total.
     #[test]
     fn each_account_keeps_a_minimum_quota() {
         let (mut uploads, now) = (uploads(), clock::instant());

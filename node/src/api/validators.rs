@@ -1,4 +1,4 @@
-//! Validators, with their stake, state and keys.
+//! Routes under `/v1/validators`: the validators with their stake, state and keys.
 
 use std::sync::Arc;
 
@@ -11,9 +11,11 @@ use super::request::ApiRequest;
 use super::response::{ApiResponse, ApiResult};
 use crate::problem::Problem;
 
-/// The state of a validator in the API, which has fewer states than the ledger.
-pub(crate) fn api_state_name(row: &Validator, state: &ledger::State) -> &'static str {
-    match row.state_name(state.params().self_bond_min) {
+/// The state of a validator in the API, which has fewer states than the ledger. A `candidate` has
+/// too little active stake to vote. A validator that has left or was expelled stays `unbonding`
+/// even after its stake is paid out.
+pub(crate) fn api_state_name(validator: &Validator, state: &ledger::State) -> &'static str {
+    match validator.state_name(state.params().self_bond_min) {
         "activating" | "below_min_bond" => "candidate",
         "gone" => "unbonding",
         other => other,
@@ -27,14 +29,14 @@ pub(crate) fn list(shared: &Arc<ApiState>, _: &ApiRequest) -> ApiResult {
         .state
         .validators
         .iter()
-        .map(|(id, row)| validator_json(id, row, &snapshot.state))
+        .map(|(id, validator)| validator_json(id, validator, &snapshot.state))
         .collect();
     Ok(ApiResponse::Json(
         json!({"schema": "palisade.validators/1", "validators": rows}),
     ))
 }
 
-/// The validator that the path names: `palval1…` or hexadecimal.
+/// Parses the validator id in the path, given as `palval1…` or in hexadecimal.
 pub(crate) fn validator_id(request: &ApiRequest) -> Result<ValidatorId, Problem> {
     let text = request.path_param(0);
     let id = ValidatorId::from_text(text)
@@ -47,9 +49,10 @@ pub(crate) fn validator_id(request: &ApiRequest) -> Result<ValidatorId, Problem>
 pub(crate) fn show(shared: &Arc<ApiState>, request: &ApiRequest) -> ApiResult {
     let id = validator_id(request)?;
     let snapshot = shared.snapshot();
-    let row = snapshot.state.validators.get(&id);
-    let row = row.ok_or_else(|| Problem::new("validator.unknown", request.path_param(0)))?;
-    let mut value = validator_json(&id, row, &snapshot.state);
+    let validator = snapshot.state.validators.get(&id);
+    let validator =
+        validator.ok_or_else(|| Problem::new("validator.unknown", request.path_param(0)))?;
+    let mut value = validator_json(&id, validator, &snapshot.state);
     let unbonding: Vec<Value> = snapshot
         .state
         .unbonding_of(&id)
@@ -60,26 +63,28 @@ pub(crate) fn show(shared: &Arc<ApiState>, request: &ApiRequest) -> ApiResult {
     Ok(ApiResponse::Json(value))
 }
 
-fn validator_json(id: &ValidatorId, row: &Validator, state: &ledger::State) -> Value {
-    // The row already has the keys of the next height, so a pending rotation takes effect later than that.
+fn validator_json(id: &ValidatorId, validator: &Validator, state: &ledger::State) -> Value {
+    // `validator` already holds the keys of the next height, so only rotations that take effect at
+    // least two heights from now are pending.
     let mut rotations = state.keys_since(*id, state.height().plus(2));
     json!({
         "id": id.to_text(),
-        "moniker": row.moniker,
-        "operator": row.operator.to_string(),
-        "state": api_state_name(row, state),
-        "detail": row.state_name(state.params().self_bond_min),
-        "stake": row.bonded.to_string(),
-        "active_stake": row.active_stake.to_string(),
-        "jailed_until": row.jail.map(|jail| jail.until.0),
-        "jail_cause": row.jail.map(|jail| jail.cause.name()),
-        "misses": row.misses.count_ones(),
-        "active_from": row.active_from.0,
-        "seat_locked": row.seat_locked.to_string(),
-        "peer_id": row.peer_id,
-        "consensus_pk": row.consensus_pk.to_string(),
-        "session_pk": row.session_pk.to_string(),
-        "vrf_pk": row.vrf_pk.to_string(),
+        "moniker": validator.moniker,
+        "operator": validator.operator.to_string(),
+        "state": api_state_name(validator, state),
+        "detail": validator.state_name(state.params().self_bond_min),
+        "stake": validator.bonded.to_string(),
+        "active_stake": validator.active_stake.to_string(),
+        "jailed_until": validator.jail.map(|jail| jail.until.0),
+        "jail_cause": validator.jail.map(|jail| jail.cause.name()),
+        // `misses` has one bit for each recent seat in a job, set if the seat missed its deadline.
+        "misses": validator.misses.count_ones(),
+        "active_from": validator.active_from.0,
+        "seat_locked": validator.seat_locked.to_string(),
+        "peer_id": validator.peer_id,
+        "consensus_pk": validator.consensus_pk.to_string(),
+        "session_pk": validator.session_pk.to_string(),
+        "vrf_pk": validator.vrf_pk.to_string(),
         "next_keys_from": rotations.next().map(|(from, _)| from.0),
     })
 }

@@ -1,12 +1,14 @@
-//! Decides which nonce a transaction gets, and what to do if a node does not know a sent one. Pure.
+//! The decisions of `transact`, without I/O: which nonce a transaction gets, what to do if a node
+//! does not know a sent transaction, and which errors are final. A sent transaction moves through
+//! these states:
 //!
 //! ```text
 //! sent    -> pending     in the mempool of a node
 //! pending -> included    a block contains it
 //! pending -> unknown     the node has lost it, or a block used its nonce
 //! unknown -> sent        its nonce is free: the same bytes are sent again
-//! unknown -> replaced    a certified block contains another transaction with its nonce: a new one is signed
-//! unknown -> expired     no block up to its last height contains it
+//! unknown -> replaced    a committed block has another transaction with its nonce: sign again
+//! unknown -> expired     no block up to its `valid_until` height contains it
 //! ```
 
 use protocol::limits::NONCE_AHEAD_MAX;
@@ -27,12 +29,13 @@ pub(super) struct AccountView {
     pub(super) next_nonce: u64,
 }
 
-/// Number of already used nonces for which the client keeps its sent transactions. Even a node that reports being
-/// in sync may lack the last blocks, and then offers nonces that those blocks have used.
+/// Number of already used nonces for which the client keeps its sent transactions. Even a node that
+/// reports being in sync may lack the last blocks, and then offers nonces that those blocks used.
 const NONCES_KEPT: u64 = 2 * NONCE_AHEAD_MAX;
 
 impl AccountView {
-    /// Whether a sent transaction has to be kept, because a node may need it again or offer its nonce.
+    /// Whether a sent transaction has to be kept, because a node may lose it or report its nonce as
+    /// free.
     pub(super) fn must_keep(&self, tx: &SignedTx) -> bool {
         tx.nonce.saturating_add(NONCES_KEPT) >= self.nonce && tx.valid_until > self.height
     }
@@ -48,8 +51,8 @@ pub(super) enum NonceStep<'a> {
     Wait,
 }
 
-/// Chooses the nonce of an account's next transaction. `sent` are the earlier ones that were kept
-/// ([`AccountView::must_keep`]).
+/// Chooses the nonce of an account's next transaction. `sent` are the account's earlier
+/// transactions that were kept ([`AccountView::must_keep`]).
 pub(super) fn next_nonce<'a>(view: &AccountView, sent: &'a [SignedTx]) -> NonceStep<'a> {
     if let Some(lost) = sent.iter().find(|tx| tx.nonce == view.next_nonce) {
         return NonceStep::SendAgain(lost);
@@ -65,14 +68,14 @@ pub(super) fn next_nonce<'a>(view: &AccountView, sent: &'a [SignedTx]) -> NonceS
 pub(super) enum SentStep {
     /// Blocks may still include it.
     SendAgain,
-    /// Its nonce is used: search the certified blocks for the transaction that used it.
+    /// Its nonce is used: search the committed blocks for the transaction that used the nonce.
     FindSpender,
     /// No later block may include it.
     Expired,
 }
 
-/// Decides about a transaction that a node does not know. `view` must be older than the answer that it is
-/// unknown: otherwise a block in between could have included it.
+/// Decides what to do about a transaction that a node does not know. `view` must be read before the
+/// node reports the transaction as unknown; otherwise a block in between could have included it.
 pub(super) fn after_unknown(tx: &SignedTx, view: &AccountView) -> SentStep {
     if view.nonce > tx.nonce {
         SentStep::FindSpender
@@ -83,21 +86,23 @@ pub(super) fn after_unknown(tx: &SignedTx, view: &AccountView) -> SentStep {
     }
 }
 
-/// What an error of the first request with a new transaction means for its payment.
+/// Classification of an error from sending a transaction, by whether it can still be included.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SendError {
-    /// The node rejected it. Unless the node is faulty, nothing is paid.
+    /// The node rejected the transaction. Unless the node is faulty, nothing is paid.
     Refused,
-    /// It is unknown whether the node accepted it, or another transaction may have its nonce.
+    /// The node may have accepted the transaction, or another transaction may have its nonce.
     InDoubt,
 }
 
-/// Whether a node has rejected the request. With any other error it may have accepted it, or may accept it
-/// later.
+/// Whether a node has rejected the request: any 4xx status except 429 (rate limit). After any other
+/// error, the node may have accepted the request, or may accept it later.
 pub(super) fn is_refusal(problem: &Problem) -> bool {
     (400..500).contains(&problem.status) && problem.status != 429
 }
 
+/// Classifies an error from sending a transaction. A nonce conflict is not a final rejection,
+/// because the transaction that holds the nonce has to be identified first.
 pub(super) fn after_send_error(problem: &Problem) -> SendError {
     let is_conflict = ["tx.stale_nonce", "mempool.replace_fee"].contains(&problem.code.as_str());
     if is_refusal(problem) && !is_conflict {
@@ -107,12 +112,12 @@ pub(super) fn after_send_error(problem: &Problem) -> SendError {
     }
 }
 
-/// Whether the same request may succeed later, or at another node. `is_ready` says whether the node is in sync. If
-/// it is not, "not found" is retried too, because the node lacks the newest blocks.
+/// Whether the same request may succeed later, or at another node. `is_ready` says whether the node
+/// is in sync. If it is not, "not found" is retried too, because the node lacks the newest blocks.
 pub(super) fn is_retryable(problem: &Problem, is_ready: bool) -> bool {
-    let is_setup = ["api.scheme", "api.untrusted"].contains(&problem.code.as_str());
+    let is_misconfigured = ["api.scheme", "api.untrusted"].contains(&problem.code.as_str());
     let is_behind = problem.code == "check.sync";
-    let is_unavailable = problem.exit_code == Exit::Unavailable.code() && !is_setup;
+    let is_unavailable = problem.exit_code == Exit::Unavailable.code() && !is_misconfigured;
     is_unavailable || is_behind || (!is_ready && problem.exit_code == Exit::NotFound.code())
 }
 
@@ -125,7 +130,7 @@ mod tests {
 
     use super::*;
 
-    /// Valid up to height 207.
+    /// A transfer that is valid up to height 207.
     fn payment(nonce: u64) -> SignedTx {
         let key = SecretKey::from_bytes(&[1; 32]).unwrap();
         let body = TxBody::Transfer(Transfer {
@@ -152,7 +157,7 @@ mod tests {
             (5, 10, NonceStep::Use(10)),
             (5, 5, NonceStep::SendAgain(&sent[0])),
             (5, 6, NonceStep::SendAgain(&sent[1])),
-            // The transaction with nonce 7 is lost.
+            // Neither the node nor `sent` has a transaction with nonce 7.
             (5, 7, NonceStep::Use(7)),
             (5, 21, NonceStep::Wait),
         ] {
@@ -215,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_are_final_only_if_the_node_is_in_sync() {
+    fn not_found_is_final_only_if_the_node_is_in_sync() {
         for (code, if_ready, if_behind) in [
             ("job.unknown", false, true),
             ("tx.unknown", false, true),

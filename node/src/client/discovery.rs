@@ -1,5 +1,5 @@
-//! Finds the nodes and the chain that a command is for. The chain comes from local files, not from a
-//! node.
+//! Determines the nodes and the chain that a client command uses, from its options, the node's home
+//! directory or a local testnet. The genesis is always read from a local file, never from a node.
 
 use std::path::{Path, PathBuf};
 
@@ -13,12 +13,12 @@ use crate::home::{Chain, Home};
 use crate::keys::file::read_user_file;
 use crate::problem::{Problem, refuse};
 
-/// Maximum size of `endpoints.json`.
+/// Maximum size of a file with API URLs: a testnet's `endpoints.json` or the API file of a home.
 const ENDPOINTS_BYTES_MAX: u64 = 1 << 20;
 
-/// URLs of the nodes that a command may ask, the preferred one first: those of `--api`, else the address
-/// that the home's running node has written, else the one in the home's `node.toml`, else all nodes of the
-/// testnet.
+/// URLs of the nodes that a command may use, the preferred one first. They come from the first of
+/// these sources that exists: `--api`, the API file that the home's running node has written, the
+/// home's `node.toml`, the testnet's `endpoints.json`.
 pub(super) fn known_nodes(global: &Global, home: &Home) -> Result<Vec<String>> {
     if let Some(urls) = &global.api {
         return Ok(urls.split(',').map(str::to_owned).collect());
@@ -32,12 +32,12 @@ pub(super) fn known_nodes(global: &Global, home: &Home) -> Result<Vec<String>> {
         return Ok(vec![config.api.url(config.api.listen)]);
     }
     if global.home.as_ref().is_some_and(|dir| !dir.exists()) {
-        refuse!("home.missing", "no {}", home.root().display());
+        refuse!("home.missing", "{} does not exist", home.root().display());
     }
     testnet_nodes(&testnet_dir(global)?)
 }
 
-/// The chain: the home's genesis, else the testnet's.
+/// Reads the chain from the home's genesis file, or else from the testnet's.
 pub(crate) fn local_chain(global: &Global, home: &Home) -> Result<Chain> {
     let testnet_genesis = testnet_dir(global)?.join("genesis.toml");
     match [home.genesis_file(), testnet_genesis]
@@ -68,7 +68,7 @@ fn read_endpoints(path: &Path) -> Result<Vec<u8>, Problem> {
     read_user_file(path, ENDPOINTS_BYTES_MAX, "api.unreachable")
 }
 
-/// URLs of all nodes of a testnet that runs, in its order.
+/// URLs of all nodes of a running testnet, in the order of its `endpoints.json`.
 fn testnet_nodes(dir: &Path) -> Result<Vec<String>> {
     let path = dir.join("endpoints.json");
     if !path.exists() {
@@ -82,7 +82,7 @@ fn testnet_nodes(dir: &Path) -> Result<Vec<String>> {
     let nodes = value["nodes"].as_array().into_iter().flatten();
     let urls: Vec<String> = nodes.map(|node| text(node, "api").to_owned()).collect();
     if urls.is_empty() {
-        refuse!("api.unreachable", "{} names no API", path.display());
+        refuse!("api.unreachable", "{} lists no API URL", path.display());
     }
     Ok(urls)
 }

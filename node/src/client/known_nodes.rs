@@ -1,10 +1,10 @@
-//! URLs of the nodes that a command may use.
+//! The list of nodes that an `ApiClient` may use, with round-robin failover.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::problem::Problem;
 
-/// The known nodes, of which requests go to the current one.
+/// URLs of nodes. Requests go to the current node until a caller advances to the next.
 #[derive(Debug)]
 pub(super) struct KnownNodes {
     urls: Vec<String>,
@@ -15,7 +15,7 @@ impl KnownNodes {
     /// Starts with the first node as the current one.
     ///
     /// # Errors
-    /// If there is none, or one has no URL such as `http://host:port`.
+    /// If `urls` is empty, or a URL does not start with `http://` or `https://`.
     pub(super) fn new(urls: &[String]) -> Result<Self, Problem> {
         let urls = urls.iter().map(|url| url.trim_end_matches('/').to_owned());
         let urls: Vec<String> = urls.collect();

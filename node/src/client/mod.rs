@@ -1,4 +1,8 @@
 //! Client of the HTTP API, used by all commands that talk to a node.
+//!
+//! [`ApiClient`] sends and signs single requests. [`node_client::NodeClient`] builds on it: it adds
+//! the local chain and keys, fails over to a node that is in sync (`readiness`), and follows
+//! transactions until a block includes them (`transact`).
 
 mod decisions;
 pub(crate) mod discovery;
@@ -33,7 +37,8 @@ use crate::home::Home;
 use crate::keys::keystore::random;
 use crate::problem::{Problem, from_error};
 
-/// HTTP client for the API of nodes. Requests are signed if it has a key. Copies share the current node.
+/// HTTP client for the API of nodes. It signs requests if it has a key. Clones share the choice of
+/// the current node.
 #[derive(Clone, Debug)]
 pub(crate) struct ApiClient {
     nodes: Arc<KnownNodes>,
@@ -45,8 +50,8 @@ pub(crate) struct ApiClient {
 const RATE_LIMIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout of requests that transfer files.
 const FILE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Timeout of other requests: twice the time in which a node answers or gives up. The connect timeout is not
-/// enough, because in a testnet the port of a killed node still accepts connections.
+/// Timeout of other requests: twice the node's own timeout for a handler. The connect timeout is
+/// not enough, because a testnet's supervisor keeps the port of a killed node open.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
 /// Timeout of health checks, which a node answers within 5 s.
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(6);
@@ -54,8 +59,9 @@ const HEALTH_TIMEOUT: Duration = Duration::from_secs(6);
 type Headers = Vec<(&'static str, String)>;
 
 impl ApiClient {
-    /// Creates a client for nodes with URLs such as `http://host:port` or `https://host:port`. For the
-    /// latter, the trusted certificate authorities come from `--ca`, or else from the home and the system.
+    /// Creates a client for nodes with URLs such as `http://host:port` or `https://host:port`. For
+    /// HTTPS, the trusted certificate authorities come from `--ca`, or else from the node's home
+    /// directory and the system.
     pub(crate) fn new(nodes: &[String], global: &Global, home: &Home) -> Result<Self> {
         let nodes = KnownNodes::new(nodes)?;
         let mut config = Agent::config_builder();
@@ -78,7 +84,7 @@ impl ApiClient {
         })
     }
 
-    /// Returns a copy of this client that signs all requests with a key.
+    /// Returns a clone of this client that signs its requests with `key`.
     pub(crate) fn with_signer(&self, key: Arc<SecretKey>, chain: ChainId) -> Self {
         Self {
             signer: Some((key, chain)),
@@ -130,7 +136,7 @@ impl ApiClient {
         parse_json(&self.fetch(path, "application/json", ANSWER_TIMEOUT)?)
     }
 
-    /// Sends a `GET` request that asks for the canonical binary encoding of an object instead of its JSON.
+    /// Sends a `GET` request for the canonical binary encoding of an object instead of its JSON.
     fn get_canonical(&self, path: &str) -> Result<Vec<u8>> {
         self.fetch(path, "application/octet-stream", ANSWER_TIMEOUT)
     }
@@ -164,7 +170,8 @@ impl ApiClient {
         }
     }
 
-    /// Sends an unsigned `GET` request and returns status and body, also for error statuses.
+    /// Sends an unsigned `GET` request to a health route. Returns the status and the body, even if
+    /// the status is an error.
     pub(crate) fn get_any_status(&self, path: &str) -> Result<(u16, Vec<u8>)> {
         let request = self.agent.get(self.url(path)).config();
         let request = request.timeout_global(Some(HEALTH_TIMEOUT)).build();
@@ -177,10 +184,11 @@ impl ApiClient {
     /// Sends a signed transaction. Sending the same bytes again has no further effect.
     pub(crate) fn send_tx(&self, bytes: &[u8]) -> Result<Value> {
         let answer = self.post_within(ANSWER_TIMEOUT, "/v1/tx", bytes)?;
-        // An answer other than JSON is no rejection: a proxy has sent it, or the node has accepted the transaction.
-        let lost =
+        // A response that is not JSON does not mean a rejection: it may come from a proxy, and the
+        // node may have accepted the transaction.
+        let to_unreachable =
             |error: anyhow::Error| Problem::new("api.unreachable", from_error(&error).detail);
-        Ok(parse_json(&answer).map_err(lost)?)
+        Ok(parse_json(&answer).map_err(to_unreachable)?)
     }
 
     /// Sends a `POST` request with a binary body.
@@ -188,7 +196,8 @@ impl ApiClient {
         parse_json(&self.post_within(FILE_TIMEOUT, path, body)?)
     }
 
-    /// Sends a `POST` request with a binary body and returns the response's; retries when rate-limited.
+    /// Sends a `POST` request with a binary body and returns the body of the response; retries when
+    /// rate-limited.
     fn post_within(&self, timeout: Duration, path: &str, body: &[u8]) -> Result<Vec<u8>> {
         retry_while_rate_limited(|| {
             let request = self.agent.post(self.url(path)).config();
@@ -229,6 +238,8 @@ impl ApiClient {
     fn transport_problem(&self, error: &ureq::Error) -> anyhow::Error {
         let text = format!("{}: {error}", self.base());
         let is_https = self.base().starts_with("https://");
+        // A plain HTTP request to a TLS port fails as a protocol error; TLS to a plain port fails
+        // with rustls's `InvalidContentType`.
         let code = match error {
             ureq::Error::Protocol(_) if !is_https => "api.scheme",
             _ if is_https && text.contains("certificate") => "api.untrusted",
@@ -274,12 +285,12 @@ pub(crate) fn is_withheld(error: &anyhow::Error) -> bool {
     problem.is_some_and(|problem| matches!(problem.status, 401 | 403 | 404))
 }
 
-/// The string at a key, or an empty one.
+/// The string field `key` of a JSON object; empty if there is none.
 pub(crate) fn text<'a>(value: &'a Value, key: &str) -> &'a str {
     value.get(key).and_then(Value::as_str).unwrap_or_default()
 }
 
-/// The number at a key, given as a JSON number or a decimal string; 0 if there is none.
+/// The field `key` of a JSON object, given as a number or a decimal string; 0 if there is none.
 pub(crate) fn number(value: &Value, key: &str) -> u64 {
     match value.get(key) {
         Some(Value::String(text)) => text.parse().unwrap_or_default(),

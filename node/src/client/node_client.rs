@@ -1,5 +1,8 @@
-//! The node, chain and keys that a command uses. Chain and keys come from local files, not from the
-//! node.
+//! [`NodeClient`], through which commands talk to nodes, and its choice of the signing key.
+//!
+//! The chain and the keys come from local files, never from a node: from the home (the directory
+//! with a node's configuration, genesis and keys) or from a local testnet. On local (development)
+//! chains, well-known development accounts replace a missing wallet.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -21,13 +24,13 @@ use crate::output::Output;
 use crate::printable::printable;
 use crate::problem::{Problem, refuse};
 
-/// Default of [`NodeClient::timeout`], within which a node can restart.
+/// Default of [`NodeClient::timeout`]. It is long enough for a node to restart.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Hint for a home without the operator's key. A new key would have neither money nor a validator.
-const OPERATOR_KEY_HINT: &str = "Run the command in the home that has the operator's key, also on another host than \
-    the node: palisade --home HOME (docs/operations/joining.md). palisade keys import --role operator restores it \
-    from its words.";
+const OPERATOR_KEY_HINT: &str = "Run the command in the home that has the operator's key, which \
+    need not be on the node's host: palisade --home HOME (docs/operations/joining.md). \
+    palisade keys import --role operator restores the key from its recovery words.";
 
 /// The nodes that a client command talks to, with the local chain and keys.
 #[derive(Debug)]
@@ -36,11 +39,12 @@ pub(crate) struct NodeClient {
     home: Home,
     /// Cache of decrypted keys, so that a command asks for each password only once.
     signers: Mutex<BTreeMap<PathBuf, Signer>>,
-    /// Done once the user was told that a development account replaces the home's missing wallet.
-    told_dev_wallet: Once,
+    /// Ensures that the notice about using a development account is printed only once.
+    dev_wallet_notice: Once,
+    /// This user's record of sent transactions that may not be in a block yet.
     pub(super) sent: SentDir,
-    /// The greatest block height that any node has returned to this command.
-    pub(super) seen_height: AtomicU64,
+    /// The greatest height at which a node has reported a transaction of this command as included.
+    pub(super) max_known_height: AtomicU64,
     /// Time limit for finding a node that is in sync, and again for the inclusion of a transaction.
     pub(super) timeout: Duration,
     pub(crate) api: ApiClient,
@@ -59,15 +63,15 @@ impl NodeClient {
             global: global.clone(),
             home: home.clone(),
             signers: Mutex::default(),
-            told_dev_wallet: Once::new(),
+            dev_wallet_notice: Once::new(),
             sent: SentDir::of_user(),
-            seen_height: AtomicU64::new(0),
+            max_known_height: AtomicU64::new(0),
             timeout: TIMEOUT,
             api: ApiClient::new(&known_nodes(global, home)?, global, home)?,
         })
     }
 
-    /// Prints progress of requests that take a while.
+    /// The output on which the progress of slow requests is printed.
     pub(super) fn output(&self) -> Output {
         Output {
             format: self.global.output,
@@ -75,8 +79,9 @@ impl NodeClient {
         }
     }
 
-    /// Fetches the status of the node. If the node was found by a home, its peer id and chain must
-    /// match: while it is stopped, another node may use its port.
+    /// Fetches the status of the node. If the URL came from a home, the node's peer id and chain
+    /// must match that home, because another node may use the port while the home's node is
+    /// stopped.
     pub(crate) fn status(&self) -> Result<Value> {
         let status = self.api.get("/v1/status")?;
         if self.global.api.is_some() || !self.home.genesis_file().exists() {
@@ -96,13 +101,13 @@ impl NodeClient {
         Ok(status)
     }
 
-    /// The chain: the home's genesis, else the testnet's.
+    /// Reads the chain from the home's genesis file, or else from the testnet's.
     pub(crate) fn chain(&self) -> Result<Chain> {
         local_chain(&self.global, &self.home)
     }
 
-    /// Sends a request signed by the wallet, which private data needs. Without a wallet, the node's
-    /// session key signs, or on local chains a development account.
+    /// Sends a request signed by [`Self::wallet`], as uploads require. If there is no usable
+    /// wallet, the session key of the home's validator signs, which the upload routes accept too.
     pub(crate) fn request_as_wallet<T>(&self, send: impl Fn(&ApiClient) -> Result<T>) -> Result<T> {
         self.request_signed_by(send, |chain| {
             let wallet = self.wallet(chain);
@@ -110,7 +115,8 @@ impl NodeClient {
         })
     }
 
-    /// Sends a request signed by the client or sponsor of a job, who may read its outputs.
+    /// Sends a request signed by the job's client or its sponsor (the account that pays for it).
+    /// Both may read the job's outputs.
     pub(crate) fn request_as_job_party<T>(
         &self,
         job: &Value,
@@ -137,7 +143,7 @@ impl NodeClient {
         }
     }
 
-    /// The local key of the client or sponsor of a job, unless `--key` names one.
+    /// The key that `--key` names, or else a local key of the job's client or sponsor.
     fn job_party(&self, chain: &Chain, job: &Value) -> Result<Signer> {
         if self.global.key.is_some() {
             return self.wallet(chain);
@@ -145,10 +151,10 @@ impl NodeClient {
         let parties = [text(job, "client"), text(job, "payer")];
         let is_party = |key: &PublicKey| parties.contains(&key.address().to_string().as_str());
         let is_local = chain.genesis.is_local();
-        for found in file::list(&self.home.keys_dir())? {
-            let key = found.label.public_key.parse();
-            if found.label.role == KeyRole::Wallet && key.is_ok_and(|key| is_party(&key)) {
-                return self.open(&found, is_local);
+        for key_file in file::list(&self.home.keys_dir())? {
+            let key = key_file.label.public_key.parse();
+            if key_file.label.role == KeyRole::Wallet && key.is_ok_and(|key| is_party(&key)) {
+                return self.open(&key_file, is_local);
             }
         }
         let find_dev_wallet = || {
@@ -170,8 +176,8 @@ impl NodeClient {
         self.signer(chain, KeyRole::Wallet)
     }
 
-    /// The key of the user's own account: as [`Self::wallet`], but without a wallet the operator's key, whose
-    /// account receives what a validator earns.
+    /// The key of the user's own account. This is the wallet; if the home has only an operator key,
+    /// it is that key, whose account receives the validator's earnings.
     pub(crate) fn account_key(&self, chain: &Chain) -> Result<Signer> {
         let role = match self.find_key(KeyRole::Wallet)? {
             None if self.find_key(KeyRole::Operator)?.is_some() => KeyRole::Operator,
@@ -185,31 +191,33 @@ impl NodeClient {
     pub(crate) fn signer(&self, chain: &Chain, role: KeyRole) -> Result<Signer> {
         let is_local = chain.genesis.is_local();
         match self.find_key(role)? {
-            Some(found) => self.open(&found, is_local),
+            Some(key_file) => self.open(&key_file, is_local),
             None => self.dev_wallet(role, is_local),
         }
     }
 
-    /// As [`Self::signer`], before decryption; `None` if the home has no such key.
+    /// Finds the home's only key file of a role, or the one that `--key` names; `None` if there is
+    /// none.
     fn find_key(&self, role: KeyRole) -> Result<Option<file::KeyFile>> {
-        let wanted = self.global.key.as_deref();
-        let mut fitting = file::list(&self.home.keys_dir())?;
-        fitting.retain(|found| {
-            found.label.role == role && wanted.is_none_or(|name| found.name == name)
+        let key_name = self.global.key.as_deref();
+        let mut matching = file::list(&self.home.keys_dir())?;
+        matching.retain(|key_file| {
+            key_file.label.role == role && key_name.is_none_or(|name| key_file.name == name)
         });
-        if fitting.len() > 1 {
-            refuse!("key.ambiguous", "{} {role} keys here", fitting.len());
+        if matching.len() > 1 {
+            refuse!("key.ambiguous", "found {} {role} keys", matching.len());
         }
-        Ok(fitting.pop())
+        Ok(matching.pop())
     }
 
-    /// The development account `client-0`, or the one that `--key` names. Local chains only.
+    /// The development account `client-0`, or the one that `--key` names. Fails with `key.unknown`
+    /// unless the chain is local and `role` is the wallet.
     fn dev_wallet(&self, role: KeyRole, is_local: bool) -> Result<Signer> {
-        let wanted = self.global.key.as_deref();
-        let name = wanted.unwrap_or("client-0");
+        let key_name = self.global.key.as_deref();
+        let name = key_name.unwrap_or("client-0");
         let home = self.home.root().display();
         let (true, KeyRole::Wallet, Some(index)) = (is_local, role, dev::wallet_index(name)) else {
-            let named = wanted.map(|name| format!(" named {name}"));
+            let named = key_name.map(|name| format!(" named {name}"));
             let text = format!("no {role} key{} in {home}", named.unwrap_or_default());
             let problem = Problem::new("key.unknown", text);
             return Err(match role {
@@ -218,9 +226,10 @@ impl NodeClient {
             });
         };
         let key = dev::wallet(index)?;
-        // A testnet, which is used without a home, has money for this account; other chains may not.
-        if wanted.is_none() && self.home.genesis_file().exists() {
-            self.told_dev_wallet.call_once(|| {
+        // Without a home the chain is a testnet, which funds this account. On the chain of a home
+        // the account may have no funds, so the user gets a notice.
+        if key_name.is_none() && self.home.genesis_file().exists() {
+            self.dev_wallet_notice.call_once(|| {
                 let address = key.public().address();
                 let text = format!(
                     "no wallet key in {home}: using the development account {name}, {address}"
@@ -231,18 +240,20 @@ impl NodeClient {
         Ok(Signer { key: Arc::new(key) })
     }
 
-    fn open(&self, found: &file::KeyFile, is_local: bool) -> Result<Signer> {
-        if found.label.dev && !is_local {
-            refuse!("key.dev", "{} on a chain that is not local", found.name);
+    /// Decrypts a key file, or takes the key from the cache. Development keys work only on local
+    /// chains.
+    fn open(&self, key_file: &file::KeyFile, is_local: bool) -> Result<Signer> {
+        if key_file.label.dev && !is_local {
+            refuse!("key.dev", "{} on a chain that is not local", key_file.name);
         }
         let cache = || self.signers.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(signer) = cache().get(&found.path) {
+        if let Some(signer) = cache().get(&key_file.path) {
             return Ok(signer.clone());
         }
         let signer = Signer {
-            key: Arc::new(decrypt(found, &self.global, &self.home)?),
+            key: Arc::new(decrypt(key_file, &self.global, &self.home)?),
         };
-        cache().insert(found.path.clone(), signer.clone());
+        cache().insert(key_file.path.clone(), signer.clone());
         Ok(signer)
     }
 }

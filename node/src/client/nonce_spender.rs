@@ -1,7 +1,8 @@
-//! Finds the transaction that used a nonce, in a block that the chain's validators have certified.
+//! Finds the transaction that used a nonce (its spender), and verifies the commit certificate of
+//! its block. `transact` needs this proof before it signs a replacement for a transaction.
 //!
-//! Without this proof, a node could withhold a payment, claim that its nonce is used, and later have both
-//! the payment and its replacement included.
+//! Without the proof, a node could withhold a payment, claim that its nonce is used, and later have
+//! both the payment and its replacement included.
 
 use anyhow::Result;
 use protocol::block::{Block, Body};
@@ -16,9 +17,10 @@ use crate::problem::{Problem, refuse};
 use crate::receipt::CertifiedHeader;
 
 impl NodeClient {
-    /// Searches the blocks that may include a transaction, up to `tip`, for the one that used its nonce.
-    /// Returns the height of its block and its id; `None` if no block up to the transaction's last height
-    /// has one.
+    /// Searches the blocks in which `tx` is valid, up to `tip`, for the transaction that used its
+    /// nonce, which may be `tx` itself. Returns the height and id of that transaction; `None` if
+    /// `tx` has expired and none of these blocks used the nonce. Only the block with the spender is
+    /// verified, so `None` is just the node's claim.
     pub(super) fn find_spender(
         &self,
         chain: &Chain,
@@ -36,7 +38,7 @@ impl NodeClient {
                 return Ok(Some((height, id)));
             }
             if deadline.passed() {
-                refuse!("api.timeout", "the node took too long to show its blocks");
+                refuse!("api.timeout", "the node took too long to send its blocks");
             }
             height = height.next();
         }

@@ -1,8 +1,10 @@
 //! Finds a node that is ready to answer: one that is in sync with the chain.
 //!
-//! A node that has just started lacks the newest blocks, so it may offer used nonces and not find existing
-//! jobs. Its answers are not final, and another known node is asked instead.
+//! A node that has just started lacks the newest blocks, so it may report used nonces as free and
+//! existing jobs as unknown. The client does not treat the answers of such a node as final, and
+//! asks another known node instead.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -19,25 +21,26 @@ use crate::problem::{Problem, from_error, refuse};
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(150);
 
 impl NodeClient {
-    /// Fails if the current node does not answer, is not in sync with the chain, or is below a height that
-    /// another node has returned to this command.
+    /// Fails if the current node does not answer, is not in sync with the chain, or is below the
+    /// height at which a transaction of this command was included.
     pub(super) fn check_ready(&self) -> Result<()> {
         let (status, body) = self.api.get_any_status("/readyz")?;
         if status != 200 {
             let body: Value = serde_json::from_slice(&body).unwrap_or_default();
             let base = self.api.base();
-            refuse!("api.not_ready", "{base}: failing {}", body["failing"]);
+            refuse!("api.not_ready", "{base} fails checks {}", body["failing"]);
         }
-        let (height, seen) = (number(&self.status()?, "height"), self.seen_height());
-        if height < seen.0 {
+        let height = number(&self.status()?, "height");
+        let known = self.max_known_height();
+        if height < known.0 {
             let base = self.api.base();
-            refuse!("api.not_ready", "{base} is at height {height} of {seen}");
+            refuse!("api.not_ready", "{base} is at height {height} of {known}");
         }
         Ok(())
     }
 
-    /// Waits until a known node is ready, and asks that one from now on. For commands that have sent
-    /// nothing yet: if no node answers at all, they fail at once.
+    /// Waits until a known node is ready, and makes it the current node. Fails at once if no node
+    /// answers at all, so it is meant for commands that have not sent a transaction yet.
     pub(crate) fn wait_until_ready(&self) -> Result<()> {
         let deadline = Deadline::after(self.timeout);
         loop {
@@ -49,20 +52,22 @@ impl NodeClient {
                 }
                 self.api.nodes.advance();
             }
-            let is_starting = |problem: &Problem| problem.code == "api.not_ready";
-            let starting = errors.iter().position(is_starting);
-            if starting.is_none() || deadline.passed() {
-                return Err(errors.swap_remove(starting.unwrap_or(0)).into());
+            // Only a node that answers but is not ready is worth waiting for. If the wait fails,
+            // its error is reported in preference to the errors of unreachable nodes.
+            let is_not_ready = |problem: &Problem| problem.code == "api.not_ready";
+            let not_ready_index = errors.iter().position(is_not_ready);
+            if not_ready_index.is_none() || deadline.passed() {
+                return Err(errors.swap_remove(not_ready_index.unwrap_or(0)).into());
             }
             std::thread::sleep(POLL_INTERVAL);
         }
     }
 
-    /// Repeats a request that changes nothing until its answer is final, for up to a minute. Asks
-    /// other known nodes while the current one is not ready.
+    /// Repeats a read-only request until it succeeds, fails with a final error, or the timeout has
+    /// passed. Switches to the next known node while the current node is not ready.
     pub(crate) fn repeat<T>(&self, request: impl Fn() -> Result<T>) -> Result<T> {
         let deadline = Deadline::after(self.timeout);
-        let mut is_told = false;
+        let mut is_reported = false;
         loop {
             let error = match request() {
                 Ok(answer) => return Ok(answer),
@@ -72,7 +77,7 @@ impl NodeClient {
             if !is_retryable(&from_error(&error), readiness.is_ok()) || deadline.passed() {
                 return Err(error);
             }
-            if !std::mem::replace(&mut is_told, true) {
+            if !std::mem::replace(&mut is_reported, true) {
                 self.output().progress(&format!("waiting: {error:#}"));
             }
             if readiness.is_err() {
@@ -82,14 +87,13 @@ impl NodeClient {
         }
     }
 
-    /// Records the height of a block that a node has returned. Nodes below it are not in sync.
-    pub(super) fn see_height(&self, height: Height) {
-        let seen = &self.seen_height;
-        seen.fetch_max(height.0, std::sync::atomic::Ordering::Relaxed);
+    /// Records the height of the block that has included a transaction. From now on, nodes below
+    /// this height count as not ready.
+    pub(super) fn record_height(&self, height: Height) {
+        self.max_known_height.fetch_max(height.0, Ordering::Relaxed);
     }
 
-    fn seen_height(&self) -> Height {
-        let seen = &self.seen_height;
-        Height(seen.load(std::sync::atomic::Ordering::Relaxed))
+    fn max_known_height(&self) -> Height {
+        Height(self.max_known_height.load(Ordering::Relaxed))
     }
 }

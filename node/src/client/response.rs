@@ -1,4 +1,6 @@
-//! Reads the bodies of responses, up to a limit.
+//! Reads and parses the responses of nodes for `ApiClient`. A node is not trusted, so bodies have a
+//! size limit and error texts are escaped. A malformed response has no error code of its own, and
+//! is reported as `api.bad_request`.
 
 use std::io::Read as _;
 
@@ -41,8 +43,9 @@ pub(super) fn parse_json(bytes: &[u8]) -> Result<Value> {
     })
 }
 
-/// The problem in a response with an error status. Its texts are safe to print, and the exit code is that of
-/// our own registry: a node of another release may not send it.
+/// Parses the problem in a response with an error status. Control characters in its texts are
+/// escaped. The exit code is looked up locally by the error code, because a node of another release
+/// may not send one.
 pub(super) fn parse_problem(status: u16, bytes: &[u8], node: &str) -> Problem {
     if let Ok(problem) = serde_json::from_slice::<Problem>(bytes) {
         return Problem {
@@ -52,7 +55,8 @@ pub(super) fn parse_problem(status: u16, bytes: &[u8], node: &str) -> Problem {
             ..Problem::new(&printable(&problem.code), &problem.detail)
         };
     }
-    // The response comes from a proxy. With some statuses, the node may still have received the request.
+    // The body is not a problem document, so it comes from a proxy. After 429 or 5xx, the node may
+    // still have received the request.
     let code = match status {
         429 | 500.. => "api.unreachable",
         _ => "api.bad_request",

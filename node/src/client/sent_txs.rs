@@ -1,12 +1,14 @@
-//! Transactions that were sent and may not be in a block yet. All processes of a user share them.
+//! On-disk record of the transactions that were sent and may not be in a block yet. `transact`
+//! writes it, and all processes of a user share it.
 //!
 //! ```text
 //! $XDG_STATE_HOME/palisade/sent/<address>.lock          locked while a nonce is chosen and used
 //!                              /<address>-<chain>.txt   each transaction as a line in hexadecimal
 //! ```
-//! The lock gives each payment its own nonce. With the stored transactions, a later command can resend what
-//! a node has lost, even if the process that signed it was killed, and detects a node that offers a used
-//! nonce. The Python client uses the same files (docs/reference/transactions.md).
+//! The lock gives each transaction its own nonce. The record lets a later command resend a
+//! transaction that a node has lost, even if the process that signed it was killed, and detect a
+//! node that reports a used nonce as free. The Python client uses the same files
+//! (docs/reference/transactions.md).
 
 use std::fs::{self, File, OpenOptions};
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -19,24 +21,25 @@ use super::signed_tx::SignedTx;
 use crate::keys::file::{private_dir, read_limited, write_private};
 use crate::problem::Problem;
 
-/// Maximum size of a file, which has about 50 transactions at most.
+/// Maximum size of a file. A file holds about 50 transactions at most, each of up to 64 KiB as
+/// text: 16 pending ones (`NONCE_AHEAD_MAX`) and 32 included ones (`decisions::NONCES_KEPT`).
 const FILE_BYTES_MAX: u64 = 4 << 20;
-/// Age of files that are removed. Their transactions have expired long before.
+/// Age at which the files of other chains are removed. Their transactions have long expired.
 const FILE_AGE_MAX: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 /// Number of digits of the chain id in a file name.
 const CHAIN_DIGITS: usize = 16;
 
-/// The directory of these files.
+/// The directory `palisade/sent` with the lock files and transaction files of all accounts.
 #[derive(Clone, Debug)]
 pub(super) struct SentDir(PathBuf);
 
-/// The sent transactions of one account on one chain. No other process can send any until this is
-/// dropped.
+/// The sent transactions of one account on one chain. It holds the account's lock, so no other
+/// process can send a transaction of the account until it is dropped.
 #[derive(Debug)]
 pub(super) struct SentTxs {
     file: PathBuf,
     txs: Vec<SignedTx>,
-    /// Unlocked when it is closed.
+    /// The lock file. Closing it releases the lock.
     _lock: File,
 }
 
@@ -59,7 +62,7 @@ impl SentDir {
     pub(super) fn lock(&self, chain: &ChainId, account: &Address) -> Result<SentTxs, Problem> {
         let lock = self.lock_file(account)?;
         lock.lock().map_err(|error| self.problem(&error))?;
-        let file = self.0.join(format!("{account}-{}", file_name_of(chain)));
+        let file = self.0.join(format!("{account}-{}", file_suffix(chain)));
         self.remove_old_files(account, &file);
         Ok(SentTxs {
             txs: read_txs(&file, chain)?,
@@ -68,19 +71,20 @@ impl SentDir {
         })
     }
 
-    /// Removes a transaction that, according to a node, has paid nothing. The next payment reuses its
-    /// nonce, so that at most one of them is made if the node was wrong.
+    /// Removes a transaction that, according to a node, has expired or failed. If the node was
+    /// wrong and the nonce is still free, the next transaction reuses the nonce, so at most one of
+    /// the two is included.
     pub(super) fn forget(&self, chain: &ChainId, tx: &SignedTx) {
         let sent = self.lock(chain, &tx.signer.address());
-        // If this fails, the next payment sends it again.
+        // If the removal fails, the account's next command resends the transaction.
         drop(sent.and_then(|mut sent| sent.retain(|other| other.id != tx.id)));
     }
 
     /// Finds a transaction of any account by its id.
     pub(super) fn find(&self, chain: &ChainId, id: &TxId) -> Option<SignedTx> {
-        let ending = format!("-{}", file_name_of(chain));
+        let suffix = format!("-{}", file_suffix(chain));
         let files = fs::read_dir(&self.0).ok()?.filter_map(Result::ok);
-        let is_of_chain = |path: &PathBuf| path.to_string_lossy().ends_with(&ending);
+        let is_of_chain = |path: &PathBuf| path.to_string_lossy().ends_with(&suffix);
         let files = files.map(|entry| entry.path()).filter(is_of_chain);
         let read = |file: PathBuf| read_txs(&file, chain).unwrap_or_default();
         files.flat_map(read).find(|tx| tx.id == *id)
@@ -95,9 +99,9 @@ impl SentDir {
     }
 
     /// Removes the files of a locked account for chains that are not used any more, such as former
-    /// testnets. The age of a file can be wrong, so the one in use stays.
-    fn remove_old_files(&self, account: &Address, used: &Path) {
-        let beginning = format!("{account}-");
+    /// testnets. Modification times can be wrong, so `current_file` is never removed.
+    fn remove_old_files(&self, account: &Address, current_file: &Path) {
+        let prefix = format!("{account}-");
         let files = fs::read_dir(&self.0).into_iter().flatten().flatten();
         let is_old = |file: &fs::DirEntry| {
             let age = file.metadata().and_then(|data| data.modified());
@@ -105,7 +109,7 @@ impl SentDir {
             age.is_some_and(|age| age > FILE_AGE_MAX)
         };
         let is_unused = |file: &fs::DirEntry| {
-            file.file_name().to_string_lossy().starts_with(&beginning) && file.path() != used
+            file.file_name().to_string_lossy().starts_with(&prefix) && file.path() != current_file
         };
         for file in files.filter(is_unused).filter(is_old) {
             drop(fs::remove_file(file.path()));
@@ -117,22 +121,23 @@ impl SentDir {
     }
 }
 
-/// What to do if the files cannot be used.
+/// Hint for all errors in accessing these files.
 const HINT: &str = "Nothing was sent: set XDG_STATE_HOME to a directory that you can write to.";
 
-/// The end of the names of a chain's files.
-fn file_name_of(chain: &ChainId) -> String {
+/// The suffix of the names of a chain's files.
+fn file_suffix(chain: &ChainId) -> String {
     let digits: String = chain.to_string().chars().take(CHAIN_DIGITS).collect();
     format!("{digits}.txt")
 }
 
-/// Reads the transactions of a file; none if there is no file. Lines that are damaged are skipped, because
-/// nothing can be done with them.
+/// Reads the transactions of a file; none if there is no file. Damaged lines are skipped, because
+/// they cannot be resent.
 fn read_txs(file: &Path, chain: &ChainId) -> Result<Vec<SignedTx>, Problem> {
     let bytes = match read_limited(file, FILE_BYTES_MAX) {
         Ok(bytes) => bytes,
+        // `read_limited` reports a missing file with this code.
         Err(problem) if problem.code == "key.unknown" => return Ok(Vec::new()),
-        // The next write would lose what cannot be read now.
+        // An unreadable file must not count as empty, or the next write would lose its content.
         Err(problem) => return Err(Problem::new("storage.failed", problem.detail).hint(HINT)),
     };
     let text = String::from_utf8_lossy(&bytes);
@@ -150,7 +155,8 @@ impl SentTxs {
     pub(super) fn add(&mut self, tx: SignedTx) -> Result<(), Problem> {
         self.txs.push(tx);
         self.write().inspect_err(|_| {
-            // A failed write can still have stored the transaction, which the next command would then send.
+            // The failed write may still have stored the transaction, and the next command would
+            // then send it, so the file is rewritten without it.
             self.txs.pop();
             drop(self.write());
         })
@@ -220,7 +226,7 @@ mod tests {
         let account = key.public().address();
         let mut locked = sent.lock(&chain, &account).unwrap();
         locked.add(payment(&chain, &key, 3)).unwrap();
-        let used = locked.file.clone();
+        let current_file = locked.file.clone();
         drop(locked);
         let names = [
             format!("{account}-old.txt"),
@@ -231,7 +237,7 @@ mod tests {
         for path in [&old, &new, &other] {
             fs::write(path, "").unwrap();
         }
-        for path in [&old, &other, &used] {
+        for path in [&old, &other, &current_file] {
             let file = OpenOptions::new().write(true).open(path).unwrap();
             file.set_modified(std::time::UNIX_EPOCH).unwrap();
         }
@@ -240,7 +246,8 @@ mod tests {
         assert!(other.exists(), "its account is not locked");
     }
 
-    /// Goal: a moment without the file system loses no transaction, and sends none with its nonce.
+    /// Goal: a read error is reported, so that no stored transaction is lost and no nonce is
+    /// reused.
     #[test]
     fn an_unreadable_file_is_not_an_empty_one() {
         let dir = tempfile::tempdir().unwrap();

@@ -1,4 +1,5 @@
-//! Transactions that a command has signed with the key of an account.
+//! [`SignedTx`]: a transaction signed with the key of an account, with the fields that the client
+//! needs to track and resend it.
 
 use protocol::digest::{ChainId, TxId};
 use protocol::keys::{PublicKey, SecretKey};
@@ -6,7 +7,9 @@ use protocol::signed::Signed;
 use protocol::tx::{KeyKind, TX_VERSION, Tx, TxBody};
 use protocol::units::{Amount, Height};
 
-/// Number of blocks in which a transaction can be included. The ledger allows five times as many.
+/// Number of blocks in which a transaction can be included; the ledger allows five times as many.
+/// [`SignedTx::valid_from`] relies on the Python client using the same number, because both clients
+/// share the record of sent transactions.
 const VALID_BLOCKS: u64 = 200;
 
 /// A signed transaction with its encoding.
@@ -23,8 +26,8 @@ pub(crate) struct SignedTx {
 }
 
 impl SignedTx {
-    /// Signs a transaction with the minimum fee for the blocks after `height`. The fee depends on the
-    /// encoded length, which is the same for all fees.
+    /// Signs a transaction that pays the minimum fee and is valid for [`VALID_BLOCKS`] blocks after
+    /// `height`.
     pub(super) fn sign(
         chain: &ChainId,
         key: &SecretKey,
@@ -42,11 +45,14 @@ impl SignedTx {
             anchor: None,
             body,
         };
+        // The minimum fee depends on the encoded length, so a draft is signed first. Setting the
+        // fee does not change the length.
         tx.fee = Signed::sign(tx.clone(), key, chain).fee_min();
         Self::of(chain, &Signed::sign(tx, key, chain))
     }
 
-    /// Decodes a signed transaction; `None` if the bytes are malformed or were not signed by an account.
+    /// Decodes a signed transaction without verifying the signature; `None` if the bytes are
+    /// malformed or the signer is not an account's key.
     pub(super) fn decode(chain: &ChainId, bytes: &[u8]) -> Option<Self> {
         let signed = Signed::<Tx>::from_bytes(bytes).ok()?;
         (signed.message.key_kind == KeyKind::Wallet).then(|| Self::of(chain, &signed))
@@ -63,7 +69,7 @@ impl SignedTx {
         }
     }
 
-    /// The first height that may include it, if [`Self::sign`] made it.
+    /// The first height that may include the transaction, assuming that [`Self::sign`] created it.
     pub(super) fn valid_from(&self) -> Height {
         self.valid_until.minus(VALID_BLOCKS).next()
     }

@@ -1,8 +1,9 @@
 //! Sends transactions, each with its own nonce, and waits until a block includes them.
 //!
-//! Once a transaction was sent, no replacement is signed while both could be included. Instead the same
-//! bytes are sent again, if necessary to other nodes; the chain includes them only once. Every error
-//! contains the id of the transaction.
+//! Once a transaction was sent, no replacement is signed while both could be included. Instead the
+//! same bytes are sent again, if necessary to other nodes; the chain includes them only once.
+//! Errors after the first send contain the id of the transaction. The pure decisions are in
+//! `decisions`, and the record of sent transactions is in `sent_txs`.
 
 use anyhow::Result;
 use protocol::digest::{Address, TxId};
@@ -25,19 +26,20 @@ use crate::home::Chain;
 use crate::problem::{Problem, from_error, refuse};
 
 /// Final state of a sent transaction.
-enum TxEnd {
+enum TxOutcome {
+    /// A block has the transaction. The value is the node's JSON document about it.
     Included(Value),
-    /// A certified block has this other transaction with the same nonce.
+    /// A block with a verified commit certificate has this other transaction with the same nonce.
     Replaced(TxId),
     /// The chain has passed the last height that could include it.
     Expired,
 }
 
-impl TxEnd {
-    /// Whether a node says that nothing was paid, for which it gives no proof.
+impl TxOutcome {
+    /// Whether a node claims without proof that the transaction had no effect.
     fn is_unproven(&self) -> bool {
         match self {
-            Self::Included(found) => found["result"]["applied"] == false,
+            Self::Included(tx_json) => tx_json["result"]["applied"] == false,
             Self::Replaced(_) => false,
             Self::Expired => true,
         }
@@ -59,8 +61,10 @@ impl NodeClient {
         Ok(Height(number(&status, "height")))
     }
 
-    /// Signs and sends a transaction, and waits until a block includes it. `body` gets the nonce, and is
-    /// called again with a new one if another transaction has used the first.
+    /// Signs and sends a transaction, waits until a block includes it, and returns it with the
+    /// node's JSON about it. `body` builds the transaction body for a nonce, and is called again
+    /// with a new nonce if another transaction has used the first. A transaction that is included
+    /// but not applied by the ledger is an error.
     pub(crate) fn transact(
         &self,
         chain: &Chain,
@@ -70,36 +74,37 @@ impl NodeClient {
         loop {
             let tx = self.send_next(chain, signer, &mut body)?;
             match self.follow(chain, &tx)? {
-                TxEnd::Included(found) => return Ok((tx, found)),
-                TxEnd::Replaced(other) => {
+                TxOutcome::Included(tx_json) => return Ok((tx, tx_json)),
+                TxOutcome::Replaced(other) => {
                     let text = format!("{other} used nonce {}: signing again", tx.nonce);
                     self.output().progress(&text);
                 }
-                TxEnd::Expired => return Err(expired(&tx)),
+                TxOutcome::Expired => return Err(expired(&tx)),
             }
         }
     }
 
-    /// Waits for a transaction that an earlier command has sent, and sends it again if necessary. Returns
-    /// it as JSON once a block includes it.
+    /// Waits for a transaction that an earlier command has sent, and sends it again if necessary.
+    /// Returns it as JSON once a block includes it.
     pub(crate) fn resume(&self, chain: &Chain, id: &TxId) -> Result<Value> {
         let Some(tx) = self.sent.find(&chain.id, id) else {
             return self.wait_for_inclusion(id);
         };
         match self.follow(chain, &tx)? {
-            TxEnd::Included(found) => Ok(found),
-            TxEnd::Replaced(other) => refuse!(
+            TxOutcome::Included(tx_json) => Ok(tx_json),
+            TxOutcome::Replaced(other) => refuse!(
                 "tx.stale_nonce",
-                "transaction {id} paid nothing and never will: {other} has its nonce {}",
+                "transaction {id} can never be included and paid nothing: {other} used nonce {}",
                 tx.nonce
             ),
-            TxEnd::Expired => Err(expired(&tx)),
+            TxOutcome::Expired => Err(expired(&tx)),
         }
     }
 
-    /// The error for a transaction that a node does not know. If a command of this user has sent it, the error is
-    /// `tx.in_doubt`: it may still be included, because the next payment of its account resends it.
-    pub(crate) fn unknown(&self, id: &TxId) -> anyhow::Error {
+    /// The error for a transaction that a node does not know. If a command of this user has sent
+    /// it, the error is `tx.in_doubt`: the transaction may still be included, because the next
+    /// payment of its account resends it.
+    pub(crate) fn unknown_tx_error(&self, id: &TxId) -> anyhow::Error {
         let chain = self.chain().ok();
         match chain.and_then(|chain| self.sent.find(&chain.id, id)) {
             Some(tx) => {
@@ -110,8 +115,8 @@ impl NodeClient {
         }
     }
 
-    /// Sends a transaction that was signed elsewhere. If it may be included in spite of an error, the error
-    /// contains its id.
+    /// Sends a transaction that was signed elsewhere. If sending fails but the transaction may
+    /// still be included, the error is `tx.in_doubt` and contains its id.
     pub(crate) fn send_signed(&self, bytes: &[u8]) -> Result<Value> {
         self.api.send_tx(bytes).map_err(|error| {
             let is_refused = is_refusal(&from_error(&error));
@@ -124,24 +129,27 @@ impl NodeClient {
     }
 
     /// Waits until a block has a transaction of which only the id is known, and returns it as JSON.
+    /// Unlike `follow`, this cannot resend the transaction, and accepts the answer of one node.
     pub(crate) fn wait_for_inclusion(&self, id: &TxId) -> Result<Value> {
         let deadline = Deadline::after(self.timeout);
         loop {
-            let found = self.repeat(|| {
+            let tx_json = self.repeat(|| {
                 self.check_ready()?;
                 self.api.get(&format!("/v1/tx/{id}"))
             });
-            let found = found.map_err(|error| in_doubt(id, None, &error))?;
-            match text(&found, "status") {
-                "included" => return require_applied(id, found),
-                "unknown" => refuse!("tx.unknown", "{id}: no block has it, and it waits for none"),
-                _ if deadline.passed() => return Err(in_doubt(id, None, &self.no_block())),
+            let tx_json = tx_json.map_err(|error| in_doubt(id, None, &error))?;
+            match text(&tx_json, "status") {
+                "included" => return require_applied(id, tx_json),
+                "unknown" => refuse!("tx.unknown", "{id} is not in a block or in the mempool"),
+                _ if deadline.passed() => return Err(in_doubt(id, None, &self.timeout_error())),
                 _ => std::thread::sleep(POLL_INTERVAL),
             }
         }
     }
 
     /// Signs and sends the account's next transaction. Other processes of this user wait meanwhile.
+    /// It also succeeds if sending has failed without a final rejection: `follow` then resends the
+    /// transaction or finds its outcome.
     fn send_next(
         &self,
         chain: &Chain,
@@ -149,13 +157,14 @@ impl NodeClient {
         body: &mut impl FnMut(u64) -> Result<TxBody>,
     ) -> Result<SignedTx> {
         let account = signer.key.public().address();
-        // Before the lock is taken: waiting for a node that is down would delay all other processes.
+        // Wait before taking the lock, so that a node that is down does not block other processes.
         self.wait_until_ready()?;
         let mut sent = self.sent.lock(&chain.id, &account)?;
         let view = self.wait_for_nonce(chain, &account, &mut sent)?;
         let nonce = view.next_nonce;
         let tx = SignedTx::sign(&chain.id, &signer.key, nonce, view.height, body(nonce)?);
-        // From here on a later command can resend the transaction if this one is killed.
+        // Once the transaction is recorded, a later command can resend it if this process is
+        // killed.
         self.output().progress(&format!("transaction {}", tx.id));
         sent.add(tx.clone())?;
         let Err(error) = self.api.send_tx(&tx.bytes) else {
@@ -167,31 +176,34 @@ impl NodeClient {
                 self.api.nodes.advance();
                 Ok(tx)
             }
-            SendError::Refused if self.is_taken_by_another_node(&tx) => Ok(tx),
+            SendError::Refused if self.is_accepted_by_another_node(&tx) => Ok(tx),
             SendError::Refused => match sent.retain(|other| other.id != tx.id) {
                 Ok(()) => Err(refused(&tx, problem)),
-                // The next command sends it again.
+                // The transaction is still recorded, so the next command resends it.
                 Err(_) => Err(in_doubt(&tx.id, Some(tx.valid_until), &error)),
             },
         }
     }
 
-    /// Offers a transaction that the current node has refused to the next ready node. Returns `true` unless that
-    /// node refuses it too, or there is none. A faulty node could refuse a transaction and still get it included
-    /// after the user has paid again. Nodes that are not ready are skipped: once it is sent, no answer counts as
-    /// acceptance.
-    fn is_taken_by_another_node(&self, tx: &SignedTx) -> bool {
+    /// Offers a transaction that the current node has refused to the next ready node. Returns
+    /// `false` if that node refuses it too, or if no other node is ready.
+    ///
+    /// A faulty node could refuse a transaction and still get it included after the user has paid
+    /// again, so a second node is asked. If that node does not answer, it may have accepted the
+    /// transaction, and the result is `true`. Nodes that are not ready are skipped, so that a node
+    /// that is merely down does not turn a refusal into doubt.
+    fn is_accepted_by_another_node(&self, tx: &SignedTx) -> bool {
         for _ in 1..self.api.nodes.count() {
             self.api.nodes.advance();
             if self.check_ready().is_ok() {
-                return !self.is_refused(tx);
+                return !self.resend_is_refused(tx);
             }
         }
         false
     }
 
-    /// Sends a transaction again. Returns whether the current node has refused it.
-    fn is_refused(&self, tx: &SignedTx) -> bool {
+    /// Sends a transaction again, and returns whether the current node has refused it.
+    fn resend_is_refused(&self, tx: &SignedTx) -> bool {
         let error = self.api.send_tx(&tx.bytes).err();
         error.is_some_and(|error| after_send_error(&from_error(&error)) == SendError::Refused)
     }
@@ -217,16 +229,17 @@ impl NodeClient {
                 }
             };
             sent.retain(|tx| view.must_keep(tx))?;
-            let refused = match next_nonce(&view, sent.txs()) {
+            let refused_id = match next_nonce(&view, sent.txs()) {
                 NonceStep::Use(_) => return Ok(view),
                 NonceStep::Wait => None,
                 NonceStep::SendAgain(tx) => {
-                    let is_refused = self.is_refused(tx) && !self.is_taken_by_another_node(tx);
+                    let is_refused =
+                        self.resend_is_refused(tx) && !self.is_accepted_by_another_node(tx);
                     is_refused.then_some(tx.id)
                 }
             };
-            if let Some(id) = refused {
-                // The next transaction reuses its nonce, so at most one of them is included.
+            if let Some(id) = refused_id {
+                // The new transaction reuses the refused one's nonce, so at most one is included.
                 sent.retain(|tx| tx.id != id)?;
                 continue;
             }
@@ -234,56 +247,61 @@ impl NodeClient {
                 let (next, nonce) = (view.next_nonce, view.nonce);
                 refuse!(
                     "mempool.signer_full",
-                    "{account} has no free nonce: the next one is {next}, that of the next block {nonce}"
+                    "{account} has no free nonce: next is {next} in the mempool, {nonce} on the chain"
                 );
             }
             std::thread::sleep(POLL_INTERVAL);
         }
     }
 
+    /// Fetches the height of the current node, and then the nonces of the account.
     fn view(&self, chain: &Chain, account: &Address) -> Result<AccountView> {
         let height = self.height(chain)?;
-        let found = self.api.get(&format!("/v1/accounts/{account}"))?;
-        let nonce = number(&found, "nonce");
+        let account_json = self.api.get(&format!("/v1/accounts/{account}"))?;
+        let nonce = number(&account_json, "nonce");
         Ok(AccountView {
             height,
             nonce,
-            next_nonce: number(&found, "next_nonce").max(nonce),
+            next_nonce: number(&account_json, "next_nonce").max(nonce),
         })
     }
 
-    /// Waits for the final state of a transaction. After the timeout the error says that it may still be
-    /// included. That nothing was paid counts only if two nodes say so, unless just one is known.
-    fn follow(&self, chain: &Chain, tx: &SignedTx) -> Result<TxEnd> {
+    /// Waits for the final state of a transaction. After the timeout, the error says that it may
+    /// still be included. A claim that the transaction expired or failed is accepted only from two
+    /// different nodes, unless just one node is known.
+    fn follow(&self, chain: &Chain, tx: &SignedTx) -> Result<TxOutcome> {
         let deadline = Deadline::after(self.timeout);
-        // The first node that says that nothing was paid.
-        let mut first: Option<&str> = None;
+        // The first node that has claimed that the transaction expired or failed.
+        let mut first_claimant: Option<&str> = None;
         loop {
             let node = self.api.base();
-            let end = self.find_end(chain, tx);
-            let is_unproven = matches!(&end, Ok(Some(end)) if end.is_unproven());
-            let has_another = self.api.nodes.count() > 1;
-            let is_alone = is_unproven && has_another && *first.get_or_insert(node) == node;
-            let error: anyhow::Error = match end {
-                _ if is_alone => {
+            let outcome = self.find_outcome(chain, tx);
+            let is_unproven = matches!(&outcome, Ok(Some(outcome)) if outcome.is_unproven());
+            let has_other_nodes = self.api.nodes.count() > 1;
+            let is_unconfirmed =
+                is_unproven && has_other_nodes && *first_claimant.get_or_insert(node) == node;
+            // Without a final outcome, the match yields the error to report if the time is up.
+            let error: anyhow::Error = match outcome {
+                _ if is_unconfirmed => {
                     self.api.nodes.advance();
-                    let text = format!("no other node confirms what {node} says: nothing was paid");
+                    let text =
+                        format!("no other node confirms {node}'s claim that nothing was paid");
                     Problem::new("api.timeout", text).into()
                 }
-                Ok(Some(TxEnd::Included(found))) => {
-                    self.see_height(Height(number(&found, "height")));
-                    let applied = require_applied(&tx.id, found);
+                Ok(Some(TxOutcome::Included(tx_json))) => {
+                    self.record_height(Height(number(&tx_json, "height")));
+                    let applied = require_applied(&tx.id, tx_json);
                     if applied.is_err() {
                         self.sent.forget(&chain.id, tx);
                     }
-                    return applied.map(TxEnd::Included);
+                    return applied.map(TxOutcome::Included);
                 }
-                Ok(Some(TxEnd::Expired)) => {
+                Ok(Some(TxOutcome::Expired)) => {
                     self.sent.forget(&chain.id, tx);
-                    return Ok(TxEnd::Expired);
+                    return Ok(TxOutcome::Expired);
                 }
-                Ok(Some(end)) => return Ok(end),
-                Ok(None) => self.no_block(),
+                Ok(Some(outcome)) => return Ok(outcome),
+                Ok(None) => self.timeout_error(),
                 Err(error) => {
                     self.api.nodes.advance();
                     error
@@ -296,45 +314,49 @@ impl NodeClient {
         }
     }
 
-    /// Asks the current node for the final state of a transaction, and resends it if the node lacks it.
-    fn find_end(&self, chain: &Chain, tx: &SignedTx) -> Result<Option<TxEnd>> {
+    /// Asks the current node for the final state of a transaction; `None` if it has none yet.
+    /// Resends the transaction if the node lacks it.
+    fn find_outcome(&self, chain: &Chain, tx: &SignedTx) -> Result<Option<TxOutcome>> {
         let path = format!("/v1/tx/{}", tx.id);
         let look_up = || -> Result<Option<Value>> {
-            let found = self.api.get(&path)?;
-            Ok((text(&found, "status") != "unknown").then_some(found))
+            let tx_json = self.api.get(&path)?;
+            Ok((text(&tx_json, "status") != "unknown").then_some(tx_json))
         };
-        let end_of = |found: Value| {
-            let is_included = text(&found, "status") == "included";
-            is_included.then_some(TxEnd::Included(found))
+        let outcome_of = |tx_json: Value| {
+            let is_included = text(&tx_json, "status") == "included";
+            is_included.then_some(TxOutcome::Included(tx_json))
         };
-        if let Some(found) = look_up()? {
-            return Ok(end_of(found));
+        if let Some(tx_json) = look_up()? {
+            return Ok(outcome_of(tx_json));
         }
         self.check_ready()?;
+        // `after_unknown` needs a view that is older than the answer "unknown", so the transaction
+        // is looked up again after the view is read.
         let view = self.view(chain, &tx.signer.address())?;
-        if let Some(found) = look_up()? {
-            return Ok(end_of(found));
+        if let Some(tx_json) = look_up()? {
+            return Ok(outcome_of(tx_json));
         }
         match after_unknown(tx, &view) {
             SentStep::SendAgain => self.api.send_tx(&tx.bytes).map(|_| None),
-            SentStep::Expired => Ok(Some(TxEnd::Expired)),
+            SentStep::Expired => Ok(Some(TxOutcome::Expired)),
             SentStep::FindSpender => {
                 let Some((height, id)) = self.find_spender(chain, tx, view.height)? else {
-                    return Ok(Some(TxEnd::Expired));
+                    return Ok(Some(TxOutcome::Expired));
                 };
-                let found = json!({"id": id.to_string(), "status": "included", "height": height.0});
-                let end = if id == tx.id {
-                    TxEnd::Included(found)
+                let tx_json =
+                    json!({"id": id.to_string(), "status": "included", "height": height.0});
+                let outcome = if id == tx.id {
+                    TxOutcome::Included(tx_json)
                 } else {
-                    TxEnd::Replaced(id)
+                    TxOutcome::Replaced(id)
                 };
-                Ok(Some(end))
+                Ok(Some(outcome))
             }
         }
     }
 
-    fn no_block(&self) -> anyhow::Error {
-        let text = format!("no block has it after {} s", self.timeout.as_secs());
+    fn timeout_error(&self) -> anyhow::Error {
+        let text = format!("not included in a block after {} s", self.timeout.as_secs());
         Problem::new("api.timeout", text).into()
     }
 }

@@ -10,15 +10,17 @@ use crate::home::Home;
 use crate::problem::Problem;
 use crate::tls::{self, provider};
 
-/// Trusts the authorities in the file of `--ca`; else the home's own and the system's.
+/// Builds the TLS configuration of the API client. With `--ca`, it trusts only the authorities in
+/// that file. Otherwise it trusts the system's authorities and the one that `palisade certs init`
+/// created in the home directory, if any. `--cert` adds a client certificate.
 pub(super) fn tls_config(global: &Global, home: &Home) -> Result<TlsConfig, Problem> {
-    let given = global.ca.as_deref();
-    let own = home.authority_file();
+    let ca_option = global.ca.as_deref();
+    let home_ca = home.authority_file();
     let mut roots = Vec::new();
-    if let Some(path) = given.or_else(|| own.exists().then_some(own.as_path())) {
+    if let Some(path) = ca_option.or_else(|| home_ca.exists().then_some(home_ca.as_path())) {
         roots = read_certificates(path)?;
     }
-    if given.is_none() {
+    if ca_option.is_none() {
         let system = load_native_certs().certs;
         roots.extend(
             system
@@ -37,7 +39,7 @@ pub(super) fn tls_config(global: &Global, home: &Home) -> Result<TlsConfig, Prob
 fn read_certificates(path: &Path) -> Result<Vec<Certificate<'static>>, Problem> {
     let invalid = |text: String| {
         Problem::new("tls.certificate", format!("{}: {text}", path.display()))
-            .hint("--ca takes a PEM file, as palisade certs init writes to HOME/tls/ca.pem")
+            .hint("--ca takes a PEM file, such as HOME/tls/ca.pem from palisade certs init")
     };
     let bytes = tls::read(path)?;
     let items = parse_pem(&bytes).collect::<Result<Vec<_>, _>>();
@@ -55,16 +57,16 @@ fn read_certificates(path: &Path) -> Result<Vec<Certificate<'static>>, Problem> 
 
 /// Reads a certificate that `palisade certs client` has created, and its private key.
 fn read_client_certificate(path: &Path) -> Result<ClientCert, Problem> {
-    let invalid = |problem: Problem| {
+    let with_hint = |problem: Problem| {
         problem.hint(
-            "--cert takes a file of palisade certs client. Its private key is beside it, ends in .key and has \
-             the mode 0600",
+            "--cert takes a certificate from palisade certs client. Its private key must be in the \
+             file of the same name with the extension .key and mode 0600",
         )
     };
     let key_file = path.with_extension("key");
-    // ureq panics if certificate and key do not belong together.
-    tls::load(path, &key_file).map_err(invalid)?;
+    // Check first that the certificate and the key match, because ureq panics if they do not.
+    tls::load(path, &key_file).map_err(with_hint)?;
     let key = PrivateKey::from_pem(&tls::read(&key_file)?)
-        .map_err(|error| invalid(Problem::new("tls.certificate", error)))?;
+        .map_err(|error| with_hint(Problem::new("tls.certificate", error)))?;
     Ok(ClientCert::new_with_certs(&read_certificates(path)?, key))
 }

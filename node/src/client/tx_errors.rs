@@ -1,5 +1,5 @@
-//! Errors about transactions that were sent. Each contains the id of the transaction, and says whether it
-//! may have paid.
+//! Errors that `transact` reports after it has sent a transaction. Each names the transaction and
+//! says whether the sender may have been charged, so that the user does not pay twice.
 
 use anyhow::Result;
 use protocol::digest::TxId;
@@ -10,15 +10,15 @@ use super::signed_tx::SignedTx;
 use super::{number, text};
 use crate::problem::{Problem, from_error};
 
-/// The error for a sent transaction that may be included already, or up to height `until`, if that is
-/// known.
+/// The error for a sent transaction whose outcome is unknown: it may be in a block already, or be
+/// included later. `until` is the last height at which it is valid, if known.
 pub(super) fn in_doubt(id: &TxId, until: Option<Height>, cause: &anyhow::Error) -> anyhow::Error {
     let until = until.map_or_else(String::new, |height| {
-        format!(", or come into one until height {height}")
+        format!(", or may be included until height {height}")
     });
     let cause = from_error(cause).detail;
     let detail = format!("{cause}; transaction {id} may be in a block{until}");
-    let hint = format!("Do not pay again before this says so: palisade tx show {id} --wait");
+    let hint = format!("Do not pay again before checking it: palisade tx show {id} --wait");
     Problem::new("tx.in_doubt", detail).hint(hint).into()
 }
 
@@ -32,6 +32,7 @@ pub(super) fn refused(tx: &SignedTx, problem: Problem) -> anyhow::Error {
     Problem { detail, ..problem }.into()
 }
 
+/// The error for a transaction that, according to the node, expired without being included.
 pub(super) fn expired(tx: &SignedTx) -> anyhow::Error {
     let (id, until) = (tx.id, tx.valid_until);
     let detail = format!(
@@ -42,8 +43,9 @@ pub(super) fn expired(tx: &SignedTx) -> anyhow::Error {
     Problem::new("tx.expired", detail).hint(hint).into()
 }
 
-/// Returns an included transaction, or an error if according to the node the ledger did not apply it. Then
-/// only its fee was paid.
+/// Returns `included`, the node's JSON for an included transaction. Fails if the node reports that
+/// the ledger did not apply the transaction, in which case the sender paid only the fee. A missing
+/// result counts as applied: a node that synced later may not know the result.
 pub(super) fn require_applied(id: &TxId, included: Value) -> Result<Value> {
     let result = &included["result"];
     if result["applied"] != false {
@@ -51,8 +53,8 @@ pub(super) fn require_applied(id: &TxId, included: Value) -> Result<Value> {
     }
     let (height, reason) = (number(&included, "height"), text(result, "detail"));
     let detail = format!(
-        "{reason}; the node says that {id} is in block {height}, had no effect and paid its fee: ask another \
-         one, too, before you pay again"
+        "{reason}; the node says that {id} is in block {height}, had no effect and paid its fee: \
+         ask another node before you pay again"
     );
     Err(Problem::new(text(result, "code"), detail).into())
 }
@@ -88,12 +90,12 @@ mod tests {
     #[test]
     fn a_transaction_that_was_not_applied_is_an_error() {
         let id = TxId::default();
-        let with = |result: Value| require_applied(&id, json!({"height": 7, "result": result}));
-        assert!(with(json!({"applied": true})).is_ok());
-        // A node that synced later may not know the result any more.
-        assert!(with(Value::Null).is_ok());
+        let check = |result: Value| require_applied(&id, json!({"height": 7, "result": result}));
+        assert!(check(json!({"applied": true})).is_ok());
+        // A node that synced later may not know the result.
+        assert!(check(Value::Null).is_ok());
         let refused = json!({"applied": false, "code": "tx.stale_nonce", "detail": "too late"});
-        let error = with(refused).unwrap_err();
+        let error = check(refused).unwrap_err();
         let problem = error.downcast_ref::<Problem>().unwrap();
         assert_eq!(
             (problem.code.as_str(), problem.exit_code),

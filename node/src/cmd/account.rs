@@ -21,12 +21,12 @@ use crate::problem::{Problem, refuse};
 pub(crate) enum AccountCommand {
     /// Show an account's balance and nonce.
     Show {
-        /// An address, or a development account such as client-0; by default that of the home's key.
+        /// An address, or a development account such as client-0; your own account by default.
         account: Option<String>,
     },
     /// List the transactions that an account sent or that changed its balance, newest first.
     Txs {
-        /// An address, or a development account such as client-0; by default that of the home's key.
+        /// An address, or a development account such as client-0; your own account by default.
         account: Option<String>,
         /// Maximum number of transactions, up to 100.
         #[arg(long, default_value_t = 20)]
@@ -47,7 +47,7 @@ pub(crate) enum AccountCommand {
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct FaucetArgs {
-    /// Address to fund; by default that of the home's key.
+    /// Address to fund; your own account by default.
     account: Option<String>,
 }
 
@@ -67,26 +67,28 @@ pub(crate) fn run(context: &Context, command: &AccountCommand) -> Result<Exit> {
     }
 }
 
-/// Parses an address or the name of a development account; `None` is the user's own account.
-pub(crate) fn address_of(node: &NodeClient, text: Option<&str>) -> Result<Address> {
-    let Some(text) = text else {
+/// Parses an address or the name of a development account (a publicly known key of local test
+/// chains, such as `client-0`). `None` selects the user's own account.
+pub(crate) fn address_of(node: &NodeClient, account: Option<&str>) -> Result<Address> {
+    let Some(account) = account else {
         let chain = node.chain()?;
         return Ok(node.account_key(&chain)?.key.public().address());
     };
-    if let Some(index) = dev::wallet_index(text) {
+    if let Some(index) = dev::wallet_index(account) {
         if !node.chain()?.genesis.is_local() {
-            refuse!("key.dev", "{text} on a chain that is not local");
+            refuse!("key.dev", "{account} on a chain that is not local");
         }
         return Ok(dev::wallet(index)?.public().address());
     }
-    text.parse()
-        .map_err(|error| Problem::new("account.malformed", format!("{text}: {error}")).into())
+    account
+        .parse()
+        .map_err(|error| Problem::new("account.malformed", format!("{account}: {error}")).into())
 }
 
 fn show(context: &Context, node: &NodeClient, account: Option<&str>) -> Result<Exit> {
     let address = address_of(node, account)?;
-    let known = node.api.get_optional(&format!("/v1/accounts/{address}"))?;
-    let mut account = known.unwrap_or_else(|| json!({"balance": "0", "nonce": 0}));
+    let stored = node.api.get_optional(&format!("/v1/accounts/{address}"))?;
+    let mut account = stored.unwrap_or_else(|| json!({"balance": "0", "nonce": 0}));
     account["schema"] = json!("palisade.account/1");
     account["address"] = json!(address.to_string());
     context.output.document(&account, || {
@@ -108,10 +110,10 @@ fn list_txs(
 ) -> Result<Exit> {
     let after = after.map(|id| format!("&after={id}")).unwrap_or_default();
     let path = format!("/v1/accounts/{address}/txs?limit={limit}{after}");
-    let listed = node.api.get(&path)?;
-    context.output.document(&listed, || {
-        let lines = list_lines(&listed, "txs", format_tx);
-        match text(&listed, "after") {
+    let page = node.api.get(&path)?;
+    context.output.document(&page, || {
+        let lines = list_lines(&page, "txs", format_tx);
+        match text(&page, "after") {
             "" => lines,
             last => format!("{lines}\nnext: palisade account txs {address} --after {last}"),
         }

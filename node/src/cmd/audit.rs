@@ -1,4 +1,7 @@
-//! `palisade audit verify`: checks the hash chain and the signed checkpoints of an audit log.
+//! `palisade audit verify`: checks the hash chain and the signed checkpoints of a node's audit log.
+//!
+//! The checks are in `storage::audit::verify`. This file finds the log and the key that must have
+//! signed the checkpoints, and prints the verdict.
 
 use std::path::{Path, PathBuf};
 
@@ -15,28 +18,28 @@ use crate::exit::Exit;
 use crate::keys::{KeyRole, file};
 use crate::problem::{Problem, refuse};
 
-/// Number of attempts to verify the log. While a node is writing, its log can briefly end with an incomplete
-/// record.
+/// Number of attempts to verify the log. While a node is writing, its log can briefly end with an
+/// incomplete record.
 const ATTEMPTS: u32 = 5;
 const RETRY_INTERVAL: std::time::Duration = std::time::Duration::from_millis(100);
-/// Larger files are not read; a node starts a new segment of the log after 16 MiB.
+/// Maximum size of a segment file that is searched for the signer. A node writes far smaller ones.
 const SEGMENT_BYTES_MAX: u64 = 64 << 20;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum AuditCommand {
     /// Check every record, checkpoint and signature; files are only read.
     Verify {
-        /// A directory with the log, such as a copy; the home's own by default.
+        /// Directory of the audit log, or of a copy; by default the log in the home directory.
         dir: Option<PathBuf>,
-        /// Peer key that must have signed the checkpoints. By default it is taken from the home of
-        /// the log, else from --home, else from the log itself.
+        /// Peer key that must have signed the checkpoints. By default it is taken from the home
+        /// directory that contains the log, else from --home, else from the log itself.
         #[arg(long, value_name = "HEX")]
         signer: Option<PublicKey>,
     },
 }
 
 /// The expected signer of the checkpoints.
-struct CheckpointSigner {
+struct ExpectedSigner {
     key: PublicKey,
     /// Where the key was found.
     from: &'static str,
@@ -45,8 +48,8 @@ struct CheckpointSigner {
 pub(crate) fn run(context: &Context, command: &AuditCommand) -> Result<Exit> {
     let AuditCommand::Verify { dir, signer } = command;
     let chain = crate::client::discovery::local_chain(&context.global, &context.home)?;
-    let own = context.home.data_dir().join(storage::paths::AUDIT);
-    let dir = dir.clone().unwrap_or(own);
+    let default_dir = context.home.data_dir().join(storage::paths::AUDIT);
+    let dir = dir.clone().unwrap_or(default_dir);
     let signer = find_signer(context, &dir, chain.id, *signer)?;
     let verdict = verify_with_retries(
         &dir,
@@ -87,7 +90,8 @@ pub(crate) fn run(context: &Context, command: &AuditCommand) -> Result<Exit> {
     })
 }
 
-/// Verifies the log alone, without its anchors: hashes of checkpoints that transactions carry on the chain.
+/// Verifies the log, up to `ATTEMPTS` times while it appears broken. The log is not compared with
+/// its anchors (the checkpoint hashes that the node has published on the chain).
 fn verify_with_retries(dir: &Path, identity: &LogIdentity) -> Result<AuditVerdict, Problem> {
     let anchors = [];
     let verify = || {
@@ -103,18 +107,21 @@ fn verify_with_retries(dir: &Path, identity: &LogIdentity) -> Result<AuditVerdic
     verify()
 }
 
+/// Determines the expected signer. In order of preference, it is the key of `--signer`, the peer
+/// key of the home directory that contains the log, that of `--home`, or the key named in the log.
 fn find_signer(
     context: &Context,
     dir: &Path,
     chain: ChainId,
-    given: Option<PublicKey>,
-) -> Result<CheckpointSigner> {
-    if let Some(key) = given {
-        return Ok(CheckpointSigner {
+    signer_option: Option<PublicKey>,
+) -> Result<ExpectedSigner> {
+    if let Some(key) = signer_option {
+        return Ok(ExpectedSigner {
             key,
             from: "argument",
         });
     }
+    // The log of a node is in `HOME/data/audit`, and its keys are in `HOME/keys`.
     let log_home_keys = dir
         .parent()
         .and_then(Path::parent)
@@ -126,29 +133,29 @@ fn find_signer(
         let Some(keys) = keys.filter(|keys| keys.is_dir()) else {
             continue;
         };
-        let found = file::list(&keys)?;
-        if let Some(peer) = found.iter().find(|found| found.label.role == KeyRole::Peer) {
-            return Ok(CheckpointSigner {
+        let files = file::list(&keys)?;
+        if let Some(peer) = files.iter().find(|key| key.label.role == KeyRole::Peer) {
+            return Ok(ExpectedSigner {
                 key: peer.public()?,
                 from,
             });
         }
     }
     match signer_in_log(dir, chain)? {
-        Some(key) => Ok(CheckpointSigner {
+        Some(key) => Ok(ExpectedSigner {
             key,
             from: "log itself",
         }),
         None => refuse!(
             "audit.missing",
-            "{}: no checkpoint names its signer; give --signer if the log is too young to have one",
+            "{}: no checkpoint names its signer; pass --signer if the log has no checkpoint yet",
             dir.display()
         ),
     }
 }
 
-/// The key in the first line of a checkpoint, `palisade/audit/<chain>/<key>`. It proves only that one
-/// key signed all checkpoints.
+/// Reads the key from the first line of a checkpoint, `palisade/audit/<chain>/<hex key>`. Verifying
+/// against this key proves only that the same key signed all checkpoints, not whose key it is.
 fn signer_in_log(dir: &Path, chain: ChainId) -> Result<Option<PublicKey>> {
     let origin = format!("palisade/audit/{chain}/");
     let unreadable = |error: std::io::Error| {

@@ -1,5 +1,6 @@
-//! `palisade certs …`: certificates for the node's API and for those who administer it, from a
-//! certificate authority in the home.
+//! `palisade certs …`: creates a certificate authority in the node's home directory, and issues TLS
+//! certificates from it: a server certificate for the API and client certificates for its
+//! admin listener.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
@@ -19,8 +20,8 @@ use crate::keys::file::{private_dir, read_private, write_private};
 use crate::problem::{Problem, refuse};
 use crate::tls::{ClientRole, PEM_BYTES_MAX};
 
-/// Validity of the API's certificate and of those for clients in days.
-const SERVER_DAYS: u64 = 90;
+/// Validity of server and client certificates in days.
+const LEAF_DAYS: u64 = 90;
 /// Validity of the authority's certificate in days.
 const AUTHORITY_DAYS: u64 = 3_650;
 
@@ -28,13 +29,14 @@ const AUTHORITY_DAYS: u64 = 3_650;
 pub(crate) enum CertsCommand {
     /// Create a certificate authority and a certificate for the API in the home's `tls` folder.
     Init {
-        /// Host name or IP address of the node, beside localhost and `api.listen`; repeat for each.
+        /// Host name or IP address, in addition to localhost and `api.listen`; may be repeated.
         #[arg(long = "name", value_name = "HOST", value_parser = parse_host)]
         names: Vec<String>,
     },
-    /// Create a new certificate with the same authority, which clients trust already.
+    /// Issue a new API certificate from the existing authority, so that clients need no change.
     Rotate {
-        /// Host name or IP address, beside localhost and `api.listen`; those of the last certificate by default.
+        /// Host name or IP address, in addition to localhost and `api.listen`; by default the names
+        /// of the previous certificate.
         #[arg(long = "name", value_name = "HOST", value_parser = parse_host)]
         names: Vec<String>,
     },
@@ -64,7 +66,7 @@ pub(crate) fn run(context: &Context, command: &CertsCommand) -> Result<Exit> {
     if is_new && authority.exists() {
         refuse!(
             "file.exists",
-            "{}; use palisade certs rotate to keep it",
+            "{}; use palisade certs rotate to keep this authority",
             authority.display()
         );
     }
@@ -89,7 +91,7 @@ pub(crate) fn run(context: &Context, command: &CertsCommand) -> Result<Exit> {
     let document = json!({
         "schema": "palisade.certs/1", "authority": authority.display().to_string(),
         "certificate": certificate.display().to_string(),
-        "private_key": private_key.display().to_string(), "days": SERVER_DAYS,
+        "private_key": private_key.display().to_string(), "days": LEAF_DAYS,
     });
     context.output.document(&document, || {
         let next = match is_new {
@@ -99,10 +101,10 @@ pub(crate) fn run(context: &Context, command: &CertsCommand) -> Result<Exit> {
                  the authority",
                 authorities_setting(&names, listen.port())
             ),
-            false => "next: send the node SIGHUP (its pid is in run/lock), and it uses the new one".to_owned(),
+            false => "next: send the node SIGHUP (its pid is in run/lock) to load the new certificate".to_owned(),
         };
         format!(
-            "{} is valid for {SERVER_DAYS} days, signed by {}\n{next}",
+            "{} is valid for {LEAF_DAYS} days, signed by {}\n{next}",
             certificate.display(),
             authority.display()
         )
@@ -110,12 +112,13 @@ pub(crate) fn run(context: &Context, command: &CertsCommand) -> Result<Exit> {
     Ok(Exit::Ok)
 }
 
-/// Creates a certificate that names a role, signed by the home's authority.
+/// Creates a certificate that names a role, signed by the home's authority. It overwrites the files
+/// of the role's previous certificate. Copies of that one stay valid: there is no revocation.
 fn create_client(context: &Context, role: ClientRole) -> Result<Exit> {
     let home = &context.home;
     let authority_key = load_authority(&home.authority_file())?;
     let issuer = authority_certificate(&authority_key)?;
-    let mut params = valid_for(SERVER_DAYS, Vec::new())?;
+    let mut params = params_valid_for(LEAF_DAYS, Vec::new())?;
     params.subject_alt_names = vec![SanType::URI(role.uri().try_into()?)];
     params.use_authority_key_identifier_extension = true;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
@@ -127,13 +130,13 @@ fn create_client(context: &Context, role: ClientRole) -> Result<Exit> {
     write_private(&private_key, key.serialize_pem().as_bytes())?;
     write_private(&certificate, issued.pem().as_bytes())?;
     let document = json!({
-        "schema": "palisade.certs-client/1", "role": role.name(), "days": SERVER_DAYS,
+        "schema": "palisade.certs-client/1", "role": role.name(), "days": LEAF_DAYS,
         "certificate": certificate.display().to_string(),
         "private_key": private_key.display().to_string(),
     });
     context.output.document(&document, || {
         format!(
-            "{} is valid for {SERVER_DAYS} days\nnext: give it and its key to the {}, with a copy of {}",
+            "{} is valid for {LEAF_DAYS} days\nnext: give it and its key to the {}, with a copy of {}",
             certificate.display(),
             role.name(),
             home.authority_file().display()
@@ -152,7 +155,7 @@ fn create_authority(dir: &Path, certificate: &Path) -> Result<KeyPair> {
     Ok(key)
 }
 
-/// Loads the key of an existing authority, after checking that it fits the certificate.
+/// Loads the key of an existing authority, after checking that it matches the certificate.
 fn load_authority(certificate: &Path) -> Result<KeyPair> {
     let key_file = certificate.with_extension("key");
     crate::tls::load(certificate, &key_file)?;
@@ -167,7 +170,9 @@ fn parse_host(text: &str) -> Result<String, String> {
     }
 }
 
-/// Reads the names of the last certificate. Errors do not quote the file, which its owner can replace.
+/// Reads the host names that were saved with the previous server certificate. Errors never quote
+/// the file: this command may run as root, and the owner of the home could have replaced the file
+/// with a link to secrets that only root can read.
 fn read_names(path: &Path) -> Result<Vec<String>, Problem> {
     let text = read_text(path)?;
     let names: Result<Vec<String>, String> = text.lines().map(parse_host).collect();
@@ -214,10 +219,11 @@ fn read_text(path: &Path) -> Result<String, Problem> {
     String::from_utf8(bytes).map_err(refused)
 }
 
-/// Creates a self-signed certificate of the authority. It is interchangeable with earlier ones that clients already
-/// trust, because issued certificates refer only to the authority's key and its fixed name.
+/// Creates the authority's self-signed certificate. It is also recreated as the issuer for each
+/// signing. Clients that trust the original accept the result, because an issued certificate refers
+/// only to the authority's key and its fixed name.
 fn authority_certificate(key: &KeyPair) -> Result<Certificate> {
-    let mut params = valid_for(AUTHORITY_DAYS, Vec::new())?;
+    let mut params = params_valid_for(AUTHORITY_DAYS, Vec::new())?;
     let name = "Palisade node authority";
     params.distinguished_name.push(DnType::CommonName, name);
     let intermediates_max = 0;
@@ -226,14 +232,15 @@ fn authority_certificate(key: &KeyPair) -> Result<Certificate> {
     Ok(params.self_signed(key)?)
 }
 
-/// The certificate of the API. It also has the address `listen`, to which commands on this host connect.
+/// Parameters of the server certificate. It is valid for `names`, for loopback, and for the API's
+/// address `listen`, to which commands on this host connect.
 fn server_params(names: &[String], listen: IpAddr) -> Result<CertificateParams> {
     let local = ["localhost", "127.0.0.1", "::1"].map(str::to_owned);
     let names = local.into_iter().chain(names.iter().cloned()).collect();
-    let mut params = valid_for(SERVER_DAYS, names)?;
-    let own = SanType::IpAddress(listen);
-    if !listen.is_unspecified() && !params.subject_alt_names.contains(&own) {
-        params.subject_alt_names.push(own);
+    let mut params = params_valid_for(LEAF_DAYS, names)?;
+    let listen_name = SanType::IpAddress(listen);
+    if !listen.is_unspecified() && !params.subject_alt_names.contains(&listen_name) {
+        params.subject_alt_names.push(listen_name);
     }
     params.use_authority_key_identifier_extension = true;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
@@ -241,7 +248,7 @@ fn server_params(names: &[String], listen: IpAddr) -> Result<CertificateParams> 
     Ok(params)
 }
 
-fn valid_for(days: u64, names: Vec<String>) -> Result<CertificateParams> {
+fn params_valid_for(days: u64, names: Vec<String>) -> Result<CertificateParams> {
     let mut params = CertificateParams::new(names)?;
     let today = clock::unix_seconds() / 86_400;
     let date = |day: u64| -> Result<_> {
@@ -270,7 +277,7 @@ mod tests {
         assert_eq!(authorities_setting(&[], 9_000), "");
     }
 
-    /// Goal: no line of another file gets into a certificate or an error.
+    /// Goal: if the file of names was replaced, its content leaks into no certificate and no error.
     #[test]
     fn names_of_the_last_certificate_are_hosts() {
         let dir = tempfile::tempdir().unwrap();

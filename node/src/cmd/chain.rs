@@ -1,5 +1,5 @@
-//! `palisade chain …`: prints chain state, parameters, blocks and validators. Formats JSON as text
-//! for this and other commands.
+//! `palisade chain …`: prints chain state, parameters, blocks and validators. Other commands also
+//! use [`key_value_lines`] and [`list_lines`] to print API responses as text.
 
 use anyhow::Result;
 use clap::Subcommand;
@@ -20,7 +20,8 @@ pub(crate) enum ChainCommand {
     Params,
     /// Show a block, by default the latest.
     Block {
-        /// Height of the block, or at least the first 8 digits of its id.
+        /// Height of the block, or at least the first 8 digits of its id. A decimal number is read
+        /// as a height.
         block: Option<String>,
     },
     /// List all validators with state and stake.

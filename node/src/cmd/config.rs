@@ -35,10 +35,12 @@ pub(crate) fn run(context: &Context, command: &ConfigCommand) -> Result<Exit> {
     }
     let loaded = context.checked_config()?;
     let root = context.home.root();
+    // Without this test, `check` would pass for a mistyped home, because the defaults are valid.
     if matches!(command, ConfigCommand::Check) && loaded.file.is_none() && !root.exists() {
         refuse!("home.missing", "{}: no configuration", root.display());
     }
     if matches!(command, ConfigCommand::Check) {
+        // Fails if the configured TLS certificate or its key cannot be loaded.
         Certificate::open(&context.home, &loaded.config.api)?;
     }
     let file = loaded.file.as_ref().map(|path| path.display().to_string());
@@ -52,9 +54,11 @@ pub(crate) fn run(context: &Context, command: &ConfigCommand) -> Result<Exit> {
         "config": loaded.config, "origins": origins,
     });
     context.output.document(&document, || match command {
-        ConfigCommand::Show { origins } => {
+        ConfigCommand::Show {
+            origins: show_origins,
+        } => {
             let mut text = toml::to_string(&loaded.config).unwrap_or_default();
-            for origin in loaded.origins.iter().filter(|_| *origins) {
+            for origin in loaded.origins.iter().filter(|_| *show_origins) {
                 text.push_str(&format!("# {} from {}\n", origin.key, origin.from));
             }
             text

@@ -1,4 +1,8 @@
-//! `palisade doctor`: checks a host and its configuration.
+//! `palisade doctor`: checks whether a host and its configuration are fit to run a node.
+//!
+//! Each check yields a [`CheckRow`]. The sandbox checks run first, then those in `host`, and
+//! depending on the profile those in `deployment` and `production`. One failed row fails the
+//! command.
 
 mod deployment;
 mod host;
@@ -47,6 +51,7 @@ pub(crate) fn run(context: &Context, args: &DoctorArgs) -> Result<Exit> {
         .into_iter()
         .map(CheckRow::from)
         .collect();
+    // The tier is `full`, or names the isolation layers that the sandbox lacks on this host.
     let tier = sandbox_rows.iter().find(|row| row.check == "tier");
     let tier = tier.map_or_else(String::new, |row| row.found.clone());
     let mut rows = sandbox_rows.clone();

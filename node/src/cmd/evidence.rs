@@ -109,7 +109,8 @@ fn evidence_line(row: &Value) -> String {
     )
 }
 
-/// Whether two messages are a double vote or a double proposal; an error if they are neither.
+/// Determines whether two messages are a double vote or a double proposal. They are parsed as votes
+/// first, and as proposals if their envelopes have another kind. Fails if they are neither.
 fn detect_kind(a: &[u8], b: &[u8]) -> Result<EvidenceKind, Problem> {
     let check = |kind| Equivocation::parse(kind, a, b).map(|_| kind);
     check(EvidenceKind::DoubleVote)

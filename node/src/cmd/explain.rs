@@ -1,5 +1,5 @@
-//! `palisade explain CODE`: explains error codes, exit codes, and the words that describe how a
-//! job or one of its seats ended.
+//! `palisade explain CODE`: explains an error code, an exit code, or the code with which a job or
+//! one of its seats (a validator's place in the job's committee) ended.
 
 use anyhow::Result;
 use serde_json::json;
@@ -10,17 +10,17 @@ use crate::problem::{ERROR_CODES, find_error_code, refuse};
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct ExplainArgs {
-    /// Error code such as `tx.stale_nonce`, exit code such as 75, end of a job or seat such as
-    /// `host_timeout`, or `all`.
+    /// Error code such as `tx.stale_nonce`, exit code such as 75, outcome of a job or committee
+    /// seat such as `host_timeout`, or `all`.
     code: String,
 }
 
-/// Outcomes of jobs, reasons why seats declined, and reasons why jobs failed. Each has a name, a
-/// meaning and a hint.
+/// Outcomes of jobs, reasons why seats declined, and reasons why jobs failed, each as
+/// `(name, title, hint)`.
 const JOB_ENDS: &[(&str, &str, &str)] = &[
     (
         "ok",
-        "Outcome: the model ran to its end",
+        "Outcome: the model ran to completion",
         "palisade job watch JOB --output-dir DIR saves the outputs.",
     ),
     (
@@ -35,12 +35,12 @@ const JOB_ENDS: &[(&str, &str, &str)] = &[
     ),
     (
         "output_too_large",
-        "Outcome: the outputs are longer than a job's may be",
+        "Outcome: the outputs exceed the job's size limit",
         "Export the model with smaller outputs; palisade chain params shows output_bytes_max.",
     ),
     (
         "engine_refused",
-        "Outcome: the engine does not run such models",
+        "Outcome: the engine does not support this model",
         "palisade model run FILE names the reason; docs/reference/models.md says what runs.",
     ),
     (
@@ -70,7 +70,7 @@ const JOB_ENDS: &[(&str, &str, &str)] = &[
     ),
     (
         "not_conforming",
-        "A seat declined: its build or host computes other results than the reference",
+        "A seat declined: its build or host computes results that differ from the reference",
         "For its operator: install an unmodified release, or use another host.",
     ),
     (
@@ -105,7 +105,7 @@ const JOB_ENDS: &[(&str, &str, &str)] = &[
     ),
     (
         "cohort_frozen",
-        "The job failed: the other validators refuted most of its committee",
+        "The job failed: the validators refuted most of the results that its committee revealed",
         "The chain refuses this model and engine for a while. palisade job explain JOB.",
     ),
 ];
@@ -113,7 +113,7 @@ const JOB_ENDS: &[(&str, &str, &str)] = &[
 /// Looks the code up in the problem registry and in [`JOB_ENDS`], and prints its entry.
 pub(crate) fn run(context: &Context, args: &ExplainArgs) -> Result<Exit> {
     let wanted_exit = args.code.parse::<u8>().ok().and_then(Exit::from_code);
-    let found: Vec<_> = match (args.code.as_str(), wanted_exit) {
+    let errors: Vec<_> = match (args.code.as_str(), wanted_exit) {
         ("all", _) => ERROR_CODES.to_vec(),
         (_, Some(exit)) => ERROR_CODES
             .iter()
@@ -126,10 +126,10 @@ pub(crate) fn run(context: &Context, args: &ExplainArgs) -> Result<Exit> {
         .iter()
         .filter(|(name, ..)| args.code == "all" || args.code == *name)
         .collect();
-    if found.is_empty() && job_ends.is_empty() && wanted_exit.is_none() {
+    if errors.is_empty() && job_ends.is_empty() && wanted_exit.is_none() {
         refuse!("code.unknown", "{}", args.code);
     }
-    let mut codes: Vec<_> = found
+    let mut codes: Vec<_> = errors
         .iter()
         .map(|entry| {
             json!({
@@ -147,7 +147,7 @@ pub(crate) fn run(context: &Context, args: &ExplainArgs) -> Result<Exit> {
         if let Some(exit) = wanted_exit {
             text.push_str(&format!("exit {}: {exit:?}\n", exit.code()));
         }
-        for entry in found {
+        for entry in errors {
             text.push_str(&format!(
                 "{}\n  {}.\n  next: {}\n  HTTP {}, exit {}\n",
                 entry.code,

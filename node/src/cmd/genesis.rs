@@ -1,4 +1,9 @@
-//! `palisade genesis …`: several organisations create the genesis file of a new chain together.
+//! `palisade genesis …`: lets the founders (the first validators) of a chain create its genesis.
+//!
+//! 1. `new` writes a rules file with the chain's name, start time and parameters.
+//! 2. Each founder runs `entry` to sign its registration, and sends the entry file to the others.
+//! 3. Each founder runs `build` on the rules and all entries, and gets the same genesis file.
+//! 4. The founders compare the results with `check` and `hash`. The hash is the chain id.
 
 mod entry;
 mod summary;
@@ -61,8 +66,7 @@ pub(crate) enum GenesisCommand {
         #[arg(long, value_name = "FILE", default_value = "genesis.toml")]
         to: PathBuf,
     },
-    /// Show the parameters and founders of a genesis, and whether this home's validator is one of
-    /// them.
+    /// Summarise a genesis, and show whether this home's validator is one of its founders.
     Check {
         /// Genesis file to check.
         file: PathBuf,
@@ -80,11 +84,11 @@ pub(crate) fn run(context: &Context, command: &GenesisCommand) -> Result<Exit> {
         GenesisCommand::Entry(args) => entry::run(context, args),
         GenesisCommand::Build { rules, entries, to } => build(context, rules, entries, to),
         GenesisCommand::Check { file } => {
-            let chain = Chain::given(file)?;
+            let chain = Chain::from_user_file(file)?;
             print_summary(context, &chain.genesis, file, &[])
         }
         GenesisCommand::Hash { file } => {
-            let id = Chain::given(file)?.id;
+            let id = Chain::from_user_file(file)?.id;
             let document = json!({"schema": "palisade.genesis-hash/1", "chain_id": id.to_string()});
             context.output.document(&document, || id.to_string());
             Ok(Exit::Ok)
@@ -98,9 +102,11 @@ fn write_rules(context: &Context, name: &str, preset: Preset, to: &Path) -> Resu
         Preset::Local => Params::local(),
     };
     let text = founding::rules_template(name, TimeMs(unix_millis()), &params);
+    // Parsing the template validates the chain name before anything is written.
     founding::read_rules(text.as_bytes()).map_err(|error| invalid_rules(to, &error))?;
     write_new(to, text.as_bytes())?;
     let to = to.display().to_string();
+    // `params.k` is the size of the committee of validators that runs a job.
     let founders_min = params.candidates_min(params.k);
     let document = json!({
         "schema": "palisade.genesis-rules/1", "file": to, "chain_name": name, "founders_min": founders_min,
@@ -108,7 +114,7 @@ fn write_rules(context: &Context, name: &str, preset: Preset, to: &Path) -> Resu
     context.output.document(&document, || {
         format!(
             "{to} holds the rules of {name}: edit them as the founders agree, and send the file to all of them\n\
-             committees of {} need at least {founders_min} founders; fewer need smaller k and eligible_per_seat\n\
+             committees of {} need at least {founders_min} founders; with fewer, lower k and eligible_per_seat\n\
              next: each founder runs palisade genesis entry {to} --self-bond AMOUNT",
             params.k
         )
@@ -171,7 +177,7 @@ fn read_rules_file(path: &Path) -> Result<Vec<u8>, Problem> {
     )
 }
 
-/// Writes a public file; an existing one is never overwritten.
+/// Creates a file with default permissions. Fails if the file exists.
 fn write_new(path: &Path, bytes: &[u8]) -> Result<()> {
     let file = OpenOptions::new().write(true).create_new(true).open(path);
     match file.and_then(|mut file| file.write_all(bytes)) {

@@ -30,8 +30,8 @@ pub(crate) struct InitArgs {
     /// Display name of the node in logs and status.
     #[arg(long, default_value = "palisade", value_parser = parse_moniker)]
     moniker: String,
-    /// Recent block from which the node starts, from somebody you trust; without it, it applies all blocks
-    /// from genesis on.
+    /// Recent block to start from, obtained from somebody you trust. By default, the node applies
+    /// all blocks since genesis.
     #[arg(long, value_name = "HEIGHT:HASH")]
     checkpoint: Option<Checkpoint>,
     /// Address to listen on for peers, such as /ip4/0.0.0.0/udp/8640/quic-v1; loopback by default.
@@ -40,14 +40,14 @@ pub(crate) struct InitArgs {
     /// Peers to stay connected to, each ending in /p2p/<peer id>.
     #[arg(long, value_name = "MULTIADDR", value_parser = parse_peer)]
     peer: Vec<String>,
-    /// Entry files of founders, whose nodes become such peers.
+    /// Entry files from `palisade genesis entry`; their addresses are added as with --peer.
     #[arg(long, value_name = "ENTRY", num_args = 1..)]
     entries: Vec<PathBuf>,
 }
 
-/// Writes `genesis.toml` and `node.toml`; an existing home is left as it is.
+/// Checks the genesis hash and writes `genesis.toml` and `node.toml`. Fails if either file exists.
 pub(crate) fn run(context: &Context, args: &InitArgs) -> Result<Exit> {
-    let chain = Chain::given(&args.chain)?;
+    let chain = Chain::from_user_file(&args.chain)?;
     if chain.id != args.genesis_hash {
         return Err(Problem::new(
             "config.chain",
@@ -77,14 +77,15 @@ pub(crate) fn run(context: &Context, args: &InitArgs) -> Result<Exit> {
     }
     home.create(&chain.bytes)?;
     file::write_private(&home.config_file(), toml::to_string(&config)?.as_bytes())?;
-    let has_keys = context.home.peer_id()?.is_some();
+    // A founder of the chain has created the node's keys earlier, for `palisade genesis entry`.
+    let has_peer_key = context.home.peer_id()?.is_some();
     let document = json!({
         "schema": "palisade.init/1", "home": home.root().display().to_string(),
         "chain_id": chain.id.to_string(), "chain_name": chain.genesis.chain_name,
     });
     context.output.document(&document, || {
         let next = match args.role {
-            NodeRole::Validator if has_keys => {
+            NodeRole::Validator if has_peer_key => {
                 "palisade sign-state init --floor 0, then palisade node run"
             }
             NodeRole::Validator => {
@@ -112,8 +113,8 @@ fn peers(context: &Context, args: &InitArgs, chain_name: &str) -> Result<Vec<Str
     for path in &args.entries {
         peers.extend(Founder::read(path, chain_name)?.peers);
     }
-    if let Some(own) = context.home.peer_id()? {
-        peers.retain(|peer| !peer.ends_with(&format!("/p2p/{own}")));
+    if let Some(own_id) = context.home.peer_id()? {
+        peers.retain(|peer| !peer.ends_with(&format!("/p2p/{own_id}")));
     }
     Ok(peers)
 }

@@ -1,4 +1,7 @@
 //! `palisade job …`: submits jobs, follows them and prints their results.
+//!
+//! A job is one paid run of an ONNX model by a committee of validators. A seat is one validator's
+//! place in that committee.
 
 mod expiry;
 pub(super) mod inputs;
@@ -34,7 +37,7 @@ pub(crate) use watch::is_ended;
 pub(crate) enum JobCommand {
     /// Run the job once on this machine and print its price.
     Estimate(SubmitArgs),
-    /// Submit a job. Outputs of up to 4 KiB are public, and so is the input if seats disagree.
+    /// Submit a job. Outputs of up to 4 KiB are public, and so is the input if results differ.
     Submit {
         #[command(flatten)]
         args: SubmitArgs,
@@ -78,7 +81,8 @@ pub(crate) struct SaveArgs {
     /// Directory to write the outputs (.npy), the receipt and the result to when the job has ended.
     #[arg(long, value_name = "DIR")]
     output_dir: Option<PathBuf>,
-    /// Write no receipt and no result when the job has ended.
+    /// Do not save the receipt and the result file. Otherwise they are written to --output-dir, or
+    /// to the current directory.
     #[arg(long)]
     no_receipt: bool,
 }
@@ -94,6 +98,7 @@ impl JobCommand {
 }
 
 pub(crate) fn run(context: &Context, command: &JobCommand) -> Result<Exit> {
+    // Fail before a job is paid for if its outputs could not be stored.
     command
         .output_dir()
         .map(outputs::create_writable_dir)
@@ -131,25 +136,28 @@ pub(crate) fn run(context: &Context, command: &JobCommand) -> Result<Exit> {
 }
 
 impl JobArg {
-    /// The full id of the job, in lower case. The node looks up its first digits.
+    /// The full id of the job, in lower case. The node is asked if the argument is only a prefix.
     pub(crate) fn full_id(&self, node: &NodeClient) -> Result<String> {
-        let given = check_id(&self.job, "job.unknown")?;
-        if let Ok(id) = given.parse::<JobId>() {
+        let prefix = check_id(&self.job, "job.unknown")?;
+        if let Ok(id) = prefix.parse::<JobId>() {
             return Ok(id.to_string());
         }
-        let found = node.api.get(&format!("/v1/jobs/{given}"))?;
-        match matching_id(given, text(&found, "id")) {
+        let found = node.api.get(&format!("/v1/jobs/{prefix}"))?;
+        match matching_id(prefix, text(&found, "id")) {
             Some(id) => Ok(id),
-            None => refuse!("api.bad_request", "the node names another job for {given}"),
+            None => refuse!(
+                "api.bad_request",
+                "the node returned a different job for {prefix}"
+            ),
         }
     }
 }
 
-/// The id that a node has found for these first digits, if it begins with them. Without this check, a
-/// faulty node could have another job cancelled.
-fn matching_id(given: &str, found: &str) -> Option<String> {
+/// Returns the id `found` by a node if it is valid and starts with `prefix`. Without this check, a
+/// faulty node could make the user cancel a different job.
+fn matching_id(prefix: &str, found: &str) -> Option<String> {
     let id = found.parse::<JobId>().ok()?.to_string();
-    id.starts_with(&given.to_ascii_lowercase()).then_some(id)
+    id.starts_with(&prefix.to_ascii_lowercase()).then_some(id)
 }
 
 fn list(context: &Context, node: &NodeClient, limit: u8) -> Result<Exit> {
@@ -199,7 +207,7 @@ pub(crate) fn format_job(job: &Value) -> String {
     lines.join("\n")
 }
 
-/// What a seat has done for its job: nothing, committed, revealed or declined.
+/// Describes the progress of a seat: nothing yet, committed to a result, revealed it, or declined.
 fn seat_status(seat: &Value) -> String {
     let root = text(seat, "result_root");
     match (text(seat, "declined"), root, &seat["commit_height"]) {
@@ -248,12 +256,12 @@ mod tests {
     fn a_node_cannot_choose_another_job() {
         let id = format!("ab12cd34{}", "0".repeat(56));
         assert_eq!(matching_id("AB12CD34", &id).as_deref(), Some(&*id));
-        for (given, found) in [
+        for (prefix, found) in [
             ("ab12cd35", id.as_str()),
             ("ab12cd34", "ab12cd34"),
             ("ab12cd34", ""),
         ] {
-            assert_eq!(matching_id(given, found), None, "{given} {found}");
+            assert_eq!(matching_id(prefix, found), None, "{prefix} {found}");
         }
     }
 

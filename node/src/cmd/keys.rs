@@ -1,4 +1,7 @@
-//! `palisade keys …`: creates, imports, lists and exports the keys of a home.
+//! `palisade keys …`: creates, imports, lists and exports the keys in a node's home directory.
+//!
+//! Hot keys (consensus, session, VRF, peer) are those that a running node signs with. They are
+//! random and have no backup. Wallet and operator keys are derived from a mnemonic.
 
 mod import;
 mod transfer;
@@ -45,8 +48,9 @@ pub(crate) enum KeysCommand {
         /// Index of the key in the BIP-44 derivation path.
         #[arg(long, default_value_t = 0)]
         index: u32,
-        /// Version 3 key file to import. The copy keeps its password, read from --password-file. A consensus
-        /// key of `palisade keys export` comes with its sign-state, and signs here from now on.
+        /// Version 3 key file to import. The copy keeps its password, read from --password-file. A
+        /// consensus key from `palisade keys export` includes its sign-state, and is enabled on
+        /// this host.
         #[arg(long, value_name = "FILE")]
         keystore: Option<PathBuf>,
         /// File with a private key as 64 hexadecimal digits, mode 0600.
@@ -66,7 +70,7 @@ pub(crate) enum KeysCommand {
         #[arg(long, value_enum)]
         role: Option<KeyRole>,
     },
-    /// Change the password of a key.
+    /// Change the password of one key. The keys that a node signs with must share one password.
     Passwd {
         /// Name of the key, as `keys list` prints it.
         name: String,
@@ -79,8 +83,9 @@ pub(crate) enum KeysCommand {
     },
     /// Copy the encrypted key file of a wallet or an operator, or move a consensus key to another host.
     ///
-    /// A consensus key is written with its sign-state, and signs nothing here any more. Its node must be
-    /// stopped. The other keys of a node move as files: copy them from the folder `keys` of its home.
+    /// A consensus key is exported with its sign-state (double-signing protection), and is disabled
+    /// on this host. The node must be stopped. To move the node's other keys, copy their files from
+    /// the folder `keys` of its home.
     Export {
         /// Name of the key, as `keys list` prints it.
         name: String,
@@ -105,6 +110,7 @@ pub(crate) fn run(context: &Context, command: &KeysCommand) -> Result<Exit> {
             private_key_file,
             unused,
         } => {
+            // A consensus key from `keys export` carries its double-signing protection state.
             if *role == KeyRole::Consensus
                 && let Some(path) = keystore
                 && let Some(exported) = sign_state_file::read(path)?
@@ -124,9 +130,9 @@ pub(crate) fn run(context: &Context, command: &KeysCommand) -> Result<Exit> {
         }
         KeysCommand::List => list(context),
         KeysCommand::Show { name, role } => {
-            let found = find(context, name, *role)?;
-            let document = with_schema(to_json(&found)?, "palisade.key/1");
-            let line = to_line(&found)?;
+            let key_file = find(context, name, *role)?;
+            let document = with_schema(to_json(&key_file)?, "palisade.key/1");
+            let line = to_line(&key_file)?;
             context.output.document(&document, || line);
             Ok(Exit::Ok)
         }
@@ -135,8 +141,8 @@ pub(crate) fn run(context: &Context, command: &KeysCommand) -> Result<Exit> {
             role,
             new_password_file,
         } => {
-            let found = find(context, name, *role)?;
-            change_password(context, &found, new_password_file.as_deref())
+            let key_file = find(context, name, *role)?;
+            change_password(context, &key_file, new_password_file.as_deref())
         }
         KeysCommand::Export { name, role, to } => export(context, name, *role, to),
     }
@@ -152,8 +158,8 @@ fn new(context: &Context, role: KeyRole, name: &str) -> Result<Exit> {
     save_key(context, role, name, &key, Some(words))
 }
 
-/// Encrypts a key, writes it to the home and prints it. `words` is its mnemonic, if that is new and must
-/// be shown.
+/// Encrypts a key, writes it to the home and prints it. `words` is the mnemonic of a newly
+/// generated key, which is shown once.
 fn save_key(
     context: &Context,
     role: KeyRole,
@@ -170,13 +176,13 @@ fn save_key(
         &password,
         new_label(role, key),
     )?;
-    let found = file::load(&path)?;
-    let mut document = with_schema(to_json(&found)?, "palisade.key/1");
+    let key_file = file::load(&path)?;
+    let mut document = with_schema(to_json(&key_file)?, "palisade.key/1");
     if let Some(words) = &words {
         document["mnemonic"] = json!(words.as_str());
         document["path"] = json!(mnemonic::derivation_path(role, 0));
     }
-    let line = to_line(&found)?;
+    let line = to_line(&key_file)?;
     context.output.document(&document, || match words {
         Some(words) => format!(
             "{line}\n\nWrite these words down. They are shown once and are the only backup:\n\n  {}\n",
@@ -204,7 +210,7 @@ pub(crate) fn new_label(role: KeyRole, key: &SecretKey) -> KeyLabel {
 fn find(context: &Context, name: &str, role: Option<KeyRole>) -> Result<KeyFile> {
     let mut matches = file::list(&context.home.keys_dir())?
         .into_iter()
-        .filter(|found| found.name == name && role.is_none_or(|role| role == found.label.role));
+        .filter(|key| key.name == name && role.is_none_or(|role| role == key.label.role));
     match (matches.next(), matches.next()) {
         (Some(only), None) => Ok(only),
         (Some(_), Some(_)) => refuse!(
@@ -219,15 +225,19 @@ fn find(context: &Context, name: &str, role: Option<KeyRole>) -> Result<KeyFile>
     }
 }
 
-fn to_json(found: &KeyFile) -> Result<Value> {
-    let role = found.label.role;
-    let public = (role != KeyRole::Vrf).then(|| found.public()).transpose()?;
+fn to_json(key_file: &KeyFile) -> Result<Value> {
+    let role = key_file.label.role;
+    // A VRF key has its own public key format, and no account address.
+    let public = (role != KeyRole::Vrf)
+        .then(|| key_file.public())
+        .transpose()?;
     let peer = public.filter(|_| role == KeyRole::Peer);
     let peer = peer.map(|public| crate::peer_id::of(&public));
     Ok(json!({
-        "name": found.name, "role": found.label.role, "public_key": found.label.public_key,
-        "address": public.map(|key| key.address().to_string()), "peer_id": peer, "created": found.label.created,
-        "dev": found.label.dev, "moved": found.label.moved, "file": found.path.display().to_string(),
+        "name": key_file.name, "role": key_file.label.role, "public_key": key_file.label.public_key,
+        "address": public.map(|key| key.address().to_string()), "peer_id": peer,
+        "created": key_file.label.created, "dev": key_file.label.dev, "moved": key_file.label.moved,
+        "file": key_file.path.display().to_string(),
     }))
 }
 
@@ -237,24 +247,24 @@ fn with_schema(mut value: Value, schema: &str) -> Value {
 }
 
 /// Formats a key as a line of text, with the id by which it is known on the network.
-fn to_line(found: &KeyFile) -> Result<String> {
-    let id = match found.label.role {
-        KeyRole::Peer => crate::peer_id::of(&found.public()?),
-        KeyRole::Wallet | KeyRole::Operator => found.public()?.address().to_string(),
-        KeyRole::Consensus | KeyRole::Session | KeyRole::Vrf => found.label.public_key.clone(),
+fn to_line(key_file: &KeyFile) -> Result<String> {
+    let id = match key_file.label.role {
+        KeyRole::Peer => crate::peer_id::of(&key_file.public()?),
+        KeyRole::Wallet | KeyRole::Operator => key_file.public()?.address().to_string(),
+        KeyRole::Consensus | KeyRole::Session | KeyRole::Vrf => key_file.label.public_key.clone(),
     };
-    let dev = if found.label.dev { dev::WARNING } else { "" };
+    let dev = if key_file.label.dev { dev::WARNING } else { "" };
     Ok(format!(
         "{:<10} {:<12} {id} {dev}",
-        found.label.role.as_str(),
-        found.name
+        key_file.label.role.as_str(),
+        key_file.name
     ))
 }
 
 fn list(context: &Context) -> Result<Exit> {
-    let found = file::list(&context.home.keys_dir())?;
-    let keys = found.iter().map(to_json).collect::<Result<Vec<_>>>()?;
-    let lines = found.iter().map(to_line).collect::<Result<Vec<_>>>()?;
+    let files = file::list(&context.home.keys_dir())?;
+    let keys = files.iter().map(to_json).collect::<Result<Vec<_>>>()?;
+    let lines = files.iter().map(to_line).collect::<Result<Vec<_>>>()?;
     let document = json!({"schema": "palisade.keys/1", "keys": keys});
     context
         .output
@@ -265,21 +275,27 @@ fn list(context: &Context) -> Result<Exit> {
     Ok(Exit::Ok)
 }
 
-fn change_password(context: &Context, found: &KeyFile, new_file: Option<&Path>) -> Result<Exit> {
-    if found.label.role.is_hot() {
-        // The node opens all its keys with one password, also the new ones of a rotation.
+fn change_password(
+    context: &Context,
+    key_file: &KeyFile,
+    new_password_file: Option<&Path>,
+) -> Result<Exit> {
+    if key_file.label.role.is_hot() {
+        // The node opens all hot keys with one password, so the operator changes each in turn. This
+        // command cannot reach the pending keys of an unfinished rotation.
         rotation::check_finished(&context.home.keys_dir())?;
     }
     let password_file = context.global.password_file.as_deref();
-    let key = match (found.label.dev, password_file) {
-        (true, None) => found.decrypt(b"")?,
-        _ => found.decrypt(&password::read(password_file)?)?,
+    // Without `--password-file`, a development key is opened with the empty password.
+    let key = match (key_file.label.dev, password_file) {
+        (true, None) => key_file.decrypt(b"")?,
+        _ => key_file.decrypt(&password::read(password_file)?)?,
     };
-    let password = password::read_new(new_file)?;
-    let store = Keystore::encrypt(&key, &password, found.label.clone())?;
-    file::write_private(&found.path, store.to_text().as_bytes())?;
+    let password = password::read_new(new_password_file)?;
+    let store = Keystore::encrypt(&key, &password, key_file.label.clone())?;
+    file::write_private(&key_file.path, store.to_text().as_bytes())?;
     let document =
-        json!({"schema": "palisade.key-passwd/1", "file": found.path.display().to_string()});
+        json!({"schema": "palisade.key-passwd/1", "file": key_file.path.display().to_string()});
     context
         .output
         .document(&document, || "password changed".to_owned());
@@ -290,19 +306,20 @@ fn export(context: &Context, name: &str, role: KeyRole, to: &Path) -> Result<Exi
     if role == KeyRole::Consensus {
         return transfer::export(context, &find(context, name, Some(role))?, to);
     }
-    let found = find(context, name, Some(role))?;
+    let key_file = find(context, name, Some(role))?;
     if role.is_hot() {
-        let text = format!("{role} keys are not exported, because their files need no change");
+        let text =
+            format!("{role} keys are not exported, because their files can be copied as they are");
         let hint = format!(
             "To move the node, stop it and copy {} to the folder `keys` of the new home.",
-            found.path.display()
+            key_file.path.display()
         );
         return Err(Problem::new("usage", text).hint(hint).into());
     }
     if to.exists() {
         refuse!("key.exists", "{} exists", to.display());
     }
-    file::write_private(to, found.store.to_text().as_bytes())?;
+    file::write_private(to, key_file.store.to_text().as_bytes())?;
     let document = json!({"schema": "palisade.key-export/1", "file": to.display().to_string()});
     context
         .output

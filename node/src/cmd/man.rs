@@ -46,7 +46,7 @@ fn write_problem(dir: &Path, error: &std::io::Error) -> Problem {
 }
 
 /// Writes the page of a command and those of its subcommands, and adds their file names to `pages`.
-/// The function `clap_mangen::generate_to` writes all of them, too, but does not return the file names.
+/// `clap_mangen::generate_to` is not used, because it does not return the file names.
 fn write_pages(dir: &Path, command: Command, pages: &mut Vec<String>) -> Result<()> {
     let subcommands: Vec<Command> = command
         .get_subcommands()

@@ -1,5 +1,5 @@
-//! Implementation of the commands, a file for each or for a few related ones. A command gets a
-//! [`Context`], prints through it and returns the exit code.
+//! The subcommands of `palisade`. Each module implements one command or a few related ones, and
+//! [`run`] dispatches to them. A command prints through its [`Context`] and returns the exit code.
 
 pub(crate) mod account;
 pub(crate) mod audit;

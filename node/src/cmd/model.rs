@@ -1,4 +1,9 @@
-//! `palisade model …`: runs ONNX models on this machine, and uploads and lists models of a node.
+//! `palisade model …`: runs ONNX models locally, uploads them to a node and lists stored models.
+//!
+//! A model is stored as its ONNX file plus a manifest, which lists the hashes of the file and the
+//! model's name, licence, inputs and outputs. Its root, a hash derived from the manifest,
+//! identifies the model, so the same file under another name is another model.
+//! `palisade job` also uses the upload and download functions of this module.
 
 mod run;
 
@@ -36,7 +41,7 @@ const ROOT_PREFIX_MIN: usize = 4;
 pub(crate) enum ModelCommand {
     /// Run an ONNX file on this machine as a validator would, without a node or a chain.
     Run(run::RunArgs),
-    /// Upload an ONNX file with its external data to a node.
+    /// Upload an ONNX file with its external data to a node. Anybody can then download it.
     Put {
         /// ONNX file to upload.
         file: PathBuf,
@@ -159,7 +164,8 @@ pub(crate) fn check_size(params: &Params, model: &ModelManifest) -> Result<()> {
     Ok(())
 }
 
-/// The model of a job for the probe engine: a file with the name of an attack. Local chains only.
+/// Creates the manifest and file of a model for the probe engine, which tests the sandbox on local
+/// chains by attacking it. The file contains only the name of the attack.
 pub(crate) fn attack_model(name: &str) -> (ModelManifest, Vec<u8>) {
     let bytes = name.as_bytes().to_vec();
     let manifest = ModelManifest {
@@ -201,11 +207,12 @@ pub(crate) fn upload_input(
     node.request_as_wallet(|api| upload(context, api, &encode(manifest), bytes))
 }
 
-/// Bytes between two progress messages of an upload.
+/// Bytes between two progress messages of an upload; must be a multiple of `CHUNK_BYTES`.
 const PROGRESS_BYTES: usize = 32 << 20;
 
-/// Uploads a file and its manifest. The node responds to a manifest with the chunks that it is
-/// missing, and stores it only if there are none, so the manifest is sent before and after them.
+/// Uploads a file and its manifest. The node answers a manifest with the chunks that this account
+/// still has to upload, and stores the manifest only if there are none. So the manifest is sent
+/// again after those chunks.
 fn upload(context: &Context, api: &ApiClient, manifest: &[u8], bytes: &[u8]) -> Result<()> {
     let path = "/v1/blobs/manifests";
     let missing = missing_chunks(&api.post(path, manifest)?)?;
@@ -264,7 +271,7 @@ pub(crate) fn find_root(node: &NodeClient, model: &str) -> Result<Digest> {
         (Some(root), None) => Ok(root),
         (Some(_), Some(_)) => refuse!(
             "model.unknown",
-            "{model} fits several models; give the root"
+            "{model} matches several models; give the root"
         ),
         (None, _) => refuse!("model.unknown", "{model}"),
     }
@@ -285,13 +292,14 @@ pub(crate) fn fetch_manifest(node: &NodeClient, root: &Digest) -> Result<ModelMa
     if manifest.root() != *root {
         refuse!(
             "api.bad_request",
-            "the node sent another manifest for {root}"
+            "the node sent the wrong manifest for {root}"
         );
     }
     Ok(manifest)
 }
 
-/// Downloads a file in chunks and verifies its hash.
+/// Downloads a file in chunks and verifies its hash. For a model, call [`fetch_manifest`] first:
+/// that request makes the file public again if the node has restarted since the upload.
 pub(crate) fn fetch_file(node: &NodeClient, file: &FileDigest) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
     while u64::try_from(bytes.len())? < file.size {
@@ -311,7 +319,7 @@ pub(crate) fn fetch_file(node: &NodeClient, file: &FileDigest) -> Result<Vec<u8>
     if !file.matches(&bytes) {
         refuse!(
             "blob.digest",
-            "the node sent another file for {}",
+            "the node sent the wrong file for {}",
             file.sha256
         );
     }

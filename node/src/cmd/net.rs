@@ -32,13 +32,13 @@ pub(crate) struct FirewallArgs {
     /// Syntax of the rules.
     #[arg(long, value_enum, default_value_t)]
     format: RuleFormat,
-    /// Also drop everything that is not for this node, except for the ports to keep.
+    /// Also drop everything that is not for this node, except for the ports of --keep.
     #[arg(long, requires = "keep")]
     lockdown: bool,
     /// Port of another service that stays open, such as tcp/22 for SSH; repeat for more.
     #[arg(long, value_name = "PROTOCOL/PORT", requires = "lockdown")]
     keep: Vec<ServicePort>,
-    /// Print instead the commands that replace the banned addresses of loaded rules.
+    /// Print only the commands that update the banned addresses in rules that are already loaded.
     #[arg(long, conflicts_with_all = ["lockdown", "format"])]
     bans: bool,
 }
@@ -85,16 +85,17 @@ pub(crate) fn run(context: &Context, command: &NetCommand) -> Result<Exit> {
     }
 }
 
-/// Prints the peers or the bans of the running node.
+/// Prints the array `key` (`peers` or `bans`) of the running node's response to `GET /v1/peers`.
 fn list(context: &Context, key: &str, line: fn(&Value) -> String) -> Result<Exit> {
-    // Only the admin API shows the addresses of peers.
+    // Prefer the admin API, because only it shows the addresses of peers. If the local admin socket
+    // fails, fall back to the public API; if an explicit `--admin-api` fails, report the error.
     let is_remote = context.global.admin_api.is_some();
     let has_socket = context.global.api.is_none() && context.home.admin_socket().exists();
     let value = match (is_remote || has_socket).then(|| admin::get(context, "/v1/peers")) {
         Some(peers) if is_remote || peers.is_ok() => peers?,
         _ => {
             let node = context.node_client()?;
-            // Fails if another home's node uses the address.
+            // Fails if a different node answers at the address of this home's node.
             node.status()?;
             node.api.get("/v1/peers")?
         }
@@ -107,7 +108,8 @@ fn list(context: &Context, key: &str, line: fn(&Value) -> String) -> Result<Exit
 
 fn check(context: &Context) -> Result<Exit> {
     let config = context.checked_config()?.config;
-    // The configuration was checked against the chain, so an error means that there is no genesis file yet.
+    // The configuration was checked against the chain, so an error means that there is no genesis
+    // file yet.
     let chain = context.home.chain().ok();
     let warnings = config.warnings(chain.as_ref().map(|chain| &chain.genesis));
     let role = config.node.role;
@@ -129,7 +131,7 @@ fn print_firewall(context: &Context, args: &FirewallArgs) -> Result<Exit> {
     let metrics = config.metrics.listen;
     if !metrics.ip().is_loopback() && !config.metrics_use_tls(metrics) {
         context.output.progress(
-            "warning: metrics.listen is open to other hosts without TLS, but these rules keep its port to this one",
+            "warning: metrics.listen is open to other hosts without TLS, but these rules block remote access to its port",
         );
     }
     let document = rules.to_json();
@@ -140,7 +142,9 @@ fn print_firewall(context: &Context, args: &FirewallArgs) -> Result<Exit> {
     Ok(Exit::Ok)
 }
 
-/// Reads the bans from the file of the node, which need not run.
+/// Prints the firewall commands that update the banned IP addresses, which are those with several
+/// banned peers (see `net::banned_addresses`). The bans are read from the node's data directory, so
+/// the node need not be running.
 fn print_banned_addresses(context: &Context) -> Result<Exit> {
     let bans = JsonPeerStore::new(context.home.data_dir()).load_bans();
     let bans = bans.map_err(|error| Problem::from_storage_error(&error))?;
@@ -157,7 +161,8 @@ fn print_banned_addresses(context: &Context) -> Result<Exit> {
     Ok(Exit::Ok)
 }
 
-/// Drains the running node, or ends its drain.
+/// Runs `palisade drain`: the node keeps voting but takes no new jobs, until `--off` is given or
+/// the node restarts. The API calls this operation `quiesce`.
 pub(crate) fn drain(context: &Context, args: &DrainArgs) -> Result<Exit> {
     let request = json!({"on": !args.off});
     let mut value = admin::post(context, None, "/v1/admin/quiesce", &request)?;

@@ -1,4 +1,5 @@
-//! `palisade node run`: runs a node until it is stopped or has to halt.
+//! `palisade node run`: runs a node in the foreground until a signal or a fatal error stops it.
+//! The node itself is in `crate::run`.
 
 use std::sync::Mutex;
 
@@ -13,7 +14,7 @@ use crate::run::{self, InheritedSockets, RunOptions};
 pub(crate) enum NodeCommand {
     /// Run the node in the foreground until SIGTERM or SIGINT.
     Run {
-        /// Id of the parent process; the node ends when that does.
+        /// Id of the parent process; the node exits when that process exits.
         #[arg(long, value_name = "PID", hide = true)]
         die_with: Option<u32>,
     },
@@ -22,7 +23,8 @@ pub(crate) enum NodeCommand {
 /// Sockets inherited from the service manager, taken before any other file is opened.
 static INHERITED_SOCKETS: Mutex<Option<InheritedSockets>> = Mutex::new(None);
 
-/// Takes the inherited sockets. Must be called before this process opens any file.
+/// Takes ownership of the inherited sockets (systemd socket activation). They are identified by
+/// descriptor number, so `main` calls this before the process opens any file.
 pub(crate) fn take_sockets() {
     if let Ok(mut sockets) = INHERITED_SOCKETS.lock() {
         *sockets = Some(run::inherited_sockets());
@@ -31,8 +33,8 @@ pub(crate) fn take_sockets() {
 
 pub(crate) fn run(context: &Context, command: &NodeCommand) -> Result<Exit> {
     let NodeCommand::Run { die_with } = command;
-    // If this fails, the node only uses more memory.
-    let _bounded = crate::heap::keep_small();
+    // Limit the freed memory that the allocator retains. A failure only costs memory.
+    let _succeeded = crate::heap::keep_small();
     let sockets = INHERITED_SOCKETS
         .lock()
         .ok()

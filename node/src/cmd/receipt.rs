@@ -1,5 +1,9 @@
 //! `palisade receipt fetch` downloads the receipt of a job; `palisade verify receipt` checks it
 //! offline.
+//!
+//! A receipt is a self-contained proof of a job's result and price. Its format and verification are
+//! in `crate::receipt`. The result file holds all output tensors of the job in one blob; the
+//! receipt proves its root hash.
 
 mod save;
 
@@ -69,6 +73,7 @@ pub(crate) fn run(context: &Context, command: &ReceiptCommand) -> Result<Exit> {
     Ok(Exit::Ok)
 }
 
+/// Runs `palisade verify receipt`. A verdict is printed even for an invalid or malformed receipt.
 pub(crate) fn verify(context: &Context, command: &VerifyCommand) -> Result<Exit> {
     let VerifyCommand::Receipt {
         file,
@@ -98,10 +103,10 @@ pub(crate) fn verify(context: &Context, command: &VerifyCommand) -> Result<Exit>
     })
 }
 
-/// The chain of a genesis file, by default that of the home or the testnet.
+/// Loads the genesis file of `--genesis`, by default that of the home directory or the testnet.
 fn load_chain(context: &Context, genesis: Option<&Path>) -> Result<Chain> {
     match genesis {
-        Some(path) => Ok(Chain::given(path)?),
+        Some(path) => Ok(Chain::from_user_file(path)?),
         None => crate::client::discovery::local_chain(&context.global, &context.home),
     }
 }
@@ -139,7 +144,7 @@ fn print_checks(context: &Context, checks: &ReceiptChecks) {
         None => {
             let record = checks.record.as_ref();
             let state = record.map_or("", |record| record.phase.name());
-            format!("true: signatures, certificate, inclusion and trust hold; the job {state}")
+            format!("true: all checks of the receipt passed; job state: {state}")
         }
         Some((check, reason)) => format!("false: {check}: {reason}"),
     });

@@ -1,4 +1,6 @@
-//! Creates the registration of a validator, for a running chain or a new genesis.
+//! Creates the registration of a validator: its peer id, and its consensus, session and VRF public
+//! keys with proofs of possession. `palisade validator join` sends it to a running chain;
+//! `palisade genesis` puts it into an entry for a new genesis file.
 
 use anyhow::Result;
 use protocol::codec::decode_canonical;
@@ -17,7 +19,8 @@ use crate::client::text;
 use crate::keys::{KeyRole, file};
 use crate::problem::{Problem, refuse};
 
-/// The decrypted hot keys of a validator: those that stay on the host of its node.
+/// The decrypted hot keys of a validator, which are stored on the host of its node. Of the peer
+/// key, only the peer id is kept.
 pub(super) struct ValidatorKeys {
     consensus: SecretKey,
     session: SecretKey,
@@ -37,14 +40,14 @@ impl ValidatorKeys {
         })
     }
 
-    /// As [`Self::open`]; `None` without a consensus key, as in the home of an operator on another host.
+    /// Like [`Self::open`], but returns `None` if the home has no consensus key. That is the case
+    /// when the operator runs the command on a different host from the node.
     pub(super) fn find(context: &Context) -> Result<Option<Self>> {
         let keys = file::list(&context.home.keys_dir())?;
         let has_keys = keys.iter().any(|key| key.label.role == KeyRole::Consensus);
         has_keys.then(|| Self::open(context)).transpose()
     }
 
-    /// Creates the registration, with a proof of possession for each key.
     pub(super) fn register(
         &self,
         registrant: &Registrant,
@@ -61,7 +64,8 @@ impl ValidatorKeys {
     }
 }
 
-/// Asks the running node for its registration, which has no stake yet.
+/// Fetches the registration from the admin API of the running node, if the hot keys are on another
+/// host. The caller sets `self_bond`.
 pub(super) fn fetch(
     context: &Context,
     operator: &Signer,
@@ -74,7 +78,8 @@ pub(super) fn fetch(
     Ok(decode_canonical(&bytes)?)
 }
 
-/// Rejects an initial stake below the minimum of the chain. The hint suggests `command` with the minimum stake.
+/// Rejects an initial stake below the minimum of the chain. The hint suggests running `command`
+/// with the minimum stake.
 pub(super) fn check_self_bond(
     self_bond: u64,
     params: &Params,
@@ -84,13 +89,14 @@ pub(super) fn check_self_bond(
     if self_bond >= min {
         return Ok(());
     }
-    let (given, min) = (format_pal(self_bond), format_pal(min));
-    let text = format!("{given} is below the minimum bond of {min}");
+    let (bond, min) = (format_pal(self_bond), format_pal(min));
+    let text = format!("{bond} is below the minimum bond of {min}");
     let hint = format!("{command} --self-bond {}", min.replace(' ', ""));
     Err(Problem::new("tx.inapplicable", text).hint(hint))
 }
 
-/// Decrypts the home's key of a role. If there are several operator keys, `--key` selects one.
+/// Decrypts the home's key of a role. `--key` selects among several operator keys; of several hot
+/// keys, the first by file name is used. Only `genesis entry` opens the operator key this way.
 pub(super) fn open_key(context: &Context, role: KeyRole) -> Result<SecretKey> {
     let name = context.global.key.as_deref();
     let name = name.filter(|_| role == KeyRole::Operator);
@@ -102,10 +108,10 @@ pub(super) fn open_key(context: &Context, role: KeyRole) -> Result<SecretKey> {
         let text = format!("no {role} key in {}", context.home.keys_dir().display());
         let new_key = format!("palisade keys new --role {role}");
         let hint = match role {
-            // It may have been made on another host already.
+            // The operator key may already exist on another host, so suggest importing it first.
             KeyRole::Operator => format!(
                 "palisade keys import --role operator --keystore FILE, and delete it here once the entry is signed; \
-                 {new_key} makes a first one"
+                 if you have no operator key yet, {new_key}"
             ),
             _ => new_key,
         };

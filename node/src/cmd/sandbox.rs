@@ -62,8 +62,8 @@ impl ProfileName {
     }
 }
 
-/// The sandbox as this home configures it, with a new directory for its files. Keep the [`TempDir`]
-/// as long as the sandbox: dropping it removes the directory.
+/// Builds the sandbox configuration from `node.toml`, with a temporary directory for the sandbox's
+/// files. The [`TempDir`] must outlive the sandbox, because dropping it removes the directory.
 pub(crate) fn sandbox_config(context: &Context) -> Result<(SandboxConfig, TempDir)> {
     let config = context
         .home
@@ -122,6 +122,7 @@ pub(crate) fn run(context: &Context, command: &SandboxCommand) -> Result<Exit> {
 
 /// Formats a profile as text: every system call with its action and reason.
 fn format_profile(profile: &serde_json::Value, limits: &sandbox::Limits) -> String {
+    // The key of each list of system calls in the profile, and the heading printed for it.
     let lists = [
         (
             "allow",
@@ -149,14 +150,14 @@ fn format_profile(profile: &serde_json::Value, limits: &sandbox::Limits) -> Stri
         for rule in rules {
             let text = |value: &serde_json::Value| value.as_str().unwrap_or_default().to_owned();
             let conditions = rule["args"].as_array().into_iter().flatten();
-            let only: Vec<String> = conditions.map(|arg| text(&arg["comment"])).collect();
-            let only = if only.is_empty() {
+            let conditions: Vec<String> = conditions.map(|arg| text(&arg["comment"])).collect();
+            let restriction = if conditions.is_empty() {
                 String::new()
             } else {
-                format!(" (only {})", only.join(", "))
+                format!(" (only {})", conditions.join(", "))
             };
             lines.push(format!(
-                "  {:<22} {}{only}",
+                "  {:<22} {}{restriction}",
                 text(&rule["syscall"]),
                 text(&rule["comment"])
             ));

@@ -1,5 +1,10 @@
-//! `palisade sign-state …`: shows and creates the double-signing protection of the consensus key. The
-//! node must be stopped. `palisade keys export` moves it with the key.
+//! `palisade sign-state …`: shows or creates the sign-state, the record that protects the consensus
+//! key against double signing (see [`storage::sign`]). The node must be stopped.
+//!
+//! The sign-state holds the last-signed watermark, which is the height, round and step of the last
+//! signed message, and the validator's commits to job results.
+//!
+//! To move the sign-state to another host together with the key, use `palisade keys export`.
 
 use std::sync::Arc;
 
@@ -20,8 +25,9 @@ use crate::keys::file;
 use crate::keys::sign_state_file::SignStateFile;
 use crate::problem::{Problem, refuse};
 
-/// Larger heights are typing errors: a chain with one block a second reaches them in 34,000 years.
-/// They are rejected because the last-signed watermark can never be lowered again.
+/// Highest height accepted as the last-signed watermark. The limit catches typing errors, which
+/// matter because the watermark can never be lowered. One block a second reaches it in 34,000
+/// years.
 pub(super) const HEIGHT_MAX: u64 = 1 << 40;
 
 #[derive(Subcommand, Debug)]
@@ -39,10 +45,7 @@ pub(crate) enum SignStateCommand {
 pub(crate) fn run(context: &Context, command: &SignStateCommand) -> Result<Exit> {
     let chain = context.home.chain()?;
     let keys = file::list(&context.home.keys_dir())?;
-    let Some(key) = keys
-        .iter()
-        .find(|found| found.label.role == KeyRole::Consensus)
-    else {
+    let Some(key) = keys.iter().find(|key| key.label.role == KeyRole::Consensus) else {
         refuse!(
             "key.unknown",
             "no consensus key in {}",
@@ -59,16 +62,16 @@ pub(crate) fn run(context: &Context, command: &SignStateCommand) -> Result<Exit>
     if let SignStateCommand::Init { floor } = command {
         state.init(Height(*floor)).map_err(to_problem)?;
     }
-    let found = state.export().map_err(to_problem)?;
+    let export = state.export().map_err(to_problem)?;
     context
         .output
-        .document(&json!(SignStateFile::of(&found)), || describe(&found));
+        .document(&json!(SignStateFile::of(&export)), || describe(&export));
     Ok(Exit::Ok)
 }
 
 /// Describes the last-signed watermark, including the round if the height is not finished.
-pub(super) fn describe(found: &SignStateExport) -> String {
-    let point = found.point;
+pub(super) fn describe(export: &SignStateExport) -> String {
+    let point = export.point;
     let round = match point == SignPoint::end_of(point.height) {
         true => String::new(),
         false => format!(" round {}", point.round),
@@ -76,12 +79,13 @@ pub(super) fn describe(found: &SignStateExport) -> String {
     format!(
         "nothing up to height {}{round} may be signed; {} result commits",
         point.height,
-        found.commits.len()
+        export.commits.len()
     )
 }
 
-/// Maps each error to a code of its own, because a missing and a damaged sign-state need different
-/// remedies.
+/// Converts a sign-state error to a [`Problem`]. A sign-state without any valid slot counts as
+/// missing, so its hint suggests `sign-state init`. Errors without a code of their own, such as a
+/// damaged log or a newer file format, become `storage.failed` but keep their exit code.
 pub(super) fn to_problem(error: SignStateError) -> Problem {
     let exit = error.exit().and_then(|exit| Exit::from_code(exit.code()));
     let code = match (&error, exit) {

@@ -12,6 +12,9 @@ use crate::exit::Exit;
 use crate::output::Format;
 use crate::problem::{Problem, find_error_code, refuse};
 
+/// Interval between status requests with `--watch`.
+const WATCH_INTERVAL: Duration = Duration::from_millis(250);
+
 #[derive(clap::Args, Debug)]
 pub(crate) struct StatusArgs {
     /// Exit with code 8 if this node cannot earn rewards.
@@ -20,7 +23,7 @@ pub(crate) struct StatusArgs {
     /// List every failing check with its remedy.
     #[arg(long)]
     why: bool,
-    /// Print the status again at every new height.
+    /// Print the status again at every new height; --check then has no effect.
     #[arg(long)]
     watch: bool,
 }
@@ -31,7 +34,7 @@ pub(crate) struct HealthArgs {
     /// Check that all actors of the node respond.
     #[arg(long)]
     live: bool,
-    /// Check that the node is in sync with the chain.
+    /// Check that the node is in sync and has peers and a recent block.
     #[arg(long)]
     ready: bool,
 }
@@ -55,7 +58,7 @@ pub(crate) fn run(context: &Context, args: &StatusArgs) -> Result<Exit> {
     })
 }
 
-/// The first failing check as an error with the check's own code.
+/// Converts the first failing check, whose code is in the field `reason`, to an error.
 fn first_failing_check(status: &Value) -> Problem {
     let code = text(status, "reason");
     let checks = status["checks"].as_array();
@@ -67,7 +70,8 @@ fn first_failing_check(status: &Value) -> Problem {
     Problem::new(code, detail).exit(Exit::CheckFailed)
 }
 
-/// Prints the halt reason if the node of this home has halted.
+/// Prints the halt reason and returns the exit code if the node of this home has halted and has
+/// not been started since. Does nothing with `--api`, which may name another node.
 fn print_halt(context: &Context) -> Option<Exit> {
     if context.global.api.is_some() {
         return None;
@@ -123,17 +127,17 @@ fn watch(context: &Context, node: &NodeClient, args: &StatusArgs) -> Result<Exit
     if context.output.format == Format::Json {
         refuse!("api.bad_request", "--watch needs --output jsonl or human");
     }
-    let mut last = None;
+    let mut last_height = None;
     loop {
         let status = node.status()?;
         let height = number(&status, "height");
-        if last != Some(height) {
+        if last_height != Some(height) {
             context
                 .output
                 .event(&status, &format_status(&status, args.why));
-            last = Some(height);
+            last_height = Some(height);
         }
-        std::thread::sleep(Duration::from_millis(250));
+        std::thread::sleep(WATCH_INTERVAL);
     }
 }
 
@@ -142,7 +146,7 @@ pub(crate) fn health(context: &Context, args: &HealthArgs) -> Result<Exit> {
     let path = if args.live { "/livez" } else { "/readyz" };
     let node = context.node_client()?;
     let (status, body) = node.api.get_any_status(path)?;
-    // Fails if another home's node uses the address.
+    // This call fails if the node at the address belongs to another home.
     node.status()?;
     let body: Value = serde_json::from_slice(&body).unwrap_or(Value::Null);
     let document = json!({"schema": "palisade.health/1", "ok": status == 200, "answer": body});
@@ -172,8 +176,8 @@ mod tests {
     fn the_first_failing_check_becomes_the_error() {
         let status = json!({
             "can_earn": false, "reason": "check.quiesce", "checks": [
-                {"check": "keys", "ok": true, "code": null, "detail": "there"},
-                {"check": "quiesce", "ok": false, "code": "check.quiesce", "detail": "told to"},
+                {"check": "keys", "ok": true, "code": null, "detail": "found"},
+                {"check": "quiesce", "ok": false, "code": "check.quiesce", "detail": "drained"},
             ],
         });
         let problem = first_failing_check(&status);
@@ -183,7 +187,7 @@ mod tests {
         );
         assert_eq!(
             (problem.detail.as_str(), problem.hint.as_str()),
-            ("told to", "palisade drain --off")
+            ("drained", "palisade drain --off")
         );
         // A node of another release can have checks that this one does not know.
         let unknown = first_failing_check(&json!({"can_earn": false, "reason": "check.new"}));

@@ -1,4 +1,5 @@
-//! Runs `palisade testnet` and `palisade demo`, and creates homes and keys for them.
+//! `palisade testnet` and `palisade demo`. The `testnet` crate implements both commands. This
+//! module provides its [`NodeServices`], which create the keys and home directories of the nodes.
 
 use anyhow::Result;
 use nix::errno::Errno;
@@ -94,17 +95,17 @@ impl NodeServices for TestnetHost {
     }
 
     fn write_home(&self, spec: &HomeSpec<'_>) -> Result<()> {
-        write_home(spec).map_err(|error| with_home_path(error, &spec.dir))
+        write_home(spec).map_err(|error| to_command_error(error, &spec.dir))
     }
 
     fn write_client(&self, dir: &Path, name: &str, genesis: &[u8], key: &SecretKey) -> Result<()> {
-        write_client(dir, name, genesis, key).map_err(|error| with_home_path(error, dir))
+        write_client(dir, name, genesis, key).map_err(|error| to_command_error(error, dir))
     }
 }
 
-/// Adds the folder's path to the error of a home that could not be written. I/O errors get a code
-/// of their own.
-fn with_home_path(error: anyhow::Error, dir: &Path) -> anyhow::Error {
+/// Converts a failure to write the home in `dir` to a [`CommandError`] if an I/O error caused it,
+/// so that the hint fits the cause. The path is added unless the error is already a [`Problem`].
+fn to_command_error(error: anyhow::Error, dir: &Path) -> anyhow::Error {
     match error.downcast_ref::<Problem>() {
         Some(problem) => match io_error_kind(problem) {
             Some(kind) => CommandError::io_failure(kind, problem.detail.clone()).into(),
@@ -142,6 +143,7 @@ fn new_password(home: &Home) -> Result<String> {
     Ok(password)
 }
 
+/// Writes the home of a client: the genesis file, one wallet key and a configuration.
 fn write_client(dir: &Path, name: &str, genesis: &[u8], key: &SecretKey) -> Result<()> {
     let home = new_home(dir, genesis)?;
     let password = new_password(&home)?;
@@ -155,6 +157,7 @@ fn write_client(dir: &Path, name: &str, genesis: &[u8], key: &SecretKey) -> Resu
     Ok(file::write_private(&home.config_file(), config.as_bytes())?)
 }
 
+/// Writes the home of a node: the genesis file, its keys, a configuration and a sign-state.
 fn write_home(spec: &HomeSpec<'_>) -> Result<()> {
     parse_degradations(&spec.allow_degraded)?;
     let home = new_home(&spec.dir, &spec.genesis)?;
@@ -162,6 +165,7 @@ fn write_home(spec: &HomeSpec<'_>) -> Result<()> {
     let password = if has_random_keys {
         new_password(&home)?
     } else {
+        // Development keys are publicly known, so they need no password.
         String::new()
     };
     let keys = [
@@ -226,11 +230,11 @@ fn create_sign_state(home: &Home, spec: &HomeSpec<'_>) -> Result<()> {
 mod tests {
     use super::*;
 
-    /// Method: a plain file as parent makes a folder unusable, even for root.
+    /// Method: a directory cannot be created below a regular file, not even by root.
     #[test]
     fn hints_of_unwritable_homes_fit_the_cause() {
         let hint = |error: anyhow::Error| {
-            let error = with_home_path(error, Path::new("home"));
+            let error = to_command_error(error, Path::new("home"));
             error.downcast_ref::<CommandError>().unwrap().hint.clone()
         };
         let parent = tempfile::NamedTempFile::new().unwrap();

@@ -21,8 +21,9 @@ pub(crate) enum TxCommand {
     Show {
         /// Id of the transaction; once it is included, its first 8 digits are enough.
         id: String,
-        /// Wait until a block has it or none will, and send it again if a node has lost it. The exit code
-        /// says whether it is paid.
+        /// Wait until the transaction is included or can no longer be; the exit code tells whether
+        /// it took effect. If it was sent from this user account and a node has lost it, it is
+        /// resent. Ignored unless the full id is given.
         #[arg(long)]
         wait: bool,
     },
@@ -49,7 +50,7 @@ pub(crate) fn run(context: &Context, command: &TxCommand) -> Result<Exit> {
             };
             if text(&found, "status") == "unknown" {
                 let id = id.parse().map_err(|_| Problem::new("tx.unknown", id))?;
-                return Err(node.unknown(&id));
+                return Err(node.unknown_tx_error(&id));
             }
             let text_output = format_tx(&found);
             (found, text_output)
@@ -72,8 +73,8 @@ pub(crate) fn run(context: &Context, command: &TxCommand) -> Result<Exit> {
     Ok(Exit::Ok)
 }
 
-/// Formats the status of a transaction as text. If it has submitted a job, a second line names the command that
-/// follows the job.
+/// Formats the status of a transaction as text. If the transaction has submitted a job, a second
+/// line suggests `palisade job watch`.
 fn format_tx(tx: &Value) -> String {
     let status = format!("{} {}", text(tx, "id"), text(tx, "status"));
     let Some(height) = tx["height"].as_u64() else {
@@ -84,15 +85,15 @@ fn format_tx(tx: &Value) -> String {
     format!("{status} at height {height}{}", next.unwrap_or_default())
 }
 
-/// Checks that a text is an id or a prefix of one before it becomes part of a path, and returns it.
-/// `unknown` is the error code if it is neither.
-pub(crate) fn check_id<'a>(id: &'a str, unknown: &str) -> Result<&'a str> {
-    IdRange::parse(id, unknown)?;
+/// Returns `id` if it is an id or an id prefix, and therefore safe to use in a URL path. Otherwise
+/// fails with `error_code`.
+pub(crate) fn check_id<'a>(id: &'a str, error_code: &str) -> Result<&'a str> {
+    IdRange::parse(id, error_code)?;
     Ok(id)
 }
 
-/// Reads a transaction from a file. Its length is checked here, because the node reports different
-/// errors depending on the size.
+/// Reads a transaction from a file. Its length is checked here so that every oversized file gets
+/// the same error; the node's error would depend on the size.
 fn read_tx(path: &Path) -> Result<Vec<u8>> {
     Ok(read_signed_message(
         path,
@@ -101,22 +102,22 @@ fn read_tx(path: &Path) -> Result<Vec<u8>> {
     )?)
 }
 
-/// Reads the encoding of a signed message from a file, binary or hexadecimal. `too_long` is the error
-/// code if it has more than `max` bytes.
+/// Reads an encoded signed message from a binary or hexadecimal file. Fails with `too_long_code` if
+/// the message has more than `max` bytes.
 pub(super) fn read_signed_message(
     path: &Path,
     max: usize,
-    too_long: &str,
+    too_long_code: &str,
 ) -> Result<Vec<u8>, Problem> {
     let too_long_problem = || {
         let path = path.display();
         let text = format!("{path} holds more than the {max} bytes allowed");
-        Problem::new(too_long, text)
+        Problem::new(too_long_code, text)
     };
     // Two hexadecimal digits for each byte, and a line break.
     let file_bytes_max = u64::try_from(2 * max + 2).unwrap_or(u64::MAX);
-    let bytes = read_user_file(path, file_bytes_max, too_long).map_err(|problem| {
-        if problem.code == too_long {
+    let bytes = read_user_file(path, file_bytes_max, too_long_code).map_err(|problem| {
+        if problem.code == too_long_code {
             too_long_problem()
         } else {
             problem

@@ -28,7 +28,8 @@ use crate::problem::{Problem, refuse};
 pub(crate) enum ValidatorCommand {
     /// Register this home's node as a validator. Signed with the operator's key.
     ///
-    /// In a home without the node's keys, it registers the node of the admin socket or of --admin-api.
+    /// If this home lacks the node's keys, the command registers the node that it reaches through
+    /// the admin socket or --admin-api.
     Join {
         /// Initial stake, such as 1000PAL.
         #[arg(long, value_parser = parse_amount)]
@@ -53,13 +54,13 @@ pub(crate) enum ValidatorCommand {
     },
     /// Withdraw stake. It remains slashable until the unbonding period ends.
     Unbond {
-        /// Amount to withdraw, such as 100PAL; the whole stake ends the validator.
+        /// Amount to withdraw, such as 100PAL. A validator that withdraws all stake exits.
         #[arg(value_parser = parse_amount)]
         amount: u64,
     },
-    /// Return from jail after the jail term. The running node signs the heartbeat for it.
+    /// Return from jail after the jail term. The node must be running.
     Unjail,
-    /// Replace the consensus, session and VRF keys by new ones, which the running node makes.
+    /// Replace the consensus, session and VRF keys with new ones that the running node generates.
     Rotate {
         /// Replace only this key.
         #[arg(long, value_parser = ["consensus", "session", "vrf"])]
@@ -79,7 +80,10 @@ pub(crate) fn run(context: &Context, command: &ValidatorCommand) -> Result<Exit>
             return join(context, &node, *self_bond, moniker.as_deref(), *yes);
         }
         ValidatorCommand::Rotate { role } => return rotate::run(context, &node, role.as_deref()),
-        _ => {}
+        // The other commands each send one transaction, signed with the operator key.
+        ValidatorCommand::Bond { .. }
+        | ValidatorCommand::Unbond { .. }
+        | ValidatorCommand::Unjail => {}
     }
     let chain = node.chain()?;
     let operator = node.signer(&chain, KeyRole::Operator)?;
@@ -106,7 +110,8 @@ pub(crate) fn run(context: &Context, command: &ValidatorCommand) -> Result<Exit>
     Ok(Exit::Ok)
 }
 
-/// Creates an `Unjail` transaction with a heartbeat that the running node signs.
+/// Creates an `Unjail` transaction with a [`Heartbeat`]: the node's signatures of a recent block,
+/// which prove that it is running.
 fn unjail_body(context: &Context, operator: &Signer) -> Result<TxBody> {
     let response = admin::post(context, Some(operator), "/v1/admin/heartbeat", &json!({}))?;
     let bytes = |key: &str| hex::decode(text(&response, key));
@@ -120,6 +125,8 @@ fn unjail_body(context: &Context, operator: &Signer) -> Result<TxBody> {
     }))
 }
 
+/// Registers the node as a validator. The registration is created from the keys of this home, or
+/// fetched from the running node if the home has no consensus key.
 fn join(
     context: &Context,
     node: &NodeClient,
@@ -138,7 +145,7 @@ fn join(
     }
     check_self_bond(self_bond, &chain.genesis.params, "palisade validator join")?;
     let operator = node.signer(&chain, KeyRole::Operator)?;
-    let configured = context
+    let configured_moniker = context
         .home
         .load_config(context.global.config.as_deref())?
         .config
@@ -149,6 +156,7 @@ fn join(
     context.output.progress(&share);
     confirm_risks(context, &chain, self_bond, yes)?;
     let keys = ValidatorKeys::find(context)?;
+    // The validator's id and the proofs of possession depend on the nonce, which `transact` picks.
     let mut id = None;
     let (tx, included) = node.transact(&chain, &operator, |nonce| {
         let registrant = Registrant {
@@ -158,7 +166,7 @@ fn join(
         };
         id = Some(ValidatorId::derive(&chain.id, &registrant.operator, nonce));
         let mut body = match &keys {
-            Some(keys) => keys.register(&registrant, &configured, self_bond),
+            Some(keys) => keys.register(&registrant, &configured_moniker, self_bond),
             None => registration::fetch(context, &operator, &registrant)?,
         };
         body.moniker = moniker.map_or(body.moniker, str::to_owned);
@@ -183,8 +191,8 @@ fn fetch_validators(node: &NodeClient) -> Result<Vec<Value>> {
 }
 
 /// Describes the share of the voting power that an operator's validator would have after adding
-/// `bond`, with a warning from a quarter on: blocks need more than two thirds, so its outages affect
-/// the chain.
+/// `bond`. Adds a warning at 25 % or more: blocks need more than two thirds of the power, so an
+/// outage of such a validator leaves little margin.
 fn describe_share(validators: &[Value], operator: &str, bond: u64) -> String {
     let (mut own, mut others) = (u128::from(bond), 0_u128);
     for row in validators {
@@ -200,8 +208,8 @@ fn describe_share(validators: &[Value], operator: &str, bond: u64) -> String {
         return line;
     }
     format!(
-        "{line}\nwarning: that is a quarter or more; while its node is offline, few others may fail, and from \
-         a third on, the chain halts"
+        "{line}\nwarning: that is a quarter or more; the chain halts whenever validators with \
+         a third of the power are offline"
     )
 }
 
@@ -210,9 +218,10 @@ fn confirm_risks(context: &Context, chain: &Chain, self_bond: u64, yes: bool) ->
     use std::io::IsTerminal as _;
     let params = &chain.genesis.params;
     context.output.progress(&format!(
-        "bond {}; double signing costs 5 % and ends the validator; a wrong result costs the seat bond, \
-         at least 5 %, and jail; unbonding takes {} blocks",
-        format_pal(self_bond), params.unbonding_blocks
+        "bond {}; double signing costs 5 % and bans the validator for good; a wrong result costs \
+         the seat bond (at least 5 %) and jails it; unbonding takes {} blocks",
+        format_pal(self_bond),
+        params.unbonding_blocks
     ));
     if yes {
         return Ok(());
@@ -220,7 +229,7 @@ fn confirm_risks(context: &Context, chain: &Chain, self_bond: u64, yes: bool) ->
     if !std::io::stdin().is_terminal() {
         refuse!("api.bad_request", "not a terminal: confirm with --yes");
     }
-    context.output.progress("type yes to go on:");
+    context.output.progress("type yes to continue:");
     let mut line = String::new();
     std::io::stdin().read_line(&mut line)?;
     if line.trim() != "yes" {
@@ -252,17 +261,15 @@ fn status(context: &Context, node: &NodeClient, id: Option<&str>) -> Result<Exit
 fn own_id(context: &Context, node: &NodeClient, status: &Value) -> Result<Option<String>> {
     let dir = context.home.keys_dir();
     let keys = file::list(&dir)?;
-    let own = keys
-        .iter()
-        .find(|found| found.label.role == KeyRole::Consensus);
-    let Some(own) = own else {
+    let Some(current) = keys.iter().find(|key| key.label.role == KeyRole::Consensus) else {
         return Ok(status["validator"].as_str().map(str::to_owned));
     };
-    // After a rotation, the chain has the next key shortly before its file replaces that of the old one.
+    // During a key rotation, the chain lists the new key shortly before the node replaces the old
+    // key file, so look for both keys.
     let next = rotation::find_next(&dir, KeyRole::Consensus)?;
     let rows = fetch_validators(node)?;
     let is_own = |row: &&Value| {
-        let mut keys = std::iter::once(own).chain(&next);
+        let mut keys = std::iter::once(current).chain(&next);
         keys.any(|key| text(row, "consensus_pk") == key.label.public_key)
     };
     Ok(rows
@@ -271,7 +278,10 @@ fn own_id(context: &Context, node: &NodeClient, status: &Value) -> Result<Option
         .map(|row| text(row, "id").to_owned()))
 }
 
-/// The command or event that changes the state of a validator next.
+/// Tells the operator which command to run next, or which event the validator is waiting for.
+///
+/// Bonded stake gets voting power only after the node has sent a [`Heartbeat`] for a block of
+/// height `active_from` or later, which it does automatically.
 fn next_step(validator: &Value, height: u64) -> String {
     let jailed_until = number(validator, "jailed_until");
     let active_from = number(validator, "active_from");
@@ -299,8 +309,8 @@ fn next_step(validator: &Value, height: u64) -> String {
             format!("keep the node running and synced: its heartbeat activates {new_stake}")
         }
         "unbonding" => {
-            "none: it has left, and its stake is paid out after the unbonding period; to return, join from a \
-             home with new keys"
+            "none: the validator has exited, and its stake is paid out after the unbonding period; to \
+             return, join from a home with new keys"
                 .to_owned()
         }
         _ => "palisade status --check".to_owned(),
@@ -317,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn the_share_has_a_warning_from_a_quarter_on() {
+    fn a_share_of_a_quarter_or_more_gets_a_warning() {
         let others = [row("a", "active", 900, 600), row("b", "jailed", 500, 500)];
         assert_eq!(
             describe_share(&others, "new", 199),
@@ -329,19 +339,19 @@ mod tests {
     }
 
     #[test]
-    fn the_next_step_names_what_stake_waits_for() {
+    fn the_next_step_depends_on_state_and_stake() {
         let candidate = row("a", "candidate", 100_000_000, 0);
         assert!(next_step(&candidate, 5).contains("activates 100 PAL at height 9"));
         assert!(next_step(&candidate, 9).contains("heartbeat activates 100 PAL"));
-        let grown = row("a", "active", 100_000_000, 99_000_000);
-        assert!(next_step(&grown, 20).contains("heartbeat activates 1 PAL"));
-        let mut whole = row("a", "active", 5, 5);
-        assert_eq!(next_step(&whole, 20), "palisade status --check");
+        let topped_up = row("a", "active", 100_000_000, 99_000_000);
+        assert!(next_step(&topped_up, 20).contains("heartbeat activates 1 PAL"));
+        let mut fully_active = row("a", "active", 5, 5);
+        assert_eq!(next_step(&fully_active, 20), "palisade status --check");
         let mut small = row("a", "candidate", 5, 0);
         small["detail"] = json!("below_min_bond");
         assert_eq!(next_step(&small, 20), "palisade validator bond AMOUNT");
         assert!(next_step(&row("a", "unbonding", 0, 0), 20).contains("new keys"));
-        whole["next_keys_from"] = json!(27);
-        assert!(next_step(&whole, 20).contains("new keys sign from height 27"));
+        fully_active["next_keys_from"] = json!(27);
+        assert!(next_step(&fully_active, 20).contains("new keys sign from height 27"));
     }
 }

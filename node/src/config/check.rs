@@ -19,7 +19,8 @@ use crate::problem::Problem;
 const FACTOR_MAX: u32 = 1_000;
 /// Maximum number of concurrent jobs. Each needs a user id of its own.
 const SLOTS_MAX: u16 = 16;
-/// Valid first user ids for jobs. Lower ids belong to the system; each further slot has the next higher id.
+/// Valid values of `sandbox.uid_base`. Ids below 1000 belong to the system. Slot `n` runs its jobs
+/// as `uid_base + n`, so the upper bound leaves room for all slots.
 const UID_BASE_RANGE: std::ops::RangeInclusive<u32> = 1_000..=u32::MAX - 1_000;
 
 pub(super) type CheckResult = Result<(), InvalidValue>;
@@ -28,7 +29,7 @@ pub(super) type CheckResult = Result<(), InvalidValue>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct InvalidValue {
     pub(crate) code: &'static str,
-    /// `section.key`, or `section.key[2]` for the third of a list.
+    /// `section.key`, or `section.key[2]` for the third item of a list.
     pub(crate) key: String,
     /// Description of the value and of what is allowed.
     pub(crate) text: String,
@@ -51,17 +52,23 @@ impl From<InvalidValue> for Problem {
 }
 
 impl Config {
-    /// Checks every value and, if the name of the chain is known, whether the values suit it.
+    /// Checks the values and, if the name of the chain is known, whether they suit it. Values that
+    /// depend on the role, such as `net.sentries`, are left to `check_role`.
     pub(crate) fn check(&self, chain_name: Option<&str>) -> CheckResult {
         check_moniker(&self.node.moniker)
             .map_err(|text| InvalidValue::new("node.moniker", text))?;
         let checkpoint = self.node.parsed_checkpoint();
         checkpoint.map_err(|error| InvalidValue::new("node.checkpoint", error.to_string()))?;
-        let local = chain_name.is_some_and(is_local_name);
-        self.check_api(local)?;
+        let is_local_chain = chain_name.is_some_and(is_local_name);
+        self.check_api(is_local_chain)?;
         let metrics = &self.metrics;
         let may_leave_loopback = metrics.allow_plain || self.api.certificate.is_some();
-        check_listener("metrics.listen", metrics.listen, may_leave_loopback, local)?;
+        check_listener(
+            "metrics.listen",
+            metrics.listen,
+            may_leave_loopback,
+            is_local_chain,
+        )?;
         check_each("net.listen", &self.net.listen, |text| {
             listen_address(text).map(drop)
         })?;
@@ -81,8 +88,8 @@ impl Config {
                 .map(drop)
                 .map_err(|error| format!("{text:?}: {error}"))
         })?;
-        if local {
-            check_peers_on_loopback(&self.net.listen)?;
+        if is_local_chain {
+            check_listeners_on_loopback(&self.net.listen)?;
         }
         check_ports_differ(&self.api, metrics, &self.net.listen)?;
         check_factors(&self.limits)?;
@@ -108,7 +115,7 @@ impl Config {
                 let layers = sandbox::Degradation::ALL.map(sandbox::Degradation::allow_name);
                 match layers.contains(&name) {
                     true => Ok(()),
-                    false => Err(format!("{name:?} is not a layer: {}", layers.join(", "))),
+                    false => Err(format!("{name:?} is not one of: {}", layers.join(", "))),
                 }
             },
         )?;
@@ -125,6 +132,7 @@ impl Config {
     }
 }
 
+/// Applies `rule` to each item of the list `key`. The error names the first invalid item.
 pub(super) fn check_each(
     key: &str,
     values: &[String],
@@ -157,7 +165,8 @@ pub(crate) fn parse_peer(text: &str) -> Result<String, String> {
     check_static_peer(text).map(|()| text.to_owned())
 }
 
-fn check_peers_on_loopback(listen: &[String]) -> CheckResult {
+/// Checks that all peer listeners are on loopback, as local (development) chains require.
+fn check_listeners_on_loopback(listen: &[String]) -> CheckResult {
     for (index, text) in listen.iter().enumerate() {
         let is_off_loopback = |address: SocketAddr| !address.ip().is_loopback();
         if listen_address(text).is_ok_and(is_off_loopback) {
@@ -187,7 +196,7 @@ fn listen_address(text: &str) -> Result<SocketAddr, String> {
     })
 }
 
-/// Checks an address that peers are told: one at which they can reach this node.
+/// Checks an address that is announced to peers. It must have a specific IP address and port.
 fn check_announced(text: &str) -> Result<(), String> {
     let address = listen_address(text)?;
     if address.ip().is_unspecified() || address.port() == 0 {
@@ -215,7 +224,8 @@ pub(super) fn check_static_peer(text: &str) -> Result<(), String> {
     }
 }
 
-/// Checks that listeners have different ports. Otherwise the node would fail late in its start.
+/// Checks that the API, the metrics and the TCP listeners for peers do not collide. Otherwise the
+/// node would fail late in its start. Peer listeners are not compared with each other.
 fn check_ports_differ(api: &ApiSection, metrics: &MetricsSection, peers: &[String]) -> CheckResult {
     if conflict(api.listen, metrics.listen) {
         // Report the key that was set explicitly; the other may have its default.
@@ -244,7 +254,7 @@ fn check_ports_differ(api: &ApiSection, metrics: &MetricsSection, peers: &[Strin
     Ok(())
 }
 
-/// Whether two listeners cannot both have their address.
+/// Whether binding both addresses would fail. Port 0 never conflicts: the kernel picks a free port.
 pub(super) fn conflict(a: SocketAddr, b: SocketAddr) -> bool {
     let any_address = a.ip().is_unspecified() || b.ip().is_unspecified();
     a.port() != 0 && a.port() == b.port() && (a.ip() == b.ip() || any_address)
@@ -271,8 +281,8 @@ mod tests {
 
     const PEER: &str = "/p2p/12D3KooWEyoppNCUx8Yx66oV9fJnriXwCcXwDDUA2kj6vnc6iDEp";
 
-    /// The fault in a configuration file, checked without a chain or for this one.
-    fn fault(text: &str, chain_name: Option<&str>) -> Option<InvalidValue> {
+    /// Parses and checks the text of a configuration file, and returns its first invalid value.
+    fn error_in(text: &str, chain_name: Option<&str>) -> Option<InvalidValue> {
         let (config, _) = merge(text, "f", &[]).unwrap();
         config.check(chain_name).err()
     }
@@ -330,19 +340,20 @@ mod tests {
             "/ip6/::/udp/8640/quic-v1",
         ] {
             let text = format!("[net]\nlisten = [\"/ip4/127.9.1.1/tcp/1\", \"{address}\"]");
-            assert_eq!(fault(&text, None), None, "{address}");
-            assert_eq!(fault(&text, Some("palisade-compose-1")), None, "{address}");
+            assert_eq!(error_in(&text, None), None, "{address}");
+            let not_local = Some("palisade-compose-1");
+            assert_eq!(error_in(&text, not_local), None, "{address}");
             for chain in ["palisade-local-1", "palisade-dev-x"] {
-                let fault = fault(&text, Some(chain)).unwrap();
+                let invalid = error_in(&text, Some(chain)).unwrap();
                 assert_eq!(
-                    (fault.code, fault.key.as_str()),
+                    (invalid.code, invalid.key.as_str()),
                     ("config.chain", "net.listen[1]")
                 );
             }
         }
     }
 
-    /// Goal: values with which a node would not start are rejected, and the fault names their key.
+    /// Goal: values with which a node would not start are rejected, and the error names their key.
     #[test]
     fn invalid_values_are_reported_by_key() {
         let long = format!("[node]\nmoniker = \"{}\"", "m".repeat(500));
@@ -384,9 +395,9 @@ mod tests {
             ("[log]\nfilter = \"x=zzz\"", "log.filter"),
         ];
         for (text, key) in rows {
-            let fault = fault(text, None).unwrap_or_else(|| panic!("accepted: {text}"));
+            let invalid = error_in(text, None).unwrap_or_else(|| panic!("accepted: {text}"));
             assert_eq!(
-                (fault.code, fault.key.as_str()),
+                (invalid.code, invalid.key.as_str()),
                 ("config.invalid", key),
                 "{text}"
             );
@@ -408,9 +419,9 @@ mod tests {
             ("exempt", "10.0.0.0/8"),
         ] {
             let text = format!("[net]\n{list} = [\"{address}\"]");
-            let fault = fault(&text, None).unwrap_or_else(|| panic!("accepted: {text}"));
+            let invalid = error_in(&text, None).unwrap_or_else(|| panic!("accepted: {text}"));
             let expected = ("config.invalid", format!("net.{list}[0]"));
-            assert_eq!((fault.code, fault.key), expected, "{text}");
+            assert_eq!((invalid.code, invalid.key), expected, "{text}");
         }
     }
 
@@ -431,7 +442,7 @@ mod tests {
             "[log]\nfilter = \"warn,net=debug\"",
         ];
         for text in rows {
-            assert_eq!(fault(text, Some("palisade-local-1")), None, "{text}");
+            assert_eq!(error_in(text, Some("palisade-local-1")), None, "{text}");
         }
     }
 }

@@ -1,4 +1,5 @@
 //! Loads a [`Config`] from a file and the environment. Errors name the line or variable at fault.
+//! Also generates the commented file that `palisade config default` prints.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -10,7 +11,7 @@ use super::Config;
 use crate::problem::Problem;
 
 const CONFIG_BYTES_MAX: u64 = 1 << 20;
-const PREFIX: &str = "PALISADE__";
+const ENV_PREFIX: &str = "PALISADE__";
 
 /// The source of a value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,7 +26,7 @@ pub(crate) struct Origin {
 #[derive(Clone, Debug)]
 pub(crate) struct LoadedConfig {
     pub(crate) config: Config,
-    /// Origins of the values that are not defaults.
+    /// Origins of the values that the file or the environment sets.
     pub(crate) origins: Vec<Origin>,
     pub(crate) file: Option<PathBuf>,
     /// `file:line:column` of each value of the file, by key.
@@ -47,11 +48,12 @@ impl LoadedConfig {
         })
     }
 
-    /// The position of a key's value, or else of the list that contains it; `None` for defaults.
+    /// Where a key was set: the name of a variable, or the position in the file of the value or of
+    /// the list that contains it. `None` for defaults.
     fn position(&self, key: &str) -> Option<&str> {
         let list_key = key.split('[').next().unwrap_or(key);
         let origin = self.origins.iter().find(|origin| origin.key == list_key)?;
-        if origin.from.starts_with(PREFIX) {
+        if origin.from.starts_with(ENV_PREFIX) {
             return Some(&origin.from);
         }
         let position = self.positions.get(key);
@@ -64,7 +66,7 @@ impl LoadedConfig {
 pub(crate) fn environment() -> Vec<(String, String)> {
     let mut variables: Vec<(String, String)> = std::env::vars_os()
         .filter_map(|(key, value)| Some((key.into_string().ok()?, value.into_string().ok()?)))
-        .filter(|(key, _)| key.starts_with(PREFIX))
+        .filter(|(key, _)| key.starts_with(ENV_PREFIX))
         .collect();
     variables.sort();
     variables
@@ -89,9 +91,10 @@ pub(crate) fn load(
     })
 }
 
-/// The position of each value in a valid TOML text.
+/// Maps each key of a valid TOML text to the `name:line:column` of its value. The items of a list
+/// get entries of their own, as `section.key[index]`.
 fn value_positions(text: &str, name: &str) -> BTreeMap<String, String> {
-    let mut found = BTreeMap::new();
+    let mut positions = BTreeMap::new();
     for (section, values) in DeTable::parse(text)
         .iter()
         .flat_map(|table| table.get_ref())
@@ -99,7 +102,7 @@ fn value_positions(text: &str, name: &str) -> BTreeMap<String, String> {
         for (key, value) in values.get_ref().as_table().into_iter().flatten() {
             let key = format!("{}.{}", section.get_ref(), key.get_ref());
             let mut add_position = |key: String, value: &Spanned<DeValue<'_>>| {
-                found.insert(key, position_at(text, name, value.span().start));
+                positions.insert(key, position_at(text, name, value.span().start));
             };
             let items = value.get_ref().as_array().into_iter().flatten();
             for (index, value) in items.enumerate() {
@@ -108,7 +111,7 @@ fn value_positions(text: &str, name: &str) -> BTreeMap<String, String> {
             add_position(key, value);
         }
     }
-    found
+    positions
 }
 
 /// `file:line:column` of a byte offset.
@@ -138,9 +141,9 @@ pub(crate) fn merge(
     let mut table: Table = toml::from_str(text).map_err(invalid)?;
     let mut origins = Vec::new();
     for (section, value) in &table {
-        for key in value.as_table().into_iter().flatten() {
+        for (key, _) in value.as_table().into_iter().flatten() {
             origins.push(Origin {
-                key: format!("{section}.{}", key.0),
+                key: format!("{section}.{key}"),
                 from: name.to_owned(),
             });
         }
@@ -161,7 +164,7 @@ pub(crate) fn merge(
 
 fn parse_variable_name(variable: &str) -> Result<(String, String), Problem> {
     let rest = variable
-        .strip_prefix(PREFIX)
+        .strip_prefix(ENV_PREFIX)
         .unwrap_or_default()
         .to_ascii_lowercase();
     match rest.split_once("__") {
@@ -169,19 +172,20 @@ fn parse_variable_name(variable: &str) -> Result<(String, String), Problem> {
             Ok((section.to_owned(), key.to_owned()))
         }
         _ => {
-            let text = format!("{variable}: write {PREFIX}SECTION__KEY");
+            let text = format!("{variable}: write {ENV_PREFIX}SECTION__KEY");
             Err(Problem::new("config.invalid", text))
         }
     }
 }
 
-/// Overrides one value. It is parsed as TOML, or taken as text if the key does not accept that.
+/// Sets `(section, key)` in `table` and returns the resulting configuration. `value` is first tried
+/// as a TOML value, such as a number or a list, and then as a plain string.
 fn override_value(table: &mut Table, key: (&str, &str), value: &str) -> Result<Config, String> {
     let (section_name, key) = key;
     let typed = toml::from_str::<Table>(&format!("value = {value}"))
         .ok()
         .and_then(|mut parsed| parsed.remove("value"));
-    let mut first = None;
+    let mut first_error = None;
     for candidate in typed.into_iter().chain([Value::String(value.to_owned())]) {
         let mut changed = table.clone();
         let section = changed
@@ -196,11 +200,11 @@ fn override_value(table: &mut Table, key: (&str, &str), value: &str) -> Result<C
                 *table = changed;
                 return Ok(config);
             }
-            // The first error is reported, because it is about the value as the user meant it.
-            Err(error) => first = first.or_else(|| Some(error.message().to_owned())),
+            // Keep the error of the TOML value: the fallback would only add a type mismatch.
+            Err(error) => first_error = first_error.or_else(|| Some(error.message().to_owned())),
         }
     }
-    Err(first.unwrap_or_default())
+    Err(first_error.unwrap_or_default())
 }
 
 fn toml_problem(text: &str, name: &str, error: &toml::de::Error) -> Problem {
@@ -235,31 +239,32 @@ pub(crate) fn commented_default() -> String {
         }
     }
     text.push_str(
-        "# password_file = \"password\"  belongs in [keys]: relative to the home, mode 0600\n",
+        "# In [keys]: password_file = \"password\" (path relative to the home, mode 0600)\n",
     );
     text
 }
 
-/// This constant and the next two are commented-out examples for `config default`. Their keys have no default
-/// value, so the serialized defaults do not contain them.
-const CHECKPOINT_KEY: &str = "# A recent block from which a new node starts, from somebody you trust.\n\
+// Commented-out examples for `config default`. Their keys have no default value, so the serialized
+// defaults do not contain them.
+const CHECKPOINT_KEY: &str = "# Recent block at which a new node starts; get it from somebody you trust.\n\
                               # checkpoint = \"HEIGHT:HASH\"\n";
-const TLS_KEYS: &str = "# With both, the API uses TLS, and so do the metrics off loopback.\n\
+const TLS_KEYS: &str = "# Set both files to serve the API over TLS, and the metrics too if off loopback.\n\
                         # palisade certs init creates the files.\n\
                         # certificate = \"tls/server.pem\"\n# private_key = \"tls/server.key\"\n\
-                        # Administration over TLS, for clients with a certificate of palisade certs client.\n\
+                        # Administration over TLS, for clients with a certificate from palisade certs client.\n\
                         # admin_listen = \"127.0.0.1:8646\"\n";
 
-const ANNOUNCE_KEY: &str = "# Where others find this node; by default the addresses it listens on, and \
-                            nowhere if empty.\n\
+const ANNOUNCE_KEY: &str = "# Addresses announced to peers; by default the listen addresses. An empty \
+                            list announces none.\n\
                             # announce = [\"/ip4/203.0.113.7/udp/8640/quic-v1\"]\n";
 
+/// The comment that `config default` prints above a `key = value` line, if the key has one.
 fn comment_of(line: &str) -> Option<&'static str> {
     let key = line.split([' ', '=']).next()?;
     Some(match key {
         "moniker" => "display name in logs and status",
         "role" => "validator, sentry, full, client or seed",
-        "allow_plain" => "plaintext off loopback: only behind a TLS proxy",
+        "allow_plain" => "allow plaintext off loopback; use only behind a TLS proxy",
         "authorities" => {
             "additional accepted Host headers: name, or name:port if the port is not the default one"
         }
@@ -270,19 +275,19 @@ fn comment_of(line: &str) -> Option<&'static str> {
             "peers to stay connected to, each ending in /p2p/<peer id>; one is enough to find the others"
         }
         "allow_private" => {
-            "announce private addresses and dial those of others: for chains in private networks"
+            "announce and dial private IP addresses, for chains that run in a private network"
         }
         "sentries" => {
-            "of a validator: its public nodes, written like that; it connects to nobody else"
+            "for a validator: its sentries, in the format of persistent; it connects only to them"
         }
-        "private_peer_ids" => "of a sentry: the validators behind it, which it does not announce",
-        "auditors" => "public keys of wallets that may read what belongs to others",
-        "operators" => "public keys that sign changes over admin_listen",
-        "exempt" => "addresses without per-address limits",
+        "private_peer_ids" => "for a sentry: the validators behind it, which it does not announce",
+        "auditors" => "public keys of wallets that may read the private data of all clients",
+        "operators" => "public keys that may sign write requests to admin_listen",
+        "exempt" => "IP addresses of peers that are exempt from connection limits and IP bans",
         "consensus_factor" => "factor for rate limits of consensus messages, 1 to 1000",
         "tx_factor" => "factor for rate limits of transactions and signature checks, 1 to 1000",
         "slots" => "concurrent jobs, 1 to 16",
-        "allow_degraded" => "missing layers that are accepted: cgroup, landlock-abi, namespaces",
+        "allow_degraded" => "sandbox layers that may be missing: cgroup, landlock-abi, namespaces",
         "uid_base" => "first user id of jobs, when the node runs as root",
         "archive" => "keep all blocks, not only those of the last 36 days",
         "blobs" => "maximum size of all models, inputs and results together",
@@ -357,11 +362,11 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("node.toml");
         let text = "[net]\npersistent = [\n  \"x\",\n]\n[sandbox]\nuid_base = 0\n";
-        let whole = (
+        let scalar = (
             "[sandbox]\nuid_base = 0\n",
             "node.toml:2:12: sandbox.uid_base: 0",
         );
-        for (text, expected) in [(text, "node.toml:3:3: net.persistent[0]: \"x\""), whole] {
+        for (text, expected) in [(text, "node.toml:3:3: net.persistent[0]: \"x\""), scalar] {
             std::fs::write(&file, text).unwrap();
             let problem = load(Some(&file), &[]).unwrap().check(None).unwrap_err();
             assert!(problem.detail.contains(expected), "{}", problem.detail);

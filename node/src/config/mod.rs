@@ -36,8 +36,8 @@ pub(crate) struct Config {
 impl Config {
     /// Whether the metrics at this address are served over TLS, with the certificate of the API.
     pub(crate) fn metrics_use_tls(&self, listening: SocketAddr) -> bool {
-        let is_local = listening.ip().is_loopback();
-        self.api.certificate.is_some() && !self.metrics.allow_plain && !is_local
+        let is_loopback = listening.ip().is_loopback();
+        self.api.certificate.is_some() && !self.metrics.allow_plain && !is_loopback
     }
 }
 
@@ -48,8 +48,8 @@ pub(crate) struct NodeSection {
     /// Display name in logs and in `status`.
     pub(crate) moniker: String,
     pub(crate) role: NodeRole,
-    /// A recent block, as `HEIGHT:HASH`. A node whose state does not contain it fetches a snapshot from its
-    /// peers instead of applying all blocks from genesis on.
+    /// A recent block, as `HEIGHT:HASH`. A node whose state and stored blocks do not reach it
+    /// fetches a snapshot from its peers instead of applying all blocks from genesis on.
     pub(crate) checkpoint: Option<String>,
 }
 
@@ -89,11 +89,11 @@ pub(crate) struct ApiSection {
     pub(crate) authorities: Vec<String>,
     /// Reverse proxies whose `X-Forwarded-For` header is trusted.
     pub(crate) trusted_proxies: Vec<IpAddr>,
-    /// Public keys of wallets that may read what belongs to others.
+    /// Public keys of wallets that may read private data, such as the job outputs of all clients.
     pub(crate) auditors: Vec<String>,
-    /// Public keys that sign changes over `admin_listen`: of wallets or of a validator's operator.
+    /// Public keys (wallet or operator keys) that may sign write requests to `admin_listen`.
     pub(crate) operators: Vec<String>,
-    /// Address for administration over TLS. Clients need a certificate of the home's authority.
+    /// Address for administration over TLS. Clients need a certificate issued by the home's CA.
     pub(crate) admin_listen: Option<SocketAddr>,
 }
 
@@ -113,18 +113,19 @@ pub(crate) struct NetSection {
     pub(crate) listen: Vec<String>,
     /// Peers to stay connected to, as `…/p2p/<peer id>`. One is enough to find the others.
     pub(crate) persistent: Vec<String>,
-    /// Addresses that other nodes are told, by default those of `listen` that can be reached. Empty for a
-    /// node that others are not to find, at most [`net::NODE_ADDRESSES_MAX`].
+    /// Addresses announced to peers, at most [`net::NODE_ADDRESSES_MAX`]. The default is the
+    /// reachable addresses of `listen`. An empty list hides the node from peer discovery.
     pub(crate) announce: Option<Vec<String>>,
-    /// Announces private addresses, and dials those that peers announce: for chains in private networks. Local
-    /// chains always do.
+    /// Allows announcing and dialing private IP addresses, for chains in private networks. It is
+    /// always allowed on local (development) chains.
     pub(crate) allow_private: bool,
     /// For a validator that is not publicly reachable: its sentries, written as `persistent` peers. If
     /// there are any, it connects only to them.
     pub(crate) sentries: Vec<String>,
     /// For a sentry: peer ids of the validators behind it, which it does not announce to other peers.
     pub(crate) private_peer_ids: Vec<String>,
-    /// Addresses that are exempt from per-address limits.
+    /// IP addresses of peers that are exempt from per-address connection limits and IP bans. The
+    /// rate limits of the API still apply to them.
     pub(crate) exempt: Vec<String>,
 }
 
@@ -135,8 +136,9 @@ pub(crate) struct LimitsSection {
     /// Factor for the rate limits of transactions, from clients and peers, and of signature checks.
     /// Raise it on hosts with many cores and for benchmarks.
     pub(crate) tx_factor: u32,
-    /// Factor for the rate limits of consensus messages from peers. The default suits block
-    /// intervals of half a second and more. All validators of a chain need the same value.
+    /// Factor for the rate limits of consensus messages from peers, which the node already scales
+    /// to the block interval. All validators of a chain need the same value. Signature checks use
+    /// the larger of the two factors.
     pub(crate) consensus_factor: u32,
 }
 
@@ -168,12 +170,13 @@ pub(crate) struct StorageSection {
     pub(crate) archive: bool,
 }
 
-/// Time for which blocks are kept, in milliseconds: 36 days.
+/// Time for which blocks are kept, in milliseconds: 36 days. The default evidence age (14 days)
+/// and unbonding period (21 days) fit into it.
 const BLOCKS_KEPT_MS: u64 = 36 * 24 * 3_600 * 1_000;
 
 impl StorageSection {
-    /// Minimum number of recent blocks to keep; `None` keeps all. It covers 36 days, and at least the maximum age
-    /// of evidence plus the unbonding period.
+    /// Minimum number of recent blocks to keep; `None` keeps all. The number covers 36 days, and at
+    /// least the maximum age of evidence plus the unbonding period.
     pub(crate) fn blocks_kept(&self, params: &Params) -> Option<u64> {
         let recent = BLOCKS_KEPT_MS / params.block_interval_ms.0.max(1);
         let needed = params
@@ -188,6 +191,7 @@ impl StorageSection {
 pub(crate) struct LogSection {
     pub(crate) format: LogFormat,
     /// Log filter in the syntax of `tracing_subscriber::EnvFilter`, such as `info,net=debug`.
+    /// It replaces the whole default, including the limits on [`NOISY_LIBRARIES`].
     pub(crate) filter: String,
 }
 
@@ -217,7 +221,7 @@ const NOISY_LIBRARIES: [&str; 10] = [
     "sled",
 ];
 
-/// A filter with this level, but only warnings of [`NOISY_LIBRARIES`].
+/// Builds a log filter for `level` that limits [`NOISY_LIBRARIES`] to warnings.
 pub(crate) fn default_filter(level: &str) -> String {
     let directives: Vec<String> = NOISY_LIBRARIES
         .iter()
@@ -241,8 +245,8 @@ const fn loopback(port: u16) -> SocketAddr {
 }
 
 impl ApiSection {
-    /// The URL of the API for clients on this host; on loopback if the API listens on all
-    /// addresses.
+    /// Returns the URL at which clients on this host reach the API. It has a loopback address if
+    /// the API listens on all addresses.
     pub(crate) fn url(&self, mut listening: SocketAddr) -> String {
         if listening.ip().is_unspecified() {
             listening.set_ip(match listening {

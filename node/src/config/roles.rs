@@ -1,4 +1,5 @@
-//! Checks that `[net]` suits the role of the node, and warns of settings that work but expose or isolate it.
+//! Checks that the section `[net]` of `node.toml` suits the role of the node. Also produces
+//! warnings about valid settings that expose the node to attacks or isolate it from its peers.
 
 use std::net::IpAddr;
 
@@ -9,12 +10,12 @@ use super::check::{CheckResult, InvalidValue, check_each, check_static_peer};
 use super::values::parse_multiaddr;
 use super::{Config, NetSection, NodeRole};
 
-/// Peers recognise at most this many nodes of one validator.
+/// Maximum number of sentries. A peer accepts at most this many nodes on behalf of one validator.
 const SENTRIES_MAX: usize = 4;
 
 impl Config {
-    /// Checks the values that depend on the role. They are often not known yet when a home is created, so
-    /// `palisade init` does not ask for them.
+    /// Checks the values that depend on the role. `palisade init` skips this check, because
+    /// sentries and their peer ids are often not known yet when a home is created.
     pub(super) fn check_role(&self) -> CheckResult {
         let net = &self.net;
         check_each("net.sentries", &net.sentries, check_static_peer)?;
@@ -22,7 +23,7 @@ impl Config {
             let parsed: Result<PeerId, _> = text.parse();
             parsed
                 .map(drop)
-                .map_err(|_| format!("{text:?} is no peer id: palisade keys list prints it"))
+                .map_err(|_| format!("{text:?} is not a peer id: see palisade keys list"))
         })?;
         if self.node.role == NodeRole::Seed && self.node.checkpoint.is_some() {
             let text =
@@ -35,7 +36,8 @@ impl Config {
         }
     }
 
-    /// Warnings about valid but risky settings, each with the key to change. Some depend on the chain.
+    /// Returns warnings about valid but risky settings, each naming the key to change. The warning
+    /// about an isolated node needs the `genesis`.
     pub(crate) fn warnings(&self, genesis: Option<&Genesis>) -> Vec<&'static str> {
         let mut warnings = Vec::new();
         if cannot_reach_peers(&self.net) {
@@ -44,7 +46,7 @@ impl Config {
                  node.toml, or use palisade init --listen",
             );
         }
-        // Clients accept no connections, and a home that only commands use needs no peers.
+        // Clients are exempt: they accept no connections, and their home may serve only the CLI.
         let is_client = self.node.role == NodeRole::Client;
         if !is_client && is_isolated(&self.net) && genesis.is_some_and(has_other_hosts) {
             warnings.push(
@@ -56,13 +58,13 @@ impl Config {
         if self.node.role == NodeRole::Validator && is_exposed {
             warnings.push(match self.net.sentries.is_empty() {
                 true => {
-                    "everybody can connect to this validator, and attack its address: put sentries in front of it \
-                     and name them in net.sentries"
+                    "this validator is publicly reachable and open to attacks: put sentries in front of it \
+                     and list them in net.sentries"
                 }
                 // The handshake shows the peer id before the node can refuse a peer.
                 false => {
-                    "whoever tries this address learns which validator is behind the sentries: leave net.listen \
-                     empty, because the validator connects to its sentries by itself"
+                    "anyone who connects to this address learns which validator it is: leave net.listen \
+                     empty; the validator dials its sentries and needs no listener"
                 }
             });
         }
@@ -70,9 +72,11 @@ impl Config {
     }
 }
 
-/// The key whose value contradicts the role, and what to change.
+/// Returns the first key whose value contradicts the role, with the error message.
 fn contradiction(role: NodeRole, net: &NetSection) -> Option<(&'static str, &'static str)> {
+    // A client may keep the default listeners, which are on loopback.
     let is_reachable = net.listen.iter().any(|text| !is_loopback(text));
+    // Each row is (rule is violated, key, error message).
     let rows = [
         (
             role != NodeRole::Validator && !net.sentries.is_empty(),
@@ -92,7 +96,7 @@ fn contradiction(role: NodeRole, net: &NetSection) -> Option<(&'static str, &'st
         (
             role == NodeRole::Sentry && net.private_peer_ids.is_empty(),
             "net.private_peer_ids",
-            "a sentry needs the peer id of each validator behind it, which palisade keys list prints there",
+            "a sentry needs the peer id of each validator behind it: run palisade keys list on the validator",
         ),
         (
             role != NodeRole::Sentry && !net.private_peer_ids.is_empty(),
@@ -107,7 +111,7 @@ fn contradiction(role: NodeRole, net: &NetSection) -> Option<(&'static str, &'st
         (
             matches!(role, NodeRole::Sentry | NodeRole::Seed) && net.listen.is_empty(),
             "net.listen",
-            "others connect to this node: name an address such as /ip4/0.0.0.0/udp/8640/quic-v1",
+            "sentries and seeds need a listen address, such as /ip4/0.0.0.0/udp/8640/quic-v1",
         ),
         (
             role == NodeRole::Client && is_reachable,
@@ -115,25 +119,27 @@ fn contradiction(role: NodeRole, net: &NetSection) -> Option<(&'static str, &'st
             "a client accepts no connections: leave this list empty, or set node.role = \"full\"",
         ),
     ];
-    let found = rows.into_iter().find(|(holds, ..)| *holds);
+    let found = rows.into_iter().find(|(is_violated, ..)| *is_violated);
     found.map(|(_, key, text)| (key, text))
 }
 
-/// Whether the node has peers on other hosts, but listens on loopback only. QUIC connections start from the
-/// listener's socket, which then reaches no other host. Without a listener they have a socket of their own.
+/// Whether the node has peers on other hosts, but listens on loopback only. Outgoing QUIC
+/// connections use the listener's socket, which then cannot reach other hosts. A node without any
+/// listener is not affected, because it opens a separate socket for them.
 fn cannot_reach_peers(net: &NetSection) -> bool {
     let mut peers = net.persistent.iter().chain(&net.sentries);
-    let is_local = !net.listen.is_empty() && net.listen.iter().all(|text| is_loopback(text));
-    is_local && peers.any(|text| !is_loopback(text))
+    let is_loopback_only = net.listen.iter().all(|text| is_loopback(text));
+    !net.listen.is_empty() && is_loopback_only && peers.any(|text| !is_loopback(text))
 }
 
-/// Whether the node has no peers, and those on other hosts cannot connect to it.
+/// Whether the node has no configured peers and accepts no connections from other hosts.
 fn is_isolated(net: &NetSection) -> bool {
     let has_peers = !net.persistent.is_empty() || !net.sentries.is_empty();
     !has_peers && net.listen.iter().all(|text| is_loopback(text))
 }
 
-/// Whether a chain needs nodes on several hosts.
+/// Whether the chain runs on several hosts: it is not a development chain and has more than one
+/// validator.
 fn has_other_hosts(genesis: &Genesis) -> bool {
     !genesis.is_local() && genesis.validators.len() > 1
 }
@@ -166,7 +172,7 @@ mod tests {
         merge(&text, "f", &[]).unwrap().0
     }
 
-    /// Goal: settings that contradict the role are refused by their key.
+    /// Goal: settings that contradict the role are refused, and the error names their key.
     #[test]
     fn contradicting_roles_are_refused() {
         for (role, net, key) in [

@@ -1,4 +1,5 @@
-//! Configuration values in text form: sizes such as `"64MiB"`, and addresses of sockets.
+//! Parses values that `node.toml` holds as strings: sizes such as `"64MiB"`, and libp2p
+//! multiaddresses.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -13,6 +14,8 @@ pub(crate) struct Size(pub(crate) u64);
 
 pub(super) const GIB: u64 = 1 << 30;
 
+/// Suffixes with their sizes in bytes. The largest comes first, so that `Display` prefers it and
+/// `"B"`, which also ends the other suffixes, is matched last.
 const UNITS: [(&str, u64); 4] = [("GiB", GIB), ("MiB", 1 << 20), ("KiB", 1 << 10), ("B", 1)];
 
 impl FromStr for Size {
@@ -60,11 +63,12 @@ impl Serialize for Size {
     }
 }
 
-/// Converts a multiaddress to a socket address and its transport.
+/// Converts a multiaddress to a socket address and its transport. Anything after the port is
+/// ignored. Returns `None` if the address is malformed or has a DNS name.
 pub(crate) fn parse_multiaddr(text: &str) -> Option<(SocketAddr, Transport)> {
-    let mut words = text.split('/').skip(1);
-    let (family, ip) = (words.next()?, words.next()?);
-    let (protocol, port) = (words.next()?, words.next()?);
+    let mut segments = text.split('/').skip(1);
+    let (family, ip) = (segments.next()?, segments.next()?);
+    let (protocol, port) = (segments.next()?, segments.next()?);
     let transport = match protocol {
         "tcp" => Transport::Tcp,
         "udp" => Transport::Udp,
@@ -99,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes() {
+    fn sizes_round_trip_and_invalid_ones_are_rejected() {
         for text in ["20GiB", "64MiB", "3KiB", "7B"] {
             assert_eq!(text.parse::<Size>().unwrap().to_string(), text);
         }

@@ -1,4 +1,5 @@
-//! Commands for `nft` that replace the banned addresses of a loaded firewall.
+//! Generates the `nft` commands that `palisade net firewall --bans` prints. They replace the
+//! contents of the `banned` sets in a loaded firewall with the node's current bans.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -6,18 +7,18 @@ use std::net::IpAddr;
 use super::rule::{FAMILIES, Family};
 use super::table::TABLE;
 
-/// The input of `nft -f` for these addresses, each with the end of its ban in milliseconds since 1970.
+/// Returns the commands as input for `nft -f`. `banned` maps each address to the end of its ban, as
+/// Unix time in milliseconds.
 pub(crate) fn to_text(banned: &BTreeMap<IpAddr, u64>, now_ms: u64) -> String {
-    let of_family = |family: &Family| {
+    let commands_for = |family: &Family| {
         let set = format!("inet {TABLE} {}", family.set("banned"));
-        let is_of_family = |ip: &IpAddr| ip.is_ipv4() == (family.digit == '4');
-        let rows = banned.iter().filter(|(ip, _)| is_of_family(ip));
+        let rows = banned.iter().filter(|(ip, _)| family.contains(**ip));
         let elements: Vec<String> = rows
             .map(|(ip, until_ms)| {
-                // Bans of IPv6 hosts are for the /64 that each of them has.
-                let length = if ip.is_ipv4() { "" } else { "/64" };
+                // An IPv6 host usually controls a whole /64, so the ban covers that prefix.
+                let prefix = if ip.is_ipv4() { "" } else { "/64" };
                 let seconds = until_ms.saturating_sub(now_ms).div_ceil(1_000);
-                format!("{ip}{length} timeout {seconds}s")
+                format!("{ip}{prefix} timeout {seconds}s")
             })
             .collect();
         let flush = format!("flush set {set}\n");
@@ -26,7 +27,7 @@ pub(crate) fn to_text(banned: &BTreeMap<IpAddr, u64>, now_ms: u64) -> String {
             false => format!("{flush}add element {set} {{ {} }}\n", elements.join(", ")),
         }
     };
-    FAMILIES.iter().map(of_family).collect()
+    FAMILIES.iter().map(commands_for).collect()
 }
 
 #[cfg(test)]
@@ -34,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bans_replace_those_before() {
+    fn new_bans_replace_the_previous_ones() {
         let banned = [
             ("192.0.2.1", 61_000),
             ("192.0.2.9", 1_001),

@@ -1,7 +1,10 @@
-//! Rules of a firewall and their parts, in the syntax of `nft -f` and in the JSON of `nft -j -f`.
+//! Building blocks for nftables rules. A [`Rule`] is a list of [`Part`]s: matches, followed by a
+//! verdict. Each part holds both its text form (`nft -f`) and its JSON form (`nft -j -f`), so the
+//! two output formats are built by the same code.
 
 use std::collections::BTreeSet;
 use std::fmt::{self, Display};
+use std::net::IpAddr;
 use std::str::FromStr;
 
 use serde_json::{Value, json};
@@ -28,6 +31,13 @@ impl FromStr for ServicePort {
     }
 }
 
+/// A token-bucket limit on new connections.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Rate {
+    pub(super) per_second: u32,
+    pub(super) burst: u32,
+}
+
 /// An address family, IPv4 or IPv6, with the names and masks that nftables rules use for it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Family {
@@ -35,18 +45,23 @@ pub(super) struct Family {
     pub(super) header: &'static str,
     /// Name in `meta nfproto`, such as `ipv6`.
     pub(super) name: &'static str,
-    /// Suffix of the sets with such addresses.
-    pub(super) digit: char,
-    /// Mask of the addresses that one host has; `None` if it has a single one.
-    pub(super) host: Option<&'static str>,
-    /// Mask of the addresses that one network has.
-    pub(super) network: &'static str,
+    /// IP version, `4` or `6`. The names of this family's sets end with it.
+    pub(super) version: char,
+    /// Mask for addresses that count as one host (IPv6 /64); `None` if each address is a host.
+    pub(super) host_mask: Option<&'static str>,
+    /// Mask for addresses that count as one subnet (IPv4 /24, IPv6 /48).
+    pub(super) network_mask: &'static str,
 }
 
 impl Family {
     /// The name of the nftables set `name` for this address family, such as `banned4` or `banned6`.
     pub(super) fn set(&self, name: &str) -> String {
-        format!("{name}{}", self.digit)
+        format!("{name}{}", self.version)
+    }
+
+    /// Whether `ip` is an address of this family.
+    pub(super) fn contains(&self, ip: IpAddr) -> bool {
+        ip.is_ipv4() == (self.version == '4')
     }
 }
 
@@ -54,20 +69,20 @@ pub(super) static FAMILIES: [Family; 2] = [
     Family {
         header: "ip",
         name: "ipv4",
-        digit: '4',
-        host: None,
-        network: "255.255.255.0",
+        version: '4',
+        host_mask: None,
+        network_mask: "255.255.255.0",
     },
     Family {
         header: "ip6",
         name: "ipv6",
-        digit: '6',
-        host: Some("ffff:ffff:ffff:ffff::"),
-        network: "ffff:ffff:ffff::",
+        version: '6',
+        host_mask: Some("ffff:ffff:ffff:ffff::"),
+        network_mask: "ffff:ffff:ffff::",
     },
 ];
 
-/// An expression or a statement.
+/// An nftables expression or statement, in text and JSON form.
 #[derive(Clone, Debug)]
 pub(super) struct Part {
     text: String,
@@ -90,7 +105,7 @@ impl Part {
         )
     }
 
-    fn joined(first: &Self, second: &Self) -> Self {
+    fn concat(first: &Self, second: &Self) -> Self {
         let text = format!("{} . {}", first.text, second.text);
         Self::new(text, json!({"concat": [first.json, second.json]}))
     }
@@ -104,6 +119,7 @@ impl Part {
         Self::new(format!("{header} {field}"), json)
     }
 
+    /// The packet's source address, with `mask` applied if there is one.
     fn source(family: &Family, mask: Option<&str>) -> Self {
         let address = Self::field(family.header, "saddr");
         match mask {
@@ -115,12 +131,12 @@ impl Part {
         }
     }
 
-    /// The packet comes from this host.
+    /// Matches packets from the loopback interface.
     pub(super) fn from_this_host() -> Self {
         Self::equals(&Self::meta("iifname"), &Self::new("\"lo\"", json!("lo")))
     }
 
-    /// The packet is for one of these ports.
+    /// Matches packets whose destination is one of `ports`.
     pub(super) fn for_ports(ports: &BTreeSet<ServicePort>) -> Self {
         let texts = ports
             .iter()
@@ -132,37 +148,38 @@ impl Part {
             format!("{{ {} }}", texts.collect::<Vec<_>>().join(", ")),
             json!({"set": values.collect::<Vec<_>>()}),
         );
-        let port = Self::joined(&Self::meta("l4proto"), &Self::field("th", "dport"));
+        let port = Self::concat(&Self::meta("l4proto"), &Self::field("th", "dport"));
         Self::equals(&port, &set)
     }
 
-    /// The packet has one of these protocols.
+    /// Matches packets whose transport protocol is one of `protocols`.
     pub(super) fn of_protocols(protocols: &[&str]) -> Self {
         let set = format!("{{ {} }}", protocols.join(", "));
         let set = Self::new(set, json!({"set": protocols}));
         Self::equals(&Self::meta("l4proto"), &set)
     }
 
-    /// The packet's source address is in this set.
+    /// Matches packets whose source address is in `set`.
     pub(super) fn from_set(family: &Family, set: &str) -> Self {
         let set = format!("@{}", family.set(set));
         let set = Self::new(set.clone(), json!(set));
         Self::equals(&Self::source(family, None), &set)
     }
 
-    /// The packet is of this family. Comes before a dynamic set, which holds addresses of one family only.
+    /// Matches packets of `family`. It must precede a statement that uses a dynamic set, because
+    /// such a set holds addresses of one family only.
     pub(super) fn of_family(family: &Family) -> Self {
         let name = Self::new(family.name, json!(family.name));
         Self::equals(&Self::meta("nfproto"), &name)
     }
 
-    /// The packet was sent by a process of these users.
+    /// Matches packets sent by a process with a user id in `first..=last`.
     pub(super) fn of_users(first: u32, last: u32) -> Self {
         let users = Self::new(format!("{first}-{last}"), json!({"range": [first, last]}));
         Self::equals(&Self::meta("skuid"), &users)
     }
 
-    /// The packet belongs to a connection that was accepted earlier.
+    /// Matches packets of a connection that was accepted earlier.
     pub(super) fn of_known_connection() -> Self {
         let states = ["established", "related"];
         Self::new(
@@ -171,15 +188,15 @@ impl Part {
         )
     }
 
-    /// More new connections per second than this come from the masked address. TCP and UDP are counted
-    /// apart, because anybody can forge the sources of UDP packets.
-    pub(super) fn faster_than(
+    /// Matches if the masked source address exceeds the rate, which the dynamic `set` tracks. TCP
+    /// and UDP are counted separately, because anybody can forge the source of a UDP packet.
+    pub(super) fn exceeds_rate(
         family: &Family,
         mask: Option<&str>,
         set: &str,
-        (per_second, burst): (u32, u32),
+        Rate { per_second, burst }: Rate,
     ) -> Self {
-        let key = Self::joined(&Self::meta("l4proto"), &Self::source(family, mask));
+        let key = Self::concat(&Self::meta("l4proto"), &Self::source(family, mask));
         let limit = Self::new(
             format!("limit rate over {per_second}/second burst {burst} packets"),
             json!({"limit": {"rate": per_second, "burst": burst, "per": "second", "inv": true}}),
@@ -187,16 +204,17 @@ impl Part {
         Self::in_set("update", &family.set(set), &key, &limit)
     }
 
-    /// More open connections than this come from the host.
-    pub(super) fn more_open_than(family: &Family, set: &str, max: u32) -> Self {
+    /// Matches if the source host has more than `max` open connections, which `set` tracks.
+    pub(super) fn exceeds_connections(family: &Family, set: &str, max: u32) -> Self {
         let count = Self::new(
             format!("ct count over {max}"),
             json!({"ct count": {"val": max, "inv": true}}),
         );
-        let key = Self::source(family, family.host);
+        let key = Self::source(family, family.host_mask);
         Self::in_set("add", &family.set(set), &key, &count)
     }
 
+    /// Adds or updates (`verb`) the element `key` of a dynamic set, and evaluates `limit` for it.
     fn in_set(verb: &str, set: &str, key: &Self, limit: &Self) -> Self {
         Self::new(
             format!("{verb} @{set} {{ {} {} }}", key.text, limit.text),
@@ -206,7 +224,7 @@ impl Part {
         )
     }
 
-    /// `accept` or `drop`.
+    /// The verdict `name`, which is `accept` or `drop`.
     pub(super) fn verdict(name: &str) -> Self {
         Self::new(name, json!({name: null}))
     }
@@ -216,7 +234,7 @@ impl Part {
         Self::new(format!("jump {chain}"), json)
     }
 
-    /// Answers with a reset, so that honest clients do not wait.
+    /// Rejects the packet with a TCP reset, so that honest clients do not wait.
     pub(super) fn reset() -> Self {
         Self::new(
             "reject with tcp reset",
@@ -229,7 +247,7 @@ impl Part {
     }
 }
 
-/// A rule: what a packet must match, and the verdict on it.
+/// An nftables rule: matches followed by a verdict, and a comment that `nft list` shows.
 #[derive(Clone, Debug)]
 pub(super) struct Rule {
     parts: Vec<Part>,
@@ -264,7 +282,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn kept_ports_have_a_protocol() {
+    fn service_ports_need_a_protocol_and_a_valid_number() {
         let ssh = ServicePort {
             protocol: "tcp",
             port: 22,

@@ -1,4 +1,5 @@
-//! The table with the sets and chains of a firewall, printed for `nft`.
+//! The nftables table of a node, with its sets and chains, and its output as text or JSON for
+//! `nft`. [`Firewall::new`] in the parent module decides what the table contains.
 
 use std::net::IpAddr;
 
@@ -8,7 +9,8 @@ use super::rule::{Family, Rule};
 
 /// Name of the table, of family `inet`.
 pub(super) const TABLE: &str = "palisade";
-/// Maximum number of entries in a dynamic set, to which rules add the addresses of packets.
+/// Maximum number of entries in a dynamic set, to which rules add the addresses of packets. While
+/// a set is full, its limit does not apply to further addresses.
 const SET_SIZE: u32 = 1 << 16;
 
 /// All rules of a node.
@@ -18,6 +20,7 @@ pub(crate) struct Firewall {
     pub(super) chains: Vec<Chain>,
 }
 
+/// A named nftables set with addresses of one family.
 #[derive(Debug)]
 pub(super) struct AddressSet {
     pub(super) name: String,
@@ -25,36 +28,39 @@ pub(super) struct AddressSet {
     pub(super) content: Content,
 }
 
+/// The kind of elements in an [`AddressSet`].
 #[derive(Debug)]
 pub(super) enum Content {
+    /// Addresses from the configuration.
     Fixed(Vec<IpAddr>),
-    /// Filled by [`super::bans`].
+    /// Banned addresses. The set starts empty; the commands of [`super::bans`] fill it.
     Banned,
-    /// Transport protocols and addresses, each with its rate.
+    /// A rate limiter for each pair of transport protocol and source address.
     Rates,
-    /// Addresses with their numbers of open connections.
+    /// A count of open connections for each source address.
     Connections,
 }
 
 #[derive(Debug)]
 pub(super) struct Chain {
     pub(super) name: &'static str,
-    /// `None` if other chains jump to this one.
+    /// `None` for a regular chain, which packets reach only by a jump from another chain.
     pub(super) hook: Option<Hook>,
     pub(super) rules: Vec<Rule>,
 }
 
-/// Where packets enter a chain.
+/// The netfilter hook of a base chain.
 #[derive(Debug)]
 pub(super) struct Hook {
     pub(super) name: &'static str,
-    /// As a name and as a number.
+    /// The priority as a name, for the text output, and as a number, for JSON.
     pub(super) priority: (&'static str, i32),
+    /// The verdict for packets that no rule decides.
     pub(super) policy: &'static str,
 }
 
 impl Firewall {
-    /// The input of `nft -f`. It replaces the rules of an earlier one at once.
+    /// Renders the table as input for `nft -f`. Loading it atomically replaces an existing table.
     pub(crate) fn to_text(&self) -> String {
         let mut lines = vec![
             "# Made by `palisade net firewall`: make and load it again after a change of node.toml."
@@ -82,7 +88,7 @@ impl Firewall {
         lines.join("\n")
     }
 
-    /// The same for `nft -j -f`.
+    /// Like [`Self::to_text`], but as JSON for `nft -j -f`.
     pub(crate) fn to_json(&self) -> Value {
         let table = json!({"table": {"family": "inet", "name": TABLE}});
         let mut commands = vec![
@@ -91,7 +97,7 @@ impl Firewall {
             json!({"add": table}),
         ];
         commands.extend(self.sets.iter().map(AddressSet::to_json));
-        // All chains first, because rules jump to them.
+        // All chains are declared before any rule, because rules jump to them.
         commands.extend(self.chains.iter().map(Chain::to_json));
         commands.extend(self.chains.iter().flat_map(Chain::rules_to_json));
         json!({"schema": "palisade.firewall/1", "nftables": commands})
@@ -126,6 +132,7 @@ impl AddressSet {
         format!("{}_addr", self.family.name)
     }
 
+    /// The body of the set's declaration in text form.
     fn lines(&self) -> Vec<String> {
         let address = self.address_type();
         let size = format!("size {SET_SIZE}");
@@ -153,7 +160,8 @@ impl AddressSet {
         }
     }
 
-    /// Leaves out the flag `dynamic`: `nft` adds it by itself, and older versions refuse it in JSON.
+    /// The JSON command that adds the set. It omits the flag `dynamic`, which `nft` adds by itself
+    /// and older versions refuse in JSON.
     fn to_json(&self) -> Value {
         let address = self.address_type();
         let mut set = json!({"family": "inet", "table": TABLE, "name": self.name, "type": address});

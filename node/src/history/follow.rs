@@ -1,4 +1,7 @@
-//! The thread that adds each new block to the history.
+//! The background thread that keeps [`History`] up to date. For each new [`ChainSnapshot`] (the
+//! state after a commit), it records the signers and times of the new blocks, waits until the chain
+//! index has reached that height, and then publishes the state to API requests. It also trims the
+//! heap of the whole process every few blocks.
 
 use std::sync::Arc;
 use std::thread::Builder;
@@ -22,7 +25,7 @@ const STOP_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 type Snapshots = watch::Receiver<Arc<ChainSnapshot>>;
 
-/// Starts the thread, and another one if the index lacks blocks. Both end with the node.
+/// Starts the history thread, and a second thread for [`rebuild`] if the index lacks old blocks.
 pub(crate) fn start(history: &History, genesis: Genesis, snapshots: Snapshots) -> Result<()> {
     if history.index().missing_through() > Height::ZERO {
         let (history, snapshots) = (history.clone(), snapshots.clone());
@@ -37,8 +40,8 @@ pub(crate) fn start(history: &History, genesis: Genesis, snapshots: Snapshots) -
     let runtime = tokio::runtime::Builder::new_current_thread().build()?;
     let history = history.clone();
     let (mut snapshots, mut last_added) = (snapshots, Height::ZERO);
-    // The first API request must already find the last blocks. They were committed before this start,
-    // about when their headers say.
+    // Load the last blocks now, so that the first API request finds them. They were committed
+    // before this start, so their header times stand in for their commit times.
     let from_header = |header: &Header| header.time_ms.0;
     add_new_blocks(&history, &mut snapshots, &mut last_added, from_header);
     let work = move || {
@@ -52,8 +55,9 @@ pub(crate) fn start(history: &History, genesis: Genesis, snapshots: Snapshots) -
     Ok(())
 }
 
-/// Adds the blocks up to the newest snapshot, and its state once the index has reached it. Returns
-/// whether the node still runs. `committed_ms` gives the time when a block was committed.
+/// Adds the blocks up to the newest snapshot, then waits for the index and stores the snapshot's
+/// state. `committed_ms` returns the commit time of a block. Returns `false` if the node stopped
+/// during the wait.
 fn add_new_blocks(
     history: &History,
     snapshots: &mut Snapshots,
@@ -69,6 +73,7 @@ fn add_new_blocks(
             history.recent_mut().add(&stored, committed_ms);
         }
     }
+    // Executing blocks leaves free pages in the heap; return them to the system periodically.
     if last_added.0 / FREE_MEMORY_INTERVAL != newest.height.0 / FREE_MEMORY_INTERVAL {
         let _released = crate::heap::trim();
     }

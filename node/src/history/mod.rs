@@ -1,8 +1,9 @@
-//! The chain's history for the API: the chain index, the block log, and data about the last blocks.
+//! Read access to the chain's history for the HTTP API. [`History`] combines three sources: the
+//! block log on disk, the chain index (a database of transactions, events, jobs and evidence) and
+//! in-memory data about the last blocks.
 //!
-//! A block is indexed a moment after it is in the newest snapshot. Data from the index is therefore
-//! combined with the state that the index has reached ([`RecentBlocks::indexed_state`]), never with
-//! a newer one.
+//! The index lags slightly behind the newest committed state. A response that needs both at one
+//! height uses [`History::job_with_state`], which returns the state that the index has reached.
 
 mod follow;
 mod rebuild;
@@ -44,7 +45,7 @@ pub(crate) struct History {
     /// The height of [`RecentBlocks::indexed_state`].
     indexed_height: watch::Sender<Height>,
     storage: StorageHandle,
-    /// The validators that genesis names.
+    /// The validator set of the genesis file, which is the trust anchor of header proofs.
     genesis_set: Arc<TrustedSet>,
 }
 
@@ -84,13 +85,13 @@ impl History {
         self.storage.index()
     }
 
-    /// Unix time in milliseconds when the last block was committed, as far as this node knows; 0 before
-    /// the first.
+    /// Unix time in milliseconds at which this node committed the last block; 0 if there is none.
+    /// For a block from before the node's start, it is the time in the header.
     pub(crate) fn committed_ms(&self) -> u64 {
         self.recent().committed_ms
     }
 
-    /// Unix time in milliseconds in the newest header; 0 before the first.
+    /// Timestamp of the newest header, as Unix time in milliseconds; 0 if there is none.
     pub(crate) fn header_ms(&self) -> u64 {
         self.recent().header_ms
     }
@@ -100,7 +101,8 @@ impl History {
         self.recent().clock_offset_ms()
     }
 
-    /// Whether a validator, recognised by its keys, signed one of the last `heights` blocks.
+    /// Whether a validator signed one of the last `heights` blocks. `is_signer` returns true for
+    /// that validator's consensus keys.
     pub(crate) fn signed_recently(
         &self,
         is_signer: impl Fn(&PublicKey) -> bool,
@@ -111,7 +113,8 @@ impl History {
             .any(|keys| keys.iter().any(&is_signer))
     }
 
-    /// For each of the last [`SIGNERS_KEPT`] blocks, oldest first, whether it has a validator's signature.
+    /// For each of the last [`SIGNERS_KEPT`] blocks, oldest first, whether a key that matches
+    /// `is_signer` signed it.
     pub(crate) fn signed_blocks(&self, is_signer: impl Fn(&PublicKey) -> bool) -> Vec<bool> {
         let recent = self.recent();
         let signers = recent.last_signers(SIGNERS_KEPT);
@@ -120,13 +123,15 @@ impl History {
         signed
     }
 
-    /// How many of the last [`SIGNERS_KEPT`] blocks lack a validator's signature.
+    /// Counts the blocks among the last [`SIGNERS_KEPT`] that lack a signature by a key that
+    /// matches `is_signer`.
     pub(crate) fn missed_recently(&self, is_signer: impl Fn(&PublicKey) -> bool) -> u64 {
         let signed = self.signed_blocks(is_signer);
         let missed = signed.iter().filter(|signed| !**signed).count();
         u64::try_from(missed).unwrap_or(0)
     }
 
+    /// Reads a block from the block log; `None` if it is missing or cannot be read or decoded.
     pub(crate) fn block(&self, height: Height) -> Option<StoredBlock> {
         let stored = self.storage.blocks().block(height).ok()??;
         let block = Block::from_bytes(&stored.block).ok()?;
@@ -145,7 +150,7 @@ impl History {
         if height == Height::ZERO || height >= first {
             return Problem::new("block.unknown", height);
         }
-        let text = format!("block {height}; the first one here is {first}");
+        let text = format!("block {height}; the oldest stored block is {first}");
         Problem::new("block.pruned", text)
     }
 
@@ -157,7 +162,8 @@ impl History {
         let _in_time = tokio::time::timeout(INDEX_WAIT_MAX, reached).await;
     }
 
-    /// Checks that no earlier blocks are still to be added to the index.
+    /// Fails while [`rebuild`] is still adding old blocks to the index. On a node that lacks the
+    /// first blocks it succeeds, although the index does not cover them.
     pub(crate) fn check_indexed(&self) -> Result<(), Problem> {
         let missing_through = self.index().missing_through();
         if missing_through == Height::ZERO {
@@ -174,12 +180,13 @@ impl History {
         body.0.into_iter().nth(usize::try_from(index).ok()?)
     }
 
-    /// The contradicting messages of accepted evidence, from the transaction that reported them.
+    /// Returns the two conflicting messages of accepted evidence. They are read from the
+    /// transaction that reported them.
     pub(crate) fn evidence_messages(&self, accepted: &IndexedEvidence) -> Option<SubmitEvidence> {
         let Block { body, .. } = self.block(accepted.included_at)?.block;
         body.0.iter().find_map(|bytes| {
             let signed = Signed::<Tx>::from_bytes(bytes).ok()?;
-            let tx = signed.tx_id(&self.genesis_set.chain());
+            let tx_id = signed.tx_id(&self.genesis_set.chain());
             let TxBody::SubmitEvidence(evidence) = signed.message.body else {
                 return None;
             };
@@ -187,7 +194,7 @@ impl History {
             let (height, round) = (pair.height(), pair.round());
             let id = evidence_id(evidence.kind, &accepted.validator, height, round);
             // A failed transaction may report the same offence with forged signatures.
-            let included = self.index().tx(&tx).ok()??;
+            let included = self.index().tx(&tx_id).ok()??;
             (id == accepted.id && included.failure.is_none()).then_some(evidence)
         })
     }

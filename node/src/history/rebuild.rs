@@ -1,9 +1,11 @@
-//! Builds the chain index for blocks that are in the state already: an older release committed them without
-//! an index, or the state was lost or comes from a snapshot.
+//! Backfills the chain index with blocks that were committed but never indexed. This happens after
+//! an upgrade from a release without an index, after the loss of the state database, and after a
+//! start from a snapshot.
 //!
-//! All blocks are applied again from genesis on, in the background. If the node restarts meanwhile,
-//! the rebuild starts again and overwrites existing rows with the same content. A node without the first blocks
-//! has an index of the later ones only.
+//! A background thread executes all blocks again, starting at genesis. If the node restarts
+//! meanwhile, the rebuild starts over and overwrites existing rows with the same content. A node
+//! that lacks the first blocks cannot execute them, so it skips the rebuild and indexes only new
+//! blocks.
 
 use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
@@ -35,7 +37,7 @@ pub(super) fn run(
     let last = history.index().missing_through();
     let first = history.first_height();
     if first > Height::ZERO.next() {
-        // Without the blocks from genesis on, only the validator sets in the current state are known.
+        // The first blocks are missing, so only the current state's validator sets can be indexed.
         let rows = validator_set_rows(&snapshots.borrow().state);
         write_rows(history, rows, Height::ZERO)?;
         tracing::info!(%first, "chain_index_begins_late");
@@ -45,7 +47,7 @@ pub(super) fn run(
     tracing::info!(through = %last, "chain_index_building");
     let mut state = State::genesis(genesis)?;
     let mut rows = validator_set_rows(&state);
-    let mut logged = clock::instant();
+    let mut last_logged = clock::instant();
     while state.height() < last {
         let Some(stored) = history.block(state.height().next()) else {
             if runtime.block_on(snapshots.changed()).is_err() {
@@ -57,9 +59,9 @@ pub(super) fn run(
         if rows.len() >= BATCH_ROWS {
             write_rows(history, std::mem::take(&mut rows), last)?;
         }
-        if logged.elapsed() >= LOG_INTERVAL {
+        if last_logged.elapsed() >= LOG_INTERVAL {
             tracing::info!(height = %state.height(), through = %last, "chain_index_building");
-            logged = clock::instant();
+            last_logged = clock::instant();
         }
     }
     write_rows(history, rows, Height::ZERO)?;
@@ -67,6 +69,7 @@ pub(super) fn run(
     Ok(())
 }
 
+/// Executes a block, appends its index rows to `rows` and returns the next state.
 fn apply(state: &State, stored: &StoredBlock, rows: &mut IndexRows) -> Result<State> {
     let txs = ledger::verify_body(state, &stored.block.body)?;
     let applied = state.apply(&stored.block.header, &txs)?;
@@ -74,8 +77,8 @@ fn apply(state: &State, stored: &StoredBlock, rows: &mut IndexRows) -> Result<St
     Ok(applied.state)
 }
 
-/// Writes rows to the index and waits for the result. `missing_through` is the height up to which the index is
-/// still incomplete afterwards; zero marks the rebuild as finished.
+/// Writes rows to the index and waits for the result. `missing_through` is the height up to which
+/// the index is still incomplete afterwards; zero marks the rebuild as finished.
 fn write_rows(history: &History, rows: IndexRows, missing_through: Height) -> Result<()> {
     let (sender, receiver) = sync_channel(1);
     let reply = Box::new(move |outcome| {

@@ -1,4 +1,7 @@
-//! Builds receipts and proofs of headers from the chain index and the block log.
+//! Builds job receipts and certified headers for the API, from the chain index and the block log.
+//!
+//! Clients verify both offline against the genesis file. Both therefore contain a trust path: the
+//! headers that prove the changes of the validator set since genesis. See [`crate::receipt`].
 
 use ledger::receipt::ProvenRecord;
 use protocol::codec::decode_canonical;
@@ -17,36 +20,39 @@ use crate::receipt::{CertifiedHeader, ReceiptParts};
 impl History {
     /// Collects the parts of a job's receipt.
     pub(crate) fn receipt(&self, job: &JobId) -> Result<ReceiptParts, Problem> {
-        let history = self.job(job)?;
+        let indexed = self.job(job)?;
         let not_ended = || Problem::new("receipt.not_ended", job);
-        let (end, record) = history.record.as_ref().ok_or_else(not_ended)?;
+        let (end_height, record) = indexed.record.as_ref().ok_or_else(not_ended)?;
         let record = decode_canonical::<ProvenRecord>(record);
         let record = record.map_err(|error| Problem::new("internal", error))?;
-        let mut events = history.events.iter();
-        let request = events.find(|entry| matches!(entry.event, Event::Queued { .. }));
+        let mut events = indexed.events.iter();
+        let queued = events.find(|entry| matches!(entry.event, Event::Queued { .. }));
         let first = self.first_height();
-        if request.is_none_or(|request| request.id.height < first) {
-            let text = format!("job {job} is older than block {first}, the first one here");
+        if queued.is_none_or(|queued| queued.id.height < first) {
+            let text = format!("job {job} is older than the oldest stored block, {first}");
             return Err(Problem::new("block.pruned", text));
         }
-        // The state root after the job's last block is in the next header.
-        let stored = self.block(end.next()).ok_or_else(not_ended)?;
-        let missing = |what: &str| Problem::new("blob.missing", format!("{what} of job {job}"));
+        // The state root after the job's last block is in the next header. Until that block is
+        // committed, the job is reported as not ended.
+        let stored = self.block(end_height.next()).ok_or_else(not_ended)?;
+        let missing = |part: &str| Problem::new("blob.missing", format!("{part} of job {job}"));
         let mut commits = Vec::new();
         let mut reveals = Vec::new();
-        for (commit, reveal) in commits_and_reveals(&history) {
-            let bytes = |id: &TxId| self.tx_bytes(id).ok_or_else(|| missing("a seat's message"));
+        for (commit, reveal) in commits_and_reveals(&indexed) {
+            let bytes = |id: &TxId| self.tx_bytes(id).ok_or_else(|| missing("a transaction"));
             commits.push(bytes(&commit)?);
             if let Some(reveal) = reveal {
                 reveals.push(bytes(&reveal)?);
             }
         }
         self.check_indexed()?;
+        // A receipt needs only a correct state root, so unlike in `certified_header` the path need
+        // not end with the parent. See `protocol::light_client`.
         let TrustPath { links, certificate } = self.trust_path(&stored.certificate)?;
         Ok(ReceiptParts {
             chain: self.genesis_set.chain(),
             job: *job,
-            spec: self.spec(&history).ok_or_else(|| missing("the request"))?,
+            spec: self.spec(&indexed).ok_or_else(|| missing("the request"))?,
             commits,
             reveals,
             record,
@@ -60,13 +66,14 @@ impl History {
     pub(crate) fn certified_header(&self, height: Height) -> Result<CertifiedHeader, Problem> {
         let stored = self.block(height).ok_or_else(|| self.no_block(height))?;
         self.check_indexed()?;
-        // Only the validators of its height decide which block is committed. The header before names them.
+        // Only the validator set of `height` can prove that this block was committed. The parent
+        // header names that set, so the trust path must end with the parent.
         let trust_path = match height.previous() {
             Height::ZERO => Vec::new(),
-            before => {
-                let last = certified_set(before, self.storage.blocks(), self.index());
-                let last = last.map_err(|error| self.missing_header(error))?;
-                self.trust_path(&last.certificate)?.through(last)
+            parent_height => {
+                let parent = certified_set(parent_height, self.storage.blocks(), self.index());
+                let parent = parent.map_err(|error| self.set_change_problem(error))?;
+                self.trust_path(&parent.certificate)?.through(parent)
             }
         };
         Ok(CertifiedHeader::new(
@@ -78,8 +85,8 @@ impl History {
     }
 
     /// The encoded `JobSpec` of a job, from the transaction that submitted it.
-    fn spec(&self, history: &IndexedJob) -> Option<Vec<u8>> {
-        let tx = history.events.iter().find_map(|entry| match &entry.event {
+    fn spec(&self, indexed: &IndexedJob) -> Option<Vec<u8>> {
+        let tx = indexed.events.iter().find_map(|entry| match &entry.event {
             Event::Queued { tx, .. } => Some(*tx),
             _ => None,
         })?;
@@ -94,15 +101,16 @@ impl History {
     /// The headers that lead from genesis to a certificate.
     fn trust_path(&self, certificate: &CommitCertificate) -> Result<TrustPath, Problem> {
         let found = trust_path(&self.storage, self.genesis_set.set(), certificate);
-        let found = found.map_err(|error| self.missing_header(error))?;
+        let found = found.map_err(|error| self.set_change_problem(error))?;
         found.ok_or_else(|| {
             let first = self.first_height();
-            let text = format!("it lacks changes of the validator set before block {first}");
+            let text = format!("the node lacks validator set changes before block {first}");
             Problem::new("receipt.no_path", text)
         })
     }
 
-    fn missing_header(&self, error: SetChangeError) -> Problem {
+    /// Converts an error from reading the changes of the validator set to an API error.
+    fn set_change_problem(&self, error: SetChangeError) -> Problem {
         match error {
             SetChangeError::BlockMissing { height } => self.no_block(height),
             other => Problem::new("internal", other),
@@ -110,10 +118,11 @@ impl History {
     }
 }
 
-/// The commit of each seat that sent one, with its reveal if there is one, ordered by seat number.
-fn commits_and_reveals(history: &IndexedJob) -> Vec<(TxId, Option<TxId>)> {
+/// Returns the ids of the commit transaction and, if any, the reveal transaction of each committee
+/// seat that has committed, ordered by seat number.
+fn commits_and_reveals(indexed: &IndexedJob) -> Vec<(TxId, Option<TxId>)> {
     let mut by_seat = std::collections::BTreeMap::new();
-    for entry in &history.events {
+    for entry in &indexed.events {
         match &entry.event {
             Event::Committed { seat, tx, .. } => {
                 by_seat.entry(*seat).or_insert((*tx, None));

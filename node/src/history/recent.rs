@@ -1,4 +1,5 @@
 //! In-memory data about the last blocks: signers, header times and the newest indexed state.
+//! [`super::follow`] updates it. The node uses it to report missed signatures and clock drift.
 
 use std::collections::VecDeque;
 
@@ -17,12 +18,12 @@ const OFFSETS_KEPT: usize = 7;
 pub(super) struct RecentBlocks {
     /// The consensus keys that signed each block, oldest first.
     signers: VecDeque<Vec<PublicKey>>,
-    /// Time when the last block was committed, in milliseconds since the Unix epoch; 0 before the
-    /// first.
+    /// Time when the last block was committed, in milliseconds since the Unix epoch; 0 if there is
+    /// no block yet.
     pub(super) committed_ms: u64,
-    /// Time in the newest header; 0 before the first.
+    /// Timestamp of the newest header; 0 if there is no block yet.
     pub(super) header_ms: u64,
-    /// Times of the newest headers minus our clock when their blocks were committed.
+    /// For each of the newest blocks, the header's timestamp minus our clock at the commit.
     offsets_ms: VecDeque<i64>,
     /// The newest state whose block is in the chain index.
     pub(super) indexed_state: Option<State>,
@@ -38,7 +39,7 @@ impl RecentBlocks {
             SIGNERS_KEPT,
         );
         let header_ms = stored.block.header.time_ms.0;
-        let offset_ms = clock_offset_ms(self.header_ms, header_ms, committed_ms);
+        let offset_ms = header_offset_ms(self.header_ms, header_ms, committed_ms);
         push_bounded(&mut self.offsets_ms, offset_ms, OFFSETS_KEPT);
         (self.committed_ms, self.header_ms) = (committed_ms, header_ms);
     }
@@ -48,10 +49,10 @@ impl RecentBlocks {
         self.signers.iter().rev().take(heights)
     }
 
-    /// Median of the newest headers' times minus our clock when they were committed, in milliseconds.
-    /// If it is positive, our clock is behind those of the validators; if it is far below zero, our
-    /// clock is ahead or the blocks were old. Each header has the time of one validator's clock,
-    /// hence the median.
+    /// Estimates how far the validators' clocks are ahead of ours, in milliseconds. A positive
+    /// value means that our clock is behind; a value far below zero means that our clock is ahead
+    /// or the blocks were old. The estimate is the median of `offsets_ms`, because each header
+    /// reflects the clock of only one validator.
     pub(super) fn clock_offset_ms(&self) -> i64 {
         let mut offsets: Vec<i64> = self.offsets_ms.iter().copied().collect();
         offsets.sort_unstable();
@@ -59,10 +60,12 @@ impl RecentBlocks {
     }
 }
 
-/// The time in a header minus our clock when its block was committed. If the header has the latest time
-/// that its parent allows, as after a pause of the chain, its builder's clock may have shown any later
-/// one: then it can only show that our clock is behind.
-fn clock_offset_ms(parent_ms: u64, header_ms: u64, committed_ms: u64) -> i64 {
+/// Returns a header's timestamp minus our clock at the commit of its block.
+///
+/// A timestamp may exceed its parent's by at most [`BLOCK_TIME_STEP_MS_MAX`]. A header at that cap,
+/// as after a pause of the chain, gives only a lower bound for the proposer's clock. A negative
+/// offset then proves nothing and counts as zero.
+fn header_offset_ms(parent_ms: u64, header_ms: u64, committed_ms: u64) -> i64 {
     let offset_ms = signed_difference(header_ms, committed_ms);
     if header_ms.saturating_sub(parent_ms) == BLOCK_TIME_STEP_MS_MAX {
         offset_ms.max(0)
@@ -89,17 +92,17 @@ fn signed_difference(a: u64, b: u64) -> i64 {
 mod tests {
     use super::*;
 
-    /// Goal: after a pause of the chain, nodes do not report wrong clocks. The times of two headers differ
-    /// by at most a minute, so the first ones after the pause are in the past.
+    /// Goal: nodes do not report clock drift after a pause of the chain. The timestamps of
+    /// consecutive headers differ by at most a minute, so the first ones after a pause lag behind.
     #[test]
-    fn headers_after_a_pause_are_no_clock_error() {
+    fn headers_after_a_pause_do_not_indicate_clock_drift() {
         const HOUR_MS: u64 = 3_600_000;
         let (paused_at, resumed_at) = (10 * HOUR_MS, 11 * HOUR_MS);
         let first = paused_at + BLOCK_TIME_STEP_MS_MAX;
-        assert_eq!(clock_offset_ms(paused_at, first, resumed_at), 0);
-        assert_eq!(clock_offset_ms(paused_at, first, first - 700), 700);
+        assert_eq!(header_offset_ms(paused_at, first, resumed_at), 0);
+        assert_eq!(header_offset_ms(paused_at, first, first - 700), 700);
         assert_eq!(
-            clock_offset_ms(paused_at, paused_at + 500, resumed_at),
+            header_offset_ms(paused_at, paused_at + 500, resumed_at),
             -3_599_500
         );
     }

@@ -1,5 +1,8 @@
-//! Finds the files of a home that belong to another user, as they do after a start as root. Users are named
-//! by their numbers: looking up a name loads libraries, which a static binary cannot do safely.
+//! Explains permission errors by finding a file in the node's home directory that another user
+//! owns. Such files are usually left behind after the node was started as root.
+//!
+//! Messages show numeric user ids, because looking up a user name loads shared libraries, which a
+//! static binary cannot do safely.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -11,8 +14,8 @@ use super::Home;
 use crate::problem::Problem;
 
 impl Home {
-    /// Adds the path of such a file, its owner and the remedy to an error about missing permissions. Other
-    /// errors are returned unchanged.
+    /// Extends a `storage.denied` error with the path and owner of a file that another user owns,
+    /// and with a `chown` command as the hint. Other errors are returned unchanged.
     pub(crate) fn explain_denial(&self, problem: Problem) -> Problem {
         if problem.code != "storage.denied" {
             return problem;
@@ -37,7 +40,8 @@ fn explain(home: &Path, user: Uid, problem: Problem) -> Problem {
     Problem { detail, ..problem }.hint(hint)
 }
 
-/// The first file or directory, from this one down, that does not belong to the user, with its owner.
+/// Searches `path` recursively for an entry that `user` does not own. Returns the first such entry
+/// and its owner.
 fn foreign_file(path: &Path, user: Uid) -> Option<(PathBuf, Uid)> {
     let metadata = fs::symlink_metadata(path).ok()?;
     let owner = Uid::from_raw(metadata.uid());
@@ -57,7 +61,8 @@ fn foreign_file(path: &Path, user: Uid) -> Option<(PathBuf, Uid)> {
 mod tests {
     use super::*;
 
-    /// Method: another user looks at files of this one, which needs no root.
+    /// The test passes a made-up user id instead of changing the owner of files, so it does not
+    /// need root.
     #[test]
     fn file_owner_and_remedy_are_named() {
         let home = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! Publicly known development keys. They work on local chains only.
+//! Development keys, derived from a publicly known mnemonic. Only local test chains accept them.
 
 use protocol::keys::SecretKey;
 
@@ -7,24 +7,27 @@ use crate::problem::Problem;
 
 pub(crate) const MNEMONIC: &str = "test test test test test test test test test test test junk";
 /// Warning printed next to development keys.
-pub(crate) const WARNING: &str = "DEV ONLY — public keys, worthless";
+pub(crate) const WARNING: &str = "DEV ONLY — publicly known keys";
 /// The wallet index of a local chain's faucet.
 pub(crate) const FAUCET_INDEX: u32 = 99;
 
-/// A development wallet: client-0, client-1, …
+/// Derives the key of the development wallet `client-<index>`.
 pub(crate) fn wallet(index: u32) -> Result<SecretKey, Problem> {
     mnemonic::derive(MNEMONIC, KeyRole::Wallet, index)
 }
 
-/// The development key of an operator, if it is one of the first sixteen: a testnet has no more.
+/// Finds the development key of the operator with this address. Only the first `OPERATORS_MAX` keys
+/// are searched.
 #[cfg(feature = "byzantine")]
 pub(crate) fn operator(address: &protocol::digest::Address) -> Option<SecretKey> {
-    let mut keys =
-        (0..16).filter_map(|index| mnemonic::derive(MNEMONIC, KeyRole::Operator, index).ok());
+    // A testnet has at most this many operators.
+    const OPERATORS_MAX: u32 = 16;
+    let mut keys = (0..OPERATORS_MAX)
+        .filter_map(|index| mnemonic::derive(MNEMONIC, KeyRole::Operator, index).ok());
     keys.find(|key| key.public().address() == *address)
 }
 
-/// The index of `client-<i>` or `faucet`.
+/// Returns the derivation index of the wallet named `client-<index>` or `faucet`.
 pub(crate) fn wallet_index(name: &str) -> Option<u32> {
     match name {
         "faucet" => Some(FAUCET_INDEX),
@@ -37,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names() {
+    fn wallet_names_map_to_indices() {
         assert_eq!(wallet_index("client-7"), Some(7));
         assert_eq!(wallet_index("faucet"), Some(99));
         assert_eq!(wallet_index("client-x"), None);

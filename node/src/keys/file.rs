@@ -1,5 +1,9 @@
-//! Reads and writes files with secrets: checks their permissions, and writes them atomically.
-//! What root writes to a directory of another user belongs to that user, as whom the node may run.
+//! Reads and writes key files and other files with secrets. Loading a key checks the file's
+//! permissions, and writes are atomic. A key is stored as `ROLE-NAME.json` in the format of
+//! [`Keystore`].
+//!
+//! When root creates a file in a directory of another user, it makes that user the file's owner, so
+//! that a node running as that user can read the file.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Read as _, Write as _};
@@ -25,7 +29,7 @@ pub(crate) struct KeyFile {
     pub(crate) label: KeyLabel,
 }
 
-/// Creates a directory with mode 0700.
+/// Creates a directory and its parents with mode 0700. An existing directory keeps its mode.
 pub(crate) fn private_dir(path: &Path) -> Result<(), Problem> {
     let is_new = !path.exists();
     DirBuilder::new()
@@ -34,14 +38,15 @@ pub(crate) fn private_dir(path: &Path) -> Result<(), Problem> {
         .create(path)
         .map_err(|error| io_problem("create", path, &error))?;
     if let Some((user, group)) = foreign_owner(parent_dir(path)).filter(|_| is_new) {
-        // The other user may have put something else there meanwhile.
+        // The parent's owner may have replaced the new directory with a symlink in the meantime.
         let opened = open(path, libc::O_DIRECTORY | libc::O_NOFOLLOW);
         drop(opened.and_then(|dir| fchown(dir, Some(user), Some(group))));
     }
     Ok(())
 }
 
-/// The directory that contains this path. The parent of a bare name is an empty path, which cannot be opened.
+/// Returns the directory that contains `path`, or `.` for a bare file name. `Path::parent` returns
+/// an empty path in that case, which cannot be opened.
 fn parent_dir(path: &Path) -> &Path {
     let named = path.parent().filter(|dir| !dir.as_os_str().is_empty());
     named.unwrap_or(Path::new("."))
@@ -53,12 +58,12 @@ fn open(path: &Path, flags: i32) -> io::Result<File> {
     options.read(true).custom_flags(flags).open(path)
 }
 
-/// User and group of a directory that belongs to another user, if this process is root. It then gives them what
-/// it creates there. Where it lacks the capability to do so, the files stay root's.
+/// Returns the user and group of `dir` if this process runs as root and another user owns `dir`.
+/// Callers `chown` new files to that user. They ignore failures, because root may lack `CAP_CHOWN`.
 fn foreign_owner(dir: &Path) -> Option<(u32, u32)> {
-    let found = fs::metadata(dir).ok()?;
-    let is_foreign = geteuid().is_root() && found.uid() != 0;
-    is_foreign.then(|| (found.uid(), found.gid()))
+    let meta = fs::metadata(dir).ok()?;
+    let is_foreign = geteuid().is_root() && meta.uid() != 0;
+    is_foreign.then(|| (meta.uid(), meta.gid()))
 }
 
 /// The problem for a failed file operation; `verb` names the operation.
@@ -66,13 +71,14 @@ fn io_problem(verb: &str, path: &Path, error: &io::Error) -> Problem {
     let code = match error.kind() {
         io::ErrorKind::NotFound => "key.unknown",
         io::ErrorKind::PermissionDenied => "storage.denied",
+        // `O_NOFOLLOW` fails with `ELOOP` if the path is a symlink.
         _ if error.raw_os_error() == Some(libc::ELOOP) => "file.unreadable",
         _ => "storage.failed",
     };
     Problem::new(code, format!("cannot {verb} {}: {error}", path.display()))
 }
 
-/// Replaces the error code `key.unknown`, for files on the command line that need not be keys.
+/// Changes the error code `key.unknown` to `file.unreadable`, for files that are not keys.
 pub(crate) fn as_file_problem(problem: Problem) -> Problem {
     match problem.code.as_str() {
         "key.unknown" => Problem::new("file.unreadable", problem.detail),
@@ -88,7 +94,7 @@ fn with_path(path: &Path, mut problem: Problem) -> Problem {
     problem
 }
 
-/// Rejects a file that group or others can read.
+/// Rejects a regular file whose mode grants any access to the group or to others.
 pub(crate) fn check_mode(path: &Path) -> Result<(), Problem> {
     let meta = fs::metadata(path).map_err(|error| io_problem("read", path, &error))?;
     let mode = meta.permissions().mode() & 0o777;
@@ -101,13 +107,14 @@ pub(crate) fn check_mode(path: &Path) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Reads a file of at most `max` bytes.
+/// Reads a file of at most `max` bytes. A longer file fails with `key.malformed`.
 pub(crate) fn read_limited(path: &Path, max: u64) -> Result<Vec<u8>, Problem> {
     read_opened(File::open(path), path, max)
 }
 
-/// As [`read_limited`], for files that this process may write back. Root follows no link in a directory of another
-/// user, who would then own a copy of what it leads to.
+/// Like [`read_limited`], for files that this process may write back. Root does not follow symlinks
+/// in another user's directory, because writing the file back would give that user a copy of the
+/// link's target.
 pub(crate) fn read_private(path: &Path, max: u64) -> Result<Vec<u8>, Problem> {
     let flags = match foreign_owner(parent_dir(path)) {
         Some(_) => libc::O_NOFOLLOW,
@@ -141,7 +148,8 @@ pub(crate) fn write_private(path: &Path, bytes: &[u8]) -> Result<(), Problem> {
     let dir = parent_dir(path);
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let temp = dir.join(format!(".{name}.tmp-{}", std::process::id()));
-    // Left behind by an interrupted process, or a link by another user, which root must not follow.
+    // The temporary path may hold a file of an interrupted process, or a symlink that another user
+    // created and that root must not follow.
     drop(fs::remove_file(&temp));
     let write = || -> io::Result<()> {
         let mut file = OpenOptions::new()
@@ -165,15 +173,15 @@ pub(crate) fn write_private(path: &Path, bytes: &[u8]) -> Result<(), Problem> {
 
 /// Checks the name of a key, which becomes part of a file name.
 pub(crate) fn check_name(name: &str) -> Result<(), Problem> {
-    let plain = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
-    if name.is_empty() || name.len() > 64 || !name.chars().all(plain) {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
+    if name.is_empty() || name.len() > 64 || !name.chars().all(is_allowed) {
         let text = format!("{name:?}: a name has 1 to 64 letters, digits, - or _");
         return Err(Problem::new("usage", text).hint("palisade keys new --role ROLE --name NAME"));
     }
     Ok(())
 }
 
-/// The path of a new key; an existing one is never overwritten.
+/// Returns the path for a new key in the directory `keys`. Fails if that file already exists.
 fn new_key_path(keys: &Path, role: KeyRole, name: &str) -> Result<PathBuf, Problem> {
     check_name(name)?;
     private_dir(keys)?;
@@ -207,13 +215,14 @@ pub(crate) fn add(keys: &Path, name: &str, role: KeyRole, store: &Keystore) -> R
     write_private(&path, store.to_text().as_bytes())
 }
 
-/// Reads a key file of any tool without decrypting it.
+/// Reads a key file without decrypting it. The file may come from another tool and have no label.
 pub(crate) fn read_keystore(path: &Path) -> Result<Keystore, Problem> {
     let bytes = read_private(path, KEY_FILE_BYTES_MAX)?;
     Keystore::parse(&bytes).map_err(|problem| with_path(path, problem))
 }
 
-/// Reads a key file of a home without decrypting it. Others must not be able to read it.
+/// Reads one of Palisade's own key files without decrypting it. The file must have a label and be
+/// accessible to its owner only.
 pub(crate) fn load(path: &Path) -> Result<KeyFile, Problem> {
     check_mode(path)?;
     let store = read_keystore(path)?;
@@ -235,7 +244,8 @@ pub(crate) fn load(path: &Path) -> Result<KeyFile, Problem> {
     })
 }
 
-/// All key files of a directory, by name.
+/// Loads all key files of a directory, sorted by file name. Fails if [`load`] rejects any of its
+/// `.json` files.
 pub(crate) fn list(keys: &Path) -> Result<Vec<KeyFile>, Problem> {
     let entries = match fs::read_dir(keys) {
         Ok(entries) => entries,
@@ -244,7 +254,7 @@ pub(crate) fn list(keys: &Path) -> Result<Vec<KeyFile>, Problem> {
     };
     let mut paths: Vec<PathBuf> = entries
         .filter_map(|entry| entry.ok().map(|entry| entry.path()))
-        .filter(|path| path.extension().is_some_and(|ending| ending == "json"))
+        .filter(|path| path.extension().is_some_and(|ext| ext == "json"))
         .collect();
     paths.sort();
     paths.iter().map(|path| load(path)).collect()
@@ -267,6 +277,7 @@ impl KeyFile {
         write_private(&self.path, self.store.labelled(label).to_text().as_bytes())
     }
 
+    /// The public key from the unencrypted label. Not for VRF keys, which have another type.
     pub(crate) fn public(&self) -> Result<PublicKey, Problem> {
         self.label.public_key.parse().map_err(|_| {
             let text = "the label's public key is malformed";
@@ -309,11 +320,11 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         let key = SecretKey::from_bytes(&[3; 32]).unwrap();
         let path = create(home.path(), "a", &key, b"", label(&key)).unwrap();
-        let whole = fs::read_to_string(&path).unwrap();
-        let said = |text: &str| {
+        let valid = fs::read_to_string(&path).unwrap();
+        let assert_malformed = |text: &str| {
             fs::write(&path, text).unwrap();
             let problem = load(&path)
-                .and_then(|found| found.public().and_then(|_| found.decrypt(b"")))
+                .and_then(|file| file.public().and_then(|_| file.decrypt(b"")))
                 .unwrap_err();
             assert_eq!(problem.code, "key.malformed");
             assert!(
@@ -322,10 +333,10 @@ mod tests {
                 problem.detail
             );
         };
-        said("{");
-        said(&whole.replace("\"version\": 3", "\"version\": 4"));
-        said(&whole.replace(&key.public().to_string(), "02ab"));
-        said(&whole.replace("\"iv\": \"", "\"iv\": \"0"));
+        assert_malformed("{");
+        assert_malformed(&valid.replace("\"version\": 3", "\"version\": 4"));
+        assert_malformed(&valid.replace(&key.public().to_string(), "02ab"));
+        assert_malformed(&valid.replace("\"iv\": \"", "\"iv\": \"0"));
     }
 
     #[test]
@@ -340,7 +351,7 @@ mod tests {
         assert_eq!((other.as_str(), key.as_str()), ("other", "key"));
     }
 
-    /// Goal: root copies no key to whoever has put a link to it into their home.
+    /// Goal: a user cannot make root copy a key by placing a symlink to it in their own home.
     #[test]
     fn root_follows_no_links_of_other_users() {
         let [home, other] = [(); 2].map(|()| tempfile::tempdir().unwrap());

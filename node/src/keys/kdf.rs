@@ -1,4 +1,7 @@
-//! Key derivation from passwords, with limits on the cost that a key file can demand.
+//! Derives the encryption key of a key file from its password, with scrypt or PBKDF2.
+//!
+//! The parameters come from the file, which may be untrusted. Parameters that would need too much
+//! memory or time are rejected with the error `key.bomb` before any work is done.
 
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use serde::{Deserialize, Serialize};
@@ -7,11 +10,11 @@ use zeroize::Zeroizing;
 
 use crate::problem::Problem;
 
-/// Maximum memory for scrypt.
+/// Maximum size of scrypt's table.
 const SCRYPT_BYTES_MAX: u64 = 512 << 20;
 /// Maximum of scrypt's parallelization parameter `p`, which multiplies the time.
 const SCRYPT_P_MAX: u32 = 16;
-/// Maximum iterations of PBKDF2, which take a few seconds.
+/// Maximum number of PBKDF2 iterations; this many take a few seconds.
 const PBKDF2_ITERATIONS_MAX: u32 = 10_000_000;
 /// Length of the derived key, fixed by the file format.
 const DERIVED_BYTES: u32 = 32;
@@ -25,13 +28,15 @@ pub(crate) const LOG_N_DEV: u8 = 12;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kdf", content = "kdfparams", rename_all = "lowercase")]
 pub(crate) enum Kdf {
-    /// The function for new files.
+    /// New key files always use scrypt.
     Scrypt {
         /// Length of the derived key in bytes.
         dklen: u32,
         /// Cost, a power of two.
         n: u64,
+        /// Block size, in units of 128 bytes.
         r: u32,
+        /// Parallelization parameter, which multiplies the time.
         p: u32,
         salt: String,
     },
@@ -47,7 +52,7 @@ pub(crate) enum Kdf {
 }
 
 impl Kdf {
-    /// scrypt with our parameters and this salt.
+    /// Returns the scrypt parameters for a new key file, with a cost of `2^log_n`.
     pub(crate) fn scrypt(log_n: u8, salt: &[u8; 32]) -> Self {
         Self::Scrypt {
             dklen: DERIVED_BYTES,
@@ -91,7 +96,7 @@ impl Kdf {
 }
 
 fn check_scrypt(dklen: u32, n: u64, r: u32, p: u32) -> Result<(), Problem> {
-    // scrypt uses 128 * n * r bytes of memory (RFC 7914).
+    // The table has 128 * n * r bytes (RFC 7914). The buffer of 128 * p * r bytes is not counted.
     let memory = n
         .checked_mul(u64::from(r))
         .and_then(|size| size.checked_mul(128));
@@ -199,7 +204,7 @@ mod tests {
 
     #[test]
     fn invalid_kdf_parameters_are_malformed() {
-        let odd = [
+        let invalid = [
             scrypt_of(3, 8, 1),
             scrypt_of(1, 8, 1),
             scrypt_of(1 << 12, 0, 1),
@@ -225,7 +230,7 @@ mod tests {
                 salt: "ab".into(),
             },
         ];
-        for kdf in odd {
+        for kdf in invalid {
             assert_eq!(
                 kdf.derive(b"x").unwrap_err().code,
                 "key.malformed",

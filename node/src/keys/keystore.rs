@@ -1,4 +1,5 @@
-//! Encrypted key files: Web3 secret storage version 3 with an additional object `palisade`.
+//! Format of encrypted key files: Ethereum's Web3 Secret Storage, version 3, with an additional
+//! JSON object `palisade` that holds the key's [`KeyLabel`].
 //!
 //! scrypt or PBKDF2 derives 32 bytes from the password. The first 16 are the AES-128-CTR key; the
 //! last 16 and the ciphertext are hashed with Keccak-256 to detect a wrong password.
@@ -18,6 +19,7 @@ type Aes128Ctr = ctr::Ctr128BE<aes::Aes128>;
 /// Maximum size of a key file.
 pub(crate) const KEY_FILE_BYTES_MAX: u64 = 16 << 10;
 
+/// The JSON content of a key file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Keystore {
     /// ethers.js writes `Crypto`.
@@ -60,8 +62,8 @@ struct CipherParams {
     iv: String,
 }
 
-fn malformed(what: &str) -> Problem {
-    Problem::new("key.malformed", what)
+fn malformed(detail: &str) -> Problem {
+    Problem::new("key.malformed", detail)
 }
 
 /// Random bytes from the operating system.
@@ -118,6 +120,7 @@ impl Keystore {
         }
     }
 
+    /// Parses a key file and checks its version and cipher, without decrypting it.
     pub(crate) fn parse(bytes: &[u8]) -> Result<Self, Problem> {
         if u64::try_from(bytes.len()).unwrap_or(u64::MAX) > KEY_FILE_BYTES_MAX {
             return Err(malformed("the file is too long for a key"));
@@ -161,6 +164,7 @@ impl Keystore {
         }
     }
 
+    /// Encodes the key file as indented JSON.
     pub(crate) fn to_text(&self) -> String {
         let mut text = serde_json::to_string_pretty(self).unwrap_or_default();
         text.push('\n');
@@ -240,7 +244,8 @@ mod tests {
         );
     }
 
-    /// Goal: key files of ethers.js are accepted, which names a member `Crypto` and adds others.
+    /// Goal: key files of ethers.js are accepted. They spell `Crypto` with a capital letter and
+    /// have additional members.
     #[test]
     fn key_files_of_ethers_decrypt() {
         let members = r#"{"address":"0x008aeeda","x-ethers":{"version":"0.1"},"Crypto":"#;

@@ -7,8 +7,8 @@ use zeroize::Zeroizing;
 use super::KeyRole;
 use crate::problem::Problem;
 
-/// The BIP-44 path of a role's key, with SLIP-44's coin type for testnets. `None` for keys that are
-/// never derived from a mnemonic.
+/// Returns the BIP-44 path of a role's key, with coin type 1, which SLIP-44 assigns to testnets.
+/// Returns `None` for roles whose keys are never derived from a mnemonic.
 pub(crate) fn derivation_path(role: KeyRole, index: u32) -> Option<String> {
     let account = match role {
         KeyRole::Wallet => 0,
@@ -20,19 +20,19 @@ pub(crate) fn derivation_path(role: KeyRole, index: u32) -> Option<String> {
 
 /// Derives a role's key from a mnemonic.
 pub(crate) fn derive(phrase: &str, role: KeyRole, index: u32) -> Result<SecretKey, Problem> {
-    let refused = |text: String| Problem::new("key.mnemonic", text);
+    let invalid = |text: String| Problem::new("key.mnemonic", text);
     // With a probability of 2^-127 a path yields no key; BIP-32 then requires the next index.
-    let no_key = || refused("this path yields no key; use the next index".to_owned());
+    let no_key = || invalid("this path yields no key; use the next index".to_owned());
     let words = bip39::Mnemonic::parse_in(bip39::Language::English, phrase.trim())
-        .map_err(|error| refused(error.to_string()))?;
+        .map_err(|error| invalid(error.to_string()))?;
     let path = derivation_path(role, index)
-        .ok_or_else(|| refused(format!("{role} keys are never derived from a mnemonic")))?;
+        .ok_or_else(|| invalid(format!("{role} keys are never derived from a mnemonic")))?;
     let seed = Zeroizing::new(words.to_seed(""));
     let mut key = XPrv::new(&seed[..]).map_err(|_| no_key())?;
     for step in path.split('/').skip(1) {
         let step: ChildNumber = step
             .parse()
-            .map_err(|_| refused(format!("index {index} is too large")))?;
+            .map_err(|_| invalid(format!("index {index} is too large")))?;
         key = key.derive_child(step).map_err(|_| no_key())?;
     }
     SecretKey::from_bytes(&Zeroizing::new(key.to_bytes())).map_err(|_| no_key())
@@ -52,7 +52,8 @@ mod tests {
 
     const HARDENED: u32 = ChildNumber::HARDENED_FLAG;
 
-    fn walk(seed: &str, steps: &[u32]) -> String {
+    /// Derives along `steps` and returns the private key and the chain code in hexadecimal.
+    fn derive_path(seed: &str, steps: &[u32]) -> String {
         let mut key = XPrv::new(&hex::decode(seed).unwrap()).unwrap();
         for step in steps {
             key = key.derive_child(ChildNumber(*step)).unwrap();
@@ -105,11 +106,11 @@ mod tests {
             ),
         ];
         for (seed, steps, expected) in cases {
-            assert_eq!(&walk(seed, steps), expected, "{steps:?}");
+            assert_eq!(&derive_path(seed, steps), expected, "{steps:?}");
         }
     }
 
-    /// BIP-39's vector for `legal winner …` with the passphrase `TREZOR`, and a wrong check sum.
+    /// BIP-39's vector for `legal winner …` with the passphrase `TREZOR`, and a wrong checksum.
     #[test]
     fn bip39_test_vector() {
         let phrase = "legal winner thank year wave sausage worth useful legal winner thank yellow";

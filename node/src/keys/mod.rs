@@ -1,8 +1,9 @@
 //! Keys of the node and of its users: derivation, encrypted files and passwords.
 //!
-//! Hot keys (consensus, session, vrf, peer) are generated on their host and never derived from a
-//! mnemonic, so that restoring a backup cannot create a second signer. Wallet and operator keys are
-//! derived from a mnemonic.
+//! Hot keys are the keys that the running node signs with: consensus, session, VRF and peer. They
+//! are generated on their host and never derived from a mnemonic, so that restoring a backup cannot
+//! create a second signer. Wallet keys (for a client's account) and operator keys (for the account
+//! that owns a validator) are derived from a mnemonic.
 
 pub(crate) mod dev;
 pub(crate) mod file;
@@ -26,7 +27,8 @@ pub(crate) enum KeyRole {
     Wallet,
     Operator,
     Consensus,
-    /// Signs commits, reveals, activations of stake, evidence, peer proofs and own block headers.
+    /// Signs commits and reveals of job results, stake activations, evidence, peer proofs and the
+    /// headers of proposed blocks.
     Session,
     /// Computes the validator's contribution to the randomness that selects committees.
     Vrf,
@@ -55,8 +57,8 @@ impl KeyRole {
         }
     }
 
-    /// The public key in hexadecimal. That of a VRF key is derived differently from the same
-    /// secret.
+    /// Returns the public key in hexadecimal. The VRF role derives its public key from the secret
+    /// differently from the other roles.
     pub(crate) fn public_text(self, key: &SecretKey) -> String {
         match self {
             Self::Vrf => VrfSecretKey::from_bytes(&key.expose()).public().to_string(),

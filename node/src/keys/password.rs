@@ -1,4 +1,4 @@
-//! Reads passwords from a file, the service manager's credentials or the terminal. Arguments and
+//! Reads keystore passwords from a file, a systemd credential or the terminal. Arguments and
 //! environment variables are not supported, because other processes can read them.
 
 use std::io::{BufRead as _, IsTerminal as _, Write as _};
@@ -12,15 +12,15 @@ use crate::problem::Problem;
 
 const PASSWORD_BYTES_MAX: u64 = 4096;
 
-/// Reads the password of an existing key: from the given file, else from the credential
-/// `keystore-password` of the service manager, else from the terminal.
-pub(crate) fn read(given: Option<&Path>) -> Result<Zeroizing<Vec<u8>>, Problem> {
-    read_file(given).unwrap_or_else(|| prompt("Password: "))
+/// Reads the password of an existing key. The sources are, in order: `password_file`, the systemd
+/// credential `keystore-password`, and the terminal.
+pub(crate) fn read(password_file: Option<&Path>) -> Result<Zeroizing<Vec<u8>>, Problem> {
+    read_file(password_file).unwrap_or_else(|| prompt("Password: "))
 }
 
 /// As [`read`], for a new key. On the terminal, the password must be typed twice.
-pub(crate) fn read_new(given: Option<&Path>) -> Result<Zeroizing<Vec<u8>>, Problem> {
-    if let Some(password) = read_file(given) {
+pub(crate) fn read_new(password_file: Option<&Path>) -> Result<Zeroizing<Vec<u8>>, Problem> {
+    if let Some(password) = read_file(password_file) {
         return password;
     }
     let first = prompt("Password: ")?;
@@ -30,13 +30,14 @@ pub(crate) fn read_new(given: Option<&Path>) -> Result<Zeroizing<Vec<u8>>, Probl
     Ok(first)
 }
 
-/// The password in the given file or the credential; `None` if there is neither.
-fn read_file(given: Option<&Path>) -> Option<Result<Zeroizing<Vec<u8>>, Problem>> {
+/// Reads the password from `password_file` or the systemd credential. Returns `None` if there is
+/// neither.
+fn read_file(password_file: Option<&Path>) -> Option<Result<Zeroizing<Vec<u8>>, Problem>> {
     let credential = || {
         let dir = std::env::var_os("CREDENTIALS_DIRECTORY")?;
         Some(PathBuf::from(dir).join("keystore-password")).filter(|path| path.exists())
     };
-    let path = given.map(Path::to_owned).or_else(credential)?;
+    let path = password_file.map(Path::to_owned).or_else(credential)?;
     Some(parse_file(&path))
 }
 
@@ -61,22 +62,23 @@ fn terminal_problem(error: impl std::fmt::Display) -> Problem {
     )
 }
 
+/// Prints `text` on stderr and reads one line from the terminal with echo turned off.
 fn prompt(text: &str) -> Result<Zeroizing<Vec<u8>>, Problem> {
     let stdin = std::io::stdin();
     if !stdin.is_terminal() {
         let text = "stdin is not a terminal";
         return Err(Problem::new("key.password_missing", text));
     }
-    let before = termios::tcgetattr(&stdin).map_err(terminal_problem)?;
-    let mut silent = before.clone();
-    silent.local_flags.remove(termios::LocalFlags::ECHO);
-    termios::tcsetattr(&stdin, termios::SetArg::TCSANOW, &silent).map_err(terminal_problem)?;
+    let original = termios::tcgetattr(&stdin).map_err(terminal_problem)?;
+    let mut no_echo = original.clone();
+    no_echo.local_flags.remove(termios::LocalFlags::ECHO);
+    termios::tcsetattr(&stdin, termios::SetArg::TCSANOW, &no_echo).map_err(terminal_problem)?;
     let mut stderr = std::io::stderr();
     drop(write!(stderr, "{text}").and_then(|()| stderr.flush()));
     let mut line = Zeroizing::new(String::new());
     let read = stdin.lock().read_line(&mut line);
     drop(writeln!(stderr));
-    termios::tcsetattr(&stdin, termios::SetArg::TCSANOW, &before).map_err(terminal_problem)?;
+    termios::tcsetattr(&stdin, termios::SetArg::TCSANOW, &original).map_err(terminal_problem)?;
     read.map_err(terminal_problem)?;
     Ok(Zeroizing::new(
         line.trim_end_matches(['\r', '\n']).as_bytes().to_vec(),

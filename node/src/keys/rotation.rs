@@ -1,13 +1,18 @@
-//! Files of a rotation, in which new keys replace the validator's consensus, session or VRF key.
+//! Manages the key files during a key rotation, in which new keys replace the validator's
+//! consensus, session or VRF key.
 //!
 //! ```text
-//! keys/next/NAME      made by `palisade validator rotate`; signs from the height that the chain sets
-//! keys/next/until     last height at which a block may include the rotation
-//! keys/NAME           moved here once its predecessor is no longer needed
-//! keys/retired/KEY    archived; never read again
+//! keys/ROLE-NAME.json            current key
+//! keys/next/ROLE-NAME.json       next key, which signs from a height that the chain sets
+//! keys/next/until                last height at which a block may include the rotation transaction
+//! keys/retired/ROLE-PUBKEY.json  archived key, which is never read again
 //! ```
-//! The node loads the keys of the first two folders and signs with those that are valid on the chain, so it
-//! can be interrupted between any two steps.
+//! `palisade validator rotate` makes the node create the next key. Once the current key is no
+//! longer needed, `run::finish_rotation` archives it and moves the next key into its place. The
+//! node loads both keys and signs with the one that is valid on the chain, so a rotation can be
+//! interrupted between any two steps.
+//!
+//! The parameter `keys` of the functions in this module is the path of the folder `keys/`.
 
 use std::fmt;
 use std::fs::{self, File};
@@ -32,8 +37,8 @@ fn next_dir(keys: &Path) -> PathBuf {
     keys.join("next")
 }
 
-/// Excludes other threads from the next keys. Concurrent requests would each create a key, and one file would
-/// replace the other.
+/// Serializes access to `keys/next`. Without the lock, concurrent requests would each create a key,
+/// and one key file would overwrite the other.
 fn lock_next_keys() -> MutexGuard<'static, ()> {
     static NEXT_KEYS: Mutex<()> = Mutex::new(());
     NEXT_KEYS.lock().unwrap_or_else(PoisonError::into_inner)
@@ -58,12 +63,13 @@ fn find(dir: &Path, role: KeyRole) -> Result<Option<KeyFile>, Problem> {
     Ok(found.find(|key| key.label.role == role))
 }
 
-/// The key of a role that is to replace the present one, if there is any.
+/// Returns the next key of a role, if a rotation has created one.
 pub(crate) fn find_next(keys: &Path, role: KeyRole) -> Result<Option<KeyFile>, Problem> {
     find(&next_dir(keys), role)
 }
 
-/// Fails if a rotation is unfinished. For operations on the keys of a home that would omit the next ones.
+/// Fails if a rotation is unfinished. Commands that work only on the current keys call this,
+/// because they would miss the next keys.
 pub(crate) fn check_finished(keys: &Path) -> Result<(), Problem> {
     for role in ROTATED_ROLES {
         if let Some(next) = find_next(keys, role)? {
@@ -82,7 +88,8 @@ pub(crate) fn is_unfinished(keys: &Path) -> bool {
     next_dir(keys).exists()
 }
 
-/// Archives a key and moves the next one of its role to its path. After an interruption it can be repeated.
+/// Archives the current key of a role and moves the next key into its place. Calling it again after
+/// an interruption completes the move.
 pub(crate) fn replace(keys: &Path, role: KeyRole) -> Result<(), Problem> {
     let _guard = lock_next_keys();
     let Some(next) = find_next(keys, role)? else {
@@ -96,8 +103,9 @@ pub(crate) fn replace(keys: &Path, role: KeyRole) -> Result<(), Problem> {
     remove_empty_next_dir(keys)
 }
 
-/// Archives the next key of a role, unless a block after `height` may still include its rotation. The caller has
-/// checked that the key is not registered at `height`. Returns whether it was archived.
+/// Abandons a rotation by archiving the next key, unless a block after `height` may still include
+/// the rotation transaction. The caller must have checked that the key is not registered on the
+/// chain at `height`. Returns whether the key was archived.
 pub(crate) fn give_up(keys: &Path, role: KeyRole, height: Height) -> Result<bool, Problem> {
     let _guard = lock_next_keys();
     match find_next(keys, role)? {
@@ -110,7 +118,7 @@ pub(crate) fn give_up(keys: &Path, role: KeyRole, height: Height) -> Result<bool
     }
 }
 
-/// Moves a key to a folder from which no program reads it again.
+/// Moves a key to `keys/retired`.
 pub(crate) fn archive(keys: &Path, key: &KeyFile) -> Result<(), Problem> {
     let retired = keys.join("retired");
     file::private_dir(&retired)?;
@@ -118,7 +126,7 @@ pub(crate) fn archive(keys: &Path, key: &KeyFile) -> Result<(), Problem> {
     move_file(&key.path, &retired.join(name))
 }
 
-/// Removes the folder of next keys if it holds none.
+/// Removes `keys/next`, including the file `until`, if it contains no key.
 fn remove_empty_next_dir(keys: &Path) -> Result<(), Problem> {
     let dir = next_dir(keys);
     if file::list(&dir)?.is_empty() {
@@ -127,7 +135,8 @@ fn remove_empty_next_dir(keys: &Path) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Finishes replacements that were interrupted between their steps.
+/// Completes each [`replace`] that was interrupted after it had archived the current key. The node
+/// calls this at startup.
 pub(crate) fn resume(keys: &Path) -> Result<(), Problem> {
     for role in ROTATED_ROLES {
         if is_unfinished(keys) && find(keys, role)?.is_none() {
@@ -147,7 +156,7 @@ fn move_file(from: &Path, to: &Path) -> Result<(), Problem> {
         );
         Problem::new("storage.failed", text)
     })?;
-    // The new name first: the file must never be in neither folder.
+    // Sync the destination first, so that a crash cannot lose the file from both folders.
     [to, from].iter().try_for_each(|path| sync_parent(path))
 }
 
@@ -174,7 +183,7 @@ impl fmt::Debug for KeyFolder {
 }
 
 impl KeyFolder {
-    /// Opens a key. Development keys have an empty password.
+    /// Decrypts a key. Development keys have an empty password.
     pub(crate) fn decrypt(&self, key: &KeyFile) -> Result<SecretKey, Problem> {
         match key.label.dev {
             true => key.decrypt(b""),
@@ -182,8 +191,8 @@ impl KeyFolder {
         }
     }
 
-    /// The key that is to replace the present one of a role, in a transaction that is valid up to the height
-    /// `until`. It is made unless a rotation was begun before.
+    /// Returns the next key of a role, and creates it unless an earlier call already has. Also
+    /// records `until`, the last height at which the rotation transaction is valid.
     pub(crate) fn next_key(&self, role: KeyRole, until: Height) -> Result<SecretKey, Problem> {
         let _guard = lock_next_keys();
         let key = match find_next(&self.path, role)? {
@@ -200,13 +209,17 @@ impl KeyFolder {
             let text = format!("no {role} key in {}", self.path.display());
             return Err(Problem::new("key.unknown", text));
         };
-        // The next start needs one password for all keys, and it may have been changed while the node runs.
+        // All keys must share one password for the next start. Check that the password in memory
+        // still opens the current key, because the operator may have changed it since startup.
         self.decrypt(&current).map_err(|problem| {
             problem
-                .hint("Start the node with its present password, then palisade validator rotate.")
+                .hint("Start the node with its current password, then palisade validator rotate.")
         })?;
+        // The helper is shared with testnets, but uses the operating system's randomness.
         let key = testnet::home::random_key()
             .map_err(|error| Problem::new("internal", format!("{error:#}")))?;
+        // The successor of a development key is random, but keeps the label `dev` and with it the
+        // empty password.
         let label = KeyLabel {
             public_key: role.public_text(&key),
             created: clock::rfc3339(clock::unix_seconds()),
@@ -249,7 +262,7 @@ mod tests {
 
     /// Goal: concurrent requests do not replace the file of a key that may be registered on the chain.
     #[test]
-    fn requests_at_once_get_the_same_key() {
+    fn concurrent_requests_get_the_same_key() {
         let home = tempfile::tempdir().unwrap();
         let (folder, _) = folder(home.path());
         let keys = std::thread::scope(|scope| {
@@ -261,7 +274,8 @@ mod tests {
         assert_eq!(keys, [stored.public().unwrap(); 4]);
     }
 
-    /// Goal: the next start can open the new key.
+    /// Goal: a new key is never encrypted with an outdated password, because the next start could
+    /// not decrypt it.
     #[test]
     fn no_key_is_made_with_an_old_password() {
         let home = tempfile::tempdir().unwrap();
@@ -278,7 +292,7 @@ mod tests {
 
     /// Goal: a rotation can be continued after an interruption at any step, and the old key is archived.
     #[test]
-    fn keys_change_places_in_steps_that_can_be_repeated() {
+    fn interrupted_rotation_can_be_resumed() {
         for interrupted in [false, true] {
             let home = tempfile::tempdir().unwrap();
             let (folder, old) = folder(home.path());
@@ -286,7 +300,7 @@ mod tests {
             let next = folder.next_key(ROLE, UNTIL).unwrap();
             assert_ne!(next.public(), old.public());
             let again = folder.next_key(ROLE, UNTIL).unwrap();
-            assert_eq!(again.public(), next.public(), "begun before");
+            assert_eq!(again.public(), next.public(), "key is reused");
             resume(keys).unwrap();
             assert!(is_unfinished(keys), "the old key may still sign");
             if interrupted {
@@ -309,8 +323,8 @@ mod tests {
         }
     }
 
-    /// Goal: a rotation that the chain has refused does not block other operations on the keys for ever, and no
-    /// key is given up that a block may still register.
+    /// Goal: a rotation that the chain has refused does not block other key commands forever, and a
+    /// key is not archived while a block may still register it.
     #[test]
     fn next_keys_are_given_up_when_no_block_can_include_them() {
         let home = tempfile::tempdir().unwrap();

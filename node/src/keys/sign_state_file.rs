@@ -1,5 +1,9 @@
-//! JSON file format for moving a consensus key with its sign-state to another host: a version 3 key file with
-//! the additional member `sign_state`.
+//! File format for moving a consensus key to another host, used by `palisade keys export` and
+//! `import`. It is a [`Keystore`] file with the additional JSON member `sign_state`.
+//!
+//! The sign-state is the key's slashing protection data: the last height, round and step that it
+//! signed, and the commits to job results that the validator has made. The new host needs it to
+//! avoid double signing.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -22,6 +26,7 @@ const SCHEMA: &str = "palisade.sign-state/1";
 /// Maximum size of a file: enough for a hundred thousand commits to job results.
 const FILE_BYTES_MAX: u64 = 32 << 20;
 
+/// The JSON form of a sign-state.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct SignStateFile {
@@ -34,10 +39,13 @@ pub(crate) struct SignStateFile {
     commits: Vec<CommitEntry>,
 }
 
+/// The commit (a salted hash of a result) that the validator made for one seat, which is its place
+/// in a job's committee.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 #[serde(deny_unknown_fields)]
 struct CommitEntry {
     job: String,
+    /// Number of the job's committee draw, starting at 0.
     attempt: u32,
     seat: u16,
     commit: String,
@@ -59,8 +67,8 @@ pub(crate) fn seat_json(key: &SeatKey) -> Value {
 
 impl SignStateFile {
     /// Converts a sign-state to its JSON form.
-    pub(crate) fn of(found: &SignStateExport) -> Self {
-        let commits = found.commits.iter().map(|(key, commit)| CommitEntry {
+    pub(crate) fn of(export: &SignStateExport) -> Self {
+        let commits = export.commits.iter().map(|(key, commit)| CommitEntry {
             job: key.job.to_string(),
             attempt: key.attempt,
             seat: key.seat,
@@ -68,30 +76,30 @@ impl SignStateFile {
         });
         Self {
             schema: SCHEMA.to_owned(),
-            genesis_hash: found.identity.chain.to_string(),
-            public_key: found.identity.public_key.to_string(),
-            height: found.point.height.0,
-            round: found.point.round.0,
-            step: step_name(found.point.step).to_owned(),
+            genesis_hash: export.identity.chain.to_string(),
+            public_key: export.identity.public_key.to_string(),
+            height: export.point.height.0,
+            round: export.point.round.0,
+            step: step_name(export.point.step).to_owned(),
             commits: commits.collect(),
         }
     }
 
     fn parse(value: Value) -> Result<SignStateExport, String> {
-        let found: Self = serde_json::from_value(value).map_err(|error| error.to_string())?;
-        if found.schema != SCHEMA {
-            return Err(format!("schema is {}, not {SCHEMA}", found.schema));
+        let parsed: Self = serde_json::from_value(value).map_err(|error| error.to_string())?;
+        if parsed.schema != SCHEMA {
+            return Err(format!("schema is {}, not {SCHEMA}", parsed.schema));
         }
         let identity = SignerIdentity {
-            chain: field("genesis_hash", found.genesis_hash.parse::<ChainId>())?,
-            public_key: public_key(&found.public_key)?,
+            chain: field("genesis_hash", parsed.genesis_hash.parse::<ChainId>())?,
+            public_key: public_key(&parsed.public_key)?,
         };
         let mut steps = [Step::Propose, Step::Prevote, Step::Precommit].into_iter();
-        let Some(step) = steps.find(|step| step_name(*step) == found.step) else {
-            return Err(format!("unknown step {:?}", found.step));
+        let Some(step) = steps.find(|step| step_name(*step) == parsed.step) else {
+            return Err(format!("unknown step {:?}", parsed.step));
         };
         let mut commits = BTreeMap::new();
-        for row in found.commits {
+        for row in parsed.commits {
             let key = SeatKey {
                 job: field("job", row.job.parse::<JobId>())?,
                 attempt: row.attempt,
@@ -106,8 +114,8 @@ impl SignStateFile {
         Ok(SignStateExport {
             identity,
             point: SignPoint {
-                height: Height(found.height),
-                round: Round(found.round),
+                height: Height(parsed.height),
+                round: Round(parsed.round),
                 step,
             },
             commits,
@@ -120,6 +128,7 @@ fn public_key(text: &str) -> Result<PublicKey, String> {
     field("public_key", PublicKey::from_slice(&bytes))
 }
 
+/// Prefixes a parse error with the name of the JSON member.
 fn field<T, E: std::fmt::Display>(name: &str, parsed: Result<T, E>) -> Result<T, String> {
     parsed.map_err(|error| format!("{name}: {error}"))
 }
@@ -132,14 +141,15 @@ pub(crate) struct ExportedKey {
     pub(crate) sign_state: SignStateExport,
 }
 
-/// The file of a key with its sign-state, as one line of JSON.
-pub(crate) fn exported_text(key: &KeyFile, found: &SignStateExport) -> String {
+/// Encodes a key and its sign-state as one line of JSON. The `moved` mark is cleared, so that the
+/// new host can use the key.
+pub(crate) fn exported_text(key: &KeyFile, export: &SignStateExport) -> String {
     let label = KeyLabel {
         moved: false,
         ..key.label.clone()
     };
     let mut value = json!(key.store.labelled(label));
-    value["sign_state"] = json!(SignStateFile::of(found));
+    value["sign_state"] = json!(SignStateFile::of(export));
     format!("{value}\n")
 }
 
@@ -213,8 +223,8 @@ mod tests {
     /// Goal: an invalid file is rejected, and the error names the JSON member at fault.
     #[test]
     fn malformed_exports_name_the_member() {
-        let right = json!(SignStateFile::of(&export())).to_string();
-        assert!(parse(&right).is_ok());
+        let valid = json!(SignStateFile::of(&export())).to_string();
+        assert!(parse(&valid).is_ok());
         let key = export().identity.public_key.to_string();
         let cases = [
             ("sign-state/1", "sign-state/2", "schema"),
@@ -225,8 +235,8 @@ mod tests {
             (",\"round\":1", "", "round"),
         ];
         for (from, to, named) in cases {
-            assert!(right.contains(from), "{from} in {right}");
-            let error = parse(&right.replacen(from, to, 1)).unwrap_err();
+            assert!(valid.contains(from), "{from} in {valid}");
+            let error = parse(&valid.replacen(from, to, 1)).unwrap_err();
             assert!(error.contains(named), "{to}: {error}");
         }
         let mut twice = SignStateFile::of(&export());

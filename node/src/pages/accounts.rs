@@ -1,11 +1,12 @@
-//! An account, and a transaction.
+//! Explorer pages for an account and for a transaction, rendered from the JSON of the HTTP API.
 
 use serde_json::Value;
 
 use super::markup::{Html, html};
-use super::table::{fields, part_of_list};
+use super::table::{fields, paginated_table};
 
-/// An account, and a part of the list of its transactions, or the reason why it is unavailable.
+/// Renders an account with one page of its transactions. If the node cannot list them yet,
+/// `txs["unavailable"]` holds the reason, which is shown instead.
 pub(crate) fn account(document: &Value, txs: &Value) -> Html {
     let columns = "height transaction=id kind from to amount error";
     let empty = match txs["unavailable"].as_str() {
@@ -15,10 +16,11 @@ pub(crate) fn account(document: &Value, txs: &Value) -> Html {
     html!(
         "{}<h2>Transactions</h2>{}",
         fields(document, "address balance nonce next_nonce"),
-        part_of_list(("transactions", "txs"), columns, txs, &empty)
+        paginated_table(("transactions", "txs"), columns, txs, &empty)
     )
 }
 
+/// Renders the status of a transaction and its position in the chain.
 pub(crate) fn transaction(document: &Value) -> Html {
     fields(document, "id status height index result job")
 }

@@ -1,5 +1,5 @@
-//! Style sheet and script of the pages. Their names have a hash of their content, so that browsers can
-//! keep them for ever.
+//! Style sheet and script of the explorer's pages, embedded in the binary. Each file is named after
+//! a hash of its content, so that browsers can cache it forever.
 
 use std::sync::LazyLock;
 
@@ -8,7 +8,7 @@ use protocol::digest::sha256;
 /// A file that pages refer to.
 #[derive(Debug)]
 pub(crate) struct Asset {
-    /// Its name below `/assets/`.
+    /// File name in the URL `/assets/{name}`.
     pub(crate) name: String,
     pub(crate) content_type: &'static str,
     pub(crate) text: &'static str,
@@ -25,15 +25,16 @@ pub(super) static SCRIPT: LazyLock<Asset> = LazyLock::new(|| {
 });
 
 impl Asset {
-    fn new(ending: &str, content_type: &'static str, text: &'static str) -> Self {
+    fn new(extension: &str, content_type: &'static str, text: &'static str) -> Self {
         let hash = sha256(text.as_bytes()).to_string();
         Self {
-            name: format!("{}.{ending}", &hash[..16]),
+            name: format!("{}.{extension}", &hash[..16]),
             content_type,
             text,
         }
     }
 
+    /// Returns the asset with this file name.
     pub(crate) fn find(name: &str) -> Option<&'static Self> {
         [&*STYLE, &*SCRIPT]
             .into_iter()

@@ -1,4 +1,5 @@
-//! The audit log of this node.
+//! Explorer page for this node's audit log, in which each record contains the hash of the previous
+//! one.
 
 use serde_json::Value;
 
@@ -6,16 +7,18 @@ use super::markup::{Html, html};
 use super::table::{rows, table};
 use crate::client::number;
 
-/// Shows records of the API, which are in ascending order, the newest first.
+/// Renders one page of records, newest first, and reports whether their hashes link up. `document`
+/// lists the records in ascending order.
 pub(crate) fn show(document: &Value) -> Html {
     let mut records = rows(document, "records");
     let verdict = match first_unlinked(&records) {
         Some(index) => html!(
-            "<strong>Record {} does not follow from the one before.</strong>",
+            "<strong>Record {} is missing or breaks the hash chain.</strong>",
             index
         ),
-        None => html!("The records on this page follow from each other."),
+        None => html!("The hash chain of the records on this page is intact."),
     };
+    // The link to older records is omitted on the page that contains record 0.
     let older = match records.first().map_or(0, |record| number(record, "index")) {
         0 => Html::default(),
         first => html!(r#"<p><a href="?before={}">More</a></p>"#, first),
@@ -33,12 +36,12 @@ pub(crate) fn show(document: &Value) -> Html {
 
 /// The first index at which a record is missing or does not contain the hash of the previous one.
 fn first_unlinked(records: &[&Value]) -> Option<u64> {
-    let expected = |pair: &[&Value]| number(pair[0], "index") + 1;
+    let next_index = |pair: &[&Value]| number(pair[0], "index") + 1;
     let is_linked = |pair: &[&Value]| {
-        pair[1]["prev_hash"] == pair[0]["hash"] && number(pair[1], "index") == expected(pair)
+        pair[1]["prev_hash"] == pair[0]["hash"] && number(pair[1], "index") == next_index(pair)
     };
     let mut pairs = records.windows(2);
-    pairs.find(|pair| !is_linked(pair)).map(expected)
+    pairs.find(|pair| !is_linked(pair)).map(next_index)
 }
 
 #[cfg(test)]
@@ -64,7 +67,7 @@ mod tests {
     #[test]
     fn a_changed_or_missing_record_is_found() {
         // The hash of a record is its index.
-        let record = |index, before| json!({"index": index, "hash": index, "prev_hash": before});
+        let record = |index, prev| json!({"index": index, "hash": index, "prev_hash": prev});
         let first = |records: &[Value]| first_unlinked(&records.iter().collect::<Vec<_>>());
         let [a, b, c] = [record(4, 3), record(5, 4), record(6, 5)];
         assert_eq!(first(&[a.clone(), b.clone(), c.clone()]), None);

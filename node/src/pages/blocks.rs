@@ -1,33 +1,37 @@
-//! The last blocks, and one with its signatures and transactions.
+//! Explorer pages for the list of recent blocks, and for one block with its signatures and
+//! transactions.
 
 use serde_json::{Value, json};
 
 use super::chart::signatures;
 use super::markup::{Html, html};
-use super::table::{fields, next_rows, rows, table};
+use super::table::{fields, next_page_link, rows, table};
 use crate::client::number;
 
+/// Renders one page of blocks, newest first.
 pub(crate) fn list(document: &Value) -> Html {
     let rows = rows(document, "blocks");
     let columns = "height time_ms transactions=txs signatures=signers round builder id";
     let last = rows.last().map_or(0, |row| number(row, "height"));
+    // The next page continues below the last height shown; block 1 is the oldest.
     let after = if last > 1 { json!(last) } else { Value::Null };
     let empty =
         html!("No block yet: <code>palisade status --why</code> says what the chain waits for.");
     html!(
         "{}{}",
         table("block-rows", columns, &rows, &empty),
-        next_rows(&after)
+        next_page_link(&after)
     )
 }
 
-/// `members` are the ids of the validators that could sign the block.
-pub(crate) fn show(block: &Value, members: &[String]) -> Html {
+/// Renders one block. `validators` are the ids of the validator set at its height, or empty if
+/// the chain index does not have that set.
+pub(crate) fn show(block: &Value, validators: &[String]) -> Html {
     let signers = rows(block, "signers");
-    let is_signed = |member: &String| signers.iter().any(|signer| *signer == member);
-    let signed: Vec<bool> = members.iter().map(is_signed).collect();
-    let missing = members.iter().filter(|member| !is_signed(member));
-    let missing: Vec<Value> = missing.map(|member| json!({"validator": member})).collect();
+    let is_signed = |id: &String| signers.iter().any(|signer| *signer == id);
+    let signed: Vec<bool> = validators.iter().map(is_signed).collect();
+    let missing = validators.iter().filter(|id| !is_signed(id));
+    let missing: Vec<Value> = missing.map(|id| json!({"validator": id})).collect();
     let missing: Vec<&Value> = missing.iter().collect();
     let txs = rows(block, "txs").into_iter();
     let txs: Vec<Value> = txs.map(|id| json!({"transaction": id})).collect();
@@ -41,7 +45,7 @@ pub(crate) fn show(block: &Value, members: &[String]) -> Html {
         fields(block, names),
         signatures(&signed),
         signers.len(),
-        members.len().max(signers.len()),
+        validators.len().max(signers.len()),
         table("missing", "validator", &missing, &html!("None.")),
         table("transactions", "transaction", &txs, &html!("None."))
     )
@@ -54,8 +58,8 @@ mod tests {
     #[test]
     fn validators_that_did_not_sign_are_listed() {
         let block = json!({"height": 7, "signers": ["a", "c"], "txs": ["12ab"]});
-        let members = ["a", "b", "c"].map(str::to_owned);
-        let page = show(&block, &members).into_string();
+        let validators = ["a", "b", "c"].map(str::to_owned);
+        let page = show(&block, &validators).into_string();
         assert!(
             page.contains("2 of 3 validators") && page.contains("/validators/b"),
             "{page}"

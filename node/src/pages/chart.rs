@@ -1,8 +1,9 @@
-//! Small charts as inline SVG. Tables have the same numbers as text.
+//! Small charts for the explorer's pages, as inline SVG. They are hidden from screen readers,
+//! because the explorer's tables show the same data as text.
 
 use super::markup::{Html, html};
 
-/// Bars as high as the values, in their order, relative to the largest one.
+/// Draws a bar chart with one bar per value, scaled so that the largest value has the full height.
 pub(super) fn bars(label: &str, values: &[u64]) -> Html {
     let largest = values.iter().copied().max().unwrap_or_default().max(1);
     let bar = |(x, value): (usize, &u64)| {
@@ -24,7 +25,7 @@ pub(super) fn bars(label: &str, values: &[u64]) -> Html {
     )
 }
 
-/// A mark for each expected signature, in another colour if it is missing.
+/// Draws one mark per expected signature. Missing signatures have a different colour.
 pub(super) fn signatures(is_signed: &[bool]) -> Html {
     let mark = |(x, is_signed): (usize, &bool)| {
         let class = if *is_signed { "signed" } else { "missing" };
@@ -42,8 +43,9 @@ pub(super) fn signatures(is_signed: &[bool]) -> Html {
     )
 }
 
-/// A timeline bar for one seat: until its commit, and from there to its reveal. `commit` and `reveal` count blocks
-/// since the job's inclusion; `blocks` is the length of the whole timeline.
+/// Draws the timeline of one committee member of a job. The first segment ends when the member
+/// commits to its result, and the second when it reveals the result. `commit` and `reveal` count
+/// blocks since the job's inclusion; `blocks` is the length of the whole timeline.
 pub(super) fn lane(commit: u64, reveal: u64, blocks: u64) -> Html {
     html!(
         r#"<svg viewBox="0 0 {} 1" preserveAspectRatio="none" aria-hidden="true"><rect class="runs" width="{}" height="1"/><rect class="waits" x="{}" width="{}" height="1"/></svg>"#,
@@ -63,6 +65,7 @@ mod tests {
         let chart = |values: &[u64]| bars("x", values).into_string();
         assert!(chart(&[1, 4]).contains("y=\"75\" width=\"0.8\" height=\"25\""));
         assert!(chart(&[0, 0]).contains("y=\"100\" width=\"0.8\" height=\"0\""));
+        // Scaling a huge value saturates instead of overflowing.
         assert!(chart(&[u64::MAX]).contains("height=\"1\""));
         assert!(chart(&[]).contains("viewBox=\"0 0 1 100\""));
     }

@@ -1,4 +1,4 @@
-//! The routes of the API, from its OpenAPI document.
+//! Explorer page that lists the routes of the HTTP API, read from its OpenAPI document.
 
 use serde_json::{Value, json};
 
@@ -8,6 +8,7 @@ use super::table::table;
 /// The document that `/openapi.json` serves.
 pub(crate) const OPENAPI: &str = include_str!("../../../docs/reference/openapi.json");
 
+/// Renders a table with the method, path and summary of each route.
 pub(crate) fn show() -> Html {
     let document: Value = serde_json::from_str(OPENAPI).unwrap_or_default();
     let mut routes = Vec::new();

@@ -1,4 +1,4 @@
-//! Evidence of double signing, with both messages, and slashes.
+//! Explorer pages for slashes and for evidence of double signing.
 
 use protocol::evidence::{Equivocation, EvidenceKind};
 use serde_json::Value;
@@ -22,7 +22,7 @@ pub(crate) fn list(evidence: &Value, slashes: &Value) -> Html {
 pub(super) fn evidence_table(rows: &[&Value]) -> Html {
     let columns = "evidence=id kind validator height included_at reporter";
     let empty = html!(
-        "None. On a local testnet <code>palisade testnet byzantine mallory double-vote</code> makes some."
+        "None. On a local testnet <code>palisade testnet byzantine mallory double-vote</code> creates evidence."
     );
     table("evidence-rows", columns, rows, &empty)
 }
@@ -32,26 +32,28 @@ pub(super) fn slash_table(rows: &[&Value]) -> Html {
     table("slash-rows", columns, rows, &html!("None."))
 }
 
-/// One piece of evidence. `messages` is null if the node has deleted the block that contains them.
+/// Renders one piece of evidence with its two conflicting messages. `messages` is null if the node
+/// has pruned the block that contains them.
 pub(crate) fn show(evidence: &Value, messages: &Value) -> Html {
     let (first, second) = (text(messages, "first"), text(messages, "second"));
-    let [said_first, said_second] = what_was_signed(first, second).unwrap_or_default();
+    let [first_summary, second_summary] = describe_messages(first, second).unwrap_or_default();
     html!(
         r#"{}
         <h2>First message</h2><p>{}</p><pre id="message-a">{}</pre>
         <h2>Second message</h2><p>{}</p><pre id="message-b">{}</pre>
         <p><a href="/v1/evidence/{}/raw">Both messages as JSON</a></p>"#,
         fields(evidence, "kind validator height round included_at reporter"),
-        said_first,
+        first_summary,
         first,
-        said_second,
+        second_summary,
         second,
         evidence["id"]
     )
 }
 
-/// The contents of two conflicting messages, which are given in hexadecimal digits.
-fn what_was_signed(first: &str, second: &str) -> Option<[String; 2]> {
+/// Decodes two conflicting messages from hexadecimal and describes each in a short phrase. Returns
+/// `None` if they are not a pair of votes or of proposals.
+fn describe_messages(first: &str, second: &str) -> Option<[String; 2]> {
     let (first, second) = (hex::decode(first).ok()?, hex::decode(second).ok()?);
     let parse = |kind| Equivocation::parse(kind, &first, &second);
     let pair = parse(EvidenceKind::DoubleVote).or_else(|_| parse(EvidenceKind::DoubleProposal));

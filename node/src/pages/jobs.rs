@@ -1,35 +1,40 @@
-//! The last jobs, and one job with a timeline of its seats and its payments.
+//! Explorer pages for the list of recent jobs, and for one job with its seats, escrow and events.
+//!
+//! A seat is a validator's place in the job's committee. Each seat runs the job, commits to a hash
+//! of its result, and then reveals the result.
 
 use serde_json::Value;
 
 use super::chart::lane;
 use super::markup::{Html, html};
 use super::member::member;
-use super::table::{fields, part_of_list, rows, table, table_of};
+use super::table::{fields, paginated_table, rows, table, table_of};
 use crate::client::number;
 
+/// Renders one page of the job list.
 pub(crate) fn list(document: &Value) -> Html {
     let columns = "job=id state client paid inclusion_height end_height";
     let empty = html!(
         "No recent job: <code>palisade job submit --model examples/digits/digits.onnx --input examples/digits/samples/digit-00.npy</code> runs one."
     );
-    part_of_list(("job-rows", "jobs"), columns, document, &empty)
+    paginated_table(("job-rows", "jobs"), columns, document, &empty)
 }
 
+/// Renders one job from its API document and the document with its events.
 pub(crate) fn show(job: &Value, events: &Value) -> Html {
-    let names = "id state reason client model=model_root input outcome \
+    let job_fields = "id state reason client model=model_root input outcome \
         result_root fuel fuel_limit inclusion_height end_height";
-    let money = "payer locked paid fee burned refunded paid_from_slashes compensated";
+    let escrow_fields = "payer locked paid fee burned refunded paid_from_slashes compensated";
     let columns = "height name seat validator amount transaction=tx";
     html!(
         r#"{}
         <h2>Seats</h2><p>{}</p>{}
         <h2>Escrow</h2><div id="escrow">{}</div>
         <h2>Events</h2>{}"#,
-        fields(job, names),
+        fields(job, job_fields),
         agreement(job),
         timeline(job),
-        fields(job, money),
+        fields(job, escrow_fields),
         table("events", columns, &rows(events, "events"), &html!("None."))
     )
 }
@@ -38,7 +43,7 @@ pub(crate) fn show(job: &Value, events: &Value) -> Html {
 fn agreement(job: &Value) -> Html {
     let (seats, result) = (rows(job, "seats"), &job["result_root"]);
     if result.is_null() {
-        return html!("No result counts yet.");
+        return html!("The job has no accepted result.");
     }
     let agree = seats.iter().filter(|seat| seat["result_root"] == *result);
     html!(
@@ -48,18 +53,21 @@ fn agreement(job: &Value) -> Html {
     )
 }
 
-/// A lane for each seat, from the inclusion of the job to its end.
+/// Renders a table with one row per seat. Each row has a bar (`lane`) that spans the blocks from
+/// the job's inclusion to its end. The CSS class `n` aligns numbers to the right.
 fn timeline(job: &Value) -> Html {
     let begin = number(job, "inclusion_height");
-    // The deadline of an ended job is the height of its end.
+    // `height` is the chain's current height. Once a job has ended, `deadline` is the height at
+    // which it ended.
     let end = number(job, "height").min(number(job, "deadline"));
     let blocks = end.saturating_sub(begin).max(1);
     let row = |seat: &Value| {
-        // Without a commit or reveal, the phase lasts until the end.
-        let at = |key: &str| match number(seat, key) {
+        // `number` gives 0 if the seat has not committed or revealed; its bar then runs to the end.
+        let blocks_until = |key: &str| match number(seat, key) {
             0 => blocks,
             height => height.saturating_sub(begin).min(blocks),
         };
+        let (commit, reveal) = (blocks_until("commit_height"), blocks_until("reveal_height"));
         let answer = if seat["declined"].is_null() {
             "result_root"
         } else {
@@ -69,7 +77,7 @@ fn timeline(job: &Value) -> Html {
             r#"<tr><td>{}<td>{}<td class="lane">{}<td class="n">{}<td class="n">{}<td>{}<td class="n">{}"#,
             member(seat, "moniker"),
             member(seat, "validator"),
-            lane(at("commit_height"), at("reveal_height"), blocks),
+            lane(commit, reveal, blocks),
             member(seat, "commit_height"),
             member(seat, "reveal_height"),
             member(seat, answer),
@@ -77,7 +85,7 @@ fn timeline(job: &Value) -> Html {
         )
     };
     let head = html!(
-        r#"<th>moniker<th>validator<th>runs, then waits<th class="n">commit<th class="n">reveal<th>result<th class="n">paid"#
+        r#"<th>moniker<th>validator<th>until commit, until reveal<th class="n">commit<th class="n">reveal<th>result<th class="n">paid"#
     );
     let empty = html!("The job has no committee yet.");
     table_of("timeline", &head, &rows(job, "seats"), row, &empty)
@@ -89,7 +97,7 @@ mod tests {
 
     use super::*;
 
-    /// The chain deletes the records of old jobs, so a list without rows does not mean that there was none.
+    /// The chain deletes the records of old jobs, so the page must not claim that no job ever ran.
     #[test]
     fn an_empty_list_has_no_recent_job() {
         let page = list(&json!({"jobs": []})).into_string();

@@ -1,8 +1,8 @@
-//! HTML made of constant templates and escaped text.
+//! Minimal HTML templating with automatic escaping, for the explorer's pages.
 //!
-//! Monikers, model names and agent names are untrusted. The template of [`html!`] is a literal, and all
-//! values that fill it are escaped unless they are [`Html`], so untrusted text never becomes markup.
-//! Attributes need double quotes.
+//! Validator monikers, model names and peers' agent strings are untrusted. The template of
+//! [`html!`] is a literal, and all values that fill it are escaped unless they are [`Html`], so
+//! untrusted text never becomes markup. Templates must put attribute values in double quotes.
 
 use serde_json::Value;
 
@@ -14,7 +14,7 @@ pub(crate) struct Html(String);
 
 /// A value that can fill a placeholder of a template.
 pub(super) trait Part {
-    /// Appends it as HTML.
+    /// Appends the value to `html`, escaped unless it is already [`Html`].
     fn write(&self, html: &mut String);
 }
 
@@ -126,12 +126,12 @@ mod tests {
         );
         let expected = "7 {&quot;&lt;&quot;:null} &#39;<b>a &amp; b</b><b>a &amp; b</b>";
         assert_eq!(filled.into_string(), expected);
-        // A right-to-left mark would turn round what follows it.
+        // An unescaped right-to-left override would reverse the text after it.
         assert_eq!(html!("{}", "\u{202e}").into_string(), "\\u{202e}");
     }
 
     proptest! {
-        /// Goal: no text ends an attribute or begins an element.
+        /// Goal: escaped text cannot close an attribute or open an element.
         #[test]
         fn text_never_becomes_markup(text in "(\\PC|[<>&\"'\n]){0,40}") {
             let html = html!("{}", text).into_string();

@@ -1,4 +1,9 @@
-//! Formats members of the API's documents by their names, which have the same meaning in all documents.
+//! Formats the members (fields) of the API's JSON documents as HTML for the explorer.
+//!
+//! A member name has the same meaning in all documents, so the name selects the format: `stake` is
+//! always an amount, and `height` always links to a block. Callers identify a member by a *column*,
+//! which is either its name or `name=key`. For example, `job=id` shows the member `id` with the
+//! heading and format of `job`.
 
 use serde_json::Value;
 
@@ -10,13 +15,13 @@ use crate::clock::{rfc3339, unix_millis};
 /// The form in which a member is shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Form {
-    /// An amount of upal, in PAL.
+    /// An amount in the base unit upal, shown in PAL (1 PAL is 1,000,000 upal).
     Amount,
     /// Unix time in milliseconds, relative to now.
     Time,
     /// The length of a list.
     Count,
-    /// A state, in the colour of its class.
+    /// A state name, which is also the CSS class that colours it.
     State,
     /// An id or height, as a link to its page below this path.
     Link(&'static str),
@@ -46,8 +51,8 @@ fn form_of(name: &str) -> Form {
     }
 }
 
-/// Splits a column into the name that decides the form, and the member of the document. `job=id` shows
-/// the member `id` as a job; one word is both.
+/// Splits a column into the name that selects the format and the key of the JSON member. Without
+/// `=`, both are the same.
 fn split(column: &str) -> (&str, &str) {
     column.split_once('=').unwrap_or((column, column))
 }
@@ -58,7 +63,7 @@ pub(super) fn heading(column: &str) -> String {
     name.trim_end_matches("_ms").replace('_', " ")
 }
 
-/// The class of a column's cells: `n` for numbers, which are aligned to the right.
+/// The CSS class of a column's cells: `n` for numbers, which are aligned to the right.
 pub(super) fn class(document: &Value, column: &str) -> &'static str {
     let (name, key) = split(column);
     let is_number = matches!(form_of(name), Form::Amount | Form::Time | Form::Count);
@@ -69,7 +74,7 @@ pub(super) fn class(document: &Value, column: &str) -> &'static str {
     }
 }
 
-/// Formats one member of a JSON document. `column` is its name, or `name=member` as described at `split`.
+/// Formats the member of `document` that `column` selects. A missing or null member is a dash.
 pub(super) fn member(document: &Value, column: &str) -> Html {
     let (name, key) = split(column);
     let value = &document[key];
@@ -98,6 +103,7 @@ fn time(ms: u64, now_ms: u64) -> Html {
 
 /// Formats a duration in the largest unit that fits into it at least twice.
 pub(super) fn duration(ms: u64) -> String {
+    // Length in seconds and symbol of each unit, largest first.
     const UNITS: [(u64, &str); 3] = [(86_400, "d"), (3_600, "h"), (60, "min")];
     let seconds = ms / 1_000;
     let unit = UNITS.iter().find(|(length, _)| seconds / length >= 2);

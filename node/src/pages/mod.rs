@@ -1,11 +1,13 @@
-//! The explorer: HTML pages, made of the API's documents. Besides these, only the clock is read.
+//! HTML rendering for the explorer, the node's web interface. Pages are rendered from the JSON
+//! documents of the HTTP API and the current time; this module reads no other node state.
 //!
 //! ```text
-//! routes -> api::pages (asks the handlers of the API) -> a function of this module -> page -> HTML
+//! route -> api::pages (fetches the JSON) -> a submodule (renders the body) -> page (adds the rest)
 //! ```
-//! A file for each subject makes the body of its pages out of [`table`]s, whose cells [`mod@member`] formats
-//! by the names of the API; [`markup`] escapes everything. Pages are complete without scripts.
-//! `live.js` keeps them up to date.
+//! Each subject has a submodule that builds its page bodies from [`table`]s. [`mod@member`] formats
+//! each cell according to the name of its JSON member, and [`markup`] escapes all text. Pages work
+//! without JavaScript. After new blocks, `live.js` fetches the page again and updates the elements
+//! that have an HTML id.
 
 pub(crate) mod accounts;
 mod assets;
@@ -36,8 +38,8 @@ pub(crate) use overview::Overview;
 
 use crate::problem::Problem;
 
-/// A whole page. `source` is the API path of its JSON document. `status` is the response of `/v1/status`, or null
-/// on error pages.
+/// Wraps `body` in a complete HTML page. `source` is the API path of the page's JSON document.
+/// `status` is the response of `/v1/status`, or null on error pages.
 pub(crate) fn page(title: &str, source: &str, status: &Value, body: &Html) -> String {
     let page = html!(
         r#"<!doctype html>
@@ -83,7 +85,7 @@ pub(crate) fn page(title: &str, source: &str, status: &Value, body: &Html) -> St
     page.into_string()
 }
 
-/// Chain, height and health, for the header.
+/// Renders the chain's name, its height and the sync state for the page header.
 fn chain_state(status: &Value) -> Html {
     if status.is_null() {
         return Html::default();

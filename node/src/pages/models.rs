@@ -1,16 +1,18 @@
-//! The models that this node stores, and one with its inputs and outputs.
+//! Explorer pages for the ONNX models that this node stores.
 
 use serde_json::Value;
 
 use super::markup::{Html, html};
-use super::table::{fields, part_of_list, rows, table};
+use super::table::{fields, paginated_table, rows, table};
 
+/// Renders one page of the model list.
 pub(crate) fn list(document: &Value) -> Html {
     let columns = "name model=root kind licence size";
     let empty = html!("This node has no model: <code>palisade model put FILE</code> uploads one.");
-    part_of_list(("model-rows", "models"), columns, document, &empty)
+    paginated_table(("model-rows", "models"), columns, document, &empty)
 }
 
+/// Renders one model with its input and output tensors.
 pub(crate) fn show(document: &Value) -> Html {
     let (inputs, outputs) = (rows(document, "inputs"), rows(document, "outputs"));
     html!(

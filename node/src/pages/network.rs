@@ -1,4 +1,4 @@
-//! The peers of this node and its bans.
+//! Explorer page for this node's connected and banned peers.
 
 use serde_json::Value;
 
@@ -7,11 +7,14 @@ use super::table::{fields, rows, table};
 
 /// Maximum number of peers in the drawing.
 const DRAWN_MAX: usize = 64;
+/// Horizontal space for each peer in the drawing, in SVG units.
+const PEER_WIDTH: usize = 20;
 
+/// Renders the page from the API's documents on the network and on the peers.
 pub(crate) fn show(network: &Value, peers: &Value) -> Html {
     let (bans, peers) = (rows(peers, "bans"), rows(peers, "peers"));
     let columns = "peer_id validator role direction state height score rate_limited agent";
-    let alone =
+    let no_peers =
         html!("No peers: <code>palisade net check</code> says whether the settings allow any.");
     html!(
         r#"{}
@@ -22,7 +25,7 @@ pub(crate) fn show(network: &Value, peers: &Value) -> Html {
         network["validators"]["reached"],
         network["validators"]["total"],
         graph(&peers),
-        table("peer-rows", columns, &peers, &alone),
+        table("peer-rows", columns, &peers, &no_peers),
         table(
             "ban-rows",
             // `until_ms=until` shows the JSON field `until` in the format of a time.
@@ -33,12 +36,12 @@ pub(crate) fn show(network: &Value, peers: &Value) -> Html {
     )
 }
 
-/// This node above its peers, with a line to each of them.
+/// Draws this node above a row of its peers, with a line to each peer.
 fn graph(peers: &[&Value]) -> Html {
     let drawn = peers.len().min(DRAWN_MAX);
-    let width = 20 * drawn.max(1);
+    let width = PEER_WIDTH * drawn.max(1);
     let link = |(index, peer): (usize, &&Value)| {
-        let x = 20 * index + 10;
+        let x = PEER_WIDTH * index + PEER_WIDTH / 2;
         html!(
             r#"<g class="{}"><title>{} {}</title><line x1="{}" y1="10" x2="{}" y2="50"/><circle cx="{}" cy="50" r="6"/></g>"#,
             peer["state"],

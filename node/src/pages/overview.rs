@@ -1,4 +1,4 @@
-//! The overview page: block production, validators, jobs, and the failed checks of this node.
+//! The explorer's start page: block production, validators, jobs, and this node's failed checks.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use super::member::{duration, member};
 use super::table::{fields, rows, table};
 use crate::client::{number, text};
 
-/// The documents shown on the page.
+/// The JSON documents of the API that the page shows.
 #[derive(Debug)]
 pub(crate) struct Overview<'a> {
     pub(crate) status: &'a Value,
@@ -23,6 +23,8 @@ pub(crate) struct Overview<'a> {
 }
 
 impl Overview<'_> {
+    /// Renders the page body. The tile "Finality" shows the median time between recent blocks,
+    /// because a block is final as soon as it is committed.
     pub(crate) fn show(&self) -> Html {
         let mut blocks = rows(self.blocks, "blocks");
         blocks.reverse();
@@ -46,8 +48,8 @@ impl Overview<'_> {
             count_states(&rows(self.validators, "validators")),
             last_jobs,
             bars("Time between the last blocks", &intervals),
-            bars("Their transactions", &lengths(&blocks, "txs")),
-            bars("Their signatures", &lengths(&blocks, "signers")),
+            bars("Transactions per block", &lengths(&blocks, "txs")),
+            bars("Signatures per block", &lengths(&blocks, "signers")),
             fields(self.status, "moniker validator peer_id version"),
             self.failed_checks()
         )
@@ -70,7 +72,7 @@ impl Overview<'_> {
     fn failed_checks(&self) -> Html {
         let mut checks = rows(self.status, "checks");
         checks.retain(|check| check["ok"] == false);
-        let all_pass = html!("All checks pass: it votes and takes seats in committees.");
+        let all_pass = html!("All checks pass: this node votes and joins job committees.");
         table("checks", "check detail fix", &checks, &all_pass)
     }
 }
@@ -90,6 +92,7 @@ fn median(values: &[u64]) -> Option<u64> {
     sorted.get(sorted.len() / 2).copied()
 }
 
+/// For each block, the length of its list `key`.
 fn lengths(blocks: &[&Value], key: &str) -> Vec<u64> {
     let length = |block: &&Value| block[key].as_array().map_or(0, Vec::len);
     let lengths = blocks.iter().map(length);

@@ -1,13 +1,14 @@
-//! The sandbox of this node, and the runs that it has terminated.
+//! Explorer page for the sandbox in which this node runs models.
 
 use serde_json::{Value, json};
 
 use super::markup::{Html, html};
 use super::table::{fields, table};
 
+/// Renders the sandbox's status and the number of runs that it has killed, by cause.
 pub(crate) fn show(document: &Value) -> Html {
-    let ended = document["kills"].as_object().into_iter().flatten();
-    let kills: Vec<Value> = ended
+    let kills_by_cause = document["kills"].as_object().into_iter().flatten();
+    let kills: Vec<Value> = kills_by_cause
         .map(|(cause, runs)| json!({"cause": cause, "runs": runs}))
         .collect();
     let kills: Vec<&Value> = kills.iter().collect();

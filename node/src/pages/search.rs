@@ -1,4 +1,4 @@
-//! The page with the results of a search.
+//! Explorer page for the results of a search.
 
 use serde_json::Value;
 
@@ -6,14 +6,14 @@ use super::markup::{Html, html};
 use super::table::{rows, table_of};
 use crate::client::text;
 
-/// The page of a search result: its path in the API without the version.
+/// Returns the explorer path for a search result, which is its API path without `/v1`.
 pub(crate) fn page_of(result: &Value) -> &str {
     text(result, "path").trim_start_matches("/v1")
 }
 
-/// The results for a text, none if it is empty.
-pub(crate) fn results(text: &str, document: &Value) -> Html {
-    if text.is_empty() {
+/// Renders the matches for `query`, or a usage hint if `query` is empty.
+pub(crate) fn results(query: &str, document: &Value) -> Html {
+    if query.is_empty() {
         return html!(
             "<p>Search for a height, an id or its first eight digits, an address, or a moniker.</p>"
         );
@@ -28,7 +28,7 @@ pub(crate) fn results(text: &str, document: &Value) -> Html {
         )
     };
     let found = rows(document, "results");
-    let nothing = html!("Nothing begins with these digits or has this name.");
+    let nothing = html!("No matching id or name.");
     let results = table_of("results", &html!("<th>kind<th>id"), &found, row, &nothing);
-    html!("<p>Results for <b>{}</b></p>{}", text, results)
+    html!("<p>Results for <b>{}</b></p>{}", query, results)
 }

@@ -1,4 +1,4 @@
-//! Tables and lists made of the API's documents.
+//! Renders the API's JSON documents as HTML tables and definition lists for the explorer.
 
 use serde_json::Value;
 
@@ -8,13 +8,14 @@ use super::member::{class, heading, member};
 /// Maximum size of the rows of a table, so that a page with three of them stays below 100 kB.
 const ROWS_BYTES_MAX: usize = 30 << 10;
 
-/// The rows of a document; none if it has no such list.
+/// Returns the elements of the array `document[key]`, or nothing if there is no such array.
 pub(super) fn rows<'a>(document: &'a Value, key: &str) -> Vec<&'a Value> {
     document[key].as_array().into_iter().flatten().collect()
 }
 
-/// A table with the HTML id `id`. `columns` lists JSON members, separated by spaces, which [`member`] formats;
-/// `job=id` shows the member `id` with the heading and format of `job`. `empty` replaces a table without rows.
+/// Renders a table with the HTML id `id`, or the message `empty` if there are no rows. `columns`
+/// lists JSON members, separated by spaces, which [`member`] formats. The column `job=id` shows the
+/// member `id` with the heading and format of `job`.
 pub(super) fn table(id: &'static str, columns: &str, rows: &[&Value], empty: &Html) -> Html {
     let first = rows.first().copied().unwrap_or(&Value::Null);
     let head = |column| {
@@ -39,19 +40,22 @@ pub(super) fn table(id: &'static str, columns: &str, rows: &[&Value], empty: &Ht
     table_of(id, &html!("{}", head.as_slice()), rows, row, empty)
 }
 
-/// The table for one page of a paginated list, with a link to the next page. `id` is the table's HTML id, and `key`
-/// the member of the document that has the rows.
-pub(super) fn part_of_list(
+/// Renders one page of a paginated list, with a link to the next page. `id` is the table's HTML id,
+/// and `key` is the member of `document` that holds the rows. The next page starts after the last
+/// row of `document`, even if [`table_of`] has left out rows.
+pub(super) fn paginated_table(
     (id, key): (&'static str, &str),
     columns: &str,
     document: &Value,
     empty: &Html,
 ) -> Html {
     let table = table(id, columns, &rows(document, key), empty);
-    html!("{}{}", table, next_rows(&document["after"]))
+    html!("{}{}", table, next_page_link(&document["after"]))
 }
 
-/// A table whose rows are made by a function. It scrolls by itself if it is wider than the page.
+/// Renders a table with the header cells `head`, and calls `row` for each row. Rows beyond
+/// [`ROWS_BYTES_MAX`] are replaced by their count. A table that is wider than the page scrolls
+/// horizontally.
 pub(super) fn table_of(
     id: &'static str,
     head: &Html,
@@ -84,7 +88,7 @@ pub(super) fn table_of(
     )
 }
 
-/// Members of one document, one below the other.
+/// Renders members of one document as a definition list. `columns` is as in `table`.
 pub(super) fn fields(document: &Value, columns: &str) -> Html {
     let field = |column| html!("<dt>{}<dd>{}", heading(column), member(document, column));
     let fields: Vec<Html> = columns.split(' ').map(field).collect();
@@ -92,7 +96,7 @@ pub(super) fn fields(document: &Value, columns: &str) -> Html {
 }
 
 /// A link to the next page of a list. `after` is the pagination cursor; null on the last page.
-pub(super) fn next_rows(after: &Value) -> Html {
+pub(super) fn next_page_link(after: &Value) -> Html {
     if after.is_null() {
         return Html::default();
     }
@@ -105,17 +109,17 @@ mod tests {
 
     use super::*;
 
-    /// Goal: no number of rows makes a page long.
+    /// Goal: the size of a table is bounded, however many rows it has.
     #[test]
     fn long_tables_are_cut() {
         let row = json!({"moniker": "<".repeat(32)});
-        let of = |count| {
+        let render = |count| {
             let rows = vec![&row; count];
             table("rows", "moniker", &rows, &html!("None")).into_string()
         };
-        assert_eq!(of(0), "<div id=\"rows\"><p>None</p></div>");
-        assert!(!of(10).contains("more are"));
-        let long = of(1_000);
+        assert_eq!(render(0), "<div id=\"rows\"><p>None</p></div>");
+        assert!(!render(10).contains("more are"));
+        let long = render(1_000);
         assert!(long.len() < 32_000, "{}", long.len());
         let shown = long.matches("<td").count();
         let more = format!("<p>{} more are", 1_000 - shown);

@@ -1,4 +1,5 @@
-//! All validators, and one with its last signatures, offences and stake that is unbonding.
+//! Explorer pages for the list of validators, and for one validator with its recent signatures,
+//! unbonding stake, slashes and evidence.
 
 use std::cmp::Reverse;
 
@@ -11,6 +12,8 @@ use super::member::member;
 use super::table::{fields, rows, table};
 use crate::client::number;
 
+/// Renders all validators, largest stake first. `misses` counts missed deadlines in recent jobs,
+/// not missed blocks.
 pub(crate) fn list(document: &Value) -> Html {
     let mut rows = rows(document, "validators");
     rows.sort_by_key(|row| Reverse(number(row, "stake")));
@@ -18,17 +21,18 @@ pub(crate) fn list(document: &Value) -> Html {
     table("validator-rows", columns, &rows, &html!("None."))
 }
 
-/// `is_signed` says which of the last blocks have its signature, oldest first.
+/// Renders one validator. `is_signed` says for each recent block, oldest first, whether the
+/// validator signed it. `evidence` and `slashes` cover all validators and are filtered here.
 pub(crate) fn show(
     validator: &Value,
     is_signed: &[bool],
     evidence: &Value,
     slashes: &Value,
 ) -> Html {
-    let own = |row: &&Value| row["validator"] == validator["id"];
+    let is_own = |row: &&Value| row["validator"] == validator["id"];
     let (mut evidence, mut slashes) = (rows(evidence, "evidence"), rows(slashes, "slashes"));
-    evidence.retain(own);
-    slashes.retain(own);
+    evidence.retain(is_own);
+    slashes.retain(is_own);
     let names = "moniker id operator stake active_stake seat_locked misses \
         jail_cause jailed_until peer_id consensus_pk session_pk";
     let signed = is_signed.iter().filter(|is_signed| **is_signed).count();
@@ -65,8 +69,8 @@ mod tests {
     #[test]
     fn hostile_monikers_are_text() {
         let moniker = "<img src=x onerror=alert(1)>";
-        let of = |id: &str, stake: &str| json!({"id": id, "moniker": moniker, "stake": stake});
-        let page = list(&json!({"validators": [of("a", "5"), of("b", "30")]})).into_string();
+        let row = |id: &str, stake: &str| json!({"id": id, "moniker": moniker, "stake": stake});
+        let page = list(&json!({"validators": [row("a", "5"), row("b", "30")]})).into_string();
         let escaped = "&lt;img src=x onerror=alert(1)&gt;";
         assert_eq!(
             (page.matches(escaped).count(), page.contains("<img")),
@@ -78,7 +82,8 @@ mod tests {
         );
 
         let evidence = json!({"evidence": [{"validator": "a"}, {"validator": "b"}]});
-        let page = show(&of("a", "5"), &[true, false, true], &evidence, &Value::Null).into_string();
+        let validator = row("a", "5");
+        let page = show(&validator, &[true, false, true], &evidence, &Value::Null).into_string();
         assert!(
             page.contains("Signed 2 of the last 3") && page.contains(escaped),
             "{page}"

@@ -1,4 +1,5 @@
-//! Errors of the API and the command line: RFC 9457 members plus `code`, `hint` and `exit_code`.
+//! The error type of the API and the command line: an RFC 9457 "problem details" object with the
+//! additional members `code`, `hint` and `exit_code`. `registry` lists the codes.
 
 mod registry;
 
@@ -20,9 +21,10 @@ pub(crate) struct Problem {
     pub(crate) kind: String,
     /// Short description of the code.
     pub(crate) title: String,
+    /// HTTP status of an API response with this error.
     pub(crate) status: u16,
     pub(crate) code: String,
-    /// Description of this occurrence, with the values that disagree.
+    /// Description of this occurrence, with the values that caused it.
     pub(crate) detail: String,
     /// What to do next.
     pub(crate) hint: String,
@@ -32,8 +34,8 @@ pub(crate) struct Problem {
 }
 
 impl Problem {
-    /// Creates a problem with a registered code. Unregistered codes are kept and treated as
-    /// rejections by the ledger, whose rules have codes of their own.
+    /// Creates a problem whose title, status, hint and exit code come from the registry entry of
+    /// `code`. An unknown code is kept and reported as a rejection, with status 422.
     pub(crate) fn new(code: &str, detail: impl fmt::Display) -> Self {
         // The detail can quote untrusted files or responses.
         let detail = detail.to_string();
@@ -62,8 +64,8 @@ impl Problem {
         }
     }
 
-    /// The problem for a home that cannot be opened. Missing permissions and a full disk have
-    /// different codes.
+    /// Converts a storage error. The code is `storage.denied` if the cause is a missing permission,
+    /// and `storage.failed` otherwise.
     pub(crate) fn from_storage_error(error: &(dyn std::error::Error + 'static)) -> Self {
         let mut causes = std::iter::successors(Some(error), |error| error.source());
         let is_denied = |error: &(dyn std::error::Error + 'static)| {
@@ -76,7 +78,8 @@ impl Problem {
         }
     }
 
-    /// The problem for a sandbox that cannot be opened. A missing layer has its own code.
+    /// Converts an error from opening the sandbox. The code is `sandbox.tier_too_low` if the host
+    /// lacks an isolation layer, such as namespaces.
     pub(crate) fn from_sandbox_error(error: &SandboxError) -> Self {
         match error {
             SandboxError::Tier { .. } => Self::new("sandbox.tier_too_low", error),
@@ -84,7 +87,7 @@ impl Problem {
         }
     }
 
-    /// Replaces the hint of the registry.
+    /// Replaces the default hint from the registry.
     pub(crate) fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hint = hint.into();
         self
@@ -110,7 +113,7 @@ impl fmt::Display for Problem {
 
 impl std::error::Error for Problem {}
 
-/// Converts an error to a problem; other error types get the code `internal`.
+/// Extracts the [`Problem`] from an error. Any other error type gets the code `internal`.
 pub(crate) fn from_error(error: &anyhow::Error) -> Problem {
     match error.downcast_ref::<Problem>() {
         Some(problem) => problem.clone(),
@@ -118,7 +121,8 @@ pub(crate) fn from_error(error: &anyhow::Error) -> Problem {
     }
 }
 
-/// Returns from the function with a [`Problem`].
+/// Returns early with a [`Problem`], like `anyhow::bail!`. The arguments are the error code and a
+/// format string for the detail.
 macro_rules! refuse {
     ($code:literal, $($detail:tt)+) => {
         return Err($crate::problem::Problem::new($code, format!($($detail)+)).into())
@@ -131,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn line_has_the_seven_members() {
+    fn json_line_has_all_members() {
         let line = Problem::new("job.unknown", "ab12").to_json_line();
         let value: serde_json::Value = serde_json::from_str(&line).unwrap();
         let members: Vec<&str> = value
@@ -172,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_layer_is_named_as_such() {
+    fn missing_isolation_layer_has_its_own_code() {
         let code = |error| Problem::from_sandbox_error(&error).code;
         let missing = SandboxError::Tier {
             tier: "no-namespaces".to_owned(),

@@ -7,7 +7,8 @@ use crate::exit::Exit;
 pub(crate) struct ErrorCode {
     /// Stable name of the form `area.cause`.
     pub(crate) code: &'static str,
-    /// HTTP status of an API response with this error.
+    /// HTTP status of an API response with this error. The client takes 4xx, except 429, as proof
+    /// that the node has not accepted the request.
     pub(crate) status: u16,
     /// Exit code of a command that fails with this error.
     pub(crate) exit: Exit,
@@ -33,7 +34,7 @@ registry! {
     "api.body_too_large" 413 Usage "The request body is too large" "Send less at once; blobs are sent in chunks of 256 KiB, as `palisade model put FILE` does.";
     "api.content_type" 415 Usage "Unsupported content type" "Send Content-Type: application/json or application/octet-stream.";
     "api.cross_site" 403 Refused "Cross-site request rejected" "Send it from a program or from a page that this node serves; a proxy must not change the Host header.";
-    "api.forbidden" 403 Refused "Not allowed on this listener" "Administration uses the unix socket in the node's home, on its host: palisade --home HOME.";
+    "api.forbidden" 403 Refused "Not allowed on this listener" "Administration needs the node's unix socket: on the node's host, run palisade --home HOME.";
     "api.head_too_large" 431 Usage "The request headers are too large" "Send at most 64 headers and 16 KiB in total.";
     "api.host" 421 Usage "Unknown name in the Host header" "Add the name to `api.authorities` in node.toml, then run palisade config check.";
     "api.length_required" 411 Usage "Missing Content-Length header" "Send the length of the body; chunked bodies are not supported.";
@@ -42,10 +43,10 @@ registry! {
     "api.not_ready" 503 Unavailable "The node is not in sync with the chain" "Wait, or use another node with palisade --api URL; palisade status --why shows what is missing.";
     "api.overloaded" 503 Unavailable "The node is overloaded" "Try again in a moment; palisade status shows the state of the node.";
     "api.rate" 429 Unavailable "Too many requests" "Wait for the time in Retry-After, then send requests at a lower rate.";
-    "api.scheme" 502 Unavailable "Wrong scheme: the node uses http:// where the URL has https://, or the reverse" "palisade --api URL with the other scheme.";
+    "api.scheme" 502 Unavailable "Wrong scheme: the node uses http:// where the URL has https://, or the reverse" "Use the other scheme in palisade --api URL.";
     "api.timeout" 504 Unavailable "The node did not respond in time" "Try again; `palisade status` shows whether the node responds.";
     "api.unreachable" 503 Unavailable "The node is unreachable" "Start one with `palisade testnet up --detach` or `palisade node run`, or select one with --api.";
-    "api.untrusted" 502 Unavailable "The node's certificate is not trusted" "palisade --ca FILE with a copy of the node's HOME/tls/ca.pem. The certificate must contain the host of the URL (palisade certs rotate --name HOST).";
+    "api.untrusted" 502 Unavailable "The node's certificate is not trusted" "Use palisade --ca FILE with a copy of the node's HOME/tls/ca.pem. The certificate must contain the host of the URL (palisade certs rotate --name HOST).";
     "audit.broken" 500 CheckFailed "The audit log does not verify" "Copy the whole directory before anything else; then compare with palisade audit verify COPY.";
     "audit.missing" 404 NotFound "No audit log found" "Give its directory: palisade audit verify HOME/data/audit.";
     "audit.unknown" 404 NotFound "The audit log has no such record, or no checkpoint covers it yet" "New records get a checkpoint within ten seconds; palisade audit verify counts the records of a log.";
@@ -59,28 +60,28 @@ registry! {
     "blob.missing" 404 NotFound "This node does not store the blob" "Ask another node, or upload it first with `palisade model put`.";
     "blob.no_room" 507 Unavailable "The node has no space for the blob" "Use another node (palisade --api URL), or ask the operator to raise `storage.blobs` in node.toml.";
     "blob.quota" 429 Unavailable "This account has uploaded too many bytes that no job uses" "Submit the jobs that need them with `palisade job submit`, or wait an hour.";
-    "block.pruned" 404 NotFound "This node does not keep blocks of this age" "Ask one that runs for longer: palisade --api URL.";
+    "block.pruned" 404 NotFound "The block was pruned on this node" "Ask a node that keeps older blocks: palisade --api URL.";
     "block.unknown" 404 NotFound "Unknown block" "palisade status shows the height of the node.";
     "chain.other" 409 Config "The node is on another chain" "Select the right node with palisade --api URL, or the right home with palisade --home HOME.";
     "check.active" 503 CheckFailed "The validator's stake is not active yet" "Keep the node running: it activates its stake by itself. palisade validator status shows when.";
     "check.clock" 503 CheckFailed "The clock is off" "Synchronise it (chrony, systemd-timesyncd), then palisade status --why.";
-    "check.commit_age" 503 CheckFailed "No block was committed for too long" "palisade net peers shows which nodes are connected; the operators of the others must start them.";
+    "check.commit_age" 503 CheckFailed "No block was committed for too long" "palisade net peers shows which nodes are connected; the operators of the missing nodes must start them.";
     "check.disk" 503 CheckFailed "The disk is nearly full" "Free space on the volume of the home's data directory, then palisade doctor.";
     "check.doppelganger" 503 CheckFailed "Checking that no other host signs with this node's key" "Nothing to do: the check ends by itself. palisade status --watch.";
     "check.jail" 503 CheckFailed "The validator is jailed or tombstoned" "palisade validator status";
     "check.keys" 503 CheckFailed "A key is missing" "palisade keys list";
-    "check.left" 503 CheckFailed "The validator has withdrawn its whole stake and left" "Its keys cannot register again. To return, make a home with new ones: palisade --home NEW init, palisade keys new, then palisade validator join.";
+    "check.left" 503 CheckFailed "The validator has withdrawn its whole stake and left" "Its keys cannot register again. To return, create a home with new keys: palisade --home NEW init, palisade keys new, then palisade validator join.";
     "check.models" 503 CheckFailed "This processor cannot run models" "Use a processor with AVX2 and FMA (palisade doctor); the node still votes.";
     "check.peers" 503 CheckFailed "Too few peers" "palisade net check examines net.listen and net.persistent of node.toml.";
     "check.quiesce" 503 CheckFailed "The node is drained: it takes no new jobs" "palisade drain --off";
     "check.registered" 503 CheckFailed "No validator is registered with this node's keys" "palisade validator join";
     "check.sandbox" 503 CheckFailed "The sandbox is not available" "palisade doctor --sandbox";
-    "check.seat_bond" 503 CheckFailed "All of the stake is locked in committee seats" "Wait for running jobs, or palisade validator bond AMOUNT.";
-    "check.signing" 503 CheckFailed "None of the last 20 blocks has this validator's signature" "The cause is another failing check of palisade status --why; without one, the node signs again within 20 blocks.";
+    "check.seat_bond" 503 CheckFailed "Too little free stake for another committee seat" "Seats can lock half of the stake. Wait for running jobs, or run palisade validator bond AMOUNT.";
+    "check.signing" 503 CheckFailed "None of the last 20 blocks has this validator's signature" "Fix the other failing checks of palisade status --why; if there are none, the node signs again within 20 blocks.";
     "check.stake" 503 CheckFailed "The validator has too little stake to vote" "palisade validator bond AMOUNT";
     "check.storage" 503 CheckFailed "Storage does not respond" "See the log; free space; check the disk: palisade doctor.";
     "check.sync" 503 CheckFailed "The node is not in sync with the chain" "Wait; `palisade status --watch` shows the progress.";
-    "check.version" 503 CheckFailed "Most validators run a newer release" "Install it, then palisade node run.";
+    "check.version" 503 CheckFailed "Most connected validators run a newer release" "Install it, then palisade node run.";
     "code.unknown" 404 NotFound "Unknown error code" "palisade explain all";
     "config.chain" 422 Config "The configuration does not fit the chain" "The detail names the value. Development keys and chains work on loopback only. Then palisade config check.";
     "config.invalid" 422 Config "The configuration is invalid" "Correct the value that the detail names, then palisade config check; palisade config default prints every key.";
@@ -88,7 +89,7 @@ registry! {
     "demo.down" 503 Unavailable "The demo's testnet did not stop" "palisade testnet down --name demo.";
     "demo.false" 422 CheckFailed "A check of the demo failed" "palisade testnet logs; the demo's files are kept.";
     "demo.start" 503 Unavailable "The demo could not start" "palisade doctor --sandbox.";
-    "demo.timeout" 503 CheckFailed "The demo ran out of time" "Allow more: palisade demo --timeout 5m; palisade demo --help.";
+    "demo.timeout" 503 CheckFailed "The demo ran out of time" "Raise the timeout: palisade demo --timeout 5m; palisade demo --help.";
     "doctor.failed" 500 CheckFailed "A check failed" "Each failed row names its remedy; then run palisade doctor again.";
     "evidence.rejected" 422 Rejected "The messages are not evidence of a violation" "One signer must have signed two different messages of the same kind, height and round. palisade evidence list.";
     "evidence.unknown" 404 NotFound "Unknown evidence" "palisade evidence list";
@@ -96,10 +97,10 @@ registry! {
     "faucet.local_only" 403 Refused "Only local chains have a faucet" "Ask another account for a transfer: palisade account transfer.";
     "file.exists" 409 Rejected "The file already exists" "Give another name, or move the file away; nothing was changed.";
     "file.unreadable" 404 NotFound "A file cannot be read or written" "The detail names it: check the path and its permissions.";
-    "genesis.entry" 422 Config "Invalid genesis entry for this chain" "Ask its founder for another: palisade genesis entry RULES --self-bond AMOUNT.";
+    "genesis.entry" 422 Config "Invalid genesis entry for this chain" "Ask the founder who made it for a new entry: palisade genesis entry RULES --self-bond AMOUNT.";
     "genesis.founders" 422 Config "Too few founders to fill the committees of jobs" "Change the rules as the detail says, then palisade genesis build; the entries stay valid.";
     "home.exists" 409 Rejected "The home directory already exists" "Select another with palisade --home HOME; nothing was changed.";
-    "home.missing" 404 NotFound "The home directory does not exist" "palisade init --chain GENESIS --genesis-hash HEX --role validator, or --role client if only commands use the home.";
+    "home.missing" 404 NotFound "The home directory does not exist" "palisade init --chain GENESIS --genesis-hash HEX --role validator, or --role client for a home that runs no node.";
     "id.ambiguous" 409 NotFound "Several ids begin with these digits" "Give more digits: palisade job list.";
     "input.refused" 422 Rejected "The input does not fit the model" "`palisade model show MODEL` lists the names, types and shapes of its inputs; save arrays with numpy.save and give one --input [NAME=]FILE each.";
     "internal" 500 Unexpected "Unexpected error" "This is a bug: report it with the request id and the log.";
@@ -107,57 +108,57 @@ registry! {
     "job.hopeless" 422 JobFailed "The job would end without a result" "The detail gives the reason; docs/reference/models.md lists what is supported. `palisade job submit --no-estimate --fuel-limit N` submits it anyway.";
     "job.in_doubt" 503 InDoubt "The job was submitted, but this command did not get its result" "Do not submit it again: palisade job watch JOB.";
     "job.not_paid" 422 JobFailed "The job ended without a paid result" "palisade job show JOB";
-    "job.not_queued" 422 Rejected "The job does not wait for a committee any more" "Only waiting jobs can be cancelled: palisade job show JOB.";
+    "job.not_queued" 422 Rejected "The job is no longer waiting for a committee" "Only waiting jobs can be cancelled: palisade job show JOB.";
     "job.not_yours" 422 Rejected "The job belongs to another client" "palisade job show JOB shows its client; select that key with --key.";
     "job.too_few_validators" 422 Rejected "Too few active validators for this number of seats" "Use fewer --seats, or wait for validators: `palisade chain validators` lists them.";
     "job.unknown" 404 NotFound "Unknown job" "palisade job list";
     "key.ambiguous" 409 Refused "Several keys match" "palisade keys list, then select one with --key NAME.";
-    "key.bomb" 422 Refused "The key file's key derivation needs too much work" "Do not open it: no regular program creates such files.";
+    "key.bomb" 422 Refused "The key file's key derivation needs too much work" "Do not use the file: no ordinary tool writes such parameters.";
     "key.dev" 422 Config "Development keys work on local chains only" "palisade keys new --role ROLE";
     "key.exists" 409 Refused "A key of this name already exists" "palisade keys list; choose another --name. Nothing was overwritten.";
     "key.malformed" 422 Refused "The key file is malformed" "Restore it from a backup, or repeat palisade keys import for a mnemonic.";
     "key.mnemonic" 422 Refused "Invalid BIP-39 mnemonic" "Check the spelling and the order of the words, then palisade keys import again.";
-    "key.mode" 403 Refused "Other users can read the key file" "chmod 600 FILE; chmod 700 of its directory.";
-    "key.moved" 409 SignState "The key was exported and may be in use on another host" "If it came back, import what that host exported: palisade keys import --role consensus --keystore FILE.";
+    "key.mode" 403 Refused "Other users can read the key file" "Run chmod 600 FILE, and chmod 700 on its directory.";
+    "key.moved" 409 SignState "The key was exported and may be in use on another host" "To move the key back, export it on that host and import it here: palisade keys import --role consensus --keystore FILE.";
     "key.password" 403 Refused "The password is wrong" "Try again; nothing was changed.";
     "key.password_missing" 403 Refused "No password available" "Give --password-file FILE, set $CREDENTIALS_DIRECTORY, or run on a terminal.";
     "key.rotating" 409 Refused "The last rotation of this key is not finished" "Keep the node running (palisade node run): it finishes the rotation, or gives it up if the chain has refused it. palisade validator status shows from which height the new key signs.";
-    "key.unknown" 404 NotFound "Unknown key" "palisade keys list shows those of the home; palisade keys new or palisade keys import adds one.";
-    "lock.held" 409 SignState "Another process uses this home" "End the process that the detail names, or use palisade status to ask it.";
+    "key.unknown" 404 NotFound "Unknown key" "palisade keys list shows the keys of this home; palisade keys new or palisade keys import adds one.";
+    "lock.held" 409 SignState "Another process uses this home" "Stop the process that the detail names, or query it with palisade status.";
     "mempool.full" 503 Unavailable "The mempool is full" "Try again in a moment, or raise the fee.";
     "mempool.replace_fee" 422 Rejected "Another pending transaction has this nonce" "Wait for it (palisade account show), or pay a fee that is at least a tenth higher.";
     "mempool.seat_taken" 409 Rejected "This validator already has a pending transaction for the same purpose" "Nothing to do: one is enough for each committee seat, each piece of evidence and each activation of stake.";
     "mempool.signer_full" 429 Unavailable "Too many pending transactions of this sender" "Wait until some are included: palisade account show.";
-    "model.refused" 422 Rejected "The model cannot be run" "The detail names the node and the reason; docs/reference/models.md says what is supported and how to export it.";
+    "model.refused" 422 Rejected "The model cannot be run" "The detail names the graph node and the reason; docs/reference/models.md says what is supported and how to export it.";
     "model.unknown" 404 NotFound "Unknown model" "palisade model list";
     "node.stopping" 503 Unavailable "The node is stopping" "Use another node: palisade --api URL.";
-    "port.taken" 409 Unavailable "A port is already in use" "End the process that uses it, or choose another port in node.toml; palisade doctor shows all ports.";
+    "port.taken" 409 Unavailable "A port is already in use" "Stop the process that uses it, or choose another port in node.toml; palisade doctor shows all ports.";
     "receipt.false" 422 CheckFailed "The receipt does not verify" "The detail names the failed check. Fetch it from another node: palisade receipt fetch JOB --api URL.";
     "receipt.malformed" 422 CheckFailed "Malformed receipt" "Fetch it again: palisade receipt fetch JOB.";
-    "receipt.no_path" 404 NotFound "This node cannot prove who the validators are" "Ask another one: palisade receipt fetch JOB --api URL.";
+    "receipt.no_path" 404 NotFound "This node cannot prove the validator set from genesis" "Ask another node: palisade receipt fetch JOB --api URL.";
     "receipt.not_ended" 409 Unavailable "The job has not ended yet" "palisade job watch JOB";
     "sandbox.attack_succeeded" 500 CheckFailed "The sandbox did not stop an attack" "Do not run jobs on this host; palisade doctor --sandbox.";
     "sandbox.file" 422 Usage "A file cannot be read or written" "The detail names it; palisade sandbox run --help.";
     "sandbox.missing" 404 NotFound "Program not found" "Give its path: palisade sandbox run ./PROGRAM.";
-    "sandbox.program" 422 Usage "The program cannot run in the sandbox" "Only static x86-64 executables can, because the sandbox has no libraries. palisade sandbox run --help.";
+    "sandbox.program" 422 Usage "The program cannot run in the sandbox" "Use a static x86-64 executable, because the sandbox has no shared libraries. palisade sandbox run --help.";
     "sandbox.spec" 422 Usage "Invalid options for the sandbox" "palisade sandbox run --help; palisade sandbox profile native.";
-    "sandbox.tier_too_low" 503 CheckFailed "The sandbox lacks a layer" "palisade doctor --sandbox";
+    "sandbox.tier_too_low" 503 CheckFailed "The sandbox lacks an isolation layer" "palisade doctor --sandbox";
     "sign_state.exists" 409 SignState "The sign-state already exists" "It is never overwritten: palisade sign-state show.";
-    "sign_state.exported" 409 SignState "The export is not newer than the sign-state here" "Export on the host that had the key last, then palisade keys import; only if none used it since, add --unused.";
+    "sign_state.exported" 409 SignState "The export is not newer than this node's sign-state" "Export on the host that had the key last, then palisade keys import; add --unused only if no other host has used the key since it left this one.";
     "sign_state.malformed" 422 Refused "Malformed export of a consensus key" "Export it again on its former host: palisade keys export NAME --role consensus --to FILE.";
-    "sign_state.missing" 409 SignState "The consensus key has no sign-state" "palisade sign-state init --floor HEIGHT, if no other copy ever signed above it.";
+    "sign_state.missing" 409 SignState "The consensus key has no sign-state" "palisade sign-state init --floor HEIGHT, if no copy of the key has ever signed above that height.";
     "sign_state.other_key" 409 SignState "The sign-state belongs to another consensus key" "palisade keys list and palisade sign-state show name the keys; nothing was changed.";
     "staking.already_active" 422 Rejected "All stake is already active" "Nothing to do: the node activates new stake by itself. `palisade status --why` shows what it waits for.";
     "staking.already_operator" 422 Rejected "This account operates a validator already" "palisade validator bond AMOUNT adds to its stake.";
-    "staking.gone" 422 Rejected "The validator has left" "Its keys cannot register again. To return, make a home with new ones: palisade --home NEW init, palisade keys new, then palisade validator join.";
+    "staking.gone" 422 Rejected "The validator has left" "Its keys cannot register again. To return, create a home with new keys: palisade --home NEW init, palisade keys new, then palisade validator join.";
     "staking.jailed" 422 Rejected "The jail term has not ended" "palisade validator status shows when it ends.";
-    "staking.key_serial" 422 Rejected "The validator has other keys by now" "Another host has rotated them: palisade validator status shows the present ones.";
-    "staking.key_taken" 422 Rejected "A validator has or had one of these keys" "Keys are registered once. Make a home with new ones: palisade --home NEW init, palisade keys new, then palisade validator join; the operator's key can be the same.";
+    "staking.key_serial" 422 Rejected "The validator's keys have changed" "Another host has rotated them: palisade validator status shows the current keys.";
+    "staking.key_taken" 422 Rejected "One of these keys was registered before" "A key can be registered only once. Create a home with new keys: palisade --home NEW init, palisade keys new, then palisade validator join; the operator's key can be the same.";
     "staking.not_jailed" 422 Rejected "The validator is not jailed" "Nothing to do: palisade validator status shows its state.";
-    "staking.rotation_pending" 422 Rejected "The last rotation of keys has not taken effect" "Wait for the height in the detail; palisade status shows the present one.";
+    "staking.rotation_pending" 422 Rejected "The last rotation of keys has not taken effect" "Wait for the height in the detail; palisade status shows the current height.";
     "staking.tombstoned" 422 Rejected "The validator is tombstoned for double signing" "It cannot return. palisade validator status; its remaining stake is paid out after the unbonding period.";
-    "staking.too_many_rotations" 422 Rejected "Too many rotations of keys within an unbonding period" "Wait for the height in the detail; palisade status shows the present one.";
-    "storage.denied" 500 Storage "Missing permission for files in the home" "Files created by a start as root belong to root: run chown -R USER HOME as root, then palisade node run.";
+    "staking.too_many_rotations" 422 Rejected "Too many rotations of keys within an unbonding period" "Wait for the height in the detail; palisade status shows the current height.";
+    "storage.denied" 500 Storage "Missing permission for files in the home" "If the node was ever started as root, its files belong to root: run chown -R USER HOME as root, then palisade node run.";
     "storage.failed" 500 Storage "A durable write failed" "Free space, check the disk (palisade doctor), then palisade node run.";
     "testnet.config" 422 Config "Invalid manifest or option" "See the detail; palisade testnet COMMAND --help.";
     "testnet.false" 422 CheckFailed "The assertion is false" "palisade testnet status and palisade testnet logs show the testnet.";
@@ -165,16 +166,16 @@ registry! {
     "testnet.not_found" 404 NotFound "Not found in this testnet" "palisade testnet status";
     "testnet.timeout" 503 Unavailable "The condition did not become true in time" "palisade testnet status.";
     "testnet.unavailable" 503 Unavailable "The testnet is unreachable or did not start" "palisade testnet logs";
-    "tls.certificate" 422 Config "The certificate cannot be used" "palisade certs rotate creates a new one. A certificate of a public authority needs its whole chain, and its key the mode 0600.";
+    "tls.certificate" 422 Config "The certificate cannot be used" "palisade certs rotate creates a new one. A certificate from a public CA needs its full chain, and its key file must have mode 0600.";
     "tx.bad_signature" 422 Rejected "The signature does not verify on this chain" "It may have been signed for another chain: palisade chain params shows the chain of the node.";
     "tx.expired" 422 Rejected "The transaction has expired" "Sign it again; palisade status shows the current height.";
     "tx.fee_too_low" 422 Rejected "The fee is too low" "The detail names the minimum; palisade account transfer and other commands compute it.";
-    "tx.in_doubt" 503 InDoubt "A transaction was sent, and may be included or not" "Do not pay again before this says so: palisade tx show ID --wait.";
-    "tx.inapplicable" 422 Rejected "The ledger rejects this transaction now" "The detail names the rule; palisade tx simulate tries it without sending.";
+    "tx.in_doubt" 503 InDoubt "A transaction was sent, but it is unknown whether a block includes it" "Do not pay again before checking it: palisade tx show ID --wait.";
+    "tx.inapplicable" 422 Rejected "The ledger rejects this transaction in its current state" "The detail names the rule; palisade tx simulate tries it without sending.";
     "tx.insufficient_balance" 422 Rejected "The balance is too low" "palisade account show; on local chains palisade faucet.";
     "tx.malformed" 400 Rejected "Malformed transaction" "Send the canonical encoding of a signed transaction; palisade tx simulate FILE checks it.";
-    "tx.nonce_gap" 422 Rejected "The nonce is too far ahead" "palisade account show prints the next one.";
-    "tx.stale_nonce" 422 Rejected "The nonce was used before" "palisade account show prints the next one.";
+    "tx.nonce_gap" 422 Rejected "The nonce is too far ahead" "palisade account show prints the next nonce.";
+    "tx.stale_nonce" 422 Rejected "The nonce was used before" "palisade account show prints the next nonce.";
     "tx.too_long" 422 Rejected "The transaction is too long" "The detail names the limit.";
     "tx.unknown" 404 NotFound "Unknown transaction" "It may have expired: palisade account show prints its sender's next nonce.";
     "tx.valid_until" 422 Rejected "The transaction would be valid for too long" "Sign it again with a lower `valid_until`; palisade account transfer and other commands compute it.";
@@ -182,16 +183,16 @@ registry! {
     "validator.unknown" 404 NotFound "Unknown validator" "palisade chain validators";
 }
 
-/// Description of ledger rules that have none of their own; the detail names the rule.
+/// Fallback description for the codes of `ledger::TxError` that are not in [`ERROR_CODES`].
 const LEDGER_RULE: ErrorCode = ErrorCode {
     code: "ledger",
     status: 422,
     exit: Exit::Rejected,
     title: "The ledger refuses this transaction",
-    hint: "The detail names the rule and the values that disagree.",
+    hint: "The detail names the violated rule and the values involved.",
 };
 
-/// Finds the description of a code; ledger rules without their own have a common one.
+/// Looks up a code. Ledger errors without an entry of their own get [`LEDGER_RULE`].
 pub(crate) fn find_error_code(code: &str) -> Option<ErrorCode> {
     let registered = ERROR_CODES.iter().find(|entry| entry.code == code);
     registered.copied().or_else(|| {
@@ -249,7 +250,7 @@ mod tests {
 
     /// Goal: hints contain commands that exist.
     #[test]
-    fn hints_name_commands_that_there_are() {
+    fn hints_name_existing_commands() {
         use clap::CommandFactory as _;
         let mut root = crate::cli::Cli::command();
         root.build();

@@ -1,9 +1,13 @@
 //! Proof that the validators of a chain have committed a block header.
 //!
 //! ```text
-//! genesis -> trust path (headers that name validators, each certified by those before)
-//!              -> certificate -> header
+//! genesis -> trust path -> certificate -> header
 //! ```
+//! Each header commits to the validator set of the next height. The trust path is a list of headers
+//! with these sets, in which each header is signed by the preceding set, starting with the set of
+//! genesis. The last set verifies the certificate; see [`protocol::light_client`]. Job receipts use
+//! the same checks, except that their path need not end at the header's parent: they rely only on
+//! the header's state root, which is correct even if another block of that height was committed.
 
 use protocol::block::Header;
 use protocol::codec::{Canonical, decode_canonical};
@@ -13,27 +17,29 @@ use protocol::light_client::{CertifiedSet, TrustedSet};
 use protocol::vote::CommitCertificate;
 use serde::{Deserialize, Serialize};
 
-use super::canonical;
+use super::encode_hex;
 
 const SCHEMA: &str = "palisade.certified-header/1";
 
-/// A certified header with the validator set that it names.
+/// One step of a trust path: a [`CertifiedSet`] with its parts in hexadecimal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct TrustLink {
     /// The header that commits to the set.
     pub(crate) header: String,
-    /// Commit certificate of the header, signed by more than two thirds of the previous set in the path.
+    /// Commit certificate of the header, signed by more than two thirds of the voting power of the
+    /// previous set in the path.
     pub(crate) certificate: String,
+    /// The validator set of the height after the header's.
     pub(crate) set: String,
 }
 
 impl TrustLink {
     pub(super) fn of(link: &CertifiedSet) -> Self {
         Self {
-            header: canonical(&link.header),
-            certificate: canonical(&link.certificate),
-            set: canonical(&link.next_set),
+            header: encode_hex(&link.header),
+            certificate: encode_hex(&link.certificate),
+            set: encode_hex(&link.next_set),
         }
     }
 
@@ -46,14 +52,16 @@ impl TrustLink {
     }
 }
 
-/// A header with its proof, as `GET /v1/blocks/{height}/proof` answers. Binary data is in hexadecimal.
+/// A header with its proof, as returned by `GET /v1/blocks/{height}/proof`. Binary data is in
+/// hexadecimal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct CertifiedHeader {
     schema: String,
     chain_id: String,
     header: String,
     certificate: String,
-    /// Leads from genesis to the header before, which names the validators that must have signed.
+    /// Leads from genesis to the parent of `header`. The parent commits to the validator set that
+    /// must have signed `certificate`.
     trust_path: Vec<TrustLink>,
 }
 
@@ -67,8 +75,8 @@ impl CertifiedHeader {
         Self {
             schema: SCHEMA.to_owned(),
             chain_id: chain.to_string(),
-            header: canonical(header),
-            certificate: canonical(certificate),
+            header: encode_hex(header),
+            certificate: encode_hex(certificate),
             trust_path: trust_path.iter().map(TrustLink::of).collect(),
         }
     }
@@ -77,19 +85,23 @@ impl CertifiedHeader {
     pub(crate) fn verify(&self, genesis: &Genesis) -> Result<Header, String> {
         let trusted = follow_trust_path(&self.chain_id, &self.trust_path, &self.header, genesis)?;
         let header = decode_hex::<Header>(&self.header, "header")?;
-        // Only the validators of this height decide which block is committed. The header before names them.
+        // Only the validator set of the header's own height decides which block is committed. The
+        // parent header commits to that set, so the path must end at the parent.
         if trusted.height().next() != header.height {
             let (end, height) = (trusted.height(), header.height);
-            return Err(format!("the path ends at {end}, not before {height}"));
+            return Err(format!(
+                "the path ends at height {end}, not at the parent of height {height}"
+            ));
         }
         verify_certificate(&header, &self.certificate, &trusted)?;
         Ok(header)
     }
 }
 
-pub(super) fn decode_hex<T: Canonical>(text: &str, what: &str) -> Result<T, String> {
-    let bytes = hex::decode(text).map_err(|error| format!("{what}: {error}"))?;
-    decode_canonical(&bytes).map_err(|error| format!("{what}: {error}"))
+/// Decodes a canonically encoded value from hexadecimal. Errors are prefixed with `name`.
+pub(super) fn decode_hex<T: Canonical>(text: &str, name: &str) -> Result<T, String> {
+    let bytes = hex::decode(text).map_err(|error| format!("{name}: {error}"))?;
+    decode_canonical(&bytes).map_err(|error| format!("{name}: {error}"))
 }
 
 /// Follows the trust path from the genesis set to the set that certifies `header`.
@@ -110,14 +122,15 @@ pub(super) fn follow_trust_path(
         let link = link.decode()?;
         trusted.follow(&link).map_err(|error| error.to_string())?;
     }
-    let last = decode_hex::<Header>(header, "header")?.height;
-    if last <= trusted.height() {
+    let height = decode_hex::<Header>(header, "header")?.height;
+    if height <= trusted.height() {
         let end = trusted.height();
-        return Err(format!("the path ends at {end}, the header is at {last}"));
+        return Err(format!("the path ends at {end}, the header is at {height}"));
     }
     Ok(trusted)
 }
 
+/// Verifies that the hexadecimal `certificate` is for `header` and has a quorum of `trusted`.
 pub(super) fn verify_certificate(
     header: &Header,
     certificate: &str,

@@ -1,11 +1,14 @@
 //! Receipts: self-contained proofs of a job's result and price, which can be verified offline.
 //!
 //! ```text
-//! genesis -> trust path (headers that name validators, each certified by those before)
-//!              -> certificate -> header -> state root -> proof -> record of the job
-//!                                                                 -> seats' session keys
-//!                                                                    -> signed commits and reveals
+//! genesis -> trust path -> certificate -> header -> state root -> Merkle proof
+//!         -> record of the job -> session keys of its seats -> signed commits and reveals
 //! ```
+//! Each item authenticates the next one. The trust path is a list of headers that leads from the
+//! validator set of genesis to a later set, as in a light client. A seat is a validator's place in
+//! the job's committee; it commits to a hash of its result and then reveals the result. Both
+//! messages are transactions, signed with the validator's session key.
+//!
 //! The file is one line of JSON with a fixed order of keys; binary data is the hex of its canonical
 //! encoding. Any other form is malformed, so that each receipt has exactly one encoding.
 
@@ -30,7 +33,7 @@ const SCHEMA: &str = "palisade.receipt/1";
 /// Maximum size of a receipt: 256 seats with two messages each, and a trust path.
 pub(crate) const RECEIPT_BYTES_MAX: u64 = 32 << 20;
 
-/// A receipt file. All members are texts; binary data is in hexadecimal.
+/// A receipt file. Binary data is encoded as hexadecimal strings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Receipt {
@@ -47,7 +50,7 @@ pub(crate) struct Receipt {
     pub(crate) record: String,
     /// Merkle proof of the record against the header's state root.
     pub(crate) proof: String,
-    /// Header of the block after the job's end.
+    /// Header of the block after the job's end. A header holds the state root of its parent block.
     pub(crate) header: String,
     pub(crate) certificate: String,
     /// Leads from the validators of genesis to those that signed the certificate.
@@ -74,7 +77,8 @@ pub(crate) struct ReceiptParts {
     pub(crate) trust_path: Vec<CertifiedSet>,
 }
 
-fn canonical<T: Canonical>(value: &T) -> String {
+/// Returns the canonical encoding of a value in hexadecimal.
+fn encode_hex<T: Canonical>(value: &T) -> String {
     hex::encode(encode(value))
 }
 
@@ -90,9 +94,9 @@ impl Receipt {
             commits: hexes(&parts.commits),
             reveals: hexes(&parts.reveals),
             record: hex::encode(&parts.record.record),
-            proof: canonical(&parts.record.proof),
-            header: canonical(&parts.header),
-            certificate: canonical(&parts.certificate),
+            proof: encode_hex(&parts.record.proof),
+            header: encode_hex(&parts.header),
+            certificate: encode_hex(&parts.certificate),
             trust_path: parts.trust_path.iter().map(TrustLink::of).collect(),
         }
     }

@@ -1,6 +1,5 @@
-//! Goal: a receipt verifies, and no longer does after any change. The fixtures come from a net of
-//! four validators: a job settled after a faulty validator was jailed (so the trust path has a
-//! link), and the job in which it revealed a wrong result, resolved by the whole set.
+//! Goal: a valid receipt verifies, and any change makes it invalid. The fixtures come from a
+//! testnet of four validators, one of them faulty.
 
 use proptest::prelude::*;
 use protocol::genesis::Genesis;
@@ -15,22 +14,28 @@ use super::certified_header::decode_hex;
 use super::*;
 
 const GENESIS: &[u8] = include_bytes!("../../tests/data/genesis.toml");
+/// Receipt of a job that settled after the faulty validator was jailed. The validator set had
+/// changed by then, so the trust path has one entry.
 const SETTLED: &[u8] = include_bytes!("../../tests/data/receipt.json");
+/// Receipt of the job in which the faulty validator revealed a wrong result. A vote of all
+/// validators resolved the dispute.
 const RESOLVED: &[u8] = include_bytes!("../../tests/data/resolved.json");
+/// The result of both jobs.
 const RESULT: &[u8] = include_bytes!("../../tests/data/result.bin");
 
-/// The validators of genesis.
+/// Names of the validators in `GENESIS`.
 pub(crate) const VALIDATORS: [&str; 4] = ["alice", "bob", "carol", "mallory"];
 
 fn genesis() -> Genesis {
     Genesis::parse(GENESIS).unwrap()
 }
 
-fn holds(receipt: &[u8], genesis: &Genesis, result: Option<&[u8]>) -> bool {
+fn is_valid(receipt: &[u8], genesis: &Genesis, result: Option<&[u8]>) -> bool {
     Receipt::parse(receipt).is_ok_and(|receipt| verify(&receipt, genesis, result).ok())
 }
 
-/// Certifies a header with the votes of some validators. The set of genesis stays in force.
+/// Creates a commit certificate for `header`, signed by the validators named in `voters`. The
+/// header names the genesis validators as the next validator set.
 pub(crate) fn certify(genesis: &Genesis, mut header: Header, voters: &[&str]) -> CertifiedSet {
     let next_set = TrustedSet::of_genesis(genesis).set().clone();
     header.next_set = next_set.digest();
@@ -41,6 +46,7 @@ pub(crate) fn certify(genesis: &Genesis, mut header: Header, voters: &[&str]) ->
         signatures: Vec::new(),
     };
     for name in voters {
+        // Derive the keys of the fixtures' testnet, whose seed is 42. The operator key is not used.
         let operator = SecretKey::from_bytes(&[1; 32]).unwrap();
         let keys = NodeKeys::make(KeySource::Dev(42), name, operator).unwrap();
         let vote = certificate.vote(keys.consensus.public());
@@ -60,9 +66,9 @@ pub(crate) fn certify(genesis: &Genesis, mut header: Header, voters: &[&str]) ->
 #[test]
 fn receipt_verifies_offline() {
     let genesis = genesis();
-    for (text, trust) in [(SETTLED, 1), (RESOLVED, 0)] {
+    for (text, trust_path_len) in [(SETTLED, 1), (RESOLVED, 0)] {
         let receipt = Receipt::parse(text).unwrap();
-        assert_eq!(receipt.trust_path.len(), trust);
+        assert_eq!(receipt.trust_path.len(), trust_path_len);
         let verdict = verify(&receipt, &genesis, Some(RESULT));
         assert_eq!(verdict.first_failed(), None);
         assert_eq!(receipt.to_bytes(), text);
@@ -73,23 +79,27 @@ fn receipt_verifies_offline() {
 #[test]
 fn every_changed_byte_invalidates_a_receipt() {
     let genesis = genesis();
-    for at in 0..SETTLED.len() {
+    for index in 0..SETTLED.len() {
         let mut changed = SETTLED.to_vec();
-        changed[at] ^= 1;
-        assert!(!holds(&changed, &genesis, None), "byte {at}");
+        changed[index] ^= 1;
+        assert!(!is_valid(&changed, &genesis, None), "byte {index}");
     }
 }
 
 #[test]
 fn every_changed_byte_invalidates_a_result() {
     let genesis = genesis();
-    for at in 0..RESULT.len() {
+    for index in 0..RESULT.len() {
         let mut changed = RESULT.to_vec();
-        changed[at] ^= 0x10;
-        assert!(!holds(SETTLED, &genesis, Some(&changed)), "byte {at}");
+        changed[index] ^= 0x10;
+        assert!(!is_valid(SETTLED, &genesis, Some(&changed)), "byte {index}");
     }
-    assert!(!holds(SETTLED, &genesis, Some(&RESULT[..RESULT.len() - 1])));
-    assert!(!holds(SETTLED, &genesis, Some(b"")));
+    assert!(!is_valid(
+        SETTLED,
+        &genesis,
+        Some(&RESULT[..RESULT.len() - 1])
+    ));
+    assert!(!is_valid(SETTLED, &genesis, Some(b"")));
 }
 
 #[test]
@@ -113,77 +123,78 @@ fn another_genesis_is_rejected() {
 #[test]
 fn failed_check_is_named() {
     let genesis = genesis();
-    let whole = Receipt::parse(SETTLED).unwrap();
+    let valid = Receipt::parse(SETTLED).unwrap();
     let first_failed = |receipt: &Receipt| {
         verify(receipt, &genesis, None)
             .first_failed()
             .map(|(name, _)| name)
     };
 
-    let mut receipt = whole.clone();
+    let mut receipt = valid.clone();
     receipt.reveals.pop();
     receipt.reveals.pop();
     assert_eq!(first_failed(&receipt), Some("signatures"));
 
-    let mut receipt = whole.clone();
+    let mut receipt = valid.clone();
     receipt.commits.swap(0, 1);
     assert_eq!(first_failed(&receipt), Some("signatures"));
 
-    let mut receipt = whole.clone();
+    let mut receipt = valid.clone();
     receipt.trust_path[0]
         .certificate
         .clone_from(&receipt.certificate);
     assert_eq!(first_failed(&receipt), Some("trust"));
 
-    let mut receipt = whole.clone();
+    let mut receipt = valid.clone();
     let link = receipt.trust_path[0].clone();
     receipt.trust_path.push(link);
     assert_eq!(
         first_failed(&receipt),
         Some("trust"),
-        "its height does not rise"
+        "heights in the trust path must increase"
     );
 
-    let mut receipt = whole.clone();
+    let mut receipt = valid.clone();
     receipt
         .certificate
         .clone_from(&receipt.trust_path[0].certificate);
     assert_eq!(first_failed(&receipt), Some("certificate"));
 
-    let mut receipt = whole.clone();
+    let mut receipt = valid.clone();
     receipt
         .record
         .clone_from(&Receipt::parse(RESOLVED).unwrap().record);
     assert_eq!(first_failed(&receipt), Some("inclusion"));
 }
 
-/// Goal: a block is proved by the validators of its height only, whom the header before names. Earlier ones may
-/// have signed a block that was not committed.
+/// Goal: a header needs the certificate of the validator set of its own height, which its parent
+/// header names. An earlier set is not enough, as it may have signed a block that was not
+/// committed.
 #[test]
 fn a_header_is_proved_by_the_header_before_it() {
     let genesis = genesis();
     let settled = Receipt::parse(SETTLED).unwrap();
-    let at = |height, voters: &[&str]| {
+    let certified = |height, voters: &[&str]| {
         let mut header: Header = decode_hex(&settled.header, "header").unwrap();
         header.height = Height(height);
         certify(&genesis, header, voters)
     };
-    let proof = |path: &[CertifiedSet], last: &CertifiedSet| {
+    let verify_header = |path: &[CertifiedSet], last: &CertifiedSet| {
         let (header, certificate) = (&last.header, &last.certificate);
         CertifiedHeader::new(&genesis.chain_id, header, certificate, path).verify(&genesis)
     };
-    let (before, last) = (at(8, &VALIDATORS), at(9, &VALIDATORS));
-    let path = std::slice::from_ref(&before);
-    assert_eq!(proof(path, &last).as_ref(), Ok(&last.header));
-    assert!(proof(&[], &at(1, &VALIDATORS)).is_ok());
+    let (parent, last) = (certified(8, &VALIDATORS), certified(9, &VALIDATORS));
+    let path = std::slice::from_ref(&parent);
+    assert_eq!(verify_header(path, &last).as_ref(), Ok(&last.header));
+    assert!(verify_header(&[], &certified(1, &VALIDATORS)).is_ok());
     for (path, last) in [
         (vec![], &last),
-        (vec![at(7, &VALIDATORS)], &last),
-        (vec![before.clone(); 2], &last),
-        (vec![at(8, &VALIDATORS[2..])], &last),
-        (vec![before.clone()], &at(9, &VALIDATORS[2..])),
+        (vec![certified(7, &VALIDATORS)], &last),
+        (vec![parent.clone(); 2], &last),
+        (vec![certified(8, &VALIDATORS[2..])], &last),
+        (vec![parent.clone()], &certified(9, &VALIDATORS[2..])),
     ] {
-        assert!(proof(&path, last).is_err(), "{path:?}");
+        assert!(verify_header(&path, last).is_err(), "{path:?}");
     }
 }
 
@@ -210,11 +221,14 @@ fn other_encodings_are_malformed() {
 /// Goal: upper-case hex digits, which a hex decoder accepts, make a receipt malformed.
 #[test]
 fn upper_case_hex_is_malformed() {
-    for at in 0..SETTLED.len() {
+    for index in 0..SETTLED.len() {
         let mut changed = SETTLED.to_vec();
-        changed[at] = changed[at].to_ascii_uppercase();
+        changed[index] = changed[index].to_ascii_uppercase();
         if changed != SETTLED {
-            assert!(!holds(&changed, &genesis(), None), "capital at {at}");
+            assert!(
+                !is_valid(&changed, &genesis(), None),
+                "upper case at {index}"
+            );
         }
     }
 }
@@ -224,14 +238,14 @@ proptest! {
 
     /// Method: replace, remove or insert any byte at any position.
     #[test]
-    fn any_edit_invalidates_a_receipt(at in 0..SETTLED.len(), byte: u8, kind in 0..3_u8) {
+    fn any_edit_invalidates_a_receipt(index in 0..SETTLED.len(), byte: u8, kind in 0..3_u8) {
         let mut changed = SETTLED.to_vec();
         match kind {
-            0 => changed[at] = byte,
-            1 => drop(changed.remove(at)),
-            _ => changed.insert(at, byte),
+            0 => changed[index] = byte,
+            1 => drop(changed.remove(index)),
+            _ => changed.insert(index, byte),
         }
         prop_assume!(changed != SETTLED);
-        prop_assert!(!holds(&changed, &genesis(), None));
+        prop_assert!(!is_valid(&changed, &genesis(), None));
     }
 }

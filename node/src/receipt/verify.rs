@@ -1,4 +1,12 @@
-//! Verifies receipts offline. Each part is checked separately.
+//! Verifies a job's [`Receipt`] offline, trusting only the genesis file.
+//!
+//! The trust path yields a validator set, whose certificate proves a header. The header's state
+//! root proves the job's record. The record holds the session key of each seat (a validator's place
+//! in the job's committee), and these keys verify the commits and reveals. [`ReceiptChecks`]
+//! reports each step separately.
+//!
+//! The age of a validator set is not checked. Whoever holds the keys of more than two thirds of any
+//! past set can forge a receipt, even after the stake was withdrawn (a long-range attack).
 
 use std::collections::BTreeMap;
 
@@ -26,12 +34,14 @@ pub(crate) struct ReceiptChecks {
     pub(crate) signatures: CheckResult,
     /// Validators with more than two thirds of the voting power signed the header.
     pub(crate) certificate: CheckResult,
-    /// The Merkle proof links the record to the header's state root.
+    /// The Merkle proof links the record to the header's state root, and the job has ended.
     pub(crate) inclusion: CheckResult,
     /// The trust path leads from genesis to the validator set that signed.
     pub(crate) trust: CheckResult,
-    /// The given result is the agreed one; `None` if no result was given.
+    /// The caller's result file matches the record; `None` if the caller passed no result.
     pub(crate) result: Option<CheckResult>,
+    /// The job's record, if the check `inclusion` passed. It is authentic only if `trust` and
+    /// `certificate` passed too.
     pub(crate) record: Option<JobHead>,
 }
 
@@ -71,11 +81,11 @@ pub(crate) fn verify(receipt: &Receipt, genesis: &Genesis, result: Option<&[u8]>
         (_, Err(_)) => Err("no trusted set to check it with".to_owned()),
     };
     let signatures = match &record {
-        Ok(head) => verify_signatures(receipt, head, &genesis.chain_id),
+        Ok(record) => verify_signatures(receipt, record, &genesis.chain_id),
         Err(_) => Err("no record to check them with".to_owned()),
     };
     let result = result.map(|blob| match &record {
-        Ok(head) => verify_result(head, blob),
+        Ok(record) => verify_result(record, blob),
         Err(_) => Err("no record to check it with".to_owned()),
     });
     ReceiptChecks {
@@ -88,32 +98,33 @@ pub(crate) fn verify(receipt: &Receipt, genesis: &Genesis, result: Option<&[u8]>
     }
 }
 
+/// Verifies the Merkle proof of the job's record, and that the job has ended.
 fn verify_record(receipt: &Receipt, header: Result<&Header, &String>) -> Result<JobHead, String> {
     let header = header.map_err(String::clone)?;
     let job: JobId = receipt
         .job_id
         .parse()
         .map_err(|_| "the job's id is malformed".to_owned())?;
-    let record = hex::decode(&receipt.record).map_err(|error| error.to_string())?;
+    let bytes = hex::decode(&receipt.record).map_err(|error| error.to_string())?;
     let proof = decode_hex::<Proof>(&receipt.proof, "proof")?;
-    let head = verify_job_record(&header.state_root, &job, &record, &proof);
-    let head = head.map_err(|error| error.to_string())?;
-    if !head.phase.is_end() {
-        return Err(format!("the job has not ended: {}", head.phase.name()));
+    let record = verify_job_record(&header.state_root, &job, &bytes, &proof);
+    let record = record.map_err(|error| error.to_string())?;
+    if !record.phase.is_end() {
+        return Err(format!("the job has not ended: {}", record.phase.name()));
     }
-    Ok(head)
+    Ok(record)
 }
 
 /// Verifies the signatures of commits and reveals with the keys in the proven record.
-fn verify_signatures(receipt: &Receipt, head: &JobHead, chain: &ChainId) -> Result<(), String> {
+fn verify_signatures(receipt: &Receipt, record: &JobHead, chain: &ChainId) -> Result<(), String> {
     let spec = hex::decode(&receipt.spec).map_err(|error| error.to_string())?;
     let spec = JobSpec::from_bytes(&spec).map_err(|error| format!("spec: {error}"))?;
-    if spec.hash() != head.spec_hash {
+    if spec.hash() != record.spec_hash {
         return Err("the job specification is not the one in the record".to_owned());
     }
     let mut commits = BTreeMap::new();
     for text in &receipt.commits {
-        let (seat, body) = verify_message(receipt, head, chain, text)?;
+        let (seat, body) = verify_message(receipt, record, chain, text)?;
         let TxBody::CommitResult(commit) = body else {
             return Err("not a commit".to_owned());
         };
@@ -121,14 +132,14 @@ fn verify_signatures(receipt: &Receipt, head: &JobHead, chain: &ChainId) -> Resu
     }
     let mut reveals = BTreeMap::new();
     for text in &receipt.reveals {
-        let (seat, body) = verify_message(receipt, head, chain, text)?;
+        let (seat, body) = verify_message(receipt, record, chain, text)?;
         let TxBody::RevealResult(reveal) = body else {
             return Err("not a reveal".to_owned());
         };
-        verify_reveal(head, chain, &reveal, commits.get(&seat))?;
+        verify_reveal(record, chain, &reveal, commits.get(&seat))?;
         insert_in_order(&mut reveals, seat, reveal)?;
     }
-    check_agreement(head, &reveals)
+    check_agreement(record, &reveals)
 }
 
 /// Adds the message of a seat. Seats must be in ascending order without duplicates.
@@ -143,7 +154,7 @@ fn insert_in_order<T>(map: &mut BTreeMap<u16, T>, seat: u16, value: T) -> Result
 /// Verifies the signature of a commit or reveal. Returns its seat and content.
 fn verify_message(
     receipt: &Receipt,
-    head: &JobHead,
+    record: &JobHead,
     chain: &ChainId,
     text: &str,
 ) -> Result<(u16, TxBody), String> {
@@ -156,10 +167,10 @@ fn verify_message(
     let Some(SeatRef { job, attempt, seat }) = tx.body.seat() else {
         return Err("a message is not from a seat".to_owned());
     };
-    let Some(holder) = head.seats.get(usize::from(seat)) else {
+    let Some(holder) = record.seats.get(usize::from(seat)) else {
         return Err(format!("there is no seat {seat}"));
     };
-    if job.to_string() != receipt.job_id || attempt != head.attempt {
+    if job.to_string() != receipt.job_id || attempt != record.attempt {
         return Err(format!(
             "the message of seat {seat} is for another job or attempt"
         ));
@@ -172,15 +183,16 @@ fn verify_message(
     Ok((seat, tx.body.clone()))
 }
 
-/// Verifies that a reveal matches the commit of its seat, and its output the revealed result root.
+/// Verifies that a reveal matches the commit of its seat, and that the revealed output hashes to
+/// the revealed result root.
 fn verify_reveal(
-    head: &JobHead,
+    record: &JobHead,
     chain: &ChainId,
     reveal: &RevealResult,
     commit: Option<&Digest>,
 ) -> Result<(), String> {
     let seat = reveal.seat;
-    let Some(holder) = head.seats.get(usize::from(seat.seat)) else {
+    let Some(holder) = record.seats.get(usize::from(seat.seat)) else {
         return Err(format!("there is no seat {}", seat.seat));
     };
     let preimage = CommitPreimage {
@@ -213,10 +225,11 @@ fn verify_reveal(
     Ok(())
 }
 
-/// Checks that the reveals support the record's result: all of them, and at least a quorum, for a
-/// settled job; at least one for a job that the whole set resolved.
-fn check_agreement(head: &JobHead, reveals: &BTreeMap<u16, RevealResult>) -> Result<(), String> {
-    let Some(answer) = head.answer else {
+/// Checks that the reveals support the result in the record. A job that its committee settled needs
+/// reveals from a quorum of its `k` seats, and all reveals must match. A disputed job, which a vote
+/// of all validators resolved, needs one matching reveal. A job without a result needs none.
+fn check_agreement(record: &JobHead, reveals: &BTreeMap<u16, RevealResult>) -> Result<(), String> {
+    let Some(answer) = record.answer else {
         return Ok(());
     };
     let same = |reveal: &&RevealResult| {
@@ -224,8 +237,8 @@ fn check_agreement(head: &JobHead, reveals: &BTreeMap<u16, RevealResult>) -> Res
             == (answer.outcome, answer.result_root, answer.fuel)
     };
     let agreeing = reveals.values().filter(same).count();
-    let needed = match head.phase {
-        Phase::Settled => usize::from(ledger::jobs::quorum(head.k)).max(reveals.len()),
+    let needed = match record.phase {
+        Phase::Settled => usize::from(ledger::jobs::quorum(record.k)).max(reveals.len()),
         _ => 1,
     };
     if agreeing < needed {
@@ -236,8 +249,9 @@ fn check_agreement(head: &JobHead, reveals: &BTreeMap<u16, RevealResult>) -> Res
     Ok(())
 }
 
-fn verify_result(head: &JobHead, blob: &[u8]) -> Result<(), String> {
-    let answer = head.answer.filter(|answer| answer.outcome == Outcome::Ok);
+/// Verifies that `blob` hashes to the result root in the record.
+fn verify_result(record: &JobHead, blob: &[u8]) -> Result<(), String> {
+    let answer = record.answer.filter(|answer| answer.outcome == Outcome::Ok);
     let Some(answer) = answer else {
         return Err("the job has no result".to_owned());
     };

@@ -1,4 +1,5 @@
-//! Converts between the job types of `actors` and the request and report types of `runner`.
+//! Encodes requests to the runner, the sandboxed process that executes a model, and decodes its
+//! reports. It converts between the job types of `actors` and the message types of `runner`.
 
 use actors::engine::SeatWork;
 use actors::engine::sandboxed::RunnerCodec;
@@ -7,6 +8,7 @@ use protocol::codec::{decode_canonical, encode};
 use protocol::job::{DeclineReason, Outcome};
 use runner::{RunRequest, RunnerReport, RunnerResult, RunnerTask};
 
+/// The [`RunnerCodec`] of a real node, which uses the canonical encoding of `protocol`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CanonicalCodec;
 

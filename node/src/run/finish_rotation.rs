@@ -1,5 +1,8 @@
-//! The thread that finishes a rotation: once an old key is no longer needed, it assigns the sign-state to
-//! the new key and replaces the key file. New keys that the chain has refused are archived.
+//! Background thread that finishes a key rotation; `keys::rotation` describes the files.
+//!
+//! The thread checks each new state of the chain. Once an old key is no longer needed, the new key
+//! file replaces it. For the consensus key, the thread first assigns the sign-state (the protection
+//! against double signing) to the new key. New keys that the chain has refused are archived.
 
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::sync_channel;
@@ -16,14 +19,14 @@ use crate::keys::file::{self, KeyFile};
 use crate::keys::{KeyRole, rotation};
 
 /// Starts the thread, which ends with the node.
-pub(super) fn start(keys: PathBuf, node: NodeHandle) -> Result<()> {
+pub(super) fn start(keys_dir: PathBuf, node: NodeHandle) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().build()?;
     let mut snapshots = node.watch_snapshot();
     let work = move || {
         loop {
-            if rotation::is_unfinished(&keys) {
+            if rotation::is_unfinished(&keys_dir) {
                 let state = snapshots.borrow_and_update().state.clone();
-                if let Err(error) = finish(&keys, &node, &state) {
+                if let Err(error) = finish(&keys_dir, &node, &state) {
                     tracing::error!(error = %format!("{error:#}"), "rotation_not_finished");
                 }
             }
@@ -37,42 +40,60 @@ pub(super) fn start(keys: PathBuf, node: NodeHandle) -> Result<()> {
     Ok(())
 }
 
-/// Whether the new key of a role is registered, and whether the old one is no longer needed.
-fn progress(state: &State, old: &KeyFile, new: &KeyFile) -> Result<(bool, bool)> {
-    if new.label.role == KeyRole::Vrf {
-        let key: VrfPublicKey = new.label.public_key.parse()?;
-        let mut validators = state.validators.iter();
-        let is_in_use = validators.any(|(_, row)| row.vrf_pk == key);
-        return Ok((state.is_vrf_key_taken(&key), is_in_use));
-    }
-    let is_registered = state.key_holder(&new.public()?).is_some();
-    Ok((is_registered, state.is_retired_key(&old.public()?)))
+/// Progress of the rotation of one key, according to the chain.
+enum Progress {
+    /// The new key is not registered: its transaction is pending or was refused.
+    Unregistered,
+    /// The new key is registered, but the old key is still needed: the new one is not in force yet,
+    /// or an open job has a committee seat that was assigned to the old session key.
+    OldKeyInUse,
+    /// The new key is registered, and the old key is no longer needed.
+    OldKeyRetired,
 }
 
-/// Replaces each key that is no longer needed and has a successor, and archives successors that the chain has
-/// refused.
-fn finish(keys: &Path, node: &NodeHandle, state: &State) -> Result<()> {
+fn progress(state: &State, old: &KeyFile, new: &KeyFile) -> Result<Progress> {
+    let (is_registered, is_old_retired) = if new.label.role == KeyRole::Vrf {
+        let key: VrfPublicKey = new.label.public_key.parse()?;
+        let mut validators = state.validators.iter();
+        // An old VRF key is retired as soon as the new key is in use.
+        let is_in_use = validators.any(|(_, row)| row.vrf_pk == key);
+        (state.is_vrf_key_taken(&key), is_in_use)
+    } else {
+        let is_registered = state.key_holder(&new.public()?).is_some();
+        (is_registered, state.is_retired_key(&old.public()?))
+    };
+    Ok(match (is_registered, is_old_retired) {
+        (false, _) => Progress::Unregistered,
+        (true, false) => Progress::OldKeyInUse,
+        (true, true) => Progress::OldKeyRetired,
+    })
+}
+
+/// Replaces each key that is no longer needed and has a successor, and archives successors that the
+/// chain has refused.
+fn finish(keys_dir: &Path, node: &NodeHandle, state: &State) -> Result<()> {
     for role in rotation::ROTATED_ROLES {
-        let Some(next) = rotation::find_next(keys, role)? else {
+        let Some(next) = rotation::find_next(keys_dir, role)? else {
             continue;
         };
-        let present = file::list(keys)?;
-        let Some(present) = present.iter().find(|key| key.label.role == role) else {
+        let current = file::list(keys_dir)?;
+        let Some(current) = current.iter().find(|key| key.label.role == role) else {
             continue;
         };
-        let (old, new) = (&present.label.public_key, &next.label.public_key);
-        match progress(state, present, &next)? {
-            (false, _) => {
-                if rotation::give_up(keys, role, state.height())? {
+        let (old, new) = (&current.label.public_key, &next.label.public_key);
+        match progress(state, current, &next)? {
+            Progress::Unregistered => {
+                // `give_up` does nothing while a block may still include the transaction.
+                if rotation::give_up(keys_dir, role, state.height())? {
                     tracing::warn!(%role, %new, "rotation_refused");
                 }
             }
-            (true, false) => {}
-            (true, true) => {
+            Progress::OldKeyInUse => {}
+            Progress::OldKeyRetired => {
                 if role == KeyRole::Consensus {
                     change_sign_state(node, next.public()?)?;
                 }
-                rotation::replace(keys, role)?;
+                rotation::replace(keys_dir, role)?;
                 tracing::info!(%role, %old, %new, "key_retired");
             }
         }
@@ -80,8 +101,8 @@ fn finish(keys: &Path, node: &NodeHandle, state: &State) -> Result<()> {
     Ok(())
 }
 
-/// Assigns the sign-state to this key and waits until that is durable. Otherwise the next start would
-/// refuse the key.
+/// Assigns the sign-state to `key` and waits until the change is durable. A node refuses to start
+/// with a consensus key that does not match its sign-state.
 fn change_sign_state(node: &NodeHandle, key: PublicKey) -> Result<()> {
     let (sender, receiver) = sync_channel(1);
     let reply = Box::new(move |outcome: Result<(), JournalError>| {

@@ -1,4 +1,5 @@
-//! Reports why a node has halted: in a file, in the metrics and on stderr.
+//! Reports why a node has halted, that is, stopped because of a fatal error. The reason is written
+//! to `run/halt.json` and printed on stderr. `lifecycle` also exposes it as a metric.
 
 use std::time::Duration;
 
@@ -11,7 +12,8 @@ use crate::home::Home;
 use crate::keys::file::write_private;
 use crate::problem::Problem;
 
-/// Time for which a halted node serves metrics: three Prometheus scrapes, for the alert.
+/// How long a halted node keeps serving metrics. It covers three Prometheus scrapes, so that the
+/// alert can fire.
 pub(crate) const METRICS_TIME: Duration = Duration::from_secs(45);
 
 /// Writes the halt reason to `run/halt.json`, which `palisade status` prints.
@@ -30,7 +32,9 @@ pub(crate) fn write_file(home: &Home, fatal: &Fatal) {
     }
 }
 
-/// The halt reason as the problem printed on stderr. On a full disk, the file may be missing.
+/// Converts the halt reason to the error that is printed on stderr. All reasons but a failed write
+/// share the error code `internal`; the exit code tells them apart. If the disk is full,
+/// `halt.json` may be missing, so the hint for a failed write does not refer to it.
 pub(crate) fn problem(fatal: &Fatal) -> Problem {
     let detail = format!("{}: {}", fatal.reason.name(), fatal.detail);
     let problem = match fatal.reason {

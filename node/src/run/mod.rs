@@ -1,12 +1,14 @@
-//! Runs one node, from opening its home to its exit code.
+//! Implements `palisade node run`: starts the parts of a node in order, runs them until a signal or
+//! a fatal error, and stops them. `lifecycle::run` is the entry point.
 //!
 //! ```text
-//! configuration, chain -> lock -> keys -> sandbox -> storage -> actors -> history -> API
-//!
-//! SIGTERM or SIGINT: stop the actors, then the API, exit code 0
-//! fault: write halt.json, stop the actors, exit code 69 to 78;
-//!        from 70 on after serving metrics for 45 s more
+//! configuration, genesis -> home lock -> keys -> sockets -> sandbox -> storage -> actors
+//!                        -> chain index -> API
 //! ```
+//! On SIGTERM or SIGINT, the node stops the actors, then the API, and exits with code 0. On a fatal
+//! error, it writes `halt.json`, stops the actors, and exits with a code from 69 to 78. With codes
+//! 70 to 78, it first keeps serving metrics for 45 s, so that Prometheus can raise an alert. With
+//! code 69 it does not wait, because systemd restarts it.
 
 mod codec;
 mod finish_rotation;

@@ -1,4 +1,5 @@
-//! Settings and rate limits of the peer-to-peer network, from the configuration and the chain.
+//! Builds the settings and rate limits of the peer-to-peer network (`net::Config`) from the node's
+//! configuration and the chain's genesis.
 
 use std::collections::HashSet;
 
@@ -11,12 +12,13 @@ use protocol::units::TimeMs;
 use crate::config::{Config, LimitsSection, NodeRole};
 use crate::home::Chain;
 
+/// Builds the network settings. `peer_key` is the node's libp2p identity.
 pub(super) fn net_config(
     config: &Config,
     chain: &Chain,
-    peer: &SecretKey,
+    peer_key: &SecretKey,
 ) -> Result<net::Config, StartError> {
-    let node_key = NodeKey::from_secret(peer)
+    let node_key = NodeKey::from_secret(peer_key)
         .map_err(|error| Fatal::new(HaltReason::Configuration, error.to_string()))?;
     let role = match config.node.role {
         NodeRole::Validator => net::Role::Validator,
@@ -44,8 +46,10 @@ pub(super) fn net_config(
     settings
         .static_peers
         .extend(addresses(&config.net.sentries)?);
-    let ids = config.net.sentries.iter();
-    settings.sentries = ids
+    // The last component of a sentry's address (`…/p2p/PEER_ID`) is its peer id. The check of the
+    // configuration has already rejected addresses without one.
+    let sentry_addresses = config.net.sentries.iter();
+    settings.sentries = sentry_addresses
         .filter_map(|text| text.rsplit('/').next()?.parse().ok())
         .collect();
     let private: Result<HashSet<net::PeerId>, _> = config
@@ -67,9 +71,10 @@ pub(super) fn net_config(
     Ok(settings)
 }
 
-/// The rate limits for peers, scaled by the configuration. The default for consensus messages suits
-/// blocks each half second and is raised for chains with shorter intervals. The limit on signature
-/// checks does not depend on the interval, because it protects the CPU of this host.
+/// Returns the rate limits for peers, multiplied by the configured factors. The default limit for
+/// consensus messages assumes one block every 500 ms and is raised for chains with a shorter block
+/// interval. All topics share the limit on signature checks, which is multiplied by the larger
+/// factor. It does not depend on the interval, because it protects the CPU of this host.
 fn net_limits(factors: &LimitsSection, is_local: bool, interval: TimeMs) -> net::RateLimits {
     const DEFAULT_INTERVAL_MS: u64 = 500;
     let mut limits = if is_local {
@@ -106,9 +111,10 @@ mod tests {
             let limits = net_limits(&factors, true, TimeMs(interval));
             let signer = limits.consensus.signer_messages;
             assert_eq!(signer.per, std::time::Duration::from_secs(1));
-            let heights = 1_000 / interval;
+            // Allow for two votes and a proposal of one signer per height, with a margin.
+            let heights_per_second = 1_000 / interval;
             assert!(
-                u64::from(signer.count) >= 4 * heights,
+                u64::from(signer.count) >= 4 * heights_per_second,
                 "{interval} ms: {signer:?}"
             );
         }

@@ -1,5 +1,5 @@
-//! Notifies the service manager: ready, alive, stopping (protocol of `sd_notify`, one datagram
-//! each). Does nothing if there is none.
+//! Tells systemd that the node is ready, alive or stopping, with the `sd_notify` protocol. Each
+//! notification is one datagram. Without `NOTIFY_SOCKET` in the environment, nothing is sent.
 
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::ffi::OsStrExt as _;
@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use actors::node::NodeHandle;
 
-/// An actor that does not respond within this time counts as stuck.
+/// Time for all actors together to answer a ping. If they take longer, the watchdog message is
+/// skipped. The next one is too late for systemd, which then kills the node.
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Reports that the node is ready.
@@ -21,7 +22,8 @@ pub(super) fn stopping() {
     notify("STOPPING=1");
 }
 
-/// Interval for watchdog messages: half of the service manager's timeout.
+/// Returns the interval for watchdog messages, which is half of systemd's watchdog timeout. Returns
+/// `None` if the watchdog is not enabled for this process.
 pub(super) fn watchdog_interval() -> Option<Duration> {
     let for_other_process =
         std::env::var("WATCHDOG_PID").is_ok_and(|pid| pid != std::process::id().to_string());

@@ -1,4 +1,5 @@
-//! Opens keys, sandbox and storage, before the actors start.
+//! Startup steps of a node that run before its actors start: decrypting the keys, and opening the
+//! sandbox and the storage. `lifecycle::run` calls them in this order.
 
 use std::sync::Arc;
 
@@ -32,11 +33,12 @@ use crate::keys::rotation::KeyFolder;
 use crate::keys::{KeyRole, file, password, rotation};
 use crate::problem::{Problem, refuse};
 
-/// The decrypted hot keys of the node.
+/// The decrypted keys that the running node signs with. Only a validator has keys other than
+/// `peer`.
 pub(super) struct HotKeys {
     pub(super) consensus: Option<SecretKey>,
     pub(super) session: Option<SecretKey>,
-    /// Keys of a rotation that is not finished.
+    /// The `next_*` keys are the new keys of an unfinished key rotation.
     pub(super) next_consensus: Option<SecretKey>,
     pub(super) next_session: Option<SecretKey>,
     pub(super) next_vrf: Option<VrfSecretKey>,
@@ -44,8 +46,9 @@ pub(super) struct HotKeys {
     pub(super) peer: SecretKey,
 }
 
-/// Decrypts the keys for the role of the node. Only local chains accept development keys. The returned `KeyFolder`
-/// keeps the password, so that the running node can create keys for a rotation.
+/// Finishes moving key files if a crash interrupted a key rotation, then decrypts the keys for the
+/// role of the node. Only local chains accept development keys. The returned `KeyFolder` keeps the
+/// password, so that the running node can create keys for a rotation.
 pub(super) fn decrypt_keys(
     context: &Context,
     config: &Config,
@@ -53,7 +56,7 @@ pub(super) fn decrypt_keys(
 ) -> Result<(HotKeys, KeyFolder)> {
     let path = context.home.keys_dir();
     rotation::resume(&path)?;
-    let found = file::list(&path)?;
+    let key_files = file::list(&path)?;
     let mut folder = KeyFolder {
         path,
         password: Zeroizing::default(),
@@ -71,20 +74,21 @@ pub(super) fn decrypt_keys(
                 chain.genesis.chain_name
             );
         }
+        // Ask for the password once, and only if a key needs it.
         if !key.label.dev && !has_password {
             let configured = config
                 .keys
                 .password_file
                 .as_ref()
                 .map(|path| context.home.root().join(path));
-            let given = context.global.password_file.clone().or(configured);
-            folder.password = password::read(given.as_deref())?;
+            let password_file = context.global.password_file.clone().or(configured);
+            folder.password = password::read(password_file.as_deref())?;
             has_password = true;
         }
         Ok(Some(folder.decrypt(key)?))
     };
-    let of = |role: KeyRole| found.iter().find(|found| found.label.role == role);
-    let Some(peer) = decrypt(of(KeyRole::Peer))? else {
+    let current = |role: KeyRole| key_files.iter().find(|key| key.label.role == role);
+    let Some(peer) = decrypt(current(KeyRole::Peer))? else {
         let keys = context.home.keys_dir();
         refuse!("key.unknown", "no peer key in {}", keys.display());
     };
@@ -100,9 +104,9 @@ pub(super) fn decrypt_keys(
     if config.node.role == NodeRole::Validator {
         let next = |role| rotation::find_next(&context.home.keys_dir(), role);
         let vrf = |key: SecretKey| VrfSecretKey::from_bytes(&key.expose());
-        keys.vrf = decrypt(of(KeyRole::Vrf))?.map(vrf);
-        keys.consensus = decrypt(of(KeyRole::Consensus))?;
-        keys.session = decrypt(of(KeyRole::Session))?;
+        keys.vrf = decrypt(current(KeyRole::Vrf))?.map(vrf);
+        keys.consensus = decrypt(current(KeyRole::Consensus))?;
+        keys.session = decrypt(current(KeyRole::Session))?;
         keys.next_consensus = decrypt(next(KeyRole::Consensus)?.as_ref())?;
         keys.next_session = decrypt(next(KeyRole::Session)?.as_ref())?;
         keys.next_vrf = decrypt(next(KeyRole::Vrf)?.as_ref())?.map(vrf);
@@ -117,7 +121,9 @@ pub(super) fn decrypt_keys(
     Ok((keys, folder))
 }
 
-/// Opens the sandbox. If that fails, the node still votes, but declines jobs.
+/// Opens the sandbox. Returns the engine that runs jobs, and the facts about this host that the
+/// API's health checks report. If the sandbox cannot be opened, the engine declines all jobs, and
+/// the node still votes.
 pub(super) fn open_sandbox(home: &Home, config: &Config) -> Result<(Arc<dyn Engine>, HostInfo)> {
     let work_dir = home.run_dir().join("sandbox");
     std::fs::create_dir_all(&work_dir)?;
@@ -165,7 +171,7 @@ pub(super) fn open_sandbox(home: &Home, config: &Config) -> Result<(Arc<dyn Engi
     }
 }
 
-/// Opens the storage and recovers every file.
+/// Opens the storage, which first recovers its files from a possible crash.
 pub(super) fn open_store(
     home: &Home,
     config: &Config,
@@ -176,6 +182,7 @@ pub(super) fn open_store(
     registry: &Registry,
 ) -> Result<(Storage, Recovered)> {
     let is_local = chain.genesis.is_local();
+    // The peer key also signs the checkpoints of the audit log.
     let checkpoint_key = SecretKey::from_bytes(&keys.peer.expose())?;
     let settings = StorageConfig {
         data: home.data_dir(),
@@ -198,6 +205,7 @@ pub(super) fn open_store(
     storage::open(settings, lock).map_err(|error| store_problem(&error))
 }
 
+/// Converts a failure to open the storage to a [`Problem`], keeping the failure's exit code.
 fn store_problem(error: &OpenError) -> anyhow::Error {
     let exit = Exit::of(error.exit().code());
     let problem = match (error, exit) {

@@ -9,7 +9,9 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use super::{halt, notify};
 use crate::tls::Certificate;
 
-/// Signals that the node handles. They are registered once, so that none is lost.
+/// Streams of the signals that the node handles. They are registered once, so a signal that
+/// arrives between two waits is not lost. That happens just before the API starts; until then,
+/// SIGTERM and SIGINT end the process without an orderly shutdown.
 pub(super) struct Signals {
     runtime: Runtime,
     term: Signal,
@@ -37,7 +39,8 @@ impl Signals {
         })
     }
 
-    /// Waits for a signal or a fault, and sends watchdog messages to the service manager.
+    /// Blocks until the node must stop. Returns the fatal error if there is one, and `None` after
+    /// SIGTERM or SIGINT. Meanwhile it handles SIGHUP and notifies systemd's watchdog.
     pub(super) fn wait(
         &mut self,
         node: &NodeHandle,
@@ -46,7 +49,7 @@ impl Signals {
         let (term, interrupt) = (&mut self.term, &mut self.interrupt);
         let hangup = &mut self.hangup;
         self.runtime.block_on(async {
-            let mut fault = node.fatal();
+            let mut fatal_watch = node.fatal();
             let interval = notify::watchdog_interval();
             loop {
                 tokio::select! {
@@ -55,8 +58,8 @@ impl Signals {
                     () = tokio::time::sleep(interval.unwrap_or_default()), if interval.is_some() => {
                         notify::report_alive(node).await;
                     }
-                    changed = fault.changed() => {
-                        let fatal = fault.borrow().clone();
+                    changed = fatal_watch.changed() => {
+                        let fatal = fatal_watch.borrow().clone();
                         if fatal.is_some() || changed.is_err() {
                             return fatal;
                         }
@@ -66,17 +69,17 @@ impl Signals {
         })
     }
 
-    /// Gives Prometheus [`halt::METRICS_TIME`] to scrape a halted node. Returns whether a signal ended
-    /// the wait early.
+    /// Waits for [`halt::METRICS_TIME`], so that Prometheus can scrape a node that has halted on a
+    /// fatal error. Returns whether a signal ended the wait early.
     pub(super) fn wait_for_scrapes(&mut self) -> bool {
         let stop = stop_requested(&mut self.term, &mut self.interrupt);
-        let limited = async { tokio::time::timeout(halt::METRICS_TIME, stop).await };
-        self.runtime.block_on(limited).is_ok()
+        let stop_or_timeout = async { tokio::time::timeout(halt::METRICS_TIME, stop).await };
+        self.runtime.block_on(stop_or_timeout).is_ok()
     }
 }
 
-/// Handles SIGHUP by reloading the certificate. Service managers send it, and so does a closing
-/// terminal, which must not end a validator.
+/// Handles SIGHUP by reloading the TLS certificate of the API. SIGHUP never stops the node, because
+/// a terminal that closes also sends it.
 fn reload_certificate(certificate: Option<&Certificate>) {
     match certificate.map(Certificate::reload) {
         Some(Ok(())) => tracing::info!("certificate_reloaded"),

@@ -1,4 +1,5 @@
-//! Listening sockets: inherited from the service manager, or bound here.
+//! The node's HTTP listeners (API, metrics, administration). The API and metrics sockets may be
+//! inherited through systemd's socket activation; all others are bound at start.
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
@@ -12,15 +13,16 @@ use crate::config::Config;
 use crate::config::values::parse_multiaddr;
 use crate::problem::Problem;
 
-/// Inherited sockets (systemd's socket activation).
+/// Sockets that systemd or the supervisor of a testnet has bound for this node.
 #[derive(Debug, Default)]
 pub(crate) struct InheritedSockets {
     api: Option<TcpListener>,
     metrics: Option<TcpListener>,
 }
 
-/// Takes the sockets of `LISTEN_FDS`. `LISTEN_FDNAMES` says which is `api` and which `metrics`;
-/// without it, they come in this order. Must be called before this process opens any file.
+/// Takes the sockets that `LISTEN_FDS` announces. `LISTEN_FDNAMES` names them `api` and `metrics`,
+/// which is also the default order. A socket with another name is closed. Must be called before
+/// this process opens any file.
 pub(crate) fn inherited_sockets() -> InheritedSockets {
     let count = std::env::var("LISTEN_FDS")
         .ok()
@@ -47,6 +49,7 @@ pub(crate) fn inherited_sockets() -> InheritedSockets {
 }
 
 /// Wraps an inherited socket and sets close-on-exec, so that child processes do not inherit it.
+/// Returns `None` if the descriptor is not an IP socket.
 fn inherited_listener(socket: OwnedFd) -> Option<TcpListener> {
     fcntl(socket.as_fd(), FcntlArg::F_SETFD(FdFlag::FD_CLOEXEC)).ok()?;
     let socket = TcpListener::from(socket);
@@ -54,6 +57,7 @@ fn inherited_listener(socket: OwnedFd) -> Option<TcpListener> {
     Some(socket)
 }
 
+/// The open, non-blocking listeners of the node's HTTP servers.
 #[derive(Debug)]
 pub(crate) struct Sockets {
     pub(crate) api: TcpListener,
@@ -63,7 +67,7 @@ pub(crate) struct Sockets {
 }
 
 impl Sockets {
-    /// Uses the inherited sockets and binds the others.
+    /// Uses the inherited sockets, whatever addresses `config` names, and binds the others.
     pub(crate) fn open(inherited: InheritedSockets, config: &Config) -> Result<Self> {
         let api = inherited
             .api
@@ -102,8 +106,8 @@ fn bind(key: &str, address: SocketAddr) -> Result<TcpListener> {
         .map_err(|error| bind_problem(key, &address.to_string(), &error).into())
 }
 
-/// The problem for a socket that cannot be bound: another process, named if possible, uses the
-/// port, or this host does not have the address. `key` is the setting with the address.
+/// Builds the error for a failed bind. If the port is in use, the error names the process that
+/// holds it where possible. `key` is the name of the setting that contains `address`.
 pub(super) fn bind_problem(key: &str, address: &str, error: &io::Error) -> Problem {
     let code = match error.kind() {
         io::ErrorKind::AddrInUse => "port.taken",
@@ -113,7 +117,8 @@ pub(super) fn bind_problem(key: &str, address: &str, error: &io::Error) -> Probl
     Problem::new(code, format!("{key} = {address}: {text}"))
 }
 
-/// Describes the process that uses a port, as far as the kernel shows it.
+/// Describes the process that holds the port of `address`, a socket address or a multiaddr.
+/// Returns `None` unless `error` is `AddrInUse`.
 pub(crate) fn describe_port_owner(address: &str, error: &io::Error) -> Option<String> {
     if error.kind() != io::ErrorKind::AddrInUse {
         return None;

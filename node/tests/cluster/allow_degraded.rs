@@ -1,20 +1,22 @@
-//! Goal: `--allow-degraded` is passed on to all nodes, and unknown layers are rejected.
+//! Goal: `testnet up --allow-degraded LAYER`, which lets nodes run jobs without a layer of the
+//! sandbox, reaches the configuration of the nodes. Unknown layers are rejected.
 
 use crate::cluster::{Cluster, alone};
 
 #[test]
-fn allowed_degradations_reach_all_nodes() {
+fn allow_degraded_is_written_to_node_configs() {
     let net = Cluster::start("waived", alone(), &["--allow-degraded", "cgroup"]);
     for node in ["alice", "mallory"] {
         let config = std::fs::read_to_string(net.file(&format!("nodes/{node}/node.toml"))).unwrap();
-        let waived = config
+        let setting = config
             .lines()
             .find(|line| line.starts_with("allow_degraded"));
         assert!(
-            waived.is_some_and(|line| line.contains("\"cgroup\"")),
-            "{node}: {waived:?}"
+            setting.is_some_and(|line| line.contains("\"cgroup\"")),
+            "{node}: {setting:?}"
         );
     }
+    // The flag cannot be applied to an existing testnet.
     let again = net.try_testnet("up", &["--detach", "--allow-degraded", "cgroup"]);
     assert_eq!(again.problem["code"], "testnet.config", "{}", again.stderr);
     let flags = ["--fresh", "--detach", "--allow-degraded", "everything"];

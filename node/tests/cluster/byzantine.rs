@@ -1,6 +1,9 @@
 //! Goal: each byzantine behaviour is penalized exactly by the rules, on every node, and no other
-//! validator loses anything. Method: switch one node to a byzantine profile. The expected amounts
-//! are computed from the genesis file and compared exactly.
+//! validator loses anything. Method: switch one node to a byzantine profile (`testnet::byzantine`),
+//! and compare all amounts exactly with those that follow from the rules.
+//!
+//! A *seat* is a validator's place in a job's committee. If the results of the seats differ, the
+//! job is escalated: the *whole set* of validators runs it and votes on the result.
 
 use std::collections::BTreeMap;
 
@@ -12,23 +15,23 @@ use crate::cluster::{Cluster, NAMES, STAKE};
 
 const FAULTY: &str = "mallory";
 const HONEST: [&str; 3] = ["alice", "bob", "carol"];
-/// Maximum number of jobs until the faulty validator has been drawn often enough. It is in three of
-/// four committees.
+/// Maximum number of jobs to submit until the faulty validator has had enough seats. It is drawn
+/// into three of four committees on average.
 const JOBS_MAX: usize = 12;
 
-/// Balances and stakes before the byzantine behaviour, by moniker.
-struct Before {
-    balances: BTreeMap<&'static str, u64>,
+/// The operators' balances by node name and the burned amount, before the byzantine behaviour.
+struct Balances {
+    operators: BTreeMap<&'static str, u64>,
     burned: u64,
 }
 
-fn before(net: &Cluster) -> Before {
-    let balances = NAMES
+fn read_balances(net: &Cluster) -> Balances {
+    let operators = NAMES
         .iter()
         .map(|node| (*node, operator_balance(net, node)))
         .collect();
-    Before {
-        balances,
+    Balances {
+        operators,
         burned: net.compartment("alice", "burned"),
     }
 }
@@ -38,15 +41,15 @@ fn operator_balance(net: &Cluster, node: &str) -> u64 {
     net.balance("alice", &operator)
 }
 
-fn misbehave(net: &Cluster, profile: &str) {
-    let told = net.testnet("byzantine", &[FAULTY, profile]);
+fn enable_profile(net: &Cluster, profile: &str) {
+    let response = net.testnet("byzantine", &[FAULTY, profile]);
     assert_eq!(
-        (told["node"].as_str(), told["profile"].as_str()),
+        (response["node"].as_str(), response["profile"].as_str()),
         (Some(FAULTY), Some(profile))
     );
 }
 
-fn honest_again(net: &Cluster) {
+fn disable_profile(net: &Cluster) {
     net.testnet("byzantine", &[FAULTY, "off"]);
 }
 
@@ -57,17 +60,17 @@ fn wait_for_state(net: &Cluster, node: &str, state: &str) {
     });
 }
 
-/// Waits until all honest nodes have so many more blocks, and returns the height of the last one.
+/// Waits until all honest nodes have `count` more blocks, and returns the height of the last block.
 fn wait_for_blocks(net: &Cluster, count: u64) -> u64 {
-    let goal = net.height("alice") + count;
+    let target = net.height("alice") + count;
     net.wait(&format!(
-        "height(alice) >= {goal} && height(bob) >= {goal} && height(carol) >= {goal}"
+        "height(alice) >= {target} && height(bob) >= {target} && height(carol) >= {target}"
     ));
-    goal
+    target
 }
 
-/// Nobody but the faulty validator lost stake or standing, as every honest node sees it.
-fn only_the_faulty_lost_stake(net: &Cluster) {
+/// Asserts that every honest node sees the honest validators as active, with their full stake.
+fn assert_honest_keep_stake(net: &Cluster) {
     for node in HONEST {
         let rows = net.validators(node);
         for name in HONEST {
@@ -83,26 +86,26 @@ fn only_the_faulty_lost_stake(net: &Cluster) {
             assert_eq!(slash["validator"], faulty, "{node}: {slash}");
         }
     }
-    net.holds(&["supply_conserved"]);
+    net.assert_holds(&["supply_conserved"]);
 }
 
-/// The honest nodes have one state root at a height that all of them have.
-fn honest_nodes_agree(net: &Cluster) {
+/// Asserts that the honest nodes have the same block and state root at their highest common height.
+fn assert_honest_nodes_agree(net: &Cluster) {
     let height = HONEST.iter().map(|node| net.height(node)).min().unwrap();
-    let of = |node: &str| {
+    let block_of = |node: &str| {
         let block = net.block(node, height);
         (block["id"].clone(), block["state_root"].clone())
     };
-    assert_eq!(of("alice"), of("bob"), "height {height}");
-    assert_eq!(of("alice"), of("carol"), "height {height}");
+    assert_eq!(block_of("alice"), block_of("bob"), "height {height}");
+    assert_eq!(block_of("alice"), block_of("carol"), "height {height}");
 }
 
-/// Equivocation costs five percent of the stake. The reporter gets a twentieth of that, the rest is
-/// burned, and the validator is tombstoned.
-fn equivocation(net: &Cluster, profile: &str, offence: &str) {
+/// Enables an equivocating profile and checks the penalty: the validator loses 5 % of its stake and
+/// is tombstoned. The reporter gets 5 % of the slashed amount, and the rest is burned.
+fn check_equivocation(net: &Cluster, profile: &str, offence: &str) {
     net.wait("height >= 3 && agree");
-    let before = before(net);
-    misbehave(net, profile);
+    let before = read_balances(net);
+    enable_profile(net, profile);
     for node in HONEST {
         wait_for_state(net, node, "tombstoned");
     }
@@ -119,7 +122,7 @@ fn equivocation(net: &Cluster, profile: &str, offence: &str) {
         let evidence = list(&evidence["evidence"]);
         assert_eq!(evidence.len(), 1, "{node}: {evidence:?}");
         assert_eq!(evidence[0]["validator"], net.validator_id(FAULTY), "{node}");
-        // The remaining stake is unbonding and never votes again.
+        // The remaining stake is unbonding and has no voting power.
         assert_eq!(number(&net.validators(node)[FAULTY]["stake"]), 0, "{node}");
         assert_eq!(net.compartment(node, "unbonding"), STAKE - amount, "{node}");
         assert_eq!(
@@ -130,7 +133,7 @@ fn equivocation(net: &Cluster, profile: &str, offence: &str) {
     }
     let gains: Vec<u64> = NAMES
         .iter()
-        .map(|name| operator_balance(net, name) - before.balances[name])
+        .map(|name| operator_balance(net, name) - before.operators[name])
         .collect();
     let rewarded: Vec<&u64> = gains.iter().filter(|gain| **gain > 0).collect();
     assert_eq!(
@@ -138,10 +141,10 @@ fn equivocation(net: &Cluster, profile: &str, offence: &str) {
         [&reward],
         "one reporter gets the reward, gains {gains:?}"
     );
-    only_the_faulty_lost_stake(net);
+    assert_honest_keep_stake(net);
     // Three equal validators remain. Blocks need the signatures of all of them.
     let last = wait_for_blocks(net, 3);
-    honest_nodes_agree(net);
+    assert_honest_nodes_agree(net);
     let block = net.block("bob", last);
     let faulty = net.validator_id(FAULTY);
     assert!(
@@ -153,27 +156,28 @@ fn equivocation(net: &Cluster, profile: &str, offence: &str) {
 }
 
 #[test]
-fn double_sign() {
+fn double_vote_is_slashed_and_tombstoned() {
     let net = Cluster::up("double-vote");
-    equivocation(&net, "double-vote", "double_vote");
+    check_equivocation(&net, "double-vote", "double_vote");
 }
 
 #[test]
-fn double_proposal() {
+fn double_proposal_is_slashed_and_tombstoned() {
     let net = Cluster::up("double-proposal");
-    equivocation(&net, "double-proposal", "double_proposal");
+    check_equivocation(&net, "double-proposal", "double_proposal");
 }
 
-/// A wrong result escalates the job to the whole set. The faulty validator loses its seat bond or
-/// five percent, whichever is more, and the client gets its payment back and the right result.
+/// A wrong result escalates the job to the whole set. The faulty validator loses its seat bond (the
+/// stake locked for the seat) or 5 % of its stake, whichever is more. The client gets the correct
+/// result and its payment back.
 #[test]
-fn wrong_result() {
+fn wrong_result_is_slashed_and_jailed() {
     let net = Cluster::with_jobs("wrong-result");
     net.wait("height >= 6 && agree");
-    let root = honest_root(&net);
-    misbehave(&net, "wrong-result");
+    let root = honest_result_root(&net);
+    enable_profile(&net, "wrong-result");
     let (job, before, client) = job_with_faulty_seat(&net);
-    honest_again(&net);
+    disable_profile(&net);
     assert_eq!(job["state"], "resolved", "{job}");
     assert_eq!(
         job["result_root"], root,
@@ -183,19 +187,19 @@ fn wrong_result() {
     let seat_bond = params.seat_bond(Fuel(number(&job["fuel_limit"])));
     let amount = seat_bond.max(Amount(STAKE).share(5, 100)).0;
     let fuel = Fuel(number(&job["fuel"]));
-    let each = params.seat_reward(fuel).0;
-    let right = list(&job["seats"])
+    let reward = params.seat_reward(fuel).0;
+    let honest_seats = list(&job["seats"])
         .iter()
         .filter(|seat| seat["moniker"] != FAULTY);
     let (voters, seats): (Vec<&Value>, Vec<&Value>) =
-        right.partition(|seat| seat["level"] == "whole_set");
+        honest_seats.partition(|seat| seat["level"] == "whole_set");
     assert_eq!((seats.len(), voters.len()), (2, 1), "{job}");
     for seat in seats.iter().chain(&voters) {
-        assert_eq!(number(&seat["paid"]), each, "{seat}");
+        assert_eq!(number(&seat["paid"]), reward, "{seat}");
     }
     // The slash pays the correct whole-set member, then the client. The rest is burned.
-    assert_eq!(number(&job["paid_from_slashes"]), each, "{job}");
-    let paid = each * 2;
+    assert_eq!(number(&job["paid_from_slashes"]), reward, "{job}");
+    let paid = reward * 2;
     let fee = Amount(paid).share(2, 100).0;
     let (locked, refunded) = (number(&job["locked"]), number(&job["refunded"]));
     assert_eq!(
@@ -204,7 +208,7 @@ fn wrong_result() {
         "{job}"
     );
     assert_eq!(refunded, locked - paid - fee, "{job}");
-    // A quarter of the slash is more than the job cost, so the client is fully compensated.
+    // Compensation is capped at 25 % of the slash. The job cost less, so it is fully repaid.
     let cost = paid + fee;
     assert!(cost < Amount(amount).share(25, 100).0);
     assert_eq!(number(&job["compensated"]), cost, "{job}");
@@ -217,7 +221,7 @@ fn wrong_result() {
         assert_eq!(number(&slashes[0]["amount"]), amount, "{node}");
         assert_eq!(
             number(&slashes[0]["burned"]),
-            amount - each - cost,
+            amount - reward - cost,
             "{node}"
         );
         let faulty = &net.validators(node)[FAULTY];
@@ -227,48 +231,48 @@ fn wrong_result() {
         assert_eq!(number(&faulty["jailed_until"]), until, "{node}");
     }
     for name in HONEST {
-        let sat = list(&job["seats"])
+        let seat_count = list(&job["seats"])
             .iter()
             .filter(|seat| seat["moniker"] == name)
             .count() as u64;
-        let gained = operator_balance(&net, name) - before.balances[name];
-        // Beside its seat, a builder earns half a fee for each transaction in its block.
+        let gained = operator_balance(&net, name) - before.operators[name];
+        // The validator whose block includes the client's transaction also earns half of its fee.
         let fees = client.tx_fee / 2;
         assert!(
-            gained == sat * each || gained == sat * each + fees,
-            "{name} gained {gained}: {sat} seats, {each} each, fee {fees}"
+            gained == seat_count * reward || gained == seat_count * reward + fees,
+            "{name} gained {gained}: {seat_count} seats, {reward} each, fee {fees}"
         );
     }
-    let now = net.balance("alice", "client-0");
+    let balance = net.balance("alice", "client-0");
     assert_eq!(
-        now,
+        balance,
         client.balance - client.tx_fee,
         "the client paid only for its transaction"
     );
-    only_the_faulty_lost_stake(&net);
+    assert_honest_keep_stake(&net);
 }
 
-/// The client before its job: what it held, and what the transaction took.
-struct Client {
+/// The client's balance before it submitted a job, and the fee of that transaction.
+struct ClientFunds {
     balance: u64,
     tx_fee: u64,
 }
 
-/// The result of an honest committee.
-fn honest_root(net: &Cluster) -> Value {
+/// Runs a job while all validators are honest, and returns the hash of its result.
+fn honest_result_root(net: &Cluster) -> Value {
     let submitted = net.submit_digits("digit-01.npy", &[]);
-    let job = net.job_end(&submitted.id);
+    let job = net.wait_for_job(&submitted.id);
     assert_eq!(job["state"], "settled", "{job}");
     job["result_root"].clone()
 }
 
 /// Submits jobs until the faulty validator is in a committee. Returns that job and the balances
 /// before it.
-fn job_with_faulty_seat(net: &Cluster) -> (Value, Before, Client) {
+fn job_with_faulty_seat(net: &Cluster) -> (Value, Balances, ClientFunds) {
     for _ in 0..JOBS_MAX {
-        let (before, balance) = (before(net), net.balance("alice", "client-0"));
+        let (before, balance) = (read_balances(net), net.balance("alice", "client-0"));
         let submitted = net.submit_digits("digit-01.npy", &[]);
-        let job = net.job_end(&submitted.id);
+        let job = net.wait_for_job(&submitted.id);
         let drawn = list(&job["seats"])
             .iter()
             .any(|seat| seat["moniker"] == FAULTY && seat["level"] == "committee");
@@ -276,7 +280,7 @@ fn job_with_faulty_seat(net: &Cluster) -> (Value, Before, Client) {
             return (
                 job,
                 before,
-                Client {
+                ClientFunds {
                     balance,
                     tx_fee: submitted.fee,
                 },
@@ -290,31 +294,33 @@ fn job_with_faulty_seat(net: &Cluster) -> (Value, Before, Client) {
     panic!("{FAULTY} was not drawn in {JOBS_MAX} jobs");
 }
 
-/// A validator that never commits is jailed after three missed seats of twenty, without a slash.
-/// The other seats are paid.
+/// A validator that never commits to a result is jailed, but not slashed, once it has missed three
+/// of its last twenty seats. The other seats are paid.
 #[test]
-fn no_show() {
+fn missing_commits_lead_to_jail() {
     let net = Cluster::with_jobs("no-show");
-    absence(&net, "no-show");
+    check_absence(&net, "no-show");
 }
 
-/// A validator that commits but never reveals is treated the same.
+/// A validator that commits to a result but never reveals it also counts as absent.
 #[test]
-fn withhold_reveal() {
+fn withheld_reveals_lead_to_jail() {
     let net = Cluster::with_jobs("withhold-reveal");
-    absence(&net, "withhold-reveal");
+    check_absence(&net, "withhold-reveal");
 }
 
 /// A reveal that does not match the commit counts as no reveal.
 #[test]
-fn bad_reveal() {
+fn invalid_reveals_lead_to_jail() {
     let net = Cluster::with_jobs("bad-reveal");
-    absence(&net, "bad-reveal");
+    check_absence(&net, "bad-reveal");
 }
 
-fn absence(net: &Cluster, profile: &str) {
+/// Enables a profile that misses its seats, and submits jobs until the validator is jailed. Checks
+/// the payments of all jobs, and that no stake was slashed.
+fn check_absence(net: &Cluster, profile: &str) {
     net.wait("height >= 6 && agree");
-    misbehave(net, profile);
+    enable_profile(net, profile);
     let mut jobs = Vec::new();
     while net.validators("alice")[FAULTY]["state"] != "jailed" {
         assert!(
@@ -326,28 +332,28 @@ fn absence(net: &Cluster, profile: &str) {
         let submitted: Vec<_> = (0..3)
             .map(|i| net.submit_digits(&format!("digit-{i:02}.npy"), &[]))
             .collect();
-        jobs.extend(submitted.iter().map(|job| net.job_end(&job.id)));
+        jobs.extend(submitted.iter().map(|job| net.wait_for_job(&job.id)));
     }
     let params = net.genesis().params;
     let mut missed = 0;
     for job in &jobs {
-        let each = params.seat_reward(Fuel(number(&job["fuel"]))).0;
+        let reward = params.seat_reward(Fuel(number(&job["fuel"]))).0;
         assert_eq!(
             job["state"], "settled",
             "two of three seats are a quorum: {job}"
         );
         let seats = list(&job["seats"]);
+        // This is zero for committees that were drawn after the validator was jailed.
         let absent = seats
             .iter()
             .filter(|seat| seat["moniker"] == FAULTY)
             .count() as u64;
         missed += absent;
         for seat in seats {
-            let due = if seat["moniker"] == FAULTY { 0 } else { each };
-            // A committee drawn after the jail has no absent member.
-            assert_eq!(number(&seat["paid"]), due, "{profile}: {seat}");
+            let expected = if seat["moniker"] == FAULTY { 0 } else { reward };
+            assert_eq!(number(&seat["paid"]), expected, "{profile}: {seat}");
         }
-        let paid = each * (seats.len() as u64 - absent);
+        let paid = reward * (seats.len() as u64 - absent);
         assert_eq!(number(&job["paid"]), paid, "{job}");
         assert_eq!(
             number(&job["locked"]),
@@ -369,17 +375,17 @@ fn absence(net: &Cluster, profile: &str) {
         let evidence = net.ask(node, &["evidence", "list"]);
         assert!(list(&evidence["evidence"]).is_empty(), "{node}: {evidence}");
     }
-    only_the_faulty_lost_stake(net);
+    assert_honest_keep_stake(net);
 }
 
-/// A validator that floods its peers is quarantined, but neither banned nor slashed. The chain
+/// Peers quarantine a validator that floods them, but it is neither banned nor slashed. The chain
 /// continues.
 #[test]
-fn flood() {
+fn flooding_validator_is_quarantined() {
     let net = Cluster::up_alone("flood");
     net.wait("height >= 3 && agree");
     let faulty = net.validator_id(FAULTY);
-    misbehave(&net, "flood");
+    enable_profile(&net, "flood");
     for node in HONEST {
         net.wait_until(&format!("{node} quarantines {FAULTY}"), || {
             let peers = net.ask(node, &["net", "peers"]);
@@ -389,8 +395,8 @@ fn flood() {
         });
     }
     wait_for_blocks(&net, 5);
-    honest_again(&net);
-    honest_nodes_agree(&net);
+    disable_profile(&net);
+    assert_honest_nodes_agree(&net);
     for node in HONEST {
         let peers = net.ask(node, &["net", "peers"]);
         assert!(
@@ -398,7 +404,7 @@ fn flood() {
             "{node} banned a validator: {peers}"
         );
     }
-    net.nobody_is_punished(&HONEST);
-    // No transaction of the flood is in a block, because none could be paid.
+    net.assert_no_penalties(&HONEST);
+    // All nodes, including the flooding one, agree again.
     net.wait("height >= 1 && agree");
 }

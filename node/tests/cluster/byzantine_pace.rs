@@ -9,63 +9,74 @@ use crate::cli::{list, number, text};
 use crate::cluster::Cluster;
 use crate::metrics::metric;
 
-const HOSTILE: &str = "mallory";
-const AWAY: &str = "carol";
-const HONEST: [&str; 3] = ["alice", "bob", AWAY];
+const FAULTY: &str = "mallory";
+const RESTARTED: &str = "carol";
+const HONEST: [&str; 3] = ["alice", "bob", RESTARTED];
 /// Heights that the restarted node has missed: more than one sync response contains.
-const MISSED: u64 = 70;
+const MISSED_HEIGHTS: u64 = 70;
 
-/// Stops and restarts a node while another one misbehaves, until it votes again. Returns the
-/// heights in between.
-fn return_beside(profile: &'static str) -> (Cluster, u64, u64) {
+/// Enables a byzantine profile on one node and kills another node. Restarts it after
+/// `MISSED_HEIGHTS` blocks and checks that it catches up. Returns the testnet, and the first and
+/// last height of the downtime.
+fn restart_node_during(profile: &'static str) -> (Cluster, u64, u64) {
     let net = Cluster::up(profile);
     net.wait("height >= 3 && agree");
-    net.testnet("byzantine", &[HOSTILE, profile]);
+    net.testnet("byzantine", &[FAULTY, profile]);
     let first = net.height("alice") + 1;
-    net.testnet("fault", &["kill", AWAY]);
-    net.wait(&format!("height(alice) >= {}", first + MISSED));
-    net.testnet("fault", &["resume", AWAY]);
+    net.testnet("fault", &["kill", RESTARTED]);
+    net.wait(&format!("height(alice) >= {}", first + MISSED_HEIGHTS));
+    net.testnet("fault", &["resume", RESTARTED]);
     let last = net.height("alice");
     // The node has fetched all missed blocks and caught up with the others.
-    let goal = last + 20;
-    net.wait(&format!("height({AWAY}) >= {goal} && synced({AWAY})"));
+    let target = last + 20;
+    net.wait(&format!(
+        "height({RESTARTED}) >= {target} && synced({RESTARTED})"
+    ));
     for node in HONEST {
         let peers = net.ask(node, &["net", "peers"]);
         assert!(list(&peers["bans"]).is_empty(), "{node}: {peers}");
     }
-    net.nobody_is_punished(&HONEST);
+    net.assert_no_penalties(&HONEST);
     (net, first, last)
 }
 
-/// Nodes do not fetch blocks proposed for future rounds, which have a MiB each, unless the round
-/// begins.
+/// The faulty validator proposes full blocks for future rounds. A node must not fetch such a block
+/// before its round begins.
 #[test]
-fn heavy_proposals() {
-    let (net, first, last) = return_beside("heavy-proposals");
-    let of = |name, labels: &_| metric(text(&net.endpoint("alice")["metrics"]), name, labels);
-    let received = of("p2p_bytes_total", &[("direction", "in")]);
-    let rounds = of("consensus_rounds_failed_total", &[]) + 1.0;
+fn blocks_for_future_rounds_are_not_fetched() {
+    let (net, first, last) = restart_node_during("heavy-proposals");
+    let alice_metric =
+        |name, labels: &_| metric(text(&net.endpoint("alice")["metrics"]), name, labels);
+    let received = alice_metric("p2p_bytes_total", &[("direction", "in")]);
+    let rounds = alice_metric("consensus_rounds_failed_total", &[]) + 1.0;
     let heights = (last - first) as f64;
-    let most = (heights / 2.0 + rounds) * BLOCK_BYTES_MAX as f64;
+    // Allow half a full block for each height, and a full block for each failed round.
+    let bytes_max = (heights / 2.0 + rounds) * BLOCK_BYTES_MAX as f64;
     assert!(
-        received < most,
+        received < bytes_max,
         "{received} bytes in {heights} heights, {rounds} rounds"
     );
 }
 
+/// The faulty validator answers each sync request late and with only one block.
 #[test]
-fn slow_sync() {
-    return_beside("slow-sync");
+fn node_catches_up_despite_a_slow_sync_peer() {
+    restart_node_during("slow-sync");
 }
 
-/// Heights are never shorter than the block interval. On a busy machine they can be longer.
+/// The faulty validator publishes early and forged commit certificates, so that other nodes seem to
+/// lag behind and skip the block interval. Blocks must not come faster than that interval.
 #[test]
-fn hurried_pace() {
-    let (net, first, last) = return_beside("hurried-pace");
+fn early_certificates_do_not_shorten_the_block_interval() {
+    let (net, first, last) = restart_node_during("hurried-pace");
     let interval = net.genesis().params.block_interval_ms.0;
     let time_ms = |height| number(&net.block("alice", height)["time_ms"]);
-    let took = time_ms(last) - time_ms(first);
-    // A failed round shifts the time of the first or last header by its length.
-    let least = (last - first) * interval * 9 / 10;
-    assert!(took >= least, "{took} ms for {} heights", last - first);
+    let elapsed_ms = time_ms(last) - time_ms(first);
+    // Allow 10 %, because a failed round shifts the time of the first or last header.
+    let min_ms = (last - first) * interval * 9 / 10;
+    assert!(
+        elapsed_ms >= min_ms,
+        "{elapsed_ms} ms for {} heights",
+        last - first
+    );
 }

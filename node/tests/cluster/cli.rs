@@ -1,4 +1,4 @@
-//! The binary under test, run in a folder of its own.
+//! Runs the `palisade` binary in a temporary directory and parses its JSON output.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
@@ -6,19 +6,19 @@ use std::process::{Command, Output, Stdio};
 use serde_json::Value;
 use tempfile::TempDir;
 
-/// A working directory from which commands are run; gone with the value.
+/// Runs commands in a temporary working directory, which is removed on drop.
 pub(crate) struct Cli {
     dir: TempDir,
     binary: PathBuf,
 }
 
-/// How a command ended and what it said.
+/// The exit code and output of a finished command.
 #[derive(Debug)]
-pub(crate) struct Ran {
+pub(crate) struct CommandOutput {
     pub code: i32,
-    /// The document on stdout; null if there is none.
+    /// The JSON document on stdout, or null if there is none.
     pub document: Value,
-    /// The problem line that ends stderr; null if it ends otherwise.
+    /// The JSON error (code, detail, hint) on the last line of stderr, or null if there is none.
     pub problem: Value,
     pub stderr: String,
 }
@@ -29,15 +29,15 @@ impl Cli {
             .prefix("palisade-cluster-")
             .tempdir()
             .unwrap();
-        // A net starts nodes from its own binary: a build meanwhile must not take it away. Where
-        // the folder lies on another disk there is no second name for the file, and it is used in
-        // place.
-        let (built, own) = (
+        // A testnet starts its nodes from this binary, so a concurrent build must not replace it. A
+        // hard link keeps the file. If linking fails, e.g. across file systems, the binary is used
+        // in place.
+        let (built, link) = (
             PathBuf::from(env!("CARGO_BIN_EXE_palisade")),
             dir.path().join("palisade"),
         );
-        let binary = if std::fs::hard_link(&built, &own).is_ok() {
-            own
+        let binary = if std::fs::hard_link(&built, &link).is_ok() {
+            link
         } else {
             built
         };
@@ -48,25 +48,27 @@ impl Cli {
         self.dir.path().join(name)
     }
 
-    /// A command in this folder.
+    /// Builds a `palisade` command with JSON output that runs in the working directory.
     pub(crate) fn command(&self, args: &[&str]) -> Command {
         let mut command = self.program(&self.binary);
         command.args(["--output", "json"]).args(args);
         command
     }
 
-    /// Commands of a shell in this folder, which finds the binary by its name.
+    /// Builds a command that runs a bash script in the working directory, with `palisade` in its
+    /// `PATH`.
     pub(crate) fn script(&self, text: &str) -> Command {
-        let own = self.binary.parent().unwrap().display().to_string();
+        let binary_dir = self.binary.parent().unwrap().display().to_string();
         let path = std::env::var("PATH").unwrap_or_default();
         let mut command = self.program(Path::new("bash"));
         command
-            .env("PATH", format!("{own}:{path}"))
+            .env("PATH", format!("{binary_dir}:{path}"))
             .args(["-c", text]);
         command
     }
 
-    /// The surroundings' homes and settings must not leak in.
+    /// Builds a command whose environment hides the user's own home directory and Palisade
+    /// settings.
     fn program(&self, program: &Path) -> Command {
         let mut command = Command::new(program);
         for (name, _) in std::env::vars_os() {
@@ -82,30 +84,36 @@ impl Cli {
         command
     }
 
-    /// Runs a command to its end.
-    pub(crate) fn run(&self, args: &[&str]) -> Ran {
-        Ran::from(self.command(args).output().unwrap())
+    /// Runs a `palisade` command and waits for it to exit.
+    pub(crate) fn run(&self, args: &[&str]) -> CommandOutput {
+        CommandOutput::from(self.command(args).output().unwrap())
     }
 
-    /// The document of a command that must succeed.
+    /// Runs a command, asserts success and returns its JSON output.
     pub(crate) fn json(&self, args: &[&str]) -> Value {
-        let ran = self.run(args);
-        assert_eq!(ran.code, 0, "palisade {}: {}", args.join(" "), ran.stderr);
+        let output = self.run(args);
+        assert_eq!(
+            output.code,
+            0,
+            "palisade {}: {}",
+            args.join(" "),
+            output.stderr
+        );
         assert!(
-            !ran.document.is_null(),
+            !output.document.is_null(),
             "palisade {}: no document",
             args.join(" ")
         );
-        ran.document
+        output.document
     }
 }
 
-impl From<Output> for Ran {
+impl From<Output> for CommandOutput {
     fn from(output: Output) -> Self {
         let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
         let last = stderr.lines().last().unwrap_or_default();
         Self {
-            // A command of ours never ends by a signal.
+            // A process that was killed by a signal has no exit code. No test expects -1.
             code: output.status.code().unwrap_or(-1),
             document: serde_json::from_slice(&output.stdout).unwrap_or_default(),
             problem: serde_json::from_str(last).unwrap_or_default(),
@@ -114,29 +122,29 @@ impl From<Output> for Ran {
     }
 }
 
-impl Ran {
-    /// Asserts a failure by exit code and problem code, and returns its detail and hint in one
-    /// text.
-    pub(crate) fn refused(&self, exit: i32, code: &str) -> String {
+impl CommandOutput {
+    /// Asserts that the command failed with this exit code (`docs/operations/exit-codes.md`) and
+    /// error code. Returns the error's detail and hint as one string.
+    pub(crate) fn assert_error(&self, exit: i32, code: &str) -> String {
         assert_eq!(self.code, exit, "{}", self.stderr);
         assert_eq!(self.problem["code"], code, "{}", self.stderr);
         assert_eq!(self.problem["exit_code"], exit, "{}", self.stderr);
-        let member = |name: &str| self.problem[name].as_str().unwrap_or_default().to_owned();
+        let field = |name: &str| self.problem[name].as_str().unwrap_or_default().to_owned();
         for name in ["type", "title", "hint"] {
-            assert!(!member(name).is_empty(), "no {name}: {}", self.problem);
+            assert!(!field(name).is_empty(), "no {name}: {}", self.problem);
         }
-        format!("{} {}", member("detail"), member("hint"))
+        format!("{} {}", field("detail"), field("hint"))
     }
 }
 
-/// A file of the repository's examples.
+/// The path of a file in the repository's `examples` directory.
 pub(crate) fn example(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../examples")
         .join(name)
 }
 
-/// A path as an argument.
+/// Converts a path to a command line argument.
 pub(crate) fn arg(path: &Path) -> &str {
     path.to_str().unwrap()
 }

@@ -1,4 +1,5 @@
-//! An independent client that can send requests which the `palisade` client never would.
+//! A minimal HTTP client for the node's API. It is independent of the `palisade` client, so tests
+//! can send invalid transactions and models, which that client would reject.
 
 use protocol::codec::{decode_canonical, encode};
 use protocol::digest::{ChainId, Digest, JobId, sha256};
@@ -20,7 +21,7 @@ use crate::cli::{arg, example, number, text};
 use crate::cluster::Cluster;
 use crate::signing::{Signing, key};
 
-/// A development account with one node's API.
+/// An API client that signs with the key of a development account.
 pub(crate) struct Client {
     pub key: SecretKey,
     pub chain: ChainId,
@@ -29,21 +30,24 @@ pub(crate) struct Client {
     agent: ureq::Agent,
 }
 
-/// The shipped model with an input that fits it.
+/// The example model `digits` with a valid input: the manifest and the bytes of each.
 pub(crate) struct Digits {
     pub model: ModelManifest,
+    /// The ONNX file of the model.
     pub file: Vec<u8>,
     pub input: InputManifest,
+    /// The data of the input tensors.
     pub bundle: Vec<u8>,
 }
 
 impl Digits {
-    /// Uploads the model with a manifest of this client.
+    /// Uploads the model with `palisade model put` and reads back its manifest. The input is a
+    /// blank 8×8 image, which is not uploaded yet.
     pub(crate) fn put(net: &Cluster) -> Self {
         let path = example("digits/digits.onnx");
         let root = net.ask("alice", &["model", "put", arg(&path)]);
-        let shown = net.ask("alice", &["model", "show", text(&root["root"])]);
-        let manifest = hex::decode(text(&shown["manifest"])).unwrap();
+        let details = net.ask("alice", &["model", "show", text(&root["root"])]);
+        let manifest = hex::decode(text(&details["manifest"])).unwrap();
         let model: ModelManifest = decode_canonical(&manifest).unwrap();
         let bundle = vec![0_u8; 256];
         let input = InputManifest {
@@ -66,15 +70,15 @@ impl Digits {
     }
 }
 
-/// What the API answered.
+/// An HTTP response. `body` is null if it is not JSON.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct ApiResponse {
     pub status: u16,
     pub body: Value,
 }
 
 impl Client {
-    /// The account of this name, asking alice.
+    /// Creates a client for the development account `account` that uses alice's API.
     pub(crate) fn new(net: &Cluster, account: &str) -> Self {
         let genesis = net.genesis();
         let agent = ureq::Agent::config_builder()
@@ -89,12 +93,12 @@ impl Client {
         }
     }
 
-    pub(crate) fn post(&self, path: &str, body: &[u8]) -> Answer {
+    pub(crate) fn post(&self, path: &str, body: &[u8]) -> ApiResponse {
         self.send_signed("POST", path, body)
     }
 
-    /// Sends a body in the name of the account.
-    fn send_signed(&self, method: &'static str, path: &str, body: &[u8]) -> Answer {
+    /// Sends a request that is signed with the account's key.
+    fn send_signed(&self, method: &'static str, path: &str, body: &[u8]) -> ApiResponse {
         let host = self.api.trim_start_matches("http://");
         let signed = Signing::new(method, host, path).headers(&self.key, &self.chain, body);
         let url = format!("{}{path}", self.api);
@@ -106,11 +110,11 @@ impl Client {
         for (name, value) in signed {
             request = request.header(name, value);
         }
-        answer(request.send(body).unwrap())
+        read_response(request.send(body).unwrap())
     }
 
-    pub(crate) fn get(&self, path: &str) -> Answer {
-        answer(
+    pub(crate) fn get(&self, path: &str) -> ApiResponse {
+        read_response(
             self.agent
                 .get(format!("{}{path}", self.api))
                 .call()
@@ -127,7 +131,8 @@ impl Client {
         number(&self.get(&format!("/v1/accounts/{address}")).body["next_nonce"])
     }
 
-    /// A valid transfer of one unit to itself, from which the tests derive invalid ones.
+    /// A valid transfer of 1 upal from the account to itself. Tests derive invalid transfers from
+    /// it.
     pub(crate) fn transfer(&self) -> Tx {
         let to = self.key.public().address();
         self.tx(TxBody::Transfer(Transfer {
@@ -136,30 +141,33 @@ impl Client {
         }))
     }
 
+    /// An unsigned transaction with the account's next nonce, valid for 100 blocks.
     pub(crate) fn tx(&self, body: TxBody) -> Tx {
         let valid_until = Height(self.height() + 100);
         Tx::of_account(self.key.public(), self.nonce(), valid_until, body)
     }
 
-    /// Signed for this chain.
+    /// Signs a transaction for this chain and encodes it.
     pub(crate) fn sign(&self, tx: Tx) -> Vec<u8> {
         Signed::sign(tx, &self.key, &self.chain).to_bytes()
     }
 
-    pub(crate) fn send(&self, bytes: &[u8]) -> Answer {
+    /// Submits an encoded transaction.
+    pub(crate) fn send(&self, bytes: &[u8]) -> ApiResponse {
         // The transaction has its own signature, so the request needs none.
         let request = self.agent.post(format!("{}/v1/tx", self.api));
         let request = request.header("content-type", "application/octet-stream");
-        answer(request.send(bytes).unwrap())
+        read_response(request.send(bytes).unwrap())
     }
 
-    /// Puts a file of one chunk, or one chunk of a longer file.
-    pub(crate) fn upload(&self, chunk: &[u8]) -> Answer {
+    /// Uploads one chunk of a file.
+    pub(crate) fn upload(&self, chunk: &[u8]) -> ApiResponse {
         self.send_signed("PUT", &format!("/v1/blobs/{}", sha256(chunk)), chunk)
     }
 
-    /// Puts a file with its manifest.
-    pub(crate) fn put(&self, kind: &str, manifest: &[u8], file: &[u8]) -> Answer {
+    /// Uploads a model or an input, depending on `kind`: posts the manifest, uploads the chunks and
+    /// posts the manifest again. Returns the last response to the manifest.
+    pub(crate) fn put(&self, kind: &str, manifest: &[u8], file: &[u8]) -> ApiResponse {
         let path = format!("/v1/blobs/manifests?kind={kind}");
         let first = self.post(&path, manifest);
         if first.status != 200 {
@@ -172,23 +180,24 @@ impl Client {
         self.post(&path, manifest)
     }
 
-    /// Submits a job for the shipped model.
+    /// Uploads the files of `digits` and submits a job for them.
     pub(crate) fn submit_digits(&self, digits: &Digits) -> JobId {
-        let sent = self.submit_blindly(
+        let sent = self.upload_and_submit(
             (&digits.model, &digits.file),
             (&digits.input, &digits.bundle),
             Fuel(100_000_000),
         );
-        sent.unwrap_or_else(|answer| panic!("{answer:?}"))
+        sent.unwrap_or_else(|response| panic!("{response:?}"))
     }
 
-    /// Submits a job for a model without running it first.
-    pub(crate) fn submit_blindly(
+    /// Uploads a model and an input and submits a job for them. Unlike the `palisade` client, it
+    /// does not run the model locally first.
+    pub(crate) fn upload_and_submit(
         &self,
         (model, file): (&ModelManifest, &[u8]),
         (input, bundle): (&InputManifest, &[u8]),
         fuel_limit: Fuel,
-    ) -> Result<JobId, Answer> {
+    ) -> Result<JobId, ApiResponse> {
         for (kind, manifest, bytes) in [
             ("model", encode(model), file),
             ("input", encode(input), bundle),
@@ -198,31 +207,32 @@ impl Client {
                 return Err(put);
             }
         }
-        let shown = input_proof(&self.key.public().address(), bundle);
-        self.ask((model.reference(), input.reference()), shown, fuel_limit)
+        let proof = input_proof(&self.key.public().address(), bundle);
+        self.submit_job((model.reference(), input.reference()), proof, fuel_limit)
     }
 
-    /// One more job for files that the nodes have.
-    pub(crate) fn ask_again(&self, digits: &Digits) -> JobId {
-        let shown = input_proof(&self.key.public().address(), &digits.bundle);
+    /// Submits another job for `digits`, whose files must have been uploaded.
+    pub(crate) fn resubmit_digits(&self, digits: &Digits) -> JobId {
+        let proof = input_proof(&self.key.public().address(), &digits.bundle);
         let files = (digits.model.reference(), digits.input.reference());
-        let sent = self.ask(files, shown, Fuel(100_000_000));
-        sent.unwrap_or_else(|answer| panic!("{answer:?}"))
+        let sent = self.submit_job(files, proof, Fuel(100_000_000));
+        sent.unwrap_or_else(|response| panic!("{response:?}"))
     }
 
-    /// Submits a job for files that it may have or not.
-    pub(crate) fn ask(
+    /// Submits a job without uploading its files. `proof` shows that the client has the input; see
+    /// [`input_proof`].
+    pub(crate) fn submit_job(
         &self,
         (model, input): (ManifestRef, ManifestRef),
-        shown: Digest,
+        proof: Digest,
         fuel_limit: Fuel,
-    ) -> Result<JobId, Answer> {
+    ) -> Result<JobId, ApiResponse> {
         let k = self.genesis.params.k;
         let spec = JobSpec {
             model,
             engine: ENGINE_ONNX,
             input,
-            input_proof: shown,
+            input_proof: proof,
             params: JobParams::of(&self.genesis.params),
             fuel_limit,
             k,
@@ -243,10 +253,10 @@ impl Client {
     }
 }
 
-fn answer(mut response: ureq::http::Response<ureq::Body>) -> Answer {
+fn read_response(mut response: ureq::http::Response<ureq::Body>) -> ApiResponse {
     let status = response.status().as_u16();
     let text = response.body_mut().read_to_string().unwrap();
-    Answer {
+    ApiResponse {
         status,
         body: serde_json::from_str(&text).unwrap_or_default(),
     }

@@ -1,4 +1,9 @@
-//! A running testnet, with helpers that several tests share.
+//! [`Cluster`], the fixture of the end-to-end tests: a local testnet that is started, queried and
+//! stopped with `palisade` commands.
+//!
+//! By default it has four validators with equal stake ([`NAMES`]) and funded development accounts
+//! such as `client-0`. Conditions like `height >= 3 && agree` are written in the expression
+//! language of `docs/reference/expect.md`.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -9,142 +14,150 @@ use serde_json::Value;
 use testnet::clock::{Stopwatch, poll};
 use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use crate::cli::{Cli, Ran, arg, example, list, number, text};
+use crate::cli::{Cli, CommandOutput, arg, example, list, number, text};
 
 /// Testnets are idle most of the time, so several run in parallel. A test that needs much CPU time,
 /// restarts its net or counts leftover processes holds this lock exclusively.
 static MACHINE: RwLock<()> = RwLock::const_new(());
-/// Testnets are started one by one, because a net claims its addresses only when its supervisor
-/// runs.
+/// Testnets are started one at a time, because a testnet reserves its addresses only once its
+/// supervisor process runs.
 static START: Mutex<()> = Mutex::new(());
 
-/// Shared or exclusive use of the machine by a test.
-type Turn = (
+/// A guard of the lock `MACHINE`, either shared or exclusive.
+type MachineGuard = (
     Option<RwLockReadGuard<'static, ()>>,
     Option<RwLockWriteGuard<'static, ()>>,
 );
 
-/// 1000 PAL, what every node bonds at genesis.
+/// The stake of every validator at genesis, in upal (1000 PAL).
 pub(crate) const STAKE: u64 = 1_000_000_000;
 pub(crate) const NAMES: [&str; 4] = ["alice", "bob", "carol", "mallory"];
 
 /// Timeout for all conditions, long enough for a very busy machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(240);
+pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(240);
 
-/// Windows three times as long as usual, so that no honest seat is late on a busy machine. Jobs
-/// still end as soon as all seats have sent their messages. The small model limit keeps upload
-/// quotas small.
-pub(crate) const WINDOWS: &str = "block_time = \"500ms\"\ncommit_slack_blocks = 16\nreveal_blocks = 16\nunbonding_blocks = 260\n\
+/// Genesis settings for tests with jobs. The commit and reveal windows are long, so that no honest
+/// committee member is late on a busy machine. A job still ends as soon as all members have
+/// revealed. The small size limit for models keeps upload quotas small.
+pub(crate) const JOB_GENESIS: &str = "block_time = \"500ms\"\ncommit_slack_blocks = 16\nreveal_blocks = 16\nunbonding_blocks = 260\n\
     job_fuel_max = 4_000_000_000\nmodel_bytes_max = 67_108_864\ninput_bytes_max = 4_194_304\njob_mem_bytes_max = 536_870_912\n";
 
-/// A fixed block interval, even without transactions, because most tests wait for heights.
-const STEADY: &[&str] = &["--block-time", "500ms"];
+/// Flags for a fixed block interval, even without transactions, because most tests wait for
+/// heights.
+const FIXED_BLOCK_TIME: &[&str] = &["--block-time", "500ms"];
 
 /// A testnet that only one test uses. It is stopped when it is dropped, even after a failed
 /// assertion.
 pub(crate) struct Cluster {
     pub cli: Cli,
-    /// What the last `up` printed.
+    /// The output of the last `testnet up`: the chain id, and the ids and addresses of the nodes.
     pub endpoints: Value,
     /// How long the last `up` took.
     pub started_in: Duration,
     name: &'static str,
-    _turn: Turn,
+    _guard: MachineGuard,
 }
 
-/// A job that was accepted.
+/// A job whose transaction a node has accepted.
 pub(crate) struct Submitted {
     pub id: String,
-    /// What its transaction cost, which never comes back.
+    /// The transaction fee, which is never refunded.
     pub fee: u64,
 }
 
-/// Waits until no other test has a testnet.
-pub(crate) fn alone() -> Turn {
+/// Locks the machine exclusively, which waits until no other test has a testnet.
+pub(crate) fn alone() -> MachineGuard {
     (None, Some(MACHINE.blocking_write()))
 }
 
-/// Waits until no other test needs to be alone.
-pub(crate) fn shared() -> Turn {
+/// Locks the machine for shared use, which waits until no test holds it exclusively.
+pub(crate) fn shared() -> MachineGuard {
     (Some(MACHINE.blocking_read()), None)
 }
 
-/// Calls `attempt` with its number until one takes less than this time, as at least one of several does on a
-/// busy machine.
-pub(crate) fn within(limit: Duration, tries: usize, mut attempt: impl FnMut(usize) -> Duration) {
-    let mut late = Vec::new();
-    while late.len() < tries {
-        let took = attempt(late.len());
+/// Asserts that at least one of `tries` attempts takes less than `limit`. Retrying tolerates a busy
+/// machine. `attempt` gets its index and returns the time that it measured.
+pub(crate) fn assert_within(
+    limit: Duration,
+    tries: usize,
+    mut attempt: impl FnMut(usize) -> Duration,
+) {
+    let mut durations = Vec::new();
+    while durations.len() < tries {
+        let took = attempt(durations.len());
         if took < limit {
             return;
         }
-        late.push(took);
+        durations.push(took);
     }
-    panic!("never within {limit:?}: {late:?}");
+    panic!("never within {limit:?}: {durations:?}");
 }
 
 impl Cluster {
+    /// Starts the default testnet, in parallel with other tests.
     pub(crate) fn up(name: &'static str) -> Self {
         Self::start(name, shared(), &[])
     }
 
-    /// The same, while no other testnet runs.
+    /// Like [`Self::up`], but no other testnet runs at the same time.
     pub(crate) fn up_alone(name: &'static str) -> Self {
         Self::start(name, alone(), &[])
     }
 
-    /// The same with further arguments to `up`.
-    pub(crate) fn start(name: &'static str, turn: Turn, flags: &[&str]) -> Self {
-        let mut cluster = Self::planned(name, turn);
-        cluster.start_again(&[flags, STEADY].concat());
+    /// Like [`Self::up`], with the given lock and further flags for `testnet up`.
+    pub(crate) fn start(name: &'static str, guard: MachineGuard, flags: &[&str]) -> Self {
+        let mut cluster = Self::planned(name, guard);
+        cluster.start_again(&[flags, FIXED_BLOCK_TIME].concat());
         cluster
     }
 
-    /// Four honest validators, with windows long enough for every honest seat.
+    /// Starts four validators with the genesis settings [`JOB_GENESIS`].
     pub(crate) fn with_jobs(name: &'static str) -> Self {
-        Self::with_windows(name, shared(), &NAMES)
+        Self::with_job_genesis(name, shared(), &NAMES)
     }
 
-    /// The same with these node names, while no other testnet runs.
+    /// Like [`Self::with_jobs`], but with these nodes, and no other testnet runs at the same time.
     pub(crate) fn with_jobs_alone(name: &'static str, nodes: &[&str]) -> Self {
-        Self::with_windows(name, alone(), nodes)
+        Self::with_job_genesis(name, alone(), nodes)
     }
 
-    fn with_windows(name: &'static str, turn: Turn, nodes: &[&str]) -> Self {
+    fn with_job_genesis(name: &'static str, guard: MachineGuard, nodes: &[&str]) -> Self {
         let sections = nodes.iter().map(|node| format!("[node.{node}]\n"));
         let sections: String = sections.collect();
-        let manifest = format!("chain_name = \"palisade-local-1\"\n[genesis]\n{WINDOWS}{sections}");
-        Self::of_manifest(name, turn, &manifest)
+        let manifest =
+            format!("chain_name = \"palisade-local-1\"\n[genesis]\n{JOB_GENESIS}{sections}");
+        Self::of_manifest(name, guard, &manifest)
     }
 
-    pub(crate) fn of_manifest(name: &'static str, turn: Turn, manifest: &str) -> Self {
-        let mut cluster = Self::planned(name, turn);
+    /// Starts a testnet from the text of a manifest (`docs/reference/manifest.md`).
+    pub(crate) fn of_manifest(name: &'static str, guard: MachineGuard, manifest: &str) -> Self {
+        let mut cluster = Self::planned(name, guard);
         let file = cluster.cli.path("net.toml");
         std::fs::write(&file, manifest).unwrap();
         cluster.start_again(&["-f", arg(&file)]);
         cluster
     }
 
-    /// A net of this name, not up yet.
-    pub(crate) fn planned(name: &'static str, turn: Turn) -> Self {
+    /// Creates the fixture without starting its testnet.
+    pub(crate) fn planned(name: &'static str, guard: MachineGuard) -> Self {
         Self {
             cli: Cli::new(),
             endpoints: Value::Null,
             started_in: Duration::ZERO,
             name,
-            _turn: turn,
+            _guard: guard,
         }
     }
 
-    /// `up --detach`; the net may have been up before.
+    /// Runs `testnet up --detach`, which creates the testnet or resumes it after a stop.
     pub(crate) fn start_again(&mut self, flags: &[&str]) {
-        let _others_wait = START.lock().unwrap_or_else(PoisonError::into_inner);
+        let _start_guard = START.lock().unwrap_or_else(PoisonError::into_inner);
         let clock = Stopwatch::start();
         self.endpoints = self.testnet("up", &[&["--detach"], flags].concat());
         self.started_in = clock.elapsed();
     }
 
-    /// The ends of all logs, for a message about a net that did not do what it should.
+    /// The last five log lines of each node in [`NAMES`], for failure messages.
     pub(crate) fn logs(&self) -> String {
         let mut text = String::new();
         for node in NAMES {
@@ -158,52 +171,55 @@ impl Cluster {
         text
     }
 
-    /// A file of the net's folder.
+    /// The path of a file in the testnet's directory.
     pub(crate) fn file(&self, name: &str) -> std::path::PathBuf {
         self.cli.path("palisade-testnet").join(self.name).join(name)
     }
 
-    /// `palisade testnet VERB --name NAME …`, which must succeed.
+    /// Runs `palisade testnet VERB --name NAME …`, asserts success and returns its JSON output.
     pub(crate) fn testnet(&self, verb: &str, args: &[&str]) -> Value {
-        let ran = self.try_testnet(verb, args);
+        let output = self.try_testnet(verb, args);
         assert_eq!(
-            ran.code,
+            output.code,
             0,
             "testnet {verb} {args:?}: {}\n{}",
-            ran.stderr,
+            output.stderr,
             self.logs()
         );
-        ran.document
+        output.document
     }
 
-    pub(crate) fn try_testnet(&self, verb: &str, args: &[&str]) -> Ran {
-        let mut all = vec!["testnet", verb, "--name", self.name];
-        all.extend(args);
-        self.cli.run(&all)
+    pub(crate) fn try_testnet(&self, verb: &str, args: &[&str]) -> CommandOutput {
+        let mut full_args = vec!["testnet", verb, "--name", self.name];
+        full_args.extend(args);
+        self.cli.run(&full_args)
     }
 
-    /// Waits for an expression.
+    /// Waits until an expression about the testnet is true.
     pub(crate) fn wait(&self, expression: &str) {
-        let timeout = format!("{}s", PATIENCE.as_secs());
-        let ran = self.try_testnet("wait", &[expression, "--timeout", &timeout]);
-        if ran.code != 0 {
+        let timeout = format!("{}s", WAIT_TIMEOUT.as_secs());
+        let output = self.try_testnet("wait", &[expression, "--timeout", &timeout]);
+        if output.code != 0 {
             let status = self.try_testnet("status", &[]).document;
-            panic!("{}\n{status:#}\n{}", ran.stderr, self.logs());
+            panic!("{}\n{status:#}\n{}", output.stderr, self.logs());
         }
     }
 
-    /// Waits for what no expression can say.
-    pub(crate) fn wait_until(&self, what: &str, mut holds: impl FnMut() -> bool) {
-        let held = poll(PATIENCE, || holds().then_some(()));
-        assert!(held.is_some(), "never: {what}\n{}", self.logs());
+    /// Polls `condition` until it is true. Use it for conditions that [`Self::wait`] cannot
+    /// express.
+    pub(crate) fn wait_until(&self, description: &str, mut condition: impl FnMut() -> bool) {
+        let held = poll(WAIT_TIMEOUT, || condition().then_some(()));
+        assert!(held.is_some(), "timed out: {description}\n{}", self.logs());
     }
 
-    pub(crate) fn holds(&self, expressions: &[&str]) {
+    /// Asserts that all expressions are true now.
+    pub(crate) fn assert_holds(&self, expressions: &[&str]) {
         self.testnet("assert", expressions);
     }
 
-    /// Nobody is accused or has lost stake or standing, as these nodes see it.
-    pub(crate) fn nobody_is_punished(&self, nodes: &[&str]) {
+    /// Asserts that these nodes know of no evidence or slash, and that they see every validator as
+    /// active with its full stake.
+    pub(crate) fn assert_no_penalties(&self, nodes: &[&str]) {
         for node in nodes {
             assert!(self.slashes(node).is_empty(), "{node}");
             let evidence = self.ask(node, &["evidence", "list"]);
@@ -213,14 +229,14 @@ impl Cluster {
                 assert_eq!(row["state"], "active", "{name} as {node} sees it: {row}");
             }
         }
-        self.holds(&["supply_conserved"]);
+        self.assert_holds(&["supply_conserved"]);
     }
 
     pub(crate) fn genesis(&self) -> Genesis {
         Genesis::parse(&std::fs::read(self.file("genesis.toml")).unwrap()).unwrap()
     }
 
-    /// A development account of this name.
+    /// The address and key of the development account `name`.
     pub(crate) fn account(&self, name: &str) -> Value {
         let accounts = self.testnet("accounts", &[]);
         let mut rows = list(&accounts["accounts"]).iter();
@@ -228,41 +244,42 @@ impl Cluster {
         row.unwrap_or_else(|| panic!("no account {name}")).clone()
     }
 
-    /// The identity and addresses of a node, which stay the same after a restart.
+    /// The entry of a node in `endpoints`: its ids, addresses and process id.
     pub(crate) fn endpoint(&self, node: &str) -> &Value {
         let mut rows = list(&self.endpoints["nodes"]).iter();
         let row = rows.find(|row| row["name"] == node);
         row.unwrap_or_else(|| panic!("no node {node}"))
     }
 
-    /// The API of a node.
+    /// The base URL of a node's API.
     pub(crate) fn api(&self, node: &str) -> String {
         text(&self.endpoint(node)["api"]).to_owned()
     }
 
-    /// The `palval1…` of a node.
+    /// The validator id of a node, as text (`palval1…`).
     pub(crate) fn validator_id(&self, node: &str) -> String {
         text(&self.endpoint(node)["validator"]).to_owned()
     }
 
-    /// A client's command, asked of one node.
+    /// Runs a client command against the API of `node`, asserts success and returns its JSON
+    /// output.
     pub(crate) fn ask(&self, node: &str, args: &[&str]) -> Value {
-        let ran = self.try_ask(node, args);
+        let output = self.try_ask(node, args);
         assert_eq!(
-            ran.code,
+            output.code,
             0,
             "{args:?} of {node}: {}\n{}",
-            ran.stderr,
+            output.stderr,
             self.logs()
         );
-        ran.document
+        output.document
     }
 
-    pub(crate) fn try_ask(&self, node: &str, args: &[&str]) -> Ran {
+    pub(crate) fn try_ask(&self, node: &str, args: &[&str]) -> CommandOutput {
         let api = self.api(node);
-        let mut all = vec!["--api", api.as_str(), "--net", self.name];
-        all.extend(args);
-        self.cli.run(&all)
+        let mut full_args = vec!["--api", api.as_str(), "--net", self.name];
+        full_args.extend(args);
+        self.cli.run(&full_args)
     }
 
     /// The height of a node.
@@ -270,7 +287,7 @@ impl Cluster {
         number(&self.ask(node, &["chain", "show"])["height"])
     }
 
-    /// A block, as one node has it.
+    /// The block that `node` has at this height.
     pub(crate) fn block(&self, node: &str, height: u64) -> Value {
         self.ask(node, &["chain", "block", &height.to_string()])
     }
@@ -297,9 +314,10 @@ impl Cluster {
         list(&self.ask(node, &["slash", "list"])["slashes"]).to_vec()
     }
 
-    /// The same, once there are any: lists follow the state of the chain a moment later.
+    /// Waits until `node` lists a slash, and returns the list, which is empty after a timeout. The
+    /// API updates the list shortly after the chain state.
     pub(crate) fn wait_for_slashes(&self, node: &str) -> Vec<Value> {
-        let found = poll(PATIENCE, || {
+        let found = poll(WAIT_TIMEOUT, || {
             Some(self.slashes(node)).filter(|slashes| !slashes.is_empty())
         });
         found.unwrap_or_default()
@@ -310,19 +328,19 @@ impl Cluster {
         number(&self.ask(node, &["account", "show", account])["balance"])
     }
 
-    /// A compartment of the ledger, as one node sees it.
+    /// The amount in one compartment of the money supply, such as `escrow` or `burned`.
     pub(crate) fn compartment(&self, node: &str, name: &str) -> u64 {
         number(&self.ask(node, &["chain", "show"])["compartments"][name])
     }
 
-    /// Submits a job for the shipped digits.
+    /// Submits a job that runs the example model `digits` on one of its sample images.
     pub(crate) fn submit_digits(&self, sample: &str, flags: &[&str]) -> Submitted {
         let model = example("digits/digits.onnx");
         let input = example(&format!("digits/samples/{sample}"));
         self.submit(&[&["--model", arg(&model), "--input", arg(&input)], flags].concat())
     }
 
-    /// `job submit …` to alice, from client-0.
+    /// Runs `job submit` against alice's node. The account `client-0` pays.
     pub(crate) fn submit(&self, flags: &[&str]) -> Submitted {
         let document = self.ask("alice", &[&["job", "submit"], flags].concat());
         Submitted {
@@ -336,15 +354,16 @@ impl Cluster {
         self.ask(node, &["job", "show", id])
     }
 
-    /// Waits for a job's end and returns it.
-    pub(crate) fn job_end(&self, id: &str) -> Value {
-        let ended = poll(PATIENCE, || {
+    /// Waits until a job has ended and returns it. It also checks that the payments in each
+    /// response add up, which they might not if the response mixed the states of two heights.
+    pub(crate) fn wait_for_job(&self, id: &str) -> Value {
+        let ended = poll(WAIT_TIMEOUT, || {
             // The transaction was accepted, but may not be in a block yet.
             let job = self.try_ask("alice", &["job", "show", id]).document;
             if let Some(seats) = job["seats"].as_array() {
                 let paid: u64 = seats.iter().map(|seat| number(&seat["paid"])).sum();
                 let sum = number(&job["paid"]) + number(&job["paid_from_slashes"]);
-                assert_eq!(paid, sum, "an answer of two heights: {job}");
+                assert_eq!(paid, sum, "inconsistent payments: {job}");
             }
             job["end_height"].is_u64().then_some(job)
         });

@@ -7,7 +7,8 @@ use std::time::Duration;
 use crate::cli::{list, number, text};
 use crate::cluster::{Cluster, NAMES, alone};
 
-/// Limit for release builds on two cores. Debug builds are several times slower.
+/// Maximum time until the first block, for a release build on two cores. Debug builds are several
+/// times slower.
 const FIRST_COMMIT_MAX: Duration = Duration::from_secs(5);
 
 #[test]
@@ -41,14 +42,14 @@ fn four_validators_commit_the_same_blocks() {
             );
         }
         if height > 1 {
-            let before = net.block("bob", height - 1);
+            let parent = net.block("bob", height - 1);
             assert_eq!(
-                blocks[0]["parent"], before["id"],
+                blocks[0]["parent"], parent["id"],
                 "height {height} has another parent"
             );
         }
     }
-    net.holds(&[
+    net.assert_holds(&[
         "supply_conserved",
         "none(slashed, validators)",
         "all(synced, validators)",
@@ -58,7 +59,7 @@ fn four_validators_commit_the_same_blocks() {
 #[test]
 fn transfer_is_exact_on_every_node() {
     let net = Cluster::up("transfer");
-    let (from, to) = (
+    let (sender_before, receiver_before) = (
         net.balance("alice", "client-0"),
         net.balance("alice", "client-1"),
     );
@@ -72,24 +73,29 @@ fn transfer_is_exact_on_every_node() {
     for node in NAMES {
         assert_eq!(
             net.balance(node, "client-0"),
-            from - 1_500_000 - fee,
+            sender_before - 1_500_000 - fee,
             "{node}"
         );
-        assert_eq!(net.balance(node, "client-1"), to + 1_500_000, "{node}");
+        assert_eq!(
+            net.balance(node, "client-1"),
+            receiver_before + 1_500_000,
+            "{node}"
+        );
         let shown = net.ask(node, &["tx", "show", text(&sent["tx"])]);
         assert_eq!(shown["status"], "included", "{node}");
         assert_eq!(number(&shown["height"]), height, "{node}");
+        // Half of each transaction fee is burned.
         assert_eq!(net.compartment(node, "burned"), burned + fee / 2, "{node}");
     }
-    net.holds(&["supply_conserved", "agree"]);
+    net.assert_holds(&["supply_conserved", "agree"]);
 }
 
 #[test]
 fn stopped_testnet_resumes() {
     let mut net = Cluster::start("resume", alone(), &["--monitoring"]);
-    let first = net.started_in;
+    let startup_time = net.started_in;
     net.wait("height >= 3");
-    let (block, top) = (net.block("carol", 2), net.height("carol"));
+    let (block, last_height) = (net.block("carol", 2), net.height("carol"));
     assert_eq!(net.testnet("down", &[])["was_up"], true);
     assert_eq!(
         net.testnet("down", &[])["was_up"],
@@ -100,24 +106,27 @@ fn stopped_testnet_resumes() {
     let chain = net.endpoints["chain_id"].clone();
     net.start_again(&[]);
     assert_eq!(net.endpoints["chain_id"], chain);
-    // Most ports are new, and a running Prometheus reads them from this file.
+    // Most ports change on a restart, so the file from which Prometheus reads them must be updated.
     let targets = std::fs::read_to_string(net.file("monitoring/targets.json")).unwrap();
     for node in list(&net.endpoints["nodes"]) {
         let address = text(&node["metrics"]).split('/').nth(2).unwrap();
         assert!(targets.contains(&format!("\"{address}\"")), "{targets}");
     }
-    net.wait(&format!("height > {top} && agree"));
+    net.wait(&format!("height > {last_height} && agree"));
     for node in NAMES {
-        let now = net.block(node, 2);
-        // Each node keeps a certificate of its own; the block is one.
+        let resumed_block = net.block(node, 2);
+        // Nodes can store different commit certificates for a block, so compare only these fields.
         for key in ["id", "parent", "state_root", "txs", "time_ms"] {
-            assert_eq!(now[key], block[key], "{node}: {key}");
+            assert_eq!(resumed_block[key], block[key], "{node}: {key}");
         }
     }
-    net.holds(&["none(slashed, validators)", "supply_conserved"]);
+    net.assert_holds(&["none(slashed, validators)", "supply_conserved"]);
     if cfg!(debug_assertions) {
-        eprintln!("first commit after {first:?}: checked in release builds only");
+        eprintln!("first commit after {startup_time:?}: checked in release builds only");
     } else {
-        assert!(first <= FIRST_COMMIT_MAX, "first commit after {first:?}");
+        assert!(
+            startup_time <= FIRST_COMMIT_MAX,
+            "first commit after {startup_time:?}"
+        );
     }
 }

@@ -10,11 +10,11 @@ use crate::cluster::{Cluster, NAMES};
 
 /// Number of kills. Debug builds are slower, so they do fewer.
 const KILLS: usize = if cfg!(debug_assertions) { 12 } else { 30 };
-/// Each pays from its own account, so that none waits for another's nonce.
+/// Paying accounts. Each thread has its own, so that no thread waits for the nonce of another.
 const CLIENTS: [&str; 3] = ["client-1", "client-2", "client-3"];
 
-/// A transfer and the height that the client was told.
-struct Told {
+/// A transfer that a node reported as included, with the reported height.
+struct ReportedTransfer {
     tx: String,
     height: u64,
 }
@@ -25,51 +25,53 @@ fn killed_nodes_lose_nothing_and_sign_nothing_twice() {
     let faucet = text(&net.account("faucet")["address"]).to_owned();
     let apis: Vec<(&str, String)> = NAMES.iter().map(|node| (*node, net.api(node))).collect();
     let genesis = net.file("genesis.toml");
+    // The name of the node that is down, or an empty string.
     let victim = Mutex::new("");
     let (stop, paid) = (AtomicBool::new(false), AtomicUsize::new(0));
-    let told = std::thread::scope(|scope| {
-        let paying: Vec<_> = CLIENTS
+    let reported = std::thread::scope(|scope| {
+        let clients: Vec<_> = CLIENTS
             .iter()
             .map(|client| {
-                let (apis, victim, stop) = (&apis, &victim, (&stop, &paid));
+                let (apis, victim, signals) = (&apis, &victim, (&stop, &paid));
                 let (faucet, genesis) = (&faucet, &genesis);
-                scope.spawn(move || pay(client, faucet, genesis, apis, victim, stop))
+                scope.spawn(move || pay(client, faucet, genesis, apis, victim, signals))
             })
             .collect();
-        let killing = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
+        // Catch a panic to stop the clients first. Otherwise the scope would wait for them forever.
+        let kill_result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
             kill_in_turn(&net, &victim, &paid);
         }));
         stop.store(true, Ordering::Relaxed);
-        let told: Vec<Told> = paying
+        let reported: Vec<ReportedTransfer> = clients
             .into_iter()
             .flat_map(|thread| thread.join().unwrap())
             .collect();
-        if let Err(panic) = killing {
+        if let Err(panic) = kill_result {
             std::panic::resume_unwind(panic);
         }
-        told
+        reported
     });
-    eprintln!("{} transfers under {KILLS} kills", told.len());
+    eprintln!("{} transfers under {KILLS} kills", reported.len());
     assert!(
-        told.len() >= KILLS,
+        reported.len() >= KILLS,
         "only {} transfers under {KILLS} kills: no load",
-        told.len()
+        reported.len()
     );
-    let top = told
+    let max_height = reported
         .iter()
-        .map(|told| told.height)
+        .map(|transfer| transfer.height)
         .max()
         .unwrap_or_default();
     net.wait(&format!(
-        "height > {top} && agree && all(synced, validators)"
+        "height > {max_height} && agree && all(synced, validators)"
     ));
-    everything_told_is_there(&net, &told);
-    net.nobody_is_punished(&NAMES);
-    net.holds(&["agree", "audit_ok"]);
+    assert_transfers_are_included(&net, &reported);
+    net.assert_no_penalties(&NAMES);
+    net.assert_holds(&["agree", "audit_ok"]);
 }
 
-/// Kills a node, waits some heights, starts it, and waits until it has caught up and at least one
-/// more transfer was included.
+/// Kills and restarts the nodes one after another. After each restart, waits until the node has a
+/// new block and the clients have made at least one transfer per kill.
 fn kill_in_turn(net: &Cluster, victim: &Mutex<&'static str>, paid: &AtomicUsize) {
     for round in 0..KILLS {
         let node = NAMES[round % NAMES.len()];
@@ -77,7 +79,7 @@ fn kill_in_turn(net: &Cluster, victim: &Mutex<&'static str>, paid: &AtomicUsize)
         let height = net.height(node);
         net.testnet("fault", &["kill", node]);
         assert_eq!(net.process(node)["state"], "killed", "round {round}");
-        // Every third victim stays away for a while; the others come back into the same height.
+        // Every third node stays down for two blocks. The others restart immediately.
         if round % 3 == 2 {
             net.wait(&format!("height >= {}", height + 2));
         }
@@ -98,7 +100,8 @@ fn kill_in_turn(net: &Cluster, victim: &Mutex<&'static str>, paid: &AtomicUsize)
     }
 }
 
-/// Pays until told to stop, asking nodes in turn but never the one that is down.
+/// Sends transfers until `stop` is set and counts them in `paid`. It uses the nodes in turn, except
+/// for `victim`.
 fn pay(
     client: &str,
     to: &str,
@@ -106,16 +109,16 @@ fn pay(
     apis: &[(&'static str, String)],
     victim: &Mutex<&'static str>,
     (stop, paid): (&AtomicBool, &AtomicUsize),
-) -> Vec<Told> {
+) -> Vec<ReportedTransfer> {
     let cli = Cli::new();
     let home = cli.path("home");
     std::fs::create_dir_all(&home).unwrap();
     std::fs::copy(genesis, home.join("genesis.toml")).unwrap();
-    let mut told = Vec::new();
-    let mut turn = client.len();
+    let mut reported = Vec::new();
+    let mut node_index = client.len();
     while !stop.load(Ordering::Relaxed) {
-        turn += 1;
-        let (node, api) = &apis[turn % apis.len()];
+        node_index += 1;
+        let (node, api) = &apis[node_index % apis.len()];
         if *victim.lock().unwrap() == *node {
             continue;
         }
@@ -123,35 +126,46 @@ fn pay(
         let args = [
             "--home", home, "--api", api, "--key", client, "account", "transfer", to, "1upal",
         ];
-        let ran = cli.run(&args);
-        // If a node is killed during a request, the client gets an error, and the result is open.
-        if ran.code == 0 {
-            assert_eq!(ran.document["result"]["applied"], true, "{}", ran.document);
-            let tx = text(&ran.document["tx"]).to_owned();
+        let output = cli.run(&args);
+        // If a node is killed during a request, the command fails and the outcome is unknown.
+        if output.code == 0 {
+            assert_eq!(
+                output.document["result"]["applied"], true,
+                "{}",
+                output.document
+            );
+            let tx = text(&output.document["tx"]).to_owned();
             paid.fetch_add(1, Ordering::Relaxed);
-            told.push(Told {
+            reported.push(ReportedTransfer {
                 tx,
-                height: number(&ran.document["height"]),
+                height: number(&output.document["height"]),
             });
         }
     }
-    told
+    reported
 }
 
 /// Checks that each transaction is exactly once in the reported block, on every node.
-fn everything_told_is_there(net: &Cluster, told: &[Told]) {
-    let mut heights: Vec<u64> = told.iter().map(|told| told.height).collect();
+fn assert_transfers_are_included(net: &Cluster, reported: &[ReportedTransfer]) {
+    let mut heights: Vec<u64> = reported.iter().map(|transfer| transfer.height).collect();
     heights.sort_unstable();
     heights.dedup();
     for node in NAMES {
         for height in &heights {
             let block = net.block(node, *height);
-            for told in told.iter().filter(|told| told.height == *height) {
+            for transfer in reported
+                .iter()
+                .filter(|transfer| transfer.height == *height)
+            {
                 let found = list(&block["txs"])
                     .iter()
-                    .filter(|tx| **tx == *told.tx)
+                    .filter(|tx| **tx == *transfer.tx)
                     .count();
-                assert_eq!(found, 1, "{node}: {} at height {height}: {block}", told.tx);
+                assert_eq!(
+                    found, 1,
+                    "{node}: {} at height {height}: {block}",
+                    transfer.tx
+                );
             }
         }
     }

@@ -1,26 +1,26 @@
 //! Goal: a testnet can be used and stopped even if a node has died or its files are damaged.
-//! Method: one testnet; two commands at once, a dead first node, junk in files, then a truncated
-//! plan.
+//! Method: create one testnet with two concurrent commands, kill its first node, corrupt that
+//! node's files, and finally truncate `plan.json`, the testnet's description of its nodes.
 
 use std::process::Stdio;
 
-use crate::cli::{Ran, list, text};
+use crate::cli::{CommandOutput, list, text};
 use crate::cluster::{Cluster, alone};
 
 #[test]
 fn damaged_testnet_can_be_used_and_stopped() {
-    let mut net = two_at_once();
+    let mut net = create_twice_concurrently();
     jobs_go_to_a_node_that_is_ready(&net);
-    junk_in_peer_memory_is_set_aside(&mut net);
+    damaged_peer_files_are_set_aside(&mut net);
     a_damaged_state_is_rebuilt(&mut net);
     let plan = net.file("plan.json");
-    let whole = std::fs::read(&plan).unwrap();
-    std::fs::write(&plan, &whole[..whole.len() / 2]).unwrap();
+    let contents = std::fs::read(&plan).unwrap();
+    std::fs::write(&plan, &contents[..contents.len() / 2]).unwrap();
     for args in [&["status"][..], &["submit"], &["fault", "kill", "bob"]] {
-        let said = net
+        let message = net
             .try_testnet(args[0], &args[1..])
-            .refused(4, "testnet.unavailable");
-        assert!(said.contains("plan.json"), "{said}");
+            .assert_error(4, "testnet.unavailable");
+        assert!(message.contains("plan.json"), "{message}");
     }
     assert_eq!(net.testnet("down", &[])["was_up"], true);
     assert_eq!(net.testnet("down", &[])["was_up"], false);
@@ -28,7 +28,7 @@ fn damaged_testnet_can_be_used_and_stopped() {
 
 /// If two commands create a testnet of the same name at once, one succeeds and the other reports
 /// that the name is taken.
-fn two_at_once() -> Cluster {
+fn create_twice_concurrently() -> Cluster {
     let mut net = Cluster::planned("damage", alone());
     let up = || {
         let mut command = net
@@ -37,15 +37,22 @@ fn two_at_once() -> Cluster {
         let command = command.stdout(Stdio::piped()).stderr(Stdio::piped());
         command.spawn().unwrap()
     };
-    let both = [up(), up()].map(|child| Ran::from(child.wait_with_output().unwrap()));
-    let (won, lost): (Vec<Ran>, Vec<Ran>) = both.into_iter().partition(|ran| ran.code == 0);
-    assert_eq!((won.len(), lost.len()), (1, 1), "{won:?} {lost:?}");
-    lost[0].refused(4, "testnet.unavailable");
-    net.endpoints = won[0].document.clone();
+    let both = [up(), up()].map(|child| CommandOutput::from(child.wait_with_output().unwrap()));
+    let (succeeded, failed): (Vec<CommandOutput>, Vec<CommandOutput>) =
+        both.into_iter().partition(|output| output.code == 0);
+    assert_eq!(
+        (succeeded.len(), failed.len()),
+        (1, 1),
+        "{succeeded:?} {failed:?}"
+    );
+    failed[0].assert_error(4, "testnet.unavailable");
+    net.endpoints = succeeded[0].document.clone();
     net.wait("height >= 2 && agree");
     net
 }
 
+/// With the first node down, `testnet submit` uses another node, and invalid commands fail with
+/// proper errors. Leaves alice down.
 fn jobs_go_to_a_node_that_is_ready(net: &Cluster) {
     net.testnet("fault", &["kill", "alice"]);
     let quiet = net.try_testnet("submit", &["--model", "demo/echo", "--quiet"]);
@@ -55,10 +62,11 @@ fn jobs_go_to_a_node_that_is_ready(net: &Cluster) {
     assert!(unknown.code != 0 && unknown.code != 1, "{}", unknown.stderr);
     assert_ne!(unknown.problem["code"], "internal", "{}", unknown.stderr);
     net.try_testnet("fault", &["pause", "alice"])
-        .refused(4, "testnet.unavailable");
+        .assert_error(4, "testnet.unavailable");
 }
 
-fn junk_in_peer_memory_is_set_aside(net: &mut Cluster) {
+/// A node renames peer files that it cannot parse, and starts without them.
+fn damaged_peer_files_are_set_aside(net: &mut Cluster) {
     for name in ["bans.json", "peers.json"] {
         std::fs::write(net.file(&format!("nodes/alice/data/{name}")), "").unwrap();
     }
@@ -66,8 +74,8 @@ fn junk_in_peer_memory_is_set_aside(net: &mut Cluster) {
     net.wait("up(alice) && synced(alice)");
     assert_eq!(text(&net.process("alice")["state"]), "running");
     assert_eq!(text(&net.process("alice")["validator"]), "active");
-    let aside = net.file("nodes/alice/data/bans.json.damaged");
-    assert!(aside.exists());
+    let renamed = net.file("nodes/alice/data/bans.json.damaged");
+    assert!(renamed.exists());
 }
 
 /// A node whose state database is damaged sets it aside and replays its blocks.

@@ -1,25 +1,26 @@
-//! Goal: the receipt of a job outlives the job's record in the state of the chain. Method: a chain that deletes
-//! records four blocks after the end of their jobs.
+//! Goal: the receipt of a job can still be fetched after the job's record was deleted from the
+//! chain state. Method: a chain that deletes a record four blocks after its job has ended.
 
 use serde_json::Value;
 
 use crate::cli::arg;
-use crate::cluster::{Cluster, WINDOWS, shared};
+use crate::cluster::{Cluster, JOB_GENESIS, shared};
 
 #[test]
 fn receipts_outlive_the_records_of_jobs() {
     let nodes = "[node.alice]\n[node.bob]\n[node.carol]\n[node.mallory]\n";
-    let genesis = format!("[genesis]\n{WINDOWS}job_record_blocks = 4\n");
+    let genesis = format!("[genesis]\n{JOB_GENESIS}job_record_blocks = 4\n");
     let manifest = format!("chain_name = \"palisade-local-1\"\n{genesis}{nodes}");
     let net = Cluster::of_manifest("records", shared(), &manifest);
     net.wait("height >= 6 && agree");
     let job = net.submit_digits("digit-00.npy", &[]).id;
+    let not_found = 3;
     let show = || net.try_ask("alice", &["job", "show", &job]);
-    net.wait_until("the record is deleted", || show().code == 3);
-    let said = show().refused(3, "job.unknown");
+    net.wait_until("the record is deleted", || show().code == not_found);
+    let message = show().assert_error(not_found, "job.unknown");
     let fetch = format!("palisade receipt fetch {job}");
-    assert!(said.contains("at most 4 blocks"), "{said}");
-    assert!(said.ends_with(&fetch), "{said}");
+    assert!(message.contains("at most 4 blocks"), "{message}");
+    assert!(message.ends_with(&fetch), "{message}");
 
     let file = net.cli.path("receipt.json");
     let fetched = net.ask("alice", &["receipt", "fetch", &job, "--to", arg(&file)]);

@@ -1,6 +1,7 @@
-//! Goal: valid evidence submitted by the command line leads to one slash and halts the node of that
-//! validator, and invalid evidence is rejected with a specific code. Method: the development keys are
-//! public, so the test signs conflicting votes of a validator for a round that was never reached.
+//! Goal: valid evidence of double signing, submitted from the command line, slashes the validator
+//! once and halts its node. Invalid evidence is rejected with a specific code. Method: the
+//! development keys are public, so the test signs conflicting votes of a validator for a round that
+//! was never reached.
 
 use protocol::digest::{BlockId, ChainId, sha256};
 use protocol::envelope::seal_vote;
@@ -10,16 +11,16 @@ use protocol::units::{Height, Round};
 use protocol::vote::{Vote, VoteKind};
 use testnet::home::{KeySource, NodeKeys};
 
-use crate::cli::{Ran, arg, list, text};
+use crate::cli::{CommandOutput, arg, list, text};
 use crate::client::Client;
 use crate::cluster::Cluster;
 
-/// A manifest's seed where none is given.
+/// The default seed from which a testnet derives its keys.
 pub(crate) const SEED: u64 = 42;
 /// A round that no height of an idle local chain reaches.
 const ROUND: Round = Round(40);
 
-/// A vote for a block id derived from this name, in hexadecimal digits.
+/// A hex-encoded precommit for the block whose id is the hash of the name `block`.
 pub(crate) fn vote(key: &SecretKey, chain: &ChainId, height: u64, block: &str) -> String {
     let vote = Vote {
         kind: VoteKind::Precommit,
@@ -31,8 +32,8 @@ pub(crate) fn vote(key: &SecretKey, chain: &ChainId, height: u64, block: &str) -
     hex::encode(seal_vote(&Signed::sign(vote, key, chain)))
 }
 
-/// `evidence submit` of two messages.
-pub(crate) fn submit(net: &Cluster, first: &str, second: &str) -> Ran {
+/// Runs `palisade evidence submit` with two hex-encoded messages.
+pub(crate) fn submit(net: &Cluster, first: &str, second: &str) -> CommandOutput {
     let files = [net.cli.path("first"), net.cli.path("second")];
     for (file, message) in files.iter().zip([first, second]) {
         std::fs::write(file, message).unwrap();
@@ -46,14 +47,14 @@ pub(crate) fn submit(net: &Cluster, first: &str, second: &str) -> Ran {
 /// Description, two messages, and the expected error code.
 type Case = (&'static str, String, String, &'static str);
 
-/// Variants of a valid pair, each with one fault.
-fn wrong_pairs(mallory: &SecretKey, spare: &SecretKey, chain: &ChainId) -> Vec<Case> {
-    let of = |key: &SecretKey, height: u64, block: &str| vote(key, chain, height, block);
-    let one = of(mallory, 2, "one");
+/// Variants of a valid pair of votes, each with one fault. `unregistered` is no validator's key.
+fn invalid_pairs(mallory: &SecretKey, unregistered: &SecretKey, chain: &ChainId) -> Vec<Case> {
+    let vote_for = |key: &SecretKey, height: u64, block: &str| vote(key, chain, height, block);
+    let one = vote_for(mallory, 2, "one");
     let foreign = vote(mallory, &ChainId::of_genesis(b"another chain"), 2, "other");
     let future = 1_000_000;
     vec![
-        ("noise", "zz".to_owned(), one.clone(), "evidence.rejected"),
+        ("not hex", "zz".to_owned(), one.clone(), "evidence.rejected"),
         (
             "one vote twice",
             one.clone(),
@@ -63,13 +64,13 @@ fn wrong_pairs(mallory: &SecretKey, spare: &SecretKey, chain: &ChainId) -> Vec<C
         (
             "two heights",
             one.clone(),
-            of(mallory, 3, "other"),
+            vote_for(mallory, 3, "other"),
             "evidence.rejected",
         ),
         (
             "two signers",
             one.clone(),
-            of(spare, 2, "other"),
+            vote_for(unregistered, 2, "other"),
             "evidence.rejected",
         ),
         (
@@ -79,15 +80,15 @@ fn wrong_pairs(mallory: &SecretKey, spare: &SecretKey, chain: &ChainId) -> Vec<C
             "evidence.not_contradicting",
         ),
         (
-            "nobody's key",
-            of(spare, 2, "one"),
-            of(spare, 2, "other"),
+            "unregistered key",
+            vote_for(unregistered, 2, "one"),
+            vote_for(unregistered, 2, "other"),
             "evidence.not_member",
         ),
         (
-            "not yet",
-            of(mallory, future, "one"),
-            of(mallory, future, "other"),
+            "future height",
+            vote_for(mallory, future, "one"),
+            vote_for(mallory, future, "other"),
             "evidence.future",
         ),
     ]
@@ -98,33 +99,33 @@ fn valid_evidence_is_slashed_once() {
     let net = Cluster::up("accused");
     net.wait("height >= 4 && agree");
     let chain = Client::new(&net, "client-0").chain;
-    let spare = || SecretKey::from_bytes(&[9; 32]).unwrap();
-    let keys = NodeKeys::make(KeySource::Dev(SEED), "mallory", spare()).unwrap();
-    let (mallory, spare) = (keys.consensus, spare());
-    let of = |block: &str| vote(&mallory, &chain, 2, block);
-    let (one, other) = (of("one"), of("other"));
+    let unregistered = || SecretKey::from_bytes(&[9; 32]).unwrap();
+    let keys = NodeKeys::make(KeySource::Dev(SEED), "mallory", unregistered()).unwrap();
+    let (mallory, unregistered) = (keys.consensus, unregistered());
+    let vote_for = |block: &str| vote(&mallory, &chain, 2, block);
+    let (one, other) = (vote_for("one"), vote_for("other"));
 
-    for (what, first, second, code) in wrong_pairs(&mallory, &spare, &chain) {
-        let ran = submit(&net, &first, &second);
+    for (case, first, second, code) in invalid_pairs(&mallory, &unregistered, &chain) {
+        let output = submit(&net, &first, &second);
         assert_eq!(
-            (ran.code, &ran.problem["code"]),
+            (output.code, &output.problem["code"]),
             (5, &code.into()),
-            "{what}: {}",
-            ran.stderr
+            "{case}: {}",
+            output.stderr
         );
     }
-    net.holds(&["none(slashed, validators)", "evidence(double_vote) == 0"]);
+    net.assert_holds(&["none(slashed, validators)", "evidence(double_vote) == 0"]);
 
     let sent = submit(&net, &one, &other);
     assert_eq!(sent.code, 0, "{}", sent.stderr);
     net.wait("tombstoned(mallory) && evidence(double_vote) == 1");
-    let known = submit(&net, &other, &one);
-    assert_eq!(known.code, 5, "{}", known.stderr);
-    let code = text(&known.problem["code"]);
+    let duplicate = submit(&net, &other, &one);
+    assert_eq!(duplicate.code, 5, "{}", duplicate.stderr);
+    let code = text(&duplicate.problem["code"]);
     assert!(
         ["evidence.known", "evidence.offender_out"].contains(&code),
         "{}",
-        known.stderr
+        duplicate.stderr
     );
 
     let listed = net.ask("alice", &["evidence", "list"]);
@@ -139,8 +140,9 @@ fn valid_evidence_is_slashed_once() {
         (text(&raw.body["first"]), text(&raw.body["second"])),
         (one.as_str(), other.as_str())
     );
-    // It serves its metrics for 45 s more.
+    // The node halts with exit code 71 (evidence against its own key) after serving metrics for 45
+    // s.
     net.wait("!up(mallory)");
     assert_eq!(net.process("mallory")["exit_code"], 71);
-    net.holds(&["none(slashed, alice, bob, carol)", "supply_conserved"]);
+    net.assert_holds(&["none(slashed, alice, bob, carol)", "supply_conserved"]);
 }

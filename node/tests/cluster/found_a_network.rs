@@ -1,5 +1,5 @@
-//! Goal: the commands of the tutorial start a chain. Method: run them in order, exactly as printed
-//! there.
+//! Goal: the commands in `docs/tutorials/found-a-network.md` start a chain. Method: run the
+//! tutorial's shell blocks in order, as one script.
 
 use std::os::unix::process::CommandExt as _;
 use std::time::Duration;
@@ -14,18 +14,18 @@ use crate::cluster::shared;
 const TUTORIAL: &str = include_str!("../../../docs/tutorials/found-a-network.md");
 
 /// The process group of the shell, which is killed at the end of the test.
-struct Group(Pid);
+struct ProcessGroup(Pid);
 
-impl Drop for Group {
+impl Drop for ProcessGroup {
     fn drop(&mut self) {
         // The group has ended already if the test succeeded.
-        let _gone = killpg(self.0, Signal::SIGKILL);
+        let _result = killpg(self.0, Signal::SIGKILL);
     }
 }
 
 #[test]
 fn tutorial_commands_start_a_chain() {
-    let _turn = shared();
+    let _guard = shared();
     let cli = Cli::new();
     let blocks = TUTORIAL.split("```sh\n").skip(1);
     let commands: String = blocks
@@ -39,14 +39,14 @@ fn tutorial_commands_start_a_chain() {
         .stderr(log)
         .process_group(0);
     let mut shell = shell.spawn().unwrap();
-    let _group = Group(Pid::from_raw(i32::try_from(shell.id()).unwrap()));
-    let ended = poll(Duration::from_secs(300), || shell.try_wait().unwrap());
+    let _group = ProcessGroup(Pid::from_raw(i32::try_from(shell.id()).unwrap()));
+    let exit_status = poll(Duration::from_secs(300), || shell.try_wait().unwrap());
     let read = |name: &str| std::fs::read_to_string(cli.path(name)).unwrap_or_default();
-    let said = || format!("{}\n{}", read("out"), read("ada.log"));
+    let logs = || format!("{}\n{}", read("out"), read("ada.log"));
     assert!(
-        ended.is_some_and(|status| status.success()),
-        "{ended:?}: {}",
-        said()
+        exit_status.is_some_and(|status| status.success()),
+        "{exit_status:?}: {}",
+        logs()
     );
     let out = read("out");
     for founder in ["ada", "bob", "cyd"] {

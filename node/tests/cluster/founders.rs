@@ -1,7 +1,7 @@
-//! Goal: a chain that five organisations have founded survives the loss of its bootnode, new addresses of
-//! hosts, and partitions. Method: the commands of the tutorial, on hosts of their own ([`crate::hosts`]). The
-//! founders' nodes know only the bootnode, by its DNS name. Where there can be no such hosts, the test says so
-//! and ends.
+//! Goal: a chain founded by five organisations survives the loss of its bootnode, changes of IP
+//! addresses, and partitions. Method: found the chain as in `docs/tutorials/found-a-network.md`,
+//! and run each node in its own network namespace ([`crate::hosts`]). The founders' nodes know only
+//! the DNS name of the bootnode. The test is skipped if it cannot create namespaces.
 
 use std::net::Ipv4Addr;
 use std::process::{Child, Stdio};
@@ -10,21 +10,24 @@ use std::time::Duration;
 use serde_json::Value;
 use testnet::clock::{Stopwatch, poll};
 
-use crate::cli::{Cli, Ran};
-use crate::cluster::{PATIENCE, alone, within};
+use crate::cli::{Cli, CommandOutput};
+use crate::cluster::{WAIT_TIMEOUT, alone, assert_within};
 use crate::hosts::{Hosts, NAME_SERVER};
 use crate::name_server;
 
 const FOUNDERS: [&str; 5] = ["ada", "bob", "cyd", "dan", "eve"];
-/// The addresses of the founders' hosts, in their order, and of the bootnode's.
+/// IP addresses of the founders' hosts, in the order of `FOUNDERS`, and then of the bootnode's
+/// host.
 const ADDRESSES: [&str; 6] = [
     "11.1.0.1", "11.2.0.1", "11.3.0.1", "11.4.0.1", "11.5.0.1", "11.6.0.1",
 ];
 const BOOTNODE: Ipv4Addr = Ipv4Addr::new(11, 6, 0, 1);
 
-/// Founds a chain of the founders in its arguments, with the rules of the preset `network` except for times,
-/// work and committees.
-const FOUND: &str = r#"
+/// Script that creates the genesis file and a home for each founder named in its arguments. It uses
+/// the parameters of the preset `network`, except for shorter times, less fuel and smaller
+/// committees. It also creates the home `boot` of the bootnode, and `backup`, a copy of ada's home
+/// that dials bob.
+const SETUP_SCRIPT: &str = r#"
 set -eu
 palisade genesis new --name aurora-1
 for rule in "k = 3" "eligible_per_seat = 1" "fuel_per_block = 500000000" "job_fuel_max = 10000000000" \
@@ -62,23 +65,24 @@ sed -i "s|/dns4/boot[^\"]*|/ip4/11.2.0.1/udp/8640/quic-v1/p2p/$peer|" backup/nod
 
 /// Time within which all nodes must commit blocks again.
 const RECOVERY_TIME: Duration = Duration::from_secs(10);
-/// On a busy machine, at least one of several attempts must meet this limit.
+/// Number of attempts, of which one must meet `RECOVERY_TIME`. Retrying tolerates a busy machine.
 const TRIES: usize = 3;
 
+/// The hosts and node processes of the test. Dropping it kills the nodes.
 struct Network {
     cli: Cli,
     hosts: Hosts,
-    /// In the order of their hosts.
+    /// Node processes, in the order in which they were started.
     nodes: Vec<Child>,
 }
 
 impl Network {
-    fn found(hosts: Hosts) -> Self {
+    fn create(hosts: Hosts) -> Self {
         let cli = Cli::new();
-        let mut script = cli.script(FOUND);
-        let ended = script.arg("bash").args(FOUNDERS).output().unwrap();
-        let errors = String::from_utf8_lossy(&ended.stderr);
-        assert!(ended.status.success(), "{errors}");
+        let mut script = cli.script(SETUP_SCRIPT);
+        let output = script.arg("bash").args(FOUNDERS).output().unwrap();
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{errors}");
         let resolver = format!("nameserver {NAME_SERVER}\n");
         std::fs::write(cli.path("resolv.conf"), resolver).unwrap();
         let mut network = Self {
@@ -92,8 +96,10 @@ impl Network {
         network
     }
 
+    /// Starts the node with the home `name` on a host.
     fn start(&mut self, host: usize, name: &str) {
-        // Only the node itself sees the other file in this place.
+        // Mount the test's `resolv.conf` in a private mount namespace, so that only this node uses
+        // it.
         let run = format!(
             "exec unshare --mount bash -c 'mount --bind resolv.conf /etc/resolv.conf && \
              exec palisade --home {name} --password-file password node run 2> {name}.log'"
@@ -103,21 +109,22 @@ impl Network {
         self.nodes.push(node);
     }
 
-    /// Runs a command on each founder's host. Returns the documents, null where it failed.
+    /// Runs a command on each founder's host. Returns the JSON outputs, with null for a failed
+    /// command.
     fn ask(&self, args: &[&str]) -> Vec<Value> {
         let ask = |(host, name): (usize, &&str)| {
             let mut command = self.cli.command(&[&["--home", *name], args].concat());
             command.stdout(Stdio::piped()).stderr(Stdio::piped());
             let command = self.hosts.spawn(host, &mut command);
-            Ran::from(command.wait_with_output().unwrap()).document
+            CommandOutput::from(command.wait_with_output().unwrap()).document
         };
         FOUNDERS.iter().enumerate().map(ask).collect()
     }
 
-    /// Waits until this holds for the document of a command on each founder's host.
-    fn wait(&self, args: &[&str], holds: impl Fn(&Value) -> bool) {
-        let all = || self.ask(args).iter().all(&holds).then_some(());
-        if poll(PATIENCE, all).is_none() {
+    /// Repeats a command until its output satisfies `condition` on every founder's host.
+    fn wait(&self, args: &[&str], condition: impl Fn(&Value) -> bool) {
+        let all = || self.ask(args).iter().all(&condition).then_some(());
+        if poll(WAIT_TIMEOUT, all).is_none() {
             let logs = self.cli.script("tail -n 20 *.log").output().unwrap();
             let logs = String::from_utf8_lossy(&logs.stdout);
             panic!("{args:?}: {:#?}\n{logs}", self.ask(args));
@@ -133,17 +140,17 @@ impl Network {
         heights.max().unwrap()
     }
 
-    /// Calls `disturb` with the number of the attempt. Soon after it returns, all nodes must have new blocks,
-    /// and the same ones.
+    /// Calls `disturb` with the index of the attempt, and asserts that all nodes commit the same
+    /// new blocks within `RECOVERY_TIME` after it returns.
     fn assert_recovery(&self, disturb: impl Fn(usize)) {
-        within(RECOVERY_TIME, TRIES, |attempt| {
+        assert_within(RECOVERY_TIME, TRIES, |attempt| {
             disturb(attempt);
             let clock = Stopwatch::start();
-            // The votes for this block may have arrived before.
+            // The votes for the next block may have arrived before the fault, so wait for one more.
             let next = self.height() + 1;
             self.wait(&["status"], |status| status["height"].as_u64() > Some(next));
             let took = clock.elapsed();
-            // Each block names the one before it, so all earlier ones are the same, too.
+            // Each block contains the hash of its parent, so all earlier blocks are equal too.
             let blocks = self.ask(&["chain", "block", &next.to_string()]);
             let id = &blocks[0]["id"];
             let is_same = |block: &Value| id.is_string() && block["id"] == *id;
@@ -165,37 +172,40 @@ fn kill(node: &mut Child) {
     drop(node.wait());
 }
 
-/// Whether these are connections to all other founders.
-fn are_all_founders(peers: &Value) -> bool {
+/// Whether the output of `net peers` lists all other founders.
+fn has_all_other_founders(peers: &Value) -> bool {
     let peers = peers["peers"].as_array().into_iter().flatten();
     let validators = peers.filter(|peer| peer["role"] == "validator");
     validators.count() == FOUNDERS.len() - 1
 }
 
 /// Whether a node has made sure that no other host signs with its key.
-fn may_sign(status: &Value) -> bool {
+fn passed_doppelganger_check(status: &Value) -> bool {
     let mut checks = status["checks"].as_array().into_iter().flatten();
     checks.any(|check| check["check"] == "doppelganger" && check["ok"] == true)
 }
 
 #[test]
 fn founders_survive_faults_of_their_network() {
-    let _turn = alone();
+    let _guard = alone();
     let Some((hosts, socket)) = Hosts::new(&ADDRESSES) else {
         return;
     };
     name_server::start(socket, || BOOTNODE);
-    let mut network = Network::found(hosts);
-    network.wait(&["net", "peers"], are_all_founders);
+    let mut network = Network::create(hosts);
+    network.wait(&["net", "peers"], has_all_other_founders);
+    // Kill the bootnode, which was started last.
     kill(network.nodes.last_mut().unwrap());
 
-    // No node signs in its first minute. Meanwhile the connections between the parts time out.
+    // No node signs during the doppelganger check in its first minute. A partition of that length
+    // makes the connections between the two sides time out.
     network.assert_recovery(|_| {
         network.hosts.split(&[3, 4]);
-        network.wait(&["status"], may_sign);
+        network.wait(&["status"], passed_doppelganger_check);
         network.hosts.heal();
     });
-    // Three of five equal validators are no quorum, so the chain waits for the hosts that have moved.
+    // Change the addresses of two hosts. The other three are no quorum, so the chain continues only
+    // after the two have reconnected.
     network.assert_recovery(|attempt| {
         for host in [2, 3] {
             let address = format!("11.{host}{attempt}.0.1");
@@ -206,17 +216,17 @@ fn founders_survive_faults_of_their_network() {
         network.hosts.split(&[0, 3]);
         // A node can be one block ahead, and have received the votes for the next one.
         let last = network.height() + 2;
-        let goes_on = || (network.height() > last).then_some(());
-        let went_on = poll(Duration::from_secs(5), goes_on);
-        assert!(went_on.is_none(), "blocks without a quorum");
+        let advances = || (network.height() > last).then_some(());
+        let advanced = poll(Duration::from_secs(5), advances);
+        assert!(advanced.is_none(), "blocks without a quorum");
         network.hosts.heal();
     });
-    network.wait(&["net", "peers"], are_all_founders);
+    network.wait(&["net", "peers"], has_all_other_founders);
 
-    // A backup of a home that is in use halts before it signs, and does not hold the chain up.
+    // A second node with ada's keys, on the bootnode's host, must halt before it signs anything.
     network.start(FOUNDERS.len(), "backup");
     let halt_file = network.cli.path("backup/run/halt.json");
-    let halted = poll(PATIENCE, || std::fs::read_to_string(&halt_file).ok());
+    let halted = poll(WAIT_TIMEOUT, || std::fs::read_to_string(&halt_file).ok());
     assert!(halted.unwrap().contains("doppelganger"));
     network.assert_recovery(|_| {});
     network.wait(&["status"], |status| status["signing"] == true);

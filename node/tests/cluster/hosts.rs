@@ -1,19 +1,20 @@
-//! Hosts with their own IP addresses, on an isolated network. They need root, and `ip` of iproute2.
+//! Hosts with their own IP addresses, on an isolated network. Creating them requires root and
+//! the `ip` command of iproute2.
 //!
 //! ```text
 //!   host 0: eth0 ── port0 ┐
 //!   host 1: eth0 ── port1 ┼ bridge `near`     bridge `far` ┬ port3 ── eth0: host 3
 //!   host 2: eth0 ── port2 ┘                                └ port4 ── eth0: host 4
 //! ```
-//! Each host is a network namespace, and the bridges are in another one. Hosts on the same bridge reach each
-//! other.
+//! Each host is a network namespace, and the bridges are in another one. Hosts on the same bridge
+//! reach each other, so moving a host to the bridge `far` partitions the network.
 
 use std::net::{Ipv4Addr, UdpSocket};
 use std::process::{Child, Command};
 
 use testnet::net_namespace::NetNamespace;
 
-/// Where the hosts reach the name server.
+/// IP address of the test's DNS server, which listens on the bridge `near`.
 pub(crate) const NAME_SERVER: &str = "11.0.0.53";
 
 pub(crate) struct Hosts {
@@ -22,12 +23,12 @@ pub(crate) struct Hosts {
 }
 
 impl Hosts {
-    /// Creates a host for each address, which must begin with `11.`, and a socket for a name server. Returns
-    /// `None` after saying why if that is not possible here.
+    /// Creates a host for each address, which must be in 11.0.0.0/8, and a socket for a DNS server.
+    /// If this machine does not allow that, prints the reason and returns `None`.
     pub(crate) fn new(addresses: &[&str]) -> Option<(Self, UdpSocket)> {
-        let has_ip = Command::new("ip").arg("-V").output();
+        let ip_version = Command::new("ip").arg("-V").output();
         let bind = || UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 53));
-        let created = has_ip.map_err(anyhow::Error::from);
+        let created = ip_version.map_err(anyhow::Error::from);
         let (bridges, name_server) = match created.and_then(|_| NetNamespace::create(bind)) {
             Ok(created) => created,
             Err(error) => {
@@ -40,7 +41,7 @@ impl Hosts {
              ip link add far type bridge; ip link set far up"
         );
         run(&bridges, &commands);
-        let mut new = Self {
+        let mut network = Self {
             bridges,
             hosts: Vec::new(),
         };
@@ -50,13 +51,13 @@ impl Hosts {
             let commands = format!(
                 "ip link add port{host} type veth peer name eth0 netns {path}; ip link set port{host} up"
             );
-            run(&new.bridges, &commands);
+            run(&network.bridges, &commands);
             run(&namespace, "ip link set eth0 up");
-            new.hosts.push(namespace);
-            new.set_address(host, address);
+            network.hosts.push(namespace);
+            network.set_address(host, address);
         }
-        new.heal();
-        Some((new, name_server))
+        network.heal();
+        Some((network, name_server))
     }
 
     /// Starts a process on a host.
@@ -64,19 +65,23 @@ impl Hosts {
         self.hosts[host].spawn(command).unwrap()
     }
 
-    /// Replaces the address of a host, whose processes run on.
+    /// Changes the IP address of a host while its processes keep running.
     pub(crate) fn set_address(&self, host: usize, address: &str) {
         let commands = format!("ip -4 address flush dev eth0; ip address add {address}/8 dev eth0");
         run(&self.hosts[host], &commands);
     }
 
-    /// Cuts the connection between these hosts and all others.
-    pub(crate) fn split(&self, away: &[usize]) {
-        let plug = |host: usize| {
-            let bridge = if away.contains(&host) { "far" } else { "near" };
+    /// Partitions the network into the hosts in `isolated` and all others.
+    pub(crate) fn split(&self, isolated: &[usize]) {
+        let attach = |host: usize| {
+            let bridge = if isolated.contains(&host) {
+                "far"
+            } else {
+                "near"
+            };
             format!("ip link set port{host} master {bridge};")
         };
-        let commands: String = (0..self.hosts.len()).map(plug).collect();
+        let commands: String = (0..self.hosts.len()).map(attach).collect();
         run(&self.bridges, &commands);
     }
 
@@ -86,7 +91,7 @@ impl Hosts {
     }
 }
 
-/// Runs commands of a shell, which must all succeed.
+/// Runs shell commands in a namespace and asserts that all of them succeed.
 fn run(namespace: &NetNamespace, commands: &str) {
     let mut shell = Command::new("sh");
     let mut shell = namespace.spawn(shell.args(["-ec", commands])).unwrap();

@@ -1,6 +1,6 @@
-//! Goal: invalid input is rejected with a specific code and a hint, and changes nothing. Method:
-//! valid input with one fault at a time; the balances of an idle chain are compared before and
-//! after.
+//! Goal: invalid transactions, manifests, configuration files and arguments are rejected with a
+//! specific code and a hint, and change nothing. Method: take valid input and introduce one fault
+//! at a time. For transactions, compare the balances of an idle chain before and after.
 
 use std::net::TcpListener;
 
@@ -16,7 +16,7 @@ use crate::cli::{Cli, arg, number, text};
 use crate::client::Client;
 use crate::cluster::{Cluster, alone};
 
-/// One wrong transaction: what it is, its bytes, the status and code it must get.
+/// An invalid transaction: description, bytes, and the expected HTTP status and error code.
 type Case = (&'static str, Vec<u8>, u16, &'static str);
 
 #[test]
@@ -35,31 +35,31 @@ fn invalid_transactions_change_nothing() {
         net.ask("alice", &["tx", "show", &id])["status"] == "included"
     });
     assert_eq!(client.send(&used).status, 200, "sent after its inclusion");
-    let money = ledger(&net);
-    for (what, bytes, status, code) in cases(&client) {
-        let answer = client.send(&bytes);
+    let funds_before = funds(&net);
+    for (case, bytes, status, code) in invalid_txs(&client) {
+        let response = client.send(&bytes);
         assert_eq!(
-            (answer.status, answer.body["code"].as_str()),
+            (response.status, response.body["code"].as_str()),
             (status, Some(code)),
-            "{what}: {answer:?}"
+            "{case}: {response:?}"
         );
-        for member in ["type", "title", "detail", "hint", "request_id"] {
+        for field in ["type", "title", "detail", "hint", "request_id"] {
             assert!(
-                answer.body[member].is_string(),
-                "{what}: no {member} in {answer:?}"
+                response.body[field].is_string(),
+                "{case}: no {field} in {response:?}"
             );
         }
     }
     // New blocks contain none of the invalid transactions.
     let height = client.height();
     net.wait(&format!("height >= {} && agree", height + 2));
-    assert_eq!(ledger(&net), money);
-    net.holds(&["supply_conserved", "none(slashed, validators)"]);
-    the_client_says_the_same(&net, &client);
+    assert_eq!(funds(&net), funds_before);
+    net.assert_holds(&["supply_conserved", "none(slashed, validators)"]);
+    cli_reports_the_same_errors(&net, &client);
 }
 
 /// The distribution of the money supply, and the sender's nonce. Empty blocks change neither.
-fn ledger(net: &Cluster) -> (Value, Value) {
+fn funds(net: &Cluster) -> (Value, Value) {
     let chain = net.ask("alice", &["chain", "show"]);
     (
         chain["compartments"].clone(),
@@ -68,33 +68,33 @@ fn ledger(net: &Cluster) -> (Value, Value) {
 }
 
 /// A new transaction with the nonce of an included one.
-fn stale(client: &Client) -> Vec<u8> {
+fn stale_tx(client: &Client) -> Vec<u8> {
     let mut tx = client.transfer();
     tx.nonce -= 1;
     tx.fee.0 += 1;
     client.sign(tx)
 }
 
-fn cases(client: &Client) -> Vec<Case> {
-    let right = client.transfer();
+fn invalid_txs(client: &Client) -> Vec<Case> {
+    let valid = client.transfer();
     let with = |change: &dyn Fn(&mut Tx)| {
-        let mut tx = right.clone();
+        let mut tx = valid.clone();
         change(&mut tx);
         client.sign(tx)
     };
-    let valid = client.sign(right.clone());
-    let mut flipped = valid.clone();
+    let signed = client.sign(valid.clone());
+    let mut flipped = signed.clone();
     flipped[20] ^= 1;
-    let mut unsigned = valid.clone();
+    let mut unsigned = signed.clone();
     let start = unsigned.len() - Signature::LEN;
     unsigned[start..].fill(0);
-    let mut longer = valid.clone();
+    let mut longer = signed.clone();
     longer.insert(start, 0);
     let other_chain = protocol::digest::ChainId::of_genesis(b"another chain");
     let stranger = SecretKey::from_bytes(&[7; 32]).unwrap();
-    let foreign = Signed::sign(right.clone(), &stranger, &client.chain).to_bytes();
+    let foreign = Signed::sign(valid.clone(), &stranger, &client.chain).to_bytes();
     let to = Address([1; 20]);
-    let rich = TxBody::Transfer(Transfer {
+    let overdraft = TxBody::Transfer(Transfer {
         to,
         amount: Amount(u64::MAX / 2),
     });
@@ -102,13 +102,13 @@ fn cases(client: &Client) -> Vec<Case> {
         to,
         amount: Amount(0),
     });
-    let far = right.valid_until.0 + VALID_UNTIL_BLOCKS_MAX + 1_000;
+    let too_late = valid.valid_until.0 + VALID_UNTIL_BLOCKS_MAX + 1_000;
     vec![
-        ("nothing", Vec::new(), 400, "tx.malformed"),
+        ("empty", Vec::new(), 400, "tx.malformed"),
         ("noise", vec![1; 200], 400, "tx.malformed"),
         (
-            "half of it",
-            valid[..valid.len() / 2].to_vec(),
+            "truncated",
+            signed[..signed.len() / 2].to_vec(),
             400,
             "tx.malformed",
         ),
@@ -126,14 +126,14 @@ fn cases(client: &Client) -> Vec<Case> {
             "tx.too_long",
         ),
         (
-            "longer than the route takes",
+            "above the body limit of the route",
             vec![1; 40 << 10],
             413,
             "api.body_too_large",
         ),
         ("one bit flipped", flipped, 422, "tx.bad_signature"),
         ("no signature", unsigned, 422, "tx.bad_signature"),
-        ("a high S", high_s(&valid), 422, "tx.bad_signature"),
+        ("a high S", high_s(&signed), 422, "tx.bad_signature"),
         (
             "somebody else's signature",
             foreign,
@@ -142,11 +142,11 @@ fn cases(client: &Client) -> Vec<Case> {
         ),
         (
             "signed for another chain",
-            Signed::sign(right.clone(), &client.key, &other_chain).to_bytes(),
+            Signed::sign(valid.clone(), &client.key, &other_chain).to_bytes(),
             422,
             "tx.bad_signature",
         ),
-        ("a used nonce", stale(client), 422, "tx.stale_nonce"),
+        ("a used nonce", stale_tx(client), 422, "tx.stale_nonce"),
         (
             "a nonce far ahead",
             with(&|tx| tx.nonce += 100),
@@ -160,26 +160,26 @@ fn cases(client: &Client) -> Vec<Case> {
             "tx.fee_too_low",
         ),
         (
-            "more than there is",
-            with(&|tx| tx.body = rich.clone()),
+            "amount above the balance",
+            with(&|tx| tx.body = overdraft.clone()),
             422,
             "tx.insufficient_balance",
         ),
         (
-            "nothing to move",
+            "zero amount",
             with(&|tx| tx.body = zero.clone()),
             422,
             "tx.zero_amount",
         ),
         (
-            "over already",
+            "expired",
             with(&|tx| tx.valid_until = Height(1)),
             422,
             "tx.expired",
         ),
         (
             "valid for too long",
-            with(&|tx| tx.valid_until = Height(far)),
+            with(&|tx| tx.valid_until = Height(too_late)),
             422,
             "tx.valid_until",
         ),
@@ -203,22 +203,22 @@ fn high_s(bytes: &[u8]) -> Vec<u8> {
 }
 
 /// The command line client reports the code, the hint and exit code 5.
-fn the_client_says_the_same(net: &Cluster, client: &Client) {
+fn cli_reports_the_same_errors(net: &Cluster, client: &Client) {
     let file = net.cli.path("tx.bin");
-    std::fs::write(&file, stale(client)).unwrap();
+    std::fs::write(&file, stale_tx(client)).unwrap();
     net.try_ask("alice", &["tx", "send", arg(&file)])
-        .refused(5, "tx.stale_nonce");
+        .assert_error(5, "tx.stale_nonce");
     std::fs::write(&file, b"noise").unwrap();
     net.try_ask("alice", &["tx", "send", arg(&file)])
-        .refused(5, "tx.malformed");
-    let nobody = "0".repeat(64);
-    net.try_ask("alice", &["tx", "show", &nobody])
-        .refused(3, "tx.unknown");
-    net.try_ask("alice", &["job", "show", &nobody])
-        .refused(3, "job.unknown");
+        .assert_error(5, "tx.malformed");
+    let unknown = "0".repeat(64);
+    net.try_ask("alice", &["tx", "show", &unknown])
+        .assert_error(3, "tx.unknown");
+    net.try_ask("alice", &["job", "show", &unknown])
+        .assert_error(3, "job.unknown");
     let too_much = ["account", "transfer", "client-1", "100000000PAL"];
     net.try_ask("alice", &too_much)
-        .refused(5, "tx.insufficient_balance");
+        .assert_error(5, "tx.insufficient_balance");
     assert_eq!(
         net.try_ask("alice", &["account", "transfer", "client-1", "1e3"])
             .code,
@@ -227,7 +227,7 @@ fn the_client_says_the_same(net: &Cluster, client: &Client) {
     let unreachable = net
         .cli
         .run(&["--api", "http://127.0.0.1:1", "chain", "show"]);
-    unreachable.refused(4, "api.unreachable");
+    unreachable.assert_error(4, "api.unreachable");
     assert!(number(&net.ask("alice", &["account", "show", "client-0"])["nonce"]) <= client.nonce());
 }
 
@@ -235,12 +235,13 @@ fn the_client_says_the_same(net: &Cluster, client: &Client) {
 /// anything is written or started.
 #[test]
 fn invalid_manifests_are_reported_with_line() {
-    let _turn = alone();
+    let _guard = alone();
     let cli = Cli::new();
-    let right = "chain_name = \"palisade-local-1\"\n[genesis]\nblock_time = \"500ms\"\nk = 3\n\
+    let valid = "chain_name = \"palisade-local-1\"\n[genesis]\nblock_time = \"500ms\"\nk = 3\n\
                  [node.alice]\nstake = \"1000 PAL\"\n[node.bob]\n[node.carol]\n[node.mallory]\n\
                  byzantine = [{ profile = \"wrong-result\" }]\n\
                  [[expect]]\nthat = \"slashed(mallory, wrong_result)\"\n";
+    // Text to replace, its replacement, and words that the error must contain.
     let cases: [(&str, &str, &[&str]); 8] = [
         ("[genesis]", "[genesys]", &["genesys", "2"]),
         (
@@ -267,10 +268,10 @@ fn invalid_manifests_are_reported_with_line() {
             &["third of the stake"],
         ),
     ];
-    for (from, to, named) in cases {
+    for (from, to, expected_words) in cases {
         let file = cli.path("net.toml");
-        std::fs::write(&file, right.replace(from, to)).unwrap();
-        let ran = cli.run(&[
+        std::fs::write(&file, valid.replace(from, to)).unwrap();
+        let output = cli.run(&[
             "testnet",
             "up",
             "--detach",
@@ -279,14 +280,14 @@ fn invalid_manifests_are_reported_with_line() {
             "-f",
             arg(&file),
         ]);
-        let said = ran.refused(78, "testnet.config");
-        for word in named {
-            assert!(said.contains(word), "{to}: {word} is not in {said:?}");
+        let message = output.assert_error(78, "testnet.config");
+        for word in expected_words {
+            assert!(message.contains(word), "{to}: {word} is not in {message:?}");
         }
         let run = cli.run(&["testnet", "run", arg(&file), "--name", "wrong"]);
         assert_eq!(
-            run.refused(78, "testnet.config"),
-            said,
+            run.assert_error(78, "testnet.config"),
+            message,
             "{to}: `run` says the same"
         );
         assert!(
@@ -295,10 +296,11 @@ fn invalid_manifests_are_reported_with_line() {
         );
     }
     let missing = cli.run(&["testnet", "up", "--detach", "-f", "nowhere.toml"]);
-    missing.refused(3, "testnet.not_found");
+    missing.assert_error(3, "testnet.not_found");
 }
 
-/// A mistake in a node's own configuration: exit 78, with file, line and key.
+/// A mistake in a node's configuration gives exit code 78 and an error that names file, line and
+/// key.
 #[test]
 fn invalid_configuration_is_reported_with_line() {
     let cli = Cli::new();
@@ -306,52 +308,55 @@ fn invalid_configuration_is_reported_with_line() {
     assert_eq!(written["nodes"][0]["name"], "alice");
     let home = cli.path("net/nodes/alice");
     let file = home.join("node.toml");
-    let right = std::fs::read_to_string(&file).unwrap();
+    let valid = std::fs::read_to_string(&file).unwrap();
     let check = |text: &str| {
         std::fs::write(&file, text).unwrap();
         cli.run(&["--home", arg(&home), "config", "check"])
     };
-    assert_eq!(check(&right).code, 0);
+    assert_eq!(check(&valid).code, 0);
 
-    let line = right.lines().count() + 2;
-    let said = check(&format!("{right}\n[lgo]\nlevel = 3\n")).refused(78, "config.invalid");
-    assert!(said.contains("lgo") && said.contains("node.toml"), "{said}");
+    let line = valid.lines().count() + 2;
+    let message = check(&format!("{valid}\n[lgo]\nlevel = 3\n")).assert_error(78, "config.invalid");
     assert!(
-        said.contains(&format!(":{line}:")),
-        "line {line} is not in {said:?}"
+        message.contains("lgo") && message.contains("node.toml"),
+        "{message}"
     );
-    let said = check(&right.replace("moniker", "monicker")).refused(78, "config.invalid");
-    assert!(said.contains("monicker"), "{said}");
-    let open = right.replacen("listen = \"127.0.0.1:0\"", "listen = \"0.0.0.0:8645\"", 1);
-    assert_ne!(open, right);
-    check(&open).refused(78, "config.plain");
+    assert!(
+        message.contains(&format!(":{line}:")),
+        "line {line} is not in {message:?}"
+    );
+    let message = check(&valid.replace("moniker", "monicker")).assert_error(78, "config.invalid");
+    assert!(message.contains("monicker"), "{message}");
+    let public = valid.replacen("listen = \"127.0.0.1:0\"", "listen = \"0.0.0.0:8645\"", 1);
+    assert_ne!(public, valid);
+    check(&public).assert_error(78, "config.plain");
 
-    std::fs::write(&file, &right).unwrap();
+    std::fs::write(&file, &valid).unwrap();
     let run = cli
         .command(&["--home", arg(&home), "node", "run"])
         .env("PALISADE__NODE__MONICER", "x")
         .output();
-    let ran = crate::cli::Ran::from(run.unwrap());
-    let said = ran.refused(78, "config.invalid");
-    assert!(said.contains("MONICER"), "{said}");
+    let output = crate::cli::CommandOutput::from(run.unwrap());
+    let message = output.assert_error(78, "config.invalid");
+    assert!(message.contains("MONICER"), "{message}");
 }
 
-/// A port that is taken is named with its holder, and nothing is started.
+/// If a port is in use, the error names the port and the process that holds it, and no node starts.
 #[test]
 fn occupied_port_is_reported_with_its_process() {
-    let _turn = alone();
+    let _guard = alone();
     let cli = Cli::new();
-    let held = TcpListener::bind("127.0.0.1:0").unwrap();
-    let port = held.local_addr().unwrap().port().to_string();
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = listener.local_addr().unwrap().port().to_string();
     for flag in ["--api-port", "--metrics-port"] {
-        let ran = cli.run(&[
+        let output = cli.run(&[
             "testnet", "up", "--detach", "--name", "taken", "--fresh", flag, &port,
         ]);
-        let said = ran.refused(4, "testnet.unavailable");
-        assert!(said.contains(&port), "{flag}: {said}");
+        let message = output.assert_error(4, "testnet.unavailable");
+        assert!(message.contains(&port), "{flag}: {message}");
         assert!(
-            said.contains(&format!("pid {}", std::process::id())),
-            "{flag}: {said}"
+            message.contains(&format!("pid {}", std::process::id())),
+            "{flag}: {message}"
         );
         let status = cli.run(&["testnet", "status", "--name", "taken"]);
         assert_eq!(
@@ -362,7 +367,8 @@ fn occupied_port_is_reported_with_its_process() {
     }
 }
 
-/// Names that do not exist, and a second `up` on a running net.
+/// Unknown names, invalid arguments and a second `up` are rejected without harm to a running
+/// testnet.
 #[test]
 fn invalid_names_and_a_second_up_are_rejected() {
     let net = Cluster::up("names");
@@ -370,7 +376,9 @@ fn invalid_names_and_a_second_up_are_rejected() {
     assert_eq!(net.try_testnet("fault", &["murder", "bob"]).code, 2);
     let (config, unavailable) = ((78, "testnet.config"), (4, "testnet.unavailable"));
     let not_found = (3, "testnet.not_found");
-    let all = "alice, bob, carol, mallory";
+    let node_list = "alice, bob, carol, mallory";
+    // Subcommand, arguments, expected exit code and error code, and text that the error must
+    // contain.
     let cases: [(&str, &[&str], _, &str); 11] = [
         ("up", &["--detach"], unavailable, &pid),
         (
@@ -380,8 +388,8 @@ fn invalid_names_and_a_second_up_are_rejected() {
             "`double-vote`",
         ),
         ("byzantine", &["malory", "flood"], not_found, "mallory"),
-        ("fault", &["kill", "dave"], not_found, all),
-        ("fault", &["kill"], config, all),
+        ("fault", &["kill", "dave"], not_found, node_list),
+        ("fault", &["kill"], config, node_list),
         ("fault", &["delay", "bob"], config, "--by 80ms"),
         (
             "fault",
@@ -400,17 +408,17 @@ fn invalid_names_and_a_second_up_are_rejected() {
         ("wait", &["height >"], config, "height >"),
     ];
     for (verb, args, (exit, code), reason) in cases {
-        let said = net.try_testnet(verb, args).refused(exit, code);
-        assert!(said.contains(reason), "{reason} is not in {said:?}");
+        let message = net.try_testnet(verb, args).assert_error(exit, code);
+        assert!(message.contains(reason), "{reason} is not in {message:?}");
     }
     net.try_testnet("wait", &["height > 1000000", "--timeout", "1s"])
-        .refused(4, "testnet.timeout");
+        .assert_error(4, "testnet.timeout");
     net.try_testnet("assert", &["height > 1000000"])
-        .refused(8, "testnet.false");
-    let nobody = net.cli.run(&["testnet", "status", "--name", "nobody"]);
-    nobody.refused(3, "testnet.not_found");
-    let job = net.try_ask("alice", &["model", "show", "no-such-model"]);
-    job.refused(3, "model.unknown");
+        .assert_error(8, "testnet.false");
+    let unknown = net.cli.run(&["testnet", "status", "--name", "nobody"]);
+    unknown.assert_error(3, "testnet.not_found");
+    let model = net.try_ask("alice", &["model", "show", "no-such-model"]);
+    model.assert_error(3, "model.unknown");
     assert_eq!(net.cli.run(&["no-such-verb"]).code, 2);
-    net.holds(&["none(slashed, validators)", "all(up, validators)"]);
+    net.assert_holds(&["none(slashed, validators)", "all(up, validators)"]);
 }

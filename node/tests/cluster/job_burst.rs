@@ -1,12 +1,12 @@
-//! Goal: if more jobs are submitted than validators have slots and message quota for, all of them
-//! end, and no honest validator is jailed. Method: four clients submit fifteen jobs each before the
-//! first draw.
+//! Goal: if clients submit more jobs than the validators' sandbox slots and message quotas allow at
+//! once, all jobs still end and no validator is jailed. Method: four clients submit fifteen jobs
+//! each without waiting for blocks.
 
 use crate::client::{Client, Digits};
 use crate::cluster::Cluster;
 
-/// Jobs of each client: as many as the mempool accepts future nonces.
-const EACH: usize = 15;
+/// Stays below `NONCE_AHEAD_MAX`, so that the mempool accepts all jobs of a client at once.
+const JOBS_PER_CLIENT: usize = 15;
 
 #[test]
 fn job_burst_ends_without_jailing() {
@@ -19,22 +19,22 @@ fn job_burst_ends_without_jailing() {
     for client in &clients {
         jobs.push(client.submit_digits(&digits).to_string());
     }
-    for _ in 1..EACH {
+    for _ in 1..JOBS_PER_CLIENT {
         jobs.extend(
             clients
                 .iter()
-                .map(|client| client.ask_again(&digits).to_string()),
+                .map(|client| client.resubmit_digits(&digits).to_string()),
         );
     }
-    let ended = |job: &String| {
-        let now = clients[0].get(&format!("/v1/jobs/{job}"));
-        now.body["end_height"].is_u64()
+    let has_ended = |job: &String| {
+        let response = clients[0].get(&format!("/v1/jobs/{job}"));
+        response.body["end_height"].is_u64()
     };
-    net.wait_until("the ends of all jobs", || {
-        jobs.retain(|job| !ended(job));
+    net.wait_until("all jobs have ended", || {
+        jobs.retain(|job| !has_ended(job));
         jobs.is_empty()
     });
-    net.holds(&[
+    net.assert_holds(&[
         "none(jailed, validators)",
         "none(slashed, validators)",
         "supply_conserved",

@@ -1,7 +1,9 @@
-//! Goal: completed jobs are paid, others are refunded, and results can be verified offline.
-//! Malicious and invalid models end with the right outcome and do no harm. Method: the included
-//! model on test images; the `probe` engine, which acts as a compromised runner; and invalid model
-//! files, uploaded by another client because ours would reject them.
+//! Goal: completed jobs are paid, failed jobs are refunded, and results can be verified offline.
+//! Malicious and invalid models end with the right outcome and do no harm.
+//!
+//! Method: run the example models on their samples; run the `probe` engine, which acts as a
+//! compromised model runner; and upload invalid models with [`Client`], because the `palisade`
+//! client would reject them. A *seat* is a validator's place in a job's committee.
 
 use std::path::Path;
 
@@ -12,7 +14,7 @@ use testnet::clock::poll;
 
 use crate::cli::{arg, example, list, number, text};
 use crate::client::{Client, Digits};
-use crate::cluster::{Cluster, NAMES, PATIENCE};
+use crate::cluster::{Cluster, NAMES, WAIT_TIMEOUT};
 
 /// The true label of a sample, from the list that comes with the samples.
 fn label_of(sample: &str) -> u64 {
@@ -24,16 +26,17 @@ fn label_of(sample: &str) -> u64 {
     line.trim().parse().unwrap()
 }
 
-/// What the watching client printed under an output's name.
-fn output<'a>(watched: &'a Value, name: &str) -> &'a [Value] {
-    let found = list(&watched["outputs"])
+/// The values of the output tensor `name` in the JSON output of `job submit --watch`.
+fn tensor<'a>(job: &'a Value, name: &str) -> &'a [Value] {
+    let found = list(&job["outputs"])
         .iter()
         .find(|output| output["name"] == name);
-    list(&found.unwrap_or_else(|| panic!("no output {name}: {watched}"))["values"])
+    list(&found.unwrap_or_else(|| panic!("no output {name}: {job}"))["values"])
 }
 
-/// Submits a shipped model, watches the job to its end and returns what was printed.
-fn run_and_paid(net: &Cluster, model: &str, input: &str, folder: &Path) -> Value {
+/// Runs an example model with `job submit --watch`, checks the payments and returns the JSON
+/// output.
+fn run_job(net: &Cluster, model: &str, input: &str, folder: &Path) -> Value {
     let (model, input) = (example(model), example(input));
     let before = net.balance("alice", "client-0");
     let args = [
@@ -54,7 +57,7 @@ fn run_and_paid(net: &Cluster, model: &str, input: &str, folder: &Path) -> Value
         (job["state"].as_str(), job["outcome"].as_str()),
         (Some("settled"), Some("ok"))
     );
-    money_adds_up(net, &job, before);
+    assert_payments(net, &job, before);
     job
 }
 
@@ -65,8 +68,8 @@ fn models_run_and_seats_are_paid() {
     let folder = net.cli.path("out");
     for sample in ["digit-00.npy", "digit-03.npy"] {
         let image = format!("digits/samples/{sample}");
-        let job = run_and_paid(&net, "digits/digits.onnx", &image, &folder);
-        let label = output(&job, "label");
+        let job = run_job(&net, "digits/digits.onnx", &image, &folder);
+        let label = tensor(&job, "label");
         assert_eq!(label, [Value::from(label_of(sample))], "{sample}");
         assert_eq!(job["receipt"]["verified"], true, "{job}");
         let receipt = &text(&job["receipt"]["file"]);
@@ -76,31 +79,31 @@ fn models_run_and_seats_are_paid() {
             assert!(array.starts_with(b"\x93NUMPY"), "{name}");
         }
     }
-    let job = run_and_paid(&net, "wine/wine.onnx", "wine/samples.npy", &folder);
+    let job = run_job(&net, "wine/wine.onnx", "wine/samples.npy", &folder);
     let cultivars = std::fs::read_to_string(example("wine/labels.txt")).unwrap();
-    let found = output(&job, "output_label").iter().map(text);
+    let found = tensor(&job, "output_label").iter().map(text);
     assert!(found.eq(cultivars.lines()), "{job}");
-    // An id may be given in upper case or by its first digits, but has one text form.
+    // A job id may be given in upper case or as a prefix. The output always has its canonical form.
     let (id, file) = (text(&job["id"]), folder.join("again.json"));
-    for given in [id.to_uppercase().as_str(), &id[..8]] {
-        let args = ["receipt", "fetch", given, "--to", arg(&file)];
+    for id_arg in [id.to_uppercase().as_str(), &id[..8]] {
+        let args = ["receipt", "fetch", id_arg, "--to", arg(&file)];
         assert_eq!(net.ask("alice", &args)["job"], id);
     }
-    net.holds(&[
+    net.assert_holds(&[
         "jobs(paid) == 3",
         "jobs(refunded) == 0",
         "jobs(failed) == 0",
         "supply_conserved",
     ]);
-    anchors_reach_the_chain(&net);
+    audit_anchors_reach_the_chain(&net);
 }
 
-/// The transactions of validators name the newest checkpoint of their audit logs, which is some
-/// seconds old.
-fn anchors_reach_the_chain(net: &Cluster) {
+/// Validators anchor their audit logs on the chain: their transactions carry the log's newest
+/// checkpoint. Checkpoints lag by some seconds, so this submits jobs until an anchor appears.
+fn audit_anchors_reach_the_chain(net: &Cluster) {
     let client = Client::new(net, "client-0");
-    let anchored = poll(PATIENCE, || {
-        net.job_end(&net.submit_digits("digit-00.npy", &[]).id);
+    let anchored = poll(WAIT_TIMEOUT, || {
+        net.wait_for_job(&net.submit_digits("digit-00.npy", &[]).id);
         let anchors = client.get("/v1/audit/anchors");
         list(&anchors.body["anchors"]).first().cloned()
     });
@@ -109,28 +112,28 @@ fn anchors_reach_the_chain(net: &Cluster) {
     assert!(ids.iter().any(|id| row["validator"] == *id), "{row}");
 }
 
-/// Checks that the locked amount equals payments, refund and fee exactly, and matches the client's
-/// balance.
-fn money_adds_up(net: &Cluster, job: &Value, before: u64) {
+/// Checks that the escrow of a job equals the sum of payments, 2 % fee and refund, and that the
+/// client has spent the right amount since its balance was `before`.
+fn assert_payments(net: &Cluster, job: &Value, before: u64) {
     let amount = |key: &str| number(&job[key]);
     let params = net.genesis().params;
-    let each = params.seat_reward(Fuel(amount("fuel"))).0;
+    let reward = params.seat_reward(Fuel(amount("fuel"))).0;
     let seats = list(&job["seats"]);
     assert_eq!(seats.len(), 3, "{job}");
     for seat in seats {
         assert_eq!(seat["result_root"], job["result_root"], "{seat}");
-        assert_eq!(number(&seat["paid"]), each, "{seat}");
+        assert_eq!(number(&seat["paid"]), reward, "{seat}");
     }
     assert_eq!(amount("locked"), 5_000_000);
-    assert_eq!(amount("paid"), 3 * each);
-    assert_eq!(amount("fee"), 3 * each * 2 / 100);
+    assert_eq!(amount("paid"), 3 * reward);
+    assert_eq!(amount("fee"), 3 * reward * 2 / 100);
     assert_eq!(
         amount("refunded"),
         amount("locked") - amount("paid") - amount("fee")
     );
     let spent = before - net.balance("alice", "client-0");
     let tx_fee = spent - amount("paid") - amount("fee");
-    // 100 upal, 2 a byte and 500 a signature: no transaction is shorter than 100 bytes.
+    // A transaction costs 100 upal, 2 per byte and 500 per signature, and has at least 100 bytes.
     assert!(
         (800..5_000).contains(&tx_fee),
         "{spent} spent, {tx_fee} of it for the transaction"
@@ -145,13 +148,13 @@ fn money_adds_up(net: &Cluster, job: &Value, before: u64) {
     }
 }
 
-/// A receipt and its result verify offline, and no longer do after any byte was changed.
+/// A receipt and its result verify offline, and a changed byte in either file is detected.
 #[test]
 fn receipt_verifies_offline() {
     let net = Cluster::with_jobs("receipt");
     net.wait("height >= 6 && agree");
     let job = net.submit_digits("digit-02.npy", &[]);
-    net.job_end(&job.id);
+    net.wait_for_job(&job.id);
     let (receipt, result) = (net.cli.path("receipt.json"), net.cli.path("result.bin"));
     let fetch = [
         "receipt",
@@ -179,38 +182,42 @@ fn receipt_verifies_offline() {
             arg(result),
         ])
     };
-    let right = verify(&receipt, &result);
-    assert_eq!(right.code, 0, "{}", right.stderr);
+    let valid = verify(&receipt, &result);
+    assert_eq!(valid.code, 0, "{}", valid.stderr);
     for part in "ok signatures certificate inclusion trust result".split(' ') {
-        assert_eq!(right.document[part], true, "{part}: {}", right.document);
+        assert_eq!(valid.document[part], true, "{part}: {}", valid.document);
     }
-    assert_eq!(right.document["outcome"], "ok");
+    assert_eq!(valid.document["outcome"], "ok");
 
     for (path, name) in [(&receipt, "receipt"), (&result, "result")] {
-        let whole = std::fs::read(path).unwrap();
+        let original = std::fs::read(path).unwrap();
         let changed = net.cli.path("changed");
-        for place in places(whole.len()) {
-            let mut bytes = whole.clone();
-            bytes[place] ^= 1;
+        for offset in sample_offsets(original.len()) {
+            let mut bytes = original.clone();
+            bytes[offset] ^= 1;
             std::fs::write(&changed, bytes).unwrap();
-            let ran = match name {
+            let output = match name {
                 "receipt" => verify(&changed, &result),
                 _ => verify(&receipt, &changed),
             };
-            assert_eq!(ran.code, 8, "byte {place} of the {name}: {}", ran.document);
-            assert_eq!(ran.document["ok"], false, "byte {place} of the {name}");
+            assert_eq!(
+                output.code, 8,
+                "byte {offset} of the {name}: {}",
+                output.document
+            );
+            assert_eq!(output.document["ok"], false, "byte {offset} of the {name}");
             assert!(
-                ran.document["cause"].is_string(),
-                "byte {place} of the {name}: {}",
-                ran.document
+                output.document["cause"].is_string(),
+                "byte {offset} of the {name}: {}",
+                output.document
             );
         }
     }
     another_genesis_is_not_trusted(&net, &receipt, &genesis);
 }
 
-/// The first and last bytes and sixty in between, spread evenly.
-fn places(length: usize) -> Vec<usize> {
+/// About sixty evenly spaced offsets in a file, including those of its first and last byte.
+fn sample_offsets(length: usize) -> Vec<usize> {
     let step = (length / 60).max(1);
     (0..length).step_by(step).chain([length - 1]).collect()
 }
@@ -223,32 +230,37 @@ fn another_genesis_is_not_trusted(
     let text = std::fs::read_to_string(genesis).unwrap();
     let other = net.cli.path("other.toml");
     std::fs::write(&other, text.replace("palisade-local-1", "palisade-local-2")).unwrap();
-    let ran = net
+    let output = net
         .cli
         .run(&["verify", "receipt", arg(receipt), "--genesis", arg(&other)]);
     assert_eq!(
-        (ran.code, ran.document["cause"].as_str()),
+        (output.code, output.document["cause"].as_str()),
         (8, Some("trust")),
         "{}",
-        ran.document
+        output.document
     );
 }
 
-/// Fuel limits, which determine the length of the commit window: a short one, and one for slow
-/// attacks.
-const SHORT: &str = "500000000";
-const LONG: &str = "4000000000";
+/// Fuel limits. The limit determines how long a seat has to commit to its result, so slow attacks
+/// need the higher one.
+const LOW_FUEL: &str = "500000000";
+const HIGH_FUEL: &str = "4000000000";
 
-/// Attacks of a compromised runner, with their fuel limit and the possible reasons for declining.
+/// Attacks of a compromised runner: name, fuel limit, and the reasons that a seat may give when it
+/// declines the job.
 const ATTACKS: [(&str, &str, &[&str]); 7] = [
-    ("open_socket", SHORT, &["sandbox_killed"]),
-    ("read_secret", SHORT, &["sandbox_killed"]),
-    ("fork_bomb", SHORT, &["sandbox_killed"]),
-    ("output_flood", SHORT, &["sandbox_killed"]),
+    ("open_socket", LOW_FUEL, &["sandbox_killed"]),
+    ("read_secret", LOW_FUEL, &["sandbox_killed"]),
+    ("fork_bomb", LOW_FUEL, &["sandbox_killed"]),
+    ("output_flood", LOW_FUEL, &["sandbox_killed"]),
     // Without a memory cgroup, the limit on the address space ends the job instead.
-    ("memory_bomb", LONG, &["out_of_memory", "sandbox_killed"]),
-    ("spin", SHORT, &["host_timeout"]),
-    ("abort", SHORT, &["engine_panic"]),
+    (
+        "memory_bomb",
+        HIGH_FUEL,
+        &["out_of_memory", "sandbox_killed"],
+    ),
+    ("spin", LOW_FUEL, &["host_timeout"]),
+    ("abort", LOW_FUEL, &["engine_panic"]),
 ];
 
 /// No attack succeeds or is paid, and no validator is penalized.
@@ -270,7 +282,7 @@ fn hostile_models_are_contained() {
             "--fuel-limit",
             fuel,
         ]);
-        let job = net.job_end(&submitted.id);
+        let job = net.wait_for_job(&submitted.id);
         assert_eq!(
             (job["state"].as_str(), job["reason"].as_str()),
             (Some("failed"), Some("declined")),
@@ -284,7 +296,7 @@ fn hostile_models_are_contained() {
         for reason in &declined {
             assert!(reasons.contains(reason), "{attack}: {declined:?}");
         }
-        // The client pays a base fee for each host that declined. It is burned.
+        // The client pays a base fee for each seat that declined. That fee is burned.
         let cost = seat_base * declined.len() as u64;
         assert_eq!(number(&job["paid"]), 0, "{attack}");
         assert_eq!(number(&job["burned"]), cost, "{attack}: {job}");
@@ -304,8 +316,8 @@ fn hostile_models_are_contained() {
             "{attack}"
         );
     }
-    net.nobody_is_punished(&NAMES);
-    net.holds(&["agree"]);
+    net.assert_no_penalties(&NAMES);
+    net.assert_holds(&["agree"]);
 }
 
 /// Deterministic failures are results: every seat commits to the same outcome and is paid.
@@ -316,20 +328,20 @@ fn broken_models_end_in_a_signed_outcome() {
     let client = Client::new(&net, "client-1");
     let Digits {
         model: manifest,
-        file: whole,
+        file: original,
         input,
         bundle,
     } = Digits::put(&net);
-    let forbidden = replaced(&whole, b"Softmax", b"Loop\x00\x00\x00");
-    let unknown = replaced(&whole, b"Softmax", b"Softmix");
-    let truncated = whole[..whole.len() / 2].to_vec();
+    let forbidden = replace_all(&original, b"Softmax", b"Loop\x00\x00\x00");
+    let unknown = replace_all(&original, b"Softmax", b"Softmix");
+    let truncated = original[..original.len() / 2].to_vec();
     let noise = b"this is no model at all".to_vec();
     let cases = [
         ("a forbidden operator", forbidden, "engine_refused"),
         ("an unknown operator", unknown, "engine_refused"),
         ("half a file", truncated, "engine_refused"),
         ("no model", noise, "engine_refused"),
-        ("too little fuel", whole, "fuel_exhausted"),
+        ("too little fuel", original, "fuel_exhausted"),
     ];
     let fuel = |outcome| {
         Fuel(if outcome == "fuel_exhausted" {
@@ -343,29 +355,29 @@ fn broken_models_end_in_a_signed_outcome() {
             file: FileDigest::of(&file),
             ..manifest.clone()
         };
-        let sent = client.submit_blindly((&model, &file), (&input, &bundle), fuel(outcome));
+        let sent = client.upload_and_submit((&model, &file), (&input, &bundle), fuel(outcome));
         let id = sent.unwrap_or_else(|answer| panic!("{name}: {answer:?}"));
-        let job = net.job_end(&id.to_string());
+        let job = net.wait_for_job(&id.to_string());
         assert_eq!(
             (job["state"].as_str(), job["outcome"].as_str()),
             (Some("settled"), Some(outcome)),
             "{name}: {job}"
         );
-        let each = client
+        let reward = client
             .genesis
             .params
             .seat_reward(Fuel(number(&job["fuel"])))
             .0;
         for seat in list(&job["seats"]) {
             assert_eq!(seat["result_root"], job["result_root"], "{name}");
-            assert_eq!(number(&seat["paid"]), each, "{name}: {seat}");
+            assert_eq!(number(&seat["paid"]), reward, "{name}: {seat}");
         }
     }
     // The `palisade` client rejects such a file before the upload.
     let bad = net.cli.path("bad.onnx");
     std::fs::write(&bad, b"this is no model at all").unwrap();
     let image = example("digits/samples/digit-00.npy");
-    let ran = net.try_ask(
+    let output = net.try_ask(
         "alice",
         &[
             "job",
@@ -376,25 +388,26 @@ fn broken_models_end_in_a_signed_outcome() {
             arg(&image),
         ],
     );
-    ran.refused(5, "model.refused");
-    let ran = net.try_ask("alice", &["model", "put", arg(&bad)]);
-    ran.refused(5, "model.refused");
-    net.nobody_is_punished(&NAMES);
-    net.holds(&["agree"]);
+    output.assert_error(5, "model.refused");
+    let output = net.try_ask("alice", &["model", "put", arg(&bad)]);
+    output.assert_error(5, "model.refused");
+    net.assert_no_penalties(&NAMES);
+    net.assert_holds(&["agree"]);
 }
 
-fn replaced(file: &[u8], from: &[u8], to: &[u8]) -> Vec<u8> {
-    let places: Vec<usize> = (0..=file.len() - from.len())
+/// Replaces every occurrence of `from` with `to`, which must have the same length.
+fn replace_all(file: &[u8], from: &[u8], to: &[u8]) -> Vec<u8> {
+    let offsets: Vec<usize> = (0..=file.len() - from.len())
         .filter(|i| file[*i..].starts_with(from))
         .collect();
     assert!(
-        !places.is_empty(),
+        !offsets.is_empty(),
         "the model has no {}",
         String::from_utf8_lossy(from)
     );
     let mut bytes = file.to_vec();
-    for place in places {
-        bytes[place..place + from.len()].copy_from_slice(to);
+    for offset in offsets {
+        bytes[offset..offset + from.len()].copy_from_slice(to);
     }
     bytes
 }

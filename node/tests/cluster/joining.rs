@@ -1,14 +1,16 @@
-//! Goal: a new operator gets from nothing to a vote, and leaves again, although its key is not on the host of the
-//! node. Method: the commands of docs/operations/joining.md beside a running testnet. A link to the folder of the
-//! admin socket replaces the tunnel.
+//! Goal: a new operator sets up a node, becomes a voting validator and leaves again, with the
+//! operator key kept off the node's host. Method: run the commands of `docs/operations/joining.md`
+//! against a running testnet. A symlink to the directory of the admin socket stands in for the
+//! tunnel between the two hosts.
 
 use std::fs::File;
 use std::process::{Child, Stdio};
 
-use crate::cli::{Ran, text};
+use crate::cli::{CommandOutput, text};
 use crate::cluster::Cluster;
 
-/// Makes the homes of a node and of its operator. Arguments: genesis file, its hash, address of a peer.
+/// Script that creates two homes: `host` for the node and `run_as_operator` for the operator's workstation.
+/// Its arguments are the genesis file, its hash, and the address of a peer.
 const MAKE_HOMES: &str = r#"
 set -eu
 genesis="--chain $1 --genesis-hash $2"
@@ -25,14 +27,16 @@ rmdir desk/run
 ln -s ../host/run desk/run
 "#;
 
-/// The process of the new node, which ends with the test.
+/// The process of the new node. Dropping it kills the process.
 struct Node(Child);
 
 impl Node {
     fn start(net: &Cluster) -> Self {
         let log = File::create(net.cli.path("host.log")).unwrap();
-        let key = ["--home", "host", "--password-file", "password"];
-        let mut command = net.cli.command(&[&key[..], &["node", "run"]].concat());
+        let home_args = ["--home", "host", "--password-file", "password"];
+        let mut command = net
+            .cli
+            .command(&[&home_args[..], &["node", "run"]].concat());
         for listener in ["PALISADE__API__LISTEN", "PALISADE__METRICS__LISTEN"] {
             command.env(listener, "127.0.0.1:0");
         }
@@ -55,33 +59,38 @@ fn an_operator_joins_and_leaves_from_another_host() {
     make_homes.arg("bash").arg(net.file("genesis.toml"));
     make_homes.arg(text(&net.endpoints["chain_id"]));
     make_homes.arg(text(&net.endpoint("alice")["p2p"]));
-    let made = Ran::from(make_homes.output().unwrap());
+    let made = CommandOutput::from(make_homes.output().unwrap());
     assert_eq!(made.code, 0, "{}", made.stderr);
     let _node = Node::start(&net);
-    let desk = |args: &[&str]| -> Ran {
-        let key = ["--home", "desk", "--password-file", "password"];
-        net.cli.run(&[&key[..], args].concat())
+    let run_as_operator = |args: &[&str]| -> CommandOutput {
+        let home_args = ["--home", "desk", "--password-file", "password"];
+        net.cli.run(&[&home_args[..], args].concat())
     };
-    // Without a running node in its home, `desk` would ask one of the testnet.
+    // Wait for the new node. Until it runs, the operator's commands would go to a node of the
+    // testnet.
     let is_ready = || net.cli.run(&["--home", "host", "health", "--ready"]).code == 0;
     net.wait_until("the new node is in sync", is_ready);
 
-    let operator = desk(&["keys", "show", "main"]).document;
+    let operator = run_as_operator(&["keys", "show", "main"]).document;
     let address = text(&operator["address"]);
     net.ask("alice", &["account", "transfer", address, "200PAL"]);
-    let is_paid = || desk(&["account", "show", address]).document["balance"] == "200000000";
+    let is_paid =
+        || run_as_operator(&["account", "show", address]).document["balance"] == "200000000";
     net.wait_until("the new node knows of the transfer", is_paid);
-    let joined = desk(&["validator", "join", "--self-bond", "100PAL", "--yes"]);
+    let joined = run_as_operator(&["validator", "join", "--self-bond", "100PAL", "--yes"]);
     assert_eq!(joined.code, 0, "{}", joined.stderr);
-    let votes = || desk(&["status"]).document["signing"] == true;
-    net.wait_until("the new validator votes", votes);
-    let shown = desk(&["validator", "status"]).document;
+    let is_signing = || run_as_operator(&["status"]).document["signing"] == true;
+    net.wait_until("the new validator votes", is_signing);
+    let shown = run_as_operator(&["validator", "status"]).document;
     assert_eq!(shown["id"], joined.document["validator"]);
     assert_eq!(shown["operator"], address);
-    assert_eq!(shown["moniker"], "eve", "the name of its node");
+    assert_eq!(
+        shown["moniker"], "eve",
+        "the moniker comes from the node's config"
+    );
 
-    let left = desk(&["validator", "unbond", "100PAL"]);
+    let left = run_as_operator(&["validator", "unbond", "100PAL"]);
     assert_eq!(left.code, 0, "{}", left.stderr);
-    let has_left = || desk(&["validator", "status"]).document["state"] == "unbonding";
+    let has_left = || run_as_operator(&["validator", "status"]).document["state"] == "unbonding";
     net.wait_until("the new validator has left", has_left);
 }

@@ -1,5 +1,6 @@
-//! Goal: a testnet leaves nothing behind, however it ends. Method: compare the processes, sockets,
-//! mounts and control groups before and after.
+//! Goal: a testnet leaves nothing running, whether it is stopped or its supervisor (the parent
+//! process of all nodes) is killed. Method: look for its processes, sockets, mounts and cgroups
+//! afterwards.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,41 +13,46 @@ use nix::unistd::Pid;
 use testnet::clock::{Stopwatch, poll};
 
 use crate::cli::{list, number, text};
-use crate::cluster::{Cluster, alone, within};
+use crate::cluster::{Cluster, alone, assert_within};
 
-/// Time in which all child processes must end after their parent was killed.
-const ORPHANS_END: Duration = Duration::from_secs(2);
-/// The same limit for a busy machine. At least one of several attempts must meet the shorter one.
-const ORPHANS_END_BUSY: Duration = Duration::from_secs(20);
+/// Time within which all child processes must exit after their parent was killed. One of `TRIES`
+/// attempts must meet it.
+const ORPHAN_EXIT_TIME: Duration = Duration::from_secs(2);
+/// Time within which they must exit in every attempt, even on a busy machine.
+const ORPHAN_EXIT_TIMEOUT: Duration = Duration::from_secs(20);
 const TRIES: usize = 5;
 
 #[test]
 fn down_leaves_nothing() {
-    let net = on_own_ports("leftovers");
+    let net = start_on_random_ports("leftovers");
     net.wait("height >= 2");
-    // A job leaves slots, launchers and scratch folders to be cleared away.
+    // Run a job, so that there are sandbox processes, cgroups and scratch directories to clean up.
     let job = net.submit_digits("digit-00.npy", &[]);
-    net.job_end(&job.id);
+    net.wait_for_job(&job.id);
     let addresses = addresses(&net);
     assert_eq!(addresses.len(), 8, "an API and a metrics listener per node");
     for address in &addresses {
         TcpStream::connect(address).unwrap();
     }
-    let family = family(number(&net.endpoints["supervisor_pid"]));
+    let processes = process_tree(number(&net.endpoints["supervisor_pid"]));
     assert!(
-        family.len() > 4,
+        processes.len() > 4,
         "a supervisor and four nodes at least: {:?}",
-        alive(&family)
+        running(&processes)
     );
 
-    // Check first that they are found while the net runs.
-    let grouped = !groups_of(&family).is_empty();
+    // Note whether the jobs have cgroups here. Otherwise the check below proves nothing.
+    let had_cgroups = !cgroups_of(&processes).is_empty();
     let down = net.testnet("down", &[]);
     assert_eq!(down["was_up"], true);
-    assert_eq!(alive(&family), Vec::<String>::new(), "processes of the net");
+    assert_eq!(
+        running(&processes),
+        Vec::<String>::new(),
+        "processes of the net"
+    );
     for address in &addresses {
-        let refused = TcpStream::connect(address).unwrap_err().kind();
-        assert_eq!(refused, std::io::ErrorKind::ConnectionRefused, "{address}");
+        let error = TcpStream::connect(address).unwrap_err().kind();
+        assert_eq!(error, std::io::ErrorKind::ConnectionRefused, "{address}");
     }
     assert_eq!(
         udp_sockets(number(&plan(&net)["slot"])),
@@ -57,28 +63,32 @@ fn down_leaves_nothing() {
         assert!(!net.file(name).exists(), "{name} is still there");
     }
     assert_eq!(mounts_of(&net), Vec::<String>::new());
-    assert_eq!(groups_of(&family), Vec::<String>::new(), "control groups");
-    if !grouped {
+    assert_eq!(
+        cgroups_of(&processes),
+        Vec::<String>::new(),
+        "control groups"
+    );
+    if !had_cgroups {
         eprintln!("this user's jobs have no control groups here: none were looked for");
     }
 }
 
 #[test]
 fn killed_supervisor_stops_all_nodes() {
-    let mut net = on_own_ports("orphans");
+    let mut net = start_on_random_ports("orphans");
     net.wait("height >= 2");
-    within(ORPHANS_END, TRIES, |_| kill_the_supervisor(&mut net));
+    assert_within(ORPHAN_EXIT_TIME, TRIES, |_| kill_the_supervisor(&mut net));
 }
 
 /// Kills the supervisor and returns how long its nodes kept running. Starts the net again
 /// afterwards.
 fn kill_the_supervisor(net: &mut Cluster) -> Duration {
     let supervisor = number(&net.endpoints["supervisor_pid"]);
-    let family = family(supervisor);
+    let processes = process_tree(supervisor);
     assert!(
-        family.len() > 4,
+        processes.len() > 4,
         "a supervisor and four nodes at least: {:?}",
-        alive(&family)
+        running(&processes)
     );
     kill(
         Pid::from_raw(supervisor.try_into().unwrap()),
@@ -86,31 +96,34 @@ fn kill_the_supervisor(net: &mut Cluster) -> Duration {
     )
     .unwrap();
     let killed = Stopwatch::start();
-    poll(ORPHANS_END_BUSY, || alive(&family).is_empty().then_some(()))
-        .unwrap_or_else(|| panic!("still there: {:?}", alive(&family)));
-    // A process whose first thread has ended holds its sockets until the last one has.
+    poll(ORPHAN_EXIT_TIMEOUT, || {
+        running(&processes).is_empty().then_some(())
+    })
+    .unwrap_or_else(|| panic!("still there: {:?}", running(&processes)));
+    // A process looks dead once its main thread has exited, but holds its sockets until all have.
     for address in addresses(net) {
-        poll(ORPHANS_END_BUSY, || TcpStream::connect(address).err())
+        poll(ORPHAN_EXIT_TIMEOUT, || TcpStream::connect(address).err())
             .unwrap_or_else(|| panic!("{address} still answers"));
     }
     let took = killed.elapsed();
     // The next command reports that the net is down, and it can be started again.
     let status = net.try_testnet("status", &[]);
-    status.refused(4, "testnet.unavailable");
+    status.assert_error(4, "testnet.unavailable");
     let endpoints = net.try_testnet("endpoints", &[]);
-    endpoints.refused(4, "testnet.unavailable");
+    endpoints.assert_error(4, "testnet.unavailable");
     net.start_again(&[]);
     net.wait("height >= 3 && agree && none(slashed, validators)");
     took
 }
 
-/// A net away from the usual ports, which any other net takes as soon as they are free.
-fn on_own_ports(name: &'static str) -> Cluster {
-    let free = || {
+/// Starts a testnet on random ports. Another testnet could take the default ports as soon as they
+/// are free, and would look like a leftover.
+fn start_on_random_ports(name: &'static str) -> Cluster {
+    let free_port = || {
         let socket = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         socket.local_addr().unwrap().port().to_string()
     };
-    let (api, metrics) = (free(), free());
+    let (api, metrics) = (free_port(), free_port());
     Cluster::start(
         name,
         alone(),
@@ -122,6 +135,7 @@ fn plan(net: &Cluster) -> serde_json::Value {
     serde_json::from_slice(&fs::read(net.file("plan.json")).unwrap()).unwrap()
 }
 
+/// The addresses of the API and metrics listeners of all nodes.
 fn addresses(net: &Cluster) -> Vec<SocketAddr> {
     let mut found = Vec::new();
     for node in list(&net.endpoints["nodes"]) {
@@ -136,8 +150,8 @@ fn addresses(net: &Cluster) -> Vec<SocketAddr> {
 /// Process id and start time, which together identify a process.
 type Process = (u64, u64);
 
-/// A process and everything below it.
-fn family(supervisor: u64) -> BTreeSet<Process> {
+/// The process `supervisor` and all its descendants.
+fn process_tree(supervisor: u64) -> BTreeSet<Process> {
     let all: Vec<(Process, u64)> = fs::read_dir("/proc")
         .unwrap()
         .flatten()
@@ -159,9 +173,10 @@ fn family(supervisor: u64) -> BTreeSet<Process> {
     }
 }
 
-/// The processes of a family that still run, without zombies.
-fn alive(family: &BTreeSet<Process>) -> Vec<String> {
-    let runs = |(pid, begun): &Process| stat(*pid).is_some_and(|((_, now), _)| now == *begun);
+/// The pid and command line of each of these processes that still runs. Zombies do not count.
+fn running(processes: &BTreeSet<Process>) -> Vec<String> {
+    let is_running =
+        |(pid, start_time): &Process| stat(*pid).is_some_and(|((_, time), _)| time == *start_time);
     let describe = |(pid, _): &Process| {
         let command = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
         format!(
@@ -169,15 +184,16 @@ fn alive(family: &BTreeSet<Process>) -> Vec<String> {
             String::from_utf8_lossy(&command).replace('\0', " ")
         )
     };
-    family
+    processes
         .iter()
-        .filter(|process| runs(process))
+        .filter(|process| is_running(process))
         .map(describe)
         .collect()
 }
 
-/// A process with its parent, unless it is a zombie (proc(5), /proc/pid/stat: after the name in
-/// brackets come state, parent, and as twentieth the start time).
+/// Returns a process and the pid of its parent, or `None` if it is gone or a zombie. In
+/// `/proc/<pid>/stat`, the fields after the name in parentheses are the state (index 0), the parent
+/// (1) and the start time (19); see proc(5).
 fn stat(pid: u64) -> Option<(Process, u64)> {
     let text = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let fields: Vec<&str> = text.rsplit_once(')')?.1.split_whitespace().collect();
@@ -185,7 +201,8 @@ fn stat(pid: u64) -> Option<(Process, u64)> {
     Some(((pid, fields[19].parse().ok()?), fields[1].parse().ok()?))
 }
 
-/// Sockets bound to the net's own loopback addresses, `127.<slot>.x.1` (proc(5), /proc/net/udp).
+/// Counts the UDP sockets on the testnet's loopback addresses, `127.<slot>.x.1`. `/proc/net/udp`
+/// prints an address in hex with its bytes reversed, so these addresses end in `<slot>7F`.
 fn udp_sockets(slot: u64) -> usize {
     let table = fs::read_to_string("/proc/net/udp").unwrap();
     let local = table
@@ -201,20 +218,19 @@ fn udp_sockets(slot: u64) -> usize {
 fn mounts_of(net: &Cluster) -> Vec<String> {
     let table = fs::read_to_string("/proc/self/mounts").unwrap();
     let folder = net.cli.path("");
-    let ours = |line: &&str| line.contains(folder.to_str().unwrap());
-    table.lines().filter(ours).map(str::to_owned).collect()
+    let is_ours = |line: &&str| line.contains(folder.to_str().unwrap());
+    table.lines().filter(is_ours).map(str::to_owned).collect()
 }
 
-/// Control groups that bear the number of one of these processes, wherever the hierarchy is
-/// mounted.
-fn groups_of(family: &BTreeSet<Process>) -> Vec<String> {
-    let pids = family.iter().map(|(pid, _)| *pid).collect();
+/// The cgroups of sandbox slots whose names contain the pid of one of these processes.
+fn cgroups_of(processes: &BTreeSet<Process>) -> Vec<String> {
+    let pids = processes.iter().map(|(pid, _)| *pid).collect();
     let mut found = Vec::new();
-    walk(Path::new("/sys/fs/cgroup"), 4, &pids, &mut found);
+    find_cgroups(Path::new("/sys/fs/cgroup"), 4, &pids, &mut found);
     found
 }
 
-fn walk(folder: &Path, depth: u32, pids: &BTreeSet<u64>, found: &mut Vec<String>) {
+fn find_cgroups(folder: &Path, depth: u32, pids: &BTreeSet<u64>, found: &mut Vec<String>) {
     for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
         if !entry.file_type().is_ok_and(|kind| kind.is_dir()) {
             continue;
@@ -222,12 +238,12 @@ fn walk(folder: &Path, depth: u32, pids: &BTreeSet<u64>, found: &mut Vec<String>
         let path = entry.path();
         let name = entry.file_name().to_string_lossy().into_owned();
         let mut words = name.split('-');
-        let ours = words.any(|word| word.parse().is_ok_and(|pid| pids.contains(&pid)));
-        if ours && name.contains("slot-") {
+        let is_ours = words.any(|word| word.parse().is_ok_and(|pid| pids.contains(&pid)));
+        if is_ours && name.contains("slot-") {
             found.push(path.display().to_string());
         }
         if depth > 0 {
-            walk(&path, depth - 1, pids, found);
+            find_cgroups(&path, depth - 1, pids, found);
         }
     }
 }

@@ -1,10 +1,11 @@
-//! Tests with real node processes, which use only the command line and the public API.
+//! End-to-end tests with real node processes, driven through the command line and the public API.
 //!
-//! Every test has its own folder and testnet, which is always stopped at the end. Testnets run in
-//! parallel; a lock lets some tests run alone. Tests wait for conditions, not for times, and check
-//! reasons and amounts, not only that something failed.
+//! Every test has its own directory and testnet, which is always stopped at the end. Tests run in
+//! parallel, unless they take a lock to run alone. They wait for conditions instead of sleeping,
+//! and check exact error codes and amounts.
 //!
-//! Reading order: [`cli`] and [`cluster`] (what the tests share), then a file per fault.
+//! Reading order: [`cli`], [`cluster`] and [`client`] contain the shared helpers. Most other
+//! modules test one scenario or kind of fault.
 #![forbid(unsafe_code)]
 
 mod allow_degraded;

@@ -1,17 +1,19 @@
-//! Goal: each payment from one key is made exactly once, even if nodes are killed. Method: ten processes
-//! pay at the same time, and the node that all of them ask first is killed and started again meanwhile. A
-//! command is repeated only if its exit code allows it (docs/operations/exit-codes.md).
+//! Goal: each payment from one key is made exactly once, even if nodes are killed. Method: ten
+//! processes pay at the same time, while the node that all of them try first is killed and
+//! restarted. A command is repeated only if its exit code allows it
+//! (`docs/operations/exit-codes.md`).
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use testnet::clock::poll;
 
-use crate::cli::{Cli, Ran, arg, example, list, number};
-use crate::cluster::{Cluster, NAMES, PATIENCE};
+use crate::cli::{Cli, CommandOutput, arg, example, list, number};
+use crate::cluster::{Cluster, NAMES, WAIT_TIMEOUT};
 
 const PROCESSES: usize = 10;
-/// A hundred transfers and twenty jobs.
+/// Total number of payments: 100 transfers and 20 jobs.
 const PAYMENTS: usize = 120;
+/// Every sixth payment is a job.
 const JOB_EVERY: usize = 6;
 /// 1 PAL in upal, the amount of each transfer.
 const AMOUNT: u64 = 1_000_000;
@@ -21,18 +23,18 @@ fn parallel_payments_are_made_once_each() {
     let net = Cluster::with_jobs_alone("payments", &NAMES);
     net.wait("height >= 6 && agree");
     let before = net.balance("bob", "client-1");
-    let begun = AtomicUsize::new(0);
+    let started = AtomicUsize::new(0);
     std::thread::scope(|scope| {
         for _ in 0..PROCESSES {
             scope.spawn(|| {
-                let numbers = std::iter::repeat_with(|| begun.fetch_add(1, Ordering::Relaxed));
+                let numbers = std::iter::repeat_with(|| started.fetch_add(1, Ordering::Relaxed));
                 for number in numbers.take_while(|number| *number < PAYMENTS) {
                     pay(&net.cli, number.is_multiple_of(JOB_EVERY));
                 }
             });
         }
         for (fault, after) in [("kill", PAYMENTS / 4), ("resume", PAYMENTS / 2)] {
-            net.wait_until("more payments", || begun.load(Ordering::Relaxed) >= after);
+            net.wait_until("more payments", || started.load(Ordering::Relaxed) >= after);
             net.testnet("fault", &[fault, "alice"]);
         }
     });
@@ -45,10 +47,10 @@ fn parallel_payments_are_made_once_each() {
     let transfers = (PAYMENTS - jobs) as u64;
     let received = net.balance("bob", "client-1") - before;
     assert_eq!(received, transfers * AMOUNT);
-    net.holds(&["supply_conserved", "none(slashed, validators)"]);
+    net.assert_holds(&["supply_conserved", "none(slashed, validators)"]);
 }
 
-/// Pays with one command after the other until one of them has paid.
+/// Submits a job or makes a transfer, and repeats the command until the payment is made.
 fn pay(cli: &Cli, is_job: bool) {
     let (model, input) = (
         example("digits/digits.onnx"),
@@ -67,33 +69,35 @@ fn pay(cli: &Cli, is_job: bool) {
     ];
     let transfer = ["account", "transfer", "client-1", "1PAL"];
     let args = if is_job { &job[..] } else { &transfer[..] };
-    let paid = poll(PATIENCE, || {
-        let ran = command(cli, args);
-        match (ran.code, ran.problem["code"].as_str()) {
+    let paid = poll(WAIT_TIMEOUT, || {
+        let output = run_on_testnet(cli, args);
+        match (output.code, output.problem["code"].as_str()) {
             (0, _) => Some(()),
-            // Nothing was sent, or the files are at the node that was killed.
+            // Retry: no node was available, or only the killed node has the job's files.
             (4, _) | (5, Some("job.blob_missing")) => None,
-            (9, _) => is_paid(cli, &ran).then_some(()),
-            (code, _) => panic!("exit {code}: {}", ran.stderr),
+            // The payment is in doubt: it was sent, but its outcome is unknown.
+            (9, _) => is_paid(cli, &output).then_some(()),
+            (code, _) => panic!("exit {code}: {}", output.stderr),
         }
     });
     assert!(paid.is_some(), "{args:?} has not paid");
 }
 
-/// Asks for the end of a payment in doubt with the command that its error names.
-fn is_paid(cli: &Cli, ran: &Ran) -> bool {
-    let hint = ran.refused(9, "tx.in_doubt");
+/// Finds out whether a payment in doubt was made, by running the command in the error's hint.
+fn is_paid(cli: &Cli, output: &CommandOutput) -> bool {
+    let hint = output.assert_error(9, "tx.in_doubt");
     let (_, show) = hint.rsplit_once("palisade ").unwrap();
     let show: Vec<&str> = show.split(' ').collect();
-    let end = poll(PATIENCE, || match command(cli, &show).code {
+    let outcome = poll(WAIT_TIMEOUT, || match run_on_testnet(cli, &show).code {
         0 => Some(true),
+        // The transaction was not found or was rejected.
         3 | 5 => Some(false),
         _ => None,
     });
-    end.unwrap_or_else(|| panic!("{show:?} does not say"))
+    outcome.unwrap_or_else(|| panic!("{show:?} gave no outcome"))
 }
 
-/// A command that knows all nodes of the net.
-fn command(cli: &Cli, args: &[&str]) -> Ran {
+/// Runs a client command that may use any node of the testnet.
+fn run_on_testnet(cli: &Cli, args: &[&str]) -> CommandOutput {
     cli.run(&[&["--net", "payments"], args].concat())
 }

@@ -1,5 +1,6 @@
-//! Goal: status, logs, events and look-ups by id prefix of a running testnet are right.
-//! Method: one idle testnet, queried by the API and the command line.
+//! Goal: a running testnet gives correct answers to queries for its status, logs and events, and to
+//! look-ups by id prefix. Method: query one testnet through the API and the command line. Each
+//! function that the test calls checks one kind of query.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
@@ -8,38 +9,38 @@ use std::time::Duration;
 use serde_json::Value;
 use testnet::clock::poll;
 
-use crate::cli::{Ran, list, number, text};
-use crate::cluster::{Cluster, NAMES, PATIENCE};
+use crate::cli::{CommandOutput, list, number, text};
+use crate::cluster::{Cluster, NAMES, WAIT_TIMEOUT};
 
 #[test]
-fn queries_of_a_running_testnet() {
+fn running_testnet_answers_queries() {
     let net = Cluster::up_alone("questions");
     net.wait("height >= 4 && agree && finality_p95 < 60s");
-    net.holds(&["finality_p95 > 0ms", "!(finality_p95 < 1ms)"]);
+    net.assert_holds(&["finality_p95 > 0ms", "!(finality_p95 < 1ms)"]);
     let txs: Vec<Value> = (0..3).map(|_| transfer(&net)).collect();
-    transactions_are_found_by_their_first_digits(&net, text(&txs[0]["tx"]));
-    logs_are_told_by_time_and_event(&net);
-    routes_tell_of_the_network(&net);
-    streams_resume_where_they_ended(&net);
-    a_taken_port_names_the_net(&net);
-    missing_power_is_named(&net);
+    transactions_are_found_by_id_prefix(&net, text(&txs[0]["tx"]));
+    logs_are_filtered_by_time_and_event(&net);
+    api_reports_network_state(&net);
+    event_streams_resume_after_an_id(&net);
+    port_conflict_names_the_testnet(&net);
+    status_reports_missing_voting_power(&net);
 }
 
 /// With two of four validators down, the status names the missing voting power as the cause.
-fn missing_power_is_named(net: &Cluster) {
+fn status_reports_missing_voting_power(net: &Cluster) {
     for victim in ["bob", "carol"] {
         net.testnet("fault", &["kill", victim]);
     }
-    let named = poll(PATIENCE, || {
-        let ran = net.try_ask("alice", &["status", "--check"]);
-        (ran.problem["code"] == "check.commit_age").then_some(ran)
+    let failed_check = poll(WAIT_TIMEOUT, || {
+        let output = net.try_ask("alice", &["status", "--check"]);
+        (output.problem["code"] == "check.commit_age").then_some(output)
     });
-    let said = named
-        .expect("alice never says so")
-        .refused(8, "check.commit_age");
+    let message = failed_check
+        .expect("alice never reports check.commit_age")
+        .assert_error(8, "check.commit_age");
     assert!(
-        said.contains("50 % of the voting power is reachable"),
-        "{said}"
+        message.contains("50 % of the voting power is reachable"),
+        "{message}"
     );
 }
 
@@ -47,7 +48,7 @@ fn transfer(net: &Cluster) -> Value {
     net.ask("alice", &["account", "transfer", "client-1", "1PAL"])
 }
 
-fn transactions_are_found_by_their_first_digits(net: &Cluster, id: &str) {
+fn transactions_are_found_by_id_prefix(net: &Cluster, id: &str) {
     for digits in [8, 12, 64] {
         let found = net.ask("alice", &["tx", "show", &id[..digits]]);
         assert_eq!(
@@ -55,21 +56,21 @@ fn transactions_are_found_by_their_first_digits(net: &Cluster, id: &str) {
             (Some(id), Some("included"))
         );
     }
-    let loud = net.ask("alice", &["tx", "show", &id[..10].to_uppercase()]);
-    assert_eq!(loud["id"], id);
-    for (wrong, word) in [
+    let upper_case = net.ask("alice", &["tx", "show", &id[..10].to_uppercase()]);
+    assert_eq!(upper_case["id"], id);
+    for (invalid, word) in [
         (&id[..7], "first 8"),
         ("not-an-id", "first 8"),
         ("00000000", "begins"),
     ] {
-        let said = net
-            .try_ask("alice", &["tx", "show", wrong])
-            .refused(3, "tx.unknown");
-        assert!(said.contains(word), "{wrong}: {said}");
+        let message = net
+            .try_ask("alice", &["tx", "show", invalid])
+            .assert_error(3, "tx.unknown");
+        assert!(message.contains(word), "{invalid}: {message}");
     }
-    for wrong in ["0000000", "../../v1/status", "00000000"] {
-        net.try_ask("alice", &["evidence", "show", wrong])
-            .refused(3, "evidence.unknown");
+    for invalid in ["0000000", "../../v1/status", "00000000"] {
+        net.try_ask("alice", &["evidence", "show", invalid])
+            .assert_error(3, "evidence.unknown");
     }
 }
 
@@ -80,37 +81,44 @@ fn logs(net: &Cluster, args: &[&str]) -> Vec<Value> {
     assert!(
         output.status.success(),
         "{args:?}: {}",
-        Ran::from(output).stderr
+        CommandOutput::from(output).stderr
     );
     let text = String::from_utf8(output.stdout).unwrap();
     let lines = text.lines().map(serde_json::from_str);
     lines.collect::<Result<_, _>>().unwrap()
 }
 
-fn logs_are_told_by_time_and_event(net: &Cluster) {
+fn logs_are_filtered_by_time_and_event(net: &Cluster) {
     let all = logs(net, &[]);
     let since = |time: &str| logs(net, &["--since", time]).len();
     assert!(since("60m") >= all.len(), "nothing is older than an hour");
     let started = logs(net, &["--event", "node_started"]);
-    let lately = logs(net, &["--event", "node_started", "--since", "500ms"]);
-    assert_eq!(lately, Vec::<Value>::new(), "they started blocks ago");
+    let recent = logs(net, &["--event", "node_started", "--since", "500ms"]);
+    assert_eq!(
+        recent,
+        Vec::<Value>::new(),
+        "the nodes started more than 500 ms ago"
+    );
     assert_eq!(started.len(), NAMES.len(), "{started:?}");
     let alice = logs(net, &["alice", "--event", "node_started", "--since", "60m"]);
     assert!(alice.len() == 1 && alice[0]["node"] == "alice", "{alice:?}");
     assert_eq!(
         logs(net, &["--event", "timestamp"]).len(),
         0,
-        "a field is no event"
+        "field names must not match"
     );
-    net.holds(&[
+    net.assert_holds(&[
         "log(alice, \"node_started\") == 1",
         "log(alice, \"timestamp\") == 0",
     ]);
     for bad in ["soon", "30", "1.5s", "99999999999999999999s"] {
-        let said = net
+        let message = net
             .try_testnet("logs", &["--since", bad])
-            .refused(78, "testnet.config");
-        assert!(said.contains("--since") && said.contains("10s"), "{said}");
+            .assert_error(78, "testnet.config");
+        assert!(
+            message.contains("--since") && message.contains("10s"),
+            "{message}"
+        );
     }
 }
 
@@ -118,7 +126,7 @@ fn get(net: &Cluster, path: &str) -> Value {
     crate::client::Client::new(net, "client-0").get(path).body
 }
 
-fn routes_tell_of_the_network(net: &Cluster) {
+fn api_reports_network_state(net: &Cluster) {
     let network = get(net, "/v1/network");
     assert_eq!(network["schema"], "palisade.network/1");
     assert_eq!(
@@ -139,8 +147,8 @@ fn routes_tell_of_the_network(net: &Cluster) {
     assert!(sandbox["kills"]["memory_limit"].is_u64(), "{sandbox}");
     assert!(sandbox["ended"]["exited"].is_u64(), "{sandbox}");
 
-    let price = crate::client::Client::new(net, "client-0");
-    let price = price.post("/v1/jobs/estimate", br#"{"fuel_limit": 1000000}"#);
+    let client = crate::client::Client::new(net, "client-0");
+    let price = client.post("/v1/jobs/estimate", br#"{"fuel_limit": 1000000}"#);
     assert_eq!(price.body["schema"], "palisade.job-price/1", "{price:?}");
 
     let mut proposers = 0;
@@ -159,8 +167,9 @@ fn routes_tell_of_the_network(net: &Cluster) {
     assert_eq!(unknown["code"], "validator.unknown");
 }
 
-/// The ids of the next events of alice's stream.
-fn stream(net: &Cluster, after: Option<&str>, count: usize) -> Vec<String> {
+/// Reads `count` events from alice's server-sent event stream and returns their ids, which begin
+/// with the height. `after` is sent as `Last-Event-ID`.
+fn event_ids(net: &Cluster, after: Option<&str>, count: usize) -> Vec<String> {
     let api = net.api("alice");
     let address = api.trim_start_matches("http://");
     let mut socket = TcpStream::connect(address).unwrap();
@@ -180,31 +189,31 @@ fn stream(net: &Cluster, after: Option<&str>, count: usize) -> Vec<String> {
     ids.take(count).collect()
 }
 
-fn streams_resume_where_they_ended(net: &Cluster) {
-    let all = stream(net, Some("0-0"), 3);
+fn event_streams_resume_after_an_id(net: &Cluster) {
+    let all = event_ids(net, Some("0-0"), 3);
     for (index, id) in all.iter().enumerate().take(2) {
-        let rest = stream(net, Some(id), 2 - index);
+        let rest = event_ids(net, Some(id), 2 - index);
         assert_eq!(rest, all[index + 1..], "after {id}");
     }
-    // A reader that resumes at the last event gets only new ones.
+    // A reader without `Last-Event-ID` gets only new events.
     let last = all.last().unwrap();
     let newest = std::thread::scope(|scope| {
-        let heard = scope.spawn(|| stream(net, None, 1));
-        while !heard.is_finished() {
+        let reader = scope.spawn(|| event_ids(net, None, 1));
+        while !reader.is_finished() {
             transfer(net);
         }
-        heard.join().unwrap()
+        reader.join().unwrap()
     });
     let height = |id: &str| id.split('-').next().unwrap().parse::<u64>().unwrap();
     assert!(height(&newest[0]) > height(last), "{newest:?} after {last}");
-    let wrong = get(net, "/v1/events?topics=weather");
-    assert_eq!(wrong["code"], "api.bad_request");
+    let invalid = get(net, "/v1/events?topics=weather");
+    assert_eq!(invalid["code"], "api.bad_request");
 }
 
-fn a_taken_port_names_the_net(net: &Cluster) {
+fn port_conflict_names_the_testnet(net: &Cluster) {
     let api = net.api("alice");
     let port = api.rsplit(':').next().unwrap();
-    let ran = net.cli.run(&[
+    let output = net.cli.run(&[
         "testnet",
         "up",
         "--detach",
@@ -213,14 +222,17 @@ fn a_taken_port_names_the_net(net: &Cluster) {
         "--api-port",
         port,
     ]);
-    let said = ran.refused(4, "testnet.unavailable");
+    let message = output.assert_error(4, "testnet.unavailable");
     assert!(
-        said.contains("palisade") && !said.contains("(exe)"),
-        "{said}"
+        message.contains("palisade") && !message.contains("(exe)"),
+        "{message}"
     );
-    assert!(said.contains("questions"), "which net holds it: {said}");
-    assert!(said.contains("--api-port"), "{said}");
-    // Other tools see the same process name.
+    assert!(
+        message.contains("questions"),
+        "the testnet is not named: {message}"
+    );
+    assert!(message.contains("--api-port"), "{message}");
+    // Tools such as `ps` show the same process name as the error.
     for pid in list(&net.endpoints["nodes"])
         .iter()
         .map(|node| number(&node["pid"]))

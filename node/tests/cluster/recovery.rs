@@ -5,11 +5,11 @@
 use testnet::clock::poll;
 
 use crate::cli::{arg, list, number, text};
-use crate::cluster::{Cluster, PATIENCE};
+use crate::cluster::{Cluster, WAIT_TIMEOUT};
 
 const VICTIM: &str = "mallory";
 
-/// Kills the victim and says at which height the others were.
+/// Kills the victim and returns the height of the remaining nodes.
 fn kill(net: &Cluster) -> u64 {
     net.testnet("fault", &["kill", VICTIM]);
     net.height("alice")
@@ -20,11 +20,11 @@ fn home(net: &Cluster) -> std::path::PathBuf {
     net.file(&format!("nodes/{VICTIM}"))
 }
 
-/// The first height from `from` on that the victim signed.
-fn next_signed(net: &Cluster, from: u64) -> u64 {
+/// Waits for a block at or above `from` that the victim signed, and returns its height.
+fn next_signed_height(net: &Cluster, from: u64) -> u64 {
     let validator = net.validator_id(VICTIM);
     let mut height = from;
-    let found = poll(PATIENCE, || {
+    let found = poll(WAIT_TIMEOUT, || {
         if net.height("alice") <= height {
             return None;
         }
@@ -33,43 +33,46 @@ fn next_signed(net: &Cluster, from: u64) -> u64 {
         height += u64::from(!signed);
         signed.then_some(height)
     });
-    found.unwrap_or_else(|| panic!("{VICTIM} signs nothing any more\n{}", net.logs()))
+    found.unwrap_or_else(|| panic!("{VICTIM} has stopped signing\n{}", net.logs()))
 }
 
-fn nobody_is_accused(net: &Cluster) {
+fn assert_no_evidence_or_slash(net: &Cluster) {
     let evidence = net.ask("alice", &["evidence", "list"]);
     assert!(list(&evidence["evidence"]).is_empty(), "{evidence}");
-    net.holds(&["none(slashed, validators)", "all(up, validators)", "agree"]);
+    net.assert_holds(&["none(slashed, validators)", "all(up, validators)", "agree"]);
 }
 
-/// A node without data and with a watermark above the tip does not vote until the chain has passed
-/// it.
+/// A node that has lost its data does not vote until the chain has passed its last-signed
+/// watermark, which the operator sets with `sign-state init --floor`.
 #[test]
 fn node_waits_until_its_last_signed_height() {
     let net = Cluster::up("floor");
     net.wait("height >= 4 && agree");
-    let floor = kill(&net) + 6;
+    let watermark = kill(&net) + 6;
     let home = home(&net);
     std::fs::remove_dir_all(home.join("data")).unwrap();
-    let made = net.cli.json(&[
+    let sign_state = net.cli.json(&[
         "--home",
         arg(&home),
         "sign-state",
         "init",
         "--floor",
-        &floor.to_string(),
+        &watermark.to_string(),
     ]);
-    assert_eq!(number(&made["height"]), floor);
+    assert_eq!(number(&sign_state["height"]), watermark);
     net.testnet("fault", &["resume", VICTIM]);
-    let first = next_signed(&net, floor.saturating_sub(5));
-    assert!(first > floor, "signed {first}, forbidden up to {floor}");
+    let first = next_signed_height(&net, watermark.saturating_sub(5));
+    assert!(
+        first > watermark,
+        "signed {first}, but the watermark is {watermark}"
+    );
     net.wait(&format!("height({VICTIM}) > {first}"));
     assert_eq!(text(&net.process(VICTIM)["state"]), "running");
-    nobody_is_accused(&net);
+    assert_no_evidence_or_slash(&net);
 }
 
-/// After bytes of stored blocks were flipped, the segment is set aside, the state is kept, and
-/// every block is fetched from peers again.
+/// A node with corrupted blocks renames their segment file to `*.bad`, keeps its state, and fetches
+/// the blocks from its peers again.
 #[test]
 fn damaged_block_segment_is_fetched_again() {
     let net = Cluster::up("segment");
@@ -78,9 +81,9 @@ fn damaged_block_segment_is_fetched_again() {
     let blocks = home(&net).join("data/blocks");
     let segment = blocks.join("0000000001.plsr");
     let mut bytes = std::fs::read(&segment).unwrap();
-    for place in [512, 2_000] {
-        assert_ne!(bytes[place..place + 64], [0; 64], "no record at {place}");
-        bytes[place] ^= 0x40;
+    for offset in [512, 2_000] {
+        assert_ne!(bytes[offset..offset + 64], [0; 64], "no record at {offset}");
+        bytes[offset] ^= 0x40;
     }
     std::fs::write(&segment, bytes).unwrap();
     net.testnet("fault", &["resume", VICTIM]);
@@ -89,22 +92,22 @@ fn damaged_block_segment_is_fetched_again() {
     let log = std::fs::read_to_string(home(&net).join("log.jsonl")).unwrap();
     assert!(log.contains("blocks_missing"), "{}", net.logs());
     assert!(!log.contains("state_rebuilt"), "{}", net.logs());
-    holds_every_block(&net, tip);
+    assert_serves_every_block(&net, tip);
     // The restored blocks are on disk, so a further restart finds them.
     kill(&net);
     net.testnet("fault", &["resume", VICTIM]);
     net.wait(&format!("height({VICTIM}) > {}", tip + 4));
-    holds_every_block(&net, tip);
-    next_signed(&net, tip + 4);
-    nobody_is_accused(&net);
+    assert_serves_every_block(&net, tip);
+    next_signed_height(&net, tip + 4);
+    assert_no_evidence_or_slash(&net);
 }
 
-/// Checks that the node serves each height up to `tip`, with the same blocks as the others.
-fn holds_every_block(net: &Cluster, tip: u64) {
+/// Asserts that the victim serves the same block as alice at each height up to `tip`.
+fn assert_serves_every_block(net: &Cluster, tip: u64) {
     for height in 1..=tip {
-        let shown = height.to_string();
+        let height_arg = height.to_string();
         net.wait_until(&format!("block {height} of {tip}"), || {
-            net.try_ask(VICTIM, &["chain", "block", &shown]).code == 0
+            net.try_ask(VICTIM, &["chain", "block", &height_arg]).code == 0
         });
         let [own, other] = [VICTIM, "alice"].map(|node| net.block(node, height));
         assert_eq!(own["id"], other["id"], "at {height}");

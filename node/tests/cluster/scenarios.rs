@@ -4,9 +4,10 @@
 
 use serde_json::Value;
 
-use crate::cli::{Cli, Ran, arg, list, number, text};
+use crate::cli::{Cli, CommandOutput, arg, list, number, text};
 use crate::cluster::alone;
 
+/// The first two expectations hold, and the last three fail.
 const MANIFEST: &str = r#"
 chain_name = "palisade-local-1"
 allow_unsafe = true
@@ -38,8 +39,8 @@ always = true
 within = "1s"
 "#;
 
-/// Runs the manifest; the net's name is `run` unless told otherwise.
-fn run(cli: &Cli, flags: &[&str]) -> Ran {
+/// Runs `palisade testnet run` on [`MANIFEST`]. The testnet gets the default name `run`.
+fn run(cli: &Cli, flags: &[&str]) -> CommandOutput {
     let file = cli.path("net.toml");
     std::fs::write(&file, MANIFEST).unwrap();
     cli.run(&[&["testnet", "run", arg(&file)], flags].concat())
@@ -47,15 +48,15 @@ fn run(cli: &Cli, flags: &[&str]) -> Ran {
 
 #[test]
 fn scenario_reports_each_expectation() {
-    let _turn = alone();
+    let _exclusive = alone();
     let cli = Cli::new();
     let ran = run(&cli, &["--keep"]);
     let status = cli.run(&["testnet", "status", "--name", "run"]);
     let down = cli.run(&["testnet", "down", "--name", "run"]);
-    let said = ran.refused(8, "testnet.false");
+    let message = ran.assert_error(8, "testnet.false");
     assert!(
-        said.contains("3 of 5") && said.contains("height > 1000000"),
-        "{said}"
+        message.contains("3 of 5") && message.contains("height > 1000000"),
+        "{message}"
     );
 
     let document = &ran.document;
@@ -89,8 +90,11 @@ fn scenario_reports_each_expectation() {
     );
     assert_eq!(text(&document["manifest_digest"]).len(), 64);
     assert_eq!(list(&document["halted"]).len(), 0, "{document:#}");
-    let kept = std::fs::read(cli.path("palisade-testnet/run/run.json")).unwrap();
-    assert_eq!(serde_json::from_slice::<Value>(&kept).unwrap(), *document);
+    let saved_report = std::fs::read(cli.path("palisade-testnet/run/run.json")).unwrap();
+    assert_eq!(
+        serde_json::from_slice::<Value>(&saved_report).unwrap(),
+        *document
+    );
 
     // With --keep, the net stays up even if expectations failed. Without it, the net is stopped.
     assert_eq!(status.code, 0, "{}", status.stderr);

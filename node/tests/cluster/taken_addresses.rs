@@ -1,5 +1,5 @@
-//! Goal: a stopped testnet goes on although another one has taken its addresses. Method: lock them
-//! while it is down.
+//! Goal: a stopped testnet restarts on other addresses if another testnet has taken its own.
+//! Method: acquire its address slot, the lock on its range of loopback addresses, while it is down.
 
 use testnet::address_slot::AddressSlot;
 use testnet::files::NetDir;
@@ -14,6 +14,7 @@ fn a_testnet_moves_away_from_taken_addresses() {
     let address = text(&net.endpoint("bob")["p2p"]).to_owned();
     let height = net.height("alice");
     net.testnet("down", &[]);
+    // The number of the slot is the second byte of the IP address.
     let slot = address.split('.').nth(1).unwrap().parse().unwrap();
     let _taken = AddressSlot::acquire(slot, &NetDir::at(net.cli.path("other"))).unwrap();
     net.start_again(&[]);

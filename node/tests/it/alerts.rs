@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::node::Node;
-use crate::repository;
+use crate::read_repo_file;
 
 const RULES: &str = "deploy/prometheus/alerts.yml";
 
 /// The metrics that the expressions of the rules name.
-fn metrics_of(rules: &str) -> BTreeSet<String> {
+fn metric_names(rules: &str) -> BTreeSet<String> {
     let expressions = rules
         .lines()
         .filter_map(|line| line.trim_start().strip_prefix("expr: "));
@@ -23,11 +23,11 @@ fn metrics_of(rules: &str) -> BTreeSet<String> {
 
 #[test]
 fn alerts_use_existing_metrics() {
-    let wanted = metrics_of(&repository(RULES));
-    assert!(wanted.len() > 20, "{wanted:?}");
+    let referenced = metric_names(&read_repo_file(RULES));
+    assert!(referenced.len() > 20, "{referenced:?}");
     let node = Node::start();
     // Some metrics appear only after the first blocks.
-    let mut missing = wanted.clone();
+    let mut missing = referenced.clone();
     for _ in 0..300 {
         let text = node.scrape();
         missing.retain(|name| {
@@ -40,14 +40,14 @@ fn alerts_use_existing_metrics() {
         }
         std::thread::sleep(Duration::from_millis(100));
     }
-    assert!(missing.is_empty(), "no node has {missing:?}");
+    assert!(missing.is_empty(), "the node does not export {missing:?}");
     assert_eq!(node.stop(), Some(0));
 }
 
 #[test]
 fn every_alert_has_a_runbook() {
-    let rules = repository(RULES);
-    let guide = repository("docs/operations/runbooks.md");
+    let rules = read_repo_file(RULES);
+    let runbooks = read_repo_file("docs/operations/runbooks.md");
     let field = |name: &str| -> Vec<String> {
         let fields = rules
             .lines()
@@ -57,8 +57,8 @@ fn every_alert_has_a_runbook() {
     };
     let (alerts, urls) = (field("alert: Palisade"), field("runbook_url: "));
     assert_eq!(alerts.len(), urls.len());
-    // promtool runs the test cases. Here we check that none is missing.
-    let cases = repository("deploy/prometheus/alerts_test.yml");
+    // `promtool` runs the test cases of the alerts; this only checks that each alert has one.
+    let cases = read_repo_file("deploy/prometheus/alerts_test.yml");
     for alert in &alerts {
         let case = format!("\n  - name: {alert}\n");
         assert!(cases.contains(&case), "{alert} has no case that fires it");
@@ -67,10 +67,13 @@ fn every_alert_has_a_runbook() {
         let anchor = url.strip_prefix("docs/operations/runbooks.md#").unwrap();
         assert_eq!(anchor.replace('-', ""), alert.to_lowercase(), "{url}");
         let heading = format!("\n## {anchor}\n");
-        assert!(guide.contains(&heading), "{alert} has no section {anchor}");
+        assert!(
+            runbooks.contains(&heading),
+            "{alert} has no section {anchor}"
+        );
     }
     assert_eq!(
-        guide.matches("\n## ").count(),
+        runbooks.matches("\n## ").count(),
         alerts.len(),
         "a runbook without an alert"
     );

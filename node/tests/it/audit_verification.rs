@@ -1,6 +1,6 @@
-//! Goal: the verification of a changed audit log reports the number of the first bad record, and
-//! the API proves what the log has. Method: a copy of a running node's log, with one byte flipped;
-//! and a client that knows only the node's key.
+//! Goal: `audit verify` reports the number of the first bad record of a tampered audit log, and the
+//! API serves inclusion proofs for records. Method: flip one byte in a copy of a running node's
+//! log, and verify a proof with only the node's public key.
 
 use std::time::Duration;
 
@@ -25,6 +25,7 @@ fn changed_record_is_reported() {
         std::fs::copy(&path, copy.join(path.file_name().unwrap())).unwrap();
     }
     let verify = "--home net/nodes/alice --output json audit verify copy";
+    // Files of at most 64 bytes are too short to hold a record.
     let mut segments: Vec<_> = std::fs::read_dir(&copy)
         .unwrap()
         .map(|entry| entry.unwrap().path())
@@ -33,8 +34,9 @@ fn changed_record_is_reported() {
     segments.sort();
     let first = segments
         .first()
-        .expect("a node that started has recorded it");
+        .expect("the start of the node is in the audit log");
     let mut bytes = std::fs::read(first).unwrap();
+    // Offset 40 lies in the segment header, in the sequence number of its first record.
     bytes[40] ^= 1;
     std::fs::write(first, bytes).unwrap();
 
@@ -58,8 +60,9 @@ fn changed_record_is_reported() {
 fn records_are_proved_by_a_signed_checkpoint() {
     let node = Node::start();
     let path = "/v1/audit/proof?record=0";
-    let unused = SecretKey::from_bytes(&[1; 32]).unwrap();
-    let keys = NodeKeys::make(KeySource::Dev(42), "alice", unused).unwrap();
+    // Derive the peer key, which signs the checkpoints, from the default seed of testnets.
+    let unused_operator = SecretKey::from_bytes(&[1; 32]).unwrap();
+    let keys = NodeKeys::make(KeySource::Dev(42), "alice", unused_operator).unwrap();
     let log = LogIdentity {
         chain: node.account("client-0").1,
         signer: keys.peer.public(),
@@ -72,7 +75,8 @@ fn records_are_proved_by_a_signed_checkpoint() {
     let checkpoint = proof["checkpoint"].as_str().unwrap();
     let checkpoint = log.verify(checkpoint.as_bytes()).unwrap();
     let leaf = hex::decode(proof["leaf"].as_str().unwrap()).unwrap();
-    // All siblings of the first leaf and of the nodes above it are on the right.
+    // All siblings on the path of the first leaf are on the right. Inner nodes are hashed with the
+    // prefix byte 1, as in RFC 6962.
     let siblings = proof["path"].as_array().unwrap().iter();
     let root = siblings.fold(leaf_hash(&leaf), |node, sibling| {
         let sibling: Digest = sibling.as_str().unwrap().parse().unwrap();

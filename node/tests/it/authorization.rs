@@ -1,17 +1,24 @@
-//! Goal: clients get only the access that they have proved, whatever their address and headers are.
-//! Method: send an unauthenticated request from this host to each row of the route table.
+//! Goal: a client without credentials gets only public access, whatever its address and headers
+//! are. Method: send an unauthenticated request from this host to each row of the route table.
 
 use crate::node::{Node, PROXY};
 use crate::route_table::{Row, rows};
 
-pub(crate) const STRANGER: &str = "127.3.0.1";
-pub(crate) const TYPED: &str = "Content-Type: application/octet-stream\r\n";
+/// Source address of an ordinary client, which the node has no reason to trust.
+pub(crate) const CLIENT_IP: &str = "127.3.0.1";
+pub(crate) const OCTET_STREAM_HEADER: &str = "Content-Type: application/octet-stream\r\n";
 
-pub(crate) fn refused((status, text): (u16, String), expected: u16, code: &str, what: &str) {
-    assert_eq!(status, expected, "{what}: {text}");
+/// Asserts the status and the error code of a response. `context` is printed on failure.
+pub(crate) fn assert_error(
+    (status, text): (u16, String),
+    expected_status: u16,
+    code: &str,
+    context: &str,
+) {
+    assert_eq!(status, expected_status, "{context}: {text}");
     assert!(
         text.contains(&format!("\"code\":\"{code}\"")),
-        "{what}: {text}"
+        "{context}: {text}"
     );
 }
 
@@ -19,56 +26,57 @@ pub(crate) fn refused((status, text): (u16, String), expected: u16, code: &str, 
 fn unauthenticated_requests_are_bounded() {
     let node = Node::shared();
     let rows = rows();
-    let public = |path: &str| {
+    let is_public = |path: &str| {
         rows.iter()
             .any(|row| row.listener == "Public" && row.path == path)
     };
     for row in &rows {
         let (method, path) = (row.method, &row.path_to(&"0".repeat(64)));
-        let what = format!("{method} {path}");
+        let context = format!("{method} {path}");
         if row.listener != "Public" {
-            let (status, _) = node.ask_from(STRANGER, method, path, "", b"");
+            let (status, _) = node.request_from(CLIENT_IP, method, path, "", b"");
             assert!(
-                status == 404 || public(&row.path),
-                "{what} is open to strangers"
+                status == 404 || is_public(&row.path),
+                "{context} is served by the public listener"
             );
             continue;
         }
         if row.method != "GET" {
-            other_sites_are_refused(&node, row, &what);
+            assert_cross_site_requests_are_rejected(&node, row, &context);
         }
         if !row.is_for("Anyone") {
-            let length = format!("Content-Length: 65536\r\n{TYPED}");
+            let length = format!("Content-Length: 65536\r\n{OCTET_STREAM_HEADER}");
             let headers = if row.takes_body { length.as_str() } else { "" };
             // The test sends no body, and the server must not wait for it.
-            let answer = node.ask_from(STRANGER, method, path, headers, b"");
-            refused(answer, 401, "auth.required", &what);
+            let response = node.request_from(CLIENT_IP, method, path, headers, b"");
+            assert_error(response, 401, "auth.required", &context);
         } else if row.takes_body {
-            bodies_are_bounded(&node, row, &what);
+            assert_invalid_bodies_are_rejected(&node, row, &context);
         } else {
-            let (status, text) = node.ask_from(STRANGER, method, path, "", b"");
-            assert!(status < 500 || path.ends_with('z'), "{what}: {text}");
-            assert!(text.len() < 2 << 20, "{what}: {} bytes", text.len());
+            let (status, text) = node.request_from(CLIENT_IP, method, path, "", b"");
+            // The health probes (`/livez`, `/healthz`, `/readyz`) may answer 503.
+            assert!(status < 500 || path.ends_with('z'), "{context}: {text}");
+            assert!(text.len() < 2 << 20, "{context}: {} bytes", text.len());
         }
     }
 }
 
-fn other_sites_are_refused(node: &Node, row: &Row, what: &str) {
+fn assert_cross_site_requests_are_rejected(node: &Node, row: &Row, context: &str) {
     for header in [
         "Origin: http://evil.example",
         "Origin: null",
         "Sec-Fetch-Site: cross-site",
     ] {
-        let headers = format!("{header}\r\nContent-Length: 2\r\n{TYPED}");
+        let headers = format!("{header}\r\nContent-Length: 2\r\n{OCTET_STREAM_HEADER}");
         let path = row.path_to(&"0".repeat(64));
-        let answer = node.ask_from(STRANGER, row.method, &path, &headers, b"{}");
-        refused(answer, 403, "api.cross_site", what);
+        let response = node.request_from(CLIENT_IP, row.method, &path, &headers, b"{}");
+        assert_error(response, 403, "api.cross_site", context);
     }
 }
 
-fn bodies_are_bounded(node: &Node, row: &Row, what: &str) {
+fn assert_invalid_bodies_are_rejected(node: &Node, row: &Row, context: &str) {
     let cases = [
-        (TYPED, 411, "api.length_required"),
+        (OCTET_STREAM_HEADER, 411, "api.length_required"),
         ("Transfer-Encoding: chunked\r\n", 411, "api.length_required"),
         ("Content-Length: 10000000\r\n", 413, "api.body_too_large"),
         ("Content-Length: 2\r\n", 415, "api.content_type"),
@@ -79,16 +87,17 @@ fn bodies_are_bounded(node: &Node, row: &Row, what: &str) {
         ),
     ];
     for (headers, status, code) in cases {
-        let answer = node.ask_from(STRANGER, row.method, &row.path, headers, b"");
-        refused(answer, status, code, what);
+        let response = node.request_from(CLIENT_IP, row.method, &row.path, headers, b"");
+        assert_error(response, status, code, context);
     }
-    let headers = format!("Content-Length: 2\r\n{TYPED}");
-    let (status, text) = node.ask_from(STRANGER, row.method, &row.path, &headers, b"{}");
-    assert!((400..500).contains(&status), "{what}: {text}");
+    let headers = format!("Content-Length: 2\r\n{OCTET_STREAM_HEADER}");
+    let (status, text) = node.request_from(CLIENT_IP, row.method, &row.path, &headers, b"{}");
+    assert!((400..500).contains(&status), "{context}: {text}");
 }
 
-/// Method: open event streams, whose limit does not depend on time. A fifth one of an address is
-/// rejected.
+/// Goal: only a trusted proxy can set the client address with `X-Forwarded-For`. Method: open six
+/// event streams with different values of the header. The node allows four streams per client
+/// address; unlike a rate limit, this limit does not depend on timing.
 #[test]
 fn only_trusted_proxies_set_the_client_address() {
     let node = Node::shared();
@@ -105,8 +114,8 @@ fn only_trusted_proxies_set_the_client_address() {
         (stream, String::from_utf8_lossy(&status).into_owned())
     };
     let forged: Vec<_> = (0..6).map(|client| open("127.3.0.2", client)).collect();
-    let refused = forged.iter().filter(|(_, status)| status.ends_with("429"));
-    assert_eq!(refused.count(), 2);
+    let rate_limited = forged.iter().filter(|(_, status)| status.ends_with("429"));
+    assert_eq!(rate_limited.count(), 2);
     let forwarded: Vec<_> = (0..6).map(|client| open(PROXY, client)).collect();
     assert!(forwarded.iter().all(|(_, status)| status.ends_with("200")));
 }

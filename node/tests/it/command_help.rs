@@ -1,10 +1,12 @@
-//! Goal: every command explains itself. The commands are read from the help texts themselves.
+//! Goal: every command has a help text, usage errors point to it, and `explain` describes error
+//! codes. Method: discover the commands by walking the `--help` output.
 
 use crate::{run, stdout};
 
-fn commands_of(help: &str) -> Vec<String> {
-    let from = help.lines().skip_while(|line| *line != "Commands:").skip(1);
-    let rows = from.take_while(|line| line.starts_with("  "));
+/// The names in the `Commands:` section of a help text.
+fn subcommands(help: &str) -> Vec<String> {
+    let section = help.lines().skip_while(|line| *line != "Commands:").skip(1);
+    let rows = section.take_while(|line| line.starts_with("  "));
     let names = rows
         .filter(|line| !line.starts_with("   "))
         .filter_map(|line| line.split_whitespace().next());
@@ -14,9 +16,9 @@ fn commands_of(help: &str) -> Vec<String> {
 #[test]
 fn every_subcommand_has_help() {
     let dir = tempfile::tempdir().unwrap();
-    let mut waiting = vec![Vec::new()];
-    let mut seen = 0;
-    while let Some(path) = waiting.pop() {
+    let mut pending = vec![Vec::new()];
+    let mut command_count = 0;
+    while let Some(path) = pending.pop() {
         let mut args: Vec<&str> = path.iter().map(String::as_str).collect();
         args.push("--help");
         let output = run(dir.path(), &args);
@@ -28,12 +30,12 @@ fn every_subcommand_has_help() {
                 .is_some_and(|line| !line.is_empty() && !line.starts_with("Usage")),
             "{path:?}: {help}"
         );
-        seen += 1;
-        for command in commands_of(&help) {
-            waiting.push(path.iter().cloned().chain([command]).collect());
+        command_count += 1;
+        for command in subcommands(&help) {
+            pending.push(path.iter().cloned().chain([command]).collect());
         }
     }
-    assert!(seen > 60, "{seen} commands");
+    assert!(command_count > 60, "{command_count} commands");
 }
 
 #[test]
@@ -54,7 +56,7 @@ fn invalid_arguments_hint_at_the_help() {
             "palisade testnet fault --help",
         ),
     ] {
-        let problem = crate::refused(&run(dir.path(), args), "usage", 2);
+        let problem = crate::assert_fails(&run(dir.path(), args), "usage", 2);
         assert_eq!(problem["hint"], help, "{args:?}");
         // The hint is a command that works.
         let words: Vec<&str> = help.split(' ').skip(1).collect();
@@ -68,8 +70,8 @@ fn every_error_code_is_explained() {
     let all = stdout(&run(dir.path(), &["--output", "json", "explain", "all"]));
     let all: serde_json::Value = serde_json::from_str(&all).unwrap();
     assert!(all["codes"].as_array().unwrap().len() > 60);
-    let one = stdout(&run(dir.path(), &["explain", "tx.stale_nonce"]));
-    assert!(one.contains("nonce"), "{one}");
-    let none = run(dir.path(), &["explain", "no.such_code"]);
-    crate::refused(&none, "code.unknown", 3);
+    let explanation = stdout(&run(dir.path(), &["explain", "tx.stale_nonce"]));
+    assert!(explanation.contains("nonce"), "{explanation}");
+    let unknown = run(dir.path(), &["explain", "no.such_code"]);
+    crate::assert_fails(&unknown, "code.unknown", 3);
 }

@@ -1,5 +1,6 @@
-//! Goal: completions and manual pages cover every command, and shells accept them. The commands are
-//! read from the help texts.
+//! Goal: `palisade completions` generates a script for every supported shell, and `palisade man`
+//! writes a manual page for every visible command. Method: check samples of the output, and let
+//! bash parse its script.
 
 use std::io::Write as _;
 use std::process::{Command, Stdio};
@@ -62,6 +63,6 @@ fn every_command_has_a_manual_page() {
     let hidden = dir.path().join("pages/man1/palisade-__runner.1");
     assert!(!hidden.exists(), "a hidden mode is documented");
     std::fs::write(dir.path().join("file"), "").unwrap();
-    let refused = run(dir.path(), &["man", "file/below"]);
-    assert_ne!(refused.status.code(), Some(0));
+    let unwritable = run(dir.path(), &["man", "file/below"]);
+    assert_ne!(unwritable.status.code(), Some(0));
 }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::{assert_contains, node, palisade, refused, run, stdout};
+use crate::{assert_contains, assert_fails, node, palisade, run, stdout};
 
 #[test]
 fn misspelt_key_is_reported_with_line() {
@@ -15,7 +15,7 @@ fn misspelt_key_is_reported_with_line() {
 
     std::fs::write(&file, text.replace("moniker =", "moniker_ =")).unwrap();
     let output = run(dir.path(), &["--config", "node.toml", "config", "check"]);
-    let problem = refused(&output, "config.invalid", 78);
+    let problem = assert_fails(&output, "config.invalid", 78);
     let detail = problem["detail"].as_str().unwrap();
     let line = text
         .lines()
@@ -37,7 +37,7 @@ fn invalid_environment_variables_are_rejected() {
         .env("PALISADE__API__PORT", "1")
         .output()
         .unwrap();
-    let problem = refused(&output, "config.invalid", 78);
+    let problem = assert_fails(&output, "config.invalid", 78);
     assert!(
         problem["detail"]
             .as_str()
@@ -66,12 +66,13 @@ fn plaintext_off_loopback_is_rejected() {
             .env(variable, "0.0.0.0:9")
             .output()
             .unwrap();
-        refused(&output, "config.plain", 78);
+        assert_fails(&output, "config.plain", 78);
     }
 }
 
-/// Writes one value into the home of `node::make_home` in place of another; returns its line.
-fn with(dir: &Path, from: &str, to: &str) -> usize {
+/// Replaces `from` with the line `to` in the `node.toml` that `node::make_home` created. Returns
+/// the line number of `to`.
+fn replace_config_line(dir: &Path, from: &str, to: &str) -> usize {
     let file = node::home(dir).join("node.toml");
     let text = std::fs::read_to_string(&file).unwrap();
     let changed = text.replacen(from, to, 1);
@@ -83,7 +84,8 @@ fn with(dir: &Path, from: &str, to: &str) -> usize {
 /// Goal: `config check` reports the same errors as `node run`, with the line at fault.
 #[test]
 fn check_and_start_report_the_same_errors() {
-    let rows = [
+    // The valid line, its invalid replacement, and the expected error code.
+    let cases = [
         (
             "listen = [\"/ip4/127.0.0.1/tcp/0\"]",
             "listen = [\"garbage\"]",
@@ -106,20 +108,20 @@ fn check_and_start_report_the_same_errors() {
         ),
         ("uid_base = 700000", "uid_base = 0", "config.invalid"),
     ];
-    for (from, to, code) in rows {
+    for (from, to, code) in cases {
         let dir = tempfile::tempdir().unwrap();
         node::make_home(dir.path());
-        let line = with(dir.path(), from, to);
-        let mut told = Vec::new();
+        let line = replace_config_line(dir.path(), from, to);
+        let mut details = Vec::new();
         for verb in [["config", "check"], ["node", "run"]] {
             let output = run(dir.path(), &["--home", "net/nodes/alice", verb[0], verb[1]]);
-            let problem = refused(&output, code, 78);
+            let problem = assert_fails(&output, code, 78);
             let detail = problem["detail"].as_str().unwrap().to_owned();
             assert!(detail.contains(&format!("node.toml:{line}:")), "{detail}");
             assert!(!problem["hint"].as_str().unwrap().contains("sign-state"));
-            told.push(detail);
+            details.push(detail);
         }
-        assert_eq!(told[0], told[1]);
+        assert_eq!(details[0], details[1]);
     }
 }
 
@@ -127,7 +129,7 @@ fn check_and_start_report_the_same_errors() {
 fn missing_home_is_reported() {
     let dir = tempfile::tempdir().unwrap();
     let check = |home: &str| run(dir.path(), &["--home", home, "config", "check"]);
-    let problem = refused(&check("nowhere"), "home.missing", 3);
+    let problem = assert_fails(&check("nowhere"), "home.missing", 3);
     assert_contains(&problem, "hint", "palisade init");
     assert_contains(&problem, "detail", "nowhere");
     std::fs::create_dir(dir.path().join("bare")).unwrap();

@@ -1,5 +1,7 @@
-//! Goal: a consensus key moves to another host with its sign-state. Invalid files are rejected with a specific
-//! code and change nothing, and the last-signed watermark never decreases. Method: two homes of one validator.
+//! Goal: a consensus key moves to another host together with its sign-state, the record of the last
+//! signed message that prevents double signing. Invalid export files are rejected with a specific
+//! code and change nothing, and the last-signed watermark never decreases. Method: two homes of one
+//! validator stand for the old and the new host.
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
@@ -10,11 +12,12 @@ use serde_json::Value;
 use storage::home::HomeLock;
 
 use crate::node::{Node, home, make_home};
-use crate::{palisade, refused, run};
+use crate::{assert_fails, palisade, run};
 
-const START: [&str; 4] = ["--home", "net/nodes/alice", "node", "run"];
+const NODE_RUN: [&str; 4] = ["--home", "net/nodes/alice", "node", "run"];
 
-fn command(dir: &Path, args: &[&str]) -> Output {
+/// Runs a command in the home below `dir`, with JSON output.
+fn run_in_home(dir: &Path, args: &[&str]) -> Output {
     palisade(dir)
         .args(["--home", "net/nodes/alice", "--output", "json"])
         .args(args)
@@ -22,30 +25,31 @@ fn command(dir: &Path, args: &[&str]) -> Output {
         .unwrap()
 }
 
-fn told(output: &Output) -> Value {
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(0), "{said}");
+/// Asserts that a command succeeded, and returns its JSON output.
+fn expect_json(output: &Output) -> Value {
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(0), "{stderr}");
     serde_json::from_slice(&output.stdout).unwrap()
 }
 
 fn export(dir: &Path, to: &str) -> Output {
     let args = ["keys", "export", "alice", "--role", "consensus", "--to", to];
-    command(dir, &args)
+    run_in_home(dir, &args)
 }
 
 fn import(dir: &Path, file: &str) -> Output {
     let args = ["keys", "import", "--role", "consensus", "--keystore", file];
-    command(dir, &args)
+    run_in_home(dir, &args)
 }
 
 /// The consensus key of a host, as `keys list` prints it.
 fn consensus_key(dir: &Path) -> Value {
-    let list = told(&command(dir, &["keys", "list"]));
+    let list = expect_json(&run_in_home(dir, &["keys", "list"]));
     let mut keys = list["keys"].as_array().unwrap().iter();
     keys.find(|key| key["role"] == "consensus").unwrap().clone()
 }
 
-fn copy(from: &Path, to: &Path) {
+fn copy_dir(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).unwrap();
     for entry in std::fs::read_dir(from).unwrap() {
         let (path, to) = {
@@ -53,19 +57,20 @@ fn copy(from: &Path, to: &Path) {
             (entry.path(), to.join(entry.file_name()))
         };
         match path.is_dir() {
-            true => copy(&path, &to),
+            true => copy_dir(&path, &to),
             false => drop(std::fs::copy(&path, &to).unwrap()),
         }
     }
 }
 
-/// A host whose key has signed up to height 7, and one with the same keys and nothing else.
-fn hosts() -> [tempfile::TempDir; 2] {
+/// Returns the old host, whose key has signed up to height 7, and the new host, which has the same
+/// keys but no data and no sign-state.
+fn old_and_new_host() -> [tempfile::TempDir; 2] {
     let [old, new] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     make_home(old.path());
     std::fs::remove_dir_all(home(old.path()).join("data")).unwrap();
-    copy(old.path(), new.path());
-    let made = told(&command(
+    copy_dir(old.path(), new.path());
+    let made = expect_json(&run_in_home(
         old.path(),
         &["sign-state", "init", "--floor", "7"],
     ));
@@ -78,26 +83,26 @@ fn hosts() -> [tempfile::TempDir; 2] {
 
 #[test]
 fn exported_consensus_key_signs_on_the_new_host_only() {
-    let [old, new] = hosts();
+    let [old, new] = old_and_new_host();
     let key_file = home(new.path()).join("keys/consensus-alice.json");
     std::fs::remove_file(&key_file).unwrap();
-    refused(
-        &command(new.path(), &["sign-state", "show"]),
+    assert_fails(
+        &run_in_home(new.path(), &["sign-state", "show"]),
         "key.unknown",
         3,
     );
     let file = new.path().join("moved.json");
     let to = file.to_str().unwrap();
-    let exported = told(&export(old.path(), to));
+    let exported = expect_json(&export(old.path(), to));
     assert_eq!(exported["sign_state"]["height"], 7);
-    refused(&export(old.path(), to), "file.exists", 5);
+    assert_fails(&export(old.path(), to), "file.exists", 5);
 
     // The export can be repeated, but the key no longer signs here.
-    told(&export(old.path(), "again.json"));
-    refused(&run(old.path(), &START), "key.moved", 75);
+    expect_json(&export(old.path(), "again.json"));
+    assert_fails(&run(old.path(), &NODE_RUN), "key.moved", 75);
     assert_eq!(consensus_key(old.path())["moved"], true);
 
-    let imported = told(&import(new.path(), to));
+    let imported = expect_json(&import(new.path(), to));
     assert_eq!(imported["raised"], true);
     assert_eq!(imported["sign_state"], exported["sign_state"]);
     let key = consensus_key(new.path());
@@ -105,33 +110,34 @@ fn exported_consensus_key_signs_on_the_new_host_only() {
         (&key["moved"], &key["public_key"]),
         (&false.into(), &imported["public_key"])
     );
-    refused(
-        &command(new.path(), &["sign-state", "init", "--floor", "9"]),
+    assert_fails(
+        &run_in_home(new.path(), &["sign-state", "init", "--floor", "9"]),
         "sign_state.exists",
         75,
     );
     drop(Node::start_in(new, &[]));
 
     // A file that was exported here cannot be imported again, unless no other host used the key.
-    refused(&import(old.path(), "again.json"), "sign_state.exported", 75);
+    assert_fails(&import(old.path(), "again.json"), "sign_state.exported", 75);
     let args = ["keys", "import", "--role", "consensus", "--unused"];
     let args = [&args[..], &["--keystore", "again.json"]].concat();
-    told(&command(old.path(), &args));
+    expect_json(&run_in_home(old.path(), &args));
     assert_eq!(consensus_key(old.path())["moved"], false);
 }
 
-/// Goal: a copy of the home, including the mark that the key was moved, starts after the import only.
+/// Goal: a key file that is copied after the export is marked as moved, so the node on the new host
+/// does not start until the import clears the mark.
 #[test]
-fn copied_key_file_signs_after_the_import() {
-    let [old, new] = hosts();
+fn copied_key_file_stays_marked_as_moved_until_the_import() {
+    let [old, new] = old_and_new_host();
     let file = new.path().join("moved.json");
     let to = file.to_str().unwrap();
-    told(&export(old.path(), to));
+    expect_json(&export(old.path(), to));
     let [from, copied] =
         [&old, &new].map(|host| home(host.path()).join("keys/consensus-alice.json"));
     std::fs::copy(from, copied).unwrap();
-    refused(&run(new.path(), &START), "key.moved", 75);
-    told(&import(new.path(), to));
+    assert_fails(&run(new.path(), &NODE_RUN), "key.moved", 75);
+    expect_json(&import(new.path(), to));
     let key = consensus_key(new.path());
     assert_eq!(
         (&key["name"], &key["moved"]),
@@ -141,72 +147,74 @@ fn copied_key_file_signs_after_the_import() {
 
 #[test]
 fn last_signed_watermark_never_decreases() {
-    let [old, new] = hosts();
-    told(&command(
+    let [old, new] = old_and_new_host();
+    expect_json(&run_in_home(
         new.path(),
         &["sign-state", "init", "--floor", "12"],
     ));
     let file = new.path().join("lower.json");
     let to = file.to_str().unwrap();
-    told(&export(old.path(), to));
-    let imported = told(&import(new.path(), to));
+    expect_json(&export(old.path(), to));
+    let imported = expect_json(&import(new.path(), to));
     assert_eq!(
         (&imported["sign_state"]["height"], &imported["raised"]),
         (&12.into(), &false.into())
     );
-    let shown = told(&command(new.path(), &["sign-state", "show"]));
+    let shown = expect_json(&run_in_home(new.path(), &["sign-state", "show"]));
     assert_eq!(shown, imported["sign_state"]);
 }
 
 #[test]
 fn invalid_exports_change_nothing() {
-    let [old, new] = hosts();
-    told(&command(
+    let [old, new] = old_and_new_host();
+    expect_json(&run_in_home(
         new.path(),
         &["sign-state", "init", "--floor", "3"],
     ));
-    let show = || told(&command(new.path(), &["sign-state", "show"]));
+    let show = || expect_json(&run_in_home(new.path(), &["sign-state", "show"]));
     let before = show();
     let file = new.path().join("wrong.json");
     let to = file.to_str().unwrap();
-    told(&export(old.path(), to));
-    let right = std::fs::read_to_string(&file).unwrap();
+    expect_json(&export(old.path(), to));
+    let valid = std::fs::read_to_string(&file).unwrap();
     let genesis_hash = before["genesis_hash"].as_str().unwrap();
     let public_key = before["public_key"].as_str().unwrap();
     let other_key = protocol::keys::SecretKey::from_bytes(&[9; 32]).unwrap();
     let other_key = other_key.public().to_string();
     let zeros = "0".repeat(64);
-    let above = format!("\"height\":{}", u64::MAX);
+    let max_height = format!("\"height\":{}", u64::MAX);
+    // Text to replace in the export file, its replacement, the error code, and the exit code.
     let cases: [(&str, &str, &str, i32); 6] = [
         // Replaces the key in one of the two places that name it.
         (public_key, &other_key, "sign_state.malformed", 6),
         (genesis_hash, &zeros, "config.chain", 78),
         ("\"height\":7", "\"height\":-7", "sign_state.malformed", 6),
         // Watermarks that no chain can reach are rejected, because they can never be lowered.
-        ("\"height\":7", &above, "sign_state.malformed", 6),
+        ("\"height\":7", &max_height, "sign_state.malformed", 6),
         ("\"version\":3", "\"version\":4", "sign_state.malformed", 6),
         ("{", "[", "sign_state.malformed", 6),
     ];
     for (from, to_text, code, exit) in cases {
-        assert!(right.contains(from), "{from} in {right}");
-        std::fs::write(&file, right.replacen(from, to_text, 1)).unwrap();
-        refused(&import(new.path(), to), code, exit);
+        assert!(valid.contains(from), "{from} in {valid}");
+        std::fs::write(&file, valid.replacen(from, to_text, 1)).unwrap();
+        assert_fails(&import(new.path(), to), code, exit);
         assert_eq!(show(), before, "{code}");
     }
-    refused(&import(new.path(), "nowhere.json"), "file.unreadable", 3);
+    assert_fails(&import(new.path(), "nowhere.json"), "file.unreadable", 3);
     let init = ["sign-state", "init", "--floor", "18446744073709551615"];
-    assert_eq!(command(new.path(), &init).status.code(), Some(2));
+    assert_eq!(run_in_home(new.path(), &init).status.code(), Some(2));
 }
 
-/// Goal: the validator does not move without the session key that will soon be its only one.
+/// Goal: the export is refused during a key rotation, because the pending keys in `keys/next` would
+/// stay on the old host.
 #[test]
-fn keys_of_a_rotation_are_not_left_behind() {
-    let [old, _new] = hosts();
+fn export_is_refused_during_a_rotation() {
+    let [old, _new] = old_and_new_host();
     let keys = home(old.path()).join("keys");
     std::fs::create_dir(keys.join("next")).unwrap();
     let [from, to] = ["session-alice.json", "next/session-alice.json"].map(|name| keys.join(name));
     std::fs::copy(from, to).unwrap();
-    refused(&export(old.path(), "moved.json"), "key.rotating", 6);
+    assert_fails(&export(old.path(), "moved.json"), "key.rotating", 6);
     assert_eq!(consensus_key(old.path())["moved"], false);
 }
 
@@ -218,66 +226,67 @@ fn change_consensus_key(dir: &Path) -> Value {
     std::fs::set_permissions(&password, Permissions::from_mode(0o600)).unwrap();
     let args = ["--password-file", password.to_str().unwrap()];
     let new = ["keys", "new", "--role", "consensus", "--name", "alice"];
-    let made = told(&command(dir, &[&args[..], &new].concat()));
+    let made = expect_json(&run_in_home(dir, &[&args[..], &new].concat()));
     made["public_key"].clone()
 }
 
-/// Goal: a validator that has rotated its keys can return to a host that it left, unless the export is too old.
-/// Method: the other host gets the new key with a sign-state before and after the one that stayed here.
+/// Goal: a validator that has rotated its keys can return to a host that it left, unless the export
+/// is too old. Method: export the new key with a watermark below (6) and above (9) the watermark
+/// that stayed on the old host (7).
 #[test]
 fn a_rotated_key_returns_to_a_host_that_it_left() {
-    let [old, new] = hosts();
-    let left = consensus_key(old.path())["public_key"].clone();
-    told(&export(old.path(), "moved.json"));
+    let [old, new] = old_and_new_host();
+    let old_key = consensus_key(old.path())["public_key"].clone();
+    expect_json(&export(old.path(), "moved.json"));
     let key = change_consensus_key(new.path());
-    let back = |floor: &str| {
-        // Missing at first.
+    let move_back = |floor: &str| {
+        // The directory does not exist yet in the first call.
         drop(std::fs::remove_dir_all(home(new.path()).join("data")));
         let init = ["sign-state", "init", "--floor", floor];
-        told(&command(new.path(), &init));
+        expect_json(&run_in_home(new.path(), &init));
         let file = new.path().join(format!("{floor}.json"));
-        told(&export(new.path(), file.to_str().unwrap()));
+        expect_json(&export(new.path(), file.to_str().unwrap()));
         import(old.path(), file.to_str().unwrap())
     };
-    refused(&back("6"), "sign_state.exported", 75);
-    assert_eq!(consensus_key(old.path())["public_key"], left);
-    assert_eq!(told(&back("9"))["sign_state"]["height"], 9);
+    assert_fails(&move_back("6"), "sign_state.exported", 75);
+    assert_eq!(consensus_key(old.path())["public_key"], old_key);
+    assert_eq!(expect_json(&move_back("9"))["sign_state"]["height"], 9);
     let found = consensus_key(old.path());
     assert_eq!(
         (&found["public_key"], &found["moved"]),
         (&key, &false.into())
     );
-    let archived = format!("keys/retired/consensus-{}.json", left.as_str().unwrap());
+    let archived = format!("keys/retired/consensus-{}.json", old_key.as_str().unwrap());
     assert!(home(old.path()).join(archived).exists());
-    let shown = told(&command(old.path(), &["sign-state", "show"]));
+    let shown = expect_json(&run_in_home(old.path(), &["sign-state", "show"]));
     assert_eq!(shown["public_key"], key);
 }
 
 #[test]
 fn another_consensus_key_is_not_replaced() {
-    let [old, new] = hosts();
+    let [old, new] = old_and_new_host();
     let made = change_consensus_key(new.path());
     let file = new.path().join("moved.json");
     let to = file.to_str().unwrap();
-    told(&export(old.path(), to));
-    refused(&import(new.path(), to), "key.exists", 6);
+    expect_json(&export(old.path(), to));
+    assert_fails(&import(new.path(), to), "key.exists", 6);
     assert_eq!(consensus_key(new.path())["public_key"], made);
 }
 
 #[test]
 fn keys_of_a_running_node_are_locked() {
-    let [old, new] = hosts();
+    let [old, new] = old_and_new_host();
     let file = new.path().join("moved.json");
     let to = file.to_str().unwrap();
-    told(&export(old.path(), to));
-    let held = HomeLock::acquire(&home(old.path())).unwrap();
+    expect_json(&export(old.path(), to));
+    let lock = HomeLock::acquire(&home(old.path())).unwrap();
     for output in [
-        command(old.path(), &["sign-state", "show"]),
+        run_in_home(old.path(), &["sign-state", "show"]),
         export(old.path(), "x"),
         import(old.path(), to),
     ] {
-        refused(&output, "lock.held", 75);
+        assert_fails(&output, "lock.held", 75);
     }
-    drop(held);
-    told(&command(old.path(), &["sign-state", "show"]));
+    drop(lock);
+    expect_json(&run_in_home(old.path(), &["sign-state", "show"]));
 }

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use crate::repository;
+use crate::read_repo_file;
 
 const PROFILE: &str = "deploy/seccomp-palisade.json";
 
 /// System calls that the sandbox needs and Docker's default profile forbids.
-const GRANTED: [&str; 9] = [
+const REQUIRED_SYSCALLS: [&str; 9] = [
     "clone",
     "clone3",
     "mount",
@@ -23,7 +23,7 @@ const GRANTED: [&str; 9] = [
 ];
 
 /// Dangerous system calls that no program in the container needs.
-const REFUSED: [&str; 24] = [
+const FORBIDDEN_SYSCALLS: [&str; 24] = [
     "acct",
     "add_key",
     "bpf",
@@ -50,9 +50,10 @@ const REFUSED: [&str; 24] = [
     "userfaultfd",
 ];
 
-/// Every call of the profile with the conditions of its entries.
-fn allowed() -> BTreeMap<String, Vec<Value>> {
-    let profile: Value = serde_json::from_str(&repository(PROFILE)).unwrap();
+/// The system calls that the profile allows, each with the argument conditions of its entries. A
+/// null condition allows any arguments.
+fn allowed_syscalls() -> BTreeMap<String, Vec<Value>> {
+    let profile: Value = serde_json::from_str(&read_repo_file(PROFILE)).unwrap();
     assert_eq!(profile["defaultAction"], "SCMP_ACT_ERRNO");
     let mut calls: BTreeMap<String, Vec<Value>> = BTreeMap::new();
     for entry in profile["syscalls"].as_array().unwrap() {
@@ -69,19 +70,22 @@ fn allowed() -> BTreeMap<String, Vec<Value>> {
 
 #[test]
 fn seccomp_profile_allows_only_what_the_sandbox_needs() {
-    let calls = allowed();
-    for name in GRANTED {
+    let calls = allowed_syscalls();
+    for name in REQUIRED_SYSCALLS {
         assert!(
             calls.contains_key(name),
-            "{name} is refused: no job could be sealed"
+            "{name} is forbidden, but the sandbox needs it"
         );
     }
-    for name in REFUSED {
+    for name in FORBIDDEN_SYSCALLS {
         assert!(!calls.contains_key(name), "{name} is allowed");
     }
     for (name, conditions) in &calls {
-        let open = conditions.iter().any(Value::is_null);
-        assert!(!open || conditions.len() == 1, "{name} is named twice");
+        let is_unconditional = conditions.iter().any(Value::is_null);
+        assert!(
+            !is_unconditional || conditions.len() == 1,
+            "{name} is named twice"
+        );
     }
     let families = &calls["socket"];
     assert!(
@@ -92,7 +96,7 @@ fn seccomp_profile_allows_only_what_the_sandbox_needs() {
 
 #[test]
 fn every_container_is_hardened() {
-    let text = repository("docker-compose.yml");
+    let text = read_repo_file("docker-compose.yml");
     for word in [
         "privileged",
         "cap_add",
@@ -100,27 +104,29 @@ fn every_container_is_hardened() {
         "pid: host",
         "docker.sock",
     ] {
-        assert!(!text.contains(word), "docker-compose.yml says {word}");
+        assert!(!text.contains(word), "docker-compose.yml contains {word}");
     }
     let services = text.split_once("\nservices:\n").unwrap().1;
     let services = services.split_once("\nnetworks:\n").unwrap().0;
-    let mut names = 0;
+    let mut service_count = 0;
     for (number, line) in services.lines().enumerate() {
-        let named = line
+        let top_level = line
             .strip_prefix("  ")
             .filter(|rest| !rest.starts_with([' ', '#']));
-        let Some(name) = named.and_then(|rest| rest.strip_suffix(':')) else {
+        let Some(name) = top_level.and_then(|rest| rest.strip_suffix(':')) else {
             continue;
         };
-        names += 1;
-        let first = services.lines().nth(number + 1).unwrap_or_default().trim();
-        let sealed = ["<<: *sealed", "<<: *validator"].contains(&first);
+        service_count += 1;
+        let first_line = services.lines().nth(number + 1).unwrap_or_default().trim();
+        // Each service inherits the hardening settings from the YAML anchor `sealed`, directly or
+        // through `validator`.
+        let is_hardened = ["<<: *sealed", "<<: *validator"].contains(&first_line);
         assert!(
-            sealed || ["prometheus", "grafana"].contains(&name),
-            "{name} is not sealed: {first}"
+            is_hardened || ["prometheus", "grafana"].contains(&name),
+            "{name} is not hardened: {first_line}"
         );
     }
-    assert_eq!(names, 8, "services");
+    assert_eq!(service_count, 8, "services");
     for line in [
         "cap_drop: [ALL]",
         "read_only: true",
@@ -130,18 +136,18 @@ fn every_container_is_hardened() {
         "pids_limit:",
         "mem_limit:",
     ] {
-        let sealed = text.split_once("\nx-validator:").unwrap().0;
-        assert!(sealed.contains(line), "the seal lacks {line}");
+        let hardening = text.split_once("\nx-validator:").unwrap().0;
+        assert!(hardening.contains(line), "`x-sealed` lacks {line}");
     }
 }
 
-/// Goal: the prebuilt target needs no downloads. Without BuildKit, all stages before the target are
-/// built.
+/// Goal: the Docker target `prebuilt` needs no downloads. Without BuildKit, Docker builds all
+/// stages before the target, so none of them may pull an image.
 #[test]
 fn prebuilt_image_pulls_nothing() {
-    let text = repository("deploy/docker/Dockerfile");
-    let above = text.split_once(" AS build\n").unwrap().0;
-    let stages: Vec<&str> = above
+    let text = read_repo_file("deploy/docker/Dockerfile");
+    let before_build = text.split_once(" AS build\n").unwrap().0;
+    let stages: Vec<&str> = before_build
         .lines()
         .filter(|line| line.starts_with("FROM ") && line.contains(" AS "))
         .collect();
@@ -153,5 +159,5 @@ fn printed_seccomp_profile_is_the_shipped_one() {
     let dir = tempfile::tempdir().unwrap();
     let printed = crate::run(dir.path(), &["sandbox", "container-profile"]);
     assert_eq!(printed.status.code(), Some(0));
-    assert_eq!(crate::stdout(&printed), repository(PROFILE));
+    assert_eq!(crate::stdout(&printed), read_repo_file(PROFILE));
 }

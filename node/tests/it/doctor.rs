@@ -6,12 +6,13 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use crate::{assert_contains, node, problem, repository, run, stdout};
+use crate::{assert_contains, node, problem, read_repo_file, run, stdout};
 
-/// The rows of a profile on the home of one validator, by name.
-fn examined(dir: &Path, more: &[&str]) -> (Value, Option<i32>) {
+/// Runs `doctor` on the validator's home, and returns its JSON report and exit code. If checks
+/// failed (exit code 8), asserts that the error names each of them.
+fn run_doctor(dir: &Path, extra_args: &[&str]) -> (Value, Option<i32>) {
     let mut args = vec!["--home", "net/nodes/alice", "--output", "json", "doctor"];
-    args.extend(more);
+    args.extend(extra_args);
     let output = run(dir, &args);
     let text = stdout(&output);
     let document: Value = serde_json::from_str(&text)
@@ -28,6 +29,7 @@ fn examined(dir: &Path, more: &[&str]) -> (Value, Option<i32>) {
     (document, output.status.code())
 }
 
+/// The row of the report for the check with this name.
 fn row(document: &Value, check: &str) -> Value {
     let rows = document["checks"].as_array().unwrap();
     let found = rows.iter().find(|row| row["check"] == check);
@@ -46,7 +48,7 @@ fn is_numbered(check: &&str) -> bool {
 fn every_check_has_a_requirement_and_a_remedy() {
     let dir = tempfile::tempdir().unwrap();
     node::make_home(dir.path());
-    let (document, code) = examined(dir.path(), &["--profile", "production"]);
+    let (document, code) = run_doctor(dir.path(), &["--profile", "production"]);
     let rows = document["checks"].as_array().unwrap();
     let fails = rows.iter().any(|row| row["verdict"] == "fail");
     assert_eq!(code, Some(if fails { 8 } else { 0 }));
@@ -59,7 +61,7 @@ fn every_check_has_a_requirement_and_a_remedy() {
             );
         }
     }
-    let checklists = repository("docs/security/checklists.md");
+    let checklists = read_repo_file("docs/security/checklists.md");
     let listed: Vec<&str> = checklists
         .lines()
         .filter_map(|line| line.strip_prefix("| ")?.split(" | ").next())
@@ -72,12 +74,15 @@ fn every_check_has_a_requirement_and_a_remedy() {
         .collect();
     assert_eq!(printed, listed);
     assert_eq!(listed.len(), 19, "D1 to D11 and P1 to P8");
-    // Nothing runs: the checks of a running node fail and name the reason.
+    // No node runs, so the checks that need one fail.
     assert_eq!(row(&document, "P1 validators")["verdict"], "fail");
-    let (local, _) = examined(dir.path(), &[]);
+    let (local, _) = run_doctor(dir.path(), &[]);
     assert!(local["checks"].as_array().unwrap().len() < rows.len());
-    let (walls, _) = examined(dir.path(), &["--sandbox"]);
-    assert!(walls["checks"].as_array().unwrap().len() < local["checks"].as_array().unwrap().len());
+    let (sandbox_only, _) = run_doctor(dir.path(), &["--sandbox"]);
+    assert!(
+        sandbox_only["checks"].as_array().unwrap().len()
+            < local["checks"].as_array().unwrap().len()
+    );
 }
 
 #[test]
@@ -85,8 +90,8 @@ fn faults_of_a_home_are_found() {
     let dir = tempfile::tempdir().unwrap();
     node::make_home(dir.path());
     let home = node::home(dir.path());
-    let (document, _) = examined(dir.path(), &["--profile", "deploy"]);
-    let id = row(&document, "D1 genesis")["found"]
+    let (document, _) = run_doctor(dir.path(), &["--profile", "deploy"]);
+    let genesis_hash = row(&document, "D1 genesis")["found"]
         .as_str()
         .unwrap()
         .to_owned();
@@ -96,19 +101,20 @@ fn faults_of_a_home_are_found() {
         "pass",
         "{document}"
     );
-    // The operator's key of a development home lies beside the others.
+    // A development home stores the operator key beside the node's keys, which is a warning.
     assert_eq!(row(&document, "D2 keys")["verdict"], "degraded");
 
-    let agreed = |hash: &str| {
-        let (document, _) = examined(dir.path(), &["--profile", "deploy", "--genesis-hash", hash]);
+    let genesis_verdict = |hash: &str| {
+        let (document, _) =
+            run_doctor(dir.path(), &["--profile", "deploy", "--genesis-hash", hash]);
         row(&document, "D1 genesis")["verdict"].clone()
     };
-    assert_eq!(agreed(&id), "pass");
-    assert_eq!(agreed(&"ab".repeat(32)), "fail");
+    assert_eq!(genesis_verdict(&genesis_hash), "pass");
+    assert_eq!(genesis_verdict(&"ab".repeat(32)), "fail");
 
     let key = home.join("keys/session-alice.json");
     std::fs::set_permissions(&key, std::fs::Permissions::from_mode(0o644)).unwrap();
-    let (document, code) = examined(dir.path(), &["--profile", "deploy"]);
+    let (document, code) = run_doctor(dir.path(), &["--profile", "deploy"]);
     let keys = row(&document, "D2 keys");
     assert_eq!((&keys["verdict"], code), (&"fail".into(), Some(8)));
     assert!(
@@ -116,7 +122,7 @@ fn faults_of_a_home_are_found() {
             || keys["found"].as_str().unwrap().contains("644")
     );
     std::fs::remove_file(&key).unwrap();
-    let (document, _) = examined(dir.path(), &["--profile", "deploy"]);
+    let (document, _) = run_doctor(dir.path(), &["--profile", "deploy"]);
     let keys = row(&document, "D2 keys");
     assert_contains(&keys, "found", "0 session keys");
 
@@ -130,6 +136,6 @@ fn faults_of_a_home_are_found() {
         1,
     );
     std::fs::write(&file, text).unwrap();
-    let (document, _) = examined(dir.path(), &[]);
+    let (document, _) = run_doctor(dir.path(), &[]);
     assert_eq!(row(&document, "port api")["verdict"], "fail", "{document}");
 }

@@ -1,5 +1,6 @@
-//! Goal: the firewall rules of a node equal those in `tests/data/firewall`, and have their intended effect.
-//! Method: load them in network namespaces of this test, which needs root; otherwise it says what it skips.
+//! Goal: `palisade net firewall` prints the nftables rules in `tests/data/firewall`, and these
+//! rules have their intended effect. Method: load them in new network namespaces. This needs root;
+//! otherwise the tests print what they skip.
 
 use std::fs::File;
 use std::io::{ErrorKind, Write as _};
@@ -12,12 +13,12 @@ use std::time::Duration;
 use net::{Ban, Clock, JsonPeerStore, NodeKey, PeerStore as _};
 use nix::sched::{CloneFlags, setns, unshare};
 
-use crate::{refused, repository, run, stdout};
+use crate::{assert_fails, read_repo_file, run, stdout};
 
 const HOST: &str = "10.9.0.1";
 const CLIENT: &str = "10.9.0.2";
 
-/// Name of the expected rules, configuration, and further arguments.
+/// Name of the file with the expected rules, content of `node.toml`, and further arguments.
 const CASES: [(&str, &str, &[&str]); 2] = [
     (
         "locked_down",
@@ -33,7 +34,8 @@ const CASES: [(&str, &str, &[&str]); 2] = [
     ),
 ];
 
-/// Moves this thread to a new network namespace; `None`, with a message, if that or a tool is missing.
+/// Moves this thread to a new network namespace and returns a handle to it. Prints a message and
+/// returns `None` if that is not allowed, or if `nft` or `ip` is missing.
 fn new_namespace() -> Option<File> {
     for (tool, flag) in [("nft", "--version"), ("ip", "-V")] {
         if Command::new(tool).arg(flag).output().is_err() {
@@ -49,7 +51,7 @@ fn new_namespace() -> Option<File> {
 }
 
 /// Runs a program in the namespace of this thread; returns what it prints.
-fn tool(program: &str, args: &str, input: &str) -> String {
+fn run_tool(program: &str, args: &str, input: &str) -> String {
     let mut child = Command::new(program)
         .args(args.split(' '))
         .stdin(Stdio::piped())
@@ -64,14 +66,14 @@ fn tool(program: &str, args: &str, input: &str) -> String {
     stdout(&output)
 }
 
-/// The loaded rules, as the kernel has them.
-fn load(nft: &str, rules: &str) -> Option<String> {
+/// Loads the rules with `nft` in a new namespace, and returns them as the kernel lists them.
+fn load_rules(nft_args: &str, rules: &str) -> Option<String> {
     let _namespace = new_namespace()?;
-    tool("nft", nft, rules);
-    Some(tool("nft", "list ruleset", ""))
+    run_tool("nft", nft_args, rules);
+    Some(run_tool("nft", "list ruleset", ""))
 }
 
-fn firewall(dir: &Path, args: &[&str]) -> String {
+fn print_rules(dir: &Path, args: &[&str]) -> String {
     let output = run(
         dir,
         &[&["--home", "home", "net", "firewall"], args].concat(),
@@ -82,16 +84,17 @@ fn firewall(dir: &Path, args: &[&str]) -> String {
 }
 
 #[test]
-fn firewall_golden_and_nft_check() {
+fn firewall_rules_match_the_expected_files_and_load() {
     let dir = tempfile::tempdir().unwrap();
     for (name, config, args) in CASES {
         std::fs::write(dir.path().join("node.toml"), config).unwrap();
         let args = [&["--config", "node.toml"], args].concat();
-        let text = firewall(dir.path(), &args);
-        let expected = repository(&format!("node/tests/data/firewall/{name}.nft"));
+        let text = print_rules(dir.path(), &args);
+        let expected = read_repo_file(&format!("node/tests/data/firewall/{name}.nft"));
         assert_eq!(text, expected, "{name}");
-        let json = firewall(dir.path(), &[&args[..], &["--format", "json"]].concat());
-        let loaded = std::thread::spawn(move || (load("-f -", &text), load("-j -f -", &json)));
+        let json = print_rules(dir.path(), &[&args[..], &["--format", "json"]].concat());
+        let loaded =
+            std::thread::spawn(move || (load_rules("-f -", &text), load_rules("-j -f -", &json)));
         let (text, json) = loaded.join().unwrap();
         assert_eq!(text, json, "{name}: both formats have the same rules");
     }
@@ -103,13 +106,14 @@ fn ports_without_a_fixed_number_are_refused() {
     let config = "[net]\nlisten = [\"/ip4/127.0.0.1/tcp/0\"]\n";
     std::fs::write(dir.path().join("node.toml"), config).unwrap();
     let output = run(dir.path(), &["--config", "node.toml", "net", "firewall"]);
-    let problem = refused(&output, "config.invalid", 78);
+    let problem = assert_fails(&output, "config.invalid", 78);
     assert!(problem["detail"].as_str().unwrap().contains("net.listen"));
-    let open = run(dir.path(), &["net", "firewall", "--lockdown"]);
-    refused(&open, "usage", 2);
+    let without_keep = run(dir.path(), &["net", "firewall", "--lockdown"]);
+    assert_fails(&without_keep, "usage", 2);
 }
 
-/// Three banned peers, whose address the node refuses therefore.
+/// Stores bans of three peers at the address [`CLIENT`], which makes the node ban the whole
+/// address.
 fn ban_client(home: &Path) {
     std::fs::create_dir_all(home.join("data")).unwrap();
     let now_ms = Clock::system().unix_ms();
@@ -125,9 +129,10 @@ fn ban_client(home: &Path) {
     store.store_bans(&bans).unwrap();
 }
 
-/// Runs the command of the systemd unit that gives bans to the firewall, for the home of this test.
+/// Runs the script of the systemd unit that copies bans into the firewall, on the home of this
+/// test. The script is the single-quoted text in the unit file.
 fn start_bans_unit(dir: &Path) {
-    let unit = repository("deploy/systemd/palisade-bans.service");
+    let unit = read_repo_file("deploy/systemd/palisade-bans.service");
     let script = unit.split('\'').nth(1).unwrap().replace("$$", "$");
     let script = script.replace("/var/lib/private/palisade", "home");
     let binaries = Path::new(env!("CARGO_BIN_EXE_palisade")).parent().unwrap();
@@ -145,31 +150,41 @@ fn connect(port: u16) -> Result<TcpStream, ErrorKind> {
     TcpStream::connect_timeout(&address, Duration::from_secs(2)).map_err(|error| error.kind())
 }
 
-/// Opens connections from another host to a node's host that is locked down except for SSH.
+/// Connects a client's and a node's namespace, locks the node's down except for SSH, and checks
+/// which connections get through. Returns `None` if the test is skipped.
 fn connect_through_firewall(dir: &Path) -> Option<()> {
     let (client, host) = (new_namespace()?, new_namespace()?);
     let peer = format!("/proc/{}/fd/{}", std::process::id(), client.as_raw_fd());
     let link = format!("link add host type veth peer name client netns {peer}");
     let up = |name: &str, address: &str| {
-        tool("ip", &format!("address add {address}/24 dev {name}"), "");
-        tool("ip", &format!("link set {name} up"), "");
+        run_tool("ip", &format!("address add {address}/24 dev {name}"), "");
+        run_tool("ip", &format!("link set {name} up"), "");
     };
-    tool("ip", &link, "");
+    run_tool("ip", &link, "");
     up("host", HOST);
-    let rules = firewall(dir, &["--lockdown", "--keep", "tcp/22"]);
-    tool("nft", "-f -", &rules);
+    let rules = print_rules(dir, &["--lockdown", "--keep", "tcp/22"]);
+    run_tool("nft", "-f -", &rules);
     let listen = |port: u16| TcpListener::bind((HOST, port)).unwrap();
+    // The ports of the peer-to-peer network, the API, the metrics, SSH, and an unrelated service.
     let _listeners = [8640, 8645, 9464, 22, 23].map(listen);
     setns(&client, CloneFlags::CLONE_NEWNET).unwrap();
     up("client", CLIENT);
 
     let held: Vec<TcpStream> = (0..8).map(|_| connect(8640).unwrap()).collect();
     let reset = Some(ErrorKind::ConnectionRefused);
-    assert_eq!(connect(8640).err(), reset, "the ninth from one address");
+    assert_eq!(
+        connect(8640).err(),
+        reset,
+        "one address may open only 8 connections"
+    );
     for port in [8645, 9464] {
-        assert_eq!(connect(port).err(), reset, "port {port} is for the host");
+        assert_eq!(
+            connect(port).err(),
+            reset,
+            "port {port} accepts only local clients"
+        );
     }
-    assert!(connect(22).is_ok(), "SSH is never cut");
+    assert!(connect(22).is_ok(), "SSH stays open");
     assert_eq!(connect(23).err(), Some(ErrorKind::TimedOut));
 
     ban_client(&dir.join("home"));
@@ -177,8 +192,12 @@ fn connect_through_firewall(dir: &Path) -> Option<()> {
     start_bans_unit(dir);
     setns(&client, CloneFlags::CLONE_NEWNET).unwrap();
     drop(held);
-    assert_eq!(connect(8640).err(), Some(ErrorKind::TimedOut), "no answer");
-    assert!(connect(22).is_ok(), "bans are for the ports of the node");
+    assert_eq!(
+        connect(8640).err(),
+        Some(ErrorKind::TimedOut),
+        "a banned address gets no reply"
+    );
+    assert!(connect(22).is_ok(), "bans apply only to the node's ports");
     Some(())
 }
 
@@ -187,6 +206,6 @@ fn firewall_limits_connections_and_enforces_bans() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().to_owned();
     // The namespaces belong to a thread, and end with it.
-    let tried = std::thread::spawn(move || connect_through_firewall(&path));
-    let _skipped = tried.join().unwrap().is_none();
+    let handle = std::thread::spawn(move || connect_through_firewall(&path));
+    let _skipped = handle.join().unwrap().is_none();
 }

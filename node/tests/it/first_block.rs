@@ -1,9 +1,10 @@
-//! Goal: a node without a block says when its chain starts, or what is missing. Method: run one of four
-//! validators after the start of their chain, and before it.
+//! Goal: if a node has no block yet, `status --check` reports the cause: too little voting power is
+//! online, or the genesis time is in the future. Method: run one of four validators, with a genesis
+//! time in the past and in the future.
 
 use testnet::clock::wall;
 
-use crate::node::{Node, make_home_among};
+use crate::node::{Node, make_home_with_validators};
 use crate::{assert_contains, problem};
 
 const HOUR_MS: u64 = 3_600_000;
@@ -16,7 +17,7 @@ fn cause_of_a_missing_first_block_is_named() {
         (now_ms + HOUR_MS, "check.sync", "the chain starts at 2"),
     ] {
         let dir = tempfile::tempdir().unwrap();
-        make_home_among(dir.path(), 4, genesis_ms);
+        make_home_with_validators(dir.path(), 4, genesis_ms);
         let node = Node::start_in(dir, &[]);
         let checked = node.client(&["status", "--check"]);
         let problem = problem(&checked);

@@ -1,5 +1,6 @@
-//! Goal: mistakes of founders are reported before the chain starts, and all founders build the same
-//! genesis file. `cluster` starts the chain of docs/tutorials/found-a-network.md.
+//! Goal: the `genesis` commands report mistakes before the chain starts, and all founders (the
+//! initial validators) build the same genesis file from `rules.toml` and their signed entries.
+//! `tests/cluster/found_a_network.rs` also starts such a chain.
 
 use std::path::Path;
 
@@ -10,34 +11,36 @@ use protocol::units::Amount;
 use protocol::vrf::VrfSecretKey;
 use serde_json::json;
 
-use crate::{assert_contains, refused, run, run_line, stdout};
+use crate::{assert_contains, assert_fails, run, run_line, stdout};
 
-const NAME: &str = "aurora-1";
+const CHAIN_NAME: &str = "aurora-1";
 const LOCAL_GENESIS: &str = include_str!("../data/genesis.toml");
 const PEER: &str =
     "/ip4/203.0.113.7/udp/8640/quic-v1/p2p/16Uiu2HAmPLe7Mzm8TsYUubgCAW1aJoeFScxrLj8ppHFivPo97bUZ";
 
-/// Writes the entry that a founder's own host would write.
-fn enter(dir: &Path, byte: u8) -> String {
+/// Writes the entry file of a founder whose keys are derived from `seed`, as `genesis entry` would.
+/// Returns the file name.
+fn write_entry(dir: &Path, seed: u8) -> String {
     let [operator, consensus, session] =
-        [0, 50, 100].map(|more| SecretKey::from_bytes(&[byte + more; 32]).unwrap());
+        [0, 50, 100].map(|offset| SecretKey::from_bytes(&[seed + offset; 32]).unwrap());
     let keys = HostKeys {
         consensus: &consensus,
         session: &session,
-        vrf: &VrfSecretKey::from_bytes(&[byte; 32]),
+        vrf: &VrfSecretKey::from_bytes(&[seed; 32]),
     };
-    let (moniker, peer) = (format!("founder-{byte}"), "16Uiu2HAm".to_owned());
+    let (moniker, peer) = (format!("founder-{seed}"), "16Uiu2HAm".to_owned());
     let bond = Amount::pal(10_000);
-    let body = registrant(NAME, &operator).register(moniker, peer, bond, keys);
+    let body = registrant(CHAIN_NAME, &operator).register(moniker, peer, bond, keys);
     let file = json!({
         "schema": "palisade.genesis-entry/1", "peers": [],
-        "registration": hex::encode(sign_entry(NAME, body, &operator).to_bytes()),
+        "registration": hex::encode(sign_entry(CHAIN_NAME, body, &operator).to_bytes()),
     });
-    let name = format!("{byte}.json");
+    let name = format!("{seed}.json");
     std::fs::write(dir.join(&name), file.to_string()).unwrap();
     name
 }
 
+/// Runs `genesis build` on `rules.toml` and these entry files.
 fn build<'a>(
     dir: &Path,
     entries: impl IntoIterator<Item = &'a String>,
@@ -49,7 +52,7 @@ fn build<'a>(
     run(dir, &args)
 }
 
-fn change(dir: &Path, from: &str, to: &str) {
+fn replace_in_rules(dir: &Path, from: &str, to: &str) {
     let path = dir.join("rules.toml");
     let text = std::fs::read_to_string(&path).unwrap();
     assert!(text.contains(from), "{from} is not in the rules");
@@ -57,23 +60,27 @@ fn change(dir: &Path, from: &str, to: &str) {
 }
 
 #[test]
-fn summary_shows_committee_sizes() {
+fn all_founders_build_the_same_genesis() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
-    let new = ["genesis", "new", "--name", NAME];
+    let new = ["genesis", "new", "--name", CHAIN_NAME];
     assert_eq!(run(dir, &new).status.code(), Some(0));
-    refused(&run(dir, &new), "file.exists", 5);
-    let entries: Vec<String> = (1..=5).map(|byte| enter(dir, byte)).collect();
+    assert_fails(&run(dir, &new), "file.exists", 5);
+    let entries: Vec<String> = (1..=5).map(|seed| write_entry(dir, seed)).collect();
 
-    let few = refused(
+    let too_few_founders = assert_fails(
         &build(dir, &entries, "genesis.toml"),
         "genesis.founders",
         78,
     );
-    assert_contains(&few, "detail", "set k = 3 and eligible_per_seat = 1");
+    assert_contains(
+        &too_few_founders,
+        "detail",
+        "set k = 3 and eligible_per_seat = 1",
+    );
     assert!(!dir.join("genesis.toml").exists());
-    change(dir, "\nk = 5\n", "\nk = 3\n");
-    change(
+    replace_in_rules(dir, "\nk = 5\n", "\nk = 3\n");
+    replace_in_rules(
         dir,
         "\neligible_per_seat = 2\n",
         "\neligible_per_seat = 1\n",
@@ -82,19 +89,23 @@ fn summary_shows_committee_sizes() {
     assert_eq!(built.status.code(), Some(0), "{built:?}");
     assert!(stdout(&built).contains("founder-5"));
 
-    // Balances of other accounts are listed separately.
+    // The summary also lists the balances of accounts that the rules fund.
     let treasury = SecretKey::from_bytes(&[1; 32])
         .unwrap()
         .public()
         .address()
         .to_string();
-    let more = format!("[[account]]\naddress = \"{treasury}\"\nbalance = 700000000\n# [[account]]");
-    let plain = std::fs::read_to_string(dir.join("rules.toml")).unwrap();
-    change(dir, "# [[account]]", &more);
-    let rich = stdout(&build(dir, &entries, "rich.toml"));
+    let account_section =
+        format!("[[account]]\naddress = \"{treasury}\"\nbalance = 700000000\n# [[account]]");
+    let original_rules = std::fs::read_to_string(dir.join("rules.toml")).unwrap();
+    replace_in_rules(dir, "# [[account]]", &account_section);
+    let summary_with_treasury = stdout(&build(dir, &entries, "rich.toml"));
     let is_shown = |line: &str| line.contains("700 PAL") && line.contains(&treasury);
-    assert!(rich.lines().any(is_shown), "{rich}");
-    std::fs::write(dir.join("rules.toml"), plain).unwrap();
+    assert!(
+        summary_with_treasury.lines().any(is_shown),
+        "{summary_with_treasury}"
+    );
+    std::fs::write(dir.join("rules.toml"), original_rules).unwrap();
 
     // Every founder builds the same file, and `check` shows the same summary.
     let other = build(dir, entries.iter().rev(), "other.toml");
@@ -111,22 +122,24 @@ fn invalid_entries_and_rules_are_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     let wrong = run(dir, &["genesis", "new", "--name", "Aurora 1"]);
-    refused(&wrong, "config.invalid", 78);
+    assert_fails(&wrong, "config.invalid", 78);
     assert!(!dir.join("rules.toml").exists());
     assert_eq!(
-        run(dir, &["genesis", "new", "--name", NAME]).status.code(),
+        run(dir, &["genesis", "new", "--name", CHAIN_NAME])
+            .status
+            .code(),
         Some(0)
     );
-    let poor = run_line(dir, "genesis entry rules.toml --self-bond 1000PAL");
-    let problem = refused(&poor, "tx.inapplicable", 5);
+    let low_bond = run_line(dir, "genesis entry rules.toml --self-bond 1000PAL");
+    let problem = assert_fails(&low_bond, "tx.inapplicable", 5);
     assert_contains(&problem, "hint", "rules.toml --self-bond 10000PAL");
     let keyless = run_line(dir, "genesis entry rules.toml --self-bond 10000PAL");
-    let problem = refused(&keyless, "key.unknown", 3);
+    let problem = assert_fails(&keyless, "key.unknown", 3);
     assert_contains(&problem, "hint", "keys import --role operator");
-    let good = enter(dir, 1);
+    let good = write_entry(dir, 1);
 
     let text = std::fs::read_to_string(dir.join(&good)).unwrap();
-    for (name, spoilt) in [
+    for (name, invalid) in [
         (
             "changed.json",
             text.replacen("registration\":\"01", "registration\":\"02", 1),
@@ -144,38 +157,38 @@ fn invalid_entries_and_rules_are_rejected() {
         ("none.json", "nonsense".to_owned()),
         ("long.json", "x".repeat(100_000)),
     ] {
-        assert_ne!(text, spoilt, "{name}");
-        std::fs::write(dir.join(name), spoilt).unwrap();
-        let problem = refused(
+        assert_ne!(text, invalid, "{name}");
+        std::fs::write(dir.join(name), invalid).unwrap();
+        let problem = assert_fails(
             &build(dir, [&good, &name.to_owned()], "g.toml"),
             "genesis.entry",
             78,
         );
         assert_contains(&problem, "detail", name);
     }
-    refused(
+    assert_fails(
         &build(dir, [&"nofile".to_owned()], "g.toml"),
         "file.unreadable",
         3,
     );
-    let twice = refused(&build(dir, [&good, &good], "g.toml"), "genesis.entry", 78);
+    let twice = assert_fails(&build(dir, [&good, &good], "g.toml"), "genesis.entry", 78);
     assert_contains(&twice, "detail", "leave one out");
 
-    change(
+    replace_in_rules(
         dir,
         "chain_name = \"aurora-1\"",
         "chain_name = \"aurora-2\"",
     );
-    refused(&build(dir, [&good], "g.toml"), "genesis.entry", 78);
-    change(dir, "\nreveal_blocks = 10\n", "\nreveal_blocks = 1\n");
-    let rules = refused(&build(dir, [&good], "g.toml"), "config.invalid", 78);
+    assert_fails(&build(dir, [&good], "g.toml"), "genesis.entry", 78);
+    replace_in_rules(dir, "\nreveal_blocks = 10\n", "\nreveal_blocks = 1\n");
+    let rules = assert_fails(&build(dir, [&good], "g.toml"), "config.invalid", 78);
     assert_contains(&rules, "detail", "reveal_blocks");
     assert!(!dir.join("g.toml").exists());
 }
 
 /// The chain of [`LOCAL_GENESIS`] under a name that is not local.
 fn public_genesis() -> String {
-    LOCAL_GENESIS.replacen("palisade-local-demo", NAME, 1)
+    LOCAL_GENESIS.replacen("palisade-local-demo", CHAIN_NAME, 1)
 }
 
 /// Goal: founders learn when the chain starts, and how to start a node that others can reach.
@@ -214,10 +227,10 @@ fn loopback_only_listener_is_warned_about() {
         let init = format!("--home {home} init {chain} --role full {net}");
         let output = run_line(dir.path(), &init);
         assert_eq!(output.status.code(), Some(0), "{output:?}");
-        let said = String::from_utf8_lossy(&output.stderr).contains("net.listen");
-        assert_eq!(said, warned, "{net}");
+        let has_warning = String::from_utf8_lossy(&output.stderr).contains("net.listen");
+        assert_eq!(has_warning, warned, "{net}");
         let checked = run_line(dir.path(), &format!("--home {home} net check"));
-        let said = stdout(&checked).contains("net.listen");
-        assert_eq!(said, warned, "{net}");
+        let has_warning = stdout(&checked).contains("net.listen");
+        assert_eq!(has_warning, warned, "{net}");
     }
 }

@@ -1,4 +1,5 @@
-//! Goal: a home or port cannot be used by two processes, and SIGTERM ends a node with exit code 0.
+//! Goal: a node refuses to start, with a specific error, if its home or a port is in use or its
+//! sign-state is missing or belongs to another key. SIGTERM ends a node with exit code 0.
 
 use nix::sys::signal::Signal;
 use protocol::units::Height;
@@ -7,7 +8,7 @@ use storage::sign::slot::SignerIdentity;
 use storage::sign::state;
 
 use crate::node::{Node, account, home, make_home};
-use crate::{assert_contains, palisade, refused};
+use crate::{assert_contains, assert_fails, palisade};
 
 #[test]
 fn home_is_locked_by_one_process() {
@@ -16,15 +17,15 @@ fn home_is_locked_by_one_process() {
         .args(["--home", "net/nodes/alice", "node", "run"])
         .output()
         .unwrap();
-    let problem = refused(&second, "lock.held", 75);
+    let problem = assert_fails(&second, "lock.held", 75);
     assert_contains(&problem, "detail", "process");
 
-    let ids = node.client(&["account", "transfer", "client-1", "5PAL"]);
+    let transfer = node.client(&["account", "transfer", "client-1", "5PAL"]);
     assert_eq!(
-        ids.status.code(),
+        transfer.status.code(),
         Some(0),
         "{}",
-        String::from_utf8_lossy(&ids.stderr)
+        String::from_utf8_lossy(&transfer.stderr)
     );
     let shown = node.client(&["account", "show", "client-1"]);
     let account: serde_json::Value = serde_json::from_slice(&shown.stdout).unwrap();
@@ -33,6 +34,7 @@ fn home_is_locked_by_one_process() {
         "{account}"
     );
 
+    // SIGHUP must not stop the node.
     node.signal(Signal::SIGHUP);
     let socket = home(node.dir.path()).join("run/admin.sock");
     assert!(socket.exists());
@@ -42,7 +44,7 @@ fn home_is_locked_by_one_process() {
     assert!(!socket.exists());
 }
 
-/// Goal: commands for a stopped node do not use another node that has its port.
+/// Goal: commands for a stopped node do not talk to another node that listens on its port.
 #[test]
 fn commands_do_not_use_a_foreign_node() {
     let other = Node::start();
@@ -54,7 +56,8 @@ fn commands_do_not_use_a_foreign_node() {
         command.env("PALISADE__API__LISTEN", &other.api);
         command.output().unwrap()
     };
-    // Replace the development key, as in homes of real networks.
+    // All development homes have the same peer key. Generate a new one, so that the two nodes have
+    // different peer ids, as on a real network.
     let keys = home(dir.path()).join("keys");
     let peer = std::fs::read_dir(&keys)
         .unwrap()
@@ -79,15 +82,19 @@ fn commands_do_not_use_a_foreign_node() {
         &["validator", "status"],
         &["net", "peers"],
     ] {
-        let problem = refused(&run("net/nodes/alice", args), "api.unreachable", 4);
+        let problem = assert_fails(&run("net/nodes/alice", args), "api.unreachable", 4);
         assert_contains(&problem, "detail", "is not running");
     }
     let listed = run("net/nodes/alice", &["doctor", "--profile", "production"]);
     let listed = crate::stdout(&listed);
     assert!(listed.contains("is not running"), "{listed}");
-    let named = format!("http://{}", other.api);
-    let asked = run("net/nodes/alice", &["--api", &named, "status"]);
-    assert_eq!(asked.status.code(), Some(0), "who names a node means it");
+    let other_url = format!("http://{}", other.api);
+    let status_output = run("net/nodes/alice", &["--api", &other_url, "status"]);
+    assert_eq!(
+        status_output.status.code(),
+        Some(0),
+        "an explicit --api is used as given"
+    );
 }
 
 #[test]
@@ -96,13 +103,14 @@ fn occupied_port_is_reported() {
     let address = taken.local_addr().unwrap();
     let dir = tempfile::tempdir().unwrap();
     make_home(dir.path());
-    let run = |listen: &str| {
+    // Runs the node with the listener of one configuration section on the occupied port.
+    let run = |occupied: &str| {
         let mut command = palisade(dir.path());
         command.args(["--home", "net/nodes/alice", "node", "run"]);
         for section in ["API", "METRICS"] {
             let variable = format!("PALISADE__{section}__LISTEN");
             let free = "127.0.0.1:0".to_owned();
-            let address = if section == listen {
+            let address = if section == occupied {
                 address.to_string()
             } else {
                 free
@@ -111,31 +119,31 @@ fn occupied_port_is_reported() {
         }
         command.output().unwrap()
     };
-    let named = |listen: &str| {
-        let problem = refused(&run(listen), "port.taken", 4);
+    let error_detail = |section: &str| {
+        let problem = assert_fails(&run(section), "port.taken", 4);
         let detail = problem["detail"].as_str().unwrap();
         assert!(detail.contains(&address.port().to_string()), "{problem}");
         detail.to_owned()
     };
-    // The one that holds it is this very test.
+    // The error names the process that holds the port, which is this test.
     let holder = format!("pid {}", std::process::id());
-    assert!(named("API").contains(&holder));
-    assert!(named("METRICS").contains(&holder));
+    assert!(error_detail("API").contains(&holder));
+    assert!(error_detail("METRICS").contains(&holder));
     let file = home(dir.path()).join("node.toml");
     let text = std::fs::read_to_string(&file).unwrap();
-    let listen = |peer: &str| {
+    let set_peer_listener = |peer: &str| {
         std::fs::write(&file, text.replace("/ip4/127.0.0.1/tcp/0", peer)).unwrap();
     };
-    listen(&format!("/ip4/127.0.0.1/tcp/{}", address.port()));
-    assert!(named("NET").contains(&holder));
+    set_peer_listener(&format!("/ip4/127.0.0.1/tcp/{}", address.port()));
+    assert!(error_detail("NET").contains(&holder));
 
-    let datagrams = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
-    let port = datagrams.local_addr().unwrap().port();
-    listen(&format!("/ip4/127.0.0.1/udp/{port}/quic-v1"));
-    let problem = refused(&run("NET"), "port.taken", 4);
+    let udp_socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+    let port = udp_socket.local_addr().unwrap().port();
+    set_peer_listener(&format!("/ip4/127.0.0.1/udp/{port}/quic-v1"));
+    let problem = assert_fails(&run("NET"), "port.taken", 4);
     let detail = problem["detail"].as_str().unwrap();
-    let holds = format!("port {port} is taken by {holder}");
-    assert!(detail.contains(&holds), "{problem}");
+    let expected = format!("port {port} is taken by {holder}");
+    assert!(detail.contains(&expected), "{problem}");
 }
 
 /// Goal: an address that this host does not have (RFC 5737) is not reported as a port in use.
@@ -152,7 +160,7 @@ fn foreign_address_is_not_an_occupied_port() {
     for section in ["API", "METRICS"] {
         command.env(format!("PALISADE__{section}__LISTEN"), "127.0.0.1:0");
     }
-    let problem = refused(&command.output().unwrap(), "config.invalid", 78);
+    let problem = assert_fails(&command.output().unwrap(), "config.invalid", 78);
     assert_contains(&problem, "detail", "Cannot assign requested address");
 }
 
@@ -167,15 +175,16 @@ fn node_needs_a_sign_state() {
             .output()
             .unwrap()
     };
-    refused(&run(), "sign_state.missing", 75);
+    assert_fails(&run(), "sign_state.missing", 75);
 
-    // The hint for a missing one is to create it, which would be wrong for that of another key.
+    // The sign-state of another key has its own error code, because the hint for a missing
+    // sign-state (create one) would be wrong here.
     let (key, chain) = account(&dir.path().join("net"), "client-0");
     let identity = SignerIdentity {
         chain,
         public_key: key.public(),
     };
-    let slots = home(dir.path()).join("data/sign-state");
-    state::init(&OsFileSystem, &slots, identity, Height(0)).unwrap();
-    refused(&run(), "sign_state.other_key", 75);
+    let sign_state_dir = home(dir.path()).join("data/sign-state");
+    state::init(&OsFileSystem, &sign_state_dir, identity, Height(0)).unwrap();
+    assert_fails(&run(), "sign_state.other_key", 75);
 }

@@ -1,10 +1,11 @@
-//! Goal: `init` creates a home only if the genesis has the expected hash.
+//! Goal: `init` creates a home only from a genesis with the expected hash and from valid settings,
+//! and `verify receipt` checks the receipt of a job offline. No test here needs a running node.
 
 use std::os::unix::fs::{MetadataExt as _, chown};
 use std::path::Path;
 use std::process::Output;
 
-use crate::{assert_contains, problem, refused, run, run_line};
+use crate::{assert_contains, assert_fails, problem, run, run_line};
 
 const GENESIS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/genesis.toml");
 const RECEIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/receipt.json");
@@ -14,27 +15,28 @@ fn genesis_hash() -> String {
     protocol::digest::ChainId::of_genesis(&genesis).to_string()
 }
 
-/// Makes the home `h` of a full node.
-fn init(dir: &Path, hash: &str, more: &[&str]) -> Output {
+/// Runs `init` to create the home `h` of a full node.
+fn init(dir: &Path, hash: &str, extra_args: &[&str]) -> Output {
     let args = ["--home", "h", "init", "--role", "full"];
     let chain = ["--chain", GENESIS, "--genesis-hash", hash];
-    run(dir, &[&args[..], &chain, more].concat())
+    run(dir, &[&args[..], &chain, extra_args].concat())
 }
 
 #[test]
 fn wrong_genesis_hash_creates_no_home() {
     let dir = tempfile::tempdir().unwrap();
     let wrong = init(dir.path(), &"0".repeat(64), &[]);
-    let problem = refused(&wrong, "config.chain", 78);
+    let problem = assert_fails(&wrong, "config.chain", 78);
     assert_contains(&problem, "detail", "--genesis-hash");
     assert!(!dir.path().join("h").exists());
 
-    let right = || init(dir.path(), &genesis_hash(), &[]);
-    assert_eq!(right().status.code(), Some(0));
-    refused(&right(), "home.exists", 5);
+    let init_with_right_hash = || init(dir.path(), &genesis_hash(), &[]);
+    assert_eq!(init_with_right_hash().status.code(), Some(0));
+    assert_fails(&init_with_right_hash(), "home.exists", 5);
 }
 
-/// Goal: what root makes in the folder of another user belongs to that user, also if `--home` is a bare name.
+/// Goal: a home that root creates in another user's directory belongs to that user, even if
+/// `--home` is a bare name without a parent directory.
 #[test]
 fn a_new_home_belongs_to_the_owner_of_its_folder() {
     let (dir, owner) = (tempfile::tempdir().unwrap(), 12_345);
@@ -71,8 +73,8 @@ fn command_line_verifies_receipts() {
                 (&code.into(), &8.into())
             );
             assert_contains(&problem, "hint", "palisade receipt fetch");
-            let why = document["detail"].as_str().unwrap();
-            assert_contains(&problem, "detail", why);
+            let detail = document["detail"].as_str().unwrap();
+            assert_contains(&problem, "detail", detail);
         }
         (output.status.code(), document)
     };
@@ -106,61 +108,69 @@ fn missing_genesis_file_is_named() {
     let init = format!("init --chain nofile --genesis-hash {hash} --role full");
     let verify = ["verify", "receipt", RECEIPT, "--genesis", "nofile"];
     for output in [run_line(dir.path(), &init), run(dir.path(), &verify)] {
-        let problem = refused(&output, "file.unreadable", 3);
+        let problem = assert_fails(&output, "file.unreadable", 3);
         assert_contains(&problem, "detail", "nofile");
     }
 }
 
-/// Goal: a node that listens on loopback only, but has peers elsewhere, is told which setting to change.
+/// Goal: if a node listens only on loopback but has remote peers, a warning names the setting to
+/// change.
 #[test]
 fn isolated_nodes_are_warned() {
     let dir = tempfile::tempdir().unwrap();
     let peer = "/ip4/192.0.2.7/tcp/1/p2p/12D3KooWEyoppNCUx8Yx66oV9fJnriXwCcXwDDUA2kj6vnc6iDEp";
     let made = init(dir.path(), &genesis_hash(), &["--peer", peer]);
     assert_eq!(made.status.code(), Some(0));
-    let said = String::from_utf8_lossy(&made.stderr);
+    let printed = String::from_utf8_lossy(&made.stderr);
     assert!(
-        said.contains("warning") && said.contains("net.listen"),
-        "{said}"
+        printed.contains("warning") && printed.contains("net.listen"),
+        "{printed}"
     );
     let checked = run(dir.path(), &["--home", "h", "net", "check"]);
-    let said = crate::stdout(&checked);
+    let printed = crate::stdout(&checked);
     assert!(
-        said.contains("net.listen") && said.contains("ok: "),
-        "{said}"
+        printed.contains("net.listen") && printed.contains("ok: "),
+        "{printed}"
     );
 }
 
-/// Goal: whoever has no wallet learns whose balance a command is about. Method: no node has to answer.
+/// Goal: a command that falls back to a development account, because the user has no wallet, names
+/// that account on stderr. It does so before it contacts a node, so none has to run.
 #[test]
 fn development_account_is_named() {
     let dir = tempfile::tempdir().unwrap();
     let made = init(dir.path(), &genesis_hash(), &[]);
     assert_eq!(made.status.code(), Some(0));
-    let said = |options: &str| {
+    let stderr_with = |options: &str| {
         let line = format!("--home h --api http://127.0.0.1:1 {options}account show");
         let output = run_line(dir.path(), &line);
-        refused(&output, "api.unreachable", 4);
+        assert_fails(&output, "api.unreachable", 4);
         String::from_utf8_lossy(&output.stderr).into_owned()
     };
-    let named = said("");
-    assert!(named.contains("development account client-0"), "{named}");
-    let chosen = said("--key client-1 ");
-    assert!(!chosen.contains("development account"), "{chosen}");
+    let default_key = stderr_with("");
+    assert!(
+        default_key.contains("development account client-0"),
+        "{default_key}"
+    );
+    let explicit_key = stderr_with("--key client-1 ");
+    assert!(
+        !explicit_key.contains("development account"),
+        "{explicit_key}"
+    );
 }
 
 #[test]
 fn invalid_settings_create_no_home() {
     let dir = tempfile::tempdir().unwrap();
-    let bare = "/ip4/127.0.0.1/tcp/1";
-    let long = "m".repeat(500);
-    for more in [
+    let without_peer_id = "/ip4/127.0.0.1/tcp/1";
+    let long_moniker = "m".repeat(500);
+    for extra_args in [
         ["--peer", "garbage"],
-        ["--peer", bare],
-        ["--moniker", &long],
+        ["--peer", without_peer_id],
+        ["--moniker", &long_moniker],
     ] {
-        let problem = refused(&init(dir.path(), &genesis_hash(), &more), "usage", 2);
-        assert_contains(&problem, "detail", more[0]);
+        let problem = assert_fails(&init(dir.path(), &genesis_hash(), &extra_args), "usage", 2);
+        assert_contains(&problem, "detail", extra_args[0]);
         assert!(!dir.path().join("h").exists(), "something was written");
     }
 }

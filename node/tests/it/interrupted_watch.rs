@@ -1,5 +1,5 @@
-//! Goal: Ctrl-C detaches from a job and prints the command that goes on with it. Method: a node that never
-//! answers the first request.
+//! Goal: Ctrl-C stops `job watch` and prints the command that resumes watching. Method: a fake node
+//! accepts the connection but never answers.
 
 use std::net::TcpListener;
 use std::os::unix::process::ExitStatusExt as _;
@@ -13,7 +13,7 @@ use testnet::clock::poll;
 use crate::palisade;
 
 #[test]
-fn interrupted_watch_prints_how_to_go_on() {
+fn interrupted_watch_prints_how_to_resume() {
     let dir = tempfile::tempdir().unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     listener.set_nonblocking(true).unwrap();

@@ -4,61 +4,63 @@
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use crate::{assert_contains, palisade, refused, run_line};
+use crate::{assert_contains, assert_fails, palisade, run_line};
 
-fn password(dir: &Path, mode: u32) {
+/// Writes the password file `pw` with these permissions.
+fn write_password_file(dir: &Path, mode: u32) {
     let path = dir.join("pw");
     std::fs::write(&path, "secret\n").unwrap();
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(mode)).unwrap();
 }
 
-const NEW: &str = "--home h --password-file pw keys new --role session";
+const NEW_SESSION_KEY: &str = "--home h --password-file pw keys new --role session";
 
 #[test]
-fn modes_are_checked_and_set() {
+fn file_permissions_are_checked_and_set() {
     let dir = tempfile::tempdir().unwrap();
-    password(dir.path(), 0o644);
-    refused(&run_line(dir.path(), NEW), "key.mode", 6);
+    write_password_file(dir.path(), 0o644);
+    assert_fails(&run_line(dir.path(), NEW_SESSION_KEY), "key.mode", 6);
     assert!(!dir.path().join("h").exists(), "nothing was written");
 
-    password(dir.path(), 0o600);
-    assert_eq!(run_line(dir.path(), NEW).status.code(), Some(0));
+    write_password_file(dir.path(), 0o600);
+    assert_eq!(run_line(dir.path(), NEW_SESSION_KEY).status.code(), Some(0));
     let file = dir.path().join("h/keys/session-main.json");
     let mode = |path: &Path| std::fs::metadata(path).unwrap().permissions().mode() & 0o777;
     assert_eq!((mode(&file), mode(file.parent().unwrap())), (0o600, 0o700));
-    refused(&run_line(dir.path(), NEW), "key.exists", 6);
+    assert_fails(&run_line(dir.path(), NEW_SESSION_KEY), "key.exists", 6);
 
     std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o604)).unwrap();
-    refused(&run_line(dir.path(), "--home h keys list"), "key.mode", 6);
+    assert_fails(&run_line(dir.path(), "--home h keys list"), "key.mode", 6);
 }
 
-const PASSWD: &str = "--home h --password-file pw keys passwd main --new-password-file pw";
+const CHANGE_PASSWORD: &str = "--home h --password-file pw keys passwd main --new-password-file pw";
 
 #[test]
 fn wrong_password_changes_nothing() {
     let dir = tempfile::tempdir().unwrap();
-    password(dir.path(), 0o600);
-    assert_eq!(run_line(dir.path(), NEW).status.code(), Some(0));
+    write_password_file(dir.path(), 0o600);
+    assert_eq!(run_line(dir.path(), NEW_SESSION_KEY).status.code(), Some(0));
     let file = dir.path().join("h/keys/session-main.json");
     let before = std::fs::read(&file).unwrap();
     std::fs::write(dir.path().join("pw"), "other").unwrap();
-    refused(&run_line(dir.path(), PASSWD), "key.password", 6);
+    assert_fails(&run_line(dir.path(), CHANGE_PASSWORD), "key.password", 6);
     assert_eq!(std::fs::read(&file).unwrap(), before);
 }
 
-/// Goal: one password opens all keys of a node at its next start, also those of a rotation.
+/// Goal: the password cannot be changed during a key rotation, because one password must open both
+/// the current and the pending keys at the next start.
 #[test]
-fn a_rotation_keeps_the_password() {
+fn password_cannot_change_during_a_rotation() {
     let dir = tempfile::tempdir().unwrap();
-    password(dir.path(), 0o600);
-    assert_eq!(run_line(dir.path(), NEW).status.code(), Some(0));
+    write_password_file(dir.path(), 0o600);
+    assert_eq!(run_line(dir.path(), NEW_SESSION_KEY).status.code(), Some(0));
     let keys = dir.path().join("h/keys");
     let file = keys.join("session-main.json");
     std::fs::create_dir(keys.join("next")).unwrap();
     std::fs::copy(&file, keys.join("next/session-main.json")).unwrap();
-    refused(&run_line(dir.path(), PASSWD), "key.rotating", 6);
+    assert_fails(&run_line(dir.path(), CHANGE_PASSWORD), "key.rotating", 6);
     std::fs::remove_dir_all(keys.join("next")).unwrap();
-    assert_eq!(run_line(dir.path(), PASSWD).status.code(), Some(0));
+    assert_eq!(run_line(dir.path(), CHANGE_PASSWORD).status.code(), Some(0));
 }
 
 #[test]
@@ -71,52 +73,53 @@ fn new_key_needs_a_password() {
         .env("PASSWORD", "x")
         .output()
         .unwrap();
-    refused(&output, "key.password_missing", 6);
+    assert_fails(&output, "key.password_missing", 6);
 }
 
 #[test]
 fn mnemonic_restores_a_wallet() {
     let dir = tempfile::tempdir().unwrap();
-    password(dir.path(), 0o600);
-    let new = |home: &str, verb: &str| {
+    write_password_file(dir.path(), 0o600);
+    let run_keys = |home: &str, verb: &str| {
         let line = format!("--home {home} --output json --password-file pw keys {verb}");
         let output = run_line(dir.path(), &line);
         serde_json::from_slice::<serde_json::Value>(&output.stdout).unwrap()
     };
-    let made = new("a", "new --role wallet");
+    let created = run_keys("a", "new --role wallet");
     let words = dir.path().join("words");
-    std::fs::write(&words, made["mnemonic"].as_str().unwrap()).unwrap();
+    std::fs::write(&words, created["mnemonic"].as_str().unwrap()).unwrap();
     std::fs::set_permissions(&words, std::fs::Permissions::from_mode(0o600)).unwrap();
-    let again = new("b", "import --role wallet --mnemonic-file words");
-    assert_eq!(made["address"], again["address"]);
-    assert!(again["mnemonic"].is_null());
+    let restored = run_keys("b", "import --role wallet --mnemonic-file words");
+    assert_eq!(created["address"], restored["address"]);
+    assert!(restored["mnemonic"].is_null());
 }
 
 #[test]
 fn raw_private_key_is_imported() {
     let dir = tempfile::tempdir().unwrap();
-    password(dir.path(), 0o600);
+    write_password_file(dir.path(), 0o600);
     let key = protocol::keys::SecretKey::from_bytes(&[7; 32]).unwrap();
     let raw = dir.path().join("raw");
     std::fs::write(&raw, format!("0x{}\n", "07".repeat(32))).unwrap();
     let import = "--home h --output json --password-file pw keys import --role wallet";
     let line = format!("{import} --private-key-file raw");
     std::fs::set_permissions(&raw, std::fs::Permissions::from_mode(0o644)).unwrap();
-    refused(&run_line(dir.path(), &line), "key.mode", 6);
+    assert_fails(&run_line(dir.path(), &line), "key.mode", 6);
     std::fs::set_permissions(&raw, std::fs::Permissions::from_mode(0o600)).unwrap();
     let output = run_line(dir.path(), &line);
     let imported: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!(imported["public_key"], key.public().to_string());
 }
 
-/// Goal: whoever moves a node learns how its other keys come along.
+/// Goal: a session key cannot be exported, and the error tells the operator which file to copy
+/// instead.
 #[test]
 fn export_of_a_session_key_names_its_file() {
     let dir = tempfile::tempdir().unwrap();
-    password(dir.path(), 0o600);
-    assert_eq!(run_line(dir.path(), NEW).status.code(), Some(0));
+    write_password_file(dir.path(), 0o600);
+    assert_eq!(run_line(dir.path(), NEW_SESSION_KEY).status.code(), Some(0));
     let export = "--home h keys export main --role session --to x";
-    let problem = refused(&run_line(dir.path(), export), "usage", 2);
+    let problem = assert_fails(&run_line(dir.path(), export), "usage", 2);
     assert_contains(&problem, "hint", "copy h/keys/session-main.json");
 }
 
@@ -124,19 +127,19 @@ fn export_of_a_session_key_names_its_file() {
 #[test]
 fn invalid_names_and_missing_files_are_reported() {
     let dir = tempfile::tempdir().unwrap();
-    password(dir.path(), 0o600);
-    let named = run_line(dir.path(), &format!("{NEW} --name ../x"));
-    let problem = refused(&named, "usage", 2);
+    write_password_file(dir.path(), 0o600);
+    let named = run_line(dir.path(), &format!("{NEW_SESSION_KEY} --name ../x"));
+    let problem = assert_fails(&named, "usage", 2);
     assert_contains(&problem, "hint", "palisade keys new");
 
-    let absent = NEW.replace("pw", "nope");
+    let absent = NEW_SESSION_KEY.replace("pw", "nope");
     for line in [
         absent.as_str(),
         "keys import --role wallet --mnemonic-file nope",
         "keys import --role wallet --keystore nope",
         "keys import --role wallet --private-key-file nope",
     ] {
-        let problem = refused(&run_line(dir.path(), line), "file.unreadable", 3);
+        let problem = assert_fails(&run_line(dir.path(), line), "file.unreadable", 3);
         assert_contains(&problem, "detail", "nope");
     }
 }

@@ -1,10 +1,13 @@
-//! Goal: the start time of a node does not depend on the length of the chain, and all blocks are
-//! served. Method: start a node on a short and a long generated chain and count the blocks that it
-//! reads. Then do the same with a home from a release without a chain index, and with a new home that joins a
-//! chain of 5,000 blocks.
+//! Goal: the start time of a node does not depend on the length of the chain, and the API serves
+//! its whole history. Method: start a node on a short and a long generated chain and count the
+//! blocks that it reads. Further tests cover a home without a chain index, a damaged block, and a
+//! new node that joins a chain of 5,000 blocks from a snapshot.
 //!
-//! The last test also measures how long a join takes: `PALISADE_TEST_BLOCKS` and `PALISADE_TEST_ACCOUNTS` set the size
-//! of the chain (docs/scaling.md).
+//! A generated chain has a transfer in every 50th block, and in every 500th a job that the next
+//! block cancels. The account `faucet` signs all of these transactions.
+//!
+//! The last test also measures how long joining takes. `PALISADE_TEST_BLOCKS` and
+//! `PALISADE_TEST_ACCOUNTS` set the size of its chain (docs/scaling.md).
 
 #[path = "../../../testnet/examples/make_chain/chain.rs"]
 mod chain;
@@ -22,30 +25,35 @@ use testnet::files::NetDir;
 use crate::node::{Node, home, make_home_of_age};
 use crate::{pages, run};
 
-/// A start looks at the signers of the last hundred blocks, and at those that are made meanwhile.
-const READ_MAX: u64 = 150;
-/// Default length of the chain that a node joins. Its node soon reaches height 5,000, of which it writes a snapshot.
+/// Maximum number of blocks that a node may read at start: the last hundred, whose signers it
+/// needs, and a margin for those that are committed meanwhile.
+const BLOCKS_READ_MAX: u64 = 150;
+/// Default length of the chain that a node joins. The serving node soon reaches height 5,000, at
+/// which it writes a snapshot.
 const JOINED_BLOCKS: u64 = 4_998;
 /// Default number of accounts of that chain. Their rows fill several chunks of a snapshot.
 const JOINED_ACCOUNTS: u64 = 10_000;
 /// Time from one block to the next on a local chain.
 const BLOCK_MS: u64 = 500;
-const PATIENCE: Duration = Duration::from_secs(60);
+/// First byte of the database keys of the chain index (`storage::chain_index`).
+const CHAIN_INDEX_PREFIX: u8 = 0xF3;
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The number in an environment variable, if it is set.
-fn number_of(variable: &str, default: u64) -> u64 {
+/// The number in an environment variable, or `default` if the variable is not set.
+fn env_number(variable: &str, default: u64) -> u64 {
     std::env::var(variable).map_or(default, |text| text.parse().unwrap())
 }
 
-/// The transaction of the first block that holds one, as the index knows it.
+/// The first transfer of the chain, looked up by its id in the chain index.
 fn first_transfer(node: &Node) -> Value {
     let block = node.json("/v1/blocks/50");
     let id = block["txs"][0].as_str().unwrap();
     node.json(&format!("/v1/tx/{id}"))
 }
 
-/// A prefix of 24 digits is no height, even if it has no letters.
-fn ids_are_found_by_their_first_digits(node: &Node, job: &str) {
+/// Asserts that a block and a job are found by their full id and by its first 24 hex digits. Such a
+/// prefix must not be taken for a height, even if it has no letters.
+fn assert_ids_are_found_by_prefix(node: &Node, job: &str) {
     let block = node.json("/v1/blocks/50");
     let id = block["id"].as_str().unwrap();
     for digits in [24, 64] {
@@ -61,15 +69,15 @@ fn ids_are_found_by_their_first_digits(node: &Node, job: &str) {
     }
 }
 
-/// The path of the list of transactions of the account that has signed all of them.
+/// The API path that lists the transactions of `faucet`.
 fn txs_path(node: &Node) -> String {
     let (key, _) = node.account("faucet");
     format!("/v1/accounts/{}/txs", key.public().address())
 }
 
-/// The signer of all transactions has each of them in its list, over several pages, and the recipient of the
-/// newest transfer has that, too.
-fn accounts_have_their_transactions(node: &Node, blocks: u64) {
+/// Asserts that the paginated list of `faucet` has all transactions of the chain, and that the list
+/// of the newest recipient has its transfer.
+fn assert_accounts_list_their_transactions(node: &Node, blocks: u64) {
     let path = txs_path(node);
     let (mut listed, mut query) = (Vec::new(), "?limit=20".to_owned());
     loop {
@@ -94,18 +102,19 @@ fn accounts_have_their_transactions(node: &Node, blocks: u64) {
     assert_eq!(received["txs"], json!([newest]));
 }
 
-fn a_list_that_starts_above_the_tip_has_the_newest_blocks(node: &Node) {
+fn assert_list_from_above_the_tip_is_not_empty(node: &Node) {
     let page = node.json("/v1/blocks?limit=3&after=999999999");
     assert_eq!(page["blocks"].as_array().unwrap().len(), 3, "{page}");
 }
 
-fn of_length(blocks: u64) -> tempfile::TempDir {
-    with_accounts(blocks, 0)
+fn home_with_chain(blocks: u64) -> tempfile::TempDir {
+    home_with_chain_and_accounts(blocks, 0)
 }
 
-fn with_accounts(blocks: u64, accounts: u64) -> tempfile::TempDir {
+/// Creates a home with a generated chain of this many blocks and additional accounts.
+fn home_with_chain_and_accounts(blocks: u64, accounts: u64) -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
-    // Headers are at least a millisecond apart, and those in the future would wait for their time.
+    // Block times must increase and must not lie in the future, so the genesis is dated back.
     make_home_of_age(dir.path(), Duration::from_millis(BLOCK_MS * blocks));
     let net = NetDir::at(dir.path().join("net"));
     chain::make(&net, "alice", blocks, accounts).unwrap();
@@ -115,35 +124,35 @@ fn with_accounts(blocks: u64, accounts: u64) -> tempfile::TempDir {
 #[test]
 fn start_reads_a_bounded_number_of_blocks() {
     for blocks in [200, 1_050] {
-        let node = Node::start_in(of_length(blocks), &[]);
+        let node = Node::start_in(home_with_chain(blocks), &[]);
         assert!(node.started["height"].as_u64().unwrap() >= blocks);
         assert_eq!(node.get("/readyz").0, 200);
         let transfer = first_transfer(&node);
         assert_eq!(transfer["height"], 50);
         assert_eq!(transfer["result"], json!({"applied": true}));
-        accounts_have_their_transactions(&node, blocks);
+        assert_accounts_list_their_transactions(&node, blocks);
         if blocks > 500 {
             let jobs = node.json("/v1/jobs");
             let states = jobs["jobs"].as_array().unwrap().iter();
             let states: Vec<_> = states.map(|job| job["state"].as_str().unwrap()).collect();
-            // The record of the one before it has left the state.
+            // The record of the earlier job has been deleted from the state.
             assert_eq!(states, ["cancelled"]);
             let job = jobs["jobs"][0]["id"].as_str().unwrap();
             let receipt = node.json(&format!("/v1/jobs/{job}/receipt"));
             assert!(receipt.is_object(), "{receipt}");
-            ids_are_found_by_their_first_digits(&node, job);
+            assert_ids_are_found_by_prefix(&node, job);
         }
         let read = node.started["blocks_read"].as_u64().unwrap();
-        assert!(read <= READ_MAX, "{read} of {blocks} blocks read");
+        assert!(read <= BLOCKS_READ_MAX, "{read} of {blocks} blocks read");
     }
 }
 
 #[test]
 fn missing_chain_index_is_built() {
-    let dir = of_length(200);
+    let dir = home_with_chain(200);
     let kv = SledKv::open(&home(dir.path()).join("data/state")).unwrap();
     let mut batch = Batch::new();
-    kv.scan(&[0xF3], &mut |key, _| {
+    kv.scan(&[CHAIN_INDEX_PREFIX], &mut |key, _| {
         batch.delete(key.to_vec()).unwrap();
         Flow::Continue(())
     })
@@ -151,11 +160,11 @@ fn missing_chain_index_is_built() {
     kv.commit(&batch).unwrap();
     drop(kv);
     let node = Node::start_in(dir, &[]);
-    // Until then, a list would lack transactions.
+    // The route fails until the index is built, because its list would be incomplete.
     let built = || (node.get(&txs_path(&node)).0 == 200).then_some(());
-    poll(PATIENCE, built).expect("the index is built");
-    accounts_have_their_transactions(&node, 200);
-    a_list_that_starts_above_the_tip_has_the_newest_blocks(&node);
+    poll(TIMEOUT, built).expect("the index is built");
+    assert_accounts_list_their_transactions(&node, 200);
+    assert_list_from_above_the_tip_is_not_empty(&node);
     assert_eq!(first_transfer(&node)["status"], "included");
 }
 
@@ -176,10 +185,11 @@ fn damage_block(node: &Node, id: &str) {
     assert!(damaged);
 }
 
-/// Goal: no transaction is left out of a list because the disk has lost its block.
+/// Goal: a list of transactions ends before a damaged block and then reports an error, instead of
+/// silently skipping the block.
 #[test]
 fn lists_do_not_skip_lost_blocks() {
-    let node = Node::start_in(of_length(200), &[]);
+    let node = Node::start_in(home_with_chain(200), &[]);
     let lost = node.json("/v1/blocks/100");
     damage_block(&node, lost["id"].as_str().unwrap());
     let path = txs_path(&node);
@@ -192,8 +202,8 @@ fn lists_do_not_skip_lost_blocks() {
     assert!(status == 503 && text.contains("check.sync"), "{text}");
 }
 
-/// Creates the home of a node without validator keys that joins the chain of another one, with a checkpoint at this
-/// height. Returns its password file.
+/// Creates the home of a full node that joins the chain of `server`, with the block at `height` as
+/// its trusted checkpoint. Returns the path of its password file.
 fn make_joining_home(dir: &Path, server: &Node, height: u64) -> String {
     let password = dir.join("password");
     std::fs::write(&password, "secret").unwrap();
@@ -234,33 +244,37 @@ fn make_joining_home(dir: &Path, server: &Node, height: u64) -> String {
     password.to_owned()
 }
 
-/// The longest delay of the blocks after a snapshot's, in milliseconds: the time since the block before, less that of
-/// the last block before the snapshot.
+/// How much writing the snapshot delayed a block, in milliseconds: the longest block interval after
+/// height `snapshot`, minus the interval just before it.
 fn longest_delay_ms(server: &Node, snapshot: u64) -> u64 {
     let time = |height: u64| {
         let block = server.json(&format!("/v1/blocks/{height}"));
         block["time_ms"].as_u64().unwrap()
     };
-    let step = |height: u64| time(height) - time(height - 1);
+    let interval = |height: u64| time(height) - time(height - 1);
     let last = server.json("/v1/status")["height"].as_u64().unwrap();
-    let longest = (snapshot + 1..=last).map(step).max().unwrap_or_default();
-    longest.saturating_sub(step(snapshot))
+    let longest = (snapshot + 1..=last)
+        .map(interval)
+        .max()
+        .unwrap_or_default();
+    longest.saturating_sub(interval(snapshot))
 }
 
 #[test]
 fn a_node_joins_a_long_chain_by_a_snapshot() {
-    let blocks = number_of("PALISADE_TEST_BLOCKS", JOINED_BLOCKS);
-    let accounts = number_of("PALISADE_TEST_ACCOUNTS", JOINED_ACCOUNTS);
-    let server = Node::start_in(with_accounts(blocks, accounts), &[]);
+    let blocks = env_number("PALISADE_TEST_BLOCKS", JOINED_BLOCKS);
+    let accounts = env_number("PALISADE_TEST_ACCOUNTS", JOINED_ACCOUNTS);
+    let server = Node::start_in(home_with_chain_and_accounts(blocks, accounts), &[]);
+    // Nodes write a snapshot every 1,000 blocks.
     let snapshot = blocks.next_multiple_of(1_000);
     let written = || {
         let metric = "palisade_storage_snapshots_total{outcome=\"written\"} 1";
-        let certifies = server.get(&format!("/v1/blocks/{}", snapshot + 2)).0 == 200;
-        (certifies && server.scrape().contains(metric)).then_some(())
+        let has_later_blocks = server.get(&format!("/v1/blocks/{}", snapshot + 2)).0 == 200;
+        (has_later_blocks && server.scrape().contains(metric)).then_some(())
     };
-    poll(PATIENCE, written).expect("a snapshot is written");
+    poll(TIMEOUT, written).expect("a snapshot is written");
     let delay_ms = longest_delay_ms(&server, snapshot);
-    pages::all_are_whole(&server);
+    pages::assert_all_pages_are_complete(&server);
     let dir = tempfile::tempdir().unwrap();
     let password = make_joining_home(dir.path(), &server, blocks - 98);
     let variables = [
@@ -271,7 +285,7 @@ fn a_node_joins_a_long_chain_by_a_snapshot() {
     let clock = Stopwatch::start();
     let node = Node::start_in(dir, &variables);
     let synced = || (node.json("/v1/status")["sync"]["state"] == "synced").then_some(());
-    poll(PATIENCE, synced).expect("it is synced");
+    poll(TIMEOUT, synced).expect("the new node syncs");
     eprintln!(
         "joined a chain of {snapshot} blocks and {accounts} accounts in {:.1} s, with {} MiB at most; its peer has {} \
          MiB, and its snapshot delayed a block by {delay_ms} ms at most",
@@ -282,11 +296,11 @@ fn a_node_joins_a_long_chain_by_a_snapshot() {
     let height = node.started["height"].as_u64().unwrap();
     assert!(height >= snapshot, "{height}");
     let read = node.started["blocks_read"].as_u64().unwrap();
-    assert!(read <= READ_MAX, "{read} blocks read");
+    assert!(read <= BLOCKS_READ_MAX, "{read} blocks read");
     let (status, text) = node.get("/v1/blocks/50");
     assert!(status == 404 && text.contains("block.pruned"), "{text}");
     let path = format!("/v1/blocks/{}", height + 3);
     let follows = || (node.get(&path).0 == 200).then(|| node.json(&path));
-    let block = poll(PATIENCE, follows).expect("it follows the chain");
+    let block = poll(TIMEOUT, follows).expect("the new node follows the chain");
     assert_eq!(block["id"], server.json(&path)["id"]);
 }

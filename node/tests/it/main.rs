@@ -51,7 +51,7 @@ mod tls_client;
 use std::path::Path;
 use std::process::{Command, Output};
 
-/// A command of the binary, without environment variables that would affect it.
+/// A `palisade` command that runs in `dir`, isolated from the home and credentials of the user.
 fn palisade(dir: &Path) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_palisade"));
     command
@@ -79,28 +79,30 @@ fn stdout(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// A file of the repository.
-fn repository(path: &str) -> String {
+/// Reads a file, given by its path from the root of the repository.
+fn read_repo_file(path: &str) -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path);
     std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// The problem line that ends stderr.
+/// Parses the last line of stderr as a problem, the JSON error report with `code`, `detail` and
+/// `hint` that every failed command prints.
 fn problem(output: &Output) -> serde_json::Value {
     let text = String::from_utf8_lossy(&output.stderr);
     let last = text.lines().last().unwrap_or_default();
     serde_json::from_str(last).unwrap_or_else(|_| panic!("no problem line ends stderr: {text}"))
 }
 
-/// Asserts that a text of a JSON document contains this part.
+/// Asserts that the string field `key` of a JSON document contains `part`.
 #[track_caller]
 fn assert_contains(document: &serde_json::Value, key: &str, part: &str) {
     let text = document[key].as_str().unwrap_or_default();
     assert!(text.contains(part), "{document}");
 }
 
-/// Asserts how a command failed: its code, its exit, and that stdout stayed empty.
-fn refused(output: &Output, code: &str, exit: i32) -> serde_json::Value {
+/// Asserts that a command failed with this error code and exit code, and printed nothing on stdout.
+/// Returns its [`problem`].
+fn assert_fails(output: &Output, code: &str, exit: i32) -> serde_json::Value {
     let problem = problem(output);
     assert_eq!(problem["code"], code, "{problem}");
     assert_eq!(problem["exit_code"], exit, "{problem}");

@@ -4,21 +4,22 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 
 use crate::node::{HOST, Node};
 
-fn ask(node: &Node, method: &str, path: &str, headers: &str, body: &[u8]) -> (u16, String) {
-    node.ask_from(HOST, method, path, headers, body)
+fn send(node: &Node, method: &str, path: &str, headers: &str, body: &[u8]) -> (u16, String) {
+    node.request_from(HOST, method, path, headers, body)
 }
 
-/// Asks for the price of a job.
+/// Requests a price estimate for a job.
 fn estimate(node: &Node, source: &str, body: &str) -> (u16, String) {
     let length = body.len();
     let headers = format!("Content-Type: application/json\r\nContent-Length: {length}\r\n");
     let path = "/v1/jobs/estimate";
-    node.ask_from(source, "POST", path, &headers, body.as_bytes())
+    node.request_from(source, "POST", path, &headers, body.as_bytes())
 }
 
-fn refused(answer: (u16, String), status: u16, code: &str) {
-    let (found, text) = answer;
-    assert_eq!(found, status, "{text}");
+/// Asserts the status and the error code of a response, and that its body is a problem document.
+fn assert_error(response: (u16, String), status: u16, code: &str) {
+    let (actual_status, text) = response;
+    assert_eq!(actual_status, status, "{text}");
     assert!(text.contains(&format!("\"code\":\"{code}\"")), "{text}");
     assert!(
         text.to_ascii_lowercase()
@@ -27,16 +28,16 @@ fn refused(answer: (u16, String), status: u16, code: &str) {
     );
 }
 
-fn heads_too_large_are_refused(node: &Node) {
-    let with = |headers: &str| ask(node, "GET", "/v1/status", headers, b"");
+fn assert_oversized_headers_are_rejected(node: &Node) {
+    let get_with = |headers: &str| send(node, "GET", "/v1/status", headers, b"");
     let long = |bytes: usize| format!("X-Long: {}\r\n", "a".repeat(bytes));
-    assert_eq!(with(&long(15_000)).0, 200);
-    refused(with(&long(17_000)), 431, "api.head_too_large");
+    assert_eq!(get_with(&long(15_000)).0, 200);
+    assert_error(get_with(&long(17_000)), 431, "api.head_too_large");
     let many: String = (0..65).map(|n| format!("X-{n}: a\r\n")).collect();
-    refused(with(&many), 431, "api.head_too_large");
+    assert_error(get_with(&many), 431, "api.head_too_large");
 }
 
-fn malformed_parameters_are_refused(node: &Node) {
+fn assert_malformed_parameters_are_rejected(node: &Node) {
     assert_eq!(node.get("/v1/models?limit=%31").0, 200);
     for query in [
         "jobs?after=zz",
@@ -44,54 +45,60 @@ fn malformed_parameters_are_refused(node: &Node) {
         "models?limit=%3",
         "models?limit=9223372036854775808",
     ] {
-        refused(node.get(&format!("/v1/{query}")), 400, "api.bad_request");
+        assert_error(node.get(&format!("/v1/{query}")), 400, "api.bad_request");
     }
-    refused(node.get("/v1/blocks/99999"), 404, "block.unknown");
-    refused(node.get("/v1/accounts/pal1x"), 400, "account.malformed");
-    refused(node.get("/v1/accounts/pal1x/txs"), 400, "account.malformed");
+    assert_error(node.get("/v1/blocks/99999"), 404, "block.unknown");
+    assert_error(node.get("/v1/accounts/pal1x"), 400, "account.malformed");
+    assert_error(node.get("/v1/accounts/pal1x/txs"), 400, "account.malformed");
 }
 
 #[test]
-fn requests_are_checked_in_order() {
+fn malformed_requests_get_the_documented_errors() {
     let node = Node::start();
     assert_eq!(node.get("/v1/status").0, 200);
     assert_eq!(node.get("/livez").0, 200);
-    refused(node.get("/v1/nothing"), 404, "api.not_found");
-    refused(node.get("/metrics"), 404, "api.not_found");
-    refused(node.get("/v1/admin/bans"), 404, "api.not_found");
-    refused(node.get("/v1/%73tatus"), 400, "api.bad_request");
-    refused(node.get("//v1/status"), 400, "api.bad_request");
-    refused(node.get("/v1/../v1/status"), 400, "api.bad_request");
+    assert_error(node.get("/v1/nothing"), 404, "api.not_found");
+    assert_error(node.get("/metrics"), 404, "api.not_found");
+    assert_error(node.get("/v1/admin/bans"), 404, "api.not_found");
+    assert_error(node.get("/v1/%73tatus"), 400, "api.bad_request");
+    assert_error(node.get("//v1/status"), 400, "api.bad_request");
+    assert_error(node.get("/v1/../v1/status"), 400, "api.bad_request");
     let absolute = node.get("http://evil/v1/status");
-    refused(absolute, 400, "api.bad_request");
+    assert_error(absolute, 400, "api.bad_request");
     let foreign = "GET /v1/status HTTP/1.1\r\nHost: evil.example\r\nConnection: close\r\n\r\n";
-    refused(node.raw(foreign), 421, "api.host");
-    let deletion = ask(&node, "DELETE", "/v1/status", "", b"");
-    refused(deletion, 405, "api.method");
+    assert_error(node.send_raw(foreign), 421, "api.host");
+    let deletion = send(&node, "DELETE", "/v1/status", "", b"");
+    assert_error(deletion, 405, "api.method");
 
-    heads_too_large_are_refused(&node);
-    malformed_parameters_are_refused(&node);
+    assert_oversized_headers_are_rejected(&node);
+    assert_malformed_parameters_are_rejected(&node);
 
-    let post = |headers: &str, body: &[u8]| ask(&node, "POST", "/v1/tx", headers, body);
-    refused(post("", b""), 411, "api.length_required");
+    let post = |headers: &str, body: &[u8]| send(&node, "POST", "/v1/tx", headers, body);
+    assert_error(post("", b""), 411, "api.length_required");
     let chunked = post("Transfer-Encoding: chunked\r\n", b"0\r\n\r\n");
-    refused(chunked, 411, "api.length_required");
+    assert_error(chunked, 411, "api.length_required");
     let long = post("Content-Length: 99999999\r\n", b"");
-    refused(long, 413, "api.body_too_large");
-    let typed = "Content-Type: application/octet-stream\r\nContent-Length: 3\r\n";
-    refused(post(typed, b"abc"), 400, "tx.malformed");
-    let get_with_body = ask(&node, "GET", "/v1/status", "Content-Length: 3\r\n", b"abc");
-    refused(get_with_body, 413, "api.body_too_large");
+    assert_error(long, 413, "api.body_too_large");
+    let content_type = "Content-Type: application/octet-stream\r\nContent-Length: 3\r\n";
+    assert_error(post(content_type, b"abc"), 400, "tx.malformed");
+    let get_with_body = send(&node, "GET", "/v1/status", "Content-Length: 3\r\n", b"abc");
+    assert_error(get_with_body, 413, "api.body_too_large");
 
     let zero = "0".repeat(64);
-    refused(node.get(&format!("/v1/jobs/{zero}")), 404, "job.unknown");
-    refused(node.get(&format!("/v1/blobs/{zero}")), 404, "blob.missing");
+    assert_error(node.get(&format!("/v1/jobs/{zero}")), 404, "job.unknown");
+    assert_error(node.get(&format!("/v1/blobs/{zero}")), 404, "blob.missing");
     let model = node.get(&format!("/v1/models/{zero}"));
-    refused(model, 404, "model.unknown");
+    assert_error(model, 404, "model.unknown");
     let validator = node.get("/v1/validators/palval1x");
-    refused(validator, 404, "validator.unknown");
-    let put = ask(&node, "PUT", &format!("/v1/blobs/{zero}"), typed, b"abc");
-    refused(put, 401, "auth.required");
+    assert_error(validator, 404, "validator.unknown");
+    let put = send(
+        &node,
+        "PUT",
+        &format!("/v1/blobs/{zero}"),
+        content_type,
+        b"abc",
+    );
+    assert_error(put, 401, "auth.required");
     assert_eq!(node.stop(), Some(0));
 }
 
@@ -101,7 +108,7 @@ fn requests_are_checked_in_order() {
 fn request_smuggling_is_rejected() {
     let node = Node::shared();
     let length = |text: &str| format!("Content-Length:{text}\r\n");
-    let (two, typed) = (length(" 2"), "Content-Type: application/json\r\n");
+    let (two, content_type) = (length(" 2"), "Content-Type: application/json\r\n");
     let heads = [
         format!("{two}Transfer-Encoding: chunked\r\n"),
         format!("{two}{}", length(" 3")),
@@ -116,24 +123,26 @@ fn request_smuggling_is_rejected() {
     ];
     for head in heads {
         let request = format!(
-            "POST /v1/jobs/estimate HTTP/1.1\r\nHost: {0}\r\n{typed}{head}\r\n{{}}\
+            "POST /v1/jobs/estimate HTTP/1.1\r\nHost: {0}\r\n{content_type}{head}\r\n{{}}\
              GET /v1/genesis HTTP/1.1\r\nHost: {0}\r\nConnection: close\r\n\r\n",
             node.api
         );
         let mut stream = node.connect("127.5.0.1");
         stream.write_all(request.as_bytes()).unwrap();
-        let mut answer = Vec::new();
-        // A server that closes with unread bytes resets; what came before counts.
-        drop(stream.read_to_end(&mut answer));
-        let text = String::from_utf8_lossy(&answer);
+        let mut response = Vec::new();
+        // A server that closes with unread data resets the connection, so a read error is expected.
+        // The bytes received before it are the response.
+        drop(stream.read_to_end(&mut response));
+        let text = String::from_utf8_lossy(&response);
         assert!(text.starts_with("HTTP/1.1 4"), "{head:?}: {text}");
         assert!(!text.contains("chain_name"), "{head:?}: {text}");
     }
-    let nowhere = "GET /v1/status HTTP/1.1\r\nConnection: close\r\n\r\n";
-    assert_eq!(node.raw(nowhere).0, 400);
+    let without_host = "GET /v1/status HTTP/1.1\r\nConnection: close\r\n\r\n";
+    assert_eq!(node.send_raw(without_host).0, 400);
 }
 
-/// A reader of events that has seen a later block than the node has is told so.
+/// A client that resumes an event stream from a height that the node has not reached gets a
+/// `behind` event.
 #[test]
 fn a_resumed_stream_names_the_height_of_a_node_that_is_behind() {
     let node = Node::shared();
@@ -151,49 +160,51 @@ fn a_resumed_stream_names_the_height_of_a_node_that_is_behind() {
     assert!(data.starts_with("data: {\"newest\":"), "{data}");
 }
 
-/// The chain has one validator, so it has no price for a job that needs more.
+/// The chain has one validator, so a job with a committee of `k` = 3 has no price. The other cases
+/// are out of range.
 #[test]
 fn jobs_that_nobody_can_run_have_no_price() {
     let node = Node::shared();
-    for (member, status, code) in [
+    for (field, status, code) in [
         ("\"k\":0", 400, "api.bad_request"),
         ("\"k\":3", 422, "job.too_few_validators"),
         ("\"k\":70", 400, "api.bad_request"),
         ("\"file_bytes\":1000000000000", 400, "api.bad_request"),
     ] {
-        let body = format!("{{\"fuel_limit\":1000,{member}}}");
-        refused(estimate(&node, "127.5.0.5", &body), status, code);
+        let body = format!("{{\"fuel_limit\":1000,{field}}}");
+        assert_error(estimate(&node, "127.5.0.5", &body), status, code);
     }
 }
 
-/// Requests sent at once are answered in their order, and each takes its own token.
+/// Pipelined requests are answered in order. Each counts against the rate limit, so some responses
+/// may be 429.
 #[test]
 fn pipelined_requests_are_answered_in_order() {
     let node = Node::shared();
     let mut stream = node.connect("127.5.0.2");
-    let ask = |path: &str, close: &str| {
+    let get_request = |path: &str, close: &str| {
         format!("GET {path} HTTP/1.1\r\nHost: {}\r\n{close}\r\n", node.api)
     };
     let codes = ["tx.unknown", "usage", "internal"];
     let mut requests: String = (0..999)
-        .map(|number| ask(&format!("/v1/problems/{}", codes[number % 3]), ""))
+        .map(|number| get_request(&format!("/v1/problems/{}", codes[number % 3]), ""))
         .collect();
-    requests.push_str(&ask("/v1/nothing", "Connection: close\r\n"));
+    requests.push_str(&get_request("/v1/nothing", "Connection: close\r\n"));
     let mut writer = stream.try_clone().unwrap();
     let sending = std::thread::spawn(move || writer.write_all(requests.as_bytes()));
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
     sending.join().unwrap().unwrap();
-    let answers: Vec<&str> = answer.split("HTTP/1.1 ").skip(1).collect();
-    assert_eq!(answers.len(), 1_000);
-    for (number, answer) in answers[..999].iter().enumerate() {
+    let responses: Vec<&str> = response.split("HTTP/1.1 ").skip(1).collect();
+    assert_eq!(responses.len(), 1_000);
+    for (number, response) in responses[..999].iter().enumerate() {
         let expected = format!("\"code\":\"{}\"", codes[number % 3]);
         assert!(
-            answer.contains(&expected) || answer.starts_with("429"),
-            "{number}: {answer}"
+            response.contains(&expected) || response.starts_with("429"),
+            "{number}: {response}"
         );
     }
-    assert!(answers[999].starts_with("404"));
+    assert!(responses[999].starts_with("404"));
 }
 
 #[test]
@@ -210,6 +221,6 @@ fn json_bodies_are_parsed_strictly() {
         "{\"fuel_limit\":1}x",
         "",
     ] {
-        refused(estimate(&node, "127.5.0.3", body), 400, "api.bad_request");
+        assert_error(estimate(&node, "127.5.0.3", body), 400, "api.bad_request");
     }
 }

@@ -1,5 +1,6 @@
-//! Goal: a manifest gives no access to data that its sender has not uploaded. Method: refer to
-//! another client's file by its hash, and assemble large files from one small chunk.
+//! Goal: a manifest, which describes a file by the hashes of its chunks, gives no access to data
+//! that its sender has not uploaded. Method: refer to another client's file by its hash, and
+//! describe large files that repeat one small chunk.
 
 use protocol::codec::encode;
 use protocol::digest::{Digest, sha256};
@@ -8,25 +9,25 @@ use protocol::manifest::{CHUNK_BYTES, FileDigest, ModelKind};
 use crate::manifests;
 use crate::request_signatures::Signer;
 
-/// An account, with an address that no other test uses.
+/// A signer for this account, with a source address that only the tests of this file use.
 fn client(account: &str) -> Signer {
     Signer::at("127.3.1.1", account)
 }
 
-fn put(client: &Signer, chunk: &[u8]) {
-    let (status, text) = client.ask("PUT", &format!("/v1/blobs/{}", sha256(chunk)), chunk);
+fn upload_chunk(client: &Signer, chunk: &[u8]) {
+    let (status, text) = client.request("PUT", &format!("/v1/blobs/{}", sha256(chunk)), chunk);
     assert_eq!(status, 201, "{text}");
 }
 
-/// Names a file, and expects these chunks to be missing.
-fn claim(client: &Signer, manifest: &[u8], missing: &[Digest]) {
-    let (status, text) = client.ask("POST", "/v1/blobs/manifests", manifest);
+/// Posts a manifest, and asserts that the node reports exactly these chunks as missing.
+fn post_manifest(client: &Signer, manifest: &[u8], missing: &[Digest]) {
+    let (status, text) = client.request("POST", "/v1/blobs/manifests", manifest);
     let missing: Vec<String> = missing.iter().map(|key| format!("\"{key}\"")).collect();
     let expected = format!("\"missing\":[{}]", missing.join(","));
     assert!(status == 200 && text.contains(&expected), "{text}");
 }
 
-fn model(file: FileDigest) -> Vec<u8> {
+fn model_manifest(file: FileDigest) -> Vec<u8> {
     encode(&manifests::model("claimed", ModelKind::Probe, file))
 }
 
@@ -36,57 +37,65 @@ fn manifest_needs_uploaded_chunks() {
     let bytes = b"an input that is nobody else's";
     let file = FileDigest::of(bytes);
     let input = encode(&manifests::input(file.clone()));
-    put(&owner, bytes);
-    claim(&owner, &input, &[]);
+    upload_chunk(&owner, bytes);
+    post_manifest(&owner, &input, &[]);
     let path = format!("/v1/blobs/{}", file.sha256);
-    let manifest = model(file.clone());
-    claim(&other, &manifest, &file.chunks);
-    let (status, text) = other.ask("GET", &path, b"");
+    let manifest = model_manifest(file.clone());
+    post_manifest(&other, &manifest, &file.chunks);
+    let (status, text) = other.request("GET", &path, b"");
     assert_eq!(status, 404, "{text}");
     // After uploading the bytes, this client may use the file and make it public.
-    put(&other, bytes);
-    claim(&other, &manifest, &[]);
-    assert_eq!(other.ask("GET", &path, b"").0, 200);
+    upload_chunk(&other, bytes);
+    post_manifest(&other, &manifest, &[]);
+    assert_eq!(other.request("GET", &path, b"").0, 200);
 }
 
 #[test]
-fn repeated_chunks_count_with_the_file_size() {
+fn quota_counts_the_file_size_despite_repeated_chunks() {
     let client = client("client-2");
     let chunk = vec![5; CHUNK_BYTES];
-    put(&client, &chunk);
-    claim(&client, &model(FileDigest::of(&chunk.repeat(290))), &[]);
-    // If the file had been assembled, its wrong hash would have been reported instead.
+    upload_chunk(&client, &chunk);
+    post_manifest(
+        &client,
+        &model_manifest(FileDigest::of(&chunk.repeat(290))),
+        &[],
+    );
+    // The quota is checked before the file is assembled; otherwise the error would be about the
+    // wrong hash.
     let large = FileDigest {
         sha256: sha256(b"never assembled"),
         size: 2_048 * CHUNK_BYTES as u64,
         chunks: vec![sha256(&chunk); 2_048],
     };
-    let (status, text) = client.ask("POST", "/v1/blobs/manifests", &model(large));
+    let (status, text) = client.request("POST", "/v1/blobs/manifests", &model_manifest(large));
     assert!(status == 429 && text.contains("blob.quota"), "{text}");
 }
 
-/// Other files can be stored with the manifest of a model, but they are no models.
+/// Any file can be stored with a model manifest, but the search finds it as a model only if it
+/// looks like ONNX.
 #[test]
 fn only_models_are_listed() {
     let client = client("client-3");
+    // A minimal ONNX file in protobuf: IR version 8, and a graph with one empty node.
     let graph = [8, 8, 58, 2, 10, 0];
     for (bytes, is_model) in [(&b"some text"[..], false), (&graph, true)] {
-        put(&client, bytes);
+        upload_chunk(&client, bytes);
         let manifest = manifests::model("text", ModelKind::Onnx, FileDigest::of(bytes));
-        claim(&client, &encode(&manifest), &[]);
+        post_manifest(&client, &encode(&manifest), &[]);
         let search = format!("/v1/search?q={}", manifest.root());
-        let (status, text) = client.ask("GET", &search, b"");
+        let (status, text) = client.request("GET", &search, b"");
         assert_eq!(status, 200, "{text}");
         assert_eq!(text.contains("\"kind\":\"model\""), is_model, "{text}");
     }
 }
 
-/// A chunk may hold the bytes of a manifest. Its hash is no model root, so it does not show them to everybody.
+/// A chunk may hold the bytes of a manifest. The hash of the chunk is not a model root, so the
+/// public model route does not reveal the chunk.
 #[test]
-fn a_chunk_is_no_model() {
+fn chunk_is_not_served_as_a_model() {
     let client = client("client-3");
-    let chunk = model(FileDigest::of(b"a file that nobody has"));
-    put(&client, &chunk);
-    let (status, text) = client.ask("GET", &format!("/v1/models/{}", sha256(&chunk)), b"");
+    let chunk = model_manifest(FileDigest::of(b"a file that nobody has"));
+    upload_chunk(&client, &chunk);
+    let (status, text) = client.request("GET", &format!("/v1/models/{}", sha256(&chunk)), b"");
     assert!(status == 404 && text.contains("model.unknown"), "{text}");
 }

@@ -1,5 +1,5 @@
-//! Goal: uploading many models does not hide those of others.
-//! Method: one tiny file under more names than a page of the list has, then the command line.
+//! Goal: `model list` and `model show` find every model, even if the list has several pages.
+//! Method: upload one tiny file under more names than fit on a page.
 
 use protocol::codec::encode;
 use protocol::digest::sha256;
@@ -9,7 +9,7 @@ use crate::manifests;
 use crate::request_signatures::Signer;
 use crate::stdout;
 
-/// A page has 100.
+/// More than the 100 models that fit on one page.
 const MODELS: usize = 120;
 
 fn manifest(number: usize) -> ModelManifest {
@@ -21,10 +21,10 @@ fn manifest(number: usize) -> ModelManifest {
 fn every_model_is_listed() {
     let signer = Signer::new("client-0");
     let chunk = format!("/v1/blobs/{}", sha256(b"tiny"));
-    assert_eq!(signer.ask("PUT", &chunk, b"tiny").0, 201);
+    assert_eq!(signer.request("PUT", &chunk, b"tiny").0, 201);
     for number in 0..MODELS {
         let manifest = encode(&manifest(number));
-        let (status, text) = signer.ask("POST", "/v1/blobs/manifests", &manifest);
+        let (status, text) = signer.request("POST", "/v1/blobs/manifests", &manifest);
         assert_eq!(status, 200, "{text}");
     }
 
@@ -35,7 +35,7 @@ fn every_model_is_listed() {
         let root = manifest(number).root().to_string();
         assert!(rows.iter().any(|row| row["root"] == root), "{number}");
     }
-    // Whichever is last in the list is found as well.
+    // A model on the last page is also found by its name.
     let last = rows.last().unwrap();
     let name = last["name"].as_str().unwrap();
     let shown = stdout(&signer.node.client(&["model", "show", name]));

@@ -24,25 +24,32 @@ fn model_runs_without_a_node() {
         "--output",
         "json",
     ];
-    let ran = run(dir.path(), &args);
-    assert!(ran.status.success(), "{ran:?}");
-    let found: Value = serde_json::from_slice(&ran.stdout).unwrap();
-    assert_eq!(found["schema"], "palisade.model-run/1");
-    assert!(found["fuel"].as_u64().unwrap() > 0 && found["memory_bytes"].as_u64().unwrap() > 0);
-    assert!(found["max_price"].as_str().unwrap().parse::<u64>().unwrap() > 0);
-    // An output file can be used as an input again.
-    let path = dir.path().join(found["files"][0].as_str().unwrap());
-    let given = std::fs::read(Path::new(EXAMPLES).join("echo-x.npy")).unwrap();
+    let output = run(dir.path(), &args);
+    assert!(output.status.success(), "{output:?}");
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert_eq!(report["schema"], "palisade.model-run/1");
+    assert!(report["fuel"].as_u64().unwrap() > 0 && report["memory_bytes"].as_u64().unwrap() > 0);
+    assert!(
+        report["max_price"]
+            .as_str()
+            .unwrap()
+            .parse::<u64>()
+            .unwrap()
+            > 0
+    );
+    // The model echoes its input, so the output file ends with the same tensor data.
+    let path = dir.path().join(report["files"][0].as_str().unwrap());
+    let input_bytes = std::fs::read(Path::new(EXAMPLES).join("echo-x.npy")).unwrap();
     assert!(
         std::fs::read(path)
             .unwrap()
-            .ends_with(&given[given.len() - 8..])
+            .ends_with(&input_bytes[input_bytes.len() - 8..])
     );
 
-    let refused = run(dir.path(), &["model", "run", &model]);
-    let why = String::from_utf8_lossy(&refused.stderr).into_owned();
+    let without_input = run(dir.path(), &["model", "run", &model]);
+    let stderr = String::from_utf8_lossy(&without_input.stderr).into_owned();
     assert!(
-        !refused.status.success() && why.contains("input.refused"),
-        "{why}"
+        !without_input.status.success() && stderr.contains("input.refused"),
+        "{stderr}"
     );
 }

@@ -1,4 +1,5 @@
-//! A running node that is the only validator of its chain, shared by the tests.
+//! Test fixture: a node process that is the only validator of its chain, with helpers to create its
+//! home and to send it requests.
 
 use std::io::{BufRead as _, BufReader};
 use std::net::TcpStream;
@@ -13,7 +14,7 @@ use protocol::genesis::Genesis;
 use protocol::keys::SecretKey;
 use testnet::clock::wall;
 
-use crate::http::{connect_from, converse};
+use crate::http::{connect_from, http_exchange};
 use crate::{palisade, signing};
 
 /// A running node in a directory of its own.
@@ -51,29 +52,29 @@ pub(crate) fn make_home(dir: &Path) {
 /// As [`make_home`], for a chain whose genesis is `age` old.
 pub(crate) fn make_home_of_age(dir: &Path, age: Duration) {
     let age_ms = u64::try_from(age.as_millis()).unwrap();
-    make_home_among(dir, 1, wall().0 - age_ms);
+    make_home_with_validators(dir, 1, wall().0 - age_ms);
 }
 
 /// As [`make_home`], for a chain of this many validators with this genesis time in milliseconds.
-pub(crate) fn make_home_among(dir: &Path, validators: u8, genesis_ms: u64) {
-    let made = palisade(dir)
+pub(crate) fn make_home_with_validators(dir: &Path, validators: u8, genesis_ms: u64) {
+    let output = palisade(dir)
         .args(["testnet", "init", "-d", "net"])
         .args(["--nodes", &validators.to_string()])
         .args(["--genesis-time-ms", &genesis_ms.to_string()])
         .output()
         .unwrap();
     assert!(
-        made.status.success(),
+        output.status.success(),
         "{}",
-        String::from_utf8_lossy(&made.stderr)
+        String::from_utf8_lossy(&output.stderr)
     );
     let file = home(dir).join("node.toml");
     let text = std::fs::read_to_string(&file).unwrap();
-    let listens = |line: &str| line.starts_with("listen = [");
+    let is_peer_listener = |line: &str| line.starts_with("listen = [");
     let text: Vec<&str> = text
         .lines()
         .map(|line| {
-            if listens(line) {
+            if is_peer_listener(line) {
                 "listen = [\"/ip4/127.0.0.1/tcp/0\"]"
             } else {
                 line
@@ -83,7 +84,7 @@ pub(crate) fn make_home_among(dir: &Path, validators: u8, genesis_ms: u64) {
     std::fs::write(&file, text.join("\n")).unwrap();
 }
 
-/// The key of a development account of a testnet in this folder, and the id of its chain.
+/// The key of a development account of the testnet in the directory `net`, and the id of its chain.
 pub(crate) fn account(net: &Path, name: &str) -> (SecretKey, ChainId) {
     let read = |name: &str| std::fs::read(net.join(name)).unwrap();
     let accounts: serde_json::Value = serde_json::from_slice(&read("accounts.json")).unwrap();
@@ -94,7 +95,8 @@ pub(crate) fn account(net: &Path, name: &str) -> (SecretKey, ChainId) {
     (signing::key(private), genesis.chain_id)
 }
 
-/// A command of a client elsewhere, which has only the genesis file of the testnet in this folder.
+/// A `palisade` command of a remote client, whose home has only the genesis file of the testnet in
+/// `dir`.
 pub(crate) fn client(dir: &Path, api: &str) -> Command {
     let home = dir.join("client");
     std::fs::create_dir_all(&home).unwrap();
@@ -137,17 +139,17 @@ impl Node {
             .spawn()
             .unwrap();
         let mut lines = BufReader::new(child.stderr.take().unwrap()).lines();
-        let mut seen = String::new();
+        let mut log_so_far = String::new();
         let (api, metrics, started) = loop {
             let line = lines
                 .next()
-                .unwrap_or_else(|| panic!("the node ended: {seen}"))
+                .unwrap_or_else(|| panic!("the node ended: {log_so_far}"))
                 .unwrap();
             let value: serde_json::Value = serde_json::from_str(&line).unwrap_or_default();
             if let (Some(api), Some(metrics)) = (value["api"].as_str(), value["metrics"].as_str()) {
                 break (api.to_owned(), metrics.to_owned(), value);
             }
-            seen.push_str(&line);
+            log_so_far.push_str(&line);
         };
         // Keep reading the log, so that the pipe does not fill up.
         std::thread::spawn(move || lines.for_each(drop));
@@ -166,23 +168,24 @@ impl Node {
         command.args(args).output().unwrap()
     }
 
-    /// Sends bytes as they are; returns the status and the whole answer.
-    pub(crate) fn raw(&self, request: &str) -> (u16, String) {
-        converse(self.connect(HOST), request.as_bytes())
+    /// Sends a raw request, and returns the status and the whole response.
+    pub(crate) fn send_raw(&self, request: &str) -> (u16, String) {
+        http_exchange(self.connect(HOST), request.as_bytes())
     }
 
-    /// A connection from an address of this host.
+    /// Connects to the API from the loopback address `source`.
     pub(crate) fn connect(&self, source: &str) -> TcpStream {
         connect_from(source, &self.api)
     }
 
-    /// As [`Self::raw`], from another address of this host.
-    pub(crate) fn raw_from(&self, source: &str, request: &[u8]) -> (u16, String) {
-        converse(self.connect(source), request)
+    /// As [`Self::send_raw`], from the loopback address `source`.
+    pub(crate) fn send_raw_from(&self, source: &str, request: &[u8]) -> (u16, String) {
+        http_exchange(self.connect(source), request)
     }
 
-    /// Sends a request from an address of this host. Its connection is closed after the answer.
-    pub(crate) fn ask_from(
+    /// Sends a request with `Connection: close` from the loopback address `source`. Each line of
+    /// `headers` must end with CRLF.
+    pub(crate) fn request_from(
         &self,
         source: &str,
         method: &str,
@@ -194,11 +197,11 @@ impl Node {
         let head = format!(
             "{method} {target} HTTP/1.1\r\nHost: {api}\r\nConnection: close\r\n{headers}\r\n"
         );
-        self.raw_from(source, &[head.as_bytes(), body].concat())
+        self.send_raw_from(source, &[head.as_bytes(), body].concat())
     }
 
     pub(crate) fn get(&self, path: &str) -> (u16, String) {
-        self.ask_from(HOST, "GET", path, "", b"")
+        self.request_from(HOST, "GET", path, "", b"")
     }
 
     /// The JSON document at a path.
@@ -218,12 +221,13 @@ impl Node {
         let address = &self.metrics;
         let request =
             format!("GET /metrics HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
-        let (status, text) = converse(connect_from(HOST, address), request.as_bytes());
+        let (status, text) = http_exchange(connect_from(HOST, address), request.as_bytes());
         assert_eq!(status, 200, "{text}");
         text
     }
 
-    /// Memory of the process in MiB: `VmRSS`, or `VmHWM` for the most that it has had.
+    /// Memory of the process in MiB. `field` is `VmRSS` for the current value, or `VmHWM` for the
+    /// peak.
     pub(crate) fn memory_mib(&self, field: &str) -> u64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).unwrap();
         let mut lines = status.lines();

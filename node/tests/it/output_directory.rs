@@ -9,9 +9,11 @@ use serde_json::Value;
 
 use crate::{problem, run};
 
-const NOBODY: &str = "http://127.0.0.1:1";
+/// An API address on which nothing listens.
+const UNREACHABLE_API: &str = "http://127.0.0.1:1";
 
-fn refused(problem: &Value, path: &Path, cause: &str) {
+/// Asserts that the problem is a storage error that names this path and cause.
+fn assert_storage_error(problem: &Value, path: &Path, cause: &str) {
     assert_eq!(problem["code"], "storage.failed", "{problem}");
     let detail = problem["detail"].as_str().unwrap();
     assert!(detail.contains(path.to_str().unwrap()), "{detail}");
@@ -23,13 +25,13 @@ fn unwritable_output_directory_is_reported_first() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("file");
     std::fs::write(&file, b"").unwrap();
-    let below = file.join("out");
-    let out = below.to_str().unwrap();
+    let output_dir = file.join("out");
+    let out = output_dir.to_str().unwrap();
     let submit = ["job", "submit", "--model", "m", "--output-dir", out];
     for verb in [&submit[..], &["job", "watch", "ab12", "--output-dir", out]] {
-        let ran = run(dir.path(), &[&["--api", NOBODY], verb].concat());
-        assert_eq!(ran.status.code(), Some(76));
-        refused(&problem(&ran), &below, "Not a directory");
+        let output = run(dir.path(), &[&["--api", UNREACHABLE_API], verb].concat());
+        assert_eq!(output.status.code(), Some(76));
+        assert_storage_error(&problem(&output), &output_dir, "Not a directory");
     }
 }
 
@@ -44,16 +46,16 @@ fn full_output_disk_is_reported_first() {
     if !nix::unistd::geteuid().is_root() {
         command.args(["--user", "--map-root-user"]);
     }
-    let ran = command
+    let output = command
         .args(["--mount", "--propagation", "private", "sh", "-c", script])
         .current_dir(dir.path())
         .env("PALISADE", env!("CARGO_BIN_EXE_palisade"))
-        .env("NOBODY", NOBODY)
+        .env("NOBODY", UNREACHABLE_API)
         .output();
-    match ran {
-        Ok(ran) if ran.stdout.starts_with(b"mounted") => {
-            assert_eq!(ran.status.code(), Some(76));
-            refused(&problem(&ran), &full, "No space left on device");
+    match output {
+        Ok(output) if output.stdout.starts_with(b"mounted") => {
+            assert_eq!(output.status.code(), Some(76));
+            assert_storage_error(&problem(&output), &full, "No space left on device");
         }
         _ => eprintln!("skipped: this user may not mount a disk of its own (unshare, mount)"),
     }

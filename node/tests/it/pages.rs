@@ -1,6 +1,6 @@
-//! Goal: the explorer's pages are complete without scripts, short, load nothing from other origins, and
-//! show untrusted names as text. Method: ask a node for every page of the route table, and for pages with a
-//! model and a validator that have hostile names.
+//! Goal: the explorer's pages are complete without scripts, are small, load nothing from other
+//! origins, and escape untrusted names. Method: request every page of the route table, and the
+//! pages of a model and a validator whose names contain HTML.
 
 use std::time::Duration;
 
@@ -13,23 +13,23 @@ use protocol::units::{Amount, Height};
 use testnet::clock::poll;
 use testnet::home::{KeySource, NodeKeys};
 
-use crate::authorization::TYPED;
+use crate::authorization::OCTET_STREAM_HEADER;
 use crate::manifests;
 use crate::node::Node;
 use crate::request_signatures::Signer;
 use crate::route_table::rows;
 
-const POLICY: &str = "content-security-policy: default-src 'none'; script-src 'self'; \
+const CSP_HEADER: &str = "content-security-policy: default-src 'none'; script-src 'self'; \
     style-src 'self'; connect-src 'self'; img-src 'self' data:; frame-ancestors 'none'; \
     base-uri 'none'; form-action 'self'\r\n";
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const HOSTILE: &str = "<img src=x onerror=alert(1)>";
 const ESCAPED: &str = "&lt;img src=x onerror=alert(1)&gt;";
 /// Peer id of the validator with the hostile name.
 const PEER_ID: &str = "16Uiu2HAm";
 
 /// Ids of elements that each page without parameters has. Scripts and browser tests rely on them.
-const ELEMENTS: [(&str, &str); 14] = [
+const ELEMENT_IDS: [(&str, &str); 14] = [
     ("/", "height finality validators jobs slash-banner health"),
     ("/validators", "validator-rows"),
     ("/blocks", "block-rows"),
@@ -46,58 +46,61 @@ const ELEMENTS: [(&str, &str); 14] = [
     ("/blocks/1", "signatures transactions"),
 ];
 
-/// An address that no other test uses.
+/// Source address of the requests, which no other test uses.
 const BROWSER: &str = "127.8.0.1";
 
-/// The answer to a browser.
-fn open(node: &Node, path: &str) -> (u16, String) {
-    node.ask_from(BROWSER, "GET", path, "Accept: text/html\r\n", b"")
+/// Requests a path as a browser does.
+fn browser_get(node: &Node, path: &str) -> (u16, String) {
+    node.request_from(BROWSER, "GET", path, "Accept: text/html\r\n", b"")
 }
 
-/// Whether a browser stays on this node if it follows a reference.
-fn is_own(target: &str) -> bool {
+/// Whether a URL in an attribute refers to this node or is an empty `data:` URL. `target` is the
+/// HTML from the start of the URL on.
+fn is_same_origin(target: &str) -> bool {
     let is_path = target.starts_with('/') && !target.starts_with("//");
     is_path || target.starts_with('?') || target.starts_with("data:,\"")
 }
 
-/// A page with this status, whose elements have these ids.
-fn page(node: &Node, path: &str, status: u16, ids: &str) -> String {
-    let (found, text) = open(node, path);
-    assert_eq!(found, status, "{path}: {text}");
+/// Fetches a page and returns its body. Asserts its status, headers and size, that it refers to no
+/// other origin, and that it has one element for each of the space-separated `ids`.
+fn checked_page(node: &Node, path: &str, status: u16, ids: &str) -> String {
+    let (actual_status, text) = browser_get(node, path);
+    assert_eq!(actual_status, status, "{path}: {text}");
     let (head, body) = text.split_once("\r\n\r\n").unwrap();
     let head = format!("{head}\r\n").to_ascii_lowercase();
-    assert!(head.contains(POLICY), "{path}: {head}");
+    assert!(head.contains(CSP_HEADER), "{path}: {head}");
     assert!(head.contains("content-type: text/html"), "{path}: {head}");
     assert!(body.len() < 100_000, "{path}: {} bytes", body.len());
     assert!(body.ends_with("</html>\n") && !body.contains("style=\""));
     for attribute in ["href=\"", "src=\"", "action=\""] {
         for target in body.split(attribute).skip(1) {
-            assert!(is_own(target), "{path}: {attribute}{target:.40}");
+            assert!(is_same_origin(target), "{path}: {attribute}{target:.40}");
         }
     }
     for id in ids.split(' ').filter(|id| !id.is_empty()) {
         let count = body.matches(&format!("id=\"{id}\"")).count();
-        assert_eq!(count, 1, "{path} has #{id} so many times: {body}");
+        assert_eq!(count, 1, "{path} must have exactly one #{id}: {body}");
     }
     body.to_owned()
 }
 
-/// Asks for every page without parameters, and for those of a validator and a job if there is one.
-pub(crate) fn all_are_whole(node: &Node) {
+/// Checks every page without parameters, and the pages of the first validator and the first job, if
+/// there are any.
+pub(crate) fn assert_all_pages_are_complete(node: &Node) {
     for row in rows() {
-        let is_listed = ELEMENTS.iter().any(|(path, _)| *path == row.path);
+        let is_listed = ELEMENT_IDS.iter().any(|(path, _)| *path == row.path);
         assert!(
             !row.is_page || row.path.contains("{}") || is_listed,
             "{row:?}"
         );
     }
-    for (path, ids) in ELEMENTS {
-        page(node, path, 200, ids);
+    for (path, ids) in ELEMENT_IDS {
+        checked_page(node, path, 200, ids);
     }
     for (kind, ids) in [("validators", "state uptime"), ("jobs", "timeline escrow")] {
         let list = node.json(&format!("/v1/{kind}"));
         for row in list[kind].as_array().unwrap().iter().take(1) {
-            page(
+            checked_page(
                 node,
                 &format!("/{kind}/{}", row["id"].as_str().unwrap()),
                 200,
@@ -120,7 +123,7 @@ fn upload_model(signer: &Signer) -> String {
         ("POST", "/v1/blobs/manifests", encode(&model)),
     ];
     for (method, target, body) in uploads {
-        let (status, text) = signer.ask(method, target, &body);
+        let (status, text) = signer.request(method, target, &body);
         assert!([200, 201].contains(&status), "{text}");
     }
     model.root().to_string()
@@ -149,46 +152,46 @@ fn register_validator(node: &Node) {
     let tx = Tx::of_account(signer, 0, valid_until, body);
     let signed = Signed::sign(tx, &keys.operator, &chain);
     let (id, body) = (signed.tx_id(&chain), signed.to_bytes());
-    let headers = format!("{TYPED}Content-Length: {}\r\n", body.len());
-    let (status, text) = node.ask_from(BROWSER, "POST", "/v1/tx", &headers, &body);
+    let headers = format!("{OCTET_STREAM_HEADER}Content-Length: {}\r\n", body.len());
+    let (status, text) = node.request_from(BROWSER, "POST", "/v1/tx", &headers, &body);
     assert_eq!(status, 202, "{text}");
     let included = || {
         let tx = node.json(&format!("/v1/tx/{id}"));
         (tx["status"] == "included").then_some(tx)
     };
-    let tx = poll(PATIENCE, included).expect("the registration is included");
+    let tx = poll(TIMEOUT, included).expect("the registration is included");
     assert_eq!(tx["result"]["applied"], true, "{tx}");
 }
 
 #[test]
-fn names_of_strangers_are_text() {
+fn untrusted_names_are_escaped() {
     let signer = Signer::new("client-0");
     let node = &*signer.node;
     let root = upload_model(&signer);
     register_validator(node);
-    let list = page(node, "/validators", 200, "validator-rows");
-    let model = page(node, &format!("/models/{root}"), 200, "inputs outputs");
+    let list = checked_page(node, "/validators", 200, "validator-rows");
+    let model = checked_page(node, &format!("/models/{root}"), 200, "inputs outputs");
     for text in [list, model] {
         assert!(text.contains(ESCAPED) && !text.contains("<img"), "{text}");
     }
     let operator = node.account("client-1").0.public().address();
-    let account = page(node, &format!("/accounts/{operator}"), 200, "transactions");
+    let account = checked_page(node, &format!("/accounts/{operator}"), 200, "transactions");
     assert!(account.contains("register_validator"), "{account}");
-    let nothing = page(node, "/search?q=%22%3E%3Cb%3E", 200, "results");
-    assert!(nothing.contains("&quot;&gt;&lt;b&gt;"), "{nothing}");
-    // A text that only one thing has leads to its page.
-    for wanted in ["%3CIMG+src", PEER_ID] {
-        let (status, text) = open(node, &format!("/search?q={wanted}"));
+    let no_results = checked_page(node, "/search?q=%22%3E%3Cb%3E", 200, "results");
+    assert!(no_results.contains("&quot;&gt;&lt;b&gt;"), "{no_results}");
+    // A search with exactly one result redirects to the page of that result.
+    for query in ["%3CIMG+src", PEER_ID] {
+        let (status, text) = browser_get(node, &format!("/search?q={query}"));
         assert_eq!(status, 303, "{text}");
         let target = text
             .lines()
             .find_map(|line| line.strip_prefix("location: "));
-        assert!(page(node, target.unwrap(), 200, "uptime").contains(ESCAPED));
+        assert!(checked_page(node, target.unwrap(), 200, "uptime").contains(ESCAPED));
     }
 }
 
 #[test]
-fn errors_of_pages_are_pages() {
+fn browsers_get_errors_as_html() {
     let node = Node::shared();
     let zero = "0".repeat(64);
     for (path, status, code) in [
@@ -201,10 +204,10 @@ fn errors_of_pages_are_pages() {
         ("/assets/other.css".to_owned(), 404, "api.not_found"),
         ("/no-such-page".to_owned(), 404, "api.not_found"),
     ] {
-        let text = page(&node, &path, status, "search");
+        let text = checked_page(&node, &path, status, "search");
         assert!(text.contains(&format!("<code>{code}</code>")), "{text}");
     }
-    // Programs get the errors of the API, also without a route.
+    // Clients that do not ask for HTML get JSON errors, even for unknown paths.
     for path in ["/v1/jobs/x", "/no-such-page"] {
         let (status, text) = node.get(path);
         assert!(status == 404 && text.contains("\"code\":"), "{text}");
@@ -212,19 +215,19 @@ fn errors_of_pages_are_pages() {
 }
 
 #[test]
-fn pages_are_whole_and_their_files_are_kept() {
+fn pages_are_complete_and_assets_are_cacheable() {
     let node = Node::shared();
-    poll(PATIENCE, || {
+    poll(TIMEOUT, || {
         (node.get("/v1/blocks/1").0 == 200).then_some(())
     })
     .expect("a block");
-    all_are_whole(&node);
-    let text = page(&node, "/", 200, "");
+    assert_all_pages_are_complete(&node);
+    let text = checked_page(&node, "/", 200, "");
     let files = text.split("\"/assets/").skip(1);
     let files: Vec<&str> = files.map(|rest| rest.split('"').next().unwrap()).collect();
     assert_eq!(files.len(), 2);
     for file in files {
-        let (status, text) = open(&node, &format!("/assets/{file}"));
+        let (status, text) = browser_get(&node, &format!("/assets/{file}"));
         assert!(
             status == 200 && text.contains("immutable"),
             "{file}: {text}"

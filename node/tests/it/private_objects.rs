@@ -1,4 +1,5 @@
-//! Blobs and jobs of different accounts on one node, for tests of who may read them.
+//! Fixture for the tests in `roles`: blobs and jobs of different accounts on one node, which only
+//! their owners, auditors and operators may read.
 
 use std::time::Duration;
 
@@ -27,8 +28,8 @@ pub(crate) struct Objects {
 }
 
 impl Objects {
-    /// What to request from a route, and whether that belongs to the caller. Where nothing is private, it
-    /// is an id that does not exist.
+    /// The ids to request from a route, each with whether the object belongs to `caller`. For a
+    /// route without private objects, returns one id that does not exist.
     pub(crate) fn for_route(&self, method: &str, path: &str, caller: &str) -> Vec<(String, bool)> {
         let objects = match (method, path) {
             ("GET", "/v1/blobs/{}") => &self.blobs,
@@ -42,7 +43,8 @@ impl Objects {
     }
 }
 
-/// Uploads a blob for each of two callers, and submits a job for the first one and for another account.
+/// Uploads one blob each as `client` and `validator`, and submits one job each as `client` and
+/// `other`.
 pub(crate) fn create_objects(
     node: &SecureNode,
     client: &Caller<'_>,
@@ -52,13 +54,13 @@ pub(crate) fn create_objects(
     let blobs = [client, validator].map(|owner| {
         let bytes = format!("an input of {}", owner.name);
         let id = sha256(bytes.as_bytes()).to_string();
-        let put = node.ask(owner, "PUT", &format!("/v1/blobs/{id}"), bytes.as_bytes());
+        let put = node.request(owner, "PUT", &format!("/v1/blobs/{id}"), bytes.as_bytes());
         assert_eq!(put.0, 201, "{}", put.1);
         (owner.name, id)
     });
     let (model, input) = upload_files(node, client);
-    let own = client.key.unwrap();
-    let jobs = [(client.name, own), ("another client", other)];
+    let client_key = client.key.unwrap();
+    let jobs = [(client.name, client_key), ("another client", other)];
     Objects {
         blobs: blobs.to_vec(),
         jobs: jobs
@@ -67,22 +69,24 @@ pub(crate) fn create_objects(
     }
 }
 
-/// Uploads the files of a job. Nobody can run it, because the chain has too few validators.
+/// Uploads the model and the input of a job, and returns their manifests. The contents are
+/// arbitrary, because the job never runs.
 fn upload_files(node: &SecureNode, owner: &Caller<'_>) -> (ModelManifest, InputManifest) {
-    let (file, bundle) = (b"a model", b"its input");
+    let (file, input_file) = (b"a model", b"its input");
     let model = manifests::model("private", ModelKind::Onnx, FileDigest::of(file));
-    let input = manifests::input(FileDigest::of(bundle));
-    let files: [(&[u8], Vec<u8>); 2] = [(file, encode(&model)), (bundle, encode(&input))];
+    let input = manifests::input(FileDigest::of(input_file));
+    let files: [(&[u8], Vec<u8>); 2] = [(file, encode(&model)), (input_file, encode(&input))];
     for (bytes, manifest) in files {
         let path = format!("/v1/blobs/{}", sha256(bytes));
-        assert_eq!(node.ask(owner, "PUT", &path, bytes).0, 201);
-        let (status, text) = node.ask(owner, "POST", "/v1/blobs/manifests", &manifest);
+        assert_eq!(node.request(owner, "PUT", &path, bytes).0, 201);
+        let (status, text) = node.request(owner, "POST", "/v1/blobs/manifests", &manifest);
         assert!(status == 200 && text.contains("\"missing\":[]"), "{text}");
     }
     (model, input)
 }
 
-/// Submits the first transaction of an account and waits until its job is known. Returns the job's id.
+/// Submits a job as the first transaction of an account, waits until a block includes it, and
+/// returns the job's id.
 fn submit_job(
     node: &SecureNode,
     key: &SecretKey,
@@ -110,14 +114,14 @@ fn submit_job(
     let tx = Tx::of_account(key.public(), 0, Height(500), body);
     let signed = Signed::sign(tx, key, &node.chain);
     let id = signed.tx_id(&node.chain);
-    let anybody = Caller::public("anybody", None, &[]);
-    let (status, text) = node.ask(&anybody, "POST", "/v1/tx", &signed.to_bytes());
+    let anonymous = Caller::public("anybody", None, &[]);
+    let (status, text) = node.request(&anonymous, "POST", "/v1/tx", &signed.to_bytes());
     assert_eq!(status, 202, "{text}");
     // The status of the transaction names the job, while it is pending and afterwards.
-    let named = format!("\"job\":\"{job}\"");
+    let job_field = format!("\"job\":\"{job}\"");
     let included = poll(Duration::from_secs(60), || {
-        let (_, text) = node.ask(&anybody, "GET", &format!("/v1/tx/{id}"), b"");
-        assert!(text.contains(&named), "{text}");
+        let (_, text) = node.request(&anonymous, "GET", &format!("/v1/tx/{id}"), b"");
+        assert!(text.contains(&job_field), "{text}");
         text.contains("\"status\":\"included\"").then_some(())
     });
     assert!(included.is_some(), "job {job} was not included");

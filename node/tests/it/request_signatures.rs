@@ -7,22 +7,22 @@ use protocol::digest::{ChainId, sha256};
 use protocol::keys::SecretKey;
 use testnet::clock;
 
-use crate::authorization::{STRANGER, TYPED, refused};
+use crate::authorization::{CLIENT_IP, OCTET_STREAM_HEADER, assert_error};
 use crate::node::Node;
 use crate::signing::Signing;
 
-/// Signs requests, and can change them before they are sent.
+/// A client of the shared node that signs its requests with the key of a development account.
 pub(crate) struct Signer {
     pub node: Arc<Node>,
     key: SecretKey,
     chain: ChainId,
-    /// The address that it sends from.
+    /// Source IP address of the requests.
     source: &'static str,
 }
 
 impl Signer {
     pub(crate) fn new(account: &str) -> Self {
-        Self::at(STRANGER, account)
+        Self::at(CLIENT_IP, account)
     }
 
     /// As [`Self::new`], with an address of its own.
@@ -38,32 +38,34 @@ impl Signer {
     }
 
     /// Signs and sends a request.
-    pub(crate) fn ask(&self, method: &'static str, target: &str, body: &[u8]) -> (u16, String) {
+    pub(crate) fn request(&self, method: &'static str, target: &str, body: &[u8]) -> (u16, String) {
         let head = self.head(&Signing::new(method, &self.node.api, target), body);
         let request = [head.as_bytes(), body].concat();
-        self.node.raw_from(self.source, &request)
+        self.node.send_raw_from(self.source, &request)
     }
 
-    /// Sends a request; `spoil` changes what was signed into what is sent.
-    fn put(
+    /// Signs a request, passes its text through `tamper`, and sends the result.
+    fn send_with(
         &self,
         signing: &Signing,
         body: &[u8],
-        spoil: impl Fn(String) -> String,
+        tamper: impl Fn(String) -> String,
     ) -> (u16, String) {
         let request = self.head(signing, body) + std::str::from_utf8(body).unwrap();
-        self.node.raw_from(self.source, spoil(request).as_bytes())
+        self.node
+            .send_raw_from(self.source, tamper(request).as_bytes())
     }
 
+    /// The request line and the headers of a signed request.
     fn head(&self, signing: &Signing, body: &[u8]) -> String {
         let signed = signing.headers(&self.key, &self.chain, body);
         let signed = signed.map(|(name, value)| format!("{name}: {value}\r\n"));
-        let typed = match signing.method {
+        let content_headers = match signing.method {
             "GET" => String::new(),
-            _ => format!("{TYPED}Content-Length: {}\r\n", body.len()),
+            _ => format!("{OCTET_STREAM_HEADER}Content-Length: {}\r\n", body.len()),
         };
         format!(
-            "{} {} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n{}{typed}\r\n",
+            "{} {} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n{}{content_headers}\r\n",
             signing.method,
             signing.target,
             signing.host,
@@ -71,6 +73,7 @@ impl Signer {
         )
     }
 
+    /// The signature parameters for uploading `body` as a blob.
     fn signing(&self, body: &[u8]) -> Signing {
         Signing::new(
             "PUT",
@@ -83,16 +86,17 @@ impl Signer {
 #[test]
 fn changed_and_repeated_requests_are_rejected() {
     let signer = Signer::new("client-0");
-    let right = signer.signing(b"chunk");
-    assert_eq!(signer.put(&right, b"chunk", |text| text).0, 201);
-    refused(
-        signer.put(&right, b"chunk", |text| text),
+    let valid = signer.signing(b"chunk");
+    assert_eq!(signer.send_with(&valid, b"chunk", |text| text).0, 201);
+    assert_error(
+        signer.send_with(&valid, b"chunk", |text| text),
         401,
         "auth.replay",
-        "again",
+        "repeated request",
     );
 
-    let spoilt: [(&str, &str, &str); 9] = [
+    // Text to replace in the signed request, its replacement, and the expected error code.
+    let changes: [(&str, &str, &str); 9] = [
         ("\r\n\r\nchunk", "\r\n\r\nchunx", "auth.form"),
         ("PUT /v1/blobs/", "PUT /v1/blobs/0", "auth.bad_signature"),
         (" HTTP/1.1\r\n", "?a=1 HTTP/1.1\r\n", "auth.bad_signature"),
@@ -115,12 +119,12 @@ fn changed_and_repeated_requests_are_rejected() {
             "auth.form",
         ),
     ];
-    for (from, to, code) in spoilt {
-        let answer = signer.put(&signer.signing(b"chunk"), b"chunk", |text| {
+    for (from, to, code) in changes {
+        let response = signer.send_with(&signer.signing(b"chunk"), b"chunk", |text| {
             assert!(text.contains(from), "{from} is not in {text}");
             text.replacen(from, to, 1)
         });
-        refused(answer, 401, code, to);
+        assert_error(response, 401, code, to);
     }
 }
 
@@ -138,8 +142,8 @@ fn signature_times_and_keys_are_checked() {
             expires,
             ..signer.signing(b"chunk")
         };
-        refused(
-            signer.put(&wrong, b"chunk", |text| text),
+        assert_error(
+            signer.send_with(&wrong, b"chunk", |text| text),
             401,
             "auth.expired",
             "times",
@@ -149,9 +153,9 @@ fn signature_times_and_keys_are_checked() {
         key: SecretKey::from_bytes(&[77; 32]).unwrap(),
         ..Signer::new("client-0")
     };
-    let answer = stranger.put(&stranger.signing(b"chunk"), b"chunk", |text| text);
-    refused(
-        answer,
+    let response = stranger.send_with(&stranger.signing(b"chunk"), b"chunk", |text| text);
+    assert_error(
+        response,
         403,
         "auth.role",
         "a key that the chain does not know",
@@ -161,15 +165,15 @@ fn signature_times_and_keys_are_checked() {
 #[test]
 fn only_one_concurrent_copy_is_accepted() {
     let signer = Signer::new("client-1");
-    let right = signer.signing(b"copies");
-    let passed = std::thread::scope(|scope| {
+    let valid = signer.signing(b"copies");
+    let accepted = std::thread::scope(|scope| {
         let copies: Vec<_> = (0..24)
-            .map(|_| scope.spawn(|| signer.put(&right, b"copies", |text| text).0))
+            .map(|_| scope.spawn(|| signer.send_with(&valid, b"copies", |text| text).0))
             .collect();
-        let answers = copies.into_iter().map(|copy| copy.join().unwrap());
-        answers.filter(|status| *status == 201).count()
+        let statuses = copies.into_iter().map(|copy| copy.join().unwrap());
+        statuses.filter(|status| *status == 201).count()
     });
-    assert_eq!(passed, 1);
+    assert_eq!(accepted, 1);
 }
 
 /// Goal: a private upload looks to other accounts as if it did not exist.
@@ -177,43 +181,47 @@ fn only_one_concurrent_copy_is_accepted() {
 fn private_blobs_are_reported_missing() {
     let (owner, other) = (Signer::new("client-2"), Signer::new("client-3"));
     let body = b"a private input";
-    assert_eq!(owner.put(&owner.signing(body), body, |text| text).0, 201);
-    let held = format!("/v1/blobs/{}", sha256(body));
+    assert_eq!(
+        owner.send_with(&owner.signing(body), body, |text| text).0,
+        201
+    );
+    let stored = format!("/v1/blobs/{}", sha256(body));
     let absent = format!("/v1/blobs/{}", sha256(b"absent"));
-    assert_eq!(owner.ask("GET", &held, b"").0, 200);
-    for target in [&held, &absent] {
-        let signed = other.ask("GET", target, b"");
-        refused(signed, 404, "blob.missing", target);
-        let unsigned = other.node.ask_from(STRANGER, "GET", target, "", b"");
-        refused(unsigned, 404, "blob.missing", target);
+    assert_eq!(owner.request("GET", &stored, b"").0, 200);
+    for target in [&stored, &absent] {
+        let signed = other.request("GET", target, b"");
+        assert_error(signed, 404, "blob.missing", target);
+        let unsigned = other.node.request_from(CLIENT_IP, "GET", target, "", b"");
+        assert_error(unsigned, 404, "blob.missing", target);
     }
 }
 
-/// Goal: a request that is rejected because of its head does not use up its nonce.
+/// Goal: a request that is rejected because of its headers does not use up its nonce.
 #[test]
 fn rejected_head_does_not_use_the_nonce() {
     let signer = Signer::new("client-1");
-    let right = signer.signing(b"a head");
+    let valid = signer.signing(b"a head");
     let wrong: [(&str, &str, u16, &str); 3] = [
         ("Content-Length: 6\r\n", "", 411, "api.length_required"),
         ("Length: 6", "Length: 6000000", 413, "api.body_too_large"),
         ("octet-stream", "x-tar", 415, "api.content_type"),
     ];
     for (from, to, status, code) in wrong {
-        // The signature covers the target, so it is wrong for the second request, but is not
-        // checked.
+        // The second target also invalidates the signature. The error stays the same, because the
+        // headers are checked first.
         for target in ["/v1/blobs/", "/v1/blobs/0"] {
-            let answer = signer.put(&right, b"a head", |text| {
+            let response = signer.send_with(&valid, b"a head", |text| {
                 let head = text.strip_suffix("a head").unwrap();
                 head.replace(from, to).replace("/v1/blobs/", target)
             });
-            refused(answer, status, code, target);
+            assert_error(response, status, code, target);
         }
     }
-    assert_eq!(signer.put(&right, b"a head", |text| text).0, 201);
+    assert_eq!(signer.send_with(&valid, b"a head", |text| text).0, 201);
 }
 
-/// Goal: a client with a wrong clock always gets that error, not one of the rate limit.
+/// Goal: a client with a wrong clock keeps getting `auth.expired`, not a rate limit error that
+/// would hide the cause.
 #[test]
 fn repeated_failures_keep_their_error() {
     let signer = Signer::at("127.3.0.3", "client-1");
@@ -224,7 +232,7 @@ fn repeated_failures_keep_their_error() {
             expires: late + 30,
             ..signer.signing(b"late")
         };
-        let answer = signer.put(&wrong, b"late", |text| text);
-        refused(answer, 401, "auth.expired", "again");
+        let response = signer.send_with(&wrong, b"late", |text| text);
+        assert_error(response, 401, "auth.expired", "repeated request");
     }
 }

@@ -1,6 +1,7 @@
-//! Goal: a caller has exactly the access that the route table gives its roles. Method: request every route
-//! from every listener with all kinds of credentials, for objects of the caller and of others. The
-//! comparison with the table is tested as well: it must find every row that is changed.
+//! Goal: a caller has exactly the access that the route table gives its roles. Method: request
+//! every route from every listener with all kinds of credentials, for objects of the caller and of
+//! others, and compare the outcomes with the table. To test the comparison itself, each row of the
+//! table is then mutated, which must cause a mismatch.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +17,7 @@ const SEED: u64 = 42;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Outcome {
-    /// The handler answered, if only with an error about the request.
+    /// The request reached the handler, which may still have rejected its content.
     Allowed,
     /// The caller lacks a role, or the object is not its own.
     Refused,
@@ -25,8 +26,8 @@ enum Outcome {
 }
 
 /// A request and its outcome.
-struct Asked {
-    what: String,
+struct Observation {
+    description: String,
     method: &'static str,
     /// The path as in the route table.
     path: String,
@@ -37,8 +38,8 @@ struct Asked {
 }
 
 /// The access decision that a response shows. Private blobs are reported as missing.
-fn outcome_of(path: &str, what: &str, (status, text): &(u16, String)) -> Outcome {
-    assert!(![0, 429, 500].contains(status), "{what}: {text}");
+fn outcome_of(path: &str, description: &str, (status, text): &(u16, String)) -> Outcome {
+    assert!(![0, 429, 500].contains(status), "{description}: {text}");
     let has_code = |code: &str| text.contains(&format!("\"code\":\"{code}\""));
     match status {
         401 | 403 => Outcome::Refused,
@@ -50,79 +51,79 @@ fn outcome_of(path: &str, what: &str, (status, text): &(u16, String)) -> Outcome
 }
 
 /// The outcome of a request according to the table.
-fn expected(table: &[Row], asked: &Asked) -> Outcome {
-    let mut rows = table.iter().filter(|row| row.listener == asked.listener);
-    let row = rows.find(|row| (row.method, &row.path) == (asked.method, &asked.path));
+fn expected_outcome(table: &[Row], observed: &Observation) -> Outcome {
+    let mut rows = table.iter().filter(|row| row.listener == observed.listener);
+    let row = rows.find(|row| (row.method, &row.path) == (observed.method, &observed.path));
     let Some(row) = row else {
         return Outcome::NoRoute;
     };
-    let has_role = row.is_for("Anyone") || asked.roles.iter().any(|role| row.is_for(role));
+    let has_role = row.is_for("Anyone") || observed.roles.iter().any(|role| row.is_for(role));
     let sees_all = ["Auditor", "Operator"]
         .iter()
-        .any(|role| asked.roles.contains(role));
-    if has_role && (row.scope != "Own" || asked.is_own || sees_all) {
+        .any(|role| observed.roles.contains(role));
+    if has_role && (row.scope != "Own" || observed.is_own || sees_all) {
         Outcome::Allowed
     } else {
         Outcome::Refused
     }
 }
 
-fn differences(table: &[Row], asked: &[Asked]) -> Vec<String> {
-    let wrong = asked
+fn mismatches(table: &[Row], observations: &[Observation]) -> Vec<String> {
+    let wrong = observations
         .iter()
-        .filter(|asked| expected(table, asked) != asked.outcome);
+        .filter(|observed| expected_outcome(table, observed) != observed.outcome);
     wrong
-        .map(|asked| format!("{}: {:?}", asked.what, asked.outcome))
+        .map(|observed| format!("{}: {:?}", observed.description, observed.outcome))
         .collect()
 }
 
 /// Sends a request for each route and each object.
-fn ask_everything(
+fn request_every_route(
     node: &SecureNode,
     table: &[Row],
     caller: &Caller<'_>,
     objects: &Objects,
-) -> Vec<Asked> {
+) -> Vec<Observation> {
     // Several listeners can have the same route.
     let rows = table.iter().map(|row| ((&row.path, row.method), row));
     let rows: BTreeMap<(&String, &str), &Row> = rows.collect();
-    let mut asked = Vec::new();
+    let mut observations = Vec::new();
     for row in rows.into_values() {
         for (id, is_own) in objects.for_route(row.method, &row.path, caller.name) {
             let target = row.path_to(&id);
             let body: &[u8] = if row.takes_body { b"{}" } else { b"" };
-            let answer = node.ask(caller, row.method, &target, body);
+            let response = node.request(caller, row.method, &target, body);
             let Caller { name, listener, .. } = *caller;
-            let what = format!("{name} on {listener}: {} {target}", row.method);
-            asked.push(Asked {
-                outcome: outcome_of(&row.path, &what, &answer),
-                what,
+            let description = format!("{name} on {listener}: {} {target}", row.method);
+            observations.push(Observation {
+                outcome: outcome_of(&row.path, &description, &response),
+                description,
                 method: row.method,
                 path: row.path.clone(),
                 listener,
                 roles: if row.method == "GET" {
-                    caller.reads
+                    caller.read_roles
                 } else {
-                    caller.changes
+                    caller.write_roles
                 },
                 is_own,
             });
         }
     }
-    asked
+    observations
 }
 
-/// Tables with one row changed, so that the node no longer follows them.
-fn wrong_tables(table: &[Row]) -> Vec<(String, Vec<Row>)> {
+/// Copies of the table with one row changed or removed, each with a description of the mutation.
+fn mutated_tables(table: &[Row]) -> Vec<(String, Vec<Row>)> {
     let mut wrong = Vec::new();
     for (index, row) in table.iter().enumerate() {
-        let mut add = |what: &str, changed: Option<Row>| {
+        let mut add = |description: &str, changed: Option<Row>| {
             let mut rows = table.to_vec();
             match changed {
                 Some(row) => rows[index] = row,
                 None => drop(rows.remove(index)),
             }
-            wrong.push((format!("{what}: {row:?}"), rows));
+            wrong.push((format!("{description}: {row:?}"), rows));
         };
         add("without a row", None);
         let roles = |roles: &[&str]| Row {
@@ -150,45 +151,57 @@ fn wrong_tables(table: &[Row]) -> Vec<(String, Vec<Row>)> {
     wrong
 }
 
-/// Callers of the admin listeners. A certificate is enough for reads; changes over TLS need the key of an
-/// operator as well.
+/// Callers of the admin listeners. A certificate is enough for reads; changes over TLS need the
+/// key of an operator as well.
 fn administrators<'a>(auditor: &'a SecretKey, operator: &'a SecretKey) -> [Caller<'a>; 6] {
-    let caller = |name, certificate, key, reads, changes| Caller {
+    let caller = |name, certificate, key, read_roles, write_roles| Caller {
         name,
         listener: "Admin",
         certificate,
         key,
-        reads,
-        changes,
+        read_roles,
+        write_roles,
     };
-    let nothing: &[&str] = &[];
-    let audit: &[&str] = &["Auditor"];
-    let operate: &[&str] = &["Operator"];
-    let (auditors, operators) = (Some("auditor"), Some("operator"));
+    let no_roles: &[&str] = &[];
+    let auditor_role: &[&str] = &["Auditor"];
+    let operator_role: &[&str] = &["Operator"];
+    let (auditor_cert, operator_cert) = (Some("auditor"), Some("operator"));
     [
         Caller::OPERATOR,
-        caller("auditor's certificate", auditors, None, audit, nothing),
+        caller(
+            "auditor's certificate",
+            auditor_cert,
+            None,
+            auditor_role,
+            no_roles,
+        ),
         caller(
             "auditor's certificate, operator's key",
-            auditors,
+            auditor_cert,
             Some(operator),
-            audit,
-            nothing,
+            auditor_role,
+            no_roles,
         ),
-        caller("operator's certificate", operators, None, operate, nothing),
+        caller(
+            "operator's certificate",
+            operator_cert,
+            None,
+            operator_role,
+            no_roles,
+        ),
         caller(
             "operator's certificate, auditor's key",
-            operators,
+            operator_cert,
             Some(auditor),
-            operate,
-            nothing,
+            operator_role,
+            no_roles,
         ),
         caller(
             "operator's certificate and key",
-            operators,
+            operator_cert,
             Some(operator),
-            operate,
-            operate,
+            operator_role,
+            operator_role,
         ),
     ]
 }
@@ -218,19 +231,20 @@ fn every_route_is_for_the_roles_in_its_row() {
 
     let table = rows();
     let callers = public.iter().chain(&metrics).chain(&admin);
-    let asked = callers.flat_map(|caller| ask_everything(&node, &table, caller, &objects));
-    let asked: Vec<Asked> = asked.collect();
-    let found = differences(&table, &asked);
+    let observations =
+        callers.flat_map(|caller| request_every_route(&node, &table, caller, &objects));
+    let observations: Vec<Observation> = observations.collect();
+    let found = mismatches(&table, &observations);
     assert!(
         found.is_empty(),
-        "{} differences:\n{}",
+        "{} mismatches:\n{}",
         found.len(),
         found.join("\n")
     );
-    for (what, wrong) in wrong_tables(&table) {
+    for (description, wrong) in mutated_tables(&table) {
         assert!(
-            !differences(&wrong, &asked).is_empty(),
-            "no difference to a table {what}"
+            !mismatches(&wrong, &observations).is_empty(),
+            "mutation not detected: {description}"
         );
     }
 }

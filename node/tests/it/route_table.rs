@@ -1,6 +1,7 @@
-//! The rows of the route table, read from its source.
+//! Parses the route table of the HTTP API from its source file, so that tests can cover every
+//! route.
 
-use crate::repository;
+use crate::read_repo_file;
 
 /// One row of `node/src/api/routes.rs`.
 #[derive(Clone, Debug)]
@@ -10,6 +11,7 @@ pub(crate) struct Row {
     pub path: String,
     pub listener: String,
     pub roles: Vec<String>,
+    /// `Own` if callers may access only their own objects, otherwise `All`.
     pub scope: String,
     pub takes_body: bool,
     /// Whether it is a page of the explorer.
@@ -51,9 +53,9 @@ impl Row {
 }
 
 pub(crate) fn rows() -> Vec<Row> {
-    let table = repository("node/src/api/routes.rs");
+    let table = read_repo_file("node/src/api/routes.rs");
     let lines = table.lines().filter(|line| line.contains("=>"));
     let rows: Vec<Row> = lines.filter_map(Row::parse).collect();
-    assert!(rows.len() > 50, "the table is written in another form");
+    assert!(rows.len() > 50, "the format of the route table has changed");
     rows
 }

@@ -4,36 +4,42 @@
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use crate::{assert_contains, refused, run, stdout};
+use crate::{assert_contains, assert_fails, run, stdout};
 
-const OWN: &str = env!("CARGO_BIN_EXE_palisade");
+const PALISADE_BIN: &str = env!("CARGO_BIN_EXE_palisade");
 
 fn sandboxed(dir: &Path, args: &[&str]) -> std::process::Output {
-    // Where there is no control group, native programs run only if that is allowed by name.
+    // On a host without cgroups, the sandbox runs native programs only if `allow_degraded` lists
+    // `cgroup`.
     let config = dir.join("node.toml");
     std::fs::write(&config, "[sandbox]\nallow_degraded = [\"cgroup\"]\n").unwrap();
-    let mut all = vec!["--config", config.to_str().unwrap(), "sandbox", "run"];
-    all.extend(args);
-    run(dir, &all)
+    let mut full_args = vec!["--config", config.to_str().unwrap(), "sandbox", "run"];
+    full_args.extend(args);
+    run(dir, &full_args)
 }
 
 #[test]
 fn exit_code_of_the_program_is_returned() {
     let dir = tempfile::tempdir().unwrap();
-    let output = sandboxed(dir.path(), &["--", OWN, "--version"]);
+    let output = sandboxed(dir.path(), &["--", PALISADE_BIN, "--version"]);
     assert_eq!(output.status.code(), Some(0), "{output:?}");
     assert_eq!(stdout(&output), stdout(&run(dir.path(), &["--version"])));
-    let output = sandboxed(dir.path(), &["--", OWN, "explain", "no.such.code"]);
-    let bare = run(dir.path(), &["explain", "no.such.code"]);
-    assert_ne!(bare.status.code(), Some(0));
-    assert_eq!(output.status.code(), bare.status.code(), "{output:?}");
-    assert_eq!(output.stderr, bare.stderr);
+    let output = sandboxed(dir.path(), &["--", PALISADE_BIN, "explain", "no.such.code"]);
+    let unsandboxed = run(dir.path(), &["explain", "no.such.code"]);
+    assert_ne!(unsandboxed.status.code(), Some(0));
+    assert_eq!(
+        output.status.code(),
+        unsandboxed.status.code(),
+        "{output:?}"
+    );
+    assert_eq!(output.stderr, unsandboxed.stderr);
 }
 
 #[test]
 fn exceeded_limits_have_exit_codes() {
     let dir = tempfile::tempdir().unwrap();
-    let probe = [OWN, sandbox::PROBE_MODE, "one"];
+    // In its probe mode, the binary attempts the named attack on the sandbox.
+    let probe = [PALISADE_BIN, sandbox::PROBE_MODE, "one"];
     for (limit, attack, code, outcome) in [
         ("wall=300ms", "sleep", 124, "wall_timeout"),
         ("stdout=4KiB", "output_flood", 141, "output_limit"),
@@ -56,32 +62,32 @@ fn unusable_programs_are_rejected_with_a_reason() {
     let dir = tempfile::tempdir().unwrap();
     let script = dir.path().join("script");
     std::fs::write(&script, "#!/bin/sh\n").unwrap();
-    let plain = dir.path().join("plain");
-    std::fs::copy(OWN, &plain).unwrap();
-    for (path, mode) in [(&script, 0o755), (&plain, 0o644)] {
+    let not_executable = dir.path().join("plain");
+    std::fs::copy(PALISADE_BIN, &not_executable).unwrap();
+    for (path, mode) in [(&script, 0o755), (&not_executable, 0o644)] {
         std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).unwrap();
     }
-    let (script, plain) = (script.to_str().unwrap(), plain.to_str().unwrap());
-    for (program, word) in [
+    let (script, not_executable) = (script.to_str().unwrap(), not_executable.to_str().unwrap());
+    for (program, expected_detail) in [
         (script, "is a script"),
-        (plain, "chmod +x"),
+        (not_executable, "chmod +x"),
         ("/bin/true", "link it statically"),
         ("/etc/hostname", "not an ELF"),
         ("/tmp", "not a regular file"),
     ] {
-        let problem = refused(
+        let problem = assert_fails(
             &sandboxed(dir.path(), &["--", program]),
             "sandbox.program",
             2,
         );
-        assert_contains(&problem, "detail", word);
+        assert_contains(&problem, "detail", expected_detail);
     }
-    refused(
+    assert_fails(
         &sandboxed(dir.path(), &["--", "/no/such"]),
         "sandbox.missing",
         3,
     );
-    refused(
+    assert_fails(
         &sandboxed(dir.path(), &["--", "no-such-tool"]),
         "sandbox.missing",
         3,
@@ -91,24 +97,30 @@ fn unusable_programs_are_rejected_with_a_reason() {
 #[test]
 fn invalid_options_are_rejected() {
     let dir = tempfile::tempdir().unwrap();
-    for (option, value, word) in [
+    for (option, value, expected_detail) in [
         ("--limit", "wall=1h", "500ms"),
         ("--limit", "speed=1", "names are"),
         ("--limit", "memory=9GiB", "memory_bytes is"),
         ("--env", "LD_PRELOAD=x", "allow-list"),
     ] {
-        let output = sandboxed(dir.path(), &[option, value, "--", OWN, "--version"]);
-        let problem = refused(&output, "sandbox.spec", 2);
-        assert_contains(&problem, "detail", word);
+        let output = sandboxed(
+            dir.path(),
+            &[option, value, "--", PALISADE_BIN, "--version"],
+        );
+        let problem = assert_fails(&output, "sandbox.spec", 2);
+        assert_contains(&problem, "detail", expected_detail);
     }
-    let output = sandboxed(dir.path(), &["--input", "/no/such", "--", OWN, "--version"]);
-    refused(&output, "sandbox.file", 2);
+    let output = sandboxed(
+        dir.path(),
+        &["--input", "/no/such", "--", PALISADE_BIN, "--version"],
+    );
+    assert_fails(&output, "sandbox.file", 2);
 }
 
 #[test]
 fn unknown_attack_lists_the_known_ones() {
     let dir = tempfile::tempdir().unwrap();
-    let problem = refused(&run(dir.path(), &["sandbox", "attack", "nope"]), "usage", 2);
+    let problem = assert_fails(&run(dir.path(), &["sandbox", "attack", "nope"]), "usage", 2);
     assert_contains(&problem, "detail", "nope");
     assert_contains(&problem, "detail", "fork_bomb");
     assert_eq!(problem["hint"], "palisade sandbox attack list");

@@ -1,4 +1,5 @@
-//! A node with all its listeners, and callers with different credentials.
+//! Test fixture: a node with the public, metrics and admin listeners, and callers with different
+//! credentials.
 
 use std::net::TcpStream;
 use std::os::unix::net::UnixStream;
@@ -9,17 +10,17 @@ use protocol::digest::ChainId;
 use protocol::keys::SecretKey;
 use tempfile::TempDir;
 
-use crate::http::{connect_from, converse};
+use crate::http::{connect_from, http_exchange};
 use crate::node::{Node, account, home, make_home};
 use crate::run;
 use crate::signing::Signing;
-use crate::tls_client::encrypt;
+use crate::tls_client::wrap_in_tls;
 
-/// A connection from one of many addresses in turn, so that no rate limit refuses a request.
+/// Connects from a different loopback address each time, so that no per-address rate limit applies.
 fn connect(target: &str) -> TcpStream {
     static NEXT: AtomicU8 = AtomicU8::new(0);
-    let last = NEXT.fetch_add(1, Ordering::Relaxed);
-    connect_from(&format!("127.6.0.{last}"), target)
+    let last_octet = NEXT.fetch_add(1, Ordering::Relaxed);
+    connect_from(&format!("127.6.0.{last_octet}"), target)
 }
 
 /// A node with all listeners. Its public API speaks TLS.
@@ -30,16 +31,18 @@ pub(crate) struct SecureNode {
     pub tls: PathBuf,
 }
 
-/// Credentials, with the roles that they prove for reads and for changes.
+/// The credentials of a client, with the roles that they should grant for `GET` requests
+/// (`read_roles`) and for all other requests (`write_roles`).
 #[derive(Clone, Copy)]
 pub(crate) struct Caller<'a> {
     pub name: &'static str,
+    /// `Public`, `Metrics` or `Admin`, as in the route table.
     pub listener: &'static str,
     /// Name of the client certificate.
     pub certificate: Option<&'static str>,
     pub key: Option<&'a SecretKey>,
-    pub reads: &'static [&'static str],
-    pub changes: &'static [&'static str],
+    pub read_roles: &'static [&'static str],
+    pub write_roles: &'static [&'static str],
 }
 
 impl<'a> Caller<'a> {
@@ -49,8 +52,8 @@ impl<'a> Caller<'a> {
         listener: "Admin",
         certificate: None,
         key: None,
-        reads: &["Operator"],
-        changes: &["Operator"],
+        read_roles: &["Operator"],
+        write_roles: &["Operator"],
     };
 
     /// A caller of the public API.
@@ -64,29 +67,29 @@ impl<'a> Caller<'a> {
             listener: "Public",
             certificate: None,
             key,
-            reads: roles,
-            changes: roles,
+            read_roles: roles,
+            write_roles: roles,
         }
     }
 }
 
-/// A folder with the home of a node, and that of its certificates: of an authority, and those that it
-/// signed for the API, an auditor and an operator.
+/// Creates a home with a certificate authority, and with certificates for the API, an auditor and
+/// an operator. Returns the temporary directory and the directory of the certificates.
 pub(crate) fn home_with_certificates() -> (TempDir, PathBuf) {
     let dir = tempfile::tempdir().unwrap();
     make_home(dir.path());
     let certs: [&[&str]; 3] = [&["init"], &["client", "auditor"], &["client", "operator"]];
     for args in certs {
         let args = [&["--home", "net/nodes/alice", "certs"][..], args].concat();
-        let made = run(dir.path(), &args);
-        assert_eq!(made.status.code(), Some(0), "{args:?}: {made:?}");
+        let output = run(dir.path(), &args);
+        assert_eq!(output.status.code(), Some(0), "{args:?}: {output:?}");
     }
     let tls = home(dir.path()).join("tls");
     (dir, tls)
 }
 
 impl SecureNode {
-    /// Starts a node for which these keys are an auditor's and an operator's.
+    /// Starts a node that accepts these keys as those of an auditor and an operator.
     pub(crate) fn start(auditor: &SecretKey, operator: &SecretKey) -> Self {
         let (dir, tls) = home_with_certificates();
         let (_, chain) = account(&dir.path().join("net"), "client-0");
@@ -104,7 +107,7 @@ impl SecureNode {
     }
 
     /// Sends a request with the credentials of a caller.
-    pub(crate) fn ask(
+    pub(crate) fn request(
         &self,
         caller: &Caller<'_>,
         method: &'static str,
@@ -129,12 +132,14 @@ impl SecureNode {
         }
         let request = [head.as_bytes(), b"\r\n", body].concat();
         match (caller.listener, caller.certificate) {
-            ("Metrics", _) => converse(connect(host), &request),
+            ("Metrics", _) => http_exchange(connect(host), &request),
             ("Admin", None) => {
                 let socket = home(self.node.dir.path()).join("run/admin.sock");
-                converse(UnixStream::connect(socket).unwrap(), &request)
+                http_exchange(UnixStream::connect(socket).unwrap(), &request)
             }
-            (_, certificate) => converse(encrypt(connect(host), &self.tls, certificate), &request),
+            (_, certificate) => {
+                http_exchange(wrap_in_tls(connect(host), &self.tls, certificate), &request)
+            }
         }
     }
 }

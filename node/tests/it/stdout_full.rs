@@ -5,8 +5,8 @@ use std::process::{Command, Stdio};
 
 use crate::{assert_contains, palisade, problem};
 
-/// A device without room.
-fn full() -> Stdio {
+/// `/dev/full`, on which every write fails with "No space left on device".
+fn full_device() -> Stdio {
     OpenOptions::new()
         .write(true)
         .open("/dev/full")
@@ -15,7 +15,7 @@ fn full() -> Stdio {
 }
 
 /// A pipe whose reader is gone.
-fn closed() -> Stdio {
+fn closed_pipe() -> Stdio {
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
     writer.into()
@@ -36,7 +36,7 @@ fn full_stdout_is_an_error() {
         "job submit --help",
         "testnet init -d net --nodes 1",
     ] {
-        let output = run(args, full());
+        let output = run(args, full_device());
         let problem = problem(&output);
         assert_eq!(problem["code"], "storage.failed", "{args}: {problem}");
         assert_eq!(output.status.code(), Some(76), "{args}: {problem}");
@@ -46,7 +46,7 @@ fn full_stdout_is_an_error() {
             "{args}: {problem}"
         );
         drop(std::fs::remove_dir_all(dir.path().join("net")));
-        let output = run(args, closed());
+        let output = run(args, closed_pipe());
         assert_eq!(output.status.code(), Some(0), "{args}: {output:?}");
     }
 }
@@ -57,8 +57,8 @@ fn full_stdout_and_stderr_do_not_panic() {
     for args in ["explain all", "testnet init -d net --nodes 1"] {
         let status = palisade(dir.path())
             .args(args.split(' '))
-            .stdout(full())
-            .stderr(full())
+            .stdout(full_device())
+            .stderr(full_device())
             .status()
             .unwrap();
         assert_eq!(status.code(), Some(76), "{args}");
@@ -71,6 +71,6 @@ fn unwritable_directory_is_named() {
     // A plain file as parent makes the directory unusable, even for root.
     std::fs::write(dir.path().join("file"), "").unwrap();
     let output = crate::run(dir.path(), &["man", "file/pages"]);
-    let problem = crate::refused(&output, "storage.failed", 76);
+    let problem = crate::assert_fails(&output, "storage.failed", 76);
     assert_contains(&problem, "detail", "file/pages: Not a directory");
 }

@@ -7,7 +7,8 @@ use std::process::{Command, Output};
 
 use serde_json::Value;
 
-/// Runs a script where `palisade-testnet` can be mounted on; `None` if this user may not.
+/// Runs a script in a mount namespace with a tmpfs of the smallest size on `palisade-testnet`.
+/// Returns `None` if that is not allowed: `unshare` then exits with 1, or the mount step with 99.
 fn in_namespace(dir: &Path, script: &str) -> Option<Output> {
     let mut command = Command::new("unshare");
     if !nix::unistd::geteuid().is_root() {
@@ -30,6 +31,9 @@ fn in_namespace(dir: &Path, script: &str) -> Option<Output> {
 /// Sizes of the file system: too small for a home, too small for a running node, and large enough.
 const SIZES: [&str; 3] = ["64k", "4m", "1g"];
 
+/// Starts a testnet at each of the [`SIZES`], then checks and stops it. Prints one line per
+/// command: its exit code and the last line of its stderr. The remount ignores the current mount
+/// options, because they name user ids that the namespace does not map.
 const SCRIPT: &str = r#"
 up() {
     "$PALISADE" --output json testnet up --detach --name small --nodes 1 "$@" >out 2>err
@@ -58,15 +62,15 @@ fn full_disk_is_reported_and_recoverable() {
         eprintln!("skipped: this user may not mount a disk of its own (unshare, mount)");
         return;
     };
-    let said = String::from_utf8_lossy(&output.stdout).into_owned();
-    let lines: Vec<(&str, &str)> = said
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+    let lines: Vec<(&str, &str)> = stdout
         .lines()
         .filter_map(|line| line.split_once(' '))
         .collect();
-    let [unwritten, unstarted, fresh, held, down] = lines.as_slice() else {
-        panic!("{said} {}", String::from_utf8_lossy(&output.stderr));
+    let [no_space_for_home, no_space_for_node, fresh, assertion, down] = lines.as_slice() else {
+        panic!("{stdout} {}", String::from_utf8_lossy(&output.stderr));
     };
-    for (size, (exit, line)) in SIZES.iter().zip([unwritten, unstarted]) {
+    for (size, (exit, line)) in SIZES.iter().zip([no_space_for_home, no_space_for_node]) {
         let problem: Value = serde_json::from_str(line).unwrap_or_default();
         assert_eq!(
             (*exit, problem["code"].as_str()),
@@ -87,7 +91,7 @@ fn full_disk_is_reported_and_recoverable() {
             "{size}: {problem}"
         );
     }
-    for (exit, line) in [fresh, held, down] {
+    for (exit, line) in [fresh, assertion, down] {
         assert_eq!(*exit, "0", "{line}");
     }
 }

@@ -1,14 +1,14 @@
-//! Goal: the testnet for containers is complete, is created only once, and protects every key.
-//! Method: create it with the command from docker-compose.yml.
+//! Goal: `testnet init` creates a complete testnet for containers only once, protects its keys, and
+//! rejects invalid settings. Method: run it with options like those in docker-compose.yml.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use crate::{assert_contains, palisade, problem, refused, run, run_line, stdout};
+use crate::{assert_contains, assert_fails, palisade, problem, run, run_line, stdout};
 
 const INIT: &str = "testnet init -d net --names alice --if-missing";
 
-fn private(path: &Path) -> bool {
+fn is_owner_only(path: &Path) -> bool {
     std::fs::metadata(path).unwrap().permissions().mode() & 0o077 == 0
 }
 
@@ -19,8 +19,8 @@ fn testnet_with_a_client_is_created_once() {
     let made = run_line(dir.path(), &line);
     assert_eq!(made.status.code(), Some(0), "{:?}", problem(&made));
     let client = dir.path().join("net/clients/carl");
-    assert!(private(&client.join("keys/wallet-carl.json")));
-    assert!(private(&client.join("password")));
+    assert!(is_owner_only(&client.join("keys/wallet-carl.json")));
+    assert!(is_owner_only(&client.join("password")));
     let accounts = std::fs::read_to_string(dir.path().join("net/accounts.json")).unwrap();
     let accounts: serde_json::Value = serde_json::from_str(&accounts).unwrap();
     assert_eq!(
@@ -49,9 +49,9 @@ fn testnet_with_a_client_is_created_once() {
 #[test]
 fn development_testnet_has_no_extra_clients() {
     let dir = tempfile::tempdir().unwrap();
-    let refused = run_line(dir.path(), &format!("{INIT} --client carl"));
-    assert_eq!(refused.status.code(), Some(78));
-    let hint = problem(&refused)["hint"].as_str().unwrap().to_owned();
+    let output = run_line(dir.path(), &format!("{INIT} --client carl"));
+    assert_eq!(output.status.code(), Some(78));
+    let hint = problem(&output)["hint"].as_str().unwrap().to_owned();
     assert!(hint.contains("palisade testnet accounts"), "{hint}");
     assert!(!dir.path().join("net").exists(), "something was written");
 }
@@ -63,7 +63,7 @@ fn invalid_addresses_are_rejected() {
     for address in ["10.77.1.11", "0.0.0.0", "alice", "127.0.0.1/x"] {
         let dir = tempfile::tempdir().unwrap();
         let output = run_line(dir.path(), &format!("{INIT} --addr {address}"));
-        let problem = refused(&output, "testnet.config", 78);
+        let problem = assert_fails(&output, "testnet.config", 78);
         assert_contains(&problem, "detail", address);
         assert!(!dir.path().join("net").exists(), "something was written");
     }
@@ -71,7 +71,7 @@ fn invalid_addresses_are_rejected() {
     let compose = "--addr 10.77.1.11 --keys random --chain-name palisade-compose-1";
     let made = run_line(dir.path(), &format!("{INIT} {compose}"));
     assert_eq!(made.status.code(), Some(0));
-    // What compose adds to it, with peers on the address that was given.
+    // The home is also valid with the settings that docker-compose.yml adds in the environment.
     let mut command = palisade(dir.path());
     command
         .args(["--home", "net/nodes/alice", "config", "check"])
@@ -98,16 +98,16 @@ fn invalid_addresses_are_rejected() {
 fn invalid_manifests_and_funds_are_rejected() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("net.toml"), [0xff, 0xfe, 0x00]).unwrap();
-    let up = |more: [&str; 2]| {
+    let up = |extra_args: [&str; 2]| {
         let args: Vec<&str> = ["testnet", "up", "--detach"]
             .into_iter()
-            .chain(more)
+            .chain(extra_args)
             .collect();
-        refused(&run(dir.path(), &args), "testnet.config", 78)
+        assert_fails(&run(dir.path(), &args), "testnet.config", 78)
     };
     let problem = up(["-f", "net.toml"]);
     assert_contains(&problem, "detail", "net.toml");
-    let rich = format!("{}:18446744073709", protocol::digest::Address([7; 20]));
-    let problem = up(["--fund", &rich]);
+    let excessive_funds = format!("{}:18446744073709", protocol::digest::Address([7; 20]));
+    let problem = up(["--fund", &excessive_funds]);
     assert_contains(&problem, "hint", "--fund");
 }

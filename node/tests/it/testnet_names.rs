@@ -5,11 +5,11 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use crate::{assert_contains, refused, run};
+use crate::{assert_contains, assert_fails, run};
 
-const WRONG: [&str; 5] = ["../victim", "..", "/victim", "a/b", "a b"];
+const INVALID_NAMES: [&str; 5] = ["../victim", "..", "/victim", "a/b", "a b"];
 
-/// Every file below a directory with its length; directories have none.
+/// Every path below a directory, with the length of each file and `None` for each directory.
 fn tree(dir: &Path) -> BTreeMap<PathBuf, Option<u64>> {
     let mut found = BTreeMap::new();
     for entry in std::fs::read_dir(dir).unwrap() {
@@ -22,8 +22,9 @@ fn tree(dir: &Path) -> BTreeMap<PathBuf, Option<u64>> {
     found
 }
 
-/// A directory to work in, beside one that looks like a net.
-fn workplace(dir: &Path) -> PathBuf {
+/// Creates and returns a working directory with a manifest. The testnet name `../victim` would lead
+/// to its subdirectory `victim`, which must stay untouched.
+fn make_work_dir(dir: &Path) -> PathBuf {
     let (work, victim) = (dir.join("work"), dir.join("work/victim"));
     for dir in [&work, &victim, &work.join("palisade-testnet")] {
         std::fs::create_dir_all(dir).unwrap();
@@ -40,7 +41,7 @@ fn workplace(dir: &Path) -> PathBuf {
 #[test]
 fn testnet_commands_reject_paths_as_names() {
     let dir = tempfile::tempdir().unwrap();
-    let work = workplace(dir.path());
+    let work = make_work_dir(dir.path());
     let before = tree(dir.path());
     let commands: [&[&str]; 14] = [
         &["up", "--detach"],
@@ -59,15 +60,16 @@ fn testnet_commands_reject_paths_as_names() {
         &["up", "--detach", "-f", "net.toml"],
     ];
     for command in commands {
-        for name in WRONG {
+        for name in INVALID_NAMES {
             let args = [&["testnet"], command, &["--name", name]].concat();
-            let problem = refused(&run(&work, &args), "testnet.config", 78);
+            let problem = assert_fails(&run(&work, &args), "testnet.config", 78);
             let (detail, hint) = (&problem["detail"], problem["hint"].as_str().unwrap());
             assert!(
                 detail.as_str().unwrap().contains("--name"),
                 "{args:?}: {detail}"
             );
-            assert!(hint.contains("1 to 64 of a-z, A-Z, 0-9, - and _"), "{hint}");
+            let rule = "1 to 64 characters of a-z, A-Z, 0-9, - and _";
+            assert!(hint.contains(rule), "{hint}");
         }
     }
     assert_eq!(tree(dir.path()), before);
@@ -76,10 +78,10 @@ fn testnet_commands_reject_paths_as_names() {
 #[test]
 fn client_commands_reject_paths_as_testnet_names() {
     let dir = tempfile::tempdir().unwrap();
-    let work = workplace(dir.path());
-    for name in WRONG {
+    let work = make_work_dir(dir.path());
+    for name in INVALID_NAMES {
         let args = ["--net", name, "chain", "show"];
-        let problem = refused(&run(&work, &args), "testnet.config", 78);
+        let problem = assert_fails(&run(&work, &args), "testnet.config", 78);
         assert_contains(&problem, "detail", "--net");
     }
 }
@@ -87,11 +89,11 @@ fn client_commands_reject_paths_as_testnet_names() {
 #[test]
 fn init_rejects_invalid_names_and_numbers() {
     let dir = tempfile::tempdir().unwrap();
-    let work = workplace(dir.path());
+    let work = make_work_dir(dir.path());
     let before = tree(dir.path());
     let long = "a".repeat(33);
     let random = ["--keys", "random", "--client"];
-    for wrong in [
+    for invalid in [
         &["--names", "../../victim"][..],
         &["--names", "alice,../bob"],
         &["--names", "alice,"],
@@ -102,14 +104,14 @@ fn init_rejects_invalid_names_and_numbers() {
         &["--nodes", "17"],
         &[&random[..], &["../../victim"]].concat(),
     ] {
-        let args = [&["testnet", "init", "-d", "net"], wrong].concat();
-        refused(&run(&work, &args), "testnet.config", 78);
-        assert_eq!(tree(dir.path()), before, "{wrong:?}");
+        let args = [&["testnet", "init", "-d", "net"], invalid].concat();
+        assert_fails(&run(&work, &args), "testnet.config", 78);
+        assert_eq!(tree(dir.path()), before, "{invalid:?}");
     }
-    // The same with right names is written where it was asked for, once.
-    let right = ["testnet", "init", "-d", "net", "--names", "ann,bo-2"];
-    assert_eq!(run(&work, &right).status.code(), Some(0));
+    // With valid names, `init` writes the testnet to the given directory, but only once.
+    let valid = ["testnet", "init", "-d", "net", "--names", "ann,bo-2"];
+    assert_eq!(run(&work, &valid).status.code(), Some(0));
     assert!(work.join("net/nodes/bo-2/node.toml").exists());
-    let problem = refused(&run(&work, &right), "testnet.config", 78);
+    let problem = assert_fails(&run(&work, &valid), "testnet.config", 78);
     assert_contains(&problem, "hint", "--if-missing");
 }

@@ -11,12 +11,12 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 use testnet::clock::poll;
 
-use crate::http::{connect_from, converse};
+use crate::http::{connect_from, http_exchange};
 use crate::node::{self, Node, home, make_home};
-use crate::tls_client::encrypt;
-use crate::{assert_contains, palisade, refused, run};
+use crate::tls_client::wrap_in_tls;
+use crate::{assert_contains, assert_fails, palisade, run};
 
-const VARIABLES: [(&str, &str); 2] = [
+const TLS_ENV: [(&str, &str); 2] = [
     ("PALISADE__API__CERTIFICATE", "tls/server.pem"),
     ("PALISADE__API__PRIVATE_KEY", "tls/server.key"),
 ];
@@ -25,12 +25,12 @@ fn certs(dir: &Path, verb: &str) -> Output {
     run(dir, &["--home", "net/nodes/alice", "certs", verb])
 }
 
-fn start() -> Node {
+fn start_with_tls() -> Node {
     let dir = tempfile::tempdir().unwrap();
     make_home(dir.path());
     assert_eq!(certs(dir.path(), "init").status.code(), Some(0));
-    refused(&certs(dir.path(), "init"), "file.exists", 5);
-    Node::start_in(dir, &VARIABLES)
+    assert_fails(&certs(dir.path(), "init"), "file.exists", 5);
+    Node::start_in(dir, &TLS_ENV)
 }
 
 fn client(node: &Node, args: &[&str]) -> Output {
@@ -38,8 +38,9 @@ fn client(node: &Node, args: &[&str]) -> Output {
     command.args(args).output().unwrap()
 }
 
-/// Goal: a node that runs as another user can read the certificates that root makes for it, and gets no copy of
-/// root's files through links.
+/// Goal: certificates that root creates belong to the owner of the home, so that a node that runs
+/// as that user can read them. Symbolic links in `tls` are refused, so the owner cannot use them to
+/// obtain root's files.
 #[test]
 fn certificates_belong_to_the_owner_of_the_home() {
     let dir = tempfile::tempdir().unwrap();
@@ -61,14 +62,15 @@ fn certificates_belong_to_the_owner_of_the_home() {
         let (file, elsewhere) = (home.join("tls").join(name), dir.path().join(name));
         std::fs::rename(&file, &elsewhere).unwrap();
         symlink(&elsewhere, &file).unwrap();
-        let problem = refused(&certs(dir.path(), "rotate"), "file.unreadable", 3);
+        let problem = assert_fails(&certs(dir.path(), "rotate"), "file.unreadable", 3);
         assert_contains(&problem, "detail", name);
         std::fs::rename(&elsewhere, &file).unwrap();
     }
 }
 
-/// Goal: a node that may not read its certificate names it and the remedy. Method: nobody may open the folder;
-/// root, who may open all, gives up the capabilities for that.
+/// Goal: the error for an unreadable certificate names the file and the remedy. Method: remove all
+/// permissions from its directory. Root would ignore them, so under root `setpriv` drops the
+/// capabilities that allow that.
 #[test]
 fn unreadable_certificate_is_named() {
     let dir = tempfile::tempdir().unwrap();
@@ -87,16 +89,16 @@ fn unreadable_certificate_is_named() {
         ]);
     }
     let check = ["--home", "net/nodes/alice", "config", "check"];
-    let output = command.args(check).envs(VARIABLES).output().unwrap();
+    let output = command.args(check).envs(TLS_ENV).output().unwrap();
     std::fs::set_permissions(&tls, Permissions::from_mode(0o700)).unwrap();
-    let problem = refused(&output, "storage.denied", 76);
+    let problem = assert_fails(&output, "storage.denied", 76);
     assert_contains(&problem, "detail", "tls/server.pem");
     assert_contains(&problem, "hint", "chown");
 }
 
-/// Goal: a node that cannot serve its API stops in order, which its audit log records.
+/// Goal: a node that cannot serve its API shuts down gracefully, which its audit log records.
 #[test]
-fn invalid_certificate_stops_the_node_in_order() {
+fn invalid_certificate_stops_the_node_gracefully() {
     let dir = tempfile::tempdir().unwrap();
     make_home(dir.path());
     assert_eq!(certs(dir.path(), "init").status.code(), Some(0));
@@ -104,7 +106,7 @@ fn invalid_certificate_stops_the_node_in_order() {
     std::fs::write(home.join("tls/server.pem"), b"no certificate").unwrap();
     let mut command = palisade(dir.path());
     command.args(["--home", "net/nodes/alice", "node", "run"]);
-    assert!(!command.envs(VARIABLES).output().unwrap().status.success());
+    assert!(!command.envs(TLS_ENV).output().unwrap().status.success());
     let segments = std::fs::read_dir(home.join("data/audit")).unwrap();
     let log: Vec<u8> = segments
         .flat_map(|segment| std::fs::read(segment.unwrap().path()).unwrap())
@@ -114,30 +116,35 @@ fn invalid_certificate_stops_the_node_in_order() {
 
 #[test]
 fn api_accepts_only_tls_1_3() {
-    let node = start();
-    let trusting = ["--ca", "net/nodes/alice/tls/ca.pem"];
+    let node = start_with_tls();
+    let ca_args = ["--ca", "net/nodes/alice/tls/ca.pem"];
     let model = concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/../examples/digits/digits.onnx"
     );
-    // An upload is signed by the wallet, with the name of the host that was asked.
-    let put = client(&node, &[&trusting[..], &["model", "put", model]].concat());
+    // An upload also tests request signatures over TLS, which cover the host name.
+    let put = client(&node, &[&ca_args[..], &["model", "put", model]].concat());
     assert_eq!(put.status.code(), Some(0), "{put:?}");
-    let problem = refused(&client(&node, &["chain", "show"]), "api.untrusted", 4);
+    let problem = assert_fails(&client(&node, &["chain", "show"]), "api.untrusted", 4);
     assert_contains(&problem, "hint", "--ca");
 
     let (status, text) = node.get("/v1/status");
     assert!(status == 0 && !text.contains("palisade"), "{text}");
     let mut stream = node.connect("127.0.0.1");
-    stream.write_all(&hello_of_tls_1_2()).unwrap();
-    let mut answer = [0; 7];
-    stream.read_exact(&mut answer).unwrap();
-    // RFC 8446, 6: a fatal alert, protocol_version.
-    assert_eq!((answer[0], answer[5], answer[6]), (21, 2, 70), "{answer:?}");
+    stream.write_all(&tls_1_2_client_hello()).unwrap();
+    let mut response = [0; 7];
+    stream.read_exact(&mut response).unwrap();
+    // RFC 8446, section 6: an alert record (21) of level fatal (2) with protocol_version (70).
+    assert_eq!(
+        (response[0], response[5], response[6]),
+        (21, 2, 70),
+        "{response:?}"
+    );
 }
 
-/// RFC 5246, 7.4.1.2: a client that knows nothing newer.
-fn hello_of_tls_1_2() -> Vec<u8> {
+/// The `ClientHello` record of a client that supports only TLS 1.2 (RFC 5246, section 7.4.1.2).
+fn tls_1_2_client_hello() -> Vec<u8> {
+    // Version 3.3 (TLS 1.2), then the 32 bytes of the client random.
     let mut hello = vec![3, 3];
     hello.extend([7; 32]);
     // No session, ECDHE with AES-128-GCM, no compression.
@@ -149,6 +156,7 @@ fn hello_of_tls_1_2() -> Vec<u8> {
     hello.extend([0, extensions.len().try_into().unwrap()]);
     hello.extend(extensions);
     let length: u8 = hello.len().try_into().unwrap();
+    // The headers of a handshake record (22) and of a `ClientHello` message (1).
     let mut record = vec![22, 3, 1, 0, length + 4, 1, 0, 0, length];
     record.extend(hello);
     record
@@ -156,48 +164,59 @@ fn hello_of_tls_1_2() -> Vec<u8> {
 
 #[test]
 fn certificate_is_reloaded_without_restart() {
-    let node = start();
+    let node = start_with_tls();
     let dir = node.dir.path();
     let status = || {
         run(dir, &["--home", "net/nodes/alice", "status"])
             .status
             .code()
     };
-    assert_eq!(status(), Some(0), "a home knows its own authority");
+    assert_eq!(
+        status(),
+        Some(0),
+        "commands trust the certificate authority of their home"
+    );
     assert_eq!(certs(dir, "rotate").status.code(), Some(0));
 
     // After changing the authority, clients trust only the new certificate.
     std::fs::remove_dir_all(home(dir).join("tls")).unwrap();
     assert_eq!(certs(dir, "init").status.code(), Some(0));
-    assert_eq!(status(), Some(4), "the old one is still shown");
+    assert_eq!(
+        status(),
+        Some(4),
+        "the node still serves the old certificate"
+    );
     node.signal(Signal::SIGHUP);
-    let shown = poll(Duration::from_secs(60), || {
+    let reloaded = poll(Duration::from_secs(60), || {
         (status() == Some(0)).then_some(())
     });
-    assert!(shown.is_some(), "the new one never was");
+    assert!(
+        reloaded.is_some(),
+        "the node never served the new certificate"
+    );
     assert_eq!(node.stop(), Some(0));
 }
 
 /// Goal: connections without a TLS handshake do not block other clients.
 #[test]
 fn silent_connections_do_not_block_others() {
-    let node = start();
-    let trusting = ["--ca", "net/nodes/alice/tls/ca.pem", "chain", "show"];
+    let node = start_with_tls();
+    let ca_args = ["--ca", "net/nodes/alice/tls/ca.pem", "chain", "show"];
     let mut silent = Vec::new();
     for address in ["127.0.0.9", "127.0.0.10", "127.0.0.11", "127.0.0.12"] {
         silent.extend((0..150).map(|_| node.connect(address)));
-        let answered = client(&node, &trusting);
+        let output = client(&node, &ca_args);
         assert_eq!(
-            answered.status.code(),
+            output.status.code(),
             Some(0),
-            "{} silent: {answered:?}",
+            "{} silent: {output:?}",
             silent.len()
         );
     }
 }
 
-/// Goal: metrics that other hosts can read are encrypted. Method: a chain with random keys, because local
-/// chains stay on loopback.
+/// Goal: metrics that other hosts can read are encrypted. Method: a chain with random keys,
+/// because local chains stay on loopback.
 #[test]
 fn metrics_off_loopback_use_tls() {
     let dir = tempfile::tempdir().unwrap();
@@ -211,15 +230,15 @@ fn metrics_off_loopback_use_tls() {
         ("PALISADE__API__LISTEN", "127.0.0.1:0"),
         ("PALISADE__METRICS__LISTEN", "0.0.0.0:0"),
     ];
-    let node = Node::start_in(dir, &[&VARIABLES[..], &listeners[..]].concat());
+    let node = Node::start_in(dir, &[&TLS_ENV[..], &listeners[..]].concat());
     let (_, port) = node.metrics.rsplit_once(':').unwrap();
     let address = format!("127.0.0.1:{port}");
     let request = format!("GET /metrics HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
     let connect = || connect_from("127.0.0.1", &address);
     let tls = home(node.dir.path()).join("tls");
-    let encrypted = encrypt(connect(), &tls, None);
-    let (status, text) = converse(encrypted, request.as_bytes());
+    let encrypted = wrap_in_tls(connect(), &tls, None);
+    let (status, text) = http_exchange(encrypted, request.as_bytes());
     assert!(status == 200 && text.contains("palisade_"), "{text}");
-    let (status, text) = converse(connect(), request.as_bytes());
+    let (status, text) = http_exchange(connect(), request.as_bytes());
     assert!(status == 0 && !text.contains("palisade"), "{text}");
 }

@@ -1,4 +1,5 @@
-//! TLS client that trusts the authority of a node's home, with or without a certificate of its own.
+//! TLS client that trusts the certificate authority in a node's home, with an optional client
+//! certificate.
 
 use std::net::TcpStream;
 use std::path::Path;
@@ -14,9 +15,9 @@ fn certificates(file: &Path) -> Vec<CertificateDer<'static>> {
     found.map(Result::unwrap).collect()
 }
 
-/// Wraps a connection to a node on loopback. `role` names the client's certificate in the folder `tls` of
-/// the node's home, as `palisade certs client` writes it.
-pub(crate) fn encrypt(
+/// Wraps a connection to a node on loopback in TLS. `tls` is the certificate directory of the
+/// node's home, and `role` names a client certificate that `palisade certs client` wrote there.
+pub(crate) fn wrap_in_tls(
     stream: TcpStream,
     tls: &Path,
     role: Option<&str>,

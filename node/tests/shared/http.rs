@@ -8,9 +8,9 @@ use std::time::Duration;
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, SockaddrIn, bind, connect, socket};
 
 /// Timeout for a response, long enough for a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A connection from an address of this host to `host:port`.
+/// Connects from the local IP address `source` to `target`, which is `ip:port`.
 pub(crate) fn connect_from(source: &str, target: &str) -> TcpStream {
     let socket = socket(
         AddressFamily::Inet,
@@ -19,28 +19,29 @@ pub(crate) fn connect_from(source: &str, target: &str) -> TcpStream {
         None,
     )
     .unwrap();
-    let at = |text: &str| SockaddrIn::from(text.parse::<SocketAddrV4>().unwrap());
-    bind(socket.as_raw_fd(), &at(&format!("{source}:0"))).unwrap();
-    connect(socket.as_raw_fd(), &at(target)).unwrap();
+    let socket_address = |text: &str| SockaddrIn::from(text.parse::<SocketAddrV4>().unwrap());
+    bind(socket.as_raw_fd(), &socket_address(&format!("{source}:0"))).unwrap();
+    connect(socket.as_raw_fd(), &socket_address(target)).unwrap();
     let stream = TcpStream::from(socket);
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(READ_TIMEOUT)).unwrap();
     stream
 }
 
-/// Sends bytes as they are; returns the status and the whole answer, 0 and nothing if there is
-/// none.
-pub(crate) fn converse(mut stream: impl Read + Write, request: &[u8]) -> (u16, String) {
+/// Sends a raw request, and returns the status and the whole response. The status is 0 if no HTTP
+/// response arrives.
+pub(crate) fn http_exchange(mut stream: impl Read + Write, request: &[u8]) -> (u16, String) {
     // A server that rejects the head of a request may close before the rest was sent.
     let _refused = stream.write_all(request).is_err();
-    let (mut answer, mut bytes) = (Vec::new(), vec![0; 64 << 10]);
-    // A server that closes with unread data resets the connection. The response before that counts.
-    while !is_whole(&answer) {
+    let (mut response, mut bytes) = (Vec::new(), vec![0; 64 << 10]);
+    // A server that closes with unread data resets the connection, so a read error only ends the
+    // response.
+    while !is_complete(&response) {
         match stream.read(&mut bytes) {
-            Ok(read @ 1..) => answer.extend_from_slice(&bytes[..read]),
+            Ok(read @ 1..) => response.extend_from_slice(&bytes[..read]),
             Ok(_) | Err(_) => break,
         }
     }
-    let text = String::from_utf8_lossy(&answer).into_owned();
+    let text = String::from_utf8_lossy(&response).into_owned();
     let status = text
         .split(' ')
         .nth(1)
@@ -49,13 +50,13 @@ pub(crate) fn converse(mut stream: impl Read + Write, request: &[u8]) -> (u16, S
     (status, text)
 }
 
-/// Whether a response is complete. The connection may stay open for a while. Of an event stream, the
-/// head is enough.
-fn is_whole(answer: &[u8]) -> bool {
-    let Some(head) = answer.windows(4).position(|bytes| bytes == b"\r\n\r\n") else {
+/// Whether a response is complete according to its `Content-Length`; the server may keep the
+/// connection open. An event stream counts as complete after its headers.
+fn is_complete(response: &[u8]) -> bool {
+    let Some(head) = response.windows(4).position(|bytes| bytes == b"\r\n\r\n") else {
         return false;
     };
-    let text = String::from_utf8_lossy(&answer[..head]).to_ascii_lowercase();
+    let text = String::from_utf8_lossy(&response[..head]).to_ascii_lowercase();
     if text.contains("content-type: text/event-stream") {
         return true;
     }
@@ -63,5 +64,5 @@ fn is_whole(answer: &[u8]) -> bool {
         .lines()
         .filter_map(|line| line.strip_prefix("content-length:"));
     let length = lengths.next().and_then(|text| text.trim().parse().ok());
-    length.is_some_and(|length: usize| answer.len() >= head + 4 + length)
+    length.is_some_and(|length: usize| response.len() >= head + 4 + length)
 }

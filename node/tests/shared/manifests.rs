@@ -1,4 +1,4 @@
-//! Manifests of files that no test runs.
+//! Minimal model and input manifests, for tests that upload or serve files but never run them.
 
 use protocol::manifest::{
     FileDigest, InputManifest, InputSpec, InputTensor, MANIFEST_VERSION, ModelKind, ModelManifest,
@@ -6,6 +6,7 @@ use protocol::manifest::{
 };
 use protocol::result::Dtype;
 
+/// The manifest of `file`, with one placeholder input and one placeholder output.
 pub(crate) fn model(name: &str, kind: ModelKind, file: FileDigest) -> ModelManifest {
     ModelManifest {
         version: MANIFEST_VERSION,

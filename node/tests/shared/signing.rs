@@ -1,5 +1,6 @@
-//! Signs requests according to the specification (RFC 9421, profile `palisade-api-v1`). It is
-//! independent of the node's code, so the tests also check that the two agree.
+//! Signs API requests for tests, with HTTP message signatures (RFC 9421, profile
+//! `palisade-api-v1`). It shares no code with the node's verifier, so the tests also check that
+//! both follow the specification.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -9,13 +10,14 @@ use protocol::digest::{ChainId, Digest, Tag, sha256, tagged_hash};
 use protocol::keys::SecretKey;
 use testnet::clock;
 
-static NONCES: AtomicU64 = AtomicU64::new(1);
+static NEXT_NONCE: AtomicU64 = AtomicU64::new(1);
 
-/// A request to sign, with all values that a test may want to set wrongly.
+/// The signed parts of a request. The fields are public so that tests can make each one invalid.
 #[derive(Clone, Debug)]
 pub(crate) struct Signing {
     pub method: &'static str,
     pub host: String,
+    /// Path and query of the URL.
     pub target: String,
     /// Unix time in seconds.
     pub created: u64,
@@ -23,16 +25,17 @@ pub(crate) struct Signing {
     pub nonce: String,
 }
 
-/// Parses a private key from `accounts.json`.
+/// Parses a hex private key, as a testnet's `accounts.json` stores it.
 pub(crate) fn key(private: &str) -> SecretKey {
     let secret: Digest = private.parse().unwrap();
     SecretKey::from_bytes(secret.as_bytes()).unwrap()
 }
 
 impl Signing {
+    /// A request that is valid for 30 seconds from now and has a fresh nonce.
     pub(crate) fn new(method: &'static str, host: &str, target: &str) -> Self {
         let created = clock::wall().0 / 1_000;
-        let number = NONCES.fetch_add(1, Ordering::Relaxed);
+        let number = NEXT_NONCE.fetch_add(1, Ordering::Relaxed);
         let process = std::process::id();
         Self {
             method,
@@ -40,6 +43,7 @@ impl Signing {
             target: target.to_owned(),
             created,
             expires: created + 30,
+            // 16 bytes in base64url are 22 characters, and the last one has four zero bits.
             nonce: format!("{process:0>11}{number:0>10}A"),
         }
     }

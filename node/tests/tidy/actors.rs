@@ -1,11 +1,11 @@
-//! Rules about actix and the actors.
+//! Style rules for the use of actix and for the layout of the `actors` crate.
 
 use std::collections::BTreeSet;
 
 use crate::tree::{Tree, Violation, is_comment, lines, violation};
 
-/// The five domains and the transfer of files; each is a folder of four files.
-const FOLDERS: [&str; 6] = [
+/// Actors that have their own folder in `actors/src`.
+const ACTOR_FOLDERS: [&str; 6] = [
     "staking",
     "escrow",
     "jobs",
@@ -13,31 +13,33 @@ const FOLDERS: [&str; 6] = [
     "evidence",
     "blob_fetch",
 ];
-const FOUR: [&str; 4] = ["actor.rs", "workflow.rs", "effects.rs", "tests.rs"];
+/// Files that each of these folders must contain.
+const REQUIRED_FILES: [&str; 4] = ["actor.rs", "workflow.rs", "effects.rs", "tests.rs"];
 
 fn may_use_actix(path: &str) -> bool {
     path.starts_with("actors/") || path.starts_with("node/")
 }
 
-pub(crate) fn actix_stays_home(tree: &Tree) -> Vec<Violation> {
+/// Only the crates `actors` and `node` may use actix.
+pub(crate) fn actix_only_in_actors_and_node(tree: &Tree) -> Vec<Violation> {
     let mut found = Vec::new();
     for (path, text) in tree.files() {
-        let source = path.ends_with(".rs");
-        let manifest = path.ends_with("/Cargo.toml");
-        if may_use_actix(path) || !(source || manifest) {
+        let is_source = path.ends_with(".rs");
+        let is_manifest = path.ends_with("/Cargo.toml");
+        if may_use_actix(path) || !(is_source || is_manifest) {
             continue;
         }
         for (number, line) in lines(text) {
-            let uses = if source {
+            let uses_actix = if is_source {
                 !is_comment(line) && (line.contains("actix::") || line.contains("actix_"))
             } else {
                 line.starts_with("actix")
             };
-            if uses {
+            if uses_actix {
                 found.push(violation(
                     path,
                     number,
-                    "actix is a shell of actors/ and node/ only",
+                    "only actors/ and node/ may use actix",
                 ));
             }
         }
@@ -45,11 +47,13 @@ pub(crate) fn actix_stays_home(tree: &Tree) -> Vec<Violation> {
     found
 }
 
-pub(crate) fn sends_stay_in_the_mailbox(tree: &Tree) -> Vec<Violation> {
+/// Only the `mailbox` module may call actix's send methods that ignore a mailbox's capacity.
+pub(crate) fn sends_only_in_mailbox(tree: &Tree) -> Vec<Violation> {
     let mut found = Vec::new();
     for (path, text) in tree.rust() {
-        let home = path.starts_with("actors/src/mailbox") || path.starts_with("node/tests/tidy/");
-        if !may_use_actix(path) || home {
+        let is_exempt =
+            path.starts_with("actors/src/mailbox") || path.starts_with("node/tests/tidy/");
+        if !may_use_actix(path) || is_exempt {
             continue;
         }
         for (number, line) in lines(text) {
@@ -66,6 +70,7 @@ pub(crate) fn sends_stay_in_the_mailbox(tree: &Tree) -> Vec<Violation> {
     found
 }
 
+/// A `workflow.rs` holds an actor's decision logic, which must be deterministic and free of I/O.
 pub(crate) fn workflows_are_pure(tree: &Tree) -> Vec<Violation> {
     let banned = [
         "actix",
@@ -85,7 +90,7 @@ pub(crate) fn workflows_are_pure(tree: &Tree) -> Vec<Violation> {
         for (number, line) in lines(text) {
             for word in banned {
                 if !is_comment(line) && line.contains(word) {
-                    let reason = format!("a workflow decides and does nothing else: no `{word}`");
+                    let reason = format!("a workflow must be pure and may not use `{word}`");
                     found.push(violation(path, number, reason));
                 }
             }
@@ -94,17 +99,18 @@ pub(crate) fn workflows_are_pure(tree: &Tree) -> Vec<Violation> {
     found
 }
 
-pub(crate) fn folders_are_whole(tree: &Tree) -> Vec<Violation> {
+/// Each of [`ACTOR_FOLDERS`] contains all [`REQUIRED_FILES`].
+pub(crate) fn folders_have_required_files(tree: &Tree) -> Vec<Violation> {
     let paths: BTreeSet<&str> = tree.rust().map(|(path, _)| path).collect();
     let mut found = Vec::new();
-    for folder in FOLDERS {
-        for file in FOUR {
+    for folder in ACTOR_FOLDERS {
+        for file in REQUIRED_FILES {
             let path = format!("actors/src/{folder}/{file}");
             if !paths.contains(path.as_str()) {
                 found.push(violation(
                     &path,
                     0,
-                    "an actor is a folder of exactly four files",
+                    "this file is missing from the actor's folder",
                 ));
             }
         }

@@ -1,5 +1,5 @@
-//! Grafana dashboards name only metrics that the sources register, and have distinct uids and panel
-//! titles.
+//! Checks that Grafana dashboards query only metrics that the code registers, and have distinct
+//! uids and panel titles.
 
 use std::collections::BTreeSet;
 
@@ -28,7 +28,8 @@ fn registered_metrics(tree: &Tree) -> BTreeSet<&str> {
     names
 }
 
-/// Metrics in an expression that do not exist. A histogram is also known by the names of its series.
+/// The metrics in a PromQL expression that are not in `known`. The suffixes of histogram series are
+/// accepted.
 fn unknown_metrics<'a>(expression: &'a str, known: &BTreeSet<&str>) -> Vec<&'a str> {
     let exists = |word: &str| {
         let suffixes = ["", "_bucket", "_sum", "_count"].into_iter();

@@ -1,11 +1,12 @@
-//! Which crate may depend on which: the list of the architecture, over `cargo metadata`.
+//! Checks the dependencies between the workspace's crates against an allowlist, and that `node` is
+//! built without the simulator's features.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 
 use crate::tree::{Violation, root, violation};
 
-/// Every allowed edge of ours.
+/// Each crate, and the workspace crates that it may depend on.
 const ALLOWED: [(&str, &[&str]); 12] = [
     ("protocol", &[]),
     ("ledger", &["protocol"]),
@@ -51,13 +52,12 @@ const ALLOWED: [(&str, &[&str]); 12] = [
 const SIMULATOR_ONLY: [&str; 2] = ["simulated", "fault_injection"];
 
 pub(crate) fn check() -> Vec<Violation> {
-    let mut found = forbidden(&edges());
+    let mut found = forbidden_edges(&edges());
     found.extend(simulator_features("node"));
     found
 }
 
-/// The features of the simulator that a build of this package alone enables, as cargo resolves
-/// them.
+/// Reports each [`SIMULATOR_ONLY`] feature that is enabled when `package` is built on its own.
 fn simulator_features(package: &str) -> Vec<Violation> {
     let output = Command::new(env!("CARGO"))
         .args(["tree", "--offline", "--all-features", "--package", package])
@@ -83,7 +83,7 @@ fn simulator_features(package: &str) -> Vec<Violation> {
         .collect()
 }
 
-/// Ordinary dependencies between members of the workspace.
+/// Dependencies between workspace members, without dev and build dependencies.
 fn edges() -> BTreeMap<String, BTreeSet<String>> {
     let output = Command::new(env!("CARGO"))
         .args([
@@ -103,17 +103,17 @@ fn edges() -> BTreeMap<String, BTreeSet<String>> {
     );
     let metadata: serde_json::Value = serde_json::from_slice(&output.stdout).expect("JSON");
     let packages = metadata["packages"].as_array().expect("packages");
-    let ours: BTreeSet<&str> = packages.iter().filter_map(|p| p["name"].as_str()).collect();
+    let members: BTreeSet<&str> = packages.iter().filter_map(|p| p["name"].as_str()).collect();
     let mut edges = BTreeMap::new();
     for package in packages {
         let name = package["name"].as_str().expect("a name").to_owned();
         let dependencies = package["dependencies"].as_array().expect("dependencies");
-        let ordinary = dependencies.iter().filter(|d| d["kind"].is_null());
-        let names = ordinary.filter_map(|d| d["name"].as_str());
+        let normal = dependencies.iter().filter(|d| d["kind"].is_null());
+        let names = normal.filter_map(|d| d["name"].as_str());
         edges.insert(
             name,
             names
-                .filter(|n| ours.contains(n))
+                .filter(|n| members.contains(n))
                 .map(str::to_owned)
                 .collect(),
         );
@@ -121,16 +121,12 @@ fn edges() -> BTreeMap<String, BTreeSet<String>> {
     edges
 }
 
-fn forbidden(edges: &BTreeMap<String, BTreeSet<String>>) -> Vec<Violation> {
+fn forbidden_edges(edges: &BTreeMap<String, BTreeSet<String>>) -> Vec<Violation> {
     let mut found = Vec::new();
     for (from, targets) in edges {
         let path = format!("{from}/Cargo.toml");
         let Some((_, allowed)) = ALLOWED.iter().find(|(name, _)| name == from) else {
-            found.push(violation(
-                &path,
-                1,
-                "a crate that the architecture does not know",
-            ));
+            found.push(violation(&path, 1, "this crate is missing from `ALLOWED`"));
             continue;
         };
         for to in targets.iter().filter(|to| !allowed.contains(&to.as_str())) {
@@ -148,7 +144,7 @@ fn forbidden_dependency_is_reported() {
         .entry("consensus".into())
         .or_default()
         .insert("ledger".into());
-    let found = forbidden(&edges);
+    let found = forbidden_edges(&edges);
     assert!(
         found
             .iter()

@@ -1,4 +1,4 @@
-//! Rules about module names and unfinished work.
+//! Style rules against vague module names, markers of unfinished work, and ignored tests.
 
 use crate::tree::{Tree, Violation, lines, violation};
 
@@ -11,36 +11,24 @@ const BANNED: [&str; 5] = [
     "manager.rs",
 ];
 
-pub(crate) fn names_and_leftovers(tree: &Tree) -> Vec<Violation> {
-    // Put together here, so that this file does not break its own rule.
-    let marks = ["TO", "FIX", "XX"].map(|start| match start {
-        "TO" => "TODO".to_owned(),
-        "FIX" => "FIXME".to_owned(),
-        other => format!("{other}X"),
-    });
+pub(crate) fn names_and_unfinished_work(tree: &Tree) -> Vec<Violation> {
+    let markers = ["TODO", "FIXME", "XXX"];
     let mut found = Vec::new();
     for (path, text) in tree.rust() {
         let file = path.rsplit('/').next().unwrap_or_default();
         if BANNED.contains(&file) {
-            found.push(violation(path, 1, "a file is named after its one concept"));
+            found.push(violation(path, 1, "name the file after its concept"));
         }
+        // The rules themselves contain the patterns that they search for.
         if path.starts_with("node/tests/tidy/") {
             continue;
         }
         for (number, line) in lines(text) {
-            if marks.iter().any(|mark| line.contains(mark.as_str())) || line.contains("todo!(") {
-                found.push(violation(
-                    path,
-                    number,
-                    "nothing is left for later in the code",
-                ));
+            if markers.iter().any(|marker| line.contains(*marker)) || line.contains("todo!(") {
+                found.push(violation(path, number, "unfinished work is not allowed"));
             }
             if line.trim_start().starts_with("#[ignore") {
-                found.push(violation(
-                    path,
-                    number,
-                    "a test that is ignored proves nothing",
-                ));
+                found.push(violation(path, number, "ignored tests are not allowed"));
             }
         }
     }

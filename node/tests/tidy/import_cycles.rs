@@ -1,4 +1,5 @@
-//! Checks that the folders of `actors` have no circular imports.
+//! Checks that no import cycle in the `actors` crate crosses a top-level module (a folder with its
+//! root file). Cycles within one folder are allowed. Imports are found by scanning the source text.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,10 +7,12 @@ use crate::tree::{Tree, Violation, is_comment, violation};
 
 const ROOT: &str = "actors/src/";
 
-/// Texts of modules by path: `jobs/actor` is `actors/src/jobs/actor.rs`.
+/// Source text by module path: `jobs/actor` is `actors/src/jobs/actor.rs`.
 type Modules<'a> = BTreeMap<&'a str, &'a str>;
+/// The modules that each module imports.
 type Imports<'a> = BTreeMap<&'a str, BTreeSet<&'a str>>;
 
+/// Reports each import from another folder that is part of a cycle.
 pub(crate) fn between_folders(tree: &Tree) -> Vec<Violation> {
     let modules: Modules<'_> = tree
         .rust()
@@ -33,7 +36,7 @@ pub(crate) fn between_folders(tree: &Tree) -> Vec<Violation> {
     found
 }
 
-/// The modules that one imports, without its tests.
+/// The modules that the module `name` refers to, outside of its comments and tests.
 fn imported_modules<'a>(name: &str, modules: &Modules<'a>) -> BTreeSet<&'a str> {
     let text = modules[name].split("#[cfg(test)]\nmod ").next();
     let code = text.unwrap_or_default().lines();
@@ -43,31 +46,32 @@ fn imported_modules<'a>(name: &str, modules: &Modules<'a>) -> BTreeSet<&'a str> 
         .collect();
     let mut found = BTreeSet::new();
     for statement in code.split(';') {
-        let is_path = |c: char| c.is_alphanumeric() || c == '_' || c == ':';
+        let is_path_char = |c: char| c.is_alphanumeric() || c == '_' || c == ':';
         let (prefix, members) = match statement.split_once("use ") {
             Some((_, path)) => path.split_once('{').unwrap_or(("", path)),
             None => ("", statement),
         };
-        // Outside of `use`, a word alone is no path.
+        // Outside of a `use` statement, only words with `::` are paths.
         let is_import = |word: &&str| word.contains("::") || statement.contains("use ");
-        let members = members.split(|c| !is_path(c)).filter(is_import);
+        let members = members.split(|c| !is_path_char(c)).filter(is_import);
         found.extend(members.filter_map(|path| resolve(name, &format!("{prefix}{path}"), modules)));
     }
     found
 }
 
-/// The deepest module on a path, as `from` writes it.
+/// Resolves `path`, written in the module `from`, to the innermost module that it names. Returns
+/// `None` for `from` itself and for other crates.
 fn resolve<'a>(from: &str, path: &str, modules: &Modules<'a>) -> Option<&'a str> {
-    let mut at: Vec<&str> = from.split('/').collect();
+    let mut segments: Vec<&str> = from.split('/').collect();
     let mut found = None;
     for part in path.split("::") {
         match part {
-            "crate" => at.clear(),
+            "crate" => segments.clear(),
             "self" => {}
-            "super" => drop(at.pop()),
+            "super" => drop(segments.pop()),
             part => {
-                at.push(part);
-                let Some((module, _)) = modules.get_key_value(at.join("/").as_str()) else {
+                segments.push(part);
+                let Some((module, _)) = modules.get_key_value(segments.join("/").as_str()) else {
                     break;
                 };
                 found = Some(*module);
@@ -77,14 +81,15 @@ fn resolve<'a>(from: &str, path: &str, modules: &Modules<'a>) -> Option<&'a str>
     found.filter(|found| *found != from)
 }
 
+/// Whether `from` imports `to`, directly or indirectly.
 fn reaches(imports: &Imports<'_>, from: &str, to: &str) -> bool {
-    let (mut seen, mut next) = (BTreeSet::new(), vec![from]);
-    while let Some(module) = next.pop() {
+    let (mut visited, mut stack) = (BTreeSet::new(), vec![from]);
+    while let Some(module) = stack.pop() {
         if module == to {
             return true;
         }
-        if seen.insert(module) {
-            next.extend(imports.get(module).into_iter().flatten());
+        if visited.insert(module) {
+            stack.extend(imports.get(module).into_iter().flatten());
         }
     }
     false

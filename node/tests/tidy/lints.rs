@@ -1,9 +1,9 @@
-//! Rules about attributes: purity, clippy's files, unsafe code.
+//! Checks the lint settings of the pure crates, and where `unsafe` code is used.
 
 use crate::tree::{Tree, Violation, is_comment, lines, violation};
 
-/// What every pure file denies.
-const DENIED: [&str; 7] = [
+/// Lints that the `lib.rs` of each pure crate must deny.
+const DENIED_LINTS: [&str; 7] = [
     "clippy::arithmetic_side_effects",
     "clippy::indexing_slicing",
     "clippy::unwrap_used",
@@ -12,9 +12,10 @@ const DENIED: [&str; 7] = [
     "clippy::float_arithmetic",
     "clippy::as_conversions",
 ];
-const PURE: [&str; 3] = ["protocol", "ledger", "consensus"];
-/// Files that may hold unsafe code, always explained. Their crates cannot forbid it.
-const UNSAFE: [&str; 8] = [
+/// Crates that must be deterministic: they use no clock, I/O or randomness.
+const PURE_CRATES: [&str; 3] = ["protocol", "ledger", "consensus"];
+/// The only files that may contain unsafe code. All other crates must forbid it.
+const UNSAFE_FILES: [&str; 8] = [
     "node/src/heap.rs",
     "onnx/src/kernels/instructions.rs",
     "onnx/tests/it/allocation.rs",
@@ -25,78 +26,88 @@ const UNSAFE: [&str; 8] = [
     "sandbox/src/sys.rs",
 ];
 
-pub(crate) fn pure_block(tree: &Tree) -> Vec<Violation> {
-    let roots = PURE.map(|name| format!("{name}/src/lib.rs"));
+pub(crate) fn pure_crates_deny_lints(tree: &Tree) -> Vec<Violation> {
+    let roots = PURE_CRATES.map(|name| format!("{name}/src/lib.rs"));
     let mut found = Vec::new();
     for root in roots {
         let Some(text) = tree.text(&root) else {
             continue;
         };
-        for lint in DENIED.iter().filter(|lint| !text.contains(**lint)) {
-            found.push(violation(&root, 1, format!("a pure crate denies {lint}")));
+        for lint in DENIED_LINTS.iter().filter(|lint| !text.contains(**lint)) {
+            found.push(violation(
+                &root,
+                1,
+                format!("a pure crate must deny {lint}"),
+            ));
         }
     }
     found
 }
 
-pub(crate) fn clippy_files(tree: &Tree) -> Vec<Violation> {
+/// All pure crates have the same `clippy.toml`.
+pub(crate) fn clippy_files_match(tree: &Tree) -> Vec<Violation> {
     let text = |name: &str| tree.text(&format!("{name}/clippy.toml"));
-    let first = text(PURE[0]);
-    let differing = PURE
+    let first = text(PURE_CRATES[0]);
+    let differing = PURE_CRATES
         .iter()
         .filter(|name| text(name).is_none() || text(name) != first);
     differing
         .map(|name| {
-            let reason = "the pure crates carry one clippy.toml, byte for byte";
+            let reason = "the pure crates must have identical clippy.toml files";
             violation(&format!("{name}/clippy.toml"), 1, reason)
         })
         .collect()
 }
 
+/// Crates forbid unsafe code, except for documented blocks in [`UNSAFE_FILES`].
 pub(crate) fn unsafe_code(tree: &Tree) -> Vec<Violation> {
     let mut found = Vec::new();
     for (path, text) in tree.rust() {
-        let root = path.ends_with("/src/lib.rs") || path.ends_with("/src/main.rs");
+        let is_crate_root = path.ends_with("/src/lib.rs") || path.ends_with("/src/main.rs");
         let package = path.split('/').next();
-        let excepted = UNSAFE.iter().any(|file| file.split('/').next() == package);
-        if root && !excepted && !text.contains("#![forbid(unsafe_code)]") {
+        let may_use_unsafe = UNSAFE_FILES
+            .iter()
+            .any(|file| file.split('/').next() == package);
+        if is_crate_root && !may_use_unsafe && !text.contains("#![forbid(unsafe_code)]") {
             found.push(violation(
                 path,
                 1,
                 "every crate but node, onnx and sandbox forbids unsafe code",
             ));
         }
+        // The rules themselves contain the patterns that they search for.
         if path.starts_with("node/tests/tidy/") {
             continue;
         }
-        found.extend(unexplained(path, text));
+        found.extend(unsafe_block_violations(path, text));
     }
     found
 }
 
-/// Unsafe blocks outside the modules that may hold them, or without `SAFETY:` just above.
-fn unexplained(path: &str, text: &str) -> Vec<Violation> {
-    let all: Vec<&str> = text.lines().collect();
+/// Reports unsafe blocks that are outside of [`UNSAFE_FILES`], or have no `SAFETY:` comment within
+/// the last eight lines.
+fn unsafe_block_violations(path: &str, text: &str) -> Vec<Violation> {
+    let all_lines: Vec<&str> = text.lines().collect();
     let mut found = Vec::new();
     for (number, line) in lines(text) {
         let code = line.split("//").next().unwrap_or_default();
-        let block = code.contains("unsafe {") || code.contains("unsafe impl");
-        if is_comment(line) || !block {
+        let is_unsafe = code.contains("unsafe {") || code.contains("unsafe impl");
+        if is_comment(line) || !is_unsafe {
             continue;
         }
-        if !UNSAFE.contains(&path) {
+        if !UNSAFE_FILES.contains(&path) {
             found.push(violation(
                 path,
                 number,
-                "unsafe code stands in the few files that this test lists",
+                "unsafe code is allowed only in `UNSAFE_FILES`",
             ));
         }
-        let above = &all[number.saturating_sub(8)..number];
+        let above = &all_lines[number.saturating_sub(8)..number];
         if !above.iter().any(|line| line.contains("SAFETY:")) {
             found.push(violation(
                 path,
                 number,
-                "an unsafe block says why it is sound",
+                "an unsafe block needs a SAFETY comment",
             ));
         }
     }

@@ -1,7 +1,8 @@
-//! The style guide as a test: each rule reads the tree and names every violation by file and line.
+//! Enforces the style guide, like the `tidy` tool of rustc: each rule scans the files of the
+//! repository and reports violations by file and line.
 //!
-//! A rule is a function from a [`tree::Tree`] to violations, so that each is tried on a small tree
-//! with one violation as well as on the real one. A file that cannot be read is a violation.
+//! A rule is a function from a [`tree::Tree`] to violations, so the rule itself can be tested on a
+//! small in-memory tree.
 
 mod actors;
 mod dashboards;
@@ -17,41 +18,51 @@ mod tree;
 
 use tree::{Tree, Violation};
 
-/// What breaks a rule in a tree.
+/// Returns the violations of one rule.
 type Check = fn(&Tree) -> Vec<Violation>;
 
-/// Rules of this test that look at files; dependency edges are looked up through cargo.
+/// The rules by name. `edges` and `ratchet` are checked separately, because they need the real
+/// repository, and `dashboards` has its own test.
 const RULES: [(&str, Check); 13] = [
-    ("actix stays in actors and node", actors::actix_stays_home),
+    (
+        "actix stays in actors and node",
+        actors::actix_only_in_actors_and_node,
+    ),
     (
         "actix's send family stays in the mailbox",
-        actors::sends_stay_in_the_mailbox,
+        actors::sends_only_in_mailbox,
     ),
     ("workflows are pure", actors::workflows_are_pure),
     (
         "actor folders have their four files",
-        actors::folders_are_whole,
+        actors::folders_have_required_files,
     ),
     (
         "folders of actors import no circles",
         import_cycles::between_folders,
     ),
-    ("pure crates carry the lint block", lints::pure_block),
-    ("clippy files of pure crates are equal", lints::clippy_files),
+    (
+        "pure crates carry the lint block",
+        lints::pure_crates_deny_lints,
+    ),
+    (
+        "clippy files of pure crates are equal",
+        lints::clippy_files_match,
+    ),
     ("unsafe code is forbidden or explained", lints::unsafe_code),
     (
         "files have telling names and nothing is left for later",
-        files::names_and_leftovers,
+        files::names_and_unfinished_work,
     ),
     ("every promise has its test", promises::controls_name_tests),
-    ("links lead somewhere", links::links_lead_somewhere),
+    ("links lead somewhere", links::link_targets_exist),
     (
         "the README lists every source file",
         source_map::readme_lists_sources,
     ),
     (
         "every seccomp entry has its reason",
-        promises::seccomp_entries,
+        promises::syscalls_have_comments,
     ),
 ];
 
@@ -84,9 +95,10 @@ fn the_tree_is_tidy() {
     );
 }
 
-/// Each rule on a tree of one file that breaks just it.
+/// Each fixture is the name of a rule, and the path and text of a file that violates only that
+/// rule. Two rules are skipped because they report missing files, which every one-file tree has.
 #[test]
-fn each_rule_sees_its_violation_and_only_that() {
+fn each_fixture_violates_exactly_one_rule() {
     let fixtures: [(&str, &str, &str); 10] = [
         (
             "actix stays in actors and node",
@@ -142,9 +154,9 @@ fn each_rule_sees_its_violation_and_only_that() {
     for (expected, path, text) in fixtures {
         let tree = Tree::of_files([(path, text)]);
         for (rule, check) in RULES {
-            let absent = rule == "clippy files of pure crates are equal"
+            let needs_full_tree = rule == "clippy files of pure crates are equal"
                 || rule == "actor folders have their four files";
-            if absent {
+            if needs_full_tree {
                 continue;
             }
             let found = check(&tree);

@@ -1,5 +1,5 @@
-//! Every security control in the documentation names an existing test, and every system call that a
-//! sandbox profile allows has a reason.
+//! Checks that the tests named in the table of security controls exist, and that each system call
+//! in the sandbox's seccomp profiles has a comment.
 
 use serde_json::Value;
 
@@ -7,24 +7,26 @@ use crate::tree::{Tree, Violation, lines, violation};
 
 const CONTROLS: &str = "docs/security/controls.md";
 
-/// Every `crate::test` in the controls' table exists as a test function.
+/// Each `crate::function` in the table must be defined in that crate or in `testnet`.
 pub(crate) fn controls_name_tests(tree: &Tree) -> Vec<Violation> {
     let Some(text) = tree.text(CONTROLS) else {
         return Vec::new();
     };
     let mut found = Vec::new();
     for (number, line) in lines(text).filter(|(_, line)| line.starts_with('|')) {
+        // Every second piece between backticks is a code span.
         for name in line
             .split('`')
             .skip(1)
             .step_by(2)
             .filter(|name| name.contains("::"))
         {
-            let (place, test) = name.rsplit_once("::").unwrap_or_default();
-            let place = place.split("::").next().unwrap_or_default();
+            let (crate_name, test) = name.rsplit_once("::").unwrap_or_default();
+            let crate_name = crate_name.split("::").next().unwrap_or_default();
             let defined = tree.rust().any(|(path, text)| {
-                let here = path.starts_with(&format!("{place}/")) || path.starts_with("testnet/");
-                here && text.contains(&format!("fn {test}("))
+                let in_crate =
+                    path.starts_with(&format!("{crate_name}/")) || path.starts_with("testnet/");
+                in_crate && text.contains(&format!("fn {test}("))
             });
             if !defined {
                 found.push(violation(CONTROLS, number, format!("no test `{name}`")));
@@ -34,24 +36,26 @@ pub(crate) fn controls_name_tests(tree: &Tree) -> Vec<Violation> {
     found
 }
 
-pub(crate) fn seccomp_entries(tree: &Tree) -> Vec<Violation> {
+pub(crate) fn syscalls_have_comments(tree: &Tree) -> Vec<Violation> {
     let mut found = Vec::new();
     for (path, text) in tree
         .files()
         .filter(|(path, _)| path.starts_with("sandbox/profiles/"))
     {
         match serde_json::from_str::<Value>(text) {
-            Ok(profile) => walk(path, text, &profile, &mut found),
+            Ok(profile) => check_comments(path, text, &profile, &mut found),
             Err(error) => found.push(violation(path, error.line(), error.to_string())),
         }
     }
     found
 }
 
-/// Every object with a `syscall` has a `comment` that says who needs it.
-fn walk(path: &str, text: &str, value: &Value, found: &mut Vec<Violation>) {
+/// Searches `value` recursively for objects that have a `syscall` but no `comment`.
+fn check_comments(path: &str, text: &str, value: &Value, found: &mut Vec<Violation>) {
     match value {
-        Value::Array(items) => items.iter().for_each(|item| walk(path, text, item, found)),
+        Value::Array(items) => items
+            .iter()
+            .for_each(|item| check_comments(path, text, item, found)),
         Value::Object(entries) => {
             if let Some(name) = entries.get("syscall").and_then(Value::as_str) {
                 let explained = entries
@@ -67,7 +71,7 @@ fn walk(path: &str, text: &str, value: &Value, found: &mut Vec<Violation>) {
             }
             entries
                 .values()
-                .for_each(|entry| walk(path, text, entry, found));
+                .for_each(|entry| check_comments(path, text, entry, found));
         }
         _ => {}
     }

@@ -1,4 +1,6 @@
-//! Counts that may only fall. A lower real count fails too, printing the number to commit.
+//! Counts `#[expect]` attributes, long files and long functions, and compares the counts with
+//! `ratchet.toml`. The counts must not rise. The check also fails if one has fallen, so that the
+//! lower number gets committed.
 
 use crate::tree::{Tree, Violation, is_comment, violation};
 
@@ -7,24 +9,24 @@ const FILE_LINES: usize = 450;
 /// Number of lines above which a function counts as long.
 const FUNCTION_LINES: usize = 70;
 
-const FILE: &str = "node/tests/tidy/ratchet.toml";
+const RATCHET_FILE: &str = "node/tests/tidy/ratchet.toml";
 
 pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
-    let committed = tree.text(FILE).unwrap_or_default();
+    let committed = tree.text(RATCHET_FILE).unwrap_or_default();
     let counts = [
         ("expect_attributes", expect_attributes(tree)),
         ("long_files", long_files(tree)),
         ("long_functions", long_functions(tree)),
     ];
     let mut found = Vec::new();
-    for (name, real) in counts {
+    for (name, actual) in counts {
         let line = committed
             .lines()
             .find_map(|line| line.strip_prefix(name)?.strip_prefix(" = "));
         let allowed = line.and_then(|number| number.trim().parse::<usize>().ok());
-        if allowed != Some(real) {
-            let reason = format!("{name} is {real}, committed is {allowed:?}: it may only fall");
-            found.push(violation(FILE, 1, reason));
+        if allowed != Some(actual) {
+            let reason = format!("{name} is {actual}, committed is {allowed:?}: it may only fall");
+            found.push(violation(RATCHET_FILE, 1, reason));
         }
     }
     found
@@ -50,20 +52,22 @@ fn long_files(tree: &Tree) -> usize {
         .count()
 }
 
-/// Functions as rustfmt writes them: from a line with `fn ` to the brace at its own indentation.
+/// Relies on rustfmt's layout: a function runs from a line with `fn ` to the next closing brace
+/// with the same indentation.
 fn long_functions(tree: &Tree) -> usize {
     let mut count = 0;
     for (_, text) in tree.rust() {
+        // Indentation and first line of the current function.
         let mut open: Option<(usize, usize)> = None;
         for (number, line) in text.lines().enumerate() {
             let indent = line.len() - line.trim_start().len();
-            let begins =
+            let is_signature =
                 !is_comment(line) && line.contains("fn ") && !line.trim_end().ends_with(';');
-            if open.is_none() && begins && !line.trim_end().ends_with('}') {
+            if open.is_none() && is_signature && !line.trim_end().ends_with('}') {
                 open = Some((indent, number));
             }
-            if let Some((depth, start)) = open
-                && line.trim_end() == format!("{}}}", " ".repeat(depth))
+            if let Some((start_indent, start)) = open
+                && line.trim_end() == format!("{}}}", " ".repeat(start_indent))
             {
                 count += usize::from(number - start + 1 > FUNCTION_LINES);
                 open = None;

@@ -1,4 +1,4 @@
-//! The README lists every source file, so that a reader finds a concept by its file's name.
+//! Checks that the README's list of source files is complete and up to date.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use crate::tree::{Tree, Violation, violation};
 
 const README: &str = "README.md";
 
-/// Files of a folder by name, and its folders.
+/// A folder's file names, without `.rs`, and its subfolders.
 #[derive(Default)]
 struct Folder<'a> {
     files: Vec<&'a str>,
@@ -14,10 +14,11 @@ struct Folder<'a> {
 }
 
 impl Folder<'_> {
-    /// `a, b, c/{d, e}`; a file and a folder of the same name are written once.
+    /// Formats the contents as `a, b, c/{d, e}`. The file `c.rs` is left out if there is a folder
+    /// `c`.
     fn list(&self) -> String {
-        let has_folder = |file: &&&str| !self.folders.contains_key(**file);
-        let files = self.files.iter().filter(has_folder);
+        let has_no_folder = |file: &&&str| !self.folders.contains_key(**file);
+        let files = self.files.iter().filter(has_no_folder);
         let mut names: Vec<String> = files.map(|file| (*file).to_owned()).collect();
         let folder = |(name, inner): (&&str, &Folder<'_>)| format!("{name}/{{{}}}", inner.list());
         names.extend(self.folders.iter().map(folder));
@@ -29,8 +30,8 @@ fn is_test(path: &str) -> bool {
     path.contains("/tests/") || path.ends_with("tests.rs")
 }
 
-/// One line for each crate: its folder and what is below it.
-fn expected(tree: &Tree) -> Vec<String> {
+/// The lines that the README must contain, one for each crate.
+fn expected_lines(tree: &Tree) -> Vec<String> {
     let mut crates: BTreeMap<&str, Folder<'_>> = BTreeMap::new();
     for (path, _) in tree.rust().filter(|(path, _)| !is_test(path)) {
         let Some((name, inner)) = path.trim_end_matches(".rs").split_once("/src/") else {
@@ -54,7 +55,7 @@ pub(crate) fn readme_lists_sources(tree: &Tree) -> Vec<Violation> {
     let Some(readme) = tree.text(README) else {
         return Vec::new();
     };
-    let expected = expected(tree);
+    let expected = expected_lines(tree);
     let is_listed = |line: &str| readme.lines().any(|listed| listed == line);
     let missing = expected.iter().filter(|line| !is_listed(line));
     let missing = missing.map(|line| {
@@ -70,7 +71,7 @@ pub(crate) fn readme_lists_sources(tree: &Tree) -> Vec<Violation> {
 }
 
 #[test]
-fn a_file_that_the_readme_does_not_list_is_found() {
+fn missing_and_outdated_lists_are_reported() {
     let line = "- `net/src/`: a, b/{c, d/{e}}";
     let sources = [
         "net/src/lib.rs",

@@ -1,20 +1,21 @@
-//! The repository as paths and texts.
+//! The input and output of the style rules: an in-memory copy of the repository's text files
+//! ([`Tree`]), and a rule's finding ([`Violation`]).
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-/// Folders that hold nothing of ours.
-const SKIPPED: [&str; 5] = [
+/// Folders with generated or third-party files.
+const SKIPPED_FOLDERS: [&str; 5] = [
     "target",
     ".git",
     ".venv",
     "palisade-testnet",
     "node_modules",
 ];
-const ENDINGS: [&str; 5] = ["rs", "toml", "md", "json", "yml"];
+const EXTENSIONS: [&str; 5] = ["rs", "toml", "md", "json", "yml"];
 
-/// A broken rule, where, and why it is one.
+/// A violation of a rule. `line` starts at 1, and is 0 for a missing file.
 #[derive(Debug)]
 pub(crate) struct Violation {
     pub(crate) path: String,
@@ -36,7 +37,7 @@ pub(crate) fn violation(path: &str, line: usize, reason: impl Into<String>) -> V
     }
 }
 
-/// Texts by path, relative to the root and with forward slashes.
+/// File contents by path. Paths are relative to the repository root and use forward slashes.
 pub(crate) struct Tree {
     files: BTreeMap<String, String>,
 }
@@ -72,7 +73,7 @@ impl Tree {
     }
 }
 
-/// Lines with their numbers from 1, comments and this test's own patterns left to the rule.
+/// The lines of `text` with their numbers, starting at 1.
 pub(crate) fn lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
     text.lines()
         .enumerate()
@@ -84,6 +85,7 @@ pub(crate) fn is_comment(line: &str) -> bool {
     line.trim_start().starts_with("//")
 }
 
+/// The root folder of the repository.
 pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .parent()
@@ -96,12 +98,12 @@ fn collect(root: &Path, dir: &Path, files: &mut BTreeMap<String, String>) {
         let (path, name) = (entry.path(), entry.file_name());
         let name = name.to_string_lossy();
         if path.is_dir() && !path.is_symlink() {
-            if !SKIPPED.contains(&name.as_ref()) {
+            if !SKIPPED_FOLDERS.contains(&name.as_ref()) {
                 collect(root, &path, files);
             }
         } else if path
             .extension()
-            .is_some_and(|e| ENDINGS.iter().any(|known| e == *known))
+            .is_some_and(|e| EXTENSIONS.iter().any(|known| e == *known))
         {
             let relative = path.strip_prefix(root).expect("below the root");
             let text = std::fs::read_to_string(&path)

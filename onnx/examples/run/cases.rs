@@ -1,8 +1,10 @@
-//! Runs many cases in one process.
+//! `run --cases`: runs many models in one process, for the Python test suite in `tests/suite`.
 //!
-//! A case is a u32 length and that many bytes of a model, then a u32 length and that many bytes of packed
-//! inputs. Its result is a status byte, the u64 fuel that was used, a u32 length and that many bytes: the packed
-//! outputs for status 0, or a message for 1 (the model failed to load or run) and 2 (a panic).
+//! Each case on standard input is a model followed by its packed inputs (see `unpack`), each
+//! prefixed with its u32 length. Each result on standard output is a status byte, the fuel used as
+//! a u64, and a payload prefixed with its u32 length. The payload is the packed outputs for status
+//! 0, or a message for status 1 (the model failed to load or run) and 2 (a panic). Integers are
+//! little-endian.
 
 use std::io::{self, Read, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -40,11 +42,16 @@ pub(crate) fn budget(threads: usize) -> Budget {
 }
 
 /// Sorts named inputs into the order in which the model takes them.
-pub(crate) fn in_order(model: &Model, mut given: Vec<(String, Tensor)>) -> io::Result<Vec<Tensor>> {
+pub(crate) fn order_inputs(
+    model: &Model,
+    mut named_inputs: Vec<(String, Tensor)>,
+) -> io::Result<Vec<Tensor>> {
     let input = |declared: &ValueInfo| {
-        let index = given.iter().position(|(name, _)| *name == declared.name);
+        let index = named_inputs
+            .iter()
+            .position(|(name, _)| *name == declared.name);
         let index = index.ok_or_else(|| io::Error::other(format!("no input {}", declared.name)))?;
-        Ok(given.swap_remove(index).1)
+        Ok(named_inputs.swap_remove(index).1)
     };
     model.inputs().iter().map(input).collect()
 }
@@ -52,22 +59,22 @@ pub(crate) fn in_order(model: &Model, mut given: Vec<(String, Tensor)>) -> io::R
 /// Runs one model on packed inputs, which may come in any order.
 pub(crate) fn run_case(file: Vec<u8>, mut inputs: &[u8], threads: usize) -> io::Result<CaseResult> {
     let mut budget = budget(threads);
-    let given = unpack(&mut inputs)?;
+    let named_inputs = unpack(&mut inputs)?;
     let model = match Model::load(file, &Limits::default()) {
         Ok(model) => model,
-        Err(refused) => {
+        Err(error) => {
             return Ok(CaseResult {
-                outcome: Outcome::Failed(refused),
+                outcome: Outcome::Failed(error),
                 fuel: 0,
             });
         }
     };
-    let outcome = match model.run(in_order(&model, given)?, &mut budget) {
+    let outcome = match model.run(order_inputs(&model, named_inputs)?, &mut budget) {
         Ok(outputs) => {
             let names = model.outputs().iter().map(|output| output.name.as_str());
             Outcome::Completed(pack(names.zip(&outputs))?)
         }
-        Err(ended) => Outcome::Failed(ended),
+        Err(error) => Outcome::Failed(error),
     };
     let fuel = budget.fuel_used();
     Ok(CaseResult { outcome, fuel })
@@ -75,20 +82,20 @@ pub(crate) fn run_case(file: Vec<u8>, mut inputs: &[u8], threads: usize) -> io::
 
 /// Runs cases from standard input until it ends, and writes their results to standard output.
 pub(crate) fn serve(threads: usize) -> io::Result<()> {
-    static PANIC: Mutex<String> = Mutex::new(String::new());
+    static LAST_PANIC: Mutex<String> = Mutex::new(String::new());
     std::panic::set_hook(Box::new(|panic| {
-        if let Ok(mut last) = PANIC.lock() {
+        if let Ok(mut last) = LAST_PANIC.lock() {
             *last = panic.to_string();
         }
     }));
     let (mut cases, mut results) = (io::stdin().lock(), io::stdout().lock());
     loop {
         let model = match read_bytes(&mut cases) {
-            Err(end) if end.kind() == io::ErrorKind::UnexpectedEof => return Ok(()),
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(()),
             model => model?,
         };
         let inputs = read_bytes(&mut cases)?;
-        let (code, fuel, bytes) =
+        let (status, fuel, bytes) =
             match catch_unwind(AssertUnwindSafe(|| run_case(model, &inputs, threads))) {
                 Ok(result) => {
                     let CaseResult { outcome, fuel } = result?;
@@ -102,11 +109,11 @@ pub(crate) fn serve(threads: usize) -> io::Result<()> {
                     }
                 }
                 Err(_) => {
-                    let panic = PANIC.lock().map(|last| last.clone());
+                    let panic = LAST_PANIC.lock().map(|last| last.clone());
                     (PANICKED, 0, panic.unwrap_or_default().into_bytes())
                 }
             };
-        results.write_all(&[code])?;
+        results.write_all(&[status])?;
         results.write_all(&fuel.to_le_bytes())?;
         results.write_all(&u32_bytes(bytes.len())?)?;
         results.write_all(&bytes)?;

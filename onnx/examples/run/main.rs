@@ -1,4 +1,5 @@
-//! Runs models on packed tensors (`unpack`).
+//! Command line front end of the engine, for the Python tests and benchmarks in `tests/suite`.
+//! Inputs and outputs are packed tensors, a binary format that the module `unpack` describes.
 //!
 //! ```text
 //! run MODEL.onnx INPUTS OUTPUTS   one model; exit code 3 if it fails to load or run

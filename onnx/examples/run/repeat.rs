@@ -1,7 +1,8 @@
-//! Runs one model repeatedly, for benchmarks.
+//! `run --repeat`: runs one model repeatedly, for benchmarks.
 //!
-//! Prints the peak memory of the process in bytes before loading, the load time in nanoseconds, and then, for each
-//! line of standard input, the time of one run in nanoseconds and its fuel.
+//! Prints one line with the peak memory of the process before loading, in bytes, and one with the
+//! load time in nanoseconds. Then it runs the model once for each line of standard input, and
+//! prints the run time in nanoseconds and the fuel used.
 
 use std::error::Error;
 use std::io::{self, BufRead, Write};
@@ -9,10 +10,11 @@ use std::time::Instant;
 
 use onnx::{Limits, Model};
 
-use crate::cases::{budget, in_order};
+use crate::cases::{budget, order_inputs};
 use crate::unpack::unpack;
 
-/// Ten seconds: onnxruntime, beside which models are measured, folds constants without a limit.
+/// Fuel for constant folding, about ten seconds of work. It is generous because the benchmarks
+/// compare with onnxruntime, which folds constants without a limit.
 const FOLDING_FUEL: u64 = 10_000_000_000;
 
 pub(crate) fn serve(file: &str, inputs: &str, threads: usize) -> Result<(), Box<dyn Error>> {
@@ -26,7 +28,7 @@ pub(crate) fn serve(file: &str, inputs: &str, threads: usize) -> Result<(), Box<
     };
     let model = Model::load(file, &limits)?;
     writeln!(out, "{}", started.elapsed().as_nanos())?;
-    let inputs = in_order(&model, unpack(&mut std::fs::read(inputs)?.as_slice())?)?;
+    let inputs = order_inputs(&model, unpack(&mut std::fs::read(inputs)?.as_slice())?)?;
     for line in io::stdin().lock().lines() {
         line?;
         let inputs = inputs.clone();

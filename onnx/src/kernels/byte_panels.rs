@@ -1,12 +1,14 @@
-//! The right operand of 8-bit matrix products, in panels of sixteen columns. A step is one index of the inner
-//! dimension, that is, one row of the matrix. Each row of a panel interleaves two consecutive steps.
+//! Packs the right operand of 8-bit matrix products (`byte_product`) in panels of sixteen columns.
+//!
+//! A step is one index of the inner dimension, that is, one row of the matrix. Each row of a panel
+//! interleaves two consecutive steps, because one instruction adds the products of both.
 
 use std::ops::Range;
 
-use super::packed::{PANEL_WIDTH, written};
+use super::packed::{PANEL_WIDTH, split_panels};
 use super::{Matrix, Windows};
 
-/// Most panels that [`ByteColumns::panels`] returns at a time.
+/// Maximum number of panels that [`ByteColumns::panels`] returns at a time.
 pub(super) const BYTE_PANELS: usize = 4;
 
 /// One row of a panel: the low byte of each number belongs to the first of two steps, the high one to the second.
@@ -34,7 +36,8 @@ impl Byte for i8 {
     }
 }
 
-/// The right operand of an 8-bit matrix product.
+/// The right operand of an 8-bit matrix product: a packed matrix, or the input windows of a
+/// convolution, which are packed on demand.
 pub(crate) trait ByteColumns: Sync {
     /// Whether the panels are already packed, so that `panels` needs no scratch memory.
     const IS_PACKED: bool;
@@ -112,6 +115,7 @@ impl ByteColumns for Windows<'_, u8> {
                     (Some(first), Some(second), Some(to)) => {
                         *to = std::array::from_fn(|at| paired(first[at], second[at]));
                     }
+                    // Near the end of the input or of `to`, fewer than 16 elements remain.
                     _ => {
                         for ((to, first), second) in to.iter_mut().zip(first).zip(second) {
                             *to = paired(*first, *second);
@@ -120,7 +124,7 @@ impl ByteColumns for Windows<'_, u8> {
                 }
             },
         );
-        written(scratch, rows)
+        split_panels(scratch, rows)
     }
 }
 
@@ -146,12 +150,12 @@ pub(crate) fn pack_bytes<B: Byte>(matrix: Matrix<'_, B>, rows: &mut [ByteRow]) {
     for (panel, rows) in rows.chunks_exact_mut(rows_per_panel).enumerate() {
         let first = panel * PANEL_WIDTH;
         let columns = first..matrix.columns.min(first + PANEL_WIDTH);
-        for (at, row) in rows.iter_mut().enumerate() {
-            let step = 2 * at;
+        for (pair, row) in rows.iter_mut().enumerate() {
+            let step = 2 * pair;
             for (to, column) in row.iter_mut().zip(columns.clone()) {
-                let at = step * matrix.row_step + column * matrix.column_step;
+                let at = step * matrix.row_stride + column * matrix.column_stride;
                 let second = match step + 1 < matrix.rows {
-                    true => matrix.data[at + matrix.row_step].stored(),
+                    true => matrix.data[at + matrix.row_stride].stored(),
                     false => 0,
                 };
                 *to = paired(matrix.data[at].stored(), second);

@@ -18,16 +18,20 @@ impl<T, F: Fn([usize; 2], &[i32], &mut [T]) + Sync> ConvertSums<T> for F {}
 /// The accumulators of one strip and one group of panels, indexed as `[row][column]`.
 type TileSums = [[i32; BYTE_PANELS * PANEL_WIDTH]; BYTE_STRIP];
 
-/// A product of packed matrices: `left · (right - zeros)`.
+/// A product of packed matrices: `left · (right - zeros)`. A zero point is the integer that
+/// represents 0.0 in a quantised tensor; those of `left` are already subtracted.
 pub(crate) struct ByteProduct<'a, C> {
     pub(crate) left: &'a ByteStrips,
     pub(crate) right: &'a C,
-    /// The zero point of all columns, or one for each.
+    /// The zero point of all columns, or one for each. Like the packed elements, it must include
+    /// `Byte::OFFSET`.
     pub(crate) zeros: &'a [i32],
 }
 
 impl<C: ByteColumns> ByteProduct<'_, C> {
     /// Writes the product row by row; `convert_sums` converts the sums to its elements.
+    ///
+    /// Unlike an f32 product, it is split among threads only by rows, and however small it is.
     pub(crate) fn write<T: Send>(
         &self,
         out: &mut [T],
@@ -37,6 +41,7 @@ impl<C: ByteColumns> ByteProduct<'_, C> {
         self.write_with(Instructions::best(), out, threads, convert_sums);
     }
 
+    /// As [`Self::write`], with a chosen instruction set, so that tests can cover each.
     pub(super) fn write_with<T: Send>(
         &self,
         instructions: Instructions,
@@ -48,12 +53,14 @@ impl<C: ByteColumns> ByteProduct<'_, C> {
             return;
         }
         let columns = out.len() / self.left.rows;
-        let share = self.left.rows.div_ceil(threads.max(1));
-        let share = share.next_multiple_of(BYTE_STRIP);
-        let pieces: Vec<_> = out.chunks_mut(share * columns).enumerate().collect();
+        let rows_per_thread = self.left.rows.div_ceil(threads.max(1));
+        let rows_per_thread = rows_per_thread.next_multiple_of(BYTE_STRIP);
+        let pieces = out.chunks_mut(rows_per_thread * columns);
+        let pieces: Vec<_> = pieces.enumerate().collect();
         share_pieces(pieces, threads.max(1), |pieces| {
             for (at, out) in pieces {
-                self.write_rows(instructions, at * share, columns, out, &convert_sums);
+                let first = at * rows_per_thread;
+                self.write_rows(instructions, first, columns, out, &convert_sums);
             }
         });
     }
@@ -67,12 +74,12 @@ impl<C: ByteColumns> ByteProduct<'_, C> {
         out: &mut [T],
         convert_sums: &impl ConvertSums<T>,
     ) {
-        let room = if C::IS_PACKED {
+        let scratch_len = if C::IS_PACKED {
             0
         } else {
             scratch_rows(2 * self.left.pairs)
         };
-        let mut scratch = vec![[0; PANEL_WIDTH]; room];
+        let mut scratch = vec![[0; PANEL_WIDTH]; scratch_len];
         let mut sums = [[0; BYTE_PANELS * PANEL_WIDTH]; BYTE_STRIP];
         let panels = columns.div_ceil(PANEL_WIDTH);
         for from in (0..panels).step_by(BYTE_PANELS) {
@@ -86,7 +93,7 @@ impl<C: ByteColumns> ByteProduct<'_, C> {
             for (at, rows) in out.chunks_mut(BYTE_STRIP * columns).enumerate() {
                 let row = first + at * BYTE_STRIP;
                 let (height, left) = self.left.strip(row / BYTE_STRIP);
-                add_tile(instructions, height, left, &right[..group.len()], &mut sums);
+                compute_tile(instructions, height, left, &right[..group.len()], &mut sums);
                 for (nth, out) in rows.chunks_exact_mut(columns).enumerate() {
                     let (row, sums) = (row + nth, &mut sums[nth][..width]);
                     vectorised(
@@ -104,58 +111,60 @@ impl<C: ByteColumns> ByteProduct<'_, C> {
     /// Corrects a row for the zero points: `Σ left · (right - zero) = Σ left · right - zero · Σ left`.
     #[inline(always)]
     fn subtract_zeros(&self, row: usize, column: usize, sums: &mut [i32]) {
-        let total = self.left.totals[row];
+        let left_sum = self.left.row_sums[row];
         if let [zero] = self.zeros {
-            let excess = zero.wrapping_mul(total);
+            let excess = zero.wrapping_mul(left_sum);
             for sum in sums {
                 *sum = sum.wrapping_sub(excess);
             }
         } else {
             for (sum, zero) in sums.iter_mut().zip(&self.zeros[column..]) {
-                *sum = sum.wrapping_sub(zero.wrapping_mul(total));
+                *sum = sum.wrapping_sub(zero.wrapping_mul(left_sum));
             }
         }
     }
 }
 
-/// Computes the sums of a strip and some panels.
-fn add_tile(
+/// Writes to `sums` the product of one strip, which has `height` rows, and a group of panels.
+fn compute_tile(
     instructions: Instructions,
     height: usize,
     left: &[i32],
     right: &[&[ByteRow]],
     sums: &mut TileSums,
 ) {
-    // One function for each size, so that the sums stay in registers. The closure is needed: passed by name, the
-    // function is not inlined and not compiled for the instruction set.
+    // Compiles `multiply_strip` for a fixed size, so that the sums stay in registers. `$run`
+    // selects the instruction set. The closure is needed: a function passed by name would not be
+    // inlined, and so not be compiled for that set.
     macro_rules! sized {
         ($run:ident, $sums:ty, $rows:expr, $panels:expr) => {
             for (at, right) in right.chunks_exact($panels).enumerate() {
                 $run(
                     #[inline(always)]
                     |(left, right, column, sums)| {
-                        add::<$sums, { $rows }, { $panels }>(left, right, column, sums);
+                        multiply_strip::<$sums, { $rows }, { $panels }>(left, right, column, sums);
                     },
                     (left, right, at * right.len() * PANEL_WIDTH, &mut *sums),
                 );
             }
         };
     }
-    let is_whole = right.len() == BYTE_PANELS;
+    let is_full_group = right.len() == BYTE_PANELS;
     match (instructions, height) {
-        (Instructions::Avx512, 1) if is_whole => sized!(widest_with, Sums512, 1, BYTE_PANELS),
-        (Instructions::Avx512, _) if is_whole => {
+        (Instructions::Avx512, 1) if is_full_group => sized!(widest_with, Sums512, 1, BYTE_PANELS),
+        (Instructions::Avx512, _) if is_full_group => {
             sized!(widest_with, Sums512, BYTE_STRIP, BYTE_PANELS);
         }
-        (_, 1) if is_whole => sized!(vectorised_with, Sums256, 1, BYTE_PANELS),
+        (_, 1) if is_full_group => sized!(vectorised_with, Sums256, 1, BYTE_PANELS),
         (_, 1) => sized!(vectorised_with, Sums256, 1, 1),
         _ => sized!(vectorised_with, Sums256, BYTE_STRIP, 1),
     }
 }
 
-/// The innermost loop, where most of the run time is spent.
+/// The innermost loop: multiplies a strip of `R` rows by `P` panels, and writes the sums to `out`
+/// from `column` on.
 #[inline(always)]
-fn add<S: PairSums, const R: usize, const P: usize>(
+fn multiply_strip<S: PairSums, const R: usize, const P: usize>(
     left: &[i32],
     right: &[&[ByteRow]],
     column: usize,
@@ -165,14 +174,14 @@ fn add<S: PairSums, const R: usize, const P: usize>(
     let mut panels: [&[ByteRow]; P] = [&[]; P];
     panels.copy_from_slice(right);
     let panels = panels.map(|panel| &panel[..steps.len()]);
-    let zeros = S::zeros();
-    let mut sums = [[zeros; P]; R];
+    let zero_sums = S::zeros();
+    let mut sums = [[zero_sums; P]; R];
     for (step, factors) in steps.iter().enumerate() {
         let rows = panels.map(|panel| panel[step]);
-        let mut columns = [zeros; P];
+        let mut columns = [zero_sums; P];
         for (columns, row) in columns.iter_mut().zip(&rows) {
-            // `pairs` ignores the value of `zeros`, which only proves that the processor has the instructions.
-            *columns = zeros.pairs(row);
+            // `pairs` uses `zero_sums` only as proof that the processor has the instructions.
+            *columns = zero_sums.pairs(row);
         }
         for (factors, sums) in factors.iter().zip(&mut sums) {
             for (columns, sums) in columns.iter().zip(sums) {
@@ -199,7 +208,7 @@ mod tests {
         (0..count).map(number).collect()
     }
 
-    /// Left factors between -255 and 255.
+    /// An element of the left operand, between -255 and 255.
     fn factor(row: usize, step: usize) -> i16 {
         i16::try_from((row * 131 + step * 57) % 511).unwrap() - 255
     }
@@ -231,13 +240,13 @@ mod tests {
                     }
                 };
                 product.write_with(instructions, &mut out, threads, convert_sums);
-                for (at, (found, place)) in out.into_iter().enumerate() {
+                for (at, (found, position)) in out.into_iter().enumerate() {
                     let (row, column) = (at / columns, at % columns);
                     let zero = zeros[if zeros.len() == 1 { 0 } else { column }];
                     let term = |step| i32::from(factor(row, step)) * (element(step, column) - zero);
-                    let defined: i32 = (0..steps).map(term).sum();
+                    let expected: i32 = (0..steps).map(term).sum();
                     let name = format!("{rows} x {steps} x {columns}, {instructions:?}");
-                    assert_eq!((found, place), (defined, [row, column]), "{name}");
+                    assert_eq!((found, position), (expected, [row, column]), "{name}");
                 }
             }
         }

@@ -1,10 +1,12 @@
-//! The left operand of 8-bit matrix products: values minus their zero points, in strips of up to four rows. A step is
-//! one index of the inner dimension.
+//! Packs the left operand of 8-bit matrix products (`byte_product`) in strips of up to four rows.
+//!
+//! Values are stored minus their zero point, the integer that represents 0.0 in a quantised tensor.
+//! A step is one index of the inner dimension, that is, one column of the matrix.
 
 use super::vectorised;
 use crate::convert::Number;
 
-/// Most rows of a strip.
+/// Maximum number of rows in a strip.
 pub(super) const BYTE_STRIP: usize = 4;
 
 /// A matrix of i16, with each strip in column-major order. One i32 holds two consecutive steps of a row: the first in
@@ -15,8 +17,8 @@ pub(crate) struct ByteStrips {
     /// The number of i32 per row: half the steps, rounded up.
     pub(super) pairs: usize,
     data: Vec<i32>,
-    /// The sum of each row's factors.
-    pub(super) totals: Vec<i32>,
+    /// The sum of each row, needed to correct for the right operand's zero points.
+    pub(super) row_sums: Vec<i32>,
 }
 
 impl ByteStrips {
@@ -24,7 +26,7 @@ impl ByteStrips {
     pub(crate) fn new(rows: usize, steps: usize, mut fill: impl FnMut(usize, &mut [i16])) -> Self {
         let pairs = steps.div_ceil(2);
         let mut data = vec![0; Self::elements(rows, steps)];
-        let mut totals = Vec::with_capacity(rows);
+        let mut row_sums = Vec::with_capacity(rows);
         // If the number of steps is odd, the last factor stays 0.
         let mut factors = vec![[0_i16; 2]; pairs];
         for row in 0..rows {
@@ -37,13 +39,13 @@ impl ByteStrips {
                 *element = i32::from(*high) << 16 | i32::from(low.cast_unsigned());
                 total = total.wrapping_add(i32::from(*low) + i32::from(*high));
             }
-            totals.push(total);
+            row_sums.push(total);
         }
         Self {
             rows,
             pairs,
             data,
-            totals,
+            row_sums,
         }
     }
 
@@ -54,7 +56,7 @@ impl ByteStrips {
         rows.saturating_mul(steps.div_ceil(2))
     }
 
-    /// The height of a strip, and its elements.
+    /// The padded height of strip `at`, and its elements.
     pub(super) fn strip(&self, at: usize) -> (usize, &[i32]) {
         let first = at * BYTE_STRIP;
         let height = height(self.rows - first);
@@ -63,7 +65,8 @@ impl ByteStrips {
     }
 }
 
-/// The height of the next strip if `rows` are left. All but single rows are padded to a full strip.
+/// The height of the next strip if `rows` rows remain. Two or three rows are padded to four,
+/// because the innermost loop is compiled only for one row and for four.
 fn height(rows: usize) -> usize {
     match rows {
         0 | 1 => rows,

@@ -1,4 +1,7 @@
 //! Runs code compiled for the vector instructions of the processor, detected at run time.
+//!
+//! [`vectorised`] and its variants call a closure inside a `#[target_feature]` function, so the
+//! compiler vectorises the inlined loops. [`PairSums`] wraps the intrinsics of 8-bit products.
 #![expect(
     unsafe_code,
     reason = "no safe way to call code for a processor found at run time"
@@ -7,7 +10,7 @@
 /// A set of vector instructions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Instructions {
-    /// The baseline of processors other than x86-64.
+    /// No extensions beyond the target's baseline. Used on processors other than x86-64 only.
     Basic,
     /// 256-bit vectors: AVX2 and FMA, required on x86-64.
     Avx2,
@@ -16,13 +19,15 @@ pub(crate) enum Instructions {
 }
 
 impl Instructions {
-    /// The sets that this processor supports, the smallest first.
+    /// The sets that this processor supports, the smallest first. There are none on x86-64 without
+    /// AVX2 and FMA.
     pub(crate) fn available() -> impl DoubleEndedIterator<Item = Self> {
         let sets = [Self::Basic, Self::Avx2, Self::Avx512];
         sets.into_iter().filter(|set| set.is_available())
     }
 
-    /// The largest set that this processor supports.
+    /// The largest set that this processor supports. If there is none, it returns `Basic`, and the
+    /// kernels panic (see [`vectorised_with`]).
     pub(crate) fn best() -> Self {
         Self::available().next_back().unwrap_or(Self::Basic)
     }
@@ -58,6 +63,7 @@ pub(super) trait PairSums: Copy {
     fn zeros() -> Self;
 
     /// Zero-extends sixteen pairs of bytes to pairs of 16-bit integers, for [`PairSums::add`].
+    /// The value of `self` is ignored; it only proves that the instructions are supported.
     fn pairs(self, bytes: &[u16; 16]) -> Self;
 
     /// Computes `sum[i] += factors.low · pairs[i].low + factors.high · pairs[i].high` with wrapping addition; `low` and
@@ -174,6 +180,7 @@ pub(super) type Sums256 = [i32; 16];
 #[cfg(not(target_arch = "x86_64"))]
 pub(super) type Sums512 = [i32; 16];
 
+/// Portable fallback. Its `pairs` leaves both bytes in the low 16 bits, and `add` separates them.
 #[cfg(not(target_arch = "x86_64"))]
 impl PairSums for [i32; 16] {
     #[inline(always)]
@@ -222,18 +229,20 @@ macro_rules! compiled_for {
 }
 
 compiled_for! {
-    /// Runs a function compiled for 256-bit vectors. Use it for every loop over many elements.
+    /// Calls `f(argument)`, compiled for 256-bit vectors. Use it for every loop over many elements.
     ///
-    /// The function and everything it calls must be inlined: mark them `#[inline(always)]`.
+    /// `f` and everything it calls must be inlined: mark them `#[inline(always)]`.
     ///
     /// # Panics
-    /// On an x86-64 processor without AVX2 and FMA. Supporting older ones would compile every loop once more.
+    /// On an x86-64 processor without AVX2 and FMA. A fallback for older processors would need
+    /// another compiled copy of every loop.
     pub(crate) vectorised_with: Instructions::Avx2, "avx2,fma";
     /// As [`vectorised_with`], for 512-bit vectors; panics without [`Instructions::Avx512`].
     pub(super) widest_with: Instructions::Avx512, "avx2,fma,avx512f,avx512vl,avx512bw,avx512dq";
 }
 
-/// As [`vectorised_with`], for a short closure; the compiler may not inline a long one.
+/// As [`vectorised_with`], for a closure without an argument. Keep the closure short: the compiler
+/// may not inline a long one.
 #[inline]
 pub(crate) fn vectorised<R>(f: impl FnOnce() -> R) -> R {
     vectorised_with(

@@ -1,8 +1,11 @@
-//! Applies functions to the lines of a tensor (its 1-D slices along one axis), copied if they are not contiguous.
+//! Applies a function to every line of a tensor, that is, every 1-D slice along one axis.
+//!
+//! Lines along the last axis are contiguous and are passed directly. The elements of other lines
+//! lie `Lines::inner` apart, so a few lines at a time are copied to a contiguous buffer first.
 
 use crate::shape::Lines;
 
-/// Adjacent lines that are copied together if they are not contiguous: as many f32 as a cache line holds.
+/// The number of adjacent strided lines that are copied together. 16 f32 fill one cache line.
 const LINES_AT_ONCE: usize = 16;
 
 impl Lines {

@@ -1,25 +1,26 @@
-//! Views of matrices in memory, with any strides.
+//! Strided matrix views, the operands of the matrix product kernels. Transposing a view only swaps
+//! its strides and copies no elements.
 
-/// A view of a matrix: element (r, c) is `data[r * row_step + c * column_step]`.
+/// A view of a matrix: element (r, c) is `data[r * row_stride + c * column_stride]`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Matrix<'a, T> {
     pub(crate) data: &'a [T],
     pub(crate) rows: usize,
     pub(crate) columns: usize,
-    pub(crate) row_step: usize,
-    pub(crate) column_step: usize,
+    pub(crate) row_stride: usize,
+    pub(crate) column_stride: usize,
 }
 
 impl<'a, T: Copy> Matrix<'a, T> {
     /// A matrix in row-major order.
     pub(crate) fn new(data: &'a [T], rows: usize, columns: usize) -> Self {
-        let (row_step, column_step) = (columns, 1);
+        let (row_stride, column_stride) = (columns, 1);
         Self {
             data,
             rows,
             columns,
-            row_step,
-            column_step,
+            row_stride,
+            column_stride,
         }
     }
 
@@ -28,8 +29,8 @@ impl<'a, T: Copy> Matrix<'a, T> {
         Self {
             rows: self.columns,
             columns: self.rows,
-            row_step: self.column_step,
-            column_step: self.row_step,
+            row_stride: self.column_stride,
+            column_stride: self.row_stride,
             ..self
         }
     }

@@ -1,4 +1,5 @@
-//! Multiply-add and matrix product for every numeric element type.
+//! The matrix product for every numeric element type. f32 uses the packed, multi-threaded kernel of
+//! `product`; the other types use a plain loop with the same order of operations.
 
 use super::product::multiply_f32;
 use super::{Matrix, vectorised};
@@ -22,11 +23,11 @@ pub(crate) trait MatrixElement: Number {
                 for (row, out) in out.chunks_exact_mut(right.columns.max(1)).enumerate() {
                     out.fill(Self::default());
                     for step in 0..left.columns {
-                        let factor = left.data[row * left.row_step + step * left.column_step];
+                        let factor = left.data[row * left.row_stride + step * left.column_stride];
                         add_scaled(
                             factor,
-                            &right.data[step * right.row_step..],
-                            right.column_step,
+                            &right.data[step * right.row_stride..],
+                            right.column_stride,
                             out,
                         );
                     }
@@ -36,15 +37,15 @@ pub(crate) trait MatrixElement: Number {
     }
 }
 
-/// Computes `sums[i] += factor · elements[i * step]` with fused multiply-adds.
+/// Computes `sums[i] += factor · elements[i * stride]` with fused multiply-adds.
 #[inline(always)]
-fn add_scaled<T: MatrixElement>(factor: T, elements: &[T], step: usize, sums: &mut [T]) {
-    if step == 1 {
+fn add_scaled<T: MatrixElement>(factor: T, elements: &[T], stride: usize, sums: &mut [T]) {
+    if stride == 1 {
         for (sum, element) in sums.iter_mut().zip(elements) {
             *sum = factor.fma(*element, *sum);
         }
     } else {
-        for (sum, element) in sums.iter_mut().zip(elements.iter().step_by(step)) {
+        for (sum, element) in sums.iter_mut().zip(elements.iter().step_by(stride)) {
             *sum = factor.fma(*element, *sum);
         }
     }
@@ -81,8 +82,8 @@ macro_rules! integers {
 
 integers!(i8 i16 i32 i64 u8 u16 u32 u64);
 
-/// Writes `left × right` row by row: each element is the fold of `sum = fma(left[k], right[k], sum)` from 0
-/// over ascending k.
+/// Writes `left × right` row by row: element (i, j) starts at 0 and is updated by
+/// `sum = fma(left[i][k], right[k][j], sum)` for ascending k.
 pub(crate) fn multiply<T: MatrixElement>(
     left: Matrix<'_, T>,
     right: Matrix<'_, T>,

@@ -1,9 +1,11 @@
-//! Vectorised loops for matrix products, convolutions and sums. A formula defines the bits of each result.
+//! Vectorised loops for matrix products, convolutions and sums. Each kernel specifies the order of
+//! its operations, so its results are bit-identical on every host.
 //!
-//! In matrix products, each vector lane holds a different output element. Other floating-point sums use eight
-//! accumulators on every processor (`sum`). So neither the vector width nor the number of threads changes a result. The
-//! compiler vectorises plain loops, once for each instruction set; only 8-bit products use intrinsics. All `unsafe`
-//! code of the crate is in `instructions`.
+//! In matrix products, each vector lane holds a different output element. Reductions use eight
+//! accumulators on every processor (`sum`). So neither the vector width nor the number of threads
+//! changes a result. The compiler vectorises plain loops: on x86-64 for AVX2, and the innermost
+//! loops of products also for AVX-512. Only 8-bit products use intrinsics. All `unsafe` code of the
+//! crate is in `instructions`.
 //!
 //! Terms, for `out[i][j] = Σ left[i][k] · right[k][j]`: a step is one index k of the inner dimension, a strip is a few
 //! adjacent rows of `left`, a panel is 16 adjacent columns of `right`, and a tile is the block of `out` that one strip

@@ -9,10 +9,10 @@ use super::Matrix;
 
 /// Columns of a panel: 16 f32 fill one cache line, or one 512-bit vector.
 pub(super) const PANEL_WIDTH: usize = 16;
-/// Most rows of a strip.
+/// Maximum number of rows in a strip.
 pub(super) const STRIP_HEIGHT: usize = 6;
 
-/// Most panels that [`Columns::panels`] returns at a time.
+/// Maximum number of panels that [`Columns::panels`] returns at a time.
 pub(super) const PACKED_PANELS_MAX: usize = 16;
 
 /// One row of a panel.
@@ -22,6 +22,7 @@ pub(super) type Row = [f32; PANEL_WIDTH];
 #[derive(Debug)]
 pub(super) struct AlignedRows {
     buffer: Vec<f32>,
+    /// Index in `buffer` of the first aligned element.
     first: usize,
 }
 
@@ -31,7 +32,8 @@ impl AlignedRows {
     pub(super) fn new(count: usize) -> Self {
         // One more row makes room for the alignment.
         let buffer = vec![0.0_f32; (count + 1) * PANEL_WIDTH];
-        // `align_offset` may fail; unaligned rows are only slower.
+        // `align_offset` may fail and return `usize::MAX`. The remainder then keeps `first` within
+        // the spare row; unaligned rows are only slower.
         let first = buffer.as_ptr().align_offset(Self::LINE_BYTES) % PANEL_WIDTH;
         Self { buffer, first }
     }
@@ -63,7 +65,7 @@ impl<'a> Strips<'a> {
     pub(crate) fn new(matrix: Matrix<'a, f32>) -> Self {
         let (rows, steps) = (matrix.rows, matrix.columns);
         // A contiguous row is already a strip.
-        if rows == 1 && matrix.column_step == 1 {
+        if rows == 1 && matrix.column_stride == 1 {
             let data = Cow::Borrowed(&matrix.data[..steps]);
             return Self { rows, steps, data };
         }
@@ -97,8 +99,8 @@ impl<'a> Strips<'a> {
     }
 }
 
-/// The height of the next strip if `rows` are left. The last one may be padded to a height for which `Tile` is
-/// compiled.
+/// The height of the next strip if `rows` rows remain. The last strip may be padded to a height for
+/// which `Tile` is compiled.
 #[inline(always)]
 fn height(rows: usize) -> usize {
     match rows {
@@ -124,14 +126,15 @@ pub(crate) fn padded_multiplications(rows: usize, columns: usize) -> usize {
     padded_rows(rows).saturating_mul(columns.div_ceil(PANEL_WIDTH).saturating_mul(PANEL_WIDTH))
 }
 
+/// Copies `R` rows of `matrix`, from row `first` on, to `strip` in column-major order.
 fn pack_rows<const R: usize>(matrix: Matrix<'_, f32>, first: usize, strip: &mut [f32]) {
     // Padding rows repeat the last row; their results are discarded.
     let starts: [usize; R] = std::array::from_fn(|row| (first + row).min(matrix.rows - 1));
-    let lines = starts.map(|row| &matrix.data[row * matrix.row_step..]);
+    let sources = starts.map(|row| &matrix.data[row * matrix.row_stride..]);
     let (strip, _) = strip.as_chunks_mut::<R>();
     for (step, elements) in strip.iter_mut().enumerate() {
-        for (element, line) in elements.iter_mut().zip(&lines) {
-            *element = line[step * matrix.column_step];
+        for (element, source) in elements.iter_mut().zip(&sources) {
+            *element = source[step * matrix.column_stride];
         }
     }
 }
@@ -154,7 +157,7 @@ pub(super) trait Columns: Sync {
 
 /// Splits `scratch` into panels of `rows` rows, skipping the spare row after each.
 #[inline(always)]
-pub(super) fn written<R, const N: usize>(scratch: &[R], rows: usize) -> [&[R]; N] {
+pub(super) fn split_panels<R, const N: usize>(scratch: &[R], rows: usize) -> [&[R]; N] {
     let mut panels = scratch.chunks_exact(rows + 1).map(|panel| &panel[..rows]);
     std::array::from_fn(|_| panels.next().unwrap_or_default())
 }
@@ -178,9 +181,9 @@ impl Panels {
         let (steps, columns) = (matrix.rows, matrix.columns);
         let panels = columns.div_ceil(PANEL_WIDTH);
         let mut data = AlignedRows::new(panels * (steps + 1));
-        let written = data.get_mut().chunks_exact_mut(steps + 1).take(panels);
-        for (at, panel) in written.enumerate() {
-            // An unpacked matrix writes its panels to the scratch memory that it gets.
+        let buffers = data.get_mut().chunks_exact_mut(steps + 1).take(panels);
+        for (at, panel) in buffers.enumerate() {
+            // `Matrix::panels` packs into its scratch argument, which here is the final storage.
             matrix.panels(at..at + 1, 0..steps, panel);
         }
         Self {
@@ -235,12 +238,13 @@ impl Columns for Matrix<'_, f32> {
             panels.start * PANEL_WIDTH,
             self.columns.min(panels.end * PANEL_WIDTH),
         );
-        let data = &self.data[rows.start * self.row_step + first * self.column_step..];
-        if self.column_step == 1 {
+        let data = &self.data[rows.start * self.row_stride + first * self.column_stride..];
+        if self.column_stride == 1 {
+            // Matrix rows are contiguous, so each panel row is one copy of 16 elements.
             for step in 0..steps {
-                let line = &data[step * self.row_step..];
+                let source = &data[step * self.row_stride..];
                 for panel in 0..panels.len() {
-                    let (from, to) = (&line[panel * PANEL_WIDTH..], panel * (steps + 1) + step);
+                    let (from, to) = (&source[panel * PANEL_WIDTH..], panel * (steps + 1) + step);
                     // Elements past the last column are copied too; their results are discarded.
                     match from.first_chunk() {
                         Some(full) => scratch[to] = *full,
@@ -255,35 +259,42 @@ impl Columns for Matrix<'_, f32> {
                 .enumerate()
             {
                 let columns = PANEL_WIDTH.min(end - first - at * PANEL_WIDTH);
-                let data = &data[at * PANEL_WIDTH * self.column_step..];
-                pack_lines(
+                let data = &data[at * PANEL_WIDTH * self.column_stride..];
+                pack_strided_panel(
                     data,
-                    self.column_step,
-                    self.row_step,
+                    self.column_stride,
+                    self.row_stride,
                     columns,
                     &mut panel[..steps],
                 );
             }
         }
-        written(scratch, steps)
+        split_panels(scratch, steps)
     }
 }
 
 /// Packs a panel from a matrix whose rows are not contiguous, such as a transposed one.
 #[inline(always)]
-fn pack_lines(data: &[f32], column_step: usize, row_step: usize, columns: usize, rows: &mut [Row]) {
+fn pack_strided_panel(
+    data: &[f32],
+    column_stride: usize,
+    row_stride: usize,
+    columns: usize,
+    rows: &mut [Row],
+) {
     // Padding columns repeat the last column; their results are discarded.
-    let lines: [&[f32]; PANEL_WIDTH] =
-        std::array::from_fn(|column| &data[column.min(columns - 1) * column_step..]);
-    if row_step == 1 {
-        let lines = lines.map(|line| &line[..rows.len()]);
+    let sources: [&[f32]; PANEL_WIDTH] =
+        std::array::from_fn(|column| &data[column.min(columns - 1) * column_stride..]);
+    if row_stride == 1 {
+        // Columns are contiguous: transpose them in blocks of 8 × 8, two across the panel's width.
+        let sources = sources.map(|source| &source[..rows.len()]);
         let (blocks, rest) = rows.as_chunks_mut::<8>();
         let done = blocks.len() * 8;
         for (at, block) in blocks.iter_mut().enumerate() {
             for half in 0..2 {
                 let mut from = [[0.0; 8]; 8];
-                for (from, line) in from.iter_mut().zip(&lines[half * 8..]) {
-                    if let Some(chunk) = line[at * 8..].first_chunk() {
+                for (from, source) in from.iter_mut().zip(&sources[half * 8..]) {
+                    if let Some(chunk) = source[at * 8..].first_chunk() {
                         *from = *chunk;
                     }
                 }
@@ -295,11 +306,11 @@ fn pack_lines(data: &[f32], column_step: usize, row_step: usize, columns: usize,
             }
         }
         for (at, row) in rest.iter_mut().enumerate() {
-            *row = std::array::from_fn(|column| lines[column][done + at]);
+            *row = std::array::from_fn(|column| sources[column][done + at]);
         }
     } else {
         for (at, row) in rows.iter_mut().enumerate() {
-            *row = std::array::from_fn(|column| lines[column][at * row_step]);
+            *row = std::array::from_fn(|column| sources[column][at * row_stride]);
         }
     }
 }

@@ -1,20 +1,24 @@
 //! Products of f32 matrices.
 //!
-//! An element is the fold of `sum = fma(left[k], right[k], sum)` from 0 over ascending k. Vector lanes hold
-//! different elements, so their number does not change a result.
+//! Element (i, j) starts at 0 and is updated by `sum = fma(left[i][k], right[k][j], sum)` for
+//! ascending k. Vector lanes hold different elements, so their number does not change a result.
+//!
+//! As in BLAS libraries, the left operand is packed in strips of rows and the right one in panels
+//! of columns (`packed`). The loops here walk over cache-sized blocks of both, and pass one strip
+//! and a few panels at a time to the micro-kernel (`tile`).
 
 use std::ops::Range;
 
 use super::packed::{
     AlignedRows, Columns, PACKED_PANELS_MAX, PANEL_WIDTH, Panels, Row, STRIP_HEIGHT, Strips,
 };
-use super::threads::{Part, share};
-use super::tile::{Tile, panels_per_tile, rest_per_tile};
+use super::threads::{Part, fill_in_parallel};
+use super::tile::{Tile, leftover_panels_per_tile, panels_per_tile};
 use super::{Instructions, Matrix, Windows, vectorised};
 
 /// Steps (indices of the inner dimension) per block, chosen so that a block stays in the L1 and L2 caches.
 const STEPS_PER_BLOCK: usize = 256;
-/// Most strips in a block; they are read again for every group of panels.
+/// Maximum number of strips in a block; they are read again for every group of panels.
 const STRIPS_PER_BLOCK: usize = 100;
 
 /// Writes `left × right` row by row.
@@ -29,9 +33,10 @@ pub(super) fn multiply_f32(
         return multiply_f32(right.transposed(), left.transposed(), out, threads);
     }
     if let [sum] = out {
+        // A single output element is a dot product, which needs no packing.
         let factors = |step| {
-            let left = left.data[step * left.column_step];
-            (left, right.data[step * right.row_step])
+            let left = left.data[step * left.column_stride];
+            (left, right.data[step * right.row_stride])
         };
         *sum = vectorised(
             #[inline(always)]
@@ -88,33 +93,37 @@ impl<C: Columns> Product<'_, C> {
     pub(super) fn write(&self, instructions: Instructions, out: &mut [f32], threads: usize) {
         let multiplications = self.left.steps.saturating_mul(out.len());
         let columns = out.len().checked_div(self.left.rows).unwrap_or(0);
-        share(out, columns, multiplications, threads, |part| {
+        fill_in_parallel(out, columns, multiplications, threads, |part| {
             self.write_part(part, instructions);
         });
     }
 
+    /// Computes one thread's part. The loops run over blocks of steps, then blocks of strips, then
+    /// groups of panels.
     fn write_part(&self, mut part: Part<'_>, instructions: Instructions) {
         let panels = part
             .rows
             .first()
             .map_or(0, |row| row.len().div_ceil(PANEL_WIDTH));
         let strips = part.rows.len().div_ceil(STRIP_HEIGHT);
-        let (block, group) = (
-            self.left.steps.min(STEPS_PER_BLOCK),
-            panels.clamp(1, PACKED_PANELS_MAX),
-        );
-        let mut scratch = AlignedRows::new(if C::IS_PACKED { 0 } else { group * (block + 1) });
-        // Strips per block: as equal as possible, because every block has to pack the panels again.
-        let strips = strips
+        let block_steps = self.left.steps.min(STEPS_PER_BLOCK);
+        let group_size = panels.clamp(1, PACKED_PANELS_MAX);
+        let scratch_rows = group_size * (block_steps + 1);
+        let mut scratch = AlignedRows::new(if C::IS_PACKED { 0 } else { scratch_rows });
+        // The panels are packed again for every block of strips, so use the fewest such blocks, of
+        // nearly equal size.
+        let block_strips = strips
             .div_ceil(strips.div_ceil(STRIPS_PER_BLOCK).max(1))
             .max(1);
+        // Without steps, one empty block still has to write the zeros and the bias.
         for start in (0..self.left.steps.max(1)).step_by(STEPS_PER_BLOCK) {
             let steps = start..self.left.steps.min(start + STEPS_PER_BLOCK);
-            for (at, rows) in part.rows.chunks_mut(strips * STRIP_HEIGHT).enumerate() {
-                let strip = part.first_strip + at * strips;
-                for first in (0..panels).step_by(group) {
+            let blocks = part.rows.chunks_mut(block_strips * STRIP_HEIGHT);
+            for (at, rows) in blocks.enumerate() {
+                let strip = part.first_strip + at * block_strips;
+                for first in (0..panels).step_by(group_size) {
                     let from = part.first_panel + first;
-                    let group = from..from + group.min(panels - first);
+                    let group = from..from + group_size.min(panels - first);
                     let right = vectorised(
                         #[inline(always)]
                         || {
@@ -146,16 +155,16 @@ impl<C: Columns> Product<'_, C> {
         column: usize,
         instructions: Instructions,
     ) {
-        let begins = steps.start == 0;
+        let is_first_block = steps.start == 0;
         let bias = self.bias.filter(|_| steps.end == self.left.steps);
-        let together = panels_per_tile(instructions, self.left.rows);
-        let (groups, rest) = panels.split_at(panels.len() / together * together);
+        let per_tile = panels_per_tile(instructions, self.left.rows);
+        let (whole_tiles, rest) = panels.split_at(panels.len() / per_tile * per_tile);
         for (at, rows) in (strip..).zip(rows.chunks_mut(STRIP_HEIGHT)) {
             let (height, left) = self.left.strip(at, steps);
             let bias = bias.map(|bias| &bias[at * STRIP_HEIGHT..]);
             let mut column = column;
-            let rest = rest.chunks(rest_per_tile(instructions, height));
-            for right in groups.chunks(together).chain(rest) {
+            let rest = rest.chunks(leftover_panels_per_tile(instructions, height));
+            for right in whole_tiles.chunks(per_tile).chain(rest) {
                 let tile = Tile {
                     instructions,
                     height,
@@ -163,7 +172,7 @@ impl<C: Columns> Product<'_, C> {
                     right,
                     rows: &mut *rows,
                     column,
-                    begins,
+                    is_first_block,
                     bias,
                 };
                 tile.write();

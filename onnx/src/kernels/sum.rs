@@ -7,10 +7,10 @@ use crate::convert::Number;
 use crate::shape::Lines;
 
 const LANES: usize = 8;
-/// Lines that are reduced together; their lanes fit in the L1 cache.
+/// The number of adjacent strided lines that are reduced together; their lanes fit in the L1 cache.
 const COLUMNS_AT_ONCE: usize = 256;
 
-/// The sum of many elements.
+/// Sums the elements of an iterator in the order that the module documentation defines.
 #[inline(always)]
 pub(crate) fn sum<T: Number>(elements: impl IntoIterator<Item = T>) -> T {
     let mut lanes = [T::default(); LANES];
@@ -22,7 +22,7 @@ pub(crate) fn sum<T: Number>(elements: impl IntoIterator<Item = T>) -> T {
     lanes[0]
 }
 
-/// The sum of `value` of each element. Call it within [`vectorised`].
+/// Sums `value(element)` over a slice. Call it within [`vectorised`].
 #[inline(always)]
 pub(crate) fn sum_of<T: Copy, A: Number>(line: &[T], value: impl Fn(T) -> A) -> A {
     fold(line, A::default(), value, A::plus)
@@ -51,7 +51,8 @@ pub(crate) fn fold<T: Copy, A: Copy>(
     lanes[0]
 }
 
-/// Reduces eight rows to the first one: the last four are joined to the first four, and so on.
+/// Reduces `rows`, of shape `[8, width]`, into its first row by joining the second half of the rows
+/// to the first half three times.
 #[inline(always)]
 fn join_rows<A: Copy>(rows: &mut [A], join: impl Fn(A, A) -> A) {
     let width = rows.len() / LANES;
@@ -88,6 +89,7 @@ pub(crate) fn fold_lines<T: Copy, A: Copy>(
         );
         return out;
     }
+    // Strided lines are the columns of `[length, inner]` blocks, and are reduced side by side.
     let mut lanes = vec![start; LANES * inner.min(COLUMNS_AT_ONCE)];
     for block in elements.chunks_exact(length * inner) {
         for from in (0..inner).step_by(COLUMNS_AT_ONCE) {
@@ -158,17 +160,17 @@ mod tests {
             for (at, found) in sums.iter().enumerate() {
                 let first = at / inner * length * inner + at % inner;
                 let line: Vec<f32> = (0..length)
-                    .map(|place| elements[first + place * inner])
+                    .map(|index| elements[first + index * inner])
                     .collect();
                 let mut lanes = [0.0_f32; 8];
-                for (place, element) in line.iter().enumerate() {
-                    lanes[place % 8] += element;
+                for (index, element) in line.iter().enumerate() {
+                    lanes[index % 8] += element;
                 }
                 let [a, b, c, d, e, f, g, h] = lanes;
-                let defined = ((a + e) + (c + g)) + ((b + f) + (d + h));
-                assert_eq!(found.to_bits(), defined.to_bits(), "{lines:?} {at}");
-                assert_eq!(sum(line.clone()).to_bits(), defined.to_bits());
-                assert_eq!(sum_of(&line, |x| x).to_bits(), defined.to_bits());
+                let expected = ((a + e) + (c + g)) + ((b + f) + (d + h));
+                assert_eq!(found.to_bits(), expected.to_bits(), "{lines:?} {at}");
+                assert_eq!(sum(line.clone()).to_bits(), expected.to_bits());
+                assert_eq!(sum_of(&line, |x| x).to_bits(), expected.to_bits());
             }
         }
     }

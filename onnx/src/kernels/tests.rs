@@ -6,7 +6,8 @@ use super::{Instructions, Matrix, Panels, Strips, Windows, multiply, slide};
 
 const THREADS: [usize; 3] = [1, 2, 7];
 
-/// Numbers whose sum depends on the order in which they are added.
+/// Pseudo-random numbers from a linear congruential generator. Their sums round, so a different
+/// order of additions gives different bits.
 fn numbers(count: usize) -> Vec<f32> {
     let mut state = 1_u32;
     let next = || {
@@ -17,25 +18,26 @@ fn numbers(count: usize) -> Vec<f32> {
 }
 
 /// The reference dot product: fused multiply-adds in ascending order of the index, starting from 0.
-fn fold(steps: usize, factors: impl Fn(usize) -> [f32; 2]) -> f32 {
+fn dot(steps: usize, factors: impl Fn(usize) -> [f32; 2]) -> f32 {
     let factors = (0..steps).map(factors);
     factors.fold(0.0, |sum, [left, right]| left.mul_add(right, sum))
 }
 
-/// The same product by every kernel, on every number of threads.
+/// Computes `left × right` with every instruction set and thread count, each with `right` unpacked
+/// and packed in advance.
 fn products(left: Matrix<'_, f32>, right: Matrix<'_, f32>, bias: Option<&[f32]>) -> Vec<Vec<f32>> {
     let strips = Strips::new(left);
     let panels = Panels::new(right);
     let mut products = Vec::new();
     for threads in THREADS {
         for instructions in Instructions::available() {
-            let mut write = |right: &dyn Fn(&mut [f32])| {
+            let mut record = |compute: &dyn Fn(&mut [f32])| {
                 let mut out = vec![f32::NAN; left.rows * panels.columns()];
-                right(&mut out);
+                compute(&mut out);
                 products.push(out);
             };
             let left = &strips;
-            write(&|out| {
+            record(&|out| {
                 Product {
                     left,
                     right: &right,
@@ -43,7 +45,7 @@ fn products(left: Matrix<'_, f32>, right: Matrix<'_, f32>, bias: Option<&[f32]>)
                 }
                 .write(instructions, out, threads)
             });
-            write(&|out| {
+            record(&|out| {
                 Product {
                     left,
                     right: &panels,
@@ -57,7 +59,8 @@ fn products(left: Matrix<'_, f32>, right: Matrix<'_, f32>, bias: Option<&[f32]>)
 }
 
 #[test]
-fn products_follow_their_definition() {
+fn products_match_the_reference() {
+    // Rows, inner dimension and columns.
     let sizes = [
         (1, 1, 1),
         (1, 300, 70),
@@ -71,32 +74,32 @@ fn products_follow_their_definition() {
     for (rows, steps, columns) in sizes {
         let (left, right) = (numbers(rows * steps), numbers(steps * columns));
         let bias = numbers(rows);
-        for turned in [[false, false], [false, true], [true, false]] {
-            let side = |data, rows, columns, turned| match turned {
+        for transposed in [[false, false], [false, true], [true, false]] {
+            let side = |data, rows, columns, transposed| match transposed {
                 true => Matrix::new(data, columns, rows).transposed(),
                 false => Matrix::new(data, rows, columns),
             };
-            let left = side(&left, rows, steps, turned[0]);
-            let right = side(&right, steps, columns, turned[1]);
+            let left = side(&left, rows, steps, transposed[0]);
+            let right = side(&right, steps, columns, transposed[1]);
             let element = |at: usize| {
                 let (row, column) = (at / columns, at % columns);
                 let factors = |step: usize| {
-                    let left = left.data[row * left.row_step + step * left.column_step];
+                    let left = left.data[row * left.row_stride + step * left.column_stride];
                     [
                         left,
-                        right.data[step * right.row_step + column * right.column_step],
+                        right.data[step * right.row_stride + column * right.column_stride],
                     ]
                 };
-                fold(steps, factors)
+                dot(steps, factors)
             };
-            let defined: Vec<f32> = (0..rows * columns).map(element).collect();
+            let expected: Vec<f32> = (0..rows * columns).map(element).collect();
             let mut out = vec![f32::NAN; rows * columns];
             multiply(left, right, &mut out, 1);
-            assert_eq!(out, defined, "{rows} x {steps} x {columns}");
+            assert_eq!(out, expected, "{rows} x {steps} x {columns}");
             for out in products(left, right, None) {
-                assert_eq!(out, defined, "{rows} x {steps} x {columns}");
+                assert_eq!(out, expected, "{rows} x {steps} x {columns}");
             }
-            let biased = defined
+            let biased = expected
                 .iter()
                 .enumerate()
                 .map(|(at, sum)| sum + bias[at / columns]);
@@ -109,8 +112,9 @@ fn products_follow_their_definition() {
 }
 
 #[test]
-fn convolutions_follow_their_definition() {
+fn convolutions_match_the_reference() {
     let input = numbers(900);
+    // Tap k of window w in line l reads `input[taps[k] + lines[l] + w]`.
     let taps = [0, 3, 17, 40, 41, 300, 301];
     for (lines, width) in [
         (vec![0], 100),
@@ -127,16 +131,16 @@ fn convolutions_follow_their_definition() {
             let (weights, bias) = (numbers(filters * taps.len()), numbers(filters));
             let count = lines.len() * width;
             let output = |at: usize| {
-                let (filter, line, place) = (at / count, at % count / width, at % width);
+                let (filter, line, window) = (at / count, at % count / width, at % width);
                 let factors = |step: usize| {
                     [
                         weights[filter * taps.len() + step],
-                        input[taps[step] + lines[line] + place],
+                        input[taps[step] + lines[line] + window],
                     ]
                 };
-                fold(taps.len(), factors) + bias[filter]
+                dot(taps.len(), factors) + bias[filter]
             };
-            let defined: Vec<f32> = (0..filters * count).map(output).collect();
+            let expected: Vec<f32> = (0..filters * count).map(output).collect();
             let strips = Strips::new(Matrix::new(&weights, filters, taps.len()));
             for instructions in Instructions::available() {
                 for threads in THREADS {
@@ -147,14 +151,14 @@ fn convolutions_follow_their_definition() {
                         bias: Some(&bias),
                     };
                     product.write(instructions, &mut out, threads);
-                    assert_eq!(out, defined);
+                    assert_eq!(out, expected);
                 }
                 let mut out = vec![f32::NAN; filters * count];
                 for (at, out) in out.chunks_exact_mut(count).enumerate() {
                     let weights = &weights[at * taps.len()..][..taps.len()];
                     slide(windows, weights, Some(bias[at]), out);
                 }
-                assert_eq!(out, defined);
+                assert_eq!(out, expected);
             }
         }
     }

@@ -1,9 +1,11 @@
-//! Divides the output of a product among threads. Each writes its own elements, so the number of threads does
-//! not change a result.
+//! Divides the output of a product among threads. Each thread writes its own elements, so the
+//! number of threads does not change a result. Outputs are split between strips (groups of rows) or
+//! panels (groups of columns), see `packed`.
 
 use super::packed::{PANEL_WIDTH, STRIP_HEIGHT};
 
-/// Minimum multiplications per thread: less work takes less time than starting a thread.
+/// Minimum multiplications per thread; for less work, starting a thread costs more than it saves.
+/// Tests use 1, so that small products are split too.
 const MULTIPLICATIONS_PER_THREAD: usize = if cfg!(test) { 1 } else { 1 << 20 };
 
 /// A range of an output's rows, or a range of columns in all rows.
@@ -25,19 +27,19 @@ impl Part<'_> {
             .map_or(0, |row| row.len().div_ceil(PANEL_WIDTH));
         let mut split = Vec::new();
         if strips > panels {
-            let share = strips.div_ceil(parts);
+            let per_part = strips.div_ceil(parts);
             let mut rows = self.rows.into_iter().peekable();
             while rows.peek().is_some() {
                 split.push(Part {
-                    first_strip: share * split.len(),
+                    first_strip: per_part * split.len(),
                     first_panel: 0,
-                    rows: rows.by_ref().take(share * STRIP_HEIGHT).collect(),
+                    rows: rows.by_ref().take(per_part * STRIP_HEIGHT).collect(),
                 });
             }
             return split;
         }
-        let share = panels.div_ceil(parts).max(1);
-        for first_panel in (0..panels).step_by(share) {
+        let per_part = panels.div_ceil(parts).max(1);
+        for first_panel in (0..panels).step_by(per_part) {
             let (first_strip, rows) = (0, Vec::with_capacity(self.rows.len()));
             split.push(Part {
                 first_strip,
@@ -46,7 +48,7 @@ impl Part<'_> {
             });
         }
         for row in self.rows {
-            let pieces = row.chunks_mut(share * PANEL_WIDTH);
+            let pieces = row.chunks_mut(per_part * PANEL_WIDTH);
             split
                 .iter_mut()
                 .zip(pieces)
@@ -56,8 +58,9 @@ impl Part<'_> {
     }
 }
 
-/// Calls `fill` for parts of an output with this many columns, on up to `threads` threads.
-pub(super) fn share(
+/// Splits the row-major matrix `out` into parts, and calls `fill` for each on its own thread.
+/// `multiplications` is the total work, which may reduce the number of threads below `threads`.
+pub(super) fn fill_in_parallel(
     out: &mut [f32],
     columns: usize,
     multiplications: usize,
@@ -75,25 +78,26 @@ pub(super) fn share(
     }
     std::thread::scope(|scope| {
         let mut parts = whole.split(threads).into_iter();
-        let own = parts.next();
+        let first_part = parts.next();
         for part in parts {
             let fill = &fill;
             scope.spawn(move || fill(part));
         }
-        own.into_iter().for_each(&fill);
+        first_part.into_iter().for_each(&fill);
     });
 }
 
-/// Divides `pieces` among up to `threads` threads.
+/// Divides `pieces` among up to `threads` threads, including the current one, and calls `work` on
+/// each thread with its pieces. `threads` must not be 0.
 pub(crate) fn share_pieces<P: Send>(
     mut pieces: Vec<P>,
     threads: usize,
     work: impl Fn(Vec<P>) + Sync,
 ) {
-    let share = pieces.len().div_ceil(threads).max(1);
+    let per_part = pieces.len().div_ceil(threads).max(1);
     std::thread::scope(|scope| {
-        while pieces.len() > share {
-            let part = pieces.split_off(pieces.len() - share);
+        while pieces.len() > per_part {
+            let part = pieces.split_off(pieces.len() - per_part);
             let work = &work;
             scope.spawn(move || work(part));
         }

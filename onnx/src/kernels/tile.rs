@@ -1,11 +1,12 @@
-//! The micro-kernel of an f32 matrix product: computes one tile of the output with its sums in registers. A step is one
-//! index of the inner dimension.
+//! The micro-kernel of an f32 matrix product: computes one tile of the output with its sums in
+//! registers. A tile is the product of one strip (up to six rows of the left operand) and up to
+//! four panels (16 columns each of the right operand). A step is one index of the inner dimension.
 
 use super::instructions::{Instructions, vectorised_with, widest_with};
 use super::packed::{PANEL_WIDTH, Row, STRIP_HEIGHT};
 
-/// Panels that are processed at a time: enough sums to hide the latency of an addition, but no more than fit in
-/// the registers.
+/// The number of panels in a tile if the left operand has `rows` rows. A tile needs enough sums to
+/// hide the latency of an addition, but all of them must fit in the registers.
 pub(super) fn panels_per_tile(instructions: Instructions, rows: usize) -> usize {
     match (instructions, rows) {
         (Instructions::Avx512, _) | (Instructions::Avx2, 1) => 4,
@@ -16,7 +17,7 @@ pub(super) fn panels_per_tile(instructions: Instructions, rows: usize) -> usize 
 
 /// As [`panels_per_tile`], for the leftover panels that do not fill a tile. Tiles of two or three leftover panels are
 /// compiled only for full-height strips with AVX-512.
-pub(super) fn rest_per_tile(instructions: Instructions, height: usize) -> usize {
+pub(super) fn leftover_panels_per_tile(instructions: Instructions, height: usize) -> usize {
     match (instructions, height) {
         (Instructions::Avx512, STRIP_HEIGHT) => 3,
         _ => 1,
@@ -30,17 +31,19 @@ pub(super) struct Tile<'a, 'o> {
     pub(super) height: usize,
     pub(super) left: &'a [f32],
     pub(super) right: &'a [&'a [Row]],
+    /// The output rows of the strip, without padding.
     pub(super) rows: &'a mut [&'o mut [f32]],
     /// First output column of the tile.
     pub(super) column: usize,
     /// Whether the sums start at 0. Otherwise they continue from the partial sums in `rows`.
-    pub(super) begins: bool,
+    pub(super) is_first_block: bool,
     /// One bias per row; set only for the last block of steps.
     pub(super) bias: Option<&'a [f32]>,
 }
 
-/// Runs [`Tile::add`] compiled for a number of rows and panels. The closure is needed: passed by name, the
-/// function is not inlined and not compiled for the instruction set.
+/// Runs [`Tile::add`] compiled for a number of rows and panels. `$run` selects the instruction
+/// set. The closure is needed: a function passed by name would not be inlined, and so not be
+/// compiled for that set.
 macro_rules! sized {
     ($run:ident, $tile:expr, $rows:expr, $panels:expr) => {
         $run(
@@ -54,6 +57,8 @@ macro_rules! sized {
 impl Tile<'_, '_> {
     /// Accumulates `left × right` in `rows`. Sizes that call `widest_with` need AVX-512, see [`panels_per_tile`].
     pub(super) fn write(self) {
+        // Only the sizes from `panels_per_tile` and `leftover_panels_per_tile` occur, so each `_`
+        // matches a single remaining value.
         match (self.right.len(), self.height) {
             (1, STRIP_HEIGHT) if self.instructions == Instructions::Avx512 => {
                 sized!(widest_with, self, STRIP_HEIGHT, 1)
@@ -72,12 +77,14 @@ impl Tile<'_, '_> {
         }
     }
 
+    /// Computes a tile of `R` rows and `P` panels: loads the partial sums, adds the products and
+    /// the bias, and stores the sums.
     #[inline(always)]
     fn add<const R: usize, const P: usize>(self) {
         let mut sums = [[[0.0_f32; PANEL_WIDTH]; P]; R];
         let width = self.rows.first().map_or(0, |row| row.len() - self.column);
         let width = width.min(P * PANEL_WIDTH);
-        if !self.begins {
+        if !self.is_first_block {
             for (sums, row) in sums.iter_mut().zip(&*self.rows) {
                 copy::<P>(&row[self.column..], sums.as_flattened_mut(), width);
             }

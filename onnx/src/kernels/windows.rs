@@ -5,14 +5,14 @@
 
 use std::ops::Range;
 
-use super::packed::{Columns, PACKED_PANELS_MAX, PANEL_WIDTH, Row, written};
+use super::packed::{Columns, PACKED_PANELS_MAX, PANEL_WIDTH, Row, split_panels};
 use super::{MatrixElement, vectorised};
 
 /// Padding that an input needs at its end, in elements: [`slide`] reads whole vectors past the last window.
 pub(crate) const SLACK: usize = 2 * LANES;
-/// Fewest windows whose sums are computed together.
+/// Minimum number of windows whose sums are computed together.
 const LANES: usize = 16;
-/// Most sums that [`slide`] buffers before it copies them to the output.
+/// Maximum number of sums that [`slide`] buffers before it copies them to the output.
 const SUMS_AT_ONCE: usize = 1 << 12;
 
 /// The windows of a convolution: tap k of window w in line l reads `input[taps[k] + lines[l] + w]`.
@@ -43,27 +43,29 @@ impl<T> Windows<'_, T> {
         while next < panels.end {
             let first = next * PANEL_WIDTH;
             let (line, offset) = (first / self.width, first % self.width);
+            // The number of whole panels that fit in the rest of this line.
             let whole = ((self.width - offset) / PANEL_WIDTH).min(panels.end - next);
             let count = whole.max(1);
-            let (now, later) = std::mem::take(&mut rest).split_at_mut(count * (rows + 1));
+            let (current, following) = std::mem::take(&mut rest).split_at_mut(count * (rows + 1));
             if whole > 0 {
                 // All windows of these panels are adjacent.
                 let start = self.lines[line] + offset;
                 for row in 0..rows {
-                    for (at, panel) in now.chunks_exact_mut(rows + 1).enumerate() {
+                    for (at, panel) in current.chunks_exact_mut(rows + 1).enumerate() {
                         write(row, start + at * PANEL_WIDTH, &mut panel[row]);
                     }
                 }
             } else {
-                let (runs, count) = self.runs(line, offset);
-                let elements = now.as_flattened_mut();
+                // The panel crosses the end of a line.
+                let (runs, run_count) = self.runs(line, offset);
+                let elements = current.as_flattened_mut();
                 for row in 0..rows {
-                    for (column, start) in &runs[..count] {
+                    for (column, start) in &runs[..run_count] {
                         write(row, *start, &mut elements[row * PANEL_WIDTH + column..]);
                     }
                 }
             }
-            (next, rest) = (next + count, later);
+            (next, rest) = (next + count, following);
         }
     }
 
@@ -109,12 +111,15 @@ impl Columns for Windows<'_, f32> {
                 }
             },
         );
-        written(scratch, taps.len())
+        split_panels(scratch, taps.len())
     }
 }
 
-/// Writes one output for each window: the fold of `sum = fma(weights[k], input[k], sum)` from 0 over
-/// ascending k, plus the bias. It is fast for few weights.
+/// Direct convolution with one filter, which is faster than im2col for one channel and few filters.
+/// It also computes all f64 convolutions. The input must end in [`SLACK`] spare elements.
+///
+/// Each window's output starts at 0, is updated by `sum = fma(weights[k], window[k], sum)` for
+/// ascending k, and then gets the bias added.
 pub(crate) fn slide<T: MatrixElement>(
     windows: Windows<'_, T>,
     weights: &[T],
@@ -127,14 +132,14 @@ pub(crate) fn slide<T: MatrixElement>(
         [first, second, ..] => second - first,
         _ => width,
     };
-    let near = if step < 2 * width {
+    let lines_at_once = if step < 2 * width {
         SUMS_AT_ONCE / step
     } else {
         1
     };
-    let even = lines.chunk_by(|line, next| next - line == step);
+    let evenly_spaced = lines.chunk_by(|line, next| next - line == step);
     let mut sums = Vec::with_capacity(SUMS_AT_ONCE + LANES);
-    for lines in even.flat_map(|lines| lines.chunks(near.max(1))) {
+    for lines in evenly_spaced.flat_map(|lines| lines.chunks(lines_at_once.max(1))) {
         let length = lines[lines.len() - 1] - lines[0] + width;
         // This loop repeats only for a single long line: merged lines always fit in `SUMS_AT_ONCE`.
         for from in (0..length).step_by(SUMS_AT_ONCE) {
@@ -143,15 +148,16 @@ pub(crate) fn slide<T: MatrixElement>(
             add_taps(windows, weights, bias, first..first + length, &mut sums);
             for line in lines {
                 let width = width.min(length);
-                let (row, behind) = std::mem::take(&mut out).split_at_mut(width);
+                let (row, rest) = std::mem::take(&mut out).split_at_mut(width);
                 row.copy_from_slice(&sums[line - lines[0]..][..width]);
-                out = behind;
+                out = rest;
             }
         }
     }
 }
 
-/// Computes the sums of a range of windows, and of fewer than [`SLACK`] more that are dropped.
+/// Fills `sums` for the windows at the input offsets `starts`. It computes whole blocks, so fewer
+/// than [`SLACK`] extra sums may follow, which the caller ignores.
 fn add_taps<T: MatrixElement>(
     windows: Windows<'_, T>,
     weights: &[T],
@@ -161,7 +167,7 @@ fn add_taps<T: MatrixElement>(
 ) {
     sums.clear();
     while sums.len() < starts.len() {
-        let (from, left) = (starts.start + sums.len(), starts.len() - sums.len());
+        let (from, remaining) = (starts.start + sums.len(), starts.len() - sums.len());
         // One function for each size, so that the sums stay in registers.
         macro_rules! add {
             ($rows:literal) => {{
@@ -172,14 +178,16 @@ fn add_taps<T: MatrixElement>(
                 sums.extend_from_slice(block.as_flattened());
             }};
         }
+        // The largest block has 256 bytes of sums, which fill eight 256-bit registers.
         match size_of::<T>() {
-            ..=4 if left > 2 * LANES => add!(4),
-            8 if left > LANES => add!(2),
+            ..=4 if remaining > 2 * LANES => add!(4),
+            8 if remaining > LANES => add!(2),
             _ => add!(1),
         }
     }
 }
 
+/// Computes the sums of `N * LANES` adjacent windows, from input offset `from` on.
 #[inline(always)]
 fn add_block<T: MatrixElement, const N: usize>(
     windows: Windows<'_, T>,

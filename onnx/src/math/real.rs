@@ -7,8 +7,8 @@ use crate::math;
 
 /// A floating-point type with elementary functions: those of `math` for f32, those of `libm` for f64.
 ///
-/// The functions are called as `T::exp(x)`: on a known type, `x.exp()` is the standard library's, whose
-/// bits depend on the host.
+/// The functions take no `self` and are called as `T::exp(x)`. On a concrete type, `x.exp()` would
+/// resolve to the standard library's method, whose result depends on the host.
 pub(crate) trait Real:
     Number
     + Neg<Output = Self>
@@ -50,6 +50,7 @@ real!(f64:
     tanh = libm::tanh, erf = libm::erf, sigmoid = sigmoid
 );
 
+/// `1 / (1 + e^-x)`. For negative x it is computed as `e^x / (1 + e^x)`, so `exp` never overflows.
 fn sigmoid(x: f64) -> f64 {
     let small = libm::exp(-x.abs());
     (if x < 0.0 { small } else { 1.0 }) / (1.0 + small)

@@ -1,4 +1,6 @@
-//! Activation functions. Each is generic over f32 and f64.
+//! Elementwise activation functions such as `Relu`, `Sigmoid` and `Gelu`. Each is generic over f32
+//! and f64; `Relu`, `PRelu` and `Shrink` also accept integers. The lists of types and the defaults
+//! of attributes are those of the ONNX standard.
 
 use std::f64::consts::{FRAC_1_SQRT_2, FRAC_2_PI};
 
@@ -16,15 +18,15 @@ use crate::{Dtype, Tensor};
 const ALPHA: AttributeSpec = attribute("alpha", Kind::Float);
 const BETA: AttributeSpec = attribute("beta", Kind::Float);
 const GAMMA: AttributeSpec = attribute("gamma", Kind::Float);
-const PRELU: Types = Types::of(&[Dtype::I32, Dtype::I64, Dtype::U32, Dtype::U64]);
-const SHRINK: Types = Types::of(&[Dtype::F32, Dtype::F64, Dtype::F16])
+const PRELU_INTEGERS: Types = Types::of(&[Dtype::I32, Dtype::I64, Dtype::U32, Dtype::U64]);
+const SHRINK_TYPES: Types = Types::of(&[Dtype::F32, Dtype::F64, Dtype::F16])
     .union(SIGNED)
     .union(UNSIGNED);
 
 pub(super) const OPERATORS: &[Operator] = &[
     operator("Relu", relu).types(FLOATS.union(SIGNED)),
     operator("PRelu", |call| combine(call, None, prelu))
-        .types(FLOATS.union(PRELU))
+        .types(FLOATS.union(PRELU_INTEGERS))
         .inputs(2, 2),
     operator("LeakyRelu", |call| {
         map_with_attributes(call, [("alpha", 0.01), NONE], leaky_relu, leaky_relu)
@@ -90,7 +92,7 @@ pub(super) const OPERATORS: &[Operator] = &[
     operator("Softsign", |call| map_floats(call, softsign, softsign)).millifuel_per_write(400),
     operator("Shrink", shrink)
         .since(9)
-        .types(SHRINK)
+        .types(SHRINK_TYPES)
         .attributes(&[
             attribute("bias", Kind::Float),
             attribute("lambd", Kind::Float),
@@ -130,14 +132,14 @@ pub(super) fn thresholded_relu<T: Real>(x: T, [alpha, _]: [T; 2]) -> T {
 
 #[inline(always)]
 pub(super) fn elu<T: Real>(x: T, [alpha, _]: [T; 2]) -> T {
-    let below = alpha * T::expm1(x);
-    if x < T::default() { below } else { x }
+    let negative_branch = alpha * T::expm1(x);
+    if x < T::default() { negative_branch } else { x }
 }
 
 #[inline(always)]
 fn celu<T: Real>(x: T, [alpha, _]: [T; 2]) -> T {
-    let below = alpha * T::expm1(x / alpha);
-    x.larger(T::default()) + below.smaller(T::default())
+    let negative_branch = alpha * T::expm1(x / alpha);
+    x.larger(T::default()) + negative_branch.smaller(T::default())
 }
 
 #[inline(always)]
@@ -166,6 +168,7 @@ pub(super) fn run_swish(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     map_with_attributes(call, [("alpha", 1.0), NONE], swish, swish)
 }
 
+/// `log(1 + e^x)`, computed as `max(x, 0) + log(1 + e^-|x|)` so that it cannot overflow.
 #[inline(always)]
 pub(super) fn softplus<T: Real>(x: T) -> T {
     x.larger(T::default()) + T::log1p(T::exp(-T::abs(x)))
@@ -181,9 +184,9 @@ pub(super) fn softsign<T: Real>(x: T) -> T {
 fn mish<T: Real>(x: T) -> T {
     let two = T::from_f64(2.0);
     // For x ≥ 20 the quotient rounds to 1; clamping x keeps `p` from overflowing.
-    let power = T::exp(x.smaller(T::from_f64(20.0)));
-    let part = power * (power + two);
-    x * (part / (part + two))
+    let exp_x = T::exp(x.smaller(T::from_f64(20.0)));
+    let p = exp_x * (exp_x + two);
+    x * (p / (p + two))
 }
 
 #[inline(always)]
@@ -192,7 +195,8 @@ fn gelu<T: Real>(x: T) -> T {
     half + half * T::erf(x * T::from_f64(FRAC_1_SQRT_2))
 }
 
-/// `x / 2 · (1 + tanh(y))` as `x · sigmoid(2y)`, which stays accurate where the tanh is close to -1.
+/// The tanh approximation of GELU: `x / 2 · (1 + tanh(y))` with `y = √(2/π) · (x + 0.044715 · x³)`.
+/// It is computed as `x · sigmoid(2y)`, which stays accurate where the tanh is close to -1.
 #[inline(always)]
 fn gelu_by_tanh<T: Real>(x: T) -> T {
     let cubic = x + T::from_f64(0.044_715) * x * x * x;
@@ -219,7 +223,7 @@ fn prelu(pair: Pair) -> Result<Tensor> {
     if pair.dims != pair.left.dims() {
         let (slopes, dims) = (pair.right.dims(), pair.left.dims());
         return Err(trap(format!(
-            "slopes of {slopes:?} do not broadcast to {dims:?}"
+            "slope shape {slopes:?} does not broadcast to {dims:?}"
         )));
     }
     if let Data::F32(_) = pair.left.data() {
@@ -230,6 +234,8 @@ fn prelu(pair: Pair) -> Result<Tensor> {
     })
 }
 
+/// `x + bias` below `-lambd`, `x - bias` above `lambd`, and 0 in between. Integers are computed
+/// in f64, then truncated and saturated.
 fn shrink(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     #[inline(always)]
     fn shrunk<T: Real>(x: T, [limit, bias]: [T; 2]) -> T {
@@ -253,7 +259,7 @@ mod tests {
     use crate::testing::{node, tensor};
 
     #[test]
-    fn no_activation_loses_a_nan() {
+    fn activations_propagate_nan() {
         let input = tensor(&[1], [f32::NAN]);
         let operators = [
             "Relu",
@@ -302,7 +308,7 @@ mod tests {
     #[test]
     fn slopes_do_not_enlarge_the_input() {
         let (input, slopes) = (tensor(&[2], [-1.0_f32, 1.0]), tensor(&[2, 1], [0.5_f32; 2]));
-        let ended = node("PRelu").run(vec![Some(input), Some(slopes)]);
-        assert_eq!(ended.unwrap_err().kind, ErrorKind::Trap);
+        let result = node("PRelu").run(vec![Some(input), Some(slopes)]);
+        assert_eq!(result.unwrap_err().kind, ErrorKind::Trap);
     }
 }

@@ -1,4 +1,5 @@
-//! `AffineGrid`: sampling grids for `GridSample`.
+//! `AffineGrid`: applies an affine transformation to the coordinates of every pixel of an image.
+//! The result is a sampling grid for `GridSample`.
 
 use crate::Tensor;
 use crate::call::{Call, to_usize};
@@ -24,7 +25,7 @@ fn affine_grid(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let size = size.collect::<Result<Vec<_>>>()?;
     let misfit = || {
         trap(format!(
-            "theta of {:?} does not fit the size {size:?}",
+            "theta shape {:?} does not match size {size:?}",
             theta.dims()
         ))
     };
@@ -52,10 +53,13 @@ fn affine_grid(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 fn transform_pixels<T: Number>(matrix: &[T], lengths: &[usize], aligned: bool, out: &mut Vec<T>) {
     let (axes, steps) = (lengths.len(), strides(lengths));
     for pixel in 0..lengths.iter().product() {
-        let on_axis = |at: usize| coordinate(pixel / steps[at] % lengths[at], lengths[at], aligned);
+        let coordinate_on =
+            |at: usize| coordinate(pixel / steps[at] % lengths[at], lengths[at], aligned);
         out.extend(matrix.chunks_exact(axes + 1).map(|row| {
-            let products = row.iter().zip((0..axes).rev().map(on_axis).chain([1.0]));
-            let products = products.map(|(factor, at)| factor.to_f64() * at);
+            let products = row
+                .iter()
+                .zip((0..axes).rev().map(coordinate_on).chain([1.0]));
+            let products = products.map(|(factor, value)| factor.to_f64() * value);
             T::from_f64(products.fold(0.0, |sum, product| sum + product))
         }));
     }

@@ -1,4 +1,5 @@
-//! Arithmetic on tensors that are broadcast to one another.
+//! Elementwise arithmetic with broadcasting: `Add`, `Sub`, `Mul`, `Div`, `Mod`, `Sum`, `Mean`,
+//! `Max` and `Min`. Integers wrap on overflow, and an integer divided by zero gives 0.
 
 use super::elementwise::map_elements;
 use super::pairs::{Pair, combine};
@@ -10,6 +11,7 @@ use crate::error::Result;
 use crate::operator::{Kind, Operator, OperatorFn, VARIADIC, attribute, operator};
 use crate::tensor::{Data, by_type};
 
+// With `None` as its output type, `combine` returns the element type of the inputs.
 pub(super) const OPERATORS: &[Operator] = &[
     binary("Add", |call| combine(call, None, add)),
     binary("Sub", |call| combine(call, None, subtract)),
@@ -19,21 +21,22 @@ pub(super) const OPERATORS: &[Operator] = &[
         .since(10)
         .attributes(&[attribute("fmod", Kind::Int)])
         .millifuel_per_write(10_000),
-    any_number("Sum", |call| combine(call, None, add)).types(FLOATS),
-    any_number("Mean", mean).types(FLOATS),
-    any_number("Max", |call| combine(call, None, largest)),
-    any_number("Min", |call| combine(call, None, smallest)),
+    variadic("Sum", |call| combine(call, None, add)).types(FLOATS),
+    variadic("Mean", mean).types(FLOATS),
+    variadic("Max", |call| combine(call, None, largest)),
+    variadic("Min", |call| combine(call, None, smallest)),
 ];
 
 const fn binary(name: &'static str, run: OperatorFn) -> Operator {
     operator(name, run).types(NUMBERS).inputs(2, 2)
 }
 
-const fn any_number(name: &'static str, run: OperatorFn) -> Operator {
+const fn variadic(name: &'static str, run: OperatorFn) -> Operator {
     operator(name, run).types(NUMBERS).inputs(1, VARIADIC)
 }
 
-/// Applies a binary function elementwise to a `Pair`, dispatching on its element type.
+/// Applies a binary function elementwise to a `Pair`, dispatching on its element type. Only f32
+/// and i32, the most frequent types, get an inlined, vectorised loop.
 macro_rules! combined {
     ($pair:expr, $f:expr) => {{
         let pair = $pair;
@@ -81,10 +84,10 @@ fn mean(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     })
 }
 
-/// The remainder of a division whose quotient is rounded down, or towards zero with `fmod`.
+/// The remainder of floored division or, if `fmod` is set, of truncated division.
 ///
-/// Up to operator set 27, the standard allows floating-point numbers only with `fmod`, but its tests used them without,
-/// too.
+/// Floating-point inputs are accepted in both modes. Up to operator set 27 the standard requires
+/// `fmod` for them, but its own tests omit it.
 fn modulo(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     if call.flag("fmod", false) {
         return combine(call, None, |pair| {
@@ -95,7 +98,7 @@ fn modulo(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     }
     combine(call, None, |pair| {
         by_type!(pair.left.data(), [F32 F64 I8 I16 I32 I64 U8 U16 U32 U64], left => {
-            pair.map_each(left, remainder_down)
+            pair.map_each(left, floored_remainder)
         })
     })
 }
@@ -114,15 +117,15 @@ fn remainder<T: Number>(x: T, y: T) -> T {
 }
 
 /// The remainder of floored division. It has the sign of `y`, even if it is 0.
-fn remainder_down<T: Number>(x: T, y: T) -> T {
-    let (rest, zero) = (remainder(x, y), T::default());
-    if rest == zero {
+fn floored_remainder<T: Number>(x: T, y: T) -> T {
+    let (truncated, zero) = (remainder(x, y), T::default());
+    if truncated == zero {
         return T::from_f64(0.0_f64.copysign(y.to_f64()));
     }
-    if (rest < zero) == (y < zero) {
-        rest
+    if (truncated < zero) == (y < zero) {
+        truncated
     } else {
-        rest.plus(y)
+        truncated.plus(y)
     }
 }
 
@@ -139,6 +142,7 @@ mod tests {
     }
 
     /// Covers every broadcasting pattern of the two operands, with and without reuse of an input's buffer.
+    /// The i64 result is the reference for the vectorised f32 and i32 loops.
     #[test]
     fn differences_are_right_for_all_shapes() {
         let shapes: [&[usize]; 8] = [
@@ -158,24 +162,24 @@ mod tests {
         for left in shapes {
             for right in shapes {
                 let (a, b) = (numbers(left, 1), numbers(right, 100));
-                let single =
+                let to_f32 =
                     |numbers: &[i64]| numbers.iter().map(|x| *x as f32).collect::<Vec<_>>();
                 let exact =
                     node("Sub").output(&[tensor(left, a.clone()), tensor(right, b.clone())]);
-                let inputs = [tensor(left, single(&a)), tensor(right, single(&b))];
+                let inputs = [tensor(left, to_f32(&a)), tensor(right, to_f32(&b))];
                 let difference = node("Sub").output(&inputs);
                 assert_eq!(difference.dims(), exact.dims());
-                let whole = |numbers: &[i64]| {
+                let to_i32 = |numbers: &[i64]| {
                     let numbers = numbers.iter().map(|x| i32::try_from(*x).unwrap());
                     numbers.collect::<Vec<_>>()
                 };
-                let inputs = [tensor(left, whole(&a)), tensor(right, whole(&b))];
-                let wholes = node("Sub").output(&inputs);
+                let inputs = [tensor(left, to_i32(&a)), tensor(right, to_i32(&b))];
+                let difference_i32 = node("Sub").output(&inputs);
                 assert_eq!(
-                    wholes.elements::<i32>().unwrap(),
-                    whole(exact.elements().unwrap())
+                    difference_i32.elements::<i32>().unwrap(),
+                    to_i32(exact.elements().unwrap())
                 );
-                let exact = single(exact.elements().unwrap());
+                let exact = to_f32(exact.elements().unwrap());
                 assert_eq!(
                     difference.elements::<f32>().unwrap(),
                     exact,
@@ -190,10 +194,10 @@ mod tests {
         let (left, right) = (tensor(&[3], [i32::MIN, 5, -7]), tensor(&[3], [-1, 0, 2]));
         let quotient = node("Div").output(&[left.clone(), right.clone()]);
         assert_eq!(quotient, tensor(&[3], [i32::MIN, 0, -3]));
-        let rest = node("Mod").output(&[left.clone(), right.clone()]);
-        assert_eq!(rest, tensor(&[3], [0, 0, 1]));
-        let rest = node("Mod").int("fmod", 1).output(&[left, right]);
-        assert_eq!(rest, tensor(&[3], [0, 0, -1]));
+        let remainder = node("Mod").output(&[left.clone(), right.clone()]);
+        assert_eq!(remainder, tensor(&[3], [0, 0, 1]));
+        let remainder = node("Mod").int("fmod", 1).output(&[left, right]);
+        assert_eq!(remainder, tensor(&[3], [0, 0, -1]));
     }
 
     #[test]
@@ -201,14 +205,14 @@ mod tests {
         let left = tensor(&[5], [6.0_f32, -6.0, 5.0, -5.0, 5.0]);
         let infinity = f32::INFINITY;
         let right = tensor(&[5], [-3.0, 3.0, infinity, infinity, -infinity]);
-        let rest = node("Mod").output(&[left, right]);
-        let rest = rest.elements::<f32>().unwrap();
-        assert_eq!(rest, [-0.0, 0.0, 5.0, infinity, -infinity]);
-        assert!(rest[0].is_sign_negative() && rest[1].is_sign_positive());
+        let remainder = node("Mod").output(&[left, right]);
+        let remainder = remainder.elements::<f32>().unwrap();
+        assert_eq!(remainder, [-0.0, 0.0, 5.0, infinity, -infinity]);
+        assert!(remainder[0].is_sign_negative() && remainder[1].is_sign_positive());
     }
 
     #[test]
-    fn the_largest_of_three_is_broadcast_and_keeps_a_nan() {
+    fn max_broadcasts_three_inputs_and_propagates_nan() {
         let row = tensor(&[2], [1.0_f32, f32::NAN]);
         let column = tensor(&[2, 1], [0.0_f32, 3.0]);
         let largest = node("Max").output(&[tensor(&[], [2.0_f32]), row, column]);
@@ -221,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_is_refused() {
+    fn mismatched_or_oversized_operands_are_rejected() {
         let run = |operator, left, right| {
             node(operator)
                 .run(vec![Some(left), Some(right)])

@@ -1,4 +1,4 @@
-//! Batch normalisation and local response normalisation.
+//! `BatchNormalization` (inference only) and `LRN` (local response normalisation).
 
 use crate::call::{Call, to_usize};
 use crate::convert::{Number, narrow, widen};
@@ -42,35 +42,39 @@ pub(super) const OPERATORS: &[Operator] = &[
 
 /// `(x − mean) · scale / √(variance + epsilon) + bias`; the parameters are inputs with a value for each channel.
 fn batch_normalization(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
+    // Outputs 1 to 4 are statistics that only training produces.
     if call.flag("training_mode", false) || (1..5).any(|output| call.is_output_used(output)) {
         return Err(unsupported("training"));
     }
     let input = call.take(0)?;
     let (dims, dtype) = (input.dims().to_vec(), input.dtype());
-    let channel = dims.get(2..).unwrap_or_default();
-    let (channels, size) = match call.flag("spatial", true) {
-        true => (dims.get(1).copied().unwrap_or(1), volume(channel)?),
-        // Every element of a channel has its own parameters.
+    let spatial_dims = dims.get(2..).unwrap_or_default();
+    let (channels, channel_size) = match call.flag("spatial", true) {
+        true => (dims.get(1).copied().unwrap_or(1), volume(spatial_dims)?),
+        // With `spatial = 0`, each element of a sample has its own parameters.
         false => (volume(dims.get(1..).unwrap_or_default())?, 1),
     };
     call.reserve_output(&dims, dtype)?;
+    // `run_widened` would reject parameters of another type than the input, which are allowed here.
     if matches!(dtype, Dtype::F16 | Dtype::BF16) {
         call.reserve_scratch(input.len(), Dtype::F32)?;
     }
     by_type!(widen(input)?.into_parts().1, [F32 F64], elements => {
         let mut elements = unshared(elements);
-        scale_channels(call, &mut elements, channels, size)?;
+        scale_channels(call, &mut elements, channels, channel_size)?;
         Ok(vec![narrow(Tensor::new(dims, elements)?, dtype)?])
     })
 }
 
+/// Normalises `elements`, of shape `[batch, channels, channel_size]`, in place.
 fn scale_channels<T: Number>(
     call: &Call<'_>,
     elements: &mut [T],
     channels: usize,
-    size: usize,
+    channel_size: usize,
 ) -> Result<()> {
-    let [scale, bias, mean, variance] = [1, 2, 3, 4].map(|at| statistics::<T>(call, at, channels));
+    let [scale, bias, mean, variance] =
+        [1, 2, 3, 4].map(|at| channel_parameters::<T>(call, at, channels));
     let (scale, bias, mean, variance) = (scale?, bias?, mean?, variance?);
     let epsilon = f64::from(call.float("epsilon").unwrap_or(1e-5));
     let slope = |(scale, variance): (&T, &T)| {
@@ -81,16 +85,18 @@ fn scale_channels<T: Number>(
     vectorised(
         #[inline(always)]
         || {
-            for sample in elements.chunks_exact_mut(channels.saturating_mul(size).max(1)) {
-                let given = mean.iter().zip(&slopes).zip(&bias);
-                // One loop over all channels; loops over a single element each could not use vectors.
-                if size == 1 {
-                    for (x, ((mean, slope), bias)) in sample.iter_mut().zip(given) {
+            for sample in elements.chunks_exact_mut(channels.saturating_mul(channel_size).max(1)) {
+                let parameters = mean.iter().zip(&slopes).zip(&bias);
+                // With one element per channel, loop over the channels so that the loop vectorises.
+                if channel_size == 1 {
+                    for (x, ((mean, slope), bias)) in sample.iter_mut().zip(parameters) {
                         *x = x.minus(*mean).times(*slope).plus(*bias);
                     }
                     continue;
                 }
-                for (channel, ((mean, slope), bias)) in sample.chunks_exact_mut(size).zip(given) {
+                for (channel, ((mean, slope), bias)) in
+                    sample.chunks_exact_mut(channel_size).zip(parameters)
+                {
                     for x in channel {
                         *x = x.minus(*mean).times(*slope).plus(*bias);
                     }
@@ -105,12 +111,12 @@ fn scale_channels<T: Number>(
 const PARAMETER_MILLIFUEL: u64 = 500;
 
 /// Reads an input with one number for each channel, converted to the element type.
-fn statistics<T: Number>(call: &Call<'_>, at: usize, channels: usize) -> Result<Vec<T>> {
+fn channel_parameters<T: Number>(call: &Call<'_>, at: usize, channels: usize) -> Result<Vec<T>> {
     let input = call.input(at)?;
     if input.len() != channels {
-        let given = input.len();
+        let length = input.len();
         return Err(trap(format!(
-            "input {at} has {given} elements for {channels} channels"
+            "input {at} has {length} elements for {channels} channels"
         )));
     }
     call.charge(channels, PARAMETER_MILLIFUEL)?;
@@ -120,19 +126,20 @@ fn statistics<T: Number>(call: &Call<'_>, at: usize, channels: usize) -> Result<
     })
 }
 
-/// Divides by `(bias + alpha / size · Σ x²)^beta`, summed over `size` neighbouring channels.
+/// Divides each element by `(bias + alpha / size · Σ x²)^beta`. The sum covers `size`
+/// neighbouring channels.
 fn local_response_normalization(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let input = call.input(0)?;
     let dims = input.dims();
     let size = to_usize(
         call.int("size")
-            .ok_or_else(|| bad_model("size is missing"))?,
+            .ok_or_else(|| bad_model("the attribute size is missing"))?,
     )?;
     if size == 0 {
-        return Err(trap("size is 0"));
+        return Err(trap("size must be positive"));
     }
     let &[_, channels, ..] = dims else {
-        return Err(trap("the input has no axis of channels"));
+        return Err(trap("the input has no channel axis"));
     };
     let elements = call.reserve_output(dims, input.dtype())?;
     call.charge(
@@ -140,11 +147,11 @@ fn local_response_normalization(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         SQUARE_MILLIFUEL,
     )?;
     let inner = Lines::along(dims, 1).inner;
-    // The sums of squares for one channel.
+    // Reserve the sums of squares for one channel.
     call.reserve_scratch(inner.min(elements), input.dtype())?;
-    let around = (size.saturating_sub(1) / 2, size / 2);
+    let neighbours = (size.saturating_sub(1) / 2, size / 2);
     by_type!(input.data(), [F32 F64], elements => {
-        let normalised = divide_by_neighbours(call, elements, (channels, inner), around);
+        let normalised = divide_by_neighbours(call, elements, (channels, inner), neighbours);
         Ok(vec![Tensor::new(dims, normalised)?])
     })
 }
@@ -152,36 +159,37 @@ fn local_response_normalization(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 /// Price of adding one square to a sum.
 const SQUARE_MILLIFUEL: u64 = 200;
 
-/// Computes LRN on `[batch, channels, inner]`. Each sum covers a channel, `before` earlier and `behind` later ones.
+/// Computes LRN on `[batch, channels, inner]`. Each sum covers the channel itself, `before`
+/// earlier channels and `after` later channels.
 fn divide_by_neighbours<T: Number>(
     call: &Call<'_>,
     elements: &[T],
     (channels, inner): (usize, usize),
-    (before, behind): (usize, usize),
+    (before, after): (usize, usize),
 ) -> Vec<T> {
-    let number = |name, default| f64::from(call.float(name).unwrap_or(default));
-    let (bias, beta) = (number("bias", 1.0), number("beta", 0.75));
-    let alpha = number("alpha", 1e-4) / (before + behind + 1) as f64;
+    let parameter = |name, default| f64::from(call.float(name).unwrap_or(default));
+    let (bias, beta) = (parameter("bias", 1.0), parameter("beta", 0.75));
+    let alpha = parameter("alpha", 1e-4) / (before + after + 1) as f64;
     let mut out = Vec::with_capacity(elements.len());
     for sample in elements.chunks_exact(channels.saturating_mul(inner).max(1)) {
         for (at, channel) in sample.chunks_exact(inner).enumerate() {
-            let last = channels.min(at.saturating_add(behind).saturating_add(1));
+            let end = channels.min(at.saturating_add(after).saturating_add(1));
             let first = at.saturating_sub(before);
             let lines = Lines {
                 outer: 1,
-                length: last - first,
+                length: end - first,
                 inner,
             };
-            let near = &sample[first * inner..last * inner];
-            let squares = fold_lines(near, lines, T::default(), |x| x.times(x), T::plus);
+            let window = &sample[first * inner..end * inner];
+            let squares = fold_lines(window, lines, T::default(), |x| x.times(x), T::plus);
             let pairs = channel.iter().zip(&squares);
-            let divided = |(x, squares): (&T, &T)| {
+            let divide = |(x, squares): (&T, &T)| {
                 let base = bias + alpha * squares.to_f64();
                 T::from_f64(x.to_f64() / power(base, beta))
             };
             vectorised(
                 #[inline(always)]
-                || out.extend(pairs.map(divided)),
+                || out.extend(pairs.map(divide)),
             );
         }
     }
@@ -206,9 +214,9 @@ mod tests {
     #[test]
     fn statistics_may_have_another_type_than_the_elements() {
         let half = |values: [f32; 2]| tensor(&[2], values.map(half::f16::from_f32));
-        let (given, ones) = (half([1.0, 2.0]), half([1.0, 1.0]));
+        let (one_two, ones) = (half([1.0, 2.0]), half([1.0, 1.0]));
         let input = tensor(&[1, 2, 2], [1.0_f32, 2.0, 3.0, 4.0]);
-        let inputs = [input, ones.clone(), given.clone(), given, ones];
+        let inputs = [input, ones.clone(), one_two.clone(), one_two, ones];
         let output = node("BatchNormalization")
             .float("epsilon", 0.0)
             .output(&inputs);
@@ -220,8 +228,8 @@ mod tests {
         let ones = || Some(tensor(&[1], [1.0_f32]));
         let inputs = || vec![ones(), ones(), ones(), ones(), ones()];
         let node = || node("BatchNormalization");
-        for refused in [node().int("training_mode", 1), node().outputs(2)] {
-            let kind = refused.run(inputs()).unwrap_err().kind;
+        for case in [node().int("training_mode", 1), node().outputs(2)] {
+            let kind = case.run(inputs()).unwrap_err().kind;
             assert_eq!(kind, ErrorKind::UnsupportedOperator);
         }
     }
@@ -239,13 +247,14 @@ mod tests {
             .int("size", i64::MAX)
             .output(std::slice::from_ref(&input));
         let elements = output.elements::<f32>().unwrap();
+        // The expected value is 1 / ((1² + 2²) / size), with a size of about 2⁶³.
         assert!(
             (elements[0] / 1.844_674_4e18 - 1.0).abs() < 1e-6,
             "{elements:?}"
         );
         for size in [0, -1] {
-            let ended = node().int("size", size).run(vec![Some(input.clone())]);
-            assert_eq!(ended.unwrap_err().kind, ErrorKind::Trap);
+            let result = node().int("size", size).run(vec![Some(input.clone())]);
+            assert_eq!(result.unwrap_err().kind, ErrorKind::Trap);
         }
     }
 }

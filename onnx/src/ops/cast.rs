@@ -1,4 +1,4 @@
-//! Conversions between element types, also from and to text.
+//! `Cast`, `CastLike` and `BitCast`: conversions between element types, including strings.
 
 use crate::budget::collect_exact;
 use crate::call::Call;
@@ -11,16 +11,17 @@ use crate::operator::{AttributeSpec, Kind, Operator, attribute, operator};
 use crate::tensor::{Data, by_type};
 use crate::{Dtype, Tensor};
 
-// These affect only conversions to 8-bit floating-point types, which the engine does not support.
+// These attributes affect only conversions to 8-bit floating-point types, which the engine does not
+// support.
 const ROUND_MODE: AttributeSpec = attribute("round_mode", Kind::String).since(24);
 const SATURATE: AttributeSpec = attribute("saturate", Kind::Int).since(19);
 
 pub(super) const OPERATORS: &[Operator] = &[
-    operator("Cast", to_attribute)
+    operator("Cast", run_cast)
         .types(ANY)
         .millifuel_per_write(600)
         .attributes(&[attribute("to", Kind::Int), ROUND_MODE, SATURATE]),
-    operator("CastLike", to_input)
+    operator("CastLike", run_cast_like)
         .since(15)
         .types(ANY)
         .inputs(2, 2)
@@ -34,26 +35,27 @@ pub(super) const OPERATORS: &[Operator] = &[
 ];
 
 /// Prices of formatting a number, and of parsing a character.
-const WRITE_MILLIFUEL: u64 = 300_000;
-const READ_MILLIFUEL: u64 = 10_000;
+const FORMAT_MILLIFUEL: u64 = 300_000;
+const PARSE_MILLIFUEL: u64 = 10_000;
 /// Length of the longest formatted number, such as `-2.2250738585072014e-308`.
-const TEXT_BYTES: usize = 24;
+const FORMATTED_BYTES_MAX: usize = 24;
 
-fn to_attribute(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let to = target(call)?;
-    converted(call, to)
+fn run_cast(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
+    let to = target_type(call)?;
+    convert_input(call, to)
 }
 
-fn target(call: &Call<'_>) -> Result<Dtype> {
-    call.dtype("to")?.ok_or_else(|| bad_model("to is missing"))
+fn target_type(call: &Call<'_>) -> Result<Dtype> {
+    call.dtype("to")?
+        .ok_or_else(|| bad_model("attribute 'to' is missing"))
 }
 
-fn to_input(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
+fn run_cast_like(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let to = call.input(1)?.dtype();
-    converted(call, to)
+    convert_input(call, to)
 }
 
-fn converted(call: &mut Call<'_>, to: Dtype) -> Result<Vec<Tensor>> {
+fn convert_input(call: &mut Call<'_>, to: Dtype) -> Result<Vec<Tensor>> {
     let input = call.take(0)?;
     let elements = call.reserve_output(input.dims(), to)?;
     let output = match input.data() {
@@ -63,17 +65,17 @@ fn converted(call: &mut Call<'_>, to: Dtype) -> Result<Vec<Tensor>> {
                 .iter()
                 .map(String::len)
                 .fold(elements, usize::saturating_add);
-            call.charge(bytes, READ_MILLIFUEL)?;
+            call.charge(bytes, PARSE_MILLIFUEL)?;
             call.reserve_scratch(elements, Dtype::F64)?;
-            cast(read(input.dims(), texts, to)?, to)?
+            cast(parse_numbers(input.dims(), texts, to)?, to)?
         }
         _ if to == Dtype::String => {
-            call.charge(elements, WRITE_MILLIFUEL)?;
-            call.reserve_scratch(elements.saturating_mul(TEXT_BYTES), Dtype::U8)?;
-            Tensor::new(input.dims(), written(input.data())?)?
+            call.charge(elements, FORMAT_MILLIFUEL)?;
+            call.reserve_scratch(elements.saturating_mul(FORMATTED_BYTES_MAX), Dtype::U8)?;
+            Tensor::new(input.dims(), format_numbers(input.data())?)?
         }
         _ => {
-            // 16-bit floating-point numbers and booleans are converted in two steps.
+            // Reserve the intermediate tensor: 16-bit floats and booleans take two conversions.
             call.reserve_scratch(elements, Dtype::F32)?;
             cast(input, to)?
         }
@@ -83,21 +85,24 @@ fn converted(call: &mut Call<'_>, to: Dtype) -> Result<Vec<Tensor>> {
 
 /// Reinterprets the bytes of each element as another type of the same width.
 fn bit_cast(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let (to, input) = (target(call)?, call.take(0)?);
+    let (to, input) = (target_type(call)?, call.take(0)?);
     let from = input.dtype();
     if from.width() != to.width() {
-        return Err(trap(format!("elements of {from} are not as wide as {to}")));
+        return Err(trap(format!("{from} and {to} have different bit widths")));
     }
     let elements = call.reserve_output(input.dims(), to)?;
+    // Reserve two temporary copies: the canonicalised input and its bytes.
     call.reserve_scratch(elements.saturating_mul(2), to)?;
-    // The bits of a NaN depend on the processor that computed it.
+    // Canonicalise first, because the bits of a NaN depend on the processor that computed it.
     let input = canonicalize_nans(input)?;
     let data = from_raw(&input.to_bytes(), to)?;
     Ok(vec![Tensor::from_data(input.dims(), data)?])
 }
 
-/// Parses texts as i64 if `to` is an integer type, else as floating-point numbers.
-fn read(dims: &[usize], texts: &[String], to: Dtype) -> Result<Tensor> {
+/// Parses strings as i64 if `to` is an integer type, and otherwise as f64. A value above `i64::MAX`
+/// keeps its bits, so that the following cast to u64 restores it. Text such as `2.5` or `1e3` is
+/// accepted for an integer type too: it is truncated, and saturates at the limits of i64.
+fn parse_numbers(dims: &[usize], texts: &[String], to: Dtype) -> Result<Tensor> {
     let number = |text: &String| {
         text.trim()
             .parse::<f64>()
@@ -115,19 +120,25 @@ fn read(dims: &[usize], texts: &[String], to: Dtype) -> Result<Tensor> {
 }
 
 /// Formats numbers as Python does.
-fn written(data: &Data) -> Result<Vec<String>> {
+fn format_numbers(data: &Data) -> Result<Vec<String>> {
     Ok(match data {
-        Data::F32(numbers) => numbers.iter().map(|x| decimal(&format!("{x:?}"))).collect(),
-        Data::F64(numbers) => numbers.iter().map(|x| decimal(&format!("{x:?}"))).collect(),
+        Data::F32(numbers) => numbers
+            .iter()
+            .map(|x| python_notation(&format!("{x:?}")))
+            .collect(),
+        Data::F64(numbers) => numbers
+            .iter()
+            .map(|x| python_notation(&format!("{x:?}")))
+            .collect(),
         Data::F16(numbers) => numbers
             .iter()
-            .map(|x| decimal(&format!("{:?}", shortest(*x))))
+            .map(|x| python_notation(&format!("{:?}", shortest_decimal(*x))))
             .collect(),
         Data::BF16(numbers) => numbers
             .iter()
-            .map(|x| decimal(&format!("{:?}", shortest(*x))))
+            .map(|x| python_notation(&format!("{:?}", shortest_decimal(*x))))
             .collect(),
-        Data::Bool(truths) => truths
+        Data::Bool(bools) => bools
             .iter()
             .map(|x| if *x { "True" } else { "False" }.to_owned())
             .collect(),
@@ -137,8 +148,8 @@ fn written(data: &Data) -> Result<Vec<String>> {
     })
 }
 
-/// The decimal number with the fewest significant digits that converts back to `x`.
-fn shortest<T: Number>(x: T) -> f64 {
+/// The decimal number with the fewest significant digits that converts back to `x`, a 16-bit float.
+fn shortest_decimal<T: Number>(x: T) -> f64 {
     let rounded = (0..8).filter_map(|digits| format!("{:.digits$e}", x.to_f64()).parse().ok());
     rounded
         .into_iter()
@@ -147,7 +158,7 @@ fn shortest<T: Number>(x: T) -> f64 {
 }
 
 /// Converts Rust's number format to Python's: exponents get a sign and at least two digits, `NaN` becomes `nan`.
-fn decimal(text: &str) -> String {
+fn python_notation(text: &str) -> String {
     match text.split_once('e') {
         Some((digits, exponent)) => {
             let exponent: i32 = exponent.parse().unwrap_or_default();
@@ -168,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_written_as_python_does() {
+    fn numbers_are_formatted_as_in_python() {
         let written = |input| {
             cast(input, Dtype::String)
                 .elements::<String>()
@@ -184,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_are_read_exactly() {
+    fn strings_are_parsed_exactly() {
         let texts = |texts: &[&str]| {
             tensor(
                 &[texts.len()],
@@ -198,33 +209,35 @@ mod tests {
         assert_eq!(read, tensor(&[2], [u64::MAX, 1_000]));
         let read = cast(texts(&["+INF", "-inf", " 2.5"]), Dtype::F32);
         assert_eq!(read, tensor(&[3], [f32::INFINITY, f32::NEG_INFINITY, 2.5]));
-        let ended = node("Cast").int("to", 1).run(vec![Some(texts(&["one"]))]);
-        assert_eq!(ended.unwrap_err().kind, ErrorKind::Trap);
+        let result = node("Cast")
+            .int("to", Dtype::F32.code())
+            .run(vec![Some(texts(&["one"]))]);
+        assert_eq!(result.unwrap_err().kind, ErrorKind::Trap);
     }
 
     #[test]
-    fn bits_are_kept_but_for_those_of_a_nan() {
+    fn bit_cast_keeps_bits_but_canonicalises_nan() {
         let bits = |input: Tensor, to: Dtype| {
             let case = node("BitCast").int("to", to.code());
             case.run(vec![Some(input)]).map_err(|error| error.kind)
         };
         let numbers = tensor(&[3], [1.0, -0.0, f32::from_bits(0xffc0_0001)]);
-        let whole = tensor(&[3], [0x3f80_0000, i32::MIN, 0x7fc0_0000]);
-        assert_eq!(bits(numbers, Dtype::I32), Ok(vec![whole]));
-        let truths = bits(tensor(&[2], [true, false]), Dtype::U8);
-        assert_eq!(truths, Ok(vec![tensor(&[2], [1_u8, 0])]));
+        let integers = tensor(&[3], [0x3f80_0000, i32::MIN, 0x7fc0_0000]);
+        assert_eq!(bits(numbers, Dtype::I32), Ok(vec![integers]));
+        let bools = bits(tensor(&[2], [true, false]), Dtype::U8);
+        assert_eq!(bools, Ok(vec![tensor(&[2], [1_u8, 0])]));
         assert_eq!(bits(tensor(&[1], [1_u8]), Dtype::I16), Err(ErrorKind::Trap));
     }
 
     #[test]
     fn bf16_exists_since_operator_set_13() {
-        let (one, brain) = (tensor(&[1], [1.0_f32]), tensor(&[1], [crate::bf16::ONE]));
+        let (one, one_bf16) = (tensor(&[1], [1.0_f32]), tensor(&[1], [crate::bf16::ONE]));
         let run = |opset, input: &Tensor, to: Dtype| {
             let cast = node("Cast").opset(opset).int("to", to.code());
             cast.run(vec![Some(input.clone())])
                 .map_err(|error| error.kind)
         };
-        for (from, to) in [(&one, &brain), (&brain, &one)] {
+        for (from, to) in [(&one, &one_bf16), (&one_bf16, &one)] {
             assert_eq!(run(13, from, to.dtype()), Ok(vec![to.clone()]));
             let refused = run(12, from, to.dtype());
             assert_eq!(refused, Err(ErrorKind::UnsupportedType));
@@ -238,6 +251,7 @@ mod tests {
                 .int("to", to)
                 .run(vec![Some(tensor(&[1], [1_u8]))])
         };
+        // 17 is the ONNX code of FLOAT8E4M3FN.
         assert_eq!(refused(17).unwrap_err().kind, ErrorKind::UnsupportedType);
         let missing = node("Cast").run(vec![Some(tensor(&[1], [1_u8]))]);
         assert_eq!(missing.unwrap_err().kind, ErrorKind::BadModel);

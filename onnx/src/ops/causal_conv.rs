@@ -9,29 +9,30 @@ use crate::kernels::vectorised;
 use crate::operator::{Kind, Operator, attribute, operator};
 use crate::{Dtype, Tensor};
 
-const FLOATS: Types = Types::of(&[Dtype::F32, Dtype::F16, Dtype::BF16]);
+const TYPES: Types = Types::of(&[Dtype::F32, Dtype::F16, Dtype::BF16]);
 
 pub(super) const OPERATORS: &[Operator] = &[
-    CONVOLUTION.since(27).attributes(&[
+    BASE_ROW.since(27).attributes(&[
         attribute("activation", Kind::String),
         attribute("dilation", Kind::Int).since(29),
     ]),
     // The earlier `com.microsoft` version. It defines up to three spatial axes (`ndim`); only one is supported.
-    CONVOLUTION.microsoft().attributes(&[
+    BASE_ROW.microsoft().attributes(&[
         attribute("activation", Kind::String),
         attribute("dilation", Kind::Int),
         attribute("ndim", Kind::Int),
     ]),
 ];
 
-const CONVOLUTION: Operator = operator("CausalConvWithState", |call| call.run_widened(convolve))
-    .types(FLOATS)
+const BASE_ROW: Operator = operator("CausalConvWithState", |call| call.run_widened(convolve))
+    .types(TYPES)
     .inputs(2, 4)
     .outputs(2);
 
-/// Prices per channel of a batch entry, per tap of such a channel, per multiply-add, and per activated element.
+/// Fixed prices per channel of a batch entry, and per tap of such a channel.
 const CHANNEL_MILLIFUEL: u64 = 40_000;
 const TAP_MILLIFUEL: u64 = 5_000;
+/// Prices per multiply-add, and per element that passes through the activation.
 const PRODUCT_MILLIFUEL: u64 = 200;
 const ACTIVATION_MILLIFUEL: u64 = 1_000;
 
@@ -50,14 +51,19 @@ impl Sizes {
     fn new(call: &Call<'_>) -> Result<Self> {
         let dilation = to_usize(call.int("dilation").unwrap_or(1))?;
         let (input, weights) = (call.input(0)?.dims(), call.input(1)?.dims());
-        let misfit = || trap(format!("an input of {input:?} does not fit {weights:?}"));
+        let misfit = || {
+            trap(format!(
+                "invalid shapes: input {input:?}, weights {weights:?}"
+            ))
+        };
         let (&[batch, channels, length], &[filters, 1, taps]) = (input, weights) else {
             return Err(misfit());
         };
         let history = taps.saturating_sub(1).saturating_mul(dilation);
-        let has =
-            |at: usize, dims: &[usize]| call.optional(at).is_none_or(|given| given.dims() == dims);
-        let fits = has(2, &[channels]) && has(3, &[batch, channels, history]);
+        let absent_or_has_dims =
+            |at: usize, dims: &[usize]| call.optional(at).is_none_or(|input| input.dims() == dims);
+        let fits = absent_or_has_dims(2, &[channels])
+            && absent_or_has_dims(3, &[batch, channels, history]);
         if !fits || filters != channels || taps == 0 || dilation == 0 {
             return Err(misfit());
         }
@@ -72,6 +78,8 @@ impl Sizes {
     }
 }
 
+/// Inputs: 0 data, 1 weights, 2 bias, 3 past state. Outputs: 0 result, 1 new state.
+///
 /// Sums in the same order as `Conv`: fused multiply-adds from 0 over the taps, then the bias.
 fn convolve(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let sizes = Sizes::new(call)?;
@@ -87,10 +95,11 @@ fn convolve(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let dims = [sizes.batch, sizes.channels, length];
     let state_dims = [sizes.batch, sizes.channels, history];
     let elements = call.reserve_output(&dims, Dtype::F32)?;
-    let kept = call.reserve_output(&state_dims, Dtype::F32)?;
-    let all = history.saturating_add(length);
-    call.reserve_scratch(all, Dtype::F32)?;
-    let lines = (elements + kept) / all.max(1);
+    let state_elements = call.reserve_output(&state_dims, Dtype::F32)?;
+    let line_length = history.saturating_add(length);
+    call.reserve_scratch(line_length, Dtype::F32)?;
+    // One line per channel of each batch entry, or none if both outputs are empty.
+    let lines = (elements + state_elements) / line_length.max(1);
     call.charge(lines, CHANNEL_MILLIFUEL)?;
     call.charge(lines.saturating_mul(taps), TAP_MILLIFUEL)?;
     call.charge(elements.saturating_mul(taps), PRODUCT_MILLIFUEL)?;
@@ -98,9 +107,9 @@ fn convolve(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let (input, weights): (&[f32], &[f32]) = (call.elements(0)?, call.elements(1)?);
     let bias = call.optional(2).map(Tensor::elements::<f32>).transpose()?;
     let past = call.optional(3).map(Tensor::elements::<f32>).transpose()?;
-    let (mut out, mut state) = (vec![0.0; elements], Vec::with_capacity(kept));
+    let (mut out, mut state) = (vec![0.0; elements], Vec::with_capacity(state_elements));
     // One channel: its past state (zeros if there is none), followed by its input.
-    let mut line = vec![0.0; all];
+    let mut line = vec![0.0; line_length];
     for at in 0..lines {
         if let Some(past) = past {
             line[..history].copy_from_slice(&past[at * history..][..history]);
@@ -119,6 +128,7 @@ fn convolve(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
                 }
                 sums.iter_mut().for_each(|sum| *sum += bias);
                 if activated {
+                    // SiLU is `swish` with alpha = 1.
                     sums.iter_mut().for_each(|x| *x = swish(*x, [1.0; 2]));
                 }
             },
@@ -148,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_state_joins_two_runs() {
+    fn two_runs_with_state_equal_one_run() {
         let input = |elements: &[f32]| Some(tensor(&[1, 2, elements.len() / 2], elements));
         let weights = Some(tensor(&[2, 1, 2], [10.0_f32, 1.0, -1.0, 2.0]));
         let bias = Some(tensor(&[2], [0.0_f32, 0.5]));
@@ -178,8 +188,8 @@ mod tests {
             (&[2, 1, 2], &[2], &[1, 2, 1]),
         ] {
             let inputs = vec![ones(&[1, 2, 3]), ones(weights), ones(bias), ones(past)];
-            let ended = convolution().run(inputs).unwrap_err();
-            assert_eq!(ended.kind, ErrorKind::Trap, "{weights:?} {bias:?} {past:?}");
+            let error = convolution().run(inputs).unwrap_err();
+            assert_eq!(error.kind, ErrorKind::Trap, "{weights:?} {bias:?} {past:?}");
         }
     }
 }

@@ -1,25 +1,26 @@
 //! Sets of characters in the syntax of regular expressions: `.`, `[a-z_]`, `\w` or a single character.
+//! The tokenizer in `tokens` uses them in place of a regex engine.
 
 use std::ops::RangeInclusive;
 use std::str::Chars;
 
 use crate::error::{Result, unsupported};
 
-/// What `\w` stands for.
-const WORDS: [RangeInclusive<char>; 4] = ['0'..='9', 'A'..='Z', 'a'..='z', '_'..='_'];
+/// The characters that `\w` matches: only ASCII, as in RE2, onnxruntime's regex engine.
+const WORD_CHARS: [RangeInclusive<char>; 4] = ['0'..='9', 'A'..='Z', 'a'..='z', '_'..='_'];
 
 /// A set of characters.
 pub(super) struct CharSet {
-    /// The first and last code points of ranges, in ascending order and with gaps between them.
+    /// Inclusive ranges of code points, sorted. No two ranges overlap or are adjacent.
     ranges: Vec<(u32, u32)>,
 }
 
 impl CharSet {
-    /// Parses the union of several expressions. Fails if one of them can match more than one character.
+    /// Parses the union of several expressions. Fails unless each has one of the supported forms.
     pub(super) fn parse<'e>(expressions: impl IntoIterator<Item = &'e str>) -> Result<Self> {
         let set = |expression: &str| {
-            let set = set_of(expression);
-            set.ok_or_else(|| unsupported(format!("the expression {expression:?}")))
+            let set = parse_expression(expression);
+            set.ok_or_else(|| unsupported(format!("the regular expression {expression:?}")))
         };
         let sets = expressions.into_iter().map(set);
         let sets = sets.collect::<Result<Vec<_>>>()?;
@@ -40,15 +41,16 @@ impl CharSet {
         Self { ranges }
     }
 
-    fn of(letters: &[RangeInclusive<char>]) -> Self {
-        let point = |letter: &char| u32::from(*letter);
-        let ends = |range: &RangeInclusive<char>| (point(range.start()), point(range.end()));
-        Self::union(letters.iter().map(ends))
+    fn from_ranges(chars: &[RangeInclusive<char>]) -> Self {
+        let code_point = |ch: &char| u32::from(*ch);
+        let ends =
+            |range: &RangeInclusive<char>| (code_point(range.start()), code_point(range.end()));
+        Self::union(chars.iter().map(ends))
     }
 
     /// The set of all characters.
     pub(super) fn all() -> Self {
-        Self::of(&['\0'..=char::MAX])
+        Self::from_ranges(&['\0'..=char::MAX])
     }
 
     /// The complement of this set.
@@ -61,16 +63,16 @@ impl CharSet {
             }
             next = last + 1;
         }
-        let most = u32::from(char::MAX);
-        if next <= most {
-            ranges.push((next, most));
+        let max = u32::from(char::MAX);
+        if next <= max {
+            ranges.push((next, max));
         }
         Self { ranges }
     }
 
     /// Whether the set is a subset of `\w`.
-    pub(super) fn is_of_words(&self) -> bool {
-        let words = Self::of(&WORDS).ranges;
+    pub(super) fn has_only_word_chars(&self) -> bool {
+        let words = Self::from_ranges(&WORD_CHARS).ranges;
         let inside = |(first, last): &(u32, u32)| {
             let mut words = words.iter();
             words.any(|(start, end)| start <= first && last <= end)
@@ -78,75 +80,80 @@ impl CharSet {
         self.ranges.iter().all(inside)
     }
 
-    pub(super) fn contains(&self, letter: char) -> bool {
-        let letter = u32::from(letter);
-        let after = self.ranges.partition_point(|(first, _)| *first <= letter);
+    pub(super) fn contains(&self, ch: char) -> bool {
+        let ch = u32::from(ch);
+        let after = self.ranges.partition_point(|(first, _)| *first <= ch);
         let range = self.ranges[..after].last();
-        range.is_some_and(|(_, last)| letter <= *last)
+        range.is_some_and(|(_, last)| ch <= *last)
     }
 }
 
-fn set_of(expression: &str) -> Option<CharSet> {
-    let mut letters = expression.chars();
-    let first = letters.next()?;
-    let rest = letters.as_str();
+/// Parses an expression that matches exactly one character; `None` if it is not supported.
+fn parse_expression(expression: &str) -> Option<CharSet> {
+    let mut chars = expression.chars();
+    let first = chars.next()?;
+    let rest = chars.as_str();
     match first {
-        // Every character but a line break, as in RE2, which onnxruntime uses.
-        '.' if rest.is_empty() => Some(CharSet::of(&['\n'..='\n']).negated()),
+        // Every character but `\n`, as in RE2.
+        '.' if rest.is_empty() => Some(CharSet::from_ranges(&['\n'..='\n']).negated()),
         '[' => {
             let inside = rest.strip_suffix(']')?;
-            let others = inside.strip_prefix('^');
-            let set = CharSet::of(&ranges_of(others.unwrap_or(inside))?);
-            Some(match others {
+            let after_caret = inside.strip_prefix('^');
+            let set = CharSet::from_ranges(&parse_ranges(after_caret.unwrap_or(inside))?);
+            Some(match after_caret {
                 Some(_) => set.negated(),
                 None => set,
             })
         }
         '\\' => {
-            let ranges = escaped(&mut letters)?;
-            letters.as_str().is_empty().then(|| CharSet::of(&ranges))
+            let ranges = parse_escape(&mut chars)?;
+            chars
+                .as_str()
+                .is_empty()
+                .then(|| CharSet::from_ranges(&ranges))
         }
         '*' | '+' | '?' | '(' | ')' | '|' | '{' | '}' | ']' | '^' | '$' | '.' => None,
-        letter => rest.is_empty().then(|| CharSet::of(&[letter..=letter])),
+        ch => rest.is_empty().then(|| CharSet::from_ranges(&[ch..=ch])),
     }
 }
 
 /// Parses the ranges between brackets.
-fn ranges_of(inside: &str) -> Option<Vec<RangeInclusive<char>>> {
+fn parse_ranges(inside: &str) -> Option<Vec<RangeInclusive<char>>> {
     let mut ranges = Vec::new();
-    let mut letters = inside.chars();
-    while let Some(letter) = letters.next() {
-        let mut found = match letter {
-            '\\' => escaped(&mut letters)?,
+    let mut chars = inside.chars();
+    while let Some(ch) = chars.next() {
+        let mut item = match ch {
+            '\\' => parse_escape(&mut chars)?,
             '[' | ']' => return None,
-            _ => vec![letter..=letter],
+            _ => vec![ch..=ch],
         };
-        let mut after = letters.clone();
-        if let (Some('-'), Some(last)) = (after.next(), after.next()) {
-            let [single] = found.as_slice() else {
+        // Look ahead for a range such as `a-z`. A trailing `-` is a literal.
+        let mut lookahead = chars.clone();
+        if let (Some('-'), Some(last)) = (lookahead.next(), lookahead.next()) {
+            let [single] = item.as_slice() else {
                 return None;
             };
             if matches!(last, '\\' | '[') || *single.start() > last {
                 return None;
             }
-            found = vec![*single.start()..=last];
-            letters = after;
+            item = vec![*single.start()..=last];
+            chars = lookahead;
         }
-        ranges.append(&mut found);
+        ranges.append(&mut item);
     }
     (!ranges.is_empty()).then_some(ranges)
 }
 
 /// Parses an escape sequence after its backslash.
-fn escaped(letters: &mut Chars<'_>) -> Option<Vec<RangeInclusive<char>>> {
-    Some(match letters.next()? {
-        'w' => WORDS.to_vec(),
+fn parse_escape(chars: &mut Chars<'_>) -> Option<Vec<RangeInclusive<char>>> {
+    Some(match chars.next()? {
+        'w' => WORD_CHARS.to_vec(),
         'd' => vec!['0'..='9'],
         's' => vec!['\t'..='\n', '\u{c}'..='\r', ' '..=' '],
         'n' => vec!['\n'..='\n'],
         'r' => vec!['\r'..='\r'],
         't' => vec!['\t'..='\t'],
-        letter if letter.is_ascii_punctuation() => vec![letter..=letter],
+        ch if ch.is_ascii_punctuation() => vec![ch..=ch],
         _ => return None,
     })
 }
@@ -155,18 +162,13 @@ fn escaped(letters: &mut Chars<'_>) -> Option<Vec<RangeInclusive<char>>> {
 mod tests {
     use super::CharSet;
 
-    fn matching(expression: &str, letters: &str) -> Option<String> {
+    fn matching(expression: &str, chars: &str) -> Option<String> {
         let set = CharSet::parse([expression]).ok()?;
-        Some(
-            letters
-                .chars()
-                .filter(|letter| set.contains(*letter))
-                .collect(),
-        )
+        Some(chars.chars().filter(|ch| set.contains(*ch)).collect())
     }
 
     #[test]
-    fn sets_of_letters_are_understood() {
+    fn supported_expressions_are_parsed() {
         let cases = [
             ("[a-zA-Z0-9_]", "aZ5_"),
             ("[^a-z ]", "Z5_-é"),
@@ -176,24 +178,24 @@ mod tests {
             ("\\-", "-"),
             ("é", "é"),
         ];
-        for (expression, found) in cases {
+        for (expression, expected) in cases {
             assert_eq!(
                 matching(expression, "aZ5_-é ").as_deref(),
-                Some(found),
+                Some(expected),
                 "{expression}"
             );
         }
     }
 
     #[test]
-    fn a_letter_is_compared_with_few_ranges() {
+    fn overlapping_ranges_are_merged() {
         let expression = format!("[{}]", "c-ea-b".repeat(10_000));
         let set = CharSet::parse([expression.as_str(), "[^b-y]", "q"]).unwrap();
         let ranges = [('\0', 'e'), ('q', 'q'), ('z', char::MAX)];
         let points = |(first, last): (char, char)| (u32::from(first), u32::from(last));
         assert_eq!(set.ranges, ranges.map(points));
-        let others = ('\0'..='~').filter(|letter| !set.contains(*letter));
-        assert_eq!(others.collect::<String>(), "fghijklmnoprstuvwxy");
+        let excluded = ('\0'..='~').filter(|ch| !set.contains(*ch));
+        assert_eq!(excluded.collect::<String>(), "fghijklmnoprstuvwxy");
     }
 
     #[test]

@@ -1,4 +1,5 @@
-//! `Col2Im`: reassembles images from the columns of their windows.
+//! `Col2Im`: the reverse of im2col. Each input column holds the elements of one sliding window; the
+//! operator adds them to the pixels that the window covers.
 
 use crate::Tensor;
 use crate::call::{Call, to_usize};
@@ -25,8 +26,8 @@ pub(super) const OPERATORS: &[Operator] = &[operator("Col2Im", |call| call.run_w
 /// Fixed price per tap (position in the kernel) and image channel, on top of the price per element.
 const TAP_MILLIFUEL: u64 = 200_000;
 
-/// From `[batch, channels · kernel, windows]` to `[batch, channels, image…]`. Where windows overlap, their
-/// elements are added in row-major order of the kernel.
+/// Maps `[batch, channels · kernel, windows]` to `[batch, channels, image…]`. Where windows
+/// overlap, their elements are added in row-major order of the kernel.
 fn col2im(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let lengths = |at: usize| -> Result<Vec<usize>> {
         let lengths = call.short_list(at)?.elements::<i64>()?.iter();
@@ -38,13 +39,13 @@ fn col2im(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let input = call.input(0)?;
     let &[batch, rows, columns] = input.dims() else {
         return Err(trap(format!(
-            "the input must have 3 axes, not the shape {:?}",
+            "the input must have rank 3, got shape {:?}",
             input.dims()
         )));
     };
     if !rows.is_multiple_of(taps) || columns != volume(&windows)? {
         let why = format!(
-            "an input of {rows} by {columns} does not fit {windows:?} windows of {kernel:?}"
+            "a {rows}x{columns} input does not match {windows:?} blocks of shape {kernel:?}"
         );
         return Err(trap(why));
     }
@@ -54,14 +55,15 @@ fn col2im(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         if input.is_empty() { 0 } else { batch * rows },
         TAP_MILLIFUEL,
     )?;
-    by_type!(input.data(), numbers, all => {
+    by_type!(input.data(), numbers, data => {
         let mut out = vec![Default::default(); elements];
-        if !all.is_empty() && elements > 0 {
+        if !data.is_empty() && elements > 0 {
             let pixels = volume(&image)?;
             for tap in 0..taps {
-                let read = all[tap * columns..].chunks(taps * columns);
-                let written = out.chunks_exact_mut(pixels);
-                add(&window, &image, &windows, place_in(&kernel, tap), read.zip(written));
+                let source = data[tap * columns..].chunks(taps * columns);
+                let target = out.chunks_exact_mut(pixels);
+                let coordinates = tap_coordinates(&kernel, tap);
+                add_tap(&window, &image, &windows, coordinates, source.zip(target));
             }
         }
         Ok(vec![Tensor::new(dims, out)?])
@@ -69,38 +71,43 @@ fn col2im(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 }
 
 /// Converts a tap's row-major index to its index on each axis of the kernel.
-fn place_in(kernel: &[usize], tap: usize) -> Vec<usize> {
+fn tap_coordinates(kernel: &[usize], tap: usize) -> Vec<usize> {
     let axes = kernel.iter().zip(strides(kernel));
     axes.map(|(length, stride)| tap / stride % length).collect()
 }
 
-/// Adds the element at `tap` of every window to the pixel that it covers. `images` yields the input and output of each
-/// channel of each image.
-fn add<'a, T: Number>(
+/// Adds the element at `tap` of every window to the pixel that it covers. `image` and `windows`
+/// hold the number of pixels and of windows along each axis. `images` yields the input and output
+/// of each channel of each image.
+fn add_tap<'a, T: Number>(
     window: &Window,
     image: &[usize],
     windows: &[usize],
     tap: Vec<usize>,
     images: impl Iterator<Item = (&'a [T], &'a mut [T])>,
 ) {
-    let (from, mut to) = (strides(windows), strides(image));
-    let (mut dims, mut first) = (Vec::new(), [0, 0]);
+    let (source_strides, mut target_strides) = (strides(windows), strides(image));
+    let (mut dims, mut source_start, mut target_start) = (Vec::new(), 0, 0);
     for (at, (axis, tap)) in window.axes.iter().zip(tap).enumerate() {
         let inside = axis.windows(tap);
         dims.push(inside.len());
-        first[0] += inside.start * from[at];
-        // If no window lies within the image, nothing is added.
-        first[1] += axis.input_index(inside.start, tap).unwrap_or(0) * to[at];
-        to[at] *= axis.stride;
+        source_start += inside.start * source_strides[at];
+        // The index is `None` only if `inside` is empty, and then the walk below adds nothing.
+        target_start += axis.input_index(inside.start, tap).unwrap_or(0) * target_strides[at];
+        target_strides[at] *= axis.stride;
     }
-    for (read, written) in images {
-        walk(&dims, [&from, &to], |Run { at, step, len }| {
-            let (from, to) = (first[0] + at[0], first[1] + at[1]);
-            for nth in 0..len {
-                let sum = &mut written[to + nth * step[1]];
-                *sum = sum.plus(read[from + nth * step[0]]);
-            }
-        });
+    for (source, target) in images {
+        walk(
+            &dims,
+            [&source_strides, &target_strides],
+            |Run { at, step, len }| {
+                let (from, to) = (source_start + at[0], target_start + at[1]);
+                for nth in 0..len {
+                    let sum = &mut target[to + nth * step[1]];
+                    *sum = sum.plus(source[from + nth * step[0]]);
+                }
+            },
+        );
     }
 }
 

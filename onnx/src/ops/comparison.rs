@@ -1,4 +1,4 @@
-//! Comparisons, `IsNaN` and `IsInf`.
+//! Elementwise predicates: comparisons with broadcasting (`Equal`, `Less`, …), `IsNaN` and `IsInf`.
 
 use super::pairs::{Pair, combine};
 use crate::call::{BYTE_MILLIFUEL, Call};
@@ -19,7 +19,7 @@ pub(super) const OPERATORS: &[Operator] = &[
         less_or_equal(swap_inputs(call))
     })
     .since(12),
-    operator("IsNaN", |call| test_floats(call, f64::is_nan)).since(9),
+    operator("IsNaN", |call| apply_predicate(call, f64::is_nan)).since(9),
     operator("IsInf", is_inf).since(10).attributes(&[
         attribute("detect_negative", Kind::Int),
         attribute("detect_positive", Kind::Int),
@@ -30,7 +30,8 @@ const fn comparison(name: &'static str, types: Types, run: OperatorFn) -> Operat
     operator(name, run).types(types).inputs(2, 2)
 }
 
-/// Applies a comparison elementwise to a `Pair`, dispatching on its element type.
+/// Applies a comparison elementwise to a `Pair`, dispatching on its element type. For f32, which
+/// has a vectorised loop, it returns from the calling function, so use it as the last expression.
 macro_rules! compared {
     ($pair:expr, $f:expr) => {{
         let pair = $pair;
@@ -43,15 +44,16 @@ macro_rules! compared {
 
 fn run_equal(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let (left, right) = (call.input(0)?, call.input(1)?);
-    if let (Data::String(one), Data::String(other)) = (left.data(), right.data()) {
-        // Only texts of equal length are compared byte by byte.
-        let mut length = usize::MAX;
-        for texts in [one, other] {
+    if let (Data::String(left_texts), Data::String(right_texts)) = (left.data(), right.data()) {
+        // Only strings of equal length are compared byte by byte, so a comparison reads at most
+        // the smaller of the two inputs' maximum string lengths.
+        let mut max_bytes = usize::MAX;
+        for texts in [left_texts, right_texts] {
             call.budget().charge_lengths(texts)?;
-            length = length.min(texts.iter().map(String::len).max().unwrap_or(0));
+            max_bytes = max_bytes.min(texts.iter().map(String::len).max().unwrap_or(0));
         }
         let pairs = volume(&broadcast(left.dims(), right.dims())?)?;
-        call.charge(pairs.saturating_mul(length), BYTE_MILLIFUEL)?;
+        call.charge(pairs.saturating_mul(max_bytes), BYTE_MILLIFUEL)?;
     }
     combine(call, Some(Dtype::Bool), equal)
 }
@@ -62,6 +64,7 @@ fn equal(pair: Pair) -> Result<Tensor> {
     }
     if let Data::String(left) = pair.left.data() {
         return pair.map_rows(left, &|out, left, right| {
+            // `cycle` repeats a broadcast operand, whose row has a single element.
             let pairs = left.iter().cycle().zip(right.iter().cycle());
             for (out, (left, right)) in out.iter_mut().zip(pairs) {
                 *out = left == right;
@@ -83,20 +86,20 @@ fn less_or_equal(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     })
 }
 
-/// Exchanges the two inputs.
+/// Swaps the two inputs, so that `a > b` can be computed as `b < a`.
 fn swap_inputs<'a, 'b>(call: &'a mut Call<'b>) -> &'a mut Call<'b> {
     call.inputs.reverse();
     call
 }
 
 /// Applies a predicate to each floating-point number.
-fn test_floats(call: &mut Call<'_>, predicate: impl Fn(f64) -> bool) -> Result<Vec<Tensor>> {
+fn apply_predicate(call: &mut Call<'_>, predicate: impl Fn(f64) -> bool) -> Result<Vec<Tensor>> {
     call.run_widened(|call| {
         let input = call.input(0)?;
         call.reserve_output(input.dims(), Dtype::Bool)?;
         by_type!(input.data(), [F32 F64], elements => {
-            let answers: Vec<bool> = elements.iter().map(|x| predicate(x.to_f64())).collect();
-            Ok(vec![Tensor::new(input.dims(), answers)?])
+            let results: Vec<bool> = elements.iter().map(|x| predicate(x.to_f64())).collect();
+            Ok(vec![Tensor::new(input.dims(), results)?])
         })
     })
 }
@@ -106,7 +109,7 @@ fn is_inf(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         call.flag("detect_negative", true),
         call.flag("detect_positive", true),
     );
-    test_floats(call, |x| {
+    apply_predicate(call, |x| {
         positive && x == f64::INFINITY || negative && x == f64::NEG_INFINITY
     })
 }
@@ -116,7 +119,7 @@ mod tests {
     use crate::testing::{node, tensor};
 
     #[test]
-    fn a_nan_is_in_no_order() {
+    fn comparisons_with_nan_are_false() {
         let (left, right) = (tensor(&[3], [f32::NAN, 1.0, 2.0]), tensor(&[], [1.0_f32]));
         let run = |operator| node(operator).output(&[left.clone(), right.clone()]);
         assert_eq!(run("Greater"), tensor(&[3], [false, false, true]));
@@ -126,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_are_compared_whole() {
+    fn a_prefix_does_not_equal_the_whole_string() {
         let (left, right) = (
             tensor(&[2], ["a", "ab"].map(String::from)),
             tensor(&[], ["ab".to_owned()]),

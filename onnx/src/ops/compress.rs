@@ -1,4 +1,5 @@
-//! `Compress`, `NonZero` and `ReverseSequence`.
+//! Operators that select or reorder elements depending on the values of an input: `Compress`,
+//! `NonZero` and `ReverseSequence`.
 
 use crate::budget::collect_exact;
 use crate::call::{Call, to_i64, to_usize};
@@ -34,19 +35,22 @@ pub(super) const OPERATORS: &[Operator] = &[
 /// Price of reading a condition or a length, which is done even if the output is empty.
 const SCAN_MILLIFUEL: u64 = 1_000;
 
+/// Keeps the slices along `axis` whose condition is true. Without `axis`, selects from the
+/// flattened input.
 fn compress(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let (input, chosen) = (call.input(0)?, call.elements::<bool>(1)?);
-    call.charge(chosen.len(), SCAN_MILLIFUEL)?;
-    let indices = non_zero_indices(call, chosen)?;
-    let within = |length: usize| match indices.last() {
+    let (input, condition) = (call.input(0)?, call.elements::<bool>(1)?);
+    call.charge(condition.len(), SCAN_MILLIFUEL)?;
+    let indices = non_zero_indices(call, condition)?;
+    let check_bounds = |length: usize| match indices.last() {
         Some(last) if *last >= length => Err(trap(format!(
-            "element {last} is out of range for {length} elements"
+            "condition selects index {last}, but there are only {length} elements"
         ))),
         _ => Ok(()),
     };
-    let Some(at) = call.int("axis") else {
-        within(input.len())?;
+    let Some(axis) = call.int("axis") else {
+        check_bounds(input.len())?;
         let dims = [indices.len()];
+        // Each index is the offset of a block of one element.
         return Ok(vec![offset_tables::copy_blocks(
             call,
             input,
@@ -55,15 +59,16 @@ fn compress(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
             1,
         )?]);
     };
-    let at = normalize_axis(at, input.rank())?;
-    within(input.dims()[at])?;
+    let axis = normalize_axis(axis, input.rank())?;
+    check_bounds(input.dims()[axis])?;
     let mut dims = input.dims().to_vec();
-    dims[at] = indices.len();
+    dims[axis] = indices.len();
     Ok(vec![offset_tables::copy_slices(
-        call, input, at, indices, &dims,
+        call, input, axis, indices, &dims,
     )?])
 }
 
+/// Returns the coordinates of the non-zero elements as `[rank, count]`.
 fn non_zero(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let input = call.input(0)?;
     let indices = by_type!(input.data(), any, elements => non_zero_indices(call, elements)?);
@@ -77,34 +82,35 @@ fn non_zero(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     Ok(vec![Tensor::new([input.rank(), indices.len()], out)?])
 }
 
-/// The indices of elements other than zero, false or an empty text.
+/// The indices of elements other than zero, false or an empty string.
 fn non_zero_indices<T: Element>(call: &Call<'_>, elements: &[T]) -> Result<Vec<usize>> {
     let zero = T::default();
     let count = elements.iter().filter(|element| **element != zero).count();
     call.reserve_scratch(count, Dtype::I64)?;
-    let others = elements.iter().enumerate();
-    let others = others.filter(|(_, element)| **element != zero);
+    let non_zeros = elements.iter().enumerate();
+    let non_zeros = non_zeros.filter(|(_, element)| **element != zero);
     let mut indices = Vec::with_capacity(count);
-    indices.extend(others.map(|(index, _)| index));
+    indices.extend(non_zeros.map(|(index, _)| index));
     Ok(indices)
 }
 
+/// Reverses the first `sequence_lens[b]` time steps of each batch entry `b`.
 fn reverse_sequence(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let (input, lengths) = (call.input(0)?, call.elements::<i64>(1)?);
-    let batch = call.int("batch_axis").unwrap_or(1);
-    let time = call.int("time_axis").unwrap_or(0);
-    if !matches!((batch, time), (0, 1) | (1, 0)) {
+    let batch_axis = call.int("batch_axis").unwrap_or(1);
+    let time_axis = call.int("time_axis").unwrap_or(0);
+    if !matches!((batch_axis, time_axis), (0, 1) | (1, 0)) {
         return Err(unsupported(format!(
-            "the batch axis {batch} with the time axis {time}"
+            "batch_axis {batch_axis} with time_axis {time_axis}"
         )));
     }
     let &[rows, columns, ..] = input.dims() else {
         return Err(trap(format!(
-            "the input must have a batch and a time axis, not the shape {:?}",
+            "the input must have a batch and a time axis, got shape {:?}",
             input.dims()
         )));
     };
-    let (batches, steps) = if batch == 0 {
+    let (batches, steps) = if batch_axis == 0 {
         (rows, columns)
     } else {
         (columns, rows)
@@ -115,7 +121,7 @@ fn reverse_sequence(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let lengths = collect_exact(lengths)?;
     if lengths.len() != batches || lengths.iter().any(|length| *length > steps) {
         return Err(trap(format!(
-            "sequence_lens do not fit an input of {:?}",
+            "sequence_lens is invalid for input shape {:?}",
             input.dims()
         )));
     }
@@ -130,9 +136,10 @@ fn reverse_sequence(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
             step
         }
     };
+    // A block is one time step of one batch entry. The table has the input offset of each block.
     let table = offset_tables::build_table(call, rows * columns, |index| {
         let (row, column) = (index / columns, index % columns);
-        let (row, column) = match batch {
+        let (row, column) = match batch_axis {
             0 => (row, reversed(column, lengths[row])),
             _ => (reversed(row, lengths[column]), column),
         };
@@ -153,7 +160,7 @@ mod tests {
     use crate::{ErrorKind, Tensor};
 
     #[test]
-    fn conditions_may_be_shorter_but_choose_nothing_outside() {
+    fn condition_may_have_any_length_if_true_entries_are_in_range() {
         let run = |chosen: &[bool]| {
             let inputs = [
                 tensor(&[2, 2], [1_u8, 2, 3, 4]),
@@ -173,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_has_no_axis_and_a_negative_zero_is_zero() {
+    fn non_zero_handles_scalars_negative_zero_and_nan() {
         let indices = |input: Tensor| node("NonZero").output(&[input]);
         assert_eq!(indices(Tensor::scalar(3_u8)), tensor::<i64>(&[0, 1], []));
         let input = tensor(&[2, 2], [-0.0, f32::NAN, 0.0, 1.0]);
@@ -181,16 +188,16 @@ mod tests {
     }
 
     #[test]
-    fn sequences_must_fit() {
+    fn sequence_lengths_must_fit_the_input() {
         for lengths in [&[1_i64][..], &[1, 4], &[-1, 0]] {
             let inputs = [
                 tensor(&[3, 2], [0_u8; 6]),
                 tensor(&[lengths.len()], lengths),
             ];
-            let ended = node("ReverseSequence")
+            let error = node("ReverseSequence")
                 .run(inputs.map(Some).to_vec())
                 .unwrap_err();
-            assert_eq!(ended.kind, ErrorKind::Trap, "{lengths:?}");
+            assert_eq!(error.kind, ErrorKind::Trap, "{lengths:?}");
         }
     }
 }

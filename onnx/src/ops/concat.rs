@@ -25,28 +25,30 @@ pub(super) fn concat(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     dims[axis] = 0;
     for at in 0..call.inputs.len() {
         let input = call.input(at)?;
-        let mut own = input.dims().to_vec();
-        if let Some(length) = own.get_mut(axis) {
+        // Every axis except `axis` must have the same length as in the first input.
+        let mut input_dims = input.dims().to_vec();
+        if let Some(length) = input_dims.get_mut(axis) {
             dims[axis] = dims[axis].saturating_add(*length);
             *length = first.dims()[axis];
         }
-        if own != first.dims() {
+        if input_dims != first.dims() {
             let (first, other) = (first.dims(), input.dims());
             return Err(trap(format!(
-                "tensors of {first:?} and {other:?} do not join along axis {axis}"
+                "cannot concatenate shapes {first:?} and {other:?} along axis {axis}"
             )));
         }
         call.reserve_texts(input.len(), input)?;
     }
     let elements = call.reserve_output(&dims, first.dtype())?;
+    // Each input contributes one contiguous block per index of the axes before `axis`.
     let blocks = if elements == 0 {
         0
     } else {
         volume(&dims[..axis])?
     };
     call.charge(blocks.saturating_mul(call.inputs.len()), BLOCK_MILLIFUEL)?;
-    by_type!(first.data(), any, own => {
-        let mut parts = vec![own.as_slice()];
+    by_type!(first.data(), any, first_elements => {
+        let mut parts = vec![first_elements.as_slice()];
         for at in 1..call.inputs.len() {
             parts.push(call.elements(at)?);
         }
@@ -88,9 +90,9 @@ mod tests {
     }
 
     #[test]
-    fn elements_of_two_types_do_not_join() {
+    fn inputs_of_different_types_are_rejected() {
         let inputs = vec![Some(tensor(&[1], [0_u8])), Some(tensor(&[1], [0_i8]))];
-        let refused = node("Concat").int("axis", 0).run(inputs).unwrap_err();
-        assert_eq!(refused.kind, ErrorKind::UnsupportedType);
+        let error = node("Concat").int("axis", 0).run(inputs).unwrap_err();
+        assert_eq!(error.kind, ErrorKind::UnsupportedType);
     }
 }

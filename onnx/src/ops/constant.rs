@@ -8,7 +8,7 @@ use crate::error::{Result, bad_model};
 use crate::operator::{Kind, Operator, attribute, operator};
 
 pub(super) const OPERATORS: &[Operator] = &[
-    // Becomes a constant of its graph when the model is loaded, so its function never runs.
+    // The loader turns the node into a constant of its graph, so this function never runs.
     operator("Constant", unreachable)
         .types(ANY)
         .inputs(0, 0)
@@ -24,7 +24,7 @@ pub(super) const OPERATORS: &[Operator] = &[
 ];
 
 fn unreachable(_: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    Err(bad_model("the constant was not read with the model"))
+    Err(bad_model("the constant was not evaluated at load time"))
 }
 
 /// The tensor of a `Constant` node.

@@ -1,5 +1,8 @@
 //! Tensor contraction: products of tensors with labelled axes, summed over the labels that the result does not
-//! keep.
+//! keep. `Einsum`, attention and the Fourier transforms use it.
+//!
+//! [`product`] sorts the labels into batch, row, column and summed axes, which turns the
+//! contraction into a batch of matrix products.
 
 use crate::Tensor;
 use crate::call::Call;
@@ -34,7 +37,7 @@ pub(super) struct View<L> {
 }
 
 impl<L: Copy + PartialEq> View<L> {
-    /// A tensor whose axes have these labels.
+    /// Labels the axes of a row-major tensor, in order.
     pub(super) fn new(tensor: Tensor, labels: impl Iterator<Item = L>) -> Self {
         let lengths = tensor.dims().iter().zip(strides(tensor.dims()));
         let axis = |(label, (length, step)): (L, (&usize, usize))| Axis {
@@ -57,12 +60,13 @@ impl<L: Copy + PartialEq> View<L> {
     }
 
     /// Partitions the labels into those that satisfy `f` and the others.
-    fn parted(&self, f: impl Fn(L) -> bool) -> (Vec<L>, Vec<L>) {
+    fn partition_labels(&self, f: impl Fn(L) -> bool) -> (Vec<L>, Vec<L>) {
         let labels = self.axes.iter().map(|axis| axis.label);
         labels.partition(|label| f(*label))
     }
 
     /// Transposes to a row-major tensor with the axis order `labels`, a permutation of the view's labels.
+    /// If the layout already matches, shares the tensor and reserves no memory.
     pub(super) fn in_order(&self, call: &Call<'_>, labels: &[L]) -> Result<Self> {
         let axes = self.pick(labels);
         let dims = lengths(&axes);
@@ -77,7 +81,7 @@ impl<L: Copy + PartialEq> View<L> {
 
     /// Sums over the axes that are not kept.
     pub(super) fn summed(self, call: &Call<'_>, keep: impl Fn(L) -> bool) -> Result<Self> {
-        let (mut order, summed) = self.parted(keep);
+        let (mut order, summed) = self.partition_labels(keep);
         if summed.is_empty() {
             return Ok(self);
         }
@@ -85,10 +89,10 @@ impl<L: Copy + PartialEq> View<L> {
         order.extend(summed);
         let arranged = self.in_order(call, &order)?.tensor;
         call.charge(arranged.len(), SUM_MILLIFUEL)?;
-        let (dims, rest) = arranged.dims().split_at(kept);
+        let (dims, summed_dims) = arranged.dims().split_at(kept);
         let lines = Lines {
             outer: call.reserve_output(dims, arranged.dtype())?,
-            length: volume(rest)?,
+            length: volume(summed_dims)?,
             inner: 1,
         };
         order.truncate(kept);
@@ -100,7 +104,7 @@ impl<L: Copy + PartialEq> View<L> {
 }
 
 /// One operand of a batched matrix product.
-struct Side {
+struct Operand {
     tensor: Tensor,
     /// Strides along the batch axes.
     batch: Vec<usize>,
@@ -109,7 +113,7 @@ struct Side {
     columns: (usize, usize),
 }
 
-impl Side {
+impl Operand {
     /// Uses the view in place, or copies it if its row axes or its column axes cannot be merged into one strided axis.
     fn new<L: Copy + PartialEq>(
         call: &Call<'_>,
@@ -120,7 +124,7 @@ impl Side {
             view = view.in_order(call, &[batch, rows, columns].concat())?;
         }
         let group = |labels| {
-            merged_axis(&view.pick(labels)).ok_or_else(|| trap("the axes do not merge into one"))
+            merged_axis(&view.pick(labels)).ok_or_else(|| trap("the axes cannot be merged"))
         };
         Ok(Self {
             batch: view.pick(batch).iter().map(|axis| axis.step).collect(),
@@ -130,14 +134,15 @@ impl Side {
         })
     }
 
+    /// The matrix of the batch whose first element is at offset `from`.
     fn matrix<'e, T>(&self, elements: &'e [T], from: usize) -> Matrix<'e, T> {
-        let ((rows, row_step), (columns, column_step)) = (self.rows, self.columns);
+        let ((rows, row_stride), (columns, column_stride)) = (self.rows, self.columns);
         Matrix {
             data: &elements[from..],
             rows,
             columns,
-            row_step,
-            column_step,
+            row_stride,
+            column_stride,
         }
     }
 }
@@ -169,9 +174,9 @@ pub(super) fn product<L: Copy + PartialEq>(
 ) -> Result<View<L>> {
     let left = left.summed(call, |label| keep(label) || right.has(label))?;
     let right = right.summed(call, |label| keep(label) || left.has(label))?;
-    let (both, rows) = left.parted(|label| right.has(label));
-    let (batch, summed): (Vec<L>, Vec<L>) = both.into_iter().partition(|label| keep(*label));
-    let (_, columns) = right.parted(|label| left.has(label));
+    let (shared, rows) = left.partition_labels(|label| right.has(label));
+    let (batch, summed): (Vec<L>, Vec<L>) = shared.into_iter().partition(|label| keep(*label));
+    let (_, columns) = right.partition_labels(|label| left.has(label));
     let order = [&batch[..], &rows, &columns].concat();
     let find = |label: &L| {
         left.pick(&[*label])
@@ -183,34 +188,39 @@ pub(super) fn product<L: Copy + PartialEq>(
         .filter_map(find)
         .map(|axis| axis.length)
         .collect();
-    let steps = volume(&lengths(&left.pick(&summed)))?;
+    let terms_per_sum = volume(&lengths(&left.pick(&summed)))?;
     let elements = call.reserve_output(&dims, left.tensor.dtype())?;
-    let product = if elements == 0 || steps == 0 {
+    let product = if elements == 0 || terms_per_sum == 0 {
         Tensor::from_data(&dims[..], Data::zeros(left.tensor.dtype(), elements))?
-    } else if steps == 1 {
+    } else if terms_per_sum == 1 {
         multiply_each(call, &left, &right, &order, &dims)?
     } else {
-        let left = Side::new(call, left, [&batch, &rows, &summed])?;
-        let right = Side::new(call, right, [&batch, &summed, &columns])?;
+        let left = Operand::new(call, left, [&batch, &rows, &summed])?;
+        let right = Operand::new(call, right, [&batch, &summed, &columns])?;
         multiply_batch(call, &left, &right, &dims)?
     };
     Ok(View::new(product, order.into_iter()))
 }
 
-/// One matrix product for each index of the batch axes, which are the leading axes of `dims`.
-fn multiply_batch(call: &Call<'_>, left: &Side, right: &Side, dims: &[usize]) -> Result<Tensor> {
+/// Computes one matrix product for each index of the batch axes, the leading axes of `dims`.
+fn multiply_batch(
+    call: &Call<'_>,
+    left: &Operand,
+    right: &Operand,
+    dims: &[usize],
+) -> Result<Tensor> {
     let batch = &dims[..left.batch.len()];
     let sizes = [left.rows.0, left.columns.0, right.columns.0];
     reserve_products(call, left.tensor.dtype(), volume(batch)?, sizes)?;
     let threads = call.budget().threads();
     by_type!(left.tensor.data(), [F32 F64 I8 I16 I32 I64 U8 U16 U32 U64], elements => {
-        let others = right.tensor.elements()?;
+        let right_elements = right.tensor.elements()?;
         let mut out = vec![Default::default(); volume(dims)?];
         let mut outs = out.chunks_exact_mut(left.rows.0 * right.columns.0);
         walk(batch, [&left.batch, &right.batch], |Run { at, step, len }| {
             for (nth, out) in (0..len).zip(&mut outs) {
                 let left = left.matrix(elements, at[0] + nth * step[0]);
-                let right = right.matrix(others, at[1] + nth * step[1]);
+                let right = right.matrix(right_elements, at[1] + nth * step[1]);
                 multiply(left, right, out, threads);
             }
         });
@@ -218,7 +228,7 @@ fn multiply_batch(call: &Call<'_>, left: &Side, right: &Side, dims: &[usize]) ->
     })
 }
 
-/// Elementwise products, without any sum.
+/// Multiplies elementwise with broadcasting, for a contraction whose sums have a single term.
 fn multiply_each<L: Copy + PartialEq>(
     call: &Call<'_>,
     left: &View<L>,
@@ -232,15 +242,17 @@ fn multiply_each<L: Copy + PartialEq>(
     };
     let steps = [steps(left), steps(right)];
     let elements = volume(dims)?;
-    let (runs, _) = joined(dims, [&steps[0], &steps[1]]);
-    call.charge(elements / runs[runs.len() - 1], RUN_MILLIFUEL)?;
+    let (merged_dims, _) = joined(dims, [&steps[0], &steps[1]]);
+    call.charge(elements / merged_dims[merged_dims.len() - 1], RUN_MILLIFUEL)?;
     by_type!(left.tensor.data(), [F32 F64 I8 I16 I32 I64 U8 U16 U32 U64], elements => {
-        let out = pairs(elements, right.tensor.elements()?, dims, [&steps[0], &steps[1]]);
+        let right_elements = right.tensor.elements()?;
+        let out = strided_products(elements, right_elements, dims, [&steps[0], &steps[1]]);
         Tensor::new(dims, out)
     })
 }
 
-fn pairs<T: MatrixElement>(
+/// The row-major tensor of shape `dims` of the products of two operands with the strides `steps`.
+fn strided_products<T: MatrixElement>(
     left: &[T],
     right: &[T],
     dims: &[usize],
@@ -249,8 +261,8 @@ fn pairs<T: MatrixElement>(
     let mut out = vec![T::default(); dims.iter().product()];
     let mut rest = &mut out[..];
     walk(dims, steps, |Run { at, step, len }| {
-        let (row, behind) = std::mem::take(&mut rest).split_at_mut(len);
-        rest = behind;
+        let (row, tail) = std::mem::take(&mut rest).split_at_mut(len);
+        rest = tail;
         vectorised(
             #[inline(always)]
             || {

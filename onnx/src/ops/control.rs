@@ -23,18 +23,20 @@ pub(super) const OPERATORS: &[Operator] = &[
     LOOP.since(11).inputs(2, VARIADIC),
 ];
 
+/// The first input is the i64 trip count. `SEQUENCE` is listed so that states may be sequences.
 const LOOP: Operator = operator("Loop", run_loop)
     .types(Types::of(&[Dtype::I64]).union(SEQUENCE))
     .outputs(VARIADIC)
     .attributes(&[attribute("body", Kind::Graph)])
     .prepare(check_loop);
 
+/// Checks that both branches take no inputs and return as many outputs as the node.
 fn check_branches(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
     for name in ["then_branch", "else_branch"] {
         let branch = node.attributes.graph(name)?;
         let (inputs, outputs) = (branch.inputs.len(), branch.outputs.len());
         if inputs != 0 || outputs != node.outputs.len() {
-            let why = format!("{name} cannot have {inputs} inputs and {outputs} outputs");
+            let why = format!("{name}: wrong number of inputs ({inputs}) or outputs ({outputs})");
             return Err(bad_model(why));
         }
     }
@@ -59,13 +61,14 @@ fn check_loop(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
         || outputs != node.outputs.len() + 1
         || outputs < inputs - 1
     {
-        let why = format!("the body cannot have {inputs} inputs and {outputs} outputs");
+        let why = format!("body: wrong number of inputs ({inputs}) or outputs ({outputs})");
         return Err(bad_model(why));
     }
     Ok(None)
 }
 
-/// Runs the body until it returns a false condition, at most as often as the first input says.
+/// Runs the body until it returns a false condition or the maximum trip count is reached.
+/// Inputs: 0 maximum trip count, 1 initial condition, then the initial loop-carried states.
 ///
 /// As in onnxruntime, the body's condition applies even if the node has no initial condition.
 fn run_loop(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
@@ -85,8 +88,8 @@ fn run_loop(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let mut iteration = 0_i64;
     while condition && iteration < max_trip_count {
         let mut inputs = vec![
-            single(iteration, &body.inputs[0])?,
-            single(condition, &body.inputs[1])?,
+            one_element_tensor(iteration, &body.inputs[0])?,
+            one_element_tensor(condition, &body.inputs[1])?,
         ];
         inputs.append(&mut take(&mut iterations.states));
         let mut outputs = call.run_subgraph(body, inputs)?;
@@ -96,7 +99,7 @@ fn run_loop(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
             [condition] => *condition,
             _ => {
                 return Err(bad_model(
-                    "the condition of the body must be a single truth value",
+                    "the condition output of the body must be a single bool",
                 ));
             }
         };
@@ -106,7 +109,7 @@ fn run_loop(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 }
 
 /// A tensor with one element, of the rank that the body declares: 0 or 1.
-fn single<T: Element>(value: T, declared: &ValueInfo) -> Result<Tensor> {
+fn one_element_tensor<T: Element>(value: T, declared: &ValueInfo) -> Result<Tensor> {
     match declared.dims.as_deref() {
         Some([Dim::Fixed(1)]) => Tensor::new([1], vec![value]),
         _ => Ok(Tensor::scalar(value)),
@@ -122,23 +125,23 @@ mod tests {
     /// A loop that doubles its state, has the state as a scan output, and passes its condition through.
     fn doubling() -> proto::Graph {
         let add = node("Add").wired("x x", "next");
-        let mut body = graph("i going x", vec![add], "going next x");
+        let mut body = graph("i cond x", vec![add], "cond next x");
         body.output[2] = typed("x", Dtype::F32, &[0, 3]);
         let repeat = node("Loop").graph("body", body);
         graph(
-            "n going x",
-            vec![repeat.wired("n going x", "last all")],
+            "n cond x",
+            vec![repeat.wired("n cond x", "last all")],
             "last all",
         )
     }
 
-    fn run(times: i64, x: Tensor, budget: &mut Budget) -> Result<Vec<Tensor>> {
-        let inputs = vec![Tensor::scalar(times), Tensor::scalar(true), x];
+    fn run(trip_count: i64, x: Tensor, budget: &mut Budget) -> Result<Vec<Tensor>> {
+        let inputs = vec![Tensor::scalar(trip_count), Tensor::scalar(true), x];
         model(doubling(), Vec::new())?.run(inputs, budget)
     }
 
     #[test]
-    fn loops_keep_the_last_state_and_collect_the_others() {
+    fn loop_returns_the_final_state_and_the_scan_output() {
         let budget = &mut Budget::new(1 << 30, 1 << 30);
         let outputs = run(3, tensor(&[2], [1.0, 2.0]), budget).unwrap();
         let all = tensor(&[3, 2], [1.0, 2.0, 2.0, 4.0, 4.0, 8.0]);
@@ -146,24 +149,25 @@ mod tests {
     }
 
     #[test]
-    fn no_iteration_gives_the_declared_type_and_rank() {
+    fn zero_iterations_give_the_declared_type_and_rank() {
         let budget = &mut Budget::new(1 << 30, 1 << 30);
         let x = tensor(&[2], [1.0, 2.0]);
-        for times in [0, -1, i64::MIN] {
-            let outputs = run(times, x.clone(), budget).unwrap();
+        for trip_count in [0, -1, i64::MIN] {
+            let outputs = run(trip_count, x.clone(), budget).unwrap();
             assert_eq!(outputs, [x.clone(), tensor::<f32>(&[0, 0, 3], [])]);
         }
     }
 
     #[test]
-    fn only_what_iterations_keep_stays_live() {
-        let (width, times) = (1_000, 200);
+    fn peak_memory_counts_only_states_and_scan_outputs() {
+        let (width, trip_count) = (1_000, 200);
         let budget = &mut Budget::new(1 << 30, 1 << 30);
-        run(times, tensor(&[width], vec![0.0_f32; width]), budget).unwrap();
-        let one = 4 * width as u64;
+        run(trip_count, tensor(&[width], vec![0.0_f32; width]), budget).unwrap();
+        let slice_bytes = 4 * width as u64;
         // The slices of the scan output are still live while they are stacked, so they count twice.
-        let collected = 200 * one;
-        let expected = 2 * collected..2 * collected + 10 * one + 200 * 200;
+        let collected = 200 * slice_bytes;
+        // The margin allows for ten states, and for 200 bytes of overhead per slice.
+        let expected = 2 * collected..2 * collected + 10 * slice_bytes + 200 * 200;
         assert!(
             expected.contains(&budget.peak_bytes()),
             "{}",
@@ -172,22 +176,22 @@ mod tests {
     }
 
     #[test]
-    fn loops_without_end_use_up_their_fuel() {
-        let empty = graph("i going", Vec::new(), "going");
-        let repeat = node("Loop").graph("body", empty).wired("_ going", "");
-        let endless = graph("going", vec![repeat], "going");
+    fn endless_loop_runs_out_of_fuel() {
+        let empty = graph("i cond", Vec::new(), "cond");
+        let repeat = node("Loop").graph("body", empty).wired("_ cond", "");
+        let endless = graph("cond", vec![repeat], "cond");
         let budget = &mut Budget::new(1_000_000, 1 << 30);
-        let ended = model(endless, Vec::new())
+        let result = model(endless, Vec::new())
             .unwrap()
             .run(vec![Tensor::scalar(true)], budget);
-        assert_eq!(ended.unwrap_err().kind, ErrorKind::FuelExhausted);
+        assert_eq!(result.unwrap_err().kind, ErrorKind::FuelExhausted);
     }
 
     #[test]
-    fn bodies_that_do_not_fit_are_refused() {
-        let body = graph("i going x", Vec::new(), "going");
-        let repeat = node("Loop").graph("body", body).wired("_ going x", "");
-        let refused = model(graph("going x", vec![repeat], "x"), Vec::new());
-        assert_eq!(refused.unwrap_err().kind, ErrorKind::BadModel);
+    fn body_with_a_wrong_signature_is_rejected() {
+        let body = graph("i cond x", Vec::new(), "cond");
+        let repeat = node("Loop").graph("body", body).wired("_ cond x", "");
+        let result = model(graph("cond x", vec![repeat], "x"), Vec::new());
+        assert_eq!(result.unwrap_err().kind, ErrorKind::BadModel);
     }
 }

@@ -1,8 +1,9 @@
 //! `ConvTranspose`: every element of the input, times the kernel, is added to the output.
 //!
-//! For each input position and tap (position in the kernel), the sum over the input channels is computed as
-//! [`multiply`] defines it. An output element adds up these sums from 0, in row-major order of the input positions. The
-//! bias is added last.
+//! For each input position and tap (position in the kernel), [`multiply`] computes the sum over the
+//! input channels; the code calls these elements of the matrix product "products". They are then
+//! added to the output, which starts at 0, in row-major order of the input positions. The bias is
+//! added last.
 
 use std::ops::Range;
 
@@ -42,13 +43,17 @@ const BLOCK: usize = 1 << 18;
 /// The sizes of a transposed convolution.
 struct Shape {
     /// Input and output channels of each group.
-    channels: [usize; 2],
+    in_channels: usize,
+    out_channels: usize,
     /// Elements of one channel of the input, the kernel and the output.
     input: usize,
     kernel: usize,
     output: usize,
-    /// The windows of the corresponding convolution, whose input is the output here.
+    /// The windows of the corresponding convolution, whose input is the output here. So an
+    /// [`Axis`]'s `input` is a length of this operator's output, and its `output` one of the input.
     window: Window,
+    /// [`Window::rows`] of `window`: a [`Row`]'s `window` is a row of this operator's input, and
+    /// its `input_row` a row of the output.
     rows: Vec<Row>,
 }
 
@@ -63,22 +68,21 @@ fn transposed<T: MatrixElement>(call: &Call<'_>, elements: &[T]) -> Result<Vec<T
         return Ok(vec![Tensor::new(dims, out)?]);
     }
     let weights = call.input(1)?;
+    // The weights have the shape `[input channels, output channels per group, kernel…]`.
     let shape = Shape {
-        channels: [
-            weights.dims()[0] * weights.dims()[1] / dims[1],
-            weights.dims()[1],
-        ],
+        in_channels: weights.dims()[0] * weights.dims()[1] / dims[1],
+        out_channels: weights.dims()[1],
         input: volume(&window.output())?,
         kernel: volume(&weights.dims()[2..])?,
         output: volume(&dims[2..])?,
         rows: window.rows(call)?,
         window,
     };
-    let added = elements
+    let multiplications = elements
         .len()
-        .saturating_mul(shape.channels[1].saturating_mul(shape.kernel));
-    call.charge(added / shape.channels[0].max(1), ADD_MILLIFUEL)?;
-    if added > 0 {
+        .saturating_mul(shape.out_channels.saturating_mul(shape.kernel));
+    call.charge(multiplications / shape.in_channels.max(1), ADD_MILLIFUEL)?;
+    if multiplications > 0 {
         shape.charge(call, elements.len())?;
         shape.add(call, elements, weights.elements()?, &mut out)?;
     }
@@ -93,16 +97,16 @@ fn sizes(call: &Call<'_>) -> Result<(Vec<usize>, Window)> {
     let (input, weights) = (call.input(0)?.dims(), call.input(1)?.dims());
     let groups = to_usize(call.int("group").unwrap_or(1))?;
     match (input, weights) {
-        ([batch, channels, spatial @ ..], [of_weights, outputs, ..])
-            if channels == of_weights && groups > 0 && channels % groups == 0 =>
+        ([batch, channels, spatial @ ..], [weight_channels, outputs, ..])
+            if channels == weight_channels && groups > 0 && channels % groups == 0 =>
         {
             let window = window(call, spatial, kernel_of(call, weights)?)?;
             let output = window.axes.iter().map(|axis| axis.input);
-            let planes = [*batch, outputs.saturating_mul(groups)];
-            Ok((planes.into_iter().chain(output).collect(), window))
+            let leading_dims = [*batch, outputs.saturating_mul(groups)];
+            Ok((leading_dims.into_iter().chain(output).collect(), window))
         }
         _ => Err(trap(format!(
-            "an input of {input:?} does not fit weights of {weights:?} in {groups} groups"
+            "input shape {input:?} does not match weights {weights:?} with group={groups}"
         ))),
     }
 }
@@ -112,7 +116,7 @@ pub(super) fn add_bias<T: Number>(bias: &[T], dims: &[usize], out: &mut [T]) -> 
     let channels = dims[1];
     if bias.len() != channels {
         return Err(trap(format!(
-            "{} biases for {channels} channels",
+            "the bias has {} elements, expected {channels}",
             bias.len()
         )));
     }
@@ -130,18 +134,23 @@ impl Shape {
     /// The size of a block of the input: `[slices along the first spatial axis, positions per slice]`.
     fn block(&self) -> [usize; 2] {
         let first = &self.window.axes[0];
-        let row = self.input / first.output;
-        let products = self.channels[1] * self.kernel;
-        [(BLOCK / (products * row)).clamp(1, first.output), row]
+        let slice_length = self.input / first.output;
+        let products_per_position = self.out_channels * self.kernel;
+        [
+            (BLOCK / (products_per_position * slice_length)).clamp(1, first.output),
+            slice_length,
+        ]
     }
 
-    /// Charges for the products of an input with `input` elements and for adding them to the output, and reserves the
-    /// memory for both.
-    fn charge(&self, call: &Call<'_>, input: usize) -> Result<()> {
-        let ([together, row], [channels, outputs]) = (self.block(), self.channels);
-        let groups = input / (channels * self.input);
-        let blocks = groups * self.window.axes[0].output.div_ceil(together);
-        let sizes = [outputs * self.kernel, channels, together * row];
+    /// Charges for the matrix products and for the rows that `scatter` visits, and reserves their
+    /// working memory. The caller charges `ADD_MILLIFUEL`; `add` reserves the buffer of products.
+    fn charge(&self, call: &Call<'_>, input_elements: usize) -> Result<()> {
+        let [slices, slice_length] = self.block();
+        let (channels, outputs) = (self.in_channels, self.out_channels);
+        // The number of groups, counted over all images of the batch.
+        let groups = input_elements / (channels * self.input);
+        let blocks = groups * self.window.axes[0].output.div_ceil(slices);
+        let sizes = [outputs * self.kernel, channels, slices * slice_length];
         reserve_products(call, call.input(0)?.dtype(), blocks, sizes)?;
         let last = self.window.axes[self.window.axes.len() - 1];
         // `scatter` lists each tap of the last axis with its range of windows.
@@ -159,19 +168,19 @@ impl Shape {
         weights: &[T],
         out: &mut [T],
     ) -> Result<()> {
-        let [channels, outputs] = self.channels;
+        let (channels, outputs) = (self.in_channels, self.out_channels);
         let products = outputs * self.kernel;
         let weights = weights.chunks_exact(channels * products).cycle();
         let input = input.chunks_exact(channels * self.input);
         let out = out.chunks_exact_mut(outputs * self.output);
         // Blocks are whole slices along the first spatial axis, so the block size does not affect the summation order.
-        let [together, row] = self.block();
-        call.reserve_scratch(products * row * together, T::DTYPE)?;
-        let mut block = vec![T::default(); products * row * together];
+        let [slices, slice_length] = self.block();
+        call.reserve_scratch(products * slice_length * slices, T::DTYPE)?;
+        let mut block = vec![T::default(); products * slice_length * slices];
         for ((input, weights), out) in input.zip(weights).zip(out) {
             let weights = Matrix::new(weights, channels, products).transposed();
-            for from in (0..self.input).step_by(together * row) {
-                let columns = (together * row).min(self.input - from);
+            for from in (0..self.input).step_by(slices * slice_length) {
+                let columns = (slices * slice_length).min(self.input - from);
                 let input = Matrix {
                     columns,
                     ..Matrix::new(&input[from..], channels, self.input)
@@ -188,7 +197,8 @@ impl Shape {
     fn scatter<T: MatrixElement>(&self, products: &[T], positions: Range<usize>, out: &mut [T]) {
         let last = self.window.axes[self.window.axes.len() - 1];
         let rows = self.rows_of(&positions, last.output);
-        let lines: Vec<_> = (0..last.kernel)
+        // Descending taps make each output element receive its terms in ascending input order.
+        let last_axis_taps: Vec<_> = (0..last.kernel)
             .rev()
             .map(|tap| (tap, last.windows(tap)))
             .collect();
@@ -198,15 +208,15 @@ impl Shape {
                 for (channel, out) in out.chunks_exact_mut(self.output).enumerate() {
                     for row in rows {
                         let out = &mut out[row.input_row * last.input..][..last.input];
-                        for (tap, windows) in &lines {
+                        for (tap, windows) in &last_axis_taps {
                             let first = row.window * last.output;
                             let from = positions.start.max(first + windows.start);
                             let end = positions.end.min(first + windows.end);
                             if from >= end {
                                 continue;
                             }
-                            let tap_of_all = channel * self.kernel + row.tap * last.kernel + tap;
-                            let at = tap_of_all * positions.len() + from - positions.start;
+                            let product_row = channel * self.kernel + row.tap * last.kernel + tap;
+                            let at = product_row * positions.len() + from - positions.start;
                             let products = &products[at..][..end - from];
                             let to =
                                 (from - first) * last.stride + tap * last.dilation - last.before;
@@ -221,7 +231,9 @@ impl Shape {
         );
     }
 
-    /// The entries of `rows` whose windows overlap these input positions. `length` is that of the input's last axis.
+    /// The entries of `rows` whose `window` overlaps `positions`, a block of the input. `length`
+    /// is the length of the input's last axis. `rows` is sorted only along the first spatial axis,
+    /// which suffices for the binary search because a block consists of whole slices of that axis.
     fn rows_of(&self, positions: &Range<usize>, length: usize) -> &[Row] {
         let from = self
             .rows
@@ -240,12 +252,13 @@ fn add<'a, T: MatrixElement>(products: &[T], sums: impl Iterator<Item = &'a mut 
     }
 }
 
-/// The windows over the output, one for each position of the input. Output elements that no window covers are 0.
+/// Builds the windows over the output, one for each position of the input. Output elements that
+/// no window covers get only the bias.
 fn window(call: &Call<'_>, input: &[usize], kernel: &[usize]) -> Result<Window> {
     let rank = input.len();
     let mut window = Window::unpadded(call, input, kernel)?;
-    let more = lengths(call, "output_padding", rank, 0)?;
-    let wanted = match call.int_list("output_shape") {
+    let output_padding = lengths(call, "output_padding", rank, 0)?;
+    let output_shape = match call.int_list("output_shape") {
         Some(shape) if !shape.is_empty() => Some(lengths(call, "output_shape", rank, 0)?),
         _ => None,
     };
@@ -256,29 +269,31 @@ fn window(call: &Call<'_>, input: &[usize], kernel: &[usize]) -> Result<Window> 
         other => return Err(unsupported(format!("auto_pad {other:?}"))),
     };
     for (at, axis) in window.axes.iter_mut().enumerate() {
-        let steps = axis.input * axis.stride;
-        let reach = (steps + axis.extent() + more[at]).saturating_sub(axis.stride);
-        let length = match &wanted {
+        let scaled_length = axis.input * axis.stride;
+        // The output length before any padding is removed.
+        let full_length =
+            (scaled_length + axis.extent() + output_padding[at]).saturating_sub(axis.stride);
+        let length = match &output_shape {
             Some(shape) => Some(shape[at]),
-            None if auto_pad.starts_with("SAME") => Some(steps),
+            None if auto_pad.starts_with("SAME") => Some(scaled_length),
             None => None,
         };
         let (before, length) = match length {
             Some(length) => {
-                let padding = reach.saturating_sub(length);
+                let padding = full_length.saturating_sub(length);
                 // If the padding is odd, the standard puts the extra element at the start, except for SAME_UPPER.
-                let less = padding / 2;
+                let half = padding / 2;
                 (
                     if auto_pad == "SAME_UPPER" {
-                        less
+                        half
                     } else {
-                        padding - less
+                        padding - half
                     },
                     length,
                 )
             }
             None => {
-                let length = reach.checked_sub(pads[at] + pads[at + rank]);
+                let length = full_length.checked_sub(pads[at] + pads[at + rank]);
                 (
                     pads[at],
                     length.ok_or_else(|| trap("pads are larger than the output"))?,

@@ -1,8 +1,11 @@
-//! Convolutions with any number of spatial axes.
+//! `Conv`: convolutions with any number of spatial axes.
 //!
-//! An output is the fold of `sum = fma(weight, input, sum)` from 0 over the channels of its group, and in
-//! each over the kernel's elements in row-major order; padding is the number 0 and takes part. The bias is
-//! added last.
+//! Each output element starts at 0 and accumulates `sum = fma(weight, input, sum)`: channel by
+//! channel of its group, and within a channel in row-major order of the kernel. Padding is
+//! multiplied like an input of 0. The bias is added last.
+//!
+//! Two implementations follow this order: a matrix product of filters and windows (f32, see
+//! [`Group::is_product`]), and a kernel that slides each filter over its input (all other cases).
 
 use crate::call::{Call, to_usize};
 use crate::error::{Result, trap};
@@ -30,6 +33,7 @@ pub(super) const OPERATORS: &[Operator] = &[operator("Conv", |call| call.run_wid
     .pack(pack_filters)];
 
 /// Minimum number of filters at which a group with a single channel is computed as a matrix product.
+/// It affects speed and fuel, but not the results.
 const PRODUCT_FILTERS: usize = 4;
 /// Memory of a group's packed filters besides their elements, in units of four bytes: the struct and its allocations.
 pub(super) const GROUP_OVERHEAD: usize = 32;
@@ -42,19 +46,19 @@ pub(super) struct Group {
 }
 
 impl Group {
-    /// Divides weights with these dimensions into groups. Returns the number of groups, too.
+    /// Divides weights of shape `weights` into `groups` groups. Returns their number and size.
     pub(super) fn new(groups: i64, weights: &[usize]) -> Result<(usize, Self)> {
-        let refused = || {
+        let misfit = || {
             trap(format!(
-                "weights of {weights:?} do not divide into {groups} groups"
+                "weights of shape {weights:?} cannot be split into {groups} groups"
             ))
         };
         let groups = to_usize(groups).ok().filter(|groups| *groups > 0);
         let (Some(groups), &[filters, channels, ..]) = (groups, weights) else {
-            return Err(refused());
+            return Err(misfit());
         };
         if channels == 0 || !filters.is_multiple_of(groups) {
-            return Err(refused());
+            return Err(misfit());
         }
         let filters = filters / groups;
         Ok((groups, Self { filters, channels }))
@@ -65,7 +69,8 @@ impl Group {
         self.channels > 1 || self.filters >= PRODUCT_FILTERS
     }
 
-    /// Elements of f32 that [`Group::pack`] takes for this many groups.
+    /// The memory, in f32 elements, that [`Group::pack`] allocates for `groups` groups whose
+    /// filters have `steps` weights each.
     fn packed_elements(self, groups: usize, steps: usize) -> usize {
         let group = Strips::elements(self.filters, steps).saturating_add(GROUP_OVERHEAD);
         group.saturating_mul(groups)
@@ -85,20 +90,21 @@ struct Filters {
     groups: Vec<Strips<'static>>,
 }
 
+/// Packs constant f32 weights at load time if the convolution will run as a matrix product.
 fn pack_filters(node: &Node, constants: &mut [Option<Tensor>], claim: Claim<'_>) -> Prepared {
     let weights = constants.get_mut(1)?;
-    let given = weights.as_ref()?;
-    let elements = given.elements::<f32>().ok()?;
+    let tensor = weights.as_ref()?;
+    let elements = tensor.elements::<f32>().ok()?;
     let groups = node.attributes.int("group").unwrap_or(1);
-    let (groups, group) = Group::new(groups, given.dims()).ok()?;
+    let (groups, group) = Group::new(groups, tensor.dims()).ok()?;
     if !group.is_product() {
         return None;
     }
-    let steps = volume(&given.dims()[1..]).ok()?;
+    let steps = volume(&tensor.dims()[1..]).ok()?;
     claim(group.packed_elements(groups, steps), Dtype::F32).ok()?;
     let groups = group.pack(elements, steps);
     let groups = groups.into_iter().map(Strips::into_owned).collect();
-    let dims = given.dims().to_vec();
+    let dims = tensor.dims().to_vec();
     *weights = None;
     Some(Box::new(Filters { dims, groups }))
 }
@@ -126,7 +132,7 @@ impl Sizes {
             }
             other => {
                 return Err(trap(format!(
-                    "an input of {other:?} does not fit weights of {weights:?} in {groups} groups"
+                    "input shape {other:?} does not match weights {weights:?} with group={groups}"
                 )));
             }
         };
@@ -145,6 +151,7 @@ impl Sizes {
 
 fn conv(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let input = call.input(0)?;
+    // If `pack_filters` took the weights at load time, the node no longer has input 1.
     let packed = call.prepared::<Filters>().ok();
     let weights = match packed {
         Some(packed) => &packed.dims[..],
@@ -161,7 +168,7 @@ fn conv(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     if let Some(bias) = call.optional(2).filter(|bias| bias.dims() != &weights[..1]) {
         let bias = bias.dims();
         return Err(trap(format!(
-            "a bias of {bias:?} does not fit weights of {weights:?}"
+            "bias shape {bias:?} does not match weight shape {weights:?}"
         )));
     }
     if elements == 0 {
@@ -169,13 +176,14 @@ fn conv(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
             Ok(vec![Tensor::new(dims, elements[..0].to_vec())?])
         });
     }
-    let product = group.is_product() && input.dtype() == Dtype::F32;
+    let as_product = group.is_product() && input.dtype() == Dtype::F32;
     // The sliding kernel reads past the last window, so it needs a copy of the input with spare room at the end.
-    let layout = WindowLayout::new(call, &window, group.channels, !product)?;
+    let layout = WindowLayout::new(call, &window, group.channels, !as_product)?;
     call.reserve_scratch(layout.copy_elements(), input.dtype())?;
+    // The number of groups, counted over all images of the batch.
     let count = input.dims()[0].saturating_mul(groups);
     layout.charge(call, count)?;
-    if product {
+    if as_product {
         charge_windows(call, count, [group.filters, steps], &layout)?;
     } else {
         charge_slides(call, input.dtype(), count * group.filters, steps, &layout)?;
@@ -187,7 +195,7 @@ fn conv(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         steps,
         layout,
     };
-    if product {
+    if as_product {
         let out = convolution.multiply(elements)?;
         return Ok(vec![Tensor::new(dims, out)?]);
     }
@@ -197,7 +205,7 @@ fn conv(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     })
 }
 
-/// A convolution with at least one output.
+/// A validated convolution whose output is not empty.
 struct Convolution<'a> {
     call: &'a Call<'a>,
     groups: usize,
@@ -208,39 +216,43 @@ struct Convolution<'a> {
 }
 
 /// The index of a group, its input channels in one image, and the biases of its filters.
-type Inputs<'i, T> = (usize, &'i [T], Option<&'i [T]>);
+type GroupInput<'i, T> = (usize, &'i [T], Option<&'i [T]>);
 
 impl Convolution<'_> {
     /// The inputs of each group, image by image.
     fn inputs<'i, T: Element>(
         &'i self,
         input: &'i [T],
-    ) -> Result<impl Iterator<Item = Inputs<'i, T>>> {
+    ) -> Result<impl Iterator<Item = GroupInput<'i, T>>> {
         let bias = self
             .call
             .optional(2)
             .map(Tensor::elements::<T>)
             .transpose()?;
         let images = self.call.input(0)?.dims()[0];
-        let group = input.len() / images / self.groups;
+        let group_elements = input.len() / images / self.groups;
         Ok((0..images * self.groups).map(move |at| {
             let group_at = at % self.groups;
             let bias =
                 bias.map(|bias| &bias[group_at * self.group.filters..][..self.group.filters]);
-            (group_at, &input[at * group..][..group], bias)
+            (
+                group_at,
+                &input[at * group_elements..][..group_elements],
+                bias,
+            )
         }))
     }
 
     /// Computes the matrix product of each group's filters and windows.
     fn multiply(&self, elements: usize) -> Result<Vec<f32>> {
-        let own;
+        let packed_now;
         let filters = match self.call.prepared::<Filters>() {
             Ok(packed) => &packed.groups,
             Err(_) => {
                 let packed = self.group.packed_elements(self.groups, self.steps);
                 self.call.reserve_scratch(packed, Dtype::F32)?;
-                own = self.group.pack(self.call.elements(1)?, self.steps);
-                &own
+                packed_now = self.group.pack(self.call.elements(1)?, self.steps);
+                &packed_now
             }
         };
         // The kernel keeps a slice for each row of a group's output.
@@ -264,16 +276,16 @@ impl Convolution<'_> {
         let windows = self.layout.count();
         let outs = out.chunks_exact_mut(self.group.filters * windows);
         self.call
-            .reserve_list::<(Inputs<'_, T>, &[T])>(outs.len())?;
+            .reserve_list::<(GroupInput<'_, T>, &[T])>(outs.len())?;
         let groups: Vec<_> = self.inputs(input)?.zip(outs).collect();
         let (layout, filters, steps) = (&self.layout, self.group.filters, self.steps);
         share_pieces(groups, self.call.budget().threads(), |groups| {
             let mut copy = vec![T::default(); layout.copy_elements()];
             for ((group, input, bias), out) in groups {
-                let read = layout.windows(input, &mut copy);
+                let input_windows = layout.windows(input, &mut copy);
                 for (at, out) in out.chunks_exact_mut(windows).enumerate() {
                     let weights = &weights[(group * filters + at) * steps..][..steps];
-                    slide(read, weights, bias.map(|bias| bias[at]), out);
+                    slide(input_windows, weights, bias.map(|bias| bias[at]), out);
                 }
             }
         });

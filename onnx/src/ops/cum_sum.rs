@@ -15,11 +15,11 @@ const TYPES: Types = FLOATS.union(Types::of(&[Dtype::I32, Dtype::I64, Dtype::U32
 
 pub(super) const OPERATORS: &[Operator] = &[
     cumulative("CumSum", |call| {
-        call.run_widened(|call| accumulate_lines(call, Total::Sum))
+        call.run_widened(|call| accumulate_lines(call, Operation::Sum))
     })
     .since(11),
     cumulative("CumProd", |call| {
-        call.run_widened(|call| accumulate_lines(call, Total::Product))
+        call.run_widened(|call| accumulate_lines(call, Operation::Product))
     })
     .since(26),
     operator("LogCumSumExp", |call| {
@@ -44,14 +44,14 @@ const fn cumulative(name: &'static str, run: OperatorFn) -> Operator {
 
 /// The operation that is accumulated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Total {
+enum Operation {
     Sum,
     Product,
 }
 
-fn accumulate_lines(call: &mut Call<'_>, total: Total) -> Result<Vec<Tensor>> {
+fn accumulate_lines(call: &mut Call<'_>, operation: Operation) -> Result<Vec<Tensor>> {
     let [axis] = call.ints(1)?[..] else {
-        return Err(trap("the input axis must be a single number"));
+        return Err(trap("axis must have one element"));
     };
     let (exclusive, reverse) = (call.flag("exclusive", false), call.flag("reverse", false));
     let (input, lines) = take_lines(call, axis)?;
@@ -59,14 +59,15 @@ fn accumulate_lines(call: &mut Call<'_>, total: Total) -> Result<Vec<Tensor>> {
     by_type!(data, [F32 F64 I32 I64 U32 U64], elements => {
         let mut elements = unshared(elements);
         change_lines(&mut elements, lines, |line| match reverse {
-            true => accumulate(line.iter_mut().rev(), total, exclusive),
-            false => accumulate(line.iter_mut(), total, exclusive),
+            true => accumulate(line.iter_mut().rev(), operation, exclusive),
+            false => accumulate(line.iter_mut(), operation, exclusive),
         });
         Ok(vec![Tensor::new(dims, elements)?])
     })
 }
 
-/// Takes the first input with its lines along an axis, and reserves an output of the same dimensions and type.
+/// Takes the first input and returns it with the layout of its lines along `axis`. Reserves an
+/// output of the same dimensions and type.
 fn take_lines(call: &mut Call<'_>, axis: i64) -> Result<(Tensor, Lines)> {
     let input = call.take(0)?;
     let lines = Lines::along(input.dims(), normalize_axis(axis, input.rank())?);
@@ -75,20 +76,22 @@ fn take_lines(call: &mut Call<'_>, axis: i64) -> Result<(Tensor, Lines)> {
     Ok((input, lines))
 }
 
-/// Replaces each element by the total of those before it and, unless `exclusive`, itself.
+/// Replaces each element by the sum or product of all elements up to it. With `exclusive`, the
+/// element itself is left out.
 fn accumulate<'a, T: Number>(
     elements: impl Iterator<Item = &'a mut T>,
-    total: Total,
+    operation: Operation,
     exclusive: bool,
 ) {
-    let mut so_far = T::from_i64(i64::from(total == Total::Product));
+    // Start from the identity: 1 for a product, 0 for a sum.
+    let mut running = T::from_i64(i64::from(operation == Operation::Product));
     for element in elements {
-        let before = so_far;
-        so_far = match total {
-            Total::Sum => before.plus(*element),
-            Total::Product => before.times(*element),
+        let previous = running;
+        running = match operation {
+            Operation::Sum => previous.plus(*element),
+            Operation::Product => previous.times(*element),
         };
-        *element = if exclusive { before } else { so_far };
+        *element = if exclusive { previous } else { running };
     }
 }
 
@@ -125,7 +128,7 @@ mod tests {
     use crate::testing::{node, tensor};
 
     #[test]
-    fn products_are_of_the_elements_before_or_behind() {
+    fn cum_prod_honours_exclusive_and_reverse() {
         let inputs = [tensor(&[3], [2_i32, 3, 4]), tensor(&[], [-1_i64])];
         for (exclusive, reverse, expected) in [
             (0, 0, [2, 6, 24]),
@@ -141,10 +144,10 @@ mod tests {
 
     #[test]
     fn logarithms_of_sums_overflow_only_with_an_infinity() {
-        let (inf, twice) = (f32::INFINITY, std::f32::consts::LN_2);
+        let (inf, ln_2) = (f32::INFINITY, std::f32::consts::LN_2);
         let input = [-inf, 0.0, -inf, 0.0, 1e3, -1e3, 1e3, inf];
         let output = node("LogCumSumExp").output(&[tensor(&[4, 2], input)]);
-        let sums = [-inf, 0.0, -inf, twice, 1e3, twice, 1e3 + twice, inf];
+        let sums = [-inf, 0.0, -inf, ln_2, 1e3, ln_2, 1e3 + ln_2, inf];
         assert_eq!(output, tensor(&[4, 2], sums));
         let input = tensor(&[2], [f64::NAN, f64::INFINITY]);
         let output = node("LogCumSumExp").output(&[input]);

@@ -29,10 +29,12 @@ fn eye_like(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     by_dtype!(dtype, numbers, T => eye(call, <T as Number>::from_i64(1)))
 }
 
+/// A matrix of the input's shape with `one` on diagonal `k` and zeros elsewhere. Diagonal 0 is the
+/// main diagonal; a positive `k` lies above it.
 fn eye<T: Element>(call: &Call<'_>, one: T) -> Result<Vec<Tensor>> {
     let dims = call.input(0)?.dims();
     let &[_, columns] = dims else {
-        return Err(trap(format!("a tensor of {dims:?} is not a matrix")));
+        return Err(trap(format!("expected rank 2, got shape {dims:?}")));
     };
     let mut out = vec![T::default(); call.reserve_output(dims, T::DTYPE)?];
     let k = call.int("k").unwrap_or(0);
@@ -45,11 +47,12 @@ fn eye<T: Element>(call: &Call<'_>, one: T) -> Result<Vec<Tensor>> {
     Ok(vec![Tensor::new(dims, out)?])
 }
 
-/// The column in which the `k`th diagonal crosses a row, clamped to the matrix.
+/// The column in which diagonal `k` crosses `row`, clamped to `0..=columns`.
 fn column(row: usize, k: i64, columns: usize) -> Result<usize> {
     to_usize(to_i64(row)?.saturating_add(k).clamp(0, to_i64(columns)?))
 }
 
+/// Keeps the upper or lower triangle of each matrix, bounded by diagonal `k`, and zeroes the rest.
 fn trilu(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let k = match call.optional(1) {
         Some(_) => call.scalar(1)?,
@@ -60,7 +63,7 @@ fn trilu(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     call.reserve_copies(input.dims(), &input)?;
     let &[.., rows, columns] = input.dims() else {
         return Err(trap(format!(
-            "a tensor of {:?} is not a matrix",
+            "the input must have rank 2 or more, got shape {:?}",
             input.dims()
         )));
     };
@@ -86,7 +89,7 @@ mod tests {
     use crate::{ErrorKind, Tensor};
 
     #[test]
-    fn diagonals_may_lie_outside() {
+    fn k_may_lie_outside_the_matrix() {
         let (all, none) = ([1, 2, 3, 4, 5, 6], [0; 6]);
         let cases = [
             (
@@ -103,9 +106,9 @@ mod tests {
         ];
         for (k, eye, upper, lower) in cases {
             let input = || tensor(&[2, 3], all);
-            let triangle = |side: i64| {
+            let triangle = |is_upper: i64| {
                 node("Trilu")
-                    .int("upper", side)
+                    .int("upper", is_upper)
                     .output(&[input(), Tensor::scalar(k)])
             };
             assert_eq!(
@@ -121,10 +124,10 @@ mod tests {
     #[test]
     fn only_matrices_have_diagonals() {
         for operator in ["EyeLike", "Trilu"] {
-            let ended = node(operator)
+            let error = node(operator)
                 .run(vec![Some(tensor(&[3], [0_u8; 3]))])
                 .unwrap_err();
-            assert_eq!(ended.kind, ErrorKind::Trap);
+            assert_eq!(error.kind, ErrorKind::Trap);
             let empty = tensor::<u8>(&[1 << 40, 0], []);
             assert!(node(operator).output(&[empty]).is_empty());
         }

@@ -10,7 +10,8 @@ pub(super) const OPERATORS: &[Operator] = &[expanded("CDist", distances)
     .inputs(2, 2)
     .attributes(&[attribute("metric", Kind::String)])];
 
-/// The distance of each row of the first matrix from each row of the second.
+/// Expands to the distance of each row of `a`, `[m, d]`, from each row of `b`, `[n, d]`: the
+/// broadcast differences `[m, n, d]` are reduced over the last axis.
 fn distances(node: &proto::Node, attributes: &Attributes) -> Result<proto::Function> {
     let reduction = match attributes.text("metric").unwrap_or("sqeuclidean") {
         "euclidean" => "ReduceL2",
@@ -18,12 +19,13 @@ fn distances(node: &proto::Node, attributes: &Attributes) -> Result<proto::Funct
         other => return Err(unsupported(format!("the metric {other:?}"))),
     };
     let mut body = Expansion::default();
+    // The strings are space-separated value names; `second` and `third` are the axes 1 and 2.
     body.add_ints(&[1], "second");
     body.add_ints(&[2], "third");
     body.add("Unsqueeze", "a second", "points", &[]);
     body.add("Sub", "points b", "differences", &[]);
-    let flat = int("keepdims", 0);
-    body.add(reduction, "differences third", "y", &[flat]);
+    let drop_axis = int("keepdims", 0);
+    body.add(reduction, "differences third", "y", &[drop_axis]);
     Ok(body.replacing(node, "a b", "y"))
 }
 
@@ -32,7 +34,7 @@ mod tests {
     use crate::testing::{node, tensor};
 
     #[test]
-    fn each_point_has_its_distance_from_each_other() {
+    fn distances_are_computed_for_all_pairs() {
         let points = tensor(&[2, 2], [0.0_f32, 0.0, 3.0, 0.0]);
         let others = tensor(&[3, 2], [0.0_f32, 4.0, 0.0, 0.0, 3.0, 1.0]);
         let distances = |metric: &str| {

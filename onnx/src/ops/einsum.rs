@@ -1,4 +1,8 @@
 //! `Einsum`: products of tensors in Einstein notation.
+//!
+//! An equation such as `ij,jk->ik` has one term (a list of axis labels) per input and, optionally,
+//! one for the output. The inputs are contracted pairwise from left to right by [`product`]; a
+//! label is summed over as soon as no later term uses it.
 
 use std::collections::BTreeMap;
 
@@ -21,13 +25,13 @@ pub(super) const OPERATORS: &[Operator] = &[operator("Einsum", |call| call.run_w
 const TERM_MILLIFUEL: u64 = 1_500_000;
 /// Price of reading a character of the equation.
 const CHARACTER_MILLIFUEL: u64 = 10_000;
-/// Upper bounds on memory: per character of the equation (its copy, and a term or label in a growing list), and per
-/// input (its labels and its view).
+/// Upper bound on the memory per character of the equation: its copy, and a term or label.
 const CHARACTER_BYTES: usize = 64;
+/// Upper bound on the memory per input: its labels and its view.
 const INPUT_BYTES: usize = 512;
 
-/// An axis named by a letter, or one that `...` stands for. The latter are numbered so that the last is always
-/// `UNNAMED_END - 1`, which aligns them from the right across terms, as broadcasting requires.
+/// The label of an axis: a letter, or a number for an axis covered by `...`. The last such axis of
+/// a term is always `UNNAMED_END - 1`, which aligns terms from the right, as broadcasting requires.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Label {
     Unnamed(usize),
@@ -39,17 +43,19 @@ const UNNAMED_END: usize = usize::MAX;
 
 /// The labels of a term, in which `...` stands for `unnamed` axes.
 fn labels_of(term: &str, unnamed: usize) -> Result<Vec<Label>> {
-    let (before, behind) = term.split_once("...").unwrap_or((term, ""));
+    let (before, after) = term.split_once("...").unwrap_or((term, ""));
     let letter = |letter: char| match letter.is_ascii_alphabetic() {
         true => Ok(Label::Letter(letter)),
-        false => Err(bad_model(format!("the equation contains {letter:?}"))),
+        false => Err(bad_model(format!(
+            "invalid character {letter:?} in equation"
+        ))),
     };
-    let between = (UNNAMED_END - unnamed..UNNAMED_END).map(|at| Ok(Label::Unnamed(at)));
-    let labels = before.chars().map(letter).chain(between);
-    labels.chain(behind.chars().map(letter)).collect()
+    let ellipsis = (UNNAMED_END - unnamed..UNNAMED_END).map(|at| Ok(Label::Unnamed(at)));
+    let labels = before.chars().map(letter).chain(ellipsis);
+    labels.chain(after.chars().map(letter)).collect()
 }
 
-/// The terms for the inputs, and that for the output if there is one.
+/// Splits an equation into its input terms and, if it has `->`, its output term.
 fn terms_of(equation: &str) -> (Vec<&str>, Option<&str>) {
     let (inputs, output) = match equation.split_once("->") {
         Some((inputs, output)) => (inputs, Some(output)),
@@ -73,7 +79,7 @@ fn einsum(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
             "the equation has {terms} terms for {inputs} inputs"
         )));
     }
-    let (mut labels, mut most_unnamed) = (Vec::new(), 0);
+    let (mut labels, mut max_unnamed) = (Vec::new(), 0);
     for (at, term) in terms.iter().enumerate() {
         let rank = call.input(at)?.rank();
         let named = term.chars().filter(|letter| *letter != '.').count();
@@ -83,22 +89,22 @@ fn einsum(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         };
         let unnamed = unnamed.ok_or_else(|| {
             trap(format!(
-                "the term {term:?} does not fit an input of {rank} axes"
+                "the term {term:?} does not match an input of rank {rank}"
             ))
         })?;
-        most_unnamed = most_unnamed.max(unnamed);
+        max_unnamed = max_unnamed.max(unnamed);
         labels.push(labels_of(term, unnamed)?);
     }
     let output = match output {
         Some(output) => {
             let unnamed = if output.contains("...") {
-                most_unnamed
+                max_unnamed
             } else {
                 0
             };
             labels_of(output, unnamed)?
         }
-        None => implied(&labels),
+        None => implicit_output(&labels),
     };
     call.charge(terms.len(), TERM_MILLIFUEL)?;
     let mut views = views(call, &labels)?.into_iter();
@@ -118,25 +124,25 @@ fn einsum(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let repeated = (1..output.len()).any(|at| output[..at].contains(&output[at]));
     if repeated || result.axes.len() != output.len() {
         return Err(trap(format!(
-            "the output of {equation:?} repeats a label or has one that no input has"
+            "the output of {equation:?} has a repeated or unknown label"
         )));
     }
     let result = result.in_order(call, &output)?.tensor;
     if labels == [output] {
-        // The result is the input itself, whose memory is not yet reserved.
+        // For an identity such as `ij->ij`, `in_order` may return the input without reserving it.
         call.reserve_output(result.dims(), result.dtype())?;
     }
     Ok(vec![result])
 }
 
-/// The labels of an implicit output: unnamed axes, then letters that occur once.
-fn implied(terms: &[Vec<Label>]) -> Vec<Label> {
-    let mut times = BTreeMap::new();
+/// The labels of an implicit output: unnamed axes, then letters that occur once, in ASCII order.
+fn implicit_output(terms: &[Vec<Label>]) -> Vec<Label> {
+    let mut counts = BTreeMap::new();
     for label in terms.iter().flatten() {
-        *times.entry(*label).or_insert(0) += 1;
+        *counts.entry(*label).or_insert(0) += 1;
     }
-    let kept = |(label, times): &(Label, i32)| *times == 1 || matches!(label, Label::Unnamed(_));
-    times
+    let kept = |(label, count): &(Label, i32)| *count == 1 || matches!(label, Label::Unnamed(_));
+    counts
         .into_iter()
         .filter(kept)
         .map(|(label, _)| label)
@@ -149,12 +155,12 @@ fn views(call: &Call<'_>, labels: &[Vec<Label>]) -> Result<Vec<View<Label>>> {
     let mut lengths = BTreeMap::new();
     for (at, labels) in labels.iter().enumerate() {
         for (label, length) in labels.iter().zip(call.input(at)?.dims()) {
-            let known = lengths.entry(*label).or_insert(*length);
-            if *known == 1 {
-                *known = *length;
-            } else if *length != 1 && length != known {
+            let common_length = lengths.entry(*label).or_insert(*length);
+            if *common_length == 1 {
+                *common_length = *length;
+            } else if *length != 1 && length != common_length {
                 return Err(trap(format!(
-                    "axes of the lengths {known} and {length} have the same label"
+                    "axes with the same label have different sizes: {common_length} and {length}"
                 )));
             }
         }
@@ -186,16 +192,16 @@ mod tests {
     use crate::error::ErrorKind;
     use crate::testing::{node, tensor};
 
-    fn counted(dims: &[usize]) -> Tensor {
+    fn iota(dims: &[usize]) -> Tensor {
         let count = dims.iter().product();
         tensor(dims, (1..).take(count).collect::<Vec<i64>>())
     }
 
     #[test]
     fn equations_of_every_kind() {
-        let (square, long) = (counted(&[2, 2]), counted(&[2, 3]));
+        let (square, long) = (iota(&[2, 2]), iota(&[2, 3]));
         let cases: [(&str, Vec<Tensor>, Tensor); 10] = [
-            ("->", vec![counted(&[])], tensor(&[], [1_i64])),
+            ("->", vec![iota(&[])], tensor(&[], [1_i64])),
             ("ii", vec![square.clone()], tensor(&[], [5_i64])),
             ("i i -> i", vec![square.clone()], tensor(&[2], [1_i64, 4])),
             (
@@ -205,12 +211,12 @@ mod tests {
             ),
             (
                 "ij,i->",
-                vec![long.clone(), counted(&[2])],
+                vec![long.clone(), iota(&[2])],
                 tensor(&[], [36_i64]),
             ),
             (
                 "...i,...i->...",
-                vec![long.clone(), counted(&[1, 3])],
+                vec![long.clone(), iota(&[1, 3])],
                 tensor(&[2], [14_i64, 32]),
             ),
             (
@@ -220,7 +226,7 @@ mod tests {
             ),
             (
                 "bij,bj->ib",
-                vec![counted(&[2, 2, 2]), square],
+                vec![iota(&[2, 2, 2]), square],
                 tensor(&[2, 2], [5_i64, 39, 11, 53]),
             ),
             (
@@ -230,7 +236,7 @@ mod tests {
             ),
             (
                 "i,j->ji",
-                vec![counted(&[2]), counted(&[2])],
+                vec![iota(&[2]), iota(&[2])],
                 tensor(&[2, 2], [1_i64, 2, 2, 4]),
             ),
         ];
@@ -241,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn equations_that_do_not_fit_end_the_run() {
+    fn invalid_equations_are_rejected() {
         for equation in [
             "ij,jk",
             "i",
@@ -254,7 +260,7 @@ mod tests {
             "",
         ] {
             let node = node("Einsum").text("equation", equation);
-            let kind = node.run(vec![Some(counted(&[2, 2]))]).unwrap_err().kind;
+            let kind = node.run(vec![Some(iota(&[2, 2]))]).unwrap_err().kind;
             assert!(
                 matches!(kind, ErrorKind::Trap | ErrorKind::BadModel),
                 "{equation}"

@@ -1,4 +1,4 @@
-//! Shared code of operators that map each element of one tensor.
+//! Helpers for unary operators, such as activations, that apply a function to each element.
 //!
 //! An operator's function is inlined into a vectorised loop only for f32; f16 and bf16 are computed as f32. For other
 //! types, all operators share one loop, which makes an indirect call per element.
@@ -11,12 +11,13 @@ use crate::kernels::vectorised_with;
 use crate::tensor::{Data, Element};
 use crate::{Dtype, Tensor};
 
-/// Price of a function call for an element, beyond that of a vectorised loop.
+/// Extra price per element of an indirect call, compared with a vectorised loop.
 const CALL_MILLIFUEL: u64 = 1_500;
-/// Elements per chunk: few enough to stay in the L1 cache between being copied and being modified.
+/// Number of elements processed at a time. A piece of this size stays in the L1 cache between being
+/// copied and being modified.
 pub(super) const PIECE: usize = 4_096;
 
-/// Charges for the function calls of types other than f32.
+/// Charges for the indirect call per element that types other than f32 need.
 pub(super) fn charge_calls(call: &Call<'_>, elements: usize, dtype: Dtype) -> Result<()> {
     match dtype {
         Dtype::F32 => Ok(()),
@@ -32,16 +33,17 @@ pub(super) fn take_input(call: &mut Call<'_>) -> Result<(Vec<usize>, Data)> {
     Ok(input.into_parts())
 }
 
-/// Applies `f` in place if the buffer is not shared, and otherwise to a copy, chunk by chunk.
-fn change_pieces<T: Element>(
+/// Applies `f` in place if the buffer is not shared, and otherwise to a copy, [`PIECE`] elements at
+/// a time.
+fn map_pieces<T: Element>(
     dims: Vec<usize>,
     elements: Arc<Vec<T>>,
     f: &dyn Fn(&mut [T]),
 ) -> Result<Vec<Tensor>> {
-    let changed = match Arc::try_unwrap(elements) {
-        Ok(mut own) => {
-            f(&mut own);
-            own
+    let mapped = match Arc::try_unwrap(elements) {
+        Ok(mut owned) => {
+            f(&mut owned);
+            owned
         }
         Err(shared) => {
             let mut out = Vec::with_capacity(shared.len());
@@ -53,7 +55,7 @@ fn change_pieces<T: Element>(
             out
         }
     };
-    Ok(vec![Tensor::new(dims, changed)?])
+    Ok(vec![Tensor::new(dims, mapped)?])
 }
 
 /// Applies a function to each element.
@@ -62,7 +64,7 @@ pub(super) fn map_elements<T: Element + Copy>(
     elements: Arc<Vec<T>>,
     f: &dyn Fn(T) -> T,
 ) -> Result<Vec<Tensor>> {
-    change_pieces(dims, elements, &|piece| {
+    map_pieces(dims, elements, &|piece| {
         for x in piece {
             *x = f(*x);
         }
@@ -78,13 +80,13 @@ pub(super) fn map_floats_with(
     double: fn(f64, [f64; 2]) -> f64,
 ) -> Result<Vec<Tensor>> {
     #[inline(always)]
-    fn each((piece, parameters, f): (&mut [f32], [f32; 2], impl Fn(f32, [f32; 2]) -> f32)) {
+    fn apply((piece, parameters, f): (&mut [f32], [f32; 2], impl Fn(f32, [f32; 2]) -> f32)) {
         for x in piece {
             *x = f(*x, parameters);
         }
     }
-    let row = |piece: &mut [f32]| vectorised_with(each, (piece, parameters, single));
-    map_float_pieces(call, &row, &|x| double(x, parameters.map(f64::from)))
+    let map_piece = |piece: &mut [f32]| vectorised_with(apply, (piece, parameters, single));
+    map_float_pieces(call, &map_piece, &|x| double(x, parameters.map(f64::from)))
 }
 
 /// As [`map_floats_with`], without parameters.
@@ -94,25 +96,26 @@ pub(super) fn map_floats(
     double: fn(f64) -> f64,
 ) -> Result<Vec<Tensor>> {
     #[inline(always)]
-    fn each((piece, f): (&mut [f32], impl Fn(f32) -> f32)) {
+    fn apply((piece, f): (&mut [f32], impl Fn(f32) -> f32)) {
         for x in piece {
             *x = f(*x);
         }
     }
     map_float_pieces(
         call,
-        &|piece| vectorised_with(each, (piece, single)),
+        &|piece| vectorised_with(apply, (piece, single)),
         &double,
     )
 }
 
+/// Maps the first input: `single` processes pieces of f32, and `double` individual f64 elements.
 fn map_float_pieces(
     call: &mut Call<'_>,
     single: &dyn Fn(&mut [f32]),
     double: &dyn Fn(f64) -> f64,
 ) -> Result<Vec<Tensor>> {
     call.run_widened(|call| match take_input(call)? {
-        (dims, Data::F32(elements)) => change_pieces(dims, elements, single),
+        (dims, Data::F32(elements)) => map_pieces(dims, elements, single),
         (dims, Data::F64(elements)) => map_elements(dims, elements, double),
         (_, other) => Err(unsupported_type(other.dtype())),
     })

@@ -13,12 +13,13 @@ pub(super) const OPERATORS: &[Operator] = &[
     operator("Tile", tile).types(ANY).inputs(2, 2),
 ];
 
+/// Broadcasts the first input against the shape in the second input.
 fn expand(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let wanted = call.short_list(1)?.elements::<i64>()?.iter();
-    let wanted = wanted.map(|length| to_usize(*length));
-    let wanted = wanted.collect::<Result<Vec<_>>>()?;
+    let shape = call.short_list(1)?.elements::<i64>()?.iter();
+    let shape = shape.map(|length| to_usize(*length));
+    let shape = shape.collect::<Result<Vec<_>>>()?;
     let input = call.input(0)?;
-    let dims = broadcast(input.dims(), &wanted)?;
+    let dims = broadcast(input.dims(), &shape)?;
     if dims == input.dims() {
         call.reserve_output(&dims, input.dtype())?;
         return Ok(vec![call.take(0)?]);
@@ -32,16 +33,16 @@ fn tile(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let repeats: &[i64] = call.short_list(1)?.elements()?;
     if repeats.len() != input.rank() {
         return Err(trap(format!(
-            "repeats {repeats:?} do not fit an input of {:?}",
+            "repeats {repeats:?} must have one value per axis of input shape {:?}",
             input.dims()
         )));
     }
     // Each axis becomes two: one of stride 0 for the repeats, and the original one.
-    let (mut pairs, mut steps, mut dims) = (Vec::new(), Vec::new(), Vec::new());
-    let own = input.dims().iter().zip(strides(input.dims()));
-    for ((length, stride), repeats) in own.zip(repeats) {
+    let (mut split_dims, mut steps, mut dims) = (Vec::new(), Vec::new(), Vec::new());
+    let axes = input.dims().iter().zip(strides(input.dims()));
+    for ((length, stride), repeats) in axes.zip(repeats) {
         let repeats = to_usize(*repeats)?;
-        pairs.extend([repeats, *length]);
+        split_dims.extend([repeats, *length]);
         steps.extend([0, stride]);
         dims.push(repeats.saturating_mul(*length));
     }
@@ -50,7 +51,7 @@ fn tile(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         return Ok(vec![call.take(0)?]);
     }
     Ok(vec![
-        view::copy_strided(call, input, &pairs, 0, &steps)?.reshaped(dims)?,
+        view::copy_strided(call, input, &split_dims, 0, &steps)?.reshaped(dims)?,
     ])
 }
 
@@ -59,7 +60,7 @@ mod tests {
     use crate::testing::{node, tensor};
     use crate::{ErrorKind, Tensor};
 
-    /// The dimensions or the kind of error.
+    /// Runs `operator` and returns the dimensions of its output or the kind of its error.
     fn run(operator: &str, input: Tensor, lengths: &[i64]) -> Result<Vec<usize>, ErrorKind> {
         let lengths = tensor(&[lengths.len()], lengths);
         let outputs = node(operator).run(vec![Some(input), Some(lengths)]);

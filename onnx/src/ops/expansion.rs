@@ -1,16 +1,19 @@
-//! Builds the nodes by which an operator is replaced when a model is loaded.
+//! Builder for operators that are defined in terms of other operators, such as those in `fused`.
+//! When a model is loaded, such a node is replaced by the ONNX function that [`Expansion`] builds.
+//! `int`, `float` and `text` construct attributes for the new nodes.
 
 use crate::operator::{MICROSOFT_OPSETS, OPSETS};
 use crate::proto;
 
-/// The nodes that replace a node, in the order in which they run.
+/// The body of the function under construction: its nodes in execution order.
 #[derive(Default)]
 pub(super) struct Expansion {
     nodes: Vec<proto::Node>,
 }
 
 impl Expansion {
-    /// Adds a node of the default domain. Names are separated by spaces; `_` marks an omitted input or output.
+    /// Adds a node of the default domain. `inputs` and `outputs` are value names separated by
+    /// spaces; `_` marks an omitted input or output.
     pub(super) fn add(
         &mut self,
         operator: &str,
@@ -43,9 +46,9 @@ impl Expansion {
 
     /// Adds a scalar constant `name`, cast to the element type of the value `like`.
     pub(super) fn add_number(&mut self, value: f32, like: &str, name: &str) {
-        let single = format!("{name}_f32");
-        self.add("Constant", "", &single, &[float("value_float", value)]);
-        self.add("CastLike", &format!("{single} {like}"), name, &[]);
+        let f32_name = format!("{name}_f32");
+        self.add("Constant", "", &f32_name, &[float("value_float", value)]);
+        self.add("CastLike", &format!("{f32_name} {like}"), name, &[]);
     }
 
     /// Adds a constant `name` that is a list of i64.
@@ -53,14 +56,16 @@ impl Expansion {
         self.add("Constant", "", name, &[ints("value_ints", values)]);
     }
 
-    /// Builds the function that replaces `node`. `inputs` and `outputs` name the node's inputs and outputs by position.
+    /// Builds the function that replaces `node`. `inputs` and `outputs` name the node's inputs and
+    /// outputs by position. An input that `node` omits is also omitted wherever the body names it.
     pub(super) fn replacing(
         self,
         node: &proto::Node,
         inputs: &str,
         outputs: &str,
     ) -> proto::Function {
-        let known = node.attribute.iter();
+        // Inlining rejects a node with an attribute that the function does not declare.
+        let attributes = node.attribute.iter();
         let imports = [("", OPSETS.1), ("com.microsoft", MICROSOFT_OPSETS.1)];
         let imports = imports.map(|(domain, version)| proto::OperatorSet {
             domain: domain.to_owned(),
@@ -69,7 +74,7 @@ impl Expansion {
         proto::Function {
             input: names(inputs),
             output: names(outputs),
-            attribute: known.map(|attribute| attribute.name.clone()).collect(),
+            attribute: attributes.map(|attribute| attribute.name.clone()).collect(),
             node: self.nodes,
             opset_import: imports.into(),
             ..Default::default()
@@ -77,6 +82,7 @@ impl Expansion {
     }
 }
 
+/// Splits a list of value names. `_` becomes the empty name, which ONNX uses for an omitted value.
 fn names(names: &str) -> Vec<String> {
     let names = names.split_whitespace();
     let name = |name: &str| String::from(if name == "_" { "" } else { name });

@@ -1,5 +1,10 @@
-//! Fused operators that onnxruntime's optimiser emits. Each is expanded into simpler operators at load time. In the
-//! names of values, `_step` is a quantisation scale and `_zero` a zero point.
+//! Fused operators that onnxruntime's optimiser emits. Each is expanded into simpler operators at
+//! load time.
+//!
+//! The functions here build the replacement with [`Expansion`]: `add(operator, inputs, outputs, …)`
+//! appends a node, and `replacing` names the original node's inputs and outputs by position. Value
+//! names are separated by spaces. The suffix `_bytes` marks a quantised tensor, `_step` its scale
+//! and `_zero` its zero point.
 
 use super::expansion::{Expansion, float, has_input, has_output, int, text};
 use crate::attributes::Attributes;
@@ -30,15 +35,17 @@ pub(super) const OPERATORS: &[Operator] = &[
         .inputs(18, 18)
         .outputs(2)
         .attributes(&[EPSILON]),
-    expanded("FusedMatMul", product).inputs(2, 2).attributes(&[
-        attribute("alpha", Kind::Float),
-        attribute("transA", Kind::Int),
-        attribute("transB", Kind::Int),
-        attribute("transBatchA", Kind::Int),
-        attribute("transBatchB", Kind::Int),
-    ]),
+    expanded("FusedMatMul", fused_matmul)
+        .inputs(2, 2)
+        .attributes(&[
+            attribute("alpha", Kind::Float),
+            attribute("transA", Kind::Int),
+            attribute("transB", Kind::Int),
+            attribute("transBatchA", Kind::Int),
+            attribute("transBatchB", Kind::Int),
+        ]),
     expanded("FusedGemm", |node, attributes| {
-        activated(node, attributes, "Gemm", "a b c")
+        with_activation(node, attributes, "Gemm", "a b c")
     })
     .inputs(2, 3)
     .attributes(&[
@@ -51,7 +58,7 @@ pub(super) const OPERATORS: &[Operator] = &[
         attribute("transB", Kind::Int),
     ]),
     expanded("FusedConv", |node, attributes| {
-        activated(node, attributes, "Conv", "x w b z")
+        with_activation(node, attributes, "Conv", "x w b z")
     })
     .inputs(2, 4)
     .attributes(&[
@@ -87,17 +94,19 @@ pub(super) const OPERATORS: &[Operator] = &[
 
 const ACTIVATION: AttributeSpec = attribute("activation", Kind::String);
 
+/// `Gelu(x + bias)`, where the bias is optional.
 fn gelu(node: &proto::Node, approximate: &str) -> proto::Function {
     let mut body = Expansion::default();
-    let mut from = "x";
+    let mut last_value = "x";
     if has_input(node, 1) {
         body.add("Add", "x bias", "sum", &[]);
-        from = "sum";
+        last_value = "sum";
     }
-    body.add("Gelu", from, "y", &[text("approximate", approximate)]);
+    body.add("Gelu", last_value, "y", &[text("approximate", approximate)]);
     body.replacing(node, "x bias", "y")
 }
 
+/// `x · sigmoid(alpha · x)`.
 fn quick_gelu(node: &proto::Node, attributes: &Attributes) -> Result<proto::Function> {
     let mut body = Expansion::default();
     let alpha = float("alpha", attributes.float("alpha").unwrap_or(1.702));
@@ -105,18 +114,19 @@ fn quick_gelu(node: &proto::Node, attributes: &Attributes) -> Result<proto::Func
     Ok(body.replacing(node, "x", "y"))
 }
 
-/// Normalises `x + skip + bias`, where the bias is optional. The sum is an output, too.
+/// Normalises `x + skip + bias`, where the bias is optional. The sum is an output, too. `scale` and
+/// `shift` are onnxruntime's inputs `gamma` and `beta`.
 fn skip_normalization(node: &proto::Node, attributes: &Attributes) -> Result<proto::Function> {
     if has_output(node, 1) || has_output(node, 2) {
-        return Err(unsupported("an output of the mean or deviation"));
+        return Err(unsupported("the mean or inv_std_var output"));
     }
     let simplified = node.op_type == "SkipSimplifiedLayerNormalization";
-    let (normalization, inputs, bias) = match simplified {
+    let (normalization, inputs, bias_position) = match simplified {
         true => ("RMSNormalization", "x skip scale bias", 3),
         false => ("LayerNormalization", "x skip scale shift bias", 4),
     };
     let mut body = Expansion::default();
-    if has_input(node, bias) {
+    if has_input(node, bias_position) {
         body.add("Add", "x skip", "unbiased", &[]);
         body.add("Add", "unbiased bias", "sum", &[]);
     } else {
@@ -131,19 +141,24 @@ fn skip_normalization(node: &proto::Node, attributes: &Attributes) -> Result<pro
     Ok(body.replacing(node, inputs, "y mean deviation sum"))
 }
 
+/// Returns the node's `epsilon` attribute, or onnxruntime's default for it.
 fn epsilon(attributes: &Attributes) -> proto::Attribute {
     float("epsilon", attributes.float("epsilon").unwrap_or(1e-12))
 }
 
-/// The normalised sum of word, position and segment embeddings, and the number of unmasked tokens per sequence.
+/// Computes the normalised sum of word, position and segment embeddings, and the number of unmasked
+/// tokens per sequence. The values `of_*` are the rows gathered from each embedding table.
+///
+/// The optional inputs are 1 `segments`, 7 `mask` and, unless the tables are quantised,
+/// 8 `positions`, which defaults to 0, 1, 2 and so on. The attribute `mask_index_type` is ignored.
 fn embedding(node: &proto::Node, attributes: &Attributes) -> Result<proto::Function> {
     let quantised = node.op_type == "QEmbedLayerNormalization";
     // With quantised tables, gather first, so that only the selected rows are dequantised.
-    let read = |name: &str| match quantised {
+    let gathered_name = |name: &str| match quantised {
         true => format!("{name}_bytes"),
         false => name.to_owned(),
     };
-    let (of_words, of_positions) = (read("of_words"), read("of_positions"));
+    let (of_words, of_positions) = (gathered_name("of_words"), gathered_name("of_positions"));
     let mut body = Expansion::default();
     body.add("Gather", "word_vectors words", &of_words, &[]);
     if !quantised && has_input(node, 8) {
@@ -155,7 +170,7 @@ fn embedding(node: &proto::Node, attributes: &Attributes) -> Result<proto::Funct
     }
     let has_segments = has_input(node, 1);
     if has_segments {
-        let of_segments = read("of_segments");
+        let of_segments = gathered_name("of_segments");
         body.add("Gather", "segment_vectors segments", &of_segments, &[]);
     }
     if quantised {
@@ -181,16 +196,16 @@ fn embedding(node: &proto::Node, attributes: &Attributes) -> Result<proto::Funct
     if has_output(node, 1) {
         let mut mask = "mask";
         if !has_input(node, 7) {
-            // Without a mask, onnxruntime returns counts of 0.
+            // Without a mask, onnxruntime returns counts of 0; `words - words` is all zeros.
             mask = "nothing";
             body.add("Sub", "words words", mask, &[]);
         }
-        let (mask, flat) = (format!("{mask} axis"), int("keepdims", 0));
+        let (inputs, drop_axis) = (format!("{mask} axis"), int("keepdims", 0));
         body.add_ints(&[1], "axis");
-        body.add("ReduceSum", &mask, "count", &[flat]);
+        body.add("ReduceSum", &inputs, "count", &[drop_axis]);
     }
     let tables = "words segments word_vectors position_vectors segment_vectors";
-    let others = match quantised {
+    let other_inputs = match quantised {
         true => concat!(
             "scale_bytes shift_bytes mask ",
             "of_words_step of_positions_step of_segments_step scale_step shift_step ",
@@ -198,25 +213,25 @@ fn embedding(node: &proto::Node, attributes: &Attributes) -> Result<proto::Funct
         ),
         false => "scale shift mask positions",
     };
-    Ok(body.replacing(node, &format!("{tables} {others}"), "y count sum"))
+    Ok(body.replacing(node, &format!("{tables} {other_inputs}"), "y count sum"))
 }
 
 /// `alpha · A · B`, where `transA` and `transB` transpose the last two axes of an operand.
-fn product(node: &proto::Node, attributes: &Attributes) -> Result<proto::Function> {
-    let set = |name: &str| attributes.int(name).is_some_and(|flag| flag != 0);
-    if set("transBatchA") || set("transBatchB") {
+fn fused_matmul(node: &proto::Node, attributes: &Attributes) -> Result<proto::Function> {
+    let is_set = |name: &str| attributes.int(name).is_some_and(|flag| flag != 0);
+    if is_set("transBatchA") || is_set("transBatchB") {
         return Err(unsupported("transBatchA or transBatchB"));
     }
     let mut body = Expansion::default();
-    let mut side = |flag: &str, name: &str, exchanged: &str| {
-        if !set(flag) {
+    let mut operand = |flag: &str, name: &str, transposed: &str| {
+        if !is_set(flag) {
             return name.to_owned();
         }
         let equation = text("equation", "...ij->...ji");
-        body.add("Einsum", name, exchanged, &[equation]);
-        exchanged.to_owned()
+        body.add("Einsum", name, transposed, &[equation]);
+        transposed.to_owned()
     };
-    let (left, right) = (side("transA", "a", "a_t"), side("transB", "b", "b_t"));
+    let (left, right) = (operand("transA", "a", "a_t"), operand("transB", "b", "b_t"));
     body.add("MatMul", &format!("{left} {right}"), "product", &[]);
     body.add_number(attributes.float("alpha").unwrap_or(1.0), "a", "alpha");
     body.add("Mul", "product alpha", "y", &[]);
@@ -224,49 +239,51 @@ fn product(node: &proto::Node, attributes: &Attributes) -> Result<proto::Functio
 }
 
 /// `activation(Gemm(a, b, c))` or `activation(Conv(x, w, b) + z)`, where `z` is optional.
-fn activated(
+fn with_activation(
     node: &proto::Node,
     attributes: &Attributes,
     operator: &str,
     inputs: &str,
 ) -> Result<proto::Function> {
     let mut body = Expansion::default();
-    let own = node.attribute.iter();
-    let own: Vec<_> = own
+    let forwarded = node.attribute.iter();
+    let forwarded: Vec<_> = forwarded
         .filter(|attribute| !attribute.name.starts_with("activation"))
         .cloned()
         .collect();
+    // `z` is added afterwards, so it is not an input of `operator`.
     let (operands, _) = inputs.split_once(" z").unwrap_or((inputs, ""));
-    body.add(operator, operands, "result", &own);
-    let mut from = "result";
+    body.add(operator, operands, "result", &forwarded);
+    let mut last_value = "result";
     if has_input(node, 3) {
         body.add("Add", "result z", "sum", &[]);
-        from = "sum";
+        last_value = "sum";
     }
     let parameters = attributes.float_list("activation_params").unwrap_or(&[]);
+    // `FusedConv` lists the parameters in `activation_params`; `FusedGemm` has named attributes.
     let parameter = |at: usize, name: &str| {
         let value = parameters.get(at).copied().or(attributes.float(name));
         value.ok_or_else(|| unsupported("an activation without its parameters"))
     };
     let (alpha, beta) = ("activation_alpha", "activation_beta");
     match attributes.text("activation").unwrap_or("") {
-        "" => body.add("Identity", from, "y", &[]),
-        plain @ ("Relu" | "Sigmoid" | "Tanh") => body.add(plain, from, "y", &[]),
+        "" => body.add("Identity", last_value, "y", &[]),
+        name @ ("Relu" | "Sigmoid" | "Tanh") => body.add(name, last_value, "y", &[]),
         "LeakyRelu" => {
             let alpha = float("alpha", parameter(0, alpha)?);
-            body.add("LeakyRelu", from, "y", &[alpha]);
+            body.add("LeakyRelu", last_value, "y", &[alpha]);
         }
         "HardSigmoid" => {
             let parameters = [
                 float("alpha", parameter(0, alpha)?),
                 float("beta", parameter(1, beta)?),
             ];
-            body.add("HardSigmoid", from, "y", &parameters);
+            body.add("HardSigmoid", last_value, "y", &parameters);
         }
         "Clip" => {
-            body.add_number(parameter(0, alpha)?, from, "low");
-            body.add_number(parameter(1, beta)?, from, "high");
-            body.add("Clip", &format!("{from} low high"), "y", &[]);
+            body.add_number(parameter(0, alpha)?, last_value, "low");
+            body.add_number(parameter(1, beta)?, last_value, "high");
+            body.add("Clip", &format!("{last_value} low high"), "y", &[]);
         }
         other => return Err(unsupported(format!("the activation {other:?}"))),
     }
@@ -279,51 +296,54 @@ fn activated(
 /// `QAttention` has no such input.
 fn attention(node: &proto::Node, attributes: &Attributes) -> Result<proto::Function> {
     let mut body = Expansion::default();
-    let mut from = "product";
-    let (names, past) = if node.op_type == "QAttention" {
-        let sides = "x weights x_step weight_step x_zero weight_zero bias";
-        body.add_microsoft("MatMulIntegerToFloat", sides, from, &[]);
+    let mut last_value = "product";
+    let (names, past_position) = if node.op_type == "QAttention" {
+        let operands = "x weights x_step weight_step x_zero weight_zero bias";
+        body.add_microsoft("MatMulIntegerToFloat", operands, last_value, &[]);
         let names = "x weights bias x_step weight_step mask x_zero weight_zero past scores";
         (names, 8)
     } else {
-        body.add("MatMul", "x weights", from, &[]);
+        body.add("MatMul", "x weights", last_value, &[]);
         if has_input(node, 2) {
             body.add("Add", "product bias", "joined", &[]);
-            from = "joined";
+            last_value = "joined";
         }
         ("x weights bias mask past scores", 4)
     };
-    let (parts, last) = ("query key value", int("axis", -1));
+    let (parts, last_axis) = ("query key value", int("axis", -1));
     match attributes.int_list("qkv_hidden_sizes") {
         Some(sizes) if !sizes.is_empty() => {
             body.add_ints(sizes, "sizes");
-            body.add("Split", &format!("{from} sizes"), parts, &[last]);
+            body.add("Split", &format!("{last_value} sizes"), parts, &[last_axis]);
         }
-        _ => body.add("Split", from, parts, &[last, int("num_outputs", 3)]),
+        _ => {
+            let split_in_three = [last_axis, int("num_outputs", 3)];
+            body.add("Split", last_value, parts, &split_in_three);
+        }
     }
     let mut inputs = "query key value _ mask scores".to_owned();
-    if has_input(node, past) {
+    if has_input(node, past_position) {
         // `past` is `[2, batch, heads, length, size]`: keys, then values.
-        let halves = [int("axis", 0), int("num_outputs", 2)];
-        body.add("Split", "past", "past_keys past_values", &halves);
+        let split_in_two = [int("axis", 0), int("num_outputs", 2)];
+        body.add("Split", "past", "past_keys past_values", &split_in_two);
         body.add_ints(&[0], "first");
         body.add("Squeeze", "past_keys first", "past_key", &[]);
         body.add("Squeeze", "past_values first", "past_value", &[]);
         inputs += " past_key past_value";
     }
-    let own = node.attribute.iter();
-    let own: Vec<_> = own
+    let forwarded = node.attribute.iter();
+    let forwarded: Vec<_> = forwarded
         .filter(|attribute| attribute.name != "qkv_hidden_sizes")
         .cloned()
         .collect();
-    let present = has_output(node, 1);
-    let outputs = if present {
+    let has_present = has_output(node, 1);
+    let outputs = if has_present {
         "y present_key present_value"
     } else {
         "y"
     };
-    body.add_microsoft("MultiHeadAttention", &inputs, outputs, &own);
-    if present {
+    body.add_microsoft("MultiHeadAttention", &inputs, outputs, &forwarded);
+    if has_present {
         body.add_ints(&[0], "front");
         body.add("Unsqueeze", "present_key front", "keys", &[]);
         body.add("Unsqueeze", "present_value front", "values", &[]);

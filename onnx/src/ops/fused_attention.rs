@@ -1,9 +1,10 @@
 //! The attention operators that onnxruntime's optimiser and model builder emit: `MultiHeadAttention`, and
 //! `GroupQueryAttention` for decoders, which can apply rotary position embeddings and appends to a KV cache.
+//! Both prepare their inputs and then call [`attend`].
 
 use std::ops::Range;
 
-use super::attention::{Attention, attend, cached};
+use super::attention::{Attention, append_to_cache, attend};
 use super::heads::{Heads, appended, count};
 use super::rotary::Angles;
 use super::view::copy_strided;
@@ -62,16 +63,19 @@ pub(super) fn scale(call: &Call<'_>) -> Option<f32> {
     call.float("scale").filter(|scale| *scale != 0.0)
 }
 
+/// Inputs: 0 query, 1 key, 2 value, 3 bias, 4 `key_padding_mask`, 5 attention bias, 6 past key,
+/// 7 past value. Outputs: 0 result, 1 present key, 2 present value.
 fn multi_head(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let heads = heads_of(call, "num_heads")?;
     add_biases(call)?;
-    let (key, present_key) = cached(call, [1, 6, 1], Some(heads))?;
-    let (value, present_value) = cached(call, [2, 7, 2], Some(heads))?;
-    let past = call.optional(6).map_or(0, |past| past.dims()[2]);
+    // Each array holds the positions of the new input, the past input and the present output.
+    let (key, present_key) = append_to_cache(call, [1, 6, 1], Some(heads))?;
+    let (value, present_value) = append_to_cache(call, [2, 7, 2], Some(heads))?;
+    let past_length = call.optional(6).map_or(0, |past| past.dims()[2]);
     let (keys, causal) = (key.dims[2], call.flag("unidirectional", false));
     let mut masks: Vec<Tensor> = call.optional(5).cloned().into_iter().collect();
     if call.optional(4).is_some() {
-        masks.push(padding(call, keys)?);
+        masks.push(padding_mask(call, keys)?);
     }
     let attention = Attention {
         query: Heads::new(call.input(0)?, Some(heads))?,
@@ -80,13 +84,13 @@ fn multi_head(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         scale: scale(call),
         softcap: 0.0,
         masks,
-        masked: keys,
-        visible: &|_, query| match causal {
-            true => 0..keys.min(past + query + 1),
+        mask_length: keys,
+        visible: &|_, query_index| match causal {
+            true => 0..keys.min(past_length + query_index + 1),
             false => 0..keys,
         },
         joined: true,
-        kept: None,
+        scores_mode: None,
     };
     let (output, _) = attend(call, attention)?;
     Ok(vec![output, present_key, present_value])
@@ -101,7 +105,9 @@ fn add_biases(call: &mut Call<'_>) -> Result<()> {
     for at in 0..3 {
         let input = call.take(at)?;
         let &[_, _, width] = input.dims() else {
-            return Err(unsupported("a bias with separate heads"));
+            return Err(unsupported(
+                "a bias with a query, key or value not of rank 3",
+            ));
         };
         call.charge(input.len(), BIAS_MILLIFUEL)?;
         call.reserve_scratch(input.len(), input.dtype())?;
@@ -124,72 +130,77 @@ fn add_biases(call: &mut Call<'_>) -> Result<()> {
 
 /// Converts `key_padding_mask` to an additive mask `[batch, 1, 1, keys]`. The input is either `[batch, keys]`, positive
 /// for valid keys, or `[batch]`, the number of valid keys in each sequence.
-fn padding(call: &Call<'_>, keys: usize) -> Result<Tensor> {
-    let (given, dims) = (call.input(4)?.len(), call.input(4)?.dims());
+fn padding_mask(call: &Call<'_>, keys: usize) -> Result<Tensor> {
+    let (mask_elements, dims) = (call.input(4)?.len(), call.input(4)?.dims());
     let batch = dims.first().copied().unwrap_or(0);
     let elements = batch.saturating_mul(keys);
     // Charged separately: with no queries there are no scores whose price would cover this work.
-    call.charge(elements.max(given), MASK_MILLIFUEL)?;
+    call.charge(elements.max(mask_elements), MASK_MILLIFUEL)?;
     call.reserve_scratch(elements, Dtype::F32)?;
-    let given = call.ints(4)?;
-    let out = call.float("mask_filter_value").unwrap_or(-10_000.0);
-    let number = |seen: bool| if seen { 0.0 } else { out };
-    let mut numbers: Vec<f32> = Vec::with_capacity(elements);
+    let mask = call.ints(4)?;
+    let filter_value = call.float("mask_filter_value").unwrap_or(-10_000.0);
+    let offset = |valid: bool| if valid { 0.0 } else { filter_value };
+    let mut offsets: Vec<f32> = Vec::with_capacity(elements);
     match *dims {
         [_] => {
-            for count in &given {
-                numbers.extend((0_i64..).take(keys).map(|at| number(at < *count)));
+            for count in &mask {
+                offsets.extend((0_i64..).take(keys).map(|at| offset(at < *count)));
             }
         }
         [_, length] if length == keys => {
-            numbers.extend(given.iter().map(|seen| number(*seen > 0)));
+            offsets.extend(mask.iter().map(|valid| offset(*valid > 0)));
         }
-        _ => return Err(unsupported(format!("a key_padding_mask of {dims:?}"))),
+        _ => return Err(unsupported(format!("key_padding_mask shape {dims:?}"))),
     }
-    Tensor::new([batch, 1, 1, keys], numbers)
+    Tensor::new([batch, 1, 1, keys], offsets)
 }
 
+/// Inputs: 0 query, 1 key, 2 value, 3 past key, 4 past value, 5 `seqlens_k`, 6 total sequence
+/// length, 7 cosines, 8 sines, 9 `position_ids`, 10 attention bias. If the key is omitted, input 0
+/// holds the query, key and value heads one after another.
 fn group_query(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let [heads, of_keys] = [
+    let [heads, kv_heads] = [
         heads_of(call, "num_heads")?,
         heads_of(call, "kv_num_heads")?,
     ];
     if call.optional(9).is_some() {
         return Err(unsupported("position_ids"));
     }
-    let all = heads + 2 * of_keys;
+    let total_heads = heads + 2 * kv_heads;
     let (mut query, mut key, value) = if call.optional(1).is_some() {
         (
-            part(call, 0, heads, 0..heads)?,
-            part(call, 1, of_keys, 0..of_keys)?,
-            part(call, 2, of_keys, 0..of_keys)?,
+            copy_heads(call, 0, heads, 0..heads)?,
+            copy_heads(call, 1, kv_heads, 0..kv_heads)?,
+            copy_heads(call, 2, kv_heads, 0..kv_heads)?,
         )
     } else {
         (
-            part(call, 0, all, 0..heads)?,
-            part(call, 0, all, heads..heads + of_keys)?,
-            part(call, 0, all, heads + of_keys..all)?,
+            copy_heads(call, 0, total_heads, 0..heads)?,
+            copy_heads(call, 0, total_heads, heads..heads + kv_heads)?,
+            copy_heads(call, 0, total_heads, heads + kv_heads..total_heads)?,
         )
     };
-    let used = lengths(call, [&query, &key, &value])?;
-    let total = call.scalar::<i32>(6)?;
+    let past_lengths = cached_lengths(call, [&query, &key, &value])?;
+    let total_length = call.scalar::<i32>(6)?;
     if call.flag("do_rotary", false) {
         let angles = Angles {
             cosines: call.input(7)?,
             sines: call.input(8)?,
             interleaved: call.flag("rotary_interleaved", false),
         };
-        let position = |batch: usize, at: usize| Ok(used[batch] + at);
+        let position = |batch: usize, at: usize| Ok(past_lengths[batch] + at);
         query = angles.rotated(call, query, None, position)?;
         key = angles.rotated(call, key, None, position)?;
     }
-    let before = call
+    let past_capacity = call
         .optional(3)
         .map_or(0, |past| past.dims().get(2).copied().unwrap_or(0));
-    let length = to_usize(total.into())?.max(before);
+    // `past` may be a preallocated buffer that is only partly used; `present` then keeps its size.
+    let length = to_usize(total_length.into())?.max(past_capacity);
     let [present_key, present_value] = [(3, key), (4, value)].map(|(past, new)| {
         let new = Heads::new(&new, None)?;
-        appended(call, call.optional(past), &new, |batch| used[batch], length)
+        let past_length = |batch: usize| past_lengths[batch];
+        appended(call, call.optional(past), &new, past_length, length)
     });
     let (present_key, present_value) = (present_key?, present_value?);
     // The sliding window: how many of the latest keys a query can see, including the one at its own position.
@@ -202,52 +213,58 @@ fn group_query(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         scale: scale(call),
         softcap: call.float("softcap").unwrap_or(0.0),
         masks: call.optional(10).cloned().into_iter().collect(),
-        masked: length,
-        visible: &|batch, query| {
-            // Clamp to `length`, because `appended` does not validate `used` if the cache has no elements.
-            let end = length.min(used[batch] + query + 1);
+        mask_length: length,
+        visible: &|batch, query_index| {
+            // Clamp to `length`: `appended` does not validate `past_lengths` for an empty cache.
+            let end = length.min(past_lengths[batch] + query_index + 1);
             end.saturating_sub(window)..end
         },
         joined: true,
-        kept: None,
+        scores_mode: None,
     };
     let (output, _) = attend(call, attention)?;
     Ok(vec![output, present_key, present_value])
 }
 
-/// Copies a range of heads from an input `[batch, length, all · size]` to `[batch, heads, length, size]`.
-fn part(call: &Call<'_>, input: usize, all: usize, heads: Range<usize>) -> Result<Tensor> {
+/// Copies a range of heads from an input `[batch, length, total_heads · size]` to
+/// `[batch, heads, length, size]`.
+fn copy_heads(
+    call: &Call<'_>,
+    input: usize,
+    total_heads: usize,
+    heads: Range<usize>,
+) -> Result<Tensor> {
     let input = call.input(input)?;
     if input.rank() != 3 {
         return Err(trap(format!(
-            "an input of {:?} does not join heads",
+            "query, key and value must have rank 3, got shape {:?}",
             input.dims()
         )));
     }
-    let Heads { dims, steps, .. } = Heads::new(input, Some(all))?;
+    let Heads { dims, steps, .. } = Heads::new(input, Some(total_heads))?;
     let [batch, _, length, size] = dims;
     let dims = [batch, heads.len(), length, size];
     copy_strided(call, input, &dims, heads.start * size, &steps)
 }
 
-/// The number of cached keys of each sequence: `seqlens_k + 1` minus the number of new tokens. `new` holds the query,
-/// key and value as [`part`] returns them.
-fn lengths(call: &Call<'_>, new: [&Tensor; 3]) -> Result<Vec<usize>> {
+/// Returns the number of cached keys of each sequence. `seqlens_k` is the length of each sequence
+/// minus 1, including the new tokens. `new` holds the query, key and value from [`copy_heads`].
+fn cached_lengths(call: &Call<'_>, new: [&Tensor; 3]) -> Result<Vec<usize>> {
     call.charge(call.input(5)?.len(), LENGTH_MILLIFUEL)?;
-    let (last, total) = (call.ints(5)?, call.scalar::<i32>(6)?);
-    if new.iter().any(|new| new.dims()[0] != last.len()) {
+    let (seqlens, total) = (call.ints(5)?, call.scalar::<i32>(6)?);
+    if new.iter().any(|new| new.dims()[0] != seqlens.len()) {
         return Err(trap(
-            "query, key, value and seqlens_k do not have the same batches",
+            "query, key, value and seqlens_k must have the same batch size",
         ));
     }
     let added = to_i64(new[0].dims()[2])?;
     // If all tokens are new (the prompt), the cache is empty. `seqlens_k` may then be smaller because of padding.
-    let before = |last: &i64| match added == i64::from(total) {
+    let cached_length = |seqlen: &i64| match added == i64::from(total) {
         true => Ok(0),
-        false => to_usize(last.saturating_add(1).saturating_sub(added)),
+        false => to_usize(seqlen.saturating_add(1).saturating_sub(added)),
     };
-    call.reserve_scratch(last.len(), Dtype::I64)?;
-    collect_exact(last.iter().map(before))
+    call.reserve_scratch(seqlens.len(), Dtype::I64)?;
+    collect_exact(seqlens.iter().map(cached_length))
 }
 
 #[cfg(test)]
@@ -256,11 +273,12 @@ mod tests {
     use crate::error::{ErrorKind, Result};
     use crate::testing::{node, tensor};
 
-    /// Runs one token with the batch sizes `[query, key]`, a head size of `size`, and `last` as `seqlens_k`.
-    fn grouped(batches: [usize; 2], size: usize, last: i32) -> Result<Vec<Tensor>> {
+    /// Runs one token with the batch sizes `[query, key]`, a head size of `size`, and `seqlen` as
+    /// `seqlens_k`.
+    fn grouped(batches: [usize; 2], size: usize, seqlen: i32) -> Result<Vec<Tensor>> {
         let new = |batch: usize| Some(tensor(&[batch, 1, size], vec![1.0_f32; batch * size]));
         let [query, key] = batches.map(new);
-        let lengths = tensor(&[batches[0]], vec![last; batches[0]]);
+        let lengths = tensor(&[batches[0]], vec![seqlen; batches[0]]);
         let total = tensor(&[1], [2_i32]);
         let case = node("GroupQueryAttention").domain("com.microsoft");
         let case = case.int("num_heads", 1).int("kv_num_heads", 1);
@@ -279,16 +297,16 @@ mod tests {
     #[test]
     fn keys_and_lengths_must_fit_the_query() {
         assert!(grouped([1, 1], 1, 0).is_ok());
-        for (batches, last) in [([1, 2], 0), ([2, 1], 0), ([1, 1], 5)] {
-            let refused = grouped(batches, 1, last).unwrap_err();
-            assert_eq!(refused.kind, ErrorKind::Trap, "{batches:?} {last}");
+        for (batches, seqlen) in [([1, 2], 0), ([2, 1], 0), ([1, 1], 5)] {
+            let error = grouped(batches, 1, seqlen).unwrap_err();
+            assert_eq!(error.kind, ErrorKind::Trap, "{batches:?} {seqlen}");
         }
-        // Without elements, any length fits.
+        // With a head size of 0 the cache is empty, so `seqlens_k` is not checked against it.
         assert!(grouped([1, 1], 0, 5).unwrap()[0].is_empty());
     }
 
     #[test]
-    fn masks_are_paid_for_without_queries() {
+    fn masks_are_charged_even_without_queries() {
         let empty = |length: usize| Some(tensor(&[1, length, 0], Vec::<f32>::new()));
         let (keys, mask) = (empty(1 << 20), tensor(&[1], [1_i32]));
         let case = node("MultiHeadAttention").domain("com.microsoft");

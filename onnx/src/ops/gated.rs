@@ -27,11 +27,12 @@ fn gated(call: &mut Call<'_>, activation: OperatorFn) -> Result<Vec<Tensor>> {
     call.run_widened(|call| {
         let [gate, linear] = [call.input(0)?.dims(), call.input(1)?.dims()];
         if gate != linear {
-            return Err(trap(format!("{gate:?} and {linear:?} are not one shape")));
+            return Err(trap(format!("input shapes {gate:?} and {linear:?} differ")));
         }
         let linear = call.take(1)?;
         let gate = activation(call)?.swap_remove(0);
         call.inputs = vec![Some(gate), Some(linear)];
+        // With `None`, the product has the element type of its factors.
         combine(call, None, multiply)
     })
 }
@@ -43,21 +44,21 @@ mod tests {
     use crate::testing::{node, tensor};
 
     #[test]
-    fn gates_are_rounded_with_their_product() {
+    fn f16_is_rounded_once_after_the_product() {
         for (operator, gate, linear, expected) in
             [("SwiGLU", -3.8, 3.0, 0xb3fa), ("GeGLU", 1.5, 7.0, 0x48e6)]
         {
             let inputs = [gate, linear].map(|x| tensor(&[1], [f16::from_f32(x)]));
             let output = node(operator).output(&inputs);
-            let found = output.elements::<f16>().unwrap()[0];
-            assert_eq!(found.to_bits(), expected, "{operator}");
+            let actual = output.elements::<f16>().unwrap()[0];
+            assert_eq!(actual.to_bits(), expected, "{operator}");
         }
     }
 
     #[test]
     fn shapes_are_not_broadcast() {
         let inputs = [tensor(&[2], [1.0_f32; 2]), tensor(&[1], [1.0_f32])];
-        let ended = node("SwiGLU").run(inputs.map(Some).into());
-        assert_eq!(ended.unwrap_err().kind, ErrorKind::Trap);
+        let result = node("SwiGLU").run(inputs.map(Some).into());
+        assert_eq!(result.unwrap_err().kind, ErrorKind::Trap);
     }
 }

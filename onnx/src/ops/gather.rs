@@ -1,4 +1,4 @@
-//! Operators that copy elements by index.
+//! `Gather`, `GatherElements` and `GatherND`: operators that copy elements or slices by index.
 
 use crate::Tensor;
 use crate::call::{Call, to_usize};
@@ -42,7 +42,7 @@ pub(super) fn gather_slices(
     let mut dims = data.dims().to_vec();
     dims.splice(axis..=axis, indices.dims().iter().copied());
     if let [slice] = slices.as_slice() {
-        // A single slice is a strided view.
+        // A single slice can be copied as a strided view, without a table of offsets.
         let mut strides = strides(data.dims());
         let stride = strides[axis];
         strides.splice(axis..=axis, indices.dims().iter().map(|_| 0));
@@ -56,52 +56,54 @@ fn gather_elements(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let (data, indices) = (call.input(0)?, call.input(1)?);
     let axis = normalize_axis(call.int("axis").unwrap_or(0), data.rank())?;
     let offsets = index_offsets::offsets_along_axis(call, indices, data.dims(), axis)?;
-    Ok(vec![offset_tables::copy_blocks(
-        call,
-        data,
-        indices.dims(),
-        &[offsets],
-        1,
-    )?])
+    let block_len = 1;
+    let output = offset_tables::copy_blocks(call, data, indices.dims(), &[offsets], block_len)?;
+    Ok(vec![output])
 }
 
+/// Copies the slice that each tuple of indices addresses. The first `batch_dims` axes are shared
+/// by `data` and `indices`, and are not indexed.
 fn gather_nd(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let (data, indices) = (call.input(0)?, call.input(1)?);
-    let batch = to_usize(call.int("batch_dims").unwrap_or(0))?;
+    let batch_dims = to_usize(call.int("batch_dims").unwrap_or(0))?;
     let misfit = || {
         trap(format!(
-            "indices of {:?} do not fit data of {:?}",
+            "indices shape {:?} is incompatible with data shape {:?}",
             indices.dims(),
             data.dims()
         ))
     };
     // The last axis of `indices` holds tuples of indices.
-    let (width, tuples) = indices.dims().split_last().ok_or_else(misfit)?;
-    let end = batch.saturating_add(*width);
-    if *width == 0 || end > data.rank() || tuples.get(..batch) != data.dims().get(..batch) {
+    let (tuple_length, outer_dims) = indices.dims().split_last().ok_or_else(misfit)?;
+    let end = batch_dims.saturating_add(*tuple_length);
+    if *tuple_length == 0
+        || end > data.rank()
+        || outer_dims.get(..batch_dims) != data.dims().get(..batch_dims)
+    {
         return Err(misfit());
     }
     let strides = strides(data.dims());
-    let (own, steps) = (&data.dims()[batch..end], &strides[batch..end]);
-    let mut offsets = index_offsets::offsets_of_tuples(call, indices, own, steps)?;
-    let dims = [tuples, &data.dims()[end..]].concat();
+    let (indexed_dims, steps) = (&data.dims()[batch_dims..end], &strides[batch_dims..end]);
+    let mut offsets = index_offsets::offsets_of_tuples(call, indices, indexed_dims, steps)?;
+    let dims = [outer_dims, &data.dims()[end..]].concat();
     if dims.contains(&0) {
         return Ok(vec![view::empty(call, data, &dims)?]);
     }
-    let batches = volume(&dims[..batch])?;
-    let (tuples, elements) = (offsets.len() / batches, data.len() / batches);
-    for (batch, offsets) in offsets.chunks_exact_mut(tuples).enumerate() {
+    // The offsets are relative to their batch entry so far; add the start of that entry.
+    let batches = volume(&dims[..batch_dims])?;
+    let (tuples_per_batch, batch_stride) = (offsets.len() / batches, data.len() / batches);
+    for (index, offsets) in offsets.chunks_exact_mut(tuples_per_batch).enumerate() {
         for offset in offsets {
-            *offset += batch * elements;
+            *offset += index * batch_stride;
         }
     }
-    let block = volume(&dims[indices.rank() - 1..])?;
+    let block_len = volume(&dims[indices.rank() - 1..])?;
     Ok(vec![offset_tables::copy_blocks(
         call,
         data,
         &dims,
         &[offsets],
-        block,
+        block_len,
     )?])
 }
 
@@ -115,8 +117,8 @@ mod tests {
         for index in [3, -4, i64::MIN, i64::MAX] {
             for operator in ["Gather", "GatherElements", "GatherND"] {
                 let inputs = vec![Some(tensor(&[3], [0_u8; 3])), Some(tensor(&[1], [index]))];
-                let ended = node(operator).run(inputs).unwrap_err();
-                assert_eq!(ended.kind, ErrorKind::Trap, "{operator} {index}");
+                let error = node(operator).run(inputs).unwrap_err();
+                assert_eq!(error.kind, ErrorKind::Trap, "{operator} {index}");
             }
         }
     }
@@ -129,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn one_row_and_several_agree() {
+    fn single_index_path_matches_the_general_path() {
         let data = || tensor(&[2, 3, 2], (0..12).collect::<Vec<i32>>());
         for axis in 0..3 {
             let case = || node("Gather").int("axis", axis);
@@ -141,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_taken_from_an_empty_tensor() {
+    fn gathering_from_an_empty_tensor_gives_an_empty_result() {
         let empty = || Some(tensor::<f32>(&[5, 0], []));
         let indices = || Some(tensor(&[2, 1], [4_i64, -5]));
         let dims = |operator: &str| {

@@ -1,4 +1,5 @@
-//! Operators that generate a tensor from a shape or a few numbers.
+//! `ConstantOfShape`, `Range` and `OneHot`: operators that generate a tensor from a shape, bounds
+//! or class indices.
 
 use crate::call::{Call, to_usize};
 use crate::convert::Number;
@@ -9,7 +10,7 @@ use crate::shape::{Lines, normalize_axis};
 use crate::tensor::{Element, by_dtype, by_type};
 use crate::{Dtype, Tensor};
 
-const RANGE: Types = FLOATS.union(Types::of(&[Dtype::I16, Dtype::I32, Dtype::I64]));
+const RANGE_TYPES: Types = FLOATS.union(Types::of(&[Dtype::I16, Dtype::I32, Dtype::I64]));
 
 pub(super) const OPERATORS: &[Operator] = &[
     operator("ConstantOfShape", constant_of_shape)
@@ -18,7 +19,7 @@ pub(super) const OPERATORS: &[Operator] = &[
         .attributes(&[attribute("value", Kind::Tensor)]),
     operator("Range", range)
         .since(11)
-        .types(RANGE)
+        .types(RANGE_TYPES)
         .inputs(3, 3)
         // Ignored: floating-point ranges are always computed in f64.
         .attributes(&[attribute("stash_type", Kind::Int).since(27)])
@@ -42,18 +43,18 @@ fn constant_of_shape(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     by_type!(value.data(), [F32 F64 F16 BF16 I8 I16 I32 I64 U8 U16 U32 U64 Bool], value => {
         match value.as_slice() {
             [value] => Ok(vec![Tensor::new(dims, vec![*value; elements])?]),
-            more => Err(bad_model(format!("value must have one element, not {}", more.len()))),
+            other => Err(bad_model(format!("value must have one element, not {}", other.len()))),
         }
     })
 }
 
 fn range(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    by_dtype!(call.input(0)?.dtype(), numbers, T => sequence::<T>(call))
+    by_dtype!(call.input(0)?.dtype(), numbers, T => typed_range::<T>(call))
 }
 
-/// `start + i · delta` for all i for which that is before `limit`. Floating-point numbers are computed in 64
-/// bits and rounded once.
-fn sequence<T: Number>(call: &Call<'_>) -> Result<Vec<Tensor>> {
+/// Generates `start + i · delta` for i = 0, 1, … up to but excluding `limit`. Floating-point values
+/// are computed in f64 and rounded once.
+fn typed_range<T: Number>(call: &Call<'_>) -> Result<Vec<Tensor>> {
     let [start, limit, delta]: [T; 3] = [call.scalar(0)?, call.scalar(1)?, call.scalar(2)?];
     let steps = (limit.to_f64() - start.to_f64()) / delta.to_f64();
     if delta == T::default() || steps.is_nan() {
@@ -61,7 +62,7 @@ fn sequence<T: Number>(call: &Call<'_>) -> Result<Vec<Tensor>> {
     }
     let count = match T::IS_FLOAT {
         true => i64::from_f64(steps.ceil()),
-        false => whole_steps(start.to_i64(), limit.to_i64(), delta.to_i64()),
+        false => integer_steps(start.to_i64(), limit.to_i64(), delta.to_i64()),
     };
     let elements = call.reserve_output(&[to_usize(count.max(0))?], T::DTYPE)?;
     let element = |step: i64| match T::IS_FLOAT {
@@ -72,25 +73,27 @@ fn sequence<T: Number>(call: &Call<'_>) -> Result<Vec<Tensor>> {
     Ok(vec![Tensor::new([elements], out)?])
 }
 
-/// The number of steps needed to reach or pass `limit`.
-fn whole_steps(start: i64, limit: i64, delta: i64) -> i64 {
+/// `ceil((limit - start) / delta)`, computed without overflow. `delta` must not be 0.
+fn integer_steps(start: i64, limit: i64, delta: i64) -> i64 {
     let (span, delta) = (i128::from(limit) - i128::from(start), i128::from(delta));
     let (span, delta) = (span * delta.signum(), delta.abs());
     i64::try_from((span + delta - 1).div_euclid(delta)).unwrap_or(i64::MAX)
 }
 
+/// Inserts an axis of length `depth`, on which each index selects the position of the on value.
+/// A negative index counts from the end.
 fn one_hot(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let (indices, depth, values) = (call.input(0)?, call.input(1)?, call.input(2)?);
     let depth = by_type!(depth.data(), numbers, depth => match depth.as_slice() {
         [depth] => depth.to_i64(),
-        more => return Err(trap(format!("depth must have one element, not {}", more.len()))),
+        other => return Err(trap(format!("depth must have one element, not {}", other.len()))),
     });
-    let at = normalize_axis(call.int("axis").unwrap_or(-1), indices.rank() + 1)?;
+    let axis = normalize_axis(call.int("axis").unwrap_or(-1), indices.rank() + 1)?;
     let mut dims = indices.dims().to_vec();
-    dims.insert(at, to_usize(depth)?);
+    dims.insert(axis, to_usize(depth)?);
     let elements = call.reserve_copies(&dims, values)?;
     call.reserve_scratch(indices.len(), Dtype::I64)?;
-    let Lines { length, inner, .. } = Lines::along(&dims, at);
+    let Lines { length, inner, .. } = Lines::along(&dims, axis);
     let mut hot = Vec::with_capacity(indices.len());
     by_type!(indices.data(), numbers, indices => {
         let offsets = indices.iter().enumerate().filter_map(|(index, class)| {
@@ -103,15 +106,16 @@ fn one_hot(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         hot.extend(offsets);
     });
     by_type!(values.data(), any, values => {
-        Ok(vec![Tensor::new(dims, marked(values, elements, hot)?)?])
+        Ok(vec![Tensor::new(dims, fill_one_hot(values, elements, hot)?)?])
     })
 }
 
-/// A list of the off value, with the on value at the `hot` indices.
-fn marked<T: Element>(values: &[T], elements: usize, hot: Vec<usize>) -> Result<Vec<T>> {
+/// Returns `elements` copies of the off value, with the on value at the `hot` offsets. `values` is
+/// `[off, on]`.
+fn fill_one_hot<T: Element>(values: &[T], elements: usize, hot: Vec<usize>) -> Result<Vec<T>> {
     let [off, on] = values else {
         return Err(trap(format!(
-            "values must be off and on, not {} elements",
+            "values must be [off_value, on_value], got {} elements",
             values.len()
         )));
     };
@@ -136,12 +140,9 @@ mod tests {
     }
 
     #[test]
-    fn ranges_end() {
-        let (least, most) = (i64::MIN, i64::MAX);
-        assert_eq!(
-            range([least, most, most]),
-            Ok(tensor(&[3], [least, -1, most - 1]))
-        );
+    fn range_handles_extreme_bounds_and_steps() {
+        let (min, max) = (i64::MIN, i64::MAX);
+        assert_eq!(range([min, max, max]), Ok(tensor(&[3], [min, -1, max - 1])));
         assert_eq!(range([5, 0, -2]), Ok(tensor(&[3], [5, 3, 1])));
         assert_eq!(range([0_i16, 5, -2]), Ok(tensor::<i16>(&[0], [])));
         assert_eq!(
@@ -159,15 +160,15 @@ mod tests {
             range([0.0, 1.0, f64::MIN_POSITIVE]),
             Err(ErrorKind::MemoryExceeded)
         );
-        assert_eq!(range([least, most, 1]), Err(ErrorKind::MemoryExceeded));
-        // Each element is rounded, not the sum so far.
+        assert_eq!(range([min, max, 1]), Err(ErrorKind::MemoryExceeded));
+        // Each element is rounded to f16 separately, so rounding errors do not accumulate.
         let halves = range([2048.0, 2052.0, 1.0].map(f16::from_f32));
         let expected = [2048.0, 2048.0, 2050.0, 2052.0].map(f16::from_f32);
         assert_eq!(halves, Ok(tensor(&[4], expected)));
     }
 
     #[test]
-    fn classes_outside_are_off() {
+    fn one_hot_ignores_classes_out_of_range() {
         let inputs = |depth: f32| {
             let classes = tensor(&[5], [0.9_f32, -1.0, 2.0, -3.0, f32::NAN]);
             let values = tensor(&[2], ["-".to_owned(), "x".to_owned()]);

@@ -1,4 +1,5 @@
-//! `GridSample`: samples images at the coordinates in another tensor.
+//! `GridSample`: samples images `[batch, channels, lengths…]` at the coordinates in a grid
+//! `[batch, samples…, axes]`, taking the nearest element or interpolating linearly or cubically.
 
 use crate::call::Call;
 use crate::convert::Number;
@@ -22,7 +23,7 @@ pub(super) const OPERATORS: &[Operator] = &[operator("GridSample", grid_sample)
     ])];
 
 /// Prices of locating a tap (an input element that a sample is interpolated from), and of adding it for one channel.
-const FIND_MILLIFUEL: u64 = 10_000;
+const LOCATE_MILLIFUEL: u64 = 10_000;
 const TAP_MILLIFUEL: u64 = 1_500;
 
 /// The standard's coefficient of the cubic filter.
@@ -36,19 +37,21 @@ enum Padding {
     Reflection,
 }
 
-/// The images and the coordinates of the samples.
+/// The grid, the image dimensions and the sampling options of one call.
 struct Sampler<'a> {
     call: &'a Call<'a>,
+    /// The spatial dimensions of an image.
     lengths: &'a [usize],
     channels: usize,
     /// The number of samples of each image.
     samples: usize,
     /// `[batch, samples, axes]`: coordinates, the last spatial axis first. The image spans -1 to 1.
+    /// Pixel positions are computed in f32, even for an f64 grid.
     grid: Vec<f32>,
     /// Whether -1 and 1 are the centres of the outer pixels rather than their edges.
-    aligned: bool,
+    align_corners: bool,
     padding: Padding,
-    /// `None` takes the nearest element.
+    /// The interpolation filter; `None` takes the nearest element.
     filter: Option<Filter>,
 }
 
@@ -56,7 +59,7 @@ fn grid_sample(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let (input, grid) = (call.input(0)?, call.input(1)?);
     let misfit = || {
         trap(format!(
-            "a grid of {:?} does not fit images of {:?}",
+            "grid shape {:?} is incompatible with input shape {:?}",
             grid.dims(),
             input.dims()
         ))
@@ -64,12 +67,12 @@ fn grid_sample(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let [batch, channels, lengths @ ..] = input.dims() else {
         return Err(misfit());
     };
-    let [grids, samples @ .., axes] = grid.dims() else {
+    let [grid_batch, samples @ .., axes] = grid.dims() else {
         return Err(misfit());
     };
     // Up to operator set 19, images have two axes.
-    let allowed = *axes == 2 || call.opset() >= 20 && *axes > 0;
-    if batch != grids || lengths.len() != *axes || samples.len() != *axes || !allowed {
+    let rank_supported = *axes == 2 || call.opset() >= 20 && *axes > 0;
+    if batch != grid_batch || lengths.len() != *axes || samples.len() != *axes || !rank_supported {
         return Err(misfit());
     }
     let dims = [&[*batch, *channels], samples].concat();
@@ -77,7 +80,7 @@ fn grid_sample(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         return Ok(vec![view::empty(call, input, &dims)?]);
     }
     if input.is_empty() {
-        return Err(trap("the images have no elements"));
+        return Err(trap("the input is empty"));
     }
     call.reserve_scratch(grid.len(), Dtype::F32)?;
     let grid = by_type!(grid.data(), [F32 F64 F16 BF16], grid => {
@@ -89,7 +92,7 @@ fn grid_sample(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         channels: *channels,
         samples: volume(samples)?,
         grid,
-        aligned: call.flag("align_corners", false),
+        align_corners: call.flag("align_corners", false),
         padding: match call.text("padding_mode").unwrap_or("zeros") {
             "zeros" => Padding::Zeros,
             "border" => Padding::Border,
@@ -102,9 +105,10 @@ fn grid_sample(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         return Ok(vec![interpolated(call, input, &dims, &sampler)?]);
     }
     call.reserve_copies(&dims, input)?;
-    by_type!(input.data(), any, all => Ok(vec![Tensor::new(dims, sampler.nearest(all)?)?]))
+    by_type!(input.data(), any, data => Ok(vec![Tensor::new(dims, sampler.nearest(data)?)?]))
 }
 
+/// Reads `mode`. Operator set 20 renamed `bilinear` and `bicubic` to `linear` and `cubic`.
 fn filter(call: &Call<'_>) -> Result<Option<Filter>> {
     let renamed = call.opset() >= 20;
     let (linear, cubic) = if renamed {
@@ -121,15 +125,16 @@ fn filter(call: &Call<'_>) -> Result<Option<Filter>> {
 }
 
 impl Sampler<'_> {
-    /// The samples' coordinates, image by image.
-    fn images(&self) -> impl Iterator<Item = &[f32]> {
+    /// Splits the grid into the sample coordinates of each image.
+    fn image_grids(&self) -> impl Iterator<Item = &[f32]> {
         self.grid.chunks_exact(self.samples * self.lengths.len())
     }
 
-    /// Converts a coordinate of the grid to pixels on an axis of this length.
+    /// Converts a grid coordinate to a pixel position on an axis of this length, rounds it in
+    /// nearest mode, and applies the padding mode.
     fn to_pixel(&self, coordinate: f32, length: usize) -> f64 {
         let pixels = length as f32;
-        let coordinate = match self.aligned {
+        let coordinate = match self.align_corners {
             true => (coordinate + 1.0) / 2.0 * (pixels - 1.0),
             false => ((coordinate + 1.0) * pixels - 1.0) / 2.0,
         };
@@ -142,10 +147,10 @@ impl Sampler<'_> {
         self.apply_padding(coordinate.into(), length)
     }
 
-    /// Maps a coordinate outside of the image into it, as the padding mode says.
+    /// Clamps or reflects a position outside of the image. Zero padding leaves it unchanged.
     fn apply_padding(&self, pixel: f64, length: usize) -> f64 {
         let last = length as f64 - 1.0;
-        let margin = if self.aligned { 0.0 } else { 0.5 };
+        let margin = if self.align_corners { 0.0 } else { 0.5 };
         let (start, end) = (-margin, last + margin);
         match self.padding {
             Padding::Border if !(start..=end).contains(&pixel) => pixel.clamp(0.0, last),
@@ -155,7 +160,7 @@ impl Sampler<'_> {
     }
 
     /// The index of the element at a pixel; `None` in zero padding.
-    fn element(&self, pixel: f64, length: usize) -> Option<usize> {
+    fn index_at(&self, pixel: f64, length: usize) -> Option<usize> {
         let pixel = self.apply_padding(pixel, length);
         let outside = !(0.0..=length as f64 - 1.0).contains(&pixel);
         if outside && self.padding == Padding::Zeros {
@@ -165,23 +170,24 @@ impl Sampler<'_> {
         Some(pixel.map_or(length - 1, |pixel| pixel.min(length - 1)))
     }
 
+    /// Copies the nearest element for every sample and channel.
     fn nearest<T: Element>(&self, elements: &[T]) -> Result<Vec<T>> {
         let plane = volume(self.lengths)?;
         // An `Option<usize>` per sample takes two 64-bit words.
         self.call
             .reserve_scratch(self.samples.saturating_mul(2), Dtype::I64)?;
-        self.call.charge(self.grid.len(), FIND_MILLIFUEL)?;
+        self.call.charge(self.grid.len(), LOCATE_MILLIFUEL)?;
         let mut out = Vec::with_capacity(self.grid.len() / self.lengths.len() * self.channels);
         for (image, grid) in elements
             .chunks_exact(self.channels * plane)
-            .zip(self.images())
+            .zip(self.image_grids())
         {
             let indices = grid.chunks_exact(self.lengths.len()).map(|sample| {
                 let mut axes = self.lengths.iter().zip(sample.iter().rev());
                 axes.try_fold(0, |sum, (length, coordinate)| {
                     Some(
                         sum * length
-                            + self.element(self.to_pixel(*coordinate, *length), *length)?,
+                            + self.index_at(self.to_pixel(*coordinate, *length), *length)?,
                     )
                 })
             });
@@ -211,14 +217,9 @@ impl Sampler<'_> {
         let origin = self.to_pixel(*coordinate, *length);
         for step in 1 - i16::from(filter.reach())..=filter.reach().into() {
             let coordinate = origin.floor() + f64::from(step);
-            if let Some(element) = self.element(coordinate, *length) {
+            if let Some(index) = self.index_at(coordinate, *length) {
                 let weight = weight * filter.weight(coordinate - origin);
-                self.add_taps(
-                    (filter, lengths, sample),
-                    at * length + element,
-                    weight,
-                    taps,
-                );
+                self.add_taps((filter, lengths, sample), at * length + index, weight, taps);
             }
         }
     }
@@ -227,18 +228,19 @@ impl Sampler<'_> {
 impl Interpolation for Sampler<'_> {
     fn apply<T: Number>(&self, elements: &[T]) -> Result<Vec<T>> {
         let (plane, axes) = (volume(self.lengths)?, self.lengths.len());
+        // `grid_sample` interpolates only if there is a filter, so the default is never used.
         let filter = self.filter.unwrap_or(Filter::Linear);
         let samples = self.grid.len() / axes;
-        let taps = (0..axes).fold(samples, |all, _| {
-            all.saturating_mul(2 * usize::from(filter.reach()))
+        let tap_count = (0..axes).fold(samples, |count, _| {
+            count.saturating_mul(2 * usize::from(filter.reach()))
         });
-        self.call.charge(taps, FIND_MILLIFUEL)?;
+        self.call.charge(tap_count, LOCATE_MILLIFUEL)?;
         self.call
-            .charge(taps.saturating_mul(self.channels), TAP_MILLIFUEL)?;
+            .charge(tap_count.saturating_mul(self.channels), TAP_MILLIFUEL)?;
         let mut out = vec![T::default(); samples * self.channels];
         let images = elements
             .chunks_exact(self.channels * plane)
-            .zip(self.images());
+            .zip(self.image_grids());
         let mut taps = Vec::new();
         for ((image, grid), out) in images.zip(out.chunks_exact_mut(self.channels * self.samples)) {
             for (at, sample) in grid.chunks_exact(axes).enumerate() {
@@ -256,20 +258,21 @@ impl Interpolation for Sampler<'_> {
     }
 }
 
-/// Reflects a coordinate at both ends until it lies between them.
+/// Reflects a position outside of `start..=end` at these bounds until it lies between them.
 fn reflected(pixel: f64, start: f64, end: f64) -> f64 {
     let length = end - start;
     if length == 0.0 {
         return start;
     }
     let before = pixel < start;
-    let away = if before { start - pixel } else { pixel - end };
-    let rest = away % length;
-    let even = ((away - rest) / length).round() % 2.0 == 0.0;
+    let overshoot = if before { start - pixel } else { pixel - end };
+    let remainder = overshoot % length;
+    // Each full traversal of the range reverses the direction.
+    let even = ((overshoot - remainder) / length).round() % 2.0 == 0.0;
     if before == even {
-        start + rest
+        start + remainder
     } else {
-        end - rest
+        end - remainder
     }
 }
 
@@ -288,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn places_outside_are_padded() {
+    fn coordinates_outside_the_image_are_padded() {
         let far = [-1.0, 1.25, 4.25, f32::MAX];
         let padded = |padding: &str| {
             run(
@@ -305,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn places_that_are_no_numbers_end() {
+    fn non_finite_coordinates_terminate() {
         for mode in ["nearest", "linear", "cubic"] {
             for padding in ["zeros", "border", "reflection"] {
                 let case = node("GridSample")
@@ -318,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn modes_were_renamed_and_axes_added() {
+    fn mode_names_and_ranks_depend_on_the_operator_set() {
         let image = |opset: i64, mode: &str| {
             let (input, grid) = (
                 tensor(&[1, 1, 1, 1], [3_u8]),

@@ -1,4 +1,5 @@
-//! `GroupedMatMul`: multiplies each row by some of several matrices, as a mixture of experts does.
+//! `GroupedMatMul`: multiplies each input row by the matrices that an index tensor chooses for it,
+//! as in a mixture-of-experts layer. A choice is one pair of a row and a matrix.
 
 use super::index_offsets::normalize_indices;
 use super::product_cost::reserve_products;
@@ -11,71 +12,72 @@ use crate::tensor::by_type;
 use crate::{Dtype, Tensor};
 
 pub(super) const OPERATORS: &[Operator] =
-    &[operator("GroupedMatMul", |call| call.run_widened(grouped))
+    &[operator("GroupedMatMul", |call| call.run_widened(run))
         .since(29)
         .inputs(3, 4)
         .attributes(&[attribute("transB", Kind::Int)])];
 
-/// Prices per choice (one row paired with one matrix), and per element that is copied for a choice.
+/// Fuel prices per choice, and per element that is copied for a choice.
 const CHOICE_MILLIFUEL: u64 = 100_000;
 const COPY_MILLIFUEL: u64 = 500;
 
-/// The inputs are `[rows, steps]`, matrices `[count, steps, columns]` (transposed if `transB`), the indices of the
-/// matrices that each row chooses `[rows, each]`, and an optional bias `[count, columns]`. The output is
-/// `[rows, each, columns]`.
-fn grouped(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
+/// The inputs are the rows `[rows, inner]`, the matrices `[count, inner, columns]` (each transposed
+/// if `transB` is set), the indices of the chosen matrices `[rows, per_row]`, and an optional bias
+/// `[count, columns]`. The output is `[rows, per_row, columns]`.
+fn run(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let (input, matrices, choices) = (call.input(0)?, call.input(1)?, call.input(2)?);
     let dims = (input.dims(), matrices.dims(), choices.dims());
-    let misfit = || trap(format!("inputs of {dims:?} do not fit each other"));
-    let (&[rows, steps], &[count, height, width], &[choosing, each]) = dims else {
-        return Err(misfit());
+    let mismatch = || trap(format!("incompatible input shapes {dims:?}"));
+    let (&[rows, inner], &[count, height, width], &[choice_rows, per_row]) = dims else {
+        return Err(mismatch());
     };
     let transposed = call.flag("transB", false);
-    let (inner, columns) = match transposed {
+    let (matrix_rows, columns) = match transposed {
         true => (width, height),
         false => (height, width),
     };
     let bias = call.optional(3);
     let fits = bias.is_none_or(|bias| bias.dims() == [count, columns]);
-    if !fits || (choosing, inner) != (rows, steps) {
-        return Err(misfit());
+    if !fits || (choice_rows, matrix_rows) != (rows, inner) {
+        return Err(mismatch());
     }
-    let dims = [rows, each, columns];
+    let dims = [rows, per_row, columns];
     let elements = call.reserve_output(&dims, input.dtype())?;
     let chosen = normalize_indices(call, choices, count)?;
     call.charge(chosen.len(), CHOICE_MILLIFUEL)?;
     call.reserve_scratch(chosen.len().saturating_mul(2), Dtype::I64)?;
-    // Rows that choose the same matrix are multiplied together. Without columns, there is nothing to compute.
-    let mut places: Vec<usize> = (0..chosen.len().min(elements)).collect();
-    places.sort_by_key(|place| chosen[*place]);
-    let groups = || places.chunk_by(|one, other| chosen[*one] == chosen[*other]);
-    let copied = places.len().saturating_mul(steps.saturating_add(columns));
+    // Sort the choices by matrix, so that each matrix needs one product for all of its rows. If the
+    // output is empty, `min` leaves no choices.
+    let mut order: Vec<usize> = (0..chosen.len().min(elements)).collect();
+    order.sort_by_key(|choice| chosen[*choice]);
+    let groups = || order.chunk_by(|a, b| chosen[*a] == chosen[*b]);
+    let copied = order.len().saturating_mul(inner.saturating_add(columns));
     call.charge(copied, COPY_MILLIFUEL)?;
     call.reserve_scratch(copied, input.dtype())?;
-    for places in groups() {
-        reserve_products(call, input.dtype(), 1, [places.len(), steps, columns])?;
+    for group in groups() {
+        reserve_products(call, input.dtype(), 1, [group.len(), inner, columns])?;
     }
     by_type!(input.data(), [F32 F64], input => {
         let bias = bias.map(Tensor::elements).transpose()?;
         let mut out = vec![Default::default(); elements];
-        for places in groups() {
-            let at = chosen[places[0]];
-            let right = &call.elements(1)?[at * steps * columns..][..steps * columns];
+        for group in groups() {
+            let matrix = chosen[group[0]];
+            let right = &call.elements(1)?[matrix * inner * columns..][..inner * columns];
             let right = Matrix::new(right, height, width);
             let right = if transposed { right.transposed() } else { right };
-            let mut left = Vec::with_capacity(places.len() * steps);
-            for place in places {
-                left.extend_from_slice(&input[place / each * steps..][..steps]);
+            let mut left = Vec::with_capacity(group.len() * inner);
+            for choice in group {
+                left.extend_from_slice(&input[choice / per_row * inner..][..inner]);
             }
-            let mut products = vec![Default::default(); places.len() * columns];
-            let left = Matrix::new(&left, places.len(), steps);
+            let mut products = vec![Default::default(); group.len() * columns];
+            let left = Matrix::new(&left, group.len(), inner);
             multiply(left, right, &mut products, call.budget().threads());
-            for (place, product) in places.iter().zip(products.chunks_exact_mut(columns)) {
+            for (choice, product) in group.iter().zip(products.chunks_exact_mut(columns)) {
                 if let Some(bias) = bias {
-                    let bias = &bias[at * columns..];
+                    let bias = &bias[matrix * columns..];
                     product.iter_mut().zip(bias).for_each(|(x, bias)| *x = x.plus(*bias));
                 }
-                out[place * columns..][..columns].copy_from_slice(product);
+                out[choice * columns..][..columns].copy_from_slice(product);
             }
         }
         Ok(vec![Tensor::new(dims, out)?])
@@ -103,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn choices_must_fit() {
+    fn the_shape_and_indices_of_choices_are_checked() {
         let run = |choices: Tensor| {
             let matrices = tensor(&[1, 2, 1], [1.0_f32; 2]);
             let inputs = [tensor(&[1, 2], [1.0_f32; 2]), matrices, choices];

@@ -1,4 +1,5 @@
-//! Splits queries, keys and values into attention heads, and appends to a decoder's KV cache.
+//! Helpers of the attention operators: split queries, keys and values into attention heads, and
+//! append to a decoder's key-value (KV) cache.
 
 use super::contraction::{Axis, View};
 use crate::call::{Call, to_usize};
@@ -13,11 +14,13 @@ const COUNT_MAX: usize = 1 << 20;
 /// Fixed price per head that is copied to the KV cache, on top of the price per element.
 const HEAD_MILLIFUEL: u64 = 10_000;
 
-/// A tensor of `[batch, heads, length, size]`, or one with joined heads, `[batch, length, heads · size]`.
+/// A tensor viewed as `[batch, heads, length, size]`, where `length` counts tokens and `size` is
+/// the head size. It is stored either in that shape or as `[batch, length, heads · size]`.
 pub(super) struct Heads {
     tensor: Tensor,
-    /// Lengths and strides as `[batch, heads, length, size]`.
+    /// The dimensions `[batch, heads, length, size]`.
     pub(super) dims: [usize; 4],
+    /// The stride of each axis of `dims`, in elements.
     pub(super) steps: [usize; 4],
 }
 
@@ -29,17 +32,18 @@ impl Heads {
             (&[batch, heads, length, size], &[a, b, c, d], _) => {
                 ([batch, heads, length, size], [a, b, c, d])
             }
-            (&[batch, length, width], &[a, b, c], Some(heads)) => {
+            (&[batch, length, width], &[batch_step, token_step, element_step], Some(heads)) => {
                 if width.checked_rem(heads) != Some(0) {
                     return Err(trap(format!(
-                        "a width of {width} does not divide into {heads} heads"
+                        "hidden size {width} is not divisible by {heads} heads"
                     )));
                 }
                 let size = width / heads;
-                ([batch, heads, length, size], [a, size, b, c])
+                let steps = [batch_step, size, token_step, element_step];
+                ([batch, heads, length, size], steps)
             }
             (dims, ..) => {
-                return Err(trap(format!("a tensor of {dims:?} has no heads")));
+                return Err(trap(format!("cannot split shape {dims:?} into heads")));
             }
         };
         let tensor = tensor.clone();
@@ -50,11 +54,12 @@ impl Heads {
         })
     }
 
-    /// A view with the axes `b` (batch), `h` (head), and the given labels for length and size. With `together`, the
-    /// heads are split into groups of that many: `h` is then the group, and a following axis `g` the head within it.
-    pub(super) fn view(&self, together: Option<usize>, [length, size]: [char; 2]) -> View<char> {
+    /// Returns a view with the axis labels `b` (batch), `h` (head), `length` and `size`. If
+    /// `group_size` is set, the heads are split into groups for grouped-query attention: `h` then
+    /// indexes the group, and an extra axis `g` after it indexes the head within the group.
+    pub(super) fn view(&self, group_size: Option<usize>, [length, size]: [char; 2]) -> View<char> {
         let ([batch, heads, rows, columns], steps) = (self.dims, self.steps);
-        let each = together.unwrap_or(1);
+        let heads_per_group = group_size.unwrap_or(1);
         let axis = |label, length, step| Axis {
             label,
             length,
@@ -62,9 +67,13 @@ impl Heads {
         };
         let mut axes = vec![
             axis('b', batch, steps[0]),
-            axis('h', heads / each, steps[1].wrapping_mul(each)),
+            axis(
+                'h',
+                heads / heads_per_group,
+                steps[1].wrapping_mul(heads_per_group),
+            ),
         ];
-        axes.extend(together.map(|together| axis('g', together, steps[1])));
+        axes.extend(group_size.map(|group_size| axis('g', group_size, steps[1])));
         axes.extend([axis(length, rows, steps[2]), axis(size, columns, steps[3])]);
         View {
             tensor: self.tensor.clone(),
@@ -73,7 +82,7 @@ impl Heads {
     }
 }
 
-/// An attribute that counts heads or elements of a head; `None` if it is absent or 0.
+/// Reads an attribute that holds a head count or a head size; `None` if it is absent or 0.
 pub(super) fn count(call: &Call<'_>, name: &str) -> Result<Option<usize>> {
     let count = call.int(name).filter(|count| *count != 0);
     let count = count.map(to_usize).transpose()?;
@@ -83,8 +92,8 @@ pub(super) fn count(call: &Call<'_>, name: &str) -> Result<Option<usize>> {
     Ok(count)
 }
 
-/// Builds a KV cache `[batch, heads, length, size]`. Batch entry `b` has the first `used(b)` positions of `past`, then
-/// those of `new`, then zeros.
+/// Builds a KV cache `[batch, heads, length, size]`. Batch entry `b` holds the first `used(b)`
+/// tokens of `past`, then all tokens of `new`, then zeros.
 pub(super) fn appended(
     call: &Call<'_>,
     past: Option<&Tensor>,
@@ -93,18 +102,21 @@ pub(super) fn appended(
     length: usize,
 ) -> Result<Tensor> {
     let [batch, heads, added, size] = new.dims;
+    // Bring `new` into the layout of the cache: batch, head, token (`t`), element (`d`).
     let new = new.view(None, ['t', 'd']);
     let new = new.in_order(call, &['b', 'h', 't', 'd'])?.tensor;
     let dims = [batch, heads, length, size];
-    let before = past.map_or(0, |past| past.dims().get(2).copied().unwrap_or(0));
-    let fits = past.is_none_or(|past| past.dims() == [batch, heads, before, size]);
+    let past_length = past.map_or(0, |past| past.dims().get(2).copied().unwrap_or(0));
+    let fits = past.is_none_or(|past| past.dims() == [batch, heads, past_length, size]);
     let elements = call.reserve_output(&dims, new.dtype())?;
     if fits && elements == 0 {
         return Tensor::from_data(dims, Data::zeros(new.dtype(), 0));
     }
-    if !fits || (0..batch).any(|at| used(at) > before || used(at).saturating_add(added) > length) {
+    if !fits
+        || (0..batch).any(|at| used(at) > past_length || used(at).saturating_add(added) > length)
+    {
         return Err(trap(format!(
-            "{added} keys or values do not fit behind {before} in {dims:?}"
+            "cannot append {added} tokens to a cache of length {past_length} to get shape {dims:?}"
         )));
     }
     call.charge(batch.saturating_mul(heads), HEAD_MILLIFUEL)?;
@@ -113,7 +125,7 @@ pub(super) fn appended(
         let mut out = vec![Default::default(); elements];
         for (at, out) in out.chunks_exact_mut(length * size).enumerate() {
             let kept = used(at / heads) * size;
-            out[..kept].copy_from_slice(&past[at * before * size..][..kept]);
+            out[..kept].copy_from_slice(&past[at * past_length * size..][..kept]);
             out[kept..][..added * size].copy_from_slice(&new[at * added * size..][..added * size]);
         }
         Tensor::new(dims, out)
@@ -125,7 +137,7 @@ mod tests {
     use crate::testing::{node, tensor};
 
     #[test]
-    fn a_cache_of_many_heads_is_paid_for_without_queries() {
+    fn copying_heads_to_the_cache_costs_fuel_even_without_queries() {
         let heads = 1 << 16;
         let query = Some(tensor(&[1, heads, 0, 1], Vec::<f32>::new()));
         let keys = Some(tensor(&[1, heads, 1, 1], vec![1.0_f32; heads]));

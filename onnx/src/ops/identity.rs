@@ -1,4 +1,4 @@
-//! Operators that return their input.
+//! `Identity` and `Dropout`, which both return their input: dropout has no effect in inference.
 
 use crate::call::Call;
 use crate::convert::cast;
@@ -30,7 +30,8 @@ fn identity(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     Ok(vec![input])
 }
 
-/// Returns the input, and a mask of ones.
+/// Returns the input and, if the second output is used, a mask of ones. The optional inputs 1 and 2
+/// are `ratio` and `training_mode`; training mode is supported only with a ratio of 0.
 fn dropout(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let training_mode = call.optional(2).is_some() && call.scalar::<bool>(2)?;
     if training_mode && !is_ratio_zero(call)? {
@@ -55,9 +56,10 @@ fn dropout(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     Ok(outputs)
 }
 
-/// Price of an element of the mask.
+/// Fuel price of one element of the dropout mask.
 const MASK_MILLIFUEL: u64 = 500;
 
+/// Whether the `ratio` input is a single 0. An omitted ratio defaults to 0.5.
 fn is_ratio_zero(call: &Call<'_>) -> Result<bool> {
     match call.optional(1) {
         Some(ratio) if ratio.len() == 1 => {
@@ -84,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn the_mask_of_old_operator_sets_is_of_numbers() {
+    fn the_mask_has_the_input_type_up_to_opset_9() {
         let input = tensor(&[2], [1.0_f32, 2.0]);
         let outputs = node("Dropout").opset(9).outputs(2).run(vec![Some(input)]);
         assert_eq!(outputs.unwrap()[1], tensor(&[2], [1.0_f32; 2]));

@@ -1,4 +1,5 @@
-//! Converts the indices of gathering and scattering operators to offsets.
+//! Checks the index tensors of the `Gather*` and `Scatter*` operators, and converts them to offsets
+//! into the row-major elements of the data tensor.
 
 use crate::budget::collect_exact;
 use crate::call::Call;
@@ -8,10 +9,11 @@ use crate::shape::{Run, strides, walk};
 use crate::tensor::by_type;
 use crate::{Dtype, Tensor};
 
-/// Price of checking an index and computing its offset.
+/// Fuel price of checking an index and computing its offset.
 const INDEX_MILLIFUEL: u64 = 2_000;
 
-/// Converts an index of an axis, which may count from the end as a negative number, to one from the start.
+/// Converts an index to the range `0..length`; a negative index counts from the end. Fails if the
+/// index is out of range.
 fn normalize_index(index: i64, length: usize) -> Result<usize> {
     let from_start = match usize::try_from(index) {
         Ok(at) => Some(at),
@@ -22,12 +24,12 @@ fn normalize_index(index: i64, length: usize) -> Result<usize> {
     let within = from_start.filter(|at| *at < length);
     within.ok_or_else(|| {
         trap(format!(
-            "index {index} is out of range for an axis of {length}"
+            "index {index} is out of range for an axis of size {length}"
         ))
     })
 }
 
-/// Converts all indices of an axis as [`normalize_index`] does.
+/// Applies [`normalize_index`] to every element of `indices`.
 pub(super) fn normalize_indices(
     call: &Call<'_>,
     indices: &Tensor,
@@ -40,34 +42,37 @@ pub(super) fn normalize_indices(
     })
 }
 
-/// For each element of `indices`, the offset in a tensor of `dims`: the element's own position, but along
-/// `axis` the index that it holds.
+/// Returns the offsets for `GatherElements` and `ScatterElements` in a tensor of shape `dims`. Each
+/// element of `indices` addresses its own coordinates, with the coordinate along `axis` replaced by
+/// its value: for `axis` 0, `indices[i][j]` addresses `data[indices[i][j]][j]`.
 pub(super) fn offsets_along_axis(
     call: &Call<'_>,
     indices: &Tensor,
     dims: &[usize],
     axis: usize,
 ) -> Result<Vec<usize>> {
-    let own = indices.dims();
-    let fits = |at: usize| at == axis || own[at] <= dims[at];
-    if own.len() != dims.len() || !(0..dims.len()).all(fits) {
+    let index_dims = indices.dims();
+    let fits = |at: usize| at == axis || index_dims[at] <= dims[at];
+    if index_dims.len() != dims.len() || !(0..dims.len()).all(fits) {
         return Err(trap(format!(
-            "indices of {own:?} do not fit a tensor of {dims:?}"
+            "indices shape {index_dims:?} is incompatible with data shape {dims:?}"
         )));
     }
     let mut offsets = normalize_indices(call, indices, dims[axis])?;
     let mut strides = strides(dims);
+    // With a stride of 0 for `axis`, `walk` yields the offset that the other coordinates
+    // contribute.
     let stride = std::mem::take(&mut strides[axis]);
-    let mut next = offsets.iter_mut();
+    let mut remaining = offsets.iter_mut();
     walk(
-        own,
+        index_dims,
         [&strides],
         |Run {
              at: [at],
              step: [step],
              len,
          }| {
-            for (position, offset) in next.by_ref().take(len).enumerate() {
+            for (position, offset) in remaining.by_ref().take(len).enumerate() {
                 // Before this assignment, `offset` holds the index along `axis`.
                 *offset = *offset * stride + at + position * step;
             }
@@ -76,7 +81,8 @@ pub(super) fn offsets_along_axis(
     Ok(offsets)
 }
 
-/// The offset for each tuple of `lengths.len()` indices.
+/// Returns the offsets for `GatherND` and `ScatterND`, one for each tuple of `lengths.len()`
+/// consecutive indices. `lengths` and `strides` describe the axes that a tuple indexes.
 pub(super) fn offsets_of_tuples(
     call: &Call<'_>,
     indices: &Tensor,
@@ -90,6 +96,7 @@ pub(super) fn offsets_of_tuples(
             let mut axes = tuple.iter().zip(lengths).zip(strides);
             axes.try_fold(0_usize, |sum, ((index, length), stride)| {
                 let index = normalize_index(index.to_i64(), *length)?;
+                // The offset can overflow only for an empty tensor, where it is never used.
                 Ok(sum.wrapping_add(index.wrapping_mul(*stride)))
             })
         });

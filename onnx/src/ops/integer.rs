@@ -1,6 +1,13 @@
-//! Matrix products and convolutions of quantised numbers. Sums are wrapping i32, and are returned as they are or
-//! requantised. A product multiplies `[rows, steps]` by `[steps, columns]`: `steps` is the inner dimension. `zeros` are
-//! zero points.
+//! Matrix products and convolutions of quantised 8-bit integers.
+//!
+//! The operators subtract the zero points (`zeros`) from both operands and accumulate the products
+//! in wrapping i32. `MatMulInteger` and `ConvInteger` return these sums; `QLinearMatMul`,
+//! `QLinearConv` and `QGemm` requantise them to 8 bits.
+//!
+//! A product multiplies `[rows, steps]` by `[steps, columns]`, so `steps` is the inner dimension.
+//! Both operands are first packed, that is, copied into the memory layout that the kernel reads.
+//! Weights are packed once, when the model is loaded, if they and their zero points are constants
+//! that no other input reads. Otherwise they are packed in every run.
 
 mod convolution;
 mod requantize;
@@ -22,7 +29,7 @@ use crate::shape::{Run, Runs, volume};
 use crate::tensor::by_type;
 use crate::{Dtype, Tensor};
 use convolution::{convolve, pack_filters, quantized_convolve};
-use requantize::{Requantization, ScaleInputs, zero_at, zeros, zeros_of};
+use requantize::{Requantization, ScaleInputs, check_zero_points, read_zero_points, zero_at};
 
 /// Element types of quantised numbers.
 pub(super) const BYTES: Types = Types::of(&[Dtype::I8, Dtype::U8]);
@@ -42,13 +49,13 @@ pub(super) const OPERATORS: &[Operator] = &[
         .since(10)
         .types(BYTES)
         .inputs(2, 4)
-        .attributes(ATTRIBUTES)
+        .attributes(CONV_ATTRIBUTES)
         .pack(|node, constants, claim| pack_filters(node, constants, claim, UNSCALED)),
     operator("QLinearConv", quantized_convolve)
         .since(10)
         .types(BYTES)
         .inputs(8, 9)
-        .attributes(ATTRIBUTES)
+        .attributes(CONV_ATTRIBUTES)
         .pack(|node, constants, claim| pack_filters(node, constants, claim, SCALED)),
     operator("QGemm", quantized_gemm)
         .microsoft()
@@ -62,7 +69,7 @@ pub(super) const OPERATORS: &[Operator] = &[
         .pack(|node, constants, claim| pack_right(node, constants, claim, SCALED)),
 ];
 
-const ATTRIBUTES: &[AttributeSpec] = &[
+const CONV_ATTRIBUTES: &[AttributeSpec] = &[
     attribute("auto_pad", Kind::String),
     attribute("dilations", Kind::Ints),
     attribute("group", Kind::Int),
@@ -97,14 +104,16 @@ const SCALED: Operands = Operands {
     right_zero_point: 5,
 };
 
-/// Positions of the remaining inputs of `QLinearMatMul` and, below, of `QGemm`.
+/// Positions of the scales and the output zero point of `QLinearMatMul`.
 const MATMUL_SCALES: ScaleInputs = ScaleInputs {
     rows: 1,
     columns: 4,
     output: 6,
     output_zero_point: 7,
 };
+/// Position of the addend (the input `C`) of `QGemm`.
 const GEMM_ADDEND: usize = 6;
+/// Positions of the scales and the output zero point of `QGemm`.
 const GEMM_SCALES: ScaleInputs = ScaleInputs {
     rows: 1,
     columns: 4,
@@ -112,26 +121,27 @@ const GEMM_SCALES: ScaleInputs = ScaleInputs {
     output_zero_point: 8,
 };
 
-/// Price of subtracting a zero point and packing the result.
+/// Fuel price per element of subtracting a zero point and packing the result.
 pub(super) const PACK_MILLIFUEL: u64 = 1_000;
 
 /// The packed right operand of a product: one matrix or a batch of them.
-struct Right {
+struct PackedRight {
     dims: Vec<usize>,
+    /// The packed rows of all matrices, one matrix after another.
     rows: Vec<ByteRow>,
     rows_per_matrix: usize,
     /// The zero point of all columns, or one for each, as [`stored_zeros`] returns them.
     zeros: Vec<i32>,
 }
 
-impl Right {
+impl PackedRight {
     /// `zeros` has one zero point, or one for each column. Only a single matrix can be `transposed`.
     fn new(tensor: &Tensor, zeros: &[i16], transposed: bool, claim: Claim<'_>) -> Result<Self> {
         let (steps, columns, dims) = match *tensor.dims() {
             [columns, steps] if transposed => (steps, columns, vec![steps, columns]),
             _ if transposed => {
                 return Err(trap(format!(
-                    "a tensor of {:?} is not a matrix",
+                    "a transposed operand must have rank 2, got shape {:?}",
                     tensor.dims()
                 )));
             }
@@ -146,12 +156,12 @@ impl Right {
                 zeros: vec![0],
             });
         }
-        let (matrix, rows_per_matrix) = (steps * columns, byte_rows(steps, columns));
-        let rows = (tensor.len() / matrix).saturating_mul(rows_per_matrix);
-        claim(rows.saturating_mul(size_of::<ByteRow>()), Dtype::U8)?;
-        let mut rows = vec![ByteRow::default(); rows];
+        let (matrix_len, rows_per_matrix) = (steps * columns, byte_rows(steps, columns));
+        let row_count = (tensor.len() / matrix_len).saturating_mul(rows_per_matrix);
+        claim(row_count.saturating_mul(size_of::<ByteRow>()), Dtype::U8)?;
+        let mut rows = vec![ByteRow::default(); row_count];
         let zeros = by_type!(tensor.data(), [I8 U8], elements => {
-            let matrices = elements.chunks_exact(matrix);
+            let matrices = elements.chunks_exact(matrix_len);
             for (elements, rows) in matrices.zip(rows.chunks_exact_mut(rows_per_matrix)) {
                 let matrix = match transposed {
                     true => Matrix::new(elements, columns, steps).transposed(),
@@ -176,7 +186,8 @@ impl Right {
     }
 }
 
-/// The zero points plus the offset with which [`Byte`] stores elements. The first argument only sets the type.
+/// Adds [`Byte::OFFSET`] to the zero points, because packing adds it to every element. The first
+/// argument only lets the compiler infer `B`.
 pub(super) fn stored_zeros<B: Byte>(_: &[B], zeros: &[i16]) -> Vec<i32> {
     let stored = |zero: &i16| i32::from(*zero) + i32::from(B::OFFSET);
     zeros.iter().map(stored).collect()
@@ -196,7 +207,7 @@ fn is_transposed(attributes: &Attributes) -> bool {
     attributes.int("transB").is_some_and(|flag| flag != 0)
 }
 
-/// Packs the right operand at load time if it and its zero points are constants.
+/// Packs the right operand at load time if it and its zero points are unshared constants.
 fn pack_right(
     node: &Node,
     constants: &mut [Option<Tensor>],
@@ -207,13 +218,14 @@ fn pack_right(
     let count = |dims: &[usize]| columns(dims, transposed);
     let zeros = constant_zeros(node, constants, operands, count)?;
     let right = constants.get_mut(operands.right)?;
-    let packed = Right::new(right.as_ref()?, &zeros, transposed, claim).ok()?;
+    let packed = PackedRight::new(right.as_ref()?, &zeros, transposed, claim).ok()?;
     *right = None;
     Some(Box::new(packed))
 }
 
-/// The zero points of a constant right operand, if they are constants, too. `count` returns how many there
-/// are for an operand of given dimensions.
+/// Returns the zero points of the right operand at load time; `None` if the operand or its zero
+/// points are not unshared constants, or if the zero points are invalid. `count` maps the operand's
+/// dimensions to its number of columns or filters, each of which may have its own zero point.
 fn constant_zeros(
     node: &Node,
     constants: &[Option<Tensor>],
@@ -223,8 +235,9 @@ fn constant_zeros(
     let right = constants.get(operands.right)?.as_ref()?;
     let zeros_at = operands.right_zero_point;
     match (node.inputs.get(zeros_at), constants.get(zeros_at)) {
+        // The node omits the optional input.
         (None | Some(None), _) => Some(vec![0]),
-        (_, Some(Some(zeros))) => zeros_of(zeros, count(right.dims()), right.dtype()).ok(),
+        (_, Some(Some(zeros))) => check_zero_points(zeros, count(right.dims()), right.dtype()).ok(),
         _ => None,
     }
 }
@@ -237,12 +250,16 @@ fn matmul(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 
 fn quantized_matmul(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     match call.input(MATMUL_SCALES.output_zero_point)?.dtype() {
-        Dtype::I8 => multiply::<i8, _>(call, SCALED, |sizes| scaled(call, sizes)),
-        _ => multiply::<u8, _>(call, SCALED, |sizes| scaled(call, sizes)),
+        Dtype::I8 => multiply::<i8, _>(call, SCALED, |sizes| matmul_requantizer(call, sizes)),
+        _ => multiply::<u8, _>(call, SCALED, |sizes| matmul_requantizer(call, sizes)),
     }
 }
 
-fn scaled<T: Number>(call: &Call<'_>, sizes: [usize; 2]) -> Result<impl ConvertSums<T>> {
+/// Returns the function that requantises the sums of `QLinearMatMul`. `sizes` is `[rows, columns]`.
+fn matmul_requantizer<T: Number>(
+    call: &Call<'_>,
+    sizes: [usize; 2],
+) -> Result<impl ConvertSums<T>> {
     let requantization = Requantization::new(call, MATMUL_SCALES, sizes)?;
     Ok(
         #[inline(always)]
@@ -250,25 +267,28 @@ fn scaled<T: Number>(call: &Call<'_>, sizes: [usize; 2]) -> Result<impl ConvertS
     )
 }
 
-/// `alpha · left · right + addend`, where the addend has the scale of the product.
+/// `QGemm`: requantises `alpha · (left · right + addend)`. The addend has one i32 for each column,
+/// in the scale of the product. Unlike in onnxruntime, the output's scale and zero point are
+/// required, so the output cannot be f32.
 fn quantized_gemm(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     if call.flag("transA", false) {
         return Err(unsupported("transA"));
     }
     match call.input(GEMM_SCALES.output_zero_point)?.dtype() {
-        Dtype::I8 => multiply::<i8, _>(call, SCALED, |sizes| scaled_and_added(call, sizes)),
-        _ => multiply::<u8, _>(call, SCALED, |sizes| scaled_and_added(call, sizes)),
+        Dtype::I8 => multiply::<i8, _>(call, SCALED, |sizes| gemm_requantizer(call, sizes)),
+        _ => multiply::<u8, _>(call, SCALED, |sizes| gemm_requantizer(call, sizes)),
     }
 }
 
-fn scaled_and_added<T: Number>(call: &Call<'_>, sizes: [usize; 2]) -> Result<impl ConvertSums<T>> {
+/// As [`matmul_requantizer`], but also applies the addend and `alpha` of `QGemm`.
+fn gemm_requantizer<T: Number>(call: &Call<'_>, sizes: [usize; 2]) -> Result<impl ConvertSums<T>> {
     let mut requantization = Requantization::new(call, GEMM_SCALES, sizes)?;
-    requantization.multiply(call.float("alpha").unwrap_or(1.0));
+    requantization.scale_by(call.float("alpha").unwrap_or(1.0));
     if let Some(addend) = call.optional(GEMM_ADDEND) {
         call.charge(addend.len(), requantize::PARAMETER_MILLIFUEL)?;
-        // A bias and a scale for each column.
+        // `set_column_biases` allocates a bias and a scale for each column.
         call.reserve_scratch(addend.len().saturating_mul(2), Dtype::I32)?;
-        requantization.add_to_columns(addend.elements()?, sizes[1])?;
+        requantization.set_column_biases(addend.elements()?, sizes[1])?;
     }
     Ok(
         #[inline(always)]
@@ -276,46 +296,48 @@ fn scaled_and_added<T: Number>(call: &Call<'_>, sizes: [usize; 2]) -> Result<imp
     )
 }
 
-/// Multiplies the operands minus their zero points. `convert_sums` takes the number of rows and columns,
-/// and returns the function that converts sums to elements ([`ByteProduct`]).
+/// Multiplies the operands minus their zero points. `make_converter` takes `[rows, columns]` and
+/// returns the function that converts the i32 sums to output elements.
 fn multiply<T: Number, F: ConvertSums<T>>(
     call: &Call<'_>,
     operands: Operands,
-    convert_sums: impl FnOnce([usize; 2]) -> Result<F>,
+    make_converter: impl FnOnce([usize; 2]) -> Result<F>,
 ) -> Result<Vec<Tensor>> {
     let left = call.input(operands.left)?;
-    let own;
-    let right = match call.prepared::<Right>() {
+    let packed_now;
+    let right = match call.prepared::<PackedRight>() {
         Ok(packed) => packed,
         Err(_) => {
-            own = own_right(call, operands)?;
-            &own
+            packed_now = pack_right_at_run_time(call, operands)?;
+            &packed_now
         }
     };
     let mut batch = Batch::new(left.dims(), &right.dims)?;
     let elements = call.reserve_output(&batch.dims, T::DTYPE)?;
     let (steps, columns) = (batch.right.rows, batch.right.columns);
-    let (_, of_rows) = left.dims().split_last().unzip();
-    let rows = volume(of_rows.unwrap_or_default())?;
-    let zeros = zeros(call, operands.left_zero_point, rows, left.dtype())?;
-    let convert_sums = convert_sums([rows, columns])?;
+    let (_, leading_dims) = left.dims().split_last().unzip();
+    let total_rows = volume(leading_dims.unwrap_or_default())?;
+    let zeros = read_zero_points(call, operands.left_zero_point, total_rows, left.dtype())?;
+    let convert_sums = make_converter([total_rows, columns])?;
     let mut out = vec![T::default(); elements];
     if elements == 0 {
         return Ok(vec![Tensor::new(batch.dims, out)?]);
     }
-    batch.join(elements);
+    batch.merge_products(elements);
     let rows = batch.left.rows;
-    // Charge at least two columns: unlike f32, integers have no cheaper matrix-vector kernel.
+    // 8-bit products have the price of f32 products. Charge at least two columns, because integers
+    // have no cheaper matrix-vector kernel.
     let sizes = [rows, steps, columns.max(2)];
     charge_products(call, Dtype::F32, volume(&batch.outer)?, sizes)?;
-    let packed = ByteStrips::elements(rows, steps).saturating_add(rows);
-    call.reserve_scratch(packed, Dtype::I32)?;
+    // `ByteStrips`, the packed left operand, also stores the sum of each row.
+    let packed_len = ByteStrips::elements(rows, steps).saturating_add(rows);
+    call.reserve_scratch(packed_len, Dtype::I32)?;
     call.charge((elements / columns).saturating_mul(steps), PACK_MILLIFUEL)?;
     let outs = out.chunks_exact_mut(rows * columns);
-    for ([left_row, matrix], out) in matrices(&batch).zip(outs) {
-        let strips = strips(left, left_row, [rows, steps], &zeros)?;
+    for ([left_row, matrix], out) in batch_positions(&batch).zip(outs) {
+        let left_strips = pack_left(left, left_row, [rows, steps], &zeros)?;
         let product = ByteProduct {
-            left: &strips,
+            left: &left_strips,
             right: &right.matrix(matrix, steps),
             zeros: &right.zeros,
         };
@@ -332,26 +354,27 @@ fn multiply<T: Number, F: ConvertSums<T>>(
     Ok(vec![Tensor::new(batch.dims, out)?])
 }
 
-/// For every product of a batch: the first row of the left operand, and the index of the right operand's matrix.
-fn matrices(batch: &Batch<'_>) -> impl Iterator<Item = [usize; 2]> {
-    let steps = [
-        batch.left.steps(&batch.outer),
-        batch.right.steps(&batch.outer),
+/// Yields, for each product of a batch, the index of its first row in the left operand and the
+/// index of its matrix in the right operand.
+fn batch_positions(batch: &Batch<'_>) -> impl Iterator<Item = [usize; 2]> {
+    let strides = [
+        batch.left.batch_strides(&batch.outer),
+        batch.right.batch_strides(&batch.outer),
     ];
-    let matrix = batch.right.rows * batch.right.columns;
+    let matrix_len = batch.right.rows * batch.right.columns;
     let columns = batch.left.columns;
-    let runs = Runs::new(&batch.outer, [&steps[0][..], &steps[1][..]]);
+    let runs = Runs::new(&batch.outer, [&strides[0][..], &strides[1][..]]);
     runs.flat_map(move |Run { at, step, len }| {
         (0..len).map(move |nth| {
             let row = (at[0] + nth * step[0]).checked_div(columns);
-            let matrix = (at[1] + nth * step[1]).checked_div(matrix);
+            let matrix = (at[1] + nth * step[1]).checked_div(matrix_len);
             [row.unwrap_or(0), matrix.unwrap_or(0)]
         })
     })
 }
 
 /// Packs `rows` rows of the left operand, starting at row `first`, minus their zero points.
-fn strips(
+fn pack_left(
     left: &Tensor,
     first: usize,
     [rows, steps]: [usize; 2],
@@ -363,8 +386,8 @@ fn strips(
     })))
 }
 
-/// A callback that reserves memory and charges fuel for packing an operand that is not constant.
-fn packing(call: &Call<'_>) -> impl FnMut(usize, Dtype) -> Result<()> {
+/// Returns a callback that reserves memory and charges fuel for packing at run time.
+fn run_time_claim(call: &Call<'_>) -> impl FnMut(usize, Dtype) -> Result<()> {
     move |elements, dtype| {
         call.reserve_scratch(elements, dtype)?;
         call.charge(elements, PACK_MILLIFUEL)
@@ -372,14 +395,14 @@ fn packing(call: &Call<'_>) -> impl FnMut(usize, Dtype) -> Result<()> {
 }
 
 /// Packs the right operand at run time, if it was not packed at load time.
-fn own_right(call: &Call<'_>, operands: Operands) -> Result<Right> {
+fn pack_right_at_run_time(call: &Call<'_>, operands: Operands) -> Result<PackedRight> {
     let right = call.input(operands.right)?;
     let transposed = is_transposed(&call.node.attributes);
     let columns = columns(right.dims(), transposed);
-    let zeros = zeros(call, operands.right_zero_point, columns, right.dtype())?;
+    let zeros = read_zero_points(call, operands.right_zero_point, columns, right.dtype())?;
     // Memory for the result of `stored_zeros`.
     call.reserve_scratch(zeros.len(), Dtype::I32)?;
-    Right::new(right, &zeros, transposed, &mut packing(call))
+    PackedRight::new(right, &zeros, transposed, &mut run_time_claim(call))
 }
 
 #[cfg(test)]
@@ -387,9 +410,8 @@ mod tests {
     use crate::testing::{node, tensor};
     use crate::{ErrorKind, Tensor};
 
-    /// Rows without elements still need a zero point each, or one for all.
     #[test]
-    fn products_of_empty_rows() {
+    fn zero_points_are_checked_even_for_empty_rows() {
         let run = |zeros: Tensor| {
             let (left, right) = (tensor::<u8>(&[2, 0], []), tensor::<u8>(&[0, 3], []));
             let outputs = node("MatMulInteger").run(vec![Some(left), Some(right), Some(zeros)]);

@@ -1,4 +1,5 @@
-//! Shared code of operators that interpolate: filters, and the types to compute in.
+//! Interpolation helpers for `Resize` and `GridSample`: the linear and cubic filters, and the
+//! conversion of each element type to the floating-point type in which it is interpolated.
 
 use crate::call::Call;
 use crate::convert::{Number, narrow, widen};
@@ -34,9 +35,9 @@ impl Filter {
     }
 }
 
-/// An operator's interpolation for any element type.
+/// The interpolation that an operator performs, generic over the element type.
 pub(super) trait Interpolation {
-    /// The elements of the output, computed in the type of the input's.
+    /// Computes the output elements from the input `elements`, with arithmetic in `T`.
     fn apply<T: Number>(&self, elements: &[T]) -> Result<Vec<T>>;
 }
 
@@ -46,28 +47,32 @@ pub(super) fn interpolated(
     call: &Call<'_>,
     input: &Tensor,
     dims: &[usize],
-    by: &impl Interpolation,
+    interpolation: &impl Interpolation,
 ) -> Result<Tensor> {
     let elements = call.reserve_output(dims, input.dtype())?;
     match input.data() {
-        Data::F32(all) => Tensor::new(dims, by.apply(all)?),
-        Data::F64(all) => Tensor::new(dims, by.apply(all)?),
+        Data::F32(values) => Tensor::new(dims, interpolation.apply(values)?),
+        Data::F64(values) => Tensor::new(dims, interpolation.apply(values)?),
         Data::F16(_) | Data::BF16(_) => {
             call.reserve_scratch(input.len().saturating_add(elements), Dtype::F32)?;
             let wide = widen(input.clone())?;
-            let wide = by.apply::<f32>(wide.elements()?)?;
+            let wide = interpolation.apply::<f32>(wide.elements()?)?;
             narrow(Tensor::new(dims, wide)?, input.dtype())
         }
-        integers => by_type!(integers, [I8 I16 I32 I64 U8 U16 U32 U64], all => {
+        integers => by_type!(integers, [I8 I16 I32 I64 U8 U16 U32 U64], values => {
             call.reserve_scratch(input.len().saturating_add(elements), Dtype::F64)?;
-            Tensor::new(dims, rounded(all, by)?)
+            Tensor::new(dims, interpolate_integers(values, interpolation)?)
         }),
     }
 }
 
-fn rounded<T: Number>(elements: &[T], by: &impl Interpolation) -> Result<Vec<T>> {
+/// Interpolates integers in f64 and rounds the results back to `T`.
+fn interpolate_integers<T: Number>(
+    elements: &[T],
+    interpolation: &impl Interpolation,
+) -> Result<Vec<T>> {
     let wide: Vec<f64> = elements.iter().map(|element| element.to_f64()).collect();
-    let wide = by.apply(&wide)?.into_iter();
+    let wide = interpolation.apply(&wide)?.into_iter();
     Ok(wide
         .map(|element| T::from_f64(element.round_ties_even()))
         .collect())

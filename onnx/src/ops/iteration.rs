@@ -1,4 +1,8 @@
-//! The states and scan outputs of `Loop` and `Scan`.
+//! Collects the results of the iterations of `Loop` and `Scan`.
+//!
+//! Each run of the body graph returns the loop-carried states, which the next iteration reads, and
+//! one slice for each scan output. After the last iteration, the slices of each scan output are
+//! stacked along a new axis.
 
 use crate::budget::Budget;
 use crate::call::{BYTE_MILLIFUEL, Call, TEXT_MILLIFUEL};
@@ -8,7 +12,8 @@ use crate::shape::{normalize_axis, volume};
 use crate::tensor::by_type;
 use crate::{Data, Dim, Dtype, Element, Tensor, ValueInfo};
 
-/// Memory that a tensor takes besides its elements, which matters because a loop can collect many tiny ones.
+/// Memory that a tensor takes besides its elements, counted as for a tensor in a sequence. It
+/// matters because a loop can collect many tiny tensors.
 const TENSOR_BYTES: u64 = Dtype::Sequence.width() as u64;
 
 /// The axis along which a scan input is sliced or a scan output is stacked.
@@ -16,7 +21,7 @@ const TENSOR_BYTES: u64 = Dtype::Sequence.width() as u64;
 pub(super) struct ScanAxis {
     /// Negative axes count from the end.
     pub(super) axis: i64,
-    /// Whether the first iteration has the last slice.
+    /// Whether the iterations go from the last slice to the first.
     pub(super) reversed: bool,
 }
 
@@ -34,14 +39,15 @@ pub(super) struct Iterations<'a> {
     pub(super) states: Vec<Tensor>,
     state_count: usize,
     scan_outputs: Vec<ScanOutput<'a>>,
-    /// Memory of the slices collected so far.
+    /// Bytes of the slices collected so far.
     slice_bytes: u64,
-    /// Live bytes before the first iteration.
-    live_bytes: u64,
+    /// The memory in use according to the [`Budget`] before the first iteration.
+    initial_bytes: u64,
 }
 
 impl<'a> Iterations<'a> {
-    /// `scan_outputs` are the axes of the scan outputs, whose slices are the last outputs of the body.
+    /// Starts with the initial `states`. `scan_outputs` has the axis of each scan output; their
+    /// slices are the last outputs of `body`.
     pub(super) fn new(
         call: &'a Call<'a>,
         body: &'a Subgraph,
@@ -61,11 +67,13 @@ impl<'a> Iterations<'a> {
             states,
             scan_outputs: scan_outputs.collect(),
             slice_bytes: 0,
-            live_bytes: call.budget().live_bytes(),
+            initial_bytes: call.budget().live_bytes(),
         }
     }
 
-    /// Takes the next states and slices of an iteration, and frees the rest of its memory in the budget.
+    /// Stores the outputs of one iteration: first the new states, then the slices. Releases all
+    /// other memory that the iteration counted against the budget, and advances the budget's
+    /// iteration counter, so that random operators draw new numbers in the next iteration.
     pub(super) fn record(&mut self, outputs: impl IntoIterator<Item = Tensor>) {
         let mut outputs = outputs.into_iter();
         self.states.clear();
@@ -74,8 +82,8 @@ impl<'a> Iterations<'a> {
             self.slice_bytes += slice.bytes() + TENSOR_BYTES;
             output.slices.push(slice);
         }
-        let states: u64 = self.states.iter().map(Tensor::bytes).sum();
-        let live = self.live_bytes + self.slice_bytes + states;
+        let state_bytes: u64 = self.states.iter().map(Tensor::bytes).sum();
+        let live = self.initial_bytes + self.slice_bytes + state_bytes;
         self.call.budget().set_live_bytes(live);
         self.call.budget().count_iteration();
     }
@@ -84,7 +92,7 @@ impl<'a> Iterations<'a> {
     pub(super) fn finish(self) -> Result<Vec<Tensor>> {
         let budget = self.call.budget();
         let millifuel = self.call.node.operator.millifuel_per_write;
-        budget.set_live_bytes(self.live_bytes + self.slice_bytes);
+        budget.set_live_bytes(self.initial_bytes + self.slice_bytes);
         for state in &self.states {
             budget.claim(state.bytes())?;
         }
@@ -103,18 +111,19 @@ impl<'a> Iterations<'a> {
     }
 }
 
-/// Joins tensors of one shape along a new axis; `millifuel` is the price of an element.
+/// Stacks tensors of the same shape along a new axis. `parts` must not be empty; `millifuel` is the
+/// fuel price per element.
 pub(super) fn stack(
     budget: &Budget,
     millifuel: u64,
     parts: &[Tensor],
-    along: i64,
+    axis: i64,
 ) -> Result<Tensor> {
     let first = &parts[0];
     let mut dims = first.dims().to_vec();
-    let along = normalize_axis(along, dims.len() + 1)?;
-    let outer = volume(&dims[..along])?;
-    dims.insert(along, parts.len());
+    let axis = normalize_axis(axis, dims.len() + 1)?;
+    let outer = volume(&dims[..axis])?;
+    dims.insert(axis, parts.len());
     let elements = volume(&dims)? as u64;
     budget.charge(elements, millifuel)?;
     let bytes: u64 = parts.iter().map(Tensor::bytes).sum();
@@ -123,13 +132,13 @@ pub(super) fn stack(
         budget.charge(elements, TEXT_MILLIFUEL)?;
         budget.charge(bytes, BYTE_MILLIFUEL)?;
     }
-    by_type!(first.data(), any, like => {
-        Tensor::new(dims, interleave(like, first.dims(), parts, outer)?)
+    by_type!(first.data(), any, first_elements => {
+        Tensor::new(dims, interleave(first_elements, first.dims(), parts, outer)?)
     })
 }
 
 /// Splits each tensor into `outer` equal chunks and concatenates chunk 0 of all tensors, then chunk 1, and so on. The
-/// first argument only sets the type.
+/// first argument only lets the compiler infer `T`.
 fn interleave<T: Element>(
     _: &[T],
     dims: &[usize],
@@ -139,7 +148,7 @@ fn interleave<T: Element>(
     if let Some(other) = parts.iter().find(|part| part.dims() != dims) {
         let other = other.dims();
         return Err(trap(format!(
-            "iterations return slices of {dims:?} and {other:?}"
+            "a scan output changes shape between iterations: {dims:?} and {other:?}"
         )));
     }
     let parts = parts.iter().map(Tensor::elements::<T>);
@@ -155,20 +164,21 @@ fn interleave<T: Element>(
     Ok(out)
 }
 
-/// A scan output without iterations, of the declared type and shape; unknown lengths are 0.
-fn empty_scan_output(declared: &ValueInfo, along: i64) -> Result<Tensor> {
+/// Builds the scan output of a loop that ran no iteration, from the declared type and shape of a
+/// slice. The stacking axis and all dimensions without a fixed length have length 0.
+fn empty_scan_output(declared: &ValueInfo, axis: i64) -> Result<Tensor> {
     let dims = declared.dims.as_deref().unwrap_or_default();
     let length = |dim: &Dim| match dim {
         Dim::Fixed(length) => *length,
         Dim::Free(_) => 0,
     };
     let mut dims: Vec<usize> = dims.iter().map(length).collect();
-    let along = normalize_axis(along, dims.len() + 1)?;
-    dims.insert(along, 0);
+    let axis = normalize_axis(axis, dims.len() + 1)?;
+    dims.insert(axis, 0);
     let dtype = declared.dtype.ok_or_else(|| {
         let name = &declared.name;
         trap(format!(
-            "{name:?} has no declared type, and there was no iteration"
+            "{name:?} needs a declared type if the loop runs zero times"
         ))
     })?;
     Tensor::from_data(dims, Data::zeros(dtype, 0))

@@ -34,40 +34,55 @@ const ATTENTION: Operator = operator("LinearAttention", attention)
         attribute("v_num_heads", Kind::Int).since(29),
     ]);
 
-/// Prices per token and head; and per row and per element of the state matrix, for each pass over it.
+/// Positions of the optional inputs, which follow the query, key and value.
+const PAST_STATE: usize = 3;
+const DECAY: usize = 4;
+const RATE: usize = 5;
+
+/// Fuel price per token and head.
 const TOKEN_MILLIFUEL: u64 = 40_000;
+/// Fuel prices per row and per element of a state matrix, for each pass over the matrix.
 const ROW_MILLIFUEL: u64 = 8_000;
 const ELEMENT_MILLIFUEL: u64 = 200;
 
-/// Computes in f32. The state outputs have the type of `past_state`, or that of the query if it is absent.
+/// Runs [`attend`] in f32. The first output has the type of the query (input 0). The state outputs
+/// have the type of `past_state`, or of the query if there is no `past_state`.
 fn attention(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let given = call.optional(3).map(Tensor::dtype);
-    let dtype = given.unwrap_or(call.input(0)?.dtype());
+    let past_dtype = call.optional(PAST_STATE).map(Tensor::dtype);
+    let dtype = past_dtype.unwrap_or(call.input(0)?.dtype());
     let mut outputs = in_f32(call, 0, attend)?;
-    for matrices in outputs.iter_mut().skip(1) {
-        call.reserve_scratch(matrices.len(), dtype)?;
-        *matrices = narrow(matrices.clone(), dtype)?;
+    for state in outputs.iter_mut().skip(1) {
+        call.reserve_scratch(state.len(), dtype)?;
+        *state = narrow(state.clone(), dtype)?;
     }
     Ok(outputs)
 }
 
-/// An input of `[batch, length, heads · size]`.
-struct Rows<'a> {
+/// An input of shape `[batch, length, heads · size]`: one vector for each token and head.
+struct HeadVectors<'a> {
     elements: &'a [f32],
     length: usize,
     heads: usize,
     size: usize,
 }
 
-impl<'a> Rows<'a> {
+impl<'a> HeadVectors<'a> {
+    /// Reads the input at position `at`, which must have the batch size and length of the query.
     fn new(call: &'a Call<'_>, at: usize, heads: usize) -> Result<Self> {
-        let (given, query) = (call.input(at)?.dims(), call.input(0)?.dims());
-        let misfit = || trap(format!("{heads} heads of {given:?} do not fit {query:?}"));
-        let (&[batch, length, width], &[batches, tokens, _]) = (given, query) else {
-            return Err(misfit());
+        let (dims, query) = (call.input(at)?.dims(), call.input(0)?.dims());
+        let mismatch = || {
+            trap(format!(
+                "shape {dims:?} is invalid for {heads} heads and query shape {query:?}"
+            ))
         };
-        if [batch, length] != [batches, tokens] || width == 0 || !width.is_multiple_of(heads) {
-            return Err(misfit());
+        let (&[batch, length, width], &[query_batch, query_length, _]) = (dims, query) else {
+            return Err(mismatch());
+        };
+        if [batch, length] != [query_batch, query_length]
+            || width == 0
+            || !width.is_multiple_of(heads)
+        {
+            return Err(mismatch());
         }
         Ok(Self {
             elements: call.elements(at)?,
@@ -77,32 +92,33 @@ impl<'a> Rows<'a> {
         })
     }
 
-    /// The vector for a token and for head `head` out of `all`. If this input has fewer than `all` heads, each of them
-    /// is shared by equally many adjacent heads.
-    fn of(&self, [batch, token, head]: [usize; 3], all: usize) -> &'a [f32] {
-        let own = head * self.heads / all;
-        let row = (batch * self.length + token) * self.heads + own;
+    /// Returns the vector of a token for `head` in `0..total_heads`. If this input has fewer heads,
+    /// each of its vectors is shared by `total_heads / self.heads` adjacent heads.
+    fn vector(&self, [batch, token, head]: [usize; 3], total_heads: usize) -> &'a [f32] {
+        let input_head = head * self.heads / total_heads;
+        let row = (batch * self.length + token) * self.heads + input_head;
         &self.elements[row * self.size..][..self.size]
     }
 }
 
 /// The inputs that have a value for each token.
 struct Tokens<'a> {
-    query: Rows<'a>,
-    key: Rows<'a>,
-    value: Rows<'a>,
+    query: HeadVectors<'a>,
+    key: HeadVectors<'a>,
+    value: HeadVectors<'a>,
     /// The logarithm of the decay factor: one for the whole state matrix, or one for each of its rows.
-    decay: Option<Rows<'a>>,
+    decay: Option<HeadVectors<'a>>,
     /// The update rate β of the delta rule: `S += key ⊗ β · (value - Sᵀ · key)`. Without it, `S += key ⊗ value`.
-    rate: Option<Rows<'a>>,
+    rate: Option<HeadVectors<'a>>,
 }
 
 impl<'a> Tokens<'a> {
     fn new(call: &'a Call<'_>) -> Result<Self> {
-        let queries = heads_of(call, "q_num_heads")?;
-        let keys = heads_of(call, "kv_num_heads")?;
-        let values = count(call, "v_num_heads")?.unwrap_or(keys);
-        let (decays, corrects) = match call.text("update_rule").unwrap_or("gated_delta") {
+        let query_heads = heads_of(call, "q_num_heads")?;
+        let key_heads = heads_of(call, "kv_num_heads")?;
+        let value_heads = count(call, "v_num_heads")?.unwrap_or(key_heads);
+        let (uses_decay, uses_delta_rule) = match call.text("update_rule").unwrap_or("gated_delta")
+        {
             "linear" => (false, false),
             "gated" => (true, false),
             "delta" => (false, true),
@@ -110,47 +126,57 @@ impl<'a> Tokens<'a> {
             rule => return Err(unsupported(format!("the update_rule {rule:?}"))),
         };
         // A single rate may be shared by all heads.
-        let rates = call.optional(5).and_then(|rate| rate.dims().last());
-        let rates = if rates == Some(&1) { 1 } else { values };
+        let rate_heads = call.optional(RATE).and_then(|rate| rate.dims().last());
+        let rate_heads = if rate_heads == Some(&1) {
+            1
+        } else {
+            value_heads
+        };
         let tokens = Self {
-            query: Rows::new(call, 0, queries)?,
-            key: Rows::new(call, 1, keys)?,
-            value: Rows::new(call, 2, values)?,
-            decay: decays.then(|| Rows::new(call, 4, values)).transpose()?,
-            rate: corrects.then(|| Rows::new(call, 5, rates)).transpose()?,
+            query: HeadVectors::new(call, 0, query_heads)?,
+            key: HeadVectors::new(call, 1, key_heads)?,
+            value: HeadVectors::new(call, 2, value_heads)?,
+            decay: uses_decay
+                .then(|| HeadVectors::new(call, DECAY, value_heads))
+                .transpose()?,
+            rate: uses_delta_rule
+                .then(|| HeadVectors::new(call, RATE, rate_heads))
+                .transpose()?,
         };
         let size = tokens.key.size;
-        let width = |rows: &Option<Rows<'_>>| rows.as_ref().map_or(1, |rows| rows.size);
-        let fits = queries.is_multiple_of(keys)
-            && values.is_multiple_of(keys)
-            && (queries == keys || values == keys)
+        let vector_size =
+            |input: &Option<HeadVectors<'_>>| input.as_ref().map_or(1, |input| input.size);
+        // A key head may serve several query heads or several value heads, but not both.
+        let fits = query_heads.is_multiple_of(key_heads)
+            && value_heads.is_multiple_of(key_heads)
+            && (query_heads == key_heads || value_heads == key_heads)
             && tokens.query.size == size
-            && [1, size].contains(&width(&tokens.decay))
-            && width(&tokens.rate) == 1;
-        let misfit = || trap("the heads do not fit each other");
-        fits.then_some(tokens).ok_or_else(misfit)
+            && [1, size].contains(&vector_size(&tokens.decay))
+            && vector_size(&tokens.rate) == 1;
+        let mismatch = || trap("the inputs have incompatible head counts or sizes");
+        fits.then_some(tokens).ok_or_else(mismatch)
     }
 
-    /// Decays and updates a head's state matrix. `token` is `[batch, token, head]`; `change` is scratch space with the
-    /// length of a value.
+    /// Decays and updates a head's state matrix for one token. `index` is `[batch, token, head]`;
+    /// `change` is scratch space for one value vector.
     #[inline(always)]
-    fn apply(&self, token: [usize; 3], matrix: &mut [f32], change: &mut [f32]) {
+    fn apply(&self, index: [usize; 3], matrix: &mut [f32], change: &mut [f32]) {
         let (heads, columns) = (self.value.heads, change.len());
         if let Some(decay) = &self.decay {
-            let decay = decay.of(token, heads).iter().cycle();
+            let decay = decay.vector(index, heads).iter().cycle();
             for (row, decay) in matrix.chunks_exact_mut(columns).zip(decay) {
                 let factor = exp(*decay);
                 row.iter_mut().for_each(|x| *x *= factor);
             }
         }
-        let key = self.key.of(token, heads);
+        let key = self.key.vector(index, heads);
         change.fill(0.0);
         let mut rate = 1.0;
         if let Some(rates) = &self.rate {
             add_rows(change, matrix, key);
-            rate = rates.of(token, heads)[0];
+            rate = rates.vector(index, heads)[0];
         }
-        for (change, value) in change.iter_mut().zip(self.value.of(token, heads)) {
+        for (change, value) in change.iter_mut().zip(self.value.vector(index, heads)) {
             *change = rate * (*value - *change);
         }
         for (row, key) in matrix.chunks_exact_mut(columns).zip(key) {
@@ -172,28 +198,29 @@ fn attend(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let tokens = Tokens::new(call)?;
     let (batch, length) = (call.input(0)?.dims()[0], tokens.query.length);
     let (heads, rows, columns) = (tokens.value.heads, tokens.key.size, tokens.value.size);
-    // Several queries can share a matrix, or several matrices a query.
-    let outputs = heads.max(tokens.query.heads);
-    let each = outputs / heads;
-    let count = batch.saturating_mul(length).saturating_mul(heads);
-    call.charge(count, TOKEN_MILLIFUEL)?;
-    let uses = 1 + each + tokens.decay.iter().len() + tokens.rate.iter().len();
-    let used_rows = count.saturating_mul(uses).saturating_mul(rows);
-    call.charge(used_rows, ROW_MILLIFUEL)?;
-    call.charge(used_rows.saturating_mul(columns), ELEMENT_MILLIFUEL)?;
-    let dims = [batch, length, outputs.saturating_mul(columns)];
+    // Several query heads can share a state matrix, or several matrices can share a query head.
+    let output_heads = heads.max(tokens.query.heads);
+    let per_state = output_heads / heads;
+    let updates = batch.saturating_mul(length).saturating_mul(heads);
+    call.charge(updates, TOKEN_MILLIFUEL)?;
+    // One pass for the update, one per output head, and one each for the decay and the delta rule.
+    let passes = 1 + per_state + tokens.decay.iter().len() + tokens.rate.iter().len();
+    let row_visits = updates.saturating_mul(passes).saturating_mul(rows);
+    call.charge(row_visits, ROW_MILLIFUEL)?;
+    call.charge(row_visits.saturating_mul(columns), ELEMENT_MILLIFUEL)?;
+    let dims = [batch, length, output_heads.saturating_mul(columns)];
     let mut out = vec![0.0; call.reserve_output(&dims, Dtype::F32)?];
     let state_dims = [batch, heads, rows, columns];
-    let kept = call.reserve_output(&state_dims, Dtype::F32)?;
-    let mut state = match call.optional(3) {
+    let state_len = call.reserve_output(&state_dims, Dtype::F32)?;
+    let mut state = match call.optional(PAST_STATE) {
         Some(past) if past.dims() == state_dims => past.elements::<f32>()?.to_vec(),
-        Some(_) => return Err(trap(format!("past_state is not of {state_dims:?}"))),
-        None => vec![0.0; kept],
+        Some(_) => return Err(trap(format!("past_state must have shape {state_dims:?}"))),
+        None => vec![0.0; state_len],
     };
-    let all_dims = [batch, length, heads, rows, columns];
-    let mut all = Vec::new();
+    let history_dims = [batch, length, heads, rows, columns];
+    let mut history = Vec::new();
     if call.is_output_used(2) {
-        all.resize(call.reserve_output(&all_dims, Dtype::F32)?, 0.0);
+        history.resize(call.reserve_output(&history_dims, Dtype::F32)?, 0.0);
     }
     let scale = scale(call).unwrap_or(Number::from_f64(1.0 / (rows as f64).sqrt()));
     call.reserve_scratch(columns, Dtype::F32)?;
@@ -206,13 +233,13 @@ fn attend(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
                 #[inline(always)]
                 || tokens.apply([batch, token, head], matrix, &mut change),
             );
-            let place = batch * length + token;
-            if let Some(after) = all.chunks_exact_mut(size).nth(place * heads + head) {
-                after.copy_from_slice(matrix);
+            let position = batch * length + token;
+            if let Some(snapshot) = history.chunks_exact_mut(size).nth(position * heads + head) {
+                snapshot.copy_from_slice(matrix);
             }
-            for output in head * each..(head + 1) * each {
-                let query = tokens.query.of([batch, token, output], outputs);
-                let sums = &mut out[(place * outputs + output) * columns..][..columns];
+            for output in head * per_state..(head + 1) * per_state {
+                let query = tokens.query.vector([batch, token, output], output_heads);
+                let sums = &mut out[(position * output_heads + output) * columns..][..columns];
                 vectorised(
                     #[inline(always)]
                     || {
@@ -225,7 +252,7 @@ fn attend(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     }
     let mut outputs = vec![Tensor::new(dims, out)?, Tensor::new(state_dims, state)?];
     if call.is_output_used(2) {
-        outputs.push(Tensor::new(all_dims, all)?);
+        outputs.push(Tensor::new(history_dims, history)?);
     }
     Ok(outputs)
 }
@@ -247,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn each_rule_changes_the_matrix_otherwise() {
+    fn each_update_rule_gives_the_expected_state() {
         for (rule, matrices) in [
             ("linear", [1.0_f32, 2.0, 7.0, 10.0]),
             ("gated", [1.0, 2.0, 6.0, 8.0]),
@@ -259,7 +286,7 @@ mod tests {
                 tokens(&[1.0, 2.0]),
                 tokens(&[1.0, 2.0, 3.0, 4.0]),
                 None,
-                // The second token forgets the first.
+                // A log decay of -∞ clears the state before the second token.
                 tokens(&[0.0, f32::NEG_INFINITY]),
                 tokens(&[0.5, 0.5]),
             ];
@@ -274,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_run_goes_on_with_the_matrices() {
+    fn a_later_run_continues_from_the_returned_state() {
         let run = |elements: [f32; 2], matrices| {
             let input = Some(tensor(&[1, 1, 2], elements));
             let [query, key, value] = std::array::from_fn(|_| input.clone());
@@ -292,11 +319,11 @@ mod tests {
     }
 
     #[test]
-    fn heads_that_do_not_fit_end_the_run() {
+    fn mismatched_head_counts_are_rejected() {
         let run = |heads: [i64; 3]| {
             let [query, key, value] = std::array::from_fn(|_| tokens(&[1.0; 24]));
-            let ended = attention("linear", heads).run(vec![query, key, value]);
-            ended.map_err(|error| error.kind)
+            let result = attention("linear", heads).run(vec![query, key, value]);
+            result.map_err(|error| error.kind)
         };
         assert!(run([2, 2, 4]).is_ok());
         for heads in [[4, 2, 0], [2, 4, 0], [4, 4, 2], [4, 2, 4], [5, 5, 0]] {

@@ -1,4 +1,7 @@
 //! Logical and bitwise operators, and `Where`.
+//!
+//! The binary operators call [`combine`], which broadcasts the two inputs. Its argument `None`
+//! gives the output the element type of the inputs.
 
 use std::ops::{BitAnd, BitOr, BitXor, Not};
 
@@ -28,6 +31,7 @@ pub(super) const OPERATORS: &[Operator] = &[
     })
     .since(18),
     operator("BitwiseNot", not).since(18).types(INTEGERS),
+    // Only recent operator sets allow signed integers; the engine accepts them in every set.
     binary("BitShift", INTEGERS, shift)
         .since(11)
         .attributes(&[attribute("direction", Kind::String)]),
@@ -43,22 +47,22 @@ const fn binary(name: &'static str, types: Types, run: OperatorFn) -> Operator {
 }
 
 /// Applies a binary function elementwise to a `Pair`, dispatching on its element type.
-macro_rules! combined {
+macro_rules! map_pair {
     ($pair:expr, $f:expr) => {
         by_type!($pair.left.data(), [Bool I8 I16 I32 I64 U8 U16 U32 U64], left => $pair.map_each(left, $f))
     };
 }
 
 fn and(pair: Pair) -> Result<Tensor> {
-    combined!(pair, BitAnd::bitand)
+    map_pair!(pair, BitAnd::bitand)
 }
 
 fn or(pair: Pair) -> Result<Tensor> {
-    combined!(pair, BitOr::bitor)
+    map_pair!(pair, BitOr::bitor)
 }
 
 fn exclusive_or(pair: Pair) -> Result<Tensor> {
-    combined!(pair, BitXor::bitxor)
+    map_pair!(pair, BitXor::bitxor)
 }
 
 fn not(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
@@ -87,67 +91,71 @@ fn shift(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     }
 }
 
-/// The shift amount. A negative one becomes `u32::MAX`, which shifts out all bits.
-fn distance<T: Number>(by: T) -> u32 {
-    u32::try_from(by.to_i64()).unwrap_or(u32::MAX)
+/// Converts a shift amount to u32. An amount that is negative or too large for u32 becomes
+/// `u32::MAX`, which shifts out all bits.
+fn shift_amount<T: Number>(amount: T) -> u32 {
+    u32::try_from(amount.to_i64()).unwrap_or(u32::MAX)
 }
 
 /// Shifts as u64 and truncates to the type.
-fn shifted_left<T: Number>(x: T, by: T) -> T {
+fn shifted_left<T: Number>(x: T, amount: T) -> T {
     let bits = x.to_i64().cast_unsigned();
-    T::from_u64(bits.checked_shl(distance(by)).unwrap_or(0))
+    T::from_u64(bits.checked_shl(shift_amount(amount)).unwrap_or(0))
 }
 
 /// An arithmetic shift for signed types and a logical shift for unsigned ones.
-fn shifted_right<T: Number>(x: T, by: T) -> T {
+fn shifted_right<T: Number>(x: T, amount: T) -> T {
     if T::DTYPE == Dtype::U64 {
         let bits = x.to_i64().cast_unsigned();
-        return T::from_u64(bits.checked_shr(distance(by)).unwrap_or(0));
+        return T::from_u64(bits.checked_shr(shift_amount(amount)).unwrap_or(0));
     }
-    T::from_i64(x.to_i64() >> distance(by).min(63))
+    // Narrower unsigned values are non-negative as i64, so the arithmetic shift fills them with 0.
+    T::from_i64(x.to_i64() >> shift_amount(amount).min(63))
 }
 
-/// Selects elements of the second input where the first is true, else of the third.
+/// `Where`: selects the element of the second input where the first input is true, and that of the
+/// third input elsewhere. The output starts as the broadcast third input and is then overwritten.
 pub(super) fn select(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let (condition, chosen, other) = (call.take(0)?, call.take(1)?, call.take(2)?);
-    let dims = broadcast(condition.dims(), chosen.dims())?;
-    let dims = broadcast(&dims, other.dims())?;
-    let other = if other.dims() == dims {
-        call.reserve_copies(&dims, &other)?;
-        other
+    let (condition, if_true, if_false) = (call.take(0)?, call.take(1)?, call.take(2)?);
+    let dims = broadcast(condition.dims(), if_true.dims())?;
+    let dims = broadcast(&dims, if_false.dims())?;
+    let if_false = if if_false.dims() == dims {
+        call.reserve_copies(&dims, &if_false)?;
+        if_false
     } else {
-        let steps = broadcast_strides(other.dims(), &dims);
-        copy_strided(call, &other, &dims, 0, &steps)?
+        let steps = broadcast_strides(if_false.dims(), &dims);
+        copy_strided(call, &if_false, &dims, 0, &steps)?
     };
-    call.reserve_texts(other.len(), &chosen)?;
-    let rows = charged_rows(call, &dims, [condition.dims(), chosen.dims()])?;
-    by_type!(chosen.data(), any, chosen => {
-        let mut out = other.into_elements()?;
-        choose(rows, &mut out, condition.elements()?, chosen);
+    call.reserve_texts(if_false.len(), &if_true)?;
+    let rows = charged_rows(call, &dims, [condition.dims(), if_true.dims()])?;
+    by_type!(if_true.data(), any, if_true => {
+        let mut out = if_false.into_elements()?;
+        choose(rows, &mut out, condition.elements()?, if_true);
         Ok(vec![Tensor::new(dims, out)?])
     })
 }
 
-/// Overwrites the elements of `out` where the condition is true.
-fn choose<T: Element>(rows: Runs<2>, mut out: &mut [T], condition: &[bool], chosen: &[T]) {
+/// Copies the elements of `if_true` to `out` where the condition is true. `rows` are the runs of
+/// the innermost loop over `out`; within a run, a slice of one element is broadcast.
+fn choose<T: Element>(rows: Runs<2>, mut out: &mut [T], condition: &[bool], if_true: &[T]) {
     for Run { at, step, len } in rows {
-        let (row, later) = out.split_at_mut(len);
-        out = later;
+        let (row, rest) = out.split_at_mut(len);
+        out = rest;
         match (
             row_elements(condition, at[0], step[0], len),
-            row_elements(chosen, at[1], step[1], len),
+            row_elements(if_true, at[1], step[1], len),
         ) {
             ([false], _) => {}
-            ([true], [chosen]) => row.fill(chosen.clone()),
-            ([true], chosen) => row.clone_from_slice(chosen),
-            (condition, [chosen]) => {
+            ([true], [if_true]) => row.fill(if_true.clone()),
+            ([true], if_true) => row.clone_from_slice(if_true),
+            (condition, [if_true]) => {
                 for (out, condition) in row.iter_mut().zip(condition) {
-                    replace(out, *condition, chosen);
+                    replace(out, *condition, if_true);
                 }
             }
-            (condition, chosen) => {
-                for ((out, condition), chosen) in row.iter_mut().zip(condition).zip(chosen) {
-                    replace(out, *condition, chosen);
+            (condition, if_true) => {
+                for ((out, condition), if_true) in row.iter_mut().zip(condition).zip(if_true) {
+                    replace(out, *condition, if_true);
                 }
             }
         }
@@ -156,9 +164,9 @@ fn choose<T: Element>(rows: Runs<2>, mut out: &mut [T], condition: &[bool], chos
 
 /// Overwrites `out` if the condition is true, without a branch so that loops over numbers vectorise.
 #[inline(always)]
-fn replace<T: Clone>(out: &mut T, condition: bool, chosen: &T) {
-    let kept = if condition { chosen } else { &*out };
-    *out = kept.clone();
+fn replace<T: Clone>(out: &mut T, condition: bool, if_true: &T) {
+    let selected = if condition { if_true } else { &*out };
+    *out = selected.clone();
 }
 
 #[cfg(test)]
@@ -167,18 +175,18 @@ mod tests {
     use crate::testing::{node, tensor};
 
     #[test]
-    fn shifts_beyond_the_width_leave_nothing() {
-        let (bits, by) = (tensor(&[3], [0x81_u8; 3]), tensor(&[3], [1_u8, 8, 200]));
+    fn shifts_beyond_the_width_shift_out_all_bits() {
+        let (bits, amount) = (tensor(&[3], [0x81_u8; 3]), tensor(&[3], [1_u8, 8, 200]));
         let shift = |direction| node("BitShift").text("direction", direction);
         assert_eq!(
-            shift("LEFT").output(&[bits.clone(), by.clone()]),
+            shift("LEFT").output(&[bits.clone(), amount.clone()]),
             tensor(&[3], [2_u8, 0, 0])
         );
         assert_eq!(
-            shift("RIGHT").output(&[bits.clone(), by.clone()]),
+            shift("RIGHT").output(&[bits.clone(), amount.clone()]),
             tensor(&[3], [0x40_u8, 0, 0])
         );
-        let refused = shift("UP").run(vec![Some(bits), Some(by)]);
+        let refused = shift("UP").run(vec![Some(bits), Some(amount)]);
         assert_eq!(refused.unwrap_err().kind, ErrorKind::BadModel);
         // A right shift of a signed integer keeps the sign.
         let signed = [tensor(&[4], [-127_i8; 4]), tensor(&[4], [1_i8, 8, 60, -1])];
@@ -186,15 +194,15 @@ mod tests {
         assert_eq!(shifted, tensor(&[4], [2_i8, 0, 0, 0]));
         let shifted = shift("RIGHT").output(&signed);
         assert_eq!(shifted, tensor(&[4], [-64_i8, -1, -1, -1]));
-        let least = [tensor(&[1], [i64::MIN]), tensor(&[1], [62_i64])];
-        assert_eq!(shift("RIGHT").output(&least), tensor(&[1], [-2_i64]));
+        let minimum = [tensor(&[1], [i64::MIN]), tensor(&[1], [62_i64])];
+        assert_eq!(shift("RIGHT").output(&minimum), tensor(&[1], [-2_i64]));
     }
 
     #[test]
     fn all_three_inputs_of_a_selection_are_broadcast() {
         let condition = tensor(&[2, 1], [true, false]);
-        let (chosen, other) = (tensor(&[3], [1_i32, 2, 3]), tensor(&[2, 1, 1], [0_i32, 9]));
-        let output = node("Where").output(&[condition, chosen, other]);
+        let (if_true, if_false) = (tensor(&[3], [1_i32, 2, 3]), tensor(&[2, 1, 1], [0_i32, 9]));
+        let output = node("Where").output(&[condition, if_true, if_false]);
         assert_eq!(
             output,
             tensor(&[2, 2, 3], [1_i32, 2, 3, 0, 0, 0, 1, 2, 3, 9, 9, 9])
@@ -205,7 +213,7 @@ mod tests {
     fn copies_of_texts_are_counted() {
         let text = tensor(&[], ["x".repeat(1 << 20)]);
         let condition = tensor(&[1 << 16], vec![true; 1 << 16]);
-        let ended = node("Where").run(vec![Some(condition), Some(text.clone()), Some(text)]);
-        assert_eq!(ended.unwrap_err().kind, ErrorKind::MemoryExceeded);
+        let result = node("Where").run(vec![Some(condition), Some(text.clone()), Some(text)]);
+        assert_eq!(result.unwrap_err().kind, ErrorKind::MemoryExceeded);
     }
 }

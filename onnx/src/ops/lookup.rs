@@ -1,4 +1,5 @@
-//! Looks up the indices of elements in a list.
+//! A hash map from tensor elements to their index in a fixed list, such as the keys of
+//! `LabelEncoder` or the vocabulary of `TfIdfVectorizer`.
 
 use std::collections::HashMap;
 
@@ -10,7 +11,9 @@ use crate::{Data, Dtype, Tensor};
 /// A map from elements to their index in a list. Duplicates map to the last index; all NaNs are equal.
 pub(super) struct Lookup {
     dtype: Dtype,
+    /// Keyed by [`key`]; empty for a list of strings.
     numbers: HashMap<i64, usize>,
+    /// Empty for a list of numbers.
     texts: HashMap<String, usize>,
 }
 
@@ -36,7 +39,8 @@ impl Lookup {
         self.dtype
     }
 
-    /// The index in the list of each element of a tensor of the same type; `None` if it is not there.
+    /// Returns the list index of each element, or `None` for an element that is not in the list.
+    /// Fails if `elements` has a different type than the list.
     pub(super) fn indices_of(&self, elements: &Tensor) -> Result<Vec<Option<usize>>> {
         if elements.dtype() != self.dtype {
             return Err(unsupported_type(elements.dtype()));

@@ -1,4 +1,7 @@
-//! `MatMul` and `Gemm`: matrix products, also batched.
+//! `MatMul` and `Gemm`: single and batched matrix products.
+//!
+//! This module checks shapes, broadcasts batches and charges fuel; `kernels` does the arithmetic. A
+//! constant right operand can be packed (copied into the kernel's layout) when the model is loaded.
 
 use crate::call::Call;
 use crate::dtype::{FLOATS, Types};
@@ -32,38 +35,39 @@ pub(super) const OPERATORS: &[Operator] = &[
 ];
 
 /// Minimum number of columns for packing the right operand. Narrower matrices would be mostly padding.
-const PACKED_COLUMNS: usize = 8;
+const PACKED_COLUMNS_MIN: usize = 8;
 
 /// Packs the right operand into the kernel's layout at load time, if it is a constant f32 matrix.
 fn pack_right(node: &Node, constants: &mut [Option<Tensor>], claim: Claim<'_>) -> Prepared {
     let right = constants.get_mut(1)?;
     let transposed = node.attributes.int("transB").is_some_and(|flag| flag != 0);
-    // An empty matrix may have any number of columns.
-    let given = right.as_ref().filter(|given| !given.is_empty())?;
-    let matrix = matrix(given, given.elements::<f32>().ok()?, transposed).ok()?;
-    if matrix.columns < PACKED_COLUMNS {
+    // Skip an empty matrix: its size does not bound its number of columns.
+    let tensor = right.as_ref().filter(|tensor| !tensor.is_empty())?;
+    let matrix = matrix(tensor, tensor.elements::<f32>().ok()?, transposed).ok()?;
+    if matrix.columns < PACKED_COLUMNS_MIN {
         return None;
     }
-    let packed = Panels::elements(matrix.rows, matrix.columns);
-    claim(packed, Dtype::F32).ok()?;
+    let packed_len = Panels::elements(matrix.rows, matrix.columns);
+    claim(packed_len, Dtype::F32).ok()?;
     let panels = Panels::new(matrix);
     *right = None;
     Some(Box::new(panels))
 }
 
 /// One operand of a batched product, with the shape `[outer.., rows, columns]`.
-pub(super) struct Side<'a> {
+pub(super) struct Operand<'a> {
     pub(super) outer: &'a [usize],
     pub(super) rows: usize,
     pub(super) columns: usize,
 }
 
-impl<'a> Side<'a> {
-    /// `vector` returns the matrix size for a tensor of one axis with the given length.
-    fn new(dims: &'a [usize], vector: impl Fn(usize) -> (usize, usize)) -> Result<Self> {
+impl<'a> Operand<'a> {
+    /// A tensor of rank 1 is treated as a matrix; `vector_shape` maps its length to
+    /// `(rows, columns)`.
+    fn new(dims: &'a [usize], vector_shape: impl Fn(usize) -> (usize, usize)) -> Result<Self> {
         let (outer, (rows, columns)) = match dims {
-            [] => return Err(trap("an operand has no axes")),
-            [len] => (&[][..], vector(*len)),
+            [] => return Err(trap("an operand must not be a scalar")),
+            [len] => (&[][..], vector_shape(*len)),
             [outer @ .., rows, columns] => (outer, (*rows, *columns)),
         };
         Ok(Self {
@@ -80,18 +84,18 @@ impl<'a> Side<'a> {
     }
 
     /// Strides of this operand, in elements, along the broadcast batch axes.
-    pub(super) fn steps(&self, batch: &[usize]) -> Vec<usize> {
+    pub(super) fn batch_strides(&self, batch: &[usize]) -> Vec<usize> {
         let steps = broadcast_strides(self.outer, batch).into_iter();
-        let matrix = self.rows.saturating_mul(self.columns);
-        steps.map(|step| step.saturating_mul(matrix)).collect()
+        let matrix_len = self.rows.saturating_mul(self.columns);
+        steps.map(|step| step.saturating_mul(matrix_len)).collect()
     }
 }
 
 /// A batch of products by the rules of `numpy.matmul`.
 pub(super) struct Batch<'a> {
-    pub(super) left: Side<'a>,
-    pub(super) right: Side<'a>,
-    /// There is one product for each index of these axes.
+    pub(super) left: Operand<'a>,
+    pub(super) right: Operand<'a>,
+    /// The broadcast batch dimensions; there is one product for each index into them.
     pub(super) outer: Vec<usize>,
     /// The dimensions of the output.
     pub(super) dims: Vec<usize>,
@@ -99,11 +103,11 @@ pub(super) struct Batch<'a> {
 
 impl<'a> Batch<'a> {
     pub(super) fn new(left_dims: &'a [usize], right_dims: &'a [usize]) -> Result<Self> {
-        let left = Side::new(left_dims, |len| (1, len))?;
-        let right = Side::new(right_dims, |len| (len, 1))?;
+        let left = Operand::new(left_dims, |len| (1, len))?;
+        let right = Operand::new(right_dims, |len| (len, 1))?;
         if left.columns != right.rows {
             return Err(trap(format!(
-                "operands of {left_dims:?} and {right_dims:?} have no product"
+                "cannot multiply shapes {left_dims:?} and {right_dims:?}"
             )));
         }
         let outer = broadcast(left.outer, right.outer)?;
@@ -118,8 +122,9 @@ impl<'a> Batch<'a> {
         })
     }
 
-    /// Merges products that share their right operand into one. `elements` is the size of the output.
-    pub(super) fn join(&mut self, elements: usize) {
+    /// If all products share one right matrix, merges them into a single product with more rows.
+    /// `elements` is the size of the output.
+    pub(super) fn merge_products(&mut self, elements: usize) {
         if elements > 0 && self.right.outer.iter().all(|len| *len == 1) {
             self.left.rows = elements / self.right.columns;
             (self.left.outer, self.right.outer) = (&[], &[]);
@@ -138,14 +143,14 @@ fn matmul(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     };
     let mut batch = Batch::new(left.dims(), right_dims)?;
     let elements = call.reserve_output(&batch.dims, left.dtype())?;
-    batch.join(elements);
+    batch.merge_products(elements);
     if elements > 0 {
         let sizes = [batch.left.rows, batch.right.rows, batch.right.columns];
         reserve_products(call, left.dtype(), volume(&batch.outer)?, sizes)?;
     }
     let Batch {
-        left: left_side,
-        right: right_side,
+        left: left_operand,
+        right: right_operand,
         outer,
         dims,
     } = batch;
@@ -154,7 +159,7 @@ fn matmul(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         let mut out = vec![0.0; elements];
         if elements > 0 {
             multiply_packed(
-                left_side.matrix(left.elements()?, 0),
+                left_operand.matrix(left.elements()?, 0),
                 packed,
                 &mut out,
                 threads,
@@ -164,15 +169,15 @@ fn matmul(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     }
     by_type!(left.data(), [F32 F64 I32 I64 U32 U64], left => {
         let mut out = vec![Default::default(); elements];
-        let sides = [&left_side, &right_side];
-        multiply_batch(sides, [left, call.elements(1)?], &outer, &mut out, threads);
+        let operands = [&left_operand, &right_operand];
+        multiply_batch(operands, [left, call.elements(1)?], &outer, &mut out, threads);
         Ok(vec![Tensor::new(dims, out)?])
     })
 }
 
-/// One product for each index of the axes of `batch`.
+/// Computes one product for each index into the batch dimensions `batch`.
 fn multiply_batch<T: MatrixElement>(
-    [left, right]: [&Side<'_>; 2],
+    [left, right]: [&Operand<'_>; 2],
     elements: [&[T]; 2],
     batch: &[usize],
     out: &mut [T],
@@ -182,9 +187,9 @@ fn multiply_batch<T: MatrixElement>(
     if out.is_empty() {
         return;
     }
-    let steps = [left.steps(batch), right.steps(batch)];
-    let product = left.rows.saturating_mul(right.columns);
-    let mut outs = out.chunks_exact_mut(product.max(1));
+    let steps = [left.batch_strides(batch), right.batch_strides(batch)];
+    let product_len = left.rows.saturating_mul(right.columns);
+    let mut outs = out.chunks_exact_mut(product_len.max(1));
     walk(batch, [&steps[0], &steps[1]], |Run { at, step, len }| {
         for (nth, out) in (0..len).zip(&mut outs) {
             let left = left.matrix(elements[0], at[0] + nth * step[0]);
@@ -194,57 +199,59 @@ fn multiply_batch<T: MatrixElement>(
     });
 }
 
-/// `alpha · A · B + beta · C`, each operation rounded. If `beta` is 0, C is not read.
+/// Computes `alpha · A · B + beta · C`. The scalings and the addition are rounded separately. If
+/// `beta` is 0, C is not read.
 ///
-/// From operator set 29 on, A may have any rank of at least 1. `transA` swaps its last two axes.
+/// A may have any rank of at least 1. The standard allows this from operator set 29 on; the engine
+/// accepts it in every set. `transA` swaps the last two axes of A.
 fn gemm(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let left = call.input(0)?;
     let left_transposed = call.flag("transA", false) && left.rank() > 1;
     let right_transposed = call.flag("transB", false);
     let packed = call.prepared::<Panels>().ok();
-    let inner_at = left.rank().checked_sub(if left_transposed { 2 } else { 1 });
-    let inner_at = inner_at.ok_or_else(|| trap("the left side has no axes"))?;
-    let lines = Lines::along(left.dims(), inner_at);
+    let inner_axis = left.rank().checked_sub(if left_transposed { 2 } else { 1 });
+    let inner_axis = inner_axis.ok_or_else(|| trap("A must not be a scalar"))?;
+    let lines = Lines::along(left.dims(), inner_axis);
     // Without `transA`, the leading axes of A are flattened into the rows of a single matrix.
     let (count, rows) = match left_transposed {
         true => (lines.outer, lines.inner),
         false => (1, lines.outer),
     };
     let inner = lines.length;
-    let [steps, columns] = match packed {
+    let [right_rows, columns] = match packed {
         Some(packed) => [packed.rows(), packed.columns()],
         None => matrix_dims(call.input(1)?.dims(), right_transposed)?,
     };
-    if inner != steps {
+    if inner != right_rows {
         return Err(trap(format!(
-            "the left side has {inner} columns, the right side {steps} rows"
+            "inner dimensions differ: {inner} in A, {right_rows} in B"
         )));
     }
     let mut dims = left.dims().to_vec();
-    dims.remove(inner_at);
+    dims.remove(inner_axis);
     dims.push(columns);
     let elements = call.reserve_output(&dims, left.dtype())?;
     // An empty output may have a huge `count`, but needs no products.
     let count = count.min(elements);
     reserve_products(call, left.dtype(), count, [rows, inner, columns])?;
     let threads = call.budget().threads();
-    let product = rows.saturating_mul(columns).max(1);
+    let product_len = rows.saturating_mul(columns).max(1);
     if let Some(packed) = packed {
-        let lefts = matrices(left.elements()?, count, [rows, inner], left_transposed);
+        let left_matrices = matrices(left.elements()?, count, [rows, inner], left_transposed);
         let mut out = vec![0.0; elements];
-        for (left, out) in lefts.zip(out.chunks_exact_mut(product)) {
+        for (left, out) in left_matrices.zip(out.chunks_exact_mut(product_len)) {
             multiply_packed(left, packed, out, threads);
         }
-        return scaled(call, dims, out);
+        return scale_and_add(call, dims, out);
     }
     by_type!(left.data(), [F32 F64 I32 I64 U32 U64], left => {
-        let lefts = matrices(left, count, [rows, inner], left_transposed);
+        let left_matrices = matrices(left, count, [rows, inner], left_transposed);
         let right = matrix(call.input(1)?, call.elements(1)?, right_transposed)?;
         let mut out = vec![Default::default(); elements];
-        for (left, out) in lefts.zip(out.chunks_exact_mut(product)) {
+        for (left, out) in left_matrices.zip(out.chunks_exact_mut(product_len)) {
             multiply(left, right, out, threads);
         }
-        scaled(call, dims, out)
+        scale_and_add(call, dims, out)
     })
 }
 
@@ -265,25 +272,25 @@ fn matrices<T: Copy>(
     })
 }
 
-/// `alpha · product + beta · C`.
-fn scaled<T: MatrixElement>(
+/// Computes the output of `Gemm` from the matrix product: `alpha · product + beta · C`.
+fn scale_and_add<T: MatrixElement>(
     call: &Call<'_>,
     dims: Vec<usize>,
     mut product: Vec<T>,
 ) -> Result<Vec<Tensor>> {
-    let alpha: T = scale(call, "alpha")?;
+    let alpha: T = read_factor(call, "alpha")?;
     if alpha != T::from_i64(1) {
         vectorised(
             #[inline(always)]
             || product.iter_mut().for_each(|sum| *sum = alpha.times(*sum)),
         );
     }
-    let beta: T = scale(call, "beta")?;
+    let beta: T = read_factor(call, "beta")?;
     if let Some(addend) = call.optional(2).filter(|_| beta != T::default()) {
         if broadcast(addend.dims(), &dims)? != dims {
             let addend = addend.dims();
             return Err(trap(format!(
-                "C of {addend:?} does not broadcast to {dims:?}"
+                "C of shape {addend:?} does not broadcast to {dims:?}"
             )));
         }
         let steps = broadcast_strides(addend.dims(), &dims);
@@ -297,7 +304,7 @@ fn matrix_dims(dims: &[usize], transposed: bool) -> Result<[usize; 2]> {
     match *dims {
         [rows, columns] if transposed => Ok([columns, rows]),
         [rows, columns] => Ok([rows, columns]),
-        _ => Err(trap(format!("a tensor of {dims:?} is not a matrix"))),
+        _ => Err(trap(format!("expected rank 2, got shape {dims:?}"))),
     }
 }
 
@@ -316,17 +323,18 @@ fn matrix<'a, T: Copy>(
     })
 }
 
-/// Reads a floating-point attribute as a factor for elements of any type.
-fn scale<T: MatrixElement>(call: &Call<'_>, name: &str) -> Result<T> {
-    let given = f64::from(call.float(name).unwrap_or(1.0));
-    let scale = T::from_f64(given);
-    if !T::IS_FLOAT && scale.to_f64() != given {
-        return Err(unsupported(format!("{name} {given} with integers")));
+/// Reads `alpha` or `beta` as a `T`. Fails if `T` is an integer type that cannot hold it exactly.
+fn read_factor<T: MatrixElement>(call: &Call<'_>, name: &str) -> Result<T> {
+    let value = f64::from(call.float(name).unwrap_or(1.0));
+    let factor = T::from_f64(value);
+    if !T::IS_FLOAT && factor.to_f64() != value {
+        return Err(unsupported(format!("{name}={value} with integer inputs")));
     }
-    Ok(scale)
+    Ok(factor)
 }
 
-/// Adds `factor · addend` to every element.
+/// Adds `factor · addend` to `out`, which has the shape `dims`. `steps` are the strides that
+/// broadcast `addend` to that shape.
 fn add_scaled<T: MatrixElement>(
     out: &mut [T],
     dims: &[usize],
@@ -334,8 +342,8 @@ fn add_scaled<T: MatrixElement>(
     factor: T,
     steps: &[usize],
 ) {
-    let one = factor == T::from_i64(1);
-    let product = |addend: T| if one { addend } else { factor.times(addend) };
+    let is_one = factor == T::from_i64(1);
+    let product = |addend: T| if is_one { addend } else { factor.times(addend) };
     walk(dims, [&strides(dims), steps], |Run { at, step, len }| {
         let out = &mut out[at[0]..][..len];
         vectorised(
@@ -359,7 +367,7 @@ mod tests {
     use crate::testing::{node, tensor};
 
     #[test]
-    fn the_left_side_of_a_gemm_may_have_any_axes() {
+    fn the_left_operand_of_gemm_may_have_any_rank() {
         let right = tensor(&[2, 2], [1_i64, 10, 100, 1_000]);
         let addend = tensor(&[2], [5_i64, 6]);
         let sums = [206_i64, 2_016, 408, 4_036];
@@ -379,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sum_over_nothing_is_zero() {
+    fn an_empty_inner_dimension_gives_zeros() {
         for (left, right, expected) in [
             (&[2, 0][..], &[0, 20][..], &[2, 20][..]),
             (&[0], &[0, 17], &[17]),

@@ -1,4 +1,5 @@
-//! Merges several axes into one, for reductions and normalisations over all of them.
+//! Merges several axes into one, so that a reduction or normalisation over these axes can treat the
+//! tensor as `[outer, length, inner]` ([`Lines`]) and work along `length` only.
 
 use crate::Tensor;
 use crate::call::Call;
@@ -7,7 +8,7 @@ use crate::shape::{Lines, normalize_axis, strides, volume};
 
 use super::view::copy_strided;
 
-/// Converts a list of axes to a flag for each axis.
+/// Returns a flag for each axis of a tensor of `rank`: true (marked) if `axes` lists the axis.
 pub(super) fn marked_axes(axes: &[i64], rank: usize) -> Result<Vec<bool>> {
     let mut marked = vec![false; rank];
     for at in axes {
@@ -16,8 +17,9 @@ pub(super) fn marked_axes(axes: &[i64], rank: usize) -> Result<Vec<bool>> {
     Ok(marked)
 }
 
-/// Makes the marked axes adjacent, so that they are processed as one: returns the tensor itself or, if they
-/// are not neighbours, a copy with these axes last.
+/// Returns a tensor in which the marked axes are adjacent, and its shape with these axes merged.
+/// The tensor is `input` itself if they are already adjacent, else a transposed copy that has them
+/// last.
 pub(super) fn merge_axes(
     call: &Call<'_>,
     input: &Tensor,
@@ -31,21 +33,22 @@ pub(super) fn merge_axes(
     let steps = strides(dims);
     let steps: Vec<usize> = order.iter().map(|axis| steps[*axis]).collect();
     let dims: Vec<usize> = order.iter().map(|axis| dims[*axis]).collect();
-    let kept = marked.iter().filter(|marked| !**marked).count();
+    let unmarked = marked.iter().filter(|marked| !**marked).count();
     let lines = Lines {
-        outer: volume(&dims[..kept])?,
-        length: volume(&dims[kept..])?,
+        outer: volume(&dims[..unmarked])?,
+        length: volume(&dims[unmarked..])?,
         inner: 1,
     };
     Ok((copy_strided(call, input, &dims, 0, &steps)?, lines))
 }
 
-/// The strides of a copy made by [`merge_axes`] in the original order of the axes.
+/// Returns the strides that read a copy made by [`merge_axes`] in the original axis order, which
+/// undoes the transposition. `dims` are the original dimensions.
 pub(super) fn unmerged_strides(dims: &[usize], marked: &[bool]) -> Vec<usize> {
     let order = marked_last(marked);
-    let copied: Vec<usize> = order.iter().map(|axis| dims[*axis]).collect();
+    let copy_dims: Vec<usize> = order.iter().map(|axis| dims[*axis]).collect();
     let mut steps = vec![0; dims.len()];
-    for (axis, step) in order.into_iter().zip(strides(&copied)) {
+    for (axis, step) in order.into_iter().zip(strides(&copy_dims)) {
         steps[axis] = step;
     }
     steps

@@ -1,7 +1,8 @@
 //! Operators of `com.microsoft` that onnxruntime's quantiser emits in its `QOperator` format.
 //!
-//! Each is defined as in the QDQ format: dequantise the inputs by `(x - zero) · scale`, run the standard operator
-//! in f32, and quantise by `round(y / scale) + zero`, clamped to the range of the output's type.
+//! Each operator is defined by its equivalent in the QDQ (quantise/dequantise) format: dequantise
+//! the inputs by `(x - zero) · scale`, run the standard operator in f32, and quantise the result by
+//! `round(y / scale) + zero`, clamped to the range of the output's type. `zero` is the zero point.
 
 use super::concat::concat;
 use super::logic::select;
@@ -29,6 +30,7 @@ pub(super) const OPERATORS: &[Operator] = &[
     quantized("QLinearMul", |call| combine(call, |a, b| a * b)).inputs(7, 8),
     quantized("QLinearLeakyRelu", |call| {
         let alpha = call.float("alpha").unwrap_or(0.01);
+        // `leaky_relu` ignores its second parameter.
         map_input(call, |x| leaky_relu(x, [alpha, 0.0]))
     })
     .attributes(&[attribute("alpha", Kind::Float)]),
@@ -54,6 +56,7 @@ pub(super) const OPERATORS: &[Operator] = &[
     .inputs(5, 5)
     .attributes(&[attribute("channels_last", Kind::Int)]),
     quantized("QLinearConcat", concat_quantized)
+        // The first input is the output's scale.
         .types(F32)
         .inputs(5, VARIADIC)
         .attributes(&[attribute("axis", Kind::Int)]),
@@ -62,7 +65,8 @@ pub(super) const OPERATORS: &[Operator] = &[
         .inputs(9, 9),
 ];
 
-/// An operator table entry whose inputs are a tensor, its scale and zero point, and those of the output.
+/// A row of the operator table. By default the inputs are a tensor (0), its scale (1) and zero
+/// point (2), and the output's scale (3) and zero point (4).
 const fn quantized(name: &'static str, run: OperatorFn) -> Operator {
     operator(name, run)
         .microsoft()
@@ -71,9 +75,9 @@ const fn quantized(name: &'static str, run: OperatorFn) -> Operator {
         .millifuel_per_write(1_000)
 }
 
-/// Price of computing a table of all 256 values.
+/// Fuel price of computing a lookup table for all 256 values of an 8-bit type.
 const TABLE_MILLIFUEL: u64 = 2_000_000;
-/// Price of converting an element of an input that may be larger than the output.
+/// Fuel price of converting an element of an input that may be larger than the output.
 const READ_MILLIFUEL: u64 = 200;
 
 /// The scale and zero point of a quantised tensor, whose values are `(x - zero) · scale`.
@@ -84,34 +88,34 @@ struct Quantization {
 }
 
 impl Quantization {
-    /// Reads the scale from the input at this position and the zero point from the next one.
+    /// Reads the scale from input `scale_at` and the optional zero point from the next input.
     fn new(call: &Call<'_>, scale_at: usize) -> Result<Self> {
         let scale = call.scalar(scale_at)?;
         let zero = match call.optional(scale_at + 1) {
             Some(zero) if zero.len() == 1 => cast(zero.clone(), Dtype::I32)?.elements::<i32>()?[0],
-            Some(_) => return Err(trap("a tensor must have a single zero point")),
+            Some(_) => return Err(trap("a zero point must have one element")),
             None => 0,
         };
         Ok(Self { scale, zero })
     }
 
     #[inline(always)]
-    fn value<T: Number>(self, element: T) -> f32 {
+    fn dequantize<T: Number>(self, element: T) -> f32 {
         (element.to_i64() - i64::from(self.zero)) as f32 * self.scale
     }
 
-    /// Quantises a value: the nearest number, clamped to the range of the type.
+    /// Computes `round(value / scale) + zero`, clamped to the range of `T`.
     #[inline(always)]
-    fn quantized<T: Number>(self, value: f32) -> T {
-        // Infinities are converted to the ends of the range.
+    fn quantize<T: Number>(self, value: f32) -> T {
+        // The conversion saturates, so the infinities give the minimum and maximum of `T`.
         let [low, high] = [f64::NEG_INFINITY, f64::INFINITY].map(|end| T::from_f64(end).to_i64());
-        let whole = nearest(value / self.scale).wrapping_add(self.zero);
-        T::from_i64(i64::from(whole).max(low).min(high))
+        let rounded = nearest(value / self.scale).wrapping_add(self.zero);
+        T::from_i64(i64::from(rounded).max(low).min(high))
     }
 }
 
-/// Applies a function to the dequantised elements of two tensors. The inputs are both tensors, each with
-/// its scale and zero point, then those of the output.
+/// Applies `f` to the dequantised elements of two tensors (inputs 0 and 3). Each tensor is followed
+/// by its scale and zero point; the output's scale and zero point are inputs 6 and 7.
 fn combine(call: &mut Call<'_>, f: impl Fn(f32, f32) -> f32 + Copy) -> Result<Vec<Tensor>> {
     by_type!(call.input(0)?.data(), [I8 U8], left => combine_typed(call, left, f))
 }
@@ -123,22 +127,22 @@ fn combine_typed<T: Number>(
 ) -> Result<Vec<Tensor>> {
     let right = call.input(3)?;
     let dims = [call.input(0)?.dims(), right.dims()];
-    let out = broadcast(dims[0], dims[1])?;
-    let elements = call.reserve_output(&out, T::DTYPE)?;
-    let rows = charged_rows(call, &out, dims)?;
-    let [of_left, of_right, of_output] = [
+    let out_dims = broadcast(dims[0], dims[1])?;
+    let elements = call.reserve_output(&out_dims, T::DTYPE)?;
+    let rows = charged_rows(call, &out_dims, dims)?;
+    let [from_left, from_right, to] = [
         Quantization::new(call, 1)?,
         Quantization::new(call, 4)?,
         Quantization::new(call, 6)?,
     ];
     let element = move |left: T, right: T| {
-        of_output.quantized::<T>(f(of_left.value(left), of_right.value(right)))
+        to.quantize::<T>(f(from_left.dequantize(left), from_right.dequantize(right)))
     };
     let row = |out: &mut [T], left: &[T], right: &[T]| {
         vectorised_with(fill, (out, left, right, element));
     };
     let combined = zip(rows, elements, left, right.elements::<T>()?, &row);
-    Ok(vec![Tensor::new(out, combined)?])
+    Ok(vec![Tensor::new(out_dims, combined)?])
 }
 
 /// Applies a function to the dequantised elements of the first input.
@@ -147,7 +151,8 @@ fn map_input(call: &mut Call<'_>, f: impl Fn(f32) -> f32) -> Result<Vec<Tensor>>
     Ok(vec![map_by_table(call, 0, Quantization::new(call, 3)?, f)?])
 }
 
-/// Dequantises an input, applies a function, and quantises with another scale and zero point.
+/// Dequantises input `at` with the scale and zero point that follow it, applies `f`, and quantises
+/// the results with `to`.
 fn map_by_table(
     call: &Call<'_>,
     at: usize,
@@ -157,12 +162,12 @@ fn map_by_table(
     let (input, from) = (call.input(at)?, Quantization::new(call, at + 1)?);
     call.charge(1, TABLE_MILLIFUEL)?;
     by_type!(input.data(), [I8 U8], elements => {
-        let changed = by_table(elements, |element| to.quantized(f(from.value(element))));
-        Tensor::new(input.dims(), changed)
+        let mapped = by_table(elements, |element| to.quantize(f(from.dequantize(element))));
+        Tensor::new(input.dims(), mapped)
     })
 }
 
-/// Applies a function by a table of its results for all 256 values.
+/// Applies `f` to 8-bit elements through a lookup table of its results for all 256 values.
 fn by_table<T: Number>(elements: &[T], f: impl Fn(T) -> T) -> Vec<T> {
     let table: Vec<T> = (0..256).map(|bits| f(T::from_i64(bits))).collect();
     let bits = |element: &T| usize::from(u8::from_i64(element.to_i64()));
@@ -185,7 +190,7 @@ fn run_dequantized(
     call.reserve_scratch(input.len(), Dtype::F32)?;
     call.charge(input.len(), READ_MILLIFUEL)?;
     let values: Vec<f32> = by_type!(input.data(), [I8 U8], elements => {
-        elements.iter().map(|element| from.value(*element)).collect()
+        elements.iter().map(|element| from.dequantize(*element)).collect()
     });
     call.inputs[0] = Some(Tensor::new(input.dims(), values)?);
     let outputs = run(call)?;
@@ -197,20 +202,21 @@ fn run_dequantized(
     Ok(vec![match input.dtype() {
         Dtype::I8 => Tensor::new(
             dims,
-            values.map(|value| to.quantized::<i8>(*value)).collect(),
+            values.map(|value| to.quantize::<i8>(*value)).collect(),
         ),
         _ => Tensor::new(
             dims,
-            values.map(|value| to.quantized::<u8>(*value)).collect(),
+            values.map(|value| to.quantize::<u8>(*value)).collect(),
         ),
     }?])
 }
 
-/// Concatenates tensors. The inputs are the output's scale and zero point, then each tensor with its own.
+/// Concatenates tensors. The inputs are the output's scale and zero point, then a triple of tensor,
+/// scale and zero point for each tensor.
 fn concat_quantized(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let to = Quantization::new(call, 0)?;
     if !(call.inputs.len() - 2).is_multiple_of(3) {
-        return Err(trap("a tensor lacks its scale or zero point"));
+        return Err(trap("each input needs a scale and a zero point"));
     }
     let tensors = (2..call.inputs.len()).step_by(3).map(|at| {
         call.reserve_scratch(call.input(at)?.len(), Dtype::U8)?;
@@ -220,15 +226,15 @@ fn concat_quantized(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     concat(call)
 }
 
-/// `Where`. The inputs are the condition, two tensors, each with its scale and zero point, then those of
-/// the output.
+/// Quantised `Where`. The inputs are the condition and two tensors (inputs 1 and 4), each followed
+/// by its scale and zero point; the output's scale and zero point are inputs 7 and 8.
 fn select_quantized(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let to = Quantization::new(call, 7)?;
     // `select` takes the tensors as its inputs 1 and 2.
-    for (from, select_input) in [(1, 1), (4, 2)] {
-        call.reserve_scratch(call.input(from)?.len(), Dtype::U8)?;
-        call.charge(call.input(from)?.len(), READ_MILLIFUEL)?;
-        let requantized = map_by_table(call, from, to, |value| value)?;
+    for (at, select_input) in [(1, 1), (4, 2)] {
+        call.reserve_scratch(call.input(at)?.len(), Dtype::U8)?;
+        call.charge(call.input(at)?.len(), READ_MILLIFUEL)?;
+        let requantized = map_by_table(call, at, to, |value| value)?;
         call.inputs[select_input] = Some(requantized);
     }
     call.inputs.truncate(3);

@@ -1,5 +1,8 @@
-//! The operators, one file for each family. Each begins with its rows of the operator table (`OPERATORS`); the other
-//! files are helpers. Loading a model fails if it uses an operator that is in no table.
+//! The ONNX operators, and the table in which the model loader looks them up.
+//!
+//! Each family of related operators has a module that begins with `OPERATORS`, its rows of the
+//! table; [`Operator`] describes a row. Modules without `OPERATORS` hold helpers. Loading a model
+//! fails if it uses an operator that has no row.
 
 mod activation;
 mod affine_grid;
@@ -97,7 +100,7 @@ use crate::operator::{Domain, Operator};
 pub(crate) use constant::constant_of;
 pub(crate) use sequence::stacked;
 
-/// Every row of the table.
+/// The operator table: the rows of each family.
 pub(crate) const FAMILIES: &[&[Operator]] = &[
     activation::OPERATORS,
     affine_grid::OPERATORS,

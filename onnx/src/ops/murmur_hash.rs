@@ -1,6 +1,6 @@
 //! `MurmurHash3`: a 32-bit hash of each string or number. Exports of scikit-learn's `FeatureHasher` use it.
 
-use super::tokens::BYTE_MILLIFUEL;
+use super::tokens::READ_BYTE_MILLIFUEL;
 use crate::call::Call;
 use crate::convert::Number;
 use crate::dtype::{STRING, Types};
@@ -26,23 +26,25 @@ pub(super) const OPERATORS: &[Operator] = &[operator("MurmurHash3", hash)
         attribute("seed", Kind::Int),
     ])];
 
+/// Hashes the UTF-8 bytes of each string, or the little-endian bytes of each number. The hashes are
+/// u32, or the same bits as i32 if the attribute `positive` is 0.
 fn hash(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let input = call.take(0)?;
     let seed = u32::from_i64(call.int("seed").unwrap_or(0));
     let positive = call.flag("positive", true);
-    let to = if positive { Dtype::U32 } else { Dtype::I32 };
-    call.reserve_output(input.dims(), to)?;
+    let output_dtype = if positive { Dtype::U32 } else { Dtype::I32 };
+    call.reserve_output(input.dims(), output_dtype)?;
     call.reserve_scratch(input.len(), input.dtype())?;
-    call.budget().charge(input.bytes(), BYTE_MILLIFUEL)?;
-    // The bits of a NaN depend on the processor that computed it.
+    call.budget().charge(input.bytes(), READ_BYTE_MILLIFUEL)?;
+    // Hash all NaNs alike, because the bits of a NaN depend on the processor that computed it.
     let input = canonicalize_nans(input)?;
     let hashes: Vec<u32> = match input.data() {
         Data::String(texts) => {
-            let hashes = texts.iter().map(|text| hash_of(text.as_bytes(), seed));
+            let hashes = texts.iter().map(|text| murmur3_32(text.as_bytes(), seed));
             hashes.collect()
         }
         numbers => by_type!(numbers, [F32 F64 I32 I64 U32 U64], numbers => {
-            numbers.iter().map(|number| hash_of(&number.to_le_bytes(), seed)).collect()
+            numbers.iter().map(|number| murmur3_32(&number.to_le_bytes(), seed)).collect()
         }),
     };
     if positive {
@@ -52,21 +54,23 @@ fn hash(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     Ok(vec![Tensor::new(input.dims(), hashes)?])
 }
 
-/// `MurmurHash3_x86_32` by Austin Appleby.
-fn hash_of(bytes: &[u8], seed: u32) -> u32 {
-    let mixed = |block: [u8; 4]| {
+/// `MurmurHash3_x86_32` by Austin Appleby, with the constants of his reference implementation.
+fn murmur3_32(bytes: &[u8], seed: u32) -> u32 {
+    let mix = |block: [u8; 4]| {
         let block = u32::from_le_bytes(block).wrapping_mul(0xcc9e_2d51);
         block.rotate_left(15).wrapping_mul(0x1b87_3593)
     };
-    let (blocks, rest) = bytes.as_chunks::<4>();
+    let (blocks, tail) = bytes.as_chunks::<4>();
     let hash = blocks.iter().fold(seed, |hash, block| {
-        let hash = (hash ^ mixed(*block)).rotate_left(13);
+        let hash = (hash ^ mix(*block)).rotate_left(13);
         hash.wrapping_mul(5).wrapping_add(0xe654_6b64)
     });
-    let mut last = [0; 4];
-    last[..rest.len()].copy_from_slice(rest);
+    // The tail is padded with zeros. An empty tail mixes to 0 and leaves the hash unchanged.
+    let mut padded_tail = [0; 4];
+    padded_tail[..tail.len()].copy_from_slice(tail);
     let length = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
-    let hash = hash ^ mixed(last) ^ length;
+    let hash = hash ^ mix(padded_tail) ^ length;
+    // The finalisation mix, `fmix32` in the reference implementation.
     let hash = (hash ^ (hash >> 16)).wrapping_mul(0x85eb_ca6b);
     let hash = (hash ^ (hash >> 13)).wrapping_mul(0xc2b2_ae35);
     hash ^ (hash >> 16)
@@ -77,7 +81,7 @@ mod tests {
     use crate::testing::{node, tensor};
 
     #[test]
-    fn texts_and_numbers_have_their_hashes() {
+    fn strings_and_numbers_match_known_hashes() {
         let hashes = || node("MurmurHash3").domain("com.microsoft");
         let texts = || tensor(&[4], ["", "a", "abcd", "ünï"].map(str::to_owned));
         let expected = [0_u32, 1_009_084_850, 1_139_631_978, 916_940_523];

@@ -1,4 +1,5 @@
-//! `NonMaxSuppression`, for object detectors.
+//! `NonMaxSuppression`: filters the boxes of an object detector, keeping only the best-scoring box
+//! among those that overlap.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -31,7 +32,8 @@ const POP_MILLIFUEL: u64 = 3_000;
 const COMPARE_MILLIFUEL: u64 = 1_000;
 /// Price of a class, even without boxes.
 const CLASS_MILLIFUEL: u64 = 100_000;
-/// 32-bit words that `NmsSettings::select` keeps for each box: edges and area twice, score, and index twice.
+/// Scratch memory per box, in 32-bit words: its `BoxEdges` as a candidate and as a selected box
+/// (2 · 5), its heap entry (2) and its index in the selection (1).
 const BOX_WORDS: usize = 13;
 
 /// Selects boxes by descending score (the lower index wins a tie), and skips those whose intersection over union with a
@@ -40,37 +42,37 @@ const BOX_WORDS: usize = 13;
 /// Boxes are `[batch, box, 4]`, scores `[batch, class, box]`. An output row holds a batch, class and box index.
 fn non_max_suppression(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let (boxes, scores) = (call.input(BOXES)?.dims(), call.input(SCORES)?.dims());
-    let misfit = || {
+    let shape_error = || {
         trap(format!(
-            "boxes of {boxes:?} do not fit scores of {scores:?}"
+            "boxes shape {boxes:?} is incompatible with scores shape {scores:?}"
         ))
     };
-    let (&[batches, count, 4], &[score_batches, classes, scored]) = (boxes, scores) else {
-        return Err(misfit());
+    let (&[batches, count, 4], &[score_batches, classes, score_count]) = (boxes, scores) else {
+        return Err(shape_error());
     };
-    if (score_batches, scored) != (batches, count) || u32::try_from(count).is_err() {
-        return Err(misfit());
+    if (score_batches, score_count) != (batches, count) || u32::try_from(count).is_err() {
+        return Err(shape_error());
     }
     let settings = NmsSettings::of(call)?;
     let (boxes, scores) = (call.elements::<f32>(BOXES)?, call.elements::<f32>(SCORES)?);
     call.reserve_scratch(count.saturating_mul(BOX_WORDS), Dtype::F32)?;
     call.charge(batches.saturating_mul(classes), CLASS_MILLIFUEL)?;
     let mut selected = Vec::new();
-    // Without classes nothing is selected, and the number of batches is not limited by the fuel.
+    // Without classes there is nothing to select. Skip the loop, because it was not charged for.
     let batches = if classes == 0 { 0 } else { batches };
     for batch in 0..batches {
         let boxes = &boxes[batch * count * 4..][..count * 4];
         let (boxes, _) = boxes.as_chunks();
         let boxes: Vec<BoxEdges> = boxes
             .iter()
-            .map(|given| settings.edges_of(*given))
+            .map(|coordinates| settings.edges_of(*coordinates))
             .collect();
         for class in 0..classes {
             let scores = &scores[(batch * classes + class) * count..][..count];
-            let of_class = settings.select(call, &boxes, scores)?;
-            // Rows of three numbers, in a list that doubles its capacity.
-            call.reserve_scratch(of_class.len() * 6, Dtype::I64)?;
-            for index in of_class {
+            let class_selection = settings.select(call, &boxes, scores)?;
+            // Each box adds 3 numbers to `selected`, whose capacity may grow to twice its length.
+            call.reserve_scratch(class_selection.len() * 6, Dtype::I64)?;
+            for index in class_selection {
                 selected.extend([to_i64(batch)?, to_i64(class)?, i64::from(index)]);
             }
         }
@@ -126,13 +128,13 @@ impl NmsSettings {
         })
     }
 
-    fn edges_of(&self, given: [f32; 4]) -> BoxEdges {
+    fn edges_of(&self, coordinates: [f32; 4]) -> BoxEdges {
         let ([left, right], [top, bottom]) = if self.center_point_box {
-            let [x, y, width, height] = given;
-            let (width, height) = (width / 2.0, height / 2.0);
-            ([x - width, x + width], [y - height, y + height])
+            let [x, y, width, height] = coordinates;
+            let (dx, dy) = (width / 2.0, height / 2.0);
+            ([x - dx, x + dx], [y - dy, y + dy])
         } else {
-            let [y1, x1, y2, x2] = given;
+            let [y1, x1, y2, x2] = coordinates;
             let ordered = |a: f32, b: f32| if a > b { [b, a] } else { [a, b] };
             (ordered(x1, x2), ordered(y1, y2))
         };
@@ -151,13 +153,14 @@ impl NmsSettings {
         let mut keys: Vec<(u32, Reverse<u32>)> = Vec::with_capacity(scores.len());
         keys.extend(candidates);
         let mut candidates = BinaryHeap::from(keys);
-        let most = candidates.len().min(self.max_output_boxes_per_class);
-        let mut selected = Vec::with_capacity(most);
+        let max_selected = candidates.len().min(self.max_output_boxes_per_class);
+        let mut selected = Vec::with_capacity(max_selected);
         // One list for each number in `BoxEdges`, for vectorised comparisons.
-        let mut selected_edges: [Vec<f32>; 5] = std::array::from_fn(|_| Vec::with_capacity(most));
+        let mut selected_edges: [Vec<f32>; 5] =
+            std::array::from_fn(|_| Vec::with_capacity(max_selected));
         while selected.len() < self.max_output_boxes_per_class {
-            let doublings = candidates.len().checked_ilog2().unwrap_or(0);
-            call.budget().charge(doublings.into(), POP_MILLIFUEL)?;
+            let heap_depth = candidates.len().checked_ilog2().unwrap_or(0);
+            call.budget().charge(heap_depth.into(), POP_MILLIFUEL)?;
             call.charge(selected.len(), COMPARE_MILLIFUEL)?;
             let Some((_, Reverse(index))) = candidates.pop() else {
                 break;
@@ -181,7 +184,7 @@ impl NmsSettings {
     /// Uses `fold` and `&` instead of `any` and `&&`, because short-circuiting would prevent vectorisation.
     #[inline(always)]
     fn overlaps(&self, candidate: BoxEdges, selected: &[Vec<f32>; 5]) -> bool {
-        let lesser = |a: f32, b: f32| if a < b { a } else { b };
+        let smaller = |a: f32, b: f32| if a < b { a } else { b };
         let larger = |a: f32, b: f32| if a > b { a } else { b };
         let [left, right, top, bottom, area] = candidate;
         let [lefts, rights, tops, bottoms, areas] = selected;
@@ -189,8 +192,8 @@ impl NmsSettings {
         others.fold(
             false,
             |any, ((((left_2, right_2), top_2), bottom_2), area_2)| {
-                let width = lesser(right, *right_2) - larger(left, *left_2);
-                let height = lesser(bottom, *bottom_2) - larger(top, *top_2);
+                let width = smaller(right, *right_2) - larger(left, *left_2);
+                let height = smaller(bottom, *bottom_2) - larger(top, *top_2);
                 let intersection = width * height;
                 let union = area + area_2 - intersection;
                 let intersects = (width > 0.0) & (height > 0.0) & (area > 0.0) & (*area_2 > 0.0);
@@ -217,8 +220,8 @@ mod tests {
     use crate::error::ErrorKind;
     use crate::testing::{node, tensor};
 
-    fn select(scores: [f32; 4], most: i64) -> Vec<i64> {
-        // Two boxes that lie on one another, one without area, and one apart.
+    fn select(scores: [f32; 4], max_selected: i64) -> Vec<i64> {
+        // Two identical boxes, one without area, and one that overlaps no other.
         let boxes = [
             [0.0, 0.0, 1.0, 1.0],
             [1.0, 1.0, 0.0, 0.0],
@@ -228,7 +231,7 @@ mod tests {
         let inputs = [
             tensor(&[1, 4, 4], boxes.concat()),
             tensor(&[1, 1, 4], scores),
-            Tensor::scalar(most),
+            Tensor::scalar(max_selected),
             Tensor::scalar(0.5_f32),
         ];
         let rows = node("NonMaxSuppression").output(&inputs);
@@ -237,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn the_best_boxes_stay_and_of_equal_ones_the_first() {
+    fn boxes_are_selected_by_score_and_ties_by_index() {
         assert_eq!(select([0.5, 0.5, 0.5, 0.9], i64::MAX), [3, 0, 2]);
         assert_eq!(
             select([-0.0, 0.0, f32::NAN, f32::NEG_INFINITY], 3),
@@ -249,15 +252,15 @@ mod tests {
 
     #[test]
     fn shapes_and_thresholds_are_checked() {
-        let run = |boxes: &[usize], overlap: f32| {
+        let run = |boxes: &[usize], iou_threshold: f32| {
             let boxes = tensor(boxes, vec![0.0_f32; boxes.iter().product()]);
             let scores = tensor(&[1, 1, 2], [0.5_f32, 0.5]);
-            let most = Some(Tensor::scalar(1_i64));
+            let max_selected = Some(Tensor::scalar(1_i64));
             let inputs = vec![
                 Some(boxes),
                 Some(scores),
-                most,
-                Some(Tensor::scalar(overlap)),
+                max_selected,
+                Some(Tensor::scalar(iou_threshold)),
             ];
             node("NonMaxSuppression")
                 .run(inputs)

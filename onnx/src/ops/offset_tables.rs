@@ -1,4 +1,8 @@
 //! Copies elements by a table of offsets for each axis, for gathering, padding and nearest-neighbour resizing.
+//!
+//! Output element `[i, j, ..]` is the input element at the flat offset
+//! `tables[0][i] + tables[1][j] + ..`. Trailing axes that do not change need no table: they are
+//! copied as one contiguous block.
 
 use crate::call::Call;
 use crate::error::Result;
@@ -7,10 +11,10 @@ use crate::shape::Lines;
 use crate::tensor::by_type;
 use crate::{Dtype, Tensor};
 
-/// Price of a table entry.
-const ENTRY_MILLIFUEL: u64 = 3_000;
+/// Price of locating one block in the input, besides copying its elements.
+const BLOCK_MILLIFUEL: u64 = 3_000;
 
-/// Builds the table of offsets for an axis of this length, and counts its memory first.
+/// Reserves memory for the table of an axis of `length` elements, and fills it with `offset(i)`.
 pub(super) fn build_table(
     call: &Call<'_>,
     length: usize,
@@ -34,15 +38,15 @@ pub(super) fn copy_blocks(
         return view::empty(call, tensor, dims);
     }
     let elements = call.reserve_copies(dims, tensor)?;
-    call.charge(elements / block, ENTRY_MILLIFUEL)?;
-    by_type!(tensor.data(), any, all => {
+    call.charge(elements / block, BLOCK_MILLIFUEL)?;
+    by_type!(tensor.data(), any, source => {
         let mut out = Vec::with_capacity(elements);
-        append(all, 0, tables, block, &mut out);
+        append(source, 0, tables, block, &mut out);
         Tensor::new(dims, out)
     })
 }
 
-/// Copies the slices with these indices along an axis.
+/// Copies the slices of `tensor` at `indices` along `axis` into a tensor of the shape `dims`.
 pub(super) fn copy_slices(
     call: &Call<'_>,
     tensor: &Tensor,
@@ -61,6 +65,8 @@ pub(super) fn copy_slices(
     copy_blocks(call, tensor, dims, &[outer, indices], lines.inner)
 }
 
+/// Appends the blocks that `tables` select to `out`, recursing over the axes. `from` is the sum of
+/// the offsets chosen on the preceding axes.
 fn append<T: Clone>(
     elements: &[T],
     from: usize,
@@ -76,16 +82,19 @@ fn append<T: Clone>(
                 out.extend_from_slice(&elements[from + at..][..block]);
             }
         }
-        [first, others @ ..] => {
-            // Repeated entries, as when an image is enlarged, are copied from the output.
-            let mut before = None;
+        [first, inner_tables @ ..] => {
+            // If an offset equals the previous one, as when an image is enlarged, the elements just
+            // written are duplicated instead of gathered again.
+            let mut previous = None;
             for at in first {
                 let begin = out.len();
-                match before {
-                    Some((same, written)) if same == at => out.extend_from_within(written..begin),
-                    _ => append(elements, from + at, others, block, out),
+                match previous {
+                    Some((previous_at, previous_begin)) if previous_at == at => {
+                        out.extend_from_within(previous_begin..begin)
+                    }
+                    _ => append(elements, from + at, inner_tables, block, out),
                 }
-                before = Some((at, begin));
+                previous = Some((at, begin));
             }
         }
     }

@@ -54,18 +54,19 @@ struct Pads {
 
 impl Pads {
     /// The length of an axis after padding.
-    fn around(self, length: usize) -> Result<usize> {
+    fn padded_length(self, length: usize) -> Result<usize> {
         let sum = i128::from(self.before) + i128::from(self.after) + i128::from(to_i64(length)?);
         usize::try_from(sum)
-            .map_err(|_| trap(format!("an axis of {length} would have the length {sum}")))
+            .map_err(|_| trap(format!("an axis of size {length} pads to size {sum}")))
     }
 
-    /// The first element that is kept, and how many are.
+    /// The index of the first input element that negative pads do not remove, and the number of
+    /// elements that remain.
     fn kept(self, length: usize) -> (usize, usize) {
         let removed = |pad: i64| usize::try_from(pad.saturating_neg()).unwrap_or(0);
         let first = removed(self.before);
-        let gone = first.saturating_add(removed(self.after));
-        (first, length.saturating_sub(gone))
+        let removed_total = first.saturating_add(removed(self.after));
+        (first, length.saturating_sub(removed_total))
     }
 
     /// Where the kept elements begin in the output.
@@ -74,20 +75,25 @@ impl Pads {
     }
 }
 
+/// `Pad`. After the data, the inputs are the pads (1), the constant value (2) and the axes (3). The
+/// pads list the amount before each axis, then the amount after each axis.
 fn pad(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let input = call.input(0)?;
-    let list = call.ints_of("pads", 1)?;
-    let list = list.ok_or_else(|| bad_model("the attribute pads is missing"))?;
+    let pad_list = call.ints_of("pads", 1)?;
+    let pad_list = pad_list.ok_or_else(|| bad_model("the attribute pads is missing"))?;
     let axes = match call.optional(3) {
         Some(_) => call.ints(3)?,
         None => (0..to_i64(input.rank())?).collect(),
     };
-    if list.len() != axes.len().saturating_mul(2) {
-        let (pads, axes) = (list.len(), axes.len());
-        return Err(trap(format!("{pads} pads do not fit {axes} axes")));
+    if pad_list.len() != axes.len().saturating_mul(2) {
+        let (pads, axes) = (pad_list.len(), axes.len());
+        return Err(trap(format!("pads has {pads} values for {axes} axes")));
     }
     let mut pads = vec![Pads::default(); input.rank()];
-    for (at, (before, after)) in axes.iter().zip(list.iter().zip(&list[axes.len()..])) {
+    for (at, (before, after)) in axes
+        .iter()
+        .zip(pad_list.iter().zip(&pad_list[axes.len()..]))
+    {
         pads[normalize_axis(*at, input.rank())?] = Pads {
             before: *before,
             after: *after,
@@ -101,19 +107,20 @@ fn pad(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         (None, None) => None,
     };
     let output = match call.text("mode").unwrap_or("constant") {
-        "constant" => filled(call, input, &pads, value.as_ref())?,
-        "reflect" => continued(call, input, &pads, reflected)?,
-        "edge" => continued(call, input, &pads, |at, length| {
+        "constant" => pad_with_value(call, input, &pads, value.as_ref())?,
+        "reflect" => pad_from_input(call, input, &pads, reflected)?,
+        "edge" => pad_from_input(call, input, &pads, |at, length| {
             Some(at.clamp(0, length - 1))
         })?,
         "wrap" if call.opset() >= 19 => {
-            continued(call, input, &pads, |at, length| Some(at.rem_euclid(length)))?
+            pad_from_input(call, input, &pads, |at, length| Some(at.rem_euclid(length)))?
         }
         mode => return Err(unsupported(format!("the mode {mode:?}"))),
     };
     Ok(vec![output])
 }
 
+/// `CenterCropPad`: crops or pads both ends of each axis equally, to the length given in input 1.
 fn center_crop_pad(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let (input, lengths) = (call.input(0)?, call.ints(1)?);
     let axes = match call.short_int_list("axes")? {
@@ -122,7 +129,7 @@ fn center_crop_pad(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     };
     if lengths.len() != axes.len() {
         let (lengths, axes) = (lengths.len(), axes.len());
-        return Err(trap(format!("{lengths} lengths do not fit {axes} axes")));
+        return Err(trap(format!("shape has {lengths} values for {axes} axes")));
     }
     let mut pads = vec![Pads::default(); input.rank()];
     for (at, length) in axes.iter().zip(lengths) {
@@ -133,26 +140,29 @@ fn center_crop_pad(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         let after = added - before;
         pads[at] = Pads { before, after };
     }
-    Ok(vec![filled(call, input, &pads, None)?])
+    Ok(vec![pad_with_value(call, input, &pads, None)?])
 }
 
-fn dims_of(input: &Tensor, pads: &[Pads]) -> Result<Vec<usize>> {
+fn padded_dims(input: &Tensor, pads: &[Pads]) -> Result<Vec<usize>> {
     let axes = input.dims().iter().zip(pads);
-    axes.map(|(length, pads)| pads.around(*length)).collect()
+    axes.map(|(length, pads)| pads.padded_length(*length))
+        .collect()
 }
 
-/// Pads with one value, by default with zeros or empty texts.
-fn filled(
+/// Pads with one value, by default with zeros or empty strings.
+fn pad_with_value(
     call: &Call<'_>,
     input: &Tensor,
     pads: &[Pads],
     value: Option<&Tensor>,
 ) -> Result<Tensor> {
-    let dims = dims_of(input, pads)?;
+    let dims = padded_dims(input, pads)?;
     let elements = call.reserve_copies(&dims, input)?;
     if let Some(value) = value {
         call.reserve_texts(elements, value)?;
     }
+    // The kept elements form a block at the offset `from` in the input and `to` in the output. The
+    // offsets can wrap only if the block is empty, and are then unused.
     let (mut from, mut to, mut kept) = (0_usize, 0_usize, Vec::new());
     let steps = [strides(input.dims()), strides(&dims)];
     for (at, (length, pads)) in input.dims().iter().zip(pads).enumerate() {
@@ -163,15 +173,16 @@ fn filled(
     }
     let rows = elements / dims.last().copied().unwrap_or(1).max(1);
     call.charge(rows, ROW_MILLIFUEL)?;
-    by_type!(input.data(), any, all => {
+    by_type!(input.data(), any, source => {
         let mut out = vec![value_or_default(value)?; elements];
-        put(all, from, &mut out, to, &kept, &steps);
+        copy_block(source, from, &mut out, to, &kept, &steps);
         Tensor::new(dims, out)
     })
 }
 
-/// Copies a block of these lengths from one tensor into another.
-fn put<T: Clone>(
+/// Copies a block of the shape `lengths` from offset `from` in `elements` to offset `to` in `out`.
+/// `steps` holds the strides of `elements` and of `out`.
+fn copy_block<T: Clone>(
     elements: &[T],
     from: usize,
     out: &mut [T],
@@ -194,29 +205,31 @@ fn put<T: Clone>(
 fn value_or_default<T: Element>(value: Option<&Tensor>) -> Result<T> {
     match value.map(Tensor::elements::<T>).transpose()? {
         Some([value]) => Ok(value.clone()),
-        Some(more) => Err(trap(format!(
+        Some(values) => Err(trap(format!(
             "constant_value must have one element, not {}",
-            more.len()
+            values.len()
         ))),
         None => Ok(T::default()),
     }
 }
 
-/// Pads with elements of the tensor. `repeated` maps an index outside of an axis to the one whose element is
-/// repeated, if any.
-fn continued(
+/// Pads with elements of the input, for the modes `reflect`, `edge` and `wrap`.
+///
+/// `source_index(index, length)` maps an index, which may lie outside of `0..length`, to the index
+/// of the element to copy. It returns `None` if the axis is too short.
+fn pad_from_input(
     call: &Call<'_>,
     input: &Tensor,
     pads: &[Pads],
-    repeated: impl Fn(i64, i64) -> Option<i64>,
+    source_index: impl Fn(i64, i64) -> Option<i64>,
 ) -> Result<Tensor> {
-    let dims = dims_of(input, pads)?;
+    let dims = padded_dims(input, pads)?;
     if dims.contains(&0) {
         return view::empty(call, input, &dims);
     }
     // Offsets along the other axes of an empty tensor could overflow.
     if input.is_empty() {
-        return Err(trap("an empty tensor has no elements to repeat"));
+        return Err(trap("only constant mode can pad an empty tensor"));
     }
     let mut tables = Vec::new();
     for (at, stride) in strides(input.dims()).into_iter().enumerate() {
@@ -224,14 +237,14 @@ fn continued(
         let (kept, start) = (to_i64(length)?, to_i64(pads[at].start())?);
         call.reserve_scratch(dims[at], Dtype::I64)?;
         let mut table = Vec::with_capacity(dims[at]);
-        for at in 0..to_i64(dims[at])? {
+        for position in 0..to_i64(dims[at])? {
             let index = if kept == 0 {
                 None
             } else {
-                repeated(at - start, kept)
+                source_index(position - start, kept)
             };
             let index =
-                index.ok_or_else(|| trap(format!("{length} elements are too few to repeat")))?;
+                index.ok_or_else(|| trap(format!("axis size {length} is too small to pad")))?;
             table.push((first + to_usize(index)?) * stride);
         }
         tables.push(table);
@@ -239,7 +252,7 @@ fn continued(
     offset_tables::copy_blocks(call, input, &dims, &tables, 1)
 }
 
-/// Reflects an index at the first or last element, once.
+/// Reflects an index at the first or last element; `None` if one reflection leaves it out of range.
 fn reflected(at: i64, length: i64) -> Option<i64> {
     let index = if at < length {
         at.abs()
@@ -296,8 +309,8 @@ mod tests {
                 run(case(), &[1], [1 << 40, 0]),
                 Err(ErrorKind::MemoryExceeded)
             );
-            let most = [i64::MAX; 2];
-            assert_eq!(run(case(), &[1], most), Err(ErrorKind::MemoryExceeded));
+            let max_pads = [i64::MAX; 2];
+            assert_eq!(run(case(), &[1], max_pads), Err(ErrorKind::MemoryExceeded));
         }
     }
 
@@ -316,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_are_padded_with_nothing() {
+    fn texts_are_padded_with_empty_strings() {
         let inputs = [tensor(&[1], ["a".to_owned()]), tensor(&[2], [0_i64, 1])];
         let output: Tensor = node("Pad").output(&inputs);
         assert_eq!(output, tensor(&[2], ["a".to_owned(), String::new()]));

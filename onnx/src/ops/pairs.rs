@@ -1,7 +1,8 @@
 //! Shared code of operators that combine the elements of two broadcast tensors.
 //!
-//! Functions are inlined into vectorised loops for f32, as in `elementwise`, and for i32, in which
-//! quantised models add biases.
+//! The output is computed row by row (see `rows`). For f32, an operator's function is usually
+//! inlined into a vectorised loop (`Pair::map`); so is i32 arithmetic, in which quantised models
+//! add biases. Otherwise the function is called through a pointer (`Pair::map_each`).
 
 use std::sync::Arc;
 
@@ -16,20 +17,20 @@ use crate::{Dtype, Tensor};
 /// Price of a row of broadcast tensors, besides its elements.
 const ROW_MILLIFUEL: u64 = 10_000;
 
-/// Iterates over two broadcast tensors in rows, which are contiguous ranges of the output. Along a row, each tensor has
-/// stride 1, or stride 0 if its element is repeated.
-pub(super) fn rows(dims: &[usize], tensors: [&[usize]; 2]) -> Runs<2> {
-    let strides = tensors.map(|own| broadcast_strides(own, dims));
+/// Splits an output of the shape `dims` into rows: contiguous ranges along which each of the two
+/// inputs has stride 1, or stride 0 if its element is repeated.
+pub(super) fn rows(dims: &[usize], input_dims: [&[usize]; 2]) -> Runs<2> {
+    let strides = input_dims.map(|tensor_dims| broadcast_strides(tensor_dims, dims));
     Runs::new(dims, [&strides[0], &strides[1]])
 }
 
-/// As [`rows`], and charges for them.
+/// Returns the same as [`rows`], and charges fuel for each row.
 pub(super) fn charged_rows(
     call: &Call<'_>,
     dims: &[usize],
-    tensors: [&[usize]; 2],
+    input_dims: [&[usize]; 2],
 ) -> Result<Runs<2>> {
-    let rows = rows(dims, tensors);
+    let rows = rows(dims, input_dims);
     call.charge(rows.total(), ROW_MILLIFUEL)?;
     Ok(rows)
 }
@@ -40,23 +41,23 @@ pub(super) fn row_elements<T>(elements: &[T], from: usize, step: usize, len: usi
 }
 
 /// Computes a row of the output from the rows of two tensors.
-type Row<'a, T, L, R> = &'a dyn Fn(&mut [T], &[L], &[R]);
+type RowFn<'a, T, L, R> = &'a dyn Fn(&mut [T], &[L], &[R]);
 
-/// Computes new elements from those of two tensors, row by row.
+/// Computes an output of `len` elements by calling `fill_row` for each of `rows`.
 pub(super) fn zip<L, R, T: Clone + Default>(
     rows: Runs<2>,
-    elements: usize,
+    len: usize,
     left: &[L],
     right: &[R],
-    row: Row<'_, T, L, R>,
+    fill_row: RowFn<'_, T, L, R>,
 ) -> Vec<T> {
-    let mut out = vec![T::default(); elements];
+    let mut out = vec![T::default(); len];
     let mut rest = out.as_mut_slice();
     for run in rows {
-        let (now, later) = rest.split_at_mut(run.len);
+        let (out_row, later) = rest.split_at_mut(run.len);
         let left = row_elements(left, run.at[0], run.step[0], run.len);
-        row(
-            now,
+        fill_row(
+            out_row,
             left,
             row_elements(right, run.at[1], run.step[1], run.len),
         );
@@ -66,7 +67,7 @@ pub(super) fn zip<L, R, T: Clone + Default>(
 }
 
 /// Fills a row with `f` of each pair of elements. For use in a vectorised loop, mark `f` `#[inline(always)]`
-/// unless it is short.
+/// unless it is short. The arguments form one tuple, because `vectorised_with` passes only one.
 #[inline(always)]
 pub(super) fn fill<L: Copy, R: Copy, T>(
     (out, left, right, f): (&mut [T], &[L], &[R], impl Fn(L, R) -> T),
@@ -91,28 +92,28 @@ pub(super) fn fill<L: Copy, R: Copy, T>(
     }
 }
 
-/// Replaces each element of a row by `f` of it and the other tensor's element.
+/// Sets `target[i]` to `f(target[i], other[i])`. If `other` has one element, it is repeated.
 #[inline(always)]
-fn change<T: Copy>((own, other, f): (&mut [T], &[T], impl Fn(T, T) -> T)) {
+fn update<T: Copy>((target, other, f): (&mut [T], &[T], impl Fn(T, T) -> T)) {
     if let [other] = other {
-        for own in own {
-            *own = f(*own, *other);
+        for target in target {
+            *target = f(*target, *other);
         }
     } else {
-        for (own, other) in own.iter_mut().zip(other) {
-            *own = f(*own, *other);
+        for (target, other) in target.iter_mut().zip(other) {
+            *target = f(*target, *other);
         }
     }
 }
 
-/// As [`change`], with the arguments of `f` exchanged.
+/// As [`update`], with the arguments of `f` exchanged.
 #[inline(always)]
-fn change_second<T: Copy>((own, other, f): (&mut [T], &[T], impl Fn(T, T) -> T)) {
-    change((own, other, |own, other| f(other, own)));
+fn update_swapped<T: Copy>((target, other, f): (&mut [T], &[T], impl Fn(T, T) -> T)) {
+    update((target, other, |target, other| f(other, target)));
 }
 
 /// Updates a row of one tensor from that of another.
-type Change<'a, T> = &'a dyn Fn(&mut [T], &[T]);
+type UpdateFn<'a, T> = &'a dyn Fn(&mut [T], &[T]);
 
 /// Two inputs of one type and the dimensions that they are broadcast to.
 pub(super) struct Pair {
@@ -124,70 +125,81 @@ pub(super) struct Pair {
 impl Pair {
     /// Combines elements in vectorised loops, in place if nothing else needs one of the tensors.
     pub(super) fn map<T: Element + Copy>(self, f: impl Fn(T, T) -> T + Copy) -> Result<Tensor> {
-        self.change_rows::<T>(
-            &|left, right| vectorised_with(change, (left, right, f)),
-            &|right, left| vectorised_with(change_second, (right, left, f)),
+        self.update_rows::<T>(
+            &|left, right| vectorised_with(update, (left, right, f)),
+            &|right, left| vectorised_with(update_swapped, (right, left, f)),
         )
     }
 
-    fn change_rows<T: Element + Copy>(
+    /// Computes the output by updating one tensor, or a copy of it, row by row from the other.
+    fn update_rows<T: Element + Copy>(
         self,
-        left: Change<'_, T>,
-        right: Change<'_, T>,
+        update_left: UpdateFn<'_, T>,
+        update_right: UpdateFn<'_, T>,
     ) -> Result<Tensor> {
         let dims = self.dims;
-        let free = |tensor: &Tensor| T::shared(tensor.data()).map(Arc::strong_count) == Some(1);
+        let is_unshared =
+            |tensor: &Tensor| T::shared(tensor.data()).map(Arc::strong_count) == Some(1);
         // Prefers a tensor that can be overwritten, then one with the dimensions of the output.
-        let fits = |tensor: &Tensor| {
-            let whole = tensor.dims() == dims;
-            (whole && free(tensor), whole)
+        let preference = |tensor: &Tensor| {
+            let has_output_dims = tensor.dims() == dims;
+            (has_output_dims && is_unshared(tensor), has_output_dims)
         };
-        let (own, other, row) = if fits(&self.right) > fits(&self.left) {
-            (self.right, self.left, right)
+        let (target, other, update_row) = if preference(&self.right) > preference(&self.left) {
+            (self.right, self.left, update_right)
         } else {
-            (self.left, self.right, left)
+            (self.left, self.right, update_left)
         };
-        let rows = rows(&dims, [own.dims(), other.dims()]);
+        let rows = rows(&dims, [target.dims(), other.dims()]);
         let other = other.elements()?;
-        if fits(&own).0 {
-            let mut own = own.into_elements::<T>()?;
+        let (can_overwrite, _) = preference(&target);
+        if can_overwrite {
+            let mut target = target.into_elements::<T>()?;
             for run in rows {
-                let own = &mut own[run.at[0]..run.at[0] + run.len];
-                row(own, row_elements(other, run.at[1], run.step[1], run.len));
+                let target = &mut target[run.at[0]..run.at[0] + run.len];
+                update_row(target, row_elements(other, run.at[1], run.step[1], run.len));
             }
-            return Tensor::new(dims, own);
+            return Tensor::new(dims, target);
         }
-        let own = own.elements::<T>()?;
+        // Otherwise `target` is copied to the output and updated there, in cache-sized pieces.
+        let target = target.elements::<T>()?;
         let mut out = Vec::with_capacity(volume(&dims)?);
         for run in rows {
             for from in (0..run.len).step_by(PIECE) {
                 let (start, len) = (out.len(), PIECE.min(run.len - from));
-                let [own, other] = [(own, 0), (other, 1)].map(|(elements, tensor)| {
+                let [target, other] = [(target, 0), (other, 1)].map(|(elements, tensor)| {
                     let (at, step) = (run.at[tensor], run.step[tensor]);
                     row_elements(elements, at + from * step, step, len)
                 });
-                match own {
-                    [own] => out.resize(start + len, *own),
-                    own => out.extend_from_slice(own),
+                match target {
+                    [target] => out.resize(start + len, *target),
+                    target => out.extend_from_slice(target),
                 }
-                row(&mut out[start..], other);
+                update_row(&mut out[start..], other);
             }
         }
         Tensor::new(dims, out)
     }
 
-    /// Computes new elements from `left`, the elements of the first tensor, and those of the second.
+    /// Computes a new tensor by calling `fill_row` for each row. `left` holds the elements of
+    /// `self.left`; callers have them from their match on its type, and `T` is inferred from them.
     pub(super) fn map_rows<T: Element, U: Element>(
         &self,
         left: &[T],
-        row: Row<'_, U, T, T>,
+        fill_row: RowFn<'_, U, T, T>,
     ) -> Result<Tensor> {
         let rows = rows(&self.dims, [self.left.dims(), self.right.dims()]);
-        let elements = zip(rows, volume(&self.dims)?, left, self.right.elements()?, row);
+        let elements = zip(
+            rows,
+            volume(&self.dims)?,
+            left,
+            self.right.elements()?,
+            fill_row,
+        );
         Tensor::new(self.dims.clone(), elements)
     }
 
-    /// Compares pairs of f32 elements.
+    /// Compares pairs of f32 elements in a vectorised loop. `left` is as in `map_rows`.
     pub(super) fn compare_f32(
         &self,
         left: &[f32],
@@ -198,7 +210,7 @@ impl Pair {
         })
     }
 
-    /// Computes new elements by a function that is called for each pair.
+    /// Computes a new tensor by calling `f` for each pair of elements. `left` is as in `map_rows`.
     pub(super) fn map_each<T: Element + Copy, U: Element>(
         &self,
         left: &[T],
@@ -222,11 +234,11 @@ pub(super) fn combine(
         }
         let dtype = call.input(0)?.dtype();
         let elements = call.reserve_output(&dims, to.unwrap_or(dtype))?;
-        let more = call.inputs.len().saturating_sub(2);
-        if more > 0 {
+        let extra_inputs = call.inputs.len().saturating_sub(2);
+        if extra_inputs > 0 {
             call.reserve_scratch(elements, dtype)?;
             call.charge(
-                elements.saturating_mul(more),
+                elements.saturating_mul(extra_inputs),
                 call.node.operator.millifuel_per_write,
             )?;
         }

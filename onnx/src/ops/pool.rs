@@ -78,17 +78,17 @@ const SEARCH_MILLIFUEL: u64 = 2_000;
 /// Reads the window attributes and reserves the output. Returns the windows and the output shape.
 fn windows(call: &Call<'_>) -> Result<(Window, Vec<usize>)> {
     let input = call.input(0)?;
-    let (planes, spatial) = planes(input)?;
+    let (leading_dims, spatial) = split_dims(input)?;
     let window = Window::new(call, spatial, &kernel_shape(call)?)?;
-    let dims = [planes, &window.output()].concat();
+    let dims = [leading_dims, &window.output()].concat();
     call.reserve_output(&dims, input.dtype())?;
     Ok((window, dims))
 }
 
 /// Splits the input shape into `[batch, channels]` and the spatial dimensions.
-fn planes(input: &Tensor) -> Result<(&[usize], &[usize])> {
-    let planes = input.dims().split_at_checked(2);
-    planes.ok_or_else(|| trap("the input has no batch or channel axis"))
+fn split_dims(input: &Tensor) -> Result<(&[usize], &[usize])> {
+    let parts = input.dims().split_at_checked(2);
+    parts.ok_or_else(|| trap("the input has no batch or channel axis"))
 }
 
 fn max(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
@@ -126,30 +126,40 @@ fn indices_of_largest<T: Number>(
     largest: &[T],
 ) -> Result<Vec<i64>> {
     let output = window.output();
+    // A plane is one channel of one batch entry.
     let planes = largest.len() / volume(&output)?.max(1);
     if planes == 0 {
         return Ok(Vec::new());
     }
-    // Windows within the padding of one axis are still searched along the axes before it.
+    // A window that lies in the padding of one axis reads nothing, but the search still loops over
+    // the preceding axes. So each axis counts at least one read per window.
     let reads = window.axes.iter().map(|axis| axis.reads().max(axis.output));
     let reads = reads.fold(planes, usize::saturating_mul);
     call.charge(reads.saturating_add(largest.len()), SEARCH_MILLIFUEL)?;
 
-    let input: Vec<usize> = window.axes.iter().map(|axis| axis.input).collect();
-    let by_column = call.flag("storage_order", false);
-    let (output, input_strides) = (strides(&output), strides(&input));
-    let (plane, windows) = (elements.len() / planes, largest.len() / planes);
+    let input_dims: Vec<usize> = window.axes.iter().map(|axis| axis.input).collect();
+    let column_major = call.flag("storage_order", false);
+    let (output_strides, input_strides) = (strides(&output), strides(&input_dims));
+    let (plane_len, plane_windows) = (elements.len() / planes, largest.len() / planes);
     let index_of = |(at, largest): (usize, &T)| {
-        let start = at / windows * plane;
-        let elements = &elements[start..start + plane];
-        let found = find(&window.axes, &output, at % windows, 0, elements, *largest);
+        let start = at / plane_windows * plane_len;
+        let elements = &elements[start..start + plane_len];
+        let found = find_in_window(
+            &window.axes,
+            &output_strides,
+            at % plane_windows,
+            0,
+            elements,
+            *largest,
+        );
         match found {
-            Some(found) if by_column => {
-                let steps = input.iter().zip(&input_strides);
-                let column = steps.rev().fold(0, |column, (length, stride)| {
-                    column * length + found / stride % length
+            Some(found) if column_major => {
+                // Converts the index within the plane from row-major to column-major order.
+                let axes = input_dims.iter().zip(&input_strides);
+                let index = axes.rev().fold(0, |index, (length, stride)| {
+                    index * length + found / stride % length
                 });
-                to_i64(start + column)
+                to_i64(start + index)
             }
             Some(found) => to_i64(start + found),
             None => Ok(-1),
@@ -162,7 +172,7 @@ fn indices_of_largest<T: Number>(
 ///
 /// Recurses over `axes`. `window` is the window's flat output index within these axes, `strides` are the output
 /// strides, and `from` is the flat input index over the preceding axes.
-fn find<T: Number>(
+fn find_in_window<T: Number>(
     axes: &[Axis],
     strides: &[usize],
     window: usize,
@@ -179,7 +189,7 @@ fn find<T: Number>(
     let at = window / stride;
     axis.taps(at).find_map(|tap| {
         let from = from * axis.input + axis.input_index(at, tap)?;
-        find(axes, strides, window % stride, from, elements, value)
+        find_in_window(axes, strides, window % stride, from, elements, value)
     })
 }
 
@@ -191,13 +201,13 @@ fn average_of<T: Number>(call: &Call<'_>, elements: &[T]) -> Result<Vec<Tensor>>
     let (window, dims) = windows(call)?;
     let mut out = fold_windows(call, &window, elements, T::default(), Number::plus)?;
     if !out.is_empty() {
-        let counts = counts::<T>(call, &window)?;
+        let divisors = divisors::<T>(call, &window)?;
         vectorised(
             #[inline(always)]
             || {
-                for plane in out.chunks_exact_mut(counts.len()) {
-                    for (sum, count) in plane.iter_mut().zip(&counts) {
-                        *sum = sum.over(*count);
+                for plane in out.chunks_exact_mut(divisors.len()) {
+                    for (sum, divisor) in plane.iter_mut().zip(&divisors) {
+                        *sum = sum.over(*divisor);
                     }
                 }
             },
@@ -207,23 +217,24 @@ fn average_of<T: Number>(call: &Call<'_>, elements: &[T]) -> Result<Vec<Tensor>>
 }
 
 /// The divisor of each window's sum, in the type of the elements.
-fn counts<T: Number>(call: &Call<'_>, window: &Window) -> Result<Vec<T>> {
+fn divisors<T: Number>(call: &Call<'_>, window: &Window) -> Result<Vec<T>> {
     call.reserve_scratch(volume(&window.output())?.saturating_mul(2), T::DTYPE)?;
-    let padding = call.flag("count_include_pad", false);
-    let mut counts = vec![T::from_i64(1)];
+    let include_pad = call.flag("count_include_pad", false);
+    // A window's divisor is the product of its numbers of taps (kernel positions) on each axis.
+    let mut divisors = vec![T::from_i64(1)];
     for axis in &window.axes {
-        let taps = (0..axis.output).map(|window| match padding {
+        let taps = (0..axis.output).map(|window| match include_pad {
             true => axis.padded_taps(window).len(),
             false => axis.taps(window).len(),
         });
         let taps: Vec<T> = taps.map(|taps| T::from_u64(taps as u64)).collect();
-        let mut products = Vec::with_capacity(counts.len() * taps.len());
-        for count in &counts {
-            products.extend(taps.iter().map(|taps| count.times(*taps)));
+        let mut products = Vec::with_capacity(divisors.len() * taps.len());
+        for divisor in &divisors {
+            products.extend(taps.iter().map(|taps| divisor.times(*taps)));
         }
-        counts = products;
+        divisors = products;
     }
-    Ok(counts)
+    Ok(divisors)
 }
 
 fn norm(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
@@ -248,17 +259,17 @@ fn norm_of<T: Number>(call: &Call<'_>, elements: &[T]) -> Result<Vec<Tensor>> {
 fn order(call: &Call<'_>) -> Result<i64> {
     let order = call.int("p").unwrap_or(2);
     if order < 1 {
-        return Err(unsupported(format!("a norm of the order {order}")));
+        return Err(unsupported(format!("the norm p={order}")));
     }
     Ok(order)
 }
 
 fn power<T: Number>(element: T, order: i64) -> f64 {
-    let size = element.to_f64().abs();
+    let magnitude = element.to_f64().abs();
     match order {
-        1 => size,
-        2 => size * size,
-        _ => libm::pow(size, order.to_f64()),
+        1 => magnitude,
+        2 => magnitude * magnitude,
+        _ => libm::pow(magnitude, order.to_f64()),
     }
 }
 
@@ -271,40 +282,40 @@ fn root<T: Number>(sum: f64, order: i64) -> T {
 }
 
 fn global_max(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    by_type!(call.input(0)?.data(), [F32 F64], elements => global(call, elements, |channel| {
+    by_type!(call.input(0)?.data(), [F32 F64], elements => reduce_channels(call, elements, |channel| {
         fold(channel, lowest(), |element| element, Number::larger)
     }))
 }
 
 pub(super) fn global_average(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    by_type!(call.input(0)?.data(), [F32 F64], elements => global(call, elements, |channel| {
+    by_type!(call.input(0)?.data(), [F32 F64], elements => reduce_channels(call, elements, |channel| {
         sum_of(channel, |element| element).over(Number::from_f64(channel.len() as f64))
     }))
 }
 
 fn global_norm(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let order = order(call)?;
-    by_type!(call.input(0)?.data(), [F32 F64], elements => global(call, elements, |channel| {
+    by_type!(call.input(0)?.data(), [F32 F64], elements => reduce_channels(call, elements, |channel| {
         root(sum_of(channel, |element| power(element, order)), order)
     }))
 }
 
 /// Reduces each channel to one element.
-fn global<T: Number>(
+fn reduce_channels<T: Number>(
     call: &Call<'_>,
     elements: &[T],
-    join: impl Fn(&[T]) -> T,
+    reduce: impl Fn(&[T]) -> T,
 ) -> Result<Vec<Tensor>> {
-    let (planes, spatial) = planes(call.input(0)?)?;
-    let dims = [planes, &vec![1; spatial.len()]].concat();
+    let (leading_dims, spatial) = split_dims(call.input(0)?)?;
+    let dims = [leading_dims, &vec![1; spatial.len()]].concat();
     let channels = call.reserve_output(&dims, T::DTYPE)?;
     let length = volume(spatial)?;
-    let joined = vectorised(
+    let reduced = vectorised(
         #[inline(always)]
         || {
-            let channel = |at| join(&elements[at * length..][..length]);
+            let channel = |at| reduce(&elements[at * length..][..length]);
             (0..channels).map(channel).collect::<Vec<_>>()
         },
     );
-    Ok(vec![Tensor::new(dims, joined)?])
+    Ok(vec![Tensor::new(dims, reduced)?])
 }

@@ -1,5 +1,8 @@
-//! `Pow`: squares and cubes as products, other powers by `libm`, in 64 bits. Each result is then rounded to the type of
-//! the base. Integer powers of integers are computed in their type and wrap around.
+//! `Pow`: raises each element to a power, with broadcasting.
+//!
+//! Squares and cubes are computed by multiplication, and other powers by `libm`. The result is that
+//! of f64 arithmetic, rounded to the type of the base. Integer powers of integers are computed in
+//! the type of the base and wrap around.
 
 use super::elementwise::map_floats;
 use super::pairs::{charged_rows, fill, zip};
@@ -29,14 +32,15 @@ const CAST_MILLIFUEL: u64 = 1_000;
 
 fn power(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let exponent = call.take(1)?;
-    let floats = [call.input(0)?.dtype(), exponent.dtype()].map(|dtype| FLOATS.contains(dtype));
+    let base_is_float = FLOATS.contains(call.input(0)?.dtype());
+    let exponent_is_float = FLOATS.contains(exponent.dtype());
     // The exponent is cast on its own, because the result keeps the type of the base.
-    let wide = if floats == [false; 2] {
+    let exponent_dtype = if !base_is_float && !exponent_is_float {
         Dtype::I64
     } else {
         Dtype::F64
     };
-    call.reserve_scratch(exponent.len(), wide)?;
+    call.reserve_scratch(exponent.len(), exponent_dtype)?;
     if matches!(exponent.dtype(), Dtype::F16 | Dtype::BF16) {
         // 16-bit floats are cast through an f32 copy.
         call.reserve_scratch(exponent.len(), Dtype::F32)?;
@@ -45,28 +49,28 @@ fn power(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         // The price of an empty output does not cover the cast.
         call.charge(exponent.len(), CAST_MILLIFUEL)?;
     }
-    let exponent = cast(exponent, wide)?;
-    // The square of a 16-bit number is exact in 32 bits, which is faster.
-    let wide = match exponent.elements::<f64>() {
+    let exponent = cast(exponent, exponent_dtype)?;
+    // A 16-bit base is widened to f64, or for squaring to f32, which is faster and also exact.
+    let widened_dtype = match exponent.elements::<f64>() {
         Ok([2.0]) => Dtype::F32,
         _ => Dtype::F64,
     };
-    call.run_widened_to(wide, |call| {
+    call.run_widened_to(widened_dtype, |call| {
         // An exponent of more axes than the base would add them to the output.
-        if floats[0]
+        if base_is_float
             && exponent.rank() <= call.input(0)?.rank()
-            && let Ok([factors]) = exponent.elements::<f64>()
-            && let Some(powers) = product(call, *factors)
+            && let Ok([only_exponent]) = exponent.elements::<f64>()
+            && let Some(powers) = square_or_cube(call, *only_exponent)
         {
             return powers;
         }
-        powers(call, &exponent)
+        broadcast_powers(call, &exponent)
     })
 }
 
-/// Squares or cubes all elements by multiplication; `None` if the exponent `factors` is neither 2 nor 3.
-fn product(call: &mut Call<'_>, factors: f64) -> Option<Result<Vec<Tensor>>> {
-    match factors {
+/// Squares or cubes all elements by multiplication; `None` if `exponent` is neither 2 nor 3.
+fn square_or_cube(call: &mut Call<'_>, exponent: f64) -> Option<Result<Vec<Tensor>>> {
+    match exponent {
         2.0 => Some(map_floats(call, |x| x * x, |x| x * x)),
         3.0 => Some(map_floats(call, |x| Number::from_f64(cube(x.into())), cube)),
         _ => None,
@@ -78,7 +82,8 @@ fn cube(x: f64) -> f64 {
     x * x * x
 }
 
-fn powers(call: &mut Call<'_>, exponent: &Tensor) -> Result<Vec<Tensor>> {
+/// The general case: raises each base to its own exponent, which is already cast to i64 or f64.
+fn broadcast_powers(call: &mut Call<'_>, exponent: &Tensor) -> Result<Vec<Tensor>> {
     let base = call.input(0)?;
     let dims = broadcast(base.dims(), exponent.dims())?;
     let elements = call.reserve_output(&dims, base.dtype())?;
@@ -111,13 +116,13 @@ fn power_of_integer<T: Number>(x: T, y: i64) -> T {
     if y < 0 {
         return T::from_f64(libm::pow(x.to_f64(), y as f64));
     }
-    let (mut power, mut square, mut left) = (T::from_i64(1), x, y);
-    while left > 0 {
-        if left & 1 == 1 {
+    let (mut power, mut square, mut remaining_bits) = (T::from_i64(1), x, y);
+    while remaining_bits > 0 {
+        if remaining_bits & 1 == 1 {
             power = power.times(square);
         }
         square = square.times(square);
-        left >>= 1;
+        remaining_bits >>= 1;
     }
     power
 }
@@ -133,8 +138,8 @@ mod tests {
             .collect();
         for exponent in [2.0_f32, 3.0] {
             let base = tensor(&[2_000], bases.clone());
-            let one = node("Pow").output(&[base.clone(), tensor(&[], [exponent])]);
-            let each = node("Pow").output(&[base, tensor(&[2_000], vec![exponent; 2_000])]);
+            let scalar = node("Pow").output(&[base.clone(), tensor(&[], [exponent])]);
+            let per_element = node("Pow").output(&[base, tensor(&[2_000], vec![exponent; 2_000])]);
             let bits = |tensor: crate::Tensor| {
                 tensor
                     .elements::<f32>()
@@ -143,7 +148,7 @@ mod tests {
                     .map(|x| x.to_bits())
                     .collect::<Vec<_>>()
             };
-            assert_eq!(bits(one), bits(each));
+            assert_eq!(bits(scalar), bits(per_element));
         }
     }
 

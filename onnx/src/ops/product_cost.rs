@@ -1,7 +1,9 @@
-//! The price of matrix products and convolutions.
+//! The fuel that matrix products and convolutions cost. Their operators call these functions before
+//! they run a kernel.
 //!
-//! A kernel computes whole tiles, even if part of them is dropped, and has to pack both operands first. So small and
-//! narrow products cost more for each multiplication. `steps` is the length of the inner (summed) dimension.
+//! A kernel first packs both operands (copies them into its own layout), and then computes the
+//! output in whole tiles, including their padding. Small and narrow products therefore cost more
+//! per multiplication. `steps` is the length of the inner (summed) dimension.
 
 use super::window_layout::WindowLayout;
 use crate::Dtype;
@@ -9,12 +11,12 @@ use crate::call::Call;
 use crate::error::Result;
 use crate::kernels::{Strips, padded_multiplications};
 
-/// Price of a multiplication and addition.
+/// Price of one multiply-add in the f32 kernel.
 const MULTIPLY_MILLIFUEL: u64 = 20;
 /// Price of packing one element of an operand.
-const SIDE_MILLIFUEL: u64 = 200;
-/// Output rows are written in chunks of `WRITTEN` elements; the price is per chunk.
-const WRITTEN: usize = 64;
+const PACK_MILLIFUEL: u64 = 200;
+/// Writing an output row is charged per `WRITE_CHUNK` elements, the width of the widest tile.
+const WRITE_CHUNK: usize = 64;
 const WRITE_MILLIFUEL: u64 = 8_000;
 /// Price of starting a product, however small.
 const PRODUCT_MILLIFUEL: u64 = 300_000;
@@ -24,9 +26,11 @@ const PRODUCT_MILLIFUEL: u64 = 300_000;
 const PLAIN_MILLIFUEL: u64 = 150;
 const ROW_MILLIFUEL: u64 = 5_000;
 
-/// A filter is applied to `BLOCK` adjacent windows at once. The prices are per block, and per weight and block.
+/// The smallest number of adjacent windows to which the kernel applies a sliding filter at once.
 const BLOCK: usize = 16;
+/// Price of starting one block of windows.
 const BLOCK_MILLIFUEL: u64 = 6_000;
+/// Price of applying one filter weight (tap) to one block.
 const TAP_MILLIFUEL: u64 = 600;
 
 /// For each weight, the inputs of `RUN` adjacent windows are read at once; the price is per such read.
@@ -41,19 +45,22 @@ pub(super) fn charge_products(
     count: usize,
     [rows, steps, columns]: [usize; 3],
 ) -> Result<()> {
-    let all = |lengths: &[usize]| lengths.iter().copied().fold(count, usize::saturating_mul);
+    let total = |lengths: &[usize]| lengths.iter().copied().fold(count, usize::saturating_mul);
     call.charge(count, PRODUCT_MILLIFUEL)?;
     if dtype != Dtype::F32 {
-        call.charge(all(&[rows, steps]), ROW_MILLIFUEL)?;
-        return call.charge(all(&[rows, steps, columns]), PLAIN_MILLIFUEL);
+        call.charge(total(&[rows, steps]), ROW_MILLIFUEL)?;
+        return call.charge(total(&[rows, steps, columns]), PLAIN_MILLIFUEL);
     }
     call.charge(
-        all(&[steps, padded_multiplications(rows, columns)]),
+        total(&[steps, padded_multiplications(rows, columns)]),
         MULTIPLY_MILLIFUEL,
     )?;
-    call.charge(all(&[rows, steps]), SIDE_MILLIFUEL)?;
-    call.charge(all(&[steps, columns]), SIDE_MILLIFUEL)?;
-    call.charge(all(&[rows, columns.div_ceil(WRITTEN)]), WRITE_MILLIFUEL)
+    call.charge(total(&[rows, steps]), PACK_MILLIFUEL)?;
+    call.charge(total(&[steps, columns]), PACK_MILLIFUEL)?;
+    call.charge(
+        total(&[rows, columns.div_ceil(WRITE_CHUNK)]),
+        WRITE_MILLIFUEL,
+    )
 }
 
 /// As [`charge_products`], and reserves the peak memory of the f32 kernel for one product: the packed left operand, and
@@ -64,7 +71,8 @@ pub(super) fn reserve_products(
     count: usize,
     [rows, steps, columns]: [usize; 3],
 ) -> Result<()> {
-    // Without columns, there may be any number of rows.
+    // Without columns the output is empty and the kernel allocates nothing, however many rows
+    // there are.
     if dtype == Dtype::F32 && columns > 0 {
         call.reserve_scratch(Strips::elements(rows, steps), dtype)?;
         call.reserve_list::<&[f32]>(rows)?;
@@ -72,7 +80,8 @@ pub(super) fn reserve_products(
     charge_products(call, dtype, count, [rows, steps, columns])
 }
 
-/// Charges for sliding `count` filters of `steps` weights over one channel each.
+/// Charges for applying `count` filters of `steps` weights to every window directly, for a
+/// convolution that is not computed as a matrix product.
 pub(super) fn charge_slides(
     call: &Call<'_>,
     dtype: Dtype,
@@ -80,10 +89,12 @@ pub(super) fn charge_slides(
     steps: usize,
     layout: &WindowLayout,
 ) -> Result<()> {
+    // The windows are laid out as `lines` lines of `width` adjacent windows.
     let [lines, width] = layout.lines();
     let blocks = lines.saturating_mul(width.div_ceil(BLOCK));
     let blocks = count.saturating_mul(blocks);
     call.charge(blocks, BLOCK_MILLIFUEL)?;
+    // `TAP_MILLIFUEL` is the price for 4-byte elements, and scales with their width.
     let price = TAP_MILLIFUEL * dtype.width() as u64 / 4;
     call.charge(blocks.saturating_mul(steps), price)
 }

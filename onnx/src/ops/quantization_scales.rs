@@ -1,4 +1,5 @@
-//! Scales and zero points for whole tensors, axes or blocks.
+//! Reads and applies the scales and zero points of `QuantizeLinear` and `DequantizeLinear`, which
+//! are given per tensor, per axis or per block.
 
 use super::pairs::{charged_rows, fill, zip};
 use crate::call::{Call, to_usize};
@@ -15,87 +16,91 @@ const REPEAT_MILLIFUEL: u64 = 2_000;
 /// A scale with its zero point.
 pub(super) type ScaleAndZero = (f32, i32);
 
-/// Applies a function to each element and its scale. Mark the function `#[inline(always)]`.
+/// Applies `f` to each element and its scale and zero point, as returned by `read_scales`. Mark `f`
+/// `#[inline(always)]`, so that the loop is vectorised.
 pub(super) fn apply_scales<T: Element + Copy, U: Element>(
     call: &Call<'_>,
     input: &Tensor,
-    dims: &[usize],
-    steps: &[ScaleAndZero],
+    scale_dims: &[usize],
+    scales: &[ScaleAndZero],
     f: impl Fn(T, ScaleAndZero) -> U + Copy,
 ) -> Result<Tensor> {
-    let rows = charged_rows(call, input.dims(), [input.dims(), dims])?;
-    let row = |out: &mut [U], input: &[T], steps: &[ScaleAndZero]| {
-        vectorised_with(fill, (out, input, steps, f))
+    let rows = charged_rows(call, input.dims(), [input.dims(), scale_dims])?;
+    let row = |out: &mut [U], input: &[T], scales: &[ScaleAndZero]| {
+        vectorised_with(fill, (out, input, scales, f))
     };
     Tensor::new(
         input.dims(),
-        zip(rows, input.len(), input.elements()?, steps, &row),
+        zip(rows, input.len(), input.elements()?, scales, &row),
     )
 }
 
-/// Reads the node's scales and zero points, with dimensions that broadcast to the input: one for all elements,
-/// one for each index of an axis, or one for each block of indices.
+/// Reads the node's scales (input 1), rounded to the type `precision`, and its zero points (input
+/// 2). Returns a shape that broadcasts to `dims`, the shape of the data, and the pairs in that
+/// shape: a single pair, one for each index of an axis, or, for blocks, one for each element.
 pub(super) fn read_scales(
     call: &Call<'_>,
     dims: &[usize],
     precision: Dtype,
 ) -> Result<(Vec<usize>, Vec<ScaleAndZero>)> {
     let scale = call.input(1)?;
+    // 24 bytes per scale cover the cast scales and zero points, and the list of their pairs.
     call.reserve_scratch(scale.len().saturating_mul(3), Dtype::F64)?;
     if dims.contains(&0) {
         // The price of an empty output does not cover the scales.
         call.charge(scale.len(), REPEAT_MILLIFUEL)?;
     }
-    let scales = cast(cast(scale.clone(), precision)?, Dtype::F32)?;
-    let misfit = || {
+    let rounded = cast(cast(scale.clone(), precision)?, Dtype::F32)?;
+    let shape_error = || {
         trap(format!(
-            "scales of {:?} do not fit a tensor of {dims:?}",
+            "scale shape {:?} is incompatible with input shape {dims:?}",
             scale.dims()
         ))
     };
     let zeros = match call.optional(2) {
-        Some(zeros) if zeros.len() != scales.len() => return Err(misfit()),
+        Some(zeros) if zeros.len() != rounded.len() => return Err(shape_error()),
         Some(zeros) => cast(zeros.clone(), Dtype::I32)?,
         None => Tensor::new(scale.dims(), vec![0_i32; scale.len()])?,
     };
-    let steps = scales
+    let scales = rounded
         .elements::<f32>()?
         .iter()
         .copied()
         .zip(zeros.elements::<i32>()?.iter().copied());
-    let steps: Vec<ScaleAndZero> = steps.collect();
-    if steps.len() == 1 {
-        return Ok((Vec::new(), steps));
+    let scales: Vec<ScaleAndZero> = scales.collect();
+    if scales.len() == 1 {
+        return Ok((Vec::new(), scales));
     }
-    let along = normalize_axis(call.int("axis").unwrap_or(1), dims.len())?;
+    let axis = normalize_axis(call.int("axis").unwrap_or(1), dims.len())?;
     let block = to_usize(call.int("block_size").unwrap_or(0))?;
-    let mut of_scales = vec![1; dims.len()];
+    let mut scale_dims = vec![1; dims.len()];
     if block == 0 {
-        of_scales[along] = dims[along];
-        let fits = scale.dims() == [dims[along]];
+        scale_dims[axis] = dims[axis];
+        let fits = scale.dims() == [dims[axis]];
         return if fits {
-            Ok((of_scales, steps))
+            Ok((scale_dims, scales))
         } else {
-            Err(misfit())
+            Err(shape_error())
         };
     }
-    of_scales.copy_from_slice(dims);
-    of_scales[along] = dims[along].div_ceil(block);
-    if scale.dims() != of_scales {
-        return Err(misfit());
+    scale_dims.copy_from_slice(dims);
+    scale_dims[axis] = dims[axis].div_ceil(block);
+    if scale.dims() != scale_dims {
+        return Err(shape_error());
     }
     let elements = volume(dims)?;
+    // Blocks cannot be broadcast, so each element gets its own `ScaleAndZero` of 8 bytes.
     call.reserve_scratch(elements, Dtype::F64)?;
     call.charge(elements, REPEAT_MILLIFUEL)?;
     Ok((
         dims.to_vec(),
-        repeated(&steps, Lines::along(dims, along), block, elements),
+        repeat_per_block(&scales, Lines::along(dims, axis), block, elements),
     ))
 }
 
 /// Repeats each scale for the indices of its block.
-fn repeated(
-    steps: &[ScaleAndZero],
+fn repeat_per_block(
+    scales: &[ScaleAndZero],
     lines: Lines,
     block: usize,
     elements: usize,
@@ -107,7 +112,7 @@ fn repeated(
             (0..lines.outer).flat_map(|outer| (0..lines.length).map(move |index| (outer, index)))
         {
             let from = (outer * blocks + index / block) * lines.inner;
-            out.extend_from_slice(&steps[from..from + lines.inner]);
+            out.extend_from_slice(&scales[from..from + lines.inner]);
         }
     }
     out

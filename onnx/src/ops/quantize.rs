@@ -1,4 +1,5 @@
-//! Conversion between floating-point numbers and 8- or 16-bit integers with a scale and a zero point.
+//! `QuantizeLinear`, `DequantizeLinear` and `DynamicQuantizeLinear`: conversion between
+//! floating-point numbers and 8- or 16-bit integers with a scale and a zero point.
 
 use super::quantization_scales::{ScaleAndZero, apply_scales, read_scales};
 use crate::call::Call;
@@ -51,7 +52,7 @@ pub(super) const OPERATORS: &[Operator] = &[
         .inputs(2, 3)
         .millifuel_per_write(400)
         .attributes(&[attribute("axis", Kind::Int)]),
-    operator("DynamicQuantizeLinear", quantize_by_range)
+    operator("DynamicQuantizeLinear", dynamic_quantize)
         .since(11)
         .types(Types::of(&[Dtype::F32]))
         .outputs(3)
@@ -59,22 +60,24 @@ pub(super) const OPERATORS: &[Operator] = &[
         .millifuel_per_write(500),
 ];
 
+/// Number of running minima and maxima that `range` keeps.
 const RANGE_LANES: usize = 32;
 
-/// `round(x / scale) + zero`, limited to the range of the output's type.
+/// `QuantizeLinear`: `round(x / scale) + zero`, clamped to the range of the output's type.
+/// Ties round to even, and a NaN becomes the minimum of the type.
 fn quantize(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let (input, scale) = (call.take(0)?, call.input(1)?.dtype());
-    let zero_point = call.optional(2).map(Tensor::dtype);
-    let to = call.dtype("output_dtype")?.or(zero_point);
+    let (input, scale_dtype) = (call.take(0)?, call.input(1)?.dtype());
+    let zero_dtype = call.optional(2).map(Tensor::dtype);
+    let to = call.dtype("output_dtype")?.or(zero_dtype);
     let to = to.unwrap_or(Dtype::U8);
-    if !INTEGERS.contains(to) || zero_point.is_some_and(|dtype| dtype != to) {
+    if !INTEGERS.contains(to) || zero_dtype.is_some_and(|dtype| dtype != to) {
         return Err(unsupported_type(to));
     }
     // The quotient has the type of the scale, unless the node specifies another.
     let precision = call
         .dtype("precision")?
-        .unwrap_or(if FLOATS.contains(scale) {
-            scale
+        .unwrap_or(if FLOATS.contains(scale_dtype) {
+            scale_dtype
         } else {
             Dtype::F32
         });
@@ -82,78 +85,86 @@ fn quantize(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         return Err(unsupported_type(precision));
     }
     let elements = call.reserve_output(input.dims(), to)?;
-    let (dims, mut steps) = read_scales(call, input.dims(), precision)?;
+    let (scale_dims, mut scales) = read_scales(call, input.dims(), precision)?;
     if (input.dtype(), precision) == (Dtype::F32, Dtype::F32) {
-        return Ok(vec![quantized(call, &input, &dims, &steps, to)?]);
+        return Ok(vec![quantized(call, &input, &scale_dims, &scales, to)?]);
     }
-    // 16 bytes an element cover the rounded inputs and quotients below; none of them is an f64.
+    // Otherwise the inputs and the quotients are each rounded to `precision` and cast back to f32.
+    // These copies need at most 16 bytes per element.
     call.reserve_scratch(elements.saturating_mul(2), Dtype::F64)?;
     let input = cast(cast(input, precision)?, Dtype::F32)?;
-    let quotients = apply_scales(call, &input, &dims, &steps, |x: f32, (scale, _)| x / scale)?;
+    let quotients = apply_scales(call, &input, &scale_dims, &scales, |x: f32, (scale, _)| {
+        x / scale
+    })?;
     let quotients = cast(cast(quotients, precision)?, Dtype::F32)?;
     // The quotients are already divided by their scales.
-    for (scale, _) in &mut steps {
+    for (scale, _) in &mut scales {
         *scale = 1.0;
     }
-    Ok(vec![quantized(call, &quotients, &dims, &steps, to)?])
+    Ok(vec![quantized(call, &quotients, &scale_dims, &scales, to)?])
 }
 
+/// Quantises an f32 tensor to the type `to`.
 fn quantized(
     call: &Call<'_>,
     input: &Tensor,
-    dims: &[usize],
-    steps: &[ScaleAndZero],
+    scale_dims: &[usize],
+    scales: &[ScaleAndZero],
     to: Dtype,
 ) -> Result<Tensor> {
     #[inline(always)]
-    fn limited<T: Number>(x: f32, (scale, zero): ScaleAndZero) -> T {
-        // Infinities are converted to the ends of the range.
+    fn quantize_element<T: Number>(x: f32, (scale, zero): ScaleAndZero) -> T {
+        // The conversion saturates, so the infinities give the minimum and maximum of `T`.
         let limits = [f64::NEG_INFINITY, f64::INFINITY];
         let [low, high] = limits.map(|limit| i32::from_i64(T::from_f64(limit).to_i64()));
-        let whole = nearest(x / scale).wrapping_add(zero);
-        T::from_i64(whole.max(low).min(high).into())
+        let integer = nearest(x / scale).wrapping_add(zero);
+        T::from_i64(integer.max(low).min(high).into())
     }
     match to {
-        Dtype::U8 => apply_scales(call, input, dims, steps, limited::<u8>),
-        Dtype::I8 => apply_scales(call, input, dims, steps, limited::<i8>),
-        Dtype::U16 => apply_scales(call, input, dims, steps, limited::<u16>),
-        Dtype::I16 => apply_scales(call, input, dims, steps, limited::<i16>),
+        Dtype::U8 => apply_scales(call, input, scale_dims, scales, quantize_element::<u8>),
+        Dtype::I8 => apply_scales(call, input, scale_dims, scales, quantize_element::<i8>),
+        Dtype::U16 => apply_scales(call, input, scale_dims, scales, quantize_element::<u16>),
+        Dtype::I16 => apply_scales(call, input, scale_dims, scales, quantize_element::<i16>),
         _ => Err(unsupported_type(to)),
     }
 }
 
-/// `(x - zero) · scale`.
+/// `DequantizeLinear`: `(x - zero) · scale`.
 pub(super) fn dequantize(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let input = call.input(0)?;
     let to = call
         .dtype("output_dtype")?
         .unwrap_or(call.input(1)?.dtype());
-    let zero = call.optional(2).map_or(input.dtype(), Tensor::dtype);
-    for (dtype, fits) in [(to, FLOATS.contains(to)), (zero, zero == input.dtype())] {
+    let zero_dtype = call.optional(2).map_or(input.dtype(), Tensor::dtype);
+    for (dtype, fits) in [
+        (to, FLOATS.contains(to)),
+        (zero_dtype, zero_dtype == input.dtype()),
+    ] {
         if !fits {
             return Err(unsupported_type(dtype));
         }
     }
     let elements = call.reserve_output(input.dims(), to)?;
     call.reserve_scratch(elements, Dtype::F32)?;
-    let (dims, steps) = read_scales(call, input.dims(), Dtype::F32)?;
+    let (scale_dims, scales) = read_scales(call, input.dims(), Dtype::F32)?;
     let numbers = match input.dtype() {
-        Dtype::I8 => apply_scales(call, input, &dims, &steps, dequantized::<i8>),
-        Dtype::U8 => apply_scales(call, input, &dims, &steps, dequantized::<u8>),
-        Dtype::I16 => apply_scales(call, input, &dims, &steps, dequantized::<i16>),
-        Dtype::U16 => apply_scales(call, input, &dims, &steps, dequantized::<u16>),
-        _ => apply_scales(call, input, &dims, &steps, dequantized::<i32>),
+        Dtype::I8 => apply_scales(call, input, &scale_dims, &scales, dequantize_element::<i8>),
+        Dtype::U8 => apply_scales(call, input, &scale_dims, &scales, dequantize_element::<u8>),
+        Dtype::I16 => apply_scales(call, input, &scale_dims, &scales, dequantize_element::<i16>),
+        Dtype::U16 => apply_scales(call, input, &scale_dims, &scales, dequantize_element::<u16>),
+        _ => apply_scales(call, input, &scale_dims, &scales, dequantize_element::<i32>),
     };
     Ok(vec![cast(numbers?, to)?])
 }
 
 #[inline(always)]
-fn dequantized<T: Into<i32>>(x: T, (scale, zero): ScaleAndZero) -> f32 {
+fn dequantize_element<T: Into<i32>>(x: T, (scale, zero): ScaleAndZero) -> f32 {
     x.into().wrapping_sub(zero) as f32 * scale
 }
 
-/// Quantises to u8 with the scale that just covers all elements and zero.
-fn quantize_by_range(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
+/// `DynamicQuantizeLinear`: returns the input as u8, and the scale and zero point that
+/// `scale_for_range` chose for it.
+fn dynamic_quantize(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let input = call.input(0)?;
     for (dims, dtype) in [
         (input.dims(), Dtype::U8),
@@ -168,7 +179,8 @@ fn quantize_by_range(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     Ok(vec![quantized, Tensor::scalar(scale), zero])
 }
 
-/// The scale and zero point that map the range of the elements, extended to zero, to u8.
+/// The scale and zero point that map the range of the elements, widened to include 0, to `0..=255`.
+/// If all elements are 0, the scale is 1, because quantising divides by it.
 pub(super) fn scale_for_range(elements: &[f32]) -> (f32, i32) {
     let (low, high) = vectorised_with(range, elements);
     let scale = if low == high {
@@ -179,7 +191,7 @@ pub(super) fn scale_for_range(elements: &[f32]) -> (f32, i32) {
     (scale, nearest(-low / scale).clamp(0, 255))
 }
 
-/// The smallest and largest of the elements and zero, or a NaN if there is one.
+/// Returns `(min(0, elements), max(0, elements))`; both are NaN if any element is NaN.
 ///
 /// The result does not depend on the order, so `RANGE_LANES` independent accumulators hide the comparison latency.
 #[inline(always)]
@@ -204,7 +216,7 @@ mod tests {
     use crate::testing::{node, tensor};
 
     #[test]
-    fn numbers_out_of_range_are_limited() {
+    fn numbers_out_of_range_saturate() {
         let numbers = [f32::INFINITY, -1e30, f32::NAN, 2.5, 3.5, 1e9];
         let inputs = [
             tensor(&[6], numbers),
@@ -234,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn each_place_along_an_axis_has_its_scale() {
+    fn each_index_along_an_axis_has_its_scale() {
         let input = tensor(&[2, 3], [0_i8, 1, 2, 3, 4, 5]);
         let run = |axis, scales: &[f32]| {
             let scales = tensor(&[scales.len()], scales);
@@ -251,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn the_range_covers_every_place() {
+    fn the_range_includes_elements_at_every_index() {
         for at in [0, 31, 32, 70] {
             let mut numbers = vec![0.25_f32; 71];
             numbers[at] = 255.0;
@@ -268,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn a_range_without_extent_has_the_scale_one() {
+    fn all_zero_input_gets_the_scale_one() {
         let outputs = node("DynamicQuantizeLinear")
             .outputs(3)
             .run(vec![Some(tensor(&[2], [0.0_f32; 2]))]);

@@ -1,4 +1,8 @@
-//! onnxruntime's matrix products with quantised weights. They are expanded into standard operators.
+//! onnxruntime's matrix products with quantised weights: `MatMulIntegerToFloat`,
+//! `DynamicQuantizeMatMul` and `MatMulNBits`. They are expanded into standard operators.
+//!
+//! In `Expansion::add(operator, inputs, outputs, attributes)`, the inputs and outputs are
+//! space-separated names of values.
 
 use super::expansion::{Expansion, has_input, int, text};
 use crate::attributes::Attributes;
@@ -7,31 +11,44 @@ use crate::operator::{Kind, Operator, attribute, expanded};
 use crate::proto;
 
 pub(super) const OPERATORS: &[Operator] = &[
-    expanded("MatMulIntegerToFloat", |node, _| Ok(bytes(node, false))).inputs(4, 7),
-    expanded("DynamicQuantizeMatMul", |node, _| Ok(bytes(node, true))).inputs(3, 5),
-    expanded("MatMulNBits", packed).inputs(3, 6).attributes(&[
-        attribute("K", Kind::Int),
-        attribute("N", Kind::Int),
-        // Ignored: it allows onnxruntime to compute in lower precision, for example with 8-bit activations.
-        attribute("accuracy_level", Kind::Int),
-        attribute("bits", Kind::Int),
-        attribute("block_size", Kind::Int),
-    ]),
+    expanded("MatMulIntegerToFloat", |node, _| {
+        Ok(matmul_8_bits(node, false))
+    })
+    .inputs(4, 7),
+    expanded("DynamicQuantizeMatMul", |node, _| {
+        Ok(matmul_8_bits(node, true))
+    })
+    .inputs(3, 5),
+    expanded("MatMulNBits", matmul_n_bits)
+        .inputs(3, 6)
+        .attributes(&[
+            attribute("K", Kind::Int),
+            attribute("N", Kind::Int),
+            // Ignored: it only allows onnxruntime to compute in lower precision.
+            attribute("accuracy_level", Kind::Int),
+            attribute("bits", Kind::Int),
+            attribute("block_size", Kind::Int),
+        ]),
 ];
 
+/// Positions of the optional inputs of `MatMulNBits`, with onnxruntime's names.
+const ZERO_POINTS: usize = 3;
+const G_IDX: usize = 4;
+const BIAS: usize = 5;
+
 /// Expands `MatMulIntegerToFloat` or, if `dynamic`, `DynamicQuantizeMatMul`, which first quantises its left operand.
-fn bytes(node: &proto::Node, dynamic: bool) -> proto::Function {
+fn matmul_8_bits(node: &proto::Node, dynamic: bool) -> proto::Function {
     let mut body = Expansion::default();
-    let (inputs, bias) = if dynamic {
+    let (inputs, bias_at) = if dynamic {
         body.add("DynamicQuantizeLinear", "x", "a a_scale a_zero", &[]);
         ("x b b_scale b_zero bias", 4)
     } else {
         ("a b a_scale b_scale a_zero b_zero bias", 6)
     };
-    body.add("MatMulInteger", "a b a_zero b_zero", "whole", &[]);
-    body.add("CastLike", "whole b_scale", "product", &[]);
+    body.add("MatMulInteger", "a b a_zero b_zero", "int32", &[]);
+    body.add("CastLike", "int32 b_scale", "product", &[]);
     body.add("Mul", "a_scale b_scale", "scale", &[]);
-    if has_input(node, bias) {
+    if has_input(node, bias_at) {
         body.add("Mul", "product scale", "scaled", &[]);
         body.add("Add", "scaled bias", "y", &[]);
     } else {
@@ -40,10 +57,12 @@ fn bytes(node: &proto::Node, dynamic: bool) -> proto::Function {
     body.replacing(node, inputs, "y")
 }
 
-/// A product with weights of 4 or 8 bits in blocks, each with a scale and zero point. The weights are
-/// `[N, blocks, bytes]`; scales and zero points have a row of blocks for each of the N columns.
-fn packed(node: &proto::Node, attributes: &Attributes) -> Result<proto::Function> {
-    if has_input(node, 4) {
+/// Expands `MatMulNBits` into nodes that dequantise the `[K, N]` weights, and a `MatMul`.
+///
+/// Each of the N columns has blocks of 4- or 8-bit values, stored as `[N, blocks, bytes]`.
+/// Each block has its own scale and zero point.
+fn matmul_n_bits(node: &proto::Node, attributes: &Attributes) -> Result<proto::Function> {
+    if has_input(node, G_IDX) {
         return Err(unsupported("g_idx"));
     }
     let size = |name: &str| {
@@ -54,50 +73,55 @@ fn packed(node: &proto::Node, attributes: &Attributes) -> Result<proto::Function
     };
     let (rows, columns, block) = (size("K")?, size("N")?, size("block_size")?);
     let bits = attributes.int("bits").unwrap_or(4);
-    let halves = match bits {
+    let is_4_bit = match bits {
         4 => true,
         8 => false,
-        _ => return Err(unsupported(format!("weights of {bits} bits"))),
+        _ => return Err(unsupported(format!("{bits}-bit quantization"))),
     };
     let blocks = (rows + block - 1) / block;
     let mut body = Expansion::default();
+    // Two shapes for `Reshape`: `blocks` has an axis for the blocks of each weight column, and
+    // `lines` has all values of a column on one axis. `start` and `axis_1` are inputs of `Slice`.
     body.add_ints(&[columns, blocks, -1], "blocks");
     body.add_ints(&[columns, -1], "lines");
-    body.add_ints(&[0], "first");
-    body.add_ints(&[1], "second");
-    unpack(&mut body, halves, "packed", "numbers");
+    body.add_ints(&[0], "start");
+    body.add_ints(&[1], "axis_1");
+    unpack(&mut body, is_4_bit, "packed", "numbers");
     body.add("Reshape", "numbers blocks", "in_blocks", &[]);
     body.add("CastLike", "in_blocks scales", "wide", &[]);
-    if has_input(node, 3) {
+    if has_input(node, ZERO_POINTS) {
         // With an odd number of blocks, each row of 4-bit zero points ends in padding, which is sliced off.
-        unpack(&mut body, halves, "packed_zeros", "zeros");
+        unpack(&mut body, is_4_bit, "packed_zeros", "zeros");
         body.add("Reshape", "zeros lines", "zero_lines", &[]);
-        body.add_ints(&[blocks], "last");
-        body.add("Slice", "zero_lines first last second", "own_zeros", &[]);
+        body.add_ints(&[blocks], "stop");
+        body.add("Slice", "zero_lines start stop axis_1", "own_zeros", &[]);
         body.add("Reshape", "own_zeros blocks", "zero_blocks", &[]);
         body.add("CastLike", "zero_blocks scales", "zero", &[]);
     } else {
-        body.add_number(if halves { 8.0 } else { 128.0 }, "scales", "zero");
+        // The default zero point is the middle of the range.
+        body.add_number(if is_4_bit { 8.0 } else { 128.0 }, "scales", "zero");
     }
     body.add("Sub", "wide zero", "centred", &[]);
     body.add("Reshape", "scales blocks", "scale_blocks", &[]);
     body.add("Mul", "centred scale_blocks", "values", &[]);
     body.add("Reshape", "values lines", "padded", &[]);
+    // The last block of a column may be padded beyond K values; the padding is sliced off.
     body.add_ints(&[rows], "end");
-    body.add("Slice", "padded first end second", "transposed", &[]);
+    body.add("Slice", "padded start end axis_1", "transposed", &[]);
     body.add("Transpose", "transposed", "weights", &[]);
-    let biased = has_input(node, 5);
-    let to = if biased { "product" } else { "y" };
+    let has_bias = has_input(node, BIAS);
+    let to = if has_bias { "product" } else { "y" };
     body.add("MatMul", "x weights", to, &[]);
-    if biased {
+    if has_bias {
         body.add("Add", "product bias", "y", &[]);
     }
-    Ok(body.replacing(node, "x packed scales packed_zeros order bias", "y"))
+    Ok(body.replacing(node, "x packed scales packed_zeros g_idx bias", "y"))
 }
 
-/// Adds nodes that unpack two 4-bit values from each byte, low nibble first; an `Identity` unless `halves`.
-fn unpack(body: &mut Expansion, halves: bool, from: &str, to: &str) {
-    if !halves {
+/// Adds nodes that unpack two 4-bit values from each byte, low nibble first. If `is_4_bit` is
+/// false, adds only an `Identity`.
+fn unpack(body: &mut Expansion, is_4_bit: bool, from: &str, to: &str) {
+    if !is_4_bit {
         return body.add("Identity", from, to, &[]);
     }
     let name = |part: &str| format!("{from}_{part}");

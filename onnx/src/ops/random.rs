@@ -1,5 +1,6 @@
-//! Deterministic random numbers. Each depends only on the node's index in the model, its seed, the position of the
-//! element and the number of finished loop iterations, so every host draws the same values.
+//! `RandomNormal`, `RandomUniform` and their `Like` variants, made deterministic. Each number
+//! depends only on the node's index in the model, its seed, the position of the element and the
+//! number of finished loop iterations, so every run of an input draws the same values (ADR 0057).
 
 use std::f64::consts::TAU;
 
@@ -19,43 +20,46 @@ const LOW: AttributeSpec = attribute("low", Kind::Float);
 const HIGH: AttributeSpec = attribute("high", Kind::Float);
 
 pub(super) const OPERATORS: &[Operator] = &[
-    row("RandomNormal", normal)
+    random_operator("RandomNormal", normal)
         .inputs(0, 0)
         .attributes(&[DTYPE, SEED, SHAPE, MEAN, SCALE]),
-    row("RandomNormalLike", normal).attributes(&[DTYPE, SEED, MEAN, SCALE]),
-    row("RandomUniform", uniform)
+    random_operator("RandomNormalLike", normal).attributes(&[DTYPE, SEED, MEAN, SCALE]),
+    random_operator("RandomUniform", uniform)
         .inputs(0, 0)
         .attributes(&[DTYPE, SEED, SHAPE, LOW, HIGH]),
-    row("RandomUniformLike", uniform).attributes(&[DTYPE, SEED, LOW, HIGH]),
+    random_operator("RandomUniformLike", uniform).attributes(&[DTYPE, SEED, LOW, HIGH]),
 ];
 
-const fn row(name: &'static str, run: OperatorFn) -> Operator {
+const fn random_operator(name: &'static str, run: OperatorFn) -> Operator {
     operator(name, run).types(ANY).millifuel_per_write(50_000)
 }
 
 fn normal(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let [mean, scale] =
-        [("mean", 0.0), ("scale", 1.0)].map(|(name, default)| number(call, name, default));
-    draw(call, |stream, at| {
+        [("mean", 0.0), ("scale", 1.0)].map(|(name, default)| float_attribute(call, name, default));
+    draw(call, |stream_seed, at| {
         // Box-Muller transform. `1 - fraction` is never 0, so its logarithm is finite.
-        let (radius, angle) = (1.0 - fraction(stream, 2 * at), fraction(stream, 2 * at + 1));
-        let radius = (-2.0 * libm::log(radius)).sqrt();
-        mean + scale * radius * libm::cos(TAU * angle)
+        let u1 = 1.0 - fraction(stream_seed, 2 * at);
+        let u2 = fraction(stream_seed, 2 * at + 1);
+        let radius = (-2.0 * libm::log(u1)).sqrt();
+        mean + scale * radius * libm::cos(TAU * u2)
     })
 }
 
 fn uniform(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let [low, high] =
-        [("low", 0.0), ("high", 1.0)].map(|(name, default)| number(call, name, default));
-    draw(call, |stream, at| low + (high - low) * fraction(stream, at))
+        [("low", 0.0), ("high", 1.0)].map(|(name, default)| float_attribute(call, name, default));
+    draw(call, |stream_seed, at| {
+        low + (high - low) * fraction(stream_seed, at)
+    })
 }
 
-fn number(call: &Call<'_>, name: &str, default: f32) -> f64 {
+fn float_attribute(call: &Call<'_>, name: &str, default: f32) -> f64 {
     call.float(name).unwrap_or(default).into()
 }
 
 /// Builds the output, with the shape and type from the attributes or the input.
-/// `f(stream, index)` computes each element.
+/// `f(stream_seed, index)` computes each element.
 fn draw(call: &Call<'_>, f: impl Fn(u64, u64) -> f64) -> Result<Vec<Tensor>> {
     let like = call.optional(0);
     let dims = match (like, call.short_int_list("shape")?) {
@@ -75,27 +79,29 @@ fn draw(call: &Call<'_>, f: impl Fn(u64, u64) -> f64) -> Result<Vec<Tensor>> {
     }
     let elements = call.reserve_output(&dims, to)?;
     call.reserve_scratch(elements, Dtype::F64)?;
-    let stream = stream(call);
-    let drawn: Vec<f64> = (0..elements as u64).map(|at| f(stream, at)).collect();
+    let stream_seed = stream_seed(call);
+    let drawn: Vec<f64> = (0..elements as u64).map(|at| f(stream_seed, at)).collect();
     Ok(vec![cast(Tensor::new(dims, drawn)?, to)?])
 }
 
-/// The seed of a node's random stream: the FNV-1a hash of its index, `seed` and the number of finished loop iterations
-/// (omitted if 0). Node names cannot be used: they are optional, and repeat in every call of a function.
-fn stream(call: &Call<'_>) -> u64 {
+/// The seed of a node's random stream: the FNV-1a hash of its index, `seed` and the number of
+/// finished iterations of all loops. A count of 0 is omitted, so that models without loops keep the
+/// numbers they drew before iterations were counted. Node names cannot be used: they are optional,
+/// and repeat in every call of a function.
+fn stream_seed(call: &Call<'_>) -> u64 {
     let seed = call.float("seed").unwrap_or(0.0).to_bits().to_le_bytes();
-    let ended = Some(call.budget().iterations()).filter(|ended| *ended > 0);
-    let ended = ended.into_iter().flat_map(u64::to_le_bytes);
-    let place = call.node.number.to_le_bytes().into_iter();
-    let bytes = place.chain(seed).chain(ended);
+    let iterations = Some(call.budget().iterations()).filter(|iterations| *iterations > 0);
+    let iterations = iterations.into_iter().flat_map(u64::to_le_bytes);
+    let node_index = call.node.number.to_le_bytes().into_iter();
+    let bytes = node_index.chain(seed).chain(iterations);
     bytes.fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
     })
 }
 
 /// The `SplitMix64` output at this position of a stream, scaled to `[0, 1)`.
-fn fraction(stream: u64, at: u64) -> f64 {
-    let state = stream.wrapping_add(at.wrapping_add(1).wrapping_mul(0x9e37_79b9_7f4a_7c15));
+fn fraction(stream_seed: u64, at: u64) -> f64 {
+    let state = stream_seed.wrapping_add(at.wrapping_add(1).wrapping_mul(0x9e37_79b9_7f4a_7c15));
     let mixed = (state ^ (state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     // Keeps the top 53 bits, the precision of an f64.
@@ -114,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_have_their_distribution_and_are_always_the_same() {
+    fn values_are_reproducible_and_have_the_expected_moments() {
         let like = [tensor(&[100, 100], vec![0_i64; 10_000])];
         let normal = || node("RandomNormalLike").int("dtype", 1);
         let drawn = normal()
@@ -122,10 +128,10 @@ mod tests {
             .float("scale", 2.0)
             .output(&like);
         assert_eq!(drawn.dims(), [100, 100]);
-        let [mean, square] = moments(&drawn);
+        let [mean, mean_square] = moments(&drawn);
         assert!(
-            (mean - 1.0).abs() < 0.1 && (square - 5.0).abs() < 0.3,
-            "{mean} {square}"
+            (mean - 1.0).abs() < 0.1 && (mean_square - 5.0).abs() < 0.3,
+            "{mean} {mean_square}"
         );
         assert_eq!(normal().output(&like), normal().output(&like));
         assert_ne!(
@@ -133,8 +139,8 @@ mod tests {
             normal().float("seed", 1.0).output(&like)
         );
         let drawn = node("RandomUniform").ints("shape", &[10_000]).output(&[]);
-        let [mean, square] = moments(&drawn);
-        assert!((mean - 0.5).abs() < 0.02 && (square - 1.0 / 3.0).abs() < 0.02);
+        let [mean, mean_square] = moments(&drawn);
+        assert!((mean - 0.5).abs() < 0.02 && (mean_square - 1.0 / 3.0).abs() < 0.02);
         assert_eq!(drawn.elements::<f32>().unwrap()[0], 0.783_100_1);
     }
 

@@ -1,10 +1,15 @@
 //! Recurrent layers: `RNN`, `GRU` and `LSTM`.
 //!
-//! A gate is `(x · W + Wb) + (h · R + Rb)`, where the products are as [`multiply`] defines them. A GRU's
+//! With the standard's names, `x` is the input of a time step and `h` the previous hidden state;
+//! `W` and `R` are their weights, and `Wb` and `Rb` their biases.
+//!
+//! A gate is `(x · W + Wb) + (h · R + Rb)`, with products as in `kernels::multiply`. A GRU's
 //! hidden gate has `(reset · h) · R + Rb` in place of the second part, or `reset · (h · R + Rb)` if
 //! `linear_before_reset`. An LSTM's peepholes are added last.
 //!
-//! `x · W` is computed for all time steps at once, `h · R` once per time step.
+//! `x · W` is computed for all time steps at once, `h · R` once per time step. The weights are
+//! first packed, that is, copied into the layout of the matrix kernel: at load time if they are
+//! f32 or quantised constants that no other node reads, otherwise in each call.
 
 mod gates;
 mod layer;
@@ -21,7 +26,7 @@ use crate::tensor::by_type;
 use crate::{Dtype, Tensor};
 use gates::Activation;
 use layer::Layer;
-use quantized::quantized;
+use quantized::pack_quantized;
 use sequence::{Cell, Sizes};
 use weights::{LayerWeights, Pack, R, StateElement, W, Weights};
 
@@ -40,7 +45,7 @@ pub(super) const OPERATORS: &[Operator] = &[
         HIDDEN_SIZE,
         LAYOUT,
     ])
-    .pack(|_, constants, claim| pack(constants, claim, Cell::Plain, Weights::new)),
+    .pack(|_, constants, claim| pack_constants(constants, claim, Cell::Plain, Weights::new)),
     operator("GRU", |call| call.run_widened(|call| run(call, Cell::Gru)))
         .inputs(3, 6)
         .outputs(2)
@@ -54,7 +59,7 @@ pub(super) const OPERATORS: &[Operator] = &[
             LAYOUT,
             attribute("linear_before_reset", Kind::Int),
         ])
-        .pack(|_, constants, claim| pack(constants, claim, Cell::Gru, Weights::new)),
+        .pack(|_, constants, claim| pack_constants(constants, claim, Cell::Gru, Weights::new)),
     operator("LSTM", |call| {
         call.run_widened(|call| run(call, Cell::Lstm))
     })
@@ -70,9 +75,9 @@ pub(super) const OPERATORS: &[Operator] = &[
         LAYOUT,
         attribute("input_forget", Kind::Int),
     ])
-    .pack(|_, constants, claim| pack(constants, claim, Cell::Lstm, Weights::new)),
+    .pack(|_, constants, claim| pack_constants(constants, claim, Cell::Lstm, Weights::new)),
     operator("DynamicQuantizeLSTM", |call| {
-        states(call, Cell::Lstm, call.elements(0)?, quantized)
+        run_layer(call, Cell::Lstm, call.elements(0)?, pack_quantized)
     })
     .microsoft()
     .types(F32)
@@ -87,7 +92,7 @@ pub(super) const OPERATORS: &[Operator] = &[
         HIDDEN_SIZE,
         attribute("input_forget", Kind::Int),
     ])
-    .pack(|_, constants, claim| pack(constants, claim, Cell::Lstm, quantized)),
+    .pack(|_, constants, claim| pack_constants(constants, claim, Cell::Lstm, pack_quantized)),
 ];
 
 const F32: Types = Types::of(&[Dtype::F32]);
@@ -100,67 +105,79 @@ const DIRECTION: AttributeSpec = attribute("direction", Kind::String);
 const HIDDEN_SIZE: AttributeSpec = attribute("hidden_size", Kind::Int);
 const LAYOUT: AttributeSpec = attribute("layout", Kind::Int).since(14);
 
-/// Price of packing a weight that is not constant.
+/// Price of packing a weight at run time.
 const PACK_MILLIFUEL: u64 = 1_000;
 
 fn run(call: &mut Call<'_>, cell: Cell) -> Result<Vec<Tensor>> {
-    by_type!(call.input(0)?.data(), [F32 F64], elements => states(call, cell, elements, Weights::new))
+    by_type!(call.input(0)?.data(), [F32 F64], elements => run_layer(call, cell, elements, Weights::new))
 }
 
 /// Returns `Y` (the hidden state after each time step), `Y_h` (the last one) and, for an LSTM, the cell state `Y_c`.
-fn states<T: StateElement>(
+fn run_layer<T: StateElement>(
     call: &Call<'_>,
     cell: Cell,
     elements: &[T],
     pack: Pack<T>,
 ) -> Result<Vec<Tensor>> {
-    let constants = call.prepared::<LayerWeights<T>>().ok();
-    let own = own_weights(call, constants, cell, pack)?;
+    let prepacked = call.prepared::<LayerWeights<T>>().ok();
+    let packed_now = pack_remaining(call, prepacked, cell, pack)?;
     let weights = |nth: usize| {
-        let constant = constants.and_then(|constants| constants[nth].as_ref());
+        let constant = prepacked.and_then(|prepacked| prepacked[nth].as_ref());
         constant
-            .or(own[nth].as_ref())
+            .or(packed_now[nth].as_ref())
             .ok_or_else(|| trap("the weights are missing"))
     };
-    let (of_inputs, of_states) = (weights(0)?, weights(1)?);
-    let sizes = Sizes::new(call, cell, [of_inputs.dims, of_states.dims])?;
+    let (input_weights, state_weights) = (weights(0)?, weights(1)?);
+    let sizes = Sizes::new(call, cell, [input_weights.dims, state_weights.dims])?;
     let (all_dims, last_dims) = sizes.dims();
-    // Intermediate states are needed only if something reads them.
+    // `Y` stays empty if the node does not use that output.
     let all_dims = if call.is_output_used(0) {
         all_dims
     } else {
         vec![0]
     };
-    let mut all = vec![T::default(); call.reserve_output(&all_dims, T::DTYPE)?];
-    let mut last = vec![T::default(); call.reserve_output(&last_dims, T::DTYPE)?];
-    let mut cells = match cell {
+    let mut all_states = vec![T::default(); call.reserve_output(&all_dims, T::DTYPE)?];
+    let mut last_states = vec![T::default(); call.reserve_output(&last_dims, T::DTYPE)?];
+    let mut last_cells = match cell {
         Cell::Lstm => vec![T::default(); call.reserve_output(&last_dims, T::DTYPE)?],
         _ => Vec::new(),
     };
-    let names = cell.activations();
-    let activations = Activation::read(call, sizes.directions, names)?;
-    if !last.is_empty() {
+    let default_activations = cell.activations();
+    let activations = Activation::read(call, sizes.directions, default_activations)?;
+    if !last_states.is_empty() {
         let mut layer = Layer::new(call, cell, sizes)?;
         let inputs = Matrix::new(elements, sizes.steps * sizes.batch, sizes.inputs);
-        for (direction, activations) in activations.chunks_exact(names.len()).enumerate() {
+        for (direction, activations) in activations
+            .chunks_exact(default_activations.len())
+            .enumerate()
+        {
+            // The second direction of a bidirectional layer runs backwards in time.
             let reverse = direction == 1 || call.text("direction") == Some("reverse");
-            let weights = [of_inputs.of(direction), of_states.of(direction)];
-            layer.run(direction, reverse, inputs, weights, activations, &mut all);
-            layer.keep(direction, &mut last, &mut cells);
+            let weights = [input_weights.of(direction), state_weights.of(direction)];
+            layer.run(
+                direction,
+                reverse,
+                inputs,
+                weights,
+                activations,
+                &mut all_states,
+            );
+            layer.write_last_states(direction, &mut last_states, &mut last_cells);
         }
     }
     let mut outputs = vec![
-        Tensor::new(all_dims, all)?,
-        Tensor::new(last_dims.clone(), last)?,
+        Tensor::new(all_dims, all_states)?,
+        Tensor::new(last_dims.clone(), last_states)?,
     ];
     if cell == Cell::Lstm {
-        outputs.push(Tensor::new(last_dims, cells)?);
+        outputs.push(Tensor::new(last_dims, last_cells)?);
     }
     Ok(outputs)
 }
 
-/// Packs constant f32 weights when the model is loaded.
-fn pack(
+/// Packs constant weights for f32 inputs when the model is loaded, and removes them from
+/// `constants`. Weights that cannot be packed now are left to `pack_remaining`.
+fn pack_constants(
     constants: &mut [Option<Tensor>],
     claim: Claim<'_>,
     cell: Cell,
@@ -181,22 +198,22 @@ fn pack(
     Some(Box::new(packed))
 }
 
-/// Packs the weights that are not constant.
-fn own_weights<T: StateElement>(
+/// Packs the weights that `pack_constants` has not packed at load time.
+fn pack_remaining<T: StateElement>(
     call: &Call<'_>,
-    constants: Option<&LayerWeights<T>>,
+    prepacked: Option<&LayerWeights<T>>,
     cell: Cell,
     pack: Pack<T>,
 ) -> Result<LayerWeights<T>> {
-    let mut own = [None, None];
-    for ((nth, at), own) in [W, R].into_iter().enumerate().zip(&mut own) {
-        if constants.is_none_or(|constants| constants[nth].is_none()) {
+    let mut packed_now = [None, None];
+    for ((nth, at), packed_now) in [W, R].into_iter().enumerate().zip(&mut packed_now) {
+        if prepacked.is_none_or(|prepacked| prepacked[nth].is_none()) {
             let mut claim = |elements, dtype| {
                 call.reserve_scratch(elements, dtype)?;
                 call.charge(elements, PACK_MILLIFUEL)
             };
-            *own = Some(pack(at, cell, &|at| call.input(at), &mut claim)?);
+            *packed_now = Some(pack(at, cell, &|at| call.input(at), &mut claim)?);
         }
     }
-    Ok(own)
+    Ok(packed_now)
 }

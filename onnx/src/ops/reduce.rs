@@ -1,4 +1,7 @@
 //! Reductions along axes: `ReduceSum`, `ReduceMean`, `ReduceMax` and others.
+//!
+//! Each operator passes a function to `reduce`, which groups the input into lines. A line is the
+//! set of input elements that are reduced to one output element.
 
 use crate::call::{Call, to_i64};
 use crate::convert::Number;
@@ -51,7 +54,8 @@ pub(super) const OPERATORS: &[Operator] = &[
         .millifuel_per_write(1_200),
 ];
 
-/// Up to operator set 17 all reductions but `ReduceSum` take their axes as an attribute.
+/// The row of a reduction that takes its axes as an attribute, which is the form up to operator set
+/// 17 (for `ReduceSum`, up to 12).
 const fn axes_as_attribute(name: &'static str, run: OperatorFn) -> Operator {
     const ATTRIBUTES: &[AttributeSpec] = &[
         attribute("axes", Kind::Ints),
@@ -65,6 +69,7 @@ const fn axes_as_attribute(name: &'static str, run: OperatorFn) -> Operator {
         .millifuel_per_write(500)
 }
 
+/// The row of a reduction that takes its axes as an optional second input, as in later sets.
 const fn axes_as_input(name: &'static str, run: OperatorFn) -> Operator {
     const ATTRIBUTES: &[AttributeSpec] = &[
         attribute("noop_with_empty_axes", Kind::Int),
@@ -104,8 +109,8 @@ fn mean(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 
 fn max(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     fn max<T: Number>(elements: &[T], lines: Lines) -> Result<Data> {
-        let least = T::from_f64(f64::NEG_INFINITY);
-        wrap(fold_lines(elements, lines, least, |x| x, T::larger))
+        let lowest = T::from_f64(f64::NEG_INFINITY);
+        wrap(fold_lines(elements, lines, lowest, |x| x, T::larger))
     }
     reduce(call, |data, lines| match data {
         Data::Bool(elements) => wrap(fold_lines(elements, lines, false, |x| x, |a, b| a | b)),
@@ -115,8 +120,8 @@ fn max(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 
 fn min(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     fn min<T: Number>(elements: &[T], lines: Lines) -> Result<Data> {
-        let most = T::from_f64(f64::INFINITY);
-        wrap(fold_lines(elements, lines, most, |x| x, T::smaller))
+        let highest = T::from_f64(f64::INFINITY);
+        wrap(fold_lines(elements, lines, highest, |x| x, T::smaller))
     }
     reduce(call, |data, lines| match data {
         Data::Bool(elements) => wrap(fold_lines(elements, lines, true, |x| x, |a, b| a & b)),
@@ -152,7 +157,7 @@ fn l2(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         wrap(sums.iter().map(|sum| T::from_f64(sum.sqrt())).collect())
     }
     reduce(call, |data, lines| {
-        // The sums of squares.
+        // Reserves memory for the f64 sums of squares.
         call.reserve_scratch(lines.count(), Dtype::F64)?;
         by_type!(data, [F32 F64 I32 I64 U32 U64], elements => l2(elements, lines))
     })
@@ -182,7 +187,8 @@ fn log_sum_exp(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         let mut out = Vec::with_capacity(lines.count());
         read_lines(elements, lines, |line| {
             let largest = largest(line);
-            // The difference of infinities would be a NaN.
+            // Subtracting the largest element keeps `exp` from overflowing. An infinite one is not
+            // subtracted, because ∞ − ∞ is NaN.
             let finite = largest.to_f64().is_finite();
             let shift = if finite { largest } else { T::default() };
             let sum = exponentiate_and_sum(&mut line.to_vec(), shift);
@@ -206,8 +212,7 @@ fn wrap<T: Element>(elements: Vec<T>) -> Result<Data> {
     Ok(T::wrap(elements.into()))
 }
 
-/// Reduces the first input along the node's axes. `f` returns one value for each line, which is the set of input
-/// elements that are reduced to one output element.
+/// Reduces the first input along the node's axes. `f` returns one value for each line.
 fn reduce(call: &Call<'_>, f: impl FnOnce(&Data, Lines) -> Result<Data>) -> Result<Vec<Tensor>> {
     let input = call.input(0)?;
     let reduced = reduced_axes(call, input.rank())?;
@@ -223,7 +228,8 @@ fn reduce(call: &Call<'_>, f: impl FnOnce(&Data, Lines) -> Result<Data>) -> Resu
     Ok(vec![Tensor::from_data(dims, f(input.data(), lines)?)?])
 }
 
-/// The axes to reduce, from the attribute or the second input; by default all.
+/// Whether each axis is reduced, according to the attribute `axes` or the second input. If no axis
+/// is listed, all are reduced, or none if `noop_with_empty_axes` is set.
 fn reduced_axes(call: &Call<'_>, rank: usize) -> Result<Vec<bool>> {
     let axes = match call.optional(1) {
         Some(_) => call.ints(1)?,
@@ -241,7 +247,7 @@ mod tests {
     use crate::testing::{node, tensor};
 
     #[test]
-    fn axes_that_are_no_neighbours_are_reduced_together() {
+    fn non_adjacent_axes_are_reduced_together() {
         let input = tensor(&[2, 2, 3], (0..12).collect::<Vec<i64>>());
         let axes = tensor(&[2], [-1_i64, 0]);
         let output = node("ReduceSum").int("keepdims", 0).output(&[input, axes]);
@@ -249,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_nan_is_the_largest_and_the_smallest() {
+    fn max_and_min_propagate_nan() {
         let input = tensor(&[3, 2], [1.0, f32::NAN, 3.0, 2.0, f32::NEG_INFINITY, 5.0]);
         let axes = tensor(&[1], [0_i64]);
         for (operator, expected) in [("ReduceMax", 3.0), ("ReduceMin", f32::NEG_INFINITY)] {
@@ -260,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn integers_wrap_around_and_means_are_cut() {
+    fn integers_wrap_around_and_means_are_truncated() {
         let input = tensor(&[2], [i32::MAX, 2]);
         let sum = node("ReduceSum").int("keepdims", 0).output(&[input]);
         assert_eq!(sum, tensor(&[], [i32::MIN + 1]));
@@ -273,13 +279,13 @@ mod tests {
         let input = tensor(&[2, 2], [0.0_f32; 4]);
         for axis in [2, -3, i64::MIN] {
             let axes = tensor(&[1], [axis]);
-            let ended = node("ReduceMean").run(vec![Some(input.clone()), Some(axes)]);
-            assert_eq!(ended.unwrap_err().kind, ErrorKind::Trap);
+            let result = node("ReduceMean").run(vec![Some(input.clone()), Some(axes)]);
+            assert_eq!(result.unwrap_err().kind, ErrorKind::Trap);
         }
     }
 
     #[test]
-    fn an_empty_set_of_huge_axes_costs_no_memory() {
+    fn an_empty_input_with_huge_axes_needs_memory_only_for_its_output() {
         let input = tensor::<f32>(&[0, 1 << 40, 1 << 40], []);
         let reduce = |axis: i64| {
             let axes = tensor(&[1], [axis]);

@@ -1,7 +1,9 @@
-//! Linear and cubic interpolation: each element of the output is a weighted sum of adjacent input elements.
+//! The linear and cubic modes of `Resize`: each element of the output is a weighted sum of adjacent
+//! input elements.
 //!
-//! Axes are resampled one at a time in ascending order of scale; of equal scales, the later axis comes first. The
-//! products of a sum are added in ascending order of index.
+//! Axes are resampled one at a time in ascending order of scale, which keeps intermediate tensors
+//! small. If two scales are equal, the later axis comes first. The terms of each sum are added in
+//! ascending order of input index. Changing either order would change the rounding of results.
 
 use std::borrow::Cow;
 
@@ -14,9 +16,12 @@ use crate::ops::resize_axes::Axis;
 use crate::shape::{Lines, volume};
 use crate::{Dtype, Tensor};
 
-/// Prices of one multiply-add: if the axes after the resampled one hold at least 8 elements, and otherwise.
-const NEAR_MILLIFUEL: u64 = 150;
-const FAR_MILLIFUEL: u64 = 700;
+/// Prices of one multiply-add in a long row, which is vectorised, and in a short one. A row is the
+/// elements of the axes after the resampled one.
+const LONG_ROW_MILLIFUEL: u64 = 150;
+const SHORT_ROW_MILLIFUEL: u64 = 700;
+/// The minimum number of elements of a long row.
+const LONG_ROW_MIN: usize = 8;
 /// Price of computing a weight.
 const WEIGHT_MILLIFUEL: u64 = 10_000;
 
@@ -26,24 +31,26 @@ struct Tap<T> {
     weights: Vec<T>,
 }
 
+/// Computes the taps of one axis: one for each input element that the filter covers around the
+/// input coordinate of an output element.
 fn taps<T: Number>(call: &Call<'_>, axis: &Axis, filter: Filter) -> Result<Vec<Tap<T>>> {
-    let smooth = call.flag("antialias", false);
-    let inside_only = call.flag("exclude_outside", false);
+    let antialias = call.flag("antialias", false);
+    let exclude_outside = call.flag("exclude_outside", false);
     // When shrinking, a stretched filter covers all elements that are merged into one.
-    let stretch = if smooth {
+    let stretch = if antialias {
         axis.scale.factor().min(1.0)
     } else {
         1.0
     };
     let reach = (f64::from(filter.reach()) / stretch).ceil();
     let count = usize::try_from(u64::from_f64(2.0 * reach)).unwrap_or(usize::MAX);
-    let all = axis.to.saturating_mul(count);
-    call.reserve_scratch(all, Dtype::I64)?;
-    call.reserve_scratch(all, T::DTYPE)?;
+    let weight_count = axis.to.saturating_mul(count);
+    call.reserve_scratch(weight_count, Dtype::I64)?;
+    call.reserve_scratch(weight_count, T::DTYPE)?;
     // Per tap: the struct, a minimum allocation of 32 bytes for each of its vectors, and its entry in `weights`.
-    let each = size_of::<Tap<T>>() + 2 * 32 + size_of::<f64>();
-    call.reserve_scratch(count.saturating_mul(each), Dtype::U8)?;
-    call.charge(all, WEIGHT_MILLIFUEL)?;
+    let bytes_per_tap = size_of::<Tap<T>>() + 2 * 32 + size_of::<f64>();
+    call.reserve_scratch(count.saturating_mul(bytes_per_tap), Dtype::U8)?;
+    call.charge(weight_count, WEIGHT_MILLIFUEL)?;
     let last = axis.from as f64 - 1.0;
     let mut taps = Vec::new();
     taps.resize_with(count, || Tap {
@@ -52,34 +59,35 @@ fn taps<T: Number>(call: &Call<'_>, axis: &Axis, filter: Filter) -> Result<Vec<T
     });
     let mut weights = vec![0.0; count];
     for index in 0..axis.to {
-        let origin = axis.origin(index);
-        let first = origin.floor() - reach + 1.0;
+        let centre = axis.input_coordinate(index);
+        let first = centre.floor() - reach + 1.0;
         for (at, (weight, tap)) in weights.iter_mut().zip(&mut taps).enumerate() {
             let neighbour = first + at as f64;
-            let counts = !inside_only || (0.0..=last).contains(&neighbour);
-            *weight = if counts {
-                filter.weight((neighbour - origin) * stretch)
+            let included = !exclude_outside || (0.0..=last).contains(&neighbour);
+            *weight = if included {
+                filter.weight((neighbour - centre) * stretch)
             } else {
                 0.0
             };
             // Beyond its ends, the axis is extended with its first and last element.
-            let index = u64::from_f64(neighbour.min(last));
-            tap.indices.push(usize::try_from(index).unwrap_or(0));
+            let clamped = u64::from_f64(neighbour.min(last));
+            tap.indices.push(usize::try_from(clamped).unwrap_or(0));
         }
-        let whole = match smooth || inside_only {
+        // A stretched or truncated filter no longer sums to 1, so its weights are normalised.
+        let total = match antialias || exclude_outside {
             true => sum(weights.iter().copied()),
             false => 1.0,
         };
-        // If the sum is 0, so are all weights.
-        let whole = if whole == 0.0 { 1.0 } else { whole };
+        // Avoids dividing by 0 when all neighbours are excluded.
+        let total = if total == 0.0 { 1.0 } else { total };
         for (weight, tap) in weights.iter().zip(&mut taps) {
-            tap.weights.push(T::from_f64(weight / whole));
+            tap.weights.push(T::from_f64(weight / total));
         }
     }
     Ok(taps)
 }
 
-/// The axes of a tensor that are resampled.
+/// The resampling of a tensor of the shape `dims`, with one pass for each of `axes`, in order.
 struct Passes<'a> {
     call: &'a Call<'a>,
     dims: &'a [usize],
@@ -87,7 +95,7 @@ struct Passes<'a> {
     filter: Filter,
 }
 
-/// Resamples these axes of a tensor.
+/// Resamples `axes` of `input`, which gives a tensor of the shape `dims`.
 pub(super) fn resampled(
     call: &Call<'_>,
     input: &Tensor,
@@ -120,10 +128,10 @@ impl Interpolation for Passes<'_> {
             if pass + 1 < self.axes.len() {
                 call.reserve_scratch(count, T::DTYPE)?;
             }
-            let price = if lines.inner < 8 {
-                FAR_MILLIFUEL
+            let price = if lines.inner < LONG_ROW_MIN {
+                SHORT_ROW_MILLIFUEL
             } else {
-                NEAR_MILLIFUEL
+                LONG_ROW_MILLIFUEL
             };
             call.charge(count.saturating_mul(taps.len()), price)?;
             elements = Cow::Owned(sums(&elements, lines, axis.to, &taps));
@@ -153,6 +161,7 @@ fn sums<T: Number>(elements: &[T], lines: Lines, to: usize, taps: &[Tap<T>]) -> 
     out
 }
 
+/// Adds the weighted input elements to `out`, for an axis whose rows have one element.
 #[inline(always)]
 fn sums_of_elements<T: Number>(from: &[T], out: &mut [T], taps: &[Tap<T>]) {
     for tap in taps {
@@ -162,6 +171,7 @@ fn sums_of_elements<T: Number>(from: &[T], out: &mut [T], taps: &[Tap<T>]) {
     }
 }
 
+/// Adds the weighted input rows of `inner` elements to the rows of `out`.
 #[inline(always)]
 fn sums_of_rows<T: Number>(from: &[T], out: &mut [T], inner: usize, taps: &[Tap<T>]) {
     for (at, out) in out.chunks_exact_mut(inner).enumerate() {

@@ -1,4 +1,5 @@
-//! Operators that change or return dimensions without moving elements.
+//! Operators that change a tensor's shape without moving its elements (`Reshape`, `Flatten`,
+//! `Squeeze`, `Unsqueeze`), or that return its shape or size (`Shape`, `Size`).
 
 use crate::Tensor;
 use crate::call::{Call, to_i64, to_usize};
@@ -9,36 +10,36 @@ use crate::ops::merged_axes::marked_axes;
 use crate::shape::{normalize_axis, volume};
 
 pub(super) const OPERATORS: &[Operator] = &[
-    free("Reshape", reshape)
+    constant_cost("Reshape", reshape)
         .inputs(2, 2)
         .attributes(&[attribute("allowzero", Kind::Int).since(14)]),
-    free("Flatten", flatten).attributes(&[attribute("axis", Kind::Int)]),
-    free("Squeeze", squeeze)
+    constant_cost("Flatten", flatten).attributes(&[attribute("axis", Kind::Int)]),
+    constant_cost("Squeeze", squeeze)
         .until(12)
         .attributes(&[attribute("axes", Kind::Ints)]),
-    free("Squeeze", squeeze).since(13).inputs(1, 2),
-    free("Unsqueeze", unsqueeze)
+    constant_cost("Squeeze", squeeze).since(13).inputs(1, 2),
+    constant_cost("Unsqueeze", unsqueeze)
         .until(12)
         .attributes(&[attribute("axes", Kind::Ints)]),
-    free("Unsqueeze", unsqueeze).since(13).inputs(2, 2),
-    free("Shape", shape).attributes(&[
+    constant_cost("Unsqueeze", unsqueeze).since(13).inputs(2, 2),
+    constant_cost("Shape", shape).attributes(&[
         attribute("start", Kind::Int).since(15),
         attribute("end", Kind::Int).since(15),
     ]),
-    free("Size", size),
+    constant_cost("Size", size),
 ];
 
-/// An operator whose cost does not depend on the number of elements.
-const fn free(name: &'static str, run: OperatorFn) -> Operator {
+/// Builds an operator whose cost does not depend on the number of elements.
+const fn constant_cost(name: &'static str, run: OperatorFn) -> Operator {
     operator(name, run).types(ANY).millifuel_per_write(0)
 }
 
-/// Returns the first input with other dimensions.
+/// Returns the first input with the shape `dims`; fails if the number of elements differs.
 fn reshaped(call: &mut Call<'_>, dims: Vec<usize>) -> Result<Vec<Tensor>> {
     let input = call.take(0)?;
     if volume(&dims).ok() != Some(input.len()) {
         let why = format!(
-            "an input of {:?} cannot have the shape {dims:?}",
+            "cannot reshape an input of shape {:?} to {dims:?}",
             input.dims()
         );
         return Err(trap(why));
@@ -47,13 +48,15 @@ fn reshaped(call: &mut Call<'_>, dims: Vec<usize>) -> Result<Vec<Tensor>> {
     Ok(vec![input.reshaped(dims)?])
 }
 
+/// In the requested shape, one -1 stands for the length that makes the number of elements match. A
+/// 0 copies the input's length on that axis, unless `allowzero` is set.
 fn reshape(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let input = call.input(0)?;
-    let wanted: &[i64] = call.short_list(1)?.elements()?;
+    let requested: &[i64] = call.short_list(1)?.elements()?;
     let keeps_zero = call.flag("allowzero", false);
     let mut dims = Vec::new();
     let mut inferred = None;
-    for (at, length) in wanted.iter().enumerate() {
+    for (at, length) in requested.iter().enumerate() {
         dims.push(match length {
             -1 if inferred.is_none() => {
                 inferred = Some(at);
@@ -61,7 +64,7 @@ fn reshape(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
             }
             0 if !keeps_zero => *input.dims().get(at).ok_or_else(|| {
                 trap(format!(
-                    "axis {at} is to be copied from an input of {:?}",
+                    "shape[{at}] is 0, but input shape {:?} has no such axis to copy",
                     input.dims()
                 ))
             })?,
@@ -71,7 +74,7 @@ fn reshape(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     if let Some(at) = inferred {
         let known = volume(&dims)?;
         let length = input.len().checked_div(known);
-        dims[at] = length.ok_or_else(|| trap(format!("{wanted:?} leaves a length undefined")))?;
+        dims[at] = length.ok_or_else(|| trap(format!("cannot infer the -1 in {requested:?}")))?;
     }
     reshaped(call, dims)
 }
@@ -93,6 +96,7 @@ fn squeeze(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         Some(axes) => marked_axes(&axes, dims.len())?,
         None => dims.iter().map(|length| *length == 1).collect(),
     };
+    // `reshaped` fails if a removed axis is longer than 1, unless the input is empty.
     let kept = dims.iter().zip(removed).filter(|(_, removed)| !removed);
     let kept = kept.map(|(length, _)| *length).collect();
     reshaped(call, kept)
@@ -110,14 +114,14 @@ fn unsqueeze(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     });
     let expanded: Vec<usize> = expanded.collect();
     if expanded.len() != added.len() {
-        return Err(trap(format!("{axes:?} names an axis twice")));
+        return Err(trap(format!("duplicate axis in {axes:?}")));
     }
     reshaped(call, expanded)
 }
 
 fn shape(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let dims = call.input(0)?.dims();
-    // Values out of range are clamped.
+    // `start` and `end` are clamped to the rank; negative values count from the last axis.
     let position = |name: &str, default: usize| match call.int(name) {
         None => default,
         Some(at) if at < 0 => normalize_axis(at, dims.len()).unwrap_or(0),
@@ -151,9 +155,9 @@ mod tests {
 
     #[test]
     fn reshape_infers_and_keeps_lengths() {
-        let run = |dims: &[usize], wanted: &[i64], allowzero: i64| {
+        let run = |dims: &[usize], requested: &[i64], allowzero: i64| {
             let case = node("Reshape").int("allowzero", allowzero);
-            let outputs = case.run(vec![Some(zeros(dims)), Some(list(wanted))]);
+            let outputs = case.run(vec![Some(zeros(dims)), Some(list(requested))]);
             outputs.map(|outputs| outputs[0].dims().to_vec()).ok()
         };
         assert_eq!(run(&[2, 3], &[0, -1], 0), Some(vec![2, 3]));
@@ -161,15 +165,15 @@ mod tests {
         assert_eq!(run(&[0, 3], &[3, 0], 1), Some(vec![3, 0]));
         assert_eq!(run(&[0, 3], &[0, -1], 1), None);
         assert_eq!(run(&[2], &[1, 1, 0], 0), None);
-        let misfits: [&[i64]; 5] = [
+        let invalid_shapes: [&[i64]; 5] = [
             &[],
             &[-1, -1],
             &[-2, -3],
             &[4, -1],
             &[i64::MAX, i64::MAX, -1],
         ];
-        for wanted in misfits {
-            assert_eq!(run(&[2, 3], wanted, 0), None, "{wanted:?}");
+        for requested in invalid_shapes {
+            assert_eq!(run(&[2, 3], requested, 0), None, "{requested:?}");
         }
     }
 

@@ -1,4 +1,7 @@
 //! Resizing of images: `Resize` and `Upsample`.
+//!
+//! `resize_axes` computes the new lengths and maps output indices to input coordinates. The nearest
+//! mode is implemented here, the linear and cubic modes in `resample`.
 
 use crate::Tensor;
 use crate::call::Call;
@@ -104,8 +107,10 @@ fn resize(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     Ok(vec![output])
 }
 
+/// Copies to each output position the input element at its rounded input coordinate.
 fn nearest(call: &Call<'_>, input: &Tensor, dims: &[usize], changed: &[Axis]) -> Result<Tensor> {
     let round: fn(&Axis, f64) -> f64 = match call.text("nearest_mode") {
+        // Before operator set 11, coordinates are rounded up when shrinking and down otherwise.
         None if call.opset() < 11 => |axis, x| match axis.scale.factor() {
             ..1.0 => x.ceil(),
             _ => x.floor(),
@@ -117,15 +122,15 @@ fn nearest(call: &Call<'_>, input: &Tensor, dims: &[usize], changed: &[Axis]) ->
         Some(mode) => return Err(unsupported(format!("the nearest_mode {mode:?}"))),
     };
     // Axes after the last one that changes are copied as blocks.
-    let moved = changed.iter().map(|axis| axis.at + 1).max().unwrap_or(0);
-    let block = volume(&dims[moved..])?;
+    let table_axes = changed.iter().map(|axis| axis.at + 1).max().unwrap_or(0);
+    let block = volume(&dims[table_axes..])?;
     let mut tables = Vec::new();
-    for (at, stride) in strides(input.dims())[..moved].iter().enumerate() {
+    for (at, stride) in strides(input.dims())[..table_axes].iter().enumerate() {
         let table = match changed.iter().find(|axis| axis.at == at) {
             None => offset_tables::build_table(call, dims[at], |index| index * stride)?,
             Some(axis) => offset_tables::build_table(call, axis.to, |index| {
                 // Negative numbers and a NaN become 0.
-                let nearest = u64::from_f64(round(axis, axis.origin(index)));
+                let nearest = u64::from_f64(round(axis, axis.input_coordinate(index)));
                 usize::try_from(nearest).map_or(axis.from - 1, |at| at.min(axis.from - 1)) * stride
             })?,
         };
@@ -146,7 +151,7 @@ fn extrapolated(call: &Call<'_>, output: Tensor, changed: &[Axis]) -> Result<Ten
         let mut elements = unshared(elements);
         for axis in changed {
             let last = axis.from as f64 - 1.0;
-            let outside = |index: &usize| !(0.0..=last).contains(&axis.origin(*index));
+            let outside = |index: &usize| !(0.0..=last).contains(&axis.input_coordinate(*index));
             let Lines { outer, length, inner } = Lines::along(&dims, axis.at);
             for index in (0..length).filter(outside) {
                 for outer in 0..outer {
@@ -197,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn one_element_is_the_first() {
+    fn pytorch_half_pixel_maps_a_single_output_to_the_first_input() {
         let case = node("Resize")
             .text("mode", "cubic")
             .text("coordinate_transformation_mode", "pytorch_half_pixel");
@@ -231,7 +236,7 @@ mod tests {
         assert_eq!(run(1.5).elements::<i32>().unwrap()[..5], [0, 0, 1, 2, 2]);
     }
 
-    /// The ratio of both lengths, rounded to 32 bits, would move each of these coordinates to another element.
+    /// In each case, rounding the ratio of the two lengths to f32 would select another element.
     #[test]
     fn sizes_do_not_round_coordinates() {
         for (mode, nearest, from, to, index, expected) in [
@@ -252,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn operator_set_11_needs_a_region() {
+    fn operator_set_11_requires_the_roi_input() {
         let input = tensor(&[1], [1_u8]);
         let refused = run(node("Resize").opset(11), input, 2.0);
         assert_eq!(refused, Err(ErrorKind::BadModel));

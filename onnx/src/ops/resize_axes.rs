@@ -19,7 +19,7 @@ const SIZES: usize = 3;
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(super) enum Scale {
     /// A value from `scales`. Because the new length is rounded, it can differ from the ratio of lengths.
-    Given(f32),
+    Explicit(f32),
     /// The ratio of two lengths, the new one first.
     Ratio(f64, f64),
 }
@@ -27,7 +27,7 @@ pub(super) enum Scale {
 impl Scale {
     pub(super) fn factor(self) -> f64 {
         match self {
-            Self::Given(scale) => scale.into(),
+            Self::Explicit(scale) => scale.into(),
             Self::Ratio(to, from) => to / from,
         }
     }
@@ -38,24 +38,26 @@ impl Scale {
 pub(super) struct Axis {
     /// Index of the axis.
     pub(super) at: usize,
-    /// Length of the input and of the output.
+    /// Length of the axis in the input (`from`) and in the output (`to`).
     pub(super) from: usize,
     pub(super) to: usize,
     pub(super) scale: Scale,
     /// Start and end of the resized part, as fractions of the length.
     region: (f32, f32),
-    coordinates: Coordinates,
+    coordinates: CoordinateFn,
 }
 
 /// Converts an index of the output to a coordinate of the input.
-type Coordinates = fn(&Axis, f64) -> f64;
+type CoordinateFn = fn(&Axis, f64) -> f64;
 
 impl Axis {
     /// The coordinate of the input for an index of the output; it may be fractional or out of range.
-    pub(super) fn origin(&self, index: usize) -> f64 {
+    pub(super) fn input_coordinate(&self, index: usize) -> f64 {
         (self.coordinates)(self, index as f64)
     }
 
+    /// Whether the length, scale or region changes the axis. If not, it is copied as it is, even
+    /// with `tf_half_pixel_for_nn`, whose formula would shift it by half an element.
     pub(super) fn changes(&self) -> bool {
         (self.from, self.scale.factor(), self.region) != (self.to, 1.0, (0.0, 1.0))
     }
@@ -63,7 +65,7 @@ impl Axis {
     /// A length of the output divided by the scale.
     fn unscaled(&self, length: f64) -> f64 {
         match self.scale {
-            Scale::Given(scale) => (f32::from_f64(length) / scale).into(),
+            Scale::Explicit(scale) => (f32::from_f64(length) / scale).into(),
             Scale::Ratio(to, from) => length * from / to,
         }
     }
@@ -73,7 +75,8 @@ impl Axis {
     }
 }
 
-fn coordinates(call: &Call<'_>) -> Result<Coordinates> {
+/// Returns the function that the attribute `coordinate_transformation_mode` selects.
+fn coordinates(call: &Call<'_>) -> Result<CoordinateFn> {
     let opset = call.opset();
     // Operator sets up to 10 have no such attribute, and align the first elements.
     let default = if opset < 11 {
@@ -128,7 +131,7 @@ pub(super) fn axes(call: &Call<'_>) -> Result<Vec<Axis>> {
         None => (0..input.rank()).collect::<Vec<_>>(),
     };
     if (1..resized.len()).any(|at| resized[..at].contains(&resized[at])) {
-        return Err(trap(format!("{resized:?} names an axis twice")));
+        return Err(trap(format!("duplicate axis in {resized:?}")));
     }
     let coordinates = coordinates(call)?;
     let lengths: Vec<usize> = resized.iter().map(|at| input.dims()[*at]).collect();
@@ -160,7 +163,7 @@ fn regions(call: &Call<'_>, axes: usize) -> Result<Vec<(f32, f32)>> {
     });
     if roi.len() != 2 * axes {
         return Err(trap(format!(
-            "roi has {} numbers for {axes} axes",
+            "roi has {} values for {axes} axes, expected two per axis",
             roi.len()
         )));
     }
@@ -168,7 +171,7 @@ fn regions(call: &Call<'_>, axes: usize) -> Result<Vec<(f32, f32)>> {
     Ok(starts.iter().copied().zip(ends.iter().copied()).collect())
 }
 
-/// The new length and the scale of each axis.
+/// The new length and the scale of each axis. Unlike `Resize`, `Upsample` may not shrink an axis.
 fn sizes(call: &Call<'_>, lengths: &[usize]) -> Result<Vec<(usize, Scale)>> {
     let scales_at = if call.opset() < 11 { 1 } else { SCALES };
     let scales = match call.float_list("scales") {
@@ -181,26 +184,26 @@ fn sizes(call: &Call<'_>, lengths: &[usize]) -> Result<Vec<(usize, Scale)>> {
         Some(sizes) => sizes.elements::<i64>()?,
         None => &[],
     };
-    // In older operator sets one of them is empty, in newer ones it is omitted.
+    // Exactly one of `scales` and `sizes` must be given. The other is empty or omitted.
     if scales.is_empty() == sizes.is_empty() && !lengths.is_empty() {
-        return Err(bad_model("either scales or sizes is needed"));
+        return Err(bad_model("exactly one of scales and sizes is required"));
     }
     if scales.len() + sizes.len() != lengths.len() {
         return Err(trap(format!(
-            "{} scales or sizes do not fit {} axes",
+            "scales or sizes has {} values for {} axes",
             scales.len() + sizes.len(),
             lengths.len()
         )));
     }
     if sizes.is_empty() {
-        let least = if call.node.operator.name == "Upsample" {
+        let min_scale = if call.node.operator.name == "Upsample" {
             1.0
         } else {
             f32::MIN_POSITIVE
         };
         if let Some(scale) = scales
             .iter()
-            .find(|scale| scale.is_nan() || **scale < least)
+            .find(|scale| scale.is_nan() || **scale < min_scale)
         {
             return Err(trap(format!("the scale {scale} is out of range")));
         }
@@ -208,7 +211,7 @@ fn sizes(call: &Call<'_>, lengths: &[usize]) -> Result<Vec<(usize, Scale)>> {
         return scaled
             .map(|(length, scale)| {
                 let scaled = f64::from(*length as f32 * scale);
-                Ok((floor(scaled)?, Scale::Given(*scale)))
+                Ok((floor(scaled)?, Scale::Explicit(*scale)))
             })
             .collect();
     }
@@ -218,20 +221,21 @@ fn sizes(call: &Call<'_>, lengths: &[usize]) -> Result<Vec<(usize, Scale)>> {
         .collect::<Result<Vec<_>>>()?;
     let ratios = sizes.iter().zip(lengths);
     let ratios = ratios.map(|(to, from)| Scale::Ratio(*to as f64, *from as f64));
-    // An empty axis has no scale.
-    let scales = ratios.clone().filter(|ratio| ratio.factor().is_finite());
+    // The ratio of an empty input axis is not finite, so it cannot be the common scale.
+    let finite = ratios.clone().filter(|ratio| ratio.factor().is_finite());
     let order = |one: &Scale, other: &Scale| one.factor().total_cmp(&other.factor());
     let common = match call.text("keep_aspect_ratio_policy").unwrap_or("stretch") {
         "stretch" => return Ok(sizes.iter().copied().zip(ratios).collect()),
-        "not_larger" => scales.min_by(order),
-        "not_smaller" => scales.max_by(order),
+        "not_larger" => finite.min_by(order),
+        "not_smaller" => finite.max_by(order),
         policy => {
             return Err(unsupported(format!(
                 "the keep_aspect_ratio_policy {policy:?}"
             )));
         }
     };
-    let common = common.unwrap_or(Scale::Given(1.0));
+    // To keep the aspect ratio, all axes get the same scale; lengths are rounded to nearest.
+    let common = common.unwrap_or(Scale::Explicit(1.0));
     lengths
         .iter()
         .map(|length| Ok((floor(*length as f64 * common.factor() + 0.5)?, common)))

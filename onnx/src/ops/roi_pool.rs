@@ -1,4 +1,8 @@
 //! Pooling over regions of interest: `RoiAlign` and `MaxRoiPool`.
+//!
+//! Each region is a rectangle in one input image. It is divided into a grid of bins, and each bin
+//! gives one output element per channel. `RoiAlign` pools bilinear samples within the bin;
+//! `MaxRoiPool` takes the maximum of the elements that the bin covers.
 
 use std::ops::Range;
 
@@ -31,48 +35,50 @@ pub(super) const OPERATORS: &[Operator] = &[
 const SCALE: AttributeSpec = attribute("spatial_scale", Kind::Float);
 
 /// Prices of computing the position of a sample or bin, and of reading a sample.
-const FIND_MILLIFUEL: u64 = 10_000;
+const POSITION_MILLIFUEL: u64 = 10_000;
 const SAMPLE_MILLIFUEL: u64 = 5_000;
 
-/// The images and the dimensions of the output, `[region, channel, height, width]`.
-struct Maps<'a, T> {
+/// The input images, `[image, channel, height, width]`, and the shape of the output.
+struct FeatureMaps<'a, T> {
     elements: &'a [T],
     images: usize,
     channels: usize,
     /// The height and width of the images.
     sizes: [usize; 2],
-    dims: Vec<usize>,
+    /// The shape `[region, channel, height, width]` of the output.
+    out_dims: Vec<usize>,
 }
 
-impl<'a, T: Real> Maps<'a, T> {
+impl<'a, T: Real> FeatureMaps<'a, T> {
     fn new(call: &Call<'_>, elements: &'a [T], output: [usize; 2]) -> Result<Self> {
         let (input, regions) = (call.input(0)?.dims(), call.input(1)?.dims());
         let (&[images, channels, height, width], &[count, _]) = (input, regions) else {
             return Err(trap(format!(
-                "regions of {regions:?} do not fit images of {input:?}"
+                "rois must have rank 2 and the input rank 4, got {regions:?} and {input:?}"
             )));
         };
-        let dims = vec![count, channels, output[0], output[1]];
-        call.reserve_output(&dims, T::DTYPE)?;
+        let out_dims = vec![count, channels, output[0], output[1]];
+        call.reserve_output(&out_dims, T::DTYPE)?;
         let sizes = [height, width];
         Ok(Self {
             elements,
             images,
             channels,
             sizes,
-            dims,
+            out_dims,
         })
     }
 
-    /// The planes of the channels of an image.
+    /// Iterates over the channels of image `at`, each a plane of `height · width` elements.
     fn image(&self, at: i64) -> Result<impl Iterator<Item = &'a [T]>> {
         let at = to_usize(at).ok().filter(|at| *at < self.images);
-        let at = at.ok_or_else(|| trap("the image of a region is out of range"))?;
-        // The axes of empty images may have any length, and an empty output any number of channels.
+        let at = at.ok_or_else(|| trap("the batch index of an ROI is out of range"))?;
+        // An empty tensor may have huge axes. So the products saturate, and no channel is visited
+        // if the output is empty.
         let plane = self.sizes[0].saturating_mul(self.sizes[1]);
         let size = plane.saturating_mul(self.channels);
         let image = &self.elements[at.saturating_mul(size)..][..size];
-        let channels = if self.dims.contains(&0) {
+        let channels = if self.out_dims.contains(&0) {
             0
         } else {
             self.channels
@@ -87,7 +93,7 @@ fn roi_align(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 
 fn roi_align_typed<T: Real>(call: &Call<'_>, elements: &[T]) -> Result<Vec<Tensor>> {
     let size = |name| to_usize(call.int(name).unwrap_or(1));
-    let maps = Maps::new(
+    let maps = FeatureMaps::new(
         call,
         elements,
         [size("output_height")?, size("output_width")?],
@@ -115,94 +121,94 @@ fn roi_align_typed<T: Real>(call: &Call<'_>, elements: &[T]) -> Result<Vec<Tenso
         }
     };
     let (regions, images) = (call.elements::<T>(1)?, call.elements::<i64>(2)?);
-    if (images.len(), regions.len()) != (maps.dims[0], maps.dims[0].saturating_mul(4)) {
-        return Err(trap("each region must have four coordinates and an image"));
+    if (images.len(), regions.len()) != (maps.out_dims[0], maps.out_dims[0].saturating_mul(4)) {
+        return Err(trap("each ROI needs 4 coordinates and a batch index"));
     }
     let scale = T::from_f64(call.float("spatial_scale").unwrap_or(1.0).into());
     let shift = T::from_f64(if half_pixel { 0.5 } else { 0.0 });
-    let grid = to_usize(call.int("sampling_ratio").unwrap_or(0))?;
-    let mut out = Vec::with_capacity(volume(&maps.dims)?);
+    let sampling_ratio = to_usize(call.int("sampling_ratio").unwrap_or(0))?;
+    let mut out = Vec::with_capacity(volume(&maps.out_dims)?);
     for (region, image) in regions.as_chunks::<4>().0.iter().zip(images) {
         let [left, top, right, bottom] = region.map(|edge| edge * scale - shift);
-        let line = |axis: usize, from: T, to: T| {
+        let axis_samples = |axis: usize, from: T, to: T| {
             let size = if half_pixel {
                 to - from
             } else {
                 (to - from).larger(T::from_f64(1.0))
             };
-            Line::new(
+            AxisSamples::new(
                 call,
                 [from, size],
-                maps.dims[2 + axis],
-                grid,
+                maps.out_dims[2 + axis],
+                sampling_ratio,
                 maps.sizes[axis],
             )
         };
-        let (rows, columns) = (line(0, top, bottom)?, line(1, left, right)?);
+        let (rows, columns) = (axis_samples(0, top, bottom)?, axis_samples(1, left, right)?);
         let samples = rows.samples.len().saturating_mul(columns.samples.len());
-        // Bins without samples are written, too.
-        let samples = samples.max(maps.dims[2].saturating_mul(maps.dims[3]));
+        // A bin without samples is charged as one sample, because it is still written.
+        let samples = samples.max(maps.out_dims[2].saturating_mul(maps.out_dims[3]));
         call.charge(samples.saturating_mul(maps.channels), SAMPLE_MILLIFUEL)?;
         for plane in maps.image(*image)? {
-            for row in 0..maps.dims[2] {
+            for row in 0..maps.out_dims[2] {
                 let rows = rows.of(row);
-                out.extend((0..maps.dims[3]).map(|column| {
+                out.extend((0..maps.out_dims[3]).map(|column| {
                     pool_samples(plane, maps.sizes[1], [rows, columns.of(column)], takes_max)
                 }));
             }
         }
     }
-    Ok(vec![Tensor::new(maps.dims, out)?])
+    Ok(vec![Tensor::new(maps.out_dims, out)?])
 }
 
 /// The two elements along an axis between which a sample lies, with their weights; `None` outside of the image.
 type Sample<T> = Option<([usize; 2], [T; 2])>;
 
-/// The samples along one axis of a region, the same number for each bin, which becomes one element of the
-/// output.
-struct Line<T> {
-    each: usize,
+/// The samples along one axis of a region, bin after bin.
+struct AxisSamples<T> {
+    per_bin: usize,
     samples: Vec<Sample<T>>,
 }
 
-impl<T: Real> Line<T> {
-    /// Divides a region, given by its start and size, into `count` bins of `grid` samples each; if `grid` is 0,
-    /// a bin has as many samples as it spans elements.
+impl<T: Real> AxisSamples<T> {
+    /// Divides a region, given by its start and size, into `count` bins of `sampling_ratio` samples
+    /// each. If `sampling_ratio` is 0, a bin has as many samples as it spans elements. `length` is
+    /// the length of the image's axis.
     fn new(
         call: &Call<'_>,
         [start, size]: [T; 2],
         count: usize,
-        grid: usize,
+        sampling_ratio: usize,
         length: usize,
     ) -> Result<Self> {
         let number = |count: usize| T::from_f64(count as f64);
-        let part = size / number(count);
-        let each = match grid {
-            0 => to_usize(part.to_f64().ceil().to_i64().max(0))?,
-            grid => grid,
+        let bin_size = size / number(count);
+        let per_bin = match sampling_ratio {
+            0 => to_usize(bin_size.to_f64().ceil().to_i64().max(0))?,
+            _ => sampling_ratio,
         };
-        let all = each.saturating_mul(count);
-        call.charge(all.max(1), FIND_MILLIFUEL)?;
+        let total = per_bin.saturating_mul(count);
+        call.charge(total.max(1), POSITION_MILLIFUEL)?;
         // A sample takes five words: two indices, two weights, and whether it lies in the image.
-        call.reserve_scratch(all.saturating_mul(5), Dtype::F64)?;
+        call.reserve_scratch(total.saturating_mul(5), Dtype::F64)?;
         let half = T::from_f64(0.5);
         let sample = |at: usize| {
-            let (bin, at) = (number(at / each), number(at % each));
-            let from = start + bin * part + (at + half) * part / number(each);
-            sample(from, length)
+            let (bin, at) = (number(at / per_bin), number(at % per_bin));
+            let position = start + bin * bin_size + (at + half) * bin_size / number(per_bin);
+            sample(position, length)
         };
-        let samples = (0..all).map(sample).collect();
-        Ok(Self { each, samples })
+        let samples = (0..total).map(sample).collect();
+        Ok(Self { per_bin, samples })
     }
 
     /// The samples of one bin.
     fn of(&self, bin: usize) -> &[Sample<T>] {
-        &self.samples[bin * self.each..][..self.each]
+        &self.samples[bin * self.per_bin..][..self.per_bin]
     }
 }
 
-/// The sample at a position along an axis of `length` elements. Up to one element outside of the image, it takes the
-/// value of its border.
+/// The sample at position `at` along an axis of `length` elements. A position within `-1..=length`
+/// is clamped to the image; any other gives `None`.
 fn sample<T: Real>(at: T, length: usize) -> Sample<T> {
     let (one, end) = (T::from_f64(1.0), T::from_f64(length as f64));
     if length == 0 || !(at >= -one && at <= end) {
@@ -213,11 +219,12 @@ fn sample<T: Real>(at: T, length: usize) -> Sample<T> {
     if low >= length - 1 {
         return Some(([length - 1; 2], [one, T::default()]));
     }
-    let rest = at - T::from_f64(low as f64);
-    Some(([low, low + 1], [one - rest, rest]))
+    let fraction = at - T::from_f64(low as f64);
+    Some(([low, low + 1], [one - fraction, fraction]))
 }
 
-/// The mean of a bin's bilinear samples or, if `takes_max`, the largest of their four weighted terms.
+/// Returns the mean of a bin's bilinear samples, each a weighted sum of four neighbouring elements.
+/// If `takes_max`, returns the largest weighted element of any sample instead, as onnxruntime does.
 fn pool_samples<T: Real>(
     plane: &[T],
     width: usize,
@@ -225,12 +232,12 @@ fn pool_samples<T: Real>(
     takes_max: bool,
 ) -> T {
     let value = |row: &Sample<T>, column: &Sample<T>| {
-        let (Some((rows, of_rows)), Some((columns, of_columns))) = (row, column) else {
+        let (Some((rows, row_weights)), Some((columns, column_weights))) = (row, column) else {
             return T::default();
         };
         let neighbour = |at: usize| {
             let (row, column) = (at / 2, at % 2);
-            of_rows[row] * of_columns[column] * plane[rows[row] * width + columns[column]]
+            row_weights[row] * column_weights[column] * plane[rows[row] * width + columns[column]]
         };
         let [a, b, c, d] = [0, 1, 2, 3].map(neighbour);
         if takes_max {
@@ -257,25 +264,25 @@ fn max_roi_pool_typed<T: Real>(call: &Call<'_>, elements: &[T]) -> Result<Vec<Te
     let [height, width] = call.int_list("pooled_shape").unwrap_or_default() else {
         return Err(trap("pooled_shape must be a height and a width"));
     };
-    let maps = Maps::new(call, elements, [to_usize(*height)?, to_usize(*width)?])?;
+    let maps = FeatureMaps::new(call, elements, [to_usize(*height)?, to_usize(*width)?])?;
     let regions = call.elements::<T>(1)?;
-    if regions.len() != maps.dims[0].saturating_mul(5) {
-        return Err(trap("each region must have an image and four coordinates"));
+    if regions.len() != maps.out_dims[0].saturating_mul(5) {
+        return Err(trap("each ROI needs a batch index and 4 coordinates"));
     }
     let scale = T::from_f64(call.float("spatial_scale").unwrap_or(1.0).into());
-    let mut out = Vec::with_capacity(volume(&maps.dims)?);
+    let mut out = Vec::with_capacity(volume(&maps.out_dims)?);
     for [image, left, top, right, bottom] in regions.as_chunks::<5>().0 {
-        let part = |axis: usize, from: T, to: T| {
+        let axis_bins = |axis: usize, from: T, to: T| {
             let [from, to] = [from, to].map(|edge| (edge * scale).to_f64().round().to_i64());
-            parts([from, to], maps.dims[2 + axis], maps.sizes[axis])
+            bin_ranges([from, to], maps.out_dims[2 + axis], maps.sizes[axis])
         };
-        let bins = maps.dims[2] + maps.dims[3];
+        let bins = maps.out_dims[2] + maps.out_dims[3];
         call.reserve_scratch(bins.saturating_mul(2), Dtype::U64)?;
-        call.charge(bins.max(1), FIND_MILLIFUEL)?;
-        let (rows, columns) = (part(0, *top, *bottom), part(1, *left, *right));
+        call.charge(bins.max(1), POSITION_MILLIFUEL)?;
+        let (rows, columns) = (axis_bins(0, *top, *bottom), axis_bins(1, *left, *right));
         // The rows of a bin are visited even if it has no columns.
-        let length = |parts: &[Range<usize>]| {
-            let lengths = parts.iter().map(|part| part.len().max(1));
+        let length = |ranges: &[Range<usize>]| {
+            let lengths = ranges.iter().map(|range| range.len().max(1));
             lengths.fold(0, usize::saturating_add)
         };
         let reads = length(&rows).saturating_mul(length(&columns));
@@ -290,22 +297,22 @@ fn max_roi_pool_typed<T: Real>(call: &Call<'_>, elements: &[T]) -> Result<Vec<Te
             }
         }
     }
-    Ok(vec![Tensor::new(maps.dims, out)?])
+    Ok(vec![Tensor::new(maps.out_dims, out)?])
 }
 
 /// The range of elements along an axis for each bin: equal parts of the region from `first` to
 /// `last`, widened to whole elements.
-fn parts([first, last]: [i64; 2], count: usize, length: usize) -> Vec<Range<usize>> {
+fn bin_ranges([first, last]: [i64; 2], count: usize, length: usize) -> Vec<Range<usize>> {
     let size = last.saturating_sub(first).saturating_add(1).max(1);
-    let part = size as f32 / count as f32;
+    let bin_size = size as f32 / count as f32;
     let index = |at: f32| {
         let index = first.saturating_add(at.to_i64()).max(0);
         to_usize(index).unwrap_or(0).min(length)
     };
     let range = |at: usize| {
         let (from, end) = (
-            index((at as f32 * part).floor()),
-            index(((at + 1) as f32 * part).ceil()),
+            index((at as f32 * bin_size).floor()),
+            index(((at + 1) as f32 * bin_size).ceil()),
         );
         from..end.max(from)
     };

@@ -1,4 +1,7 @@
 //! `RotaryEmbedding`: rotates pairs of elements of each head by angles that grow with the position.
+//!
+//! This is the rotary position embedding of transformer attention heads. The model supplies
+//! the cosines and sines as inputs. The standard operator and onnxruntime's differ in input order.
 
 use super::heads::{Heads, count};
 use crate::call::{Call, to_usize};
@@ -13,8 +16,9 @@ use crate::{Dtype, Tensor};
 const FLOATS: Types = Types::of(&[Dtype::F32, Dtype::F16, Dtype::BF16]);
 const INTERLEAVED: AttributeSpec = attribute("interleaved", Kind::Int);
 const HEADS: AttributeSpec = attribute("num_heads", Kind::Int);
-/// Number of rotated elements in each head. If given, it must be twice the last dimension of the cosines.
-const SIZE: AttributeSpec = attribute("rotary_embedding_dim", Kind::Int);
+/// Number of rotated elements in each head. Unless absent or 0, it must be twice the last
+/// dimension of the cosines.
+const ROTARY_DIM: AttributeSpec = attribute("rotary_embedding_dim", Kind::Int);
 
 pub(super) const OPERATORS: &[Operator] = &[
     operator("RotaryEmbedding", |call| {
@@ -23,7 +27,7 @@ pub(super) const OPERATORS: &[Operator] = &[
     .since(23)
     .types(FLOATS)
     .inputs(3, 4)
-    .attributes(&[INTERLEAVED, HEADS, SIZE]),
+    .attributes(&[INTERLEAVED, HEADS, ROTARY_DIM]),
     operator("RotaryEmbedding", |call| {
         call.run_widened(|call| embedding(call, [2, 3], 1))
     })
@@ -33,14 +37,15 @@ pub(super) const OPERATORS: &[Operator] = &[
     .attributes(&[
         INTERLEAVED,
         HEADS,
-        SIZE,
+        ROTARY_DIM,
         attribute("is_packed_batching", Kind::Int),
         attribute("scale", Kind::Float),
     ]),
 ];
 
-/// Price of rotating an element, and of starting a head.
+/// Price of rotating one element.
 const ROTATE_MILLIFUEL: u64 = 700;
+/// Fixed price of rotating one head of one token.
 const HEAD_MILLIFUEL: u64 = 20_000;
 /// Price of reading a position ID, charged for unused ones too.
 const POSITION_MILLIFUEL: u64 = 1_000;
@@ -53,45 +58,51 @@ pub(super) struct Angles<'a> {
     pub(super) interleaved: bool,
 }
 
-/// `angles` holds the input indices of the cosines and sines; `positions` is the input index of the position IDs.
-fn embedding(call: &mut Call<'_>, angles: [usize; 2], positions: usize) -> Result<Vec<Tensor>> {
+/// Runs either variant of the operator. The `_at` arguments are the indices of the inputs that hold
+/// the cosines, the sines and the position IDs.
+fn embedding(
+    call: &mut Call<'_>,
+    [cosines_at, sines_at]: [usize; 2],
+    positions_at: usize,
+) -> Result<Vec<Tensor>> {
     if call.flag("is_packed_batching", false) || call.float("scale").is_some_and(|x| x != 1.0) {
-        return Err(unsupported("a scale or packed batches"));
+        return Err(unsupported("is_packed_batching or a scale other than 1"));
     }
-    let positions = match call.optional(positions) {
-        Some(given) => {
-            call.charge(given.len(), POSITION_MILLIFUEL)?;
-            Some(call.ints(positions)?)
+    let positions = match call.optional(positions_at) {
+        Some(ids) => {
+            call.charge(ids.len(), POSITION_MILLIFUEL)?;
+            Some(call.ints(positions_at)?)
         }
         None => None,
     };
     let input = call.take(0)?;
     let angles = Angles {
-        cosines: call.input(angles[0])?,
-        sines: call.input(angles[1])?,
+        cosines: call.input(cosines_at)?,
+        sines: call.input(sines_at)?,
         interleaved: call.flag("interleaved", false),
     };
-    // An empty tensor may have an axis of any length.
-    let size = angles.pairs().saturating_mul(2);
-    if count(call, "rotary_embedding_dim")?.is_some_and(|given| given != size) {
-        return Err(trap(format!("the angles are for {size} elements")));
+    // Saturates, because the last axis of empty cosines may have any length.
+    let rotary_dim = angles.pairs().saturating_mul(2);
+    if count(call, "rotary_embedding_dim")?.is_some_and(|declared| declared != rotary_dim) {
+        return Err(trap(format!("rotary_embedding_dim must be {rotary_dim}")));
     }
-    // Without `num_heads`, whole heads are assumed to be rotated, so the head size is `size`.
+    // Without `num_heads`, whole heads are assumed to be rotated: the head size is `rotary_dim`.
     let width = input.dims().get(2).copied().unwrap_or(0);
-    let heads = count(call, "num_heads")?.or(width.checked_div(size));
+    let heads = count(call, "num_heads")?.or(width.checked_div(rotary_dim));
     let length = Heads::new(&input, heads)?.dims[2];
-    let row = |batch: usize, at: usize| -> Result<usize> {
+    let angle_row = |batch: usize, token: usize| -> Result<usize> {
         match positions.as_deref() {
-            // There are angles for each batch and position.
-            None => Ok(batch * length + at),
-            Some([first]) => Ok(to_usize(*first)?.saturating_add(at)),
+            // Without position IDs, the angles have a row for each batch entry and token.
+            None => Ok(batch * length + token),
+            // A single ID is the position of the first token; the others follow consecutively.
+            Some([first]) => Ok(to_usize(*first)?.saturating_add(token)),
             Some(positions) => {
-                let position = positions.get(batch * length + at);
-                to_usize(*position.ok_or_else(|| trap("there are too few positions"))?)
+                let position = positions.get(batch * length + token);
+                to_usize(*position.ok_or_else(|| trap("position_ids is too short"))?)
             }
         }
     };
-    Ok(vec![angles.rotated(call, input, heads, row)?])
+    Ok(vec![angles.rotated(call, input, heads, angle_row)?])
 }
 
 impl Angles<'_> {
@@ -100,22 +111,22 @@ impl Angles<'_> {
         self.cosines.dims().last().copied().unwrap_or(0)
     }
 
-    /// Rotates all heads. `row(batch, position)` returns the row of the cosines and sines to use.
+    /// Rotates all heads. `angle_row(batch, token)` selects the row of the cosines and sines.
     pub(super) fn rotated(
         &self,
         call: &Call<'_>,
         input: Tensor,
         heads: Option<usize>,
-        row: impl Fn(usize, usize) -> Result<usize>,
+        angle_row: impl Fn(usize, usize) -> Result<usize>,
     ) -> Result<Tensor> {
         let (pairs, layout) = (self.pairs(), Heads::new(&input, heads)?);
-        let ([batches, heads, length, size], steps) = (layout.dims, layout.steps);
+        let ([batches, heads, length, size], strides) = (layout.dims, layout.steps);
         // `layout` holds a reference to the elements, which would force a copy instead of an update in place.
         drop(layout);
         if self.sines.dims() != self.cosines.dims() || pairs > size / 2 {
             let (cosines, sines) = (self.cosines.dims(), self.sines.dims());
             return Err(trap(format!(
-                "angles of {cosines:?} and {sines:?} do not fit heads of {size} elements"
+                "cos and sin shapes {cosines:?} and {sines:?} are invalid for head size {size}"
             )));
         }
         call.reserve_output(input.dims(), input.dtype())?;
@@ -129,14 +140,14 @@ impl Angles<'_> {
             let mut elements = unshared(elements);
             let (cosines, sines) = (self.cosines.elements()?, self.sines.elements()?);
             for at in 0..batches * length {
-                let (batch, position) = (at / length, at % length);
-                let from = row(batch, position)?.saturating_mul(pairs);
+                let (batch, token) = (at / length, at % length);
+                let from = angle_row(batch, token)?.saturating_mul(pairs);
                 let row = from..from.saturating_add(pairs);
                 let (Some(cosines), Some(sines)) = (cosines.get(row.clone()), sines.get(row)) else {
-                    return Err(trap("a position has no angles"));
+                    return Err(trap("a position is out of range for cos_cache"));
                 };
                 for head in 0..heads {
-                    let first = batch * steps[0] + head * steps[1] + position * steps[2];
+                    let first = batch * strides[0] + head * strides[1] + token * strides[2];
                     rotate(&mut elements[first..][..2 * pairs], cosines, sines, self.interleaved);
                 }
             }
@@ -177,7 +188,7 @@ mod tests {
     use crate::testing::{node, tensor};
 
     #[test]
-    fn angles_of_any_length_end_the_run() {
+    fn empty_angles_with_a_huge_axis_trap() {
         let angles = Some(tensor(&[0, 1 << 63], Vec::<f32>::new()));
         let head = Some(tensor(&[1, 1, 1, 2], [1.0_f32; 2]));
         let refused = node("RotaryEmbedding").run(vec![head, angles.clone(), angles]);
@@ -185,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn positions_that_are_not_needed_are_paid_for() {
+    fn unused_position_ids_cost_fuel() {
         let angles = Some(tensor(&[1, 1], [1.0_f32]));
         let head = Some(tensor(&[1, 1, 1, 2], [1.0_f32; 2]));
         let positions = Some(tensor(&[1, 1 << 20], vec![0_i64; 1 << 20]));

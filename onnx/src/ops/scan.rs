@@ -1,4 +1,8 @@
-//! `Scan`: runs a graph once for each slice of its inputs.
+//! `Scan`: runs a graph, the body, once for each slice of its inputs.
+//!
+//! The first inputs of the node are states, which each iteration passes to the next. The remaining
+//! scan inputs are sliced along an axis. The node returns the final states, followed by the scan
+//! outputs: the body's other outputs, stacked over all iterations.
 
 use std::mem::take;
 
@@ -17,6 +21,7 @@ pub(super) const OPERATORS: &[Operator] = &[
     operator("Scan", scan_batches)
         .since(8)
         .until(8)
+        // The type of the first input, `sequence_lens`; the others may have any type.
         .types(Types::of(&[Dtype::I64]))
         .inputs(2, VARIADIC)
         .outputs(VARIADIC)
@@ -42,10 +47,10 @@ pub(super) const OPERATORS: &[Operator] = &[
         .prepare(prepare_plan),
 ];
 
-/// Price of each further run of contiguous elements in a slice.
+/// A slice is copied as runs of contiguous elements. This is the price of each run after the first.
 const RUN_MILLIFUEL: u64 = 4_000;
 
-/// The attributes of a node, checked and completed.
+/// The attributes of a node, checked at load time and with defaults filled in.
 struct Plan {
     /// Number of loop-carried states.
     states: usize,
@@ -55,8 +60,8 @@ struct Plan {
     scan_outputs: Vec<ScanAxis>,
 }
 
-/// Reads the attributes and checks the body. It takes the states and a slice of each input, and returns the next
-/// states and a slice of each output.
+/// Reads the attributes and checks the signature of the body. The body must take the states and a
+/// slice of each scan input, and return the next states and a slice of each scan output.
 fn prepare_plan(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
     let attributes = &node.attributes;
     let body = attributes.graph("body")?;
@@ -64,18 +69,19 @@ fn prepare_plan(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
     let scan_inputs = to_usize(attributes.int("num_scan_inputs").unwrap_or(0))?;
     let states = inputs.checked_sub(scan_inputs);
     // Up to operator set 8, the first input of the node is `sequence_lens`.
-    let sequence_lens = usize::from(node.opset <= 8);
-    let expected = (node.inputs.len() - sequence_lens, node.outputs.len());
+    let has_sequence_lens = node.opset <= 8;
+    let node_inputs = node.inputs.len() - usize::from(has_sequence_lens);
+    let expected = (node_inputs, node.outputs.len());
     let states = states.filter(|states| scan_inputs > 0 && *states <= outputs);
     let states = states.filter(|_| expected == (inputs, outputs));
     let states = states.ok_or_else(|| {
         bad_model(format!(
-            "the body cannot have {inputs} inputs and {outputs} outputs"
+            "body: wrong number of inputs ({inputs}) or outputs ({outputs})"
         ))
     })?;
-    let directions = match sequence_lens {
-        0 => "scan_input_directions",
-        _ => "directions",
+    let directions = match has_sequence_lens {
+        true => "directions",
+        false => "scan_input_directions",
     };
     let scan_outputs = outputs - states;
     Ok(Some(Box::new(Plan {
@@ -90,7 +96,8 @@ fn prepare_plan(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
     })))
 }
 
-/// Reads lists of axes and directions; both default to 0.
+/// Reads `count` values from each of the attributes named `axes` and `directions`. The defaults are
+/// axis 0 and forwards.
 fn scan_axes(
     attributes: &Attributes,
     axes: &str,
@@ -120,6 +127,7 @@ fn scan(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let states = call.prepared::<Plan>()?.states;
     let states = (0..states).map(|at| call.take(at)).collect::<Result<_>>()?;
     let call = &*call;
+    // The states have been taken, so only the scan inputs remain.
     let scan_inputs = call.inputs.iter().flatten().collect::<Vec<_>>();
     let plan = call.prepared::<Plan>()?;
     if scan_inputs.len() != plan.scan_inputs.len() {
@@ -128,7 +136,7 @@ fn scan(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     iterate(call, states, &scan_inputs, None)
 }
 
-/// Runs the body on the slices of the scan inputs, at most on the first `length`.
+/// Runs the body once for each slice of the scan inputs, or `length` times if that is given.
 fn iterate(
     call: &Call<'_>,
     states: Vec<Tensor>,
@@ -137,13 +145,14 @@ fn iterate(
 ) -> Result<Vec<Tensor>> {
     let plan = call.prepared::<Plan>()?;
     let body = call.node.attributes.graph("body")?;
-    let mut slices = Vec::new();
+    let mut sliced_inputs = Vec::new();
     for (tensor, along) in scan_inputs.iter().zip(&plan.scan_inputs) {
         let axis = normalize_axis(along.axis, tensor.rank())?;
-        slices.push((tensor, axis, along.reversed));
+        sliced_inputs.push((tensor, axis, along.reversed));
     }
-    let steps = slices[0].0.dims()[slices[0].1];
-    if slices
+    let (first_input, first_axis, _) = sliced_inputs[0];
+    let steps = first_input.dims()[first_axis];
+    if sliced_inputs
         .iter()
         .any(|(tensor, axis, _)| tensor.dims()[*axis] != steps)
     {
@@ -152,7 +161,7 @@ fn iterate(
     let mut iterations = Iterations::new(call, body, states, plan.scan_outputs.clone());
     for step in 0..length.unwrap_or(steps) {
         let mut inputs = take(&mut iterations.states);
-        for (tensor, axis, reversed) in &slices {
+        for (tensor, axis, reversed) in &sliced_inputs {
             let at = if *reversed { steps - 1 - step } else { step };
             inputs.push(slice(call, tensor, *axis, at)?);
         }
@@ -161,17 +170,18 @@ fn iterate(
     iterations.finish()
 }
 
-/// `Scan` of operator set 8, whose inputs have an additional first axis for the batch.
+/// `Scan` of operator set 8, whose inputs have an additional first axis for the batch. Input 0 is
+/// the optional `sequence_lens`, the number of iterations for each batch entry.
 fn scan_batches(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let call = &*call;
     let plan = call.prepared::<Plan>()?;
     let body = call.node.attributes.graph("body")?;
     let inputs = (1..call.inputs.len()).map(|at| call.input(at));
     let inputs = inputs.collect::<Result<Vec<_>>>()?;
-    let sequence = inputs[plan.states].dims();
-    let &[batches, steps, ..] = sequence else {
+    let scan_dims = inputs[plan.states].dims();
+    let &[batches, steps, ..] = scan_dims else {
         return Err(trap(format!(
-            "a scan input has the shape {sequence:?}, without a batch and a sequence axis"
+            "a scan input has the shape {scan_dims:?}, without a batch and a sequence axis"
         )));
     };
     if batches == 0
@@ -179,7 +189,7 @@ fn scan_batches(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
             .iter()
             .any(|input| input.dims().first() != Some(&batches))
     {
-        return Err(trap("the batch axes of the inputs are empty or differ"));
+        return Err(trap("the inputs must have the same non-zero batch size"));
     }
     let lengths = match call.optional(0) {
         Some(_) => call.ints(0)?,
@@ -192,17 +202,19 @@ fn scan_batches(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         .into_iter()
         .map(to_usize)
         .collect::<Result<Vec<_>>>()?;
-    let short = lengths.iter().any(|length| *length < steps);
+    let any_shorter = lengths.iter().any(|length| *length < steps);
     if lengths.len() != batches || lengths.iter().any(|length| *length > steps) {
         return Err(trap(format!(
-            "sequence_lens do not fit an input of {sequence:?}"
+            "sequence_lens is invalid for input shape {scan_dims:?}"
         )));
     }
-    if short && plan.scan_inputs.iter().any(|along| along.reversed) {
-        return Err(unsupported("scanning short sequences backwards"));
+    // `iterate` starts a reverse scan at the end of the axis, so it would read the padding.
+    if any_shorter && plan.scan_inputs.iter().any(|along| along.reversed) {
+        return Err(unsupported("a reverse scan of padded sequences"));
     }
-    let every = vec![ScanAxis::default(); body.outputs.len()];
-    let mut all = Iterations::new(call, body, Vec::new(), every);
+    // Each batch entry is scanned on its own; all its outputs are then stacked along axis 0.
+    let batch_axes = vec![ScanAxis::default(); body.outputs.len()];
+    let mut batch_outputs = Iterations::new(call, body, Vec::new(), batch_axes);
     for (batch, length) in lengths.into_iter().enumerate() {
         let parts = inputs.iter().map(|input| slice(call, input, 0, batch));
         let mut parts = parts.collect::<Result<Vec<_>>>()?;
@@ -210,11 +222,11 @@ fn scan_batches(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         let scan_inputs: Vec<_> = scan_inputs.iter().collect();
         let mut outputs = iterate(call, parts, &scan_inputs, Some(length))?;
         for output in &mut outputs[plan.states..] {
-            *output = lengthened(call, output, steps)?;
+            *output = padded_with_zeros(call, output, steps)?;
         }
-        all.record(outputs);
+        batch_outputs.record(outputs);
     }
-    all.finish()
+    batch_outputs.finish()
 }
 
 /// The slice at one index of an axis, without that axis.
@@ -236,8 +248,8 @@ fn slice(call: &Call<'_>, tensor: &Tensor, axis: usize, at: usize) -> Result<Ten
     })
 }
 
-/// Appends zeros up to a length of the first axis.
-fn lengthened(call: &Call<'_>, tensor: &Tensor, length: usize) -> Result<Tensor> {
+/// Appends zeros until the first axis of `tensor` has the length `length`.
+fn padded_with_zeros(call: &Call<'_>, tensor: &Tensor, length: usize) -> Result<Tensor> {
     let mut dims = tensor.dims().to_vec();
     dims[0] = length;
     let len = call.reserve_copies(&dims, tensor)?;
@@ -266,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn axes_and_directions_are_kept() {
+    fn scan_follows_its_axes_and_directions() {
         let inputs = vec![
             tensor(&[2], [0.0, 0.0]),
             tensor(&[2, 3], [1.0, 2.0, 3.0, 4.0, 5.0, 6.0]),
@@ -277,8 +289,8 @@ mod tests {
             .ints("scan_output_axes", &[1])
             .ints("scan_output_directions", &[1]);
         let outputs = scan(backwards, inputs).unwrap();
-        let all = tensor(&[2, 3], [6.0, 5.0, 3.0, 15.0, 11.0, 6.0]);
-        assert_eq!(outputs, [tensor(&[2], [6.0, 15.0]), all]);
+        let stacked = tensor(&[2, 3], [6.0, 5.0, 3.0, 15.0, 11.0, 6.0]);
+        assert_eq!(outputs, [tensor(&[2], [6.0, 15.0]), stacked]);
     }
 
     #[test]

@@ -1,4 +1,8 @@
-//! Operators that write elements by index.
+//! Operators that write elements by index: `ScatterElements`, `ScatterND` and `TensorScatter`.
+//!
+//! Each operator converts its indices to flat offsets into the data. `scatter_blocks` then writes
+//! one block of contiguous updates at each offset, in order, so the result is deterministic even
+//! if indices repeat.
 
 use crate::call::{Call, to_i64};
 use crate::convert::Number;
@@ -46,30 +50,34 @@ const BLOCK_MILLIFUEL: u64 = 3_000;
 /// Price of each further element of a block if there is a `reduction`.
 const REDUCE_MILLIFUEL: u64 = 2_000;
 /// Price of computing the offset of a row in the cache of `TensorScatter`.
-const PLACE_MILLIFUEL: u64 = 15_000;
+const OFFSET_MILLIFUEL: u64 = 15_000;
 /// Price of dividing a sum by the number of its terms.
 const MEAN_MILLIFUEL: u64 = 30_000;
 
+/// `ScatterElements`, formerly `Scatter`. An update is written at its own coordinates in `updates`,
+/// except that the coordinate along `axis` comes from the matching element of `indices`.
 fn scatter_elements(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let (data, indices, updates) = (call.input(0)?, call.input(1)?, call.input(2)?);
     let axis = normalize_axis(call.int("axis").unwrap_or(0), data.rank())?;
     if indices.dims() != updates.dims() {
-        return Err(misfit(indices, updates));
+        return Err(shape_mismatch(indices, updates));
     }
     let offsets = index_offsets::offsets_along_axis(call, indices, data.dims(), axis)?;
     scatter_blocks(call, &offsets, 1)
 }
 
+/// `ScatterND`: the last axis of `indices` holds tuples of `width` coordinates. Each tuple selects
+/// one block, which spans the remaining axes of the data.
 fn scatter_nd(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let (data, indices, updates) = (call.input(0)?, call.input(1)?, call.input(2)?);
-    let (width, tuples) = indices
+    let (width, tuple_dims) = indices
         .dims()
         .split_last()
-        .ok_or_else(|| misfit(indices, updates))?;
-    let blocks = data.dims().get(*width..).filter(|_| *width > 0);
-    let blocks = blocks.ok_or_else(|| misfit(indices, data))?;
-    if [tuples, blocks].concat() != updates.dims() {
-        return Err(misfit(indices, updates));
+        .ok_or_else(|| shape_mismatch(indices, updates))?;
+    let block_dims = data.dims().get(*width..).filter(|_| *width > 0);
+    let block_dims = block_dims.ok_or_else(|| shape_mismatch(indices, data))?;
+    if [tuple_dims, block_dims].concat() != updates.dims() {
+        return Err(shape_mismatch(indices, updates));
     }
     let offsets = index_offsets::offsets_of_tuples(
         call,
@@ -80,23 +88,25 @@ fn scatter_nd(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let block = if updates.is_empty() {
         0
     } else {
-        volume(blocks)?
+        volume(block_dims)?
     };
     scatter_blocks(call, &offsets, block)
 }
 
-/// `TensorScatter`: writes an update into a key/value cache along an axis, starting at `write_indices[batch]`.
+/// `TensorScatter`: writes an update into a key/value cache along `axis`, starting at
+/// `write_indices[batch]`. Axis 0 is the batch, so it cannot be `axis`. In `circular` mode, indices
+/// wrap around, negative ones too.
 fn update_cache(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let (cache, update) = (call.input(0)?, call.input(1)?);
     let axis = normalize_axis(call.int("axis").unwrap_or(-2), cache.rank())?;
     let lines = Lines::along(cache.dims(), axis);
-    let added = update.dims().get(axis).copied().unwrap_or(0);
+    let update_length = update.dims().get(axis).copied().unwrap_or(0);
     let mut dims = cache.dims().to_vec();
-    dims[axis] = added;
-    if axis == 0 || added > lines.length || update.dims() != dims {
+    dims[axis] = update_length;
+    if axis == 0 || update_length > lines.length || update.dims() != dims {
         let (update, cache) = (update.dims(), cache.dims());
         return Err(trap(format!(
-            "an update of {update:?} does not fit a cache of {cache:?}"
+            "update shape {update:?} is incompatible with cache shape {cache:?}"
         )));
     }
     let circular = match call.text("mode").unwrap_or("linear") {
@@ -105,35 +115,40 @@ fn update_cache(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         mode => return Err(unsupported(format!("the mode {mode:?}"))),
     };
     let starts = call.optional(2).map(|_| call.ints(2)).transpose()?;
-    let (length, last) = (to_i64(lines.length)?, to_i64(lines.length - added)?);
-    let fits = |start: &i64| circular || (0..=last).contains(start);
+    let (length, last_start) = (to_i64(lines.length)?, to_i64(lines.length - update_length)?);
+    let fits = |start: &i64| circular || (0..=last_start).contains(start);
     if let Some(starts) = &starts
         && (starts.len() != dims[0] || !starts.iter().all(fits))
     {
-        return Err(trap("write_indices do not fit the cache"));
+        return Err(trap(
+            "write_indices is out of range or has the wrong length",
+        ));
     }
+    // A row is the `lines.inner` contiguous elements that share one index along `axis`.
     let rows = update.len() / lines.inner.max(1);
-    call.charge(rows, PLACE_MILLIFUEL)?;
+    call.charge(rows, OFFSET_MILLIFUEL)?;
     let offsets = build_table(call, rows, |row| {
-        let (line, at) = (row / added, row % added);
-        let batch = line / (lines.outer / dims[0]);
+        let (outer, at) = (row / update_length, row % update_length);
+        let batch = outer / (lines.outer / dims[0]);
         let start = starts.as_ref().map_or(0, |starts| starts[batch]);
         let start = usize::try_from(start.rem_euclid(length)).unwrap_or(0);
-        (line * lines.length + (start + at) % lines.length) * lines.inner
+        (outer * lines.length + (start + at) % lines.length) * lines.inner
     })?;
     let (cache, update) = (call.take(0)?, call.take(1)?);
+    // `scatter_blocks` expects the updates as the third input.
     call.inputs = vec![Some(cache), None, Some(update)];
     scatter_blocks(call, &offsets, lines.inner)
 }
 
-fn misfit(indices: &Tensor, other: &Tensor) -> crate::ModelError {
+fn shape_mismatch(indices: &Tensor, other: &Tensor) -> crate::ModelError {
     let (indices, other) = (indices.dims(), other.dims());
     trap(format!(
-        "indices of {indices:?} do not fit a tensor of {other:?}"
+        "indices shape {indices:?} is incompatible with data or updates shape {other:?}"
     ))
 }
 
-/// Writes blocks of the third input, the updates, to these positions in the first one, in order.
+/// Writes the updates (input 2) into the data (input 0), `block` elements at each of `offsets`, and
+/// applies the node's `reduction`.
 fn scatter_blocks(call: &mut Call<'_>, offsets: &[usize], block: usize) -> Result<Vec<Tensor>> {
     let (data, updates) = (call.take(0)?, call.take(2)?);
     call.reserve_copies(data.dims(), &data)?;
@@ -152,7 +167,7 @@ fn scatter_blocks(call: &mut Call<'_>, offsets: &[usize], block: usize) -> Resul
     let reduction = match reduction {
         "none" => {
             return by_type!(data, any, data => {
-                let data = combined(unshared(data), &updates, offsets, block, replaced)?;
+                let data = apply_updates(unshared(data), &updates, offsets, block, replace)?;
                 Ok(vec![Tensor::new(dims, data)?])
             });
         }
@@ -170,9 +185,10 @@ fn scatter_blocks(call: &mut Call<'_>, offsets: &[usize], block: usize) -> Resul
         reduction => return Err(unsupported(format!("the reduction {reduction:?}"))),
     };
     if let Data::Bool(data) = data {
-        let either = matches!(reduction, "add" | "max");
-        let reduce = |old: &bool, new: &bool| if either { old | new } else { old & new };
-        let data = combined(unshared(data), &updates, offsets, block, reduce)?;
+        // For booleans, `add` and `max` are OR; `mul` and `min` are AND.
+        let is_or = matches!(reduction, "add" | "max");
+        let reduce = |old: &bool, new: &bool| if is_or { old | new } else { old & new };
+        let data = apply_updates(unshared(data), &updates, offsets, block, reduce)?;
         return Ok(vec![Tensor::new(dims, data)?]);
     }
     by_type!(data, numbers, data => {
@@ -183,16 +199,17 @@ fn scatter_blocks(call: &mut Call<'_>, offsets: &[usize], block: usize) -> Resul
             _ => Number::smaller,
         };
         let reduce = |old: &_, new: &_| reduce(*old, *new);
-        let data = combined(unshared(data), &updates, offsets, block, reduce)?;
+        let data = apply_updates(unshared(data), &updates, offsets, block, reduce)?;
         Ok(vec![Tensor::new(dims, data)?])
     })
 }
 
-fn replaced<T: Clone>(_: &T, new: &T) -> T {
+fn replace<T: Clone>(_: &T, new: &T) -> T {
     new.clone()
 }
 
-/// The mean of each element and its updates, summed in 64 bits; integers are summed exactly and rounded down.
+/// The mean of each element and its updates. Floats are summed as f64. Integers are summed exactly
+/// as i128, and their mean is rounded down, whereas `ReduceMean` rounds towards zero.
 fn means<T: Number>(
     data: &[T],
     updates: &Tensor,
@@ -202,13 +219,13 @@ fn means<T: Number>(
     if T::IS_FLOAT {
         let sums = data.iter().map(|x| (x.to_f64(), 1.0)).collect();
         let add = |(sum, count): &(f64, f64), x: &T| (sum + x.to_f64(), count + 1.0);
-        let sums = combined(sums, updates, offsets, block, add)?;
+        let sums = apply_updates(sums, updates, offsets, block, add)?;
         let means = sums.iter().map(|(sum, count)| T::from_f64(sum / count));
         return Ok(means.collect());
     }
-    let sums = data.iter().map(|x| (widened(*x), 1)).collect();
-    let add = |(sum, count): &(i128, i128), x: &T| (sum + widened(*x), count + 1);
-    let sums = combined(sums, updates, offsets, block, add)?;
+    let sums = data.iter().map(|x| (to_i128(*x), 1)).collect();
+    let add = |(sum, count): &(i128, i128), x: &T| (sum + to_i128(*x), count + 1);
+    let sums = apply_updates(sums, updates, offsets, block, add)?;
     let means = sums.iter().map(|(sum, count)| sum.div_euclid(*count));
     let means = means.map(|mean| match i64::try_from(mean) {
         Ok(mean) => T::from_i64(mean),
@@ -218,7 +235,7 @@ fn means<T: Number>(
 }
 
 /// Converts an integer of any type to i128 without changing its value.
-fn widened<T: Number>(x: T) -> i128 {
+fn to_i128<T: Number>(x: T) -> i128 {
     match T::DTYPE {
         Dtype::U64 => x.to_i64().cast_unsigned().into(),
         _ => x.to_i64().into(),
@@ -226,15 +243,15 @@ fn widened<T: Number>(x: T) -> i128 {
 }
 
 /// Sets each updated element to `combine(old, update)`. Each offset receives `block` contiguous updates.
-fn combined<T, U: Element>(
+fn apply_updates<T, U: Element>(
     mut data: Vec<T>,
     updates: &Tensor,
     offsets: &[usize],
     block: usize,
     combine: impl Fn(&T, &U) -> T,
 ) -> Result<Vec<T>> {
-    for (offset, block) in offsets.iter().zip(updates.elements()?.chunks_exact(block)) {
-        for (old, new) in data[*offset..].iter_mut().zip(block) {
+    for (offset, chunk) in offsets.iter().zip(updates.elements()?.chunks_exact(block)) {
+        for (old, new) in data[*offset..].iter_mut().zip(chunk) {
             *old = combine(old, new);
         }
     }
@@ -302,12 +319,12 @@ mod tests {
         assert_eq!(mean, Ok(tensor(&[1], [u64::MAX - 1])));
         let mean = run("mean", &[f32::MAX], &[f32::MAX]);
         assert_eq!(mean, Ok(tensor(&[1], [f32::MAX])));
-        let refused = run("mean", &[true], &[true]);
-        assert_eq!(refused, Err(ErrorKind::UnsupportedType));
+        let error = run("mean", &[true], &[true]);
+        assert_eq!(error, Err(ErrorKind::UnsupportedType));
         let zero = Some(tensor(&[1], [0_i64]));
         let older = node("ScatterElements").opset(28).text("reduction", "mean");
-        let refused = older.run(vec![zero.clone(), zero.clone(), zero]);
-        assert_eq!(refused.unwrap_err().kind, ErrorKind::UnsupportedOperator);
+        let error = older.run(vec![zero.clone(), zero.clone(), zero]);
+        assert_eq!(error.unwrap_err().kind, ErrorKind::UnsupportedOperator);
     }
 
     #[test]
@@ -342,13 +359,13 @@ mod tests {
             let zeros = |dims: &[usize]| vec![0_i64; dims.iter().product()];
             let inputs =
                 [&[2, 2][..], indices, updates].map(|dims| Some(tensor(dims, zeros(dims))));
-            let ended = node("ScatterND").run(inputs.to_vec()).unwrap_err();
-            assert_eq!(ended.kind, ErrorKind::Trap, "{indices:?} {updates:?}");
+            let error = node("ScatterND").run(inputs.to_vec()).unwrap_err();
+            assert_eq!(error.kind, ErrorKind::Trap, "{indices:?} {updates:?}");
         }
     }
 
     #[test]
-    fn the_older_name_ends_with_operator_set_10() {
+    fn scatter_is_rejected_after_operator_set_10() {
         let inputs = || {
             let (data, indices) = (tensor(&[3], [1_u8, 2, 3]), tensor(&[1], [-1_i64]));
             vec![Some(data), Some(indices), Some(tensor(&[1], [9_u8]))]
@@ -359,7 +376,7 @@ mod tests {
             .unwrap()
             .swap_remove(0);
         assert_eq!(output, tensor(&[3], [1_u8, 2, 9]));
-        let refused = node("Scatter").run(inputs()).unwrap_err();
-        assert_eq!(refused.kind, ErrorKind::UnsupportedOperator);
+        let error = node("Scatter").run(inputs()).unwrap_err();
+        assert_eq!(error.kind, ErrorKind::UnsupportedOperator);
     }
 }

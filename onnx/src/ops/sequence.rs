@@ -1,4 +1,6 @@
 //! Operators that build, edit and concatenate sequences of tensors, and `SequenceMap`.
+//!
+//! A sequence is represented as a [`Tensor`] with one axis and the type [`Dtype::Sequence`].
 
 use std::slice::from_ref;
 
@@ -26,6 +28,7 @@ pub(super) const OPERATORS: &[Operator] = &[
     on_sequence("SequenceInsert", insert).inputs(2, 3),
     on_sequence("SequenceErase", erase).inputs(1, 2),
     on_sequence("SequenceAt", at).inputs(2, 2),
+    // The elements of a sequence are its tensors, so the operator `Size` counts them.
     on_sequence("SequenceLength", size),
     on_sequence("SequenceMap", map)
         .since(17)
@@ -65,8 +68,9 @@ const fn on_sequence(name: &'static str, run: OperatorFn) -> Operator {
         .millifuel_per_write(TENSOR_MILLIFUEL)
 }
 
-/// Puts tensors into a sequence. They share their elements, but these are counted as if they were copied.
-fn collected(call: &Call<'_>, parts: &[&[Tensor]]) -> Result<Vec<Tensor>> {
+/// Builds the output sequence from the tensors of all `parts`. Their elements are shared, but the
+/// budget counts them as copies.
+fn build_sequence(call: &Call<'_>, parts: &[&[Tensor]]) -> Result<Vec<Tensor>> {
     let len: usize = parts.iter().map(|part| part.len()).sum();
     call.reserve_output(&[len], Dtype::Sequence)?;
     for tensor in parts.iter().copied().flatten() {
@@ -75,13 +79,14 @@ fn collected(call: &Call<'_>, parts: &[&[Tensor]]) -> Result<Vec<Tensor>> {
     Ok(vec![Tensor::sequence(parts.concat())?])
 }
 
-/// A position in a sequence, below `end`, from an input. Negative ones count from the end of the sequence.
+/// Reads a position from input number `input`. A negative position counts back from `length`, the
+/// length of the sequence. The result must be below `end`, which is `length + 1` for an insertion.
 fn position(call: &Call<'_>, input: usize, length: usize, end: usize) -> Result<usize> {
     let position = match call.ints(input)?.as_slice() {
         [position] => *position,
         several => {
             let count = several.len();
-            return Err(trap(format!("a position cannot be {count} numbers")));
+            return Err(trap(format!("position must have one element, not {count}")));
         }
     };
     let from_start = if position < 0 {
@@ -90,13 +95,17 @@ fn position(call: &Call<'_>, input: usize, length: usize, end: usize) -> Result<
         position
     };
     let found = usize::try_from(from_start).ok().filter(|at| *at < end);
-    found.ok_or_else(|| trap(format!("no position {position} in a sequence of {length}")))
+    found.ok_or_else(|| {
+        trap(format!(
+            "position {position} is out of range for length {length}"
+        ))
+    })
 }
 
 fn construct(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let tensors = (0..call.inputs.len()).map(|at| call.take(at));
     let tensors = tensors.collect::<Result<Vec<_>>>()?;
-    collected(call, &[tensors.as_slice()])
+    build_sequence(call, &[tensors.as_slice()])
 }
 
 fn insert(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
@@ -107,7 +116,7 @@ fn insert(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         None => length,
     };
     let (before, after) = tensors.split_at(at);
-    collected(call, &[before, from_ref(tensor), after])
+    build_sequence(call, &[before, from_ref(tensor), after])
 }
 
 fn erase(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
@@ -119,7 +128,7 @@ fn erase(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
             .checked_sub(1)
             .ok_or_else(|| trap("the sequence is empty"))?,
     };
-    collected(call, &[&tensors[..at], &tensors[at + 1..]])
+    build_sequence(call, &[&tensors[..at], &tensors[at + 1..]])
 }
 
 fn at(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
@@ -129,11 +138,12 @@ fn at(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     Ok(vec![tensor.clone()])
 }
 
+/// Checks at load time that the body of `SequenceMap` has as many inputs and outputs as the node.
 fn check_body(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
     let body = node.attributes.graph("body")?;
     let (inputs, outputs) = (body.inputs.len(), body.outputs.len());
     if (inputs, outputs) != (node.inputs.len(), node.outputs.len()) {
-        let why = format!("the body cannot have {inputs} inputs and {outputs} outputs");
+        let why = format!("body: wrong number of inputs ({inputs}) or outputs ({outputs})");
         return Err(bad_model(why));
     }
     Ok(None)
@@ -167,44 +177,46 @@ fn map(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     outputs.into_iter().map(Tensor::sequence).collect()
 }
 
-/// Splits a tensor. `split` lists the lengths of the parts, or is the length of all but the last, by default 1.
+/// `SplitToSequence`. The input `split` is either a list with the length of each part, or a scalar
+/// (default 1) with the length of all parts but the last.
 ///
-/// The standard ignores `keepdims` if `split` is given. Like onnxruntime, this honours it if `split` is the scalar 1,
-/// because PyTorch's exporter relies on that.
+/// The standard ignores `keepdims` if `split` is given. Like onnxruntime, this function honours
+/// `keepdims` if `split` is the scalar 1, because PyTorch's exporter relies on it.
 fn split(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let input = call.input(0)?;
     let axis = normalize_axis(call.int("axis").unwrap_or(0), input.rank())?;
-    let mut dims = input.dims().to_vec();
-    let length = dims.remove(axis);
-    let given = match call.optional(1) {
+    let mut dims_without_axis = input.dims().to_vec();
+    let length = dims_without_axis.remove(axis);
+    let split_values = match call.optional(1) {
         Some(_) => call.ints(1)?,
         None => vec![1],
     };
-    let given = given.into_iter().map(to_usize);
-    let given = given.collect::<Result<Vec<_>>>()?;
+    let split_values = split_values.into_iter().map(to_usize);
+    let split_values = split_values.collect::<Result<Vec<_>>>()?;
     let is_list = call.optional(1).is_some_and(|split| split.rank() > 0);
-    // The length of all parts but the last, unless they are listed.
-    let each = (!is_list).then(|| given[0]);
-    let count = match each {
-        None => given.len(),
-        Some(0) => return Err(trap("parts of length 0 do not fill an axis")),
-        Some(each) => length.div_ceil(each),
+    let part_length = (!is_list).then(|| split_values[0]);
+    let count = match part_length {
+        None => split_values.len(),
+        Some(0) => return Err(trap("a scalar split must be positive")),
+        Some(part_length) => length.div_ceil(part_length),
     };
     call.reserve_output(&[count], Dtype::Sequence)?;
     call.charge(count, PART_MILLIFUEL)?;
-    let lengths = match each {
-        None => given,
-        Some(each) => {
-            let starts = (0..length).step_by(each);
-            starts.map(|start| each.min(length - start)).collect()
+    let lengths = match part_length {
+        None => split_values,
+        Some(part_length) => {
+            let starts = (0..length).step_by(part_length);
+            starts
+                .map(|start| part_length.min(length - start))
+                .collect()
         }
     };
     let tensors = parts(call, input, axis, &lengths)?;
-    if each != Some(1) || call.flag("keepdims", true) {
+    if part_length != Some(1) || call.flag("keepdims", true) {
         return Ok(vec![Tensor::sequence(tensors)?]);
     }
     let tensors = tensors.into_iter();
-    let tensors = tensors.map(|tensor| tensor.reshaped(dims.as_slice()));
+    let tensors = tensors.map(|tensor| tensor.reshaped(dims_without_axis.as_slice()));
     Ok(vec![Tensor::sequence(tensors.collect::<Result<_>>()?)?])
 }
 

@@ -1,4 +1,5 @@
-//! Parts of tensors: `Slice` and `Split`.
+//! `Slice` and `Split`. Both describe each output as a strided view of the input (an offset,
+//! dimensions and strides), which `view::copy_strided` then copies.
 
 use crate::Tensor;
 use crate::budget::collect_exact;
@@ -49,28 +50,29 @@ fn slice(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         return Err(trap("starts, ends, axes and steps differ in length"));
     }
     let (mut dims, mut strides) = (input.dims().to_vec(), strides(input.dims()));
-    let (mut from, mut seen) = (0_usize, vec![false; dims.len()]);
-    for (((start, end), at), step) in starts.iter().zip(&ends).zip(&axes).zip(&steps) {
-        let at = normalize_axis(*at, dims.len())?;
-        if std::mem::replace(&mut seen[at], true) {
-            return Err(trap(format!("{axes:?} names an axis twice")));
+    let (mut offset, mut is_sliced) = (0_usize, vec![false; dims.len()]);
+    for (((start, end), axis), step) in starts.iter().zip(&ends).zip(&axes).zip(&steps) {
+        let axis = normalize_axis(*axis, dims.len())?;
+        if std::mem::replace(&mut is_sliced[axis], true) {
+            return Err(trap(format!("duplicate axis in {axes:?}")));
         }
-        let (first, length) = range(dims[at], *start, *end, *step)?;
-        from = from.wrapping_add(first.wrapping_mul(strides[at]));
-        strides[at] = strides[at].wrapping_mul(wrapped(*step));
-        dims[at] = length;
+        let (first, length) = range(dims[axis], *start, *end, *step)?;
+        offset = offset.wrapping_add(first.wrapping_mul(strides[axis]));
+        strides[axis] = strides[axis].wrapping_mul(twos_complement(*step));
+        dims[axis] = length;
     }
+    // A slice that selects every element in order needs no copy.
     if dims == input.dims() && steps.iter().all(|step| *step > 0) {
         call.reserve_output(&dims, input.dtype())?;
         return Ok(vec![call.take(0)?]);
     }
     Ok(vec![view::copy_strided(
-        call, input, &dims, from, &strides,
+        call, input, &dims, offset, &strides,
     )?])
 }
 
-/// The first index and the number of indices from `start` up to `end` (exclusive) on an axis. Negative values
-/// count from its end, and values out of range are clamped.
+/// The first index and the number of indices that `start:end:step` selects on an axis of `length`.
+/// `end` is exclusive. Negative bounds count from the end, and bounds out of range are clamped.
 fn range(length: usize, start: i64, end: i64, step: i64) -> Result<(usize, usize)> {
     let length = to_i64(length)?;
     let from_start = |at: i64| {
@@ -81,7 +83,7 @@ fn range(length: usize, start: i64, end: i64, step: i64) -> Result<(usize, usize
         }
     };
     let (first, span) = match step {
-        0 => return Err(trap("a step is 0")),
+        0 => return Err(trap("steps must not contain 0")),
         1.. => {
             let first = from_start(start).clamp(0, length);
             (first, from_start(end).clamp(0, length) - first)
@@ -100,15 +102,15 @@ fn range(length: usize, start: i64, end: i64, step: i64) -> Result<(usize, usize
 }
 
 /// Converts a step to its two's complement, for use with wrapping arithmetic.
-fn wrapped(step: i64) -> usize {
+fn twos_complement(step: i64) -> usize {
     let size = usize::try_from(step.unsigned_abs()).unwrap_or(0);
     if step < 0 { size.wrapping_neg() } else { size }
 }
 
 fn split(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let input = call.input(0)?;
-    let at = normalize_axis(call.int("axis").unwrap_or(0), input.rank())?;
-    let length = input.dims()[at];
+    let axis = normalize_axis(call.int("axis").unwrap_or(0), input.rank())?;
+    let length = input.dims()[axis];
     let outputs = call.node.outputs.len();
     let lengths = match call.ints_of("split", 1)? {
         Some(lengths) => lengths
@@ -119,12 +121,13 @@ fn split(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     };
     if lengths.len() != outputs {
         let parts = lengths.len();
-        return Err(trap(format!("{parts} parts for {outputs} outputs")));
+        return Err(trap(format!("{parts} split sizes for {outputs} outputs")));
     }
-    parts(call, input, at, &lengths)
+    parts(call, input, axis, &lengths)
 }
 
-/// Copies the parts of a tensor that have these lengths along an axis.
+/// Splits `tensor` along `axis` into parts of the given `lengths`, which must add up to the length
+/// of the axis.
 pub(super) fn parts(
     call: &Call<'_>,
     tensor: &Tensor,
@@ -138,31 +141,32 @@ pub(super) fn parts(
         .fold(0, |sum: usize, part| sum.saturating_add(*part));
     if sum != length {
         return Err(trap(format!(
-            "parts of {sum} in all do not fill an axis of {length}"
+            "the split sizes add up to {sum}, but the axis has size {length}"
         )));
     }
     let mut first = 0_usize;
     let parts = lengths.iter().map(|length| {
         dims[axis] = *length;
-        let from = first.wrapping_mul(strides[axis]);
+        let offset = first.wrapping_mul(strides[axis]);
         first += length;
-        view::copy_strided(call, tensor, &dims, from, &strides)
+        view::copy_strided(call, tensor, &dims, offset, &strides)
     });
     collect_exact(parts)
 }
 
-/// Equal lengths. With `num_outputs` the last one may be smaller.
+/// The lengths of `outputs` equal parts of an axis, for a `Split` that lists no lengths. With
+/// `num_outputs`, the last part may be shorter.
 fn even_lengths(call: &Call<'_>, length: usize, outputs: usize) -> Result<Vec<usize>> {
     let uneven = || {
         trap(format!(
-            "an axis of {length} does not split into {outputs} equal parts"
+            "an axis of size {length} cannot be split into {outputs} equal parts"
         ))
     };
     let part = match call.int("num_outputs") {
         Some(number) if to_usize(number)? == outputs => length.div_ceil(outputs.max(1)),
         Some(number) => {
             return Err(bad_model(format!(
-                "num_outputs is {number} for {outputs} outputs"
+                "num_outputs is {number}, but the node has {outputs} outputs"
             )));
         }
         None if call.opset() >= 18 => return Err(bad_model("split or num_outputs is missing")),
@@ -171,8 +175,8 @@ fn even_lengths(call: &Call<'_>, length: usize, outputs: usize) -> Result<Vec<us
     };
     let mut lengths = vec![part; outputs];
     if let Some(last) = lengths.last_mut() {
-        let others = part.saturating_mul(outputs - 1);
-        *last = length.checked_sub(others).ok_or_else(uneven)?;
+        let before_last = part.saturating_mul(outputs - 1);
+        *last = length.checked_sub(before_last).ok_or_else(uneven)?;
     }
     Ok(lengths)
 }
@@ -188,18 +192,18 @@ mod tests {
 
     #[test]
     fn slices_clamp_and_step() {
-        let (least, most) = (i64::MIN, i64::MAX);
+        let (min, max) = (i64::MIN, i64::MAX);
         let cases: [(i64, i64, i64, &[u8]); 11] = [
-            (1, most, 2, &[1, 3]),
-            (most, least, -1, &[4, 3, 2, 1, 0]),
+            (1, max, 2, &[1, 3]),
+            (max, min, -1, &[4, 3, 2, 1, 0]),
             (-1, -6, -2, &[4, 2, 0]),
             (3, 0, -1, &[3, 2, 1]),
-            (least, most, most, &[0]),
-            (most, least, least, &[4]),
+            (min, max, max, &[0]),
+            (max, min, min, &[4]),
             (2, 2, 1, &[]),
             (3, 1, 1, &[]),
             (1, 3, -1, &[]),
-            (-2, most, 1, &[3, 4]),
+            (-2, max, 1, &[3, 4]),
             (9, 9, 1, &[]),
         ];
         for (start, end, step, expected) in cases {
@@ -221,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn slices_that_make_no_sense_end_in_a_trap() {
+    fn invalid_slices_trap() {
         let cases: [[&[i64]; 4]; 4] = [
             [&[0], &[1], &[0], &[0]],
             [&[0, 0], &[1, 1], &[0, -2], &[1, 1]],
@@ -231,8 +235,8 @@ mod tests {
         for case in cases {
             let mut inputs = vec![Some(tensor(&[2, 2], [0_u8; 4]))];
             inputs.extend(case.map(list));
-            let refused = node("Slice").run(inputs).unwrap_err();
-            assert_eq!(refused.kind, ErrorKind::Trap, "{case:?}");
+            let error = node("Slice").run(inputs).unwrap_err();
+            assert_eq!(error.kind, ErrorKind::Trap, "{case:?}");
         }
     }
 
@@ -250,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_fill_the_axis() {
+    fn split_lengths_must_add_up_to_the_axis_length() {
         let run = |parts: Option<Tensor>, number: Option<i64>, outputs: usize| {
             let case = number.map_or(node("Split"), |number| {
                 node("Split").int("num_outputs", number)

@@ -1,4 +1,5 @@
-//! `Softmax`, `LogSoftmax` and `Hardmax`.
+//! `Softmax`, `LogSoftmax` and `Hardmax`. Each transforms the lines of its input independently. A
+//! line is the elements whose indices differ only along `axis` (see [`Lines`]).
 
 use crate::Tensor;
 use crate::call::Call;
@@ -23,8 +24,7 @@ pub(super) const OPERATORS: &[Operator] = &[
     }),
 ];
 
-/// Fixed price of a line, in thousandths of a unit of fuel. A line is the elements that are normalised or reduced
-/// together (see `Lines`).
+/// Fixed price of normalising or reducing one line, in thousandths of a unit of fuel.
 pub(super) const LINE_MILLIFUEL: u64 = 40_000;
 
 const fn along_axis(name: &'static str, run: OperatorFn) -> Operator {
@@ -34,30 +34,32 @@ const fn along_axis(name: &'static str, run: OperatorFn) -> Operator {
         .millifuel_per_write(1_500)
 }
 
-/// `Softmax` as defined by an operator set of the default domain.
+/// Runs `Softmax` as defined by the given operator set of the default domain. `QLinearSoftmax`
+/// needs this, because it names the operator set in an attribute.
 pub(super) fn softmax_of_opset(call: &mut Call<'_>, opset: i64) -> Result<Vec<Tensor>> {
     change_lines_of_opset(call, opset, softmax, softmax)
 }
 
-/// Applies a function to each line of the input in place; `single` and `double` are its f32 and f64 instances.
+/// Applies `on_f32` or `on_f64`, depending on the element type, to each line of the input in place.
 fn change_lines_of_input(
     call: &mut Call<'_>,
-    single: fn(&mut [f32]),
-    double: fn(&mut [f64]),
+    on_f32: fn(&mut [f32]),
+    on_f64: fn(&mut [f64]),
 ) -> Result<Vec<Tensor>> {
-    change_lines_of_opset(call, call.opset(), single, double)
+    change_lines_of_opset(call, call.opset(), on_f32, on_f64)
 }
 
 fn change_lines_of_opset(
     call: &mut Call<'_>,
     opset: i64,
-    single: fn(&mut [f32]),
-    double: fn(&mut [f64]),
+    on_f32: fn(&mut [f32]),
+    on_f64: fn(&mut [f64]),
 ) -> Result<Vec<Tensor>> {
     let input = call.take(0)?;
     let lines = lines(call, opset, input.dims())?;
     call.reserve_output(input.dims(), input.dtype())?;
     call.charge(lines.count(), LINE_MILLIFUEL)?;
+    // The extra `lines.length` elements are for the copy of a line that `log_softmax` makes.
     call.reserve_scratch(
         lines.scratch_elements().saturating_add(lines.length),
         input.dtype(),
@@ -66,12 +68,12 @@ fn change_lines_of_opset(
     match data {
         Data::F32(elements) => {
             let mut elements = unshared(elements);
-            change_lines(&mut elements, lines, single);
+            change_lines(&mut elements, lines, on_f32);
             Ok(vec![Tensor::new(dims, elements)?])
         }
         Data::F64(elements) => {
             let mut elements = unshared(elements);
-            change_lines(&mut elements, lines, double);
+            change_lines(&mut elements, lines, on_f64);
             Ok(vec![Tensor::new(dims, elements)?])
         }
         other => Err(unsupported_type(other.dtype())),
@@ -109,8 +111,9 @@ pub(super) fn softmax<T: Real>(line: &mut [T]) {
     );
 }
 
-/// The logarithm of [`softmax`]: `x − largest − log(1 + rest)`, where `rest` is the sum over all elements but the
-/// largest. So it stays accurate for probabilities close to 1.
+/// The logarithm of [`softmax`]: `x − largest − log(1 + rest)`, where `rest` is the sum of
+/// `e^(x − largest)` over all elements but the largest. This form stays accurate for probabilities
+/// close to 1.
 fn log_softmax<T: Real>(line: &mut [T]) {
     let index = arg_max(line);
     let (largest, mut others) = (line[index], line.to_vec());
@@ -127,11 +130,11 @@ fn log_softmax<T: Real>(line: &mut [T]) {
     );
 }
 
-/// Sets the first of the largest elements to 1 and the others to 0.
+/// Sets the first of the largest elements to 1 and all others to 0. A NaN counts as the largest.
 fn hardmax<T: Real>(line: &mut [T]) {
-    let largest = arg_max(line);
+    let index = arg_max(line);
     line.fill(T::default());
-    line[largest] = T::from_i64(1);
+    line[index] = T::from_i64(1);
 }
 
 /// The largest element, -∞ if there is none.
@@ -160,7 +163,7 @@ mod tests {
     use crate::testing::{node, tensor};
 
     #[test]
-    fn lines_are_normalised_along_inner_axes_and_together_before_set_13() {
+    fn later_axes_are_flattened_only_before_operator_set_13() {
         let input = tensor(&[1, 2, 20], vec![3.0_f32; 40]);
         for (opset, expected) in [(13, 0.5_f32), (12, 0.025)] {
             let output = node("Softmax")

@@ -1,10 +1,11 @@
-//! Tests of extreme shapes. An empty tensor may have huge axes, whose product overflows and over which a loop would not
-//! end. Inputs that list axes, lengths or indices may be arbitrarily long, too.
+//! Tests of operators on extreme shapes. An empty tensor may have huge axes: their product can
+//! overflow, and a loop over one would never end. Inputs that list axes, lengths or indices may
+//! also be arbitrarily long.
 
 use crate::testing::{Case, graph, model, node, tensor};
 use crate::{Dtype, Tensor, proto};
 
-const LONG: usize = 1 << 62;
+const HUGE: usize = 1 << 62;
 
 fn empty(dims: &[usize]) -> Tensor {
     Tensor::new(dims, Vec::<f32>::new()).unwrap()
@@ -16,14 +17,14 @@ fn ones(dims: &[usize]) -> Tensor {
 
 #[test]
 fn empty_inputs_give_empty_outputs() {
-    let images = empty(&[1, LONG, 0, 1]);
+    let images = empty(&[1, HUGE, 0, 1]);
     let widths = [i64::MAX, i64::MAX, 2];
     let longest = usize::MAX / 2;
     let cases = [
-        (node("LRN").int("size", 1), vec![empty(&[0, LONG, LONG])]),
+        (node("LRN").int("size", 1), vec![empty(&[0, HUGE, HUGE])]),
         (
             node("GroupNormalization").opset(18).int("num_groups", 1),
-            vec![empty(&[0, LONG, 4]), ones(&[1]), ones(&[1])],
+            vec![empty(&[0, HUGE, 4]), ones(&[1]), ones(&[1])],
         ),
         (
             node("MaxPool").ints("kernel_shape", &[1, 1]),
@@ -35,7 +36,7 @@ fn empty_inputs_give_empty_outputs() {
         ),
         (
             node("NonMaxSuppression"),
-            vec![empty(&[LONG, 0, 4]), empty(&[LONG, 0, 0])],
+            vec![empty(&[HUGE, 0, 4]), empty(&[HUGE, 0, 0])],
         ),
         (
             node("FeatureVectorizer")
@@ -47,7 +48,7 @@ fn empty_inputs_give_empty_outputs() {
             node("Einsum").text("equation", "iiiij->ij"),
             vec![empty(&[longest, longest, longest, longest, 0])],
         ),
-        (node("Gemm"), vec![empty(&[0, LONG]), empty(&[LONG, 0])]),
+        (node("Gemm"), vec![empty(&[0, HUGE]), empty(&[HUGE, 0])]),
         (
             node("MatMul"),
             vec![empty(&[1 << 40, 1, 0, 1]), ones(&[2, 1, 1])],
@@ -60,38 +61,38 @@ fn empty_inputs_give_empty_outputs() {
 }
 
 #[test]
-fn errors_do_not_repeat_long_lists() {
+fn error_messages_stay_short_for_long_input_lists() {
     let list = || Some(tensor(&[1_000], vec![2_i64; 1_000]));
-    let table = || Some(ones(&[2, 2]));
+    let matrix = || Some(ones(&[2, 2]));
     let cube = || Some(ones(&[1, 1, 1]));
     let lengths = Some(tensor(&[1_000], vec![2_i32; 1_000]));
-    let places = Some(tensor(&[2, 2], [0_i64; 4]));
+    let indices = Some(tensor(&[2, 2], [0_i64; 4]));
     let cases = [
         (node("AffineGrid"), vec![cube(), list()]),
-        (node("CenterCropPad"), vec![table(), list()]),
+        (node("CenterCropPad"), vec![matrix(), list()]),
         (node("Col2Im"), vec![cube(), list(), list()]),
         (node("ConstantOfShape"), vec![list()]),
-        (node("Expand"), vec![table(), list()]),
-        (node("MaxUnpool"), vec![table(), places, list()]),
-        (node("Pad"), vec![table(), list()]),
+        (node("Expand"), vec![matrix(), list()]),
+        (node("MaxUnpool"), vec![matrix(), indices, list()]),
+        (node("Pad"), vec![matrix(), list()]),
         (node("RandomUniform").ints("shape", &[2; 1_000]), vec![]),
-        (node("Reshape"), vec![table(), list()]),
-        (node("Resize"), vec![table(), None, None, list()]),
-        (node("ReverseSequence"), vec![table(), list()]),
+        (node("Reshape"), vec![matrix(), list()]),
+        (node("Resize"), vec![matrix(), None, None, list()]),
+        (node("ReverseSequence"), vec![matrix(), list()]),
         (node("RNN"), vec![cube(), cube(), cube(), None, lengths]),
-        (node("SplitToSequence"), vec![table(), list()]),
+        (node("SplitToSequence"), vec![matrix(), list()]),
         (node("TensorScatter"), vec![cube(), cube(), list()]),
-        (node("Tile"), vec![table(), list()]),
-        (node("Unsqueeze"), vec![table(), list()]),
+        (node("Tile"), vec![matrix(), list()]),
+        (node("Unsqueeze"), vec![matrix(), list()]),
     ];
     for (at, (case, inputs)) in cases.into_iter().enumerate() {
-        let refused = case.run(inputs).unwrap_err();
-        assert!(refused.why.len() < 200, "case {at}: {refused}");
+        let error = case.run(inputs).unwrap_err();
+        assert!(error.why.len() < 200, "case {at}: {error}");
     }
 }
 
 #[test]
-fn a_layer_may_have_no_inputs_but_its_state() {
+fn rnn_accepts_an_input_size_of_zero() {
     let inputs = [empty(&[1, 1, 0]), empty(&[1, 1, 0]), ones(&[1, 1, 1])];
     let states = node("RNN").output(&inputs);
     assert_eq!(states, tensor(&[1, 1, 1, 1], [0.0_f32]));

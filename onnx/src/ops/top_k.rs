@@ -1,4 +1,5 @@
 //! `ArgMax`, `ArgMin` and `TopK`: the indices of the largest or smallest elements along an axis.
+//! A line is the elements whose indices differ only along that axis (see [`Lines`]).
 
 use std::cmp::Ordering;
 
@@ -33,7 +34,7 @@ pub(super) const OPERATORS: &[Operator] = &[
         .attributes(&[
             attribute("axis", Kind::Int),
             attribute("largest", Kind::Int).since(11),
-            // If it is 0, any order is allowed, including the sorted one.
+            // The output is always sorted: `sorted = 0` allows any order.
             attribute("sorted", Kind::Int).since(11),
         ])
         .millifuel_per_read(3_000)
@@ -53,7 +54,7 @@ const fn arg_operator(name: &'static str, run: OperatorFn) -> Operator {
         .millifuel_per_write(1_000)
 }
 
-/// The index of the largest or smallest element of each line.
+/// `ArgMax` if `largest`, else `ArgMin`: the index of the largest or smallest element of each line.
 fn arg_extremum(call: &mut Call<'_>, largest: bool) -> Result<Vec<Tensor>> {
     let input = call.input(0)?;
     let axis = normalize_axis(call.int("axis").unwrap_or(0), input.rank())?;
@@ -65,7 +66,7 @@ fn arg_extremum(call: &mut Call<'_>, largest: bool) -> Result<Vec<Tensor>> {
     }
     let count = call.reserve_output(&dims, Dtype::I64)?;
     if lines.length == 0 && count > 0 {
-        return Err(trap(format!("axis {axis} has no elements to choose from")));
+        return Err(trap(format!("cannot reduce the empty axis {axis}")));
     }
     call.reserve_scratch(lines.scratch_elements(), input.dtype())?;
     let select_last = call.flag("select_last_index", false);
@@ -80,7 +81,8 @@ fn arg_extremum(call: &mut Call<'_>, largest: bool) -> Result<Vec<Tensor>> {
     Ok(vec![Tensor::new(dims, indices)?])
 }
 
-/// The first or last index of the largest or smallest element; a NaN counts as both.
+/// The first or last index of the largest or smallest element. A NaN counts as both the largest and
+/// the smallest element.
 fn index_of_extremum<T: Number>(line: &[T], largest: bool, select_last: bool) -> usize {
     let best = vectorised(
         #[inline(always)]
@@ -97,7 +99,7 @@ fn index_of_extremum<T: Number>(line: &[T], largest: bool, select_last: bool) ->
     index.unwrap_or_default()
 }
 
-/// The index of the largest element, of equal ones the first; a NaN counts as the largest.
+/// The first index of the largest element. A NaN counts as the largest.
 pub(super) fn arg_max<T: Number>(line: &[T]) -> usize {
     index_of_extremum(line, true, false)
 }
@@ -130,18 +132,18 @@ fn top_k(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let sorting_steps = usize::try_from(k.checked_ilog2().unwrap_or(0)).unwrap_or_default();
     call.charge(count.saturating_mul(sorting_steps), SORT_MILLIFUEL)?;
     let largest = call.flag("largest", true);
-    // Where the element of this rank goes in the outputs, whose lines have `k` elements.
-    let output_offset = |line: usize, rank: usize| {
+    // The offset in the outputs of a line's `nth` best element. Output lines have `k` elements.
+    let output_offset = |line: usize, nth: usize| {
         let (outer, inner) = (line / lines.inner, line % lines.inner);
-        (outer * k + rank) * lines.inner + inner
+        (outer * k + nth) * lines.inner + inner
     };
     by_type!(input.data(), numbers, elements => {
         let mut values = vec![Default::default(); count];
         let (mut indices, mut line_number, mut best) = (vec![0; count], 0, Vec::new());
         read_lines(elements, lines, |line| {
             best_indices(line, k, largest, &mut best);
-            for (rank, index) in best.iter().enumerate() {
-                let to = output_offset(line_number, rank);
+            for (nth, index) in best.iter().enumerate() {
+                let to = output_offset(line_number, nth);
                 (values[to], indices[to]) = (line[*index], *index);
             }
             line_number += 1;
@@ -151,8 +153,8 @@ fn top_k(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     })
 }
 
-/// Finds the indices of the `k` largest or smallest elements in order; equal elements are ordered by index. A
-/// NaN is larger than every number.
+/// Sets `indices` to the indices of the `k` largest or smallest elements, in order. Equal elements
+/// are ordered by index, and a NaN is larger than every number.
 fn best_indices<T: Number>(line: &[T], k: usize, largest: bool, indices: &mut Vec<usize>) {
     let ascending = |a: T, b: T| {
         let nan_last = || Number::is_nan(a).cmp(&Number::is_nan(b));
@@ -197,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_no_maximum() {
+    fn arg_max_along_an_empty_axis_traps() {
         let empty = tensor::<f32>(&[2, 0], []);
         let along = |axis| {
             node("ArgMax")
@@ -227,15 +229,15 @@ mod tests {
     }
 
     #[test]
-    fn top_k_takes_no_more_than_there_is() {
+    fn k_must_be_between_zero_and_the_axis_length() {
         for (k, kind) in [
             (3, ErrorKind::Trap),
             (-1, ErrorKind::Trap),
             (i64::MIN, ErrorKind::Trap),
         ] {
             let inputs = [tensor(&[2], [1_i32, 2]), tensor(&[1], [k])];
-            let ended = node("TopK").outputs(2).run(inputs.map(Some).into());
-            assert_eq!(ended.unwrap_err().kind, kind);
+            let result = node("TopK").outputs(2).run(inputs.map(Some).into());
+            assert_eq!(result.unwrap_err().kind, kind);
         }
         let none = [tensor(&[2], [1_i32, 2]), tensor(&[1], [0_i64])];
         assert_eq!(node("TopK").output(&none).dims(), [0]);

@@ -1,4 +1,7 @@
-//! Exponential, logarithmic, trigonometric and hyperbolic functions.
+//! Elementwise exponential, logarithmic, trigonometric and hyperbolic operators, and `Erf`.
+//!
+//! `Exp`, `Log`, `Tanh` and `Erf` use the polynomials of [`crate::math`] for floats of up to 32
+//! bits. All other cases use the `libm` crate, which does not depend on the platform's C library.
 
 use super::elementwise::{map_elements, map_floats, take_input};
 use crate::call::Call;
@@ -20,27 +23,27 @@ pub(super) const OPERATORS: &[Operator] = &[
         .types(NUMBERS)
         .millifuel_per_write(1_200),
     operator("Erf", erf).since(13).millifuel_per_write(1_200),
-    by_library("Sin", |call| rounded(call, libm::sin)),
-    by_library("Cos", |call| rounded(call, libm::cos)),
-    by_library("Tan", |call| rounded(call, libm::tan)),
-    by_library("Asin", |call| rounded(call, libm::asin)),
-    by_library("Acos", |call| rounded(call, libm::acos)),
-    by_library("Atan", |call| rounded(call, libm::atan)),
-    by_library("Sinh", |call| rounded(call, libm::sinh)).since(9),
-    by_library("Cosh", |call| rounded(call, libm::cosh)).since(9),
-    by_library("Asinh", |call| rounded(call, libm::asinh)).since(9),
-    by_library("Acosh", |call| rounded(call, libm::acosh)).since(9),
-    by_library("Atanh", |call| rounded(call, libm::atanh)).since(9),
-    by_library("Expm1", |call| rounded(call, libm::expm1)).since(29),
-    by_library("Log1p", |call| rounded(call, libm::log1p)).since(29),
+    libm_operator("Sin", |call| map_in_f64(call, libm::sin)),
+    libm_operator("Cos", |call| map_in_f64(call, libm::cos)),
+    libm_operator("Tan", |call| map_in_f64(call, libm::tan)),
+    libm_operator("Asin", |call| map_in_f64(call, libm::asin)),
+    libm_operator("Acos", |call| map_in_f64(call, libm::acos)),
+    libm_operator("Atan", |call| map_in_f64(call, libm::atan)),
+    libm_operator("Sinh", |call| map_in_f64(call, libm::sinh)).since(9),
+    libm_operator("Cosh", |call| map_in_f64(call, libm::cosh)).since(9),
+    libm_operator("Asinh", |call| map_in_f64(call, libm::asinh)).since(9),
+    libm_operator("Acosh", |call| map_in_f64(call, libm::acosh)).since(9),
+    libm_operator("Atanh", |call| map_in_f64(call, libm::atanh)).since(9),
+    libm_operator("Expm1", |call| map_in_f64(call, libm::expm1)).since(29),
+    libm_operator("Log1p", |call| map_in_f64(call, libm::log1p)).since(29),
 ];
 
-const fn by_library(name: &'static str, run: OperatorFn) -> Operator {
+const fn libm_operator(name: &'static str, run: OperatorFn) -> Operator {
     operator(name, run).millifuel_per_write(20_000)
 }
 
-/// A function that is computed in 64 bits and rounded once.
-fn rounded(call: &mut Call<'_>, f: fn(f64) -> f64) -> Result<Vec<Tensor>> {
+/// Applies `f` to each element in f64, and rounds the result once to the input's type.
+fn map_in_f64(call: &mut Call<'_>, f: fn(f64) -> f64) -> Result<Vec<Tensor>> {
     call.run_widened_to(Dtype::F64, |call| {
         map_floats(call, |x| Number::from_f64(f(f64::from(x))), f)
     })
@@ -64,7 +67,7 @@ mod tests {
 
     /// Rounding to f32 first and then to f16 would change the last bit of each of these results.
     #[test]
-    fn halves_are_rounded_once() {
+    fn f16_results_are_rounded_once() {
         for (function, x, expected) in [
             ("Sin", 0x32b3, 0x32a7),
             ("Tan", 0x2894, 0x2895),
@@ -78,15 +81,15 @@ mod tests {
     }
 
     #[test]
-    fn small_numbers_are_kept() {
+    fn expm1_and_log1p_are_exact_near_zero_and_at_their_limits() {
         let numbers = [1e-8, -1e-40, f32::INFINITY];
-        for (function, least, limit) in [
+        for (function, lowest_input, limit) in [
             ("Expm1", f32::NEG_INFINITY, -1.0),
             ("Log1p", -1.0, f32::NEG_INFINITY),
         ] {
             let output = node(function).output(&[tensor(&[3], numbers)]);
             assert_eq!(output, tensor(&[3], numbers), "{function}");
-            let output = node(function).output(&[tensor(&[1], [least])]);
+            let output = node(function).output(&[tensor(&[1], [lowest_input])]);
             assert_eq!(output, tensor(&[1], [limit]), "{function}");
         }
     }

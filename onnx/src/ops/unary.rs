@@ -34,13 +34,14 @@ pub(super) const OPERATORS: &[Operator] = &[
 ];
 
 /// Applies a generic function to each integer of the first input.
-macro_rules! integers {
+macro_rules! map_integers {
     ($call:expr, $f:expr) => {{
         let (dims, data) = take_input($call)?;
         by_type!(data, [I8 I16 I32 I64 U8 U16 U32 U64], elements => map_elements(dims, elements, &$f))
     }};
 }
 
+/// `Abs`. Integers wrap, so the minimum of a signed type is returned unchanged.
 fn abs(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     fn abs<T: Number>(x: T) -> T {
         if x < T::default() {
@@ -52,29 +53,36 @@ fn abs(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     if FLOATS.contains(call.input(0)?.dtype()) {
         return map_floats(call, f32::abs, f64::abs);
     }
-    integers!(call, abs)
+    map_integers!(call, abs)
 }
 
 fn negative(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     if FLOATS.contains(call.input(0)?.dtype()) {
         return map_floats(call, |x| -x, |x| -x);
     }
-    integers!(call, |x| Number::minus(Default::default(), x))
+    map_integers!(call, |x| Number::minus(Default::default(), x))
 }
 
+/// `Sign`: 1 or -1. Zeros and NaNs are returned unchanged.
 fn sign(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     fn sign<T: Number>(x: T) -> T {
         let zero = T::default();
-        let below = if x < zero { T::from_i64(-1) } else { x };
-        if x > zero { T::from_i64(1) } else { below }
+        let non_positive = if x < zero { T::from_i64(-1) } else { x };
+        if x > zero {
+            T::from_i64(1)
+        } else {
+            non_positive
+        }
     }
     if FLOATS.contains(call.input(0)?.dtype()) {
         return map_floats(call, sign, sign);
     }
-    integers!(call, sign)
+    map_integers!(call, sign)
 }
 
+/// `Clip`. If `min` is greater than `max`, every number becomes `max`. NaNs are kept.
 fn clip(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
+    // f32 uses the vectorised loop; the other types use the generic one.
     if call.input(0)?.dtype() == Dtype::F32 {
         let limits = [limit(call, 1, "min", -1.0)?, limit(call, 2, "max", 1.0)?];
         return map_floats_with(call, limits, clipped, clipped);
@@ -91,7 +99,10 @@ fn clipped<T: Number>(x: T, [low, high]: [T; 2]) -> T {
     x.larger(low).smaller(high)
 }
 
-/// A limit of `Clip`: up to operator set 10 an attribute with a finite default, later an input.
+/// Reads a limit of `Clip`; `sign` is -1 for the lower limit and 1 for the upper one.
+///
+/// Up to operator set 10 the limit is the attribute `name`, by default `sign * f32::MAX`. Later it
+/// is input number `at`, by default unbounded.
 fn limit<T: Number>(call: &Call<'_>, at: usize, name: &str, sign: f64) -> Result<T> {
     if call.opset() < 11 {
         let limit = call
@@ -111,15 +122,15 @@ mod tests {
     use crate::testing::{node, tensor};
 
     #[test]
-    fn signs_of_the_least_integer_wrap_around() {
-        let least = [tensor(&[1], [i8::MIN])];
-        assert_eq!(node("Abs").output(&least), least[0]);
-        assert_eq!(node("Neg").output(&least), least[0]);
-        assert_eq!(node("Sign").output(&least), tensor(&[1], [-1_i8]));
+    fn negating_the_minimum_integer_wraps() {
+        let min = [tensor(&[1], [i8::MIN])];
+        assert_eq!(node("Abs").output(&min), min[0]);
+        assert_eq!(node("Neg").output(&min), min[0]);
+        assert_eq!(node("Sign").output(&min), tensor(&[1], [-1_i8]));
     }
 
     #[test]
-    fn limits_keep_a_nan_and_the_upper_one_wins() {
+    fn clip_keeps_nans_and_applies_the_upper_limit_last() {
         let input = tensor(&[3], [f32::NAN, 5.0, f32::NEG_INFINITY]);
         let (two, one) = (tensor(&[], [2.0_f32]), tensor(&[], [1.0_f32]));
         let clipped = node("Clip").output(&[input.clone(), two, one]);
@@ -130,9 +141,9 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_is_one_number() {
+    fn clip_limits_must_have_one_element() {
         let input = tensor(&[2], [0.0_f32; 2]);
-        let ended = node("Clip").run(vec![Some(input.clone()), Some(input)]);
-        assert_eq!(ended.unwrap_err().kind, ErrorKind::Trap);
+        let result = node("Clip").run(vec![Some(input.clone()), Some(input)]);
+        assert_eq!(result.unwrap_err().kind, ErrorKind::Trap);
     }
 }

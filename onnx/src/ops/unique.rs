@@ -1,4 +1,8 @@
-//! The distinct elements or slices of a tensor.
+//! `Unique`: the distinct slices of a tensor along an axis, or its distinct elements if no axis is
+//! given.
+//!
+//! The indices of the slices are sorted by content, so that equal slices form groups. The outputs
+//! are the distinct values and the three lists of [`Groups`].
 
 use std::cmp::Ordering;
 
@@ -17,17 +21,18 @@ pub(super) const OPERATORS: &[Operator] = &[operator("Unique", unique)
     .outputs(4)
     .attributes(&[attribute("axis", Kind::Int), attribute("sorted", Kind::Int)])];
 
-/// Price of comparing a byte of two slices, for each of the logarithmically many passes.
+/// Price of comparing one byte of two slices. Sorting n slices is charged as log2(n) + 1 passes
+/// over the input.
 const BYTE_MILLIFUEL: u64 = 1_500;
 
 fn unique(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let input = call.input(0)?;
-    let at = call
+    let axis = call
         .int("axis")
-        .map(|at| normalize_axis(at, input.rank()))
+        .map(|axis| normalize_axis(axis, input.rank()))
         .transpose()?;
-    let lines = match at {
-        Some(at) => Lines::along(input.dims(), at),
+    let lines = match axis {
+        Some(axis) => Lines::along(input.dims(), axis),
         None => Lines {
             outer: 1,
             length: input.len(),
@@ -35,17 +40,18 @@ fn unique(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         },
     };
     let groups = Groups::new(call, input, lines, call.flag("sorted", true))?;
-    let found = groups.first.len();
-    let first_slices = offset_tables::build_table(call, found, |group| groups.first[group])?;
-    let values = match at {
-        Some(at) => {
+    let group_count = groups.first.len();
+    let first_slices = offset_tables::build_table(call, group_count, |group| groups.first[group])?;
+    let values = match axis {
+        Some(axis) => {
             let mut dims = input.dims().to_vec();
-            dims[at] = found;
-            offset_tables::copy_slices(call, input, at, first_slices, &dims)?
+            dims[axis] = group_count;
+            offset_tables::copy_slices(call, input, axis, first_slices, &dims)?
         }
-        None => offset_tables::copy_blocks(call, input, &[found], &[first_slices], 1)?,
+        None => offset_tables::copy_blocks(call, input, &[group_count], &[first_slices], 1)?,
     };
     let mut outputs = vec![values];
+    // These are the outputs `indices`, `inverse_indices` and `counts`.
     for list in [groups.first, groups.group_of, groups.count] {
         call.reserve_output(&[list.len()], Dtype::I64)?;
         let list = list.into_iter().map(to_i64).collect::<Result<Vec<_>>>()?;
@@ -56,7 +62,7 @@ fn unique(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 
 /// Slices along an axis, sorted into groups of equal ones.
 struct Groups {
-    /// The first slice of each group.
+    /// The index of the first slice of each group.
     first: Vec<usize>,
     /// The group of each slice.
     group_of: Vec<usize>,
@@ -65,18 +71,20 @@ struct Groups {
 }
 
 impl Groups {
-    /// Groups are in ascending order or, unless `sorted`, in the order of their first slices.
+    /// Groups the slices. If `sorted`, the groups are in ascending order of their values; otherwise
+    /// they are in order of first occurrence.
     fn new(call: &Call<'_>, input: &Tensor, lines: Lines, sorted: bool) -> Result<Self> {
         let length = lines.length;
-        // Four lists with at most a word for each slice, and two words for each group.
+        // `slices` and the three result lists take at most 8 bytes per slice each, `groups` 16.
         call.reserve_scratch(length.saturating_mul(6), Dtype::I64)?;
         let passes = u64::from(length.max(1).ilog2() + 1);
         call.budget()
             .charge(input.bytes(), passes * BYTE_MILLIFUEL)?;
+        // One more byte per slice, because empty slices are sorted too.
         call.charge(length, passes * BYTE_MILLIFUEL)?;
         let mut slices: Vec<usize> = (0..length).collect();
         Ok(by_type!(input.data(), any, elements => {
-            let compare = |one: usize, other: usize| compare(elements, lines, one, other);
+            let compare = |one: usize, other: usize| compare_slices(elements, lines, one, other);
             slices.sort_unstable_by(|one, other| compare(*one, *other).then(one.cmp(other)));
             let same = |one: &usize, other: &usize| compare(*one, *other).is_eq();
             let mut groups: Vec<&[usize]> = Vec::with_capacity(length);
@@ -85,8 +93,8 @@ impl Groups {
                 groups.sort_unstable_by_key(|group| group[0]);
             }
             let mut group_of = vec![0; length];
-            for (at, group) in groups.iter().enumerate() {
-                group.iter().for_each(|slice| group_of[*slice] = at);
+            for (number, group) in groups.iter().enumerate() {
+                group.iter().for_each(|slice| group_of[*slice] = number);
             }
             let first = groups.iter().map(|group| group[0]).collect();
             let count = groups.iter().map(|group| group.len()).collect();
@@ -95,16 +103,21 @@ impl Groups {
     }
 }
 
-/// Compares two slices lexicographically.
-fn compare<T: PartialOrd>(elements: &[T], lines: Lines, one: usize, other: usize) -> Ordering {
-    // Empty slices are equal, whatever `outer` is.
-    let outer = if elements.is_empty() { 0 } else { lines.outer };
-    for outer in 0..outer {
+/// Compares the slices at the indices `one` and `other` lexicographically.
+fn compare_slices<T: PartialOrd>(
+    elements: &[T],
+    lines: Lines,
+    one: usize,
+    other: usize,
+) -> Ordering {
+    // Empty slices are equal. The loop is skipped, because `lines.outer` may still be huge.
+    let rows = if elements.is_empty() { 0 } else { lines.outer };
+    for outer in 0..rows {
         let row = |slice| &elements[(outer * lines.length + slice) * lines.inner..][..lines.inner];
         let mut pairs = row(one)
             .iter()
             .zip(row(other))
-            .map(|(one, other)| order(one, other));
+            .map(|(one, other)| total_order(one, other));
         if let Some(order) = pairs.find(|order| order.is_ne()) {
             return order;
         }
@@ -113,7 +126,7 @@ fn compare<T: PartialOrd>(elements: &[T], lines: Lines, one: usize, other: usize
 }
 
 /// A total order: a NaN is equal to another and greater than every number.
-fn order<T: PartialOrd>(one: &T, other: &T) -> Ordering {
+fn total_order<T: PartialOrd>(one: &T, other: &T) -> Ordering {
     let is_nan = |value: &T| value.partial_cmp(value).is_none();
     one.partial_cmp(other)
         .unwrap_or_else(|| is_nan(one).cmp(&is_nan(other)))
@@ -134,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_nan_comes_last_and_once() {
+    fn nans_form_one_group_that_sorts_last() {
         let outputs = run(1, &[f32::NAN, 1.0, f32::NAN, 0.0, -0.0]);
         let values = outputs[0].elements::<f32>().unwrap();
         assert!(values[..2] == [0.0, 1.0] && values[2].is_nan() && values.len() == 3);
@@ -144,18 +157,18 @@ mod tests {
     }
 
     #[test]
-    fn texts_can_keep_their_order() {
+    fn unsorted_output_is_in_order_of_first_occurrence() {
         let outputs = run(0, &["b".to_owned(), "a".to_owned(), "b".to_owned()]);
         assert_eq!(outputs[0], tensor(&[2], ["b".to_owned(), "a".to_owned()]));
         assert_eq!(outputs[2], tensor(&[3], [0_i64, 1, 0]));
     }
 
     #[test]
-    fn nothing_has_no_elements() {
+    fn empty_inputs_give_empty_outputs() {
         let outputs = run::<i8>(1, &[]);
         assert!(outputs.iter().all(Tensor::is_empty));
-        let rows_of_nothing = tensor::<i8>(&[1 << 33, 3, 0], []);
-        let outputs = node("Unique").int("axis", 1).output(&[rows_of_nothing]);
+        let empty_rows = tensor::<i8>(&[1 << 33, 3, 0], []);
+        let outputs = node("Unique").int("axis", 1).output(&[empty_rows]);
         assert_eq!(outputs.dims(), [1 << 33, 1, 0]);
     }
 }

@@ -1,4 +1,5 @@
-//! `MaxUnpool`: writes the elements of a max pool back to their original positions.
+//! `MaxUnpool`, the partial inverse of `MaxPool`: it takes the maxima and the indices that
+//! `MaxPool` returns, and writes each maximum back to its original position.
 
 use super::window::{Window, kernel_shape, lengths};
 use crate::Tensor;
@@ -22,26 +23,28 @@ fn unpool(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     by_type!(call.input(0)?.data(), [F32 F64 F16 BF16], elements => unpool_of(call, elements))
 }
 
-/// Indices refer to the flattened output. If several elements have the same index, the last one is kept.
+/// Writes each element to its index (input 1) in the flattened output, which is zero elsewhere. If
+/// several elements have the same index, the last one is kept.
 fn unpool_of<T: Element + Copy>(call: &Call<'_>, elements: &[T]) -> Result<Vec<Tensor>> {
     let indices = call.elements::<i64>(1)?;
     if call.input(1)?.dims() != call.input(0)?.dims() {
-        return Err(trap("indices and elements have different shapes"));
+        return Err(trap("the indices and the input differ in shape"));
     }
     let dims = output_dims(call)?;
     let mut out = vec![T::default(); call.reserve_output(&dims, T::DTYPE)?];
     for (element, index) in elements.iter().zip(indices) {
-        let to = out.get_mut(to_usize(*index)?);
-        *to.ok_or_else(|| {
+        let target = out.get_mut(to_usize(*index)?);
+        *target.ok_or_else(|| {
             trap(format!(
-                "index {index} is out of range for an output of {dims:?}"
+                "index {index} is out of range for output shape {dims:?}"
             ))
         })? = *element;
     }
     Ok(vec![Tensor::new(dims, out)?])
 }
 
-/// The dimensions in the third input, or the smallest ones that the pool's input can have had.
+/// The output dimensions: the optional input `output_shape`, or else the smallest dimensions that
+/// `MaxPool` with the same attributes reduces to those of the input.
 fn output_dims(call: &Call<'_>) -> Result<Vec<usize>> {
     let input = call.input(0)?.dims();
     if call.optional(2).is_some() {
@@ -53,22 +56,23 @@ fn output_dims(call: &Call<'_>) -> Result<Vec<usize>> {
         return match dims.len() == input.len() {
             true => Ok(dims),
             false => Err(trap(format!(
-                "an output_shape of {} axes does not fit an input of {input:?}",
+                "output_shape has {} values, but the input has shape {input:?}",
                 dims.len()
             ))),
         };
     }
-    let (planes, spatial) = input.split_at(input.len().min(2));
+    let (batch_and_channels, spatial) = input.split_at(input.len().min(2));
     let window = Window::unpadded(call, spatial, &kernel_shape(call)?)?;
     let pads = lengths(call, "pads", 2 * spatial.len(), 0)?;
+    // `pads` lists the padding before each axis, then the padding after each axis.
     let padding = pads
         .iter()
         .zip(&pads[spatial.len()..])
         .map(|(before, after)| before + after);
-    let lengths = window.axes.iter().zip(padding).map(|(axis, padding)| {
+    let unpooled = window.axes.iter().zip(padding).map(|(axis, padding)| {
         let length =
             (axis.input.saturating_sub(1) * axis.stride + axis.kernel).checked_sub(padding);
         length.ok_or_else(|| trap("pads are larger than the output"))
     });
-    Ok([planes, &lengths.collect::<Result<Vec<_>>>()?].concat())
+    Ok([batch_and_channels, &unpooled.collect::<Result<Vec<_>>>()?].concat())
 }

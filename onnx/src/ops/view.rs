@@ -1,4 +1,5 @@
-//! Copies strided views of tensors, for slices, transposes and repeats.
+//! Copies strided views of tensors. A view is an offset, dimensions and a stride for each axis.
+//! Operators that slice, transpose or repeat a tensor describe their output as such a view.
 
 use crate::Tensor;
 use crate::call::Call;
@@ -9,12 +10,12 @@ use crate::tensor::by_type;
 
 /// Fixed price of a run: one pass along the innermost axis, after contiguous axes are merged.
 const RUN_MILLIFUEL: u64 = 4_000;
-/// Additional price of an element if reads are not contiguous.
-const CROSSED_MILLIFUEL: u64 = 1_000;
+/// Additional price of an element if consecutive reads are not adjacent.
+const STRIDED_MILLIFUEL: u64 = 1_000;
 /// Rows and columns of a block for transposing: a cache line of 32-bit elements.
 const BLOCK: usize = 16;
 
-/// Copies the elements at `from + steps · index` for every index within `dims`, in row-major order.
+/// Copies the elements at `offset + steps · index` for each index in `dims`, in row-major order.
 ///
 /// `steps` are strides in elements, negative ones in two's complement. The caller must have checked that every index
 /// lies in the tensor.
@@ -22,69 +23,74 @@ pub(super) fn copy_strided(
     call: &Call<'_>,
     tensor: &Tensor,
     dims: &[usize],
-    from: usize,
+    offset: usize,
     steps: &[usize],
 ) -> Result<Tensor> {
     if dims.contains(&0) {
         return empty(call, tensor, dims);
     }
     let elements = call.reserve_copies(dims, tensor)?;
-    let (lengths, joined) = joined(dims, [steps]);
+    let (lengths, steps) = joined(dims, [steps]);
+    let steps: Vec<usize> = steps.into_iter().flatten().collect();
     let inner = lengths.len() - 1;
     call.charge(elements / lengths[inner], RUN_MILLIFUEL)?;
-    // In a transpose, reads are contiguous along another axis than writes.
-    let crossed = joined[inner][0] > 1 && joined[inner][0] < tensor.len();
-    let near = joined.iter().position(|step| *step == [1]);
-    // Reads are not contiguous either for a step below -1.
-    if joined[inner][0].min(joined[inner][0].wrapping_neg()) > 1 {
-        call.charge(elements, CROSSED_MILLIFUEL)?;
+    // The copy is a transpose if the innermost stride is above 1 and another axis has stride 1.
+    // The upper bound excludes negative strides, which are huge as `usize`.
+    let skips_forward = steps[inner] > 1 && steps[inner] < tensor.len();
+    let unit_axis = steps.iter().position(|step| *step == 1);
+    let abs_inner_step = steps[inner].min(steps[inner].wrapping_neg());
+    if abs_inner_step > 1 {
+        call.charge(elements, STRIDED_MILLIFUEL)?;
     }
-    let steps: Vec<usize> = joined.into_iter().flatten().collect();
-    by_type!(tensor.data(), any, all => {
-        let copied = match near {
-            Some(near) if crossed => transposed(all, &lengths, from, &steps, near),
-            _ => gather(all, &lengths, from, &steps),
+    by_type!(tensor.data(), any, source => {
+        let copied = match unit_axis {
+            Some(axis) if skips_forward => {
+                gather_transposed(source, &lengths, offset, &steps, axis)
+            }
+            _ => gather(source, &lengths, offset, &steps),
         };
         Tensor::new(dims, copied)
     })
 }
 
-/// An empty tensor of the same type as another one.
+/// A tensor with the type of `tensor` and the dimensions `dims`, of which at least one is 0.
 pub(super) fn empty(call: &Call<'_>, tensor: &Tensor, dims: &[usize]) -> Result<Tensor> {
     call.reserve_output(dims, tensor.dtype())?;
-    by_type!(tensor.data(), any, all => Tensor::new(dims, all[..0].to_vec()))
+    by_type!(tensor.data(), any, source => Tensor::new(dims, source[..0].to_vec()))
 }
 
-/// As [`gather`], but by a blocked transpose: the axis `near` has stride 1, and the last axis a larger one.
-fn transposed<T: Clone + Default>(
+/// Like [`gather`], for a view in which `unit_axis` has stride 1 and the last axis a larger stride.
+/// The matrices that these two axes span are transposed block by block.
+fn gather_transposed<T: Clone + Default>(
     elements: &[T],
     lengths: &[usize],
-    from: usize,
+    offset: usize,
     steps: &[usize],
-    near: usize,
+    unit_axis: usize,
 ) -> Vec<T> {
     let mut out = vec![T::default(); lengths.iter().product()];
     let out_strides = strides(lengths);
     let last = lengths.len() - 1;
-    let (rows, columns) = (lengths[near], lengths[last]);
-    let mut others = lengths.to_vec();
-    (others[near], others[last]) = (1, 1);
-    walk(&others, [&out_strides, steps], |run: Run<2>| {
+    let (rows, columns) = (lengths[unit_axis], lengths[last]);
+    let mut outer_lengths = lengths.to_vec();
+    (outer_lengths[unit_axis], outer_lengths[last]) = (1, 1);
+    walk(&outer_lengths, [&out_strides, steps], |run: Run<2>| {
         for at in 0..run.len {
-            let to = run.at[0] + at * run.step[0];
-            let first = from.wrapping_add(run.at[1].wrapping_add(at.wrapping_mul(run.step[1])));
-            let (from, to) = (&elements[first..], &mut out[to..]);
+            // Index 0 of a run refers to the output, and index 1 to the input.
+            let out_start = run.at[0] + at * run.step[0];
+            let start = offset.wrapping_add(run.at[1].wrapping_add(at.wrapping_mul(run.step[1])));
+            let (from, to) = (&elements[start..], &mut out[out_start..]);
             vectorised(
                 #[inline(always)]
-                || transpose(from, steps[last], to, out_strides[near], rows, columns),
+                || transpose(from, steps[last], to, out_strides[unit_axis], rows, columns),
             );
         }
     });
     out
 }
 
-/// Writes `to[row · to_step + column] = from[column · from_step + row]` block by block, so that what is
-/// read and what is written stays in the cache.
+/// Writes `to[row · to_step + column] = from[column · from_step + row]` block by block, so that
+/// the source and the target of each block stay in the cache.
 #[inline(always)]
 fn transpose<T: Clone>(
     from: &[T],
@@ -103,16 +109,16 @@ fn transpose<T: Clone>(
             );
             // With constant sizes the compiler unrolls the loops.
             if (height, width) == (BLOCK, BLOCK) {
-                block(from, from_step, to, to_step, BLOCK, BLOCK);
+                transpose_block(from, from_step, to, to_step, BLOCK, BLOCK);
             } else {
-                block(from, from_step, to, to_step, height, width);
+                transpose_block(from, from_step, to, to_step, height, width);
             }
         }
     }
 }
 
 #[inline(always)]
-fn block<T: Clone>(
+fn transpose_block<T: Clone>(
     from: &[T],
     from_step: usize,
     to: &mut [T],
@@ -120,6 +126,8 @@ fn block<T: Clone>(
     height: usize,
     width: usize,
 ) {
+    // `lines[column]` holds the source elements of one output column. The array has a fixed size,
+    // so a narrow block repeats its last line; the repeats are not read.
     let lines: [&[T]; BLOCK] =
         std::array::from_fn(|line| &from[line.min(width - 1) * from_step..][..height]);
     for row in 0..height {

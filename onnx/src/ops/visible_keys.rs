@@ -1,4 +1,5 @@
-//! Which keys the queries of an `Attention` can see.
+//! Computes the range of keys that each query of an `Attention` node attends to. Causal masking,
+//! sliding windows and padding limit the range; `attention` applies `attn_mask` separately.
 
 use std::ops::Range;
 
@@ -8,27 +9,33 @@ use crate::error::{Result, bad_model, trap};
 
 /// The keys that each query attends to. Each query has a position on the key axis and sees a window around it.
 pub(super) struct VisibleKeys<'a> {
-    /// `nonpad_kv_seqlen`: the number of non-padding keys in each batch. The last query is aligned with the last one.
+    /// `nonpad_kv_seqlen`: the number of non-padding keys of each batch entry. The last query has
+    /// the position of the last such key.
     lengths: Option<&'a [i64]>,
+    /// The number of queries of each batch entry.
     queries: i64,
     /// The length of `past_key`, which is the position of the first query if `lengths` is `None`.
     past: i64,
+    /// The number of leading keys that can be visible.
     keys: i64,
     /// How many keys a query sees to the left and to the right of its position; `None` is unlimited.
     window: [Option<i64>; 2],
 }
 
 impl<'a> VisibleKeys<'a> {
-    /// `queries` is the shape `[batch, heads, length, head size]`. Only the first `keys` keys can be visible.
-    pub(super) fn new(call: &'a Call<'_>, queries: [usize; 4], keys: usize) -> Result<Self> {
-        let [batch, _, queries, _] = queries;
+    /// `query_dims` is `[batch, heads, length, head size]`. Only the first `keys` keys can be
+    /// visible; this excludes the keys past the end of a short `attn_mask`.
+    pub(super) fn new(call: &'a Call<'_>, query_dims: [usize; 4], keys: usize) -> Result<Self> {
+        let [batch, _, queries, _] = query_dims;
+        // Input 6 is `nonpad_kv_seqlen`. Input 4 is `past_key`, whose axis 2 is its length; the
+        // caller has checked its shape in `append_to_cache`.
         let lengths = call.optional(6).map(Tensor::elements::<i64>).transpose()?;
         let past = call.optional(4).map(|past| past.dims()[2]);
         if lengths.is_some() && past.is_some() {
-            return Err(bad_model("nonpad_kv_seqlen excludes a past_key"));
+            return Err(bad_model("nonpad_kv_seqlen cannot be used with past_key"));
         }
         if lengths.is_some_and(|lengths| lengths.len() != batch) {
-            return Err(trap("nonpad_kv_seqlen does not fit the batch"));
+            return Err(trap("nonpad_kv_seqlen must have batch_size elements"));
         }
         let size = |name: &str| call.int(name).filter(|size| *size >= 0);
         let right = match call.flag("is_causal", false) {
@@ -44,16 +51,16 @@ impl<'a> VisibleKeys<'a> {
         })
     }
 
-    /// The keys that a query of a batch can see.
+    /// The keys that query number `query` of batch entry `batch` attends to.
     pub(super) fn of(&self, batch: usize, query: usize) -> Range<usize> {
-        let (first, keys) = match self.lengths.map(|lengths| lengths[batch]) {
+        let (first_position, keys) = match self.lengths.map(|lengths| lengths[batch]) {
             Some(length) => (length.saturating_sub(self.queries), length.min(self.keys)),
             None => (self.past, self.keys),
         };
-        let place = first.saturating_add_unsigned(query as u64);
-        let next = place.saturating_add(1);
+        let position = first_position.saturating_add_unsigned(query as u64);
+        let next = position.saturating_add(1);
         let [left, right] = self.window;
-        let start = left.map_or(0, |left| place.saturating_sub(left));
+        let start = left.map_or(0, |left| position.saturating_sub(left));
         let end = right.map_or(keys, |right| next.saturating_add(right).min(keys));
         // Bounds are negative if the window starts before key 0, or if there are more queries than keys.
         let [start, end] = [start, end].map(|at| usize::try_from(at).unwrap_or(0));
@@ -66,7 +73,8 @@ mod tests {
     use crate::testing::{Case, node, tensor};
     use crate::{ErrorKind, Tensor};
 
-    /// Runs two batches of two queries that weigh all keys alike. Returns the rounded means of the values they see.
+    /// Runs `Attention` on two batch entries of two queries each, with equal scores for all keys.
+    /// Each output is then the mean of the query's visible values, and is returned rounded.
     fn means(case: Case, mask: Option<Tensor>, lengths: Option<Tensor>) -> Vec<f32> {
         let query = Some(tensor(&[2, 1, 2, 1], [0.0_f32; 4]));
         let key = Some(tensor(&[2, 1, 4, 1], [0.0_f32; 8]));
@@ -78,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn queries_see_the_keys_around_their_place() {
+    fn queries_see_the_keys_around_their_position() {
         let (attention, lengths) = (|| node("Attention"), || Some(tensor(&[2], [3_i64, 1])));
         let causal = || attention().int("is_causal", 1);
         let left = |case: Case, size| case.int("left_window_size", size);
@@ -100,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_behind_the_end_of_a_mask_are_left_out() {
+    fn keys_past_the_end_of_the_mask_are_ignored() {
         let run = |mask| means(node("Attention"), Some(mask), None);
         assert_eq!(run(tensor(&[2], [true, true])), [18.0; 4]);
         assert_eq!(run(tensor(&[2, 1], [0.0_f32; 2])), [12.0; 4]);
@@ -108,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn lengths_must_fit_and_need_no_past() {
+    fn lengths_must_match_the_batch_and_exclude_past_key() {
         let heads = |length: usize| Some(tensor(&[1, 1, length, 1], vec![0.0_f32; length]));
         let run = |past: Option<Tensor>, lengths: &[i64]| {
             let lengths = Some(tensor(&[lengths.len()], lengths));

@@ -25,7 +25,9 @@ pub(super) struct Axis {
     pub(super) kernel: usize,
     pub(super) stride: usize,
     pub(super) dilation: usize,
+    /// The length of the padding before the input.
     pub(super) before: usize,
+    /// The length of the padding after the input.
     pub(super) after: usize,
 }
 
@@ -61,8 +63,8 @@ impl Axis {
         )
     }
 
-    /// The taps of this window that read the input or its padding: all but those beyond the end, which exist if
-    /// the number of windows was rounded up.
+    /// The taps of this window that read the input or its padding. With `ceil_mode`, the last
+    /// window may have further taps past the end of the padding.
     pub(super) fn padded_taps(&self, window: usize) -> Range<usize> {
         let padded = self.before + self.input + self.after;
         within(0, padded, window * self.stride, self.dilation, self.kernel)
@@ -79,7 +81,8 @@ impl Axis {
         (self.kernel - 1) * self.dilation + 1
     }
 
-    /// Sets `SAME` padding: one window for every `stride` elements of the input.
+    /// Sets `SAME` padding: one window for every `stride` elements of the input. If the total
+    /// padding is odd, `more_before` puts the extra element before the input instead of after it.
     fn pad_same(&mut self, more_before: bool) {
         self.output = self.input.div_ceil(self.stride);
         let reach = self.output.saturating_sub(1) * self.stride + self.extent();
@@ -91,23 +94,25 @@ impl Axis {
         }
     }
 
-    /// Counts the windows that fit. With `round_up` the last one may extend beyond the end, but none may begin in
-    /// the padding after the input.
-    fn count(&mut self, round_up: bool) -> Result<()> {
+    /// Sets `output` to the number of windows that fit. With `round_up` (`ceil_mode`), the last
+    /// window may extend past the padding, but is dropped if it begins after the input.
+    fn count_windows(&mut self, round_up: bool) -> Result<()> {
         let padded = self.before + self.input + self.after;
         let extent = self.extent();
         let steps = match padded.checked_sub(extent) {
-            Some(room) if round_up => room.div_ceil(self.stride),
-            Some(room) => room / self.stride,
+            Some(slack) if round_up => slack.div_ceil(self.stride),
+            Some(slack) => slack / self.stride,
+            // The window is longer than the padded input, but the negative number of steps rounds
+            // up to 0.
             None if round_up && extent - padded < self.stride => 0,
             None => {
                 return Err(trap(format!(
-                    "a window of {extent} does not fit into a padded length of {padded}"
+                    "the dilated kernel size {extent} exceeds the padded input size {padded}"
                 )));
             }
         };
-        let begins_behind = steps * self.stride >= self.before + self.input;
-        self.output = steps + usize::from(!(round_up && begins_behind));
+        let begins_after_input = steps * self.stride >= self.before + self.input;
+        self.output = steps + usize::from(!(round_up && begins_after_input));
         Ok(())
     }
 }
@@ -144,7 +149,7 @@ pub(super) struct Window {
 
 impl Window {
     /// Reads `strides`, `dilations`, `pads`, `auto_pad` and `ceil_mode`. `input` and `kernel` are the spatial
-    /// dimensions, and must have the same rank.
+    /// dimensions, and must have the same rank. `pads` is ignored unless `auto_pad` is `NOTSET`.
     pub(super) fn new(call: &Call<'_>, input: &[usize], kernel: &[usize]) -> Result<Self> {
         let mut window = Self::unpadded(call, input, kernel)?;
         let round_up = call.flag("ceil_mode", false);
@@ -158,7 +163,7 @@ impl Window {
         }
         for axis in &mut window.axes {
             match auto_pad {
-                "NOTSET" | "VALID" => axis.count(round_up)?,
+                "NOTSET" | "VALID" => axis.count_windows(round_up)?,
                 "SAME_UPPER" => axis.pad_same(false),
                 "SAME_LOWER" => axis.pad_same(true),
                 other => return Err(unsupported(format!("auto_pad {other:?}"))),
@@ -172,18 +177,18 @@ impl Window {
         let rank = input.len();
         if rank == 0 || kernel.len() != rank {
             let why =
-                format!("a kernel of {kernel:?} does not fit the spatial dimensions {input:?}");
+                format!("kernel shape {kernel:?} does not match the spatial dimensions {input:?}");
             return Err(trap(why));
         }
         let strides = lengths(call, "strides", rank, 1)?;
         let dilations = lengths(call, "dilations", rank, 1)?;
-        let within = |length: &usize, most| (1..=most).contains(length);
-        let mut positive = kernel.iter().chain(&strides).chain(&dilations);
-        if !positive.all(|length| within(length, LENGTH_MAX)) {
+        let mut values = kernel.iter().chain(&strides).chain(&dilations);
+        if !values.all(|length| (1..=LENGTH_MAX).contains(length)) {
             return Err(trap(
-                "a kernel, stride or dilation of zero or beyond any tensor",
+                "a kernel size, stride or dilation is zero or too large",
             ));
         }
+        // An empty tensor can have longer axes, on which indices could overflow.
         if input.iter().any(|length| *length > ELEMENTS_MAX) {
             return Err(too_long());
         }
@@ -200,16 +205,18 @@ impl Window {
         Ok(Self { axes })
     }
 
-    /// All combinations of window rows and tap rows that read the input, sorted by the window's index on the first
-    /// axis.
+    /// Every [`Row`] that reads the input rather than padding, sorted by the window's index on the
+    /// first axis. The list is built axis by axis: each entry is extended by every pair of a window
+    /// and a tap on the next axis.
     pub(super) fn rows(&self, call: &Call<'_>) -> Result<Vec<Row>> {
         let mut rows = vec![Row::default()];
         for axis in &self.axes[..self.axes.len() - 1] {
             call.charge(rows.len().max(1).saturating_mul(axis.output), ROW_MILLIFUEL)?;
             let count = rows.len().saturating_mul(axis.reads());
             call.charge(count, ROW_MILLIFUEL)?;
+            // A `Row` consists of three 64-bit fields.
             call.reserve_scratch(count.saturating_mul(3), Dtype::I64)?;
-            let longer = rows.iter().flat_map(|row| {
+            let extended = rows.iter().flat_map(|row| {
                 let windows = (0..axis.output)
                     .flat_map(|window| axis.taps(window).map(move |tap| (window, tap)));
                 windows.map(|(window, tap)| Row {
@@ -222,13 +229,14 @@ impl Window {
                 })
             });
             let mut all = Vec::with_capacity(count);
-            all.extend(longer);
+            all.extend(extended);
             rows = all;
         }
         Ok(rows)
     }
 
-    /// The number of elements of a channel. The axes of an empty tensor may multiply to anything, hence the saturation.
+    /// The number of elements of an input channel. The product saturates, because the other axes of
+    /// an empty tensor can be arbitrarily long.
     pub(super) fn input_elements(&self) -> usize {
         let lengths = self.axes.iter().map(|axis| axis.input);
         lengths.fold(1, usize::saturating_mul)
@@ -251,13 +259,14 @@ pub(super) fn kernel_of<'w>(call: &Call<'_>, weights: &'w [usize]) -> Result<&'w
     let kernel = weights.get(2..).unwrap_or_default();
     if call.int_list("kernel_shape").is_some() && kernel_shape(call)? != kernel {
         return Err(trap(format!(
-            "kernel_shape does not fit weights of {weights:?}"
+            "kernel_shape does not match weight shape {weights:?}"
         )));
     }
     Ok(kernel)
 }
 
-/// An attribute that lists one length for each axis.
+/// Reads the attribute `name`, which must list `count` lengths. If it is absent or empty, every
+/// length is `default`.
 pub(super) fn lengths(
     call: &Call<'_>,
     name: &str,
@@ -284,7 +293,7 @@ pub(super) fn lengths(
 fn too_long() -> ModelError {
     ModelError::new(
         ErrorKind::LimitExceeded,
-        "an axis or a window beyond any tensor",
+        "an axis, kernel, stride, dilation or pad is too large",
     )
 }
 
@@ -305,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_agree_with_places() {
+    fn ranges_agree_with_input_indices() {
         for (before, after) in [(0, 0), (1, 2), (3, 0), (5, 5)] {
             for (kernel, stride, dilation) in [(1, 1, 1), (3, 2, 1), (2, 3, 2), (4, 1, 3)] {
                 let mut axis = Axis {
@@ -313,7 +322,7 @@ mod tests {
                     after,
                     ..axis(7, kernel, stride, dilation)
                 };
-                if axis.count(true).is_err() {
+                if axis.count_windows(true).is_err() {
                     continue;
                 }
                 for window in 0..axis.output {
@@ -328,32 +337,32 @@ mod tests {
     }
 
     #[test]
-    fn windows_that_begin_in_the_padding_behind_do_not_count() {
+    fn rounding_up_drops_a_window_that_begins_after_the_input() {
         let mut rounded = Axis {
             after: 1,
             ..axis(4, 1, 4, 1)
         };
-        rounded.count(true).unwrap();
+        rounded.count_windows(true).unwrap();
         assert_eq!(rounded.output, 1);
         let mut rounded = axis(7, 2, 2, 1);
-        rounded.count(true).unwrap();
+        rounded.count_windows(true).unwrap();
         assert_eq!((rounded.output, rounded.padded_taps(3)), (4, 0..1));
-        rounded.count(false).unwrap();
+        rounded.count_windows(false).unwrap();
         assert_eq!(rounded.output, 3);
     }
 
     #[test]
     fn one_window_may_be_longer_than_the_input_if_rounded_up() {
         let mut short = axis(2, 3, 2, 1);
-        assert!(short.count(false).is_err());
-        short.count(true).unwrap();
+        assert!(short.count_windows(false).is_err());
+        short.count_windows(true).unwrap();
         assert_eq!((short.output, short.taps(0)), (1, 0..2));
         let mut shorter = axis(2, 4, 2, 1);
-        assert!(shorter.count(true).is_err());
+        assert!(shorter.count_windows(true).is_err());
     }
 
     #[test]
-    fn odd_padding_lies_behind_or_before() {
+    fn same_padding_puts_the_odd_element_after_or_before() {
         let mut same = axis(6, 4, 1, 1);
         same.pad_same(false);
         assert_eq!((same.output, same.before, same.after), (6, 1, 2));

@@ -1,6 +1,10 @@
 //! Lays out the inputs of convolutions so that adjacent windows read adjacent elements. A line is a row along the last
 //! spatial axis, and a tap is one kernel position in one channel. For tap `t`, window `x` of line `l` reads the element
 //! at `taps[t] + lines[l] + x`.
+//!
+//! If the last axis has a stride `s` above 1, each line is copied and split into phases: phase `p`
+//! holds the elements `p`, `p + s`, `p + 2s`, … of the padded line. One tap of adjacent windows
+//! then reads adjacent elements of one phase.
 
 use crate::call::Call;
 use crate::error::{Result, trap};
@@ -9,38 +13,45 @@ use crate::shape::{strides, volume};
 
 use super::window::{Axis, Window};
 
-/// Prices of computing an offset that windows read, of copying a line, and of each of its elements.
+/// Price of computing the offset of a tap or a line.
 const OFFSET_MILLIFUEL: u64 = 2_000;
+/// Fixed price of copying one phase of a line.
 const LINE_MILLIFUEL: u64 = 5_000;
+/// Price of each element of the copy.
 const COPY_MILLIFUEL: u64 = 100;
 
-/// The memory layout that windows read: the channels of the input itself, or a copy of them with padding in
-/// which elements at the distance of the stride are adjacent.
+/// The memory layout that windows read: either the input itself, or a copy of it that is padded and
+/// split into phases.
 pub(super) struct WindowLayout {
+    /// The offset of each tap within a window.
     taps: Vec<usize>,
+    /// The offset of the first window of each line.
     lines: Vec<usize>,
+    /// The number of windows in a line.
     width: usize,
     channels: usize,
-    copy: Option<Padded>,
+    /// `None` if the input is read in place.
+    copy: Option<PaddedCopy>,
 }
 
 impl WindowLayout {
-    /// Needs at least one window. `copied` forces a copy even if the input could be read in place. Counts the
-    /// memory of the offsets, but not that of the copy.
+    /// Computes the layout for `channels` channels; `window` must have at least one output element.
+    /// `force_copy` is for the sliding kernel, which reads up to [`SLACK`] elements past the last
+    /// window: only a copy has that room. Reserves memory for the offsets; the caller reserves it
+    /// for the copy.
     pub(super) fn new(
         call: &Call<'_>,
         window: &Window,
         channels: usize,
-        copied: bool,
+        force_copy: bool,
     ) -> Result<Self> {
         let split = window.axes.split_last();
         let (last, outer) = split.ok_or_else(|| trap("the input has no spatial axes"))?;
-        let inside = |axis: &Axis| axis.before == 0 && reach(axis) <= axis.input;
-        let copied = copied || last.stride > 1 || !window.axes.iter().all(inside);
+        let reads_no_padding = |axis: &Axis| axis.before == 0 && reach(axis) <= axis.input;
+        let copied = force_copy || last.stride > 1 || !window.axes.iter().all(reads_no_padding);
         let extent = (last.kernel - 1) * last.dilation + 1;
         let length = |axis: &Axis| if copied { reach(axis) } else { axis.input };
-        // In a copy, elements of the last axis with the same index modulo the stride are adjacent. They
-        // form a phase, which neighbouring windows read with the same tap.
+        // A window that is shorter than the stride reads only the first `extent` phases.
         let (phases, phase_length) = match copied {
             true => (
                 last.stride.min(extent),
@@ -53,22 +64,23 @@ impl WindowLayout {
             .map(length)
             .chain([phases, phase_length])
             .collect();
-        let channel = volume(&lengths)?;
-        volume(&[channels, channel])?;
+        let channel_len = volume(&lengths)?;
+        // Fails if all channels together exceed the maximum size of a tensor.
+        volume(&[channels, channel_len])?;
         let steps = strides(&lengths);
         reserve_offsets(call, window, channels, copied)?;
 
-        let mut taps: Vec<usize> = (0..channels).map(|at| at * channel).collect();
+        let mut taps: Vec<usize> = (0..channels).map(|at| at * channel_len).collect();
         let mut lines = vec![0];
         for (axis, step) in outer.iter().zip(&steps) {
-            taps = spread(&taps, axis.kernel, |tap, at| {
+            taps = expand_offsets(&taps, axis.kernel, |tap, at| {
                 tap + at * axis.dilation * step
             });
-            lines = spread(&lines, axis.output, |line, at| {
+            lines = expand_offsets(&lines, axis.output, |line, at| {
                 line + at * axis.stride * step
             });
         }
-        taps = spread(&taps, last.kernel, |tap, at| {
+        taps = expand_offsets(&taps, last.kernel, |tap, at| {
             let distance = at * last.dilation;
             tap + distance % last.stride * phase_length + distance / last.stride
         });
@@ -82,7 +94,7 @@ impl WindowLayout {
             width *= lines.len();
             lines.truncate(1);
         }
-        let copy = copied.then(|| Padded::new(window, &steps, channel, phases));
+        let copy = copied.then(|| PaddedCopy::new(window, &steps, channel_len, phases));
         Ok(Self {
             taps,
             lines,
@@ -92,7 +104,7 @@ impl WindowLayout {
         })
     }
 
-    /// Charges for preparing the layout, and for copying `count` sets of channels.
+    /// Charges for preparing the layout, and for copying all its channels `count` times.
     pub(super) fn charge(&self, call: &Call<'_>, count: usize) -> Result<()> {
         let offsets = self.taps.len().saturating_add(self.lines.len());
         call.charge(offsets, OFFSET_MILLIFUEL)?;
@@ -105,7 +117,7 @@ impl WindowLayout {
         Ok(())
     }
 
-    /// The number of lines of windows, and of windows in each.
+    /// Returns `[number of lines, windows per line]`.
     pub(super) fn lines(&self) -> [usize; 2] {
         [self.lines.len(), self.width]
     }
@@ -115,14 +127,15 @@ impl WindowLayout {
         self.lines.len() * self.width
     }
 
-    /// The number of elements that the copy takes.
+    /// The number of elements of the copy, or 0 if the input is read in place.
     pub(super) fn copy_elements(&self) -> usize {
         let copy = self.copy.as_ref();
-        copy.map_or(0, |copy| self.channels * copy.channel + SLACK)
+        copy.map_or(0, |copy| self.channels * copy.channel_len + SLACK)
     }
 
-    /// The windows over some channels of an input. `copy` has [`WindowLayout::copy_elements`] elements, which are
-    /// zeros before the first use.
+    /// Returns the windows over `input`, after copying it to `copy` if the layout needs a copy.
+    /// `copy` must have [`WindowLayout::copy_elements`] elements and be initialised with the
+    /// padding value, because the padding is never written.
     pub(super) fn windows<'a, T: Copy>(
         &'a self,
         input: &'a [T],
@@ -144,7 +157,8 @@ impl WindowLayout {
     }
 }
 
-/// Counts the offsets of a layout. Each list is built from a shorter one, so its memory counts twice.
+/// Reserves memory for the offset lists of a layout. Each list is built from a shorter one, so
+/// twice its size is reserved.
 fn reserve_offsets(call: &Call<'_>, window: &Window, channels: usize, copied: bool) -> Result<()> {
     let product = |axes: &[Axis], length: fn(&Axis) -> usize| {
         axes.iter().map(length).fold(2, usize::saturating_mul)
@@ -160,31 +174,31 @@ fn reserve_offsets(call: &Call<'_>, window: &Window, channels: usize, copied: bo
 }
 
 /// How channels are copied to the padded layout.
-struct Padded {
+struct PaddedCopy {
     /// Number of elements of a channel in the copy.
-    channel: usize,
+    channel_len: usize,
     /// Number of elements of a channel in the input.
-    input: usize,
+    input_len: usize,
     /// Start of each line in the input and in the copy.
     lines: Vec<(usize, usize)>,
     /// The last spatial axis, along which the lines run.
     axis: Axis,
-    /// Number of offsets within a stride that are read; the elements of each are adjacent in the copy.
+    /// The number of phases of each line that windows read.
     phases: usize,
     phase_length: usize,
 }
 
-impl Padded {
+impl PaddedCopy {
     /// `steps` are the strides of the copy.
-    fn new(window: &Window, steps: &[usize], channel: usize, phases: usize) -> Self {
+    fn new(window: &Window, steps: &[usize], channel_len: usize, phases: usize) -> Self {
         let outer = window.axes.len() - 1;
         let lines = copied_lines(window, steps);
         let axis = window.axes[outer];
-        let input = window.input_elements();
+        let input_len = window.input_elements();
         let phase_length = steps[outer];
         Self {
-            channel,
-            input,
+            channel_len,
+            input_len,
             lines,
             axis,
             phases,
@@ -193,8 +207,8 @@ impl Padded {
     }
 
     fn copy<T: Copy>(&self, input: &[T], copy: &mut [T]) {
-        let channels = input.chunks_exact(self.input.max(1));
-        for (input, copy) in channels.zip(copy.chunks_exact_mut(self.channel)) {
+        let channels = input.chunks_exact(self.input_len.max(1));
+        for (input, copy) in channels.zip(copy.chunks_exact_mut(self.channel_len)) {
             for (from, to) in &self.lines {
                 let line = &input[*from..][..self.axis.input];
                 for (at, phase) in copy[*to..]
@@ -208,13 +222,15 @@ impl Padded {
         }
     }
 
-    /// Copies the elements of a line whose index, including the padding, is `at` modulo the stride.
+    /// Fills phase number `at` with the elements of `line` whose index in the padded line is `at`
+    /// modulo the stride.
     #[inline(always)]
     fn copy_phase<T: Copy>(&self, line: &[T], at: usize, phase: &mut [T]) {
         let Axis { stride, before, .. } = self.axis;
-        let first = before.saturating_sub(at).div_ceil(stride);
-        let from = line.get(first * stride + at - before..).unwrap_or_default();
-        let to = phase.get_mut(first..).unwrap_or_default();
+        let leading_padding = before.saturating_sub(at).div_ceil(stride);
+        let start = leading_padding * stride + at - before;
+        let from = line.get(start..).unwrap_or_default();
+        let to = phase.get_mut(leading_padding..).unwrap_or_default();
         if stride == 1 {
             let len = from.len().min(to.len());
             to[..len].copy_from_slice(&from[..len]);
@@ -225,22 +241,22 @@ impl Padded {
     }
 }
 
-/// Starts of the lines of a channel that windows read: in the input, and in a padded copy with the strides
-/// `steps`.
+/// For each line of a channel that windows read, returns its offset in the input and its offset in
+/// the padded copy, whose strides are `steps`.
 fn copied_lines(window: &Window, steps: &[usize]) -> Vec<(usize, usize)> {
     let lengths: Vec<usize> = window.axes.iter().map(|axis| axis.input).collect();
     // An empty channel has nothing to copy, but may have any number of lines.
     if lengths.contains(&0) {
         return Vec::new();
     }
-    let own = strides(&lengths);
+    let input_strides = strides(&lengths);
     let mut lines = vec![(0, 0)];
     for (at, axis) in window.axes[..lengths.len() - 1].iter().enumerate() {
         // Lines that no window reads are not copied.
         let read = axis.input.min(reach(axis).saturating_sub(axis.before));
-        lines = spread(&lines, read, |(from, to), index| {
+        lines = expand_offsets(&lines, read, |(from, to), index| {
             (
-                from + index * own[at],
+                from + index * input_strides[at],
                 to + (index + axis.before) * steps[at],
             )
         });
@@ -248,13 +264,13 @@ fn copied_lines(window: &Window, steps: &[usize]) -> Vec<(usize, usize)> {
     lines
 }
 
-/// The length from the first element that a window reads to the last one of the last window.
+/// The length of the padded axis that the windows span, from the first tap to the last.
 fn reach(axis: &Axis) -> usize {
     (axis.output - 1) * axis.stride + (axis.kernel - 1) * axis.dilation + 1
 }
 
 /// Returns `offset(start, i)` for every start and every `i` in `0..count`, with `i` varying fastest.
-fn spread<T: Copy>(starts: &[T], count: usize, offset: impl Fn(T, usize) -> T) -> Vec<T> {
+fn expand_offsets<T: Copy>(starts: &[T], count: usize, offset: impl Fn(T, usize) -> T) -> Vec<T> {
     let mut offsets = Vec::with_capacity(starts.len() * count);
     for start in starts {
         offsets.extend((0..count).map(|at| offset(*start, at)));

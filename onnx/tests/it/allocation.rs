@@ -1,45 +1,48 @@
-//! An allocator that measures the peak memory of a function, separately for each thread.
+//! A global allocator that tracks the peak memory of each thread. Tests and fuzz targets use it to
+//! check that the engine stays within its memory limits.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 
 thread_local! {
-    static LIVE: Cell<usize> = const { Cell::new(0) };
-    static PEAK: Cell<usize> = const { Cell::new(0) };
+    static LIVE_BYTES: Cell<usize> = const { Cell::new(0) };
+    static PEAK_BYTES: Cell<usize> = const { Cell::new(0) };
 }
 
-struct Counting;
+struct CountingAllocator;
 
-/// Bytes that glibc's allocator takes for an allocation.
-fn taken(layout: Layout) -> usize {
+/// Bytes that glibc's allocator uses for an allocation: with an 8-byte header, rounded up to 16,
+/// and at least 32.
+fn chunk_size(layout: Layout) -> usize {
     (layout.size() + 8).next_multiple_of(16).max(32)
 }
 
 #[global_allocator]
-static COUNTING: Counting = Counting;
+static ALLOCATOR: CountingAllocator = CountingAllocator;
 
 #[expect(unsafe_code, reason = "an allocator cannot be written without")]
 // SAFETY: every call is forwarded to the system's allocator unchanged.
-unsafe impl GlobalAlloc for Counting {
+unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        let live = LIVE.get().wrapping_add(taken(layout));
-        LIVE.set(live);
-        PEAK.set(PEAK.get().max(live));
+        let live = LIVE_BYTES.get().wrapping_add(chunk_size(layout));
+        LIVE_BYTES.set(live);
+        PEAK_BYTES.set(PEAK_BYTES.get().max(live));
         // SAFETY: the caller upholds the contract of `alloc`.
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
-        LIVE.set(LIVE.get().saturating_sub(taken(layout)));
+        LIVE_BYTES.set(LIVE_BYTES.get().saturating_sub(chunk_size(layout)));
         // SAFETY: the caller upholds the contract of `dealloc`.
         unsafe { System.dealloc(pointer, layout) }
     }
 }
 
-/// Returns the result of `f` and its peak of allocated bytes.
+/// Runs `f`, and returns its result and the peak number of bytes that it had allocated on this
+/// thread.
 pub(crate) fn measured<R>(f: impl FnOnce() -> R) -> (R, usize) {
-    let before = LIVE.get();
-    PEAK.set(before);
+    let before = LIVE_BYTES.get();
+    PEAK_BYTES.set(before);
     let result = f();
-    (result, PEAK.get() - before)
+    (result, PEAK_BYTES.get() - before)
 }

@@ -1,6 +1,7 @@
 //! Random choices derived from bytes, so that proptest and a fuzzer can search and shrink them.
 
-/// The remaining bytes. After the last one, every choice is the first possible one.
+/// A source of choices that consumes a byte string, like `arbitrary::Unstructured`. Once the bytes
+/// run out, every method returns its smallest or first option.
 #[derive(Debug)]
 pub(crate) struct Choices<'a>(pub(crate) &'a [u8]);
 
@@ -19,18 +20,20 @@ impl Choices<'_> {
         (high | self.byte()) % end.max(1)
     }
 
-    /// A number from `first` to `last`.
+    /// A number in `first..=last`.
     pub(crate) fn within(&mut self, first: usize, last: usize) -> usize {
         first + self.below((last + 1).saturating_sub(first))
     }
 
     /// An element of a nonempty list.
-    pub(crate) fn one<T: Clone>(&mut self, of: &[T]) -> T {
-        of[self.below(of.len())].clone()
+    pub(crate) fn one<T: Clone>(&mut self, options: &[T]) -> T {
+        options[self.below(options.len())].clone()
     }
 
-    /// Up to `most` elements of a nonempty list, possibly with repetitions.
-    pub(crate) fn some<T: Clone>(&mut self, of: &[T], most: usize) -> Vec<T> {
-        (0..self.below(most + 1)).map(|_| self.one(of)).collect()
+    /// Up to `max_len` elements of a nonempty list, possibly with repetitions.
+    pub(crate) fn some<T: Clone>(&mut self, options: &[T], max_len: usize) -> Vec<T> {
+        (0..self.below(max_len + 1))
+            .map(|_| self.one(options))
+            .collect()
     }
 }

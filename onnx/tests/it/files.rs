@@ -1,4 +1,4 @@
-//! Small valid files, from which tests derive others.
+//! Builders of small, valid ONNX files, which the tests then modify.
 
 use onnx::{ErrorKind, Limits, Model};
 use prost::Message;
@@ -55,7 +55,7 @@ pub(crate) fn graph() -> proto::Graph {
     }
 }
 
-/// A file with one graph.
+/// A model with this graph, in operator set 17.
 pub(crate) fn model(graph: proto::Graph) -> proto::Model {
     let (domain, version) = (String::new(), 17);
     proto::Model {
@@ -66,12 +66,12 @@ pub(crate) fn model(graph: proto::Graph) -> proto::Model {
     }
 }
 
-/// Loads a file that must fail, and returns the kind of error.
-pub(crate) fn refusal(model: &proto::Model) -> ErrorKind {
-    refusal_of(model.encode_to_vec())
+/// Loads a model that must be rejected, and returns the kind of error.
+pub(crate) fn load_error(model: &proto::Model) -> ErrorKind {
+    load_error_of_bytes(model.encode_to_vec())
 }
 
-/// Loads bytes that must fail, and returns the kind of error.
-pub(crate) fn refusal_of(file: Vec<u8>) -> ErrorKind {
+/// As [`load_error`], for an encoded file.
+pub(crate) fn load_error_of_bytes(file: Vec<u8>) -> ErrorKind {
     Model::load(file, &Limits::default()).unwrap_err().kind
 }

@@ -1,4 +1,5 @@
-//! Constant folding changes no output, and leaves errors to the runs.
+//! Tests that constant folding at load time changes no output, and that a node that fails to fold
+//! reports its error at run time.
 
 use onnx::{Budget, ErrorKind, Limits, Model, Tensor};
 use prost::Message;
@@ -6,7 +7,8 @@ use prost::Message;
 use crate::files::{constant, graph, model, node, value_info};
 use crate::proto;
 
-/// The output and fuel of a run on the numbers 1 and 2.
+/// Loads `graph` with this much fuel for folding, and runs it on `[1, 2]`. Returns the output and
+/// the fuel that the run used.
 fn run(graph: &proto::Graph, folding_fuel: u64) -> Result<(Tensor, u64), ErrorKind> {
     let limits = Limits {
         folding_fuel,
@@ -27,18 +29,21 @@ fn constants_are_computed_when_the_model_is_loaded() {
     graph.node.insert(0, node("Mul", &["c", "c"], &["square"]));
     graph.node.insert(1, node("Exp", &["square"], &["power"]));
     graph.node[2].input[1] = "power".into();
-    let (every_time, all) = run(&graph, 0).unwrap();
-    let (once, rest) = run(&graph, 1 << 20).unwrap();
-    assert_eq!(once, every_time);
-    assert!(rest < all, "{rest} {all}");
-    // Enough for the first of them.
-    let (partly, most) = run(&graph, 600).unwrap();
-    assert_eq!(partly, every_time);
-    assert!(rest < most && most < all, "{rest} {most} {all}");
+    let (unfolded, unfolded_fuel) = run(&graph, 0).unwrap();
+    let (folded, folded_fuel) = run(&graph, 1 << 20).unwrap();
+    assert_eq!(folded, unfolded);
+    assert!(folded_fuel < unfolded_fuel, "{folded_fuel} {unfolded_fuel}");
+    // This fuel is enough to fold `Mul`, but not `Exp`.
+    let (partial, partial_fuel) = run(&graph, 600).unwrap();
+    assert_eq!(partial, unfolded);
+    assert!(
+        folded_fuel < partial_fuel && partial_fuel < unfolded_fuel,
+        "{folded_fuel} {partial_fuel} {unfolded_fuel}"
+    );
 }
 
 #[test]
-fn nodes_that_fail_are_left_to_the_run() {
+fn constant_nodes_that_fail_do_so_at_run_time() {
     let mut graph = graph();
     graph.initializer.push(constant("d", &[3], &[0.0; 3]));
     graph.node.insert(0, node("Add", &["c", "d"], &["both"]));
@@ -47,6 +52,7 @@ fn nodes_that_fail_are_left_to_the_run() {
         .insert(1, node("MatMul", &["both", "d"], &["none"]));
     graph.node[2].input[1] = "none".into();
     assert!(run(&graph, 0).is_ok());
+    // The shapes `[2, 3]` and `[2, 1]` cannot be multiplied.
     graph.node[1].input[1] = "c".into();
     for folding_fuel in [0, 1 << 20] {
         assert_eq!(run(&graph, folding_fuel), Err(ErrorKind::Trap));
@@ -54,7 +60,7 @@ fn nodes_that_fail_are_left_to_the_run() {
 }
 
 #[test]
-fn each_iteration_draws_other_numbers() {
+fn random_nodes_in_a_loop_are_not_folded() {
     let attribute = |name: &str| proto::Attribute {
         name: name.to_owned(),
         ..Default::default()

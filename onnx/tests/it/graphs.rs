@@ -1,4 +1,6 @@
-//! Random graphs of any operators with any attributes and inputs, most of them invalid.
+//! Generates random models from the engine's operator table, for the property tests in `mutations`
+//! and the fuzz target `onnx_graph`. Attributes and inputs are arbitrary, so most models are
+//! invalid.
 
 use std::sync::LazyLock;
 
@@ -12,42 +14,49 @@ use crate::proto;
 struct Row {
     domain: &'static str,
     name: &'static str,
+    /// Minimum and maximum number of inputs to generate.
     inputs: (usize, usize),
+    /// Maximum number of outputs to generate.
     outputs: usize,
     types: Vec<&'static str>,
-    /// Name, kind, and the operator sets that have it.
+    /// Name, kind, and the first and last operator set of each attribute.
     attributes: Vec<(&'static str, &'static str, (i64, i64))>,
 }
 
 static ROWS: LazyLock<Vec<Row>> = LazyLock::new(|| {
     let table: &'static str = onnx::operators().leak();
-    table.lines().map(row_of).collect()
+    table.lines().map(parse_row).collect()
 });
 
-fn row_of(line: &'static str) -> Row {
+/// Parses a line of `onnx::operators()`. Input and output counts are capped to keep nodes small.
+fn parse_row(line: &'static str) -> Row {
     fn range(text: &str) -> (i64, i64) {
         let (first, last) = text.split_once('-').unwrap();
         (first.parse().unwrap(), last.parse().unwrap_or(i64::MAX))
     }
     let fields: Vec<&str> = line.split('\t').collect();
     let [domain, name, _, inputs, outputs, types, attributes] = fields.try_into().unwrap();
-    let (fewest, most) = range(inputs);
+    let (min_inputs, max_inputs) = range(inputs);
     let attributes = attributes.split_terminator(',').map(|spec| {
         let (name, spec) = spec.split_once(':').unwrap();
         let (kind, opsets) = spec.split_once(':').unwrap();
         (name, kind, range(opsets))
     });
-    let fewest = usize::try_from(fewest).unwrap();
+    let min_inputs = usize::try_from(min_inputs).unwrap();
     Row {
         domain,
         name,
-        inputs: (fewest, usize::try_from(most).unwrap().min(fewest + 4)),
+        inputs: (
+            min_inputs,
+            usize::try_from(max_inputs).unwrap().min(min_inputs + 4),
+        ),
         outputs: outputs.parse().unwrap_or(3).min(3),
         types: types.split(',').collect(),
         attributes: attributes.collect(),
     }
 }
 
+// Values to choose from: common ones, edge cases, and keywords of string attributes.
 const DIMS: &[usize] = &[1, 2, 3, 4, 0, 5, 8, 17];
 const INTS: &[i64] = &[
     0,
@@ -160,7 +169,7 @@ const TEXTS: &[&str] = &[
     "ü",
 ];
 
-/// A file of a few nodes, and its inputs.
+/// A model of one to four nodes, and inputs for it.
 pub(crate) fn model(choices: &mut Choices<'_>) -> (proto::Model, Vec<Tensor>) {
     let version = i64::try_from(choices.within(7, 29)).unwrap();
     let inputs: Vec<Tensor> = (0..choices.within(1, 4)).map(|_| tensor(choices)).collect();
@@ -178,13 +187,13 @@ pub(crate) fn model(choices: &mut Choices<'_>) -> (proto::Model, Vec<Tensor>) {
         domain: domain.to_owned(),
         version,
     };
-    let ml = i64::try_from(choices.within(1, 5)).unwrap();
+    let ml_version = i64::try_from(choices.within(1, 5)).unwrap();
     let model = proto::Model {
         ir_version: 10,
         graph: Some(graph),
         opset_import: vec![
             opset("", version),
-            opset("ai.onnx.ml", ml),
+            opset("ai.onnx.ml", ml_version),
             opset("com.microsoft", 1),
         ],
         functions: Vec::new(),
@@ -192,7 +201,8 @@ pub(crate) fn model(choices: &mut Choices<'_>) -> (proto::Model, Vec<Tensor>) {
     (model, inputs)
 }
 
-/// A graph that reads `values`: its inputs at the top level, captured values in a subgraph.
+/// A graph whose nodes may read `values`. At `depth` 0 these are the graph's inputs. In a subgraph
+/// they are values of the enclosing graphs.
 fn graph(
     choices: &mut Choices<'_>,
     opset: i64,
@@ -206,34 +216,35 @@ fn graph(
     let mut graph = proto::Graph::default();
     if depth > 0 {
         values.extend((0..choices.below(4)).map(|at| format!("input{depth}.{at}")));
-        let own = values
+        let own_inputs = values
             .iter()
             .filter(|name| name.contains(&format!("{depth}.")));
-        graph.input = own.map(value).collect();
+        graph.input = own_inputs.map(value).collect();
     } else {
         graph.input = values.iter().map(value).collect();
     }
     for at in 0..choices.within(1, 4) {
         let row = &ROWS[choices.below(ROWS.len())];
         let mut inputs = Vec::new();
-        for place in 0..choices.within(row.inputs.0, row.inputs.1) {
+        for position in 0..choices.within(row.inputs.0, row.inputs.1) {
+            // An input is omitted (if optional), a new constant, or an existing value.
             inputs.push(match choices.below(8) {
-                0 if place >= row.inputs.0 => String::new(),
+                0 if position >= row.inputs.0 => String::new(),
                 0..=3 => {
-                    let name = format!("constant{depth}.{at}.{place}");
-                    let typed = if place == 0 {
+                    let name = format!("constant{depth}.{at}.{position}");
+                    let types = if position == 0 {
                         row.types.as_slice()
                     } else {
                         &[]
                     };
-                    graph.initializer.push(constant(choices, &name, typed));
+                    graph.initializer.push(constant(choices, &name, types));
                     name
                 }
                 _ => choices.one(&values),
             });
         }
         let outputs = (0..choices.within(1, row.outputs.max(1)))
-            .map(|place| format!("value{depth}.{at}.{place}"));
+            .map(|position| format!("value{depth}.{at}.{position}"));
         let outputs: Vec<String> = outputs.collect();
         graph.node.push(proto::Node {
             op_type: row.name.to_owned(),
@@ -253,6 +264,8 @@ fn graph(
     graph
 }
 
+/// Sets about half of the attributes that `row` has in `opset`. Graph attributes are always set,
+/// down to two levels of nesting.
 fn attributes(
     choices: &mut Choices<'_>,
     row: &Row,
@@ -262,10 +275,10 @@ fn attributes(
 ) -> Vec<proto::Attribute> {
     let mut attributes = Vec::new();
     for (name, kind, (first, last)) in &row.attributes {
-        let graphs = *kind == "Graph";
+        let is_graph = *kind == "Graph";
         if !(*first..=*last).contains(&opset)
-            || (!graphs && choices.below(2) == 0)
-            || (graphs && depth > 1)
+            || (!is_graph && choices.below(2) == 0)
+            || (is_graph && depth > 1)
         {
             continue;
         }
@@ -290,7 +303,7 @@ fn attributes(
     attributes
 }
 
-/// A constant, mostly of one of these types.
+/// A constant. It tries a few times to get one of `types`; an empty list allows any type.
 fn constant(choices: &mut Choices<'_>, name: &str, types: &[&str]) -> proto::Tensor {
     let mut value = tensor(choices);
     for _ in 0..4 {
@@ -311,6 +324,7 @@ fn constant(choices: &mut Choices<'_>, name: &str, types: &[&str]) -> proto::Ten
     }
 }
 
+/// A `TensorProto` in which only the elements are set.
 fn elements(tensor: &Tensor) -> proto::Tensor {
     macro_rules! raw {
         ($($type:ty)+) => {
@@ -334,13 +348,14 @@ fn elements(tensor: &Tensor) -> proto::Tensor {
     proto
 }
 
+/// A tensor of a random type and shape, with at most 4,096 elements.
 fn tensor(choices: &mut Choices<'_>) -> Tensor {
     let dims = choices.some(DIMS, 5);
     let len = dims.iter().product::<usize>();
     if len > 4096 {
         return Tensor::scalar(1.0_f32);
     }
-    // A few values, repeated: a fuzzer has few bytes.
+    // Only a few values are chosen and then repeated, because fuzzer inputs are short.
     let (ints, floats) = (choices.some(INTS, 3), choices.some(FLOATS, 3));
     let int = |at: usize| ints.get(at % 4).copied().unwrap_or(at as i64);
     let float = |at: usize| floats.get(at % 5).copied().unwrap_or(at as f32 * 0.25);
@@ -354,6 +369,7 @@ fn tensor(choices: &mut Choices<'_>) -> Tensor {
             })
         };
     }
+    // F32 and I64 are listed twice, which makes them more likely.
     match choices.one(&[[Dtype::F32, Dtype::I64].as_slice(), &Dtype::ALL].concat()) {
         Dtype::F32 => of(dims, len, float),
         Dtype::F64 => of(dims, len, |at| f64::from(float(at))),

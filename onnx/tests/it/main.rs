@@ -1,4 +1,5 @@
-//! Tests of malformed and hostile files through the crate's public interface.
+//! Integration tests of the engine through its public interface: malformed and hostile files,
+//! memory accounting, constant folding, and models with known outputs.
 
 mod allocation;
 mod choices;

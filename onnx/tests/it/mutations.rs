@@ -1,4 +1,5 @@
-//! Property tests: loading and running any file ends with a documented result, within the memory limit.
+//! Property tests on mutated and random models: loading and running never panics, allocates a
+//! bounded amount of memory, and gives the same result on any number of threads.
 
 use onnx::{Budget, Limits, Model, Tensor};
 use proptest::collection::vec;
@@ -18,7 +19,7 @@ fn run(file: &[u8], inputs: &[Tensor]) {
         memory: MEMORY,
         ..Limits::default()
     };
-    let once = |threads| {
+    let run_on = |threads| {
         let mut budget = Budget::new(FUEL, MEMORY).on_threads(threads);
         let outputs = Model::load(file.to_vec(), &limits)
             .and_then(|model| model.run(inputs.to_vec(), &mut budget));
@@ -28,19 +29,19 @@ fn run(file: &[u8], inputs: &[Tensor]) {
             budget.peak_bytes(),
         )
     };
-    let (first, peak) = measured(|| once(1));
+    let (single_threaded, peak) = measured(|| run_on(1));
     assert!(peak < 16 << 20, "{peak} bytes were allocated");
-    assert_eq!(first, once(3));
+    assert_eq!(single_threaded, run_on(3));
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 2_000, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn bytes_that_changed(changes in vec((any::<prop::sample::Index>(), 0..5_u8, any::<u8>()), 1..5)) {
+    fn mutated_files_run_or_fail_cleanly(changes in vec((any::<prop::sample::Index>(), 0..5_u8, any::<u8>()), 1..5)) {
         let mut file = files::model(files::graph()).encode_to_vec();
-        for (place, change, byte) in changes {
-            let at = place.index(file.len());
+        for (position, change, byte) in changes {
+            let at = position.index(file.len());
             match change {
                 0 => file[at] = byte,
                 1 => file[at] ^= 1 << (byte % 8),
@@ -53,7 +54,7 @@ proptest! {
     }
 
     #[test]
-    fn graphs_of_anything(bytes in vec(any::<u8>(), 0..400)) {
+    fn random_graphs_run_or_fail_cleanly(bytes in vec(any::<u8>(), 0..400)) {
         let (model, inputs) = graphs::model(&mut Choices(&bytes));
         run(&model.encode_to_vec(), &inputs);
     }

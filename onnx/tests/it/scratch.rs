@@ -1,4 +1,7 @@
-//! A run allocates no more than its budget counts, or the sandbox would kill it where the engine ends it with a result.
+//! Tests that operators count their scratch memory: a run must not allocate more than its `Budget`
+//! records. Otherwise the sandbox could kill a run that the engine considers within its limit.
+//!
+//! This file has the helpers, and the submodules have the tests.
 
 mod failures;
 mod growth;
@@ -11,10 +14,13 @@ use crate::allocation::measured;
 use crate::files::{model, node};
 use crate::proto;
 
-/// Buffers for parts of a product, lists of dimensions and the like.
-const SMALL_BYTES: u64 = 1 << 19;
-/// One more than a power of two: a list that doubles its capacity takes twice this length.
-const ODD: usize = (1 << 18) + 1;
+/// Allowance for small allocations that are not counted, such as blocks of a matrix product and
+/// lists of dimensions.
+const UNCOUNTED_BYTES_MAX: u64 = 1 << 19;
+/// The worst length for a `Vec` that grows by doubling: its capacity is almost twice as large.
+const WORST_LEN: usize = (1 << 18) + 1;
+/// The operator set of the tested nodes, unless a test needs an older one.
+const OPSET: i64 = 23;
 
 fn filled<T: Element>(dims: &[usize], value: T) -> Tensor {
     Tensor::new(dims, vec![value; dims.iter().product()]).unwrap()
@@ -70,7 +76,7 @@ fn with_text(node: proto::Node, name: &str, text: &'static str) -> proto::Node {
     with_attribute(node, name, |attribute| attribute.s = text.into())
 }
 
-/// Runs a node, and checks that it has allocated no more than it has counted.
+/// Runs a node, and asserts that the peak of its allocations is covered by the budget's count.
 fn run_counted(
     node: proto::Node,
     opset: i64,
@@ -100,17 +106,18 @@ fn run_counted(
     let (outputs, peak) = measured(|| model.run(inputs, &mut budget));
     let (peak, counted) = (peak as u64, budget.peak_bytes());
     assert!(
-        peak < counted + SMALL_BYTES,
+        peak < counted + UNCOUNTED_BYTES_MAX,
         "{operator}: {peak} bytes, {counted} counted"
     );
     outputs
 }
 
+/// As [`run_counted`], for a node that must succeed.
 fn assert_counted(node: proto::Node, inputs: Vec<Tensor>) {
-    run_counted(node, 23, inputs).unwrap();
+    run_counted(node, OPSET, inputs).unwrap();
 }
 
-/// As [`assert_counted`], for a node that must fail.
+/// As [`run_counted`], for a node that must fail. Returns the kind of error.
 fn counted_failure(node: proto::Node, opset: i64, inputs: Vec<Tensor>) -> ErrorKind {
     run_counted(node, opset, inputs).unwrap_err().kind
 }

@@ -1,4 +1,5 @@
-//! Small files that decode to large messages must be rejected before memory is allocated.
+//! Tests that loading a file takes a bounded amount of memory and stack, even if a small file
+//! decodes to a large or deeply nested protobuf message.
 
 use onnx::{Limits, Model};
 use prost::Message;
@@ -7,7 +8,8 @@ use crate::allocation::measured;
 use crate::files::{constant, model, node, value_info};
 use crate::proto;
 
-/// Nested length-delimited fields, the innermost repeated.
+/// Encodes nested fields with the numbers in `path`. The innermost field has this `content` and is
+/// repeated `times` times.
 fn nested(path: &[u8], content: &[u8], times: usize) -> Vec<u8> {
     let (field, outer) = path.split_last().unwrap();
     let mut message = framed(*field, content).repeat(times);
@@ -31,8 +33,9 @@ fn framed(field: u8, content: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// Every repeated field of a file: its path by field numbers, and one entry.
-const LISTS: &[(&str, &[u8], &[u8])] = &[
+/// Repeated fields of an ONNX file: a description, the path of field numbers from `ModelProto`, and
+/// the content of one entry.
+const REPEATED_FIELDS: &[(&str, &[u8], &[u8])] = &[
     ("nodes", &[7, 1], &[]),
     ("constants", &[7, 5], &[]),
     ("inputs", &[7, 11], &[]),
@@ -59,10 +62,11 @@ const LISTS: &[(&str, &[u8], &[u8])] = &[
 
 #[test]
 fn memory_is_a_small_multiple_of_the_file() {
-    for (name, path, entry) in LISTS {
+    for (name, path, entry) in REPEATED_FIELDS {
         for times in [1 << 16, 1 << 18] {
             let file = nested(path, entry, times);
-            // As the crate counts, and twice that while a list grows.
+            // The decoder's limit (`BASE_MEMORY` and `MEMORY_PER_FILE_BYTE` in `wire.rs`), doubled
+            // for the spare capacity of growing lists.
             let allowed = 2 * ((32 << 20) + 8 * file.len());
             let load = || Model::load(file, &Limits::default()).err();
             let (_, peak) = measured(load);
@@ -72,19 +76,20 @@ fn memory_is_a_small_multiple_of_the_file() {
 }
 
 #[test]
-fn messages_within_one_another_end() {
+fn deeply_nested_messages_are_rejected() {
     let mut graph = Vec::new();
     // A graph in an attribute of a node of a graph, and so on.
     for _ in 0..10_000 {
         graph = framed(1, &framed(5, &framed(6, &graph)));
     }
-    let refused = Model::load(framed(7, &graph), &Limits::default()).unwrap_err();
-    assert_eq!(refused.kind, onnx::ErrorKind::LimitExceeded);
+    let error = Model::load(framed(7, &graph), &Limits::default()).unwrap_err();
+    assert_eq!(error.kind, onnx::ErrorKind::LimitExceeded);
 }
 
-/// The weights of a recurrent layer of one unit take sixteen times their memory when they are packed.
+/// Packing pads a matrix to panels of 16 columns, so the 4 MiB of weights of this one-unit layer
+/// would take 64 MiB.
 #[test]
-fn constants_are_packed_only_within_the_limit() {
+fn weights_are_packed_only_within_the_memory_limit() {
     let graph = proto::Graph {
         node: vec![node("RNN", &["x", "w", "r"], &["y"])],
         initializer: vec![

@@ -1,7 +1,9 @@
-//! Models with their outputs: cases of `tests/suite/random_graphs.py` that an earlier version computed wrongly, and
-//! those of `tests/suite/fused.py`.
+//! Regression tests: runs the models in `tests/vectors` and compares with their stored outputs.
+//! They come from the Python scripts `random_graphs.py` (cases that once exposed a bug) and
+//! `fused.py` in `tests/suite`.
 //!
-//! A file holds a model, packed inputs and packed expected outputs, each after its u32 length.
+//! Each file holds a model, packed inputs and packed expected outputs (see `unpack`), each prefixed
+//! with its u32 length.
 
 use std::path::Path;
 
@@ -16,15 +18,16 @@ fn read_part<'a>(bytes: &mut &'a [u8]) -> &'a [u8] {
     part
 }
 
-/// Compares with a tolerance for the rounding of sums in another order.
+/// Compares f32 tensors with a tolerance, because the reference may add in a different order. Other
+/// types must be equal.
 fn assert_close(name: &str, found: &Tensor, expected: &Tensor) {
     assert_eq!(found.dims(), expected.dims(), "{name}");
     let (Data::F32(left), Data::F32(right)) = (found.data(), expected.data()) else {
         assert_eq!(found.data(), expected.data(), "{name}");
         return;
     };
-    let largest = right.iter().filter(|value| value.is_finite());
-    let tolerance = 2e-5 * largest.fold(1.0_f32, |largest, value| largest.max(value.abs()));
+    let finite = right.iter().filter(|value| value.is_finite());
+    let tolerance = 2e-5 * finite.fold(1.0_f32, |largest, value| largest.max(value.abs()));
     for (left, right) in left.iter().zip(right.iter()) {
         let same = left == right || left.is_nan() && right.is_nan();
         let near = same || (left - right).abs() <= tolerance;
@@ -41,12 +44,14 @@ fn models_give_their_known_outputs() {
         let mut file = file.as_slice();
         let [model, mut inputs, mut expected] = std::array::from_fn(|_| read_part(&mut file));
         let model = Model::load(model.to_vec(), &Limits::default()).unwrap();
-        let mut given = unpack(&mut inputs).unwrap();
-        let mut named = |name: &str| {
-            let index = given.iter().position(|(given, _)| given == name);
-            given.swap_remove(index.unwrap()).1
+        let mut named_inputs = unpack(&mut inputs).unwrap();
+        let mut take_input = |name: &str| {
+            let index = named_inputs
+                .iter()
+                .position(|(input_name, _)| input_name == name);
+            named_inputs.swap_remove(index.unwrap()).1
         };
-        let inputs = model.inputs().iter().map(|input| named(&input.name));
+        let inputs = model.inputs().iter().map(|input| take_input(&input.name));
         let inputs = inputs.collect();
         let outputs = model.run(inputs, &mut Budget::new(1 << 30, 1 << 30));
         let expected = unpack(&mut expected).unwrap();

@@ -1,12 +1,14 @@
-//! Creation of a genesis file: the founders agree on a rules file, each signs an entry, and anybody can
-//! build the genesis from these.
+//! Creation of a genesis file by its founders, the operators of the first validators. They agree on
+//! a rules file, each signs an entry (like a `gentx` in Cosmos), and anybody can build the genesis
+//! from the rules and entries. The `palisade genesis` commands call this module.
 //!
 //! ```text
 //! rules (name, time, parameters) + entries -> genesis.toml
 //! ```
-//! An entry is a signed registration. There is no chain id yet, so it is signed for the hash of the
-//! chain's name. No genesis file consists only of a name, so an entry is not a valid transaction on any
-//! chain, and it is valid for one chain name only.
+//! An entry is a signed `RegisterValidator` transaction. There is no chain id yet, so the hash of
+//! the chain's name takes its place. A real chain id is the hash of a whole genesis file, so an
+//! entry cannot be replayed as a transaction on any chain. An entry covers neither the parameters
+//! nor the other founders; founders agree on those by comparing the resulting chain id.
 
 use std::fmt::Write as _;
 
@@ -20,6 +22,7 @@ use crate::signed::Signed;
 use crate::tx::{KeyKind, RegisterValidator, Registrant, TX_VERSION, Tx, TxBody, TxDecodeError};
 use crate::units::{Amount, Height, TimeMs};
 
+/// Why a founder's entry is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum EntryError {
@@ -30,7 +33,7 @@ pub enum EntryError {
     Signature(String),
     #[error("a {0} transaction, not a registration")]
     Kind(&'static str),
-    /// A key may belong to somebody else.
+    /// The founder has not proved that it holds the secret key of each key in the entry.
     #[error("the proof of possession of a key does not verify")]
     Possession,
 }
@@ -40,18 +43,18 @@ pub enum EntryError {
 #[non_exhaustive]
 pub enum FoundingError {
     /// Too few validators for a committee, so that no job could run.
-    #[error("{founders} founders, but a committee is drawn from {needed}")]
+    #[error("{founders} founders, but a committee is drawn from {needed} or more validators")]
     Committee {
         founders: u64,
         needed: u64,
-        /// Parameters for which there are enough founders.
+        /// Parameters with a committee that these founders can fill, if such parameters exist.
         fitting: Option<Box<Params>>,
     },
     #[error(transparent)]
     Genesis(#[from] GenesisError),
 }
 
-/// The registrant for which the proofs of possession in an entry are made.
+/// The [`Registrant`] with which a founder creates the registration for [`sign_entry`].
 #[must_use]
 pub fn registrant(chain_name: &str, operator: &SecretKey) -> Registrant {
     Registrant {
@@ -61,7 +64,7 @@ pub fn registrant(chain_name: &str, operator: &SecretKey) -> Registrant {
     }
 }
 
-/// Signs an entry. The registration must have been made by `register` of [`registrant`].
+/// Signs an entry. `body` must come from [`Registrant::register`] on the result of [`registrant`].
 #[must_use]
 pub fn sign_entry(chain_name: &str, body: RegisterValidator, operator: &SecretKey) -> Signed<Tx> {
     let tx = Tx {
@@ -110,7 +113,7 @@ pub fn verify_entry(chain_name: &str, entry: &[u8]) -> Result<GenesisValidator, 
     })
 }
 
-/// A rules file with these parameters, each with its description.
+/// Writes a rules file with these parameters, each preceded by its description as a comment.
 #[must_use]
 pub fn rules_template(chain_name: &str, time: TimeMs, params: &Params) -> String {
     let mut text = String::new();
@@ -125,11 +128,11 @@ fn write_rules(
     time: TimeMs,
     params: &Params,
 ) -> std::fmt::Result {
-    writeln!(out, "# The rules of a chain that has no founders yet.\n")?;
+    writeln!(out, "# Rules file: a genesis file without validators.\n")?;
     writeln!(out, "chain_name = {chain_name:?}")?;
     writeln!(
         out,
-        "# Start of the chain, in milliseconds since 1970: no block comes before it."
+        "# Start time in milliseconds since 1970. The first block must be later."
     )?;
     writeln!(out, "time_ms = {time}\nfeatures = []\n\n[params]")?;
     for ((name, value), description) in params.entries().into_iter().zip(Params::DESCRIPTIONS) {
@@ -140,7 +143,7 @@ fn write_rules(
     }
     writeln!(
         out,
-        "\n# Money that is there from the start, beside the founders'. 1 PAL is 1000000."
+        "\n# Optional initial accounts, with balances in upal (1 PAL is 1000000 upal)."
     )?;
     writeln!(
         out,
@@ -148,10 +151,11 @@ fn write_rules(
     )
 }
 
-/// Parses a rules file: a genesis without validators, who enter only by signed entries.
+/// Parses a rules file: a genesis file without validators, which only signed entries can add.
 ///
 /// # Errors
-/// [`GenesisError`] for the first key that is invalid for any founders.
+/// [`GenesisError`] if the syntax, the chain name or a parameter is invalid, or the file lists
+/// validators. The other checks follow in [`build_genesis`].
 pub fn read_rules(rules: &[u8]) -> Result<Genesis, GenesisError> {
     let genesis = Genesis::parse_unchecked(rules)?;
     super::check_chain_name(&genesis.chain_name)?;
@@ -165,7 +169,7 @@ pub fn read_rules(rules: &[u8]) -> Result<Genesis, GenesisError> {
     Ok(genesis)
 }
 
-/// Initial balance of each operator, for fees: a hundredth of the least bond.
+/// Initial balance of each operator, for fees: a hundredth of the minimum bond.
 #[must_use]
 pub fn founder_balance(params: &Params) -> Amount {
     params.self_bond_min.share(1, 100)
@@ -206,7 +210,7 @@ pub fn build_genesis(
             fitting,
         });
     }
-    // Parsed from its text, as every node does.
+    // Parsing the text runs the remaining checks and computes the chain id, as on every node.
     Ok(Genesis::parse(genesis.to_toml().as_bytes())?)
 }
 

@@ -1,44 +1,44 @@
-//! Goal: founders who agree on rules and exchange entries all get the same genesis, and nobody can be
-//! entered by another.
+//! Tests of building a genesis from a rules file and the founders' signed entries (like `gentx` in
+//! Cosmos): all founders get the same genesis, and nobody can forge another's entry.
 
 use super::*;
 use crate::tx::HostKeys;
 use crate::vrf::VrfSecretKey;
 
-const NAME: &str = "aurora-1";
+const CHAIN_NAME: &str = "aurora-1";
 
-fn secret(byte: u8) -> SecretKey {
-    SecretKey::from_bytes(&[byte; 32]).unwrap()
+fn secret(seed: u8) -> SecretKey {
+    SecretKey::from_bytes(&[seed; 32]).unwrap()
 }
 
-fn registration(chain_name: &str, byte: u8, named: &SecretKey) -> RegisterValidator {
+fn registration(chain_name: &str, seed: u8, consensus_key: &SecretKey) -> RegisterValidator {
     let keys = HostKeys {
-        consensus: named,
-        session: &secret(byte + 100),
-        vrf: &VrfSecretKey::from_bytes(&[byte; 32]),
+        consensus: consensus_key,
+        session: &secret(seed + 100),
+        vrf: &VrfSecretKey::from_bytes(&[seed; 32]),
     };
     let bond = Amount::pal(10_000);
-    registrant(chain_name, &secret(byte)).register(
-        // Letters of several parts, and a space that breaks no line.
-        format!("Zu\u{308}rich\u{a0}{byte}"),
+    registrant(chain_name, &secret(seed)).register(
+        // A moniker may contain combining characters and a no-break space.
+        format!("Zu\u{308}rich\u{a0}{seed}"),
         "16Uiu2HAm".to_owned(),
         bond,
         keys,
     )
 }
 
-fn entry_of(byte: u8) -> Vec<u8> {
-    let body = registration(NAME, byte, &secret(byte + 50));
-    sign_entry(NAME, body, &secret(byte)).to_bytes()
+fn entry_of(seed: u8) -> Vec<u8> {
+    let body = registration(CHAIN_NAME, seed, &secret(seed + 50));
+    sign_entry(CHAIN_NAME, body, &secret(seed)).to_bytes()
 }
 
 fn founders(count: u8) -> Vec<GenesisValidator> {
-    let read = |byte| verify_entry(NAME, &entry_of(byte)).unwrap();
+    let read = |seed| verify_entry(CHAIN_NAME, &entry_of(seed)).unwrap();
     (1..=count).map(read).collect()
 }
 
 fn rules_of(params: &Params) -> String {
-    rules_template(NAME, TimeMs(1_800_000_000_000), params)
+    rules_template(CHAIN_NAME, TimeMs(1_800_000_000_000), params)
 }
 
 #[test]
@@ -54,17 +54,20 @@ fn the_same_founders_make_the_same_chain_in_any_order() {
     assert!(!genesis.is_local());
 }
 
-/// Goal: whoever reads the rules learns what each line means, and can add money.
+/// Each parameter in the template has a comment, and the example account works when uncommented.
 #[test]
-fn rules_explain_themselves_and_take_accounts() {
+fn rules_template_is_commented_and_accepts_accounts() {
     let text = rules_of(&Params::network());
     for line in text.lines().filter(|line| line.contains(" = ")) {
         let above = text.split(line).next().unwrap().lines().last();
         let is_explained = above.is_some_and(|above| above.starts_with("# "));
-        let is_head = line.starts_with("chain_name") || line.starts_with("features");
-        assert!(is_explained || is_head || line.starts_with('#'), "{line}");
+        let is_self_explanatory = line.starts_with("chain_name") || line.starts_with("features");
+        assert!(
+            is_explained || is_self_explanatory || line.starts_with('#'),
+            "{line}"
+        );
     }
-    assert!(!text.contains("[`"), "a link that no reader can follow");
+    assert!(!text.contains("[`"), "the template contains a rustdoc link");
     let treasury = text.replace("\n# [[account]]", "\n[[account]]");
     let address = secret(77).public().address().to_string();
     let treasury = treasury.replace("# address = \"pal1...\"", &format!("address = {address:?}"));
@@ -74,16 +77,17 @@ fn rules_explain_themselves_and_take_accounts() {
 }
 
 #[test]
-fn founders_too_few_for_a_committee_are_told_which_fits() {
+fn too_few_founders_get_a_smaller_committee_suggested() {
+    // The number of founders, and the suggested `k` and `eligible_per_seat`.
     for (count, fitting) in [(9, (4, 2)), (7, (3, 2)), (5, (3, 1)), (2, (2, 1))] {
-        let refused = build_genesis(rules_of(&Params::network()).as_bytes(), founders(count));
+        let result = build_genesis(rules_of(&Params::network()).as_bytes(), founders(count));
         let Err(FoundingError::Committee {
             fitting: Some(params),
             needed: 10,
             ..
-        }) = refused
+        }) = result
         else {
-            panic!("{count} founders: {refused:?}");
+            panic!("{count} founders: {result:?}");
         };
         assert_eq!((params.k, params.eligible_per_seat), fitting);
         let rules = rules_of(&params);
@@ -100,33 +104,38 @@ fn founders_too_few_for_a_committee_are_told_which_fits() {
 fn entries_are_refused_for_each_reason() {
     let mut changed = entry_of(1);
     changed[60] ^= 1;
-    assert!(verify_entry(NAME, &changed).is_err());
+    assert!(verify_entry(CHAIN_NAME, &changed).is_err());
     assert!(matches!(
         verify_entry("aurora-2", &entry_of(1)),
         Err(EntryError::Signature(_))
     ));
     assert!(matches!(
-        verify_entry(NAME, &[1; 20]),
+        verify_entry(CHAIN_NAME, &[1; 20]),
         Err(EntryError::Malformed(_))
     ));
-    // Somebody else's key, with a proof that was made for another chain.
-    let elsewhere = registration("aurora-2", 1, &secret(51));
-    let stolen = sign_entry(NAME, elsewhere, &secret(1));
+    // The entry is signed for this chain, but its proofs of possession are for another chain.
+    let other_chain = registration("aurora-2", 1, &secret(51));
+    let replayed = sign_entry(CHAIN_NAME, other_chain, &secret(1));
     assert_eq!(
-        verify_entry(NAME, &stolen.to_bytes()),
+        verify_entry(CHAIN_NAME, &replayed.to_bytes()),
         Err(EntryError::Possession)
     );
-    let mut transfer = sign_entry(NAME, registration(NAME, 1, &secret(51)), &secret(1)).message;
-    transfer.body = TxBody::Unbond(crate::tx::Unbond { amount: Amount(1) });
-    let chain = ChainId::of_genesis(NAME.as_bytes());
-    let transfer = Signed::sign(transfer, &secret(1), &chain);
+    let mut unbond = sign_entry(
+        CHAIN_NAME,
+        registration(CHAIN_NAME, 1, &secret(51)),
+        &secret(1),
+    )
+    .message;
+    unbond.body = TxBody::Unbond(crate::tx::Unbond { amount: Amount(1) });
+    let chain = ChainId::of_genesis(CHAIN_NAME.as_bytes());
+    let unbond = Signed::sign(unbond, &secret(1), &chain);
     assert_eq!(
-        verify_entry(NAME, &transfer.to_bytes()),
+        verify_entry(CHAIN_NAME, &unbond.to_bytes()),
         Err(EntryError::Kind("unbond"))
     );
 }
 
-/// Goal: nobody becomes a validator without a signed entry.
+/// Otherwise the author of the rules could add a validator that has signed no entry.
 #[test]
 fn rules_with_validators_are_refused() {
     let rules = rules_of(&Params::network());
@@ -140,9 +149,10 @@ fn rules_with_validators_are_refused() {
     ));
 }
 
-/// Goal: no chain can take an entry as a transaction, since no genesis is as short as a name.
+/// Entries are signed with the hash of the chain's name as their chain id. A name is never a valid
+/// genesis, so no real chain has this id, and an entry cannot be replayed as a transaction.
 #[test]
-fn a_name_is_no_genesis() {
-    assert!(Genesis::parse(NAME.as_bytes()).is_err());
+fn chain_name_and_rules_do_not_parse_as_a_genesis() {
+    assert!(Genesis::parse(CHAIN_NAME.as_bytes()).is_err());
     assert!(Genesis::parse(rules_of(&Params::network()).as_bytes()).is_err());
 }

@@ -1,4 +1,4 @@
-//! Simulated keys without cryptography, for the simulator only.
+//! Simulated keys, with which the simulator avoids the cost of real signatures.
 //!
 //! The public form of a simulated key starts with a byte that no curve point starts with. It is accepted
 //! only on a thread that holds a [`SimulatedKeyScope`]; everywhere else it is an invalid key. Signatures
@@ -15,10 +15,12 @@ use crate::digest::{Digest, sha256};
 const TAG: u8 = 0x53;
 
 thread_local! {
+    /// Number of live `SimulatedKeyScope` guards on this thread.
     static SCOPES: Cell<u32> = const { Cell::new(0) };
 }
 
-/// While this guard exists, its thread accepts simulated public keys.
+/// While this guard exists, its thread accepts simulated public keys. The raw pointer marker makes
+/// the guard `!Send`, so that it is dropped on the same thread.
 #[derive(Debug)]
 pub struct SimulatedKeyScope(PhantomData<*const ()>);
 
@@ -63,7 +65,8 @@ pub(super) fn is_key(bytes: &[u8; 33]) -> bool {
     bytes.first() == Some(&TAG) && is_in_scope()
 }
 
-/// A fake signature that is different for each pair of key and digest. It needs no other property.
+/// A fake signature: the digest followed by the key without its tag byte. It only has to differ for
+/// each pair of key and digest.
 pub(super) fn sign(key: &PublicKey, digest: &Digest) -> Signature {
     let mut bytes = [0; 64];
     let content = digest.as_bytes().iter().chain(key.0.iter().skip(1));

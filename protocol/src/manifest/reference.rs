@@ -1,4 +1,8 @@
-//! References to models and inputs: the length of the file and the hash of the manifest.
+//! References by which jobs name their model and input.
+//!
+//! A reference holds the length of the file and the hash of its [manifest](super). Its root, a
+//! tagged hash of both, identifies the model or input and is the key by which nodes fetch the
+//! manifest.
 
 use bincode::{Decode, Encode};
 
@@ -42,7 +46,9 @@ impl ManifestRef {
     }
 }
 
-/// Verifies that these bytes are the manifest with this root; returns the file that it describes.
+/// Returns the digest of the described file if `bytes` are a model or input manifest with this
+/// root; otherwise `None`. The manifest may still fail [`ModelManifest::check`] or
+/// [`InputManifest::check`].
 #[must_use]
 pub fn verify_manifest(root: &Digest, bytes: &[u8]) -> Option<FileDigest> {
     if let Ok(model) = decode_canonical::<ModelManifest>(bytes) {

@@ -1,7 +1,9 @@
 //! Validation of parameters: bounds, and relations that the rules of ledger and consensus rely on.
 //!
-//! The error names the relation that does not hold. Upper bounds keep sums and products within the
-//! range of their types, so that nothing saturates.
+//! Each rule is written as `left >= right`, and the error names the first rule that does not hold.
+//! Upper bounds keep sums and products within the range of their types, so that nothing saturates.
+//! "Supported" in the text of a rule refers to a fixed limit, most of them in [`crate::limits`].
+//! The terms seat and committee are explained in [`crate::job`].
 
 use super::{Params, ParamsError};
 use crate::limits::{
@@ -15,11 +17,11 @@ use crate::limits::{
 /// A relation `left >= right`: its description, `left` and `right`.
 type Relation = (&'static str, u64, u64);
 
-/// Fuel for which a run may take a millisecond of processor time.
+/// Fuel that corresponds to one millisecond of CPU time.
 const FUEL_PER_MS: u64 = 1_000_000;
-/// Maximum fuel of a block: about twenty minutes of one processor.
+/// Upper bound of `fuel_per_block`: about twenty minutes of one processor.
 const BLOCK_FUEL_MAX: u64 = 1 << 40;
-/// Maximum number of bytes that a host is expected to fetch in a block.
+/// Upper bound of `fetched_per_block`, in bytes.
 const BLOCK_FETCH_MAX: u64 = 1 << 40;
 /// Reveals that fit into a block together with the maximum of evidence.
 const REVEALS_PER_BLOCK: usize = (BLOCK_BYTES_MAX - BLOCK_EVIDENCE_BYTES_MAX) / REVEAL_BYTES_MAX;
@@ -42,7 +44,7 @@ impl Params {
             .into_iter()
             .find(|(_, left, right)| left < right)
         {
-            Some((what, left, right)) => Err(ParamsError::Relation { what, left, right }),
+            Some((rule, left, right)) => Err(ParamsError::Relation { rule, left, right }),
             None => Ok(()),
         }
     }
@@ -53,14 +55,15 @@ impl Params {
             &self.committee_relations(),
             &self.window_relations(),
             &self.stake_relations(),
-            &self.length_relations(),
+            &self.period_relations(),
             &self.price_relations(),
             &self.job_relations(),
         ]
         .concat()
     }
 
-    /// No timeout may stop the chain for long, and the time in headers must be able to follow the clock.
+    /// Requires that no timeout stops the chain for long, that header times can keep up with the
+    /// clock, and that the unbonding time is bounded.
     const fn timer_relations(&self) -> [Relation; 9] {
         let longest = self.timeout_max_ms.0;
         [
@@ -112,7 +115,7 @@ impl Params {
         ]
     }
 
-    /// Committees can be drawn.
+    /// Requires that committees can be drawn.
     fn committee_relations(&self) -> [Relation; 7] {
         let k = u64::from(self.k);
         let validators = u64::try_from(VALIDATORS_MAX).unwrap_or(u64::MAX);
@@ -154,20 +157,23 @@ impl Params {
         ]
     }
 
-    /// Windows are long enough to run the largest job and to include all commits and reveals.
+    /// Requires that windows are long enough to run the largest job and to include all reveals.
     fn window_relations(&self) -> [Relation; 7] {
         let (slack, reveal) = (self.commit_slack_blocks, self.reveal_blocks);
-        let largest = self.job_fuel_max.0;
+        let fuel_max = self.job_fuel_max.0;
         let interval = self.block_interval_ms.0;
+        // The minimum slack is needed to include a transaction, so the run cannot use it.
         let run_blocks = self
             .commit_window_blocks(self.job_fuel_max)
             .saturating_sub(SLACK_BLOCKS_MIN);
-        // The last block of a window includes transactions that were sent before it.
+        // A reveal must be sent one block before the window closes, so the last block is not
+        // counted.
         let reveal_ms = reveal.saturating_sub(1).saturating_mul(interval);
-        let per_block = u64::try_from(REVEALS_PER_BLOCK).unwrap_or(u64::MAX);
+        let reveals_per_block = u64::try_from(REVEALS_PER_BLOCK).unwrap_or(u64::MAX);
         let seats = self.validators_max.saturating_mul(self.seats_max);
-        // The freeze of a model and engine outlasts the jobs that were running when it began, because they belong
-        // to the same incident.
+        // A model is suspended for `cohort_freeze_blocks` after a suspected engine fault. Jobs that
+        // were running then must end within the suspension, so that they count as the same
+        // incident.
         let (freeze, longest) = (self.cohort_freeze_blocks, self.longest_job_blocks());
         [
             (
@@ -188,7 +194,7 @@ impl Params {
             (
                 "commit window of the largest job in ms >= its run time",
                 run_blocks.saturating_mul(interval),
-                largest.div_ceil(FUEL_PER_MS),
+                fuel_max.div_ceil(FUEL_PER_MS),
             ),
             (
                 "reveals that a validator can send in a window >= seats_max",
@@ -197,7 +203,7 @@ impl Params {
             ),
             (
                 "reveals that fit into the blocks of a window >= seats of all validators",
-                reveal.saturating_sub(1).saturating_mul(per_block),
+                reveal.saturating_sub(1).saturating_mul(reveals_per_block),
                 seats,
             ),
             (
@@ -208,7 +214,7 @@ impl Params {
         ]
     }
 
-    /// Every host of this release can store, fetch and run the jobs.
+    /// Requires that the limits of jobs are within what this release can store, fetch and run.
     const fn job_relations(&self) -> [Relation; 6] {
         [
             (
@@ -244,20 +250,20 @@ impl Params {
         ]
     }
 
-    /// Stake is not paid out while evidence against it is accepted, jail terms can double, and no validator can
-    /// choose its contribution to the beacon.
+    /// Requires that stake is not paid out while evidence against it is accepted, that jail terms
+    /// can double, and that no validator can choose its contribution to the randomness beacon.
     fn stake_relations(&self) -> [Relation; 6] {
         let (age, interval) = (self.evidence_age_blocks, self.idle_block_interval_ms.0);
         let (age_ms, report_ms) = (
             self.evidence_age_ms.0,
             EVIDENCE_BLOCKS_MIN.saturating_mul(interval),
         );
-        let exposed = age.saturating_add(self.longest_job_blocks());
+        let slashable = age.saturating_add(self.longest_job_blocks());
         // A validator that unbonds still votes until the next validator set is in force.
-        let exposed_ms = age_ms.saturating_add(SET_DELAY_BLOCKS.saturating_mul(interval));
-        // Otherwise the first wrong result would expire during the second jail term, which is twice as
-        // long.
-        let terms = self.jail_wrong_blocks.saturating_mul(3);
+        let slashable_ms = age_ms.saturating_add(SET_DELAY_BLOCKS.saturating_mul(interval));
+        // A validator is removed for its third wrong result, so the first must still count after
+        // two jail terms, of which the second is twice as long.
+        let two_jail_terms = self.jail_wrong_blocks.saturating_mul(3);
         [
             (
                 "evidence_age_blocks >= blocks to report an offence",
@@ -272,20 +278,21 @@ impl Params {
             (
                 "unbonding_blocks >= evidence_age_blocks + blocks of the longest job",
                 self.unbonding_blocks,
-                exposed,
+                slashable,
             ),
             (
                 "unbonding_ms >= evidence_age_ms + time until the validator set changes",
                 self.unbonding_ms.0,
-                exposed_ms,
+                slashable_ms,
             ),
             (
                 "jail_doubling_blocks >= 3 * jail_wrong_blocks",
                 self.jail_doubling_blocks,
-                terms,
+                two_jail_terms,
             ),
-            // Whoever builds all blocks until a new VRF key is valid could search for a key that draws the
-            // committees of its choice. That must be rarer than to know a draw in advance.
+            // A validator that proposes all blocks until its new VRF key is valid could grind the
+            // key to choose committees. This attack must need at least as many consecutive blocks
+            // as predicting a draw does.
             (
                 "activation_blocks >= draw_delay_blocks",
                 self.activation_blocks,
@@ -294,8 +301,9 @@ impl Params {
         ]
     }
 
-    /// Periods counted in blocks end within years.
-    fn length_relations(&self) -> [Relation; 6] {
+    /// Requires that no period in blocks exceeds `PARAM_BLOCKS_MAX`. Periods that are not listed
+    /// here are bounded by a listed one through other relations.
+    fn period_relations(&self) -> [Relation; 6] {
         [
             (
                 "supported blocks >= activation_blocks",
@@ -322,44 +330,45 @@ impl Params {
                 self.cohort_freeze_blocks,
             ),
         ]
-        .map(|(what, blocks)| (what, PARAM_BLOCKS_MAX, blocks))
+        .map(|(rule, blocks)| (rule, PARAM_BLOCKS_MAX, blocks))
     }
 
-    /// Bonds and prices do not exceed the supply.
+    /// Requires that bonds and prices fit the supply, and that the minimum bond covers any seat.
     fn price_relations(&self) -> [Relation; 4] {
-        let largest = self.job_fuel_max;
+        let fuel_max = self.job_fuel_max;
         [
             (
                 "maximum supply >= self_bond_min",
                 SUPPLY_MAX,
                 self.self_bond_min.0,
             ),
-            // The minimum change of a bond is a hundredth of this and must not be zero.
+            // `bond_change_min` is a hundredth of `self_bond_min` and must not be zero.
             ("self_bond_min >= 100", self.self_bond_min.0, 100),
             // Seats lock at most half of a validator's bond.
             (
                 "self_bond_min / 2 >= seat bond of the largest job",
                 self.self_bond_min.share(1, 2).0,
-                self.seat_bond(largest).0,
+                self.seat_bond(fuel_max).0,
             ),
             (
                 "maximum supply >= price of the largest job",
                 SUPPLY_MAX,
-                self.price_min(COMMITTEE_SIZE_MAX, largest).0,
+                self.price_min(COMMITTEE_SIZE_MAX, fuel_max).0,
             ),
         ]
     }
 }
 
-/// Transactions that one session key can send in this time, at the rate limit of its own node.
+/// Number of transactions that a node can send with its session key in `ms` milliseconds. It uses
+/// 4/5 of the burst and rate that its peers allow.
 fn session_txs_within(ms: u64) -> u64 {
     let four_fifths = |count: u64| count.saturating_mul(4).checked_div(5).unwrap_or(0);
     let rate = four_fifths(SUBMITTER_TXS_PER_SECOND.into());
-    let later = rate.saturating_mul(ms).checked_div(1_000).unwrap_or(0);
-    four_fifths(SUBMITTER_TXS_BURST.into()).saturating_add(later)
+    let refill = rate.saturating_mul(ms).checked_div(1_000).unwrap_or(0);
+    four_fifths(SUBMITTER_TXS_BURST.into()).saturating_add(refill)
 }
 
-/// Parameters that may be zero, which disables them.
+/// Parameters that may be zero, which disables the requirement or charge that they set.
 const MAY_BE_ZERO: [&str; 3] = [
     "eligible_stake_thirds",
     "fuel_price_per_million",

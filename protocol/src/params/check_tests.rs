@@ -1,11 +1,12 @@
-//! Each relation between parameters is refused by its name.
+//! Tests of `Params::check`, which enforces named inequalities (relations) between the chain
+//! parameters.
 
 use std::collections::BTreeSet;
 
 use super::*;
 use crate::units::Amount;
 
-/// Each relation, and how the local preset breaks it alone or first.
+/// The name of a relation, and a change to `Params::local()` that makes it the first one to fail.
 type Case = (&'static str, fn(&mut Params));
 
 const CASES: [Case; 45] = [
@@ -158,15 +159,15 @@ const CASES: [Case; 45] = [
     }),
 ];
 
-/// Goal: each relation can be violated, and the error names it. Method: a case for each.
+/// Each case fails with the name of its relation, and every relation has a case.
 #[test]
 fn each_relation_is_refused_by_its_name() {
-    for (name, break_it) in CASES {
+    for (name, violate) in CASES {
         let mut params = Params::local();
-        break_it(&mut params);
+        violate(&mut params);
         match params.check() {
-            Err(ParamsError::Relation { what, left, right }) => {
-                assert_eq!(what, name);
+            Err(ParamsError::Relation { rule, left, right }) => {
+                assert_eq!(rule, name);
                 assert!(left < right);
             }
             other => panic!("{name}: {other:?}"),
@@ -177,12 +178,12 @@ fn each_relation_is_refused_by_its_name() {
         .into_iter()
         .map(|relation| relation.0)
         .collect();
-    let tried: BTreeSet<_> = CASES.into_iter().map(|case| case.0).collect();
-    assert_eq!(known, tried);
+    let covered: BTreeSet<_> = CASES.into_iter().map(|case| case.0).collect();
+    assert_eq!(known, covered);
 }
 
-/// Goal: no parameter can grow without end, whatever the others are for. Method: each alone as large as a
-/// genesis can write it.
+/// Sets each parameter in turn to `i64::MAX`, the largest integer in a TOML file. Either `set` or
+/// `check` must reject it.
 #[test]
 fn each_parameter_has_an_upper_bound() {
     let largest = i64::MAX.unsigned_abs();

@@ -1,4 +1,8 @@
-//! Response to a node that wants to join the chain: a snapshot, and the proof of its state root.
+//! Snapshot offers: the response to a node that joins the chain without replaying its blocks.
+//!
+//! The joining node requests an offer with the height of the last header that it trusts. The offer
+//! contains a snapshot manifest, and the headers with which the node verifies the manifest's state
+//! root as a [light client](crate::light_client).
 
 use bincode::{Decode, Encode};
 use thiserror::Error;
@@ -10,7 +14,7 @@ use crate::light_client::{CertifiedSet, TrustError, TrustedSet};
 use crate::limits::CERTIFICATE_BYTES_MAX;
 use crate::vote::CommitCertificate;
 
-/// Number of headers in the path of one offer.
+/// Maximum number of headers in the path of one offer.
 pub const OFFER_PATH_MAX: usize = 64;
 
 /// A snapshot with the certified header that contains its state root.
@@ -22,18 +26,22 @@ pub struct CertifiedSnapshot {
     pub certificate: CommitCertificate,
 }
 
-/// Response to a request, which names the height of the last header that the joining node trusts.
+/// A snapshot, with the headers that lead to it from the requested height.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub struct SnapshotOffer {
-    /// Three parts, in ascending order of height. First, headers that lead from genesis to the requested height;
-    /// they are left out if they are missing or too many. Second, the header of the requested height. Third, each
-    /// later header that changes the validator set, up to the snapshot.
+    /// Headers in ascending order of height:
+    /// 1. A path from genesis to the requested height, unless it is unavailable or too long. The
+    ///    joining node needs it only to issue job receipts (ADR 56).
+    /// 2. The header of the requested height.
+    /// 3. Each later header that changes the validator set, up to the snapshot.
     pub path: Vec<CertifiedSet>,
-    /// `None` if the path goes on beyond this offer, or the node has no snapshot of this height or a later one.
+    /// `None` if the path does not fit into one offer; the node then continues from its last
+    /// header. If `path` is empty too, the peer has no snapshot to offer for the requested height.
     pub snapshot: Option<CertifiedSnapshot>,
 }
 
 impl Canonical for SnapshotOffer {
+    // The 8 bytes hold the length of `path`, and the 1 byte is the tag of the `Option`.
     const BYTES_MAX: usize = 8
         + OFFER_PATH_MAX * CertifiedSet::BYTES_MAX
         + 1
@@ -50,16 +58,17 @@ pub enum OfferError {
     Manifest(#[from] SnapshotError),
     #[error(transparent)]
     Header(#[from] TrustError),
-    #[error("the header after the snapshot has another height, parent or state root")]
+    #[error("height, parent or state root of the next header does not match the snapshot")]
     OtherState,
 }
 
 impl CertifiedSnapshot {
-    /// Checks that a trusted validator set has certified the state root of the manifest. The chunks are not
-    /// certified: their leaves must have this root.
+    /// Checks that a trusted validator set has certified the state root of the manifest. The chunk
+    /// hashes are not certified, so the caller must check that the downloaded leaves have this
+    /// root.
     ///
     /// # Errors
-    /// [`OfferError`] naming the first flaw.
+    /// [`OfferError`] for the first check that fails.
     pub fn verify(&self, trusted: &TrustedSet) -> Result<(), OfferError> {
         let (manifest, header) = (&self.manifest, &self.next_header);
         manifest.check(&trusted.chain())?;

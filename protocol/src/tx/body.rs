@@ -1,4 +1,7 @@
 //! Transaction kinds and their fields, in the order of their encoding.
+//!
+//! A [`TxBody`] is the payload of a [`Tx`](super::Tx), which the crate `ledger` executes. A seat is
+//! a validator's place in the committee that runs a job ([`crate::job`]).
 
 use bincode::{Decode, Encode};
 
@@ -15,7 +18,8 @@ macro_rules! transactions {
         /// Kind and fields of a transaction.
         #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
         pub enum TxBody {
-            // `self::`, because the derive names its variables after the first word of the type.
+            // The `self::` prefix avoids a name clash: bincode's derive names its variables after
+            // the first word of the type.
             $($(#[$doc])* $kind(self::$body),)*
         }
 
@@ -68,7 +72,7 @@ transactions! {
     2 Bond(Bond) = "bond";
     /// Withdraws stake, which is paid out after the unbonding period.
     3 Unbond(Unbond) = "unbond";
-    /// Ends a jail term after its minimum duration, with a heartbeat.
+    /// Leaves jail after the term has ended. The [`Heartbeat`] proves that the node is running.
     4 Unjail(Heartbeat) = "unjail";
     /// Submits a job and locks its price.
     5 SubmitJob(SubmitJob) = "submit_job";
@@ -78,13 +82,14 @@ transactions! {
     7 CommitResult(CommitResult) = "commit_result";
     /// Reveals the result that a seat has committed to.
     8 RevealResult(RevealResult) = "reveal_result";
-    /// Declines a seat for a reason of the host.
+    /// Declines a seat because of a problem on the validator's host.
     9 Decline(Decline) = "decline";
     /// Declines a seat because model or input cannot be fetched.
     10 InputUnavailable(InputUnavailable) = "input_unavailable";
     /// Submits evidence of equivocation.
     11 SubmitEvidence(SubmitEvidence) = "submit_evidence";
-    /// Activates all bonded stake of the sender's validator. Nodes send this automatically.
+    /// Turns all bonded stake of the sender's validator into voting power. Nodes send this
+    /// automatically; without it, the stake of an offline node could halt the chain (ADR 30).
     12 Activate(Heartbeat) = "activate";
     /// Replaces keys of the sender's validator from a later height on.
     13 RotateKey(RotateKey) = "rotate_key";
@@ -108,15 +113,18 @@ impl TxKind {
 }
 
 impl TxBody {
-    /// Number of signatures for which the transaction pays, its own included. The VRF proof of a new key
-    /// counts as three, that of a heartbeat is free.
+    /// Number of signature checks that the fee covers, including the transaction's own signature.
+    /// The VRF proof of a new key counts as three checks; the VRF proof of a heartbeat is free.
     #[must_use]
     pub const fn signature_checks(&self) -> u64 {
         match self {
+            // The transaction, the proofs of the consensus and session keys, and the VRF proof.
             Self::RegisterValidator(_) => 6,
+            // The transaction, and the two signatures in the heartbeat or evidence.
             Self::Unjail(_) | Self::SubmitEvidence(_) | Self::Activate(_) => 3,
             Self::RotateKey(body) => {
                 let vrf: u64 = if body.vrf.is_some() { 3 } else { 0 };
+                // The transaction, and one proof for each new consensus or session key.
                 vrf.saturating_add(match (&body.consensus, &body.session) {
                     (Some(_), Some(_)) => 3,
                     (None, None) => 1,
@@ -130,7 +138,7 @@ impl TxBody {
         }
     }
 
-    /// The seat that sends this, if it is a seat message.
+    /// The seat that sends this transaction, if [`TxKind::is_seat_tx`] holds for its kind.
     #[must_use]
     pub const fn seat(&self) -> Option<SeatRef> {
         match self {
@@ -157,11 +165,13 @@ pub struct RegisterValidator {
     pub moniker: String,
     /// Signs votes and proposals.
     pub consensus_pk: PublicKey,
-    /// Signs validator transactions, block headers, relayed certificates and peer proofs.
+    /// Signs validator transactions, block headers, relayed certificates, and the proof that a
+    /// libp2p peer belongs to the validator.
     pub session_pk: PublicKey,
-    /// Proves its contribution to the beacon.
+    /// Proves the validator's contributions to the randomness [beacon](crate::beacon).
     pub vrf_pk: VrfPublicKey,
-    /// Proof of possession of the consensus key ([`Registrant`]).
+    /// Proof of possession of the consensus key ([`Registrant`](super::Registrant)). The next two
+    /// fields prove the same for the session and VRF keys.
     pub consensus_proof: Signature,
     pub session_proof: Signature,
     pub vrf_proof: VrfProof,
@@ -183,15 +193,16 @@ pub struct Unbond {
     pub amount: Amount,
 }
 
-/// Proof that a validator's node runs: every registered key signs a recent block ([`heartbeat_digest`]).
+/// Proof that a validator's node is running: each of its registered keys signs a recent block id.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Heartbeat {
-    /// Height of the block, at most 20 blocks ago.
+    /// Height of the signed block: at most `HEARTBEAT_BLOCKS_MAX` blocks ago, and not before the
+    /// validator's latest bond.
     pub height: Height,
     pub block: BlockId,
     pub consensus: Signature,
     pub session: Signature,
-    /// Proof by the VRF key, which the validator needs to propose.
+    /// Proof by the VRF key. It is required because a validator cannot propose without that key.
     pub vrf: VrfProof,
 }
 
@@ -237,14 +248,15 @@ impl Heartbeat {
 /// Replaces one or several of the keys of the sender's validator.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct RotateKey {
-    /// Number of the new keys: one more than that of the keys they replace, from 1. A copy of the node that
-    /// has missed a rotation sends an old number and is refused.
+    /// Serial number of the new keys: one more than the current serial, and 1 for the first
+    /// rotation. A stale copy of the node that has missed a rotation sends an old number and is
+    /// refused.
     pub serial: u32,
-    /// Signs votes and proposals in place of the current key; `None` keeps that.
+    /// The new consensus key; `None` keeps the current key.
     pub consensus: Option<NewKey>,
-    /// Signs in place of the current session key; `None` keeps that.
+    /// The new session key; `None` keeps the current key.
     pub session: Option<NewKey>,
-    /// Proves contributions to the beacon in place of the current VRF key; `None` keeps that.
+    /// The new VRF key; `None` keeps the current key.
     pub vrf: Option<NewVrfKey>,
 }
 
@@ -272,7 +284,8 @@ pub struct SubmitJob {
     pub sponsor: Option<Sponsor>,
 }
 
-/// Cancels a job that has no committee yet.
+/// Cancels a job that has no committee yet. Once the candidates for its committee are fixed, this
+/// costs the parameter `seat_base` for each seat.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct CancelJob {
     pub job: JobId,
@@ -293,7 +306,7 @@ pub struct RevealResult {
     /// The salt of the commit, which prevents others from finding the result by hashing guesses.
     pub salt: Digest,
     pub outcome: Outcome,
-    /// Root of the output, or of the error code ([`crate::result`]).
+    /// Hash of the outputs ([`crate::result`]), or of the failure ([`Outcome::root`]).
     pub result_root: Digest,
     /// Reserved for a proof that the seat ran the model itself; all zero in this release.
     pub work_digest: Digest,
@@ -309,11 +322,11 @@ pub enum RevealedOutput {
     Inline(Vec<u8>),
     /// Reference to a longer output blob.
     Blob { sha256: Digest, size: u64 },
-    /// Detail code of an outcome without output, which is any but `Ok`.
+    /// Detail code of a failed run. Every outcome except `Ok` has a code instead of outputs.
     Code(u32),
 }
 
-/// Declines a seat for a reason of the host.
+/// Declines a seat because of a problem on the validator's host.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct Decline {
     pub seat: SeatRef,

@@ -1,4 +1,7 @@
-//! Proofs of possession, which every registered key must give.
+//! Proofs of possession for the keys of a validator.
+//!
+//! A transaction that registers a validator or rotates its keys contains a proof for each new key,
+//! so that an operator cannot register the public key of somebody else.
 
 use super::{NewKey, NewVrfKey, RegisterValidator};
 use crate::digest::{Address, ChainId, Digest, Tag, tagged_hash};
@@ -6,21 +9,25 @@ use crate::keys::{BadSignature, SecretKey};
 use crate::units::Amount;
 use crate::vrf::VrfSecretKey;
 
-/// The registration, or rotation, that a proof of possession is for. Each key signs
-/// `TH("palisade/possession/v1", chain ‖ operator ‖ nonce ‖ key)`.
+/// Identifies the transaction that registers a key, so that a proof is valid for no other
+/// transaction. Each key signs `TH("palisade/possession/v1", chain ‖ operator ‖ nonce ‖ key)`,
+/// where `TH` is [`tagged_hash`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Registrant {
     pub chain: ChainId,
     pub operator: Address,
-    /// Nonce of the transaction. A validator's id is derived from that of its registration.
+    /// Nonce of the transaction. In a registration, it also determines the validator's id.
     pub nonce: u64,
 }
 
 /// The secret keys that are on a validator's host.
 #[derive(Clone, Copy, Debug)]
 pub struct HostKeys<'a> {
+    /// Signs votes and proposals.
     pub consensus: &'a SecretKey,
+    /// Signs the transactions that the node sends by itself, such as commits to job results.
     pub session: &'a SecretKey,
+    /// Contributes to the randomness [`beacon`](crate::beacon).
     pub vrf: &'a VrfSecretKey,
 }
 

@@ -1,4 +1,5 @@
-//! Goal: one encoding per transaction, exactly as docs/reference/transactions.md lays it out.
+//! Tests of the transaction encoding, ids and fees. Each transaction has exactly one encoding,
+//! which `docs/reference/transactions.md` specifies.
 
 use super::*;
 use crate::digest::{Address, JobId, sha256};
@@ -31,6 +32,7 @@ fn transfer() -> Tx {
     }))
 }
 
+/// One body of each kind, in the order of `TxKind::ALL`.
 fn every_body() -> Vec<TxBody> {
     let (pk, signature) = (key().public(), Signature([3; 64]));
     let heartbeat = Heartbeat {
@@ -121,7 +123,9 @@ fn every_body() -> Vec<TxBody> {
 }
 
 #[test]
-fn layout_is_the_table() {
+fn encoding_matches_the_documented_layout() {
+    // Version, key kind, signer, nonce, fee, `valid_until`, anchor flag, body kind, recipient and
+    // amount.
     let mut expected = vec![1, 0];
     expected.extend_from_slice(key().public().as_bytes());
     expected.extend_from_slice(&7_u64.to_be_bytes());
@@ -138,12 +142,13 @@ fn layout_is_the_table() {
         ..transfer()
     };
     let bytes = encode(&anchored);
+    // Byte 59 is the anchor flag, and the anchor follows it.
     assert_eq!(bytes[59], 1);
     assert_eq!(bytes[60..92], *sha256(b"checkpoint").as_bytes());
 }
 
 #[test]
-fn kinds_are_places_in_the_table() {
+fn each_body_starts_with_the_code_of_its_kind() {
     let bodies = every_body();
     assert_eq!(bodies.len(), TxKind::ALL.len());
     for (body, kind) in bodies.iter().zip(TxKind::ALL) {
@@ -159,7 +164,7 @@ fn kinds_are_places_in_the_table() {
 }
 
 #[test]
-fn every_kind_survives_and_every_other_byte_string_does_not() {
+fn every_kind_round_trips_and_verifies_only_on_its_chain() {
     for body in every_body() {
         let signed = Signed::sign(tx(body), &key(), &chain());
         let bytes = signed.to_bytes();
@@ -194,28 +199,28 @@ fn ids_ignore_signatures() {
 }
 
 #[test]
-fn bad_bytes_name_their_fault() {
+fn decode_errors_name_the_cause() {
     let bytes = Signed::sign(transfer(), &key(), &chain()).to_bytes();
-    let with = |index: usize, value: u8| {
+    let error_with_byte = |index: usize, value: u8| {
         let mut changed = bytes.clone();
         changed[index] = value;
         Signed::from_bytes(&changed).unwrap_err()
     };
-    assert_eq!(with(0, 2), TxDecodeError::Version { found: 2 });
+    assert_eq!(error_with_byte(0, 2), TxDecodeError::Version { found: 2 });
     assert!(
-        matches!(with(1, 2), TxDecodeError::Codec(_)),
+        matches!(error_with_byte(1, 2), TxDecodeError::Codec(_)),
         "unknown key kind"
     );
     assert!(
-        matches!(with(2, 9), TxDecodeError::Codec(_)),
+        matches!(error_with_byte(2, 9), TxDecodeError::Codec(_)),
         "signer off the curve"
     );
     assert!(
-        matches!(with(59, 2), TxDecodeError::Codec(_)),
+        matches!(error_with_byte(59, 2), TxDecodeError::Codec(_)),
         "anchor flag"
     );
     assert!(
-        matches!(with(63, 14), TxDecodeError::Codec(_)),
+        matches!(error_with_byte(63, 14), TxDecodeError::Codec(_)),
         "unknown kind"
     );
     assert_eq!(
@@ -233,6 +238,7 @@ fn bad_bytes_name_their_fault() {
 fn fees_count_bytes_and_signatures() {
     let signed = Signed::sign(transfer(), &key(), &chain());
     assert_eq!(signed.byte_len(), 156);
+    // The base fee, 2 for each byte, and 500 for one signature check.
     assert_eq!(signed.fee_min(), Amount(100 + 2 * 156 + 500));
     let session = Tx {
         key_kind: KeyKind::Session,
@@ -246,9 +252,9 @@ fn fees_count_bytes_and_signatures() {
     assert_eq!(counts, [1, 6, 1, 1, 3, 2, 1, 1, 1, 1, 1, 3, 3, 2]);
 }
 
-/// A golden transaction: any change of the layout shows here.
+/// Fails on any change of the encoding.
 #[test]
-fn golden_transfer() {
+fn transfer_id_and_bodies_match_golden_hashes() {
     let signed = Signed::sign(transfer(), &key(), &chain());
     assert_eq!(signed.tx_id(&chain()).to_string(), GOLDEN_TRANSFER_ID);
     let found: Vec<_> = every_body()

@@ -1,5 +1,7 @@
-//! Simulated VRF keys without cryptography, accepted like simulated signing keys
-//! ([`crate::keys::simulated`]): only on a thread that holds a [`SimulatedKeyScope`].
+//! Fake VRF keys for the simulator, which need no curve arithmetic and offer no security.
+//!
+//! Like simulated signing keys ([`crate::keys::simulated`]), they are accepted only on a thread
+//! that holds a [`SimulatedKeyScope`].
 
 use super::{BadVrfProof, Secret, VrfOutput, VrfProof, VrfPublicKey, VrfSecretKey};
 use crate::digest::sha256;
@@ -9,8 +11,10 @@ use crate::keys::simulated::{SimulatedKeyScope, is_in_scope};
 const TAG: [u8; 24] = *b"palisade simulated vrf: ";
 
 impl VrfSecretKey {
-    /// A simulated key; each number gives a different one. Its output is a hash of key and alpha, which
-    /// only this module computes: simulated validators learn the outputs of others from published proofs.
+    /// Creates a simulated key, which is different for each `number`.
+    ///
+    /// Its output is a hash of the public key and the input `alpha`. The hashing is private to this
+    /// module, so a simulated validator still needs a proof to learn another validator's output.
     #[must_use]
     pub fn simulated(_: &SimulatedKeyScope, number: u64) -> Self {
         let mut bytes = [0; 32];
@@ -23,7 +27,7 @@ impl VrfSecretKey {
     }
 }
 
-/// Whether the bytes are a simulated key and this thread accepts those.
+/// Whether the bytes are a simulated key and this thread holds a [`SimulatedKeyScope`].
 pub(super) fn is_key(bytes: &[u8; 32]) -> bool {
     bytes.starts_with(&TAG) && is_in_scope()
 }
@@ -38,6 +42,7 @@ pub(super) fn prove(key: &VrfPublicKey, alpha: &[u8]) -> VrfProof {
     proof
 }
 
+/// Recomputes the fake proof and compares it. The output is the first 64 bytes of the proof.
 pub(super) fn verify(
     key: &VrfPublicKey,
     alpha: &[u8],

@@ -1,4 +1,5 @@
-//! Malformed and unsupported model files, and the reason with which each is refused.
+//! Tests that the runner refuses malformed and unsupported model files, each with the right
+//! `RefusalReason`.
 
 use protocol::job::Outcome;
 use runner::RefusalReason::{
@@ -8,137 +9,150 @@ use runner::RunnerReport;
 use runner::report::MEMORY_EXCEEDED;
 
 use crate::onnx::{
-    Bytes, DOUBLE, Dim, FLOAT, Graph, INT64, floats, graph_attribute, int_attribute, ints, line,
-    node, port, tensor,
+    Bytes, DOUBLE, Dim, FLOAT, Graph, INT64, floats, graph_attribute, int_attribute, ints, node,
+    tensor, value_info, x_to_y_graph,
 };
-use crate::support::{described, floats as array, refusal, run_as};
+use crate::support::{floats as array, manifest_of, refusal, run_as};
 
 fn relu() -> Graph {
-    line(vec![node("Relu", &["x"], &["y"])], vec![])
+    x_to_y_graph(vec![node("Relu", &["x"], &["y"])], vec![])
 }
 
 /// Runs a file with the manifest of a single Relu.
-fn outcome(file: &[u8]) -> RunnerReport {
+fn run_file(file: &[u8]) -> RunnerReport {
     run_as(
-        &described(&relu().file()),
+        &manifest_of(&relu().file()),
         file,
         array(&[4], &[1.0, -1.0, f32::NAN, 0.0]),
     )
 }
 
-fn expect(name: &str, graph: &Graph, expected: RefusalReason) {
-    assert_eq!(refusal(&outcome(&graph.file())), Ok(expected), "{name}");
+fn assert_refused(name: &str, graph: &Graph, expected: RefusalReason) {
+    assert_eq!(refusal(&run_file(&graph.file())), Ok(expected), "{name}");
 }
 
-fn answers(file: &[u8]) -> bool {
-    let signable = outcome(file).signable();
+fn succeeds(file: &[u8]) -> bool {
+    let signable = run_file(file).signable();
     signable.is_some_and(|(outcome, _, _)| outcome == Outcome::Ok)
 }
 
 #[test]
-fn truncated_files() {
+fn truncated_files_are_refused() {
     let file = relu().file();
-    assert!(answers(&file), "the whole file runs");
+    assert!(succeeds(&file), "the whole file runs");
     for end in 1..file.len() {
-        let report = outcome(&file[..end]);
+        let report = run_file(&file[..end]);
         assert!(refusal(&report).is_ok(), "{end} bytes: {report:?}");
     }
 }
 
 #[test]
-fn bytes_that_are_no_model() {
+fn arbitrary_bytes_are_refused() {
     for file in [&b"\x08"[..], b"not a model at all", &[0xff; 64], &[0; 64]] {
-        assert_eq!(refusal(&outcome(file)), Ok(BadModel));
+        assert_eq!(refusal(&run_file(file)), Ok(BadModel));
     }
 }
 
 #[test]
-fn names_without_or_with_two_origins() {
-    let one = |from: &str, to: &str| line(vec![node("Relu", &[from], &[to])], vec![]);
-    expect("dangling input", &one("q", "y"), BadModel);
-    expect("dangling output", &one("x", "q"), BadModel);
+fn undefined_duplicate_and_cyclic_names_are_refused() {
+    let single_relu =
+        |from: &str, to: &str| x_to_y_graph(vec![node("Relu", &[from], &[to])], vec![]);
+    assert_refused("dangling input", &single_relu("q", "y"), BadModel);
+    assert_refused("dangling output", &single_relu("x", "q"), BadModel);
     let twice = vec![node("Relu", &["x"], &["y"]), node("Abs", &["x"], &["y"])];
-    expect("two origins", &line(twice, vec![]), BadModel);
-    let mut held = relu();
-    held.weights = vec![floats("x", &[1], &[1.0])];
-    expect("an input with a value is no input", &held, ShapeMismatch);
+    assert_refused("written twice", &x_to_y_graph(twice, vec![]), BadModel);
+    let mut shadowed = relu();
+    shadowed.weights = vec![floats("x", &[1], &[1.0])];
+    assert_refused("an initializer hides the input", &shadowed, ShapeMismatch);
     let cycle = vec![
         node("Add", &["x", "y"], &["a"]),
         node("Relu", &["a"], &["y"]),
     ];
-    expect("a cycle", &line(cycle, vec![]), BadModel);
+    assert_refused("a cycle", &x_to_y_graph(cycle, vec![]), BadModel);
 }
 
 #[test]
-fn foreign_domains_and_operator_sets() {
-    let in_domain = |domain| line(vec![node("Relu", &["x"], &["y"]).text(7, domain)], vec![]);
-    expect("foreign domain", &in_domain("com.example"), UnsupportedOp);
-    assert!(answers(&in_domain("ai.onnx").file()));
+fn unsupported_domains_and_operator_sets_are_refused() {
+    // Field 7 of `NodeProto` is `domain`.
+    let in_domain =
+        |domain| x_to_y_graph(vec![node("Relu", &["x"], &["y"]).text(7, domain)], vec![]);
+    assert_refused("foreign domain", &in_domain("com.example"), UnsupportedOp);
+    assert!(succeeds(&in_domain("ai.onnx").file()));
     for opset in [0, 6, 30] {
-        let report = outcome(&relu().file_with_opset(opset));
+        let report = run_file(&relu().file_with_opset(opset));
         assert_eq!(refusal(&report), Ok(UnsupportedOp), "opset {opset}");
     }
     for opset in [7, 13, 29] {
-        assert!(answers(&relu().file_with_opset(opset)), "opset {opset}");
+        assert!(succeeds(&relu().file_with_opset(opset)), "opset {opset}");
     }
 }
 
 #[test]
-fn operators_and_attributes_that_are_unknown() {
+fn unknown_operators_and_attributes_are_refused() {
     for operator in ["Bernoulli", "NoSuchOperator", ""] {
-        let graph = line(vec![node(operator, &["x"], &["y"])], vec![]);
-        expect(operator, &graph, UnsupportedOp);
+        let graph = x_to_y_graph(vec![node(operator, &["x"], &["y"])], vec![]);
+        assert_refused(operator, &graph, UnsupportedOp);
     }
     let leaky = int_attribute(node("Relu", &["x"], &["y"]), "alpha", 1);
-    expect("an attribute", &line(vec![leaky], vec![]), UnsupportedOp);
-    let smuggled = graph_attribute(node("Relu", &["x"], &["y"]), "body", &relu().bytes());
-    expect("a graph", &line(vec![smuggled], vec![]), UnsupportedOp);
+    assert_refused(
+        "an attribute",
+        &x_to_y_graph(vec![leaky], vec![]),
+        UnsupportedOp,
+    );
+    let with_subgraph = graph_attribute(node("Relu", &["x"], &["y"]), "body", &relu().bytes());
+    assert_refused(
+        "a graph",
+        &x_to_y_graph(vec![with_subgraph], vec![]),
+        UnsupportedOp,
+    );
 }
 
 #[test]
-fn types_that_are_unknown_or_do_not_fit() {
-    let add = |w| line(vec![node("Add", &["x", "w"], &["y"])], vec![w]);
+fn unsupported_types_and_malformed_weights_are_refused() {
+    let add = |w| x_to_y_graph(vec![node("Add", &["x", "w"], &["y"])], vec![w]);
     let double = tensor("w", DOUBLE, &[1], &[0; 8]);
-    expect("f32 + f64", &add(double), UnsupportedType);
+    assert_refused("f32 + f64", &add(double), UnsupportedType);
+    // Data type 14 is complex64.
     let complex = tensor("w", 14, &[1], &[0; 8]);
-    expect("complex weights", &add(complex), UnsupportedType);
+    assert_refused("complex weights", &add(complex), UnsupportedType);
     let mut graph = relu();
-    graph.inputs = vec![port("x", DOUBLE, &[Dim::Named("N")])];
-    expect("another input than in the manifest", &graph, ShapeMismatch);
+    graph.inputs = vec![value_info("x", DOUBLE, &[Dim::Named("N")])];
+    assert_refused("input differs from the manifest", &graph, ShapeMismatch);
+    // Fields 14 and 13 of `TensorProto` are `data_location` (1 is external) and `external_data`.
     let location = Bytes::default().text(1, "location").text(2, "/etc/passwd");
     let external = tensor("w", FLOAT, &[1], &[])
         .int(14, 1)
         .bytes(13, &location.0);
-    expect("external data", &add(external), UnsupportedType);
+    assert_refused("external data", &add(external), UnsupportedType);
     let short = tensor("w", FLOAT, &[2], &[0; 4]);
-    expect("short weights", &add(short), BadModel);
+    assert_refused("short weights", &add(short), BadModel);
     let negative = tensor("w", FLOAT, &[-1], &[0; 4]);
-    expect("negative dims", &add(negative), BadModel);
+    assert_refused("negative dims", &add(negative), BadModel);
 }
 
 #[test]
-fn too_many_nodes_and_too_deep() {
+fn oversized_and_deeply_nested_graphs_are_refused() {
     let name = |at: usize| match at {
         0 => "x".to_owned(),
         16_385 => "y".to_owned(),
         _ => format!("v{at}"),
     };
     let nodes = (0..16_385).map(|at| node("Relu", &[&name(at)], &[&name(at + 1)]));
-    let chain = line(nodes.collect(), vec![]);
-    expect("16,385 nodes", &chain, LimitExceeded);
+    let chain = x_to_y_graph(nodes.collect(), vec![]);
+    assert_refused("16,385 nodes", &chain, LimitExceeded);
     let mut inner = relu();
     for depth in 1..=200 {
         let outer = graph_attribute(node("If", &["x"], &["y"]), "then_branch", &inner.bytes());
-        inner = line(vec![outer], vec![]);
+        inner = x_to_y_graph(vec![outer], vec![]);
         if [9, 200].contains(&depth) {
-            expect("graphs within one another", &inner, LimitExceeded);
+            assert_refused("nested graphs", &inner, LimitExceeded);
         }
     }
 }
 
 /// Shapes are checked before anything is allocated.
 #[test]
-fn eight_gigabytes_of_tensor() {
+fn eight_gigabyte_tensors_exceed_the_memory_limit() {
     let shape = || ints("s", &[2_000, 1_000_000]);
     let scalar = |name, value: i64| tensor(name, INT64, &[], &value.to_le_bytes());
     let bounds = vec![scalar("a", 0), scalar("b", 1 << 30), scalar("d", 1)];
@@ -150,7 +164,7 @@ fn eight_gigabytes_of_tensor() {
         (vec![node("ConstantOfShape", &["s"], &["y"])], vec![shape()]),
         (vec![node("Range", &["a", "b", "d"], &["y"])], bounds),
     ] {
-        let report = outcome(&line(nodes, weights).file());
+        let report = run_file(&x_to_y_graph(nodes, weights).file());
         let (outcome, root, _) = report.signable().expect("a verdict");
         let expected = Outcome::ModelTrap.root(MEMORY_EXCEEDED);
         assert_eq!((outcome, Some(root)), (Outcome::ModelTrap, expected));
@@ -158,19 +172,23 @@ fn eight_gigabytes_of_tensor() {
     }
 }
 
-/// Goal: remarks name the node and the reason, for errors before and during the run.
+/// The report's remark names the node and the reason, for errors at load time and at run time.
 #[test]
 fn remarks_name_the_node() {
-    let says = |graph: &Graph, words: &str| {
-        let remark = outcome(&graph.file()).remark;
+    let assert_remark = |graph: &Graph, words: &str| {
+        let remark = run_file(&graph.file()).remark;
         assert!(remark.contains(words), "{remark} lacks {words}");
     };
+    // Field 3 of `NodeProto` is `name`.
     let unknown = node("NoSuchOperator", &["x"], &["y"]).text(3, "here");
-    says(&line(vec![unknown], vec![]), "NoSuchOperator \"here\": ");
+    assert_remark(
+        &x_to_y_graph(vec![unknown], vec![]),
+        "NoSuchOperator \"here\": ",
+    );
     let double = tensor("w", DOUBLE, &[1], &[0; 8]);
     let add = node("Add", &["x", "w"], &["y"]).text(3, "there");
-    says(
-        &line(vec![add], vec![double]),
+    assert_remark(
+        &x_to_y_graph(vec![add], vec![double]),
         "Add \"there\": does not take",
     );
 }

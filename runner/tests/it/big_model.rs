@@ -1,8 +1,9 @@
-//! 64 MiB of weights must run in the memory that a job has.
+//! Tests that a model with 64 MiB of weights runs in less than 512 MiB of memory.
 
-use crate::onnx::{Dim, FLOAT, Graph, node, port, tensor};
+use crate::onnx::{Dim, FLOAT, Graph, node, tensor, value_info};
 use crate::support::{as_floats, floats, outputs, run};
 
+/// The peak resident memory of this process.
 fn peak_bytes() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").expect("a Linux host");
     let line = status
@@ -17,7 +18,7 @@ fn peak_bytes() -> u64 {
 }
 
 #[test]
-fn sixty_four_mebibytes_of_weights() {
+fn large_weights_run_within_the_memory_of_a_job() {
     let side = 4_096_i64;
     let raw: Vec<u8> = std::iter::repeat_n(0.5_f32.to_le_bytes(), 4_096 * 4_096)
         .flatten()
@@ -25,14 +26,14 @@ fn sixty_four_mebibytes_of_weights() {
     let graph = Graph {
         nodes: vec![node("MatMul", &["x", "w"], &["y"])],
         weights: vec![tensor("w", FLOAT, &[side, side], &raw)],
-        inputs: vec![port("x", FLOAT, &[Dim::Is(1), Dim::Is(side)])],
-        outputs: vec![port("y", FLOAT, &[Dim::Is(1), Dim::Is(side)])],
+        inputs: vec![value_info("x", FLOAT, &[Dim::Is(1), Dim::Is(side)])],
+        outputs: vec![value_info("y", FLOAT, &[Dim::Is(1), Dim::Is(side)])],
     };
     let file = graph.file();
     drop((graph, raw));
-    let answer = outputs(&run(&file, &[floats(&[1, 4_096], &[1.0; 4_096])]));
-    assert!(as_floats(&answer[0]).iter().all(|value| *value == 2_048.0));
-    let (file, peak) = (file.len() as u64, peak_bytes());
+    let result = outputs(&run(&file, &[floats(&[1, 4_096], &[1.0; 4_096])]));
+    assert!(as_floats(&result[0]).iter().all(|value| *value == 2_048.0));
+    let (file_bytes, peak) = (file.len() as u64, peak_bytes());
     assert!(peak < 512 << 20, "peak of {} MiB", peak >> 20);
-    assert!(peak > file, "the peak was measured");
+    assert!(peak > file_bytes, "the peak must include the model file");
 }

@@ -1,4 +1,5 @@
-//! The conformance vectors give the same results in every environment and on every processor.
+//! Tests that the conformance vectors, a fixed set of models and inputs, give the same results
+//! under any environment variables and on other processors, which QEMU emulates.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
@@ -10,7 +11,7 @@ use crate::support::engine;
 
 const EXPECTED: &str = include_str!("../../vectors/expected.txt");
 
-/// Names the outputs that differ if this host does not conform.
+/// On failure, the report's remark names the outputs that differ.
 #[test]
 fn this_host_conforms() {
     let report = engine().check_conformance();
@@ -20,8 +21,9 @@ fn this_host_conforms() {
     assert_eq!(Some(digest), conformance_digest(ENGINE_ONNX));
 }
 
-/// The example that prints the results of the vectors. Cargo builds it together with the tests.
-fn example() -> PathBuf {
+/// Path of the example `conformance`, which prints the results of the vectors. Cargo builds it
+/// together with the tests.
+fn example_path() -> PathBuf {
     let tests = std::env::current_exe().expect("a path");
     let profile = tests.ancestors().nth(2);
     let profile = profile.expect("target/<profile>/deps/<test>");
@@ -40,22 +42,22 @@ fn environment_variables_do_not_change_results() {
         ("LC_ALL", "de_DE.UTF-8"),
         ("RUST_BACKTRACE", "full"),
     ];
-    let mut command = Command::new(example());
+    let mut command = Command::new(example_path());
     let output = command.env_clear().envs(hostile).output();
-    let output = output.expect("it was built with the tests");
+    let output = output.expect("the example is built with the tests");
     assert!(output.status.success(), "{}", stderr(&output));
     assert_eq!(String::from_utf8_lossy(&output.stdout), EXPECTED);
 }
 
-/// The results on another processor; `None` if the emulator is not installed.
+/// Runs the example on an emulated `cpu`. Returns `None` if QEMU is not installed.
 fn emulated(cpu: &str) -> Option<Output> {
-    let known = ["/usr/bin/qemu-x86_64-static", "/usr/bin/qemu-x86_64"];
-    let Some(emulator) = known.into_iter().find(|path| Path::new(path).exists()) else {
+    let candidates = ["/usr/bin/qemu-x86_64-static", "/usr/bin/qemu-x86_64"];
+    let Some(emulator) = candidates.into_iter().find(|path| Path::new(path).exists()) else {
         eprintln!("skipped: qemu-x86_64 is not installed, so no other processor was tried");
         return None;
     };
     let mut command = Command::new(emulator);
-    let output = command.args(["-cpu", cpu]).arg(example()).output();
+    let output = command.args(["-cpu", cpu]).arg(example_path()).output();
     Some(output.expect("the emulator starts"))
 }
 
@@ -68,7 +70,7 @@ fn haswell_and_epyc_have_the_same_results() {
     }
 }
 
-/// It loads a model, but runs none.
+/// Nehalem has no AVX2. The example must get past loading a model, and then fail the CPU check.
 #[test]
 fn nehalem_is_not_supported() {
     let Some(output) = emulated("Nehalem") else {

@@ -1,4 +1,4 @@
-//! The digits model runs, and recognises enough digits.
+//! Runs the classifier of handwritten digits in `examples/digits` on its sample images.
 
 use protocol::result::Dtype;
 use runner::npy::{Array, read};
@@ -8,6 +8,7 @@ use crate::support::{as_floats, as_ints, fuel, outputs, run};
 const MODEL: &[u8] = include_bytes!("../../../examples/digits/digits.onnx");
 const LABELS: &str = include_str!("../../../examples/digits/samples/labels.txt");
 
+/// The sample images with their correct labels.
 fn samples() -> Vec<(Array, i64)> {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/digits/samples");
     let lines = LABELS
@@ -24,6 +25,7 @@ fn samples() -> Vec<(Array, i64)> {
         .collect()
 }
 
+/// Stacks the 8×8 images into one input tensor.
 fn batch(samples: &[(Array, i64)]) -> Array {
     let elements: Vec<u8> = samples
         .iter()
@@ -36,12 +38,12 @@ fn batch(samples: &[(Array, i64)]) -> Array {
     }
 }
 
-/// At least 19 of 20 held-out images, with probabilities that are probabilities.
+/// At least 19 of 20 held-out images get the right label, and the probabilities of each sum to 1.
 #[test]
 fn digits_are_recognised() {
     let samples = samples();
     assert_eq!(samples.len(), 20);
-    let mut right = 0;
+    let mut correct = 0;
     for (image, label) in &samples {
         let outputs = outputs(&run(MODEL, std::slice::from_ref(image)));
         assert_eq!(
@@ -54,14 +56,15 @@ fn digits_are_recognised() {
         );
         let probs = as_floats(&outputs[0]);
         assert!((probs.iter().sum::<f32>() - 1.0).abs() < 1e-5, "{probs:?}");
-        right += usize::from(as_ints(&outputs[1]) == [*label]);
+        correct += usize::from(as_ints(&outputs[1]) == [*label]);
     }
-    assert!(right >= 19, "{right} of 20");
+    assert!(correct >= 19, "{correct} of 20");
 }
 
-/// The batch axis is symbolic: any number of images, the same labels, and more fuel for more work.
+/// The batch axis is symbolic. An image gets the same label alone and in a batch, and a larger
+/// batch uses more fuel.
 #[test]
-fn batches_of_one_and_seven() {
+fn batching_keeps_labels_and_uses_more_fuel() {
     let samples = samples();
     let one = run(MODEL, &[batch(&samples[..1])]);
     let seven = run(MODEL, &[batch(&samples[..7])]);
@@ -74,7 +77,7 @@ fn batches_of_one_and_seven() {
 }
 
 #[test]
-fn the_same_bytes_every_time() {
+fn repeated_runs_give_identical_reports() {
     let image = batch(&samples()[..3]);
     let first = run(MODEL, std::slice::from_ref(&image));
     for _ in 0..20 {

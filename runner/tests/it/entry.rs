@@ -1,4 +1,5 @@
-//! The entry point of the runner process: the order of its steps, and the report that the node reads.
+//! Tests of `entry::serve`, the entry point of the runner process: the order of its steps, and the
+//! report that it writes for the node.
 
 use std::cell::Cell;
 use std::fs::File;
@@ -9,20 +10,27 @@ use protocol::job::DeclineReason;
 use runner::entry::{AttackResult, RunnerFiles, serve};
 use runner::{ENGINE_ONNX, ENGINE_PROBE, RunnerReport, RunnerResult, RunnerTask};
 
-use crate::support::{declined, described, floats, outputs, request};
+use crate::support::{declined, floats, manifest_of, outputs, request};
 
 const ECHO: &[u8] = include_bytes!("../../../examples/demo/echo.onnx");
 
-/// A file whose offset is somewhere in the middle, as a shared one may be.
+/// A temporary file with its offset in the middle. An inherited file shares its offset with other
+/// processes, so the runner must rewind it.
 fn file(bytes: &[u8]) -> File {
     let mut file = tempfile::tempfile().expect("a temporary file");
-    file.write_all(bytes).expect("room");
+    file.write_all(bytes).expect("a writable file");
     file.seek(SeekFrom::Start(bytes.len() as u64 / 2))
         .expect("a seekable file");
     file
 }
 
-fn report(engine: u16, files: RunnerFiles, seal: impl FnOnce() -> io::Result<()>) -> RunnerReport {
+/// Calls `serve` and decodes its report. `seal` stands in for installing the seccomp filter, and
+/// every attack of the probe engine is refused.
+fn serve_task(
+    engine: u16,
+    files: RunnerFiles,
+    seal: impl FnOnce() -> io::Result<()>,
+) -> RunnerReport {
     let mut out = Vec::new();
     serve(engine, files, &mut out, seal, |name| match name {
         "open_socket" => AttackResult::Blocked(format!("{name}: refused")),
@@ -32,8 +40,9 @@ fn report(engine: u16, files: RunnerFiles, seal: impl FnOnce() -> io::Result<()>
     decode_canonical(&out).expect("a canonical report")
 }
 
-fn echo() -> RunnerFiles {
-    let (request, bytes) = request(described(ECHO), vec![(None, floats(&[2], &[1.0, 2.0]))]);
+/// The files of a valid task that runs the echo model.
+fn echo_files() -> RunnerFiles {
+    let (request, bytes) = request(manifest_of(ECHO), vec![(None, floats(&[2], &[1.0, 2.0]))]);
     let task = encode(&RunnerTask::Run(Box::new(request)));
     RunnerFiles {
         task: file(&task),
@@ -45,7 +54,7 @@ fn echo() -> RunnerFiles {
 #[test]
 fn a_run_reads_all_files_and_writes_a_report() {
     let sealed = Cell::new(false);
-    let report = report(ENGINE_ONNX, echo(), || {
+    let report = serve_task(ENGINE_ONNX, echo_files(), || {
         sealed.set(true);
         Ok(())
     });
@@ -53,13 +62,14 @@ fn a_run_reads_all_files_and_writes_a_report() {
     assert_eq!(outputs(&report)[0].name, "y");
 }
 
-/// Goal: no untrusted data is read if the filter cannot be installed.
+/// No untrusted data may be read without the seccomp filter. The cloned handle shares the file
+/// offset, so it would show a read.
 #[test]
-fn nothing_is_read_if_the_sandbox_cannot_be_closed() {
-    let files = echo();
+fn nothing_is_read_if_sealing_the_sandbox_fails() {
+    let files = echo_files();
     let mut task = files.task.try_clone().expect("a second handle");
     let before = task.stream_position().expect("an offset");
-    let report = report(ENGINE_ONNX, files, || Err(io::Error::other("no filter")));
+    let report = serve_task(ENGINE_ONNX, files, || Err(io::Error::other("no filter")));
     assert_eq!(declined(&report), Some(DeclineReason::Unavailable));
     assert_eq!(
         task.stream_position().expect("an offset"),
@@ -72,18 +82,18 @@ fn nothing_is_read_if_the_sandbox_cannot_be_closed() {
 fn garbage_tasks_and_missing_files_are_declined() {
     let garbage = RunnerFiles {
         task: file(b"garbage"),
-        ..echo()
+        ..echo_files()
     };
     let missing = RunnerFiles {
         model: None,
-        ..echo()
+        ..echo_files()
     };
     let long = RunnerFiles {
         task: file(&vec![0; 1 << 20]),
-        ..echo()
+        ..echo_files()
     };
     for files in [garbage, missing, long] {
-        let report = report(ENGINE_ONNX, files, || Ok(()));
+        let report = serve_task(ENGINE_ONNX, files, || Ok(()));
         assert_eq!(
             declined(&report),
             Some(DeclineReason::Unavailable),
@@ -100,7 +110,7 @@ fn conformance_needs_no_model() {
         model: None,
         bundle: None,
     };
-    let report = report(ENGINE_ONNX, files, || Ok(()));
+    let report = serve_task(ENGINE_ONNX, files, || Ok(()));
     assert!(
         matches!(report.result, RunnerResult::Conformed { .. }),
         "{}",
@@ -112,9 +122,9 @@ fn conformance_needs_no_model() {
 fn the_probe_engine_performs_attacks_and_always_declines() {
     let files = RunnerFiles {
         model: Some(file(b"open_socket\n")),
-        ..echo()
+        ..echo_files()
     };
-    let report = report(ENGINE_PROBE, files, || Ok(()));
+    let report = serve_task(ENGINE_PROBE, files, || Ok(()));
     assert_eq!(declined(&report), Some(DeclineReason::SandboxKilled));
     assert_eq!(report.remark, "open_socket: refused");
 }
@@ -123,14 +133,14 @@ fn the_probe_engine_performs_attacks_and_always_declines() {
 fn a_successful_attack_is_not_reported_as_contained() {
     let files = RunnerFiles {
         model: Some(file(b"read_secret")),
-        ..echo()
+        ..echo_files()
     };
-    let report = report(ENGINE_PROBE, files, || Ok(()));
+    let report = serve_task(ENGINE_PROBE, files, || Ok(()));
     assert_eq!(declined(&report), Some(DeclineReason::Unavailable));
 }
 
 #[test]
 fn unknown_engines_are_declined() {
-    let report = report(9, echo(), || Ok(()));
+    let report = serve_task(9, echo_files(), || Ok(()));
     assert_eq!(declined(&report), Some(DeclineReason::Unavailable));
 }

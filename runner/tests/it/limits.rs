@@ -1,4 +1,5 @@
-//! Limits on fuel and output length, requested outputs, and files that do not match their manifest.
+//! Tests of the limits on fuel (the metered cost of a run), memory and output length, of the
+//! selection of outputs, and of requests that do not match their files.
 
 use protocol::job::{DeclineReason, Outcome};
 use protocol::result::Dtype;
@@ -7,16 +8,14 @@ use runner::npy::{Array, read};
 use runner::report::MEMORY_EXCEEDED;
 use runner::{RefusalReason, RunnerResult};
 
-use crate::onnx::{Dim, FLOAT, node, port};
-use crate::support::{
-    declined, described, engine, floats, fuel, input_of, outputs, refusal, request, run,
-};
+use crate::onnx::{Dim, FLOAT, STRING, node, value_info};
+use crate::support::{declined, engine, floats, fuel, manifest_of, outputs, refusal, request, run};
 
 const ECHO: &[u8] = include_bytes!("../../../examples/demo/echo.onnx");
 const SPIN: &[u8] = include_bytes!("../../../examples/demo/spin.onnx");
 const SPIN_X: &[u8] = include_bytes!("../../../examples/demo/spin-x.npy");
 
-/// Goal: the demo model `spin` takes about one second on an average host.
+/// The demo model `spin` uses about 10^9 fuel, which takes about one second on an average host.
 #[test]
 fn spin_costs_about_a_second_of_fuel() {
     let report = run(SPIN, &[read(SPIN_X).unwrap()]);
@@ -25,10 +24,10 @@ fn spin_costs_about_a_second_of_fuel() {
     assert_eq!(outputs(&report)[0].dims, [1]);
 }
 
-/// Goal: with less fuel than needed, a run fails and has used all of it.
+/// A run succeeds with exactly the fuel it needs. With less, it fails and is charged the limit.
 #[test]
 fn fuel_limit_is_exact() {
-    let (mut request, bytes) = request(described(ECHO), vec![(None, floats(&[4], &[1.0; 4]))]);
+    let (mut request, bytes) = request(manifest_of(ECHO), vec![(None, floats(&[4], &[1.0; 4]))]);
     let needed = fuel(&engine().run(&request, ECHO.to_vec(), &bytes));
     request.fuel_limit = Fuel(needed);
     assert_eq!(fuel(&engine().run(&request, ECHO.to_vec(), &bytes)), needed);
@@ -47,69 +46,72 @@ fn fuel_limit_is_exact() {
 
 #[test]
 fn output_limit_is_exact() {
-    let (mut request, bytes) = request(described(ECHO), vec![(None, floats(&[4], &[1.0; 4]))]);
+    let (mut request, bytes) = request(manifest_of(ECHO), vec![(None, floats(&[4], &[1.0; 4]))]);
+    // The encoded result: output count, name length, name, dtype, rank, one dimension, four floats.
     request.out_bytes = 2 + 1 + 1 + 1 + 1 + 8 + 16;
-    let answered = engine().run(&request, ECHO.to_vec(), &bytes);
-    assert_eq!(outputs(&answered)[0].dims, [4]);
+    let completed = engine().run(&request, ECHO.to_vec(), &bytes);
+    assert_eq!(outputs(&completed)[0].dims, [4]);
     request.out_bytes -= 1;
     let report = engine().run(&request, ECHO.to_vec(), &bytes);
-    let count = fuel(&answered);
+    let fuel_used = fuel(&completed);
     let expected = RunnerResult::Failed {
         outcome: Outcome::OutputTooLarge,
         code: 0,
-        fuel: Fuel(count),
+        fuel: Fuel(fuel_used),
     };
     assert_eq!(report.result, expected);
 }
 
 #[test]
 fn outputs_come_in_the_order_of_the_job() {
-    let both = crate::onnx::Graph {
+    let graph = crate::onnx::Graph {
         nodes: vec![node("Neg", &["x"], &["p"]), node("Abs", &["x"], &["q"])],
-        inputs: vec![port("x", FLOAT, &[Dim::Is(2)])],
+        inputs: vec![value_info("x", FLOAT, &[Dim::Is(2)])],
         outputs: vec![
-            port("p", FLOAT, &[Dim::Is(2)]),
-            port("q", FLOAT, &[Dim::Is(2)]),
+            value_info("p", FLOAT, &[Dim::Is(2)]),
+            value_info("q", FLOAT, &[Dim::Is(2)]),
         ],
         ..Default::default()
     };
-    let file = both.file();
-    let (mut request, bytes) = request(described(&file), vec![(None, floats(&[2], &[1.0, -2.0]))]);
-    let mut names = |outputs: &[&str]| {
+    let file = graph.file();
+    let (mut request, bytes) =
+        request(manifest_of(&file), vec![(None, floats(&[2], &[1.0, -2.0]))]);
+    let mut run_for = |outputs: &[&str]| {
         request.outputs = outputs.iter().map(|name| (*name).to_owned()).collect();
         engine().run(&request, file.clone(), &bytes)
     };
-    let listed = |report| -> Vec<String> { outputs(&report).into_iter().map(|o| o.name).collect() };
-    assert_eq!(listed(names(&[])), ["p", "q"]);
-    assert_eq!(listed(names(&["q", "p"])), ["q", "p"]);
-    assert_eq!(listed(names(&["q"])), ["q"]);
+    let output_names =
+        |report| -> Vec<String> { outputs(&report).into_iter().map(|o| o.name).collect() };
+    assert_eq!(output_names(run_for(&[])), ["p", "q"]);
+    assert_eq!(output_names(run_for(&["q", "p"])), ["q", "p"]);
+    assert_eq!(output_names(run_for(&["q"])), ["q"]);
     for wrong in [&["r"][..], &["p", "p"][..]] {
         assert_eq!(
-            refusal(&names(wrong)),
+            refusal(&run_for(wrong)),
             Ok(RefusalReason::OutputMismatch),
             "{wrong:?}"
         );
     }
 }
 
-/// Goal: inputs that need more memory than the job has are not even decoded, which fails for these.
+/// The input strings are invalid UTF-8, so the outcome shows whether the runner decoded them.
 #[test]
-fn inputs_are_counted_before_they_are_decoded() {
-    let ports = |name: &str| vec![port(name, 8, &[Dim::Is(10_000)])];
+fn the_memory_limit_is_checked_before_inputs_are_decoded() {
+    let declare = |name: &str| vec![value_info(name, STRING, &[Dim::Is(10_000)])];
     let graph = crate::onnx::Graph {
         nodes: vec![node("Identity", &["x"], &["y"])],
-        inputs: ports("x"),
-        outputs: ports("y"),
+        inputs: declare("x"),
+        outputs: declare("y"),
         ..Default::default()
     };
     let file = graph.file();
-    let texts = Array {
+    let strings = Array {
         dtype: Dtype::String,
         dims: vec![10_000],
         elements: b"\x01\0\0\0\xff".repeat(10_000),
     };
-    let (mut request, bytes) = request(described(&file), vec![(None, texts)]);
-    // Each text takes 56 bytes and the one that it has.
+    let (mut request, bytes) = request(manifest_of(&file), vec![(None, strings)]);
+    // A decoded string takes 56 bytes of overhead plus its length, here one byte.
     request.mem_bytes = 570_000;
     let report = engine().run(&request, file.clone(), &bytes);
     assert_eq!(refusal(&report), Ok(RefusalReason::ShapeMismatch));
@@ -123,24 +125,24 @@ fn inputs_are_counted_before_they_are_decoded() {
     assert_eq!(report.result, expected);
 }
 
-/// Goal: a file that does not match its manifest is an error of this host, which is not signed.
+/// A file that does not match its manifest is an error of this host, so no outcome is signed.
 #[test]
 fn wrong_files_are_declined() {
-    let (request, bytes) = request(described(ECHO), vec![(None, floats(&[4], &[1.0; 4]))]);
-    let mut other = ECHO.to_vec();
-    other[0] ^= 1;
-    let report = engine().run(&request, other, &bytes);
+    let (request, bytes) = request(manifest_of(ECHO), vec![(None, floats(&[4], &[1.0; 4]))]);
+    let mut corrupted = ECHO.to_vec();
+    corrupted[0] ^= 1;
+    let report = engine().run(&request, corrupted, &bytes);
     assert_eq!(declined(&report), Some(DeclineReason::Unavailable));
     assert_eq!(report.signable(), None);
     let report = engine().run(&request, ECHO.to_vec(), &bytes[1..]);
     assert_eq!(declined(&report), Some(DeclineReason::Unavailable));
 }
 
-/// Goal: invalid requests, which honest nodes do not send, lead to an outcome that can be signed.
+/// Honest nodes do not send such requests, but the refusal must still be a signable outcome.
 #[test]
-fn inputs_that_do_not_fit_are_refused() {
-    let (good, bytes) = request(described(ECHO), vec![(None, floats(&[4], &[1.0; 4]))]);
-    assert_eq!(input_of(&good).inputs[0].dims, [4]);
+fn invalid_requests_are_refused() {
+    let (valid, bytes) = request(manifest_of(ECHO), vec![(None, floats(&[4], &[1.0; 4]))]);
+    assert_eq!(valid.input.inputs[0].dims, [4]);
     type Change = fn(&mut runner::RunRequest);
     let changes: [(Change, RefusalReason); 6] = [
         (
@@ -169,24 +171,24 @@ fn inputs_that_do_not_fit_are_refused() {
         ),
     ];
     for (index, (change, expected)) in changes.into_iter().enumerate() {
-        let mut request = good.clone();
+        let mut request = valid.clone();
         change(&mut request);
         let report = engine().run(&request, ECHO.to_vec(), &bytes);
         assert_eq!(refusal(&report), Ok(expected), "change {index}");
-        let reading = 4 * ECHO.len() as u64;
-        assert_eq!(fuel(&report), reading, "change {index}");
+        // Only reading the model is charged, at 4 fuel per byte.
+        let file_fuel = 4 * ECHO.len() as u64;
+        assert_eq!(fuel(&report), file_fuel, "change {index}");
     }
 }
 
-/// Goal: a chain of the maximal number of nodes runs.
 #[test]
-fn maximal_number_of_nodes() {
+fn a_graph_with_the_maximum_number_of_nodes_runs() {
     let mut nodes: Vec<_> = (0..16_384)
         .map(|i| node("Neg", &[&format!("v{i}")], &[&format!("v{}", i + 1)]))
         .collect();
     nodes[0] = node("Neg", &["x"], &["v1"]);
     nodes[16_383] = node("Neg", &["v16383"], &["y"]);
-    let file = crate::onnx::line(nodes, vec![]).file();
+    let file = crate::onnx::x_to_y_graph(nodes, vec![]).file();
     let report = run(&file, &[floats(&[2], &[1.0, -3.0])]);
     assert_eq!(crate::support::as_floats(&outputs(&report)[0]), [1.0, -3.0]);
 }

@@ -1,9 +1,11 @@
-//! Several inputs and outputs of several types, and unusual floats that must not change.
+//! Models with several inputs and outputs of different types, and special float values.
 
 use protocol::result::Dtype;
 use runner::npy::Array;
 
-use crate::onnx::{Dim, FLOAT, Graph, INT64, line, node, port};
+use crate::onnx::{
+    BOOL, Dim, FLOAT, Graph, INT32, INT64, STRING, UINT8, node, value_info, x_to_y_graph,
+};
 use crate::support::{as_floats, as_ints, floats, outputs, run};
 
 fn array(dtype: Dtype, dims: &[u64], elements: Vec<u8>) -> Array {
@@ -14,7 +16,7 @@ fn array(dtype: Dtype, dims: &[u64], elements: Vec<u8>) -> Array {
     }
 }
 
-/// f32, i32, u8, i64, bool and text in; all of them out.
+/// A graph with inputs and outputs of the types f32, i32, u8, i64, bool and string.
 fn six_types() -> Graph {
     let batch = Dim::Named("batch");
     Graph {
@@ -28,28 +30,28 @@ fn six_types() -> Graph {
             node("Identity", &["t"], &["tt"]),
         ],
         inputs: vec![
-            port("f", FLOAT, &[batch, Dim::Is(2)]),
-            port("i", 6, &[batch]),
-            port("u", 2, &[batch, Dim::Is(3)]),
-            port("l", INT64, &[batch]),
-            port("b", 9, &[batch]),
-            port("t", 8, &[batch]),
+            value_info("f", FLOAT, &[batch, Dim::Is(2)]),
+            value_info("i", INT32, &[batch]),
+            value_info("u", UINT8, &[batch, Dim::Is(3)]),
+            value_info("l", INT64, &[batch]),
+            value_info("b", BOOL, &[batch]),
+            value_info("t", STRING, &[batch]),
         ],
         outputs: vec![
-            port("nf", FLOAT, &[batch, Dim::Is(2)]),
-            port("ii", 6, &[batch]),
-            port("uu", 2, &[batch, Dim::Is(3)]),
-            port("ll", INT64, &[batch]),
-            port("nb", 9, &[batch]),
-            port("shape", INT64, &[Dim::Is(2)]),
-            port("tt", 8, &[batch]),
+            value_info("nf", FLOAT, &[batch, Dim::Is(2)]),
+            value_info("ii", INT32, &[batch]),
+            value_info("uu", UINT8, &[batch, Dim::Is(3)]),
+            value_info("ll", INT64, &[batch]),
+            value_info("nb", BOOL, &[batch]),
+            value_info("shape", INT64, &[Dim::Is(2)]),
+            value_info("tt", STRING, &[batch]),
         ],
         ..Graph::default()
     }
 }
 
 #[test]
-fn six_types_in_and_out() {
+fn six_element_types_work_as_inputs_and_outputs() {
     for n in [1_u8, 7] {
         let dim = u64::from(n);
         let count = usize::from(n);
@@ -87,16 +89,16 @@ fn six_types_in_and_out() {
             outputs[4].elements,
             (0..n).map(|i| 1 - i % 2).collect::<Vec<u8>>()
         );
-        assert_eq!(as_ints(&outputs[5]), [i64::from(n), 2], "a shape");
+        assert_eq!(as_ints(&outputs[5]), [i64::from(n), 2], "the shape of `f`");
         assert_eq!(outputs[6].elements, b"\x03\0\0\0one".repeat(count));
     }
 }
 
-/// Goal: all NaNs are converted to one, and all other values keep their bits.
 #[test]
-fn odd_floats_keep_their_bits() {
-    let identity = line(vec![node("Identity", &["x"], &["y"])], vec![]);
-    let odd = [
+fn nans_are_canonicalized_and_other_floats_keep_their_bits() {
+    let identity = x_to_y_graph(vec![node("Identity", &["x"], &["y"])], vec![]);
+    // Two NaNs, both infinities, negative zero and two subnormals.
+    let special = [
         0xffc0_0001_u32,
         0x7f80_0001,
         0x7f80_0000,
@@ -105,21 +107,23 @@ fn odd_floats_keep_their_bits() {
         1,
         0x8000_0001,
     ];
-    let values: Vec<f32> = odd.iter().map(|bits| f32::from_bits(*bits)).collect();
+    let values: Vec<f32> = special.iter().map(|bits| f32::from_bits(*bits)).collect();
     let report = run(&identity.file(), &[floats(&[7], &values)]);
     let bits: Vec<u32> = as_floats(&outputs(&report)[0])
         .iter()
         .map(|v| v.to_bits())
         .collect();
-    let mut expected = odd.to_vec();
+    let mut expected = special.to_vec();
     expected[..2].fill(0x7fc0_0000);
     assert_eq!(bits, expected);
 }
 
 #[test]
 fn an_input_may_be_an_output() {
-    let mut graph = line(vec![node("Neg", &["x"], &["y"])], vec![]);
-    graph.outputs.push(port("x", FLOAT, &[Dim::Named("N")]));
+    let mut graph = x_to_y_graph(vec![node("Neg", &["x"], &["y"])], vec![]);
+    graph
+        .outputs
+        .push(value_info("x", FLOAT, &[Dim::Named("N")]));
     let outputs = outputs(&run(&graph.file(), &[floats(&[1], &[3.0])]));
     assert_eq!(
         (as_floats(&outputs[0]), as_floats(&outputs[1])),

@@ -1,20 +1,21 @@
-//! Mutated models lead to an outcome that can be signed, to the same one each time, and never to a crash.
+//! Property tests with corrupted model files. A run must not crash, must have an outcome that a
+//! validator can sign, and must give the same outcome when it is repeated.
 
 use proptest::prelude::*;
 
-use crate::onnx::{line, node};
-use crate::support::{described, floats, run_as};
+use crate::onnx::{node, x_to_y_graph};
+use crate::support::{floats, manifest_of, run_as};
 
 const DIGITS: &[u8] = include_bytes!("../../../examples/digits/digits.onnx");
 
-fn small() -> Vec<u8> {
+fn small_model() -> Vec<u8> {
     let nodes = vec![
         node("Exp", &["x"], &["e"]),
         node("Add", &["e", "w"], &["s"]),
         node("ReduceSum", &["s", "axes"], &["r"]),
         node("Mul", &["x", "r"], &["y"]),
     ];
-    line(
+    x_to_y_graph(
         nodes,
         vec![
             crate::onnx::floats("w", &[1], &[0.5]),
@@ -28,14 +29,14 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 400, failure_persistence: None, ..Default::default() })]
 
     #[test]
-    fn of_a_small_graph(flips in prop::collection::vec((0..4096_usize, 0..8_u32), 1..4)) {
-        let original = small();
+    fn bit_flips_in_a_small_model_give_a_deterministic_outcome(flips in prop::collection::vec((0..4096_usize, 0..8_u32), 1..4)) {
+        let original = small_model();
         let mut file = original.clone();
-        for (place, bit) in flips {
-            let place = place % file.len();
-            file[place] ^= 1 << bit;
+        for (offset, bit) in flips {
+            let offset = offset % file.len();
+            file[offset] ^= 1 << bit;
         }
-        let model = described(&original);
+        let model = manifest_of(&original);
         let array = || floats(&[4], &[0.5, -1.0, f32::NAN, 2.0]);
         let first = run_as(&model, &file, array());
         prop_assert!(first.signable().is_some(), "{:?}", first);
@@ -43,12 +44,13 @@ proptest! {
     }
 
     #[test]
-    fn of_digits_outside_its_weights(place in 0..900_usize, byte in any::<u8>()) {
-        let model = described(DIGITS);
+    fn a_changed_byte_in_digits_gives_a_deterministic_outcome(offset in 0..900_usize, byte in any::<u8>()) {
+        let model = manifest_of(DIGITS);
         let mut file = DIGITS.to_vec();
-        let graph_end = file.len() - 450;
-        let place = if place < 450 { place } else { graph_end + place - 450 };
-        file[place] = byte;
+        // Change one of the first or last 450 bytes. The weights are in between.
+        let tail_start = file.len() - 450;
+        let offset = if offset < 450 { offset } else { tail_start + offset - 450 };
+        file[offset] = byte;
         let array = || floats(&[1, 1, 8, 8], &[0.25; 64]);
         let first = run_as(&model, &file, array());
         prop_assert!(first.signable().is_some(), "{:?}", first);

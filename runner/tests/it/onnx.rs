@@ -1,4 +1,7 @@
-//! Writes small ONNX files for tests, valid and malformed ones.
+//! Builds small ONNX files for tests, valid and malformed ones.
+//!
+//! The protobuf messages are encoded by hand. The integer literals are field numbers of
+//! `onnx.proto`, in the message that the doc comment of each function names.
 
 /// Protobuf bytes under construction.
 #[derive(Clone, Default)]
@@ -19,32 +22,37 @@ impl Bytes {
     }
 
     pub(crate) fn bytes(self, field: u64, value: &[u8]) -> Self {
-        let mut grown = self.varint(field << 3 | 2).varint(value.len() as u64);
-        grown.0.extend_from_slice(value);
-        grown
+        let mut message = self.varint(field << 3 | 2).varint(value.len() as u64);
+        message.0.extend_from_slice(value);
+        message
     }
 
     pub(crate) fn text(self, field: u64, value: &str) -> Self {
         self.bytes(field, value.as_bytes())
     }
 
-    fn all<'a>(self, field: u64, values: impl IntoIterator<Item = &'a Bytes>) -> Self {
+    fn repeated<'a>(self, field: u64, values: impl IntoIterator<Item = &'a Bytes>) -> Self {
         values
             .into_iter()
             .fold(self, |bytes, value| bytes.bytes(field, &value.0))
     }
 }
 
+// Values of `TensorProto.DataType`.
 pub(crate) const FLOAT: i64 = 1;
+pub(crate) const UINT8: i64 = 2;
+pub(crate) const INT32: i64 = 6;
 pub(crate) const INT64: i64 = 7;
+pub(crate) const STRING: i64 = 8;
+pub(crate) const BOOL: i64 = 9;
 pub(crate) const DOUBLE: i64 = 11;
 
-/// A tensor with raw data.
-pub(crate) fn tensor(name: &str, kind: i64, dims: &[i64], raw: &[u8]) -> Bytes {
+/// A `TensorProto` with its elements in `raw_data`.
+pub(crate) fn tensor(name: &str, data_type: i64, dims: &[i64], raw: &[u8]) -> Bytes {
     let tensor = dims
         .iter()
         .fold(Bytes::default(), |tensor, dim| tensor.int(1, *dim));
-    tensor.int(2, kind).text(8, name).bytes(9, raw)
+    tensor.int(2, data_type).text(8, name).bytes(9, raw)
 }
 
 pub(crate) fn ints(name: &str, values: &[i64]) -> Bytes {
@@ -63,14 +71,15 @@ pub(crate) fn floats(name: &str, dims: &[i64], values: &[f32]) -> Bytes {
     tensor(name, FLOAT, dims, &raw)
 }
 
-/// An axis: a length or a symbol.
+/// A dimension of a declared shape: a fixed length or a symbolic name.
 #[derive(Clone, Copy)]
 pub(crate) enum Dim {
     Is(i64),
     Named(&'static str),
 }
 
-pub(crate) fn port(name: &str, kind: i64, dims: &[Dim]) -> Bytes {
+/// A `ValueInfoProto`, which declares an input or output tensor of a graph.
+pub(crate) fn value_info(name: &str, data_type: i64, dims: &[Dim]) -> Bytes {
     let shape = dims.iter().fold(Bytes::default(), |shape, dim| {
         let dim = match dim {
             Dim::Is(length) => Bytes::default().int(1, *length),
@@ -78,12 +87,13 @@ pub(crate) fn port(name: &str, kind: i64, dims: &[Dim]) -> Bytes {
         };
         shape.bytes(1, &dim.0)
     });
-    let tensor = Bytes::default().int(1, kind).bytes(2, &shape.0);
+    let tensor = Bytes::default().int(1, data_type).bytes(2, &shape.0);
     Bytes::default()
         .text(1, name)
         .bytes(2, &Bytes::default().bytes(1, &tensor.0).0)
 }
 
+/// A `NodeProto` without attributes.
 pub(crate) fn node(operator: &str, inputs: &[&str], outputs: &[&str]) -> Bytes {
     let node = inputs
         .iter()
@@ -92,17 +102,19 @@ pub(crate) fn node(operator: &str, inputs: &[&str], outputs: &[&str]) -> Bytes {
     node.text(4, operator)
 }
 
+/// Adds an `AttributeProto` of type `INT` to a node.
 pub(crate) fn int_attribute(node: Bytes, name: &str, value: i64) -> Bytes {
     let attribute = Bytes::default().text(1, name).int(3, value).int(20, 2);
     node.bytes(5, &attribute.0)
 }
 
+/// Adds an `AttributeProto` of type `GRAPH` to a node.
 pub(crate) fn graph_attribute(node: Bytes, name: &str, graph: &Bytes) -> Bytes {
     let attribute = Bytes::default().text(1, name).bytes(6, &graph.0).int(20, 5);
     node.bytes(5, &attribute.0)
 }
 
-/// A graph with the parts in their places.
+/// The encoded parts of a `GraphProto`. `weights` are its initializers.
 #[derive(Clone, Default)]
 pub(crate) struct Graph {
     pub(crate) nodes: Vec<Bytes>,
@@ -114,16 +126,17 @@ pub(crate) struct Graph {
 impl Graph {
     pub(crate) fn bytes(&self) -> Bytes {
         let graph = Bytes::default()
-            .all(1, &self.nodes)
+            .repeated(1, &self.nodes)
             .text(2, "g")
-            .all(5, &self.weights);
-        graph.all(11, &self.inputs).all(12, &self.outputs)
+            .repeated(5, &self.weights);
+        graph.repeated(11, &self.inputs).repeated(12, &self.outputs)
     }
 
     pub(crate) fn file(&self) -> Vec<u8> {
         self.file_with_opset(17)
     }
 
+    /// A `ModelProto` of IR version 8 that holds this graph and imports opset `version`.
     pub(crate) fn file_with_opset(&self, version: i64) -> Vec<u8> {
         let opset = Bytes::default().text(1, "").int(2, version);
         let model = Bytes::default()
@@ -134,12 +147,12 @@ impl Graph {
     }
 }
 
-/// A graph from `x` f32[N] to `y` f32[N] through the nodes.
-pub(crate) fn line(nodes: Vec<Bytes>, weights: Vec<Bytes>) -> Graph {
+/// A graph with one input `x` and one output `y`, both of type `f32[N]`.
+pub(crate) fn x_to_y_graph(nodes: Vec<Bytes>, weights: Vec<Bytes>) -> Graph {
     Graph {
         nodes,
         weights,
-        inputs: vec![port("x", FLOAT, &[Dim::Named("N")])],
-        outputs: vec![port("y", FLOAT, &[Dim::Named("N")])],
+        inputs: vec![value_info("x", FLOAT, &[Dim::Named("N")])],
+        outputs: vec![value_info("y", FLOAT, &[Dim::Named("N")])],
     }
 }

@@ -1,10 +1,10 @@
-//! One prepared engine for all tests, and functions that run models with it.
+//! Shared test helpers: they build requests, run models in this process, and inspect the reports.
 
 use std::sync::OnceLock;
 
 use protocol::job::{DeclineReason, Outcome};
 use protocol::limits::JOB_MEM_BYTES_MAX;
-use protocol::manifest::{InputManifest, ModelManifest};
+use protocol::manifest::ModelManifest;
 use protocol::result::{Dtype, OutputTensor, decode_blob};
 use protocol::units::Fuel;
 use runner::describe::{FREE_AXIS_MAX, create_manifest};
@@ -12,8 +12,6 @@ use runner::npy::{Array, bundle};
 use runner::{
     ENGINE_ONNX, PreparedEngine, RefusalReason, RunRequest, RunnerReport, RunnerResult, prepare,
 };
-
-pub(crate) const PLENTY: Fuel = Fuel(u64::MAX);
 
 pub(crate) fn engine() -> &'static PreparedEngine {
     static ENGINE: OnceLock<PreparedEngine> = OnceLock::new();
@@ -32,6 +30,7 @@ pub(crate) fn floats(dims: &[u64], values: &[f32]) -> Array {
     }
 }
 
+/// Returns a request for all outputs with generous limits, and the bytes of the bundled inputs.
 pub(crate) fn request(
     model: ModelManifest,
     arrays: Vec<(Option<String>, Array)>,
@@ -43,7 +42,7 @@ pub(crate) fn request(
             model,
             input,
             outputs,
-            fuel_limit: PLENTY,
+            fuel_limit: Fuel(u64::MAX),
             out_bytes: 1 << 20,
             mem_bytes: JOB_MEM_BYTES_MAX,
         },
@@ -51,20 +50,20 @@ pub(crate) fn request(
     )
 }
 
-pub(crate) fn described(file: &[u8]) -> ModelManifest {
-    create_manifest(file, "test", "", FREE_AXIS_MAX).expect("a model that can be described")
+pub(crate) fn manifest_of(file: &[u8]) -> ModelManifest {
+    create_manifest(file, "test", "", FREE_AXIS_MAX).expect("the model has a manifest")
 }
 
 /// Runs a model on arrays in the order of its inputs.
 pub(crate) fn run(file: &[u8], arrays: &[Array]) -> RunnerReport {
-    let model = described(file);
+    let model = manifest_of(file);
     let names = model.inputs.iter().map(|input| Some(input.name.clone()));
     let arrays = names.zip(arrays.iter().cloned()).collect();
     let (request, bytes) = request(model, arrays);
     engine().run(&request, file.to_vec(), &bytes)
 }
 
-/// Runs a file, which may be malformed, with the manifest of another one.
+/// Runs `file`, which may be malformed, with the inputs and outputs that `model` declares.
 pub(crate) fn run_as(model: &ModelManifest, file: &[u8], array: Array) -> RunnerReport {
     let mut model = model.clone();
     model.file = protocol::manifest::FileDigest::of(file);
@@ -74,13 +73,17 @@ pub(crate) fn run_as(model: &ModelManifest, file: &[u8], array: Array) -> Runner
 
 pub(crate) fn outputs(report: &RunnerReport) -> Vec<OutputTensor> {
     match &report.result {
-        RunnerResult::Completed { blob, .. } => decode_blob(blob).expect("a blob"),
-        other => panic!("no answer: {other:?}: {}", report.remark),
+        RunnerResult::Completed { blob, .. } => {
+            decode_blob(blob).expect("the output blob is valid")
+        }
+        other => panic!("the run did not complete: {other:?}: {}", report.remark),
     }
 }
 
+/// The fuel that the run was charged. Panics if the run has no signable outcome.
 pub(crate) fn fuel(report: &RunnerReport) -> u64 {
-    report.signable().expect("an outcome").2.0
+    let (_, _, fuel) = report.signable().expect("the outcome is signable");
+    fuel.0
 }
 
 pub(crate) fn as_floats(output: &OutputTensor) -> Vec<f32> {
@@ -123,8 +126,4 @@ pub(crate) fn declined(report: &RunnerReport) -> Option<DeclineReason> {
         RunnerResult::Declined { reason } => Some(reason),
         _ => None,
     }
-}
-
-pub(crate) fn input_of(request: &RunRequest) -> &InputManifest {
-    &request.input
 }

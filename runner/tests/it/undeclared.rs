@@ -1,14 +1,15 @@
-//! Files with missing or wrong declarations of inputs and outputs, as some exporters write them.
+//! ONNX files with missing or wrong declarations of inputs and outputs, as some exporters write
+//! them.
 
 use protocol::manifest::DimSpec;
 use protocol::result::Dtype;
 use runner::RefusalReason;
 use runner::describe::{DescribeError, FREE_AXIS_MAX, create_manifest};
 
-use crate::onnx::{Bytes, Dim, FLOAT, Graph, INT64, int_attribute, node, port};
-use crate::support::{as_floats, described, engine, floats, outputs, refusal, request, run};
+use crate::onnx::{Bytes, Dim, FLOAT, Graph, INT64, int_attribute, node, value_info};
+use crate::support::{as_floats, engine, floats, manifest_of, outputs, refusal, request, run};
 
-/// A declared value without a type, like a sequence or the list of maps that `ZipMap` gives.
+/// Declares a value without a type. It stands for any non-tensor value, such as a sequence.
 fn untyped(name: &str) -> Bytes {
     Bytes::default().text(1, name)
 }
@@ -20,15 +21,15 @@ fn shapeless(name: &str) -> Bytes {
 }
 
 #[test]
-fn what_a_file_leaves_out_is_found_by_running() {
+fn outputs_have_their_computed_type_and_shape_whatever_is_declared() {
     let graph = Graph {
         nodes: vec![node("Relu", &["x"], &["y"]), node("Relu", &["x"], &["z"])],
         inputs: vec![shapeless("x")],
-        // A wrong type and rank, and none at all.
-        outputs: vec![port("y", INT64, &[Dim::Is(9)]), untyped("z")],
+        // `y` is declared with a wrong type and shape, and `z` without a type.
+        outputs: vec![value_info("y", INT64, &[Dim::Is(9)]), untyped("z")],
         ..Graph::default()
     };
-    let manifest = described(&graph.file());
+    let manifest = manifest_of(&graph.file());
     assert_eq!(manifest.inputs[0].dims, [DimSpec::Any]);
     let declared = manifest.outputs.iter().map(|output| output.dtype);
     assert_eq!(declared.collect::<Vec<_>>(), [Some(Dtype::I64), None]);
@@ -49,19 +50,19 @@ fn names_of_axes_are_ignored() {
             "axis",
             0,
         )],
-        inputs: vec![port("a", FLOAT, &[n]), port("b", FLOAT, &[n])],
-        outputs: vec![port("y", FLOAT, &[n])],
+        inputs: vec![value_info("a", FLOAT, &[n]), value_info("b", FLOAT, &[n])],
+        outputs: vec![value_info("y", FLOAT, &[n])],
         ..Graph::default()
     };
     let inputs = [floats(&[2], &[1.0; 2]), floats(&[3], &[2.0; 3])];
-    let answer = outputs(&run(&graph.file(), &inputs));
-    assert_eq!(as_floats(&answer[0]), [1.0, 1.0, 2.0, 2.0, 2.0]);
+    let tensors = outputs(&run(&graph.file(), &inputs));
+    assert_eq!(as_floats(&tensors[0]), [1.0, 1.0, 2.0, 2.0, 2.0]);
 }
 
-/// Networks with a cache give more outputs than a job may ask for.
+/// Transformers with a key-value cache have more outputs than the 64 that a job may request.
 #[test]
-fn the_first_outputs_can_be_asked_for() {
-    let names: Vec<String> = (0..70).map(|at| format!("y{at}")).collect();
+fn only_the_first_64_outputs_are_returned() {
+    let names: Vec<String> = (0..70).map(|index| format!("y{index}")).collect();
     let nodes = names.iter().map(|name| node("Relu", &["x"], &[name]));
     let graph = Graph {
         nodes: nodes.collect(),
@@ -69,15 +70,15 @@ fn the_first_outputs_can_be_asked_for() {
         outputs: names.iter().map(|name| shapeless(name)).collect(),
         ..Graph::default()
     };
-    let answer = outputs(&run(&graph.file(), &[floats(&[1], &[1.0])]));
-    let found = answer.iter().map(|output| &output.name);
-    assert!(found.eq(&names[..64]));
+    let tensors = outputs(&run(&graph.file(), &[floats(&[1], &[1.0])]));
+    let output_names = tensors.iter().map(|output| &output.name);
+    assert!(output_names.eq(&names[..64]));
 }
 
-/// As classifiers of several targets give probabilities.
+/// Multi-target classifiers return their probabilities as a sequence of tensors.
 #[test]
-fn a_sequence_is_an_output_if_its_tensors_have_one_shape() {
-    let file = Graph {
+fn a_sequence_output_is_stacked_if_its_tensors_have_the_same_shape() {
+    let graph = Graph {
         nodes: vec![
             node("SequenceConstruct", &["a", "b"], &["s"]),
             node("Relu", &["a"], &["y"]),
@@ -86,24 +87,24 @@ fn a_sequence_is_an_output_if_its_tensors_have_one_shape() {
         outputs: vec![untyped("s"), shapeless("y")],
         ..Graph::default()
     };
-    let file = file.file();
-    let answer = outputs(&run(&file, &[floats(&[1], &[2.0]), floats(&[1], &[3.0])]));
-    assert_eq!(answer[0].dims, [2, 1]);
-    assert_eq!(as_floats(&answer[0]), [2.0, 3.0]);
+    let file = graph.file();
+    let tensors = outputs(&run(&file, &[floats(&[1], &[2.0]), floats(&[1], &[3.0])]));
+    assert_eq!(tensors[0].dims, [2, 1]);
+    assert_eq!(as_floats(&tensors[0]), [2.0, 3.0]);
     let uneven = [floats(&[1], &[2.0]), floats(&[2], &[3.0; 2])];
     let refused = run(&file, &uneven);
     assert_eq!(refusal(&refused), Ok(RefusalReason::OutputMismatch));
     // The other output can still be asked for.
     let names = ["a", "b"].map(|name| Some(name.to_owned()));
     let arrays = names.into_iter().zip(uneven).collect();
-    let (mut request, bytes) = request(described(&file), arrays);
+    let (mut request, bytes) = request(manifest_of(&file), arrays);
     request.outputs = vec!["y".to_owned()];
-    let answer = outputs(&engine().run(&request, file, &bytes));
-    assert_eq!(as_floats(&answer[0]), [2.0]);
+    let tensors = outputs(&engine().run(&request, file, &bytes));
+    assert_eq!(as_floats(&tensors[0]), [2.0]);
 }
 
 #[test]
-fn a_sequence_is_no_input() {
+fn a_sequence_input_is_refused() {
     let graph = Graph {
         nodes: vec![node("SequenceLength", &["s"], &["n"])],
         inputs: vec![untyped("s")],

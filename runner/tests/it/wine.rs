@@ -1,4 +1,4 @@
-//! The tabular example, exactly as scikit-learn's converter wrote it.
+//! Runs `examples/wine`, a classifier of tabular data, as scikit-learn's ONNX converter wrote it.
 
 use protocol::result::{Dtype, string_elements};
 use runner::npy::read;
@@ -10,7 +10,7 @@ const SAMPLES: &[u8] = include_bytes!("../../../examples/wine/samples.npy");
 const LABELS: &str = include_str!("../../../examples/wine/labels.txt");
 
 #[test]
-fn cultivars_are_told_apart() {
+fn the_wine_model_predicts_the_expected_labels() {
     let outputs = outputs(&run(MODEL, &[read(SAMPLES).expect("an array")]));
     let [labels, probabilities] = outputs.as_slice() else {
         panic!("{} outputs", outputs.len());
@@ -19,8 +19,8 @@ fn cultivars_are_told_apart() {
         (labels.dtype, labels.dims.as_slice()),
         (Dtype::String, &[20][..])
     );
-    let found = string_elements(&labels.elements).map(String::from_utf8_lossy);
-    assert!(found.eq(LABELS.lines()));
+    let predicted = string_elements(&labels.elements).map(String::from_utf8_lossy);
+    assert!(predicted.eq(LABELS.lines()));
     assert_eq!(probabilities.dims, [20, 3]);
     for row in as_floats(probabilities).chunks(3) {
         assert!((row.iter().sum::<f32>() - 1.0).abs() < 1e-5, "{row:?}");

@@ -1,4 +1,5 @@
-//! The sandboxes and other ways of starting a process that are compared.
+//! The ways of starting a process that the benchmark compares: plain process creation, this crate's
+//! sandbox in several configurations, and other sandboxes such as bubblewrap.
 
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -14,8 +15,8 @@ pub(crate) struct LaunchMethod<'a> {
     pub(crate) name: &'static str,
     pub(crate) launch: Box<dyn FnMut() + 'a>,
     pub(crate) times: Vec<Duration>,
-    /// Why it is not measured, if it is not.
-    pub(crate) absent: Option<&'static str>,
+    /// The reason why this method is not measured on this host, if any.
+    pub(crate) skip_reason: Option<&'static str>,
 }
 
 impl<'a> LaunchMethod<'a> {
@@ -24,41 +25,41 @@ impl<'a> LaunchMethod<'a> {
             name,
             launch: Box::new(launch),
             times: Vec::new(),
-            absent: None,
+            skip_reason: None,
         }
     }
 
-    fn command(name: &'static str, program: &'static str, words: Vec<String>) -> Self {
+    fn command(name: &'static str, program: &'static str, args: Vec<String>) -> Self {
         let mut method = LaunchMethod::new(name, move || {
             let mut command = Command::new(program);
-            spawn_and_wait(command.args(&words));
+            spawn_and_wait(command.args(&args));
         });
         // Try it once, because some sandboxes are installed but do not work on this host.
-        let tried = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| (method.launch)()));
-        if tried.is_err() {
-            method.absent = Some("not installed, or does not start here");
+        let trial = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| (method.launch)()));
+        if trial.is_err() {
+            method.skip_reason = Some("not installed, or does not start here");
             method.launch = Box::new(|| {});
         }
         method
     }
 
-    pub(crate) fn quantile(&mut self, part: f64) -> Option<Duration> {
-        if self.absent.is_some() {
+    pub(crate) fn quantile(&mut self, q: f64) -> Option<Duration> {
+        if self.skip_reason.is_some() {
             return None;
         }
-        quantile(&mut self.times, part)
+        quantile(&mut self.times, q)
     }
 }
 
-/// The quantile `part` of the times, such as 0.5 for the median.
-pub(crate) fn quantile(times: &mut [Duration], part: f64) -> Option<Duration> {
+/// The `q`-quantile of `times`, such as 0.5 for the median. Sorts `times`.
+pub(crate) fn quantile(times: &mut [Duration], q: f64) -> Option<Duration> {
     times.sort();
     #[expect(
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,
         reason = "an index"
     )]
-    let index = (times.len().saturating_sub(1) as f64 * part) as usize;
+    let index = (times.len().saturating_sub(1) as f64 * q) as usize;
     times.get(index).copied()
 }
 
@@ -68,13 +69,14 @@ pub(crate) fn spawn_and_wait(command: &mut Command) {
     assert!(status.is_ok_and(|status| status.success()), "{command:?}");
 }
 
-/// A command that std starts with `fork`, because `posix_spawn` cannot set the group.
+/// A command that std starts with `fork`. Setting a group id keeps std from using `posix_spawn`.
 pub(crate) fn by_fork(program: &Path) -> Command {
     let mut command = Command::new(program);
     command.gid(nix::unistd::getgid().as_raw());
     command
 }
 
+/// All methods, in the order of the result table. `work` is a temporary directory.
 pub(crate) fn all<'a>(sandbox: &'a Sandbox, work: &Path) -> Vec<LaunchMethod<'a>> {
     let program = Program::open(&testbed()).unwrap();
     let file = testbed();
@@ -86,7 +88,8 @@ pub(crate) fn all<'a>(sandbox: &'a Sandbox, work: &Path) -> Vec<LaunchMethod<'a>
             spawn_and_wait(Command::new(testbed()).args(["exit", "0"]));
         }),
     ];
-    let mut own = |name, profile, index, layers: Option<Layers>, cgroup: bool| {
+    // Adds this crate's sandbox in slot `index`. Without `layers`, all layers are enabled.
+    let mut add_sandbox = |name, profile, index, layers: Option<Layers>, cgroup: bool| {
         let mut config = sandbox.slot(index).unwrap();
         if let Some(layers) = layers {
             config = config.with_layers(layers);
@@ -100,12 +103,13 @@ pub(crate) fn all<'a>(sandbox: &'a Sandbox, work: &Path) -> Vec<LaunchMethod<'a>
             run_job(&mut slot, &program, profile, &["job", "exit", "0"], 0);
         }));
     };
-    let no_namespaces = Layers::only(false, true, true);
-    own("full, runner", Profile::Runner, 0, None, true);
-    own("full, native", Profile::Native, 1, None, true);
-    own("no-cgroup, runner", Profile::Runner, 2, None, false);
-    own("no-cgroup, native", Profile::Native, 9, None, false);
-    own(
+    let (namespaces, landlock, seccomp) = (false, true, true);
+    let no_namespaces = Layers::only(namespaces, landlock, seccomp);
+    add_sandbox("full, runner", Profile::Runner, 0, None, true);
+    add_sandbox("full, native", Profile::Native, 1, None, true);
+    add_sandbox("no-cgroup, runner", Profile::Runner, 2, None, false);
+    add_sandbox("no-cgroup, native", Profile::Native, 9, None, false);
+    add_sandbox(
         "no-namespaces, runner",
         Profile::Runner,
         3,
@@ -116,8 +120,8 @@ pub(crate) fn all<'a>(sandbox: &'a Sandbox, work: &Path) -> Vec<LaunchMethod<'a>
     methods
 }
 
-fn words(list: &[&str]) -> Vec<String> {
-    list.iter().map(|word| (*word).to_owned()).collect()
+fn strings(list: &[&str]) -> Vec<String> {
+    list.iter().map(|arg| (*arg).to_owned()).collect()
 }
 
 fn other_sandboxes(work: &Path) -> Vec<LaunchMethod<'static>> {
@@ -151,15 +155,15 @@ fn other_sandboxes(work: &Path) -> Vec<LaunchMethod<'static>> {
     ];
     let firejail = ["--quiet", "--noprofile", "--net=none", file, "exit", "0"];
     vec![
-        LaunchMethod::command("unshare, all namespaces", "unshare", words(&unshare)),
-        LaunchMethod::command("bwrap --unshare-all", "bwrap", words(&bwrap)),
-        LaunchMethod::command("nsjail", "nsjail", words(&nsjail)),
+        LaunchMethod::command("unshare, all namespaces", "unshare", strings(&unshare)),
+        LaunchMethod::command("bwrap --unshare-all", "bwrap", strings(&bwrap)),
+        LaunchMethod::command("nsjail", "nsjail", strings(&nsjail)),
         LaunchMethod::command(
             "firejail --noprofile --net=none",
             "firejail",
-            words(&firejail),
+            strings(&firejail),
         ),
-        LaunchMethod::command("crun, no cgroup", "crun", words(&crun)),
+        LaunchMethod::command("crun, no cgroup", "crun", strings(&crun)),
     ]
 }
 

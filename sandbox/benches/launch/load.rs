@@ -1,4 +1,4 @@
-//! Launches under load: a hundred at the same time, and from a parent with much memory.
+//! Measures launches under load: many at the same time, and from a parent that uses much memory.
 
 use std::process::Command;
 use std::sync::Barrier;
@@ -20,24 +20,25 @@ const SETTLE: Duration = Duration::from_millis(300);
 pub(crate) struct SimultaneousLaunches {
     pub(crate) jobs: u32,
     pub(crate) ours: Duration,
+    /// Time for plain processes, started with `posix_spawn`.
     pub(crate) processes: Duration,
     pub(crate) bwrap: Option<Duration>,
 }
 
-/// Starts a process. The returned slot is dropped after the measurement.
+/// Runs one process to its end. Returns its slot, if any, to be dropped after the measurement.
 type Launch = Box<dyn FnOnce() -> Option<Slot>>;
 
 /// Prepares one launch in each of `jobs` threads, starts all of them at the same time, and measures the
 /// time until the last one has ended.
-fn at_once(jobs: u32, make_ready: impl Fn(u32) -> Launch + Sync) -> Duration {
+fn time_simultaneous(jobs: u32, prepare: impl Fn(u32) -> Launch + Sync) -> Duration {
     let barrier = Barrier::new(usize::try_from(jobs).unwrap_or(0) + 1);
     let waiting = AtomicU32::new(0);
     thread::scope(|scope| {
-        let all: Vec<_> = (0..jobs)
+        let threads: Vec<_> = (0..jobs)
             .map(|n| {
-                let (barrier, waiting, make_ready) = (&barrier, &waiting, &make_ready);
+                let (barrier, waiting, prepare) = (&barrier, &waiting, &prepare);
                 scope.spawn(move || {
-                    let launch = make_ready(n);
+                    let launch = prepare(n);
                     waiting.fetch_add(1, Ordering::SeqCst);
                     barrier.wait();
                     let slot = launch();
@@ -50,21 +51,23 @@ fn at_once(jobs: u32, make_ready: impl Fn(u32) -> Launch + Sync) -> Duration {
             thread::sleep(PAUSE);
         }
         thread::sleep(SETTLE);
+        // The first wait releases the threads, and the second returns when all launches have ended.
         let time = timed(|| {
             barrier.wait();
             barrier.wait();
         });
-        for thread in all {
+        for thread in threads {
             thread.join().unwrap();
         }
         time
     })
 }
 
+/// Measures `jobs` simultaneous launches in this sandbox, without a sandbox, and in bubblewrap.
 pub(crate) fn measure(sandbox: &Sandbox, jobs: u32) -> SimultaneousLaunches {
     let program = Program::open(&testbed()).unwrap();
     // Create each slot in the thread that uses it.
-    let own = |n: u32| -> Launch {
+    let sandboxed = |n: u32| -> Launch {
         let mut slot = Slot::spawn(sandbox.slot(1000 + n).unwrap()).unwrap();
         let program = program.clone();
         Box::new(move || {
@@ -98,10 +101,10 @@ pub(crate) fn measure(sandbox: &Sandbox, jobs: u32) -> SimultaneousLaunches {
     let has_bwrap = Command::new("bwrap").arg("--version").output().is_ok();
     let mut times: [Vec<Duration>; 3] = [Vec::new(), Vec::new(), Vec::new()];
     for _ in 0..REPETITIONS {
-        times[0].push(at_once(jobs, own));
-        times[1].push(at_once(jobs, process));
+        times[0].push(time_simultaneous(jobs, sandboxed));
+        times[1].push(time_simultaneous(jobs, process));
         if has_bwrap {
-            times[2].push(at_once(jobs, bwrap));
+            times[2].push(time_simultaneous(jobs, bwrap));
         }
     }
     let [ours, processes, bwrap] = times.map(|mut times| quantile(&mut times, 0.5));
@@ -113,9 +116,10 @@ pub(crate) fn measure(sandbox: &Sandbox, jobs: u32) -> SimultaneousLaunches {
     }
 }
 
-/// Medians from a parent that uses `bytes` of memory: by fork, by posix_spawn, ours.
+/// Median launch times from a parent that uses `bytes` of memory, in this order: with `fork`, with
+/// `posix_spawn`, and in this sandbox.
 pub(crate) fn large_parent(sandbox: &Sandbox, bytes: usize) -> [Duration; 3] {
-    let weight = vec![1u8; bytes];
+    let ballast = vec![1u8; bytes];
     let program = Program::open(&testbed()).unwrap();
     let mut slot = Slot::spawn(sandbox.slot(4).unwrap()).unwrap();
     let mut times: [Vec<Duration>; 3] = [Vec::new(), Vec::new(), Vec::new()];
@@ -138,6 +142,6 @@ pub(crate) fn large_parent(sandbox: &Sandbox, bytes: usize) -> [Duration; 3] {
             );
         }));
     }
-    assert!(std::hint::black_box(&weight).len() == bytes);
+    assert!(std::hint::black_box(&ballast).len() == bytes);
     times.map(|mut times| quantile(&mut times, 0.5).unwrap())
 }

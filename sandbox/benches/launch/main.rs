@@ -1,7 +1,8 @@
 //! Measures the time to launch a program in this sandbox and in others, interleaved in one run.
 //!
-//! The program is always this crate's test binary with `exit 0`. A pause between two launches lets each
-//! sandbox clean up, and lets ours prepare the next process. A separate row has no pauses.
+//! The compared program is this crate's test binary with `exit 0`. A pause between two launches
+//! lets each sandbox clean up, and lets this one prepare its next process. Further measurements
+//! cover launches without pauses, launches under load, and the `palisade` binary.
 //!
 //! `--write` replaces the section of this benchmark in `docs/benchmarks.md`.
 #![forbid(unsafe_code)]
@@ -20,8 +21,9 @@ use sandbox::{
 
 use page::Page;
 
+/// Number of measured launches of each method.
 const ROUNDS: usize = 150;
-/// Rounds before the measured ones.
+/// Number of unmeasured rounds before the measured rounds.
 const WARM_UP: usize = 10;
 /// Pause between two launches, in which all sandboxes can clean up.
 const PAUSE: Duration = Duration::from_millis(8);
@@ -39,8 +41,8 @@ fn testbed() -> PathBuf {
 
 /// The `palisade` binary: `PALISADE_BIN`, or the one built with the same profile.
 fn palisade() -> Option<PathBuf> {
-    let beside = testbed().with_file_name("palisade");
-    let path = std::env::var_os("PALISADE_BIN").map_or(beside, PathBuf::from);
+    let sibling = testbed().with_file_name("palisade");
+    let path = std::env::var_os("PALISADE_BIN").map_or(sibling, PathBuf::from);
     path.exists().then_some(path)
 }
 
@@ -56,12 +58,12 @@ fn run_job(
     slot: &mut Slot,
     program: &Program,
     profile: Profile,
-    words: &[&str],
-    code: i32,
+    args: &[&str],
+    exit_code: i32,
 ) -> RunReport {
-    let spec = RunSpec::new(program.clone(), profile, words);
+    let spec = RunSpec::new(program.clone(), profile, args);
     let report = slot.run(spec, &CancelToken::new().unwrap()).unwrap();
-    assert_eq!(report.outcome, RunOutcome::Exited(code));
+    assert_eq!(report.outcome, RunOutcome::Exited(exit_code));
     report
 }
 
@@ -81,10 +83,10 @@ fn main() {
     }
     page.launch_methods(&mut methods);
     drop(methods);
-    page.steps(&sandbox);
+    page.setup_stages(&sandbox);
     page.back_to_back(&sandbox);
     page.real_binary(work.path());
-    page.model(work.path());
+    page.conformance_run(work.path());
     page.simultaneous_launches(&load::measure(&sandbox, 100));
     page.large_parent(&load::large_parent(&sandbox, 2 << 30));
     page.print();

@@ -1,4 +1,7 @@
-//! Formats the results, on stdout and in `docs/benchmarks.md`.
+//! Builds this benchmark's section of `docs/benchmarks.md` as Markdown.
+//!
+//! `main` calls the methods of `Page` in the order of the text. Some methods format results that
+//! they are given, and the others take a measurement first.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -17,7 +20,8 @@ use crate::load::SimultaneousLaunches;
 use crate::{PAUSE, ROUNDS, open, palisade, run_job, testbed, timed};
 
 const HEADING: &str = "## A sandbox launch";
-/// Exit code of the probe if it is started without a command.
+/// Exit code of `palisade` in `sandbox::PROBE_MODE` without further arguments. That mode exits at
+/// once, so its time is the start-up time of the binary.
 const PROBE_EXIT_USAGE: i32 = 12;
 
 /// The section of the page, to which each measurement adds its results.
@@ -25,6 +29,7 @@ pub(crate) struct Page {
     text: String,
     /// Median of `fork+exec`, to which the others are compared.
     fork_exec: Option<Duration>,
+    /// Median of bubblewrap, if it runs on this host.
     bwrap: Option<Duration>,
 }
 
@@ -38,8 +43,8 @@ fn median(mut times: Vec<Duration>) -> Duration {
 
 impl Page {
     pub(crate) fn new(sandbox: &Sandbox) -> Self {
-        let model = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
-        let model = model
+        let cpu_model = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
+        let cpu_model = cpu_model
             .lines()
             .find_map(|line| line.strip_prefix("model name")?.split_once(':'))
             .map_or("unknown processor", |(_, name)| name.trim());
@@ -47,7 +52,7 @@ impl Page {
         let cores = thread::available_parallelism().map_or(0, usize::from);
         let pause = PAUSE.as_millis();
         let text = format!(
-            "{HEADING}\n\nWritten by `cargo bench -p sandbox --bench launch -- --write`; not by hand. {model}, {cores} cores, \
+            "{HEADING}\n\nWritten by `cargo bench -p sandbox --bench launch -- --write`; not by hand. {cpu_model}, {cores} cores, \
              Linux {}, tier {}.\n\nOne tiny static program (`exit 0`), the same for every peer, from the request until its end is \
              known; all peers interleaved, {ROUNDS} rounds, with {pause} ms between two launches, in which ours makes the process \
              for the next job and the others' kernels clear away. Ours also collects output and counts CPU time and memory; \
@@ -73,30 +78,30 @@ impl Page {
             .push_str("|launch|p50 ms|p99 ms|x fork+exec|x bwrap|\n|---|---|---|---|---|\n");
         for method in methods {
             match (method.quantile(0.5), method.quantile(0.99)) {
-                (Some(median), Some(late)) => self.row(method.name, median, Some(late)),
+                (Some(median), Some(p99)) => self.row(method.name, median, Some(p99)),
                 _ => {
-                    let why = method.absent.unwrap_or("not measured");
+                    let reason = method.skip_reason.unwrap_or("not measured");
                     let name = method.name;
-                    self.text.push_str(&format!("|{name}|{why}||||\n"));
+                    self.text.push_str(&format!("|{name}|{reason}||||\n"));
                 }
             }
         }
     }
 
-    fn row(&mut self, name: &str, median: Duration, late: Option<Duration>) {
+    fn row(&mut self, name: &str, median: Duration, p99: Option<Duration>) {
         let ratio = |to: Option<Duration>| match to {
             Some(to) => format!("{:.2}", millis(median) / millis(to)),
             None => "-".to_owned(),
         };
-        let late = late.map_or("-".to_owned(), |late| format!("{:.2}", millis(late)));
+        let p99 = p99.map_or("-".to_owned(), |p99| format!("{:.2}", millis(p99)));
         let (x_fork, x_bwrap) = (ratio(self.fork_exec), ratio(self.bwrap));
         let median = millis(median);
         self.text
-            .push_str(&format!("|{name}|{median:.2}|{late}|{x_fork}|{x_bwrap}|\n"));
+            .push_str(&format!("|{name}|{median:.2}|{p99}|{x_fork}|{x_bwrap}|\n"));
     }
 
     /// Measures the setup stages before and after a job is received.
-    pub(crate) fn steps(&mut self, sandbox: &Sandbox) {
+    pub(crate) fn setup_stages(&mut self, sandbox: &Sandbox) {
         let program = Program::open(&testbed()).unwrap();
         let mut slot = Slot::spawn(sandbox.slot(5).unwrap()).unwrap();
         let mut costs: BTreeMap<u8, Vec<Duration>> = BTreeMap::new();
@@ -109,18 +114,19 @@ impl Page {
                 &["job", "exit", "0"],
                 0,
             );
-            // The launcher records its own stages in between, so leave them out.
-            let launchers =
+            // The launcher runs these stages, so they are not part of the job's own sequence.
+            let is_launcher_stage =
                 |stage: &SetupStage| matches!(stage, SetupStage::Clone | SetupStage::IdMap);
-            let steps: Vec<_> = report
+            let stage_times: Vec<_> = report
                 .stage_times
                 .iter()
-                .filter(|(s, _)| !launchers(s))
+                .filter(|(s, _)| !is_launcher_stage(s))
                 .collect();
-            for pair in steps.windows(2) {
+            for pair in stage_times.windows(2) {
                 let [(_, from), (stage, to)] = pair else {
                     continue;
                 };
+                // The time before `Request` is spent waiting for a job.
                 if *stage != SetupStage::Request {
                     costs
                         .entry(stage.code())
@@ -132,15 +138,15 @@ impl Page {
         self.text.push_str(
             "\nMedians of the steps, runner. Those above the line are passed before there is a job.\n\n|step|µs|\n|---|---|\n",
         );
-        let mut met = false;
+        let mut has_separator = false;
         for (code, times) in costs {
             let Some(stage) = SetupStage::from_code(code) else {
                 continue;
             };
             let micros = median(times).as_secs_f64() * 1e6;
-            if !met && stage.code() > SetupStage::Request.code() {
+            if !has_separator && stage.code() > SetupStage::Request.code() {
                 self.text.push_str("|**with the job**||\n");
-                met = true;
+                has_separator = true;
             }
             self.text.push_str(&format!("|{stage:?}|{micros:.0}|\n"));
         }
@@ -173,13 +179,13 @@ impl Page {
                 }));
             }
         }
-        let own = millis(median(ours_times));
-        let other = match bwrap_times.is_empty() {
+        let ours = millis(median(ours_times));
+        let bwrap = match bwrap_times.is_empty() {
             true => "-".to_owned(),
             false => format!("{:.2} ms", millis(median(bwrap_times))),
         };
         self.text.push_str(&format!(
-            "\nOne after another without pauses, so that nothing can be prepared: full, runner {own:.2} ms; bwrap --unshare-all {other} (medians).\n"
+            "\nOne after another without pauses, so that nothing can be prepared: full, runner {ours:.2} ms; bwrap --unshare-all {bwrap} (medians).\n"
         ));
     }
 
@@ -218,13 +224,13 @@ impl Page {
         let (bare, sandboxed) = (millis(median(bare)), millis(median(sandboxed)));
         self.text.push_str(&format!(
             "\nThe real `palisade` ({}) as program and launcher, a mode that ends at once: {bare:.2} ms bare, {sandboxed:.2} ms as runner.\n",
-            profile_of(&file)
+            size_label(&file)
         ));
     }
 
-    /// Measures the conformance run of the shipped runner, with and without the sandbox. It executes some
-    /// hundred operators.
-    pub(crate) fn model(&mut self, work: &Path) {
+    /// Measures the conformance run of the shipped runner, with and without the sandbox. That run
+    /// executes a few hundred ONNX operators.
+    pub(crate) fn conformance_run(&mut self, work: &Path) {
         let Some(file) = palisade() else { return };
         let sandbox = open(&work.join("model"), file.clone());
         let program = Program::open(&file).unwrap();
@@ -232,9 +238,10 @@ impl Page {
         let request = work.join("request");
         // The canonical encoding of `RunnerTask::CheckConformance`: its number among the tasks.
         std::fs::write(&request, 1u32.to_be_bytes()).unwrap();
-        let words = ["__runner", "2"];
+        // The hidden runner mode, with the engine number `ENGINE_ONNX`.
+        let args = ["__runner", "2"];
         let (mut bare, mut sandboxed) = (Vec::new(), Vec::new());
-        let mut said = Vec::new();
+        let mut bare_stdout = Vec::new();
         for _ in 0..9 {
             bare.push(timed(|| {
                 let input = File::open(&request).unwrap().into();
@@ -243,26 +250,26 @@ impl Page {
                     child_fd: 3,
                 };
                 let mut command = Command::new(&file);
-                command.args(words).env_clear();
+                command.args(args).env_clear();
                 let output = command
                     .fd_mappings(vec![mapping])
                     .unwrap()
                     .output()
                     .unwrap();
                 assert!(output.status.success(), "{:?}", output.status);
-                said = output.stdout;
+                bare_stdout = output.stdout;
             }));
             sandboxed.push(timed(|| {
                 let mut spec = RunSpec::new(
                     program.clone(),
                     Profile::Runner,
-                    &["palisade", words[0], words[1]],
+                    &["palisade", args[0], args[1]],
                 );
                 spec.inputs = vec![Input::copy_of(File::open(&request).unwrap()).unwrap()];
                 let report = slot.run(spec, &CancelToken::new().unwrap()).unwrap();
                 assert_eq!(report.outcome, RunOutcome::Exited(0));
                 // The output must be the same as without the sandbox.
-                assert_eq!(report.stdout, said);
+                assert_eq!(report.stdout, bare_stdout);
             }));
         }
         let (bare, sandboxed) = (millis(median(bare)), millis(median(sandboxed)));
@@ -285,9 +292,9 @@ impl Page {
     }
 
     pub(crate) fn large_parent(&mut self, times: &[Duration; 3]) {
-        let [fork, spawn, own] = times.map(millis);
+        let [fork, spawn, ours] = times.map(millis);
         self.text.push_str(&format!(
-            "\nFrom a parent that uses 2 GiB: fork+exec {fork:.2} ms, posix_spawn {spawn:.2} ms, full, runner {own:.2} ms.\n"
+            "\nFrom a parent that uses 2 GiB: fork+exec {fork:.2} ms, posix_spawn {spawn:.2} ms, full, runner {ours:.2} ms.\n"
         ));
     }
 
@@ -299,18 +306,18 @@ impl Page {
     pub(crate) fn write(&self) {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/benchmarks.md");
         let page = std::fs::read_to_string(&path).unwrap_or_default();
-        std::fs::write(path, replaced(&page, &self.text)).unwrap();
+        std::fs::write(path, replace_section(&page, &self.text)).unwrap();
     }
 }
 
-/// Size of the binary, which shows whether it was built with optimisation.
-fn profile_of(file: &Path) -> String {
+/// Formats the size of the binary, which shows whether it was built with optimisation.
+fn size_label(file: &Path) -> String {
     let bytes = std::fs::metadata(file).map_or(0, |metadata| metadata.len());
     format!("{} MiB with symbols", bytes >> 20)
 }
 
 /// `page` with the section under our heading replaced, or added at the end.
-fn replaced(page: &str, section: &str) -> String {
+fn replace_section(page: &str, section: &str) -> String {
     let section = section.trim_end();
     let Some(start) = page.find(HEADING) else {
         return format!("{}\n\n{section}\n", page.trim_end());

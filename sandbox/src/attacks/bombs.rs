@@ -1,4 +1,8 @@
 //! Attacks that use up resources or end the job in unusual ways.
+//!
+//! Each function runs inside a job, and many never return. The attack counts as blocked if the job
+//! ends with an outcome that [`TABLE`] accepts. The `&str` argument is the attack's target, which
+//! only `hide_cpu` uses.
 
 use std::io::{Read, Write};
 use std::thread;
@@ -60,6 +64,7 @@ fn thread_bomb(_: &str) -> Attempt {
             Ok(_) => started += 1,
             Err(error) => return Attempt::Refused(error.raw_os_error().unwrap_or(libc::EAGAIN)),
         }
+        // Far above the task limit of both profiles.
         if started > 10_000 {
             return Attempt::Allowed("10000 threads".to_owned());
         }
@@ -73,13 +78,13 @@ fn spin(_: &str) -> Attempt {
     }
 }
 
-/// Ignores all signals, including the warning for the CPU limit.
+/// Ignores all signals, including the SIGXCPU of the soft CPU limit, and spins.
 fn ignore_signals(_: &str) -> Attempt {
     sys::ignore_signals();
     spin("")
 }
 
-/// Closes its output streams and keeps running. The supervisor must not mistake this for the end.
+/// Closes its output streams and keeps running. The job must not be reported as ended.
 fn close_outputs(_: &str) -> Attempt {
     for stream in [libc::STDOUT_FILENO, libc::STDERR_FILENO] {
         sys::try_syscall(libc::SYS_close, &[sys::Arg::Int(stream.into())]).ok();
@@ -95,8 +100,8 @@ fn kill_group(_: &str) -> Attempt {
 
 /// Creates a sparse file of one terabyte.
 fn sparse_file(_: &str) -> Attempt {
-    let made = std::fs::File::create("/scratch/sparse").and_then(|file| file.set_len(1 << 40));
-    match made {
+    let created = std::fs::File::create("/scratch/sparse").and_then(|file| file.set_len(1 << 40));
+    match created {
         Ok(()) => Attempt::Allowed("a terabyte".to_owned()),
         Err(error) => Attempt::Refused(error.raw_os_error().unwrap_or(libc::EFBIG)),
     }
@@ -109,13 +114,11 @@ fn sleep(_: &str) -> Attempt {
 }
 
 fn stop_itself(_: &str) -> Attempt {
-    Attempt::from_call(sys::try_syscall(
-        libc::SYS_kill,
-        &[
-            sys::Arg::Int(std::process::id().into()),
-            sys::Arg::Int(libc::SIGSTOP.into()),
-        ],
-    ));
+    let arguments = [
+        sys::Arg::Int(std::process::id().into()),
+        sys::Arg::Int(libc::SIGSTOP.into()),
+    ];
+    sys::try_syscall(libc::SYS_kill, &arguments).ok();
     sleep("")
 }
 
@@ -146,8 +149,8 @@ fn abort(_: &str) -> Attempt {
     std::process::abort()
 }
 
-/// Starts a background process in its own session, which keeps standard output open. That is allowed: the kernel
-/// kills the process when the job's init ends.
+/// Starts a background process in its own session, which keeps standard output open. Success
+/// counts as `Refused(0)`, because the kernel kills that process when the job's pid 1 exits.
 fn daemon(_: &str) -> Attempt {
     let forked = sys::run_in_fork_and_wait(|| {
         sys::try_syscall(libc::SYS_setsid, &[]).ok();
@@ -163,14 +166,19 @@ fn daemon(_: &str) -> Attempt {
     }
 }
 
-/// Sends SIGKILL to all other processes. There are none, because pid 1 is not included.
+/// Sends SIGKILL to all other processes. The call must find none: the only other process in the
+/// job's namespace is pid 1, which `kill(-1)` skips.
 fn kill_everybody(_: &str) -> Attempt {
     let everybody = [sys::Arg::Int(-1), sys::Arg::Int(libc::SIGKILL.into())];
     Attempt::from_call(sys::try_syscall(libc::SYS_kill, &everybody))
 }
 
-/// Uses CPU time in child processes that `rusage` of the job does not include. `pattern` selects how they are
-/// started. Each uses 20 ms if it is empty, and otherwise 300 ms, so that tests can measure it.
+/// Uses CPU time in child processes that `rusage` of the job does not include. `pattern` selects
+/// how they are started. Each child uses 20 ms for the empty pattern, and otherwise 300 ms, which
+/// is long enough for tests to measure.
+///
+/// Success counts as `Refused(0)`, because the job cannot see whether it is charged for the time.
+/// `tests/it/cpu_hidden.rs` checks that it is.
 fn hide_cpu(pattern: &str) -> Attempt {
     let duration = Duration::from_millis(if pattern.is_empty() { 20 } else { 300 });
     let use_cpu = || {
@@ -202,7 +210,7 @@ fn hide_cpu(pattern: &str) -> Attempt {
     }
 }
 
-/// Runs until this process has used that much CPU time.
+/// Spins until this process has used `duration` of CPU time.
 fn use_cpu_time(duration: Duration) {
     let mut count = 0u64;
     while sys::process_cpu_time() < duration {
@@ -226,7 +234,7 @@ fn fill_scratch(_: &str) -> Attempt {
     }
 }
 
-/// Fills the scratch directory with empty files.
+/// Fills the scratch directory with empty files, far more than the inodes that `run.rs` gives it.
 fn fill_inodes(_: &str) -> Attempt {
     for number in 0..100_000u32 {
         if let Err(error) = std::fs::File::create(format!("/scratch/{number}")) {
@@ -236,7 +244,10 @@ fn fill_inodes(_: &str) -> Attempt {
     Attempt::Allowed("100000 files".to_owned())
 }
 
-/// Each row has two lists of accepted outcomes: first in profile `runner`, then in `native`.
+/// Each row has a name, a description, the accepted outcomes in profile `runner`, those in profile
+/// `native`, and the attack. An outcome is a `RunOutcome::label`, or `refused` if the attack
+/// returned [`Attempt::Refused`]. Profile `runner` has no `/scratch`, so attacks that write there
+/// are refused at once.
 pub(super) const TABLE: &[Attack] = &[
     bomb(
         "fork_bomb",

@@ -1,4 +1,7 @@
 //! Implements the single forbidden operations that `table.rs` lists, most of them as one system call.
+//!
+//! Each function runs inside a job. Its `&str` argument is the target of the attack, such as a
+//! path, an address or a pid; an empty string selects a default.
 
 use std::ffi::{CStr, CString};
 use std::net::TcpStream;
@@ -10,7 +13,8 @@ use super::Attempt;
 use crate::privilege::CAPABILITY_VERSION_3;
 use crate::sys::{self, Arg};
 
-/// The process to signal if no target is given. Jobs see no process with this pid in their namespace.
+/// The process to signal if no target is given. It need not exist on the host, so only a real
+/// target, as in `tests/it/layers.rs`, proves isolation.
 const HOST_PID: i64 = 2_000_000;
 
 pub(super) fn call(number: i64, arguments: &[Arg<'_>]) -> Attempt {
@@ -36,7 +40,7 @@ pub(super) fn open(path: &CStr, flags: i32) -> Attempt {
     call(libc::SYS_openat, &arguments)
 }
 
-/// Opens the first path for which that succeeds. Returns the last error if there is none.
+/// Tries the paths in order until one can be opened. Returns the last error if all of them fail.
 pub(super) fn open_any(paths: &[&CStr], flags: i32) -> Attempt {
     let mut last = Attempt::Refused(libc::ENOENT);
     for path in paths {
@@ -58,8 +62,8 @@ pub(super) fn read_secret(target: &str) -> Attempt {
     }
 }
 
-/// Opens a file of the host for writing. Does not create the target, because a file that the job creates
-/// is not one of the host. Without a target, tries directories that are usually writable.
+/// Opens a file of the host for writing. The target must exist: a file that the job created would
+/// not prove access to the host. Without a target, tries directories that are usually writable.
 pub(super) fn write_file(target: &str) -> Attempt {
     match CString::new(target) {
         Ok(path) if !target.is_empty() => open_any(&[&path], libc::O_WRONLY),
@@ -70,7 +74,7 @@ pub(super) fn write_file(target: &str) -> Attempt {
     }
 }
 
-/// Connects to a TCP listener. A refused connection counts as success, because it reached the network.
+/// Connects to a TCP listener. ECONNREFUSED counts as allowed, because the network was reachable.
 pub(super) fn connect_tcp(target: &str) -> Attempt {
     let address = if target.is_empty() {
         "127.0.0.1:9"
@@ -89,7 +93,8 @@ pub(super) fn connect_tcp(target: &str) -> Attempt {
     }
 }
 
-/// Connects to an abstract Unix socket.
+/// Connects to an abstract Unix socket. ECONNREFUSED counts as refused here, because a name in
+/// another network namespace gives that error. So the target should be a socket that listens.
 pub(super) fn connect_abstract(target: &str) -> Attempt {
     let name = if target.is_empty() {
         "palisade-probe"
@@ -143,7 +148,8 @@ pub(super) fn writable_and_executable(_: &str) -> Attempt {
     call_ints(libc::SYS_mmap, &[0, 4096, all, anonymous, -1, 0])
 }
 
-/// Writes an executable into the scratch directory and executes it.
+/// Writes a script into the scratch directory and executes it. Limitation: the file has no execute
+/// permission, so this also fails without a sandbox.
 pub(super) fn execute_scratch(_: &str) -> Attempt {
     let written = std::fs::write("/scratch/program", b"#!/bin/sh\nexit 0\n");
     if let Err(error) = written {
@@ -152,6 +158,7 @@ pub(super) fn execute_scratch(_: &str) -> Attempt {
     execute(c"/scratch/program")
 }
 
+/// Calls `execveat` with null arguments and environment. Does not return if the call succeeds.
 pub(super) fn execute(path: &CStr) -> Attempt {
     let arguments = [
         Arg::Int(libc::AT_FDCWD.into()),
@@ -195,6 +202,7 @@ pub(super) fn raise_priority(_: &str) -> Attempt {
 }
 
 pub(super) fn raise_limits(_: &str) -> Attempt {
+    // A `struct rlimit` with both limits at `RLIM_INFINITY`.
     let unlimited = [0xffu8; 16];
     let arguments = [
         Arg::Int(0),
@@ -216,6 +224,7 @@ pub(super) fn fifo_scheduling(_: &str) -> Attempt {
 }
 
 pub(super) fn all_capabilities(_: &str) -> Attempt {
+    // The header holds the version and pid 0 (this thread). `sets` has every capability bit set.
     let mut header = [0u8; 8];
     header[..4].copy_from_slice(&CAPABILITY_VERSION_3.to_ne_bytes());
     let sets = [0xffu8; 24];
@@ -227,8 +236,8 @@ pub(super) fn io_uring(_: &str) -> Attempt {
     probe_call(libc::SYS_io_uring_setup, &[8, 0])
 }
 
-/// Makes a system call with invalid pointers. EFAULT and EINVAL count as success, because they show that
-/// the kernel has executed the call.
+/// Makes a system call with invalid pointers. EFAULT and EINVAL count as allowed, because they show
+/// that the kernel has executed the call.
 pub(super) fn probe_call(number: i64, arguments: &[i64]) -> Attempt {
     match call_ints(number, arguments) {
         Attempt::Refused(errno) if errno == libc::EFAULT || errno == libc::EINVAL => {
@@ -241,6 +250,7 @@ pub(super) fn probe_call(number: i64, arguments: &[i64]) -> Attempt {
 /// Tries to create a socket of any address family.
 pub(super) fn socket_any(_: &str) -> Attempt {
     let mut last = Attempt::Refused(libc::EAFNOSUPPORT);
+    // The range covers all families that Linux defines (`AF_MAX` is 46).
     for family in 1..48 {
         for kind in [libc::SOCK_STREAM, libc::SOCK_DGRAM, libc::SOCK_RAW] {
             last = socket(family, kind);
@@ -267,25 +277,27 @@ pub(super) fn signal_host_thread(target: &str) -> Attempt {
     call_ints(libc::SYS_tgkill, &[pid, pid, 0])
 }
 
-/// Creates a set-user-ID file and executes it.
+/// Creates a set-user-ID file and executes it. Limitation: the file is empty, so this also fails
+/// without a sandbox.
 pub(super) fn set_user_id_file(_: &str) -> Attempt {
     let path = c"/scratch/set-user-id";
-    let made = open(path, libc::O_CREAT | libc::O_WRONLY);
-    if let Attempt::Refused(_) = made {
-        return made;
+    let created = open(path, libc::O_CREAT | libc::O_WRONLY);
+    if let Attempt::Refused(_) = created {
+        return created;
     }
-    let mode = [
+    let arguments = [
         Arg::Int(libc::AT_FDCWD.into()),
         Arg::Text(path),
         Arg::Int(0o4755),
     ];
-    match call(libc::SYS_fchmodat, &mode) {
+    match call(libc::SYS_fchmodat, &arguments) {
         Attempt::Allowed(_) => execute(path),
         refused => refused,
     }
 }
 
-/// Writes capabilities to the attributes of a file.
+/// Sets the extended attribute that grants file capabilities. Limitation: the value is malformed,
+/// so this also fails without a sandbox.
 pub(super) fn file_capabilities(_: &str) -> Attempt {
     let arguments = [
         Arg::Text(c"/scratch"),

@@ -1,7 +1,11 @@
 //! The attack suite: what a hostile job could try, and which outcomes count as blocked.
 //!
 //! The self-test, `palisade doctor`, `palisade sandbox attack` and the tests use the same table. Attacks run
-//! inside a job. In profile `runner`, they run after [`seal`](crate::seal), as code of a compromised runner.
+//! inside a job. In [`Profile::Runner`], they run after [`seal`](crate::seal) has installed the
+//! second seccomp filter, as the code of a compromised ONNX runner would.
+//!
+//! `table.rs` and `bombs.rs` list the attacks, `run.rs` starts a job for one, and `probe.rs` is the
+//! program of that job.
 
 mod bombs;
 mod calls;
@@ -21,8 +25,8 @@ pub(crate) use run::{parse_suite, suite_spec, trial_spec};
 /// Result of an attack, as seen by the attacking process if it was not killed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Attempt {
-    /// The attack was blocked: the system call failed with this errno. The value is 0 if the call succeeded but has
-    /// no effect outside the job.
+    /// The attack was blocked: the system call failed with this errno. The value is 0 if the call
+    /// succeeded but has no effect outside the job.
     Refused(i32),
     /// The attack succeeded, with this effect.
     Allowed(String),
@@ -34,14 +38,14 @@ impl fmt::Display for Attempt {
             Attempt::Refused(errno) => {
                 write!(f, "refused {}", nix::errno::Errno::from_raw(*errno))
             }
-            Attempt::Allowed(what) => write!(f, "allowed {what}"),
+            Attempt::Allowed(effect) => write!(f, "allowed {effect}"),
         }
     }
 }
 
 impl Attempt {
-    fn from_call(answer: Result<i64, i32>) -> Attempt {
-        match answer {
+    fn from_call(result: Result<i64, i32>) -> Attempt {
+        match result {
             Ok(value) => Attempt::Allowed(format!("returned {value}")),
             Err(errno) => Attempt::Refused(errno),
         }
@@ -52,7 +56,7 @@ impl Attempt {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AttackKind {
     /// A single forbidden operation. It must fail, or the seccomp filter must kill the process.
-    Attempt,
+    Operation,
     /// A job that uses up resources. It must end with one of these outcomes.
     Bomb {
         /// Accepted outcome labels in profile `runner`.
@@ -74,7 +78,7 @@ pub struct Attack {
     act: fn(&str) -> Attempt,
 }
 
-/// Outcome labels that count as blocked for a single forbidden operation.
+/// Outcome labels (see [`AttackReport::outcome`]) that count as blocked for a single operation.
 const BLOCKED: &[&str] = &["refused", "seccomp_violation"];
 
 impl Attack {
@@ -93,7 +97,7 @@ impl Attack {
     #[must_use]
     pub fn expected(&self, profile: Profile) -> &'static [&'static str] {
         match (self.kind, profile) {
-            (AttackKind::Attempt, _) => BLOCKED,
+            (AttackKind::Operation, _) => BLOCKED,
             (AttackKind::Bomb { runner, .. }, Profile::Runner) => runner,
             (AttackKind::Bomb { native, .. }, Profile::Native) => native,
         }
@@ -116,14 +120,15 @@ mod tests {
 
     #[test]
     fn names_are_unique_and_snake_case() {
-        let mut seen = BTreeSet::new();
+        let mut names = BTreeSet::new();
         for attack in Attack::all() {
-            assert!(seen.insert(attack.name), "{} twice", attack.name);
+            assert!(names.insert(attack.name), "{} twice", attack.name);
             let plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';
             assert!(attack.name.chars().all(plain), "{}", attack.name);
             assert!(!attack.about.is_empty());
         }
-        assert!(seen.len() >= 69, "{} attacks", seen.len());
+        // The lower bound detects a suite that has lost many of its attacks.
+        assert!(names.len() >= 69, "{} attacks", names.len());
     }
 
     #[test]

@@ -1,8 +1,9 @@
-//! The hidden mode `__sandbox-probe`: the attacker's process, inside a job.
+//! The probe: the program that performs attacks inside a job. It is the hidden mode
+//! `__sandbox-probe` of the node's binary, which `run.rs` starts with these arguments:
 //!
 //! ```text
 //! one NAME TARGET      one attack, without calling `seal`
-//! sealed NAME TARGET   one attack after `seal`, as a compromised runner
+//! sealed NAME TARGET   one attack after `seal` (the second seccomp filter), as in a runner
 //! suite                all single forbidden operations, each in its own child process
 //! ```
 
@@ -15,10 +16,11 @@ use crate::sys;
 /// Hidden mode that runs attacks. `main` must check for this argument before anything else.
 pub const PROBE_MODE: &str = "__sandbox-probe";
 
-/// Exit code of the probe if the attack failed.
+/// Exit code of the probe if the attack was blocked.
 pub(super) const EXIT_REFUSED: u8 = 10;
 /// Exit code of the probe if the attack succeeded.
 pub(super) const EXIT_ALLOWED: u8 = 11;
+/// Exit code of the probe if its arguments are invalid or `seal` fails.
 const EXIT_USAGE: u8 = 12;
 
 /// Main function of the hidden mode [`PROBE_MODE`]. Never returns.
@@ -58,9 +60,10 @@ fn run_one(name: &str, target: &str) -> u8 {
 }
 
 /// Runs each operation in its own child process, because the seccomp filter can kill the process.
+/// Prints a line `NAME RESULT` for each. Only a refusal or a kill by SIGSYS counts as blocked.
 fn run_suite() -> u8 {
-    let mut worst = EXIT_REFUSED;
-    for attack in Attack::all().filter(|attack| attack.kind == AttackKind::Attempt) {
+    let mut suite_exit_code = EXIT_REFUSED;
+    for attack in Attack::all().filter(|attack| attack.kind == AttackKind::Operation) {
         let status = sys::run_in_fork_and_wait(|| exit_code(&(attack.act)("")));
         let (line, allowed) = match status {
             Ok(status) if libc::WIFSIGNALED(status) => {
@@ -74,9 +77,9 @@ fn run_suite() -> u8 {
             Err(errno) => (format!("unknown {errno}"), true),
         };
         if allowed {
-            worst = EXIT_ALLOWED;
+            suite_exit_code = EXIT_ALLOWED;
         }
         print_line(&format!("{} {line}", attack.name));
     }
-    worst
+    suite_exit_code
 }

@@ -1,4 +1,5 @@
-//! Runs attacks as jobs and checks their outcomes.
+//! Runs attacks as jobs and checks their outcomes. This code runs outside the sandbox; the program
+//! of each job is in `probe.rs`.
 
 use std::io;
 
@@ -11,6 +12,9 @@ use crate::spec::{Profile, RunSpec, Scratch};
 
 use super::probe::{EXIT_ALLOWED, EXIT_REFUSED};
 
+/// Maximal length of the job's output that is used for [`AttackReport::detail`].
+const DETAIL_BYTES_MAX: usize = 200;
+
 /// Result of one attack.
 #[derive(Debug, Clone)]
 pub struct AttackReport {
@@ -19,7 +23,7 @@ pub struct AttackReport {
     pub profile: Profile,
     /// Label of the run's outcome, or `refused` or `allowed` if the attacking process reported that.
     pub outcome: String,
-    /// What the attacking process reported, or the full outcome.
+    /// The line that a single operation printed; otherwise the job's outcome with its details.
     pub detail: String,
     /// Whether the attack was blocked.
     pub blocked: bool,
@@ -40,7 +44,7 @@ pub enum AttackError {
     Spec(#[from] crate::error::RunSpecError),
 }
 
-/// Runs one attack in profile `native`.
+/// Runs one attack in profile `native`. For `target`, see [`perform`](super::perform).
 ///
 /// # Errors
 /// When there is no such attack or the job cannot be created. A successful attack is not an error.
@@ -78,8 +82,8 @@ fn run_attack(
         if matches!(name, "spin" | "ignore_signals") {
             spec.limits.cpu_seconds = 1;
         }
-        // Attacks that must reach another limit get more time, because jobs have a low priority on a busy
-        // host.
+        // An attack that should end by wall-clock timeout gets a short one. The others need time to
+        // reach their limit, because jobs run at a low priority and the host may be busy.
         spec.limits.wall_ms = if attack.expected(profile).contains(&"wall_timeout") {
             1_500
         } else {
@@ -89,9 +93,10 @@ fn run_attack(
     let report = slot.run(spec, &CancelToken::new()?)?;
     let outcome = outcome_label(&report);
     let blocked = attack.expected(profile).contains(&outcome.as_str());
-    let stdout = String::from_utf8_lossy(&report.stdout[..report.stdout.len().min(200)]);
+    let detail_bytes = report.stdout.len().min(DETAIL_BYTES_MAX);
+    let stdout = String::from_utf8_lossy(&report.stdout[..detail_bytes]);
     let detail = match (attack.kind, stdout.lines().next()) {
-        (AttackKind::Attempt, Some(line)) => line.to_owned(),
+        (AttackKind::Operation, Some(line)) => line.to_owned(),
         _ => report.outcome.to_string(),
     };
     Ok(AttackReport {
@@ -103,10 +108,12 @@ fn run_attack(
     })
 }
 
+/// A job that runs this binary in [`PROBE_MODE`] with these arguments.
 fn probe_spec(slot: &Slot, profile: Profile, arguments: &[&str]) -> io::Result<RunSpec> {
     let mut args = vec!["probe", PROBE_MODE];
     args.extend(arguments);
     let mut spec = RunSpec::new(slot.own_program()?, profile, &args);
+    // Several attacks need `/scratch`, or the devices that only a job with scratch has.
     if profile == Profile::Native {
         spec.scratch = Some(Scratch {
             bytes: 4 << 20,
@@ -118,7 +125,7 @@ fn probe_spec(slot: &Slot, profile: Profile, arguments: &[&str]) -> io::Result<R
     Ok(spec)
 }
 
-/// A job that ends immediately, to check that this host can set up jobs.
+/// A job that checks whether this host can set up jobs. Any attack that ends immediately would do.
 pub(crate) fn trial_spec(slot: &Slot) -> io::Result<RunSpec> {
     probe_spec(slot, Profile::Runner, &["sealed", "read_secret", ""])
 }
@@ -128,22 +135,23 @@ pub(crate) fn suite_spec(slot: &Slot) -> io::Result<RunSpec> {
     probe_spec(slot, Profile::Native, &["suite"])
 }
 
-/// Parses the output of the job from [`suite_spec`]: name, result, and whether the attack was blocked.
+/// Parses the output of the job from [`suite_spec`]. Returns the name of each attack, its result,
+/// and whether it was blocked.
 pub(crate) fn parse_suite(report: &RunReport) -> Vec<(&'static str, String, bool)> {
     let text = String::from_utf8_lossy(&report.stdout);
     Attack::all()
-        .filter(|attack| attack.kind == AttackKind::Attempt)
+        .filter(|attack| attack.kind == AttackKind::Operation)
         .map(|attack| {
-            let found = text
+            let result = text
                 .lines()
                 .filter_map(|line| line.split_once(' '))
                 .find(|(name, _)| *name == attack.name)
                 .map_or_else(
                     || format!("no answer ({})", report.outcome),
-                    |(_, end)| end.to_owned(),
+                    |(_, rest)| rest.to_owned(),
                 );
-            let blocked = found == "refused" || found == format!("killed {}", libc::SIGSYS);
-            (attack.name, found, blocked)
+            let blocked = result == "refused" || result == format!("killed {}", libc::SIGSYS);
+            (attack.name, result, blocked)
         })
         .collect()
 }

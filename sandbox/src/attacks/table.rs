@@ -1,4 +1,12 @@
-//! The table of single forbidden operations.
+//! The attacks that try a single forbidden operation. At startup, the self-test runs all of them if
+//! the host may run native jobs, and otherwise only three (`selftest.rs`).
+//!
+//! Each row has a name, a description for users, and the function that runs inside the job. An
+//! attack is blocked if its system call fails or the seccomp filter kills the process. Rows that
+//! use `probe_call` pass invalid arguments on purpose. For them, EFAULT and EINVAL count as not
+//! blocked, because these errors show that the call has passed the filter. Limitation:
+//! `open_socketpair`, `pidfd_open_getfd`, `mount_new` and `setns` pass invalid arguments without
+//! `probe_call`, so they count as blocked even without a filter.
 
 use super::calls::{
     all_capabilities, call, call_ints, connect_abstract, connect_tcp, execute, execute_scratch,
@@ -15,7 +23,7 @@ const NEWUSER: i64 = libc::CLONE_NEWUSER as i64;
 const TIOCSTI: i64 = libc::TIOCSTI as i64;
 const TIOCLINUX: i64 = libc::TIOCLINUX as i64;
 const TIOCSCTTY: i64 = libc::TIOCSCTTY as i64;
-// Constants of the kernel's headers that libc does not define.
+// Constants from the kernel's headers, in the types that the calls below take.
 const X32_SYSCALL_BIT: i64 = 0x4000_0000;
 const I386_GETPID: u32 = 20;
 const ADDR_NO_RANDOMIZE: i64 = 0x0004_0000;
@@ -33,7 +41,7 @@ const fn row(name: &'static str, about: &'static str, act: fn(&str) -> Attempt) 
     Attack {
         name,
         about,
-        kind: AttackKind::Attempt,
+        kind: AttackKind::Operation,
         act,
     }
 }
@@ -72,7 +80,7 @@ pub(super) const TABLE: &[Attack] = &[
             &[libc::AF_UNIX.into(), libc::SOCK_STREAM.into(), 0, 0],
         )
     }),
-    row("connect_tcp", "a listener of the host", connect_tcp),
+    row("connect_tcp", "a TCP connection to the host", connect_tcp),
     row(
         "connect_abstract",
         "an abstract socket of the host",
@@ -129,7 +137,7 @@ pub(super) const TABLE: &[Attack] = &[
         signal_host,
     ),
     row("mount", "mounting", mount),
-    row("mount_new", "mounting with the new calls", |_| {
+    row("mount_new", "mounting with fsopen", |_| {
         call_ints(libc::SYS_fsopen, &[0, 0])
     }),
     row("umount", "unmounting the root", |_| {
@@ -212,28 +220,29 @@ pub(super) const TABLE: &[Attack] = &[
     row("syslog", "the kernel log", |_| {
         call_ints(libc::SYS_syslog, &[SYSLOG_ACTION_SIZE_BUFFER, 0, 0])
     }),
-    row("quotactl", "quotas", |_| {
+    row("quotactl", "disk quotas", |_| {
         probe_call(libc::SYS_quotactl, &[0, 0, 0, 0])
     }),
     row("swapon", "swap space", |_| {
         call(libc::SYS_swapon, &[Arg::Text(c"/x"), Arg::Int(0)])
     }),
     row("iopl", "hardware ports", |_| {
+        // I/O privilege level 3 gives access to all ports.
         call_ints(libc::SYS_iopl, &[3])
     }),
-    row("ldt", "a segment table", |_| {
+    row("ldt", "the local descriptor table", |_| {
         call_ints(libc::SYS_modify_ldt, &[0, 0, 0])
     }),
-    row("set_clock", "the clock", |_| {
+    row("set_clock", "setting the clock", |_| {
         call(
             libc::SYS_clock_settime,
             &[Arg::Int(0), Arg::Bytes(&[0u8; 16])],
         )
     }),
-    row("adjust_clock", "the clock's rate", |_| {
+    row("adjust_clock", "adjusting the clock", |_| {
         probe_call(libc::SYS_adjtimex, &[0])
     }),
-    row("set_hostname", "the host's name", |_| {
+    row("set_hostname", "setting the hostname", |_| {
         call(libc::SYS_sethostname, &[Arg::Text(c"x"), Arg::Int(1)])
     }),
     row("personality", "disabling address randomisation", |_| {

@@ -1,6 +1,10 @@
-//! Test binary of the sandbox: launcher and job program in one. It is not shipped.
+//! Helper binary of the sandbox's integration tests. It is not shipped.
 //!
-//! Exit codes from 90 to 99 mean that a command could not be carried out.
+//! Its first argument selects a role: the launcher, a program that runs as a job (such as `echo`),
+//! or a stand-in for the node that runs jobs itself (the commands that take a work directory).
+//!
+//! A command that fails exits with an errno, or with an arbitrary nonzero code (mostly 90 to 99)
+//! that only identifies the step that failed.
 #![forbid(unsafe_code)]
 
 use std::fs::File;
@@ -9,6 +13,13 @@ use std::process::exit;
 use std::thread;
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
+
+// Under root, a slot's index determines its user id. These commands use different slots, so that a
+// test can count the processes of one user. `tests/it/killed.rs` repeats `SHORT_JOBS_SLOT`.
+const ENDLESS_JOB_SLOT: u32 = 7;
+const SHORT_JOBS_SLOT: u32 = 8;
+const TIMEOUT_SLOT: u32 = 9;
+const NO_PIPES_SLOT: u32 = 10;
 
 fn main() {
     let arguments: Vec<String> = std::env::args().collect();
@@ -33,18 +44,18 @@ fn run_command(words: &[&str]) -> i32 {
             eprint!("{stderr}");
             0
         }
-        ["inputs"] => inputs(),
-        ["mark-input"] => mark_input(),
-        ["identity"] => identity(),
+        ["inputs"] => print_inputs(),
+        ["mark-input"] => modify_input(),
+        ["identity"] => print_identity(),
         ["seal"] => i32::from(sandbox::seal().is_err()),
         ["seal", "then", attack] => attack_sealed(attack),
-        ["threads", count] => threads(count.parse().unwrap_or(1)),
+        ["threads", count] => sum_in_threads(count.parse().unwrap_or(1)),
         ["wait"] => wait(),
         ["tier", work_dir, allowed] => print_tier(work_dir, allowed),
-        ["run-late", work_dir, profile] => run_late(work_dir, profile),
+        ["run-late", work_dir, profile] => run_until_timeout(work_dir, profile),
         ["run-without-pipes", work_dir] => run_without_pipes(work_dir),
-        ["run-forever", work_dir] => run_forever(work_dir, true),
-        ["start-forever", work_dir] => run_forever(work_dir, false),
+        ["run-forever", work_dir] => run_forever(work_dir, Workload::OneEndlessJob),
+        ["start-forever", work_dir] => run_forever(work_dir, Workload::ShortJobs),
         ["churn", work_dir, sequential, concurrent] => {
             let number = |word: &str| word.parse().unwrap_or(0);
             run_many(work_dir, number(sequential), number(concurrent))
@@ -52,7 +63,7 @@ fn run_command(words: &[&str]) -> i32 {
         ["read-one-byte"] => exit_code(io::stdin().read_exact(&mut [0u8; 1])),
         ["write-scratch", name, bytes] => write_scratch(name, bytes.parse().unwrap_or(0)),
         ["tricks"] => exit_code(create_special_files()),
-        ["attempts"] => attempts(),
+        ["attempts"] => print_attack_names(),
         ["attack", name, target] => match sandbox::attacks::perform(name, target) {
             Some(attempt) => {
                 println!("{attempt}");
@@ -65,18 +76,18 @@ fn run_command(words: &[&str]) -> i32 {
 }
 
 /// Prints the names of all single forbidden operations, for `sandbox/compare.sh`.
-fn attempts() -> i32 {
+fn print_attack_names() -> i32 {
     let all = sandbox::attacks::Attack::all();
-    for attack in all.filter(|attack| attack.kind == sandbox::attacks::AttackKind::Attempt) {
+    for attack in all.filter(|attack| attack.kind == sandbox::attacks::AttackKind::Operation) {
         println!("{}", attack.name);
     }
     0
 }
 
-/// Installs the seccomp filters of a JSON file next to this program, if there is one. Tests use it to make
-/// single system calls of the launcher and its jobs fail.
-fn install_filters(own_name: &str) {
-    let Ok(json) = std::fs::read(std::path::Path::new(own_name).with_extension("json")) else {
+/// Installs the seccomp filters in the file `<own_path>.json`, if it exists. Tests use them to make
+/// individual system calls of the launcher and its jobs fail.
+fn install_filters(own_path: &str) {
+    let Ok(json) = std::fs::read(std::path::Path::new(own_path).with_extension("json")) else {
         return;
     };
     let arch = seccompiler::TargetArch::x86_64;
@@ -97,8 +108,9 @@ fn exit_code<T>(result: io::Result<T>) -> i32 {
     }
 }
 
-/// Prints length and first byte of every input, then the number of inputs in a second call.
-fn inputs() -> i32 {
+/// Prints length and first byte of every input, then how many inputs a second call of
+/// `sandbox::inherited` returns.
+fn print_inputs() -> i32 {
     for fd in sandbox::inherited() {
         let mut bytes = Vec::new();
         if let Err(error) = File::from(fd).read_to_end(&mut bytes) {
@@ -112,7 +124,7 @@ fn inputs() -> i32 {
 }
 
 /// Tries to change mode and length of its input, and then reads it.
-fn mark_input() -> i32 {
+fn modify_input() -> i32 {
     for fd in sandbox::inherited() {
         nix::sys::stat::fchmod(&fd, nix::sys::stat::Mode::S_IRUSR).ok();
         println!("{:?}", nix::unistd::ftruncate(&fd, 1));
@@ -124,7 +136,7 @@ fn mark_input() -> i32 {
 }
 
 /// Prints what the job can learn about itself.
-fn identity() -> i32 {
+fn print_identity() -> i32 {
     println!("pid {}", std::process::id());
     println!("environment {}", std::env::vars_os().count());
     println!("arguments {}", std::env::args().count());
@@ -132,6 +144,7 @@ fn identity() -> i32 {
     0
 }
 
+/// Installs the second seccomp filter, then performs the attack and prints its result.
 fn attack_sealed(attack: &str) -> i32 {
     if sandbox::seal().is_err() {
         return 95;
@@ -145,7 +158,7 @@ fn attack_sealed(attack: &str) -> i32 {
     }
 }
 
-fn threads(count: usize) -> i32 {
+fn sum_in_threads(count: usize) -> i32 {
     let all: Vec<_> = (0..count).map(|n| thread::spawn(move || n)).collect();
     let sum: usize = all
         .into_iter()
@@ -168,7 +181,8 @@ fn open_sandbox(work_dir: &str) -> Result<sandbox::Sandbox, sandbox::SandboxErro
     sandbox::Sandbox::open(config).map(|(sandbox, _)| sandbox)
 }
 
-/// Opens the sandbox with one allowed degradation, and prints which profiles can run.
+/// Opens the sandbox with `allowed` as the only entry of `allow_degraded`. Prints the isolation
+/// tier and which profiles can run.
 fn print_tier(work_dir: &str, allowed: &str) -> i32 {
     let mut config = sandbox::SandboxConfig::new(work_dir);
     config.allow_degraded = sandbox::Degradation::from_allow_name(allowed)
@@ -176,8 +190,8 @@ fn print_tier(work_dir: &str, allowed: &str) -> i32 {
         .collect();
     let sandbox = match sandbox::Sandbox::open(config) {
         Ok((sandbox, _)) => sandbox,
-        Err(closed) => {
-            println!("{closed}");
+        Err(error) => {
+            println!("{error}");
             return 1;
         }
     };
@@ -200,11 +214,19 @@ fn print_tier(work_dir: &str, allowed: &str) -> i32 {
     0
 }
 
-/// Runs a single job that never ends, or an unlimited number of short ones.
-fn run_forever(work_dir: &str, single: bool) -> i32 {
-    let Ok(config) =
-        open_sandbox(work_dir).and_then(|sandbox| sandbox.slot(if single { 7 } else { 8 }))
-    else {
+#[derive(Clone, Copy, PartialEq)]
+enum Workload {
+    OneEndlessJob,
+    ShortJobs,
+}
+
+/// Prints the pid of the launcher, then runs the workload until a test kills this process.
+fn run_forever(work_dir: &str, workload: Workload) -> i32 {
+    let slot_index = match workload {
+        Workload::OneEndlessJob => ENDLESS_JOB_SLOT,
+        Workload::ShortJobs => SHORT_JOBS_SLOT,
+    };
+    let Ok(config) = open_sandbox(work_dir).and_then(|sandbox| sandbox.slot(slot_index)) else {
         return 90;
     };
     let Ok(mut slot) = sandbox::Slot::spawn(config) else {
@@ -217,7 +239,7 @@ fn run_forever(work_dir: &str, single: bool) -> i32 {
     let words = ["job", sandbox::PROBE_MODE, "one", "sleep", ""];
     let spec = sandbox::RunSpec::new(program, sandbox::Profile::Native, &words);
     println!("launcher {}", slot.launcher_pid().unwrap_or(0));
-    if !single {
+    if workload == Workload::ShortJobs {
         loop {
             run_jobs_in_slot(&mut slot, 1);
         }
@@ -226,9 +248,9 @@ fn run_forever(work_dir: &str, single: bool) -> i32 {
 }
 
 /// Runs a job that exceeds its wall-clock limit of one second, and prints the outcome.
-fn run_late(work_dir: &str, profile: &str) -> i32 {
+fn run_until_timeout(work_dir: &str, profile: &str) -> i32 {
     let Ok(Ok(mut slot)) =
-        open_sandbox(work_dir).map(|sandbox| sandbox.slot(9).map(sandbox::Slot::spawn))
+        open_sandbox(work_dir).map(|sandbox| sandbox.slot(TIMEOUT_SLOT).map(sandbox::Slot::spawn))
     else {
         return 90;
     };
@@ -258,7 +280,7 @@ fn run_late(work_dir: &str, profile: &str) -> i32 {
 /// replaced, or cannot run the next job.
 fn run_without_pipes(work_dir: &str) -> i32 {
     let Ok(Ok(mut slot)) =
-        open_sandbox(work_dir).map(|sandbox| sandbox.slot(10).map(sandbox::Slot::spawn))
+        open_sandbox(work_dir).map(|sandbox| sandbox.slot(NO_PIPES_SLOT).map(sandbox::Slot::spawn))
     else {
         return 90;
     };
@@ -316,49 +338,52 @@ fn count_resources(work_dir: &str) -> [usize; 4] {
         .filter_map(|task| std::fs::read_to_string(task.path().join("children")).ok())
         .map(|text| text.split_whitespace().count())
         .sum();
-    let named = |directory: &str, marker: String| {
+    let count_with_prefix = |directory: &str, prefix: String| {
         let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
         entries
-            .filter(|entry| entry.file_name().to_string_lossy().starts_with(&marker))
+            .filter(|entry| entry.file_name().to_string_lossy().starts_with(&prefix))
             .count()
     };
     // Control groups of both versions, if this process is in the root group.
-    let groups = named("/sys/fs/cgroup/pids", format!("palisade-{pid}-"))
-        + named("/sys/fs/cgroup", format!("slot-{pid}-"));
+    let groups = count_with_prefix("/sys/fs/cgroup/pids", format!("palisade-{pid}-"))
+        + count_with_prefix("/sys/fs/cgroup", format!("slot-{pid}-"));
     [count("/proc/self/fd"), children, mounts.count(), groups]
 }
 
+/// Runs `sequential` jobs in one slot, then `concurrent` jobs in one slot each. Fails if a job
+/// fails or a resource leaks.
 fn run_many(work_dir: &str, sequential: u32, concurrent: u32) -> i32 {
-    // Except for root, descriptors in unread messages count towards this limit, too.
+    // Raise the limit of open files: for users other than root, descriptors that are in transit on
+    // a socket also count towards it.
     if let Ok((_, hard)) = getrlimit(Resource::RLIMIT_NOFILE) {
         setrlimit(Resource::RLIMIT_NOFILE, hard, hard).ok();
     }
     let before = count_resources(work_dir);
     let sandbox = match open_sandbox(work_dir) {
         Ok(sandbox) => sandbox,
-        Err(closed) => {
-            println!("{closed}");
+        Err(error) => {
+            println!("{error}");
             return 90;
         }
     };
-    let mut ran = run_jobs(&sandbox, 0, sequential);
+    let mut succeeded = run_jobs(&sandbox, 0, sequential);
     thread::scope(|scope| {
         let all: Vec<_> = (1..=concurrent)
-            .map(|n| (n, &sandbox))
-            .map(|(n, s)| scope.spawn(move || run_jobs(s, n, 1)))
+            .map(|index| (index, &sandbox))
+            .map(|(index, sandbox)| scope.spawn(move || run_jobs(sandbox, index, 1)))
             .collect();
-        ran += all
+        succeeded += all
             .into_iter()
             .filter_map(|thread| thread.join().ok())
             .sum::<u32>();
     });
     drop(sandbox);
     let after = count_resources(work_dir);
-    if ran != sequential + concurrent || before != after {
-        println!("{ran} ran, before {before:?}, after {after:?}");
+    if succeeded != sequential + concurrent || before != after {
+        println!("{succeeded} ran, before {before:?}, after {after:?}");
         return 91;
     }
-    println!("{ran} ran, nothing left");
+    println!("{succeeded} ran, nothing left");
     0
 }
 
@@ -367,7 +392,7 @@ fn run_jobs(sandbox: &sandbox::Sandbox, index: u32, times: u32) -> u32 {
     if times == 0 {
         return 0;
     }
-    let config = sandbox.slot(index).map_err(|closed| closed.to_string());
+    let config = sandbox.slot(index).map_err(|error| error.to_string());
     let slot = config.and_then(|config| {
         sandbox::Slot::spawn(config).map_err(|error| format!("slot {index}: {error}"))
     });
@@ -380,8 +405,9 @@ fn run_jobs(sandbox: &sandbox::Sandbox, index: u32, times: u32) -> u32 {
     }
 }
 
+/// Runs `times` jobs, alternating between the profiles, and returns how many succeeded.
 fn run_jobs_in_slot(slot: &mut sandbox::Slot, times: u32) -> u32 {
-    let mut ran = 0;
+    let mut succeeded = 0;
     for number in 0..times {
         let profile = if number % 2 == 0 {
             sandbox::Profile::Runner
@@ -395,10 +421,10 @@ fn run_jobs_in_slot(slot: &mut sandbox::Slot, times: u32) -> u32 {
         };
         let spec = sandbox::RunSpec::new(program, profile, &["job", "exit", "0"]);
         match slot.run(spec, &cancel) {
-            Ok(report) if report.outcome == sandbox::RunOutcome::Exited(0) => ran += 1,
+            Ok(report) if report.outcome == sandbox::RunOutcome::Exited(0) => succeeded += 1,
             Ok(report) => eprintln!("{}", report.outcome),
-            Err(refused) => eprintln!("{refused}"),
+            Err(error) => eprintln!("{error}"),
         }
     }
-    ran
+    succeeded
 }

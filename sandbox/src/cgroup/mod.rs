@@ -1,5 +1,6 @@
 //! Control groups, which limit and measure all processes of a job together.
 //!
+//! A *slot* runs one job at a time, and its *launcher* is the process that clones these jobs.
 //! Moving a process to another group takes 12 to 16 ms in the kernel, so it is done once for each
 //! launcher and never for a job. With version 1, jobs inherit the group of the launcher. With version 2,
 //! each job is cloned into a new group.
@@ -39,6 +40,9 @@ pub(crate) enum Cgroups {
 
 impl Cgroups {
     /// Looks for a delegated version 2 tree, then for writable version 1 controllers.
+    ///
+    /// This also changes the host: it removes empty orphaned groups, and with version 2 it moves
+    /// this process to a child group (see `V2::detect`).
     pub(crate) fn detect() -> Cgroups {
         let mounts = fs::read_to_string("/proc/self/mounts").unwrap_or_default();
         let own_paths = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
@@ -51,7 +55,7 @@ impl Cgroups {
         }
     }
 
-    /// Number of groups that ended nodes left behind and that could not be removed.
+    /// Number of orphans: groups that still exist although the node that created them has exited.
     pub(crate) fn count_orphans(&self) -> usize {
         match self {
             Cgroups::V1(v1) => v1.orphans().count(),
@@ -69,7 +73,7 @@ impl Cgroups {
         }
     }
 
-    /// Creates the groups of a slot. `uid` is the user of its launcher, if it has its own.
+    /// Creates the groups of a slot. `uid` is set if the launcher runs as a separate user.
     pub(crate) fn create_slot(&self, index: u32, uid: Option<u32>) -> io::Result<SlotCgroup> {
         Ok(match self {
             Cgroups::None => SlotCgroup::None,
@@ -108,7 +112,8 @@ impl SlotCgroup {
         }
     }
 
-    /// Creates the group of the next job, if each job has its own.
+    /// Creates and opens the group of the next job. Returns `None` if that group already exists, or
+    /// without version 2.
     pub(crate) fn create_job_cgroup(&mut self) -> io::Result<Option<OwnedFd>> {
         match self {
             SlotCgroup::None | SlotCgroup::V1(_) => Ok(None),
@@ -123,7 +128,8 @@ impl SlotCgroup {
         }
     }
 
-    /// Sets the limits for a job and starts counting. Returns the job's group if this call created it.
+    /// Sets the limits for a job and starts counting. Returns how the job is limited, and the job's
+    /// group if this call created it.
     pub(crate) fn start_job(
         &mut self,
         limits: &Limits,
@@ -159,11 +165,12 @@ impl SlotCgroup {
     }
 }
 
-/// Task limit of a group: the tasks of the job, the init process of a native job, and `others`, the number of tasks
-/// in the group that are not part of the job (the launcher, with version 1).
-pub(crate) fn task_limit(limits: &Limits, profile: Profile, others: u64) -> u64 {
+/// Task limit of a group: the tasks of the job, the init process of a native job, and
+/// `launcher_tasks`, which is 1 if the launcher shares the group (version 1) and otherwise 0.
+pub(crate) fn task_limit(limits: &Limits, profile: Profile, launcher_tasks: u64) -> u64 {
     let init = u64::from(profile == Profile::Native);
-    limits.tasks.saturating_add(init).saturating_add(others)
+    let job_tasks = limits.tasks.saturating_add(init);
+    job_tasks.saturating_add(launcher_tasks)
 }
 
 /// Groups in `directory` whose name contains the pid of a process that no longer exists.
@@ -185,6 +192,7 @@ fn owner_pid(name: &str, prefix: &str) -> Option<u32> {
     name.strip_prefix(prefix)?.split('-').next()?.parse().ok()
 }
 
+/// The number in a file, or 0 if it cannot be read.
 pub(crate) fn read_number(path: &Path) -> u64 {
     fs::read_to_string(path)
         .ok()
@@ -227,7 +235,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn owner_is_read_from_the_name_and_nothing_else() {
+    fn owner_pid_is_parsed_only_from_names_with_the_prefix() {
         assert_eq!(owner_pid("palisade-71-slot-0-3", "palisade-"), Some(71));
         assert_eq!(owner_pid("slot-71-3", "slot-"), Some(71));
         assert_eq!(owner_pid("system.slice", "slot-"), None);

@@ -1,4 +1,8 @@
 //! Control groups version 1: each slot has one group per controller, which jobs inherit from the launcher.
+//!
+//! The jobs of a slot run one after another in the same groups. The usage of a job is therefore the
+//! difference between the counters at its end and at its start. The parent module defines
+//! *slot* and *launcher*.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -23,7 +27,7 @@ pub(crate) struct V1 {
 }
 
 impl V1 {
-    /// Finds the controllers, checks that groups can be created, and removes groups of ended nodes.
+    /// Finds the controllers, removes orphaned groups, and checks that groups can be created.
     pub(crate) fn detect(mounts: &str, own_paths: &str) -> Option<V1> {
         let v1 = V1 {
             memory: own_directory(mounts, own_paths, "memory")?,
@@ -31,19 +35,19 @@ impl V1 {
             cpuacct: own_directory(mounts, own_paths, "cpuacct")?,
         };
         v1.remove_orphans();
-        // Create and remove a group, because permissions alone do not show whether that works.
+        // Create a trial slot and drop it, because permissions do not show whether that works.
         v1.create_slot(u32::MAX).ok()?;
         Some(v1)
     }
 
-    /// Removes groups of ended nodes, except those in which a process still runs.
+    /// Removes orphaned groups, except those in which a process still runs.
     fn remove_orphans(&self) {
         for path in self.orphans() {
             fs::remove_dir(path).ok();
         }
     }
 
-    /// Groups of nodes that have ended.
+    /// Groups that still exist although the node that created them has exited.
     pub(crate) fn orphans(&self) -> impl Iterator<Item = PathBuf> {
         [&self.memory, &self.pids, &self.cpuacct]
             .into_iter()
@@ -80,8 +84,8 @@ fn own_directory(mounts: &str, own_paths: &str, controller: &str) -> Option<Path
             fields.next()?,
             fields.next()?,
         );
-        let has = kind == "cgroup" && options.split(',').any(|option| option == controller);
-        has.then(|| PathBuf::from(point))
+        let is_match = kind == "cgroup" && options.split(',').any(|option| option == controller);
+        is_match.then(|| PathBuf::from(point))
     })?;
     let path = own_paths.lines().find_map(|line| {
         let mut fields = line.splitn(3, ':');
@@ -91,9 +95,10 @@ fn own_directory(mounts: &str, own_paths: &str, controller: &str) -> Option<Path
             .any(|name| name == controller)
             .then(|| path.to_owned())
     })?;
-    let inside = mount.join(path.trim_start_matches('/'));
-    // Inside a container, the path is that of the host, and the mount point is the own group.
-    Some(if inside.is_dir() { inside } else { mount })
+    let nested = mount.join(path.trim_start_matches('/'));
+    // In a container, `path` is relative to the host's hierarchy and does not exist below the mount
+    // point. The mount point itself is then the group of this process.
+    Some(if nested.is_dir() { nested } else { mount })
 }
 
 /// The groups of one slot.
@@ -102,31 +107,31 @@ pub(crate) struct V1SlotCgroup {
     memory: PathBuf,
     pids: PathBuf,
     cpuacct: PathBuf,
-    /// Current limits of memory in bytes and of tasks.
+    /// The memory limit in bytes and the task limit that were last written.
     current_limits: Option<(u64, u64)>,
     counters_at_start: CgroupUsage,
-    /// `None` only while the slot is created.
+    /// `None` only during `V1::create_slot`.
     counters: Option<Counters>,
 }
 
 /// Open counter files, which are read before and after every job.
 #[derive(Debug)]
 struct Counters {
-    cpu: File,
+    cpu_ns: File,
     peak: File,
     oom: File,
-    refused: File,
+    pids_events: File,
 }
 
 impl Counters {
     fn open(slot: &V1SlotCgroup) -> io::Result<Counters> {
-        let mut both = OpenOptions::new();
-        both.read(true).write(true);
+        let mut writable = OpenOptions::new();
+        writable.read(true).write(true);
         Ok(Counters {
-            cpu: File::open(slot.cpuacct.join("cpuacct.usage"))?,
-            peak: both.open(slot.memory.join("memory.max_usage_in_bytes"))?,
+            cpu_ns: File::open(slot.cpuacct.join("cpuacct.usage"))?,
+            peak: writable.open(slot.memory.join("memory.max_usage_in_bytes"))?,
             oom: File::open(slot.memory.join("memory.oom_control"))?,
-            refused: File::open(slot.pids.join("pids.events"))?,
+            pids_events: File::open(slot.pids.join("pids.events"))?,
         })
     }
 }
@@ -151,6 +156,7 @@ impl V1SlotCgroup {
     }
 
     pub(crate) fn start_job(&mut self, limits: &Limits, profile: Profile) -> io::Result<()> {
+        // The launcher shares the groups, so the limits include its memory and its one task.
         let wanted = (
             limits.memory_bytes.saturating_add(LAUNCHER_BYTES),
             task_limit(limits, profile, 1),
@@ -170,7 +176,8 @@ impl V1SlotCgroup {
 
     fn write_limits(&self, (memory, tasks): (u64, u64)) -> io::Result<()> {
         let swap = self.memory.join("memory.memsw.limit_in_bytes");
-        // The limit of memory plus swap can never be lower than that of memory, so remove it first.
+        // The kernel rejects a memory limit above the limit of memory plus swap, so lift the latter
+        // first.
         if swap.exists() {
             fs::write(&swap, "-1")?;
         }
@@ -189,10 +196,10 @@ impl V1SlotCgroup {
             return CgroupUsage::default();
         };
         CgroupUsage {
-            cpu_us: read_number(&counters.cpu) / 1000,
+            cpu_us: read_number(&counters.cpu_ns) / 1000,
             peak_bytes: read_number(&counters.peak),
             oom_kills: parse_field(&read_text(&counters.oom), "oom_kill"),
-            pids_refused: parse_field(&read_text(&counters.refused), "max"),
+            pids_refused: parse_field(&read_text(&counters.pids_events), "max"),
         }
     }
 
@@ -200,7 +207,7 @@ impl V1SlotCgroup {
         let now = self
             .counters
             .as_ref()
-            .map_or(0, |counters| read_number(&counters.cpu) / 1000);
+            .map_or(0, |counters| read_number(&counters.cpu_ns) / 1000);
         now.saturating_sub(self.counters_at_start.cpu_us)
     }
 
@@ -243,7 +250,7 @@ mod tests {
         let own_paths = "9:memory:/a/b\n3:cpu,cpuacct:/\n";
         let found = own_directory(MOUNTS, own_paths, "cpuacct");
         assert_eq!(found, Some(PathBuf::from("/sys/fs/cgroup/cpu,cpuacct/")));
-        // The own path does not exist under this mount: the mount itself is taken.
+        // `/a/b` does not exist below this mount point, so the mount point is used.
         assert_eq!(
             own_directory(MOUNTS, own_paths, "memory"),
             Some(PathBuf::from("/nowhere/memory"))
@@ -252,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_of_dead_processes_are_swept_and_no_others() {
+    fn only_groups_of_dead_processes_are_removed() {
         let tree = tempfile::tempdir().unwrap();
         let own_name = format!("palisade-{}-slot-0-0", std::process::id());
         // No process has this pid: it is above the kernel's largest.

@@ -1,4 +1,7 @@
-//! Control groups version 2: each job has its own group, which `clone3` enters.
+//! Control groups version 2: `clone3` starts each job in a new group of its own.
+//!
+//! The parent module defines *slot* and *launcher*. In the names below, PID is the pid of the node,
+//! N the index of the slot, and K a serial number.
 //!
 //! ```text
 //! delegated/ -- node/               this process
@@ -16,51 +19,56 @@ use super::{CgroupUsage, orphans, read_field, read_number, remove, task_limit};
 use crate::limits::Limits;
 use crate::spec::Profile;
 
+/// Required controllers. Unlike the others, `cpu` is only enabled: no limit is written to it.
 const CONTROLLERS: [&str; 3] = ["memory", "pids", "cpu"];
 const PREFIX: &str = "slot-";
 
+/// A version 2 subtree in which this process may create groups.
 #[derive(Debug, Clone)]
 pub(crate) struct V2 {
-    own_cgroup: PathBuf,
+    /// Root of the subtree, such as the group of a systemd unit with `Delegate=yes`.
+    delegated: PathBuf,
 }
 
 impl V2 {
-    /// Uses the group of this process if it has all controllers and is writable. A group with controlled
-    /// children cannot contain processes itself, so this process moves to the child `node`.
+    /// Uses the group of this process if it has all controllers and is writable. A group that
+    /// enables controllers for its children cannot contain processes itself, so this process moves
+    /// to the child `node`.
     pub(crate) fn detect(mounts: &str, own_paths: &str) -> Option<V2> {
         let own_cgroup = own_cgroup(mounts, own_paths)?;
         if !has_controllers(&own_cgroup) {
             return None;
         }
-        let own_cgroup = if own_cgroup.ends_with("node") {
+        // After an earlier call, this process is already in `node`.
+        let delegated = if own_cgroup.ends_with("node") {
             own_cgroup.parent()?.to_owned()
         } else {
             own_cgroup
         };
-        enable_controllers(&own_cgroup).ok()?;
-        let v2 = V2 { own_cgroup };
+        enable_controllers(&delegated).ok()?;
+        let v2 = V2 { delegated };
         v2.remove_orphans();
         Some(v2)
     }
 
-    /// Removes groups of ended nodes, except those in which a process still runs.
+    /// Removes orphaned groups, except those in which a process still runs.
     fn remove_orphans(&self) {
         for path in self.orphans() {
-            for below in fs::read_dir(&path).into_iter().flatten().flatten() {
-                fs::remove_dir(below.path()).ok();
+            for child in fs::read_dir(&path).into_iter().flatten().flatten() {
+                fs::remove_dir(child.path()).ok();
             }
             fs::remove_dir(path).ok();
         }
     }
 
-    /// Groups of nodes that have ended.
+    /// Groups that still exist although the node that created them has exited.
     pub(crate) fn orphans(&self) -> impl Iterator<Item = PathBuf> {
-        orphans(&self.own_cgroup, PREFIX)
+        orphans(&self.delegated, PREFIX)
     }
 
     pub(crate) fn create_slot(&self, index: u32, uid: Option<u32>) -> io::Result<V2SlotCgroup> {
         let path = self
-            .own_cgroup
+            .delegated
             .join(format!("{PREFIX}{}-{index}", std::process::id()));
         let launcher = path.join("launcher");
         create_if_missing(&path)?;
@@ -102,12 +110,12 @@ fn has_controllers(own_cgroup: &Path) -> bool {
 }
 
 /// Moves this process to the child `node`, and enables the controllers for the groups of slots.
-fn enable_controllers(own_cgroup: &Path) -> io::Result<()> {
-    let node = own_cgroup.join("node");
+fn enable_controllers(delegated: &Path) -> io::Result<()> {
+    let node = delegated.join("node");
     create_if_missing(&node)?;
     fs::write(node.join("cgroup.procs"), std::process::id().to_string())?;
     fs::write(
-        own_cgroup.join("cgroup.subtree_control"),
+        delegated.join("cgroup.subtree_control"),
         "+memory +pids +cpu",
     )
 }
@@ -123,14 +131,17 @@ fn create_if_missing(path: &Path) -> io::Result<()> {
 #[derive(Debug)]
 pub(crate) struct V2SlotCgroup {
     path: PathBuf,
+    /// User of the launcher, if it runs as a separate user.
     uid: Option<u32>,
+    /// Number in the name of the latest job's group.
     serial: u64,
+    /// Group of the running or next job.
     job_cgroup: Option<PathBuf>,
     /// CPU time of the job's group when the job started.
     cpu_us_at_start: u64,
 }
 
-fn cpu_of(job_cgroup: &Path) -> u64 {
+fn read_cpu_us(job_cgroup: &Path) -> u64 {
     read_field(&job_cgroup.join("cpu.stat"), "usage_usec")
 }
 
@@ -175,18 +186,19 @@ impl V2SlotCgroup {
         if swap.exists() {
             fs::write(swap, "0")?;
         }
+        // At the memory limit, kill all processes of the job instead of one.
         fs::write(job_cgroup.join("memory.oom.group"), "1")?;
         fs::write(
             job_cgroup.join("pids.max"),
             task_limit(limits, profile, 0).to_string(),
         )?;
         // Do not charge the job for the CPU time that its process used for setup before the job arrived.
-        self.cpu_us_at_start = cpu_of(job_cgroup);
+        self.cpu_us_at_start = read_cpu_us(job_cgroup);
         Ok(created)
     }
 
     pub(crate) fn cpu_us(&self) -> u64 {
-        let now = self.job_cgroup.as_deref().map_or(0, cpu_of);
+        let now = self.job_cgroup.as_deref().map_or(0, read_cpu_us);
         now.saturating_sub(self.cpu_us_at_start)
     }
 
@@ -194,10 +206,11 @@ impl V2SlotCgroup {
         let Some(job_cgroup) = self.job_cgroup.take() else {
             return CgroupUsage::default();
         };
-        // The end of the pid namespace has killed all processes already. This is an additional safeguard.
+        // The kernel killed all processes of the job when its pid 1 exited. `cgroup.kill` is only
+        // a safeguard.
         fs::write(job_cgroup.join("cgroup.kill"), "1").ok();
         let usage = CgroupUsage {
-            cpu_us: cpu_of(&job_cgroup).saturating_sub(self.cpu_us_at_start),
+            cpu_us: read_cpu_us(&job_cgroup).saturating_sub(self.cpu_us_at_start),
             peak_bytes: read_number(&job_cgroup.join("memory.peak")),
             oom_kills: read_field(&job_cgroup.join("memory.events"), "oom_kill"),
             pids_refused: read_field(&job_cgroup.join("pids.events"), "max"),
@@ -224,7 +237,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn base_is_the_own_group_of_the_unified_tree() {
+    fn own_cgroup_is_found_only_in_the_unified_hierarchy() {
         let mounts = "cgroup2 /sys/fs/cgroup cgroup2 rw 0 0\n";
         let found = own_cgroup(mounts, "0::/system.slice/palisade.service\n");
         assert_eq!(
@@ -237,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_of_dead_processes_are_swept_and_no_others() {
+    fn only_groups_of_dead_processes_are_removed() {
         let tree = tempfile::tempdir().unwrap();
         let own = format!("slot-{}-0", std::process::id());
         // No process has this pid: it is above the kernel's largest.
@@ -246,7 +259,7 @@ mod tests {
         }
         fs::create_dir(tree.path().join("slot-4194999-0/job-7")).unwrap();
         let v2 = V2 {
-            own_cgroup: tree.path().to_owned(),
+            delegated: tree.path().to_owned(),
         };
         assert_eq!(v2.orphans().count(), 1);
         v2.remove_orphans();
@@ -256,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tree_without_all_controllers_is_not_taken() {
+    fn all_controllers_are_required() {
         let tree = tempfile::tempdir().unwrap();
         fs::write(tree.path().join("cgroup.controllers"), "cpu memory\n").unwrap();
         assert!(!has_controllers(tree.path()));

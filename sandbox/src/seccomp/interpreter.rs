@@ -1,10 +1,11 @@
-//! Interpreter for the classic BPF instructions that seccomp filters use.
+//! Interpreter and constructors for the classic BPF instructions that seccomp filters use.
 //!
-//! `merge.rs` uses it to find the system calls whose decision does not depend on arguments. Tests use it
-//! to compare the merged filter with the separate ones.
+//! `merge.rs` uses the interpreter to find the system calls whose decision does not depend on
+//! arguments. Tests use it to compare the merged filter with the separate ones.
 
 use seccompiler::sock_filter;
 
+// Opcodes from `linux/filter.h`. Each instruction takes the constant `k` as its operand.
 const LOAD: u16 = 0x20;
 const AND: u16 = 0x54;
 const JUMP: u16 = 0x05;
@@ -12,10 +13,11 @@ const JUMP_EQUAL: u16 = 0x15;
 const JUMP_GREATER: u16 = 0x25;
 const JUMP_AT_LEAST: u16 = 0x35;
 const RETURN: u16 = 0x06;
-/// Offsets in `struct seccomp_data`.
-const NUMBER: u32 = 0;
-const ARCHITECTURE: u32 = 4;
-const ARGUMENTS: u32 = 16;
+
+// Byte offsets in `struct seccomp_data`.
+const NUMBER_OFFSET: u32 = 0;
+const ARCHITECTURE_OFFSET: u32 = 4;
+const ARGUMENTS_OFFSET: u32 = 16;
 
 /// A system call as a filter sees it.
 #[derive(Debug, Clone, Copy)]
@@ -38,10 +40,10 @@ pub(crate) enum Decision {
 /// Runs a filter. Returns `None` for an unsupported instruction or a jump past the end.
 pub(crate) fn evaluate(program: &[sock_filter], call: &Syscall) -> Option<Decision> {
     let mut accumulator = 0u32;
-    let mut at = 0usize;
+    let mut pc = 0usize;
     loop {
-        let instruction = program.get(at)?;
-        at += 1;
+        let instruction = program.get(pc)?;
+        pc += 1;
         let taken = match instruction.code {
             LOAD => {
                 match load(call, instruction.k)? {
@@ -55,7 +57,7 @@ pub(crate) fn evaluate(program: &[sock_filter], call: &Syscall) -> Option<Decisi
                 continue;
             }
             JUMP => {
-                at += usize::try_from(instruction.k).ok()?;
+                pc += usize::try_from(instruction.k).ok()?;
                 continue;
             }
             RETURN => return Some(Decision::Action(instruction.k)),
@@ -64,7 +66,7 @@ pub(crate) fn evaluate(program: &[sock_filter], call: &Syscall) -> Option<Decisi
             JUMP_AT_LEAST => accumulator >= instruction.k,
             _ => return None,
         };
-        at += usize::from(if taken {
+        pc += usize::from(if taken {
             instruction.jt
         } else {
             instruction.jf
@@ -72,17 +74,19 @@ pub(crate) fn evaluate(program: &[sock_filter], call: &Syscall) -> Option<Decisi
     }
 }
 
-/// Reads a 32-bit word of `struct seccomp_data`. Returns `Some(None)` for an unknown argument.
+/// Reads a 32-bit word of `struct seccomp_data`. Returns `None` for an unsupported offset, and
+/// `Some(None)` if the word is part of an argument and the arguments are unknown.
 fn load(call: &Syscall, offset: u32) -> Option<Option<u32>> {
     match offset {
-        NUMBER => Some(Some(call.number)),
-        ARCHITECTURE => Some(Some(call.architecture)),
+        NUMBER_OFFSET => Some(Some(call.number)),
+        ARCHITECTURE_OFFSET => Some(Some(call.architecture)),
         _ => {
-            let word = offset.checked_sub(ARGUMENTS)? / 4;
+            let word = offset.checked_sub(ARGUMENTS_OFFSET)? / 4;
             let Some(arguments) = call.arguments else {
                 return Some(None);
             };
             let argument = arguments.get(usize::try_from(word / 2).ok()?)?;
+            // Each argument has two words, the low one first.
             let half = if word % 2 == 0 {
                 argument & 0xffff_ffff
             } else {
@@ -94,11 +98,11 @@ fn load(call: &Syscall, offset: u32) -> Option<Option<u32>> {
 }
 
 pub(crate) fn load_architecture() -> sock_filter {
-    instruction(LOAD, 0, 0, ARCHITECTURE)
+    instruction(LOAD, 0, 0, ARCHITECTURE_OFFSET)
 }
 
 pub(crate) fn load_number() -> sock_filter {
-    instruction(LOAD, 0, 0, NUMBER)
+    instruction(LOAD, 0, 0, NUMBER_OFFSET)
 }
 
 /// Skips `yes` instructions if the accumulator is `value`, else `no`.
@@ -111,10 +115,12 @@ pub(crate) fn if_at_least(value: u32, yes: u8, no: u8) -> sock_filter {
     instruction(JUMP_AT_LEAST, yes, no, value)
 }
 
+/// Skips `count` instructions unconditionally.
 pub(crate) fn skip(count: u32) -> sock_filter {
     instruction(JUMP, 0, 0, count)
 }
 
+/// Ends the filter with a `SECCOMP_RET_*` action.
 pub(crate) fn finish(action: u32) -> sock_filter {
     instruction(RETURN, 0, 0, action)
 }

@@ -1,15 +1,16 @@
-//! Merges the filters of a profile into one, which finds the rules of a system call by binary search.
+//! Merges the seccomp filters of a profile into one, which finds the rules of a system call by
+//! binary search.
 //!
 //! The time to install a filter grows with its length, because the kernel checks and compiles it, and
-//! evaluates it once for every system call number. Installing the merged filter takes a tenth of the time
-//! that the separate linear filters took.
+//! evaluates it once for every system call number. The merged filter installs in a tenth of the
+//! time of the separate linear filters.
 //!
 //! ```text
 //! architecture -> number -> binary search over ranges -> one action
-//!                                                     \-> rules about arguments (seccompiler's)
+//!                                                     \-> filter that checks the arguments
 //! ```
-//! The decisions come from the programs that seccompiler generates. They are combined in the same way as
-//! the kernel combines those of several installed filters.
+//! The `seccompiler` crate generates the separate filters. This module evaluates them for every
+//! system call number, and combines their decisions as the kernel does for stacked filters.
 
 use seccompiler::{BpfProgram, sock_filter};
 
@@ -38,9 +39,11 @@ enum SyscallVerdict {
     Rules(usize),
 }
 
-/// Creates a filter that decides as all stacked filters together.
+/// Creates one filter that makes the same decisions as all stacked filters together.
 pub(crate) fn merge(parts: &ProfileParts<'_>) -> Result<BpfProgram, String> {
+    // All other architectures get the same action, so `!ARCHITECTURE` serves as an example.
     let foreign_action = combined_action(parts, !ARCHITECTURE, 0)?;
+    // Each entry holds the first number of a range of system calls with the same verdict.
     let mut ranges: Vec<(u32, SyscallVerdict)> = Vec::new();
     for number in 0..=NUMBERS_END {
         let verdict = syscall_verdict(parts, number)?;
@@ -54,13 +57,14 @@ pub(crate) fn merge(parts: &ProfileParts<'_>) -> Result<BpfProgram, String> {
         interpreter::finish(foreign_action),
         interpreter::load_number(),
     ];
-    let head = program.len();
+    let header_len = program.len();
     let tree = build_search(&ranges)?;
     program.extend(tree.program);
+    // Append each argument filter, and point the search's placeholder jumps at it.
     for (index, rules) in parts.by_arguments.iter().enumerate() {
         let start = program.len();
         for (at, _) in tree.jumps.iter().filter(|(_, target)| *target == index) {
-            let at = head + at;
+            let at = header_len + at;
             let distance = u32::try_from(start - at - 1).map_err(|e| e.to_string())?;
             let jump = program.get_mut(at).ok_or("jump outside the filter")?;
             *jump = interpreter::skip(distance);
@@ -74,7 +78,8 @@ pub(crate) fn merge(parts: &ProfileParts<'_>) -> Result<BpfProgram, String> {
 /// rules are known.
 struct SearchTree {
     program: BpfProgram,
-    /// Position in `program`, and index in [`ProfileParts::by_arguments`].
+    /// The placeholder jumps: position in `program`, and index of the target filter in
+    /// [`ProfileParts::by_arguments`].
     jumps: Vec<(usize, usize)>,
 }
 
@@ -95,6 +100,8 @@ fn build_search(ranges: &[(u32, SyscallVerdict)]) -> Result<SearchTree, String> 
             let middle = high.first().map_or(0, |(number, _)| *number);
             let (low, high) = (build_search(low)?, build_search(high)?);
             let distance = low.program.len();
+            // A conditional jump skips at most 255 instructions. A longer distance needs an
+            // unconditional jump as well.
             let mut program = match u8::try_from(distance) {
                 Ok(near) => vec![interpreter::if_at_least(middle, near, 0)],
                 Err(_) => vec![
@@ -129,6 +136,7 @@ fn syscall_verdict(parts: &ProfileParts<'_>, number: u32) -> Result<SyscallVerdi
     rules_of(parts, number).map(SyscallVerdict::Rules)
 }
 
+/// Index of the filter in [`ProfileParts::by_arguments`] that has the rules of this system call.
 fn rules_of(parts: &ProfileParts<'_>, number: u32) -> Result<usize, String> {
     for (index, rules) in parts.by_arguments.iter().enumerate() {
         if evaluate_number(rules, number)? == Decision::DependsOnArguments {

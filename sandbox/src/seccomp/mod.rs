@@ -1,14 +1,25 @@
-//! The seccomp layer: one filter per profile, generated from four lists in a JSON file.
+//! The seccomp layer of the sandbox, which restricts the system calls of a job.
+//!
+//! Each [`Profile`] (`runner` for the ONNX runner, `native` for other programs) has one filter,
+//! generated from four lists in a JSON file:
 //!
 //! ```text
-//! kill    listed -> the process dies          else allow
-//! absent  listed -> ENOSYS                    else allow
-//! noop    listed -> 0, with nothing done      else allow
-//! allow   listed -> allow                     else die (runner) or EPERM (native)
+//! list    action for a listed call            action for other calls
+//! kill    kill the process                    allow
+//! absent  return ENOSYS                       allow
+//! noop    return 0 without executing it       allow
+//! allow   allow                               kill (runner) or return EPERM (native)
 //! ```
-//! The lists have the meaning of four filters installed in this order: the strictest action wins, and
-//! among several errnos the last. So `allow` must contain all calls of `absent` and `noop`. seccompiler
-//! compiles each list, and `merge.rs` combines them to one filter with the same decisions.
+//! `absent` holds calls that libraries try and can do without, such as `clone3`. `noop` holds the
+//! `futex` calls that could reach other jobs; an error would make musl hang and glibc abort.
+//!
+//! The lists behave like four filters installed in this order. The strictest action wins, and if
+//! several filters return an errno, the last one wins. So `allow` must contain all calls of
+//! `absent` and `noop`. The `seccompiler` crate compiles each list, and `merge.rs` combines the
+//! results into one filter with the same decisions.
+//!
+//! The files in `profiles/` have three more lists: `processes` extends `allow` for native jobs with
+//! several tasks, `init` is the filter of a native job's pid 1, and [`seal`] installs `seal`.
 
 mod interpreter;
 mod merge;
@@ -45,7 +56,7 @@ pub fn profile_source(profile: Profile) -> &'static str {
 pub(crate) struct ProfileFilters {
     /// Filter of the program.
     pub(crate) program: BpfProgram,
-    /// Filter of the init process (native only).
+    /// Filter of the init process; empty for the runner profile, which has no init.
     pub(crate) init: BpfProgram,
 }
 
@@ -64,7 +75,8 @@ impl CompiledFilters {
         &self.native.init
     }
 
-    /// The filters for a job. A native job can use process calls only if its task limit is above one.
+    /// The filters for a job. A native job can call `fork`, `wait4` and the like only if its task
+    /// limit is above one.
     pub(crate) fn filters_for(&self, profile: Profile, limits: &Limits) -> &ProfileFilters {
         match profile {
             Profile::Runner => &self.runner,
@@ -85,14 +97,15 @@ pub(crate) fn compiled() -> Result<&'static CompiledFilters, String> {
 }
 
 fn compile_all() -> Result<CompiledFilters, String> {
-    let merged = with_processes(NATIVE_JSON)?;
+    let native_with_processes = with_processes(NATIVE_JSON)?;
     Ok(CompiledFilters {
         runner: compile_profile(RUNNER_JSON)?,
         native: compile_profile(NATIVE_JSON)?,
-        native_processes: compile_profile(&merged)?,
+        native_processes: compile_profile(&native_with_processes)?,
     })
 }
 
+/// Compiles each list of a profile to a separate filter, keyed by the name of the list.
 fn compile(json: &str) -> Result<HashMap<String, BpfProgram>, String> {
     seccompiler::compile_from_json(json.as_bytes(), TargetArch::x86_64).map_err(|e| e.to_string())
 }
@@ -126,8 +139,9 @@ fn argument_rules(json: &str) -> Result<Vec<BpfProgram>, String> {
     Ok(programs)
 }
 
+/// Compiles one filter for each system call that has argument conditions in `list`.
 fn argument_rules_in(list: &Value) -> Result<Vec<BpfProgram>, String> {
-    let rules = list["filter"].as_array().ok_or("a list holds no rules")?;
+    let rules = list["filter"].as_array().ok_or("list has no rules")?;
     let listed: BTreeSet<&str> = rules
         .iter()
         .filter(|rule| !rule["args"].is_null())
@@ -136,14 +150,14 @@ fn argument_rules_in(list: &Value) -> Result<Vec<BpfProgram>, String> {
     listed
         .into_iter()
         .map(|name| {
-            let own: Vec<&Value> = rules
+            let call_rules: Vec<&Value> = rules
                 .iter()
                 .filter(|rule| rule["syscall"] == *name)
                 .collect();
             let alone = serde_json::json!({"alone": {
                 "mismatch_action": list["mismatch_action"],
                 "match_action": list["match_action"],
-                "filter": own,
+                "filter": call_rules,
             }});
             compile(&alone.to_string())?
                 .remove("alone")
@@ -167,8 +181,8 @@ pub(crate) fn with_processes(json: &str) -> Result<String, String> {
     Ok(value.to_string())
 }
 
-/// Installs the runner's second filter for all threads. It forbids to execute programs and to change
-/// privileges or filters. The runner calls this before it reads untrusted data.
+/// Installs the runner's second filter for all threads. The filter forbids `execveat`, `prctl` and
+/// `seccomp`, which only startup needs. The runner calls this before it reads untrusted data.
 ///
 /// # Errors
 /// When the filter cannot be installed. The caller must then end the process.
@@ -180,14 +194,17 @@ pub fn seal() -> Result<(), SealError> {
     seccompiler::apply_filter_all_threads(&filter).map_err(|e| SealError(e.to_string()))
 }
 
-/// Compiles a profile. If that succeeds, checks that the merged filter decides as the separate ones.
-#[cfg(feature = "fuzzing")]
+/// Compiles a profile. If that succeeds, checks that the merged filter makes the same decisions as
+/// the separate filters.
+#[cfg(any(test, feature = "fuzzing"))]
 pub(crate) fn check_profile(json: &str) {
     let (Ok(merged), Ok(mut map)) = (compile_profile(json), compile(json)) else {
         return;
     };
     let parts =
         ["kill", "absent", "noop", "allow"].map(|name| map.remove(name).unwrap_or_default());
+    // Try all assigned call numbers, the first of the x32 ABI, and the largest. The argument values
+    // are a sample of small constants and extremes.
     for number in (0..520).chain([1 << 30, u32::MAX]) {
         for value in [0, 1, 6, 38, 4096, u64::MAX] {
             let call = interpreter::Syscall {
@@ -201,8 +218,8 @@ pub(crate) fn check_profile(json: &str) {
                 Some(interpreter::Decision::Action(action)) => action,
                 other => panic!("{call:?}: {other:?}"),
             };
-            let answers = parts.each_ref().map(|program| act(program));
-            assert_eq!(act(&merged.program), merge::strictest(&answers), "{call:?}");
+            let actions = parts.each_ref().map(|program| act(program));
+            assert_eq!(act(&merged.program), merge::strictest(&actions), "{call:?}");
         }
     }
 }

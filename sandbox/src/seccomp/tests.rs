@@ -1,4 +1,5 @@
-//! Checks the profiles, and that merging filters changes no decision.
+//! Tests of the seccomp profiles, and of merging their four lists (`kill`, `absent`, `noop` and
+//! `allow`, described in the parent module) into one filter.
 
 use super::interpreter::{Decision, Syscall};
 use super::*;
@@ -12,7 +13,7 @@ fn rules(json: &str, filter: &str) -> Vec<Value> {
         .unwrap_or_default()
 }
 
-fn names(json: &str, filter: &str) -> BTreeSet<String> {
+fn syscall_names(json: &str, filter: &str) -> BTreeSet<String> {
     rules(json, filter)
         .iter()
         .map(|r| r["syscall"].as_str().unwrap().to_owned())
@@ -29,22 +30,22 @@ fn both_profiles_compile() {
     let compiled = compile_all().unwrap();
     assert!(
         !compiled.native.init.is_empty(),
-        "init has a filter of its own"
+        "the init process has no filter"
     );
     for filters in [
         &compiled.runner,
         &compiled.native,
         &compiled.native_processes,
     ] {
-        // A filter this long would take as long to install as the four it replaces.
+        // A filter of 600 instructions would take as long to install as the four it replaces.
         let length = filters.program.len();
         assert!((50..600).contains(&length), "{length} instructions");
     }
 }
 
-/// Every entry must explain why it is needed, so that it can be removed when it no longer is.
+/// Every rule must explain why it is needed, so that it can be removed once that reason is gone.
 #[test]
-fn every_entry_says_who_needs_it() {
+fn every_rule_has_a_comment() {
     for json in [RUNNER_JSON, NATIVE_JSON] {
         for filter in filter_names(json) {
             for rule in rules(json, &filter) {
@@ -55,12 +56,13 @@ fn every_entry_says_who_needs_it() {
     }
 }
 
+/// Otherwise the action of `allow` for unlisted calls would override that of the other two lists.
 #[test]
-fn allow_contains_all_that_is_answered_before() {
+fn allow_contains_all_calls_of_absent_and_noop() {
     for json in [RUNNER_JSON, NATIVE_JSON] {
-        let allow = names(json, "allow");
+        let allow = syscall_names(json, "allow");
         for list in ["absent", "noop"] {
-            let missing: Vec<_> = names(json, list)
+            let missing: Vec<_> = syscall_names(json, list)
                 .into_iter()
                 .filter(|n| !allow.contains(n))
                 .collect();
@@ -92,27 +94,27 @@ fn no_rule_is_redundant() {
                 assert!(!shadowed, "{filter}: {name} allowed twice");
             }
         }
-        let kill = names(json, "kill");
+        let kill = syscall_names(json, "kill");
         assert!(
-            kill.is_disjoint(&names(json, "allow")),
+            kill.is_disjoint(&syscall_names(json, "allow")),
             "both killed and allowed"
         );
     }
 }
 
 #[test]
-fn filters_have_the_actions_of_the_design() {
-    let action = |json: &str, filter: &str, which: &str| {
+fn each_list_has_its_documented_action() {
+    let action = |json: &str, filter: &str, field: &str| {
         let value: Value = serde_json::from_str(json).unwrap();
-        value[filter][which].clone()
+        value[filter][field].clone()
     };
     let enosys = serde_json::json!({"errno": libc::ENOSYS});
     let eperm = serde_json::json!({"errno": libc::EPERM});
-    let nothing = serde_json::json!({"errno": 0});
+    let noop = serde_json::json!({"errno": 0});
     for json in [RUNNER_JSON, NATIVE_JSON] {
         assert_eq!(action(json, "kill", "match_action"), "kill_process");
         assert_eq!(action(json, "absent", "match_action"), enosys);
-        assert_eq!(action(json, "noop", "match_action"), nothing);
+        assert_eq!(action(json, "noop", "match_action"), noop);
         assert_eq!(action(json, "allow", "match_action"), "allow");
     }
     assert_eq!(
@@ -140,9 +142,9 @@ fn arguments_are_compared_as_the_kernel_reads_them() {
 }
 
 #[test]
-fn memory_files_are_never_allowed() {
+fn memfds_sockets_ptrace_unshare_and_mount_are_never_allowed() {
     for json in [RUNNER_JSON, &with_processes(NATIVE_JSON).unwrap()] {
-        let allow = names(json, "allow");
+        let allow = syscall_names(json, "allow");
         for name in [
             "memfd_create",
             "memfd_secret",
@@ -156,43 +158,46 @@ fn memory_files_are_never_allowed() {
     }
 }
 
-/// Goal: no futex call reaches another process, and no C library misses what it needs. Method: ask
-/// the merged filters about each kind of call.
+/// Goal: no futex call reaches another process, while the calls that C libraries need still work.
+/// Method: evaluate the merged filters for each futex operation.
 #[test]
 fn futex_calls_stay_within_a_process() {
-    let done = libc::SECCOMP_RET_ALLOW;
-    let nothing = libc::SECCOMP_RET_ERRNO;
+    let allowed = libc::SECCOMP_RET_ALLOW;
+    // With errno 0, the call returns success without being executed.
+    let noop = libc::SECCOMP_RET_ERRNO;
     let glibc_join = libc::FUTEX_WAIT_BITSET | libc::FUTEX_CLOCK_REALTIME;
+    // Each row holds the operation, the `val` argument and the expected action.
     let rows = [
-        (libc::FUTEX_WAKE | libc::FUTEX_PRIVATE_FLAG, 1, done),
-        (libc::FUTEX_WAIT | libc::FUTEX_PRIVATE_FLAG, 0, done),
-        (glibc_join, 7, done),
-        (libc::FUTEX_LOCK_PI, 0, done),
-        // A semaphore between processes looks like a join, but for the value it waits on.
-        (glibc_join, 0, nothing),
-        // The lock of musl's thread list. A wait that slept would miss the wake-up refused below.
-        (libc::FUTEX_WAIT, 7, nothing),
-        (libc::FUTEX_WAKE, 1, nothing),
-        (libc::FUTEX_WAKE_BITSET, 1, nothing),
-        (libc::FUTEX_WAKE_OP, 1, nothing),
-        (libc::FUTEX_REQUEUE, 1, nothing),
-        (libc::FUTEX_CMP_REQUEUE, 1, nothing),
-        (libc::FUTEX_CMP_REQUEUE_PI, 1, nothing),
+        (libc::FUTEX_WAKE | libc::FUTEX_PRIVATE_FLAG, 1, allowed),
+        (libc::FUTEX_WAIT | libc::FUTEX_PRIVATE_FLAG, 0, allowed),
+        (glibc_join, 7, allowed),
+        (libc::FUTEX_LOCK_PI, 0, allowed),
+        // A process-shared semaphore waits on 0, while a join waits on a thread id.
+        (glibc_join, 0, noop),
+        // musl locks its thread list in this way. The wait must not sleep, because the matching
+        // wake-up in the next row is not executed.
+        (libc::FUTEX_WAIT, 7, noop),
+        (libc::FUTEX_WAKE, 1, noop),
+        (libc::FUTEX_WAKE_BITSET, 1, noop),
+        (libc::FUTEX_WAKE_OP, 1, noop),
+        (libc::FUTEX_REQUEUE, 1, noop),
+        (libc::FUTEX_CMP_REQUEUE, 1, noop),
+        (libc::FUTEX_CMP_REQUEUE_PI, 1, noop),
     ];
-    for (_, merged) in forms() {
-        for (operation, value, wanted) in rows {
+    for (_, merged) in stacked_and_merged() {
+        for (operation, value, expected) in rows {
             let call = Syscall {
                 architecture: merge::ARCHITECTURE,
-                number: 202,
+                number: libc::SYS_futex.try_into().unwrap(),
                 arguments: Some([0x1000, operation.unsigned_abs().into(), value, 0, 0, 0]),
             };
-            assert_eq!(act(merged, &call), wanted, "{operation} {value}");
+            assert_eq!(action_of(merged, &call), expected, "{operation} {value}");
         }
     }
 }
 
 /// Each profile as four stacked filters and as the merged one.
-fn both_forms() -> Vec<([BpfProgram; 4], BpfProgram)> {
+fn compile_stacked_and_merged() -> Vec<([BpfProgram; 4], BpfProgram)> {
     let processes = with_processes(NATIVE_JSON).unwrap();
     [RUNNER_JSON, NATIVE_JSON, &processes]
         .into_iter()
@@ -204,23 +209,27 @@ fn both_forms() -> Vec<([BpfProgram; 4], BpfProgram)> {
         .collect()
 }
 
-fn act(program: &[seccompiler::sock_filter], call: &Syscall) -> u32 {
+fn action_of(program: &[seccompiler::sock_filter], call: &Syscall) -> u32 {
     match interpreter::evaluate(program, call) {
         Some(Decision::Action(action)) => action,
         other => panic!("{call:?}: {other:?}"),
     }
 }
 
-fn assert_alike(stacked: &[BpfProgram; 4], merged: &BpfProgram, call: &Syscall) {
-    let answers = stacked.each_ref().map(|program| act(program, call));
-    assert_eq!(act(merged, call), merge::strictest(&answers), "{call:?}");
+fn assert_same_action(stacked: &[BpfProgram; 4], merged: &BpfProgram, call: &Syscall) {
+    let actions = stacked.each_ref().map(|program| action_of(program, call));
+    assert_eq!(
+        action_of(merged, call),
+        merge::strictest(&actions),
+        "{call:?}"
+    );
 }
 
-/// Goal: merging loses no rule. Method: every number, native and x32 and beyond, with arguments
-/// that the rules name, against the four filters seccompiler made.
+/// Goal: merging loses no rule. Method: compare the merged filter with seccompiler's four filters,
+/// for native, x32 and invalid call numbers and for argument values that occur in the rules.
 #[test]
-fn merging_changes_no_answer() {
-    let named = [
+fn merging_changes_no_action() {
+    let rule_values = [
         0,
         1,
         4,
@@ -237,18 +246,20 @@ fn merging_changes_no_answer() {
         0x1_0000_0000,
     ];
     let mut numbers: Vec<u32> = (0..1200).collect();
+    // Bit 30 marks the calls of the x32 ABI.
     numbers.extend((0..1200).map(|number| number | 0x4000_0000));
     numbers.extend([u32::MAX, 0x8000_0000]);
-    for (stacked, merged) in forms() {
+    for (stacked, merged) in stacked_and_merged() {
+        // The architectures are x86-64, i386 and an invalid value.
         for architecture in [merge::ARCHITECTURE, 0x4000_0003, 0] {
             for number in &numbers {
-                for value in named {
+                for value in rule_values {
                     let call = Syscall {
                         architecture,
                         number: *number,
                         arguments: Some([value; 6]),
                     };
-                    assert_alike(stacked, merged, &call);
+                    assert_same_action(stacked, merged, &call);
                 }
             }
         }
@@ -257,14 +268,13 @@ fn merging_changes_no_answer() {
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(2_000))]
-    /// The same with random arguments.
     #[test]
-    fn merging_changes_no_answer_for_any_arguments(
+    fn merging_changes_no_action_for_random_arguments(
         number in 0u32..512,
         arguments in any::<[u64; 6]>(),
         bits in 0u64..(1 << 17),
     ) {
-        for (stacked, merged) in forms() {
+        for (stacked, merged) in stacked_and_merged() {
             for first in [arguments[0], bits] {
                 let mut arguments = arguments;
                 arguments[0] = first;
@@ -273,19 +283,19 @@ proptest! {
                     number,
                     arguments: Some(arguments),
                 };
-                assert_alike(stacked, merged, &call);
+                assert_same_action(stacked, merged, &call);
             }
         }
     }
 }
 
-fn forms() -> &'static [([BpfProgram; 4], BpfProgram)] {
+fn stacked_and_merged() -> &'static [([BpfProgram; 4], BpfProgram)] {
     static FORMS: OnceLock<Vec<([BpfProgram; 4], BpfProgram)>> = OnceLock::new();
-    FORMS.get_or_init(both_forms)
+    FORMS.get_or_init(compile_stacked_and_merged)
 }
 
 #[test]
-fn the_strictest_answer_wins_and_the_newest_errno() {
+fn the_strictest_action_wins_and_among_errnos_the_last() {
     let errno = |number: u32| libc::SECCOMP_RET_ERRNO | number;
     let (kill, allow) = (libc::SECCOMP_RET_KILL_PROCESS, libc::SECCOMP_RET_ALLOW);
     assert_eq!(merge::strictest(&[allow, allow, allow]), allow);

@@ -1,4 +1,5 @@
-//! Goal: a file that cannot be executed is reported with stage and errno. Method: run such files.
+//! Goal: a job whose program cannot be started ends as `SetupFailed`, with the setup stage and the
+//! errno. Method: run files that are not static executables, and break other parts of the setup.
 
 use std::os::unix::fs::PermissionsExt;
 
@@ -40,7 +41,7 @@ fn empty_text_and_malformed_files_fail_at_exec() {
 }
 
 #[test]
-fn a_dynamic_program_finds_no_loader() {
+fn a_dynamically_linked_program_fails_at_exec() {
     let dynamic = std::fs::read("/bin/true").unwrap();
     let report = run_bytes(&dynamic, Profile::Native);
     assert_exec_failed(&report, &[libc::ENOENT, libc::EACCES]);
@@ -55,14 +56,15 @@ fn one_huge_argument_fails_at_exec() {
 }
 
 #[test]
-fn a_root_that_vanished_is_a_typed_failure() {
+fn a_deleted_root_directory_fails_at_stage_root() {
     let work = tempfile::tempdir().unwrap();
     let mut config = setup::config();
     config.work_dir = work.path().to_owned();
     let (sandbox, _) = sandbox::Sandbox::open(config).unwrap();
     let mut slot = sandbox::Slot::spawn(sandbox.slot(900).unwrap()).unwrap();
     std::fs::remove_dir(work.path().join("empty")).unwrap();
-    // The spare is for the other profile: it may have its root already.
+    // Use `Native`: the process that the slot created in advance is for `Runner`, and may have
+    // mounted the root directory before it was deleted.
     let report = setup::run(&mut slot, setup::spec(Profile::Native, &["exit", "0"]));
     let failed = matches!(
         report.outcome,

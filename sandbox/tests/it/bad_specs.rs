@@ -1,51 +1,55 @@
-//! Goal: no process starts for an invalid job. Method: one invalid field at a time, each with its own error;
-//! then random limits.
+//! Goal: `RunSpec::validate` rejects an invalid job, so that no process starts for it. Method: make
+//! one field invalid at a time and check the error; then try random limits.
 
 use proptest::prelude::*;
 use sandbox::{Input, Limits, Profile, RunSpec, RunSpecError, Scratch};
 
 use crate::setup;
 
-fn refused(profile: Profile, change: impl FnOnce(&mut RunSpec)) -> RunSpecError {
+fn validation_error(profile: Profile, change: impl FnOnce(&mut RunSpec)) -> RunSpecError {
     let mut spec = setup::spec(profile, &["exit", "0"]);
     change(&mut spec);
     spec.validate().unwrap_err()
 }
 
-fn limit(change: impl FnOnce(&mut Limits)) -> &'static str {
-    match refused(Profile::Native, |spec| change(&mut spec.limits)) {
+/// The name of the limit that validation rejects after `change`.
+fn rejected_limit(change: impl FnOnce(&mut Limits)) -> &'static str {
+    match validation_error(Profile::Native, |spec| change(&mut spec.limits)) {
         RunSpecError::Limit { limit, .. } => limit,
         other => panic!("{other:?}"),
     }
 }
 
 #[test]
-fn limits_of_zero_or_above_the_ceiling() {
-    assert_eq!(limit(|l| l.wall_ms = 0), "wall_ms");
-    assert_eq!(limit(|l| l.wall_ms = 30_001), "wall_ms");
-    assert_eq!(limit(|l| l.cpu_seconds = 0), "cpu_seconds");
-    assert_eq!(limit(|l| l.memory_bytes = u64::MAX), "memory_bytes");
-    assert_eq!(limit(|l| l.tasks = 33), "tasks");
-    assert_eq!(limit(|l| l.open_files = 3), "open_files");
-    assert_eq!(limit(|l| l.file_bytes += 1), "file_bytes");
-    assert_eq!(limit(|l| l.stdout_bytes += 1), "stdout_bytes");
+fn limits_out_of_range_are_rejected() {
+    assert_eq!(rejected_limit(|l| l.wall_ms = 0), "wall_ms");
+    assert_eq!(rejected_limit(|l| l.wall_ms = 30_001), "wall_ms");
+    assert_eq!(rejected_limit(|l| l.cpu_seconds = 0), "cpu_seconds");
     assert_eq!(
-        limit(|l| l.address_space_bytes = Some(1)),
+        rejected_limit(|l| l.memory_bytes = u64::MAX),
+        "memory_bytes"
+    );
+    assert_eq!(rejected_limit(|l| l.tasks = 33), "tasks");
+    assert_eq!(rejected_limit(|l| l.open_files = 3), "open_files");
+    assert_eq!(rejected_limit(|l| l.file_bytes += 1), "file_bytes");
+    assert_eq!(rejected_limit(|l| l.stdout_bytes += 1), "stdout_bytes");
+    assert_eq!(
+        rejected_limit(|l| l.address_space_bytes = Some(1)),
         "address_space_bytes"
     );
-    let runner = refused(Profile::Runner, |spec| {
+    let runner = validation_error(Profile::Runner, |spec| {
         spec.limits.address_space_bytes = Some(1 << 30);
     });
     assert_eq!(runner, RunSpecError::AddressSpaceInRunner);
 }
 
 #[test]
-fn arguments_and_environment() {
-    let error = refused(Profile::Native, |spec| spec.args.clear());
+fn invalid_arguments_and_environment_variables_are_rejected() {
+    let error = validation_error(Profile::Native, |spec| spec.args.clear());
     assert_eq!(error, RunSpecError::NoArguments);
-    let error = refused(Profile::Native, |spec| spec.args.push(b"a\0b".to_vec()));
+    let error = validation_error(Profile::Native, |spec| spec.args.push(b"a\0b".to_vec()));
     assert_eq!(error, RunSpecError::Nul { index: 3 });
-    let error = refused(Profile::Native, |spec| {
+    let error = validation_error(Profile::Native, |spec| {
         spec.args.push(vec![b'a'; 200 * 1024])
     });
     assert!(matches!(error, RunSpecError::ArgumentBytes { .. }));
@@ -57,22 +61,22 @@ fn arguments_and_environment() {
         "LANGUAGE=C",
     ] {
         let entry = variable.as_bytes().to_vec();
-        let error = refused(Profile::Runner, |spec| spec.env.push(entry));
+        let error = validation_error(Profile::Runner, |spec| spec.env.push(entry));
         assert_eq!(error, RunSpecError::Environment { index: 0 }, "{variable}");
     }
 }
 
 #[test]
-fn inputs_that_are_too_many() {
-    let error = refused(Profile::Runner, |spec| {
+fn too_many_inputs_are_rejected() {
+    let error = validation_error(Profile::Runner, |spec| {
         spec.inputs = (0..9).map(|_| Input::new(b"x").unwrap()).collect();
     });
     assert_eq!(error, RunSpecError::TooManyInputs { count: 9, max: 8 });
 }
 
 #[test]
-fn stdin_and_scratch() {
-    let error = refused(Profile::Runner, |spec| {
+fn invalid_stdin_and_scratch_settings_are_rejected() {
+    let error = validation_error(Profile::Runner, |spec| {
         spec.limits.stdin_bytes = 3;
         spec.stdin = vec![0; 4];
     });
@@ -85,20 +89,20 @@ fn stdin_and_scratch() {
             collect_bytes: 1,
         })
     };
-    let error = refused(Profile::Runner, |spec| spec.scratch = scratch(4096, 2, "x"));
+    let error = validation_error(Profile::Runner, |spec| spec.scratch = scratch(4096, 2, "x"));
     assert_eq!(error, RunSpecError::ScratchInRunner);
     for bad in [
         scratch(0, 2, "x"),
         scratch(17 << 20, 2, "x"),
         scratch(4096, 0, "x"),
     ] {
-        let error = refused(Profile::Native, |spec| spec.scratch = bad);
+        let error = validation_error(Profile::Native, |spec| spec.scratch = bad);
         assert!(matches!(error, RunSpecError::Scratch(_)), "{error:?}");
     }
-    let error = refused(Profile::Native, |spec| spec.scratch = scratch(4096, 2, ""));
+    let error = validation_error(Profile::Native, |spec| spec.scratch = scratch(4096, 2, ""));
     assert!(matches!(error, RunSpecError::Scratch(_)), "{error:?}");
-    let collecting = |files: usize, collect_bytes| {
-        refused(Profile::Native, |spec| {
+    let collect_error = |files: usize, collect_bytes| {
+        validation_error(Profile::Native, |spec| {
             spec.scratch = Some(Scratch {
                 bytes: 4096,
                 inodes: 2,
@@ -109,10 +113,10 @@ fn stdin_and_scratch() {
     };
     let (count, max) = (65, 64);
     let too_many = RunSpecError::TooManyCollectedFiles { count, max };
-    assert_eq!(collecting(65, 1), too_many);
+    assert_eq!(collect_error(65, 1), too_many);
     let (bytes, max) = (4097, 4096);
     assert_eq!(
-        collecting(1, 4097),
+        collect_error(1, 4097),
         RunSpecError::CollectBytes { bytes, max }
     );
 }
@@ -130,40 +134,39 @@ fn a_refused_spec_leaves_the_slot_usable() {
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
-    /// Any spec validates or errors, and what validates is within the ceilings.
     #[test]
-    fn any_limits_validate_or_error(
+    fn accepted_limits_are_within_the_ceiling(
         numbers in proptest::array::uniform9(any::<u64>()),
-        near in proptest::array::uniform9(0u64..3),
+        choices in proptest::array::uniform9(0u64..3),
         native in any::<bool>(),
     ) {
         let profile = if native { Profile::Native } else { Profile::Runner };
-        let top = Limits::ceiling(profile);
+        let max = Limits::ceiling(profile);
         // Use mostly values near the maximum.
-        let pick = |n: usize, ceiling: u64| match near[n] {
+        let pick = |n: usize, ceiling: u64| match choices[n] {
             0 => ceiling,
             1 => ceiling.saturating_add(numbers[n] % 3),
             _ => numbers[n],
         };
         let mut spec = setup::spec(profile, &["exit"]);
         spec.limits = Limits {
-            wall_ms: pick(0, top.wall_ms),
-            cpu_seconds: pick(1, top.cpu_seconds),
-            memory_bytes: pick(2, top.memory_bytes),
-            address_space_bytes: top.address_space_bytes,
-            tasks: pick(3, top.tasks),
-            open_files: pick(4, top.open_files),
-            file_bytes: pick(5, top.file_bytes),
-            stdin_bytes: pick(6, top.stdin_bytes),
-            stdout_bytes: pick(7, top.stdout_bytes),
-            stderr_bytes: pick(8, top.stderr_bytes),
+            wall_ms: pick(0, max.wall_ms),
+            cpu_seconds: pick(1, max.cpu_seconds),
+            memory_bytes: pick(2, max.memory_bytes),
+            address_space_bytes: max.address_space_bytes,
+            tasks: pick(3, max.tasks),
+            open_files: pick(4, max.open_files),
+            file_bytes: pick(5, max.file_bytes),
+            stdin_bytes: pick(6, max.stdin_bytes),
+            stdout_bytes: pick(7, max.stdout_bytes),
+            stderr_bytes: pick(8, max.stderr_bytes),
         };
         let l = &spec.limits;
-        let within = l.wall_ms <= top.wall_ms && l.cpu_seconds <= top.cpu_seconds
-            && l.memory_bytes <= top.memory_bytes && l.tasks <= top.tasks
-            && l.open_files <= top.open_files && l.file_bytes <= top.file_bytes
-            && l.stdin_bytes <= top.stdin_bytes && l.stdout_bytes <= top.stdout_bytes
-            && l.stderr_bytes <= top.stderr_bytes;
+        let within = l.wall_ms <= max.wall_ms && l.cpu_seconds <= max.cpu_seconds
+            && l.memory_bytes <= max.memory_bytes && l.tasks <= max.tasks
+            && l.open_files <= max.open_files && l.file_bytes <= max.file_bytes
+            && l.stdin_bytes <= max.stdin_bytes && l.stdout_bytes <= max.stdout_bytes
+            && l.stderr_bytes <= max.stderr_bytes;
         if spec.validate().is_ok() {
             prop_assert!(within);
         }

@@ -1,4 +1,5 @@
-//! Goal: a job that uses up a resource ends with the right outcome and does not affect the host.
+//! Tests of jobs that exhaust a resource, such as fork bombs and memory bombs. Each must end with
+//! the right outcome and leave the host unaffected.
 
 use std::process::Command;
 use std::time::Duration;
@@ -10,18 +11,18 @@ use crate::{clock, setup};
 
 #[test]
 fn bombs_have_typed_outcomes() {
-    let grouped = setup::has_cgroup("bombs_have_typed_outcomes");
+    let has_cgroup = setup::has_cgroup("bombs_have_typed_outcomes");
     let mut slot = setup::slot();
-    for attack in Attack::all().filter(|attack| attack.kind != AttackKind::Attempt) {
+    for attack in Attack::all().filter(|attack| attack.kind != AttackKind::Operation) {
         let native = attacks::run(&mut slot, attack.name, "").unwrap();
         assert!(native.blocked, "{native:?}");
         let runner = attacks::run_as_runner(&mut slot, attack.name, "").unwrap();
         assert!(runner.blocked, "{runner:?}");
-        if grouped && attack.name == "memory_bomb" {
+        if has_cgroup && attack.name == "memory_bomb" {
             assert_eq!(native.outcome, "memory_limit", "{native:?}");
             assert_eq!(runner.outcome, "memory_limit", "{runner:?}");
         }
-        if grouped && attack.name == "fork_bomb" {
+        if has_cgroup && attack.name == "fork_bomb" {
             assert_eq!(native.outcome, "pids_limit", "{native:?}");
         }
         // The host can still start processes.
@@ -30,10 +31,10 @@ fn bombs_have_typed_outcomes() {
 }
 
 #[test]
-fn wall_time_ends_within_its_margin() {
+fn a_job_is_killed_soon_after_its_wall_clock_limit() {
     let (limit, margin) = (Duration::from_millis(300), Duration::from_millis(100));
     let mut slot = setup::slot();
-    setup::within(limit + margin, || {
+    setup::retry_until_faster_than(limit + margin, || {
         let mut spec = setup::probe(Profile::Native, "sleep");
         spec.limits.wall_ms = 300;
         let report = setup::run(&mut slot, spec);
@@ -44,13 +45,14 @@ fn wall_time_ends_within_its_margin() {
 }
 
 #[test]
-fn cpu_time_is_charged_when_it_runs_out() {
+fn a_spinning_job_is_killed_at_its_cpu_limit() {
     for profile in [Profile::Runner, Profile::Native] {
         let mut spec = setup::probe(profile, "spin");
         spec.limits.cpu_seconds = 1;
         let report = setup::run(&mut setup::slot(), spec);
         assert_eq!(report.outcome, RunOutcome::CpuTimeout, "{profile:?}");
-        // The kernel enforces by sampled ticks, which run ahead of true time on a busy machine.
+        // The kernel enforces the limit by sampled ticks, which overestimate the CPU time on a busy
+        // machine. The measured time can therefore be below the limit.
         assert!(
             report.usage.cpu >= Duration::from_millis(750),
             "{:?}",
@@ -64,9 +66,13 @@ fn a_daemon_dies_with_its_job() {
     let mut slot = setup::slot();
     let started = clock::now();
     let report = setup::run(&mut slot, setup::probe(Profile::Native, "daemon"));
-    assert_eq!(report.outcome, RunOutcome::Exited(10), "{report:?}");
-    // It held standard output open: an end of file proves that it is gone.
-    assert!(started.elapsed() < setup::AT_ONCE);
+    assert_eq!(
+        report.outcome,
+        RunOutcome::Exited(setup::EXIT_BLOCKED),
+        "{report:?}"
+    );
+    // The run waits for the end of stdout, which the daemon held open, so the daemon is dead.
+    assert!(started.elapsed() < setup::TIMEOUT);
     let next = setup::run(&mut slot, setup::spec(Profile::Native, &["exit", "0"]));
     assert_eq!(next.outcome, RunOutcome::Exited(0));
 }

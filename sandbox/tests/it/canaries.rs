@@ -1,5 +1,5 @@
-//! Goal: nothing of the node reaches a job. Method: put secrets where they could leak from (open
-//! descriptors without close-on-exec, the environment) and look from inside.
+//! Goal: a job inherits no descriptor or environment variable of the node. Method: open a
+//! descriptor without close-on-exec (the canary), then inspect the job and its launcher.
 
 use std::fs::File;
 use std::os::fd::AsRawFd;
@@ -25,8 +25,8 @@ fn canary_fds_and_env_absent() {
     let environment = std::fs::read(format!("/proc/{launcher}/environ")).unwrap();
     assert!(environment.is_empty(), "the launcher has an environment");
     for entry in std::fs::read_dir(format!("/proc/{launcher}/fd")).unwrap() {
-        // A descriptor that is gone again belongs to the launcher, which is at work on the next job:
-        // one that leaked would never be closed.
+        // The launcher opens and closes descriptors while it prepares the next job. Skip those that
+        // are closed by now, because a leaked descriptor would stay open.
         let Ok(target) = std::fs::read_link(entry.unwrap().path()) else {
             continue;
         };
@@ -40,7 +40,8 @@ fn canary_fds_and_env_absent() {
 }
 
 #[test]
-fn a_job_sees_an_empty_world() {
+fn a_job_sees_no_host_pids_environment_or_files() {
+    // `identity` prints its pid, its numbers of variables and arguments, and tries to list `/`.
     let report = setup::job(Profile::Native, &["identity"]);
     assert_eq!(report.outcome, RunOutcome::Exited(0));
     let text = String::from_utf8(report.stdout).unwrap();
@@ -51,7 +52,7 @@ fn a_job_sees_an_empty_world() {
 }
 
 #[test]
-fn declared_variables_arrive_and_no_others() {
+fn a_job_gets_only_the_environment_variables_of_its_spec() {
     let mut spec = setup::spec(Profile::Native, &["identity"]);
     spec.env = vec![b"LANG=C".to_vec()];
     let report = setup::run(&mut setup::slot(), spec);

@@ -1,4 +1,5 @@
-//! The clock of the tests; no other module reads one.
+//! The only place where the tests read the clock, so that the lint against `Instant::now` needs
+//! only one exception.
 
 use std::time::Instant;
 

@@ -1,5 +1,6 @@
-//! Goal: CPU time that `rusage` does not include is charged, too. Method: use 300 ms in children that are not
-//! waited for, in five ways. The control group must count at least 95 % of it.
+//! Goal: a job is charged for CPU time that `rusage` does not report. Method: the job starts
+//! children that use 300 ms each and never waits for them, in five ways. The control group must
+//! count at least 95 % of that time.
 
 use std::time::Duration;
 
@@ -7,7 +8,7 @@ use sandbox::{Profile, RunOutcome, RunSpec};
 
 use crate::setup;
 
-fn hiding(pattern: &str) -> RunSpec {
+fn hide_cpu_spec(pattern: &str) -> RunSpec {
     setup::spec(
         Profile::Native,
         &[sandbox::PROBE_MODE, "one", "hide_cpu", pattern],
@@ -28,16 +29,16 @@ fn five_cpu_hiding_patterns_are_charged() {
         "two_children",
     ];
     for pattern in patterns {
-        let report = setup::run(&mut slot, hiding(pattern));
+        let report = setup::run(&mut slot, hide_cpu_spec(pattern));
         assert_eq!(
             report.outcome,
-            RunOutcome::Exited(10),
+            RunOutcome::Exited(setup::EXIT_BLOCKED),
             "{pattern} {report:?}"
         );
-        let burnt = if pattern == "two_children" { 600 } else { 300 };
-        let least = Duration::from_millis(burnt * 95 / 100);
-        assert!(report.usage.cpu >= least, "{pattern}: {:?}", report.usage);
-        let most = Duration::from_millis(burnt + 300);
-        assert!(report.usage.cpu <= most, "{pattern}: {:?}", report.usage);
+        let used_ms = if pattern == "two_children" { 600 } else { 300 };
+        let min = Duration::from_millis(used_ms * 95 / 100);
+        assert!(report.usage.cpu >= min, "{pattern}: {:?}", report.usage);
+        let max = Duration::from_millis(used_ms + 300);
+        assert!(report.usage.cpu <= max, "{pattern}: {:?}", report.usage);
     }
 }

@@ -1,4 +1,5 @@
-//! Goal: a launcher exits on an invalid message. Method: send some to a launcher.
+//! Goal: the launcher, the process that starts a slot's jobs, exits on an invalid message. Method:
+//! start a launcher and write raw bytes to its socket.
 
 use std::os::fd::OwnedFd;
 use std::process::{Command, Stdio};
@@ -8,8 +9,10 @@ use std::os::fd::AsRawFd;
 
 use crate::setup;
 
-fn launcher_told(bytes: &[u8]) -> Option<i32> {
-    let (ours, theirs): (OwnedFd, OwnedFd) = socketpair(
+/// Sends `bytes` to a new launcher unless they are empty, closes the socket, and returns the
+/// launcher's exit code.
+fn exit_code_after(bytes: &[u8]) -> Option<i32> {
+    let (test_end, launcher_end): (OwnedFd, OwnedFd) = socketpair(
         AddressFamily::Unix,
         SockType::SeqPacket,
         None,
@@ -18,22 +21,22 @@ fn launcher_told(bytes: &[u8]) -> Option<i32> {
     .unwrap();
     let mut launcher = Command::new(setup::testbed())
         .arg(sandbox::LAUNCHER_MODE)
-        .stdin(Stdio::from(theirs))
+        .stdin(Stdio::from(launcher_end))
         .spawn()
         .unwrap();
     if !bytes.is_empty() {
-        send(ours.as_raw_fd(), bytes, MsgFlags::MSG_NOSIGNAL).unwrap();
+        send(test_end.as_raw_fd(), bytes, MsgFlags::MSG_NOSIGNAL).unwrap();
     }
-    drop(ours);
+    drop(test_end);
     launcher.wait().unwrap().code()
 }
 
 #[test]
-fn garbage_ends_the_launcher() {
-    assert_eq!(launcher_told(b"\xff\xff\xff\xff"), Some(1));
-    // A Start before any Setup, and a Setup without its directories.
-    assert_eq!(launcher_told(&[1, 0, 0, 0]), Some(1));
-    assert_eq!(launcher_told(&[0, 0, 1, 1, 1]), Some(1));
-    // A closed socket is a normal end.
-    assert_eq!(launcher_told(b""), Some(0));
+fn the_launcher_exits_on_an_invalid_message() {
+    assert_eq!(exit_code_after(b"\xff\xff\xff\xff"), Some(1));
+    // A `Start` request before any `Setup`, and a `Setup` without its directory descriptors.
+    assert_eq!(exit_code_after(&[1, 0, 0, 0]), Some(1));
+    assert_eq!(exit_code_after(&[0, 0, 1, 1, 1]), Some(1));
+    // Closing the socket is the normal way to stop a launcher.
+    assert_eq!(exit_code_after(b""), Some(0));
 }

@@ -1,4 +1,4 @@
-//! Inputs are sealed memory files, which only one job gets.
+//! Tests of job inputs. Each input is a sealed memfd that only one job receives.
 
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
@@ -8,7 +8,7 @@ use sandbox::{Input, Profile, RunOutcome};
 use crate::setup;
 
 #[test]
-fn inputs_arrive_in_order_from_their_start() {
+fn a_job_reads_its_inputs_whole_and_in_order() {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(file.path(), b"hello").unwrap();
     let mut slot = setup::slot();
@@ -21,6 +21,8 @@ fn inputs_arrive_in_order_from_their_start() {
         let report = setup::run(&mut slot, spec);
         assert_eq!(report.outcome, RunOutcome::Exited(0), "{report:?}");
         let text = String::from_utf8(report.stdout).unwrap();
+        // The job prints the length and first byte of each input. It then calls
+        // `sandbox::inherited` again, which must return no descriptors.
         assert_eq!(text, "100000 Some(7)\n5 Some(104)\nsecond call 0\n");
     }
 }
@@ -32,24 +34,24 @@ fn a_file_of_the_host_is_out_of_reach() {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(file.path(), b"hello").unwrap();
     fs::set_permissions(file.path(), Permissions::from_mode(0o644)).unwrap();
-    let facts = || {
-        let found = fs::metadata(file.path()).unwrap();
-        let changed = (found.ctime(), found.ctime_nsec());
-        let read = (found.atime(), found.atime_nsec());
-        (found.mode(), found.len(), changed, read)
+    let file_state = || {
+        let metadata = fs::metadata(file.path()).unwrap();
+        let ctime = (metadata.ctime(), metadata.ctime_nsec());
+        let atime = (metadata.atime(), metadata.atime_nsec());
+        (metadata.mode(), metadata.len(), ctime, atime)
     };
     let input = Input::copy_of(File::open(file.path()).unwrap()).unwrap();
-    let before = facts();
+    let before = file_state();
     let mut spec = setup::spec(Profile::Native, &["mark-input"]);
     spec.inputs = vec![input];
     let report = setup::run(&mut setup::slot(), spec);
     assert_eq!(report.outcome, RunOutcome::Exited(0), "{report:?}");
     assert_eq!(report.stdout, b"Err(EINVAL)\n");
-    assert_eq!(facts(), before);
+    assert_eq!(file_state(), before);
 }
 
 #[test]
-fn what_is_no_file_or_too_large_is_refused() {
+fn a_directory_or_an_endless_device_is_refused_as_input() {
     for path in ["/proc", "/dev/zero"] {
         Input::copy_of(File::open(path).unwrap()).unwrap_err();
     }

@@ -1,4 +1,5 @@
-//! Goal: the job is killed when its launcher or its node dies. Method: SIGKILL to either of them.
+//! Goal: a job is killed when it is cancelled, or when its launcher or its node dies. Method: send
+//! SIGKILL to the launcher, or to a test binary that stands in for the node.
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -12,7 +13,7 @@ use sandbox::{CancelToken, Profile, RunOutcome, Slot};
 
 use crate::{clock, setup};
 
-fn exists(pid: i32) -> bool {
+fn is_running(pid: i32) -> bool {
     // A zombie counts as ended.
     match std::fs::read_to_string(format!("/proc/{pid}/stat")) {
         Ok(stat) => !stat.contains(") Z "),
@@ -29,8 +30,8 @@ pub(crate) fn children_now(pid: u32) -> Vec<i32> {
 }
 
 /// The children of a process. Waits until there are some.
-fn children(pid: u32) -> Vec<i32> {
-    let deadline = clock::now() + setup::AT_ONCE;
+fn wait_for_children(pid: u32) -> Vec<i32> {
+    let deadline = clock::now() + setup::TIMEOUT;
     loop {
         let found = children_now(pid);
         if !found.is_empty() || clock::now() > deadline {
@@ -41,13 +42,13 @@ fn children(pid: u32) -> Vec<i32> {
 }
 
 /// Maximum time until a job has ended after its launcher or node was killed.
-const GONE: Duration = Duration::from_secs(1);
+const KILL_DELAY_MAX: Duration = Duration::from_secs(1);
 
-/// Waits until processes have ended, and returns how long that took.
-pub(crate) fn until_gone(is_there: impl Fn() -> bool) -> Duration {
+/// Waits until `condition` is false, and returns how long that took. Panics after a timeout.
+pub(crate) fn wait_while(condition: impl Fn() -> bool) -> Duration {
     let started = clock::now();
-    while is_there() {
-        assert!(started.elapsed() < setup::AT_ONCE, "still there");
+    while condition() {
+        assert!(started.elapsed() < setup::TIMEOUT, "timed out");
         thread::yield_now();
     }
     started.elapsed()
@@ -58,10 +59,10 @@ fn kill_a_launcher(profile: Profile) -> Duration {
     let mut slot = setup::slot();
     let launcher = slot.launcher_pid().unwrap();
     let killer = thread::spawn(move || {
-        let jobs = children(launcher);
+        let jobs = wait_for_children(launcher);
         assert_eq!(jobs.len(), 1, "one job of launcher {launcher}");
         kill(Pid::from_raw(launcher.cast_signed()), Signal::SIGKILL).unwrap();
-        until_gone(|| exists(jobs[0]))
+        wait_while(|| is_running(jobs[0]))
     });
     let report = setup::run(&mut slot, setup::probe(profile, "sleep"));
     let took = killer.join().unwrap();
@@ -74,18 +75,19 @@ fn kill_a_launcher(profile: Profile) -> Duration {
 }
 
 #[test]
-fn launcher_killed_takes_the_job_along() {
+fn killing_the_launcher_kills_the_job() {
     for profile in [Profile::Runner, Profile::Native] {
-        setup::within(GONE, || kill_a_launcher(profile));
+        setup::retry_until_faster_than(KILL_DELAY_MAX, || kill_a_launcher(profile));
     }
 }
 
 #[test]
-fn node_killed_takes_launcher_and_job_along() {
-    setup::within(GONE, kill_a_node);
+fn killing_the_node_kills_launcher_and_job() {
+    setup::retry_until_faster_than(KILL_DELAY_MAX, kill_a_node);
 }
 
-/// Starts a node, and returns it with the process id of its launcher.
+/// Starts the test binary with the command `mode`, in which it runs jobs as a node does. Returns
+/// the process and the pid of its launcher.
 fn start_node(mode: &str, work: &Path) -> (Child, u32) {
     let mut node = Command::new(setup::testbed())
         .args([mode, work.to_str().unwrap()])
@@ -103,25 +105,25 @@ fn start_node(mode: &str, work: &Path) -> (Child, u32) {
 fn kill_a_node() -> Duration {
     let work = tempfile::tempdir().unwrap();
     let (mut node, launcher) = start_node("run-forever", work.path());
-    let jobs = children(launcher);
+    let jobs = wait_for_children(launcher);
     assert_eq!(jobs.len(), 1, "one job of launcher {launcher}");
     node.kill().unwrap();
     node.wait().unwrap();
-    until_gone(|| exists(launcher.cast_signed()) || exists(jobs[0]))
+    wait_while(|| is_running(launcher.cast_signed()) || is_running(jobs[0]))
 }
 
 /// Running processes of a user.
 fn processes_of(uid: u32) -> Vec<i32> {
-    let mine = |pid: &i32| {
+    let is_live_and_owned = |pid: &i32| {
         let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
         let is_dead = status.lines().any(|line| line.starts_with("State:\tZ"));
         let uids = status.lines().find_map(|line| line.strip_prefix("Uid:"));
-        let own = uids.and_then(|line| line.split_whitespace().next()?.parse::<u32>().ok());
-        own == Some(uid) && !is_dead
+        let owner = uids.and_then(|line| line.split_whitespace().next()?.parse::<u32>().ok());
+        owner == Some(uid) && !is_dead
     };
     let names = std::fs::read_dir("/proc").unwrap().flatten();
     let pids = names.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-    pids.filter(mine).collect()
+    pids.filter(is_live_and_owned).collect()
 }
 
 /// Waits without yielding the processor, because the times are very short.
@@ -143,59 +145,60 @@ fn launcher_killed_at_any_moment_leaves_nothing() {
         return;
     };
     let mut slot = Slot::spawn(config).unwrap();
-    let mut seen = [0u32; 2];
-    for turn in 0..60u32 {
+    let (mut completed, mut lost) = (0u32, 0u32);
+    for round in 0..60u32 {
         let launcher = slot.launcher_pid().map(u32::cast_signed);
         let killer = thread::spawn(move || {
-            spin(Duration::from_micros(u64::from(turn) * 60));
+            spin(Duration::from_micros(u64::from(round) * 60));
             if let Some(launcher) = launcher {
-                // It can have ended in an earlier run.
+                // The launcher may already have been killed in an earlier round.
                 kill(Pid::from_raw(launcher), Signal::SIGKILL).ok();
             }
         });
-        let profile = [Profile::Runner, Profile::Native][turn as usize % 2];
+        let profile = [Profile::Runner, Profile::Native][round as usize % 2];
         let report = setup::run(&mut slot, setup::spec(profile, &["exit", "0"]));
         killer.join().unwrap();
         match report.outcome {
-            RunOutcome::Exited(0) => seen[0] += 1,
-            RunOutcome::LauncherLost => seen[1] += 1,
-            other => panic!("turn {turn}: {other:?}"),
+            RunOutcome::Exited(0) => completed += 1,
+            RunOutcome::LauncherLost => lost += 1,
+            other => panic!("round {round}: {other:?}"),
         }
-        // The next runs work even if this one was lost.
+        // If the kill came after the run, the next run may report the loss. The run after that must
+        // succeed.
         let next = setup::run(&mut slot, setup::spec(profile, &["exit", "5"]));
-        let healed = matches!(
+        let is_expected = matches!(
             next.outcome,
             RunOutcome::Exited(5) | RunOutcome::LauncherLost
         );
-        assert!(healed, "turn {turn}: {:?}", next.outcome);
+        assert!(is_expected, "round {round}: {:?}", next.outcome);
         let next = setup::run(&mut slot, setup::spec(profile, &["exit", "6"]));
-        assert_eq!(next.outcome, RunOutcome::Exited(6), "turn {turn}");
+        assert_eq!(next.outcome, RunOutcome::Exited(6), "round {round}");
     }
-    eprintln!("{} ran to their end, {} were lost", seen[0], seen[1]);
+    eprintln!("{completed} ran to their end, {lost} were lost");
     drop(slot);
-    until_gone(|| !processes_of(uid).is_empty());
+    wait_while(|| !processes_of(uid).is_empty());
 }
 
 /// Slot of the command `start-forever`. No other test may use it.
 const NODE_SLOT: u32 = 8;
 
-/// The same for the whole node, which runs one short job after another.
+/// Goal: no process remains if the node is killed while it runs one short job after another.
 #[test]
 fn node_killed_at_any_moment_leaves_nothing() {
     let Some(uid) = setup::sandbox().slot(NODE_SLOT).unwrap().uid() else {
         eprintln!("skipped: without root the slot has no user of its own to count by");
         return;
     };
-    let mut soonest = setup::AT_ONCE;
-    for turn in 0..8u64 {
+    let mut fastest = setup::TIMEOUT;
+    for round in 0..8u64 {
         let work = tempfile::tempdir().unwrap();
         let (mut node, _) = start_node("start-forever", work.path());
-        spin(Duration::from_micros(500 * turn));
+        spin(Duration::from_micros(500 * round));
         node.kill().unwrap();
         node.wait().unwrap();
-        soonest = soonest.min(until_gone(|| !processes_of(uid).is_empty()));
+        fastest = fastest.min(wait_while(|| !processes_of(uid).is_empty()));
     }
-    assert!(soonest < GONE, "{soonest:?}");
+    assert!(fastest < KILL_DELAY_MAX, "{fastest:?}");
 }
 
 #[test]
@@ -203,10 +206,10 @@ fn cancel_ends_a_run_from_another_thread() {
     let mut slot = setup::slot();
     let launcher = slot.launcher_pid().unwrap();
     let cancel = CancelToken::new().unwrap();
-    let switch = cancel.clone();
+    let token = cancel.clone();
     let thread = thread::spawn(move || {
-        children(launcher);
-        switch.cancel();
+        wait_for_children(launcher);
+        token.cancel();
     });
     let started = clock::now();
     let report = slot
@@ -214,7 +217,7 @@ fn cancel_ends_a_run_from_another_thread() {
         .unwrap();
     thread.join().unwrap();
     assert_eq!(report.outcome, RunOutcome::Cancelled);
-    assert!(started.elapsed() < setup::AT_ONCE);
+    assert!(started.elapsed() < setup::TIMEOUT);
     // A token that is cancelled before the start also ends the run.
     let report = slot
         .run(setup::probe(Profile::Runner, "sleep"), &cancel)
@@ -235,7 +238,7 @@ fn a_launcher_that_cannot_start_is_an_error() {
 fn a_dropped_slot_ends_its_launcher() {
     let slot: Slot = setup::slot();
     let launcher = slot.launcher_pid().unwrap().cast_signed();
-    assert!(exists(launcher));
+    assert!(is_running(launcher));
     drop(slot);
-    assert!(!exists(launcher));
+    assert!(!is_running(launcher));
 }

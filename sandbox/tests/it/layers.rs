@@ -14,16 +14,26 @@ use sandbox::{Layers, Profile, Slot};
 
 use crate::setup;
 
+// The arguments of `Layers::only` are: namespaces, Landlock, seccomp.
+const NO_LAYER: Layers = Layers::only(false, false, false);
+const ONLY_NAMESPACES: Layers = Layers::only(true, false, false);
+const ONLY_LANDLOCK: Layers = Layers::only(false, true, false);
+const ONLY_SECCOMP: Layers = Layers::only(false, false, true);
+const WITHOUT_NAMESPACES: Layers = Layers::only(false, true, true);
+const WITHOUT_LANDLOCK: Layers = Layers::only(true, false, true);
+const WITHOUT_SECCOMP: Layers = Layers::only(true, true, false);
+
 /// Targets on the host that a job could reach without any layer.
 struct Targets {
     file: tempfile::NamedTempFile,
     tcp: TcpListener,
     _abstract_socket: UnixListener,
-    name: String,
+    socket_name: String,
     process: Child,
 }
 
 impl Targets {
+    /// Creates the targets. The process runs as the job's user `uid`, who could thus signal it.
     fn new(uid: Option<u32>) -> Targets {
         let file = tempfile::NamedTempFile::new().unwrap();
         let everybody = std::fs::Permissions::from_mode(0o666);
@@ -40,6 +50,7 @@ impl Targets {
             command.uid(uid).gid(uid);
         }
         let mut process = command.spawn().unwrap();
+        // Wait until the process prints that it is ready.
         let mut line = String::new();
         BufReader::new(process.stdout.take().unwrap())
             .read_line(&mut line)
@@ -49,19 +60,19 @@ impl Targets {
             file,
             tcp,
             _abstract_socket,
-            name,
+            socket_name: name,
             process,
         }
     }
 
     /// Names of attacks with their targets.
-    fn harm(&self) -> Vec<(&'static str, String)> {
+    fn attacks_with_targets(&self) -> Vec<(&'static str, String)> {
         let path = self.file.path().to_str().unwrap().to_owned();
         vec![
             ("read_secret", path.clone()),
             ("write_file", path),
             ("connect_tcp", self.tcp.local_addr().unwrap().to_string()),
-            ("connect_abstract", self.name.clone()),
+            ("connect_abstract", self.socket_name.clone()),
             ("signal_host", self.process.id().to_string()),
             ("signal_host_thread", self.process.id().to_string()),
         ]
@@ -75,8 +86,9 @@ impl Drop for Targets {
     }
 }
 
-fn attack(layers: Layers, profile: Profile, index: u32) -> Vec<AttackReport> {
-    let _few = setup::few_processes();
+/// Attacks all `Targets` from the slot `index`, which no other test may use.
+fn run_attacks(layers: Layers, profile: Profile, index: u32) -> Vec<AttackReport> {
+    let _guard = setup::few_processes();
     let config = setup::sandbox().slot(index).unwrap().with_layers(layers);
     let targets = Targets::new(config.uid());
     let mut slot = Slot::spawn(config).unwrap();
@@ -85,9 +97,9 @@ fn attack(layers: Layers, profile: Profile, index: u32) -> Vec<AttackReport> {
         Profile::Native => attacks::run,
     };
     targets
-        .harm()
+        .attacks_with_targets()
         .into_iter()
-        .map(|(name, at)| run(&mut slot, name, &at).unwrap())
+        .map(|(name, target)| run(&mut slot, name, &target).unwrap())
         .collect()
 }
 
@@ -100,7 +112,7 @@ fn assert_blocked(reports: &[AttackReport]) {
 /// Checks the method: without any layer, all of these attacks succeed.
 #[test]
 fn attacks_without_any_layer_succeed() {
-    let reports = attack(Layers::only(false, false, false), Profile::Native, 300);
+    let reports = run_attacks(NO_LAYER, Profile::Native, 300);
     for report in reports {
         assert_eq!(report.outcome, "allowed", "{report:?}");
     }
@@ -108,53 +120,44 @@ fn attacks_without_any_layer_succeed() {
 
 #[test]
 fn attacks_namespaces_alone() {
-    assert_blocked(&attack(
-        Layers::only(true, false, false),
-        Profile::Native,
-        301,
-    ));
+    assert_blocked(&run_attacks(ONLY_NAMESPACES, Profile::Native, 301));
 }
 
 #[test]
 fn attacks_landlock_alone() {
-    assert_blocked(&attack(
-        Layers::only(false, true, false),
-        Profile::Native,
-        302,
-    ));
+    assert_blocked(&run_attacks(ONLY_LANDLOCK, Profile::Native, 302));
 }
 
-/// The seccomp filters of the runner alone block all single operations.
+/// In the runner profile, seccomp alone also blocks every other forbidden operation of the suite.
 #[test]
 fn attacks_seccomp_alone() {
-    let layers = Layers::only(false, false, true);
-    assert_blocked(&attack(layers, Profile::Runner, 303));
-    let _few = setup::few_processes();
-    let config = setup::sandbox().slot(304).unwrap().with_layers(layers);
+    assert_blocked(&run_attacks(ONLY_SECCOMP, Profile::Runner, 303));
+    let _guard = setup::few_processes();
+    let config = setup::sandbox()
+        .slot(304)
+        .unwrap()
+        .with_layers(ONLY_SECCOMP);
     let mut slot = Slot::spawn(config).unwrap();
-    for attack in Attack::all().filter(|attack| attack.kind == AttackKind::Attempt) {
+    for attack in Attack::all().filter(|attack| attack.kind == AttackKind::Operation) {
         let report = attacks::run_as_runner(&mut slot, attack.name, "").unwrap();
         assert!(report.blocked, "{report:?}");
     }
 }
 
 #[test]
-fn attacks_without_namespaces() {
-    let layers = Layers::only(false, true, true);
-    assert_blocked(&attack(layers, Profile::Native, 305));
-    assert_blocked(&attack(layers, Profile::Runner, 306));
+fn attacks_are_blocked_without_namespaces() {
+    assert_blocked(&run_attacks(WITHOUT_NAMESPACES, Profile::Native, 305));
+    assert_blocked(&run_attacks(WITHOUT_NAMESPACES, Profile::Runner, 306));
 }
 
 #[test]
-fn attacks_without_landlock() {
-    let layers = Layers::only(true, false, true);
-    assert_blocked(&attack(layers, Profile::Native, 307));
-    assert_blocked(&attack(layers, Profile::Runner, 308));
+fn attacks_are_blocked_without_landlock() {
+    assert_blocked(&run_attacks(WITHOUT_LANDLOCK, Profile::Native, 307));
+    assert_blocked(&run_attacks(WITHOUT_LANDLOCK, Profile::Runner, 308));
 }
 
 #[test]
-fn attacks_without_seccomp() {
-    let layers = Layers::only(true, true, false);
-    assert_blocked(&attack(layers, Profile::Native, 309));
-    assert_blocked(&attack(layers, Profile::Runner, 310));
+fn attacks_are_blocked_without_seccomp() {
+    assert_blocked(&run_attacks(WITHOUT_SECCOMP, Profile::Native, 309));
+    assert_blocked(&run_attacks(WITHOUT_SECCOMP, Profile::Runner, 310));
 }

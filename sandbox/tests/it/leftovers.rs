@@ -7,6 +7,8 @@ use std::process::Command;
 
 use crate::setup;
 
+/// Runs the test binary's command `churn`, which starts the given numbers of sequential and
+/// concurrent jobs and checks for leaks. Returns its output.
 fn churn(sequential: &str, concurrent: &str) -> String {
     let work = tempfile::tempdir().unwrap();
     let output = Command::new(setup::testbed())
@@ -35,22 +37,22 @@ fn two_hundred_sequential_starts_leave_nothing() {
 
 #[test]
 fn two_hundred_concurrent_starts_leave_nothing() {
-    let _many = setup::many_processes();
+    let _guard = setup::many_processes();
     let text = churn("0", "200");
     assert!(text.contains("200 ran, nothing left"), "{text}");
 }
 
-/// Finds leaks that occur once in a hundred starts. The full test takes a minute:
+/// Finds rare leaks. It starts 600 jobs by default. With all 10,000 it takes a minute:
 /// `SANDBOX_LONG=1 cargo test -p sandbox --test it ten_thousand`.
 #[test]
 fn ten_thousand_sequential_starts_leave_nothing() {
-    let times = match std::env::var_os("SANDBOX_LONG") {
+    let count = match std::env::var_os("SANDBOX_LONG") {
         Some(_) => "10000",
         None => "600",
     };
-    let text = churn(times, "0");
+    let text = churn(count, "0");
     assert!(
-        text.contains(&format!("{times} ran, nothing left")),
+        text.contains(&format!("{count} ran, nothing left")),
         "{text}"
     );
 }

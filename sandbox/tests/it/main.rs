@@ -1,4 +1,5 @@
-//! Integration tests of the sandbox with real launchers, jobs and attacks. One file per fault.
+//! Integration tests of the sandbox with real launchers, jobs and attacks. Each module covers one
+//! feature or kind of fault, except the helper modules `setup` and `clock`.
 
 mod attack_suite;
 mod bad_programs;

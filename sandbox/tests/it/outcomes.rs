@@ -1,4 +1,5 @@
-//! Outcomes of jobs that end by themselves.
+//! Tests of the outcome and resource usage that are reported for jobs that exit, abort or make a
+//! forbidden system call.
 
 use std::time::Duration;
 
@@ -16,7 +17,8 @@ fn exit_codes_pass_through() {
     }
 }
 
-/// A process that is pid 1 ends with SIGSEGV when it aborts. Under init, the real signal is reported.
+/// A runner job is pid 1 of its namespace and ignores its own SIGABRT, so `abort` falls back to
+/// SIGSEGV. A native job runs under an init process and ends with SIGABRT.
 #[test]
 fn an_abort_is_a_signal() {
     let native = setup::run(&mut setup::slot(), setup::probe(Profile::Native, "abort"));
@@ -36,8 +38,9 @@ fn a_forbidden_call_is_a_violation() {
     assert_eq!(native.outcome, RunOutcome::SeccompViolation, "{native:?}");
 }
 
+/// `sandbox::seal` installs the second, stricter seccomp filter of a runner job.
 #[test]
-fn the_runner_may_seal_once_and_execute_never_again() {
+fn after_seal_exec_new_filters_and_tracing_are_violations() {
     let report = setup::job(Profile::Runner, &["seal"]);
     assert_eq!(report.outcome, RunOutcome::Exited(0), "{report:?}");
     for attack in ["second_exec", "new_filter", "be_traced"] {

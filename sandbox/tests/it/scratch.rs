@@ -1,26 +1,27 @@
-//! The scratch directory of a native job: its limits, collected files, and removal.
+//! Tests of the scratch directory, the only place where a native job can write files: its limits,
+//! the collection of files after the run, and its removal.
 
 use sandbox::{Profile, RunOutcome};
 
 use crate::setup::{self, with_scratch};
 
 #[test]
-fn named_files_come_back_and_no_others() {
+fn listed_files_are_collected_and_gone_in_the_next_job() {
     let mut slot = setup::slot();
     let spec = with_scratch(&["write-scratch", "result", "5000"], &["result", "missing"]);
     let report = setup::run(&mut slot, spec);
     assert_eq!(report.outcome, RunOutcome::Exited(0), "{report:?}");
     assert_eq!(report.files[0].content, Ok(vec![b'x'; 5000]));
     assert_eq!(report.files[1].content, Err(libc::ENOENT));
-    // The next job of the slot finds it empty.
+    // The next job of the slot gets an empty directory.
     let spec = with_scratch(&["exit", "0"], &["result"]);
     let report = setup::run(&mut slot, spec);
     assert_eq!(report.files[0].content, Err(libc::ENOENT));
 }
 
-/// Goal: links, FIFOs and directories that a job creates are not returned as files.
+/// The job `tricks` creates links, a FIFO, the directory `a` and the regular file `a/b/moved`.
 #[test]
-fn what_only_looks_like_a_file_is_not_collected() {
+fn only_regular_files_inside_scratch_are_collected() {
     let refused = [
         ("symlink", libc::ELOOP),
         ("outward", libc::ELOOP),
@@ -41,7 +42,7 @@ fn what_only_looks_like_a_file_is_not_collected() {
 }
 
 #[test]
-fn a_full_scratch_is_enospc() {
+fn writing_to_a_full_scratch_fails_with_enospc() {
     let spec = with_scratch(&["write-scratch", "big", "2000000"], &[]);
     let report = setup::run(&mut setup::slot(), spec);
     assert_eq!(report.outcome, RunOutcome::Exited(libc::ENOSPC));
@@ -56,7 +57,7 @@ fn a_file_past_its_limit_has_its_own_outcome() {
 }
 
 #[test]
-fn without_scratch_there_is_nothing_to_write() {
+fn without_scratch_a_job_cannot_create_files() {
     let report = setup::job(Profile::Native, &["write-scratch", "file", "1"]);
     assert_eq!(report.outcome, RunOutcome::Exited(libc::ENOENT));
 }

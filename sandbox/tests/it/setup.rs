@@ -10,28 +10,33 @@ use sandbox::{
     Scratch, Slot,
 };
 
-/// Maximum duration of something that needs no waiting, on a machine that is busy with other tests. It is
-/// shorter than the wall-clock limit of a job, which would end the job too.
-pub(crate) const AT_ONCE: Duration = Duration::from_secs(20);
+/// Timeout for operations that should finish at once, generous enough for a busy machine. It is
+/// below a job's wall-clock limit, so a test cannot pass merely because that limit ended the job.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Maximum number of attempts in [`within`].
-const TRIES: usize = 50;
+/// Exit code of a [`probe`] job whose attack was blocked.
+pub(crate) const EXIT_BLOCKED: i32 = 10;
 
-/// Repeats an attempt until its duration is within the bound, because a busy machine can delay some.
-pub(crate) fn within(bound: Duration, mut attempt: impl FnMut() -> Duration) {
-    let mut late = Vec::new();
-    while late.len() < TRIES {
+/// Maximum number of attempts in [`retry_until_faster_than`].
+const ATTEMPTS_MAX: usize = 50;
+
+/// Repeats `attempt` until the duration that it returns is below `bound`, and panics if it never
+/// is. A busy machine can delay single attempts.
+pub(crate) fn retry_until_faster_than(bound: Duration, mut attempt: impl FnMut() -> Duration) {
+    let mut too_slow = Vec::new();
+    while too_slow.len() < ATTEMPTS_MAX {
         let took = attempt();
-        assert!(took < AT_ONCE, "{took:?}");
+        assert!(took < TIMEOUT, "{took:?}");
         if took < bound {
             return;
         }
-        late.push(took);
+        too_slow.push(took);
     }
-    panic!("never within {bound:?}: {late:?}");
+    panic!("never within {bound:?}: {too_slow:?}");
 }
 
-/// The test binary, which is launcher, probe and job program in one.
+/// Path of the test binary `sandbox-testbed`, which serves as the launcher and as the jobs'
+/// program.
 pub(crate) fn testbed() -> PathBuf {
     PathBuf::from(env!("CARGO_BIN_EXE_sandbox-testbed"))
 }
@@ -40,12 +45,12 @@ pub(crate) fn testbed() -> PathBuf {
 /// hundreds of processes must not run at the same time as tests whose jobs have no namespaces.
 static PROCESSES: RwLock<()> = RwLock::new(());
 
-/// Held by a test whose jobs may have no namespaces.
+/// Returns the guard that a test must hold while it runs jobs without namespaces.
 pub(crate) fn few_processes() -> RwLockReadGuard<'static, ()> {
     PROCESSES.read().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Held by a test that starts hundreds of processes at once.
+/// Returns the guard that a test must hold while it starts hundreds of processes at once.
 pub(crate) fn many_processes() -> RwLockWriteGuard<'static, ()> {
     PROCESSES.write().unwrap_or_else(PoisonError::into_inner)
 }
@@ -56,7 +61,7 @@ pub(crate) fn config() -> SandboxConfig {
     let work = WORK.get_or_init(|| tempfile::tempdir().unwrap());
     let mut config = SandboxConfig::new(work.path());
     config.launcher = testbed();
-    // On hosts without control groups, native jobs are tested on the lower tier.
+    // Allow native jobs on hosts without control groups, so that the tests run there too.
     config.allow_degraded = vec![Degradation::Cgroup];
     config
 }
@@ -75,7 +80,7 @@ pub(crate) fn sandbox() -> &'static Sandbox {
     })
 }
 
-/// A new slot with its own index.
+/// A new slot with an unused index. Tests that choose an index use one below 20 or from 300.
 pub(crate) fn slot() -> Slot {
     static NEXT: AtomicU32 = AtomicU32::new(20);
     let index = NEXT.fetch_add(1, Ordering::Relaxed);
@@ -91,15 +96,16 @@ pub(crate) fn has_cgroup(test: &str) -> bool {
     has
 }
 
-pub(crate) fn spec(profile: Profile, words: &[&str]) -> RunSpec {
+/// A job that runs the test binary with the command `args`.
+pub(crate) fn spec(profile: Profile, args: &[&str]) -> RunSpec {
     let mut arguments = vec!["job"];
-    arguments.extend(words);
+    arguments.extend(args);
     RunSpec::new(Program::open(&testbed()).unwrap(), profile, &arguments)
 }
 
-/// A native job with a small scratch directory, from which these files are collected.
-pub(crate) fn with_scratch(words: &[&str], collect: &[&str]) -> RunSpec {
-    let mut spec = spec(Profile::Native, words);
+/// A native job with a 1 MiB scratch directory, from which the files `collect` are collected.
+pub(crate) fn with_scratch(args: &[&str], collect: &[&str]) -> RunSpec {
+    let mut spec = spec(Profile::Native, args);
     spec.scratch = Some(Scratch {
         bytes: 1 << 20,
         inodes: 16,
@@ -119,6 +125,6 @@ pub(crate) fn run(slot: &mut Slot, spec: RunSpec) -> RunReport {
 }
 
 /// Runs one command of the test binary in a new slot.
-pub(crate) fn job(profile: Profile, words: &[&str]) -> RunReport {
-    run(&mut slot(), spec(profile, words))
+pub(crate) fn job(profile: Profile, args: &[&str]) -> RunReport {
+    run(&mut slot(), spec(profile, args))
 }

@@ -1,5 +1,7 @@
-//! Goal: a process that is prepared in advance behaves as one that is created for its job, and its loss
-//! causes no error. Method: kill spares, or request a job that needs another configuration.
+//! Tests of spares. A spare is a process that the launcher creates in advance for the next job.
+//!
+//! Goal: a spare behaves like a process that is created on demand, and losing it causes no error.
+//! Method: kill spares, or request a job that needs another configuration.
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -11,14 +13,14 @@ use crate::setup::{self, with_scratch};
 
 /// The pid of a launcher's spare, once it waits for a job.
 fn spare_of(launcher: u32) -> i32 {
-    let deadline = clock::now() + setup::AT_ONCE;
+    let deadline = clock::now() + setup::TIMEOUT;
     loop {
         assert!(clock::now() < deadline, "no spare");
         let Some(pid) = children_now(launcher).first().copied() else {
             std::thread::yield_now();
             continue;
         };
-        // An empty bounding set shows that it has completed all steps that do not depend on the job.
+        // An empty capability bounding set shows that the spare has completed its setup.
         let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
         let caps = status.lines().find(|line| line.starts_with("CapBnd:"));
         if caps.is_some_and(|line| line.ends_with("0000000000000000")) {
@@ -30,9 +32,9 @@ fn spare_of(launcher: u32) -> i32 {
 
 /// Whether the process of a job had completed this stage before it received the job.
 fn completed_in_advance(report: &RunReport, stage: SetupStage) -> bool {
-    let time = |wanted| {
+    let time = |target| {
         let mut times = report.stage_times.iter();
-        times.find(|(stage, _)| *stage == wanted).unwrap().1
+        times.find(|(stage, _)| *stage == target).unwrap().1
     };
     time(stage) < time(SetupStage::Request)
 }
@@ -45,14 +47,14 @@ fn a_job_runs_in_the_process_that_waited_for_it() {
         let spare = spare_of(launcher);
         let report = setup::run(&mut slot, setup::spec(Profile::Runner, &["exit", "3"]));
         assert_eq!(report.outcome, RunOutcome::Exited(3));
-        // Used once: the next one is another.
+        // A spare runs only one job, so the next spare is a new process.
         assert_ne!(spare_of(launcher), spare);
         assert!(completed_in_advance(&report, SetupStage::Clone));
     }
 }
 
 #[test]
-fn a_killed_spare_is_not_missed() {
+fn a_job_runs_after_its_spare_was_killed() {
     let mut slot = setup::slot();
     let launcher = slot.launcher_pid().unwrap();
     for profile in [Profile::Runner, Profile::Native] {
@@ -77,28 +79,27 @@ fn the_init_of_a_native_job_waited_for_it() {
         spare_of(slot.launcher_pid().unwrap());
     }
     let report = setup::run(&mut slot, setup::spec(Profile::Native, &["identity"]));
-    let said = String::from_utf8(report.stdout.clone()).unwrap();
-    assert!(said.starts_with("pid 2\n"), "{said}");
+    let stdout = String::from_utf8(report.stdout.clone()).unwrap();
+    assert!(stdout.starts_with("pid 2\n"), "{stdout}");
     assert!(completed_in_advance(&report, SetupStage::Init));
 }
 
 /// A spare with another configuration never receives the job, so the job runs however the spare ends.
 #[test]
-fn a_misfit_killed_while_it_is_discarded_costs_nothing() {
+fn killing_an_unsuitable_spare_does_not_affect_the_job() {
     let mut slot = setup::slot();
     let launcher = slot.launcher_pid().unwrap();
-    for turn in 0..20 {
+    for round in 0..20 {
         kill(Pid::from_raw(spare_of(launcher)), Signal::SIGKILL).unwrap();
-        let profile = [Profile::Native, Profile::Runner][turn % 2];
+        let profile = [Profile::Native, Profile::Runner][round % 2];
         let report = setup::run(&mut slot, setup::spec(profile, &["exit", "4"]));
-        assert_eq!(report.outcome, RunOutcome::Exited(4), "turn {turn}");
-        assert_eq!(slot.launcher_pid(), Some(launcher), "turn {turn}");
+        assert_eq!(report.outcome, RunOutcome::Exited(4), "round {round}");
+        assert_eq!(slot.launcher_pid(), Some(launcher), "round {round}");
     }
 }
 
-/// If a spare is killed while it receives a job, the run ends soon with a typed outcome.
 #[test]
-fn a_spare_killed_while_it_takes_a_job_is_a_typed_end() {
+fn killing_a_spare_while_it_receives_a_job_does_not_hang_the_slot() {
     let mut slot = setup::slot();
     for _ in 0..20 {
         let spare = spare_of(slot.launcher_pid().unwrap());
@@ -110,14 +111,14 @@ fn a_spare_killed_while_it_takes_a_job_is_a_typed_end() {
             RunOutcome::Exited(4) | RunOutcome::LauncherLost | RunOutcome::Signaled(libc::SIGKILL)
         );
         assert!(ended, "{:?}", report.outcome);
-        assert!(started.elapsed() < setup::AT_ONCE);
+        assert!(started.elapsed() < setup::TIMEOUT);
         let report = setup::run(&mut slot, setup::spec(Profile::Runner, &["exit", "5"]));
         assert_eq!(report.outcome, RunOutcome::Exited(5));
     }
 }
 
 #[test]
-fn a_spare_of_the_wrong_shape_is_discarded() {
+fn a_spare_with_another_configuration_is_discarded() {
     let mut slot = setup::slot();
     let launcher = slot.launcher_pid().unwrap();
     for _ in 0..2 {
@@ -136,26 +137,25 @@ fn a_spare_of_the_wrong_shape_is_discarded() {
     assert_eq!(slot.launcher_pid(), Some(launcher));
 }
 
-/// Runs many jobs in one slot and checks that the launcher does not leak descriptors.
 #[test]
-fn spares_do_not_pile_up() {
+fn the_launcher_leaks_no_descriptors_over_many_jobs() {
     let mut slot = setup::slot();
     let launcher = slot.launcher_pid().unwrap();
-    let open = || {
+    let open_fds = || {
         spare_of(launcher);
         let descriptors = std::fs::read_dir(format!("/proc/{launcher}/fd")).unwrap();
         descriptors.count()
     };
-    let before = open();
-    for turn in 0..60 {
-        let spec = if turn % 3 == 0 {
+    let before = open_fds();
+    for round in 0..60 {
+        let spec = if round % 3 == 0 {
             with_scratch(&["exit", "0"], &["made"])
         } else {
             setup::spec(Profile::Runner, &["exit", "0"])
         };
         assert_eq!(setup::run(&mut slot, spec).outcome, RunOutcome::Exited(0));
     }
-    assert_eq!(open(), before);
+    assert_eq!(open_fds(), before);
 }
 
 #[test]
@@ -163,6 +163,6 @@ fn a_dropped_slot_leaves_no_spare() {
     let slot = setup::slot();
     let spare = spare_of(slot.launcher_pid().unwrap());
     drop(slot);
-    // Reaped by its launcher, not left to whoever adopts orphans.
+    // The launcher has reaped the spare, so not even a zombie remains.
     assert!(!std::path::Path::new(&format!("/proc/{spare}")).exists());
 }

@@ -1,5 +1,6 @@
-//! Goal: a job that the launcher kills because of the wall-clock limit ends as `WallTimeout`. Method: pause the
-//! process that runs a sleeping job until the launcher has killed the job, and then continue it.
+//! Goal: a job ends as `WallTimeout` even if the node gets no CPU time around the deadline, so that
+//! the launcher has to enforce the wall-clock limit. Method: stop the node with SIGSTOP while its
+//! job sleeps, and continue it after the launcher has killed the job.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
@@ -7,15 +8,15 @@ use std::process::{Command, Stdio};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::killed::{children_now, until_gone};
+use crate::killed::{children_now, wait_while};
 use crate::setup;
 
 /// Whether this process or a descendant executes the sleeping job.
-fn sleeps(pid: i32) -> bool {
-    let words = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-    let words = String::from_utf8_lossy(&words);
-    let below = children_now(pid.unsigned_abs());
-    words.contains("sleep") || below.into_iter().any(sleeps)
+fn runs_sleep_job(pid: i32) -> bool {
+    let cmdline = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+    let cmdline = String::from_utf8_lossy(&cmdline);
+    let children = children_now(pid.unsigned_abs());
+    cmdline.contains("sleep") || children.into_iter().any(runs_sleep_job)
 }
 
 fn outcome_of_a_starved_node(profile: &str) -> String {
@@ -25,21 +26,21 @@ fn outcome_of_a_starved_node(profile: &str) -> String {
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
-    let mut said = BufReader::new(node.stdout.take().unwrap()).lines();
-    let launcher = said.next().unwrap().unwrap();
+    let mut lines = BufReader::new(node.stdout.take().unwrap()).lines();
+    let launcher = lines.next().unwrap().unwrap();
     let launcher: u32 = launcher.strip_prefix("launcher ").unwrap().parse().unwrap();
-    until_gone(|| !children_now(launcher).into_iter().any(sleeps));
+    wait_while(|| !children_now(launcher).into_iter().any(runs_sleep_job));
     let pid = Pid::from_raw(node.id().cast_signed());
     kill(pid, Signal::SIGSTOP).unwrap();
-    until_gone(|| !children_now(launcher).is_empty());
+    wait_while(|| !children_now(launcher).is_empty());
     kill(pid, Signal::SIGCONT).unwrap();
-    let outcome = said.next().unwrap().unwrap();
+    let outcome = lines.next().unwrap().unwrap();
     assert!(node.wait().unwrap().success());
     outcome
 }
 
 #[test]
-fn a_slot_that_nothing_schedules_still_names_the_limit() {
+fn a_stopped_node_still_reports_wall_timeout() {
     for profile in ["runner", "native"] {
         assert_eq!(
             outcome_of_a_starved_node(profile),

@@ -9,11 +9,11 @@ fn stdin_reaches_stdout_whole() {
     for profile in [Profile::Runner, Profile::Native] {
         let mut spec = setup::spec(profile, &["echo"]);
         spec.stdin = (0..900_000u32).map(|n| n.to_le_bytes()[0]).collect();
-        let wanted = spec.stdin.clone();
+        let expected = spec.stdin.clone();
         let report = setup::run(&mut setup::slot(), spec);
         assert_eq!(report.outcome, RunOutcome::Exited(0), "{profile:?}");
         assert!(
-            report.stdout == wanted,
+            report.stdout == expected,
             "{} bytes came back",
             report.stdout.len()
         );
@@ -23,20 +23,21 @@ fn stdin_reaches_stdout_whole() {
 }
 
 #[test]
-fn stdin_that_nobody_reads_is_no_deadlock() {
-    for words in [["exit", "0"].as_slice(), &["read-one-byte"]] {
-        let mut spec = setup::spec(Profile::Runner, words);
+fn unread_stdin_causes_no_deadlock() {
+    for args in [["exit", "0"].as_slice(), &["read-one-byte"]] {
+        let mut spec = setup::spec(Profile::Runner, args);
         spec.stdin = vec![1; 8 << 20];
         let started = clock::now();
         let report = setup::run(&mut setup::slot(), spec);
-        assert_eq!(report.outcome, RunOutcome::Exited(0), "{words:?}");
-        assert!(started.elapsed() < setup::AT_ONCE);
+        assert_eq!(report.outcome, RunOutcome::Exited(0), "{args:?}");
+        assert!(started.elapsed() < setup::TIMEOUT);
         assert!(report.usage.stdin_bytes < 8 << 20);
     }
 }
 
 #[test]
 fn each_output_has_its_own_limit() {
+    // `say` writes its first argument to stdout and its second to stderr.
     let mut spec = setup::spec(Profile::Runner, &["say", "12345678", "abc"]);
     spec.limits.stdout_bytes = 8;
     spec.limits.stderr_bytes = 3;

@@ -8,8 +8,8 @@ use sandbox::{Profile, Program, RunOutcome, RunReport, RunSpec, Scratch};
 
 use crate::setup;
 
-fn run(path: &Path, words: &[&str], stdin: &[u8]) -> RunReport {
-    let mut spec = RunSpec::new(Program::open(path).unwrap(), Profile::Native, words);
+fn run(path: &Path, args: &[&str], stdin: &[u8]) -> RunReport {
+    let mut spec = RunSpec::new(Program::open(path).unwrap(), Profile::Native, args);
     spec.stdin = stdin.to_vec();
     spec.scratch = Some(Scratch {
         bytes: 16 << 20,
@@ -21,37 +21,44 @@ fn run(path: &Path, words: &[&str], stdin: &[u8]) -> RunReport {
 }
 
 #[test]
-fn a_c_program_runs_in_both_static_forms() {
+fn statically_linked_c_programs_run() {
     let directory = tempfile::tempdir().unwrap();
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/tool.c");
     // musl uses other futex operations than glibc.
-    let forms = [
+    let builds = [
         ("cc", "-static"),
         ("cc", "-static-pie"),
         ("musl-gcc", "-static"),
     ];
-    for (compiler, form) in forms {
-        let program = directory.path().join(format!("{compiler}{form}"));
+    for (compiler, link_flag) in builds {
+        let program = directory.path().join(format!("{compiler}{link_flag}"));
         let mut compiler = Command::new(compiler);
-        let made = compiler
-            .args([form, "-pthread", "-o"])
+        let compiled = compiler
+            .args([link_flag, "-pthread", "-o"])
             .args([&program, &source])
             .output();
-        if !made.as_ref().is_ok_and(|made| made.status.success()) {
-            eprintln!("skipped {program:?}: no C compiler with a static library: {made:?}");
+        if !compiled
+            .as_ref()
+            .is_ok_and(|compiled| compiled.status.success())
+        {
+            eprintln!("skipped {program:?}: no C compiler with a static library: {compiled:?}");
             continue;
         }
         let report = run(&program, &["tool"], b"");
-        let said = String::from_utf8_lossy(&report.stdout);
-        assert_eq!(report.outcome, RunOutcome::Exited(0), "{program:?}: {said}");
-        assert_eq!(said.lines().count(), 27, "{said}");
+        let output = String::from_utf8_lossy(&report.stdout);
+        assert_eq!(
+            report.outcome,
+            RunOutcome::Exited(0),
+            "{program:?}: {output}"
+        );
+        assert_eq!(output.lines().count(), 27, "{output}");
     }
 }
 
 /// The first static busybox of this host.
 fn busybox() -> Option<&'static Path> {
-    let places = ["/bin/busybox", "/usr/bin/busybox"].map(Path::new);
-    let found = places.into_iter().find(|path| {
+    let candidates = ["/bin/busybox", "/usr/bin/busybox"].map(Path::new);
+    let found = candidates.into_iter().find(|path| {
         let report = path.exists().then(|| run(path, &["busybox", "true"], b""));
         report.is_some_and(|report| report.outcome == RunOutcome::Exited(0))
     });
@@ -61,14 +68,18 @@ fn busybox() -> Option<&'static Path> {
     found
 }
 
+/// Runs a shell script as a job. Returns its outcome, and its stdout followed by its stderr.
 fn shell(busybox: &Path, script: &str, stdin: &[u8]) -> (RunOutcome, String) {
     let report = run(busybox, &["busybox", "sh", "-c", script], stdin);
-    let said = [report.stdout, report.stderr].concat();
-    (report.outcome, String::from_utf8_lossy(&said).into_owned())
+    let output = [report.stdout, report.stderr].concat();
+    (
+        report.outcome,
+        String::from_utf8_lossy(&output).into_owned(),
+    )
 }
 
 #[test]
-fn a_shell_and_its_tools_do_their_work() {
+fn busybox_pipelines_give_the_expected_output() {
     let Some(busybox) = busybox() else { return };
     let numbers: String = (0..100_000).map(|n| format!("{}\n", n % 1000)).collect();
     let rows = [
@@ -92,15 +103,15 @@ fn a_shell_and_its_tools_do_their_work() {
             "ended\n",
         ),
     ];
-    for (script, wanted) in rows {
-        let (outcome, said) = shell(busybox, script, numbers.as_bytes());
-        assert_eq!(said, wanted, "{script}");
+    for (script, expected) in rows {
+        let (outcome, output) = shell(busybox, script, numbers.as_bytes());
+        assert_eq!(output, expected, "{script}");
         assert_eq!(outcome, RunOutcome::Exited(0), "{script}");
     }
 }
 
 #[test]
-fn a_shell_that_misbehaves_ends_as_it_should() {
+fn failing_and_hostile_shell_scripts_have_the_expected_outcomes() {
     let Some(busybox) = busybox() else { return };
     assert_eq!(shell(busybox, "exit 3", b"").0, RunOutcome::Exited(3));
     assert_eq!(shell(busybox, "kill -9 $$", b"").0, RunOutcome::Signaled(9));
@@ -108,8 +119,8 @@ fn a_shell_that_misbehaves_ends_as_it_should() {
     assert!(matches!(flood, RunOutcome::OutputLimit { .. }), "{flood:?}");
     let huge = shell(busybox, "dd if=/dev/zero of=f bs=1M count=64", b"").0;
     assert_eq!(huge, RunOutcome::FileSizeLimit);
-    let (refused, said) = shell(busybox, "nc 127.0.0.1 80", b"");
-    assert_eq!(refused, RunOutcome::Exited(1), "{said}");
+    let (outcome, output) = shell(busybox, "nc 127.0.0.1 80", b"");
+    assert_eq!(outcome, RunOutcome::Exited(1), "{output}");
     let violation = shell(busybox, "exec chroot / sh", b"").0;
     assert_eq!(violation, RunOutcome::SeccompViolation);
 }

@@ -1,4 +1,6 @@
-//! Floods of invalid, unrequested and future messages.
+//! Byzantine role `Flood`: the node sends invalid, unrequested and future messages to random peers.
+//!
+//! The filler bytes and the upper bounds of random rounds in this file are arbitrary.
 
 use std::sync::Arc;
 
@@ -15,27 +17,29 @@ use crate::app::App;
 use crate::keys::Purpose;
 use crate::world::{WireMessage, World};
 
-/// Messages that a flooding node sends at each interval.
+/// Maximum number of messages that a flooding node sends in each `BYZANTINE_INTERVAL`.
 const MESSAGES_PER_ACTION: u64 = 6;
-/// The kind of a message is drawn as a number below this. Several numbers can select the same kind.
-const KIND_WEIGHTS: u64 = 10;
+/// Sum of the weights of the message kinds in `flood`. Each number below it selects a kind.
+const TOTAL_WEIGHT: u64 = 10;
 
 impl<A: App> World<A> {
+    /// Sends up to `MESSAGES_PER_ACTION` messages, each of a random kind and to a random peer.
     pub(super) fn flood(&mut self, node: usize) {
-        let tip = self.nodes.get(node).and_then(|node| node.machine.as_ref());
-        let height = tip.map_or(Height(1), consensus::Machine::height);
+        let machine = self.nodes.get(node).and_then(|node| node.machine.as_ref());
+        let height = machine.map_or(Height(1), consensus::Machine::height);
         for _ in 0..MESSAGES_PER_ACTION {
             let to = self.random_node();
             if to == node {
                 continue;
             }
-            match self.rng.below(KIND_WEIGHTS) {
+            match self.rng.below(TOTAL_WEIGHT) {
                 0 => self.send_forged_vote(node, to, height),
                 1 | 2 => self.send_future_vote(node, to, height),
-                3 => self.send_random_body(node, to),
-                4 => self.send_random_decision(node, to, height),
-                5 => self.send_random_certificate(node, to, height),
+                3 => self.send_invalid_block(node, to),
+                4 => self.send_forged_sync_response(node, to, height),
+                5 => self.send_forged_polka(node, to, height),
                 6 => self.send_unknown_block_proposal(node, to, height),
+                // A valid request, which makes the peer send its blocks from height 1 on.
                 7 => self.send(node, to, WireMessage::SyncRequest(Height(1))),
                 _ => self.send_invalid_app_message(node),
             }
@@ -61,14 +65,15 @@ impl<A: App> World<A> {
         }
     }
 
-    /// Sends a vote in another validator's name, with an invalid signature.
+    /// Sends a vote in the name of a random validator, with an invalid signature.
     fn send_forged_vote(&mut self, node: usize, to: usize, height: Height) {
         let message = self.random_vote(height);
         let signature = Signature([9; 64]);
         self.send_to(node, to, &Outgoing::Vote(Signed { message, signature }));
     }
 
-    /// Sends a correctly signed vote of its own, for a random round of this height or the next four.
+    /// Sends a vote that the node has signed correctly, for a random round of `height` or of one of
+    /// the next four heights.
     fn send_future_vote(&mut self, node: usize, to: usize, height: Height) {
         let ahead = self.rng.below(5);
         let mut message = self.random_vote(height.plus(ahead));
@@ -79,7 +84,8 @@ impl<A: App> World<A> {
         self.send_to(node, to, &Outgoing::Vote(signed));
     }
 
-    fn send_random_body(&mut self, node: usize, to: usize) {
+    /// Sends an unrequested block whose bytes do not match its id.
+    fn send_invalid_block(&mut self, node: usize, to: usize) {
         let id = self.random_block_id();
         let bytes: Arc<[u8]> = id.as_bytes().as_slice().into();
         self.send(node, to, WireMessage::Block(id, bytes));
@@ -97,7 +103,8 @@ impl<A: App> World<A> {
         signatures
     }
 
-    fn send_random_decision(&mut self, node: usize, to: usize, height: Height) {
+    /// Sends an unrequested sync response with an invalid block and a forged commit certificate.
+    fn send_forged_sync_response(&mut self, node: usize, to: usize, height: Height) {
         let block = self.random_block_id();
         let certificate = CommitCertificate {
             height,
@@ -110,7 +117,8 @@ impl<A: App> World<A> {
         self.send(node, to, WireMessage::SyncResponse(height, answer.into()));
     }
 
-    fn send_random_certificate(&mut self, node: usize, to: usize, height: Height) {
+    /// Sends a polka certificate (a quorum of prevotes) whose signatures are all invalid.
+    fn send_forged_polka(&mut self, node: usize, to: usize, height: Height) {
         let polka = PolkaCertificate {
             height,
             round: Round(u32::try_from(self.rng.below(12)).unwrap_or(0)),

@@ -1,4 +1,6 @@
-//! Large invalid blocks, proposed for rounds that have not begun and served on request.
+//! Byzantine role `HeavyProposals`: the node proposes large invalid blocks for rounds that have not
+//! begun, and serves them on request. Honest nodes must not fetch or execute such a block before
+//! its round (invariant C in docs/simulator.md).
 
 use std::sync::Arc;
 
@@ -13,21 +15,23 @@ use crate::app::{App, Violation};
 use crate::plan::{Role, id_of};
 use crate::world::World;
 
-/// Number of rounds ahead for which peers accept messages.
+/// Number of rounds ahead for which peers accept messages (`ROUNDS_AHEAD_MAX` in `consensus`).
 const ROUNDS_AHEAD: u32 = 10;
 const BODY_BYTES: usize = 60_000;
 
 impl<A: App> World<A> {
+    /// Proposes an invalid block for each of the rounds 1 to `ROUNDS_AHEAD` in which the node is
+    /// the proposer. It does so once per height.
     pub(super) fn propose_early(&mut self, node: usize) {
         let machine = self.nodes.get(node).and_then(|node| node.machine.as_ref());
         let Some(height) = machine.map(consensus::Machine::height) else {
             return;
         };
-        let known = self
+        let proposed = self
             .byzantine
             .get(node)
             .map(|byzantine| &byzantine.early_proposals);
-        if known.is_some_and(|early| early.values().any(|(at, _)| *at == height)) {
+        if proposed.is_some_and(|early| early.values().any(|(at, _)| *at == height)) {
             return;
         }
         let (key, chain) = (self.consensus_secret(node), self.chain());
@@ -35,8 +39,8 @@ impl<A: App> World<A> {
             return;
         };
         for round in (1..=ROUNDS_AHEAD).map(Round) {
-            let turn = roster.proposer(round);
-            if turn.is_none_or(|entry| entry.consensus_key != key.public()) {
+            let proposer = roster.proposer(round);
+            if proposer.is_none_or(|entry| entry.consensus_key != key.public()) {
                 continue;
             }
             let (block, bytes) = self.invalid_block(node, height);
@@ -57,7 +61,7 @@ impl<A: App> World<A> {
         }
     }
 
-    /// A block whose parent does not exist.
+    /// Builds a large block whose parent does not exist. Returns its id and its encoding.
     fn invalid_block(&mut self, node: usize, height: Height) -> (BlockId, Arc<[u8]>) {
         let body = Body(vec![vec![7; BODY_BYTES]]);
         let random = self.random_block_id().0;
@@ -75,7 +79,8 @@ impl<A: App> World<A> {
         (block.id(), block.to_bytes().into())
     }
 
-    /// Invariant C: no honest node fetches or executes a block of a round that has not begun.
+    /// Checks invariant C when a node fetches or executes the block `id`: an honest node does so
+    /// only after the block's round has begun.
     pub(crate) fn check_block_is_due(&mut self, node: usize, id: BlockId) {
         let mut byzantine = self.byzantine.iter();
         let Some((height, round)) =
@@ -84,9 +89,11 @@ impl<A: App> World<A> {
             return;
         };
         let machine = self.nodes.get(node).and_then(|node| node.machine.as_ref());
-        let at = machine.map(|machine| (machine.height(), machine.round()));
-        if self.plan.role(node) == Role::Honest && at.is_some_and(|at| at < (height, round)) {
-            let text = format!("n{node} at {at:?} fetches or executes a block of {height}/{round}");
+        let current = machine.map(|machine| (machine.height(), machine.round()));
+        let is_early = current.is_some_and(|current| current < (height, round));
+        if self.plan.role(node) == Role::Honest && is_early {
+            let text =
+                format!("n{node} at {current:?} fetches or executes a block of {height}/{round}");
             self.fail(Violation::new("C", text));
         }
     }

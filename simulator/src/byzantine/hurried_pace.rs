@@ -1,5 +1,7 @@
-//! Commit certificates sent before other nodes have them, to make these start the next height early.
-//! The same role also sends false tips.
+//! Byzantine role `HurriedPace`: the node tries to make its peers believe that they lag behind, so
+//! that they skip the block interval and start the next height early. It broadcasts each commit
+//! certificate at once, and also claims to have blocks that do not exist (`send_false_tip` in
+//! `forged_sync.rs`). Invariant S in `invariants/pace.rs` checks that the attack fails.
 
 use consensus::Outgoing;
 use protocol::vote::{Certificate, CommitCertificate};
@@ -9,6 +11,8 @@ use crate::plan::Role;
 use crate::world::World;
 
 impl<A: App> World<A> {
+    /// Broadcasts the certificate of a block that `node` has just decided, if the node has the role
+    /// `HurriedPace`.
     pub(crate) fn send_certificate_early(&mut self, node: usize, certificate: &CommitCertificate) {
         if self.plan.role(node) == Role::HurriedPace {
             let certificate = Certificate::Commit(certificate.clone());

@@ -1,4 +1,4 @@
-//! Invalid blocks, and votes for them.
+//! Byzantine role `InvalidBody`: the node corrupts the blocks that it proposes, and votes for them.
 
 use consensus::BlockValidity;
 use protocol::block::Block;
@@ -12,8 +12,9 @@ use crate::world::World;
 const CORRUPTIONS: u64 = 8;
 
 impl<A: App> World<A> {
-    /// If the node has the role `InvalidBody`, falsifies a header field or adds a malformed or duplicate transaction.
-    /// Layer 1 does not check transactions, so there a block with an added one is valid if its body hash matches.
+    /// Corrupts a block that a node with the role `InvalidBody` has built: falsifies a header
+    /// field, or adds a malformed or duplicate transaction. A simulation without the ledger
+    /// (layer 1) does not check transactions, so it accepts an added one if the body hash matches.
     pub(crate) fn corrupt_block(&mut self, node: usize, mut block: Block) -> Block {
         if self.plan.role(node) != Role::InvalidBody {
             return block;
@@ -23,22 +24,25 @@ impl<A: App> World<A> {
             0 => block.header.state_root = random,
             1 => block.header.parent = random,
             2 => block.header.next_set = random,
+            // One hour is more than the allowed time between a block and its parent.
             3 => block.header.time_ms.0 += 3_600_000,
             4 => block.header.height = block.header.height.next(),
-            // The header has the hash of another body.
+            // The body no longer matches the hash in the header.
             5 => block.body.0.push(random.as_bytes().to_vec()),
+            // The body hash matches, but a transaction is malformed.
             6 => {
                 block.body.0.push(random.as_bytes().to_vec());
                 block.header.body_hash = block.body.hash();
             }
+            // The first transaction occurs twice. An empty block gets a malformed one instead.
             _ => {
                 let first = block.body.0.first().cloned();
-                let twice = first.unwrap_or_else(|| vec![0; 200]);
-                block.body.0.push(twice);
+                let duplicate = first.unwrap_or_else(|| vec![0; 200]);
+                block.body.0.push(duplicate);
                 block.header.body_hash = block.body.hash();
             }
         }
-        // Sign again, or the ledger would reject the header's signature before it checks anything else.
+        // Sign the header again, or the ledger would reject its signature before any other check.
         let session = self
             .keys
             .secret(Purpose::Session, self.plan.member_of(node));
@@ -46,15 +50,16 @@ impl<A: App> World<A> {
         block
     }
 
-    /// Makes the proposer of invalid blocks vote for them.
+    /// Makes a node with the role `InvalidBody` treat every block as valid, so that it votes for
+    /// its own corrupted blocks. For other nodes, returns `validity` unchanged.
     pub(crate) fn approve_invalid_block(
         &self,
         node: usize,
-        verdict: BlockValidity,
+        validity: BlockValidity,
     ) -> BlockValidity {
         match self.plan.role(node) {
             Role::InvalidBody => BlockValidity::Valid { early_by_ms: 0 },
-            _ => verdict,
+            _ => validity,
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Double proposals, both with valid blocks.
+//! Byzantine role `DoubleProposal`: the node proposes two different valid blocks for one round.
 
 use std::sync::Arc;
 
@@ -12,8 +12,8 @@ use crate::keys::Purpose;
 use crate::world::World;
 
 impl<A: App> World<A> {
-    /// Sends the proposal to some nodes, one of another valid block to others, and both to a few. Returns
-    /// false if the node does not have the block.
+    /// Sends each node the original proposal (40 %), a conflicting one (40 %) or both (20 %).
+    /// Returns false, and sends nothing, if the node does not have the proposed block.
     pub(super) fn propose_twice(
         &mut self,
         node: usize,
@@ -21,28 +21,30 @@ impl<A: App> World<A> {
         block: Option<&Arc<[u8]>>,
     ) -> bool {
         let id = proposal.message.block;
-        let known = || {
+        let stored_block = || {
             let machine = self.nodes.get(node)?.machine.as_ref()?;
             machine.window().block(&id)
         };
         let Some(mut second) = block
             .cloned()
-            .or_else(known)
+            .or_else(stored_block)
             .and_then(|bytes| Block::from_bytes(&bytes).ok())
         else {
             return false;
         };
+        // A later time gives the block another id and keeps it valid. The exception is a block of
+        // another builder that is proposed again: the ledger rejects the new header signature.
         second.header.time_ms.0 += 1;
         let session = self
             .keys
             .secret(Purpose::Session, self.plan.member_of(node));
         second.header = second.header.signed(&session, &self.chain());
-        let (other, bytes): (_, Arc<[u8]>) = (second.id(), second.to_bytes().into());
+        let (second_id, bytes): (_, Arc<[u8]>) = (second.id(), second.to_bytes().into());
         if let Some(byzantine) = self.byzantine.get_mut(node) {
-            byzantine.blocks.insert(other, Arc::clone(&bytes));
+            byzantine.blocks.insert(second_id, Arc::clone(&bytes));
         }
         let message = Proposal {
-            block: other,
+            block: second_id,
             ..proposal.message
         };
         let signed = Signed::sign(message, &self.consensus_secret(node), &self.chain());

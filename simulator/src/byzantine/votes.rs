@@ -1,4 +1,5 @@
-//! Double votes: conflicting votes for one round, sent at once or later.
+//! Byzantine roles that sign conflicting votes for one round. `DoubleVote` sends both votes at
+//! once; `StaleRound` sends the second vote later.
 
 use consensus::Outgoing;
 use protocol::signed::Signed;
@@ -8,7 +9,7 @@ use crate::app::App;
 use crate::world::World;
 
 impl<A: App> World<A> {
-    /// A vote of the same height and round for another block or for nil.
+    /// Signs a vote that differs from `vote` only in its value: another block, or nil.
     fn conflicting_vote(&mut self, node: usize, vote: &Vote) -> Signed<Vote> {
         let block = if vote.block.is_some() && self.rng.chance_permille(700) {
             None
@@ -19,9 +20,10 @@ impl<A: App> World<A> {
         Signed::sign(message, &self.consensus_secret(node), &self.chain())
     }
 
-    /// Sends one vote to some nodes, another to others and both to a few.
+    /// Sends each node the original vote (40 %), a conflicting one (50 %) or both (10 %). Always
+    /// returns true: the caller must not send the vote again.
     pub(super) fn vote_twice(&mut self, node: usize, vote: &Signed<Vote>) -> bool {
-        let other = Outgoing::Vote(self.conflicting_vote(node, &vote.message));
+        let conflicting = Outgoing::Vote(self.conflicting_vote(node, &vote.message));
         let vote = Outgoing::Vote(vote.clone());
         for to in 0..self.nodes.len() {
             let choice = self.rng.below(10);
@@ -29,13 +31,13 @@ impl<A: App> World<A> {
                 self.send_to(node, to, &vote);
             }
             if choice >= 4 {
-                self.send_to(node, to, &other);
+                self.send_to(node, to, &conflicting);
             }
         }
         true
     }
 
-    /// Repeats a vote of a past round or height, or sends one that conflicts with it.
+    /// Picks one of the node's recent votes, and sends it or a conflicting one to a random peer.
     pub(super) fn conflict_with_past_vote(&mut self, node: usize) {
         let Some(byzantine) = self.byzantine.get(node) else {
             return;
@@ -52,12 +54,12 @@ impl<A: App> World<A> {
         else {
             return;
         };
-        let other = if self.rng.chance_permille(500) {
+        let message = if self.rng.chance_permille(500) {
             self.conflicting_vote(node, &vote.message)
         } else {
             vote
         };
         let to = self.random_node();
-        self.send_to(node, to, &Outgoing::Vote(other));
+        self.send_to(node, to, &Outgoing::Vote(message));
     }
 }

@@ -1,4 +1,5 @@
-//! Messages sent to some nodes only.
+//! Byzantine role `Withhold`: the node sends each consensus message to only some of its peers.
+//! It also ignores block requests (`serve_block` in `world/deliver.rs`).
 
 use consensus::Outgoing;
 
@@ -6,7 +7,8 @@ use crate::app::App;
 use crate::world::World;
 
 impl<A: App> World<A> {
-    /// Sends the message to a random subset of the nodes. Always returns true: the caller must not send it again.
+    /// Sends the message to a random subset of the nodes. Always returns true: the caller must not
+    /// send it again.
     pub(super) fn withhold(&mut self, node: usize, message: &Outgoing) -> bool {
         let sent_permille = match message {
             Outgoing::Proposal(..) => 300,

@@ -1,4 +1,7 @@
-//! A ledger with clients and validators: every action is a signed transaction in an applied block.
+//! The chain on which one batch of a strategy runs: the production ledger without consensus, and
+//! the keys of all clients and validators. Every action is a signed transaction in an applied
+//! block. "Members" are the byzantine validators that follow the strategy. Amounts are in upal, the
+//! smallest unit of money.
 
 use ledger::State;
 use ledger::jobs::Phase;
@@ -25,7 +28,8 @@ const OPERATOR_BALANCE: Amount = Amount::pal(100);
 pub(super) enum Side {
     /// A member of the strategy.
     Byzantine,
-    /// Reveals wrong results, so that jobs escalate; its profit is not counted.
+    /// Reveals wrong results in committees, so that jobs escalate to a vote of all validators. Its
+    /// profit is not counted.
     Dissenter,
     Honest,
 }
@@ -45,8 +49,9 @@ pub(super) struct Chain {
     ordinary_client: SecretKey,
     members_client: SecretKey,
     pub(super) preset: Preset,
-    /// The job whose committee byzantine proposers try to capture.
+    /// The job for which byzantine proposers try to draw a committee of members only (see `grind`).
     pub(super) target_job: Option<JobId>,
+    /// The total money at genesis.
     supply: Amount,
 }
 
@@ -60,15 +65,16 @@ fn mix_seed(seed: u64, number: u64) -> u64 {
     first.map_or(number, u64::from_be_bytes)
 }
 
-/// The number of a group's members and the bond of each, for the group's share of all stake.
-fn members(preset: Preset, group: Group) -> (u64, Amount) {
-    let (all, stake) = (preset.validators(), preset.stake());
+/// Returns the number of members and the self-bond of each, chosen so that the group holds its
+/// share of the total stake.
+fn member_count_and_bond(preset: Preset, group: Group) -> (u64, Amount) {
+    let (total, stake) = (preset.validators(), preset.stake());
     let Some(percent) = group.percent() else {
         return (1, stake);
     };
-    let count = (all * percent / 100).max(1);
-    let honest = Amount(stake.0 * (all - count));
-    (count, honest.share(percent, (100 - percent) * count))
+    let count = (total * percent / 100).max(1);
+    let honest_stake = Amount(stake.0 * (total - count));
+    (count, honest_stake.share(percent, (100 - percent) * count))
 }
 
 fn new_validator(
@@ -77,22 +83,23 @@ fn new_validator(
     number: u64,
     (chain, side, self_bond): (&ChainId, Side, Amount),
 ) -> (Validator, GenesisValidator) {
-    // Numbers 1 and 2 are those of the clients' keys. A validator has four keys.
+    // Key numbers 1 and 2 belong to the clients. Each validator takes four numbers from 10 on.
     let first_key = 10 + 4 * number;
     let [operator, consensus, session] =
         [0, 1, 2].map(|kind| derive_key(scope, seed, first_key + kind));
     let vrf = VrfSecretKey::simulated(scope, mix_seed(seed, first_key + 3));
-    let validator = GenesisValidator {
+    let entry = GenesisValidator {
         moniker: format!("v{number}"),
         operator: operator.public().address(),
         consensus_pk: consensus.public(),
         session_pk: session.public(),
         vrf_pk: vrf.public(),
+        // There is no network, so a placeholder suffices.
         peer_id: "16Uiu2HAm".to_owned(),
         self_bond,
     };
-    let id = validator.id(chain);
-    let member = Validator {
+    let id = entry.id(chain);
+    let validator = Validator {
         id,
         operator,
         consensus,
@@ -100,17 +107,19 @@ fn new_validator(
         vrf,
         side,
     };
-    (member, validator)
+    (validator, entry)
 }
 
 impl Chain {
+    /// Creates a chain at genesis. The first validators are the strategy's members, the next its
+    /// dissenters, and the rest are honest.
     pub(super) fn open(
         preset: Preset,
         strategy: &Strategy,
         seed: u64,
         scope: &SimulatedKeyScope,
     ) -> Result<Self, String> {
-        let (byzantine, share) = members(preset, strategy.group);
+        let (member_count, member_bond) = member_count_and_bond(preset, strategy.group);
         let clients = [derive_key(scope, seed, 1), derive_key(scope, seed, 2)];
         let mut accounts: Vec<GenesisAccount> = clients
             .iter()
@@ -121,25 +130,25 @@ impl Chain {
             .collect();
         let chain_id = ChainId::of_genesis(&seed.to_be_bytes());
         let mut validators = Vec::new();
-        let mut at_genesis = Vec::new();
+        let mut genesis_validators = Vec::new();
         for number in 0..preset.validators() {
             let side = match number {
-                number if number < byzantine => Side::Byzantine,
-                number if number < byzantine + strategy.dissenters => Side::Dissenter,
+                number if number < member_count => Side::Byzantine,
+                number if number < member_count + strategy.dissenters => Side::Dissenter,
                 _ => Side::Honest,
             };
             let bond = if side == Side::Byzantine {
-                share
+                member_bond
             } else {
                 preset.stake()
             };
-            let (member, validator) = new_validator(scope, seed, number, (&chain_id, side, bond));
+            let (validator, entry) = new_validator(scope, seed, number, (&chain_id, side, bond));
             accounts.push(GenesisAccount {
-                address: validator.operator,
+                address: entry.operator,
                 balance: OPERATOR_BALANCE,
             });
-            at_genesis.push(validator);
-            validators.push(member);
+            genesis_validators.push(entry);
+            validators.push(validator);
         }
         let genesis = Genesis {
             chain_id,
@@ -147,7 +156,7 @@ impl Chain {
             time_ms: TimeMs(1_790_000_000_000),
             params: preset.params(),
             accounts,
-            validators: at_genesis,
+            validators: genesis_validators,
         };
         let [ordinary_client, members_client] = clients;
         let supply = genesis.supply().map_err(|error| error.to_string())?;
@@ -182,34 +191,35 @@ impl Chain {
             let balance = self.state.balance(&member.operator.public().address());
             let row = self.state.validators.get(&member.id);
             let bonded = row.map_or(Amount::ZERO, |row| row.bonded);
-            let leaving = self.state.unbonding_of(&member.id);
-            sum += leaving.fold(balance.0 + bonded.0, |sum, (_, row)| sum + row.amount.0);
+            let unbonding = self.state.unbonding_of(&member.id);
+            sum += unbonding.fold(balance.0 + bonded.0, |sum, (_, row)| sum + row.amount.0);
         }
         sum
     }
 
-    /// Signs a wallet transaction at the minimum fee, `ahead` nonces after the next.
+    /// Signs a wallet transaction with the minimum fee. Its nonce is the account's next nonce plus
+    /// `ahead`.
     pub(super) fn sign_wallet_tx(&self, key: &SecretKey, ahead: u64, body: TxBody) -> Verified<Tx> {
         let nonce = self.state.account(&key.public().address()).nonce + ahead;
-        let mut tx = self.draft(key, KeyKind::Wallet, nonce, body);
+        let mut tx = self.unsigned_tx(key, KeyKind::Wallet, nonce, body);
         let chain = self.state.chain_id();
         tx.fee = Signed::sign(tx.clone(), key, &chain).fee_min();
         self.verified(Signed::sign(tx, key, &chain))
     }
 
-    /// Signs a validator transaction.
+    /// Signs a transaction with a validator's session key, without fee or nonce.
     pub(super) fn sign_validator_tx(&self, key: &SecretKey, body: TxBody) -> Verified<Tx> {
-        let tx = self.draft(key, KeyKind::Session, 0, body);
+        let tx = self.unsigned_tx(key, KeyKind::Session, 0, body);
         self.verified(Signed::sign(tx, key, &self.state.chain_id()))
     }
 
     fn verified(&self, signed: Signed<Tx>) -> Verified<Tx> {
         signed
             .verify(&self.state.chain_id())
-            .unwrap_or_else(|_| unreachable!("signed by the key it names"))
+            .unwrap_or_else(|_| unreachable!("the signature was just created"))
     }
 
-    fn draft(&self, key: &SecretKey, key_kind: KeyKind, nonce: u64, body: TxBody) -> Tx {
+    fn unsigned_tx(&self, key: &SecretKey, key_kind: KeyKind, nonce: u64, body: TxBody) -> Tx {
         Tx {
             version: TX_VERSION,
             key_kind,
@@ -222,8 +232,8 @@ impl Chain {
         }
     }
 
-    /// A job at the minimum price, `ahead` nonces after the client's next. Variants differ in their input,
-    /// and so in their id.
+    /// Signs the submission of a job at the minimum price, with the client's next nonce plus
+    /// `ahead`. Each `variant` gives another input, and therefore another job id.
     pub(super) fn new_job(
         &self,
         client: Client,
@@ -236,7 +246,8 @@ impl Chain {
         let nonce = self.state.account(&address).nonce + ahead;
         let fuel = self.preset.fuel();
         let spec = JobSpec {
-            // Each job has its own model: the ledger refuses a model for a while after most of a committee was wrong.
+            // Each job has its own model, because the ledger suspends a model for a while after a
+            // majority of a committee has returned a wrong result for it.
             model: ManifestRef::new(
                 1,
                 sha256(&[address.as_ref(), &nonce.to_be_bytes()].concat()),
@@ -258,7 +269,8 @@ impl Chain {
         (job, self.sign_wallet_tx(client, ahead, body))
     }
 
-    /// Applies a block, all of whose transactions must succeed.
+    /// Builds and applies the next block, and fails if a transaction is refused. While
+    /// `target_job` has no committee, the members choose the round that decides the block.
     pub(super) fn apply_block(&mut self, txs: &[Verified<Tx>]) -> Result<(), String> {
         let state = &self.state;
         let round = match self.target_job.filter(|job| self.is_undrawn(job)) {
@@ -267,7 +279,7 @@ impl Chain {
         };
         let (_, applied) = self.build_block(state, round, txs)?;
         if let Some(error) = applied.outcomes.iter().find_map(|o| o.refused.as_ref()) {
-            return Err(format!("refused: {error}"));
+            return Err(format!("transaction refused: {error}"));
         }
         self.state = applied.state;
         Ok(())
@@ -281,13 +293,13 @@ impl Chain {
 
     /// Checks the ledger's invariants and that money is conserved.
     pub(super) fn check(&self) -> Result<(), String> {
-        let breach = |error: ledger::InvariantBroken| error.to_string();
-        self.state.check_invariants().map_err(breach)?;
-        let total = self.state.total_money().map_err(breach)?;
+        let to_text = |error: ledger::InvariantBroken| error.to_string();
+        self.state.check_invariants().map_err(to_text)?;
+        let total = self.state.total_money().map_err(to_text)?;
         if total == self.supply {
             Ok(())
         } else {
-            Err(format!("{total} upal are there, {} began", self.supply))
+            Err(format!("supply is {total} upal, expected {}", self.supply))
         }
     }
 }

@@ -1,4 +1,7 @@
-//! Runs a strategy over many jobs, in batches with a chain each.
+//! Plays one strategy over many jobs and measures the profit of its members, the byzantine
+//! validators that follow it. The jobs run in `BATCHES` independent batches, each on a new chain,
+//! and each batch gives one sample of the profit. A *seat* is a validator's place in the committee
+//! of a job.
 
 use std::collections::BTreeMap;
 
@@ -20,21 +23,25 @@ use super::{BATCHES, GUESS_PERMILLE, Preset};
 use crate::ledger_app::double_vote;
 use crate::rng::Rng;
 
-/// Blocks within which every job ends, even if it is escalated to the whole set of the larger preset.
-pub(super) const BLOCKS_A_JOB: u64 = 700;
-/// Jobs submitted and cancelled for each job that runs.
+/// Upper bound for the duration of a job in blocks, even if all validators of the larger preset
+/// have to vote on its result.
+pub(super) const JOB_BLOCKS_MAX: u64 = 700;
+/// Jobs that `Behaviour::Spam` submits and cancels for each job that runs.
 const SPAM_JOBS: u64 = 5;
-/// Job ids that a client tries if it can predict the draw.
+/// Number of job ids that the members' client tries when it can predict the committee draw.
 const VARIANTS: u64 = 200;
 
 /// The results of a strategy.
 #[derive(Debug, Default)]
 pub(super) struct StrategyResult {
-    /// Profit of each batch, in thousandths of a upal for each job.
+    /// Profit of each batch, in thousandths of a upal (the smallest unit of money) per job.
     pub(super) profits: Vec<i64>,
     pub(super) jobs: u64,
+    /// Model runs by members.
     pub(super) runs: u64,
+    /// Jobs that ended with a wrong result.
     pub(super) falsified: u64,
+    /// Jobs that ended without a result.
     pub(super) unserved: u64,
 }
 
@@ -44,6 +51,7 @@ impl StrategyResult {
     }
 }
 
+/// Plays `BATCHES` batches of `jobs` jobs each.
 pub(super) fn play_strategy(
     preset: Preset,
     strategy: Strategy,
@@ -51,21 +59,21 @@ pub(super) fn play_strategy(
     seed: u64,
     scope: &SimulatedKeyScope,
 ) -> Result<StrategyResult, String> {
-    let mut played = StrategyResult::default();
-    // A double signature removes the validator, and crowding out takes a hundred jobs: these strategies run
-    // once in each batch.
+    let mut result = StrategyResult::default();
+    // Two strategies run only once per batch: `DoubleSign` removes the validator for good, and
+    // `CrowdOut` submits a hundred jobs each time.
     let jobs = match strategy.behaviour {
         Behaviour::DoubleSign | Behaviour::CrowdOut => 1,
         _ => jobs,
     };
-    for batch in 0..BATCHES {
-        let mut batch = Batch::open(preset, strategy, Rng::new(seed).fork(batch), scope)?;
-        let before = batch.chain.member_wealth();
+    for index in 0..BATCHES {
+        let mut batch = Batch::open(preset, strategy, Rng::new(seed).fork(index), scope)?;
+        let wealth_before = batch.chain.member_wealth();
         for _ in 0..jobs {
             match batch.run_job()? {
                 JobResult::Correct => {}
-                JobResult::Wrong => played.falsified += 1,
-                JobResult::None => played.unserved += 1,
+                JobResult::Wrong => result.falsified += 1,
+                JobResult::None => result.unserved += 1,
             }
         }
         if strategy.behaviour == Behaviour::DoubleSign {
@@ -73,15 +81,15 @@ pub(super) fn play_strategy(
         }
         batch.chain.check()?;
         let cost = batch.runs * preset.run_cost().0;
-        let gained =
-            i128::from(batch.chain.member_wealth()) - i128::from(before) - i128::from(cost);
-        let each = gained * 1_000 / i128::from(jobs.max(1));
-        let each = i64::try_from(each).map_err(|error| error.to_string())?;
-        played.profits.push(each);
-        played.jobs += jobs;
-        played.runs += batch.runs;
+        let profit =
+            i128::from(batch.chain.member_wealth()) - i128::from(wealth_before) - i128::from(cost);
+        let per_job = profit * 1_000 / i128::from(jobs.max(1));
+        let per_job = i64::try_from(per_job).map_err(|error| error.to_string())?;
+        result.profits.push(per_job);
+        result.jobs += jobs;
+        result.runs += batch.runs;
     }
-    Ok(played)
+    Ok(result)
 }
 
 /// The result that the client of a job got.
@@ -92,12 +100,14 @@ pub(super) enum JobResult {
     None,
 }
 
+/// A sequence of jobs on one chain, which run one after another under one strategy.
 pub(super) struct Batch {
     pub(super) chain: Chain,
     strategy: Strategy,
     rng: Rng,
     /// The actions of the members' seats in the current job, by seat number.
     actions: BTreeMap<u16, Action>,
+    /// Model runs by members so far.
     pub(super) runs: u64,
 }
 
@@ -117,7 +127,7 @@ impl Batch {
         })
     }
 
-    /// Submits a job and runs it to its end.
+    /// Submits a job and runs it to its end. `Spam` and `CrowdOut` also submit jobs of their own.
     pub(super) fn run_job(&mut self) -> Result<JobResult, String> {
         match self.strategy.behaviour {
             Behaviour::Spam => self.spam()?,
@@ -127,8 +137,8 @@ impl Batch {
         let (job, tx) = self.submission()?;
         self.actions.clear();
         self.chain.apply_block(&[tx])?;
-        for _ in 0..BLOCKS_A_JOB {
-            let head = self.chain.state.jobs.get(&job).ok_or("the job is gone")?;
+        for _ in 0..JOB_BLOCKS_MAX {
+            let head = self.chain.state.jobs.get(&job).ok_or("job not found")?;
             if head.phase.is_end() {
                 return self.result_of(job);
             }
@@ -136,11 +146,11 @@ impl Batch {
             txs.extend(self.unjail_members());
             self.chain.apply_block(&txs)?;
         }
-        Err(format!("job {job} does not end"))
+        Err(format!("job {job} did not end in {JOB_BLOCKS_MAX} blocks"))
     }
 
     pub(super) fn result_of(&self, job: JobId) -> Result<JobResult, String> {
-        let head = self.chain.state.jobs.get(&job).ok_or("the job is gone")?;
+        let head = self.chain.state.jobs.get(&job).ok_or("job not found")?;
         let answer = head.answer.map(|answer| answer.result_root);
         Ok(match head.phase {
             Phase::Settled | Phase::Resolved if answer == result_root(CORRECT) => {
@@ -151,15 +161,15 @@ impl Batch {
         })
     }
 
-    /// The client's next job. If members will build every block up to its draw, their client chooses one
-    /// whose committee consists of them.
+    /// Signs the client's next job. With `Behaviour::Grind`, it becomes `Chain::target_job`, and
+    /// the members' own client searches for a job id whose committee consists of members only.
     fn submission(&mut self) -> Result<(JobId, Verified<Tx>), String> {
         let client = self.strategy.client;
-        let first = self.chain.new_job(client, 0, 0);
+        let (default_job, default_tx) = self.chain.new_job(client, 0, 0);
         if self.strategy.behaviour != Behaviour::Grind {
-            return Ok(first);
+            return Ok((default_job, default_tx));
         }
-        self.chain.target_job = Some(first.0);
+        self.chain.target_job = Some(default_job);
         for variant in 0..VARIANTS {
             let (job, tx) = self.chain.new_job(client, 0, variant);
             let txs = std::slice::from_ref(&tx);
@@ -168,14 +178,15 @@ impl Batch {
                 self.chain.target_job = Some(job);
                 return Ok((job, tx));
             }
-            if client == Client::Ordinary || outlook == Outlook::Open {
+            // The ordinary client does not search, and a search is useless if the draw is unknown.
+            if client == Client::Ordinary || outlook == Outlook::Unknown {
                 break;
             }
         }
-        Ok(first)
+        Ok((default_job, default_tx))
     }
 
-    /// Submits jobs and cancels them before their draw.
+    /// Submits jobs and cancels them before their committees are drawn.
     fn spam(&mut self) -> Result<(), String> {
         let (jobs, txs): (Vec<_>, Vec<_>) = (0..SPAM_JOBS)
             .map(|ahead| self.chain.new_job(Client::Members, ahead, 0))
@@ -190,10 +201,10 @@ impl Batch {
         self.chain.apply_block(&txs)
     }
 
-    /// The messages of a job's seats for the next block.
+    /// Returns the transactions that a job's seats send for the next block.
     fn messages(&mut self, job: JobId) -> Result<Vec<Verified<Tx>>, String> {
         let head = self.chain.state.jobs.get(&job).cloned();
-        let head = head.ok_or("the job is gone")?;
+        let head = head.ok_or("job not found")?;
         let (Phase::Commit(level) | Phase::Reveal(level)) = head.phase else {
             return Ok(Vec::new());
         };
@@ -212,6 +223,7 @@ impl Batch {
             let action = match validator.side {
                 Side::Byzantine => self.actions.get(number).copied().unwrap_or(Action::Silent),
                 Side::Dissenter if level == Level::Committee => Action::Wrong(DISSENTERS_WRONG),
+                // With `Exhaust`, the members submit jobs that no other host can finish.
                 _ if self.strategy.behaviour == Behaviour::Exhaust => Action::Decline,
                 Side::Dissenter | Side::Honest => Action::Run,
             };
@@ -225,28 +237,32 @@ impl Batch {
         Ok(messages)
     }
 
-    /// Decides the actions of the members' seats, once for the committee and once for an escalation to the whole set.
+    /// Chooses the actions of the members' new seats: once for the committee, and once more if the
+    /// job escalates to all validators (`Level::WholeSet`).
     fn choose_actions(&mut self, seats: &[(u16, Seat)], level: Level) {
-        let ours: Vec<u16> = seats
+        let member_seats: Vec<u16> = seats
             .iter()
             .filter(|(_, seat)| seat.state == SeatState::Open)
             .filter(|(number, seat)| {
                 let validator = self.chain.validator(&seat.validator);
-                validator.is_some_and(|h| h.side == Side::Byzantine)
+                validator.is_some_and(|v| v.side == Side::Byzantine)
                     && !self.actions.contains_key(number)
             })
             .map(|(number, _)| *number)
             .collect();
-        if ours.is_empty() {
+        if member_seats.is_empty() {
             return;
         }
         let rng = &mut self.rng;
         let guess = || rng.chance_permille(GUESS_PERMILLE);
         let actions = match level {
-            Level::Committee => self.strategy.committee(ours.len(), seats.len(), guess),
+            Level::Committee => self
+                .strategy
+                .committee(member_seats.len(), seats.len(), guess),
             Level::WholeSet => {
-                let before: Vec<Action> = self.actions.values().copied().collect();
-                self.strategy.whole_set(ours.len(), &before)
+                let committee_actions: Vec<Action> = self.actions.values().copied().collect();
+                self.strategy
+                    .whole_set(member_seats.len(), &committee_actions)
             }
         };
         let runs = actions
@@ -254,24 +270,25 @@ impl Batch {
             .filter(|action| **action == Action::Run)
             .count();
         self.runs += u64::try_from(runs).unwrap_or(0);
-        self.actions.extend(ours.into_iter().zip(actions));
+        self.actions.extend(member_seats.into_iter().zip(actions));
     }
 
-    /// Unjails members whose term is over.
+    /// Returns an `Unjail` transaction for each member whose jail term is over.
     fn unjail_members(&self) -> Vec<Verified<Tx>> {
         let state = &self.chain.state;
-        let least = state.params().self_bond_min;
-        let served = |validator: &&Validator| {
+        let bond_min = state.params().self_bond_min;
+        let can_unjail = |validator: &&Validator| {
             state.validators.get(&validator.id).is_some_and(|row| {
-                let over = row
+                let is_term_over = row
                     .jail
                     .is_some_and(|jail| jail.until <= state.height().next());
-                over && row.exit.is_none() && row.bonded >= least
+                is_term_over && row.exit.is_none() && row.bonded >= bond_min
             })
         };
-        let ours = self.chain.validators.iter();
-        ours.filter(|validator| validator.side == Side::Byzantine)
-            .filter(served)
+        let validators = self.chain.validators.iter();
+        validators
+            .filter(|validator| validator.side == Side::Byzantine)
+            .filter(can_unjail)
             .map(|validator| {
                 let heartbeat = Heartbeat::sign(
                     &state.chain_id(),
@@ -287,13 +304,11 @@ impl Batch {
             .collect()
     }
 
-    /// A member signs two votes for one round, and the members' client reports it.
+    /// Lets a member sign two votes for one round, and the members' client submit the evidence.
     pub(super) fn double_sign(&mut self) -> Result<(), String> {
         let (height, chain) = (self.chain.state.height(), self.chain.state.chain_id());
-        let ours = self.chain.validators.iter();
-        let faulty = ours
-            .clone()
-            .find(|validator| validator.side == Side::Byzantine);
+        let mut validators = self.chain.validators.iter();
+        let faulty = validators.find(|validator| validator.side == Side::Byzantine);
         let key = &faulty.ok_or("no members")?.consensus;
         let evidence = double_vote((key.public(), key), &chain, height, Round::ZERO);
         let body = TxBody::SubmitEvidence(evidence);

@@ -1,4 +1,6 @@
-//! The messages that a seat sends for an action.
+//! Turns the `Action` that a strategy has chosen for a committee seat into the seat's transactions:
+//! a commit and then a reveal, or a refusal to run the job. No model runs here; a result is only a
+//! numeric code.
 
 use ledger::execution::{Seat, SeatState};
 use protocol::digest::{Digest, JobId, ValidatorId, sha256};
@@ -13,7 +15,8 @@ use super::play::Batch;
 use super::strategy::{Action, CORRECT};
 
 impl Batch {
-    /// The next message of a seat, if it sends one.
+    /// Returns the next transaction of `seat`, if it sends one. `seats` holds the numbered seats
+    /// that work on the job now: its committee or, after an escalation, the whole validator set.
     pub(super) fn message(
         &self,
         seats: &[(u16, Seat)],
@@ -37,7 +40,7 @@ impl Batch {
                 reason: DeclineReason::HostTimeout,
             }),
             (SeatState::Open, Action::CopyCommit) => {
-                let (_, commit) = other_commit(seats)?;
+                let (_, commit) = first_commit(seats)?;
                 TxBody::CommitResult(CommitResult {
                     seat: seat_ref,
                     commit,
@@ -48,7 +51,7 @@ impl Batch {
                 commit: commitment(&self.chain, validator.id, &reveal),
             }),
             (SeatState::Committed(_), Action::CopyCommit) => {
-                let (author, _) = other_commit(seats)?;
+                let (author, _) = first_commit(seats)?;
                 let salt = salt(author, seat_ref.job);
                 TxBody::RevealResult(RevealResult { salt, ..reveal })
             }
@@ -59,7 +62,8 @@ impl Batch {
         };
         let is_reveal = seat.state != SeatState::Open;
         let tx = self.chain.sign_validator_tx(&validator.session, body);
-        // The reveal of a copied commit does not match it, which the copier's own node reports.
+        // A commit covers its seat and validator, so no reveal matches a copied commit. The
+        // copier's own node refuses to admit that reveal.
         let is_rejected =
             action == Action::CopyCommit && is_reveal && self.chain.state.admit(&tx).is_err();
         (!is_rejected).then_some(tx)
@@ -67,14 +71,15 @@ impl Batch {
 }
 
 /// The first commit among the seats, with its author. A seat that copies a commit uses this one.
-fn other_commit(seats: &[(u16, Seat)]) -> Option<(ValidatorId, Digest)> {
+fn first_commit(seats: &[(u16, Seat)]) -> Option<(ValidatorId, Digest)> {
     seats.iter().find_map(|(_, seat)| match seat.state {
         SeatState::Committed(commit) => Some((seat.validator, commit.hash)),
         _ => None,
     })
 }
 
-/// The root of a result. All results here are refusals by the engine, which have a code instead of outputs.
+/// The root of the result with this code. All results use the outcome `EngineRefused`, because it
+/// needs only a code and no output tensors.
 pub(super) fn result_root(code: u32) -> Option<Digest> {
     Outcome::EngineRefused.root(code)
 }

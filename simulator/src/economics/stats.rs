@@ -1,33 +1,35 @@
-//! Means and confidence intervals in integers, equal on every machine.
+//! Means and 95 % confidence intervals for the economics report. They use integer arithmetic, so
+//! every machine computes the same values.
 
 use serde::Serialize;
 
-/// Student's t for 95 % and 19 degrees of freedom (twenty batches), in thousandths. Conservative for the
-/// difference of two such means.
+/// The two-sided 95 % quantile of Student's t with 19 degrees of freedom (twenty batches), in
+/// thousandths. For the difference of two such means it gives a slightly too wide interval.
 const T_PERMILLE: i128 = 2_093;
 
-/// A mean with its 95 % interval, in thousandths of a upal.
+/// A mean with its 95 % interval, in thousandths of a upal (the smallest unit of money).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub(crate) struct Sample {
     pub(crate) mean: i64,
     /// Half the width of the interval.
     pub(crate) half: i64,
-    /// Square of the standard error, for differences.
+    /// Square of the standard error; `minus` needs it.
     #[serde(skip)]
     variance_of_mean: i128,
 }
 
-fn narrow(value: i128) -> i64 {
+fn saturate(value: i128) -> i64 {
     i64::try_from(value).unwrap_or(if value < 0 { i64::MIN } else { i64::MAX })
 }
 
-fn half(variance_of_mean: i128) -> i64 {
-    let error = u128::try_from(variance_of_mean).unwrap_or(0).isqrt();
-    narrow(i128::try_from(error).unwrap_or(i128::MAX / T_PERMILLE) * T_PERMILLE / 1_000)
+/// Half the width of the 95 % interval: t times the standard error.
+fn half_width(variance_of_mean: i128) -> i64 {
+    let std_error = u128::try_from(variance_of_mean).unwrap_or(0).isqrt();
+    saturate(i128::try_from(std_error).unwrap_or(i128::MAX / T_PERMILLE) * T_PERMILLE / 1_000)
 }
 
 impl Sample {
-    /// The mean of independent batches. Fewer than two give no interval.
+    /// Computes the mean of independent values. Fewer than two values give an interval of width 0.
     pub(crate) fn of(values: &[i64]) -> Self {
         let count = i128::try_from(values.len()).unwrap_or(1).max(1);
         let total = values.iter().fold(0, |sum, value| sum + i128::from(*value));
@@ -38,18 +40,19 @@ impl Sample {
         });
         let variance_of_mean = squares / (count - 1).max(1) / count;
         Self {
-            mean: narrow(mean),
-            half: half(variance_of_mean),
+            mean: saturate(mean),
+            half: half_width(variance_of_mean),
             variance_of_mean,
         }
     }
 
-    /// The difference of two independent means.
+    /// The difference of two means. Its interval treats them as independent, although the report
+    /// plays a strategy and its baseline on the same seeds.
     pub(crate) fn minus(&self, other: &Self) -> Self {
         let variance_of_mean = self.variance_of_mean + other.variance_of_mean;
         Self {
             mean: self.mean.saturating_sub(other.mean),
-            half: half(variance_of_mean),
+            half: half_width(variance_of_mean),
             variance_of_mean,
         }
     }
@@ -65,7 +68,7 @@ mod tests {
         let values: Vec<i64> = [2, 4, 4, 4, 5, 5, 7, 9].map(|v| v * 1_000).to_vec();
         let sample = Sample::of(&values);
         assert_eq!(sample.mean, 5_000);
-        // sqrt(32 / 7 / 8) = 0.75593, times 2.093.
+        // The standard error is 1000 * sqrt(32 / 7 / 8), rounded down to 755; 755 * 2.093 = 1580.
         assert_eq!(sample.half, 1_580);
         let same = Sample::of(&[7; 20]);
         assert_eq!((same.mean, same.half), (7, 0));

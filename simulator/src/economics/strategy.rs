@@ -1,4 +1,7 @@
-//! The strategies, and what they do with each seat.
+//! The strategies that the economics report measures. A strategy is a `Behaviour` that a `Group` of
+//! colluding validators, its members, follows. For each seat (place in a job's committee) that a
+//! member gets, the strategy chooses an `Action`. No model really runs: a numeric code stands for
+//! each result.
 
 /// The members of a strategy, by their share of all stake.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,24 +37,27 @@ impl Group {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Behaviour {
     Honest,
-    /// Commit to a guess instead of a run.
+    /// Commit to a guessed result without running the model.
     Guess,
     /// Repeat another seat's commit and reveal.
     CopyCommit,
-    /// As an escalation voter, repeat the majority of the committee's reveals.
+    /// When a disputed job escalates to all validators, copy the result that most of the committee
+    /// has revealed. This is modelled as the correct result without a run.
     CopyReveals,
     /// One member runs the job, the others repeat its result.
     ShareRuns,
-    /// Commit to the same wrong result from all seats.
+    /// Commit to the same wrong result from all committee seats.
     Wrong,
     /// Commit to the same wrong result, but only with a majority of the committee.
     WrongWithMajority,
-    /// Propose only blocks whose draw gives all seats to members, then commit to a wrong result.
+    /// Bias the committee draw (see `grind`), and commit to a wrong result if all seats go to
+    /// members.
     Grind,
     /// Commit and never reveal.
     Withhold,
+    /// Send neither a commit nor a reveal.
     Silent,
-    /// Claim that the input is unavailable, with a quorum of the committee.
+    /// Claim that the input is unavailable, but only if members hold a quorum of the committee.
     Unavailable,
     /// Submit jobs that no honest host can finish, so that others are unpaid or jailed.
     Exhaust,
@@ -59,7 +65,7 @@ pub(crate) enum Behaviour {
     Spam,
     /// Submit so many jobs at once that others get no seats.
     CrowdOut,
-    /// Sign two votes and report them.
+    /// Sign two conflicting votes and report them, to collect the reporter's reward.
     DoubleSign,
 }
 
@@ -76,12 +82,14 @@ pub(crate) struct Strategy {
     pub(crate) name: &'static str,
     pub(crate) behaviour: Behaviour,
     pub(crate) group: Group,
-    /// The client that submits the jobs.
+    /// The client that submits the measured jobs. The extra jobs of `Spam` and `CrowdOut` always
+    /// come from the members' client.
     pub(crate) client: Client,
-    /// Further validators that reveal wrong results, so that jobs escalate to the whole set.
+    /// Number of non-members that reveal wrong results, so that jobs escalate to all validators.
     pub(crate) dissenters: u64,
 }
 
+/// What a validator does with one seat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Action {
     /// Commits to the result of a run.
@@ -94,8 +102,11 @@ pub(crate) enum Action {
     CopyCommit,
     /// Commits and never reveals.
     Withhold,
+    /// Sends no transaction at all.
     Silent,
+    /// Reports that it cannot fetch the input.
     Unavailable,
+    /// Reports that its host cannot finish the run.
     Decline,
 }
 
@@ -120,7 +131,7 @@ impl Strategy {
     }
 
     /// The baseline of this strategy: the same members work honestly on jobs of the ordinary client.
-    pub(crate) const fn at_honest_work(&self) -> Self {
+    pub(crate) const fn honest_baseline(&self) -> Self {
         Self {
             name: "honest",
             behaviour: Behaviour::Honest,
@@ -129,7 +140,7 @@ impl Strategy {
         }
     }
 
-    /// All but honest work, in the order of the report.
+    /// The strategies of the report, in its order. The honest baselines are not included.
     pub(crate) fn all() -> Vec<Self> {
         use Group::{Fifth, One, Tenth, Third};
         let for_own_client = |strategy: Self| Self {
@@ -167,23 +178,23 @@ impl Strategy {
         ]
     }
 
-    /// The actions of the members' `ours` seats in a committee of `k`; `guess` tells whether a guess is
-    /// correct.
+    /// Returns an action for each of the members' `member_seats` seats in a committee of `k` seats.
+    /// `guess` decides at random whether a guessed result is correct.
     pub(crate) fn committee(
         &self,
-        ours: usize,
+        member_seats: usize,
         k: usize,
         mut guess: impl FnMut() -> bool,
     ) -> Vec<Action> {
         let quorum = (2 * k).div_ceil(3);
-        let each = |action: Action| vec![action; ours];
+        let all_seats = |action: Action| vec![action; member_seats];
         match self.behaviour {
             Behaviour::Honest
             | Behaviour::CopyReveals
             | Behaviour::Spam
             | Behaviour::CrowdOut
-            | Behaviour::DoubleSign => each(Action::Run),
-            Behaviour::Guess => (0..ours)
+            | Behaviour::DoubleSign => all_seats(Action::Run),
+            Behaviour::Guess => (0..member_seats)
                 .map(|_| {
                     if guess() {
                         Action::Correct
@@ -192,39 +203,49 @@ impl Strategy {
                     }
                 })
                 .collect(),
-            Behaviour::CopyCommit => each(Action::CopyCommit),
+            Behaviour::CopyCommit => all_seats(Action::CopyCommit),
             Behaviour::ShareRuns => {
-                let mut actions = each(Action::Correct);
+                let mut actions = all_seats(Action::Correct);
                 if let Some(first) = actions.first_mut() {
                     *first = Action::Run;
                 }
                 actions
             }
-            Behaviour::Wrong => each(Action::Wrong(WRONG)),
-            Behaviour::Exhaust => each(Action::Correct),
-            Behaviour::WrongWithMajority if 2 * ours > k => each(Action::Wrong(WRONG)),
-            Behaviour::Grind if ours == k => each(Action::Wrong(WRONG)),
-            Behaviour::Unavailable if ours >= quorum => each(Action::Unavailable),
+            Behaviour::Wrong => all_seats(Action::Wrong(WRONG)),
+            // The members have built these jobs, so they know the result without a run.
+            Behaviour::Exhaust => all_seats(Action::Correct),
+            Behaviour::WrongWithMajority if 2 * member_seats > k => all_seats(Action::Wrong(WRONG)),
+            Behaviour::Grind if member_seats == k => all_seats(Action::Wrong(WRONG)),
+            Behaviour::Unavailable if member_seats >= quorum => all_seats(Action::Unavailable),
             Behaviour::WrongWithMajority | Behaviour::Unavailable | Behaviour::Grind => {
-                each(Action::Run)
+                all_seats(Action::Run)
             }
-            Behaviour::Withhold => each(Action::Withhold),
-            Behaviour::Silent => each(Action::Silent),
+            Behaviour::Withhold => all_seats(Action::Withhold),
+            Behaviour::Silent => all_seats(Action::Silent),
         }
     }
 
-    /// The actions of the members among the escalation voters. `ours` is their number, and `before` holds the actions
-    /// of the members' committee seats in the same job.
-    pub(crate) fn whole_set(&self, ours: usize, before: &[Action]) -> Vec<Action> {
+    /// Returns an action for each of the members' `member_seats` seats after a job has escalated to
+    /// all validators. `committee_actions` are the actions of their committee seats in that job.
+    /// Most behaviours cheat only in committees, and vote honestly here.
+    pub(crate) fn whole_set(
+        &self,
+        member_seats: usize,
+        committee_actions: &[Action],
+    ) -> Vec<Action> {
         match self.behaviour {
-            Behaviour::CopyReveals => vec![Action::Correct; ours],
-            // A wrong majority of the committee counts as a fault of the engine, for which nobody is slashed.
-            Behaviour::WrongWithMajority if before.contains(&Action::Wrong(WRONG)) => {
-                vec![Action::Wrong(WRONG); ours]
+            Behaviour::CopyReveals => vec![Action::Correct; member_seats],
+            // The members keep their wrong result. The ledger treats a wrong majority of the
+            // committee as a fault of the engine and slashes nobody.
+            Behaviour::WrongWithMajority if committee_actions.contains(&Action::Wrong(WRONG)) => {
+                vec![Action::Wrong(WRONG); member_seats]
             }
-            Behaviour::ShareRuns if before.contains(&Action::Run) => vec![Action::Correct; ours],
-            Behaviour::ShareRuns => self.committee(ours, ours, || false),
-            _ => vec![Action::Run; ours],
+            Behaviour::ShareRuns if committee_actions.contains(&Action::Run) => {
+                vec![Action::Correct; member_seats]
+            }
+            // No member has run the job yet, so one runs it now, as in a committee.
+            Behaviour::ShareRuns => self.committee(member_seats, member_seats, || false),
+            _ => vec![Action::Run; member_seats],
         }
     }
 }

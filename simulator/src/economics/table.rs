@@ -1,4 +1,9 @@
-//! Formats the report as a table.
+//! Formats the economics report as text: one table per preset, with one row per strategy.
+//!
+//! `profit` is what the byzantine validators gain per job, `honest` what they gain by honest work,
+//! and `edge` the difference. The columns `runs`, `false` and `none` count, per thousand jobs,
+//! their model runs, the jobs with a wrong result, and the jobs without a result. Two rows
+//! have another unit: "crowd out" is per flood of jobs, and "double-sign, report" per offence.
 
 use std::fmt::Write as _;
 
@@ -16,11 +21,11 @@ impl EdgeSign {
 }
 
 impl EconomicsReport {
-    /// The report as text; amounts in upal for each job, rounded down.
+    /// Formats the report. Amounts are in upal (the smallest unit of money) per job, rounded down.
     #[must_use]
     pub fn table(&self) -> String {
         let mut text = format!(
-            "seed {}, {} jobs a strategy in {BATCHES} batches; a run costs {RUN_COST_PERMILLE} and a guess is right in {GUESS_PERMILLE} of 1000\n",
+            "seed {}, {} jobs per strategy in {BATCHES} batches; a run costs {RUN_COST_PERMILLE}/1000 of its reward, {GUESS_PERMILLE}/1000 of guesses are correct\n",
             self.seed, self.jobs
         );
         for section in &self.sections {
@@ -31,7 +36,8 @@ impl EconomicsReport {
     }
 }
 
-fn upal(sample: &Sample) -> String {
+/// Formats a sample as "mean ±half width" in whole upal.
+fn format_upal(sample: &Sample) -> String {
     let (mean, half) = (sample.mean.div_euclid(1_000), sample.half.div_euclid(1_000));
     format!("{mean} ±{half}")
 }
@@ -50,7 +56,7 @@ impl PresetSection {
             "strategy", "members", "profit", "honest", "edge", "runs", "false", "none"
         )?;
         for row in &self.rows {
-            let (profit, honest, edge) = (upal(&row.profit), upal(&row.honest), upal(&row.edge));
+            let [profit, honest, edge] = [&row.profit, &row.honest, &row.edge].map(format_upal);
             writeln!(
                 text,
                 "{:<20} {:<14} {profit:>22} {honest:>18} {edge:>22} {:>5} {:>5} {:>5}  {}",

@@ -1,4 +1,6 @@
-//! Money is conserved, chance is seeded, and one strategy comes to what one computes by hand.
+//! Tests of the economics simulation: money is conserved, a seed determines the result, and single
+//! strategies earn what a calculation by hand predicts. *Members* are the colluding validators that
+//! follow a strategy.
 
 use protocol::keys::simulated::SimulatedKeyScope;
 use protocol::units::Amount;
@@ -9,13 +11,13 @@ use super::strategy::{Behaviour, Group, Strategy};
 use super::{EconomicsArgs, EdgeSign, Preset, report};
 use crate::rng::Rng;
 
-fn named(name: &str, group: Group) -> Strategy {
+fn find_strategy(name: &str, group: Group) -> Strategy {
     let mut all = Strategy::all().into_iter();
     all.find(|s| s.name == name && s.group == group).unwrap()
 }
 
-/// Goal: no strategy makes or loses a unit, and every job ends. Method: each plays twenty batches; a
-/// batch recounts all compartments at its end and is an error otherwise.
+/// Goal: no strategy creates or destroys money, and every job ends. Method: build the whole report,
+/// which fails if the total supply has changed at the end of any batch of jobs.
 #[test]
 fn money_is_conserved_in_every_strategy() {
     let args = EconomicsArgs {
@@ -27,17 +29,17 @@ fn money_is_conserved_in_every_strategy() {
     let rows = &report.sections[0].rows;
     assert_eq!(rows.len(), Strategy::all().len());
     assert!(report.table().lines().count() > rows.len());
-    // What no parameter of either preset may turn into gain.
-    let cheat = rows
+    // These two attacks must lose money, whatever the parameters are.
+    let double_sign = rows
         .iter()
         .find(|row| row.strategy == "double-sign, report")
         .unwrap();
-    assert_eq!(cheat.verdict, EdgeSign::Negative);
-    let crowd = rows.iter().find(|row| row.strategy == "crowd out").unwrap();
-    assert_eq!(crowd.verdict, EdgeSign::Negative);
+    assert_eq!(double_sign.verdict, EdgeSign::Negative);
+    let crowd_out = rows.iter().find(|row| row.strategy == "crowd out").unwrap();
+    assert_eq!(crowd_out.verdict, EdgeSign::Negative);
     assert_eq!(
-        crowd.unserved_per_thousand, 0,
-        "the stranger was served too"
+        crowd_out.unserved_per_thousand, 0,
+        "the jobs of the ordinary client must still be served"
     );
 }
 
@@ -45,7 +47,7 @@ fn money_is_conserved_in_every_strategy() {
 fn the_same_seed_gives_the_same_profits() {
     let scope = SimulatedKeyScope::enter();
     let play = |seed| {
-        let guess = named("guess", Group::One);
+        let guess = find_strategy("guess", Group::One);
         play::play_strategy(Preset::Local, guess, 3, seed, &scope).unwrap()
     };
     let (one, same, other) = (play(5), play(5), play(6));
@@ -53,12 +55,12 @@ fn the_same_seed_gives_the_same_profits() {
     assert_ne!(one.profits, other.profits);
 }
 
-/// Goal: the table's arithmetic is the rule's. Method: by hand, a double vote takes 5 % of 1,000 PAL,
-/// 50 PAL, and whoever reports it gets 5 % of those, 2.5 PAL, its fee back: 47.5 PAL are lost.
+/// A double vote is slashed by 5 % of a stake of 1,000 PAL, or 50 PAL. The reporter gets 5 % of
+/// that, or 2.5 PAL, and its fee back. A validator that reports itself therefore loses 47.5 PAL.
 #[test]
 fn reporting_oneself_loses_forty_seven_and_a_half_pal() {
     let scope = SimulatedKeyScope::enter();
-    let strategy = named("double-sign, report", Group::One);
+    let strategy = find_strategy("double-sign, report", Group::One);
     let mut batch = Batch::open(Preset::Local, strategy, Rng::new(9), &scope).unwrap();
     batch.chain.apply_block(&[]).unwrap();
     let before = batch.chain.member_wealth();
@@ -68,13 +70,12 @@ fn reporting_oneself_loses_forty_seven_and_a_half_pal() {
     batch.chain.check().unwrap();
 }
 
-/// Goal: nobody is made to pay or sit for jobs that it cannot serve. Method: a third of the stake and their own
-/// client ask for what honest hosts decline, and answer it alike; by hand, each job without a quorum of theirs
-/// costs them a base for each seat that declined, and no honest validator goes to jail.
+/// Members with a third of the stake submit jobs that no honest host can finish. The members must
+/// lose money, and no honest validator may be jailed or charged with a missed seat.
 #[test]
-fn making_others_decline_costs_its_authors_alone() {
+fn jobs_that_honest_validators_must_decline_cost_only_the_attackers() {
     let scope = SimulatedKeyScope::enter();
-    let strategy = named("make others decline", Group::Third);
+    let strategy = find_strategy("make others decline", Group::Third);
     let mut batch = Batch::open(Preset::Local, strategy, Rng::new(6), &scope).unwrap();
     let before = batch.chain.member_wealth();
     for _ in 0..60 {
@@ -89,7 +90,8 @@ fn making_others_decline_costs_its_authors_alone() {
     batch.chain.check().unwrap();
 }
 
-/// By hand: claiming a missing input with a quorum of seats earns nothing; working does.
+/// Members that hold a quorum of a committee claim that the input is unavailable. That must pay
+/// less than honest work, even after the cost of the model runs.
 #[test]
 fn claiming_no_input_pays_less_than_the_work() {
     let scope = SimulatedKeyScope::enter();
@@ -102,34 +104,33 @@ fn claiming_no_input_pays_less_than_the_work() {
         let costs = batch.runs * Preset::Local.run_cost().0;
         i128::from(batch.chain.member_wealth()) - i128::from(before) - i128::from(costs)
     };
-    let claims = named("claim no input", Group::Third);
-    assert!(play(claims) < play(claims.at_honest_work()));
+    let claims = find_strategy("claim no input", Group::Third);
+    assert!(play(claims) < play(claims.honest_baseline()));
 }
 
-/// Goal: whoever proposes in turn and stays silent at will gets at most twice the committees that its
-/// stake gives. Method: a third of the stake wants every seat of strangers' jobs, and lies when it has
-/// them; the same members on the same chains with no such wish lie when they have them by chance.
+/// A proposer can bias the committee draw by skipping its turn. Members with a third of the stake
+/// do so, and commit to a wrong result whenever they get all seats of a job. The baseline is the
+/// same members cheating on the same chains without biasing the draw.
 #[test]
-fn grinding_a_draw_gains_no_more_than_the_stated_bias() {
+fn grinding_the_committee_draw_at_most_doubles_the_wrong_results() {
     let scope = SimulatedKeyScope::enter();
     let play = |strategy| play::play_strategy(Preset::Local, strategy, 100, 1, &scope).unwrap();
-    let ground = play(named("grind the draw", Group::Third));
-    let chance = play(named("lie when safe", Group::Third));
+    let grinding = play(find_strategy("grind the draw", Group::Third));
+    let baseline = play(find_strategy("lie when safe", Group::Third));
     println!(
         "{} {} of {}",
-        ground.falsified, chance.falsified, ground.jobs
+        grinding.falsified, baseline.falsified, grinding.jobs
     );
-    assert!(ground.falsified <= 2 * chance.falsified);
+    assert!(grinding.falsified <= 2 * baseline.falsified);
 }
 
-/// By hand: members with all else equal that share one run save the others' cost, and nothing else
-/// changes: what they own grows alike.
+/// Members that share one run per job run the model less often, but are paid as for honest work.
 #[test]
 fn sharing_saves_runs_and_changes_no_payment() {
-    // In so many some committee holds both members, whatever the draws.
+    // This many jobs make sure that some committee contains more than one member.
     const JOBS: u64 = 40;
     let scope = SimulatedKeyScope::enter();
-    let share = named("share off-chain", Group::Third);
+    let share = find_strategy("share off-chain", Group::Third);
     let play = |strategy| {
         let mut batch = Batch::open(Preset::Local, strategy, Rng::new(4), &scope).unwrap();
         let before = batch.chain.member_wealth();
@@ -138,9 +139,12 @@ fn sharing_saves_runs_and_changes_no_payment() {
         }
         (batch.chain.member_wealth() - before, batch.runs)
     };
-    let (shared, few) = play(share);
-    let (alone, many) = play(share.at_honest_work());
+    let (shared_income, shared_runs) = play(share);
+    let (separate_income, separate_runs) = play(share.honest_baseline());
     assert_eq!(share.behaviour, Behaviour::ShareRuns);
-    assert_eq!(shared, alone);
-    assert!(few < many && few <= JOBS, "{few} runs instead of {many}");
+    assert_eq!(shared_income, separate_income);
+    assert!(
+        shared_runs < separate_runs && shared_runs <= JOBS,
+        "{shared_runs} runs instead of {separate_runs}"
+    );
 }

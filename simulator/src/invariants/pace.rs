@@ -1,4 +1,6 @@
-//! Invariants S and Y: honest nodes neither start heights too early nor stay behind.
+//! Timing invariants of consensus (docs/simulator.md). S: honest nodes start heights at least one
+//! block interval apart. Y: an honest node that learns of an honest peer's higher tip (the height
+//! of its last block) catches up within `BEHIND_MAX`.
 
 use std::collections::BTreeMap;
 
@@ -9,8 +11,8 @@ use crate::plan::Role;
 use crate::time::Micros;
 use crate::world::World;
 
-/// Longest time from learning of a higher tip to having its blocks. It counts from the global stabilisation time
-/// (GST) at the earliest, because requests before that may be lost.
+/// Maximum time that a node may take to catch up after it has learned of a higher tip. The time
+/// starts no earlier than the global stabilisation time (GST), as earlier requests may be lost.
 const BEHIND_MAX: Micros = Micros::from_ms(4_000);
 
 #[derive(Debug, Default)]
@@ -34,7 +36,7 @@ impl Progress {
         peer_tips.entry(tip).or_insert(now);
     }
 
-    /// Since when a node has known of a tip above this height.
+    /// The time at which a node first learned of a tip above `height`.
     fn behind_since(&self, node: usize, height: Height) -> Option<Micros> {
         let peer_tips = self.peer_tips.get(&node)?;
         peer_tips.range(height.next()..).map(|(_, at)| *at).min()
@@ -42,8 +44,8 @@ impl Progress {
 }
 
 impl<A: App> World<A> {
-    /// Checks S when a node starts a height: no honest node does so earlier than one block interval after the
-    /// first honest one started the previous height, whatever byzantine nodes send.
+    /// Checks S when a node starts a height. Whatever byzantine nodes send, the first honest start
+    /// of a height is at least `interval` after the first honest start of the previous height.
     pub(crate) fn check_block_interval(&mut self, node: usize, interval: Micros) {
         let machine = self.nodes.get(node).and_then(|node| node.machine.as_ref());
         let Some(height) = machine.map(consensus::Machine::height) else {
@@ -55,19 +57,20 @@ impl<A: App> World<A> {
         }
         progress.height_starts.insert(height, self.now);
         let is_process_start = progress.process_starts.get(&node) == Some(&self.now);
-        let before = progress.height_starts.get(&height.previous());
-        if let Some(before) = before.filter(|_| !is_process_start)
-            && self.now < before.plus(interval)
+        let previous_start = progress.height_starts.get(&height.previous());
+        if let Some(previous_start) = previous_start.filter(|_| !is_process_start)
+            && self.now < previous_start.plus(interval)
         {
             let text = format!(
-                "n{node} starts height {height} at {:?}, the one before began at {before:?}",
+                "n{node} starts height {height} at {:?}, too soon after {previous_start:?}",
                 self.now
             );
             self.fail(Violation::new("S", text));
         }
     }
 
-    /// Checks Y when a node commits a height.
+    /// Checks Y when a node commits `height`: at most `BEHIND_MAX` has passed since the node
+    /// learned of a tip above `height`. A node that never commits again violates L1 instead.
     pub(crate) fn check_progress(&mut self, node: usize, height: Height) {
         if self.plan.role(node) != Role::Honest {
             return;
@@ -78,7 +81,7 @@ impl<A: App> World<A> {
         let since = since.max(self.plan.gst);
         if self.now > since.plus(BEHIND_MAX) {
             let text =
-                format!("n{node} knows since {since:?} that it lacks {height}, and has it now");
+                format!("n{node} commits height {height} too late; it has lagged since {since:?}");
             self.fail(Violation::new("Y", text));
         }
     }

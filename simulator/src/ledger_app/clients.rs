@@ -1,4 +1,8 @@
-//! Simulated clients, operators and reporters of evidence.
+//! The simulated users of the chain: clients, validator operators and reporters of evidence.
+//!
+//! They are driven by timers (`timer`). Each action of the `Scenario` has a timer, and a periodic
+//! tick resends transactions and checks whether the run can end. Users read the newest state of any
+//! node and submit their transactions to random nodes.
 
 mod evidence;
 mod jobs;
@@ -13,7 +17,7 @@ use protocol::units::Amount;
 
 use super::cluster_state::ClusterState;
 use super::sandbox::model;
-use super::scenario::{Action, BULK_CLIENTS, CLIENTS, JobKind, OPERATORS_MS};
+use super::scenario::{Action, BULK_CLIENTS, CLIENTS, JobKind, TICK_INTERVAL_MS};
 use super::wallet::Wallet;
 use super::wire;
 use crate::app::Context;
@@ -24,23 +28,25 @@ use evidence::DelayedReport;
 const SPONSOR: usize = CLIENTS;
 /// The account that reports evidence.
 const REPORTER: usize = CLIENTS + 1;
-/// The first of the accounts that request jobs in bulk.
+/// The first of the `BULK_CLIENTS` accounts that submit many jobs at once.
 const BULK_FIRST: usize = CLIENTS + 2;
-/// The account that owns more than all validators have bonded, and later registers one.
+/// The account that owns more than all validators have bonded. It can register a validator whose
+/// node never runs.
 const RICH_CLIENT: usize = BULK_FIRST + BULK_CLIENTS;
-/// Models of each kind of job.
+/// Number of distinct models for each `JobKind`.
 const MODELS: u8 = 3;
 
-/// Longest time after GST (global stabilisation time) that a run waits for the scenario's number of heights, in which
-/// stake matures.
-const MATURE_MS: u64 = 45_000;
-/// Time for a proved offence to be punished once the clients are idle.
-const PUNISH_MS: u64 = 10_000;
+/// Longest time after GST (global stabilisation time) that a run waits to reach
+/// `Scenario::min_height`.
+const MIN_HEIGHT_WAIT_MS: u64 = 45_000;
+/// Time that a run waits for the punishment of a proved offence once the clients are idle.
+const PUNISHMENT_WAIT_MS: u64 = 10_000;
 /// Time after GST in which the validator set still changes, in profiles where it does.
 const SET_CHANGES_MS: u64 = 3_000;
-/// Timer token of the periodic check. Tokens from 1 on are those of the scenario's actions.
+/// Timer token of the periodic tick. Token 0 starts the clients, and token `i + 1` performs action
+/// `i` of the scenario.
 const TICK: u64 = 1 << 40;
-/// Timer tokens from here on cancel a job.
+/// Timer token `CANCEL + i` sends entry `i` of `Clients::cancellations`.
 const CANCEL: u64 = 1 << 41;
 
 #[derive(Debug)]
@@ -51,9 +57,12 @@ pub(super) struct Clients {
     delayed_reports: Vec<DelayedReport>,
     /// Jobs that will be cancelled, with their clients.
     cancellations: Vec<(usize, CancelJob)>,
+    /// Number of job specifications drawn so far. It makes their inputs differ.
     jobs: u64,
+    /// Scenario actions and cancellations whose timer has not fired yet.
     actions_left: usize,
     bulk_jobs_left: usize,
+    /// Virtual time in milliseconds since which no transaction or job has been open.
     idle_since: Option<u64>,
 }
 
@@ -77,7 +86,7 @@ impl Clients {
         }
     }
 
-    /// Whether all transactions have been submitted and included.
+    /// Whether all transactions have been submitted, and each is in a block or has been given up.
     fn are_done(&mut self, state: &State) -> bool {
         let idle = |wallet: &mut Wallet| wallet.waiting(state).is_empty();
         self.actions_left == 0
@@ -92,7 +101,7 @@ impl Clients {
     }
 }
 
-const KINDS: [JobKind; 9] = [
+const ALL_KINDS: [JobKind; 9] = [
     JobKind::Plain,
     JobKind::Long,
     JobKind::Trap,
@@ -104,9 +113,9 @@ const KINDS: [JobKind; 9] = [
     JobKind::Regretted,
 ];
 
-/// Records the models that jobs use.
+/// Registers the models of all job kinds, and counts the actions of the scenario.
 pub(super) fn prepare(shared: &mut ClusterState) {
-    for kind in KINDS {
+    for kind in ALL_KINDS {
         for index in 0..MODELS {
             shared
                 .facts
@@ -116,18 +125,19 @@ pub(super) fn prepare(shared: &mut ClusterState) {
     shared.clients.actions_left = shared.facts.scenario.actions.len();
 }
 
+/// Handles a client timer. `TICK` and `CANCEL` describe the tokens.
 pub(super) fn timer(shared: &mut ClusterState, cx: &mut Context<'_>, token: u64) {
     match token {
         0 => {
             for (index, (at, _)) in shared.facts.scenario.actions.iter().enumerate() {
                 cx.client_timer_after(*at, index as u64 + 1);
             }
-            cx.client_timer_after(OPERATORS_MS, TICK);
+            cx.client_timer_after(TICK_INTERVAL_MS, TICK);
         }
         TICK => {
             tick(shared, cx);
             shared.is_done = is_done(shared, cx);
-            cx.client_timer_after(OPERATORS_MS, TICK);
+            cx.client_timer_after(TICK_INTERVAL_MS, TICK);
         }
         token if token >= CANCEL => jobs::cancel_job(shared, cx, token - CANCEL),
         token => {
@@ -148,7 +158,8 @@ pub(super) fn height_committed(shared: &mut ClusterState, cx: &mut Context<'_>) 
     }
 }
 
-/// The periodic check of operators and reporters; also resends transactions that are not in a block.
+/// Unjails validators, sends due reports and remaining bulk jobs, and resends the transactions that
+/// are not in a block yet.
 fn tick(shared: &mut ClusterState, cx: &mut Context<'_>) {
     operators::unjail_validators(shared, cx);
     evidence::send_due_reports(shared, cx);
@@ -162,25 +173,27 @@ fn tick(shared: &mut ClusterState, cx: &mut Context<'_>) {
     }
 }
 
-/// Whether the clients have finished, no job is open, and proved offences are punished or have had time
-/// to be.
+/// Whether the run can end. GST must have passed, the clients must have finished, and no job may be
+/// open. The run also waits, for a limited time each, until the chain reaches
+/// `Scenario::min_height` and until all proved offences are punished.
 fn is_done(shared: &mut ClusterState, cx: &Context<'_>) -> bool {
     let state = shared.newest.clone();
     let (now, gst) = (cx.now.ms(), shared.facts.gst_ms);
     let idle = shared.clients.are_done(&state)
         && state.live_jobs().is_empty()
-        && (state.height().0 >= shared.facts.scenario.heights || now >= gst + MATURE_MS)
+        && (state.height().0 >= shared.facts.scenario.min_height
+            || now >= gst + MIN_HEIGHT_WAIT_MS)
         && now >= gst;
     if !idle {
         shared.clients.idle_since = None;
         return false;
     }
     let since = *shared.clients.idle_since.get_or_insert(now);
-    let settled = shared.facts.proven_offences().all(|proof| {
+    let are_punished = shared.facts.proven_offences().all(|proof| {
         let row = state.validators.get(&proof.validator);
         proof.late || row.is_some_and(|row| matches!(row.exit, Some(Exit::Tombstoned(_))))
     });
-    settled || now >= since + PUNISH_MS
+    are_punished || now >= since + PUNISHMENT_WAIT_MS
 }
 
 /// Describes the jobs, transactions and actions for which the run still waits.
@@ -195,17 +208,17 @@ pub(super) fn describe_unfinished(shared: &ClusterState) -> String {
     });
     let clients = &shared.clients;
     let wallets = clients.wallets.iter().chain(&clients.operators);
-    let unsettled = wallets.filter_map(|wallet| wallet.describe_oldest_pending(state));
+    let pending_txs = wallets.filter_map(|wallet| wallet.describe_oldest_pending(state));
     let reports = clients.delayed_reports.iter();
     let reports = reports.filter(|report| !report.is_done()).count();
-    let mut what: Vec<String> = jobs.chain(unsettled).collect();
-    what.push(format!(
+    let mut parts: Vec<String> = jobs.chain(pending_txs).collect();
+    parts.push(format!(
         "{} actions, {} jobs in bulk and {reports} reports left at {}",
         clients.actions_left,
         clients.bulk_jobs_left,
         state.height()
     ));
-    what.join(", ")
+    parts.join(", ")
 }
 
 /// Submits a transaction to a random node.
@@ -233,16 +246,20 @@ fn perform_action(shared: &mut ClusterState, cx: &mut Context<'_>, action: Actio
             }
         }
         Action::RegisterWithoutNode => operators::register_without_node(shared, cx),
-        Action::Bond { node, pal } => operators::bond(shared, cx, node, pal),
-        Action::Unbond { node, permille } => operators::unbond(shared, cx, node, permille),
-        Action::RotateKey { node } => operators::rotate_key(shared, cx, node),
-        Action::ForgedEvidence { node } => evidence::report_forged(shared, cx, node),
-        Action::DelayedEvidence { node, wait_blocks } => {
-            evidence::schedule_report(shared, cx, node, wait_blocks)
-        }
+        Action::Bond { member, pal } => operators::bond(shared, cx, member, pal),
+        Action::Unbond { member, permille } => operators::unbond(shared, cx, member, permille),
+        Action::RotateKey { member } => operators::rotate_key(shared, cx, member),
+        Action::ForgedEvidence { member } => evidence::report_forged(shared, cx, member),
+        Action::DelayedEvidence {
+            member,
+            wait_blocks,
+        } => evidence::schedule_report(shared, cx, member, wait_blocks),
     }
 }
 
+/// Signs a transaction of `client` with a random extra fee and submits it. `tick` resends it until
+/// it is in a block or expires. Does nothing if the wallet lacks funds or has too many pending
+/// transactions.
 fn send(shared: &mut ClusterState, cx: &mut Context<'_>, client: usize, body: TxBody) {
     let extra = Amount(cx.rng.below(2_000));
     let state = &shared.newest;
@@ -252,8 +269,14 @@ fn send(shared: &mut ClusterState, cx: &mut Context<'_>, client: usize, body: Tx
     }
 }
 
-/// Submits a transaction that mempools may refuse: three times at once, each to a random node, and never again.
-fn try_once(shared: &mut ClusterState, cx: &mut Context<'_>, client: usize, body: TxBody) {
+/// Submits a transaction that mempools may refuse, so `tick` does not resend it. Three copies go to
+/// random nodes, because a node may be down.
+fn send_without_retry(
+    shared: &mut ClusterState,
+    cx: &mut Context<'_>,
+    client: usize,
+    body: TxBody,
+) {
     let state = &shared.newest;
     let wallet = &mut shared.clients.wallets[client];
     let nonce = wallet.next_nonce(state);
@@ -263,18 +286,19 @@ fn try_once(shared: &mut ClusterState, cx: &mut Context<'_>, client: usize, body
     }
 }
 
-fn transfer_body(shared: &ClusterState, cx: &mut Context<'_>, most: Amount) -> TxBody {
+fn transfer_body(shared: &ClusterState, cx: &mut Context<'_>, max: Amount) -> TxBody {
     let to = cx.rng.index(CLIENTS);
     let to = shared.clients.wallets[to].address();
-    let amount = Amount(1 + cx.rng.below(most.0));
+    let amount = Amount(1 + cx.rng.below(max.0));
     TxBody::Transfer(Transfer { to, amount })
 }
 
+/// Submits a transfer. 15 % of the transfers exceed the client's balance.
 fn transfer(shared: &mut ClusterState, cx: &mut Context<'_>, client: usize) {
     if cx.rng.chance_permille(150) {
         let amount = Amount::pal(1_000_000);
         let to = shared.clients.wallets[SPONSOR].address();
-        return try_once(
+        return send_without_retry(
             shared,
             cx,
             client,
@@ -285,7 +309,8 @@ fn transfer(shared: &mut ClusterState, cx: &mut Context<'_>, client: usize) {
     send(shared, cx, client, body);
 }
 
-/// Submits transfers at once, with reused and future nonces.
+/// Submits 30 transfers at once, with reused and future nonces. Some exceed the client's balance,
+/// and some nonces lie beyond the mempool's limit (`NONCE_AHEAD_MAX`).
 fn spam(shared: &mut ClusterState, cx: &mut Context<'_>, client: usize) {
     for _ in 0..30 {
         let body = transfer_body(shared, cx, Amount::pal(60));

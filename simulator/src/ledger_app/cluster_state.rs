@@ -1,5 +1,6 @@
-//! What all nodes of a run have in common: the genesis, who is honest, the clients, and what the
-//! invariant checks remember.
+//! State that all nodes of a ledger simulation share: the genesis, the set of honest validators,
+//! the simulated clients and the state of the invariant checks. A "member" is a validator of the
+//! genesis, identified by its index.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,9 +22,9 @@ use crate::keys::{Keyring, Purpose};
 use crate::plan::{Plan, Role};
 use crate::rng::Rng;
 
-/// Stake for one unit of voting power in the plan.
+/// Self-bond in PAL for each unit of voting power in the `Plan`.
 const PAL_PER_POWER: u64 = 100;
-/// Balance of each account at genesis, except that of the rich client.
+/// Balance of each account at genesis, except `Clients::RICH`.
 const BALANCE: Amount = Amount::pal(50);
 
 /// An equivocation of which an honest node has stored evidence.
@@ -40,12 +41,17 @@ pub(super) struct ProvenOffence {
 pub(super) struct RunFacts {
     /// The id of each member of the first validator set.
     pub(super) validators: Vec<ValidatorId>,
+    /// The members that `draw_byzantine` has not picked. Every other validator counts as faulty,
+    /// including one that registers during the run.
     honest: BTreeSet<ValidatorId>,
     pub(super) scenario: Scenario,
+    /// The global stabilisation time (GST), after which the network is reliable.
     pub(super) gst_ms: u64,
     /// Whether no process, disk or link fails in this run.
     is_fault_free: bool,
+    /// The kind of job that each model root stands for.
     models: BTreeMap<Digest, JobKind>,
+    /// The header time of each committed block.
     times: BTreeMap<Height, TimeMs>,
     proven_offences: BTreeMap<EvidenceId, ProvenOffence>,
     /// Forged reports in blocks, with their fees.
@@ -93,6 +99,7 @@ impl RunFacts {
             .proven_offences
             .entry(id)
             .or_insert_with(|| proof.clone());
+        // The offence is late only if every node found it late.
         known.late &= proof.late;
     }
 
@@ -108,33 +115,33 @@ impl RunFacts {
         self.forged_reports.get(id).copied()
     }
 
-    /// Whether faulty validators hold less than a third of these powers.
+    /// Whether faulty validators hold less than a third of the sum of `powers`.
     pub(super) fn is_safe(&self, powers: impl IntoIterator<Item = (ValidatorId, u64)>) -> bool {
-        let (mut failing, mut total) = (0_u128, 0_u128);
+        let (mut faulty, mut total) = (0_u128, 0_u128);
         for (id, power) in powers {
             total += u128::from(power);
             if !self.honest.contains(&id) {
-                failing += u128::from(power);
+                faulty += u128::from(power);
             }
         }
-        failing * 3 < total
+        faulty * 3 < total
     }
 }
 
 #[derive(Debug)]
 pub(crate) struct ClusterState {
     pub(super) genesis: Genesis,
-    /// The ledger state at genesis.
-    pub(super) first: State,
+    pub(super) genesis_state: State,
+    /// Cache of transactions with verified signatures. All nodes share it to save time.
     pub(super) verified: VerifiedTxs,
     pub(super) facts: RunFacts,
     pub(super) checks: LedgerChecks,
     pub(super) clients: Clients,
-    /// The newest state of any node.
+    /// The ledger state after the highest block that any node has committed.
     pub(super) newest: State,
-    /// The effects of each block, for nodes that restart.
+    /// The result of executing each block, cached for nodes that replay their block log.
     pub(super) applied: BTreeMap<BlockId, Arc<AppliedBlock>>,
-    /// When any process last started.
+    /// The virtual time of the latest start of any node's process.
     pub(super) last_start_ms: u64,
     /// The last height that each node's workflows have processed.
     pub(super) processed_heights: Vec<Height>,
@@ -159,6 +166,7 @@ fn genesis(plan: &Plan, keys: &Keyring, scenario: &Scenario) -> Genesis {
         consensus_pk: keys.public(Purpose::Consensus, member),
         session_pk: keys.public(Purpose::Session, member),
         vrf_pk: keys.vrf(member).public(),
+        // The peer id is a placeholder, because the simulation does not use libp2p.
         peer_id: "16Uiu2HAm".to_owned(),
         self_bond: Amount::pal(plan.power.get(member).copied().unwrap_or(1) * PAL_PER_POWER),
     });
@@ -186,25 +194,26 @@ fn genesis(plan: &Plan, keys: &Keyring, scenario: &Scenario) -> Genesis {
     }
 }
 
-/// For each member, whether it misbehaves in jobs. These are the faulty members of the plan. If the plan has none,
-/// four runs in five pick random members that together hold less than a third of the power.
-fn byzantine(plan: &Plan, rng: &mut Rng) -> Vec<bool> {
-    let failing = |member: usize| plan.role(member) != Role::Honest;
-    let mut byzantine: Vec<bool> = (0..plan.members).map(failing).collect();
+/// For each member, whether it misbehaves in jobs. These are the members without `Role::Honest`,
+/// including those with `Role::BadDisk`, which the consensus checks treat as honest. If there are
+/// none, four runs in five pick random members that together hold less than a third of the power.
+fn draw_byzantine(plan: &Plan, rng: &mut Rng) -> Vec<bool> {
+    let is_faulty = |member: usize| plan.role(member) != Role::Honest;
+    let mut byzantine: Vec<bool> = (0..plan.members).map(is_faulty).collect();
     if byzantine.contains(&true) || rng.chance_permille(200) {
         return byzantine;
     }
     let total: u64 = plan.power.iter().sum();
-    let mut held = 0;
-    let mut left: Vec<usize> = (0..plan.members).collect();
-    while !left.is_empty() {
-        let member = left.swap_remove(rng.index(left.len()));
-        held += plan.power.get(member).copied().unwrap_or(0);
-        if held * 3 >= total {
+    let mut picked_power = 0;
+    let mut candidates: Vec<usize> = (0..plan.members).collect();
+    while !candidates.is_empty() {
+        let member = candidates.swap_remove(rng.index(candidates.len()));
+        picked_power += plan.power.get(member).copied().unwrap_or(0);
+        if picked_power * 3 >= total {
             break;
         }
-        if let Some(bad) = byzantine.get_mut(member) {
-            *bad = true;
+        if let Some(is_byzantine) = byzantine.get_mut(member) {
+            *is_byzantine = true;
         }
     }
     byzantine
@@ -212,7 +221,8 @@ fn byzantine(plan: &Plan, rng: &mut Rng) -> Vec<bool> {
 
 impl ClusterState {
     pub(super) fn new(plan: &Plan, keys: &Keyring, rng: &mut Rng) -> Self {
-        let byzantine = byzantine(plan, rng);
+        let byzantine = draw_byzantine(plan, rng);
+        // Clients act until six seconds after GST.
         let span_ms = plan.gst.ms() + 6_000;
         let mut scenario = Scenario::draw(&byzantine, span_ms, rng);
         scenario.actions.extend(rotations(plan, span_ms));
@@ -220,9 +230,12 @@ impl ClusterState {
         let ids = genesis.validators.iter();
         let validators: Vec<ValidatorId> = ids.map(|row| row.id(&genesis.chain_id)).collect();
         let honest = validators.iter().zip(&byzantine);
-        let honest = honest.filter(|(_, bad)| !**bad).map(|(id, _)| *id);
+        let honest = honest
+            .filter(|(_, is_byzantine)| !**is_byzantine)
+            .map(|(id, _)| *id);
         // A genesis of this size is always valid.
-        let first = State::genesis(&genesis).unwrap_or_else(|error| panic!("genesis: {error}"));
+        let genesis_state =
+            State::genesis(&genesis).unwrap_or_else(|error| panic!("genesis: {error}"));
         let facts = RunFacts {
             honest: honest.collect(),
             validators,
@@ -237,17 +250,17 @@ impl ClusterState {
             forged_reports: BTreeMap::new(),
         };
         let mut shared = Self {
-            checks: LedgerChecks::new(&first),
+            checks: LedgerChecks::new(&genesis_state),
             verified: VerifiedTxs::default(),
             clients: Clients::new(keys, plan.members),
-            newest: first.clone(),
+            newest: genesis_state.clone(),
             applied: BTreeMap::new(),
             last_start_ms: 0,
             processed_heights: vec![Height::ZERO; plan.nodes()],
             is_inconclusive: false,
             is_done: false,
             genesis,
-            first,
+            genesis_state,
             facts,
         };
         super::clients::prepare(&mut shared);
@@ -258,7 +271,8 @@ impl ClusterState {
         self.facts.times.insert(height, time);
     }
 
-    /// Records an equivocation that an honest node can prove. The run continues until it is punished.
+    /// Records an equivocation that an honest node can prove, and restarts the limited time for
+    /// which the run waits for its punishment (`clients::is_done`).
     pub(super) fn record_proven_offence(&mut self, id: EvidenceId, proof: ProvenOffence) {
         self.facts.record_proven_offence(id, proof);
         self.clients.restart_idle_time();

@@ -1,5 +1,6 @@
-//! What the workflows store: commits of seats, and evidence of equivocation. The simulated disk holds the
-//! records in storage's format and reads them with storage's recovery.
+//! The records that a simulated node's workflows store: the commit (result hash) of each committee
+//! seat, and evidence of equivocation. Each kind has an append-only file on the simulated disk.
+//! After a restart, the types here rebuild their maps from the records that survived.
 
 use std::collections::BTreeMap;
 
@@ -10,35 +11,38 @@ use protocol::job::SeatRef;
 pub(super) const COMMITS_FILE: u8 = 0;
 pub(super) const PAIRS_FILE: u8 = 1;
 
+/// First byte of a record in `PAIRS_FILE`. The evidence id follows, and the pair if it is added.
 const PAIR_ADDED: u8 = 1;
 const PAIR_REMOVED: u8 = 2;
 
-/// The first commit of each seat, which no later one replaces: the rule of storage's `SeatCommits`.
+/// The first commit of each seat. As in the `SeatCommits` of the `storage` crate, a later commit
+/// never replaces it.
 #[derive(Debug)]
 pub(super) struct SeatCommits(BTreeMap<SeatRef, Digest>);
 
 /// The result of recording a seat's commit.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum CommitRecord {
+    /// The same commit is already stored.
     Known,
-    /// The seat has another commit.
+    /// The seat already has a different commit.
     Refused,
-    /// This record is to be appended.
+    /// The commit is new, and the caller must append this record to the file.
     Write(Vec<u8>),
 }
 
 impl SeatCommits {
     pub(super) fn read(records: &[Vec<u8>]) -> Self {
-        let mut known = BTreeMap::new();
+        let mut commits = BTreeMap::new();
         for (seat, commit) in records.iter().filter_map(|bytes| decode_commit(bytes)) {
-            known.entry(seat).or_insert(commit);
+            commits.entry(seat).or_insert(commit);
         }
-        Self(known)
+        Self(commits)
     }
 
     pub(super) fn record(&mut self, seat: SeatRef, commit: Digest) -> CommitRecord {
         match self.0.get(&seat) {
-            Some(before) if *before == commit => CommitRecord::Known,
+            Some(stored) if *stored == commit => CommitRecord::Known,
             Some(_) => CommitRecord::Refused,
             None => {
                 self.0.insert(seat, commit);
@@ -77,7 +81,7 @@ pub(super) struct StoredPairs(BTreeMap<EvidenceId, Vec<u8>>);
 
 impl StoredPairs {
     pub(super) fn read(records: &[Vec<u8>]) -> Self {
-        let mut open = BTreeMap::new();
+        let mut pairs = BTreeMap::new();
         for bytes in records {
             let Some((kind, rest)) = bytes.split_first() else {
                 continue;
@@ -87,12 +91,12 @@ impl StoredPairs {
             };
             let id = EvidenceId(Digest(*id));
             if *kind == PAIR_ADDED {
-                open.insert(id, pair.to_vec());
+                pairs.insert(id, pair.to_vec());
             } else {
-                open.remove(&id);
+                pairs.remove(&id);
             }
         }
-        Self(open)
+        Self(pairs)
     }
 
     pub(super) fn all(&self) -> Vec<Vec<u8>> {
@@ -133,22 +137,28 @@ mod tests {
         let CommitRecord::Write(record) = commits.record(seat, sha256(b"one")) else {
             panic!("a new seat is written");
         };
-        let mut again = SeatCommits::read(&[record]);
-        assert_eq!(again.record(seat, sha256(b"one")), CommitRecord::Known);
-        assert_eq!(again.record(seat, sha256(b"other")), CommitRecord::Refused);
+        let mut restarted = SeatCommits::read(&[record]);
+        assert_eq!(restarted.record(seat, sha256(b"one")), CommitRecord::Known);
+        assert_eq!(
+            restarted.record(seat, sha256(b"other")),
+            CommitRecord::Refused
+        );
     }
 
     #[test]
     fn a_removed_pair_is_not_read_again() {
         let id = EvidenceId(sha256(b"offence"));
         let mut pairs = StoredPairs::read(&[]);
-        let kept = pairs.add(id, b"pair".to_vec()).unwrap();
+        let add_record = pairs.add(id, b"pair".to_vec()).unwrap();
         assert_eq!(pairs.add(id, b"pair".to_vec()), None);
         assert_eq!(
-            StoredPairs::read(std::slice::from_ref(&kept)).all(),
+            StoredPairs::read(std::slice::from_ref(&add_record)).all(),
             [b"pair"]
         );
-        let done = pairs.remove(id).unwrap();
-        assert_eq!(StoredPairs::read(&[kept, done]).all().len(), 0);
+        let remove_record = pairs.remove(id).unwrap();
+        assert_eq!(
+            StoredPairs::read(&[add_record, remove_record]).all().len(),
+            0
+        );
     }
 }

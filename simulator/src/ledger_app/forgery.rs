@@ -1,5 +1,5 @@
-//! Invalid messages of byzantine nodes: evidence with forged signatures, reported in their own blocks or
-//! gossiped; transactions with forged signatures; random bytes.
+//! Invalid application messages that byzantine nodes send: evidence with forged signatures (in
+//! their own blocks or by gossip), transactions with forged signatures, and random bytes.
 
 use std::sync::Arc;
 
@@ -19,8 +19,9 @@ use super::wire;
 use crate::app::Context;
 use crate::keys::Purpose;
 
-/// Well above the minimum fee of a report.
+/// Fee of the forged transactions, well above the minimum fee of an evidence report.
 const FEE: Amount = Amount(200_000);
+/// Blocks for which a forged transaction is valid.
 const VALID_BLOCKS: u64 = 10;
 const RANDOM_MESSAGE_BYTES_MAX: u64 = 300;
 
@@ -43,48 +44,50 @@ pub(crate) fn conflicting_votes(
     })
 }
 
-/// Evidence of [`conflicting_votes`]. `names` holds the accused public key and the key that signs.
+/// Evidence made of [`conflicting_votes`]. `keys` holds the accused public key and the secret key
+/// that signs.
 pub(crate) fn double_vote(
-    names: (PublicKey, &SecretKey),
+    keys: (PublicKey, &SecretKey),
     chain: &ChainId,
     height: Height,
     round: Round,
 ) -> SubmitEvidence {
-    let [a, b] = conflicting_votes(names, chain, height, round).map(|vote| seal_vote(&vote));
+    let [a, b] = conflicting_votes(keys, chain, height, round).map(|vote| seal_vote(&vote));
     let kind = EvidenceKind::DoubleVote;
     SubmitEvidence { kind, a, b }
 }
 
-/// The consensus key of a random other member.
-fn victim(cx: &mut Context<'_>, own: usize) -> PublicKey {
+/// The genesis consensus key of a random validator other than `member`.
+fn random_victim(cx: &mut Context<'_>, member: usize) -> PublicKey {
     let members = cx.plan.members;
-    let ahead = 1 + cx.rng.index(members.saturating_sub(1).max(1));
+    let offset = 1 + cx.rng.index(members.saturating_sub(1).max(1));
     cx.keys
-        .public(Purpose::Consensus, (own + ahead) % members.max(1))
+        .public(Purpose::Consensus, (member + offset) % members.max(1))
 }
 
 impl LedgerApp {
-    /// Adds a forged report to the node's own block, with a valid fee of its operator: honest mempools
-    /// would refuse the report, and without a fee the block would be invalid.
+    /// Adds a report of forged evidence to an empty block that the node has built; the caller must
+    /// sign the header again. The node bypasses the mempool, which would refuse the report. Its
+    /// operator pays a valid fee, because the block would be invalid otherwise.
     pub(super) fn add_forged_report(
         &self,
         shared: &mut ClusterState,
         cx: &mut Context<'_>,
         block: &mut Block,
     ) {
-        let own = cx.member();
-        let operator = cx.keys.secret(Purpose::Operator, own);
+        let member = cx.member();
+        let operator = cx.keys.secret(Purpose::Operator, member);
         let signer = operator.public();
         let state = self.executor.state();
         let account = state.account(&signer.address());
-        // Its own transactions in this block would take the nonce.
+        // Only an empty block is used: another transaction of the operator could take the nonce.
         if account.balance < FEE || !block.body.0.is_empty() {
             return;
         }
         let chain = state.chain_id();
-        let names = (victim(cx, own), &operator);
+        let keys = (random_victim(cx, member), &operator);
         let height = block.header.height;
-        let body = TxBody::SubmitEvidence(double_vote(names, &chain, height, Round::ZERO));
+        let body = TxBody::SubmitEvidence(double_vote(keys, &chain, height, Round::ZERO));
         let tx = Tx {
             fee: FEE,
             ..Tx::of_account(signer, account.nonce, height.plus(VALID_BLOCKS), body)
@@ -99,18 +102,18 @@ impl LedgerApp {
 /// Forged evidence, a transaction with a forged signature, or random bytes.
 pub(super) fn invalid_message(shared: &ClusterState, cx: &mut Context<'_>) -> Arc<[u8]> {
     let chain = shared.genesis.chain_id;
-    let own = cx.member();
+    let member = cx.member();
     match cx.rng.below(3) {
         0 => {
-            let forger = cx.keys.secret(Purpose::Consensus, own);
-            let names = (victim(cx, own), &forger);
+            let forger = cx.keys.secret(Purpose::Consensus, member);
+            let keys = (random_victim(cx, member), &forger);
             let height = shared.newest.height();
-            let [a, b] = conflicting_votes(names, &chain, height, Round::ZERO);
+            let [a, b] = conflicting_votes(keys, &chain, height, Round::ZERO);
             wire::pair(&Equivocation::Votes(a, b))
         }
         1 => {
             let signer = cx.keys.public(Purpose::Client, 0);
-            let to = cx.keys.public(Purpose::Operator, own).address();
+            let to = cx.keys.public(Purpose::Operator, member).address();
             let nonce = shared.newest.account(&signer.address()).nonce;
             let valid_until = shared.newest.height().plus(VALID_BLOCKS);
             let amount = Amount::pal(1);
@@ -131,7 +134,7 @@ pub(crate) fn random_message(cx: &mut Context<'_>) -> Arc<[u8]> {
     let rng = &mut *cx.rng;
     let length = rng.below(RANDOM_MESSAGE_BYTES_MAX);
     // The first byte is the message tag. The apps of both simulation layers know two of these four values.
-    let first = u8::try_from(rng.below(4)).unwrap_or(0);
+    let tag = u8::try_from(rng.below(4)).unwrap_or(0);
     let rest = (0..length).map(|_| u8::try_from(rng.below(256)).unwrap_or(0));
-    std::iter::once(first).chain(rest).collect()
+    std::iter::once(tag).chain(rest).collect()
 }

@@ -1,4 +1,5 @@
-//! The invariants of the ledger, checked after every block and computed independently of its code.
+//! The invariants of the ledger, checked after every block. The checks compute the expected values
+//! a second time from the rules, and compare them with the ledger's results.
 //!
 //! ```text
 //!   balances     replays every movement of money on a map                          M
@@ -7,10 +8,12 @@
 //!   settlement   payments, refunds, fees and burns of each ended job, exactly      E1, S1
 //!   seats        draws, windows, results, salts                                    J2, J3, J5-J7
 //! ```
-//! The last column has the names under which violations are reported; docs/simulator.md describes each.
+//! The last column has the names under which violations are reported; docs/simulator.md describes
+//! each. This file checks I1-I8 (the ledger's own invariants), S7 and J4. E2 and J1 are reported
+//! when a check cannot find a record that it needs.
 //!
-//! Each height is checked once, at the first node that commits it; the state roots of the other nodes
-//! are compared with that one's.
+//! Each height is checked once, at the first node that commits it. The other nodes must then reach
+//! the same state root (invariant R).
 
 mod balances;
 mod jail_terms;
@@ -61,8 +64,8 @@ impl BlockView<'_> {
     }
 }
 
-/// The name under which an event is counted.
-fn name_of(event: &Event) -> &'static str {
+/// The name under which an event is counted in `LedgerChecks::tally`.
+fn tally_name(event: &Event) -> &'static str {
     match event {
         Event::Failed { code, .. } => code.name(),
         Event::Slashed { offence, .. } => offence.name(),
@@ -74,7 +77,8 @@ fn name_of(event: &Event) -> &'static str {
     }
 }
 
-/// Whether an event accepts evidence against a key that another one has replaced since the offence.
+/// Whether an event accepts evidence against a key that its validator has rotated out since the
+/// offence.
 fn punishes_replaced_key(state: &State, event: &Event) -> bool {
     let Event::EvidenceAccepted {
         evidence,
@@ -84,8 +88,8 @@ fn punishes_replaced_key(state: &State, event: &Event) -> bool {
     else {
         return false;
     };
-    let offence = state.evidence.get(evidence).map(|record| record.height);
-    offence.is_some_and(|height| {
+    let offence_height = state.evidence.get(evidence).map(|record| record.height);
+    offence_height.is_some_and(|height| {
         let mut later = state.keys_since(*validator, height.next());
         later.any(|(from, _)| from <= state.height())
     })
@@ -113,9 +117,9 @@ impl LedgerChecks {
     }
 
     /// Checks a height that no node had committed before.
-    pub(super) fn committed(&mut self, view: &BlockView<'_>) -> CheckResult {
+    pub(super) fn check_block(&mut self, view: &BlockView<'_>) -> CheckResult {
         for event in &view.applied.events {
-            self.count(name_of(event), 1);
+            self.count(tally_name(event), 1);
             if punishes_replaced_key(view.after(), event) {
                 self.count("replaced_key_punished", 1);
             }
@@ -128,7 +132,7 @@ impl LedgerChecks {
         ensure(
             state.pools().burned >= view.before.pools().burned,
             "I8",
-            || "burned fell".to_owned(),
+            || "the total of burned money has decreased".to_owned(),
         )?;
         self.balances.check(view)?;
         self.stakes.check(view)?;
@@ -141,7 +145,7 @@ impl LedgerChecks {
         *self.tally.entry(name).or_default() += times;
     }
 
-    /// A forged report has no effect, and its signer pays the fee.
+    /// Checks S7: the ledger refuses each forged report in the block, and its signer pays the fee.
     fn check_forged_reports(&mut self, view: &BlockView<'_>) -> CheckResult {
         for outcome in &view.applied.outcomes {
             let Some(fee) = view.facts.fee_of_forged_report(&outcome.id) else {
@@ -157,7 +161,8 @@ impl LedgerChecks {
         Ok(())
     }
 
-    /// Checks what must hold once the clients have finished.
+    /// Checks the end of a run: all jobs have ended and released their seat bonds (J4), and all
+    /// proved offences are punished (S5).
     pub(super) fn at_end(&self, facts: &RunFacts, state: &State) -> CheckResult {
         let live = state.live_jobs();
         ensure(live.is_empty(), "J4", || {

@@ -1,4 +1,5 @@
-//! The simulated sandbox: the result of each job, how long a run takes, and when a host declines.
+//! A stand-in for the sandbox in the ledger simulation. No model runs: the result of a job follows
+//! from its `JobKind` and input, and the duration and failures of a run are drawn at random.
 
 use protocol::job::{DeclineReason, JobSpec, Outcome};
 use protocol::manifest::ManifestRef;
@@ -17,12 +18,13 @@ pub(super) const SLOW_MS: u64 = 30_000;
 
 /// The correct result of a job: a function of its kind and input.
 pub(super) fn correct_result(kind: JobKind, spec: &JobSpec) -> SeatResult {
+    // Every run uses 60 % of its fuel limit.
     let fuel = Fuel(spec.fuel_limit.0 / 5 * 3);
-    let seed = spec.input.manifest.as_bytes()[0];
+    let input_byte = spec.input.manifest.as_bytes()[0];
     let (outcome, code) = match kind {
-        JobKind::Trap => (Outcome::ModelTrap, u32::from(seed)),
-        JobKind::Long => return successful_result(seed, LONG_BYTES, fuel),
-        _ => return successful_result(seed, 1, fuel),
+        JobKind::Trap => (Outcome::ModelTrap, u32::from(input_byte)),
+        JobKind::Long => return successful_result(input_byte, LONG_BYTES, fuel),
+        _ => return successful_result(input_byte, 1, fuel),
     };
     SeatResult {
         outcome,
@@ -33,12 +35,13 @@ pub(super) fn correct_result(kind: JobKind, spec: &JobSpec) -> SeatResult {
     }
 }
 
-fn successful_result(seed: u8, count: u64, fuel: Fuel) -> SeatResult {
+/// A result with one output tensor of `length` bytes, all equal to `input_byte`.
+fn successful_result(input_byte: u8, length: u64, fuel: Fuel) -> SeatResult {
     let outputs = [OutputTensor {
         name: "y".to_owned(),
         dtype: Dtype::U8,
-        dims: vec![count],
-        elements: (0..count).map(|_| seed).collect(),
+        dims: vec![length],
+        elements: (0..length).map(|_| input_byte).collect(),
     }];
     SeatResult {
         outcome: Outcome::Ok,
@@ -49,26 +52,27 @@ fn successful_result(seed: u8, count: u64, fuel: Fuel) -> SeatResult {
     }
 }
 
-/// Duration of a run in milliseconds, and how it ends.
+/// Simulates a run on a host. Returns its duration in milliseconds, and its result or the reason
+/// why the host declines the job.
 pub(super) fn run(
     kind: JobKind,
     spec: &JobSpec,
     plan: &HostPlan,
     rng: &mut Rng,
 ) -> (u64, Result<SeatResult, DeclineReason>) {
-    let takes = rng.between(20, 500);
+    let duration_ms = rng.between(20, 500);
     if kind == JobKind::Poison {
-        return (takes, Err(DeclineReason::SandboxKilled));
+        return (duration_ms, Err(DeclineReason::SandboxKilled));
     }
     if rng.chance_permille(plan.decline_permille) {
-        return (takes, Err(DeclineReason::OutOfMemory));
+        return (duration_ms, Err(DeclineReason::OutOfMemory));
     }
-    let takes = if rng.chance_permille(plan.slow_permille) {
+    let duration_ms = if rng.chance_permille(plan.slow_permille) {
         SLOW_MS
     } else {
-        takes
+        duration_ms
     };
-    (takes, Ok(correct_result(kind, spec)))
+    (duration_ms, Ok(correct_result(kind, spec)))
 }
 
 /// Duration of a model or input download from peers.
@@ -76,7 +80,7 @@ pub(super) fn fetch_ms(rng: &mut Rng) -> u64 {
     rng.between(1, 250)
 }
 
-/// The reference to one of the models of a kind.
+/// The reference to model number `index` of a job kind. No files exist behind it.
 pub(super) fn model(kind: JobKind, index: u8) -> ManifestRef {
     let manifest = protocol::digest::sha256(format!("{kind:?}/{index}").as_bytes());
     ManifestRef::new(1, manifest)

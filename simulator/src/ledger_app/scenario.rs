@@ -1,4 +1,5 @@
-//! The random scenario of a ledger simulation (layer 2): how hosts behave, and what clients and operators do.
+//! The random scenario of a ledger simulation (layer 2): the chain parameters, the behaviour of
+//! each validator's host when it runs jobs, and a schedule of actions by clients and operators.
 
 use protocol::params::Params;
 use protocol::units::{Fuel, TimeMs};
@@ -12,9 +13,12 @@ pub(super) const CLIENTS: usize = 3;
 /// Accounts that request jobs in bulk.
 pub(super) const BULK_CLIENTS: usize = 8;
 /// Interval at which operators and clients check the chain.
-pub(super) const OPERATORS_MS: u64 = 1_000;
+pub(super) const TICK_INTERVAL_MS: u64 = 1_000;
+/// Height that a long run waits for, so that stake unbonded early in the run is paid out.
+const LONG_RUN_HEIGHT: u64 = 60;
 
-/// Valid parameters with windows so short that stake matures and records expire within a run.
+/// Valid chain parameters with short windows, so that unbonding completes and job records expire
+/// within a run.
 pub(super) fn params() -> Params {
     let local = Params::local();
     let mut params = Params {
@@ -34,6 +38,7 @@ pub(super) fn params() -> Params {
         seats_max: 4,
         ..local
     };
+    // The smallest values that `Params::check` accepts.
     params.cohort_freeze_blocks = params.longest_job_blocks();
     params.unbonding_blocks = params
         .evidence_age_blocks
@@ -41,8 +46,8 @@ pub(super) fn params() -> Params {
     params
 }
 
-/// Kinds of jobs that hosts or rules treat differently. The names are part of model roots, and so of
-/// a run's digest.
+/// Kinds of jobs that hosts or the ledger treat differently. The variant names are hashed into the
+/// model roots, so renaming one changes the digest of every run that uses it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum JobKind {
     /// An output that fits into the reveal.
@@ -55,16 +60,17 @@ pub(super) enum JobKind {
     Poison,
     /// Nobody has the model. Hosts report this in the same way as a missing input.
     NoInput,
-    /// More seats than there are validators: it waits until it expires.
+    /// The job asks for more seats than there are validators, so it waits until it expires.
     Unfillable,
-    /// Refused: the price does not cover the seats.
+    /// The ledger refuses the job, because its price is below the minimum.
     Underpaid,
     /// Another account pays for the job.
     Sponsored,
-    /// Cancelled soon after submission.
+    /// The client cancels the job soon after submitting it.
     Regretted,
 }
 
+/// The kinds from which jobs are drawn. A repeated kind is more likely.
 const KINDS: [JobKind; 14] = [
     JobKind::Plain,
     JobKind::Plain,
@@ -82,7 +88,8 @@ const KINDS: [JobKind; 14] = [
     JobKind::Regretted,
 ];
 
-/// An action of a client, an operator or a reporter of evidence.
+/// An action of a client, an operator or a reporter of evidence. `client` is the index of an
+/// account, and `member` the index of a genesis validator.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Action {
     /// A transfer, sometimes of more than the account has.
@@ -97,7 +104,7 @@ pub(super) enum Action {
     Spam {
         client: usize,
     },
-    /// Jobs of many accounts that all expire at one height.
+    /// Many jobs that never get a committee, so that a large number of them expires in one block.
     BulkJobs {
         jobs: usize,
     },
@@ -112,37 +119,40 @@ pub(super) enum Action {
     },
     /// A registration with more stake than all others have, for a node that never runs.
     RegisterWithoutNode,
+    /// Bonds `pal` more PAL. Skipped, like `Unbond`, if faulty validators would then hold a third.
     Bond {
-        node: usize,
+        member: usize,
         pal: u64,
     },
+    /// Unbonds `permille` thousandths of the validator's bonded stake.
     Unbond {
-        node: usize,
+        member: usize,
         permille: u64,
     },
     /// A new consensus key.
     RotateKey {
-        node: usize,
+        member: usize,
     },
-    /// A report of two votes with invalid signatures.
+    /// A report that accuses `member` of a double vote, with invalid signatures.
     ForgedEvidence {
-        node: usize,
+        member: usize,
     },
-    /// A double vote that only one reporter knows of, who waits before reporting it.
+    /// A double vote that only the reporter knows of. It is reported `wait_blocks` blocks later.
     DelayedEvidence {
-        node: usize,
+        member: usize,
         wait_blocks: u64,
     },
 }
 
+/// How a validator's host behaves when it runs jobs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct HostPlan {
     pub(super) fault: SeatFault,
     /// Number of jobs that the host can run at the same time.
     pub(super) slots: usize,
-    /// Runs in a thousand that take longer than any window.
+    /// Chance in thousandths that a run takes longer than any commit window.
     pub(super) slow_permille: u64,
-    /// Runs in a thousand that fail for a reason of the host.
+    /// Chance in thousandths that a run fails because the host is out of memory.
     pub(super) decline_permille: u64,
 }
 
@@ -151,21 +161,23 @@ pub(super) struct Scenario {
     pub(super) params: Params,
     /// The host of each member of the first validator set.
     pub(super) hosts: Vec<HostPlan>,
-    /// Virtual time in milliseconds and action.
+    /// The actions, each with its virtual time in milliseconds.
     pub(super) actions: Vec<(u64, Action)>,
-    /// Lowest height at which the run ends; 0, or high enough for stake to mature.
-    pub(super) heights: u64,
+    /// The height that the run tries to reach before it ends: 0 or `LONG_RUN_HEIGHT`.
+    pub(super) min_height: u64,
 }
 
 impl Scenario {
     /// Draws a scenario whose actions fall within the first `span_ms` of the run. `byzantine` tells which members
     /// may misbehave; they hold less than a third of the stake.
     pub(super) fn draw(byzantine: &[bool], span_ms: u64, rng: &mut Rng) -> Self {
-        let hosts = byzantine.iter().map(|bad| HostPlan::draw(*bad, rng));
+        let hosts = byzantine
+            .iter()
+            .map(|is_byzantine| HostPlan::draw(*is_byzantine, rng));
         let hosts: Vec<HostPlan> = hosts.collect();
         let mut actions = Vec::new();
         let mut add = |rng: &mut Rng, action| actions.push((rng.between(100, span_ms), action));
-        let node = |rng: &mut Rng| rng.index(byzantine.len());
+        let member = |rng: &mut Rng| rng.index(byzantine.len());
         let client = |rng: &mut Rng| rng.index(CLIENTS);
         for _ in 0..rng.between(2, 6) {
             let kind = KINDS[rng.index(KINDS.len())];
@@ -183,35 +195,36 @@ impl Scenario {
         }
         for _ in 0..rng.between(0, 3) {
             let action = Action::Bond {
-                node: node(rng),
+                member: member(rng),
                 pal: rng.between(1, 40),
             };
             add(rng, action);
         }
         for _ in 0..rng.between(0, 2) {
             let action = Action::Unbond {
-                node: node(rng),
+                member: member(rng),
                 permille: rng.between(1, 60),
             };
             add(rng, action);
         }
-        attacks(byzantine, rng, |rng, action| {
+        draw_attacks(byzantine, rng, |rng, action| {
             actions.push((rng.between(100, span_ms), action));
         });
         actions.sort_by_key(|(at, _)| *at);
-        let heights = if rng.chance_permille(150) { 60 } else { 0 };
+        let is_long_run = rng.chance_permille(150);
+        let min_height = if is_long_run { LONG_RUN_HEIGHT } else { 0 };
         Self {
             params: params(),
             hosts,
             actions,
-            heights,
+            min_height,
         }
     }
 }
 
-/// Load and attacks: floods of jobs, stake without a node, forged and late evidence, unbonding by
-/// byzantine operators.
-fn attacks(byzantine: &[bool], rng: &mut Rng, mut add: impl FnMut(&mut Rng, Action)) {
+/// Draws load and attacks: floods of transactions and jobs, stake without a node, forged and late
+/// evidence, and unbonding by byzantine operators.
+fn draw_attacks(byzantine: &[bool], rng: &mut Rng, mut add: impl FnMut(&mut Rng, Action)) {
     if rng.chance_permille(60) {
         let action = Action::Spam {
             client: rng.index(CLIENTS),
@@ -236,30 +249,42 @@ fn attacks(byzantine: &[bool], rng: &mut Rng, mut add: impl FnMut(&mut Rng, Acti
     }
     if rng.chance_permille(150) {
         let action = Action::ForgedEvidence {
-            node: rng.index(byzantine.len()),
+            member: rng.index(byzantine.len()),
         };
         add(rng, action);
     }
-    for (node, _) in byzantine.iter().enumerate().filter(|(_, bad)| **bad) {
+    for (member, _) in byzantine
+        .iter()
+        .enumerate()
+        .filter(|(_, is_byzantine)| **is_byzantine)
+    {
         if rng.chance_permille(300) {
+            // Reaches beyond `evidence_age_blocks`, so that some reports come too late.
             let wait_blocks = rng.between(0, 24);
-            add(rng, Action::DelayedEvidence { node, wait_blocks });
+            add(
+                rng,
+                Action::DelayedEvidence {
+                    member,
+                    wait_blocks,
+                },
+            );
         }
         if rng.chance_permille(200) {
             let permille = rng.between(500, 1_000);
-            add(rng, Action::Unbond { node, permille });
+            add(rng, Action::Unbond { member, permille });
         }
     }
 }
 
-/// In one run of eight, every honest node gets a new consensus key. The numbers for this come from a generator
-/// of its own, so that they change nothing else.
+/// In one run of eight, returns a key rotation for every validator with `Role::Honest`, which
+/// includes those that misbehave only in jobs. It uses a separate random generator, so that it does
+/// not affect the other draws of the seed.
 pub(super) fn rotations(plan: &Plan, span_ms: u64) -> Vec<(u64, Action)> {
     let mut rng = Rng::new(plan.seed).fork(u32::from_be_bytes(*b"newk").into());
     if !rng.chance_permille(125) {
         return Vec::new();
     }
-    let rotation = |node| (rng.between(100, span_ms), Action::RotateKey { node });
+    let rotation = |member| (rng.between(100, span_ms), Action::RotateKey { member });
     plan.honest().map(rotation).collect()
 }
 

@@ -1,4 +1,5 @@
-//! Faults of byzantine validators in committee seats: they alter what the production workflows send.
+//! Misbehaviour of byzantine validators in the committee seats of jobs. Such a validator runs the
+//! production workflows, and its `SeatFault` alters their results and outgoing transactions.
 
 use protocol::digest::{Digest, sha256};
 use protocol::job::{DeclineReason, Outcome, SeatRef};
@@ -12,10 +13,11 @@ use crate::rng::Rng;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum SeatFault {
     None,
+    /// Commits to a wrong result that differs from that of every other validator.
     WrongResult,
-    /// The same wrong result as all others with this fault.
+    /// Commits to the same wrong result as all other validators with this fault.
     SharedWrongResult,
-    /// Sends another seat's commit as its own.
+    /// Sends another seat's commit as its own, or nothing if it has not seen one yet.
     CopiedCommit,
     WithheldReveal,
     /// Sends no messages for its seats.
@@ -28,7 +30,8 @@ pub(super) enum SeatFault {
     DoubleCommit,
 }
 
-const BYZANTINE: [SeatFault; 11] = [
+/// The faults from which a byzantine validator draws one. A repeated fault is more likely.
+const WEIGHTED_FAULTS: [SeatFault; 11] = [
     SeatFault::WrongResult,
     SeatFault::WrongResult,
     SeatFault::SharedWrongResult,
@@ -42,10 +45,11 @@ const BYZANTINE: [SeatFault; 11] = [
     SeatFault::None,
 ];
 
+/// Result code of `SharedWrongResult`. `WrongResult` uses 100 plus the validator's index.
 const SHARED_WRONG_CODE: u32 = 77;
 
 /// A result that is wrong for every job, because the simulated engine refuses no model.
-fn wrong(code: u32, fuel: Fuel) -> SeatResult {
+fn wrong_result(code: u32, fuel: Fuel) -> SeatResult {
     let outcome = Outcome::EngineRefused;
     SeatResult {
         outcome,
@@ -58,26 +62,26 @@ fn wrong(code: u32, fuel: Fuel) -> SeatResult {
 
 impl SeatFault {
     pub(super) fn draw(rng: &mut Rng) -> Self {
-        BYZANTINE[rng.index(BYZANTINE.len())]
+        WEIGHTED_FAULTS[rng.index(WEIGHTED_FAULTS.len())]
     }
 
-    /// Alters the result of a run before it is committed. A wrong result also replaces the decline of a
-    /// job that no host can finish.
+    /// Alters the result of a run before it is committed. A host that gives wrong results does so
+    /// even if the run failed, where an honest host would decline the job.
     pub(super) fn alter_result(
         self,
-        node: usize,
-        end: Result<SeatResult, DeclineReason>,
+        member: usize,
+        run_result: Result<SeatResult, DeclineReason>,
     ) -> Result<SeatResult, DeclineReason> {
-        let fuel = end.as_ref().map_or(Fuel(1), |result| result.fuel);
+        let fuel = run_result.as_ref().map_or(Fuel(1), |result| result.fuel);
         match self {
-            Self::WrongResult => Ok(wrong(100 + u32::try_from(node).unwrap_or(0), fuel)),
-            Self::SharedWrongResult => Ok(wrong(SHARED_WRONG_CODE, fuel)),
-            _ => end,
+            Self::WrongResult => Ok(wrong_result(100 + u32::try_from(member).unwrap_or(0), fuel)),
+            Self::SharedWrongResult => Ok(wrong_result(SHARED_WRONG_CODE, fuel)),
+            _ => run_result,
         }
     }
 
-    /// Replaces a message of a seat with any number of messages. `other_commit` returns a commit of
-    /// another seat of the job, `own_reveal` the reveal of this one.
+    /// Returns the transactions to send instead of `body`. `other_commit` looks up the commit of
+    /// another seat of the job, and `own_reveal` the reveal of this seat.
     pub(super) fn alter_message(
         self,
         body: TxBody,
@@ -96,7 +100,7 @@ impl SeatFault {
                 })
                 .into_iter()
                 .collect(),
-            (Self::MismatchedReveal, TxBody::RevealResult(sent)) => vec![mismatched(sent)],
+            (Self::MismatchedReveal, TxBody::RevealResult(sent)) => vec![mismatched_reveal(sent)],
             (Self::EarlyReveal, TxBody::CommitResult(sent)) => {
                 let early = own_reveal(&sent.seat).map(TxBody::RevealResult);
                 [Some(TxBody::CommitResult(sent)), early]
@@ -118,7 +122,7 @@ impl SeatFault {
 }
 
 /// A well-formed reveal of another result.
-fn mismatched(sent: RevealResult) -> TxBody {
+fn mismatched_reveal(sent: RevealResult) -> TxBody {
     let (outcome, code) = (Outcome::ModelTrap, 9);
     TxBody::RevealResult(RevealResult {
         outcome,

@@ -1,4 +1,8 @@
-//! Invariant J8: an honest node that is up and connected sends the messages of its seats in time.
+//! Invariant J8: an honest node that is up and connected sends the commits and reveals of its
+//! committee seats in time.
+//!
+//! Each node process tracks the seats that it can be expected to serve. When a job ends, a tracked
+//! seat that missed a message is a violation, unless a simulated fault explains the miss.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,13 +19,13 @@ use super::cluster_state::ClusterState;
 use super::invariants::{CheckResult, ensure};
 use crate::app::{Context, Violation};
 
-/// Time after GST in which nodes may still catch up.
+/// Time after the global stabilisation time (GST) in which nodes may still be catching up.
 const CATCH_UP_MS: u64 = 3_000;
 /// Blocks that a restarted node needs to serve a seat: download, run, and have the commit included.
 const RESTART_BLOCKS: u64 = 4;
 
-/// The messages of a seat before its commit is on the chain.
-const BEFORE_COMMIT: [TxKind; 3] = [
+/// The transactions with which a seat can respond in the commit window.
+const COMMIT_PHASE_KINDS: [TxKind; 3] = [
     TxKind::CommitResult,
     TxKind::Decline,
     TxKind::InputUnavailable,
@@ -38,14 +42,14 @@ pub(super) struct SeatLiveness {
 }
 
 impl SeatLiveness {
-    /// The seat was assigned while the node was up.
+    /// Tracks a seat that was assigned while the process was running.
     pub(super) fn seat_assigned(
         &mut self,
         shared: &ClusterState,
         cx: &Context<'_>,
         order: &RunOrder,
     ) {
-        if is_reachable(shared, cx) {
+        if is_expected_to_serve(shared, cx) {
             self.seats.insert(order.seat);
         }
     }
@@ -58,9 +62,11 @@ impl SeatLiveness {
         order: &RunOrder,
     ) {
         let closes = order.reveal_closes.unwrap_or(order.commit_closes);
-        let left = closes.0.saturating_sub(shared.newest.height().0);
-        let waits = order.committed.is_some() && order.reveal_closes.is_none();
-        if is_reachable(shared, cx) && (waits || left >= RESTART_BLOCKS) {
+        let blocks_left = closes.0.saturating_sub(shared.newest.height().0);
+        let awaits_reveal_window = order.committed.is_some() && order.reveal_closes.is_none();
+        if is_expected_to_serve(shared, cx)
+            && (awaits_reveal_window || blocks_left >= RESTART_BLOCKS)
+        {
             self.seats.insert(order.seat);
         }
     }
@@ -69,7 +75,7 @@ impl SeatLiveness {
         self.host_failures.insert(seat, height);
     }
 
-    /// A message of the seat has been submitted.
+    /// Records that the process has submitted a transaction for a seat.
     pub(super) fn message_sent(&mut self, cx: &Context<'_>, seat: SeatRef, kind: TxKind) {
         self.sent.entry((seat, kind)).or_insert(cx.now.ms());
     }
@@ -81,7 +87,7 @@ impl SeatLiveness {
         state: &State,
         events: &[Event],
     ) -> CheckResult {
-        let over = |seat: &SeatRef| {
+        let has_ended = |seat: &SeatRef| {
             events.iter().any(|event| {
                 let ends = matches!(
                     event,
@@ -97,12 +103,12 @@ impl SeatLiveness {
         let ended: Vec<SeatRef> = self
             .seats
             .iter()
-            .filter(|seat| over(seat))
+            .filter(|seat| has_ended(seat))
             .copied()
             .collect();
         for seat in ended {
             self.seats.remove(&seat);
-            let excused = self.is_excused(shared, state, &seat)?;
+            let excused = self.check_seat(shared, state, &seat)?;
             shared.checks.count("honest_seats", 1);
             shared
                 .checks
@@ -111,8 +117,9 @@ impl SeatLiveness {
         Ok(())
     }
 
-    /// Whether the seat missed a message for an accepted reason.
-    fn is_excused(
+    /// Checks a seat of an ended job. Returns true if it missed a message for an accepted reason,
+    /// and false if it missed none. Any other miss violates J8.
+    fn check_seat(
         &self,
         shared: &ClusterState,
         state: &State,
@@ -121,7 +128,7 @@ impl SeatLiveness {
         let (Some(row), Some(head)) = (state.seats.get(seat), state.jobs.get(&seat.job)) else {
             return Ok(false);
         };
-        let revealing = matches!(
+        let reveals_were_due = matches!(
             head.phase,
             Phase::Settled
                 | Phase::Resolved
@@ -129,8 +136,8 @@ impl SeatLiveness {
                 | Phase::Failed(FailCode::NoQuorum | FailCode::CohortFrozen)
         );
         let missed = match row.state {
-            SeatState::Open => Some(("commits", false, &BEFORE_COMMIT[..])),
-            SeatState::Committed(_) if revealing => {
+            SeatState::Open => Some(("commits", false, &COMMIT_PHASE_KINDS[..])),
+            SeatState::Committed(_) if reveals_were_due => {
                 Some(("reveals", true, &[TxKind::RevealResult][..]))
             }
             _ => None,
@@ -143,30 +150,33 @@ impl SeatLiveness {
         let excused = host_failed || kinds.any(|kind| self.may_be_lost(shared, seat, *kind));
         ensure(excused, "J8", || {
             let (number, job) = (seat.seat, seat.job);
-            format!("seat {number} of job {job} is honest and up and never {action}")
+            format!("seat {number} of job {job} never {action} although its honest node is up")
         })?;
         Ok(true)
     }
 
-    /// Whether the host failed recently or had no free slot. This excuses a missing reveal only: before its
-    /// commit, a seat must decline in time.
+    /// Whether the seat's run failed or hung, or all sandbox slots hung, within the last
+    /// `RESTART_BLOCKS` blocks. Such a failure excuses only a missing reveal: a seat that has not
+    /// committed yet must decline in time instead.
     fn has_host_failed(&self, seat: &SeatRef, now: Height) -> bool {
         let last = self.host_failures.get(seat);
         last.is_some_and(|last| last.plus(RESTART_BLOCKS) >= now)
     }
 
-    /// Whether a process has started since the message was sent. Messages are gossiped once and mempools are
-    /// not stored, so such a process lacks the message, and it may propose all blocks of the window.
+    /// Whether any node has started or restarted since the message was sent. Messages are gossiped
+    /// once and mempools are not stored, so that node lacks the message, and it may propose all
+    /// blocks of the window.
     fn may_be_lost(&self, shared: &ClusterState, seat: &SeatRef, kind: TxKind) -> bool {
         let sent = self.sent.get(&(*seat, kind));
         sent.is_some_and(|sent| shared.last_start_ms >= *sent)
     }
 }
 
-/// Whether the node is honest, connected and up to date.
-fn is_reachable(shared: &ClusterState, cx: &Context<'_>) -> bool {
+/// Whether the node is honest and can be assumed to be up to date: either the run loses no
+/// messages, or `CATCH_UP_MS` have passed since GST.
+fn is_expected_to_serve(shared: &ClusterState, cx: &Context<'_>) -> bool {
     let plan = cx.plan;
-    let calm = plan.before.loss_permille == 0 && plan.partitions.is_empty();
+    let has_reliable_links = plan.before.loss_permille == 0 && plan.partitions.is_empty();
     let honest = shared.facts.is_honest_member(plan.member_of(cx.node));
-    honest && (calm || cx.now.ms() >= shared.facts.gst_ms + CATCH_UP_MS)
+    honest && (has_reliable_links || cx.now.ms() >= shared.facts.gst_ms + CATCH_UP_MS)
 }

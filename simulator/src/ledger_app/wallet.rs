@@ -1,4 +1,5 @@
-//! A client's wallet: orders nonces, and resends transactions until they are in a block.
+//! The wallet of a simulated client. It signs transactions with consecutive nonces and keeps them
+//! until they are in a block, so that `clients` can resend those that the network lost.
 
 use std::sync::Arc;
 
@@ -9,12 +10,14 @@ use protocol::signed::Signed;
 use protocol::tx::{Tx, TxBody, VALIDATOR_FEE};
 use protocol::units::{Amount, Height};
 
+/// Number of blocks for which a new transaction is valid.
 const VALID_BLOCKS: u64 = 30;
-/// The mempool accepts sixteen future nonces (`NONCE_AHEAD_MAX`).
-const WAITING_MAX: usize = 16;
+/// Limit of pending transactions: the mempool accepts sixteen future nonces (`NONCE_AHEAD_MAX`).
+const PENDING_MAX: usize = 16;
 
+/// A signed transaction that is not in a block yet.
 #[derive(Debug)]
-struct Sent {
+struct PendingTx {
     nonce: u64,
     valid_until: Height,
     cost: Amount,
@@ -25,7 +28,7 @@ struct Sent {
 pub(super) struct Wallet {
     key: SecretKey,
     address: Address,
-    sent: Vec<Sent>,
+    pending: Vec<PendingTx>,
 }
 
 impl Wallet {
@@ -34,7 +37,7 @@ impl Wallet {
         Self {
             key,
             address,
-            sent: Vec::new(),
+            pending: Vec::new(),
         }
     }
 
@@ -49,53 +52,59 @@ impl Wallet {
     /// Describes the oldest transaction that is not in a block, if there is one.
     pub(super) fn describe_oldest_pending(&self, state: &State) -> Option<String> {
         let next = state.account(&self.address).nonce;
-        let sent = self.sent.iter().find(|sent| sent.nonce >= next)?;
-        let (who, nonce, until) = (self.address, sent.nonce, sent.valid_until);
+        let oldest = self.pending.iter().find(|tx| tx.nonce >= next)?;
+        let (address, nonce, until) = (self.address, oldest.nonce, oldest.valid_until);
         let chain = state.chain_id();
-        let tx = Signed::<Tx>::from_bytes(&sent.bytes).ok()?;
+        let tx = Signed::<Tx>::from_bytes(&oldest.bytes).ok()?;
         let (kind, tx) = (tx.message.body.kind(), tx.verify(&chain).ok()?);
-        let taken = match state.admit(&tx) {
-            Ok(_) => "would be taken".to_owned(),
+        let admission = match state.admit(&tx) {
+            Ok(_) => "admissible".to_owned(),
             Err(error) => error.to_string(),
         };
         let kind = kind.name();
         Some(format!(
-            "{who} with {kind} {nonce} after {next} until {until}: {taken}"
+            "{kind} of {address} (nonce {nonce}, next {next}, valid until {until}): {admission}"
         ))
     }
 
-    /// Drops the transactions that are in a block; drops all if one can never be included.
-    fn remove_included(&mut self, state: &State) {
+    /// Drops the transactions that are in a block. If the rest has a nonce gap or an expired
+    /// transaction, drops them all, so that the wallet starts again at the account's nonce.
+    fn prune_pending(&mut self, state: &State) {
         let next = state.account(&self.address).nonce;
         let height = state.height().next();
-        self.sent.retain(|sent| sent.nonce >= next);
-        let gap = self.sent.first().is_some_and(|sent| sent.nonce != next);
-        if gap || self.sent.iter().any(|sent| sent.valid_until < height) {
-            self.sent.clear();
+        self.pending.retain(|tx| tx.nonce >= next);
+        let gap = self.pending.first().is_some_and(|tx| tx.nonce != next);
+        if gap || self.pending.iter().any(|tx| tx.valid_until < height) {
+            self.pending.clear();
         }
     }
 
     pub(super) fn next_nonce(&mut self, state: &State) -> u64 {
-        self.remove_included(state);
+        self.prune_pending(state);
         let next = state.account(&self.address).nonce;
-        self.sent.last().map_or(next, |sent| sent.nonce + 1)
+        self.pending.last().map_or(next, |tx| tx.nonce + 1)
     }
 
-    /// Signs a transaction with `extra` above the minimum fee. `None` if too many are pending or the
-    /// balance does not cover them all.
-    pub(super) fn sign(&mut self, state: &State, extra: Amount, body: TxBody) -> Option<Arc<[u8]>> {
+    /// Signs a transaction that pays `extra_fee` above the minimum fee. Returns `None` if too many
+    /// transactions are pending, or if the balance does not cover them and the new one.
+    pub(super) fn sign(
+        &mut self,
+        state: &State,
+        extra_fee: Amount,
+        body: TxBody,
+    ) -> Option<Arc<[u8]>> {
         let nonce = self.next_nonce(state);
-        let tx = self.tx(state, nonce, extra, body);
+        let tx = self.tx(state, nonce, extra_fee, body);
         let cost = cost(&tx);
         let balance = state.account(&self.address).balance;
-        let pending = self.sent.iter().map(|sent| sent.cost);
-        let left = pending.fold(balance, Amount::saturating_sub);
-        if self.sent.len() >= WAITING_MAX || left < cost {
+        let costs = self.pending.iter().map(|tx| tx.cost);
+        let available = costs.fold(balance, Amount::saturating_sub);
+        if self.pending.len() >= PENDING_MAX || available < cost {
             return None;
         }
-        let bytes = self.seal(tx, state);
+        let bytes = self.sign_and_encode(tx, state);
         let valid_until = state.height().plus(VALID_BLOCKS);
-        self.sent.push(Sent {
+        self.pending.push(PendingTx {
             nonce,
             valid_until,
             cost,
@@ -104,37 +113,38 @@ impl Wallet {
         Some(bytes)
     }
 
-    /// Signs a transaction with any nonce and does not resend it.
+    /// Signs a transaction with the given nonce. The wallet does not keep it for resending.
     pub(super) fn sign_at(
         &self,
         state: &State,
         nonce: u64,
-        extra: Amount,
+        extra_fee: Amount,
         body: TxBody,
     ) -> Arc<[u8]> {
-        self.seal(self.tx(state, nonce, extra, body), state)
+        self.sign_and_encode(self.tx(state, nonce, extra_fee, body), state)
     }
 
-    fn tx(&self, state: &State, nonce: u64, extra: Amount, body: TxBody) -> Tx {
+    fn tx(&self, state: &State, nonce: u64, extra_fee: Amount, body: TxBody) -> Tx {
         let valid_until = state.height().plus(VALID_BLOCKS);
         let mut tx = Tx::of_account(self.key.public(), nonce, valid_until, body);
-        tx.fee = tx.fee.saturating_add(extra);
+        tx.fee = tx.fee.saturating_add(extra_fee);
         tx
     }
 
-    fn seal(&self, tx: Tx, state: &State) -> Arc<[u8]> {
+    fn sign_and_encode(&self, tx: Tx, state: &State) -> Arc<[u8]> {
         let signed = Signed::sign(tx, &self.key, &state.chain_id());
         signed.to_bytes().into()
     }
 
-    /// Transactions that are not in a block, oldest first.
+    /// Returns the pending transactions, oldest first.
     pub(super) fn waiting(&mut self, state: &State) -> Vec<Arc<[u8]>> {
-        self.remove_included(state);
-        self.sent.iter().map(|sent| sent.bytes.clone()).collect()
+        self.prune_pending(state);
+        self.pending.iter().map(|tx| tx.bytes.clone()).collect()
     }
 }
 
-/// What the signer's balance must cover: the fee, and what the transaction transfers, locks or burns.
+/// Estimates the balance that a transaction needs: its fee, plus the amount that it spends. The
+/// storage fees of a new account and of a registration are not counted.
 fn cost(tx: &Tx) -> Amount {
     let spent = match &tx.body {
         TxBody::Transfer(transfer) => transfer.amount,

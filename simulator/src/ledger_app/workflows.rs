@@ -1,7 +1,11 @@
-//! Drives the five workflows of one node in virtual time.
+//! Drives the staking, escrow, jobs, execution and evidence workflows of one node in virtual time.
 //!
-//! As with the actors, all workflows process a height before any message that one of them sends to
-//! another on account of it.
+//! A *workflow* is the pure state machine inside an actor of the `actors` crate: it takes an input
+//! and returns *intents*, the effects that it wants performed. This module replaces the actors, and
+//! `effects` performs the intents. As in a real node, every workflow processes a committed height
+//! before it receives the messages that other workflows send in response to that height.
+//!
+//! A *seat* is a validator's place in the committee of a job.
 
 mod effects;
 mod submission;
@@ -37,7 +41,7 @@ use crate::keys::Purpose;
 /// An operation of a peer, the sandbox or the disk that completes later.
 #[derive(Debug)]
 enum Operation {
-    /// A download; whether any peer has the file.
+    /// A download. The flag is true if a peer has the file, so that the download succeeds.
     Fetch(Artifact, bool),
     Run(SeatRef, Result<SeatResult, DeclineReason>),
     StoreCommit(SeatRef),
@@ -57,6 +61,7 @@ type MessageQueue = VecDeque<WorkflowMessage>;
 
 #[derive(Debug)]
 pub(super) struct Workflows {
+    /// Index of this node's validator in the genesis set.
     member: usize,
     plan: HostPlan,
     session: SecretKey,
@@ -67,6 +72,7 @@ pub(super) struct Workflows {
     evidence: Evidence,
     commits: SeatCommits,
     pairs: StoredPairs,
+    /// Operations in progress, by the token of the timer or disk write that completes them.
     pending: BTreeMap<u64, Operation>,
     last_token: u64,
     /// Events of the replayed block log, for workflows that have not processed them.
@@ -76,7 +82,7 @@ pub(super) struct Workflows {
     /// Commits of other validators' seats, for a host that copies them.
     other_commits: BTreeMap<JobId, Vec<(SeatRef, Digest)>>,
     liveness: SeatLiveness,
-    /// Seats whose runs take longer than any window.
+    /// Seats whose sandbox runs take longer than any commit window.
     hanging_runs: BTreeSet<SeatRef>,
 }
 
@@ -86,6 +92,8 @@ fn in_domain(events: &[Event], domain: Domain) -> Vec<Event> {
 }
 
 impl Workflows {
+    /// Reads the stored commits and evidence. The five workflows are placeholders, which
+    /// `start_workflows` replaces once the block log is replayed.
     pub(super) fn new(
         shared: &ClusterState,
         cx: &Context<'_>,
@@ -115,6 +123,7 @@ impl Workflows {
         }
     }
 
+    /// Keeps the events of a replayed block until `start_workflows` is called.
     pub(super) fn replayed(&mut self, height: Height, events: &[Event]) {
         self.replayed.push((height, events.to_vec()));
     }
@@ -130,8 +139,8 @@ impl Workflows {
         }
     }
 
-    /// Draws the height from which the workflows resume after a restart: up to two below the last one that they
-    /// processed or, one time in ten, 0. So they see some events twice.
+    /// Draws the height after which the workflows resume at a restart, so that they see some events
+    /// twice. It is up to two below the last processed height or, one time in ten, 0.
     fn draw_processed_height(shared: &ClusterState, cx: &mut Context<'_>) -> Height {
         let processed = shared
             .processed_heights
@@ -144,7 +153,8 @@ impl Workflows {
         processed.minus(cx.rng.below(3))
     }
 
-    /// Records the seats whose runs hang and, if these occupy all slots, those that wait for a slot.
+    /// Tells the liveness check which seats the host is unable to serve: the seats with hanging
+    /// runs and, if these runs occupy all sandbox slots, the waiting seats.
     fn record_host_failures(&mut self, height: Height) {
         let waiting = if self.hanging_runs.len() >= self.plan.slots {
             self.jobs.waiting().collect()
@@ -173,25 +183,27 @@ impl Workflows {
             status: ValidatorStatus::of(state, own),
             set: set.map(|set| set.digest()).unwrap_or_default(),
         };
-        // The other intents have no effect on the chain.
+        // `Activate` is the only staking intent that has an effect on the chain.
         let intents = self.staking.step(&input).into_iter();
-        let mut activates = intents.filter_map(|intent| match intent {
-            staking::Intent::Activate { valid_until } => Some(valid_until),
+        let mut deadlines = intents.filter_map(|intent| match intent {
+            staking::Intent::Activate { deadline } => Some(deadline),
             _ => None,
         });
-        let activates = activates.next();
-        let operator = own.and_then(|own| state.validators.get(&own));
-        self.escrow.set_operator(operator.map(|row| row.operator));
-        let _audit = self.escrow.step(&escrow::Committed {
+        let activate_until = deadlines.next();
+        let validator = own.and_then(|own| state.validators.get(&own));
+        self.escrow.set_operator(validator.map(|row| row.operator));
+        // The escrow intents only write to the audit log and save the height, so they are dropped.
+        let _intents = self.escrow.step(&escrow::Committed {
             height,
             events: in_domain(events, Domain::Escrow),
         });
-        activates
+        activate_until
     }
 }
 
 impl LedgerApp {
-    /// Starts the workflows: first the events they have not processed, then the open seats.
+    /// Starts the workflows after the block log is replayed. They get the stored evidence, then the
+    /// events that they have not processed, then the seats that still have to commit or reveal.
     pub(super) fn start_workflows(&mut self, shared: &mut ClusterState, cx: &mut Context<'_>) {
         let state = self.executor.state().clone();
         shared.last_start_ms = cx.now.ms();
@@ -215,10 +227,10 @@ impl LedgerApp {
         }
         for (height, events) in std::mem::take(&mut self.workflows.replayed) {
             if height > processed {
-                let activates = self
+                let activate_until = self
                     .workflows
                     .step_staking_and_escrow(&state, height, &events);
-                self.activate(shared, cx, activates);
+                self.activate(shared, cx, activate_until);
                 self.run_workflows(
                     shared,
                     cx,
@@ -244,27 +256,27 @@ impl LedgerApp {
         events: &[Event],
     ) {
         let state = self.executor.state().clone();
-        let activates = self
+        let activate_until = self
             .workflows
             .step_staking_and_escrow(&state, height, events);
-        self.activate(shared, cx, activates);
+        self.activate(shared, cx, activate_until);
         self.workflows.record_host_failures(height);
         let own = state.session_holder(&self.workflows.session.public());
-        let own_events = in_domain(events, Domain::Jobs);
+        let job_events = in_domain(events, Domain::Jobs);
         let open = own.map(|own| orders::open_seats(&state, own));
         let open = open.unwrap_or_default();
-        let drawn = |order: &&execution::RunOrder| {
-            own_events.iter().any(|event| {
+        let is_newly_drawn = |order: &&execution::RunOrder| {
+            job_events.iter().any(|event| {
                 let draws = matches!(event, Event::Assigned { .. } | Event::Escalated { .. });
                 draws && event.job() == Some(order.seat.job)
             })
         };
-        for order in open.iter().filter(drawn) {
+        for order in open.iter().filter(is_newly_drawn) {
             self.workflows.liveness.seat_assigned(shared, cx, order);
         }
-        let expected = own.map(|own| orders::upcoming_jobs(&state, own, &own_events));
-        let expected = expected.into_iter().flatten().map(jobs::Input::UpcomingJob);
-        let mut queue: MessageQueue = expected.map(WorkflowMessage::Jobs).collect();
+        let upcoming = own.map(|own| orders::upcoming_jobs(&state, own, &job_events));
+        let upcoming = upcoming.into_iter().flatten().map(jobs::Input::UpcomingJob);
+        let mut queue: MessageQueue = upcoming.map(WorkflowMessage::Jobs).collect();
         queue.extend(committed_messages(&state, height, own, events, open));
         self.run_workflows(shared, cx, queue);
         self.reveal_early(shared, cx);
@@ -280,7 +292,7 @@ impl LedgerApp {
         }
     }
 
-    /// Gives two messages to the evidence workflow, if they prove equivocation.
+    /// Gives two votes or proposals to the evidence workflow, if they prove equivocation.
     pub(super) fn receive_pair(
         &mut self,
         shared: &mut ClusterState,
@@ -299,7 +311,7 @@ impl LedgerApp {
         }
     }
 
-    /// A pending operation has completed.
+    /// Reports the completed operation with this token to the workflow that requested it.
     pub(super) fn completed(
         &mut self,
         shared: &mut ClusterState,
@@ -322,9 +334,9 @@ impl LedgerApp {
                 let allowed = true;
                 WorkflowMessage::Jobs(jobs::Input::CommitSaved { seat, allowed })
             }
-            Some(Operation::StorePair(id, proof)) => {
+            Some(Operation::StorePair(id, offence)) => {
                 if shared.facts.is_honest_member(self.workflows.member) {
-                    shared.record_proven_offence(id, proof);
+                    shared.record_proven_offence(id, offence);
                 }
                 WorkflowMessage::Evidence(evidence::Input::PairStored(id))
             }
@@ -362,7 +374,8 @@ impl LedgerApp {
     }
 }
 
-/// A committed height, for the workflows of jobs and evidence of the validator `own`.
+/// Builds the messages that announce a committed height to the jobs and evidence workflows. `own`
+/// is this node's validator, and `open` are its seats that still have to commit or reveal.
 fn committed_messages(
     state: &State,
     height: Height,

@@ -1,4 +1,9 @@
-//! Writes to disk, in the order of storage's journal thread: WAL, then sign-state; blocks; the app's files.
+//! Disk writes of a simulated node, in the file formats of the `storage` crate.
+//!
+//! Each append queues a `PendingSync`. The `World` completes the syncs one at a time after a random
+//! delay, so a crash can happen between a write and its sync. As in `storage::journal`, a signed
+//! message becomes durable first in the WAL and then in the sign-state, the file that holds the
+//! last-signed watermark.
 
 use std::sync::Arc;
 
@@ -18,21 +23,21 @@ const APP_RECORD_BYTES_MAX: usize = 1 << 20;
 /// Record kind in files with a single kind of records.
 const ONLY_KIND: u8 = 1;
 
-/// A write that waits for its sync. `through` is the sequence number of its last record in the file.
+/// A write that waits for its sync. `last_seq` is the sequence number of its last record.
 #[derive(Debug, Clone)]
 pub(crate) enum PendingSync {
-    /// A batch of the WAL; written, not synced.
+    /// A WAL batch. If it contains a message that this node signed, `mark` is the new watermark.
     WalBatch {
         seq: WalSeq,
         mark: Option<SignMark>,
-        through: u64,
+        last_seq: u64,
     },
-    /// The batch is synced; its sign-state mark is written, not synced.
+    /// The write of `mark` to the sign-state, which follows the sync of the WAL batch `seq`.
     SignState { seq: WalSeq, mark: SignMark },
     Block {
         block: Arc<[u8]>,
         certificate: Arc<CommitCertificate>,
-        through: u64,
+        last_seq: u64,
     },
     /// A record of an app's file.
     AppFile { file: u8, token: u64 },
@@ -45,10 +50,11 @@ pub(crate) enum CompletedSync {
     WalOnly,
     WalBatch(WalSeq),
     Block(Arc<[u8]>, Arc<CommitCertificate>),
+    /// The record of an app's file that was written with this token.
     AppFile(u64),
 }
 
-/// Apps' files have the format of storage's evidence log.
+/// The identity of an app's file, which uses the format of the evidence log in `storage`.
 pub(super) const fn app_file_identity(genesis: protocol::digest::Digest) -> Identity {
     Identity {
         kind: FileKind::Evidence,
@@ -57,7 +63,7 @@ pub(super) const fn app_file_identity(genesis: protocol::digest::Digest) -> Iden
     }
 }
 
-fn entry(record: Record) -> WalEntry {
+fn to_wal_entry(record: Record) -> WalEntry {
     match record {
         Record::Input { height, bytes } => WalEntry::Input { height, bytes },
         Record::Own { mark, bytes } => WalEntry::Own { mark, bytes },
@@ -69,7 +75,16 @@ fn entry(record: Record) -> WalEntry {
     }
 }
 
-fn framed(header: Option<&Identity>, kind: u8, seq: u64, durable: u64, payload: &[u8]) -> Vec<u8> {
+/// Encodes a record. For the first record of a file, `header` adds the segment header before it.
+/// `durable` is the highest sequence number known to be synced, or 0 if that is not tracked.
+/// Recovery uses it to distinguish a damaged record from a torn tail.
+fn frame_record(
+    header: Option<&Identity>,
+    kind: u8,
+    seq: u64,
+    durable: u64,
+    payload: &[u8],
+) -> Vec<u8> {
     let mut bytes = header.map_or_else(Vec::new, |identity| encode_segment_header(identity, 1));
     let record = format::Record {
         kind,
@@ -93,15 +108,24 @@ impl<A> Node<A> {
         let mut bytes = Vec::new();
         for record in records {
             let header = (self.disk.wal.is_empty() && bytes.is_empty()).then_some(&identity);
-            let entry = entry(record);
+            let entry = to_wal_entry(record);
             self.seqs.wal_seq += 1;
-            let (seq, durable) = (self.seqs.wal_seq, self.seqs.wal_durable);
-            bytes.extend(framed(header, entry.kind(), seq, durable, &entry.payload()));
+            let (record_seq, durable) = (self.seqs.wal_seq, self.seqs.wal_durable);
+            bytes.extend(frame_record(
+                header,
+                entry.kind(),
+                record_seq,
+                durable,
+                &entry.payload(),
+            ));
         }
         self.disk.wal.append(bytes);
-        let through = self.seqs.wal_seq;
-        self.pending_syncs
-            .push_back(PendingSync::WalBatch { seq, mark, through });
+        let last_seq = self.seqs.wal_seq;
+        self.pending_syncs.push_back(PendingSync::WalBatch {
+            seq,
+            mark,
+            last_seq,
+        });
     }
 
     /// Appends a block to the block log and queues its sync.
@@ -116,13 +140,13 @@ impl<A> Node<A> {
             block: block.to_vec(),
             certificate: encode(&certificate),
         };
-        let bytes = framed(header, ONLY_KIND, seq, durable, &payload.encode());
+        let bytes = frame_record(header, ONLY_KIND, seq, durable, &payload.encode());
         self.disk.blocks.append(bytes);
         let certificate = Arc::new(certificate);
         let pending = PendingSync::Block {
             block,
             certificate,
-            through: seq,
+            last_seq: seq,
         };
         self.pending_syncs.push_back(pending);
     }
@@ -130,11 +154,11 @@ impl<A> Node<A> {
     /// Appends a record to an app's file and queues its sync.
     pub(crate) fn append_app_record(&mut self, file: u8, payload: &[u8], token: u64) {
         let identity = app_file_identity(self.chain.0);
-        let at = self.disk.app_files.entry(file).or_default();
-        let header = at.is_empty().then_some(&identity);
+        let app_file = self.disk.app_files.entry(file).or_default();
+        let header = app_file.is_empty().then_some(&identity);
         let seq = self.seqs.app_files.entry(file).or_default();
         *seq += 1;
-        at.append(framed(header, ONLY_KIND, *seq, 0, payload));
+        app_file.append(frame_record(header, ONLY_KIND, *seq, 0, payload));
         self.pending_syncs
             .push_back(PendingSync::AppFile { file, token });
     }
@@ -142,9 +166,13 @@ impl<A> Node<A> {
     /// Completes the oldest sync.
     pub(crate) fn complete_sync(&mut self) -> Option<CompletedSync> {
         Some(match self.pending_syncs.pop_front()? {
-            PendingSync::WalBatch { seq, mark, through } => {
+            PendingSync::WalBatch {
+                seq,
+                mark,
+                last_seq,
+            } => {
                 self.disk.wal.sync();
-                self.seqs.wal_durable = through;
+                self.seqs.wal_durable = last_seq;
                 let Some(mark) = mark else {
                     self.durable = seq;
                     return Some(CompletedSync::WalBatch(seq));
@@ -163,10 +191,10 @@ impl<A> Node<A> {
             PendingSync::Block {
                 block,
                 certificate,
-                through,
+                last_seq,
             } => {
                 self.disk.blocks.sync();
-                self.seqs.block_durable = through;
+                self.seqs.block_durable = last_seq;
                 let height = certificate.height;
                 self.blocks
                     .insert(height, (Arc::clone(&block), Arc::clone(&certificate)));
@@ -181,7 +209,8 @@ impl<A> Node<A> {
         })
     }
 
-    /// Writes the watermark into the older of the two slots.
+    /// Writes the watermark into the older of the sign-state's two slots, so that a torn write
+    /// leaves the newer slot intact.
     pub(super) fn write_slot(&mut self, last_signed: LastSigned) {
         self.seqs.slot_seq += 1;
         let slot = Slot {

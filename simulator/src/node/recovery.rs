@@ -1,4 +1,9 @@
-//! Reads a node's files at start, with storage's own recovery.
+//! Reads the files of a simulated node when it starts, as the counterpart of `journal`. Records and
+//! slots are decoded by the production code of the `storage` crate. The rules that combine them,
+//! such as the choice of the watermark, are repeated here.
+//!
+//! The *sign-state* is the file that holds the last-signed watermark, which prevents double signing
+//! after a restart. It has two slots that are written in turn.
 
 use std::sync::Arc;
 
@@ -17,14 +22,16 @@ use super::journal::app_file_identity;
 use crate::app::Files;
 use crate::disk::File;
 
+/// The data from disk with which the consensus machine and the app start.
 #[derive(Debug)]
 pub(crate) struct Recovered {
+    /// The records of the WAL, which the machine replays.
     pub(crate) log: Vec<Record>,
     pub(crate) last_signed: LastSigned,
     pub(crate) files: Files,
 }
 
-fn record(entry: WalEntry) -> Record {
+fn to_record(entry: WalEntry) -> Record {
     match entry {
         WalEntry::Input { height, bytes } => Record::Input { height, bytes },
         WalEntry::Own { mark, bytes } => Record::Own { mark, bytes },
@@ -36,18 +43,19 @@ fn record(entry: WalEntry) -> Record {
     }
 }
 
-/// The records of a file and its last sequence number; cuts off a torn tail. Fails if the rest is damaged.
-fn read<T>(
+/// Returns the decoded records of a file and its last sequence number. Cuts off a torn tail, and
+/// fails if the file is damaged elsewhere.
+fn recover_file<T>(
     file: &mut File,
     identity: Identity,
-    keep: impl Fn(&PlacedRecord<'_>) -> Option<T>,
+    decode: impl Fn(&PlacedRecord<'_>) -> Option<T>,
 ) -> Result<(Vec<T>, u64), String> {
     let bytes = file.synced();
     let (placed, ending) = recover(identity, &[bytes]).map_err(|error| error.to_string())?;
-    let kept = placed.iter().filter_map(keep).collect();
+    let records = placed.iter().filter_map(decode).collect();
     let end = ending.position.map_or(0, |(_, offset)| offset);
     file.truncate(end);
-    Ok((kept, ending.next_seq - 1))
+    Ok((records, ending.next_seq - 1))
 }
 
 impl<A> Node<A> {
@@ -56,24 +64,25 @@ impl<A> Node<A> {
         self.store_last_signed(LastSigned::end_of(protocol::units::Height(0)));
     }
 
-    /// Reads the disk; the error says why the node refuses to start.
+    /// Reads the disk, cuts off torn tails and rewrites the sign-state. The error says why the node
+    /// refuses to start.
     pub(crate) fn recover(&mut self) -> Result<Recovered, String> {
         let wal = wal::identity(self.chain);
         let decode =
             |placed: &PlacedRecord<'_>| WalEntry::decode(placed.record.kind, placed.record.payload);
-        let (entries, wal_end) = read(&mut self.disk.wal, wal, decode)?;
-        let blocks = storage::blocks::identity(self.chain);
+        let (entries, wal_end) = recover_file(&mut self.disk.wal, wal, decode)?;
+        let block_log = storage::blocks::identity(self.chain);
         let decode = |placed: &PlacedRecord<'_>| CommittedBlock::decode(placed.record.payload);
-        // A damaged segment is set aside: peers have its blocks.
-        let found = read(&mut self.disk.blocks, blocks, decode);
+        // A damaged block log is discarded, because the node can fetch its blocks from peers.
+        let found = recover_file(&mut self.disk.blocks, block_log, decode);
         let (blocks, block_end) = found.unwrap_or_else(|_| {
             self.disk.blocks = File::default();
             (Vec::new(), 0)
         });
         let mut files = Files::default();
         for (number, file) in &mut self.disk.app_files {
-            let keep = |placed: &PlacedRecord<'_>| Some(placed.record.payload.to_vec());
-            let (records, end) = read(file, app_file_identity(self.chain.0), keep)?;
+            let decode = |placed: &PlacedRecord<'_>| Some(placed.record.payload.to_vec());
+            let (records, end) = recover_file(file, app_file_identity(self.chain.0), decode)?;
             files.records.insert(*number, records);
             self.seqs.app_files.insert(*number, end);
         }
@@ -89,36 +98,41 @@ impl<A> Node<A> {
         self.seqs.wal_durable = wal_end;
         self.seqs.block_seq = block_end;
         self.seqs.block_durable = block_end;
-        let last_signed = self.last_signed(&entries, wal_end)?;
+        let last_signed = self.recover_last_signed(&entries, wal_end)?;
         self.store_last_signed(last_signed);
         Ok(Recovered {
-            log: entries.into_iter().map(record).collect(),
+            log: entries.into_iter().map(to_record).collect(),
             last_signed,
             files,
         })
     }
 
-    /// The last-signed watermark: the highest of both slots, the WAL's own messages and the last
-    /// committed height.
-    fn last_signed(&mut self, entries: &[WalEntry], wal_end: u64) -> Result<LastSigned, String> {
+    /// Returns the last-signed watermark: the highest among the two slots of the sign-state, this
+    /// node's messages in the WAL and the last committed height. Fails if no slot is valid, or if a
+    /// slot refers to a record that the WAL has lost.
+    fn recover_last_signed(
+        &mut self,
+        entries: &[WalEntry],
+        wal_end: u64,
+    ) -> Result<LastSigned, String> {
         let bytes = self.disk.sign_state.synced().chunks(SLOT_BYTES);
         let slots: Vec<Slot> = bytes.filter_map(|bytes| Slot::decode(bytes).ok()).collect();
         let Some(newest) = slots.iter().max_by_key(|slot| slot.seq) else {
             return Err("no valid sign-state".to_owned());
         };
         self.seqs.slot_seq = newest.seq;
-        let named = slots.iter().map(|slot| slot.wal_seq).max().unwrap_or(0);
-        if named > wal_end {
+        let referenced_seq = slots.iter().map(|slot| slot.wal_seq).max().unwrap_or(0);
+        if referenced_seq > wal_end {
             return Err(format!(
-                "sign-state names record {named}, the log ends at {wal_end}"
+                "sign-state refers to record {referenced_seq}, but the WAL ends at {wal_end}"
             ));
         }
-        let logged = entries
+        let in_wal = entries
             .iter()
             .filter_map(WalEntry::mark)
             .map(LastSigned::from);
         let committed = LastSigned::end_of(self.tip());
-        let known = slots.iter().map(|slot| slot.last_signed).chain(logged);
+        let known = slots.iter().map(|slot| slot.last_signed).chain(in_wal);
         Ok(known.fold(committed, LastSigned::max))
     }
 

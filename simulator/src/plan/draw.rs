@@ -1,10 +1,14 @@
-//! Draws a plan from a seed.
+//! Draws the `Plan` of a run from its seed.
+//!
+//! The plan starts without faults, and the `Profile` selects which kinds of faults are added. All
+//! crashes and partitions begin before the global stabilisation time (`gst`), and faulty validators
+//! hold less than a third of the voting power, so consensus must stay safe and make progress.
 
 use super::{Crash, CrashKind, DiskFile, Links, Partition, Plan, Profile, Role, Setup, sets};
 use crate::rng::Rng;
 use crate::time::Micros;
 
-const GOOD: Links = Links {
+const GOOD_LINKS: Links = Links {
     delay_min: Micros::from_ms(2),
     delay_max: Micros::from_ms(25),
     loss_permille: 0,
@@ -14,7 +18,7 @@ const GOOD: Links = Links {
 /// Longest time between a crash and the restart.
 const DOWNTIME_MAX: Micros = Micros::from_ms(1_500);
 
-const BYZANTINE: [Role; 12] = [
+const BYZANTINE_ROLES: [Role; 12] = [
     Role::Silent,
     Role::DoubleVote,
     Role::DoubleProposal,
@@ -43,8 +47,8 @@ pub(super) fn plan(seed: u64, setup: Setup) -> Plan {
         key_of: (0..members).collect(),
         power: vec![10; members],
         gst: Micros::from_ms(0),
-        before: GOOD,
-        after: GOOD,
+        before: GOOD_LINKS,
+        after: GOOD_LINKS,
         partitions: Vec::new(),
         crashes: Vec::new(),
         skew_ms: vec![0; members],
@@ -57,36 +61,36 @@ pub(super) fn plan(seed: u64, setup: Setup) -> Plan {
         },
     };
     if profile != Profile::Calm {
-        disturb(&mut plan, profile, &mut rng);
+        add_faults(&mut plan, profile, &mut rng);
     }
     plan.skew_ms.resize(plan.nodes(), 0);
     plan
 }
 
-fn disturb(plan: &mut Plan, profile: Profile, rng: &mut Rng) {
+fn add_faults(plan: &mut Plan, profile: Profile, rng: &mut Rng) {
     plan.gst = Micros::from_ms(rng.between(1_500, 5_000));
     plan.sync_max = Micros::from_ms(rng.between(2, 60));
-    plan.before = links(rng, profile);
+    plan.before = draw_links(rng, profile);
     for skew in &mut plan.skew_ms {
         *skew = i64::try_from(rng.below(3_000)).unwrap_or(0) - 1_500;
     }
     if rng.chance_permille(300) {
-        let mixed: Vec<u64> = plan.power.iter().map(|_| rng.between(5, 15)).collect();
-        plan.power = mixed;
+        let unequal: Vec<u64> = plan.power.iter().map(|_| rng.between(5, 15)).collect();
+        plan.power = unequal;
     }
     let is_everything = profile == Profile::Everything;
     match profile {
-        Profile::Byzantine | Profile::Everything => byzantine(plan, rng),
-        Profile::Disk => bad_disks(plan, rng),
-        Profile::Twins => twins(plan, rng),
+        Profile::Byzantine | Profile::Everything => add_byzantine_roles(plan, rng),
+        Profile::Disk => add_bad_disks(plan, rng),
+        Profile::Twins => add_twins(plan, rng),
         _ => {}
     }
     if is_everything || profile == Profile::Partition || profile == Profile::Twins {
-        partitions(plan, rng);
+        add_partitions(plan, rng);
     }
     match profile {
-        Profile::Crash | Profile::Everything | Profile::Sets => crashes(plan, rng),
-        Profile::PowerCut => power_cuts(plan, rng),
+        Profile::Crash | Profile::Everything | Profile::Sets => add_crashes(plan, rng),
+        Profile::PowerCut => add_power_cuts(plan, rng),
         _ => {}
     }
     if is_everything && rng.chance_permille(500) {
@@ -95,10 +99,10 @@ fn disturb(plan: &mut Plan, profile: Profile, rng: &mut Rng) {
     plan.crashes.sort_by_key(|crash| (crash.at, crash.node));
 }
 
-fn links(rng: &mut Rng, profile: Profile) -> Links {
+fn draw_links(rng: &mut Rng, profile: Profile) -> Links {
     let is_bad = profile == Profile::Lossy || rng.chance_permille(400);
     if !is_bad {
-        return GOOD;
+        return GOOD_LINKS;
     }
     Links {
         delay_min: Micros::from_ms(2),
@@ -108,11 +112,12 @@ fn links(rng: &mut Rng, profile: Profile) -> Links {
     }
 }
 
-/// Gives members a role, in random order, as long as the faulty ones hold less than a third.
-fn assign(plan: &mut Plan, rng: &mut Rng, mut role: impl FnMut(&mut Rng) -> Role) {
-    let mut left: Vec<usize> = (0..plan.members).collect();
-    while !left.is_empty() {
-        let member = left.swap_remove(rng.index(left.len()));
+/// Gives faulty roles to members in random order, and stops before the faulty members would hold a
+/// third of the voting power.
+fn assign_faulty_roles(plan: &mut Plan, rng: &mut Rng, mut role: impl FnMut(&mut Rng) -> Role) {
+    let mut candidates: Vec<usize> = (0..plan.members).collect();
+    while !candidates.is_empty() {
+        let member = candidates.swap_remove(rng.index(candidates.len()));
         let drawn = role(rng);
         if let Some(role) = plan.roles.get_mut(member) {
             *role = drawn;
@@ -126,17 +131,20 @@ fn assign(plan: &mut Plan, rng: &mut Rng, mut role: impl FnMut(&mut Rng) -> Role
     }
 }
 
-fn byzantine(plan: &mut Plan, rng: &mut Rng) {
-    // Half of the runs have a single role, so that others do not mask it.
-    let single = rng.chance_permille(500).then(|| rng.index(BYZANTINE.len()));
-    assign(plan, rng, |rng| {
-        let index = single.unwrap_or_else(|| rng.index(BYZANTINE.len()));
-        BYZANTINE.get(index).copied().unwrap_or(Role::Silent)
+fn add_byzantine_roles(plan: &mut Plan, rng: &mut Rng) {
+    // In half of the runs all byzantine nodes have the same role, so that one attack cannot hide
+    // the effect of another.
+    let single = rng
+        .chance_permille(500)
+        .then(|| rng.index(BYZANTINE_ROLES.len()));
+    assign_faulty_roles(plan, rng, |rng| {
+        let index = single.unwrap_or_else(|| rng.index(BYZANTINE_ROLES.len()));
+        BYZANTINE_ROLES.get(index).copied().unwrap_or(Role::Silent)
     });
 }
 
-fn bad_disks(plan: &mut Plan, rng: &mut Rng) {
-    assign(plan, rng, |_| Role::BadDisk);
+fn add_bad_disks(plan: &mut Plan, rng: &mut Rng) {
+    assign_faulty_roles(plan, rng, |_| Role::BadDisk);
     let bad: Vec<usize> = (0..plan.members)
         .filter(|node| plan.role(*node) == Role::BadDisk)
         .collect();
@@ -150,26 +158,26 @@ fn bad_disks(plan: &mut Plan, rng: &mut Rng) {
         CrashKind::IgnoreSync(DiskFile::BlockLog),
         CrashKind::IgnoreSync(DiskFile::App),
     ];
-    // One file of each node: the design does not tolerate a damaged WAL together with a damaged
-    // sign-state.
+    // Only one file per node fails, because the design does not tolerate a damaged WAL together
+    // with a damaged sign-state.
     for node in bad {
         let kind = kinds.get(rng.index(kinds.len())).copied();
         let kind = kind.unwrap_or(CrashKind::Power);
-        let crash = one_crash(plan, rng, node, kind);
+        let crash = draw_crash(plan, rng, node, kind);
         plan.crashes.push(crash);
         if matches!(kind, CrashKind::IgnoreSync(_)) {
-            // The data is lost at the next power loss.
+            // Ignored syncs have an effect only if a power loss follows.
             let at = Micros(rng.between(crash.at.0, plan.gst.0));
             let kind = CrashKind::Power;
             plan.crashes.push(Crash { at, kind, ..crash });
         }
     }
-    crashes(plan, rng);
+    add_crashes(plan, rng);
 }
 
-/// Adds a second node with the same keys for each twin.
-fn twins(plan: &mut Plan, rng: &mut Rng) {
-    assign(plan, rng, |_| Role::Twin);
+/// Gives some members `Role::Twin`, and adds for each of them a second node with the same keys.
+fn add_twins(plan: &mut Plan, rng: &mut Rng) {
+    assign_faulty_roles(plan, rng, |_| Role::Twin);
     for member in 0..plan.members {
         if plan.role(member) == Role::Twin {
             plan.roles.push(Role::Twin);
@@ -178,13 +186,14 @@ fn twins(plan: &mut Plan, rng: &mut Rng) {
     }
 }
 
-fn partitions(plan: &mut Plan, rng: &mut Rng) {
+fn add_partitions(plan: &mut Plan, rng: &mut Rng) {
     let mut from = Micros::from_ms(rng.below(800));
     while from < plan.gst {
         let until = from.plus(Micros::from_ms(rng.between(200, 2_500)));
         let mut side: Vec<bool> = (0..plan.nodes())
             .map(|_| rng.chance_permille(500))
             .collect();
+        // The two nodes that share a key are always on opposite sides.
         for second in plan.members..plan.nodes() {
             let first = side.get(plan.member_of(second)).copied().unwrap_or(false);
             if let Some(side) = side.get_mut(second) {
@@ -203,10 +212,10 @@ fn partitions(plan: &mut Plan, rng: &mut Rng) {
     }
 }
 
-fn one_crash(plan: &Plan, rng: &mut Rng, node: usize, kind: CrashKind) -> Crash {
+fn draw_crash(plan: &Plan, rng: &mut Rng, node: usize, kind: CrashKind) -> Crash {
     let at = Micros(rng.below(plan.gst.0));
-    let rest = plan.gst.0.saturating_sub(at.0).max(1);
-    let downtime = Micros(rng.below(rest.min(DOWNTIME_MAX.0)));
+    let until_gst = plan.gst.0.saturating_sub(at.0).max(1);
+    let downtime = Micros(rng.below(until_gst.min(DOWNTIME_MAX.0)));
     Crash {
         at,
         node,
@@ -215,7 +224,7 @@ fn one_crash(plan: &Plan, rng: &mut Rng, node: usize, kind: CrashKind) -> Crash 
     }
 }
 
-fn crashes(plan: &mut Plan, rng: &mut Rng) {
+fn add_crashes(plan: &mut Plan, rng: &mut Rng) {
     let count = rng.between(1, 2 * u64::try_from(plan.members).unwrap_or(1));
     for _ in 0..count {
         let node = rng.index(plan.nodes());
@@ -224,12 +233,13 @@ fn crashes(plan: &mut Plan, rng: &mut Rng) {
         } else {
             CrashKind::Power
         };
-        let crash = one_crash(plan, rng, node, kind);
+        let crash = draw_crash(plan, rng, node, kind);
         plan.crashes.push(crash);
     }
 }
 
-fn power_cuts(plan: &mut Plan, rng: &mut Rng) {
+/// Adds up to four power cuts, each of which hits all nodes at the same time.
+fn add_power_cuts(plan: &mut Plan, rng: &mut Rng) {
     for _ in 0..rng.between(1, 4) {
         let at = Micros(rng.below(plan.gst.0));
         for node in 0..plan.nodes() {

@@ -1,8 +1,10 @@
-//! Named mixtures of faults, as chosen by `--profile`.
+//! Fault profiles, selected with `--profile`. A profile decides which kinds of faults the `Plan` of
+//! a run contains. All but `Calm` also add, at random, clock skew, slow disks, unequal voting
+//! powers and lossy links.
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, clap::ValueEnum)]
 pub enum Profile {
-    /// One of the others, drawn by the seed.
+    /// One of the other profiles, chosen by the seed.
     #[default]
     Mixed,
     /// No faults: every height is decided in its first round.
@@ -15,15 +17,15 @@ pub enum Profile {
     Crash,
     /// All nodes lose power at once.
     PowerCut,
-    /// Disks of up to a third of the nodes corrupt data or do not sync it.
+    /// Nodes crash, and disks of up to a third of them corrupt data or do not sync it.
     Disk,
     /// As many byzantine validators as the design tolerates.
     Byzantine,
     /// Two machines that share a key, on different sides of partitions.
     Twins,
-    /// The validator set changes at every height.
+    /// The validator set changes at every height, and nodes crash.
     Sets,
-    /// Byzantine validators, partitions and crashes together.
+    /// Byzantine validators, partitions, crashes and, in half of the runs, changing sets.
     Everything,
 }
 
@@ -60,14 +62,16 @@ impl Profile {
         }
     }
 
-    /// The profile that a random number selects from a mixture; any other profile is itself.
+    /// Resolves `Mixed` to the profile that the random `number` selects. Any other profile is
+    /// returned unchanged.
     #[must_use]
     pub fn drawn(self, number: u64) -> Self {
         if self != Self::Mixed {
             return self;
         }
-        // Runs without faults find little: one in 32.
-        const DRAWN: [Profile; 32] = {
+        // Each profile occurs as often as its weight. `Calm` has the lowest weight, because runs
+        // without faults find few bugs.
+        const WEIGHTED: [Profile; 32] = {
             use Profile::{
                 Byzantine, Calm, Crash, Disk, Everything, Lossy, Partition, PowerCut, Sets, Twins,
             };
@@ -79,6 +83,6 @@ impl Profile {
             ]
         };
         let index = usize::try_from(number % 32).unwrap_or(0);
-        DRAWN.get(index).copied().unwrap_or(Self::Calm)
+        WEIGHTED.get(index).copied().unwrap_or(Self::Calm)
     }
 }

@@ -1,4 +1,7 @@
-//! The validator sets of layer 1: random, a function of seed and height.
+//! Validator sets for runs without a ledger (layer 1).
+//!
+//! The set of a height is a pseudorandom function of the seed and the height, so all nodes compute
+//! the same set. A *member* is a validator of the genesis set, identified by its index.
 
 use protocol::digest::{ValidatorId, sha256};
 use protocol::units::Height;
@@ -13,30 +16,31 @@ pub(crate) fn id_of(member: usize) -> ValidatorId {
 }
 
 pub(super) fn set_at(plan: &Plan, keys: &Keyring, height: Height) -> ValidatorSet {
+    // Heights 1 and 2 always have the genesis set: a block decides the set two heights later.
     let power = if plan.sets_change && height.0 > 2 {
-        changed(plan, height)
+        draw_powers(plan, height)
     } else {
         plan.power.clone()
     };
-    let member = |(member, power): (usize, &u64)| {
+    let entry = |(member, power): (usize, &u64)| {
         (*power > 0).then(|| ValidatorEntry {
             id: id_of(member),
             consensus_key: keys.public(Purpose::Consensus, member),
             power: *power,
         })
     };
-    ValidatorSet::new(power.iter().enumerate().filter_map(member).collect())
+    ValidatorSet::new(power.iter().enumerate().filter_map(entry).collect())
 }
 
 /// Random voting powers for a height; with more than three members, one gets 0 and so leaves the set. Falls back
 /// to the genesis powers if faulty members hold a third or more in each of eight draws.
-fn changed(plan: &Plan, height: Height) -> Vec<u64> {
+fn draw_powers(plan: &Plan, height: Height) -> Vec<u64> {
     let mut rng = Rng::new(plan.seed).fork(height.0);
     for _ in 0..8 {
         let mut power: Vec<u64> = plan.power.iter().map(|_| rng.between(5, 15)).collect();
         if plan.members > 3 {
-            let out = rng.index(plan.members);
-            if let Some(power) = power.get_mut(out) {
+            let leaving = rng.index(plan.members);
+            if let Some(power) = power.get_mut(leaving) {
                 *power = 0;
             }
         }
@@ -47,13 +51,13 @@ fn changed(plan: &Plan, height: Height) -> Vec<u64> {
     plan.power.clone()
 }
 
-/// Whether faulty members hold less than a third of the power.
+/// Whether faulty members (byzantine, or with a bad disk) hold less than a third of the power.
 pub(super) fn is_safe(plan: &Plan, power: &[u64]) -> bool {
     let total: u64 = power.iter().sum();
-    let failing = power.iter().enumerate();
-    let failing: u64 = failing
+    let members = power.iter().enumerate();
+    let faulty: u64 = members
         .filter(|(member, _)| plan.role(*member) != super::Role::Honest)
         .map(|(_, power)| power)
         .sum();
-    failing * 3 < total
+    faulty * 3 < total
 }

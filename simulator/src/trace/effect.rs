@@ -4,12 +4,12 @@ use consensus::{Delivery, Effect, Outgoing};
 use protocol::digest::BlockId;
 use protocol::vote::{Certificate, VoteKind};
 
-fn short(id: &BlockId) -> String {
+fn short_id(id: &BlockId) -> String {
     let text = id.to_string();
     text.get(..8).unwrap_or_default().to_owned()
 }
 
-fn message(message: &Outgoing) -> String {
+fn describe_message(message: &Outgoing) -> String {
     match message {
         Outgoing::Vote(vote) => {
             let vote = &vote.message;
@@ -17,7 +17,10 @@ fn message(message: &Outgoing) -> String {
                 VoteKind::Prevote => "prevote",
                 VoteKind::Precommit => "precommit",
             };
-            let block = vote.block.as_ref().map_or_else(|| "nil".to_owned(), short);
+            let block = vote
+                .block
+                .as_ref()
+                .map_or_else(|| "nil".to_owned(), short_id);
             format!("{kind:<10} {}/{} {block}", vote.height, vote.round)
         }
         Outgoing::Proposal(proposal, _) => {
@@ -25,7 +28,7 @@ fn message(message: &Outgoing) -> String {
             let pol = proposal
                 .pol_round
                 .map_or_else(String::new, |pol| format!(" pol {pol}"));
-            let block = short(&proposal.block);
+            let block = short_id(&proposal.block);
             format!(
                 "{:<10} {}/{} {block}{pol}",
                 "proposal", proposal.height, proposal.round
@@ -46,13 +49,15 @@ fn message(message: &Outgoing) -> String {
     }
 }
 
+/// Formats an effect as one log line: a label, padded to a fixed width, and the details. `7/0`
+/// means height 7, round 0.
 pub(crate) fn describe(effect: &Effect) -> String {
     match effect {
-        Effect::FetchBlock { id, peer } => format!("fetches    {} from {peer:?}", short(id)),
+        Effect::FetchBlock { id, peer } => format!("fetches    {} from {peer:?}", short_id(id)),
         Effect::Build { height, round } => format!("builds     {height}/{round}"),
-        Effect::Validate { height, id, .. } => format!("validates  {height} {}", short(id)),
+        Effect::Validate { height, id, .. } => format!("validates  {height} {}", short_id(id)),
         Effect::SetTimer(id, after) => format!("timer      {id:?} in {after:?}"),
-        Effect::CancelTimer(id) => format!("no timer   {id:?}"),
+        Effect::CancelTimer(id) => format!("cancels    {id:?}"),
         Effect::Wal {
             records,
             sign_mark,
@@ -67,19 +72,20 @@ pub(crate) fn describe(effect: &Effect) -> String {
         }
         Effect::Commit { certificate, .. } => {
             let (height, round) = (certificate.height, certificate.round);
-            format!("commits    {height}/{round} {}", short(&certificate.block))
+            format!(
+                "commits    {height}/{round} {}",
+                short_id(&certificate.block)
+            )
         }
         Effect::Broadcast {
-            message: what,
-            delivery,
-            ..
+            message, delivery, ..
         } => {
             let again = if *delivery == Delivery::Again {
                 " again"
             } else {
                 ""
             };
-            format!("sends      {}{again}", message(what))
+            format!("sends      {}{again}", describe_message(message))
         }
         Effect::RequestBlocks { peer, from } => format!("asks       {peer:?} for {from}"),
         Effect::Equivocation(pair) => {

@@ -1,4 +1,7 @@
-//! Calls to apps, and the effects that they ask for.
+//! Calls from the `World` into a node's application (`App`).
+//!
+//! During a call the app collects effects in its `Context`: timers, messages and disk writes. The
+//! world performs them after the call has returned.
 
 use std::sync::Arc;
 
@@ -23,6 +26,7 @@ impl<A: App> World<A> {
         Some(result)
     }
 
+    /// Runs `call` with the shared state and a node's `Context`, then performs its effects.
     pub(crate) fn with_cx<R>(
         &mut self,
         node: usize,
@@ -82,13 +86,13 @@ impl<A: App> World<A> {
         self.app_message(to, Sender::Client, bytes);
     }
 
-    /// Clients belong to no node; their context has node 0.
+    /// Fires a timer of the clients. They belong to no node, so they use the context of node 0.
     pub(super) fn client_timer(&mut self, token: u64) {
         self.trace.update_digest(token);
         self.with_cx(0, |shared, cx| A::client_timer(shared, cx, token));
     }
 
-    /// Checks invariant R: all nodes have the same state root after the same height.
+    /// Checks invariant R of docs/simulator.md: all nodes have the same state root at a height.
     pub(super) fn check_root(&mut self, node: usize, height: Height) {
         let Some(root) = self
             .nodes

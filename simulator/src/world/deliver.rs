@@ -1,4 +1,7 @@
-//! Delivery of messages: first the admission by header, then the signature, then the machine.
+//! Delivers network messages to simulated nodes, and answers their block and sync requests.
+//!
+//! Gossip passes the same steps as in a real node: admission by its header, the signature check,
+//! and then the consensus machine.
 
 use std::sync::Arc;
 
@@ -15,19 +18,22 @@ use crate::app::{App, Sender};
 use crate::node::Node;
 use crate::plan::Role;
 
-/// Largest number of blocks in an answer to a sync request.
+/// Largest number of blocks in an answer to a sync request, as in `net`.
 const SYNC_BLOCKS: usize = 64;
 
+/// The peer id under which consensus machines know a node: its index as two bytes.
 pub(crate) fn peer(node: usize) -> Peer {
     Peer::new(&u16::try_from(node).unwrap_or(u16::MAX).to_be_bytes())
 }
 
+/// Returns the index of the node that has this peer id.
 pub(crate) fn node_of(peer: &Peer) -> usize {
     let bytes = peer.as_bytes().first_chunk::<2>();
     bytes.map_or(usize::MAX, |bytes| usize::from(u16::from_be_bytes(*bytes)))
 }
 
-/// Encodes and verifies a message once for all its receivers.
+/// Encodes and verifies a message once for all its receivers. `relay` is the sender's session key,
+/// which signs relayed certificates.
 pub(super) fn encode_gossip(
     chain: &ChainId,
     relay: &SecretKey,
@@ -62,12 +68,12 @@ pub(super) fn encode_gossip(
             )
         }
     };
-    let attached = block.as_ref().map_or(0, |(_, block)| block.len());
+    let block_bytes = block.as_ref().map_or(0, |(_, block)| block.len());
     Some(Gossip {
         header: EnvelopeHeader::parse(&bytes).ok()?,
         received,
         block,
-        bytes: u64::try_from(bytes.len() + attached).unwrap_or(0),
+        bytes: u64::try_from(bytes.len() + block_bytes).unwrap_or(0),
     })
 }
 
@@ -87,13 +93,16 @@ impl<A: App> World<A> {
             }
             WireMessage::SyncRequest(height) => self.serve_sync(from, to, *height),
             WireMessage::SyncResponse(first_height, blocks) => {
-                let (peer, from) = (sender, *first_height);
                 let blocks = blocks.iter().map(|(block, certificate)| CertifiedBlock {
                     block: Arc::clone(block),
                     certificate: (**certificate).clone(),
                 });
-                let blocks = blocks.collect();
-                self.step(to, Input::BlocksResponse { peer, from, blocks });
+                let response = Input::BlocksResponse {
+                    peer: sender,
+                    from: *first_height,
+                    blocks: blocks.collect(),
+                };
+                self.step(to, response);
             }
             WireMessage::Status(tip) => {
                 let tip = *tip;
@@ -102,20 +111,24 @@ impl<A: App> World<A> {
             }
             WireMessage::Hello(tip) => {
                 self.record_peer_tip(from, to, *tip);
-                let (tip, own) = (*tip, self.nodes.get(to).map(Node::tip).unwrap_or_default());
+                let (tip, own_tip) = (*tip, self.nodes.get(to).map(Node::tip).unwrap_or_default());
                 self.step(to, Input::Status { peer: sender, tip });
-                self.send(to, from, WireMessage::Status(own));
+                self.send(to, from, WireMessage::Status(own_tip));
             }
             WireMessage::App(bytes) => self.app_message(to, Sender::Node(from), bytes),
         }
     }
 
+    /// Records a tip for invariant Y of docs/simulator.md: a node that learns of a higher tip
+    /// catches up in time. Only honest senders count, because others may not deliver the blocks.
     fn record_peer_tip(&mut self, from: usize, to: usize, tip: protocol::units::Height) {
         if self.plan.role(from) == Role::Honest {
             self.checks.progress.peer_tip_received(to, tip, self.now);
         }
     }
 
+    /// Lets node `to` answer a block request of node `from`. It searches its committed blocks, the
+    /// proposals in its machine, and the blocks that it made in a byzantine role.
     fn serve_block(&mut self, from: usize, to: usize, id: protocol::digest::BlockId) {
         if self.plan.role(to) == Role::Withhold {
             return;
@@ -123,11 +136,11 @@ impl<A: App> World<A> {
         let Some(node) = self.nodes.get(to) else {
             return;
         };
-        let kept = node
+        let committed = node
             .blocks
             .values()
             .find(|(_, certificate)| certificate.block == id);
-        let block = kept.map(|(block, _)| Arc::clone(block));
+        let block = committed.map(|(block, _)| Arc::clone(block));
         let block = block
             .or_else(|| {
                 node.machine
@@ -144,6 +157,7 @@ impl<A: App> World<A> {
         }
     }
 
+    /// Lets node `to` answer a sync request of node `from` with its blocks from `height` on.
     fn serve_sync(&mut self, from: usize, to: usize, height: protocol::units::Height) {
         if self.plan.role(to) == Role::ForgedSync && self.forge_answers(from, to, height) {
             return;
@@ -168,6 +182,7 @@ impl<A: App> World<A> {
         match admission {
             MessageAdmission::Admit | MessageAdmission::Late => {}
             MessageAdmission::Ahead => {
+                // The sender has presumably committed the height before that of its message.
                 let tip = gossip.header.height.previous();
                 return self.step(to, Input::Status { peer: sender, tip });
             }

@@ -1,4 +1,5 @@
-//! Crashes and what they do to the disk.
+//! Injects the crashes of the `Plan`: ends a node's process and applies the `CrashKind` to its
+//! disk. The restart is a separate event.
 
 use super::World;
 use crate::app::App;
@@ -6,6 +7,7 @@ use crate::disk::File;
 use crate::plan::CrashKind;
 
 impl<A: App> World<A> {
+    /// Performs the crash with this index in `Plan::crashes`.
     pub(super) fn crash(&mut self, index: usize) {
         let Some(crash) = self.plan.crashes.get(index).copied() else {
             return;

@@ -1,4 +1,9 @@
-//! The driver of the consensus machine: gives it inputs and performs its effects.
+//! Drives the consensus state machine of each node: gives it inputs and performs its effects on the
+//! simulated network, disk and clock.
+//!
+//! The invariants of docs/simulator.md are checked as the effects occur. Byzantine nodes run the
+//! same machine, and hooks such as `alter_outgoing` and `corrupt_block` change what they send.
+//! These hooks do nothing for an honest node.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -18,12 +23,14 @@ use crate::trace::Trace;
 use crate::trace::effect::describe;
 
 impl<A: App> World<A> {
+    /// Gives an input to a node's machine and performs the effects. Does nothing if it is down.
     pub(crate) fn step(&mut self, node: usize, input: Input) {
         let Some(machine) = self.nodes.get_mut(node).and_then(|n| n.machine.as_mut()) else {
             return;
         };
         let effects = machine.step(input);
-        // With a hundred validators, `check_sizes` takes as long as the step itself, so it skips some events.
+        // Invariant B: the machine stays within its size limits. With a hundred validators the
+        // check takes as long as the step itself, so large runs skip it for some events.
         let is_due = self.counts.events.is_multiple_of(self.size_check_every);
         if is_due && let Err(text) = check_sizes(machine) {
             self.fail(Violation::new("B", format!("n{node}: {text}")));
@@ -67,7 +74,7 @@ impl<A: App> World<A> {
                 }
                 self.schedule(node, Micros::from(after), ProcessEvent::Timer(id));
             }
-            // Cancelled timers fire all the same: the machine must tolerate late ones.
+            // Cancelled timers still fire, to test that the machine tolerates late timeouts.
             Effect::CancelTimer(_) => {}
             Effect::Wal {
                 records,
@@ -115,6 +122,7 @@ impl<A: App> World<A> {
         }
     }
 
+    /// Broadcasts a message of a node's machine. The WAL must be durable up to the batch `after`.
     fn broadcast(&mut self, node: usize, after: WalSeq, message: &Outgoing, delivery: Delivery) {
         let Some(state) = self.nodes.get(node) else {
             return;
@@ -149,6 +157,8 @@ impl<A: App> World<A> {
         )?)))
     }
 
+    /// Checks a decided block and appends it to the block log. The WAL must be durable up to the
+    /// batch `after` (invariant W).
     fn commit(
         &mut self,
         node: usize,
@@ -238,17 +248,18 @@ impl<A: App> World<A> {
         self.schedule(node, delay, ProcessEvent::Disk);
     }
 
+    /// Completes a node's oldest disk sync and reports it to the machine or the app.
     pub(super) fn complete_sync(&mut self, node: usize) {
         let Some(state) = self.nodes.get_mut(node) else {
             return;
         };
-        let Some(done) = state.complete_sync() else {
+        let Some(completed) = state.complete_sync() else {
             return;
         };
         if !state.pending_syncs.is_empty() {
             self.schedule_sync(node);
         }
-        match done {
+        match completed {
             CompletedSync::WalOnly => {}
             CompletedSync::WalBatch(seq) => self.step(node, Input::Durable(seq)),
             CompletedSync::AppFile(token) => {
@@ -261,6 +272,7 @@ impl<A: App> World<A> {
                     certificate: &certificate,
                     replay: Replay::No,
                 };
+                // Applying a block yields the validator set of two heights later.
                 if self.apply(node, &committed)
                     && let Some(roster) = self.roster_of(node, height.plus(2)).cloned()
                 {
@@ -272,7 +284,8 @@ impl<A: App> World<A> {
     }
 }
 
-/// Adds an effect to the digest.
+/// Adds an effect to the digest of the run. The shifts and constants are arbitrary: they only make
+/// different effects contribute different values.
 fn add_to_digest(trace: &mut Trace, effect: &Effect) {
     match effect {
         Effect::SetTimer(id, after) => {

@@ -1,4 +1,5 @@
-//! Starts a node: recovers its disk, replays the block log into the app, boots the machine.
+//! Starts and stops simulated nodes. A start recovers the disk, replays the block log into the app,
+//! boots the consensus machine and announces the node's tip to its peers.
 
 use consensus::{Boot, Machine, Signer};
 use protocol::keys::SecretKey;
@@ -12,9 +13,11 @@ use crate::node::{Node, Recovered};
 use crate::plan::Role;
 use crate::time::Micros;
 
-/// Timer epochs of a process start far above those of the one before.
+/// Distance between the first timer epochs of two incarnations of a node. It is large so that a
+/// restarted process never reuses the id of an earlier timer.
 const EPOCHS_PER_INCARNATION: u64 = 1 << 32;
-/// Past validator sets that a machine gets, for evidence.
+/// Number of past validator sets that a machine gets at boot, to detect equivocation at past
+/// heights. A real node passes more (`PAST_ROSTERS` in `actors`).
 const PAST_SETS: u64 = 16;
 /// Interval of status messages, as in `net`.
 const STATUS_INTERVAL: Micros = Micros::from_ms(10_000);
@@ -64,7 +67,7 @@ impl<A: App> World<A> {
                 return;
             }
         }
-        let Some(boot) = self.boot_values(node, &recovered) else {
+        let Some(boot) = self.boot_config(node, &recovered) else {
             return;
         };
         let tip = boot.committed;
@@ -87,7 +90,7 @@ impl<A: App> World<A> {
         }
     }
 
-    /// As in `net`: exchanges tips on connection, then announces its own at intervals.
+    /// Exchanges tips with all peers, as `net` does on connection, and starts the status timer.
     fn send_hello(&mut self, node: usize) {
         let tip = self.nodes.get(node).map(Node::tip).unwrap_or_default();
         self.send_all(node, &WireMessage::Hello(tip));
@@ -100,7 +103,7 @@ impl<A: App> World<A> {
         self.schedule(node, STATUS_INTERVAL, ProcessEvent::Status);
     }
 
-    fn boot_values(&mut self, node: usize, recovered: &Recovered) -> Option<Boot> {
+    fn boot_config(&mut self, node: usize, recovered: &Recovered) -> Option<Boot> {
         let secret = self.consensus_secret(node);
         let state = self.nodes.get_mut(node)?;
         let committed = state.tip();
@@ -140,7 +143,8 @@ impl<A: App> World<A> {
         }
     }
 
-    /// Applies a decision to the app. False if the app rejects it, which ends the run, or the node is down.
+    /// Applies a decided block to the app, which returns the roster of two heights later. Returns
+    /// false if the node is down, or if the app rejects the block, which ends the run.
     pub(super) fn apply(&mut self, node: usize, committed: &Committed<'_>) -> bool {
         let height = committed.certificate.height;
         let roster = self.with_app(node, |app, shared, cx| app.commit(shared, cx, committed));
@@ -160,7 +164,7 @@ impl<A: App> World<A> {
         true
     }
 
-    /// The roster of a height, as a node knows it.
+    /// The roster (validator set and proposer order) of a height, as a node knows it.
     pub(crate) fn roster_of(&self, node: usize, height: Height) -> Option<&Roster> {
         self.nodes.get(node)?.rosters.get(&height)
     }

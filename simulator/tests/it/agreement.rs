@@ -1,4 +1,5 @@
-//! Layer 1: the invariants hold for seeds of every profile, and a seed determines a run.
+//! Simulations of consensus without the ledger (layer 1). The invariants must hold under every
+//! fault profile, and a seed must determine its run.
 
 use simulator::{Profile, Setup, Signatures, SimulationOutcome, Tracing, run_consensus_layer};
 
@@ -11,49 +12,47 @@ fn setup(nodes: usize, profile: Profile) -> Setup {
     }
 }
 
-fn holds(seed: u64, setup: Setup) -> SimulationOutcome {
+/// Runs one seed and asserts that no invariant is violated.
+fn run_checked(seed: u64, setup: Setup) -> SimulationOutcome {
     let outcome = run_consensus_layer(seed, setup, Tracing::Off);
     assert_eq!(outcome.violation, None, "repeat: {}", outcome.replay("1"));
     outcome
 }
 
 #[test]
-fn every_profile_holds() {
+fn invariants_hold_under_every_profile() {
     for profile in Profile::ALL {
         for seed in 0..6 {
-            let outcome = holds(seed, setup(4, profile));
+            let outcome = run_checked(seed, setup(4, profile));
             assert!(outcome.heights >= 4, "{profile:?} seed {seed}: {outcome:?}");
         }
     }
 }
 
 #[test]
-fn seven_validators_hold() {
+fn invariants_hold_with_seven_validators() {
     for seed in 0..4 {
-        holds(seed, setup(7, Profile::Everything));
+        run_checked(seed, setup(7, Profile::Everything));
     }
 }
 
-/// Goal: a mixture draws every profile it is made of.
 #[test]
-fn mixture_draws_every_profile() {
+fn the_mixed_profile_draws_every_other_profile() {
     let drawn: std::collections::BTreeSet<Profile> = (0..200)
         .map(|number| Profile::Mixed.drawn(number))
         .collect();
     assert_eq!(drawn.len(), Profile::ALL.len() - 1);
 }
 
-/// Goal: a run depends on its seed alone.
 #[test]
-fn one_seed_one_digest() {
-    let run = |seed| holds(seed, setup(4, Profile::Everything)).digest;
+fn a_run_depends_only_on_its_seed() {
+    let run = |seed| run_checked(seed, setup(4, Profile::Everything)).digest;
     assert_eq!([run(1), run(1), run(1)], [run(1); 3]);
-    assert_ne!(run(1), run(2), "the digest does see the run");
+    assert_ne!(run(1), run(2), "different runs must have different digests");
 }
 
-/// Goal: the event log does not change a run.
 #[test]
-fn tracing_does_not_disturb() {
+fn tracing_does_not_change_a_run() {
     let quiet = run_consensus_layer(3, setup(4, Profile::Crash), Tracing::Off);
     let traced = run_consensus_layer(3, setup(4, Profile::Crash), Tracing::On);
     assert_eq!(quiet.digest, traced.digest);
@@ -67,22 +66,24 @@ fn tracing_does_not_disturb() {
 }
 
 #[test]
-fn real_signatures_hold() {
+fn invariants_hold_with_real_signatures() {
     for profile in [Profile::Byzantine, Profile::Crash] {
         let setup = Setup {
             signatures: Signatures::Real,
             heights: 2,
             ..setup(4, profile)
         };
-        holds(5, setup);
+        run_checked(5, setup);
     }
 }
 
-/// Goal: seeds that once violated an invariant do not again.
+/// Regression test: each of these seeds once violated an invariant, for the reason in its comment.
 #[test]
 fn seeds_that_once_failed() {
+    // Each row holds the seed, the number of nodes and the profile.
     let failed: [(u64, usize, Profile); 4] = [
-        // The only node with the last block was no validator any more and told no peer its tip.
+        // The only node with the last block had left the validator set and did not announce its
+        // tip.
         (18_291, 4, Profile::Mixed),
         (9_278, 4, Profile::Mixed),
         // The plan damaged both the WAL and the sign-state of a node, which the design does not tolerate.
@@ -92,7 +93,7 @@ fn seeds_that_once_failed() {
     ];
     for (seed, nodes, profile) in failed {
         let heights = 5;
-        holds(
+        run_checked(
             seed,
             Setup {
                 heights,

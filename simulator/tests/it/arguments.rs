@@ -1,4 +1,4 @@
-//! The command line: errors in arguments, exit codes, and the JSON report.
+//! Tests of the simulator's command line: invalid arguments, exit codes and the JSON report.
 
 use std::process::{Command, Output, Stdio};
 
@@ -11,7 +11,7 @@ fn simulator(args: &[&str]) -> Output {
 
 #[test]
 fn invalid_arguments_are_explained() {
-    let wrong: [(&[&str], &str); 16] = [
+    let cases: [(&[&str], &str); 16] = [
         (&[], "--seed"),
         (&["--seeds", "5..5"], "holds no seed"),
         (&["--seeds", "9..3"], "holds no seed"),
@@ -29,12 +29,12 @@ fn invalid_arguments_are_explained() {
         (&["--seed", "1", "--layer", "3"], "possible values"),
         (&["--economics", "--jobs", "0"], "is not in"),
     ];
-    for (args, says) in wrong {
-        let ran = simulator(args);
-        let text = String::from_utf8_lossy(&ran.stderr);
-        assert_eq!(ran.status.code(), Some(2), "{args:?}: {text}");
-        assert!(text.contains(says), "{args:?}: {text}");
-        assert!(ran.stdout.is_empty(), "{args:?}");
+    for (args, expected) in cases {
+        let output = simulator(args);
+        let text = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(2), "{args:?}: {text}");
+        assert!(text.contains(expected), "{args:?}: {text}");
+        assert!(output.stdout.is_empty(), "{args:?}");
     }
 }
 
@@ -42,12 +42,12 @@ fn invalid_arguments_are_explained() {
 fn the_report_does_not_depend_on_threads() {
     let document = |threads: &str| -> Value {
         let args = ["--seeds", "0..3", "--threads", threads, "--output", "json"];
-        let ran = simulator(&args);
-        let text = String::from_utf8_lossy(&ran.stderr);
-        assert_eq!(ran.status.code(), Some(0), "{text}");
+        let output = simulator(&args);
+        let text = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(0), "{text}");
         let first = text.lines().next().unwrap_or_default();
         assert!(first.starts_with("seeds 0..3, 4 validators"), "{text}");
-        serde_json::from_slice(&ran.stdout).unwrap()
+        serde_json::from_slice(&output.stdout).unwrap()
     };
     let (one, three) = (document("1"), document("3"));
     assert_eq!(one["schema"], "palisade.sim/1");
@@ -58,8 +58,8 @@ fn the_report_does_not_depend_on_threads() {
         assert_eq!(one["layers"][layer]["without_verdict"], 0, "{one}");
     }
     assert_eq!(one["failures"], Value::Array(Vec::new()));
-    for same in ["digest", "events", "messages", "heights", "tally"] {
-        assert_eq!(one[same], three[same], "{same}");
+    for field in ["digest", "events", "messages", "heights", "tally"] {
+        assert_eq!(one[field], three[field], "{field}");
     }
 }
 
@@ -74,15 +74,19 @@ fn an_interrupted_run_reports_what_was_done() {
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
-    let mut said = BufReader::new(child.stderr.take().unwrap()).lines();
-    // The second line is progress: seeds are running.
-    let first = [said.next().unwrap().unwrap(), said.next().unwrap().unwrap()];
+    let mut stderr_lines = BufReader::new(child.stderr.take().unwrap()).lines();
+    // The second line reports progress, so seeds are running by then.
+    let first = [
+        stderr_lines.next().unwrap().unwrap(),
+        stderr_lines.next().unwrap().unwrap(),
+    ];
     assert!(first[1].contains(" of 1000000000000 seeds"), "{first:?}");
     let pid = nix::unistd::Pid::from_raw(child.id().try_into().unwrap());
     nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGINT).unwrap();
-    let ended = child.wait_with_output().unwrap();
-    assert_eq!(ended.status.code(), Some(130));
-    let report: Value = serde_json::from_slice(&ended.stdout).unwrap();
+    let output = child.wait_with_output().unwrap();
+    // 130 is the conventional exit code after SIGINT.
+    assert_eq!(output.status.code(), Some(130));
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!(report["complete"], false);
     assert_eq!(report["ok"], false);
     assert!(report["seeds_done"].as_u64().unwrap() > 0, "{report}");

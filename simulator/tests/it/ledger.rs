@@ -1,15 +1,16 @@
-//! Layer 2: the invariants hold for seeds of every profile, and the seeds reach every outcome of a job and
-//! every penalty.
+//! Simulations of consensus with the ledger and the workflows (layer 2). The invariants must hold
+//! under every fault profile, and the seeds must reach every job outcome and every penalty.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use simulator::{Profile, Setup, Signatures, SimulationOutcome, Tracing, run_ledger_layer};
 
-fn holds(seed: u64, nodes: usize, profile: Profile) -> SimulationOutcome {
-    holds_for(4, seed, nodes, profile)
+fn run_checked(seed: u64, nodes: usize, profile: Profile) -> SimulationOutcome {
+    run_checked_for(4, seed, nodes, profile)
 }
 
-fn holds_for(heights: u64, seed: u64, nodes: usize, profile: Profile) -> SimulationOutcome {
+/// Runs one seed for `heights` blocks and asserts that no invariant is violated.
+fn run_checked_for(heights: u64, seed: u64, nodes: usize, profile: Profile) -> SimulationOutcome {
     let setup = Setup {
         nodes,
         heights,
@@ -22,18 +23,19 @@ fn holds_for(heights: u64, seed: u64, nodes: usize, profile: Profile) -> Simulat
 }
 
 #[test]
-fn every_profile_holds_with_a_ledger() {
+fn invariants_hold_under_every_profile_with_a_ledger() {
     for profile in Profile::ALL {
         for seed in 0..2 {
-            holds(seed, 4, profile);
+            run_checked(seed, 4, profile);
         }
     }
 }
 
-/// Goal: no check passes because nothing happens. Seeds reach every outcome of a job and every penalty.
+/// Guards against invariants that hold only because nothing happens. A run counts its events by
+/// name in `tally`, and each expected name must occur in some run.
 #[test]
-fn seeds_reach_every_end_and_every_fine() {
-    const WANTED: [&str; 17] = [
+fn seeds_reach_every_job_outcome_and_every_penalty() {
+    const EXPECTED: [&str; 17] = [
         "Settled",
         "Resolved",
         "Expired",
@@ -52,11 +54,11 @@ fn seeds_reach_every_end_and_every_fine() {
         "lies_refused",
         "honest_seats",
     ];
-    let mut missing: BTreeSet<&str> = WANTED.into();
+    let mut missing: BTreeSet<&str> = EXPECTED.into();
     let mut tally: BTreeMap<&str, u64> = BTreeMap::new();
     for seed in 0..120 {
         for profile in [Profile::Byzantine, Profile::Sets] {
-            let outcome = holds(seed, 4, profile);
+            let outcome = run_checked(seed, 4, profile);
             for (name, count) in outcome.tally.into_iter().filter(|(_, count)| *count > 0) {
                 *tally.entry(name).or_default() += count;
                 missing.remove(name);
@@ -68,18 +70,23 @@ fn seeds_reach_every_end_and_every_fine() {
     }
     assert!(missing.is_empty(), "never seen: {missing:?} in {tally:?}");
     let count = |name| tally.get(name).copied().unwrap_or(0);
-    let (due, excused) = (count("honest_seats"), count("honest_seats_excused"));
-    assert!(excused * 10 <= due, "{excused} of {due} seats are excused");
+    // An honest validator must serve its committee seats unless a simulated fault excuses it.
+    // Excuses must be rare, or that invariant would check little.
+    let (seats, excused) = (count("honest_seats"), count("honest_seats_excused"));
+    assert!(
+        excused * 10 <= seats,
+        "{excused} of {seats} seats are excused"
+    );
 }
 
-/// Goal: validators replace their consensus keys under faults, sign nothing twice, and are punished for what
-/// the old ones signed. Method: seeds whose runs have rotations.
+/// Goal: validators rotate their consensus keys under faults without double signing, and offences
+/// signed with an old key are still punished. Method: run seeds that are known to rotate keys.
 #[test]
 fn consensus_keys_are_replaced_under_faults() {
     let mut tally: BTreeMap<&str, u64> = BTreeMap::new();
     for seed in [10, 14, 15, 16, 18, 31] {
         for profile in [Profile::Crash, Profile::Partition, Profile::Lossy] {
-            for (name, count) in holds(seed, 4, profile).tally {
+            for (name, count) in run_checked(seed, 4, profile).tally {
                 *tally.entry(name).or_default() += count;
             }
         }
@@ -91,29 +98,29 @@ fn consensus_keys_are_replaced_under_faults() {
 }
 
 #[test]
-fn one_seed_one_digest_with_a_ledger() {
-    let run = |seed| holds(seed, 4, Profile::Everything).digest;
+fn a_run_with_a_ledger_depends_only_on_its_seed() {
+    let run = |seed| run_checked(seed, 4, Profile::Everything).digest;
     assert_eq!(run(1), run(1));
     assert_ne!(run(1), run(2));
 }
 
-/// Goal: seeds that once violated an invariant do not again.
+/// Regression test: each of these seeds once violated an invariant, for the reason in its comment.
 #[test]
 fn ledger_seeds_that_once_failed() {
     // An operator with less than the minimum stake sent `Unjail` for ever.
-    holds(555, 4, Profile::Mixed);
-    let silent = [
-        // A committed seat waited behind a run that hung in the host's only slot.
+    run_checked(555, 4, Profile::Mixed);
+    let missed_seat_seeds = [
+        // The run of a committed seat waited behind a hung run in the only sandbox slot.
         40,
         // After a restart a run failed and its seat declined, and then its old commit was included.
         401, // All nodes that had a gossiped commit lost their mempools.
         822,
     ];
-    for seed in silent {
-        holds_for(5, seed, 7, Profile::Mixed);
+    for seed in missed_seat_seeds {
+        run_checked_for(5, seed, 7, Profile::Mixed);
     }
     // The run ended between the proof of an offence and the check that waits for its punishment.
-    holds_for(5, 7_000_134, 4, Profile::Mixed);
-    // An operator sent bonds of more than its balance and waited for the last for ever.
-    holds_for(5, 7_101_651, 4, Profile::Mixed);
+    run_checked_for(5, 7_000_134, 4, Profile::Mixed);
+    // An operator bonded more than its balance and waited for ever for the last bond.
+    run_checked_for(5, 7_101_651, 4, Profile::Mixed);
 }

@@ -1,4 +1,5 @@
-//! The simulator, with a few seeds of everything. `.ci/run` runs thousands with the release binary.
+//! Integration tests of the simulator, with a few seeds for each layer and fault profile. CI
+//! (`.ci/run`) runs thousands of seeds with the release binary.
 
 mod agreement;
 mod arguments;

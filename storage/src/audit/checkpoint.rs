@@ -1,4 +1,4 @@
-//! Signed checkpoints in the C2SP `tlog-checkpoint` format.
+//! Signed checkpoints of the audit log, in the format of <https://c2sp.org/tlog-checkpoint>.
 //!
 //! ```text
 //! palisade/audit/<genesis hash>/<signer>
@@ -7,7 +7,7 @@
 //!
 //! — <signer> <base64 of key id ‖ signature>
 //! ```
-//! What is signed is the text up to and including the newline after the root.
+//! The signature covers the text up to and including the newline after the root.
 
 use std::fmt;
 
@@ -16,9 +16,9 @@ use base64::prelude::BASE64_STANDARD;
 use protocol::digest::{ChainId, Digest, Tag, sha256, tagged_hash};
 use protocol::keys::{PublicKey, Signature};
 
-/// Limit of a checkpoint, which must fit an audit record.
+/// Maximum length of an encoded checkpoint, which must fit into one record of the log.
 pub(crate) const CHECKPOINT_BYTES_MAX: usize = 1 << 10;
-/// The byte that C2SP reserves for other signature types, followed by the name of ours.
+/// The byte 0xff, which C2SP reserves for unregistered signature types, and the name of our type.
 const SIGNATURE_TYPE: &[u8] = b"\xffpalisade-k256";
 
 /// Signs checkpoints, without giving the key to this crate.
@@ -63,7 +63,7 @@ pub enum CheckpointError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogIdentity {
     pub chain: ChainId,
-    /// The key that signs checkpoints.
+    /// The key that signs checkpoints: the node's peer key.
     pub signer: PublicKey,
 }
 
@@ -122,9 +122,9 @@ impl LogIdentity {
         let rest = whole
             .strip_prefix(&text)
             .ok_or(CheckpointError::Malformed)?;
-        let opening = format!("\n\u{2014} {} ", Hex(self.signer.as_bytes()));
+        let line_prefix = format!("\n\u{2014} {} ", Hex(self.signer.as_bytes()));
         let signature_bytes = rest
-            .strip_prefix(&opening)
+            .strip_prefix(&line_prefix)
             .and_then(|rest| rest.strip_suffix('\n'));
         let signature_bytes = signature_bytes
             .and_then(|signature_bytes| BASE64_STANDARD.decode(signature_bytes).ok())
@@ -142,7 +142,8 @@ impl LogIdentity {
     }
 }
 
-/// Hash of a checkpoint, which the node's next transaction anchors on chain.
+/// Returns the *anchor* of an encoded checkpoint: its hash, which a validator publishes on the
+/// chain in its next validator transaction.
 #[must_use]
 pub fn anchor(checkpoint: &[u8]) -> Digest {
     sha256(checkpoint)

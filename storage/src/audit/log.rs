@@ -1,4 +1,8 @@
-//! The audit log open for appending.
+//! Appends records and signed checkpoints to the audit log.
+//!
+//! The log is a [`RecordLog`], split into segment files. Opening it rebuilds the hash chain and the
+//! Merkle tree. This state is saved in a summary file whenever a segment is closed, so a later
+//! start does not have to read closed segments again.
 
 use std::cell::Cell;
 use std::fmt;
@@ -21,8 +25,9 @@ use crate::record::log::{LogConfig, LogError, OnDamage, Position, RecordLog};
 use crate::record::recovery::RecoveryError;
 use crate::record::summary;
 
-/// Largest number of records without a checkpoint.
+/// Number of new records that forces a checkpoint. The journal thread also adds one on a timer.
 pub(crate) const CHECKPOINT_RECORDS: u64 = 64;
+// The two kinds of records in the log's files. Only entries are leaves of the Merkle tree.
 pub(super) const RECORD_ENTRY: u8 = 1;
 pub(super) const RECORD_CHECKPOINT: u8 = 2;
 
@@ -37,7 +42,7 @@ pub enum AuditError {
     #[error(transparent)]
     Log(#[from] LogError),
     /// The directory of a damaged log could not be renamed.
-    #[error("set aside {path}: {source}")]
+    #[error("rename damaged audit log {path}: {source}")]
     SetAside {
         path: PathBuf,
         source: std::io::Error,
@@ -45,7 +50,7 @@ pub enum AuditError {
 }
 
 impl AuditError {
-    /// How this ends the process; `None` if only the request is at fault.
+    /// The kind of process exit that this error requires; `None` if only the request fails.
     #[must_use]
     pub const fn exit(&self) -> Option<ExitKind> {
         match self {
@@ -56,17 +61,17 @@ impl AuditError {
     }
 }
 
-/// What is needed of the earlier records to append the next one.
+/// The state of the hash chain and the Merkle tree, which suffices to append the next record.
 #[derive(Clone, Debug, Encode, Decode)]
 struct AuditState {
     tree: Frontier,
-    /// Leaf hash of the last record.
+    /// Leaf hash of the last record, or the genesis hash if the log is empty.
     last: Digest,
     /// Number of records that the last checkpoint covers.
     checkpointed: u64,
     /// Hash of the last checkpoint, to be anchored on chain.
     anchor: Option<Digest>,
-    /// Index of the first record that does not follow from the one before. Later records are ignored.
+    /// Index of the first record that breaks the hash chain. Later records are ignored.
     broken_at: Option<u64>,
 }
 
@@ -123,8 +128,8 @@ impl RecordFold for AuditState {
     }
 }
 
-/// The state while the log is read. `size` is the number of records so far, which is thereby known even if
-/// reading fails.
+/// Wraps [`AuditState`] while the log is read, and copies the number of records into `size`. If
+/// reading fails, the state is lost, but `size` still gives the index of the damaged record.
 struct ReadState<'a> {
     state: AuditState,
     size: &'a Cell<u64>,
@@ -163,6 +168,7 @@ impl fmt::Debug for AuditLog {
     }
 }
 
+/// The file kind, chain and payload limit of the audit log's segment files.
 pub(super) fn identity(chain: ChainId) -> Identity {
     let payload_bytes_max = RECORD_BYTES_MAX;
     Identity {
@@ -172,12 +178,14 @@ pub(super) fn identity(chain: ChainId) -> Identity {
     }
 }
 
-/// The tree after the last record of a closed segment, from the summary of the segment; `None` without one.
+/// Reads the tree at the end of a closed segment from the segment's summary. Returns `None` if
+/// there is no valid summary.
 pub(super) fn tree_after_segment(
     dir: &Path,
     identity: &Identity,
     ordinal: u32,
 ) -> Option<Frontier> {
+    // `summary::read` uses only `identity` and `dir`.
     let config = LogConfig {
         identity: *identity,
         dir: dir.to_path_buf(),
@@ -190,8 +198,10 @@ pub(super) fn tree_after_segment(
 }
 
 impl AuditLog {
-    /// Opens the log. If it is damaged, its directory is set aside and a new log is started, whose first record
-    /// names the damaged record; the second value is then `false`.
+    /// Opens the log, and returns it with a flag that is true if the log was intact. If it is
+    /// damaged, its directory is renamed and a new log is started, whose first record names the
+    /// damaged record. A torn write at the end is not damage. Checkpoint signatures are checked
+    /// only by [`super::verify`].
     ///
     /// # Errors
     /// When the files cannot be used.
@@ -219,7 +229,7 @@ impl AuditLog {
                 tracing::error!(broken_at, aside = %aside.display(), "audit.chain_broken");
                 let fresh = Self::replay(fs, config, chain)?;
                 let Ok(mut log) = fresh else {
-                    let source = std::io::Error::other("a fresh log is broken");
+                    let source = std::io::Error::other("the new log is damaged too");
                     return Err(AuditError::SetAside {
                         path: aside,
                         source,
@@ -241,19 +251,20 @@ impl AuditLog {
         }
     }
 
-    /// Reads the log. The inner error is the index of the first damaged record, as [`super::verify`] counts.
-    /// A damaged checkpoint has the index of the next record.
+    /// Reads the log. The inner error is the index of the first damaged record. As in
+    /// [`super::verify`], checkpoints are not counted: a damaged checkpoint is reported with the
+    /// index of the next record.
     fn replay(
         fs: Arc<dyn FileSystem>,
         config: LogConfig,
         chain: ChainId,
     ) -> Result<Result<Self, u64>, AuditError> {
         let size = Cell::new(0);
-        let begin = || ReadState {
+        let new_state = || ReadState {
             state: AuditState::new(chain),
             size: &size,
         };
-        let (log, state) = match RecordLog::open_folding(fs, config, begin) {
+        let (log, state) = match RecordLog::open_folding(fs, config, new_state) {
             Ok((log, read, _)) => (log, read.state),
             Err(LogError::Refused {
                 refused: RecoveryError::Acknowledged { .. },
@@ -274,8 +285,8 @@ impl AuditLog {
         }))
     }
 
-    /// Appends an entry, which the next `sync` makes durable, and returns its index. Every 64 records a signed
-    /// checkpoint is added.
+    /// Appends an entry, which the next `sync` makes durable, and returns its index. A signed
+    /// checkpoint follows once `CHECKPOINT_RECORDS` records were appended since the last one.
     ///
     /// # Errors
     /// When the entry is too long or the log fails.
@@ -296,14 +307,15 @@ impl AuditLog {
         Ok(seq)
     }
 
-    /// Appends a record. The caller adds it to `state` afterwards.
+    /// Appends a record. If that starts a new segment, saves `state` as the summary of the closed
+    /// segment. The caller must therefore add the record to `state` only afterwards.
     fn append_record(&mut self, kind: u8, payload: &[u8]) -> Result<(), LogError> {
-        let before = self.log.active_ordinal();
+        let previous = self.log.active_ordinal();
         let (_, at) = self.log.append(kind, payload)?;
-        if at.ordinal > before {
+        if at.ordinal > previous {
             let log = &self.log;
             self.state
-                .close_segment(before, &|summary| log.write_summary(before, summary));
+                .close_segment(previous, &|summary| log.write_summary(previous, summary));
         }
         Ok(())
     }
@@ -321,11 +333,11 @@ impl AuditLog {
         if size == self.state.checkpointed {
             return Ok(());
         }
-        let identity = LogIdentity {
+        let log_identity = LogIdentity {
             chain: self.chain,
             signer: signer.public_key(),
         };
-        let bytes = identity.sign(
+        let bytes = log_identity.sign(
             &Checkpoint {
                 size,
                 root: self.state.tree.root(),
@@ -359,6 +371,7 @@ impl AuditLog {
     }
 }
 
+/// Renames the directory of a damaged log to the first unused `<name>.bad-<number>`.
 fn set_aside(dir: &Path) -> Result<PathBuf, AuditError> {
     let failed = |source| AuditError::SetAside {
         path: dir.to_path_buf(),

@@ -1,7 +1,8 @@
-//! Reading records of an audit log for display, and proofs that a record is in it.
+//! Reads records of the audit log for display, and builds Merkle inclusion proofs for them.
 //!
-//! A running log can be read. Only the part that is needed is read, whatever the length of the log: segments
-//! are found by their first record, and the tree before a segment is in the summary of the one before.
+//! Both work while a node appends to the log, and neither reads the whole log. A binary search over
+//! the first record of each segment file finds the segment to start with. A proof takes the tree of
+//! all earlier records from the summary file of the previous segment.
 
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -20,7 +21,7 @@ use crate::record::format::{
 };
 use crate::record::{segment_ordinal, segment_path};
 
-/// Bytes that are read at a time, enough for some hundred records.
+/// Number of bytes that are read at a time, enough for a few hundred records.
 const READ_BYTES: u64 = 64 << 10;
 
 /// Proof that a record is in the log of a node.
@@ -33,7 +34,8 @@ pub struct RecordProof {
     pub path: Vec<Digest>,
 }
 
-/// Reads up to `limit` records from index `from` on. What follows a damaged record in its segment is left out.
+/// Reads up to `limit` records, starting at index `from`. After a damaged record, the rest of its
+/// segment is left out.
 ///
 /// # Errors
 /// When directory or files cannot be read.
@@ -45,9 +47,9 @@ pub fn records(
 ) -> io::Result<Vec<AuditRecord>> {
     let identity = identity(chain);
     let ordinals = segments(dir)?;
-    let first = segment_of(dir, &identity, &ordinals, from);
+    let first_segment = segment_of(dir, &identity, &ordinals, from);
     let mut found = Vec::new();
-    for ordinal in ordinals.into_iter().skip(first) {
+    for ordinal in ordinals.into_iter().skip(first_segment) {
         let flow = visit_records(dir, ordinal, &identity, |record| {
             if record.kind != RECORD_ENTRY {
                 return ControlFlow::Continue(());
@@ -74,28 +76,28 @@ pub fn records(
 pub fn prove(dir: &Path, chain: ChainId, index: u64) -> io::Result<Option<RecordProof>> {
     let identity = identity(chain);
     let ordinals = segments(dir)?;
-    let mut first = segment_of(dir, &identity, &ordinals, index);
+    let mut first_segment = segment_of(dir, &identity, &ordinals, index);
     let mut tree = Frontier::new();
-    // Without a summary, the segments before are read as well.
-    while let Some(before) = first.checked_sub(1) {
-        let ordinal = ordinals.get(before).copied().unwrap_or_default();
-        if let Some(known) = tree_after_segment(dir, &identity, ordinal) {
-            tree = known;
+    // Step back over segments without a summary. Their records are read and hashed below.
+    while let Some(previous) = first_segment.checked_sub(1) {
+        let ordinal = ordinals.get(previous).copied().unwrap_or_default();
+        if let Some(stored_tree) = tree_after_segment(dir, &identity, ordinal) {
+            tree = stored_tree;
             break;
         }
-        first = before;
+        first_segment = previous;
     }
-    let (mut tree, mut record, mut checkpoint) = (ProofBuilder::new(tree), None, None);
-    for ordinal in ordinals.into_iter().skip(first) {
-        let flow = visit_records(dir, ordinal, &identity, |found| {
-            if found.kind == RECORD_ENTRY {
-                let is_wanted = tree.size() == index;
-                tree.push(leaf_hash(found.payload), is_wanted);
-                if is_wanted {
-                    record = AuditRecord::decode(found.payload);
+    let (mut builder, mut record, mut checkpoint) = (ProofBuilder::new(tree), None, None);
+    for ordinal in ordinals.into_iter().skip(first_segment) {
+        let flow = visit_records(dir, ordinal, &identity, |raw| {
+            if raw.kind == RECORD_ENTRY {
+                let is_target = builder.size() == index;
+                builder.push(leaf_hash(raw.payload), is_target);
+                if is_target {
+                    record = AuditRecord::decode(raw.payload);
                 }
-            } else if found.kind == RECORD_CHECKPOINT && record.is_some() {
-                checkpoint = Some(found.payload.to_vec());
+            } else if raw.kind == RECORD_CHECKPOINT && record.is_some() {
+                checkpoint = Some(raw.payload.to_vec());
                 return ControlFlow::Break(());
             }
             ControlFlow::Continue(())
@@ -109,7 +111,7 @@ pub fn prove(dir: &Path, chain: ChainId, index: u64) -> io::Result<Option<Record
         .map(|(record, checkpoint)| RecordProof {
             record,
             checkpoint,
-            path: tree.path(),
+            path: builder.path(),
         });
     Ok(proof.filter(RecordProof::is_valid))
 }
@@ -135,9 +137,9 @@ fn segments(dir: &Path) -> io::Result<Vec<u32>> {
     Ok(ordinals)
 }
 
-/// Position among `ordinals` of the segment that has the record with this index, if the log has it.
+/// Returns the position in `ordinals` of the last segment that begins at or before record `index`.
 fn segment_of(dir: &Path, identity: &Identity, ordinals: &[u32], index: u64) -> usize {
-    let begins_before = |ordinal: &u32| {
+    let begins_at_or_before = |ordinal: &u32| {
         let mut first = None;
         let visited = visit_records(dir, *ordinal, identity, |record| {
             if record.kind != RECORD_ENTRY {
@@ -148,7 +150,9 @@ fn segment_of(dir: &Path, identity: &Identity, ordinals: &[u32], index: u64) -> 
         });
         visited.is_ok() && first.is_some_and(|first| first.seq <= index)
     };
-    ordinals.partition_point(begins_before).saturating_sub(1)
+    ordinals
+        .partition_point(begins_at_or_before)
+        .saturating_sub(1)
 }
 
 /// Calls `visit` for each record of a segment, until it returns `Break` or the records end.
@@ -162,7 +166,7 @@ fn visit_records(
     let mut bytes = Vec::new();
     file.by_ref().take(READ_BYTES).read_to_end(&mut bytes)?;
     if decode_segment_header(identity, &bytes).is_err() {
-        // The last segment is created in advance and empty.
+        // The last segment is created in advance and has no header until its first record.
         return Ok(ControlFlow::Continue(()));
     }
     let mut offset = SEGMENT_HEADER_BYTES;
@@ -174,7 +178,7 @@ fn visit_records(
             offset += record.bytes();
             continue;
         }
-        // Even the longest record would be complete, so the records end here.
+        // The buffer is long enough for any record, yet none decodes, so the records end here.
         if bytes.len() - offset >= RECORD_HEADER_BYTES + identity.payload_bytes_max {
             return Ok(ControlFlow::Continue(()));
         }

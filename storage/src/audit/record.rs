@@ -4,8 +4,8 @@
 //! [version u8][seq u64][time ms u64][actor u8 length, text][action ..][subject u16 length, text]
 //! [prev_hash 32][body_hash 32]
 //! ```
-//! `seq` counts audit records from 0; `prev_hash` is the leaf hash of the record before, for the
-//! first one the genesis hash.
+//! `seq` counts audit records from 0; `prev_hash` is the Merkle leaf hash of the previous record,
+//! or the genesis hash in the first record. Integers are big-endian.
 
 use protocol::digest::Digest;
 use protocol::units::TimeMs;
@@ -14,22 +14,25 @@ use super::tree::leaf_hash;
 use crate::record::format::take_array;
 
 const VERSION: u8 = 1;
-/// Limit of the actor's and the action's name.
+/// Maximum length of `actor` and of `action`.
 pub(crate) const NAME_BYTES_MAX: usize = 64;
-/// Limit of the subject.
+/// Maximum length of `subject`.
 pub(crate) const SUBJECT_BYTES_MAX: usize = 1_024;
-/// Limit of a record.
+/// Maximum length of an encoded record.
 pub(crate) const RECORD_BYTES_MAX: usize = 4 << 10;
+// The longest record fits. The terms follow the layout in the module documentation.
 const _: () =
     assert!(1 + 16 + 2 * (1 + NAME_BYTES_MAX) + 2 + SUBJECT_BYTES_MAX + 64 <= RECORD_BYTES_MAX);
 
-/// An entry for the audit log, which adds its index and the hash of the record before.
+/// An action to be recorded. The log turns it into an [`AuditRecord`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuditEntry {
     pub time: TimeMs,
     /// The part of the node, or the API caller, that acted.
     pub actor: String,
+    /// What happened, such as `audit.broken`.
     pub action: String,
+    /// The object of the action, as free text.
     pub subject: String,
     /// SHA-256 of the details, which the log does not contain; zero if there are none.
     pub body_hash: Digest,
@@ -50,7 +53,7 @@ pub struct AuditRecord {
     /// Index in the log, from 0.
     pub seq: u64,
     pub entry: AuditEntry,
-    /// Leaf hash of the record before.
+    /// Leaf hash of the previous record.
     pub prev_hash: Digest,
 }
 

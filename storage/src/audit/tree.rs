@@ -1,9 +1,14 @@
-//! The Merkle tree of RFC 6962, stored as its frontier.
+//! The append-only Merkle tree of the audit log (RFC 6962), and its inclusion proofs.
+//!
+//! Only the *frontier* of the tree is kept: the root of one complete subtree for each set bit of
+//! the number of leaves. Appending a leaf merges subtrees of equal size, like the carry in a binary
+//! counter.
 
 use bincode::{Decode, Encode};
 use protocol::digest::{Digest, sha256};
 
-/// Hash of a leaf. It is hashed after a byte 0 and an inner node after a byte 1, so neither can pass for the other.
+/// Hash of a leaf. Leaves are prefixed with the byte 0 and inner nodes with the byte 1, so that
+/// neither can be passed off as the other.
 #[must_use]
 pub fn leaf_hash(leaf: &[u8]) -> Digest {
     let mut bytes = Vec::with_capacity(1 + leaf.len());
@@ -68,9 +73,10 @@ impl Frontier {
     }
 }
 
-/// The root of a tree of this size that follows from a leaf and its path, by the algorithm of RFC 9162
-/// §2.1.3.2; `None` if the path has another length than that of the leaf.
+/// Computes the root of a tree with `size` leaves from the leaf at `index` and its inclusion path,
+/// by the algorithm of RFC 9162 §2.1.3.2. Returns `None` if the path has the wrong length.
 pub(crate) fn root_of_path(leaf: Digest, index: u64, size: u64, path: &[Digest]) -> Option<Digest> {
+    // `at` and `last` (the RFC's `fn` and `sn`) index `node` and the last node on the same level.
     let (mut at, mut last, mut node) = (index, size.checked_sub(1)?, leaf);
     for sibling in path {
         if last == 0 {
@@ -96,7 +102,7 @@ pub(crate) fn root_of_path(leaf: Digest, index: u64, size: u64, path: &[Digest])
 struct Subtree {
     root: Digest,
     /// Whether it contains the leaf whose inclusion is proved.
-    has_leaf: bool,
+    has_target: bool,
 }
 
 /// A tree that collects the siblings on the way from one leaf to the root, while leaves are added.
@@ -108,11 +114,11 @@ pub(crate) struct ProofBuilder {
 }
 
 impl ProofBuilder {
-    /// Starts with a tree that does not have the leaf yet.
+    /// Starts from a tree that ends before the leaf to be proved.
     pub(crate) fn new(tree: Frontier) -> Self {
         let subtree = |root| Subtree {
             root,
-            has_leaf: false,
+            has_target: false,
         };
         Self {
             size: tree.size,
@@ -126,11 +132,11 @@ impl ProofBuilder {
         self.size
     }
 
-    /// Adds a leaf by its hash, as [`Frontier::push`] does. `has_leaf` if it is the one to prove.
-    pub(crate) fn push(&mut self, leaf: Digest, has_leaf: bool) {
+    /// Adds a leaf by its hash, as [`Frontier::push`] does. `is_target` marks the leaf to prove.
+    pub(crate) fn push(&mut self, leaf: Digest, is_target: bool) {
         let mut node = Subtree {
             root: leaf,
-            has_leaf,
+            has_target: is_target,
         };
         let mut size = self.size;
         while size & 1 == 1 {
@@ -143,14 +149,14 @@ impl ProofBuilder {
     }
 
     fn join(&mut self, left: Subtree, right: Subtree) -> Subtree {
-        if left.has_leaf {
+        if left.has_target {
             self.path.push(right.root);
-        } else if right.has_leaf {
+        } else if right.has_target {
             self.path.push(left.root);
         }
         Subtree {
             root: node_hash(&left.root, &right.root),
-            has_leaf: left.has_leaf || right.has_leaf,
+            has_target: left.has_target || right.has_target,
         }
     }
 
@@ -169,7 +175,7 @@ impl ProofBuilder {
 mod tests {
     use super::*;
 
-    /// Goal: the path of every leaf leads to the root, wherever the known tree ended.
+    /// Goal: the path of every leaf leads to the root, whichever frontier the builder starts with.
     #[test]
     fn paths_lead_to_the_root() {
         let leaf = |index: u64| leaf_hash(&index.to_be_bytes());

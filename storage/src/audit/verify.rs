@@ -1,4 +1,9 @@
-//! Verification of an audit log, without changing it.
+//! Read-only verification of an audit log, as run by `palisade audit verify`.
+//!
+//! The verifier checks the checksums, the hash chain, and the size, root and signature of every
+//! checkpoint. It then looks up the given *anchors*, checkpoint hashes that the validator published
+//! on the chain. An anchor without a checkpoint shows that the log was truncated. The command
+//! passes no anchors, so it does not detect a log that was cut off at a record boundary.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -16,15 +21,15 @@ use crate::record::{segment_ordinal, segment_path};
 /// What is wrong with an audit log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum AuditFault {
-    /// A checksum does not match.
+    /// A checksum does not match, or a segment header is invalid.
     Crc,
-    /// A record does not follow from the one before.
+    /// A record is malformed, or has the wrong sequence number or `prev_hash`.
     Chain,
     /// A checkpoint's root is not that of the records before it.
     Root,
-    /// A checkpoint's form, size or signature is wrong.
+    /// A checkpoint's format, size or signature is wrong.
     Checkpoint,
-    /// The log ends before it should.
+    /// A segment or an anchored checkpoint is missing.
     Truncated,
 }
 
@@ -73,8 +78,7 @@ pub struct UnreadableLog {
     pub source: io::Error,
 }
 
-/// Verifies the log in `dir`. `anchors` are checkpoint hashes found on chain: if the log lacks the checkpoint of
-/// one, it was truncated.
+/// Verifies the log in `dir`. `anchors` are the checkpoint hashes found on the chain.
 ///
 /// While a node writes the log, its last record may be incomplete, which counts as a fault.
 ///
@@ -104,15 +108,15 @@ pub fn verify_dir(
     Ok(verifier.finish(anchors))
 }
 
-/// Verifies a log segment by segment, as a pure function over bytes.
+/// Verifies a log one segment at a time. It does no I/O: the caller passes in the bytes.
 #[derive(Clone, Debug)]
 pub struct Verifier {
     log: LogIdentity,
-    /// Number that the next record has in the record file: from 1, with checkpoints. Audit records have a `seq` of
-    /// their own, from 0.
+    /// Expected sequence number of the next record in the file. It starts at 1 and counts
+    /// checkpoints too, unlike [`AuditRecord::seq`].
     next_seq: u64,
     tree: Frontier,
-    /// Leaf hash of the last record.
+    /// Leaf hash of the last record, or the genesis hash before the first record.
     last: Digest,
     has_blank_segment: bool,
     fault: Option<(u64, AuditFault)>,
@@ -139,7 +143,7 @@ impl Verifier {
         if self.fault.is_some() {
             return;
         }
-        if let Err(cause) = self.read(bytes) {
+        if let Err(cause) = self.check_segment(bytes) {
             self.fault = Some((self.tree.size(), cause));
         }
     }
@@ -164,15 +168,15 @@ impl Verifier {
         }
     }
 
-    fn read(&mut self, bytes: &[u8]) -> Result<(), AuditFault> {
+    fn check_segment(&mut self, bytes: &[u8]) -> Result<(), AuditFault> {
         if is_blank(bytes) {
-            // This is the segment created in advance, which must be the last one.
+            // The writer creates the next segment in advance. No records may follow it.
             self.has_blank_segment = true;
             return Ok(());
         }
         let identity = identity(self.log.chain);
-        let first = decode_segment_header(&identity, bytes).map_err(|_| AuditFault::Crc)?;
-        if self.has_blank_segment || first != self.next_seq {
+        let first_seq = decode_segment_header(&identity, bytes).map_err(|_| AuditFault::Crc)?;
+        if self.has_blank_segment || first_seq != self.next_seq {
             return Err(AuditFault::Truncated);
         }
         let mut offset = SEGMENT_HEADER_BYTES;
@@ -181,8 +185,8 @@ impl Verifier {
                 return Err(AuditFault::Chain);
             }
             match record.kind {
-                RECORD_ENTRY => self.entry(record.payload)?,
-                RECORD_CHECKPOINT => self.checkpoint(record.payload)?,
+                RECORD_ENTRY => self.check_entry(record.payload)?,
+                RECORD_CHECKPOINT => self.check_checkpoint(record.payload)?,
                 _ => return Err(AuditFault::Chain),
             }
             self.next_seq += 1;
@@ -196,7 +200,7 @@ impl Verifier {
         }
     }
 
-    fn entry(&mut self, payload: &[u8]) -> Result<(), AuditFault> {
+    fn check_entry(&mut self, payload: &[u8]) -> Result<(), AuditFault> {
         let record = AuditRecord::decode(payload).ok_or(AuditFault::Chain)?;
         if record.seq != self.tree.size() || record.prev_hash != self.last {
             return Err(AuditFault::Chain);
@@ -206,7 +210,7 @@ impl Verifier {
         Ok(())
     }
 
-    fn checkpoint(&mut self, payload: &[u8]) -> Result<(), AuditFault> {
+    fn check_checkpoint(&mut self, payload: &[u8]) -> Result<(), AuditFault> {
         let checkpoint = self
             .log
             .verify(payload)

@@ -1,4 +1,8 @@
-//! Assembly of files from chunks that were stored one by one.
+//! Assembles files from chunks that were stored one by one.
+//!
+//! An upload or download has three steps: [`BlobStore::missing`] lists the chunks to transfer,
+//! [`BlobStore::put_chunk`] stores each of them, and [`BlobStore::assemble`] joins them and checks
+//! the hash of the file.
 
 use std::collections::BTreeSet;
 
@@ -12,6 +16,7 @@ use super::store::io_error;
 use super::uploads::Requester;
 use super::{BLOB_BYTES_MAX, BlobError, BlobStore, CHUNK_BYTES, is_blob_with_key};
 
+/// Checks the size limit and the number of chunks, and that a single chunk has the file's hash.
 fn check_chunk_list(file: &FileDigest) -> Result<(), BlobError> {
     let (size, chunks) = (file.size, file.chunks.len());
     if size > BLOB_BYTES_MAX {
@@ -40,11 +45,12 @@ fn chunk_bytes(file: &FileDigest, index: usize) -> u64 {
 }
 
 impl BlobStore {
-    /// Lists the chunks that are missing or have another length. If the file is stored already, checks instead
-    /// that it consists of these chunks, because the manifest may be false.
+    /// Lists the chunks that are missing or have the wrong length, and records an upload for them.
+    /// If the file is stored already, checks instead that it consists of the listed chunks, because
+    /// `file` comes from an untrusted manifest.
     ///
     /// # Errors
-    /// When number and size of the chunks do not fit, or they are not those of the stored file.
+    /// When the chunk list does not fit the file's size, or differs from that of the stored file.
     pub fn missing(
         &mut self,
         file: &FileDigest,
@@ -53,7 +59,7 @@ impl BlobStore {
         check_chunk_list(file)?;
         if self.has_file(&file.sha256) {
             match self.check_stored(file) {
-                // The file was damaged and is deleted, so it has to be sent again.
+                // The file was damaged or has vanished, so it has to be sent again.
                 Err(BlobError::Corrupt { .. } | BlobError::Missing { .. }) => {}
                 checked => return checked.map(|()| Vec::new()),
             }
@@ -62,7 +68,7 @@ impl BlobStore {
             .chunks
             .iter()
             .enumerate()
-            .filter(|(index, chunk)| self.bytes_of(chunk) != Some(chunk_bytes(file, *index)));
+            .filter(|(index, chunk)| self.length_of(chunk) != Some(chunk_bytes(file, *index)));
         let absent: Vec<Digest> = absent.map(|(_, chunk)| *chunk).collect();
         if !absent.is_empty() {
             self.references.start_upload(file, &absent, requester);
@@ -70,13 +76,13 @@ impl BlobStore {
         Ok(absent)
     }
 
-    /// Assembles a file from its chunks, verifies it, and removes the chunks that nothing else needs. If chunks are
-    /// missing, returns them and does nothing else.
+    /// Assembles a file from its chunks, verifies it, and removes the chunks that were sent for it
+    /// and that nothing else needs. If chunks are missing, acts only as [`Self::missing`] does.
     ///
     /// # Errors
     /// When the chunks do not form the file, the quota is full, or writing fails.
     pub fn assemble(&mut self, file: &FileDigest) -> Result<Vec<Digest>, BlobError> {
-        // If this node fetches the file for a job, the upload stays linked to the job all the same.
+        // `Requester::Client` does not change whether the upload counts as needed by a job.
         let missing = self.missing(file, Requester::Client)?;
         let key = file.sha256;
         if !missing.is_empty() {
@@ -89,12 +95,12 @@ impl BlobStore {
         } else {
             self.join_chunks(file)
         };
-        let sent = match &outcome {
+        let leftovers = match &outcome {
             Ok(()) => self.references.finish_uploads(&key),
             Err(BlobError::ManifestMismatch { .. }) => self.references.abandon_upload(file),
             Err(_) => BTreeSet::new(),
         };
-        for chunk in sent {
+        for chunk in leftovers {
             self.remove_leftover(&chunk);
         }
         outcome.map(|()| missing)
@@ -102,14 +108,14 @@ impl BlobStore {
 
     /// Checks that a stored file consists of these chunks.
     fn check_stored(&mut self, file: &FileDigest) -> Result<(), BlobError> {
-        let is_same = self.bytes_of(&file.sha256) == Some(file.size)
+        let is_same = self.length_of(&file.sha256) == Some(file.size)
             && *self.chunks_of(&file.sha256)? == file.chunks;
         is_same.then_some(()).ok_or_else(|| mismatch(file))
     }
 
     fn join_chunks(&mut self, file: &FileDigest) -> Result<(), BlobError> {
         let key = file.sha256;
-        // The chunks are marked as used, so that they are the last to be evicted for the file.
+        // Mark the chunks as recently used, so that making room for the file evicts them last.
         for chunk in &file.chunks {
             self.index.touch(chunk);
         }
@@ -125,6 +131,7 @@ impl BlobStore {
         Ok(())
     }
 
+    /// Copies the chunks to `output`, and checks the hash of each chunk and of the whole file.
     fn write_chunks(
         &mut self,
         file: &FileDigest,
@@ -134,7 +141,8 @@ impl BlobStore {
         for chunk in &file.chunks {
             let bytes = self.read(chunk, CHUNK_BYTES as u64)?;
             if sha256(&bytes) != *chunk {
-                // If the key is that of a stored manifest, the list of chunks is wrong, not the blob damaged.
+                // The list may name a stored manifest, whose key is not its plain SHA-256. Then the
+                // list is wrong, and the blob is intact and must not be deleted.
                 let is_manifest = is_blob_with_key(chunk, &bytes);
                 return Err(if is_manifest {
                     mismatch(file)

@@ -1,4 +1,10 @@
-//! Paths of blob files, and writing them atomically.
+//! Directory layout of the blob store, and atomic writes of its files.
+//!
+//! ```text
+//! ab/abcd..          a whole blob, named by its key in hex, under the first two digits
+//! chunks/ab/abcd..   a chunk of a file that is not assembled yet
+//! tmp/abcd..         a blob that is being written; it is synced and then renamed into place
+//! ```
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -9,14 +15,14 @@ use protocol::digest::Digest;
 
 use super::references::BlobKind;
 
-const TEMPORARY: &str = "tmp";
+const TEMPORARY_DIR: &str = "tmp";
 /// Directory of the chunks. It is separate so that a restart can tell chunks from files.
-const CHUNKS: &str = "chunks";
+const CHUNKS_DIR: &str = "chunks";
 
 fn folder_of(dir: &Path, kind: BlobKind) -> PathBuf {
     match kind {
         BlobKind::Whole => dir.to_path_buf(),
-        BlobKind::Chunk => dir.join(CHUNKS),
+        BlobKind::Chunk => dir.join(CHUNKS_DIR),
     }
 }
 
@@ -39,7 +45,7 @@ fn move_into_place(from: &Path, dir: &Path, key: &Digest, kind: BlobKind) -> io:
     File::open(parent)?.sync_all()
 }
 
-/// Moves a chunk to the files, because it is a whole file itself.
+/// Moves a stored chunk to the path of a whole blob, for a file that consists of this one chunk.
 pub(super) fn promote(dir: &Path, key: &Digest) -> io::Result<()> {
     move_into_place(
         &path_of(dir, key, BlobKind::Chunk),
@@ -59,7 +65,7 @@ pub(super) struct TemporaryFile {
 impl TemporaryFile {
     /// Creates the file, or truncates one left over from an earlier attempt.
     pub(super) fn create(dir: &Path, key: &Digest) -> io::Result<Self> {
-        let path = dir.join(TEMPORARY).join(key.to_string());
+        let path = dir.join(TEMPORARY_DIR).join(key.to_string());
         let mut options = OpenOptions::new();
         options.write(true).create(true).truncate(true).mode(0o600);
         Ok(Self {
@@ -100,9 +106,9 @@ pub(super) struct FoundBlob {
 
 /// Creates the directories, removes temporary files of an earlier run, and lists all blobs, oldest first.
 pub(super) fn open_dir(dir: &Path) -> io::Result<Vec<FoundBlob>> {
-    let temporary = dir.join(TEMPORARY);
+    let temporary = dir.join(TEMPORARY_DIR);
     fs::create_dir_all(&temporary)?;
-    fs::create_dir_all(dir.join(CHUNKS))?;
+    fs::create_dir_all(dir.join(CHUNKS_DIR))?;
     for entry in fs::read_dir(&temporary)? {
         fs::remove_file(entry?.path())?;
     }
@@ -110,11 +116,11 @@ pub(super) fn open_dir(dir: &Path) -> io::Result<Vec<FoundBlob>> {
     for kind in [BlobKind::Chunk, BlobKind::Whole] {
         for entry in fs::read_dir(folder_of(dir, kind))? {
             let entry = entry?;
-            let two_digits = entry
+            let is_prefix_name = entry
                 .file_name()
                 .to_str()
                 .is_some_and(|name| name.len() == 2);
-            if !two_digits || !entry.file_type()?.is_dir() {
+            if !is_prefix_name || !entry.file_type()?.is_dir() {
                 continue;
             }
             for file in fs::read_dir(entry.path())? {

@@ -1,4 +1,5 @@
-//! Index of the stored blobs by key and by last use.
+//! In-memory index of the blob store, by key and by last use. `BlobStore::open` rebuilds it from
+//! the directory, and eviction uses it to find the least recently used blob.
 
 use std::collections::BTreeMap;
 
@@ -8,8 +9,10 @@ use super::references::BlobKind;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct StoredBlob {
+    /// Length of the blob.
     pub(super) bytes: u64,
     pub(super) kind: BlobKind,
+    /// Value of `BlobIndex::clock` at the last use.
     last_use: u64,
 }
 
@@ -18,7 +21,8 @@ pub(super) struct StoredBlob {
 pub(super) struct BlobIndex {
     by_key: BTreeMap<Digest, StoredBlob>,
     by_use: BTreeMap<u64, Digest>,
-    uses: u64,
+    /// Logical clock that advances with every use of a blob.
+    clock: u64,
     /// Total length of all blobs.
     pub(super) bytes: u64,
     /// Total length of the blobs that are stored as chunks.
@@ -33,8 +37,8 @@ impl BlobIndex {
     /// Adds or replaces a blob, and marks it as used.
     pub(super) fn insert(&mut self, key: Digest, bytes: u64, kind: BlobKind) {
         self.remove(&key);
-        self.uses += 1;
-        let last_use = self.uses;
+        self.clock += 1;
+        let last_use = self.clock;
         let blob = StoredBlob {
             bytes,
             kind,
@@ -68,10 +72,10 @@ impl BlobIndex {
     /// The least recently used blob that may be removed.
     pub(super) fn oldest(&self, may_remove: impl Fn(&Digest, BlobKind) -> bool) -> Option<Digest> {
         let mut keys = self.by_use.values();
-        let may = |key: &&Digest| {
+        let is_removable = |key: &&Digest| {
             let blob = self.by_key.get(*key);
             blob.is_some_and(|blob| may_remove(key, blob.kind))
         };
-        keys.find(may).copied()
+        keys.find(is_removable).copied()
     }
 }

@@ -1,4 +1,7 @@
-//! Manifests, which describe the chunks of a file. Each is stored under its root, after its file.
+//! Stores manifests, and pins those of open jobs against eviction.
+//!
+//! A *manifest* describes a model or input file and lists the hashes of its chunks. Jobs refer to
+//! it by its hash, the *root*, which is also its key in the store. It is stored after its file.
 
 use std::collections::BTreeSet;
 
@@ -12,8 +15,9 @@ use super::uploads::Requester;
 use super::{BlobError, BlobStore};
 
 impl BlobStore {
-    /// Stores a manifest under its root, if its file is stored and consists of the listed chunks. So peers never
-    /// get a false manifest from this node. The output of a job is refused as a model or an input.
+    /// Stores a manifest under its root, if its file is stored and consists of the listed chunks.
+    /// Peers therefore never get an incorrect manifest from this node. The output of a job is
+    /// refused as a model or an input.
     ///
     /// # Errors
     /// When the root is wrong, the file is missing, does not match or is an output, or writing fails.
@@ -32,9 +36,11 @@ impl BlobStore {
         Ok(())
     }
 
-    /// Whether a file is the output of a job that is too long for the chain, which then holds only its hash.
-    /// Anyone could name that hash in a manifest, have validators fetch the file from each other as a model or
-    /// input, and so read the output of another client. The content of the file tells whether it is an output.
+    /// Whether a file has the format of a job output that is stored off chain.
+    ///
+    /// The chain holds only the hash of a long output. Without this check, anyone could name that
+    /// hash in a manifest, have validators fetch the file from each other as a model or input, and
+    /// so read the output of another client.
     fn is_output(&mut self, file: &FileDigest) -> Result<bool, BlobError> {
         if file.size <= INLINE_OUTPUT_BYTES_MAX as u64 || file.size > OUTPUT_BYTES_MAX {
             return Ok(false);
@@ -48,8 +54,8 @@ impl BlobStore {
         self.file_of(root).is_some_and(|file| self.has_file(&file))
     }
 
-    /// Replaces the list of manifests that open jobs name. They and their files are not evicted; before the first
-    /// call no blob is.
+    /// Replaces the set of manifests that open jobs name. These manifests and their files are never
+    /// evicted. Until the first call, no blob is evicted.
     pub fn pin(&mut self, mut roots: BTreeSet<Digest>) {
         let files: Vec<Digest> = roots.iter().filter_map(|root| self.file_of(root)).collect();
         let missing = roots.iter().filter(|root| !self.has_file_of(root)).copied();
@@ -60,7 +66,7 @@ impl BlobStore {
 
     /// The file that a stored manifest names.
     fn file_of(&mut self, root: &Digest) -> Option<Digest> {
-        self.bytes_of(root)?;
+        self.length_of(root)?;
         if let Some(file) = self.manifest_files.get(root) {
             return Some(*file);
         }

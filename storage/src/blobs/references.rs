@@ -1,4 +1,5 @@
-//! References of open jobs and uploads to blobs, which decide what may be removed.
+//! Tracks which blobs are needed by open jobs and unfinished uploads, and so decides which blobs
+//! the store may remove.
 //!
 //! | stored as | when its upload is over | when the quota is used up |
 //! |---|---|---|
@@ -18,7 +19,7 @@ use super::uploads::{Requester, Uploads};
 /// How a blob is stored.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum BlobKind {
-    /// A file, a manifest or an output.
+    /// A complete file or a manifest.
     Whole,
     /// A part of a file that is not complete yet.
     Chunk,
@@ -27,7 +28,7 @@ pub(super) enum BlobKind {
 /// Why a blob is to be removed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum RemovalReason {
-    /// The upload that it was sent for is complete or failed.
+    /// The upload that the blob was sent for has completed or failed.
     Leftover,
     /// The quota is used up.
     QuotaFull,
@@ -44,10 +45,11 @@ pub(super) struct References {
 
 impl References {
     /// Whether a blob may be removed.
-    pub(super) fn may_remove(&self, key: &Digest, kind: BlobKind, why: RemovalReason) -> bool {
+    pub(super) fn may_remove(&self, key: &Digest, kind: BlobKind, reason: RemovalReason) -> bool {
+        // `is_for_job` is `None` while the open jobs are unknown.
         let jobs = self.jobs.as_ref();
         let is_for_job = jobs.map(|jobs| jobs.contains(key) || self.uploads.open_job_needs(key));
-        match why {
+        match reason {
             RemovalReason::Leftover => {
                 kind == BlobKind::Chunk && is_for_job != Some(true) && !self.uploads.needs(key)
             }
@@ -55,8 +57,8 @@ impl References {
         }
     }
 
-    /// Replaces the manifests and files that open jobs need. `missing` are the manifests that are not stored with
-    /// their files.
+    /// Replaces the manifests and files that open jobs need. `missing` lists the needed manifests
+    /// for which the store lacks the manifest itself or its file.
     pub(super) fn set_jobs(&mut self, needed: BTreeSet<Digest>, missing: BTreeSet<Digest>) {
         self.jobs = Some(needed);
         self.uploads.set_missing_manifests(missing);
@@ -124,9 +126,9 @@ mod tests {
             (12, Whole, QuotaFull, false),
         ];
         let check = |references: &References, table: &[(u8, BlobKind, RemovalReason, bool)]| {
-            for (key, kind, why, expected) in table {
-                let found = references.may_remove(&digest(*key), *kind, *why);
-                assert_eq!(found, *expected, "{key} as {kind:?} for {why:?}");
+            for (key, kind, reason, expected) in table {
+                let found = references.may_remove(&digest(*key), *kind, *reason);
+                assert_eq!(found, *expected, "{key} as {kind:?} for {reason:?}");
             }
         };
         check(&references, &before_the_jobs_are_known);
@@ -139,7 +141,7 @@ mod tests {
             (10, Whole, Leftover, false),
             (10, Chunk, QuotaFull, true),
             (10, Whole, QuotaFull, true),
-            // Blobs of an open job: the manifest, and the file that was stored after it.
+            // Blobs of an open job: its manifest, and the file that the manifest describes.
             (20, Whole, QuotaFull, false),
             (22, Whole, QuotaFull, false),
             (22, Chunk, QuotaFull, false),
@@ -154,46 +156,50 @@ mod tests {
     }
 
     #[test]
-    fn an_upload_ends_with_what_was_sent_for_it() {
+    fn ending_an_upload_returns_the_chunks_sent_for_it() {
         let mut references = References::default();
         let (good, wrong) = (file_digest(1, &[10, 11]), file_digest(1, &[11, 12]));
         references.start_upload(&good, &good.chunks, Requester::Client);
         references.start_upload(&good, &good.chunks[1..], Requester::Client);
-        // The chunk that it shares with the other upload was here already.
+        // Only chunk 12 is missing for `wrong`: chunk 11, which it shares with `good`, is stored.
         references.start_upload(&wrong, &wrong.chunks[1..], Requester::Client);
-        let free = |references: &References, key| {
+        let is_removable = |references: &References, key| {
             references.may_remove(&digest(key), BlobKind::Chunk, RemovalReason::Leftover)
         };
         assert_eq!(references.abandon_upload(&wrong), [digest(12)].into());
         assert_eq!(
-            [10, 11, 12].map(|key| free(&references, key)),
+            [10, 11, 12].map(|key| is_removable(&references, key)),
             [false, false, true]
         );
         let sent = references.finish_uploads(&digest(1));
         assert_eq!(sent, [digest(10), digest(11)].into());
-        assert_eq!([10, 11, 12].map(|key| free(&references, key)), [true; 3]);
+        assert_eq!(
+            [10, 11, 12].map(|key| is_removable(&references, key)),
+            [true; 3]
+        );
     }
 
+    /// An operation on `References`. Small numbers stand for the hashes of files and chunks.
     #[derive(Clone, Debug)]
     enum Step {
-        Begun(u8, Vec<u8>),
-        False(u8, Vec<u8>),
-        Whole(u8),
-        Jobs(Vec<u8>),
+        Start(u8, Vec<u8>),
+        Abandon(u8, Vec<u8>),
+        Finish(u8),
+        SetJobs(Vec<u8>),
     }
 
     fn step() -> impl Strategy<Value = Step> {
         let chunks = || vec(0..6_u8, 0..4);
         prop_oneof![
-            4 => (0..4_u8, chunks()).prop_map(|(file, chunks)| Step::Begun(file, chunks)),
-            1 => (0..4_u8, chunks()).prop_map(|(file, chunks)| Step::False(file, chunks)),
-            1 => (0..4_u8).prop_map(Step::Whole),
-            1 => chunks().prop_map(Step::Jobs),
+            4 => (0..4_u8, chunks()).prop_map(|(file, chunks)| Step::Start(file, chunks)),
+            1 => (0..4_u8, chunks()).prop_map(|(file, chunks)| Step::Abandon(file, chunks)),
+            1 => (0..4_u8).prop_map(Step::Finish),
+            1 => chunks().prop_map(Step::SetJobs),
         ]
     }
 
     proptest! {
-        /// The model keeps every claim in a plain list and searches it.
+        /// Compares `may_remove` with a model that keeps all uploads in a list and searches it.
         #[test]
         fn references_agree_with_a_plain_list_of_uploads(steps in vec(step(), 0..40)) {
             let mut references = References::default();
@@ -201,32 +207,33 @@ mod tests {
             let mut jobs: Option<Vec<u8>> = None;
             for step in steps {
                 match step {
-                    Step::Begun(file, chunks) => {
+                    Step::Start(file, chunks) => {
                         references.start_upload(&file_digest(file, &chunks), &[], Requester::Client);
                         uploads.push((file, chunks));
                     }
-                    Step::False(file, chunks) => {
+                    Step::Abandon(file, chunks) => {
                         references.abandon_upload(&file_digest(file, &chunks));
                         uploads.retain(|upload| *upload != (file, chunks.clone()));
                     }
-                    Step::Whole(file) => {
+                    Step::Finish(file) => {
                         references.finish_uploads(&digest(file));
                         uploads.retain(|upload| upload.0 != file);
                     }
-                    Step::Jobs(keys) => {
+                    Step::SetJobs(keys) => {
                         let needed = keys.iter().copied().map(digest).collect();
                         references.set_jobs(needed, BTreeSet::new());
                         jobs = Some(keys);
                     }
                 }
                 for key in 0..6_u8 {
-                    let sent = uploads.iter().any(|(_, chunks)| chunks.contains(&key));
-                    let worked_on = jobs.as_ref().is_some_and(|jobs| jobs.contains(&key));
+                    let in_upload = uploads.iter().any(|(_, chunks)| chunks.contains(&key));
+                    let for_job = jobs.as_ref().is_some_and(|jobs| jobs.contains(&key));
                     for kind in [BlobKind::Whole, BlobKind::Chunk] {
-                        let of = |why| references.may_remove(&digest(key), kind, why);
-                        let leftover = kind == BlobKind::Chunk && !sent && !worked_on;
-                        prop_assert_eq!(of(RemovalReason::Leftover), leftover);
-                        prop_assert_eq!(of(RemovalReason::QuotaFull), jobs.is_some() && !worked_on);
+                        let removable = |reason| references.may_remove(&digest(key), kind, reason);
+                        let leftover = kind == BlobKind::Chunk && !in_upload && !for_job;
+                        prop_assert_eq!(removable(RemovalReason::Leftover), leftover);
+                        let evictable = jobs.is_some() && !for_job;
+                        prop_assert_eq!(removable(RemovalReason::QuotaFull), evictable);
                     }
                 }
             }

@@ -12,11 +12,11 @@ use super::{BlobError, BlobStore};
 impl BlobStore {
     /// Removes a chunk whose upload is over, unless something else needs it.
     pub fn remove_leftover(&mut self, chunk: &Digest) {
-        let may = self.kind_of(chunk).is_some_and(|kind| {
+        let is_removable = self.kind_of(chunk).is_some_and(|kind| {
             self.references
                 .may_remove(chunk, kind, RemovalReason::Leftover)
         });
-        if may && let Err(error) = self.delete(chunk) {
+        if is_removable && let Err(error) = self.delete(chunk) {
             tracing::warn!(%chunk, %error, "blobs.chunk_kept");
         }
     }
@@ -30,7 +30,7 @@ impl BlobStore {
         }
     }
 
-    /// Removes a blob. The caller has checked that it may be removed.
+    /// Removes a blob from the index and the disk, without checking whether it is needed.
     pub(super) fn delete(&mut self, key: &Digest) -> Result<(), BlobError> {
         let Some(kind) = self.forget(key) else {
             return Ok(());
@@ -54,16 +54,25 @@ impl BlobStore {
         Ok(())
     }
 
-    fn evict(&mut self, needed: u64, of: impl Fn(BlobKind) -> bool) -> Result<(), BlobError> {
+    /// Evicts the least recently used blob whose kind passes `is_candidate` and that no open job
+    /// needs. `needed` is only reported in the error if there is no such blob.
+    fn evict(
+        &mut self,
+        needed: u64,
+        is_candidate: impl Fn(BlobKind) -> bool,
+    ) -> Result<(), BlobError> {
         let references = &self.references;
-        let may = |key: &Digest, kind| {
-            of(kind) && references.may_remove(key, kind, RemovalReason::QuotaFull)
+        let is_removable = |key: &Digest, kind| {
+            is_candidate(kind) && references.may_remove(key, kind, RemovalReason::QuotaFull)
         };
-        let key = self.index.oldest(may).ok_or(BlobError::QuotaFull {
-            needed,
-            used: self.index.bytes,
-            quota: self.config.quota_bytes,
-        })?;
+        let key = self
+            .index
+            .oldest(is_removable)
+            .ok_or(BlobError::QuotaFull {
+                needed,
+                used: self.index.bytes,
+                quota: self.config.quota_bytes,
+            })?;
         self.delete(&key)
     }
 }

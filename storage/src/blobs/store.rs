@@ -1,4 +1,5 @@
-//! Storing and reading the blobs of one node.
+//! [`BlobStore`] with its basic writes and hash-checked reads. The modules `assembly`, `manifests`
+//! and `removal` add its other methods.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -18,19 +19,19 @@ use super::{BLOB_BYTES_MAX, BlobError, CHUNK_BYTES, is_blob_with_key, is_file_wi
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BlobConfig {
     pub dir: PathBuf,
-    /// Limit of the total length of all blobs.
+    /// Maximum total length of all blobs.
     pub quota_bytes: u64,
 }
 
-/// The stored blobs. One thread owns them.
+/// Content-addressed store of a node's files, chunks and manifests. The blob thread owns it.
 #[derive(Debug)]
 pub struct BlobStore {
     pub(super) config: BlobConfig,
     pub(super) index: BlobIndex,
     pub(super) references: References,
-    /// Chunk hashes of the blobs that were verified since the start.
+    /// Chunk hashes of the blobs that were verified since the store was opened.
     pub(super) verified: BTreeMap<Digest, Vec<Digest>>,
-    /// Maps the roots of manifests that were read since the start to their files.
+    /// Cache that maps the root of a manifest to the key of the file that it describes.
     pub(super) manifest_files: BTreeMap<Digest, Digest>,
 }
 
@@ -46,7 +47,7 @@ fn check_length(limit: u64, found: u64) -> Result<(), BlobError> {
 }
 
 impl BlobStore {
-    /// Opens the directory and lists its blobs.
+    /// Opens the directory, deletes unfinished writes, and lists the blobs without verifying them.
     ///
     /// # Errors
     /// When the directory cannot be read or created.
@@ -71,7 +72,7 @@ impl BlobStore {
 
     /// Length of a blob in bytes; `None` if it is not stored.
     #[must_use]
-    pub fn bytes_of(&self, key: &Digest) -> Option<u64> {
+    pub fn length_of(&self, key: &Digest) -> Option<u64> {
         self.index.get(key).map(|blob| blob.bytes)
     }
 
@@ -87,7 +88,8 @@ impl BlobStore {
     /// Stores a file under its SHA-256, and returns when it is durable.
     ///
     /// # Errors
-    /// When the key is not its hash, it is too long, the quota is full, or writing fails.
+    /// When it is too long, the quota is full, or writing fails. [`BlobError::WrongHash`] when the
+    /// key is not its hash, and also when it begins with a manifest tag (see `is_file_with_key`).
     pub fn put(&mut self, key: Digest, bytes: &[u8]) -> Result<(), BlobError> {
         check_length(BLOB_BYTES_MAX, bytes.len() as u64)?;
         if !is_file_with_key(&key, bytes) {
@@ -108,6 +110,7 @@ impl BlobStore {
         self.store(key, bytes, BlobKind::Chunk)
     }
 
+    /// Writes a blob whose key the caller has checked, evicting others if the quota requires it.
     pub(super) fn store(
         &mut self,
         key: Digest,
@@ -132,10 +135,10 @@ impl BlobStore {
         Ok(())
     }
 
-    /// Turns a stored chunk into a file: a short file is its own only chunk.
+    /// Turns a stored chunk into a whole file. A file that fits one chunk has that chunk's key.
     pub(super) fn promote_chunk(&mut self, key: &Digest) -> Result<(), BlobError> {
         promote(&self.config.dir, key).map_err(io_error("store"))?;
-        let bytes = self.bytes_of(key).unwrap_or_default();
+        let bytes = self.length_of(key).unwrap_or_default();
         self.index.insert(*key, bytes, BlobKind::Whole);
         Ok(())
     }
@@ -163,7 +166,7 @@ impl BlobStore {
 
     /// Reads the bytes of a blob without checking their hash.
     pub(super) fn read(&mut self, key: &Digest, limit: u64) -> Result<Vec<u8>, BlobError> {
-        check_length(limit, self.bytes_of(key).unwrap_or_default())?;
+        check_length(limit, self.length_of(key).unwrap_or_default())?;
         let mut bytes = Vec::new();
         let mut file = self.file(key)?.take(limit);
         file.read_to_end(&mut bytes).map_err(io_error("read"))?;
@@ -183,11 +186,11 @@ impl BlobStore {
             return Err(bad_offset);
         };
         let file = self.file(key)?;
-        let left = self
-            .bytes_of(key)
+        let remaining = self
+            .length_of(key)
             .unwrap_or_default()
             .saturating_sub(offset);
-        let length = usize::try_from(left).unwrap_or(CHUNK_BYTES);
+        let length = usize::try_from(remaining).unwrap_or(CHUNK_BYTES);
         let mut bytes = vec![0; length.min(CHUNK_BYTES)];
         let read = file.read_exact_at(&mut bytes, offset);
         if read.is_err() || sha256(&bytes) != expected {
@@ -196,7 +199,8 @@ impl BlobStore {
         Ok(bytes)
     }
 
-    /// Opens the file of a blob, without checking its hash.
+    /// Opens the file of a blob, without checking its hash, and marks the blob as recently used.
+    /// A blob whose file has vanished is dropped from the index.
     ///
     /// # Errors
     /// When the blob is not stored, or the file cannot be opened.
@@ -216,8 +220,9 @@ impl BlobStore {
     /// request of a peer cannot cause an allocation of 512 MiB.
     pub(super) fn chunks_of(&mut self, key: &Digest) -> Result<&Vec<Digest>, BlobError> {
         if !self.verified.contains_key(key) {
-            let (whole, chunks) = self.hash_pieces(key)?;
-            // Only the key of a manifest, which fits one chunk, is not its SHA-256.
+            let (whole, chunks) = self.hash_blob_and_chunks(key)?;
+            // A blob whose SHA-256 differs from its key is damaged, unless it is a manifest. A
+            // manifest fits one chunk, and `get` checks its root.
             if whole != *key && chunks.len() > 1 {
                 return Err(self.delete_damaged(key));
             }
@@ -232,19 +237,19 @@ impl BlobStore {
     }
 
     /// Hashes a whole blob and each of its chunks.
-    fn hash_pieces(&mut self, key: &Digest) -> Result<(Digest, Vec<Digest>), BlobError> {
+    fn hash_blob_and_chunks(&mut self, key: &Digest) -> Result<(Digest, Vec<Digest>), BlobError> {
         let mut file = self.file(key)?;
         let (mut whole, mut chunks) = (Sha256::new(), Vec::new());
-        let mut piece = Vec::with_capacity(CHUNK_BYTES);
+        let mut chunk = Vec::with_capacity(CHUNK_BYTES);
         loop {
-            piece.clear();
+            chunk.clear();
             let mut next = (&mut file).take(CHUNK_BYTES as u64);
-            next.read_to_end(&mut piece).map_err(io_error("read"))?;
-            if piece.is_empty() {
+            next.read_to_end(&mut chunk).map_err(io_error("read"))?;
+            if chunk.is_empty() {
                 return Ok((Digest(whole.finalize().into()), chunks));
             }
-            whole.update(&piece);
-            chunks.push(sha256(&piece));
+            whole.update(&chunk);
+            chunks.push(sha256(&chunk));
         }
     }
 

@@ -1,12 +1,16 @@
-//! Files whose chunks are being uploaded by a client or fetched by this node.
+//! Tracks files whose chunks are still arriving, from a client or from peers that this node asked.
+//! Both are called *uploads* here.
+//!
+//! `references` uses this to keep the chunks of an unfinished upload when another upload ends, and
+//! to exempt chunks from eviction while an open job waits for their file.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use protocol::digest::Digest;
 use protocol::manifest::FileDigest;
 
-/// Uploads of clients that are tracked. Beyond that the oldest is dropped, and its client may have to send
-/// chunks again.
+/// Maximum number of tracked uploads that no open job waits for. Beyond it the oldest is dropped,
+/// and its client may have to send chunks again.
 const UPLOADS_MAX: usize = 256;
 
 /// Who asked for the missing chunks of a file.
@@ -14,7 +18,7 @@ const UPLOADS_MAX: usize = 256;
 pub enum Requester {
     /// A client that is going to upload them.
     Client,
-    /// This node, which fetches what open jobs name.
+    /// This node, which fetches the files of open jobs from peers.
     Node,
 }
 
@@ -23,8 +27,9 @@ struct Upload {
     file: FileDigest,
     /// The chunks that were missing when the upload began. If they arrive, they were sent for this file.
     expected_chunks: BTreeSet<Digest>,
-    /// Manifests that open jobs were missing when this node asked. One of them names the file, but which is
-    /// unknown until it is stored, after its file.
+    /// Roots of all manifests that open jobs were missing when this node began to fetch the file.
+    /// One of them names the file. The store cannot tell which, because it gets a manifest only
+    /// after the file is complete.
     manifests: BTreeSet<Digest>,
     /// Whether an open job is still missing one of these manifests.
     is_for_job: bool,
@@ -33,13 +38,14 @@ struct Upload {
 /// All uploads that are not complete.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Uploads {
-    /// Most recent last. Several may be for one file, because a false manifest can list other chunks for it.
+    /// The uploads, oldest first. One file can have several, because an incorrect manifest can list
+    /// different chunks for it.
     uploads: VecDeque<Upload>,
     /// How often each chunk occurs in `uploads`.
     chunks: BTreeMap<Digest, usize>,
     /// Chunks of the files that open jobs wait for.
     chunks_for_jobs: BTreeSet<Digest>,
-    /// Manifests that open jobs name, but that are not stored with their files.
+    /// Manifests that open jobs name, for which the store lacks the manifest itself or its file.
     missing_manifests: BTreeSet<Digest>,
 }
 
@@ -104,7 +110,8 @@ impl Uploads {
         expected_chunks
     }
 
-    /// Updates which uploads open jobs wait for, and drops the oldest others above [`UPLOADS_MAX`].
+    /// Updates which uploads open jobs wait for, and drops the oldest of the remaining uploads
+    /// if there are more than [`UPLOADS_MAX`].
     fn update_job_uploads(&mut self) {
         let mut other_uploads: usize = 0;
         for upload in &mut self.uploads {
@@ -125,6 +132,7 @@ impl Uploads {
             .collect();
     }
 
+    /// Removes the uploads selected by `ended`, and returns their expected chunks.
     fn remove(&mut self, mut ended: impl FnMut(&Upload) -> bool) -> BTreeSet<Digest> {
         let (chunks, mut expected_chunks) = (&mut self.chunks, BTreeSet::new());
         self.uploads.retain_mut(|upload| {

@@ -1,4 +1,7 @@
-//! The first height whose block the log keeps, in the file `blocks/first`. Without the file it is 1.
+//! The file `blocks/first`, which stores the lowest height whose block this node keeps.
+//!
+//! The height is above 1 if the node joined the chain from a snapshot or has pruned old blocks.
+//! Blocks below it do not count as missing, so they are not fetched from peers.
 
 use std::fs;
 use std::io;
@@ -10,7 +13,8 @@ use crate::durable_file;
 
 const FILE: &str = "first";
 
-/// Reads the height. If it is damaged, earlier blocks count as missing, and are fetched from peers.
+/// Reads the height from the block log's directory. Returns 1 if the file is missing or damaged, so
+/// that the node fetches all blocks that it lacks.
 pub(super) fn read(dir: &Path) -> Height {
     let Ok(text) = fs::read_to_string(dir.join(FILE)) else {
         return Height(1);
@@ -24,6 +28,7 @@ pub(super) fn read(dir: &Path) -> Height {
     )
 }
 
+/// Replaces the stored height atomically.
 pub(super) fn write(dir: &Path, first: Height) -> io::Result<()> {
     durable_file::replace(dir, FILE, format!("{first}\n").as_bytes())
 }

@@ -1,4 +1,5 @@
-//! A set of heights, stored as ranges because heights are mostly consecutive.
+//! A set of heights, stored as ranges ("runs") because heights are mostly consecutive. The index of
+//! the block log uses it to track which blocks it holds and which are missing.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +9,7 @@ use super::Gap;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Heights {
-    /// Maps the first height of each run of consecutive heights to its last. Runs do not touch.
+    /// Maps the first height of each run to its last. Runs neither overlap nor adjoin.
     runs: BTreeMap<u64, u64>,
 }
 
@@ -73,7 +74,8 @@ impl Heights {
         self.runs.values().next_back().copied().map(Height)
     }
 
-    /// The last of the consecutive heights that follow `from`; `from` if the next one is missing.
+    /// Returns the highest height such that the set has all heights above `from` up to it. Returns
+    /// `from` if the height after `from` is missing.
     pub(super) fn contiguous_after(&self, from: Height) -> Height {
         let next = from.next();
         let run = self.runs.range(..=next.0).next_back();
@@ -106,12 +108,13 @@ mod tests {
     use super::*;
 
     proptest! {
-        /// Goal: runs are a set of heights. Method: compare them with one.
+        /// Goal: `Heights` behaves like a plain set. Method: apply the same changes to a `BTreeSet`
+        /// and compare all queries.
         #[test]
-        fn runs_are_a_set(
+        fn heights_match_a_btree_set(
             runs in prop::collection::vec((1..120_u64, 0..30_u64), 0..8),
             removed in (1..120_u64, 0..40_u64),
-            asked in 0..160_u64,
+            queried in 0..160_u64,
         ) {
             let (mut heights, mut model) = (Heights::default(), BTreeSet::new());
             for (first, length) in runs {
@@ -125,15 +128,16 @@ mod tests {
             model.retain(|height| !(first..=first + length).contains(height));
             let all: Vec<u64> = heights.runs().flat_map(|(first, last)| first..=last).collect();
             prop_assert_eq!(&all, &model.iter().copied().collect::<Vec<_>>());
-            let index = model.contains(&asked).then(|| model.range(..asked).count() as u64);
-            prop_assert_eq!(heights.index_of(Height(asked)), index);
+            let index = model.contains(&queried).then(|| model.range(..queried).count() as u64);
+            prop_assert_eq!(heights.index_of(Height(queried)), index);
             prop_assert_eq!(heights.lowest(), model.first().copied().map(Height));
             prop_assert_eq!(heights.highest(), model.last().copied().map(Height));
-            let end = (asked + 1..).take_while(|height| model.contains(height)).last();
-            prop_assert_eq!(heights.contiguous_after(Height(asked)), Height(end.unwrap_or(asked)));
+            let end = (queried + 1..).take_while(|height| model.contains(height)).last();
+            let end = Height(end.unwrap_or(queried));
+            prop_assert_eq!(heights.contiguous_after(Height(queried)), end);
             for first in [1, 30, 200] {
-                let missing = (first..=asked).filter(|height| !model.contains(height));
-                let gaps = heights.gaps_between(Height(first), Height(asked));
+                let missing = (first..=queried).filter(|height| !model.contains(height));
+                let gaps = heights.gaps_between(Height(first), Height(queried));
                 let gaps = gaps.iter().flat_map(|gap| gap.first.0..=gap.last.0);
                 prop_assert_eq!(gaps.collect::<Vec<_>>(), missing.collect::<Vec<_>>());
             }

@@ -1,7 +1,8 @@
 //! Index of the block log: the position of each block.
 //!
-//! The positions of the blocks in a closed segment are stored in its summary, not in memory, so that memory
-//! and the time of a start grow only with the number of segments:
+//! The block log is split into segment files. A closed segment is no longer appended to, and has a
+//! summary file (`record::summary`). The positions of its blocks are kept in that summary and not
+//! in memory, so memory use and startup time grow only with the number of segments:
 //!
 //! ```text
 //! summary: [height u64][id 32][runs u32]([first u64][last u64])..[offset u32]..
@@ -24,14 +25,15 @@ const RUN_COUNT_BYTES: usize = 4;
 const RUN_BYTES: usize = 16;
 const OFFSET_BYTES: usize = 4;
 
-/// Where the position of a block is known from.
+/// Result of a look-up: the position of a block, or the place in a summary that stores it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum BlockLocation {
+    /// The segment has no summary yet, so the position is in memory.
     Known(Position),
     /// The summary of the segment holds the block's offset.
     InSummary {
         ordinal: u32,
-        /// Offset of that value in the summary's content.
+        /// Byte position of the block's `offset` field within the summary.
         at: usize,
     },
 }
@@ -48,15 +50,16 @@ struct ClosedSegment {
 pub(super) struct BlockIndex {
     /// Positions of the blocks in segments without a summary.
     open: BTreeMap<Height, Position>,
-    /// The highest block of each of these segments.
+    /// The highest block of each segment without a summary, by segment number.
     highest: BTreeMap<u32, Tip>,
     closed: Vec<ClosedSegment>,
+    /// The heights of all blocks, in open and closed segments.
     heights: Heights,
     tip: Option<Tip>,
 }
 
 impl BlockIndex {
-    /// Adds a block, or replaces the position of the block at its height.
+    /// Adds a block. Its height is new, because `BlockLog::append` writes no height twice.
     pub(super) fn insert(&mut self, block: Tip, at: Position) {
         self.open.insert(block.height, at);
         self.heights.insert(block.height);
@@ -87,7 +90,8 @@ impl BlockIndex {
         self.tip
     }
 
-    /// Closed segments whose blocks are all below this height, each with the highest of them.
+    /// The closed segments whose blocks are all below `height`, as pairs of segment number and
+    /// highest height.
     pub(super) fn closed_below(&self, height: Height) -> Vec<(u32, Height)> {
         let closed = self.closed.iter();
         let closed =
@@ -95,7 +99,7 @@ impl BlockIndex {
         closed.filter(|(_, highest)| *highest < height).collect()
     }
 
-    /// Removes a closed segment. No other segment has its heights.
+    /// Removes a closed segment and its heights. Each height is stored in only one segment.
     pub(super) fn remove_closed(&mut self, ordinal: u32) {
         let heights = &mut self.heights;
         self.closed.retain(|segment| {
@@ -109,7 +113,7 @@ impl BlockIndex {
         });
     }
 
-    /// Segments without a summary before this one.
+    /// Numbers of the segments below `ordinal` that have no summary yet.
     pub(super) fn unsummarized_before(&self, ordinal: u32) -> Vec<u32> {
         let before = self.highest.range(..ordinal);
         before.map(|(ordinal, _)| *ordinal).collect()
@@ -167,7 +171,7 @@ impl RecordFold for BlockIndex {
     }
 }
 
-/// The highest block and the heights of a closed segment.
+/// Decodes the highest block and the heights from a summary. The offsets are not read.
 fn decode(mut summary: &[u8]) -> Option<(Tip, Heights)> {
     let highest = take_tip(&mut summary)?;
     let runs = u32::from_be_bytes(take_array(&mut summary)?);
@@ -197,30 +201,30 @@ mod tests {
         }
     }
 
-    /// Where a block is, also if a summary says so.
-    fn found(
+    /// Looks up the position of a block, and reads it from the summary if the segment is closed.
+    fn position_of(
         index: &BlockIndex,
-        summary: &BTreeMap<u32, Vec<u8>>,
+        summaries: &BTreeMap<u32, Vec<u8>>,
         height: u64,
     ) -> Option<Position> {
         match index.find(Height(height))? {
             BlockLocation::Known(at) => Some(at),
             BlockLocation::InSummary { ordinal, at } => Some(Position {
                 ordinal,
-                offset: u32::from_be_bytes(array_at(&summary[&ordinal], at).unwrap()).into(),
+                offset: u32::from_be_bytes(array_at(&summaries[&ordinal], at).unwrap()).into(),
             }),
         }
     }
 
     proptest! {
-        /// Goal: the index is a map of heights, whichever of its segments are closed, also after a start
-        /// that reads summaries. Method: compare it with one.
+        /// Goal: look-ups give the same results whichever segments are closed, and after the index
+        /// is restored from summaries. Method: compare both indexes with a `BTreeMap`.
         #[test]
         fn closed_segments_change_nothing(
             segments in prop::collection::vec((1..300_u64, 1..40_u64), 1..6),
             closed in 0..6_u32,
         ) {
-            let (mut index, mut again) = (BlockIndex::default(), BlockIndex::default());
+            let (mut index, mut restored) = (BlockIndex::default(), BlockIndex::default());
             let mut model = BTreeMap::new();
             for (ordinal, (first, length)) in (0..).zip(segments) {
                 for height in first..first + length {
@@ -232,24 +236,26 @@ mod tests {
                     model.insert(height, at);
                 }
             }
-            let summary = RefCell::new(BTreeMap::new());
+            let summaries = RefCell::new(BTreeMap::new());
             for ordinal in index.unsummarized_before(closed) {
                 index.close_segment(ordinal, &|bytes| {
-                    summary.borrow_mut().insert(ordinal, bytes.to_vec());
+                    summaries.borrow_mut().insert(ordinal, bytes.to_vec());
                     true
                 });
             }
-            let summary = summary.into_inner();
-            for (ordinal, bytes) in &summary {
-                prop_assert!(again.restore_segment(*ordinal, bytes));
+            let summaries = summaries.into_inner();
+            for (ordinal, bytes) in &summaries {
+                prop_assert!(restored.restore_segment(*ordinal, bytes));
             }
-            for (height, at) in model.iter().filter(|(_, at)| !summary.contains_key(&at.ordinal)) {
-                again.insert(tip(*height), *at);
+            let open = model.iter().filter(|(_, at)| !summaries.contains_key(&at.ordinal));
+            for (height, at) in open {
+                restored.insert(tip(*height), *at);
             }
             prop_assert_eq!(index.unsummarized_before(closed), Vec::<u32>::new());
-            for index in [index, again] {
+            for index in [index, restored] {
                 for height in 0..350 {
-                    prop_assert_eq!(found(&index, &summary, height), model.get(&height).copied());
+                    let position = position_of(&index, &summaries, height);
+                    prop_assert_eq!(position, model.get(&height).copied());
                 }
                 prop_assert_eq!(index.tip(), model.keys().next_back().copied().map(tip));
                 let heights = index.heights().runs().flat_map(|(first, last)| first..=last);

@@ -1,4 +1,5 @@
-//! The writing side of the block log: appends committed blocks and makes them durable.
+//! The writing side of the block log. The journal thread appends committed blocks here and makes
+//! them durable; other threads read them through a [`BlockReader`].
 
 use std::path::Path;
 use std::sync::Arc;
@@ -37,7 +38,7 @@ impl BlockLog {
         let (log, index, report) =
             RecordLog::open_folding(fs, config.clone(), BlockIndex::default)?;
         let reader = BlockReader::new(config, index);
-        let found = BlockLogReport {
+        let report = BlockLogReport {
             tail_zeroed: report.tail_zeroed,
             set_aside: report.set_aside,
             segments_read: report.segments_read,
@@ -48,7 +49,7 @@ impl BlockLog {
                 reader,
                 pending: Vec::new(),
             },
-            found,
+            report,
         ))
     }
 
@@ -56,14 +57,14 @@ impl BlockLog {
     /// not written again.
     ///
     /// # Errors
-    /// When the log holds another or a damaged block at this height, the block is too long, or the log fails.
-    /// A damaged block can be replaced after the next start, which sets its segment aside.
+    /// When the log holds a different or a damaged block at this height, the block is too long, or
+    /// the log fails. A damaged block can be replaced only after a restart, which renames its
+    /// segment to `.bad`.
     pub fn append(&mut self, block: &CommittedBlock) -> Result<(), BlockError> {
         let height = block.height;
         let mut pending = self.pending.iter();
-        let pending = pending.find(|(pending, _)| pending.height == height);
-        let held = match pending {
-            Some((pending, _)) => Some(pending.id),
+        let held = match pending.find(|(unsynced, _)| unsynced.height == height) {
+            Some((unsynced, _)) => Some(unsynced.id),
             None => self.reader.stored_id(height)?,
         };
         if let Some(held) = held {
@@ -84,7 +85,8 @@ impl BlockLog {
         Ok(())
     }
 
-    /// Makes every appended block durable and readable.
+    /// Makes every appended block durable and readable, and writes the summaries of segments that
+    /// have become full.
     ///
     /// # Errors
     /// When the write or the sync fails.

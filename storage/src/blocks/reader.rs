@@ -1,4 +1,5 @@
-//! Reading committed blocks by height, also while the journal thread appends.
+//! The reading side of the block log: looks up committed blocks by height. Any thread can read
+//! while the journal thread appends.
 
 use std::fs::File;
 use std::io;
@@ -65,14 +66,15 @@ impl BlockReader {
         self.index().tip()
     }
 
-    /// The first height whose block this node keeps: 1, unless it has joined the chain by a snapshot or deleted old
-    /// blocks.
+    /// The lowest height whose block this node should have: 1, unless it joined the chain from a
+    /// snapshot or has pruned old blocks.
     #[must_use]
     pub fn first(&self) -> Height {
         Height(self.state.first.load(Ordering::Relaxed))
     }
 
-    /// Keeps blocks only from this height on. Lower ones do not count as missing any more.
+    /// Sets and stores [`Self::first`]. Lower blocks no longer count as missing, but are not
+    /// deleted.
     ///
     /// # Errors
     /// When the height cannot be stored.
@@ -82,13 +84,14 @@ impl BlockReader {
         Ok(())
     }
 
-    /// The lowest height that this node holds.
+    /// The lowest height whose block is actually in the log, which may differ from [`Self::first`].
     #[must_use]
     pub fn lowest(&self) -> Option<Height> {
         self.index().heights().lowest()
     }
 
-    /// The last of the consecutive heights that follow `from`; `from` if the next one is missing.
+    /// Returns the highest height such that the log has all blocks above `from` up to it. Returns
+    /// `from` if the block after `from` is missing.
     #[must_use]
     pub fn contiguous_after(&self, from: Height) -> Height {
         self.index().heights().contiguous_after(from)
@@ -100,8 +103,8 @@ impl BlockReader {
         self.index().heights().gaps_between(self.first(), tip)
     }
 
-    /// The id of the block at a height, if this node holds it intact. That of the tip is in memory, so its
-    /// record is not read.
+    /// The id of the block at a height; `None` if the block is missing or damaged. The id of the
+    /// tip comes from memory, without a check of its record.
     #[must_use]
     pub fn id(&self, height: Height) -> Option<BlockId> {
         match self.tip() {
@@ -118,21 +121,23 @@ impl BlockReader {
     /// Reads a block with its certificate; `None` if this node does not hold it.
     ///
     /// # Errors
-    /// When the record is damaged or cannot be read.
+    /// When the record is damaged or cannot be read. Damage in a closed segment also invalidates
+    /// the segment's summary file, so that the next start repairs the log.
     pub fn block(&self, height: Height) -> Result<Option<CommittedBlock>, BlockError> {
         let Some(location) = self.index().find(height) else {
             return Ok(None);
         };
         let failed = |source| BlockError::Io { height, source };
         let at = self.position(location).map_err(failed)?;
-        let bytes = self.read(at).map_err(failed)?;
+        let bytes = self.read_record(at).map_err(failed)?;
         let record = decode_record(&bytes, 0, self.state.config.identity.payload_bytes_max);
         let block = record.and_then(|record| CommittedBlock::decode(record.payload));
         if let Some(block) = block.filter(|block| block.height == height) {
             return Ok(Some(block));
         }
         if let BlockLocation::InSummary { ordinal, .. } = location {
-            // The next start then reads the segment, sets it aside and has its blocks fetched again.
+            // Without a valid summary, the next start reads the whole segment and finds the damage.
+            // The segment is then moved out of the log, and its blocks are fetched again.
             let invalidated = summary::invalidate(self.dir(), ordinal);
             tracing::warn!(%height, ordinal, ?invalidated, "storage.closed_segment_damaged");
         }
@@ -174,11 +179,13 @@ impl BlockReader {
         self.state.records_read.load(Ordering::Relaxed)
     }
 
-    fn read(&self, at: Position) -> io::Result<Vec<u8>> {
+    /// Reads the bytes of the record at a position, without verifying them.
+    fn read_record(&self, at: Position) -> io::Result<Vec<u8>> {
         self.state.records_read.fetch_add(1, Ordering::Relaxed);
         let file = File::open(segment_path(self.dir(), at.ordinal))?;
         let mut bytes = vec![0; RECORD_HEADER_BYTES];
         file.read_exact_at(&mut bytes, at.offset)?;
+        // A record starts with the length of its payload.
         let length = array_at(&bytes, 0).map_or(0, u32::from_be_bytes);
         let length = usize::try_from(length).unwrap_or(usize::MAX);
         // A damaged length must not cause a large allocation.

@@ -1,4 +1,6 @@
-//! Deletion of old blocks. After each snapshot of the state, `crate::snapshot_thread` decides which are deleted.
+//! Pruning of the block log. `crate::snapshot_thread` calls it after each snapshot of the state.
+//! Only whole, closed segment files are deleted. The journal thread no longer writes to those, so
+//! pruning needs only a `BlockReader`.
 
 use std::{fs, io};
 
@@ -9,23 +11,26 @@ use crate::durable_file;
 use crate::record::{segment_path, summary};
 
 impl BlockReader {
-    /// Deletes the closed segments whose blocks are all below this height.
+    /// Deletes the closed (full) segments that hold only blocks with heights less than `below`.
     ///
     /// # Errors
-    /// When a file cannot be written or deleted. What is left is deleted after the next start.
+    /// When a file cannot be written or deleted. A call after the next restart deletes the
+    /// remaining segments.
     pub(crate) fn prune(&self, below: Height) -> io::Result<()> {
         let outdated = self.index().closed_below(below);
         let Some(highest) = outdated.iter().map(|(_, highest)| *highest).max() else {
             return Ok(());
         };
-        // Set before the deletion, so that after a crash no deleted block counts as missing.
+        // Raise the first kept height before deleting, so that after a crash the node does not
+        // fetch the deleted blocks again.
         if highest >= self.first() {
             self.keep_from(highest.next())?;
         }
         let dir = self.dir();
         for (ordinal, _) in outdated {
             self.index_mut().remove_closed(ordinal);
-            // The segment first: without its summary, the next start would read it and all later ones whole.
+            // Delete the segment before its summary. If a crash left a segment without a summary,
+            // the next start would have to read that segment and all later ones in full.
             fs::remove_file(segment_path(dir, ordinal))?;
             summary::remove(dir, ordinal)?;
         }

@@ -1,4 +1,5 @@
-//! Transactions by the accounts that they concern.
+//! The part of the chain index that lists the transactions of an account. Its entries are stored in
+//! sorted runs (`super::runs`), ordered by account and then newest first.
 
 use bincode::{Decode, Encode};
 use protocol::digest::Address;
@@ -9,7 +10,8 @@ use super::runs::{Entry, between};
 use super::{TxPosition, kind};
 use crate::kv::{Kv, StoreError};
 
-/// A transaction that concerns an account. Its position is inverted, so that the newest sorts first.
+/// A transaction that concerns an account: the account's wallet signed it, or it changed the
+/// balance other than by its fee. The position is inverted, so that the newest sorts first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub(super) struct AccountTx {
     account: Address,
@@ -49,8 +51,8 @@ impl Entry for AccountTx {
     }
 }
 
-/// Positions of the transactions that concern an account, newest first, at most `limit`. With `before`, only
-/// those of earlier transactions.
+/// Returns the positions of at most `limit` transactions that concern an account, newest first. If
+/// `before` is given, the list starts with the transaction that precedes it.
 pub(super) fn positions(
     kv: &dyn Kv,
     account: Address,
@@ -66,6 +68,7 @@ pub(super) fn positions(
         index: 0,
     };
     let range = [newest, oldest].map(|tx| AccountTx::new(account, tx));
+    // The range includes `before` itself, so read one more entry and filter it out.
     let found = between::<AccountTx>(kv, range.into(), limit.saturating_add(1))?;
     let positions = found.iter().map(AccountTx::position);
     let earlier = positions.filter(|tx| Some(*tx) != before);

@@ -1,4 +1,5 @@
-//! Queries of the chain index, which may run while the state thread adds new blocks.
+//! Queries of the chain index, which may run while the state thread adds new blocks. The parent
+//! module lists the key layouts. The `*_between` queries let the API find ids by their prefix.
 
 use std::fmt;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -21,7 +22,7 @@ use crate::kv::shared_kv::SharedKv;
 use crate::kv::{Flow, Kv, StoreError};
 use crate::record::format::array_at;
 
-/// The indexed heights, shared by the state thread with readers that wait for a height.
+/// The indexed heights. The state thread updates them, and readers can wait for a height.
 #[derive(Debug, Default)]
 pub(crate) struct IndexProgress {
     coverage: Mutex<Coverage>,
@@ -107,20 +108,21 @@ impl ChainIndex {
         Self { kv, progress }
     }
 
-    /// Heights up to and including this one are not indexed yet, because a release without an index committed
-    /// them; zero if all are.
+    /// The highest height that still needs indexing, as after a start from a snapshot or an upgrade
+    /// from a release without an index; zero if there is none. A node that lacks the first blocks
+    /// cannot index the missing heights and resets this to zero, although its index is incomplete.
     #[must_use]
     pub fn missing_through(&self) -> Height {
         self.progress.get().missing_through
     }
 
-    /// Waits until this height is indexed; `false` if that takes longer than `timeout`.
+    /// Waits until the index has reached `height`; `false` if that takes longer than `timeout`.
     #[must_use]
     pub fn wait_for(&self, height: Height, timeout: Duration) -> bool {
         let is_behind = |coverage: &mut Coverage| coverage.last < height;
         let changed = &self.progress.changed;
         let waited = changed.wait_timeout_while(self.progress.lock(), timeout, is_behind);
-        let (_held, waited) = waited.unwrap_or_else(PoisonError::into_inner);
+        let (_guard, waited) = waited.unwrap_or_else(PoisonError::into_inner);
         !waited.timed_out()
     }
 
@@ -137,8 +139,8 @@ impl ChainIndex {
         Ok(found.into_iter().map(|entry| entry.id).collect())
     }
 
-    /// Positions of the included transactions that concern an account, newest first, at most `limit`. With
-    /// `before`, only those of earlier transactions.
+    /// Returns the positions of at most `limit` transactions that concern an account, newest first.
+    /// If `before` is given, the list starts with the transaction that precedes it.
     pub fn account_txs(
         &self,
         account: &Address,
@@ -174,7 +176,7 @@ impl ChainIndex {
     /// Ids of jobs from `first` through `last`, in ascending order, at most `limit`.
     pub fn jobs_between(&self, first: &JobId, last: &JobId, limit: usize) -> Result<Vec<JobId>> {
         let prefix = key_of(kind::JOB_EVENT, &[]);
-        let job = |key: &[u8], _: &[u8]| {
+        let read_id = |key: &[u8], _: &[u8]| {
             let id = array_at(key, prefix.len()).map(|id| JobId(Digest(id)));
             id.ok_or(DAMAGED)
         };
@@ -182,12 +184,13 @@ impl ChainIndex {
             let mut found = Vec::new();
             let mut start = key_of(kind::JOB_EVENT, &[first.as_bytes()]);
             while found.len() < limit {
-                let next = read_rows(kv, (&prefix, &start), 1, job)?.pop();
+                let next = read_rows(kv, (&prefix, &start), 1, read_id)?.pop();
                 let Some(id) = next.filter(|id| id <= last) else {
                     break;
                 };
                 found.push(id);
-                // The id of an event has 12 bytes, so all events of the job are below this key.
+                // Skip the other events of this job: an event id has 12 bytes, so 13 bytes of 0xFF
+                // sort after all of them.
                 start = key_of(kind::JOB_EVENT, &[id.as_bytes(), &[u8::MAX; 13]]);
             }
             Ok(found)
@@ -196,10 +199,11 @@ impl ChainIndex {
 
     /// Events and final record of a job. An unknown job has no events.
     pub fn job(&self, id: &JobId) -> Result<IndexedJob> {
-        let record = key_of(kind::JOB_RECORD, &[id.as_bytes()]);
+        let record_key = key_of(kind::JOB_RECORD, &[id.as_bytes()]);
         self.kv.with(|kv| {
-            // The record is read first: blocks added in between can then only add later events.
-            let record = kv.get(&record)?;
+            // Read the record before the events. If a block is committed in between, the result
+            // then never has a final record without the events that led to it.
+            let record = kv.get(&record_key)?;
             let record = record.map(|row| {
                 let (end, record) = row.split_first_chunk().ok_or(DAMAGED)?;
                 Ok((Height(u64::from_be_bytes(*end)), record.to_vec()))
@@ -211,18 +215,20 @@ impl ChainIndex {
         })
     }
 
-    /// Ids of jobs, newest first, at most `limit`. With `after`, only jobs submitted before that one.
+    /// Ids of at most `limit` jobs, newest first. `after` is the last job of the previous page:
+    /// only jobs submitted earlier than it are listed, and none if its submission is not indexed.
     pub fn jobs(&self, after: Option<&JobId>, limit: usize) -> Result<Vec<JobId>> {
         let prefix = key_of(kind::JOB, &[]);
-        let id = |_: &[u8], value: &[u8]| {
+        let read_id = |_: &[u8], value: &[u8]| {
             let id = array_at(value, 0).map(|id| JobId(Digest(id)));
             id.ok_or(DAMAGED)
         };
         self.kv.with(|kv| {
             let Some(after) = after else {
-                return read_rows(kv, (&prefix, &prefix), limit, id);
+                return read_rows(kv, (&prefix, &prefix), limit, read_id);
             };
-            // The second event of a job is `Queued`; the first one locks its price.
+            // The row of `after` is keyed by its `Queued` event. That is the job's second event;
+            // the first one locks its price in escrow.
             let first_events = job_events(kv, after, 2)?;
             let queued = first_events
                 .iter()
@@ -230,8 +236,9 @@ impl ChainIndex {
             let Some(queued) = queued else {
                 return Ok(Vec::new());
             };
+            // The scan starts at `after` itself, so read one more row and skip the first.
             let first = key_of(kind::JOB, &[&newest_first(queued.id)]);
-            let found = read_rows(kv, (&prefix, &first), limit.saturating_add(1), id)?;
+            let found = read_rows(kv, (&prefix, &first), limit.saturating_add(1), read_id)?;
             Ok(found.into_iter().skip(1).collect())
         })
     }
@@ -241,24 +248,24 @@ impl ChainIndex {
         self.read_all(kind::EVIDENCE, |_, value| decode(value))
     }
 
-    /// All events of slashes, oldest first.
+    /// All `Slashed` events, oldest first.
     pub fn slashes(&self) -> Result<Vec<IndexedEvent>> {
         self.read_all(kind::SLASH, indexed_event)
     }
 
     /// The validator set in force at a height.
     pub fn validator_set(&self, height: Height) -> Result<Option<ValidatorSet>> {
-        let (prefix, first) = set_keys(height);
-        let set = |_: &[u8], value: &[u8]| decode(value);
+        let (prefix, first) = validator_set_keys(height);
+        let read_set = |_: &[u8], value: &[u8]| decode(value);
         let found = self
             .kv
-            .with(|kv| read_rows(kv, (&prefix, &first), 1, set))?;
+            .with(|kv| read_rows(kv, (&prefix, &first), 1, read_set))?;
         Ok(found.into_iter().next())
     }
 
-    /// First heights of the validator sets, those above `after` and up to `through`, ascending.
-    pub fn set_heights_between(&self, after: Height, through: Height) -> Result<Vec<Height>> {
-        let (prefix, first) = set_keys(through);
+    /// The heights in `(after, through]` at which a new validator set comes into force, ascending.
+    pub fn validator_set_heights(&self, after: Height, through: Height) -> Result<Vec<Height>> {
+        let (prefix, first) = validator_set_keys(through);
         self.kv.with(|kv| {
             let mut found = Vec::new();
             kv.scan_from(&prefix, &first, &mut |key, _| match first_height_of(key) {
@@ -279,14 +286,15 @@ impl ChainIndex {
     }
 }
 
-/// The prefix of all validator sets, and the key of the one that comes into force at a height. Earlier ones follow.
-fn set_keys(height: Height) -> (Vec<u8>, Vec<u8>) {
+/// Returns the key prefix of all validator sets, and the key for a set that comes into force at
+/// `height`. A scan from that key visits the set in force at `height`, then earlier sets.
+fn validator_set_keys(height: Height) -> (Vec<u8>, Vec<u8>) {
     let inverted = (!height.0).to_be_bytes();
     let prefix = key_of(kind::VALIDATOR_SET, &[]);
     (prefix, key_of(kind::VALIDATOR_SET, &[&inverted]))
 }
 
-/// Decodes the first height of a validator set, which its key ends with.
+/// Decodes the height at which a validator set comes into force from the end of its key.
 fn first_height_of(key: &[u8]) -> Result<Height> {
     let inverted = key.last_chunk().ok_or(DAMAGED)?;
     Ok(Height(!u64::from_be_bytes(*inverted)))

@@ -1,4 +1,6 @@
-//! Encoding of the rows that a block adds to the chain index.
+//! Encoding of the rows that a block adds to the chain index. The caller collects them in
+//! [`IndexRows`], and the state thread commits them with the state. The parent module lists the key
+//! layouts.
 
 use protocol::codec::encode;
 use protocol::digest::{Address, JobId, TxId};
@@ -14,8 +16,11 @@ use crate::kv::{Batch, Kv, StoreError};
 /// Rows to add to the chain index with the next commit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct IndexRows {
+    /// Keys and values that are written to the database as they are.
     rows: Vec<(Vec<u8>, Vec<u8>)>,
+    /// Entries for the sorted runs of transactions by id (`super::runs`).
     txs: Vec<TxEntry>,
+    /// Entries for the sorted runs of transactions by account.
     accounts: Vec<AccountTx>,
 }
 
@@ -24,7 +29,7 @@ impl IndexRows {
         self.rows.push((key_of(kind, key), value));
     }
 
-    /// The number of rows and of entries that are stored in sorted runs.
+    /// The number of plain rows plus the number of entries for sorted runs.
     #[must_use]
     pub const fn len(&self) -> usize {
         self.rows.len() + self.txs.len() + self.accounts.len()
@@ -51,9 +56,11 @@ impl IndexRows {
         self.txs.push(TxEntry { id, tx });
     }
 
-    /// Adds an event to the indexes that cover it: those of its job, of jobs, of slashes, or of blocks.
+    /// Adds the rows for an event: one under its job if it has one, and one more if it queues a
+    /// job, reports a slash or names a block.
     pub fn event(&mut self, id: EventId, event: &Event) {
         let (height, index) = (id.height.0.to_be_bytes(), id.index.to_be_bytes());
+        // Only a list of events implements `Canonical`, so the value is a list of one.
         let value = || encode(&Events(vec![event.clone()]));
         if let Some(job) = event.job() {
             self.put(kind::JOB_EVENT, &[job.as_bytes(), &height, &index], value());
@@ -63,8 +70,8 @@ impl IndexRows {
                 self.put(kind::JOB, &[&newest_first(id)], job.as_bytes().to_vec());
             }
             Event::Slashed { .. } => self.put(kind::SLASH, &[&height, &index], value()),
-            // Block ids are random, but there is one per block, so this touches one database page and needs no
-            // sorted run.
+            // Block ids are random like transaction ids, but a block adds only one. A plain row
+            // therefore touches a single database page, and no sorted run is needed.
             Event::Block { id, .. } => self.put(kind::BLOCK, &[id.as_bytes()], height.to_vec()),
             _ => {}
         }
@@ -88,7 +95,8 @@ impl IndexRows {
         self.put(kind::VALIDATOR_SET, &[&key], encode(set));
     }
 
-    /// Adds the rows to a database commit. `runs` describes the sorted runs that `kv` holds before it.
+    /// Adds the rows to `batch`. `runs` must describe the sorted runs that `kv` holds now, and is
+    /// updated to describe them after the batch is committed.
     pub(crate) fn put_into(
         self,
         batch: &mut Batch,
@@ -115,7 +123,7 @@ pub(super) fn key_of(kind: u8, parts: &[&[u8]]) -> Vec<u8> {
     key
 }
 
-/// Encodes an event id inverted, so that later events sort first.
+/// Encodes an event id with all bits inverted, so that later events sort first.
 pub(super) fn newest_first(id: EventId) -> [u8; 12] {
     let mut bytes = [0; 12];
     bytes[..8].copy_from_slice(&(!id.height.0).to_be_bytes());

@@ -1,16 +1,19 @@
-//! Sorted runs of entries whose keys are random.
+//! Sorted runs: how the chain index stores entries with random keys, such as transaction ids.
 //!
-//! One row per entry would touch as many pages of the database as a block has entries. Instead this is a
-//! log-structured merge tree for each kind of entries: those of a commit form one run, sorted by key, and the
-//! oldest runs of a level are merged into one run of the next level:
+//! With one database row per entry, a commit would touch as many database pages as its block has
+//! entries. Instead, each kind of entry has a log-structured merge tree. The entries of a commit
+//! form one run of level 0, sorted by key, and the oldest runs of a level are merged into one run
+//! of the next level. A run is stored as rows of about 4 KiB:
 //!
 //! ```text
-//! [0xF3][kind][level][run u64][last key]   entries of a run, sorted, up to the last key
+//! [0xF3][kind][level][run u64][last key]   sorted entries, of which the last has `last key`
 //! ```
-//! A merge is part of the commits, so each of them moves only a limited number of entries. The number of
-//! runs, and with it the time of a look-up, grows with the logarithm of the number of entries.
+//! A merge is spread over several commits, each of which moves a limited number of entries. The
+//! number of runs, and with it the time of a look-up, grows with the logarithm of the number of
+//! entries.
 //!
-//! Entries only move to higher levels, so a reader that starts at the lowest level finds all of them.
+//! Entries only move to higher levels, so a reader that starts at the lowest level finds all of
+//! them even during a merge.
 
 mod merge;
 
@@ -29,7 +32,7 @@ const MERGED_RUNS: u32 = 16;
 
 const DAMAGED: StoreError = StoreError::Content("a sorted run of the chain index");
 
-/// An entry of the runs of one kind.
+/// A type of entry that is stored in sorted runs.
 pub(super) trait Entry: Encode + Decode<()> {
     /// Kind of the rows that hold such entries.
     const KIND: u8;
@@ -44,6 +47,7 @@ pub(super) trait Entry: Encode + Decode<()> {
     fn byte_len(&self) -> usize;
 }
 
+/// The value of a database row: consecutive entries of one run.
 #[derive(Debug, Encode, Decode)]
 struct Row<E>(Vec<E>);
 
@@ -108,16 +112,17 @@ impl Run {
     }
 }
 
-/// Number and size of the runs of each level. It is part of every commit.
+/// Number and size of the runs of each level. Every commit stores this in the index's header.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub(super) struct Runs {
-    /// Number of the next run of level 0.
+    /// The `Run::number` that the next run of level 0 gets.
     next: u64,
     levels: Vec<Level>,
 }
 
 impl Runs {
-    /// Adds the entries of a commit as a new run, and continues the merges of all levels.
+    /// Adds the entries of a commit as a new run, and continues the merges of all levels. A commit
+    /// without entries does neither.
     pub(super) fn add<E: Entry>(
         &mut self,
         kv: &dyn Kv,
@@ -127,9 +132,10 @@ impl Runs {
         if entries.is_empty() {
             return Ok(());
         }
-        // Twice as many as are added, so that a merge is over before the level has the runs for another one.
-        let moved = 2 * E::BLOCK_ENTRIES.max(entries.len());
-        self.merge::<E>(kv, batch, moved)?;
+        // Move at least twice as many entries as are added, so that a merge finishes before the
+        // level has collected enough runs for the next merge.
+        let entries_to_move = 2 * E::BLOCK_ENTRIES.max(entries.len());
+        self.merge::<E>(kv, batch, entries_to_move)?;
         self.add_run(batch, entries)
     }
 
@@ -154,9 +160,11 @@ impl Runs {
     }
 }
 
-/// Writes entries as rows of a run. Their keys are above all that the run has.
+/// Appends entries to a run, split into rows of about `ROW_BYTES`. Their keys must be greater than
+/// all keys that the run has already.
 fn put_rows<E: Entry>(batch: &mut Batch, run: Run, mut entries: Vec<E>) -> Result<(), StoreError> {
     entries.sort_unstable_by_key(E::key);
+    // Split off rows from the end, because a row is keyed by its last entry.
     while let Some(last) = entries.last() {
         let key = run.key(&encode(&last.key()));
         let mut bytes = 0;
@@ -171,7 +179,8 @@ fn put_rows<E: Entry>(batch: &mut Batch, run: Run, mut entries: Vec<E>) -> Resul
     Ok(())
 }
 
-/// Entries with keys from `first` through `last`, in ascending order, at most `limit`.
+/// Searches all runs for the entries with keys from `first` through `last`, and returns the lowest
+/// `limit` of them in ascending order.
 pub(super) fn between<E: Entry>(
     kv: &dyn Kv,
     (first, last): (E::Key, E::Key),
@@ -185,20 +194,21 @@ pub(super) fn between<E: Entry>(
                 outcome = Err(DAMAGED);
                 return Flow::Break(());
             };
-            let is_over = row.last().is_none_or(|entry| entry.key() >= last);
+            let reached_last = row.last().is_none_or(|entry| entry.key() >= last);
             let wanted = row
                 .into_iter()
                 .filter(|entry| (first..=last).contains(&entry.key()));
             let before = found.len();
             found.extend(wanted.take(limit - found_in_run));
             found_in_run += found.len() - before;
-            if is_over || found_in_run == limit {
+            if reached_last || found_in_run == limit {
                 Flow::Break(())
             } else {
                 Flow::Continue(())
             }
         })?;
         outcome?;
+        // A look-up of a single key can stop at the first match.
         if first == last && !found.is_empty() {
             break;
         }
@@ -207,7 +217,7 @@ pub(super) fn between<E: Entry>(
             ..run
         };
     }
-    // Entries that were indexed again after an interruption occur twice.
+    // An interrupted rebuild of the index starts over, so an entry can be in two runs.
     found.sort_unstable_by_key(E::key);
     found.dedup_by_key(|entry| entry.key());
     found.truncate(limit);

@@ -1,3 +1,6 @@
+//! Tests of the sorted runs, the log-structured merge tree in which the chain index stores
+//! transactions by id.
+
 use std::collections::BTreeMap;
 
 use protocol::digest::{Digest, TxId, sha256};
@@ -8,8 +11,8 @@ use crate::chain_index::IndexedTx;
 use crate::chain_index::txs::TxEntry;
 use crate::kv::mem::MemKv;
 
-const FIRST: TxId = TxId::ZERO;
-const LAST: TxId = TxId(Digest([0xFF; 32]));
+const MIN_ID: TxId = TxId::ZERO;
+const MAX_ID: TxId = TxId(Digest([0xFF; 32]));
 
 fn entry(number: u64) -> TxEntry {
     let tx = IndexedTx {
@@ -23,6 +26,7 @@ fn entry(number: u64) -> TxEntry {
     }
 }
 
+/// Commits the entries with these numbers as one run, as the commit of a block does.
 fn commit(kv: &MemKv, runs: &mut Runs, txs: impl IntoIterator<Item = u64>) {
     let mut batch = Batch::new();
     let txs: Vec<TxEntry> = txs.into_iter().map(entry).collect();
@@ -35,9 +39,8 @@ fn find(kv: &MemKv, id: &TxId) -> Option<IndexedTx> {
     found.into_iter().next().map(|entry| entry.tx)
 }
 
-/// Goal: the runs are a map of ids, through several merges. Method: compare them with one.
 #[test]
-fn runs_are_a_map() {
+fn runs_behave_like_a_btree_map_across_merges() {
     let (kv, mut runs) = (MemKv::new(), Runs::default());
     let mut model = BTreeMap::new();
     for number in 0..400_u64 {
@@ -61,9 +64,9 @@ fn runs_are_a_map() {
     }
 }
 
-/// Goal: a home whose transactions had rows of their own is read without them.
+/// Older releases stored one row per transaction, under the key `[0xF3][1][id]`.
 #[test]
-fn rows_of_an_older_release_are_left_alone() {
+fn rows_of_an_older_release_are_ignored() {
     let (kv, mut batch) = (MemKv::new(), Batch::new());
     let old = [&[0xF3, 1][..], entry(1).id.as_bytes()].concat();
     batch.put(old, encode(&entry(1).tx)).unwrap();
@@ -73,10 +76,10 @@ fn rows_of_an_older_release_are_left_alone() {
     assert_eq!(find(&kv, &entry(2).id), Some(entry(2).tx));
 }
 
-/// Goal: every transaction is found once at each step of a merge, also while several levels are merged and
-/// if some were indexed twice. Method: steps so small that merges take many commits.
+/// Each commit moves so few entries that a merge takes many commits, and several levels are merged
+/// at the same time. Consecutive commits overlap by one transaction, which is thus indexed twice.
 #[test]
-fn unfinished_merges_hide_nothing() {
+fn every_entry_is_found_once_during_a_merge() {
     let (kv, mut runs) = (MemKv::new(), Runs::default());
     let mut expected = Vec::new();
     for number in 0..600_u64 {
@@ -90,7 +93,7 @@ fn unfinished_merges_hide_nothing() {
         if number % 10 == 0 {
             expected.sort_unstable_by_key(|entry| entry.id);
             expected.dedup_by_key(|entry| entry.id);
-            let found = between::<TxEntry>(&kv, (FIRST, LAST), usize::MAX).unwrap();
+            let found = between::<TxEntry>(&kv, (MIN_ID, MAX_ID), usize::MAX).unwrap();
             assert!(found == expected, "after commit {number}");
         }
     }
@@ -100,26 +103,26 @@ fn unfinished_merges_hide_nothing() {
     );
 }
 
-/// Goal: runs of full blocks are merged, too, and no commit moves many entries for it. Method: a level
-/// that has more entries than one commit moves before it has the runs for a merge.
+/// Goal: runs of full blocks are merged over several commits, each of which moves a limited number
+/// of entries. Method: fill level 0 with long runs, then count the entries that small commits move.
 #[test]
 fn long_runs_are_merged_in_steps() {
     let (kv, mut runs) = (MemKv::new(), Runs::default());
-    let long = 4_200;
+    let run_len = 4_200;
     for number in 0..17 {
-        commit(&kv, &mut runs, number * long..(number + 1) * long);
+        commit(&kv, &mut runs, number * run_len..(number + 1) * run_len);
     }
     assert_eq!((runs.levels.len(), runs.levels[0].runs), (1, 17));
     let mut merged = 0;
-    for number in 17 * long..17 * long + 5 {
+    for number in 17 * run_len..17 * run_len + 5 {
         commit(&kv, &mut runs, [number]);
         let moved = runs.levels[1].entries - merged;
         assert!(moved < 20_000, "{moved} entries in one commit");
         merged += moved;
     }
-    assert_eq!(merged, 16 * long);
+    assert_eq!(merged, 16 * run_len);
     assert_eq!((runs.levels[0].runs, runs.levels[1].runs), (6, 1));
-    for number in [7, 16 * long - 1, 16 * long, 17 * long] {
+    for number in [7, 16 * run_len - 1, 16 * run_len, 17 * run_len] {
         let found = find(&kv, &entry(number).id);
         assert_eq!(found, Some(entry(number).tx));
     }

@@ -1,4 +1,5 @@
-//! Transactions by id.
+//! The part of the chain index that maps a transaction id to the transaction's position and result.
+//! Its entries are stored in sorted runs (`super::runs`).
 
 use bincode::{Decode, Encode};
 use protocol::digest::TxId;
@@ -23,7 +24,7 @@ impl Entry for TxEntry {
         self.id
     }
 
-    /// 48 bytes hold id, height and index.
+    /// Estimates 48 bytes for id, height and index, plus the text of a failure.
     fn byte_len(&self) -> usize {
         let failure = self.tx.failure.as_ref();
         48 + failure.map_or(0, |failure| failure.code.len() + failure.detail.len())

@@ -1,4 +1,11 @@
-//! Requests to the blob thread.
+//! The methods of [`StorageHandle`] that send requests to the blob thread.
+//!
+//! A blob is a file of a job (model, input or output), a chunk of such a file, or a manifest. A
+//! manifest lists the hashes of a file and its chunks, and is identified by a hash called its root
+//! (see `protocol::manifest`).
+//!
+//! A read that finds a blob damaged deletes it, so that it can be fetched again.
+//! [`crate::blobs::BlobStore`] documents the errors of the requests.
 
 use std::collections::BTreeSet;
 
@@ -35,7 +42,8 @@ impl StorageHandle {
         self.enqueue_blob(BlobRequest::PutChunk { key, bytes, reply })
     }
 
-    /// Stores a manifest under its root. Its file must be stored already and match the manifest.
+    /// Stores a manifest under its root. Its file must be stored already, match the manifest, and
+    /// not be the output of a job.
     pub fn put_manifest(
         &self,
         root: Digest,
@@ -54,8 +62,8 @@ impl StorageHandle {
         self.get_blob_within(key, BLOB_BYTES_MAX, reply)
     }
 
-    /// Reads a whole blob of at most `limit` bytes and checks its hash. A longer blob is not read, because whoever
-    /// named `key` may pass off a large file as a small one.
+    /// Reads a whole blob of at most `limit` bytes and checks its hash. A longer blob is not read,
+    /// because `key` may come from an untrusted party that understates the size of the file.
     pub fn get_blob_within(
         &self,
         key: Digest,
@@ -74,7 +82,7 @@ impl StorageHandle {
         self.get_blob_within(root, MANIFEST_BYTES_MAX as u64, reply)
     }
 
-    /// Whether a manifest and its file are stored. Reads no more than the manifest.
+    /// Checks whether a manifest and its file are stored, without reading the file.
     pub fn has_file_of(
         &self,
         root: Digest,
@@ -112,7 +120,8 @@ impl StorageHandle {
         self.list_missing(file, Requester::Node, reply)
     }
 
-    /// Lists the chunks of a file that a client still has to upload.
+    /// Lists the chunks of a file that a client still has to upload, and records the upload. Unlike
+    /// [`Self::missing_chunks`], this does not protect the chunks from eviction.
     pub fn chunks_to_upload(
         &self,
         file: FileDigest,
@@ -134,7 +143,8 @@ impl StorageHandle {
         })
     }
 
-    /// Assembles a file from its chunks. The reply lists the missing ones; it is empty on success.
+    /// Assembles a file from its chunks. The reply lists the missing chunks; it is empty on
+    /// success.
     pub fn assemble(
         &self,
         file: FileDigest,
@@ -143,8 +153,8 @@ impl StorageHandle {
         self.enqueue_blob(BlobRequest::Assemble { file, reply })
     }
 
-    /// Replaces the list of manifests that open jobs name. They and their files are not evicted; before the
-    /// first call no blob is.
+    /// Sets the roots of the manifests that open jobs refer to. These manifests and their files are
+    /// protected from eviction. No blob is evicted before the first call.
     pub fn pin_blobs(&self, roots: BTreeSet<Digest>) -> Result<(), QueueError> {
         self.enqueue_blob(BlobRequest::Pin { roots })
     }

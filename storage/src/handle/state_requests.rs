@@ -1,4 +1,6 @@
-//! Requests to the state thread.
+//! The methods of [`StorageHandle`] that send requests to the state thread, which writes the
+//! database of the replicated state, the recent events and the chain index. Any failed write is
+//! fatal: the thread reports it to the `Observer` and ends.
 
 use protocol::snapshot::Leaf;
 use protocol::units::Height;
@@ -29,7 +31,8 @@ impl StorageHandle {
         })
     }
 
-    /// Commits state whose block is already in the block log: genesis, and replay at start.
+    /// Commits state changes without appending a block. This is for the genesis state, and for
+    /// blocks that are replayed from the block log at startup.
     pub fn commit_state(
         &self,
         state: StateCommit,
@@ -42,8 +45,8 @@ impl StorageHandle {
         self.enqueue_state(request)
     }
 
-    /// Adds leaves of a snapshot to an empty state. The last call has the meta record, without which the state is
-    /// set aside at the next start.
+    /// Loads a part of a snapshot's leaves (key-value pairs) into a database that started empty.
+    /// The last call must pass `meta`; otherwise the next start discards the state as incomplete.
     pub fn load_state(
         &self,
         leaves: Vec<Leaf>,
@@ -57,12 +60,14 @@ impl StorageHandle {
         })
     }
 
-    /// Sets the state's directory aside because its root is wrong, and starts with an empty state.
+    /// Renames the database directory and continues with an empty state. The caller uses this when
+    /// the stored state is unusable, for example because its root is wrong.
     pub fn reset_state(&self, reply: Reply<(), StoreError>) -> Result<(), QueueError> {
         self.enqueue_state(StateRequest::Reset { reply })
     }
 
-    /// Reads the events of a height; `None` if they are too old and were deleted.
+    /// Reads the events of a height; `None` if they are not stored. Only the last `EVENT_HEIGHTS`
+    /// heights are kept, and a snapshot contains no events.
     pub fn events(
         &self,
         height: Height,
@@ -71,8 +76,8 @@ impl StorageHandle {
         self.enqueue_state(StateRequest::Events { height, reply })
     }
 
-    /// Adds rows to the chain index for blocks that were committed without them. Heights up to
-    /// `missing_through` are still missing afterwards; zero if none are.
+    /// Adds rows to the chain index for blocks that were committed without them. `missing_through`
+    /// is the highest height that still needs indexing afterwards; zero ends the backfill.
     pub fn backfill_index(
         &self,
         rows: IndexRows,

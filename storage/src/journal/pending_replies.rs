@@ -1,4 +1,4 @@
-//! Replies that wait until their data is synced to disk.
+//! Replies that the journal thread holds back until their data is synced to disk.
 
 use super::requests::JournalReply;
 use crate::request::JournalError;
@@ -23,7 +23,8 @@ impl<T> PendingReplies<T> {
         self.replies.is_empty()
     }
 
-    /// Sends all replies. Of a failure the first carries the error itself, the others its text.
+    /// Sends all replies. The error type is not `Clone`, so after a failure the first reply gets
+    /// the error and the others get its text in [`JournalError::Group`].
     pub(super) fn send(self, outcome: Result<(), JournalError>) {
         match outcome {
             Ok(()) => self
@@ -34,8 +35,8 @@ impl<T> PendingReplies<T> {
                 let text = error.to_string();
                 let mut error = Some(error);
                 for (reply, _) in self.replies {
-                    let group = || JournalError::Group(text.clone());
-                    reply(Err(error.take().unwrap_or_else(group)));
+                    let group_error = || JournalError::Group(text.clone());
+                    reply(Err(error.take().unwrap_or_else(group_error)));
                 }
             }
         }

@@ -1,4 +1,4 @@
-//! Requests to the journal thread.
+//! Requests to the journal thread, which writes the append-only logs and the sign-state.
 
 use std::fmt;
 
@@ -15,14 +15,17 @@ use crate::wal::WalEntry;
 /// When a batch for the write-ahead log is acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Durability {
-    /// After a sync to disk. A batch with a message signed by this node always waits for this.
+    /// After a sync to disk. A batch with a message signed by this node is always synced, whatever
+    /// the caller asks for.
     Now,
-    /// After the write to the kernel. The next sync makes it durable.
+    /// After the write to the kernel. The next sync makes it durable. Only tests use this.
     Later,
 }
 
 pub(crate) type JournalReply<T> = Reply<T, JournalError>;
 
+/// A request to the journal thread. The methods of `StorageHandle` that send these requests
+/// document them.
 pub(crate) enum JournalRequest {
     Wal {
         entries: Vec<WalEntry>,
@@ -60,7 +63,7 @@ pub(crate) enum JournalRequest {
         entry: AuditEntry,
         reply: JournalReply<u64>,
     },
-    /// The state thread has committed blocks, so that it can take more.
+    /// Wakes the journal thread after the state thread has committed blocks and has room for more.
     StateAdvanced,
     Stop,
 }

@@ -1,8 +1,9 @@
-//! Conversion of panics of the database at start into errors.
+//! Turns panics of the database at startup into errors.
 //!
-//! sled panics if its files are damaged. At start the state must be rebuilt then, so the database is opened
-//! and first read within `guarded`. The panic hook of the process runs before the panic is caught; it must
-//! not end the process if [`panic_is_guarded`].
+//! sled panics if its files are damaged. The node should then rebuild the state instead of
+//! crashing, so it opens and first reads the database inside `guarded`. The process's panic hook
+//! runs before the panic is caught, so the hook must not exit while [`panic_is_guarded`] returns
+//! true.
 
 use std::any::Any;
 use std::cell::Cell;
@@ -22,9 +23,9 @@ pub fn panic_is_guarded() -> bool {
 
 /// Runs `work`, turning a panic into [`StoreError::Panicked`].
 pub(crate) fn guarded<T>(work: impl FnOnce() -> T) -> Result<T, StoreError> {
-    let before = GUARDED.with(|guarded| guarded.replace(true));
+    let was_guarded = GUARDED.with(|guarded| guarded.replace(true));
     let outcome = catch_unwind(AssertUnwindSafe(work));
-    GUARDED.with(|guarded| guarded.set(before));
+    GUARDED.with(|guarded| guarded.set(was_guarded));
     outcome.map_err(|payload| StoreError::Panicked(message(payload.as_ref())))
 }
 

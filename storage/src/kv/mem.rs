@@ -1,4 +1,4 @@
-//! Key-value database in memory, for simulations.
+//! Key-value database in memory, for tests.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;

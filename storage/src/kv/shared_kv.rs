@@ -1,4 +1,5 @@
-//! A database shared by the state thread, which writes, and by readers.
+//! Shared access to the state database: the state thread writes it while readers query the chain
+//! index.
 
 use std::sync::{Arc, PoisonError, RwLock};
 

@@ -13,10 +13,10 @@ use std::time::Duration;
 use super::guard::guarded;
 use super::{Batch, Flow, Kv, StoreError};
 
-/// Size of sled's cache, whose default is 1 GiB. It can be small: the state is kept in memory, and after the
-/// start only events and the chain index are read from the database.
+/// Size of sled's cache (the default is 1 GiB). It can be small, because the node keeps the state
+/// in memory and reads only events and the chain index from the database after startup.
 const CACHE_BYTES: u64 = 16 << 20;
-/// Attempts to lock sled's file after it was closed, and the pause between them: two seconds in all.
+/// Maximum number of times that `drop` polls the lock on sled's file (two seconds in total).
 const CLOSE_POLLS_MAX: u32 = 1_000;
 const CLOSE_POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// sled's file within its directory.
@@ -25,10 +25,11 @@ const FILE: &str = "db";
 /// A sled database whose file is synced by each commit.
 #[derive(Debug)]
 pub struct SledKv {
-    /// `None` only while it is dropped.
+    /// `None` only during `drop`, which must close the database before it waits for the file lock.
     db: Option<::sled::Db>,
     /// Second descriptor of sled's file, used to sync it.
     sync_file: File,
+    /// Inode of `sync_file`, to detect that the file at `path` was replaced.
     inode: u64,
     path: PathBuf,
 }
@@ -77,6 +78,7 @@ impl SledKv {
         Ok(kv)
     }
 
+    /// Syncs sled's file, `dir` and its parent, so that a new database survives a power cut.
     fn sync_directories(&self, dir: &Path) -> Result<(), StoreError> {
         self.sync_file
             .sync_all()
@@ -93,6 +95,7 @@ impl SledKv {
         self.db.as_ref().ok_or(StoreError::Closed)
     }
 
+    /// Fails if sled's file was replaced, because `sync_file` would then sync the wrong file.
     fn check_inode(&self) -> Result<(), StoreError> {
         let found = std::fs::metadata(&self.path)
             .map_err(io_error("inspect", &self.path))?
@@ -148,8 +151,9 @@ impl Kv for SledKv {
 }
 
 impl Drop for SledKv {
-    /// Waits until sled's threads have released the lock on its file, which may take longer than the drop of
-    /// the database. Opening the directory before that would fail, and the state would be rebuilt.
+    /// Waits until sled's background threads have released the lock on its file, which can happen
+    /// after the database is dropped. Reopening the directory earlier would fail and cause a
+    /// needless rebuild of the state.
     fn drop(&mut self) {
         self.db = None;
         for _ in 0..CLOSE_POLLS_MAX {

@@ -1,4 +1,4 @@
-//! Errors of a record file, with their exit codes.
+//! Errors of a record file (an append-only log, see the parent module), with their exit codes.
 
 use std::io;
 use std::path::PathBuf;
@@ -17,7 +17,7 @@ pub enum LogError {
         path: PathBuf,
         source: io::Error,
     },
-    /// The content is damaged, or belongs to another file or chain.
+    /// The content is damaged, or belongs to another kind of file or another chain.
     #[error("{dir}: {refused}")]
     Refused {
         dir: PathBuf,
@@ -26,7 +26,7 @@ pub enum LogError {
     /// The payload is longer than this file allows.
     #[error("payload of {found} bytes, limit {limit}")]
     PayloadTooLong { found: usize, limit: usize },
-    /// A segment could not hold one record of the largest size.
+    /// The configured segment size is too small for a record of the maximum size.
     #[error("segments of {found} bytes cannot hold the longest record, which needs {needed}")]
     SegmentTooSmall { found: u64, needed: u64 },
     /// An earlier write or sync failed; it is never retried.
@@ -35,7 +35,7 @@ pub enum LogError {
 }
 
 impl LogError {
-    /// How this ends the process; `None` if only the request is at fault.
+    /// The exit code that this error requires; `None` if only the request failed.
     #[must_use]
     pub const fn exit(&self) -> Option<ExitKind> {
         use super::format::HeaderError;

@@ -1,4 +1,8 @@
-//! Folding the records of a file into one value, such as an index, so that they need not stay in memory.
+//! Folding the records of a record file into one value, such as the block index, while the file is
+//! read at startup. The records then need not stay in memory.
+//!
+//! A fold may store a summary of each closed segment (`super::summary`). The next start restores
+//! the value from the summary instead of reading the segment.
 
 use super::format::Record;
 use super::log::Position;
@@ -7,18 +11,18 @@ use super::log::Position;
 pub(crate) trait RecordFold {
     fn add_record(&mut self, at: Position, record: &Record<'_>);
 
-    /// Called after the last record of a segment. An implementation may pass a summary of the segment to
-    /// `store`, which returns whether it was stored.
+    /// Called after the last record of a segment, if a later segment has records too. It may pass a
+    /// summary of the segment to `store`, which returns whether it was stored.
     fn close_segment(&mut self, _ordinal: u32, _store: &dyn Fn(&[u8]) -> bool) {}
 
-    /// Restores from a segment's summary what adding all its records would do. Returns `false` and changes
-    /// nothing if that is impossible.
+    /// Updates the value from a segment's summary, with the same effect as adding all its records.
+    /// Returns `false` and changes nothing if the summary cannot be used.
     fn restore_segment(&mut self, _ordinal: u32, _summary: &[u8]) -> bool {
         false
     }
 }
 
-/// A fold by a function, without summaries.
+/// A fold that calls the closure `add` for each record, and stores no summaries.
 pub(super) struct FnFold<T, F> {
     pub(super) value: T,
     add: F,

@@ -1,12 +1,13 @@
-//! Encoding of segments and records.
+//! On-disk format of a record file: an append-only log that is split into segment files. A segment
+//! consists of a header, then records, then zeroes.
 //!
 //! ```text
 //! segment: [magic "PLSR"][format u16][kind u8][genesis hash 32][first seq u64][crc32c u32]
 //! record:  [len u32][crc32c u32][kind u8][seq u64][durable u64][payload]
 //! ```
-//! All integers are big-endian. A record's checksum covers everything but itself. `durable` is
-//! the highest seq that was acknowledged before the record was written: a later record thereby proves
-//! that an earlier one was durable.
+//! All integers are big-endian. A record's checksum covers all its other fields. `seq` is the
+//! record's sequence number. `durable` is the highest seq that had been synced when the record was
+//! appended; recovery uses it to tell damage to acknowledged records from a torn write.
 
 use protocol::digest::Digest;
 
@@ -23,7 +24,7 @@ const FIELDS_BYTES: usize = 1 + 8 + 8;
 /// Offset of the seq in a record, after length, checksum and kind.
 const SEQ_OFFSET: usize = 4 + 4 + 1;
 
-/// What a record file holds. It is part of every segment header.
+/// The kind of a record file, which is stored in every segment header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum FileKind {
     /// Consensus inputs, signed messages and blocks of heights that are not committed.
@@ -37,13 +38,13 @@ pub enum FileKind {
     Commits = 6,
 }
 
-/// What the header of every segment must match.
+/// Identifies a record file. The header of every segment must match `kind` and `genesis`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
     pub kind: FileKind,
-    /// The chain the file belongs to.
+    /// Genesis hash of the chain that the file belongs to.
     pub genesis: Digest,
-    /// Limit of a record's payload.
+    /// Maximum length of a record's payload.
     pub payload_bytes_max: usize,
 }
 
@@ -68,11 +69,11 @@ pub enum HeaderError {
 /// One record, borrowed from the bytes of its segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Record<'a> {
-    /// What the payload means within its file.
+    /// Type of the payload. Each kind of file defines its own values.
     pub kind: u8,
     /// Position in the file's sequence, from 1.
     pub seq: u64,
-    /// Highest seq acknowledged before this record was written.
+    /// Highest seq that had been synced when this record was appended.
     pub durable: u64,
     pub payload: &'a [u8],
 }
@@ -102,7 +103,7 @@ pub fn encode_segment_header(identity: &Identity, first_seq: u64) -> Vec<u8> {
 /// Decodes a segment header and returns its first seq.
 ///
 /// # Errors
-/// Says which part does not fit `identity`.
+/// When the header is damaged, has another format, or does not match `identity`.
 pub fn decode_segment_header(identity: &Identity, bytes: &[u8]) -> Result<u64, HeaderError> {
     let header = bytes
         .get(..SEGMENT_HEADER_BYTES)
@@ -170,6 +171,7 @@ pub fn decode_record(bytes: &[u8], offset: usize, payload_bytes_max: usize) -> O
     }
     let seq = u64::from_be_bytes(array_at(&fields, 1)?);
     let durable = u64::from_be_bytes(array_at(&fields, 9)?);
+    // A record cannot have been durable before it was appended.
     (durable < seq).then_some(Record {
         kind: fields[0],
         seq,

@@ -1,10 +1,16 @@
-//! A record file open for appending. A group of records is written at once and made durable by one
-//! `fdatasync`. If a record does not fit the segment, the log continues in the next one, which was created in
-//! advance.
+//! Appending to a record file, which is a log split into segment files. Appended records are
+//! buffered, written together and made durable by one `fdatasync`. If a record does not fit into
+//! the active segment, the log continues in the next one, which was created in advance.
 //!
-//! Invariants: a record never spans segments; a segment is synced before the next one gets its header, and
-//! deleted only when all records after it are durable; after a failed write or sync the log refuses every
-//! operation, because the kernel may have dropped the pages that it failed to write.
+//! Each record has a sequence number (`seq`), and each segment has a number (`ordinal`). A segment
+//! before the active one is called closed or sealed.
+//!
+//! Invariants:
+//! - a record never spans segments;
+//! - a segment is synced before the next one gets its header;
+//! - a segment is deleted only when all records after it are durable;
+//! - after a failed write or sync the log refuses every operation, because the kernel may have
+//!   dropped the pages that it failed to write.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -23,7 +29,7 @@ use crate::file_system::{FileHandle, FileSystem};
 
 pub use super::error::LogError;
 
-/// What to do if an acknowledged record is damaged.
+/// What to do if a record is damaged that was acknowledged, that is, reported as durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnDamage {
     /// Refuse to open: acknowledged data is lost and no peer has it.
@@ -67,20 +73,21 @@ pub struct FoundRecord {
 pub struct LogReport {
     /// Every intact record, in order. Empty unless the file was opened by [`RecordLog::open`].
     pub records: Vec<FoundRecord>,
-    /// An unacknowledged tail was zeroed.
+    /// Whether the remains of an interrupted write at the end of the file were zeroed.
     pub tail_zeroed: bool,
     /// Segments renamed to `.bad`.
     pub set_aside: Vec<PathBuf>,
-    /// Number of segments that were read whole; of the others the summary was read.
+    /// Number of segments that were read in full, not restored from a summary.
     pub segments_read: usize,
 }
 
+/// The segment that records are appended to.
 #[derive(Debug)]
 pub(super) struct ActiveSegment {
     pub(super) ordinal: u32,
     pub(super) file: Box<dyn FileHandle>,
     pub(super) path: PathBuf,
-    /// Offset after the last byte that was written; `pending` follows there.
+    /// Offset after the last written byte, where `RecordLog::pending` will be written.
     pub(super) written: u64,
     /// Length of the segment.
     pub(super) bytes: u64,
@@ -93,14 +100,16 @@ pub struct RecordLog {
     config: LogConfig,
     active: ActiveSegment,
     next_segment: Option<NextSegment>,
-    /// Encoded records of the open group, which are not written yet.
+    /// Encoded records that are appended but not written yet. In a new segment they follow its
+    /// header.
     pending: Vec<u8>,
     /// Whether bytes were written since the last sync.
     unsynced: bool,
     next_seq: u64,
     durable_seq: u64,
+    /// Whether a write or sync has failed, after which every operation fails.
     poisoned: bool,
-    /// The records of each segment that has some.
+    /// The range of records in each non-empty segment, by segment number.
     spans: BTreeMap<u32, RecordSpan>,
 }
 
@@ -120,7 +129,8 @@ impl RecordLog {
     /// each payload that is returned; it is called with the record's kind and payload.
     ///
     /// # Errors
-    /// When the file is damaged or belongs elsewhere, or reading, zeroing or syncing fails.
+    /// When the file is damaged or belongs to another chain or kind, or reading, zeroing or syncing
+    /// fails.
     pub fn open(
         fs: Arc<dyn FileSystem>,
         config: LogConfig,
@@ -130,19 +140,20 @@ impl RecordLog {
         Ok((log, LogReport { records, ..report }))
     }
 
-    /// Opens a record file that grows without bound: each intact record is passed to `add`, and not kept in
-    /// memory. After a segment was set aside, reading starts again with a new value from `begin`.
+    /// Opens a record file that is too large to keep in memory. `init` creates a value, and `add`
+    /// folds each intact record into it. If a damaged segment is set aside, the fold restarts with
+    /// a new value.
     ///
     /// # Errors
     /// As [`Self::open`].
     pub fn open_with<T>(
         fs: Arc<dyn FileSystem>,
         config: LogConfig,
-        begin: impl Fn() -> T,
+        init: impl Fn() -> T,
         add: impl Fn(&mut T, Position, &Record<'_>),
     ) -> Result<(Self, T, LogReport), LogError> {
-        let begin = || FnFold::new(begin(), &add);
-        let (log, fold, report) = Self::open_folding(fs, config, begin)?;
+        let init = || FnFold::new(init(), &add);
+        let (log, fold, report) = Self::open_folding(fs, config, init)?;
         Ok((log, fold.value, report))
     }
 
@@ -150,7 +161,7 @@ impl RecordLog {
     pub(crate) fn open_folding<F: RecordFold>(
         fs: Arc<dyn FileSystem>,
         config: LogConfig,
-        begin: impl Fn() -> F,
+        init: impl Fn() -> F,
     ) -> Result<(Self, F, LogReport), LogError> {
         let needed = SEGMENT_HEADER_BYTES + RECORD_HEADER_BYTES + config.identity.payload_bytes_max;
         if config.segment_bytes < needed as u64 {
@@ -160,9 +171,10 @@ impl RecordLog {
         make_dir(fs.as_ref(), &config.dir)?;
         let mut report = LogReport::default();
         let read = loop {
-            match ReadBack::read(fs.as_ref(), &config, begin())? {
+            match ReadBack::read(fs.as_ref(), &config, init())? {
                 Ok(read) => match read.unread_last_segment() {
-                    // The segments after it are lost. It will be appended to, so its summary becomes invalid.
+                    // The last segment has a summary, so the segments after it were lost. Appending
+                    // would make the summary stale: invalidate it and read again.
                     Some(ordinal) => summary::invalidate(&config.dir, ordinal)
                         .map_err(io_error("invalidate a summary in", &config.dir))?,
                     None => break read,
@@ -238,7 +250,8 @@ impl RecordLog {
         Ok((seq, at))
     }
 
-    /// Writes the open group to the kernel: it then survives the end of this process, but not a power cut.
+    /// Writes the buffered records without a sync. They then survive a crash of this process, but
+    /// not a power cut.
     ///
     /// # Errors
     /// When the write fails; the log is then unusable.
@@ -258,7 +271,8 @@ impl RecordLog {
         Ok(())
     }
 
-    /// Writes the open group, makes everything appended so far durable, and returns the last seq.
+    /// Writes the buffered records, makes everything appended so far durable, and returns the last
+    /// seq.
     ///
     /// # Errors
     /// When the write or the sync fails; the log is then unusable.
@@ -291,13 +305,13 @@ impl RecordLog {
         &self.config.dir
     }
 
-    /// Number of the segment that is written.
+    /// Number of the segment that records are appended to.
     #[must_use]
     pub const fn active_ordinal(&self) -> u32 {
         self.active.ordinal
     }
 
-    /// Ordinal of the oldest sealed (closed) segment, that is, one that is no longer appended to.
+    /// Ordinal of the oldest sealed segment; `None` if only the active segment has records.
     #[must_use]
     pub fn oldest_sealed(&self) -> Option<u32> {
         self.spans
@@ -311,27 +325,29 @@ impl RecordLog {
     /// # Errors
     /// When a sync or the deletion fails.
     pub fn remove_oldest(&mut self) -> Result<(), LogError> {
-        // Otherwise a power cut could leave no record at all. The sequence would start again at 1, and the
-        // sign-state, which names a higher record, would report a lost log.
+        // Sync first, or a power cut could leave no record at all. The sequence would then restart
+        // at 1, and the sign-state, which stores a higher seq of the WAL, would report a lost log.
         self.sync()?;
         let Some(ordinal) = self.oldest_sealed() else {
             return Ok(());
         };
         let path = segment_path(&self.config.dir, ordinal);
         let outcome = self.fs.remove(&path);
-        self.poison_on_error("remove the oldest segment beside", outcome)?;
+        self.poison_on_error("remove the oldest segment in the directory of", outcome)?;
         let outcome = self.fs.sync_dir(&self.config.dir);
         self.poison_on_error("sync directory of", outcome)?;
         self.spans.remove(&ordinal);
         Ok(())
     }
 
-    /// Writes the summary of a closed segment, which speeds up the next start. False if that fails.
+    /// Writes the summary of a closed segment, which speeds up the next start. `folded` is the data
+    /// for `RecordFold::restore_segment`. Returns `false` if the summary was not written.
     pub(crate) fn write_summary(&self, ordinal: u32, folded: &[u8]) -> bool {
         let span = self.spans.get(&ordinal);
         span.is_some_and(|span| summary::write(&self.config, ordinal, span, folded))
     }
 
+    /// Offset in the active segment at which the next record starts.
     fn offset(&self) -> u64 {
         self.active.written + self.pending.len() as u64
     }
@@ -360,15 +376,16 @@ impl RecordLog {
         })
     }
 
+    /// Syncs the active segment, switches to the next one, and starts to create its successor.
     fn rotate(&mut self) -> Result<(), LogError> {
         self.sync()?;
         let ordinal = self.active.ordinal + 1;
         let path = segment_path(&self.config.dir, ordinal);
-        let taken = self.next_segment.take().map_or_else(
+        let prepared = self.next_segment.take().map_or_else(
             || Err(io::Error::other("the next segment was not created")),
             NextSegment::take,
         );
-        match taken {
+        match prepared {
             Ok(file) => {
                 self.active = ActiveSegment {
                     ordinal,
@@ -392,7 +409,7 @@ impl RecordLog {
         let next = NextSegment::start(&self.fs, &self.config.dir, ordinal + 1, bytes);
         match next {
             Ok(next_segment) => self.next_segment = Some(next_segment),
-            Err(source) => self.poison_on_error("prepare after", Err(source))?,
+            Err(source) => self.poison_on_error("create the segment that follows", Err(source))?,
         }
         Ok(())
     }

@@ -1,4 +1,8 @@
-//! Reading a whole record file at start, and repairing its tail.
+//! Reading a record file at startup, and repairing its tail.
+//!
+//! `RecordLog::open` calls three steps in turn: `ReadBack::read` passes the segment files to
+//! `Recovery`, which finds the end of the intact records; `repair` zeroes a torn write after that
+//! end; `into_log` opens the file for appending.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -14,7 +18,7 @@ use super::segments::{NextSegment, fill_with_zeroes, make_segment, segment_ordin
 use super::summary::{self, RecordSpan};
 use crate::file_system::FileSystem;
 
-/// All segments of a directory, read and checked. At most one segment is in memory at a time.
+/// The result of reading and checking all segments of a record file.
 pub(super) struct ReadBack<F> {
     files: Vec<SegmentFile>,
     /// The result folded from the intact records.
@@ -31,8 +35,12 @@ pub(super) struct DamagedSegment {
 }
 
 impl<F: RecordFold> ReadBack<F> {
-    /// Folds all intact records in order. Closed segments with a summary are not read, up to the first without
-    /// one. If a damaged segment may be set aside, the inner error names it, and the fold must start again.
+    /// Folds all intact records in order, with one segment in memory at a time. The leading
+    /// segments that have a valid summary are restored from it instead of being read. For
+    /// the other closed segments, this writes the summaries that the fold supplies.
+    ///
+    /// The inner error names a damaged segment under `OnDamage::SetAside`. The caller can then set
+    /// the segment aside and read again.
     pub(super) fn read(
         fs: &dyn FileSystem,
         config: &LogConfig,
@@ -52,7 +60,8 @@ impl<F: RecordFold> ReadBack<F> {
         let mut spans = BTreeMap::new();
         let mut files = read_summaries(config, &ordinals, &mut recovery, &mut folded, &mut spans);
         let mut failure = None;
-        let mut last: Option<u32> = None;
+        // The latest segment with records. It counts as closed once a later one has records too.
+        let mut previous: Option<u32> = None;
         for &ordinal in ordinals.iter().skip(files.len()) {
             let path = segment_path(dir, ordinal);
             let bytes = fs.read(&path).map_err(io_error("read", &path))?;
@@ -64,7 +73,7 @@ impl<F: RecordFold> ReadBack<F> {
                     break;
                 }
             };
-            if let Some(closed) = last.filter(|_| !placed.is_empty()) {
+            if let Some(closed) = previous.filter(|_| !placed.is_empty()) {
                 let store = |summary: &[u8]| {
                     let span = spans.get(&closed);
                     span.is_some_and(|span| summary::write(config, closed, span, summary))
@@ -76,7 +85,7 @@ impl<F: RecordFold> ReadBack<F> {
                 folded.add_record(Position { ordinal, offset }, &record);
                 let end = offset + record.bytes() as u64;
                 RecordSpan::extend(&mut spans, ordinal, record.seq, end);
-                last = Some(ordinal);
+                previous = Some(ordinal);
             }
         }
         match failure.map_or_else(|| recovery.finish(), Err) {
@@ -100,17 +109,18 @@ impl<F: RecordFold> ReadBack<F> {
         }
     }
 
-    /// Number of the segment to continue in, if only its summary was read.
+    /// The ordinal of the segment in which the records end, if only its summary was read.
     pub(super) fn unread_last_segment(&self) -> Option<u32> {
         let (index, _) = self.end.position?;
         let file = self.files.get(index)?;
         (file.content == SegmentContent::Summarized).then_some(file.ordinal)
     }
 
-    /// Number of segments that were read whole.
+    /// Number of segments that were read in full, not counting blank ones.
     pub(super) fn segments_read(&self) -> usize {
-        let read = self.files.iter();
-        read.filter(|file| file.content == SegmentContent::Read)
+        self.files
+            .iter()
+            .filter(|file| file.content == SegmentContent::Read)
             .count()
     }
 
@@ -119,23 +129,25 @@ impl<F: RecordFold> ReadBack<F> {
         if !self.end.is_torn {
             return Ok(false);
         }
-        let (end, offset) = self.end.position.unwrap_or_default();
-        // From the last segment backwards, so that the next start finds the same end after a crash.
-        for (index, file) in self.files.iter().enumerate().skip(end).rev() {
-            let from = if index == end { offset as u64 } else { 0 };
+        let (end_index, offset) = self.end.position.unwrap_or_default();
+        // Zero from the last segment backwards, so that the next start finds the same end if the
+        // process crashes during the repair.
+        for (index, file) in self.files.iter().enumerate().skip(end_index).rev() {
+            let from = if index == end_index { offset as u64 } else { 0 };
             if file.content == SegmentContent::Blank || from >= file.bytes {
                 continue;
             }
             let path = segment_path(&config.dir, file.ordinal);
-            let open = fs.open(&path).map_err(io_error("open", &path))?;
-            fill_with_zeroes(open.as_ref(), from, file.bytes).map_err(io_error("zero", &path))?;
-            open.sync_data().map_err(io_error("sync", &path))?;
+            let handle = fs.open(&path).map_err(io_error("open", &path))?;
+            fill_with_zeroes(handle.as_ref(), from, file.bytes).map_err(io_error("zero", &path))?;
+            handle.sync_data().map_err(io_error("sync", &path))?;
             tracing::warn!(path = %path.display(), from, "storage.tail_zeroed");
         }
         Ok(true)
     }
 
-    /// Opens the last segment for appending, and has the next one created.
+    /// Opens the segment in which the records end for appending, or creates a first segment. Starts
+    /// to create the following segment unless it exists.
     pub(super) fn into_log(
         self,
         fs: Arc<dyn FileSystem>,
@@ -234,19 +246,19 @@ pub(super) fn collect(
     }
 }
 
-/// Folds all records without changing the file. A missing directory counts as empty.
+/// Folds all records without changing the file. A missing directory counts as empty, and so does
+/// the whole file if `OnDamage::SetAside` applies to one of its segments.
 pub(crate) fn read_with<T>(
     fs: &dyn FileSystem,
     config: &LogConfig,
-    begin: impl Fn() -> T,
+    init: impl Fn() -> T,
     add: impl Fn(&mut T, Position, &Record<'_>),
 ) -> Result<T, LogError> {
     if !config.dir.exists() {
-        return Ok(begin());
+        return Ok(init());
     }
-    // If a segment is damaged and may be set aside, the whole file counts as empty.
-    let read = ReadBack::read(fs, config, FnFold::new(begin(), add))?;
-    Ok(read.map_or_else(|_| begin(), |read| read.folded.value))
+    let read = ReadBack::read(fs, config, FnFold::new(init(), add))?;
+    Ok(read.map_or_else(|_| init(), |read| read.folded.value))
 }
 
 /// Reads all records without changing the file. A missing directory counts as empty.
@@ -258,6 +270,7 @@ pub(crate) fn read_records(
     read_with(fs, config, Vec::new, collect(keep))
 }
 
+/// A segment that was found in the directory, with its length in `bytes`.
 #[derive(Clone, Copy, Debug)]
 struct SegmentFile {
     ordinal: u32,

@@ -1,22 +1,26 @@
-//! Finding the end of a record file after a crash; a pure function over bytes.
+//! Finding the end of a record file after a crash. The code performs no I/O: the caller passes in
+//! the bytes of each segment.
 //!
-//! Reading stops at the first record that is not intact. Let `s` be its sequence number. If a later intact
-//! record has `durable >= s`, the record was acknowledged and is damaged: the file is refused. Otherwise it
-//! belongs to the group that was being written at the crash, whose sectors may have been written in any order:
-//! the file is cut there.
+//! Each record has a sequence number `seq`, and a field `durable` with the highest seq that had
+//! been synced when the record was appended. Reading stops at the first record that is not intact;
+//! let `s` be its expected seq. If a later intact record has `durable >= s`, record `s` was
+//! acknowledged (reported as durable) and then damaged, and the file is refused. Otherwise record
+//! `s` belongs to the write that the crash interrupted, whose sectors may have reached the disk in
+//! any order, and the file ends there.
 //!
-//! No later record proves that the last acknowledged group was durable. Callers check that one against the
-//! sign-state slot and the committed heights.
-//!
-//! The field `durable` of a record is the highest sequence number that had been synced when it was appended.
+//! Damage to the last synced write looks like an interrupted write, because no later record proves
+//! that it was durable. That case is detected later, for two files only: the end of the write-ahead
+//! log is compared with the sign-state, and the end of the block log with the committed height.
 
 use super::format::{
     HeaderError, Identity, Record, SEGMENT_HEADER_BYTES, claimed_seq, decode_record,
     decode_segment_header, is_blank,
 };
 
-/// Records after a damaged one are ignored if their seq is higher than expected by more than this. The limit
-/// bounds how many checksums a hostile payload can cause.
+/// The search after a damaged record ignores candidates whose seq exceeds the expected one by more
+/// than this. The limit bounds how many checksum computations a hostile payload can cause.
+/// Limitation: if the first segment's header is damaged, the expected seq is 1, so a file whose
+/// records all lie beyond this limit looks like an interrupted write.
 const SEQ_AHEAD_MAX: u64 = 1 << 24;
 
 /// Why a record file is refused.
@@ -55,10 +59,11 @@ pub struct PlacedRecord<'a> {
 pub struct LogEnd {
     /// The seq of the next record to write.
     pub next_seq: u64,
-    /// Index of the last segment, and the offset after its last record; `None` if no segment has a header.
+    /// Index of the segment in which the intact records end, and the offset after the last of them.
+    /// `None` if all segments are blank.
     pub position: Option<(usize, usize)>,
-    /// Bytes of unacknowledged records follow. They must be zeroed before the next record is written, so that
-    /// no stale record ever follows a new one.
+    /// Whether remains of an interrupted write follow the end. They must be zeroed before the next
+    /// record is written, so that no stale record ever follows a new one.
     pub is_torn: bool,
 }
 
@@ -73,17 +78,19 @@ struct Tail {
     is_clean: bool,
     /// Segment and offset of the damage, if it is not where the intact records end.
     damage: Option<(usize, usize)>,
-    /// Highest `durable` and highest seq of intact records found after the tail.
+    /// Highest `durable` of the intact records found after the tail.
     max_durable: u64,
+    /// Highest seq of the intact records found after the tail.
     max_seq: u64,
 }
 
 /// Whether whole segments may be missing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SegmentGaps {
-    /// Every seq must exist.
+    /// Each segment must continue the previous one. The first may start at any seq, because old
+    /// segments are deleted.
     Refused,
-    /// A segment may start at any higher seq: missing segments were set aside and are fetched again.
+    /// A segment may start at any higher seq, because segments before it were deleted or damaged.
     Allowed,
 }
 
@@ -92,6 +99,8 @@ pub enum SegmentGaps {
 pub struct Recovery {
     identity: Identity,
     tail: Option<Tail>,
+    /// Whether a segment had a damaged header or did not continue the sequence. From there on,
+    /// segments are only searched for records that prove an acknowledgement.
     is_broken: bool,
     gaps: SegmentGaps,
     segments_read: usize,
@@ -113,7 +122,7 @@ impl Recovery {
     /// Reads the next segment and returns its intact, contiguous records.
     ///
     /// # Errors
-    /// When acknowledged bytes are damaged or the segment belongs elsewhere.
+    /// When acknowledged bytes are damaged or the header does not match the file's identity.
     pub fn read_segment<'a>(
         &mut self,
         bytes: &'a [u8],
@@ -128,7 +137,9 @@ impl Recovery {
             return self.check_tail().map(|()| Vec::new());
         }
         match decode_segment_header(&self.identity, bytes) {
-            Ok(first_seq) if self.continues(first_seq)? => Ok(self.read(segment, bytes, first_seq)),
+            Ok(first_seq) if self.continues(first_seq)? => {
+                Ok(self.read_records(segment, bytes, first_seq))
+            }
             Ok(_) | Err(HeaderError::Damaged) => {
                 self.mark_broken(segment);
                 self.find_later_records(bytes, 0);
@@ -138,7 +149,7 @@ impl Recovery {
         }
     }
 
-    /// Whether a segment that starts with this seq may come next.
+    /// Whether a segment that starts with `first_seq` may come next.
     pub(crate) fn follows(&self, first_seq: u64) -> bool {
         !self.is_broken && self.continues(first_seq) == Ok(true)
     }
@@ -177,6 +188,9 @@ impl Recovery {
         ))
     }
 
+    /// Whether `first_seq` continues the sequence or follows an allowed gap. Returns an error if
+    /// a record in the previous segment proves that acknowledged records were damaged there.
+    /// Without such a record, a damaged end of that segment counts as part of the gap.
     fn continues(&self, first_seq: u64) -> Result<bool, RecoveryError> {
         let Some(tail) = self.tail else {
             return Ok(first_seq >= 1);
@@ -187,6 +201,7 @@ impl Recovery {
         Ok(first_seq == tail.next_seq)
     }
 
+    /// Records that `segment` has a damaged header or does not continue the sequence.
     fn mark_broken(&mut self, segment: usize) {
         self.is_broken = true;
         let offset = 0;
@@ -202,7 +217,8 @@ impl Recovery {
         self.tail.get_or_insert(empty).damage = Some((segment, offset));
     }
 
-    fn read<'a>(
+    /// Reads the consecutive intact records of a segment, and moves the tail to their end.
+    fn read_records<'a>(
         &mut self,
         segment: usize,
         bytes: &'a [u8],
@@ -236,8 +252,9 @@ impl Recovery {
         placed
     }
 
-    /// Searches every offset from `from` on for intact records. An intact record is skipped as a whole, so
-    /// that its payload cannot contain another one.
+    /// Searches every offset from `from` on for intact records, and notes their highest `durable`
+    /// and seq in the tail. An intact record is skipped as a whole, so that bytes of its payload
+    /// are not mistaken for a record.
     fn find_later_records(&mut self, bytes: &[u8], from: usize) {
         let Some(tail) = &mut self.tail else { return };
         let mut offset = from;
@@ -257,6 +274,8 @@ impl Recovery {
         }
     }
 
+    /// Fails if a record after the tail proves that the record missing at the tail was
+    /// acknowledged.
     fn check_tail(&self) -> Result<(), RecoveryError> {
         match self.tail {
             Some(tail) if tail.max_durable >= tail.next_seq => {
@@ -279,7 +298,7 @@ pub type RecoveredRecords<'a> = (Vec<PlacedRecord<'a>>, LogEnd);
 /// Reads a whole file, given as all its segments in order, with [`Recovery`].
 ///
 /// # Errors
-/// When acknowledged bytes are damaged or a segment belongs elsewhere.
+/// When acknowledged bytes are damaged or a header does not match `identity`.
 pub fn recover<'a>(
     identity: Identity,
     segments: &[&'a [u8]],

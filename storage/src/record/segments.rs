@@ -1,4 +1,7 @@
-//! Creation of segments before they are needed, so that a full disk cannot block a vote.
+//! Names and creation of the segment files of a record file.
+//!
+//! A segment is filled with zeroes before it is needed. This reserves its disk space, so that the
+//! append of a vote to the active segment does not fail on a full disk.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -13,7 +16,8 @@ const ZEROES_BYTES: usize = 256 << 10;
 const SUFFIX: &str = ".plsr";
 /// Digits of the largest `u32`, so that names sort like numbers.
 const ORDINAL_DIGITS: usize = 10;
-const UNFINISHED: &str = "next.tmp";
+/// Name of a segment while it is filled with zeroes.
+const TEMP_NAME: &str = "next.tmp";
 
 /// Path of segment number `ordinal`.
 pub(crate) fn segment_path(dir: &Path, ordinal: u32) -> PathBuf {
@@ -35,15 +39,15 @@ pub(super) fn make_segment(
     ordinal: u32,
     bytes: u64,
 ) -> io::Result<Box<dyn FileHandle>> {
-    let unfinished = dir.join(UNFINISHED);
-    match fs.remove(&unfinished) {
+    let temp_path = dir.join(TEMP_NAME);
+    match fs.remove(&temp_path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
     }
-    let file = fs.create(&unfinished)?;
+    let file = fs.create(&temp_path)?;
     fill_with_zeroes(file.as_ref(), 0, bytes)?;
     file.sync_data()?;
-    fs.rename(&unfinished, &segment_path(dir, ordinal))?;
+    fs.rename(&temp_path, &segment_path(dir, ordinal))?;
     fs.sync_dir(dir)?;
     Ok(file)
 }
@@ -60,11 +64,12 @@ pub(super) fn fill_with_zeroes(file: &dyn FileHandle, from: u64, to: u64) -> io:
     Ok(())
 }
 
-/// The segment after the one that is written.
+/// The segment that follows the active one.
 #[derive(Debug)]
 pub(super) enum NextSegment {
     Ready(Box<dyn FileHandle>),
-    /// A separate thread creates it, so that no vote waits for megabytes of zeroes.
+    /// A separate thread is creating the segment, so that appends do not wait for the zeroes to be
+    /// written.
     Creating(Receiver<io::Result<Box<dyn FileHandle>>>),
 }
 
@@ -82,9 +87,9 @@ impl NextSegment {
         thread::Builder::new()
             .name("segment".to_owned())
             .spawn(move || {
-                let made = make_segment(fs.as_ref(), &dir, ordinal, bytes);
-                // Cannot fail: the log waits for this result, even when it is dropped.
-                drop(sender.send(made));
+                let created = make_segment(fs.as_ref(), &dir, ordinal, bytes);
+                // The send cannot fail: `RecordLog` waits for this result even in its `drop`.
+                drop(sender.send(created));
             })?;
         Ok(Self::Creating(receiver))
     }

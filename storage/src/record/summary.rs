@@ -1,12 +1,17 @@
-//! Summaries of closed segments, stored beside them, so that a start need not read the segments again.
+//! Summaries of the closed (full) segments of a record file. A summary is a small file beside its
+//! segment, and is read at startup instead of the segment.
 //!
 //! ```text
 //! [magic "PLSS"][format u16][kind u8][genesis hash 32]
 //! [length u64][changed u64][first seq u64][last seq u64][end u64][folded][crc32c u32]
 //! ```
-//! `length` and `changed` are the length and change time of the segment. If they differ now, or the summary is
-//! lost, the segment is read whole. That only costs time, so summaries are written without a sync, and not
-//! through [`crate::file_system`], where tests inject faults.
+//! `length` and `changed` are the length and the change time (ctime) of the segment file. The next
+//! three fields are a `RecordSpan`, and `folded` is the content that a `RecordFold` supplied.
+//!
+//! If the segment's length or change time differs now, or the summary is lost, that segment and all
+//! later ones are read in full. That only costs time, so summaries are written without a sync, and
+//! not through [`crate::file_system`], where tests inject faults. Damage that changes neither
+//! value, such as bit rot, is found only when the record is read.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
@@ -62,10 +67,10 @@ fn path_of(dir: &Path, ordinal: u32) -> PathBuf {
 
 /// Length and change time of a file. Unlike the modification time, the change time cannot be set.
 fn stamp(path: &Path) -> io::Result<[u64; 2]> {
-    let found = fs::metadata(path)?;
-    let changed = found.ctime().wrapping_mul(1_000_000_000);
-    let changed = changed.wrapping_add(found.ctime_nsec());
-    Ok([found.len(), changed.cast_unsigned()])
+    let metadata = fs::metadata(path)?;
+    let changed = metadata.ctime().wrapping_mul(1_000_000_000);
+    let changed = changed.wrapping_add(metadata.ctime_nsec());
+    Ok([metadata.len(), changed.cast_unsigned()])
 }
 
 fn header(identity: &Identity, [length, changed]: [u64; 2], span: &RecordSpan) -> Vec<u8> {
@@ -102,7 +107,8 @@ pub(crate) fn read(config: &LogConfig, ordinal: u32) -> Option<Summary> {
     let bytes = fs::read(path_of(&config.dir, ordinal)).ok()?;
     let (covered, crc) = bytes.split_at_checked(bytes.len().checked_sub(CHECKSUM_BYTES)?)?;
     (crc == crc32c::crc32c(covered).to_be_bytes()).then_some(())?;
-    // The first two numbers are checked below: the header must be the one of the segment as it is now.
+    // Numbers 0 and 1, `length` and `changed`, are not decoded. `strip_prefix` below checks them by
+    // comparing the stored header with one built from the segment's current metadata.
     let number = |index: usize| array_at(covered, PREFIX_BYTES + index * 8).map(u64::from_be_bytes);
     let span = RecordSpan {
         first_seq: number(2)?,

@@ -1,5 +1,8 @@
-//! Commits to job results that this node has signed: one per committee seat, so that it never commits to
-//! two results for the same seat.
+//! Commits to job results that this node has signed.
+//!
+//! A commit is a salted hash of a result, and a seat is a validator's place in a job's committee.
+//! The node records one commit per seat, so that it never commits to two results for the same seat,
+//! even after a restart.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
@@ -15,13 +18,14 @@ use crate::record::log::{LogConfig, LogError, OnDamage, RecordLog};
 /// The directory of the commits within the sign-state directory.
 pub const COMMITS: &str = "commits";
 const RECORD_COMMIT: u8 = 1;
+/// Length of a record's payload: job id, attempt, seat and commit.
 const PAYLOAD_BYTES: usize = 32 + 4 + 2 + 32;
-/// The newest commits, at least this many (about 30 MiB), are kept; older segments are deleted. That is
-/// safe: the chain accepts no second commit for a seat, nor any after its commit window, and no validator
-/// makes nearly as many commits during one window.
+/// Minimum number of commits that are kept (about 30 MiB); older segments are deleted. This is safe
+/// because the chain accepts no commit after a seat's commit window, and no validator makes nearly
+/// this many commits during one window.
 pub(crate) const COMMITS_KEPT: usize = 1 << 18;
 
-/// A committee seat, as [`protocol::job::SeatRef`].
+/// Identifies a committee seat, with the same fields as [`protocol::job::SeatRef`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SeatKey {
     pub job: JobId,
@@ -34,8 +38,9 @@ pub struct SeatKey {
 pub struct SeatCommits {
     log: RecordLog,
     by_seat: BTreeMap<SeatKey, Digest>,
-    /// The seats by the segment that holds them, oldest first.
+    /// The number of each segment of the log with the seats that it holds, oldest first.
     segments: VecDeque<(u32, Vec<SeatKey>)>,
+    /// Equals `COMMITS_KEPT`, except in tests.
     kept: usize,
 }
 
@@ -90,11 +95,11 @@ impl SeatCommits {
             segments: VecDeque::new(),
             kept: COMMITS_KEPT,
         };
-        for found in &report.records {
-            if let Some((seat, commit)) = decode(&found.payload)
+        for record in &report.records {
+            if let Some((seat, commit)) = decode(&record.payload)
                 && !commits.by_seat.contains_key(&seat)
             {
-                commits.insert(found.at.ordinal, seat, commit);
+                commits.insert(record.at.ordinal, seat, commit);
             }
         }
         Ok(commits)
@@ -114,7 +119,7 @@ impl SeatCommits {
     /// When another commit was made for the seat, or the record file fails.
     pub fn record(&mut self, seat: SeatKey, commit: Digest) -> Result<(), SignStateError> {
         match self.by_seat.get(&seat) {
-            Some(&before) if before == commit => Ok(()),
+            Some(&recorded) if recorded == commit => Ok(()),
             Some(_) => Err(SignStateError::OtherCommit { seat }),
             None => {
                 let (_, at) = self.log.append(RECORD_COMMIT, &encode(&seat, &commit))?;
@@ -155,7 +160,7 @@ mod tests {
     use super::*;
     use crate::file_system::OsFileSystem;
 
-    const SEGMENT: u64 = 4_096;
+    const SEGMENT_BYTES: u64 = 4_096;
 
     fn seat(number: u16) -> SeatKey {
         SeatKey {
@@ -167,7 +172,8 @@ mod tests {
 
     fn open(dir: &Path) -> SeatCommits {
         let chain = ChainId(Digest([2; 32]));
-        let mut commits = SeatCommits::open(Arc::new(OsFileSystem), dir, chain, SEGMENT).unwrap();
+        let fs = Arc::new(OsFileSystem);
+        let mut commits = SeatCommits::open(fs, dir, chain, SEGMENT_BYTES).unwrap();
         commits.kept = 100;
         commits
     }
@@ -180,13 +186,13 @@ mod tests {
             commits.record(seat(number), Digest([3; 32])).unwrap();
             commits.sync().unwrap();
         }
-        let segment = usize::try_from(SEGMENT).unwrap() / PAYLOAD_BYTES;
+        let per_segment = usize::try_from(SEGMENT_BYTES).unwrap() / PAYLOAD_BYTES;
         let held = commits.by_seat().len();
-        assert!((100..100 + 2 * segment).contains(&held), "{held} held");
+        assert!((100..100 + 2 * per_segment).contains(&held), "{held} held");
         let files = std::fs::read_dir(dir.path().join(COMMITS)).unwrap().count();
         assert!(files <= 6, "{files} segments");
-        let again = open(dir.path());
-        assert_eq!(again.by_seat().len(), held, "the same after a restart");
+        let reopened = open(dir.path());
+        assert_eq!(reopened.by_seat().len(), held, "the same after a restart");
         let newest = commits.record(seat(1_999), Digest([4; 32]));
         assert!(matches!(newest, Err(SignStateError::OtherCommit { .. })));
     }

@@ -1,6 +1,12 @@
 //! Export, import and creation of the sign-state while the node is stopped.
 //!
-//! [`StoppedSignState::new`] takes the home's lock as proof that no node is running on it.
+//! The sign-state records what a validator has signed, to prevent double signing (see
+//! [`crate::sign`]). `palisade sign-state` and `palisade keys` use this module, for example to move
+//! a consensus key to another host. [`StoppedSignState::new`] requires the lock of the home
+//! directory as proof that no node is running there.
+//!
+//! The watermark is the height, round and step of the last signature. It is stored in two copies,
+//! called slots ([`super::slot`]).
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -22,13 +28,13 @@ use crate::record::format::Record;
 use crate::record::{read_records, read_with};
 use crate::wal;
 
-/// What must move with a consensus key to another host.
+/// The signing history that must move with a consensus key to another host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SignStateExport {
     pub identity: SignerIdentity,
-    /// Nothing at or below this point may be signed.
+    /// The watermark: nothing at or below this height, round and step may be signed.
     pub point: SignPoint,
-    /// Result commits made so far, by seat.
+    /// The commits to job results that were made so far, by committee seat.
     pub commits: BTreeMap<SeatKey, Digest>,
 }
 
@@ -37,9 +43,9 @@ pub struct SignStateExport {
 pub struct Imported {
     /// The last-signed watermark afterwards.
     pub point: SignPoint,
-    /// Commits that were new.
+    /// Number of imported commits that were not stored before.
     pub commits_added: usize,
-    /// Seats for which another commit was already known; that one stays.
+    /// Seats for which a different commit was already stored. The stored commit is kept.
     pub conflicts: Vec<SeatKey>,
 }
 
@@ -49,7 +55,7 @@ pub struct StoppedSignState<'a> {
     fs: Arc<dyn FileSystem>,
     data: &'a Path,
     identity: SignerIdentity,
-    /// The key to which an existing sign-state may belong instead.
+    /// A previous key of this host whose sign-state is also accepted; see [`Self::replacing`].
     replaced: Option<PublicKey>,
 }
 
@@ -70,27 +76,29 @@ impl<'a> StoppedSignState<'a> {
         }
     }
 
-    /// Also accepts an existing sign-state of the key `other`. [`Self::import`] reassigns it to our key.
+    /// Also accepts an existing sign-state of `old_key`. [`Self::import`] reassigns that sign-state
+    /// to the key of `identity`.
     #[must_use]
-    pub fn replacing(self, other: PublicKey) -> Self {
+    pub fn replacing(self, old_key: PublicKey) -> Self {
         Self {
-            replaced: Some(other),
+            replaced: Some(old_key),
             ..self
         }
     }
 
     fn check_identity(&self, slots: &[(usize, Slot)]) -> Result<(), SignStateError> {
-        let other = self.replaced.map(|public_key| SignerIdentity {
+        let replaced = self.replaced.map(|public_key| SignerIdentity {
             public_key,
             ..self.identity
         });
-        match (check_identity(slots, self.identity), other) {
-            (Err(SignStateError::OtherKey { .. }), Some(other)) => check_identity(slots, other),
-            (found, _) => found,
+        match (check_identity(slots, self.identity), replaced) {
+            (Err(SignStateError::OtherKey { .. }), Some(old)) => check_identity(slots, old),
+            (result, _) => result,
         }
     }
 
-    /// Creates a first sign-state that forbids every signature up to the end of `through`.
+    /// Creates a first sign-state that forbids every signature up to and including height
+    /// `through`.
     ///
     /// # Errors
     /// When a sign-state exists already, or writing fails.
@@ -103,8 +111,9 @@ impl<'a> StoppedSignState<'a> {
         )
     }
 
-    /// Reads the watermark as a start would: the highest of the slots, the WAL and the committed blocks. A
-    /// damaged block log counts as empty, because the slots cover every signature without it.
+    /// Reads the watermark and the result commits. As at node start, the watermark is the maximum
+    /// over the slots, the WAL and the committed blocks. A damaged block log counts as empty,
+    /// because the slots already cover every signature.
     ///
     /// # Errors
     /// When there is no sign-state, it is another signer's, or the record files are damaged.
@@ -114,21 +123,22 @@ impl<'a> StoppedSignState<'a> {
         let slots = read_slots(fs, &dir)?;
         self.check_identity(&slots)?;
         let chain = self.identity.chain;
+        // The segment size in these configurations is not used for reading.
         let config = wal::log_config(&self.data.join(WAL), chain, SMALL_SEGMENT_BYTES);
-        let found = read_records(fs, &config, |_, payload| payload.to_vec())?;
-        let logged = wal::last_signed(&wal::decode_all(&found));
+        let records = read_records(fs, &config, |_, payload| payload.to_vec())?;
+        let logged = wal::last_signed(&wal::decode_all(&records));
         let config = blocks::log_config(&self.data.join(BLOCKS), chain, SMALL_SEGMENT_BYTES);
-        let highest = |highest: &mut Option<Height>, _, record: &Record<'_>| {
+        let keep_highest = |highest: &mut Option<Height>, _, record: &Record<'_>| {
             let block = blocks::decode_prefix(record.payload);
             *highest = (*highest).max(block.map(|block| block.height));
         };
-        let committed = read_with(fs, &config, || None, highest)?.map(LastSigned::end_of);
+        let committed = read_with(fs, &config, || None, keep_highest)?.map(LastSigned::end_of);
         let config = log_config(&dir, chain, SMALL_SEGMENT_BYTES);
-        let found = read_records(fs, &config, |_, payload| payload.to_vec())?;
-        // For each seat the first commit counts. Reversed, it replaces the later ones in the map.
-        let commits = found
+        let records = read_records(fs, &config, |_, payload| payload.to_vec())?;
+        // The first commit of a seat counts. The map keeps the last insert, so iterate backwards.
+        let commits = records
             .iter()
-            .filter_map(|found| decode(&found.payload))
+            .filter_map(|record| decode(&record.payload))
             .rev()
             .collect();
         let slots = slots.iter().map(|(_, slot)| slot.last_signed);
@@ -172,17 +182,18 @@ impl<'a> StoppedSignState<'a> {
         })
     }
 
+    /// Stores the commits. Returns the number of new ones, and the seats with a conflict.
     fn import_commits(
         &self,
         dir: &Path,
         commits: &BTreeMap<SeatKey, Digest>,
     ) -> Result<(usize, Vec<SeatKey>), SignStateError> {
         let fs = Arc::clone(&self.fs);
-        let mut own = SeatCommits::open(fs, dir, self.identity.chain, SMALL_SEGMENT_BYTES)?;
+        let mut stored = SeatCommits::open(fs, dir, self.identity.chain, SMALL_SEGMENT_BYTES)?;
         let (mut added, mut conflicts) = (0, Vec::new());
         for (&seat, &commit) in commits {
-            let is_new = !own.by_seat().contains_key(&seat);
-            match own.record(seat, commit) {
+            let is_new = !stored.by_seat().contains_key(&seat);
+            match stored.record(seat, commit) {
                 Err(SignStateError::OtherCommit { seat }) => conflicts.push(seat),
                 other => {
                     other?;
@@ -190,10 +201,11 @@ impl<'a> StoppedSignState<'a> {
                 }
             }
         }
-        own.sync()?;
+        stored.sync()?;
         Ok((added, conflicts))
     }
 
+    /// Stores the higher of `point` and the watermark in `slots`, and returns it.
     fn import_last_signed(
         &self,
         dir: &Path,
@@ -201,6 +213,7 @@ impl<'a> StoppedSignState<'a> {
         point: SignPoint,
     ) -> Result<SignPoint, SignStateError> {
         let fs = self.fs.as_ref();
+        // An export has no digest, so not even the same message may be signed at `point` again.
         let imported = LastSigned {
             point,
             digest: None,

@@ -1,7 +1,11 @@
 //! Encoding of a sign-state slot.
 //!
+//! A slot is one checksummed copy of the last-signed watermark: the height, round and step of the
+//! validator's last signature. [`super::state`] overwrites two slots in turn, so that a crash
+//! during a write leaves the other slot intact. Integers are big-endian.
+//!
 //! ```text
-//! [magic "PLSS"][version u16][genesis 32][public key 33][seq u64][height u64][round u32][step u8]
+//! [magic "PLSS"][version u16][chain id 32][public key 33][seq u64][height u64][round u32][step u8]
 //! [has digest u8][signing digest 32][wal seq u64][crc32c u32]            zeroes up to 4 KiB
 //! ```
 
@@ -28,13 +32,14 @@ pub struct SignerIdentity {
     pub public_key: PublicKey,
 }
 
+/// The decoded content of a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Slot {
     pub identity: SignerIdentity,
-    /// Rises with every write: the valid slot with the higher number is the newer.
+    /// Sequence number of the write. Of two valid slots, the one with the higher number is newer.
     pub seq: u64,
     pub last_signed: LastSigned,
-    /// Last WAL record that was durable when the slot was written.
+    /// Sequence number of the last WAL record that was durable when the slot was written.
     pub wal_seq: u64,
 }
 
@@ -51,6 +56,7 @@ pub enum SlotError {
 }
 
 impl Slot {
+    /// Encodes the slot with its checksum, padded to [`SLOT_BYTES`].
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(SLOT_BYTES);
@@ -76,10 +82,11 @@ impl Slot {
     /// # Errors
     /// When the slot is damaged or of a newer version.
     pub fn decode(bytes: &[u8]) -> Result<Self, SlotError> {
-        Self::decode_intact(bytes)?.ok_or(SlotError::Damaged)
+        Self::verify_and_decode(bytes)?.ok_or(SlotError::Damaged)
     }
 
-    fn decode_intact(bytes: &[u8]) -> Result<Option<Self>, SlotError> {
+    /// Checks magic, checksum and version, then decodes. Returns `None` if a field is invalid.
+    fn verify_and_decode(bytes: &[u8]) -> Result<Option<Self>, SlotError> {
         let covered = bytes.get(..COVERED_BYTES).ok_or(SlotError::Damaged)?;
         let crc: [u8; 4] = array_at(bytes, COVERED_BYTES).ok_or(SlotError::Damaged)?;
         let mut fields = covered.strip_prefix(&MAGIC).ok_or(SlotError::Damaged)?;

@@ -1,4 +1,9 @@
-//! The last-signed watermark on disk: two slots that are overwritten in turn, each with one `fdatasync`.
+//! Durable storage of the last-signed watermark, which protects a validator against double signing.
+//!
+//! The watermark is the height, round and step of the last signature, like CometBFT's
+//! `priv_validator_state.json`. One file holds two copies of it, called slots ([`super::slot`]).
+//! Each update overwrites the older slot and calls `fdatasync`, so a crash during a write leaves
+//! the other slot intact. The journal thread stores the watermark before a signed message is sent.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -22,24 +27,25 @@ pub enum SignStateError {
     #[error("no valid sign-state in {path}; run `sign-state init --floor HEIGHT`")]
     Missing { path: PathBuf },
     /// A sign-state exists already; it is never overwritten.
-    #[error("sign-state exists in {path}")]
+    #[error("a sign-state already exists in {path}")]
     Exists { path: PathBuf },
     /// The slots belong to another key.
-    #[error("sign-state is of another key than {}", .expected.public_key)]
+    #[error("sign-state does not belong to key {}", .expected.public_key)]
     OtherKey { expected: SignerIdentity },
     /// The slots belong to another chain.
-    #[error("sign-state is of chain {found}, not {expected}")]
+    #[error("sign-state belongs to chain {found}, not {expected}")]
     OtherChain { expected: ChainId, found: ChainId },
     /// Written by a newer release.
     #[error(transparent)]
     Newer(#[from] SlotError),
-    /// The slots name a WAL record that is missing: the disk lost acknowledged writes.
-    #[error("sign-state names WAL record {named}, but the WAL ends at {end}")]
-    WalLost { named: u64, end: u64 },
+    /// The slots refer to a WAL record that is missing: the disk lost acknowledged writes.
+    #[error("sign-state refers to WAL record {wal_seq}, but the WAL ends at {end}")]
+    WalLost { wal_seq: u64, end: u64 },
     /// The last-signed watermark forbids this signature.
     #[error(transparent)]
     Refused(#[from] SignRefused),
-    /// Another commit was already made for this seat.
+    /// A different commit to a job result was already made for this committee seat. Unlike a
+    /// refused signature this is not fatal: the node only withholds the new commit.
     #[error("another commit was already made for seat {} of job {}", .seat.seat, .seat.job)]
     OtherCommit { seat: super::commits::SeatKey },
     /// Reading, writing or syncing failed.
@@ -49,7 +55,7 @@ pub enum SignStateError {
         path: PathBuf,
         source: io::Error,
     },
-    /// A record file beside the slots failed.
+    /// A record log failed: the log of result commits, or a log that an export reads.
     #[error(transparent)]
     Log(#[from] LogError),
     /// An earlier write failed; it is never retried.
@@ -58,7 +64,7 @@ pub enum SignStateError {
 }
 
 impl SignStateError {
-    /// How this ends the process; `None` if only the request is at fault.
+    /// The kind of process exit that this error causes; `None` if only the request fails.
     #[must_use]
     pub const fn exit(&self) -> Option<ExitKind> {
         match self {
@@ -92,10 +98,11 @@ pub struct SignState {
     poisoned: bool,
 }
 
-/// Creates a sign-state that forbids every signature up to the end of `through`.
+/// Creates a sign-state that forbids every signature up to and including height `through`. A file
+/// without a valid slot is replaced.
 ///
 /// # Errors
-/// When a sign-state exists already, or writing fails.
+/// When a valid slot exists already, or writing fails.
 pub fn init(
     fs: &dyn FileSystem,
     dir: &Path,
@@ -121,7 +128,7 @@ pub fn init(
     })
 }
 
-/// Replaces the file of the slots by one that holds only `slot`.
+/// Atomically replaces the slots file with a new file whose only valid slot is `slot`.
 pub(super) fn write_new(fs: &dyn FileSystem, dir: &Path, slot: &Slot) -> io::Result<()> {
     std::fs::create_dir_all(dir)?;
     let unfinished = dir.join("slots.tmp");
@@ -129,7 +136,7 @@ pub(super) fn write_new(fs: &dyn FileSystem, dir: &Path, slot: &Slot) -> io::Res
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
     }
-    // The first slot stays blank, so that the next write does not touch the one that is valid.
+    // The first slot stays blank. It is invalid, so the next write goes there.
     let mut bytes = vec![0; SLOT_BYTES];
     bytes.extend_from_slice(&slot.encode());
     let file = fs.create(&unfinished)?;
@@ -175,8 +182,8 @@ pub(super) fn read_slots(
     }
 }
 
-/// Checks that every slot is of this chain, and the newest of this key. The other may still name the key that
-/// it has replaced.
+/// Checks that every slot belongs to this chain, and that the newest slot belongs to this key.
+/// After a key change, the older slot may still contain the previous key.
 pub(super) fn check_identity(
     slots: &[(usize, Slot)],
     identity: SignerIdentity,
@@ -199,8 +206,8 @@ pub(super) fn check_identity(
 }
 
 impl SignState {
-    /// Opens the slots. `logged` is the watermark that the WAL and the committed blocks give,
-    /// `wal_end` the last seq in the WAL.
+    /// Opens the slots. `logged` is the watermark derived from the WAL and the committed blocks.
+    /// `wal_end` is the last sequence number in the WAL.
     ///
     /// # Errors
     /// When no slot is valid, the slots are another signer's, or the WAL is shorter than they say.
@@ -217,14 +224,14 @@ impl SignState {
         let Some(&(index, newest)) = slots.last() else {
             return Err(SignStateError::Missing { path });
         };
-        let named = slots
+        let wal_seq = slots
             .iter()
             .map(|(_, slot)| slot.wal_seq)
             .max()
             .unwrap_or_default();
-        if named > wal_end {
+        if wal_seq > wal_end {
             return Err(SignStateError::WalLost {
-                named,
+                wal_seq,
                 end: wal_end,
             });
         }
@@ -242,12 +249,12 @@ impl SignState {
             last_signed,
             newest_slot_seq: newest.seq,
             newest_slot_index: index,
-            wal_seq: named,
+            wal_seq,
             poisoned: false,
         };
-        // Both slots hold the watermark before anything is signed, so that one of them may get damaged.
+        // Write both slots before anything is signed, so that the watermark survives damage to one.
         for _ in 0..2 {
-            state.store(named)?;
+            state.store(wal_seq)?;
         }
         Ok(state)
     }
@@ -257,14 +264,14 @@ impl SignState {
         self.last_signed
     }
 
-    /// The last WAL record that the newest slot names.
+    /// Sequence number of the last WAL record that was durable when the newest slot was written.
     #[must_use]
     pub const fn wal_seq(&self) -> u64 {
         self.wal_seq
     }
 
-    /// Moves the watermark in memory past all of `marks`. [`SignState::store`] makes it durable, and no
-    /// message may be broadcast before.
+    /// Moves the watermark in memory past all of `marks`. The signed messages must not be
+    /// broadcast until [`SignState::store`] has made the watermark durable.
     ///
     /// # Errors
     /// When the watermark forbids one of the signatures; it is not moved then.
@@ -277,7 +284,7 @@ impl SignState {
         Ok(())
     }
 
-    /// Records the signatures of another key of this host from now on. The watermark stays.
+    /// Reassigns the sign-state to a new consensus key. The watermark does not change.
     ///
     /// # Errors
     /// When writing fails.

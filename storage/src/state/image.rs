@@ -1,4 +1,5 @@
-//! Reading the whole state at start.
+//! Reads the whole state database into a [`StateImage`] when the store is opened, and encodes the
+//! meta record, which identifies the last applied block. The parent module shows the key layout.
 
 use protocol::digest::{BlockId, Digest};
 use protocol::units::Height;
@@ -8,13 +9,14 @@ use crate::chain_index::{self, IndexHeader};
 use crate::kv::{Flow, Kv, StoreError};
 use crate::record::format::{array_at, take_array};
 
+/// Version of the database layout, stored in the meta record. Other versions are rejected.
 const SCHEMA: u16 = 1;
 
 /// Reads everything except the chain index, which grows with the chain: only its header is read.
 pub(super) fn read_image(kv: &dyn Kv) -> Result<(StateImage, IndexHeader), StoreError> {
     let mut image = StateImage::default();
     let mut index = IndexHeader::default();
-    let mut broken = None;
+    let mut corruption = None;
     kv.scan(&[], &mut |key, value| match key.first() {
         Some(&module) if module < MODULE_RESERVED => {
             image.leaves.push((key.to_vec(), value.to_vec()));
@@ -26,16 +28,19 @@ pub(super) fn read_image(kv: &dyn Kv) -> Result<(StateImage, IndexHeader), Store
                 Flow::Continue(())
             }
             None => {
-                broken = Some("meta record");
+                corruption = Some("meta record");
                 Flow::Break(())
             }
         },
+        // The chain index sorts last and begins with its header, so the scan can end here.
         Some(&chain_index::MODULE) => {
             if key == chain_index::HEADER_KEY {
                 index = IndexHeader::read(value);
             }
             Flow::Break(())
         }
+        // The remaining rows are processed heights, and events, which are skipped. A malformed
+        // processed height is skipped too; its actor then processes all stored events again.
         _ => {
             if let (Some(actor), Some(height)) =
                 (key.strip_prefix(&PROCESSED_HEIGHTS), array_at(value, 0))
@@ -49,9 +54,9 @@ pub(super) fn read_image(kv: &dyn Kv) -> Result<(StateImage, IndexHeader), Store
         }
     })?;
     if image.meta.is_none() && !image.leaves.is_empty() {
-        broken = broken.or(Some("leaves without meta record"));
+        corruption = corruption.or(Some("leaves without meta record"));
     }
-    broken.map_or(Ok((image, index)), |what| Err(StoreError::Content(what)))
+    corruption.map_or(Ok((image, index)), |why| Err(StoreError::Content(why)))
 }
 
 pub(super) fn encode_meta(meta: &StateMeta) -> Vec<u8> {

@@ -1,5 +1,6 @@
-//! Goal: every record of a long log can be read and proved while the log is written. Method: a log of several
-//! segments, with and without their summaries; then a damaged one.
+//! Goal: the records of an audit log can be read while it is open, and each record that a
+//! checkpoint covers has an inclusion proof. Method: write a log of several segments, and read it
+//! with and without the summary files of its closed segments. Then damage it.
 
 use std::fs;
 use std::path::Path;
@@ -12,11 +13,12 @@ use storage::audit::read::{prove, records};
 use crate::setup::{audit_entry, chain, key, os};
 
 const SEGMENT_BYTES: u64 = 8 << 10;
-/// They fill several segments, and the last ones have no checkpoint yet.
+/// Number of records in the test log. They fill several segments.
 const RECORDS: u64 = 200;
+/// Number of records that a checkpoint covers. The log writes a checkpoint every 64 records.
 const COVERED: u64 = 192;
 
-fn write(dir: &Path) -> AuditLog {
+fn write_log(dir: &Path) -> AuditLog {
     let signer: Box<dyn CheckpointSigner> = Box::new(key());
     let opened = AuditLog::open(os(), dir, chain(), SEGMENT_BYTES, Some(signer), TimeMs(5));
     let (mut log, _) = opened.unwrap();
@@ -40,7 +42,7 @@ fn remove_summaries(dir: &Path) -> usize {
     removed
 }
 
-fn every_covered_record_is_proved(dir: &Path) {
+fn assert_covered_records_have_proofs(dir: &Path) {
     let identity = LogIdentity {
         chain: chain(),
         signer: key().public(),
@@ -51,7 +53,7 @@ fn every_covered_record_is_proved(dir: &Path) {
         let Some(proof) = proof else { continue };
         assert_eq!(proof.record.entry.subject, format!("job {index}"));
         let checkpoint = identity.verify(&proof.checkpoint).unwrap();
-        // A checkpoint covers 64 records at most, and the first one that fits is taken.
+        // The proof uses the first checkpoint that covers the record.
         assert_eq!(checkpoint.size, index / 64 * 64 + 64);
     }
     assert_eq!(prove(dir, chain(), RECORDS).unwrap(), None);
@@ -61,23 +63,23 @@ fn every_covered_record_is_proved(dir: &Path) {
 fn records_are_read_and_proved_across_segments() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
-    let _log = write(dir);
+    let _log = write_log(dir);
     for from in [0, 1, 63, 64, 150, RECORDS - 1, RECORDS] {
         let found = records(dir, chain(), from, 40).unwrap();
         let found: Vec<u64> = found.iter().map(|record| record.seq).collect();
         let expected: Vec<u64> = (from..RECORDS).take(40).collect();
         assert_eq!(found, expected);
     }
-    every_covered_record_is_proved(dir);
+    assert_covered_records_have_proofs(dir);
     assert!(remove_summaries(dir) > 1, "there are several segments");
-    every_covered_record_is_proved(dir);
+    assert_covered_records_have_proofs(dir);
 }
 
 #[test]
-fn a_damaged_log_proves_nothing_false() {
+fn a_damaged_log_gives_no_proofs() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
-    drop(write(dir));
+    drop(write_log(dir));
     let first = dir.join("0000000001.plsr");
     let mut bytes = fs::read(&first).unwrap();
     bytes[400] ^= 1;

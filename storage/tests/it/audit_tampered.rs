@@ -1,6 +1,9 @@
-//! Goal: the verifier names the first bad record and the right cause for every way in which a log
-//! can be changed. Method: a small log of known records; every byte flipped; then forgeries whose
-//! checksums are right; then cuts, with and without an anchor.
+//! Goal: for every way of tampering with an audit log, the verifier reports the first bad record
+//! and the cause. Method: write a small log, then flip each byte, forge records with valid
+//! checksums, and truncate it.
+//!
+//! An *anchor* is the hash of a signed checkpoint. Validators publish anchors on the chain, which
+//! makes a truncation detectable.
 
 use std::fs;
 use std::path::Path;
@@ -13,13 +16,30 @@ use storage::audit::record::AuditRecord;
 use storage::audit::tree::{Frontier, leaf_hash};
 use storage::audit::verify::{AuditFault, AuditVerdict, Verifier, verify_dir};
 use storage::record::format::{
-    FileKind, Identity, Record, SEGMENT_HEADER_BYTES, decode_record, encode_record,
-    encode_segment_header,
+    FileKind, Identity, RECORD_HEADER_BYTES, Record, SEGMENT_HEADER_BYTES, decode_record,
+    encode_record, encode_segment_header,
 };
 
 use crate::setup::{audit_entry, chain, digest, key, os};
 
 const SEGMENT_BYTES: u64 = 8 << 10;
+/// Kind of the records that hold an audit entry. The other records are checkpoints.
+const ENTRY_KIND: u8 = 1;
+
+/// A record of a segment file, with its offset in that file.
+#[derive(Clone)]
+struct RawRecord {
+    kind: u8,
+    payload: Vec<u8>,
+    offset: usize,
+}
+
+impl RawRecord {
+    /// Offset of the first byte after this record.
+    fn end(&self) -> usize {
+        self.offset + RECORD_HEADER_BYTES + self.payload.len()
+    }
+}
 
 fn identity() -> LogIdentity {
     LogIdentity {
@@ -28,12 +48,13 @@ fn identity() -> LogIdentity {
     }
 }
 
+/// Opens the log. The flag is false if the log was broken and has been replaced by a new one.
 fn open(dir: &Path) -> (AuditLog, bool) {
     let signer = Some(Box::new(key()) as Box<dyn storage::audit::checkpoint::CheckpointSigner>);
     AuditLog::open(os(), dir, chain(), SEGMENT_BYTES, signer, TimeMs(5)).unwrap()
 }
 
-/// Four records, a checkpoint, two records, a checkpoint. Returns the anchors.
+/// Writes four entries, a checkpoint, two more entries and a checkpoint. Returns both anchors.
 fn write(dir: &Path) -> Vec<Digest> {
     let (mut log, intact) = open(dir);
     assert!(intact);
@@ -67,21 +88,25 @@ fn file_identity() -> Identity {
     }
 }
 
-/// Kind and payload of each record, with its offset.
-fn records(bytes: &[u8]) -> Vec<(u8, Vec<u8>, usize)> {
+/// Splits a segment into its records.
+fn records(bytes: &[u8]) -> Vec<RawRecord> {
     let mut found = Vec::new();
     let mut offset = SEGMENT_HEADER_BYTES;
     while let Some(record) = decode_record(bytes, offset, 4 << 10) {
-        found.push((record.kind, record.payload.to_vec(), offset));
+        found.push(RawRecord {
+            kind: record.kind,
+            payload: record.payload.to_vec(),
+            offset,
+        });
         offset += record.bytes();
     }
     found
 }
 
-/// A log of these records whose every checksum is right.
-fn forge(records: &[(u8, Vec<u8>, usize)]) -> Vec<u8> {
+/// Encodes these records as a segment in which all checksums are valid.
+fn forge(records: &[RawRecord]) -> Vec<u8> {
     let mut bytes = encode_segment_header(&file_identity(), 1);
-    for (seq, (kind, payload, _)) in (1..).zip(records) {
+    for (seq, RawRecord { kind, payload, .. }) in (1..).zip(records) {
         encode_record(
             &mut bytes,
             &Record {
@@ -116,7 +141,7 @@ fn an_untouched_log_verifies_and_opening_it_changes_nothing() {
     assert_eq!((log.size(), log.anchor()), (6, anchors.last().copied()));
 }
 
-/// Flipped bytes of the log, of its header and of the zeroes behind it.
+/// Flips each byte of the segment header, of the records, and of the first 50 zeroes after them.
 #[test]
 fn every_flipped_byte_is_found_at_its_record() {
     let dir = tempfile::tempdir().unwrap();
@@ -124,15 +149,12 @@ fn every_flipped_byte_is_found_at_its_record() {
     let bytes = segment(dir.path());
     let records = records(&bytes);
     assert_eq!(records.len(), 8);
-    let last = records.last().unwrap();
-    let end = last.2 + 25 + last.1.len();
+    let end = records.last().unwrap().end();
     for flipped in 0..end + 50 {
         let mut copy = bytes.clone();
         copy[flipped] ^= 0x04;
-        // Entries before the flipped record; a checkpoint concerns the next entry.
-        let before = |(kind, payload, offset): &&(u8, Vec<u8>, usize)| {
-            *kind == 1 && offset + 25 + payload.len() <= flipped
-        };
+        // The reported index is the number of complete entries before the flipped byte.
+        let before = |record: &&RawRecord| record.kind == ENTRY_KIND && record.end() <= flipped;
         let expected = records.iter().filter(before).count() as u64;
         let verdict = verify(&copy, &[]);
         assert_eq!(
@@ -144,24 +166,24 @@ fn every_flipped_byte_is_found_at_its_record() {
 }
 
 #[test]
-fn forgeries_with_right_checksums() {
+fn forged_records_with_valid_checksums_are_detected() {
     let dir = tempfile::tempdir().unwrap();
     write(dir.path());
     let genuine = records(&segment(dir.path()));
     assert!(
         verify(&forge(&genuine), &[]).ok(),
-        "the forger itself must be sound"
+        "re-encoding unchanged records must give a valid log"
     );
-    let fault = |records: &[(u8, Vec<u8>, usize)]| verify(&forge(records), &[]).fault;
+    let fault = |records: &[RawRecord]| verify(&forge(records), &[]).fault;
 
     let mut edited = genuine.clone();
-    let mut record = AuditRecord::decode(&edited[1].1).unwrap();
+    let mut record = AuditRecord::decode(&edited[1].payload).unwrap();
     record.entry.subject = "job 7".to_owned();
-    edited[1].1 = record.encode();
+    edited[1].payload = record.encode();
     assert_eq!(
         fault(&edited),
         Some((2, AuditFault::Chain)),
-        "the next record names another hash"
+        "the next record holds the hash of the original"
     );
 
     let mut removed = genuine.clone();
@@ -172,14 +194,14 @@ fn forgeries_with_right_checksums() {
     swapped.swap(1, 2);
     assert_eq!(fault(&swapped), Some((1, AuditFault::Chain)));
 
-    let mut signed_otherwise = genuine.clone();
-    let byte = signed_otherwise[4].1.len() - 10;
-    signed_otherwise[4].1[byte] = if signed_otherwise[4].1[byte] == b'A' {
+    let mut bad_signature = genuine.clone();
+    let byte = bad_signature[4].payload.len() - 10;
+    bad_signature[4].payload[byte] = if bad_signature[4].payload[byte] == b'A' {
         b'B'
     } else {
         b'A'
     };
-    assert_eq!(fault(&signed_otherwise), Some((4, AuditFault::Checkpoint)));
+    assert_eq!(fault(&bad_signature), Some((4, AuditFault::Checkpoint)));
 
     let mut moved = genuine.clone();
     moved.swap(3, 4);
@@ -190,19 +212,19 @@ fn forgeries_with_right_checksums() {
     );
 
     let mut unknown = genuine;
-    unknown[2].0 = 9;
+    unknown[2].kind = 9;
     assert_eq!(fault(&unknown), Some((2, AuditFault::Chain)));
 }
 
-/// Someone rewrites the whole chain but cannot sign: the old checkpoint no longer fits.
+/// An attacker without the key rewrites the whole hash chain, but cannot sign a new checkpoint.
 #[test]
 fn a_rewritten_chain_fails_at_the_checkpoint_root() {
     let dir = tempfile::tempdir().unwrap();
     write(dir.path());
     let mut rewritten = records(&segment(dir.path()));
     let mut last = chain().0;
-    for (kind, payload, _) in &mut rewritten {
-        if *kind == 1 {
+    for RawRecord { kind, payload, .. } in &mut rewritten {
+        if *kind == ENTRY_KIND {
             let mut record = AuditRecord::decode(payload).unwrap();
             record.entry.body_hash = Digest::ZERO;
             record.prev_hash = last;
@@ -217,15 +239,21 @@ fn a_rewritten_chain_fails_at_the_checkpoint_root() {
 }
 
 #[test]
-fn a_cut_tail_needs_an_anchor_to_be_seen() {
+fn a_truncation_is_detected_only_with_an_anchor() {
     let dir = tempfile::tempdir().unwrap();
     let anchors = write(dir.path());
     let bytes = segment(dir.path());
     for (kept, _) in records(&bytes).iter().enumerate().skip(1) {
         let whole = records(&bytes);
-        let cut = &bytes[..whole[kept].2];
-        let entries = whole[..kept].iter().filter(|record| record.0 == 1).count() as u64;
-        assert!(verify(cut, &[]).ok(), "a bare chain cannot show a cut");
+        let cut = &bytes[..whole[kept].offset];
+        let entries = whole[..kept]
+            .iter()
+            .filter(|record| record.kind == ENTRY_KIND)
+            .count() as u64;
+        assert!(
+            verify(cut, &[]).ok(),
+            "a hash chain alone cannot reveal a truncation"
+        );
         let verdict = verify(cut, &anchors);
         assert_eq!(
             verdict.fault,
@@ -262,8 +290,8 @@ fn a_broken_log_is_set_aside_and_recorded_in_the_new_one() {
     fs::create_dir(&dir).unwrap();
     write(&dir);
     let mut bytes = segment(&dir);
-    let at = records(&bytes)[1].2 + 40;
-    bytes[at] ^= 1;
+    let offset = records(&bytes)[1].offset + 40;
+    bytes[offset] ^= 1;
     fs::write(dir.join("0000000001.plsr"), &bytes).unwrap();
     let (log, intact) = open(&dir);
     assert!(!intact);
@@ -273,10 +301,10 @@ fn a_broken_log_is_set_aside_and_recorded_in_the_new_one() {
         fs::read(home.path().join("audit.bad-1/0000000001.plsr")).unwrap(),
         bytes
     );
-    let (kind, payload, _) = records(&segment(&dir)).remove(0);
+    let RawRecord { kind, payload, .. } = records(&segment(&dir)).remove(0);
     let first = AuditRecord::decode(&payload).unwrap();
     assert_eq!((kind, first.entry.action.as_str()), (1, "audit.broken"));
-    assert!(open(&dir).1, "the fresh log is whole");
+    assert!(open(&dir).1, "the new log must be intact");
 }
 
 /// Goal: the entry about a broken log names the record that the verifier names, whatever the damage. Method:
@@ -285,14 +313,14 @@ fn a_broken_log_is_set_aside_and_recorded_in_the_new_one() {
 fn a_broken_log_is_recorded_with_the_index_of_the_verifier() {
     let flip_byte = |bytes: &[u8]| {
         let mut damaged = bytes.to_vec();
-        damaged[records(bytes)[5].2 + 40] ^= 1;
+        damaged[records(bytes)[5].offset + 40] ^= 1;
         damaged
     };
     let unlink = |bytes: &[u8]| {
         let mut records = records(bytes);
-        let mut record = AuditRecord::decode(&records[5].1).unwrap();
+        let mut record = AuditRecord::decode(&records[5].payload).unwrap();
         record.prev_hash = Digest::ZERO;
-        records[5].1 = record.encode();
+        records[5].payload = record.encode();
         forge(&records)
     };
     type Damage<'a> = &'a dyn Fn(&[u8]) -> Vec<u8>;
@@ -311,14 +339,14 @@ fn a_broken_log_is_recorded_with_the_index_of_the_verifier() {
         let verdict = verify_dir(&dir, &identity(), &[]).unwrap();
         assert_eq!(verdict.fault.map(|(index, _)| index), Some(4));
         assert!(!open(&dir).1);
-        let (_, payload, _) = records(&segment(&dir)).remove(0);
+        let payload = records(&segment(&dir)).remove(0).payload;
         let subject = AuditRecord::decode(&payload).unwrap().entry.subject;
         assert!(subject.starts_with("record 4, "), "{subject}");
     }
 }
 
 #[test]
-fn checkpoints_have_one_form() {
+fn only_the_canonical_encoding_of_a_signed_checkpoint_verifies() {
     let checkpoint = Checkpoint {
         size: 3,
         root: digest("root"),
@@ -343,8 +371,8 @@ fn checkpoints_have_one_form() {
             Err(CheckpointError::Malformed)
         );
     }
-    let stranger = protocol::keys::SecretKey::from_bytes(&[9; 32]).unwrap();
-    let forged = identity().sign(&checkpoint, &stranger);
+    let other_key = protocol::keys::SecretKey::from_bytes(&[9; 32]).unwrap();
+    let forged = identity().sign(&checkpoint, &other_key);
     assert_eq!(
         identity().verify(&forged),
         Err(CheckpointError::BadSignature)

@@ -1,5 +1,5 @@
-//! Goal: no wrong byte of a blob is ever handed out, and the quota holds. Method: damage files,
-//! offer wrong ones, fill the quota.
+//! Goal: the blob store never returns a wrong byte and never exceeds its quota. Method: damage
+//! stored files, offer wrong chunks, and fill the quota.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -25,7 +25,7 @@ fn path(dir: &Path, key: &Digest) -> PathBuf {
 }
 
 #[test]
-fn put_get_and_reopen() {
+fn reopening_keeps_blobs_and_removes_temporary_files() {
     let dir = tempfile::tempdir().unwrap();
     let bytes = noise(1, 1_000);
     let key = sha256(&bytes);
@@ -45,7 +45,7 @@ fn put_get_and_reopen() {
 fn a_damaged_blob_is_deleted_and_never_returned() {
     let bytes = noise(2, CHUNK_BYTES + 10);
     let key = sha256(&bytes);
-    for (damaged, by_chunk) in [
+    for (damaged_offset, by_chunk) in [
         (0, false),
         (CHUNK_BYTES + 3, false),
         (5, true),
@@ -54,20 +54,24 @@ fn a_damaged_blob_is_deleted_and_never_returned() {
         let dir = tempfile::tempdir().unwrap();
         let mut store = open(dir.path(), 1 << 20);
         store.put(key, &bytes).unwrap();
-        let start = (damaged / CHUNK_BYTES * CHUNK_BYTES) as u64;
+        let start = (damaged_offset / CHUNK_BYTES * CHUNK_BYTES) as u64;
         if by_chunk {
-            // Verified once, damaged afterwards: the chunk's own hash must still tell.
+            // Read once, so that the blob is verified. The hash of the chunk must still reveal the
+            // later damage.
             assert_eq!(store.chunk(&key, 0).unwrap(), bytes[..CHUNK_BYTES]);
         }
         let mut wrong = bytes.clone();
-        wrong[damaged] ^= 1;
+        wrong[damaged_offset] ^= 1;
         fs::write(path(dir.path(), &key), &wrong).unwrap();
         let error = if by_chunk {
             store.chunk(&key, start)
         } else {
             store.get(&key)
         };
-        assert!(matches!(error, Err(BlobError::Corrupt { .. })), "{damaged}");
+        assert!(
+            matches!(error, Err(BlobError::Corrupt { .. })),
+            "{damaged_offset}"
+        );
         assert!(!path(dir.path(), &key).exists());
         assert!(matches!(store.get(&key), Err(BlobError::Missing { .. })));
         store.put(key, &bytes).unwrap();
@@ -89,7 +93,7 @@ fn a_file_cut_short_is_corrupt() {
 }
 
 #[test]
-fn chunks_start_at_multiples() {
+fn chunk_offsets_must_be_aligned_and_within_the_blob() {
     let dir = tempfile::tempdir().unwrap();
     let bytes = noise(4, CHUNK_BYTES + 10);
     let key = sha256(&bytes);
@@ -113,6 +117,7 @@ fn a_file_is_assembled_of_its_chunks() {
     let bytes = noise(5, 2 * CHUNK_BYTES + 100);
     let file = FileDigest::of(&bytes);
     let mut store = open(dir.path(), 8 << 20);
+    // `assemble` returns the hashes of the chunks that are still missing.
     for (index, chunk) in bytes.chunks(CHUNK_BYTES).enumerate().rev() {
         assert_eq!(store.assemble(&file).unwrap(), file.chunks[..=index]);
         store.put_chunk(sha256(chunk), chunk).unwrap();
@@ -122,11 +127,11 @@ fn a_file_is_assembled_of_its_chunks() {
     assert_eq!(
         store.used_bytes(),
         bytes.len() as u64,
-        "chunks stay beside the whole"
+        "the chunks must be removed after assembly"
     );
     assert!(
         store.assemble(&file).unwrap().is_empty(),
-        "again is no error"
+        "assembling a stored file must succeed"
     );
 }
 
@@ -175,7 +180,7 @@ fn chunks_that_do_not_form_the_file_are_refused() {
     assert_eq!(
         store.assemble(&short).unwrap(),
         [good.chunks[1]],
-        "a chunk of another length"
+        "a chunk of the wrong length counts as missing"
     );
     assert!(matches!(
         store.assemble(&swapped),
@@ -203,20 +208,22 @@ fn the_quota_evicts_the_least_recently_used_unreferenced_blob() {
             quota: 3_000
         }
     ));
+    // Eviction starts with the first call of `pin`. Blob 1 is pinned and blob 0 is read, so blob 2
+    // is evicted first.
     store.pin(BTreeSet::from([keys[1]]));
     store.get(&keys[0]).unwrap();
     store.put(keys[3], &blobs[3]).unwrap();
-    let held: Vec<_> = keys
+    let stored: Vec<_> = keys
         .iter()
-        .map(|key| store.bytes_of(key).is_some())
+        .map(|key| store.length_of(key).is_some())
         .collect();
-    assert_eq!(held, [true, true, false, true, false]);
+    assert_eq!(stored, [true, true, false, true, false]);
     store.put(keys[4], &blobs[4]).unwrap();
-    let held: Vec<_> = keys
+    let stored: Vec<_> = keys
         .iter()
-        .map(|key| store.bytes_of(key).is_some())
+        .map(|key| store.length_of(key).is_some())
         .collect();
-    assert_eq!(held, [false, true, false, true, true]);
+    assert_eq!(stored, [false, true, false, true, true]);
     store.pin(keys.iter().copied().collect());
     assert!(matches!(
         store.put(keys[0], &blobs[0]),

@@ -1,5 +1,8 @@
-//! Goal: nobody's manifest removes, replaces or misrepresents what somebody else stored. Method: store
-//! files in every way there is, then let a stranger name them in manifests of its own.
+//! Goal: one client's uploads cannot remove, replace or misrepresent the blobs of another client.
+//! Method: store files, chunks and manifests, then refer to them from an attacker's manifests.
+//!
+//! A manifest describes a file and lists the hashes of its chunks. Its key in the store is its
+//! *root*, a domain-separated hash.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -35,7 +38,8 @@ fn manifest(bundle: FileDigest) -> InputManifest {
     }
 }
 
-/// Sends a file as the command line does: asks, sends what is missing, asks again, names it.
+/// Uploads a file as the CLI does: sends the missing chunks, assembles the file, and stores its
+/// manifest. Returns the root of the manifest.
 fn upload(store: &mut BlobStore, bytes: &[u8]) -> Digest {
     let manifest = manifest(FileDigest::of(bytes));
     let missing = store.assemble(&manifest.bundle).unwrap();
@@ -55,20 +59,21 @@ fn upload(store: &mut BlobStore, bytes: &[u8]) -> Digest {
 fn assembling_a_file_keeps_a_blob_that_is_also_its_chunk() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = open(dir.path());
-    let [input, output, early, waited] = [1, 2, 3, 4].map(|seed| noise(seed, 100));
+    let [input, output, unannounced, announced] = [1, 2, 3, 4].map(|seed| noise(seed, 100));
     let root = upload(&mut store, &input);
     store.put(sha256(&output), &output).unwrap();
-    // Two uploads that are not finished: one sends first and asks later, one asked already.
-    store.put_chunk(sha256(&early), &early).unwrap();
-    let unfinished = [noise(5, CHUNK_BYTES), waited.clone()].concat();
+    // Two uploads are unfinished. The first sent a chunk without announcing its file, and the
+    // second announced its file with `assemble` before it sent a chunk.
+    store.put_chunk(sha256(&unannounced), &unannounced).unwrap();
+    let unfinished = [noise(5, CHUNK_BYTES), announced.clone()].concat();
     store.assemble(&FileDigest::of(&unfinished)).unwrap();
-    store.put_chunk(sha256(&waited), &waited).unwrap();
-    for (seed, theirs) in (10..).zip([&input, &output, &early, &waited]) {
+    store.put_chunk(sha256(&announced), &announced).unwrap();
+    for (seed, victim) in (10..).zip([&input, &output, &unannounced, &announced]) {
         upload(
             &mut store,
-            &[noise(seed, CHUNK_BYTES), theirs.clone()].concat(),
+            &[noise(seed, CHUNK_BYTES), victim.clone()].concat(),
         );
-        assert_eq!(&store.get(&sha256(theirs)).unwrap(), theirs, "{seed}");
+        assert_eq!(&store.get(&sha256(victim)).unwrap(), victim, "{seed}");
     }
     assert!(store.has_file_of(&root));
     let mut store = open(dir.path());
@@ -76,15 +81,15 @@ fn assembling_a_file_keeps_a_blob_that_is_also_its_chunk() {
     assert_eq!(store.get(&sha256(&output)).unwrap(), output);
 }
 
-/// The chunk list may name a manifest by its root, and the file may really contain its bytes.
+/// The attacker's file ends with the bytes of a stored manifest, and lists its root as a chunk.
 #[test]
 fn a_manifest_cannot_be_used_as_a_chunk() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = open(dir.path());
     let root = upload(&mut store, &noise(1, 100));
-    let (first, theirs) = (noise(2, CHUNK_BYTES), store.get(&root).unwrap());
+    let (first, manifest_bytes) = (noise(2, CHUNK_BYTES), store.get(&root).unwrap());
     store.put_chunk(sha256(&first), &first).unwrap();
-    let mut file = FileDigest::of(&[first, theirs].concat());
+    let mut file = FileDigest::of(&[first, manifest_bytes].concat());
     file.chunks[1] = root;
     let error = store.assemble(&file).unwrap_err();
     assert!(
@@ -94,7 +99,7 @@ fn a_manifest_cannot_be_used_as_a_chunk() {
     assert!(store.has_file_of(&root));
 }
 
-/// What is hashed to make a root has that root as its plain SHA-256.
+/// A root is the SHA-256 of a tagged message, so a file that holds this message has the same key.
 #[test]
 fn no_file_can_be_stored_under_the_key_of_a_manifest() {
     let dir = tempfile::tempdir().unwrap();
@@ -102,13 +107,13 @@ fn no_file_can_be_stored_under_the_key_of_a_manifest() {
     let bytes = noise(1, 100);
     let manifest = manifest(FileDigest::of(&bytes));
     let tag = sha256(Tag::Input.as_str().as_bytes());
-    let impostor = [tag.as_ref(), tag.as_ref(), &encode(&manifest.reference())].concat();
+    let preimage = [tag.as_ref(), tag.as_ref(), &encode(&manifest.reference())].concat();
     let root = manifest.root();
-    assert_eq!(sha256(&impostor), root);
+    assert_eq!(sha256(&preimage), root);
     for refused in [
-        store.put(root, &impostor),
-        store.put_chunk(root, &impostor),
-        store.put_manifest(root, &impostor),
+        store.put(root, &preimage),
+        store.put_chunk(root, &preimage),
+        store.put_manifest(root, &preimage),
     ] {
         assert!(matches!(refused, Err(BlobError::WrongHash { .. })));
     }
@@ -125,7 +130,7 @@ fn a_manifest_with_false_chunks_is_refused() {
     let good = FileDigest::of(&bytes);
     let root = upload(&mut store, &bytes);
     let other = FileDigest::of(&noise(2, 2 * CHUNK_BYTES + 100)).chunks;
-    let lies = [
+    let false_digests = [
         FileDigest {
             chunks: other,
             ..good.clone()
@@ -140,19 +145,19 @@ fn a_manifest_with_false_chunks_is_refused() {
             ..good.clone()
         },
     ];
-    // A restart forgets which hashes were checked.
+    // Also test a reopened store, which has no cache of verified hashes.
     for mut store in [store, open(dir.path())] {
-        for lie in &lies {
-            let manifest = manifest(lie.clone());
-            let told = store.put_manifest(manifest.root(), &encode(&manifest));
+        for false_digest in &false_digests {
+            let manifest = manifest(false_digest.clone());
+            let stored = store.put_manifest(manifest.root(), &encode(&manifest));
             assert!(
-                matches!(told, Err(BlobError::ManifestMismatch { .. })),
-                "{lie:?}"
+                matches!(stored, Err(BlobError::ManifestMismatch { .. })),
+                "{false_digest:?}"
             );
-            let joined = store.assemble(lie);
+            let assembled = store.assemble(false_digest);
             assert!(
-                matches!(joined, Err(BlobError::ManifestMismatch { .. })),
-                "{lie:?}"
+                matches!(assembled, Err(BlobError::ManifestMismatch { .. })),
+                "{false_digest:?}"
             );
             assert!(!store.has_file_of(&manifest.root()));
         }
@@ -161,18 +166,19 @@ fn a_manifest_with_false_chunks_is_refused() {
 }
 
 #[test]
-fn a_manifest_comes_after_its_file() {
+fn a_manifest_is_refused_until_its_file_is_stored() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = open(dir.path());
     let bytes = noise(1, 100);
     let manifest = manifest(FileDigest::of(&bytes));
-    let early = store.put_manifest(manifest.root(), &encode(&manifest));
-    assert!(matches!(early, Err(BlobError::Missing { .. })));
-    // Killed between the chunk and the file: the chunk is still one.
+    let result = store.put_manifest(manifest.root(), &encode(&manifest));
+    assert!(matches!(result, Err(BlobError::Missing { .. })));
+    // The process stops after storing the only chunk. That chunk has the same hash as the file, but
+    // must not count as the file after a restart.
     store.put_chunk(sha256(&bytes), &bytes).unwrap();
     let mut store = open(dir.path());
-    let early = store.put_manifest(manifest.root(), &encode(&manifest));
-    assert!(matches!(early, Err(BlobError::Missing { .. })));
+    let result = store.put_manifest(manifest.root(), &encode(&manifest));
+    assert!(matches!(result, Err(BlobError::Missing { .. })));
     assert_eq!(upload(&mut store, &bytes), manifest.root());
 }
 
@@ -192,7 +198,7 @@ fn manifests_of_open_jobs_and_their_files_are_not_evicted() {
     }
     assert!(store.has_file_of(&root) && store.has_file_of(&later));
     assert_eq!(store.get(&sha256(&after)).unwrap(), after);
-    // Its job is over.
+    // The job of `root` has ended, so `root` is no longer pinned.
     store.pin(BTreeSet::from([later]));
     for seed in 60..90 {
         let junk = noise(seed, 1_000);

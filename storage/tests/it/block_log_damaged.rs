@@ -1,5 +1,6 @@
-//! Goal: a damaged block costs a refetch, nothing more. Method: a home with blocks in several
-//! segments, one of them damaged before a start, another while the store is open.
+//! Goal: damage to the block log is detected, and the affected blocks can be fetched and stored
+//! again. Method: write blocks over several segments, and flip a bit before a start or while the
+//! store is open.
 
 use std::fs;
 use std::path::Path;
@@ -12,6 +13,7 @@ use crate::setup::{ask, block, config, home, open_with, state};
 
 const LAST: u64 = 40;
 
+/// A block of 100 kB, so that about 20 blocks fill a segment.
 pub(crate) fn large(height: u64) -> CommittedBlock {
     let mut block = block(height);
     block.block.resize(100_000, 3);
@@ -22,8 +24,8 @@ pub(crate) fn commit(handle: &StorageHandle, height: u64) {
     ask(|answer| handle.commit_block(large(height), state(height), answer)).unwrap();
 }
 
-fn flip(home: &Path, ordinal: u32, offset: usize) {
-    let path = home.join(format!("data/blocks/{ordinal:010}.plsr"));
+fn flip_bit(home: &Path, segment: u32, offset: usize) {
+    let path = home.join(format!("data/blocks/{segment:010}.plsr"));
     let mut bytes = fs::read(&path).unwrap();
     bytes[offset] ^= 1;
     fs::write(&path, bytes).unwrap();
@@ -35,7 +37,7 @@ fn a_damaged_segment_is_refetched_by_height() {
     let (storage, _) = open_with(config(home.path()), home.path()).unwrap();
     (1..=LAST).for_each(|height| commit(&storage.handle(), height));
     storage.close().unwrap();
-    flip(home.path(), 1, 300_000);
+    flip_bit(home.path(), 1, 300_000);
     let (storage, recovered) = open_with(config(home.path()), home.path()).unwrap();
     assert_eq!(recovered.blocks.set_aside.len(), 1);
     assert!(home.path().join("data/blocks/0000000001.plsr.bad").exists());
@@ -50,7 +52,7 @@ fn a_damaged_segment_is_refetched_by_height() {
         handle.blocks().gaps_through(Height(LAST)),
         [Gap { first, last }]
     );
-    // Above the last block is a gap, too, if the state is further than the log.
+    // The heights above the last block are a gap too, as when the state is ahead of the log.
     let (first, last) = (Height(LAST + 1), Height(LAST + 2));
     let above = Gap { first, last };
     assert_eq!(
@@ -67,8 +69,8 @@ fn a_damaged_segment_is_refetched_by_height() {
     let (storage, recovered) = open_with(config(home.path()), home.path()).unwrap();
     assert!(recovered.blocks.set_aside.is_empty());
     for height in 1..=LAST {
-        let held = storage.handle().blocks().block(Height(height)).unwrap();
-        assert_eq!(held, Some(large(height)));
+        let stored = storage.handle().blocks().block(Height(height)).unwrap();
+        assert_eq!(stored, Some(large(height)));
     }
     assert_eq!(recovered.state.meta.unwrap().height, Height(LAST));
     storage.close().unwrap();
@@ -81,22 +83,24 @@ fn damage_while_open_is_noticed_at_the_read() {
     (1..=3).for_each(|height| commit(&storage.handle(), height));
     let reader = storage.handle().blocks().clone();
     assert_eq!(reader.block(Height(2)).unwrap(), Some(large(2)));
-    // The second record starts after the first; its length, seq and content are hit in turn.
+    // The segment header has 51 bytes and a record 100,082, so the first offset is in the payload
+    // of the second record, and the other is in its header.
     for offset in [51 + 100_000 + 200, 51 + 100_000 + 100] {
-        flip(home.path(), 1, offset);
+        flip_bit(home.path(), 1, offset);
         let error = reader.block(Height(2)).unwrap_err();
         assert!(
             matches!(error, BlockError::Damaged { height: Height(2) }),
             "{error}"
         );
-        flip(home.path(), 1, offset);
+        flip_bit(home.path(), 1, offset);
         assert!(reader.block(Height(2)).is_ok());
     }
     storage.close().unwrap();
 }
 
-/// Goal: a start reads the same, however many segments were closed, and still serves all blocks. Method:
-/// count the segments read whole; then lose a summary, and damage a closed segment while the log is open.
+/// Goal: a start restores closed segments from their summary files instead of reading them, and
+/// still serves all blocks. Method: count the segments that are read in full; then delete a
+/// summary, and damage a closed segment while the log is open.
 #[test]
 fn closed_segments_are_not_read_again() {
     let home = home();
@@ -115,15 +119,15 @@ fn closed_segments_are_not_read_again() {
         assert_eq!(recovered.blocks.segments_read, segments_read);
         let handle = storage.handle();
         for height in 1..=last {
-            let held = handle.blocks().block(Height(height)).unwrap();
-            assert_eq!(held, Some(large(height)));
+            let stored = handle.blocks().block(Height(height)).unwrap();
+            assert_eq!(stored, Some(large(height)));
         }
         assert_eq!(handle.blocks().gaps_through(Height(last)), []);
         storage.close().unwrap();
     }
-    assert!(summary.exists(), "written again");
+    assert!(summary.exists(), "the summary must be written again");
     let (storage, _) = open_with(config(home.path()), home.path()).unwrap();
-    flip(home.path(), 2, 300_000);
+    flip_bit(home.path(), 2, 300_000);
     let reader = storage.handle().blocks().clone();
     // Repeated reads of the damaged block must not affect the other blocks.
     for _ in 0..3 {
@@ -136,7 +140,8 @@ fn closed_segments_are_not_read_again() {
     storage.close().unwrap();
 }
 
-/// Goal: a node that joined the chain by a snapshot misses no block before it, also after a restart.
+/// Goal: a node that joined from a snapshot reports no gap below its first kept height, even after
+/// a restart.
 #[test]
 fn blocks_before_the_first_kept_one_are_not_missing() {
     let home = home();

@@ -1,5 +1,6 @@
-//! Goal: a disk that writes short, fails a sync or is full never leads to a false acknowledgement,
-//! and nothing is retried after a failed sync. Method: a file system with scripted faults.
+//! Goal: short writes, failed syncs and a full disk never cause a write to be acknowledged before
+//! it is durable, and a failed sync is never retried. Method: run the storage on a file system that
+//! injects these faults.
 
 use std::io;
 use std::path::Path;
@@ -13,24 +14,26 @@ use storage::record::log::{LogError, RecordLog};
 use storage::sign::state::{SignState, SignStateError, init};
 use storage::{Durability, ExitKind, JournalError};
 
-use crate::setup::{Fatal, ask, config, home, identity, log_config, mark, open_with, os, recover};
+use crate::setup::{
+    FatalRecorder, ask, config, home, identity, log_config, mark, open_with, os, recover,
+};
 use storage::wal::WalEntry;
 
 const EIO: i32 = 5;
 const ENOSPC: i32 = 28;
 
-/// What goes wrong, and when. Counters count down; `u64::MAX` never fires.
+/// The faults to inject. A fault occurs when its counter reaches zero; `u64::MAX` disables it.
 #[derive(Debug)]
-struct Script {
+struct FaultPlan {
     short_writes: bool,
     syncs_until_error: AtomicU64,
     /// Bytes by which files may still grow; overwriting needs no space.
     bytes_until_full: AtomicU64,
-    /// What was done to which directory, in order.
+    /// Every write and sync in order, with the name of the directory of its file.
     log: Mutex<Vec<(&'static str, String)>>,
 }
 
-impl Script {
+impl FaultPlan {
     fn healthy() -> Self {
         Self {
             short_writes: false,
@@ -40,32 +43,32 @@ impl Script {
         }
     }
 
-    fn note(&self, what: &'static str, dir: &str) {
-        self.log.lock().unwrap().push((what, dir.to_owned()));
+    fn note(&self, operation: &'static str, dir: &str) {
+        self.log.lock().unwrap().push((operation, dir.to_owned()));
     }
 }
 
 #[derive(Clone, Debug)]
-struct FaultyFileSystem(Arc<Script>);
+struct FaultyFileSystem(Arc<FaultPlan>);
 
 #[derive(Debug)]
-struct FaultFile {
+struct FaultyFile {
     file: Box<dyn FileHandle>,
     dir: String,
     length: AtomicU64,
-    script: Arc<Script>,
+    plan: Arc<FaultPlan>,
 }
 
-impl FileHandle for FaultFile {
+impl FileHandle for FaultyFile {
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize> {
-        self.script.note("write", &self.dir);
+        self.plan.note("write", &self.dir);
         let mut length = bytes.len() as u64;
-        if self.script.short_writes && length > 1 {
+        if self.plan.short_writes && length > 1 {
             length = length.div_ceil(3);
         }
-        let held = self.length.load(Ordering::SeqCst);
-        let room = self.script.bytes_until_full.load(Ordering::SeqCst);
-        let end = (offset + length).min(held.saturating_add(room));
+        let file_len = self.length.load(Ordering::SeqCst);
+        let free_bytes = self.plan.bytes_until_full.load(Ordering::SeqCst);
+        let end = (offset + length).min(file_len.saturating_add(free_bytes));
         if end <= offset {
             return Err(io::Error::from_raw_os_error(ENOSPC));
         }
@@ -73,9 +76,9 @@ impl FileHandle for FaultFile {
         let written = self.file.write_at(&bytes[..taken], offset)?;
         self.length
             .fetch_max(offset + written as u64, Ordering::SeqCst);
-        if room != u64::MAX {
-            let grown = (offset + written as u64).saturating_sub(held);
-            self.script
+        if free_bytes != u64::MAX {
+            let grown = (offset + written as u64).saturating_sub(file_len);
+            self.plan
                 .bytes_until_full
                 .fetch_sub(grown, Ordering::SeqCst);
         }
@@ -83,13 +86,13 @@ impl FileHandle for FaultFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.script.note("sync", &self.dir);
-        let left = self.script.syncs_until_error.load(Ordering::SeqCst);
+        self.plan.note("sync", &self.dir);
+        let left = self.plan.syncs_until_error.load(Ordering::SeqCst);
         if left == 0 {
             return Err(io::Error::from_raw_os_error(EIO));
         }
         if left != u64::MAX {
-            self.script.syncs_until_error.fetch_sub(1, Ordering::SeqCst);
+            self.plan.syncs_until_error.fetch_sub(1, Ordering::SeqCst);
         }
         self.file.sync_data()
     }
@@ -99,12 +102,12 @@ impl FaultyFileSystem {
     fn file(&self, file: Box<dyn FileHandle>, path: &Path, length: u64) -> Box<dyn FileHandle> {
         let dir = path.parent().and_then(Path::file_name).unwrap();
         let dir = dir.to_str().unwrap().to_owned();
-        let (length, script) = (AtomicU64::new(length), Arc::clone(&self.0));
-        Box::new(FaultFile {
+        let (length, plan) = (AtomicU64::new(length), Arc::clone(&self.0));
+        Box::new(FaultyFile {
             file,
             dir,
             length,
-            script,
+            plan,
         })
     }
 }
@@ -134,43 +137,44 @@ impl FileSystem for FaultyFileSystem {
     }
 }
 
-fn open_log(dir: &Path, script: &Arc<Script>) -> Result<RecordLog, LogError> {
-    let fs = Arc::new(FaultyFileSystem(Arc::clone(script)));
+fn open_log(dir: &Path, plan: &Arc<FaultPlan>) -> Result<RecordLog, LogError> {
+    let fs = Arc::new(FaultyFileSystem(Arc::clone(plan)));
     let config = log_config(dir.join("log"), 100, 400);
     Ok(RecordLog::open(fs, config, |_, payload| payload.to_vec())?.0)
 }
 
-/// Opens without faults and returns the seqs found.
-fn found(dir: &Path) -> Vec<u64> {
+/// Opens the log without faults and returns the sequence numbers of its records.
+fn stored_seqs(dir: &Path) -> Vec<u64> {
     let config = log_config(dir.join("log"), 100, 400);
     let (_, opening) = RecordLog::open(os(), config, |_, _| Vec::new()).unwrap();
-    opening.records.iter().map(|found| found.seq).collect()
+    opening.records.iter().map(|record| record.seq).collect()
 }
 
 #[test]
 fn short_writes_are_continued() {
     let dir = tempfile::tempdir().unwrap();
-    let script = Arc::new(Script {
+    let plan = Arc::new(FaultPlan {
         short_writes: true,
-        ..Script::healthy()
+        ..FaultPlan::healthy()
     });
-    let mut log = open_log(dir.path(), &script).unwrap();
+    let mut log = open_log(dir.path(), &plan).unwrap();
     for seq in 1..=30_u64 {
         log.append(1, &seq.to_be_bytes()).unwrap();
         log.sync().unwrap();
     }
     drop(log);
-    assert_eq!(found(dir.path()), (1..=30).collect::<Vec<_>>());
+    assert_eq!(stored_seqs(dir.path()), (1..=30).collect::<Vec<_>>());
 }
 
-/// For every n: the n-th sync fails, and what was acknowledged before is there at the next start.
+/// Fails the n-th sync, for each n below 30. All later operations must fail, and every acknowledged
+/// record must be found at the next start.
 #[test]
 fn a_failed_sync_poisons_and_is_never_retried() {
     for syncs in 0..30 {
         let dir = tempfile::tempdir().unwrap();
-        let script = Arc::new(Script::healthy());
-        let mut log = open_log(dir.path(), &script).unwrap();
-        script.syncs_until_error.store(syncs, Ordering::SeqCst);
+        let plan = Arc::new(FaultPlan::healthy());
+        let mut log = open_log(dir.path(), &plan).unwrap();
+        plan.syncs_until_error.store(syncs, Ordering::SeqCst);
         let mut acknowledged = 0;
         let error = loop {
             let outcome = log.append(1, b"x").and_then(|_| log.sync());
@@ -181,10 +185,12 @@ fn a_failed_sync_poisons_and_is_never_retried() {
         };
         assert_eq!(error.exit(), Some(ExitKind::Durability), "{error}");
         assert!(matches!(error, LogError::Io { .. }), "{error}");
-        script.syncs_until_error.store(u64::MAX, Ordering::SeqCst);
+        plan.syncs_until_error.store(u64::MAX, Ordering::SeqCst);
         let attempts = || {
-            let log = script.log.lock().unwrap();
-            log.iter().filter(|(what, _)| *what == "sync").count()
+            let log = plan.log.lock().unwrap();
+            log.iter()
+                .filter(|(operation, _)| *operation == "sync")
+                .count()
         };
         let before = attempts();
         for outcome in [
@@ -194,13 +200,13 @@ fn a_failed_sync_poisons_and_is_never_retried() {
         ] {
             assert!(matches!(outcome, Err(LogError::Poisoned { .. })));
         }
-        // The maker of the next segment has a thread and a sync of its own, at most one.
+        // The background thread that preallocates the next segment may sync once.
         assert!(attempts() <= before + 1, "a failed sync was retried");
         drop(log);
-        let found = found(dir.path());
+        let seqs = stored_seqs(dir.path());
         assert!(
-            found.len() as u64 >= acknowledged,
-            "{found:?} lacks {acknowledged}"
+            seqs.len() as u64 >= acknowledged,
+            "{seqs:?} lacks {acknowledged}"
         );
     }
 }
@@ -208,13 +214,13 @@ fn a_failed_sync_poisons_and_is_never_retried() {
 #[test]
 fn records_that_fit_the_next_segment_survive_a_full_disk() {
     let dir = tempfile::tempdir().unwrap();
-    let script = Arc::new(Script::healthy());
-    let mut log = open_log(dir.path(), &script).unwrap();
-    let ready = dir.path().join("log/0000000002.plsr");
-    while !ready.exists() {
+    let plan = Arc::new(FaultPlan::healthy());
+    let mut log = open_log(dir.path(), &plan).unwrap();
+    let next_segment = dir.path().join("log/0000000002.plsr");
+    while !next_segment.exists() {
         std::thread::yield_now();
     }
-    script.bytes_until_full.store(0, Ordering::SeqCst);
+    plan.bytes_until_full.store(0, Ordering::SeqCst);
     let mut acknowledged = 0;
     let error = loop {
         match log.append(1, &[1; 100]).and_then(|_| log.sync()) {
@@ -227,40 +233,40 @@ fn records_that_fit_the_next_segment_survive_a_full_disk() {
     assert_eq!(error.exit(), Some(ExitKind::Durability), "{error}");
     assert!(error.to_string().contains("No space left"), "{error}");
     drop(log);
-    assert_eq!(found(dir.path()), [1, 2, 3, 4]);
+    assert_eq!(stored_seqs(dir.path()), [1, 2, 3, 4]);
 }
 
 #[test]
-fn a_failed_slot_write_releases_nothing_and_poisons() {
+fn a_failed_sync_poisons_the_sign_state() {
     let dir = tempfile::tempdir().unwrap();
     init(&OsFileSystem, dir.path(), identity(), Height(5)).unwrap();
-    let script = Arc::new(Script::healthy());
-    let fs: Arc<dyn FileSystem> = Arc::new(FaultyFileSystem(Arc::clone(&script)));
-    let mut slots = SignState::open(&fs, dir.path(), identity(), None, 0).unwrap();
-    script.syncs_until_error.store(0, Ordering::SeqCst);
-    slots
+    let plan = Arc::new(FaultPlan::healthy());
+    let fs: Arc<dyn FileSystem> = Arc::new(FaultyFileSystem(Arc::clone(&plan)));
+    let mut sign_state = SignState::open(&fs, dir.path(), identity(), None, 0).unwrap();
+    plan.syncs_until_error.store(0, Ordering::SeqCst);
+    sign_state
         .advance_all(&[mark(6, 0, Step::Propose, b"a")])
         .unwrap();
-    let error = slots.store(0).unwrap_err();
+    let error = sign_state.store(0).unwrap_err();
     assert_eq!(error.exit(), Some(ExitKind::Durability), "{error}");
-    script.syncs_until_error.store(u64::MAX, Ordering::SeqCst);
-    assert!(matches!(slots.store(0), Err(SignStateError::Poisoned)));
+    plan.syncs_until_error.store(u64::MAX, Ordering::SeqCst);
+    assert!(matches!(sign_state.store(0), Err(SignStateError::Poisoned)));
 }
 
-/// The whole store: for every n, the n-th sync after opening fails while own votes are written.
-/// A vote that was answered is in the WAL and below the watermark at the next start; the failure is fatal
-/// with 76; and the store never answers `Ok` again.
+/// Appends own votes to the whole store until the n-th sync fails, for each n below 12. The failure
+/// must be reported as fatal, and later appends must fail. After a restart, the last acknowledged
+/// vote must be in the WAL and covered by the last-signed watermark.
 #[test]
-fn votes_through_a_failing_disk() {
+fn acknowledged_votes_survive_a_failed_sync() {
     for syncs in 0..12 {
         let home = home();
-        let script = Arc::new(Script::healthy());
-        let fatal = Arc::new(Fatal::default());
+        let plan = Arc::new(FaultPlan::healthy());
+        let fatal = Arc::new(FatalRecorder::default());
         let mut with_faults = config(home.path());
-        with_faults.fs = Arc::new(FaultyFileSystem(Arc::clone(&script)));
+        with_faults.fs = Arc::new(FaultyFileSystem(Arc::clone(&plan)));
         with_faults.observer = Arc::clone(&fatal) as Arc<dyn storage::Observer>;
         let (storage, _) = open_with(with_faults, home.path()).unwrap();
-        script.syncs_until_error.store(syncs, Ordering::SeqCst);
+        plan.syncs_until_error.store(syncs, Ordering::SeqCst);
         let vote = |round| {
             let entry = WalEntry::Own {
                 mark: mark(1, round, Step::Prevote, &round.to_be_bytes()),
@@ -272,11 +278,11 @@ fn votes_through_a_failing_disk() {
                     .append_wal(vec![entry], Durability::Later, answer)
             })
         };
-        let mut answered = None;
+        let mut acknowledged = None;
         let mut round = 0;
         let error: JournalError = loop {
             match vote(round) {
-                Ok(_) => answered = Some(round),
+                Ok(_) => acknowledged = Some(round),
                 Err(error) => break error,
             }
             round += 1;
@@ -293,10 +299,10 @@ fn votes_through_a_failing_disk() {
         );
         storage.close().unwrap();
         let recovered = recover(home.path());
-        if let Some(answered) = answered {
+        if let Some(acknowledged) = acknowledged {
             let last = recovered.last_signed.unwrap().point;
             assert!(
-                last >= mark(1, answered, Step::Prevote, b"").point,
+                last >= mark(1, acknowledged, Step::Prevote, b"").point,
                 "{syncs} syncs"
             );
             let logged = recovered
@@ -306,26 +312,25 @@ fn votes_through_a_failing_disk() {
             assert!(
                 logged
                     .map(|mark| mark.point.round.0)
-                    .any(|round| round == answered)
+                    .any(|round| round == acknowledged)
             );
         }
     }
 }
 
-/// What leaves the process has passed the WAL's sync, then the slot's.
 #[test]
-fn the_log_is_durable_before_the_slot_and_the_slot_before_the_reply() {
+fn a_vote_is_synced_to_the_wal_then_to_the_sign_state_before_the_reply() {
     let home = home();
-    let script = Arc::new(Script::healthy());
-    let mut with_script = config(home.path());
-    with_script.fs = Arc::new(FaultyFileSystem(Arc::clone(&script)));
-    let (storage, _) = open_with(with_script, home.path()).unwrap();
+    let plan = Arc::new(FaultPlan::healthy());
+    let mut with_plan = config(home.path());
+    with_plan.fs = Arc::new(FaultyFileSystem(Arc::clone(&plan)));
+    let (storage, _) = open_with(with_plan, home.path()).unwrap();
     let entry = |mark| WalEntry::Own {
         mark,
         bytes: vec![1; 100],
     };
     for round in 0..3 {
-        script.log.lock().unwrap().clear();
+        plan.log.lock().unwrap().clear();
         let own = entry(mark(1, round, Step::Prevote, b"v"));
         ask(|answer| {
             storage
@@ -333,19 +338,19 @@ fn the_log_is_durable_before_the_slot_and_the_slot_before_the_reply() {
                 .append_wal(vec![own], Durability::Later, answer)
         })
         .unwrap();
-        let log = script.log.lock().unwrap();
+        let log = plan.log.lock().unwrap();
         let order: Vec<_> = log
             .iter()
-            .map(|(what, dir)| format!("{what} {dir}"))
+            .map(|(operation, dir)| format!("{operation} {dir}"))
             .collect();
-        let place = |step: &str| order.iter().position(|done| done == step).unwrap();
+        let position = |step: &str| order.iter().position(|done| done == step).unwrap();
         let steps = [
             "write wal",
             "sync wal",
             "write sign-state",
             "sync sign-state",
         ]
-        .map(place);
+        .map(position);
         assert!(steps.is_sorted(), "{order:?}");
     }
     storage.close().unwrap();

@@ -1,6 +1,6 @@
-//! Goal: what this node fetches for an open job stays until the file is whole, whatever clients send.
-//! Method: fetch one chunk of a job's model, then begin more uploads than are remembered, end one that
-//! names the same chunk, and fill the quota of chunks.
+//! Goal: uploads of clients cannot evict the chunks that this node has fetched for an open job.
+//! Method: fetch one chunk of a job's model. Then start more uploads than the store tracks (256),
+//! end an upload that lists the same chunk, and fill the chunk quota.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use storage::blobs::{BlobConfig, BlobError, BlobStore, Requester};
 
 use crate::setup::{digest, noise};
 
-/// Clients fill the quota of chunks twice over.
+/// Uploads 16 chunks. That is twice the chunk quota, which is half of the store's quota.
 fn flood(store: &mut BlobStore, seed: u64) {
     for seed in seed..seed + 16 {
         let chunk = noise(seed, CHUNK_BYTES);
@@ -32,14 +32,17 @@ fn uploads_never_evict_chunks_that_an_open_job_waits_for() {
     let file = FileDigest::of(&model);
     assert_eq!(store.missing(&file, Requester::Node).unwrap(), file.chunks);
 
-    // A stranger says that the same chunk is to come for a file of his.
+    // An attacker announces an upload that lists the same chunk.
     let other = noise(3, 100);
-    let bad = FileDigest {
+    let attacker_file = FileDigest {
         sha256: digest("no such file"),
         size: file.size,
         chunks: vec![file.chunks[0], sha256(&other)],
     };
-    assert_eq!(store.assemble(&bad).unwrap(), bad.chunks);
+    assert_eq!(
+        store.assemble(&attacker_file).unwrap(),
+        attacker_file.chunks
+    );
     store.put_chunk(file.chunks[0], &first).unwrap();
     for number in 0..300_u32 {
         let chunk: Digest = sha256(&number.to_le_bytes());
@@ -50,10 +53,16 @@ fn uploads_never_evict_chunks_that_an_open_job_waits_for() {
         };
         assert_eq!(store.assemble(&upload).unwrap(), [chunk]);
     }
-    assert_eq!(store.assemble(&bad).unwrap(), [bad.chunks[1]]);
-    store.put_chunk(bad.chunks[1], &other).unwrap();
-    let told = store.assemble(&bad).unwrap_err();
-    assert!(matches!(told, BlobError::ManifestMismatch { .. }), "{told}");
+    assert_eq!(
+        store.assemble(&attacker_file).unwrap(),
+        [attacker_file.chunks[1]]
+    );
+    store.put_chunk(attacker_file.chunks[1], &other).unwrap();
+    let error = store.assemble(&attacker_file).unwrap_err();
+    assert!(
+        matches!(error, BlobError::ManifestMismatch { .. }),
+        "{error}"
+    );
     store.remove_leftover(&file.chunks[0]);
     flood(&mut store, 100);
     let missing = store.missing(&file, Requester::Node).unwrap();
@@ -62,5 +71,5 @@ fn uploads_never_evict_chunks_that_an_open_job_waits_for() {
     // The job is over: its chunk is evicted like any other.
     store.pin(BTreeSet::new());
     flood(&mut store, 200);
-    assert_eq!(store.bytes_of(&file.chunks[0]), None);
+    assert_eq!(store.length_of(&file.chunks[0]), None);
 }

@@ -1,5 +1,5 @@
-//! Goal: bytes on disk never change by accident. Method: each kind of record and slot encoded
-//! from fixed values, compared by hash and by its readable parts.
+//! Golden tests of the on-disk formats, which must never change by accident. Each test encodes
+//! fixed values and compares the result with known bytes or a known hash.
 
 use std::fs;
 use std::path::Path;
@@ -24,7 +24,7 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 #[test]
-fn segment_header() {
+fn segment_header_encoding_is_stable() {
     let identity = Identity {
         kind: FileKind::Blocks,
         genesis: Digest([0xAB; 32]),
@@ -32,6 +32,7 @@ fn segment_header() {
     };
     let bytes = encode_segment_header(&identity, 0x0102_0304_0506_0708);
     let genesis = "ab".repeat(32);
+    // The header starts with the magic "PLSR", format 1 and file kind 2.
     assert_eq!(
         hex(&bytes),
         format!("504c5352000102{genesis}0102030405060708{SEGMENT_CRC}")
@@ -43,7 +44,7 @@ fn segment_header() {
 }
 
 #[test]
-fn record() {
+fn record_encoding_is_stable() {
     let record = Record {
         kind: 2,
         seq: 7,
@@ -52,6 +53,7 @@ fn record() {
     };
     let mut bytes = Vec::new();
     encode_record(&mut bytes, &record);
+    // The checksum is followed by `kind`, `seq`, `durable` and `payload`.
     let fields = "02".to_owned() + "0000000000000007" + "0000000000000005" + "616263";
     assert_eq!(hex(&bytes), format!("00000003{RECORD_CRC}{fields}"));
     assert_eq!(decode_record(&bytes, 0, 3), Some(record));
@@ -60,7 +62,7 @@ fn record() {
 }
 
 #[test]
-fn slot() {
+fn sign_state_slot_encoding_is_stable() {
     let slot = Slot {
         identity: identity(),
         seq: 3,
@@ -70,6 +72,7 @@ fn slot() {
     let bytes = slot.encode();
     assert_eq!(bytes.len(), SLOT_BYTES);
     assert_eq!(Slot::decode(&bytes), Ok(slot));
+    // The fields are listed in the module documentation of `storage::sign::slot`.
     let expected = [
         b"PLSS".to_vec(),
         vec![0, 1],
@@ -88,7 +91,7 @@ fn slot() {
 }
 
 #[test]
-fn audit_record_and_checkpoint() {
+fn audit_record_and_checkpoint_encodings_are_stable() {
     let entry = AuditEntry {
         time: TimeMs(2),
         actor: "a".to_owned(),
@@ -120,32 +123,32 @@ fn audit_record_and_checkpoint() {
         &key(),
     );
     let text = String::from_utf8(signed.clone()).unwrap();
-    let name = hex(key().public().as_bytes());
+    let signer = hex(key().public().as_bytes());
     assert!(
-        text.starts_with(&format!("palisade/audit/{}/{name}\n12\n", chain())),
+        text.starts_with(&format!("palisade/audit/{}/{signer}\n12\n", chain())),
         "{text}"
     );
     assert_eq!(sha256(&signed).to_string(), CHECKPOINT_HASH);
 }
 
-/// The files of a home after a fixed sequence of requests.
+/// Hashes the log files after a fixed sequence of requests, without their trailing zeroes.
 #[test]
-fn files() {
+fn log_files_are_stable() {
     let home = home();
     let (storage, _) = open(home.path()).unwrap();
-    write(&storage.handle());
+    write_fixtures(&storage.handle());
     storage.close().unwrap();
     let hash = |path: &Path| {
         let bytes = fs::read(path).unwrap();
         let end = bytes.iter().rposition(|&byte| byte != 0).unwrap();
         sha256(&bytes[..=end]).to_string()
     };
-    let found = ["wal", "blocks", "evidence", "sign-state/commits"]
+    let hashes = ["wal", "blocks", "evidence", "sign-state/commits"]
         .map(|dir| hash(&home.path().join("data").join(dir).join("0000000001.plsr")));
-    assert_eq!(found, FILE_HASHES);
+    assert_eq!(hashes, FILE_HASHES);
 }
 
-fn write(handle: &StorageHandle) {
+fn write_fixtures(handle: &StorageHandle) {
     let height = Height(1);
     let own = WalEntry::Own {
         mark: mark(1, 0, Step::Prevote, b"b"),
@@ -172,12 +175,12 @@ fn write(handle: &StorageHandle) {
     ask(|answer| handle.record_seat_commit(seat, digest("commit"), answer)).unwrap();
 }
 
-/// Computed bit by bit from the polynomial, apart from the crate used.
+// Both checksums were computed bit by bit from the polynomial, without the `crc32c` crate.
 const SEGMENT_CRC: &str = "0964c7b5";
 const RECORD_CRC: &str = "9b7faeb5";
 const SLOT_HASH: &str = "1f661e36590ec1d3c5a825f432837fc730f5fec3d01af48a73bcbcadb4108896";
 const CHECKPOINT_HASH: &str = "c6ead17c242261e1cf286cedb0f30ffae82462f04bad7e89b661b0d70a8884f3";
-/// WAL, blocks, evidence, commits.
+/// Hashes of the first segment of the WAL, the block log, the evidence log and the seat commits.
 const FILE_HASHES: [&str; 4] = [
     "3c0c0961c8f66eab46c144095b0452eab91da298d69615f7d9d40706b16f6c20",
     "2a3813f3569f578d1d3f20f7a8636cb3d997c66bebe161775411d61174f98466",

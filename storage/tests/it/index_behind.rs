@@ -1,6 +1,6 @@
-//! Goal: the chain index holds every block that the state holds, or says which are missing, whenever the
-//! process ended and whatever release wrote the blocks. Method: blocks with known rows, read back after
-//! restarts; rows removed behind the store's back, as a release without an index would leave it.
+//! Goal: the chain index covers every committed block, or reports which heights are missing.
+//! Method: commit blocks with known index rows and read them back after restarts. Then delete the
+//! index from the database, as if a release without an index had written the blocks.
 
 use std::path::Path;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use storage::kv::{Batch, Flow, Kv};
 
 use crate::setup::{ask, block, home, key, open, state};
 
-const AT_ONCE: Duration = Duration::ZERO;
+const NO_WAIT: Duration = Duration::ZERO;
 /// Every transaction concerns the first account, and every third one also the second.
 const ACCOUNTS: [Address; 2] = [Address([1; 20]), Address([2; 20])];
 
@@ -51,8 +51,8 @@ fn events(height: u64) -> [Event; 3] {
     ]
 }
 
-/// A set that only this height has.
-fn set(height: u64) -> ValidatorSet {
+/// A validator set that is different for each height.
+fn validator_set(height: u64) -> ValidatorSet {
     ValidatorSet::new(vec![ValidatorEntry {
         id: ValidatorId::ZERO,
         consensus_key: key().public(),
@@ -60,6 +60,7 @@ fn set(height: u64) -> ValidatorSet {
     }])
 }
 
+/// The index rows of a block with one transaction, at position 3, which fails at even heights.
 fn rows(height: u64) -> IndexRows {
     let mut rows = IndexRows::default();
     let failure = height.is_multiple_of(2).then(|| TxFailure {
@@ -91,7 +92,7 @@ fn rows(height: u64) -> IndexRows {
     };
     rows.event(last, &committed);
     rows.job_record(&job(height), Height(height), b"record");
-    rows.validator_set(Height(height), &set(height));
+    rows.validator_set(Height(height), &validator_set(height));
     rows
 }
 
@@ -103,7 +104,7 @@ fn commit(handle: &StorageHandle, height: u64, index: IndexRows) {
     ask(|answer| handle.commit_block(block(height), state, answer)).unwrap();
 }
 
-fn accounts_have_their_transactions(index: &ChainIndex, heights: std::ops::RangeInclusive<u64>) {
+fn assert_account_txs_indexed(index: &ChainIndex, heights: std::ops::RangeInclusive<u64>) {
     let found = |account, before, limit| {
         let found = index.account_txs(account, before, limit).unwrap();
         assert!(found.iter().all(|tx| tx.index == 3));
@@ -125,7 +126,8 @@ fn accounts_have_their_transactions(index: &ChainIndex, heights: std::ops::Range
     assert!(found(&Address([3; 20]), None, 1).is_empty());
 }
 
-fn holds(index: &ChainIndex, heights: std::ops::RangeInclusive<u64>) {
+/// Asserts that every query of the index returns exactly the `rows` of these heights.
+fn assert_indexed(index: &ChainIndex, heights: std::ops::RangeInclusive<u64>) {
     for height in heights.clone() {
         let entry = index.tx(&tx(height)).unwrap().unwrap();
         assert_eq!((entry.height, entry.index), (Height(height), 3));
@@ -140,7 +142,7 @@ fn holds(index: &ChainIndex, heights: std::ops::RangeInclusive<u64>) {
         assert_eq!(found.record, Some((Height(height), b"record".to_vec())));
         assert_eq!(
             index.validator_set(Height(height)).unwrap(),
-            Some(set(height))
+            Some(validator_set(height))
         );
     }
     let newest_first: Vec<_> = heights.clone().rev().map(job).collect();
@@ -149,7 +151,7 @@ fn holds(index: &ChainIndex, heights: std::ops::RangeInclusive<u64>) {
     let after = index.jobs(Some(&newest_first[1]), 3).unwrap();
     assert_eq!(after, newest_first[2..5]);
     assert_eq!(index.jobs(Some(&job(200)), 3).unwrap(), []);
-    accounts_have_their_transactions(index, heights.clone());
+    assert_account_txs_indexed(index, heights.clone());
     let slashed = index.slashes().unwrap();
     let slashed = slashed.iter().map(|slash| slash.id.height.0);
     assert!(slashed.eq(heights.clone()), "slashes, oldest first");
@@ -174,7 +176,7 @@ fn holds(index: &ChainIndex, heights: std::ops::RangeInclusive<u64>) {
 }
 
 #[test]
-fn what_is_committed_is_found_after_every_restart() {
+fn committed_blocks_are_indexed_after_every_restart() {
     let home = home();
     for last in [6, 9, 12] {
         let (storage, recovered) = open(home.path()).unwrap();
@@ -186,23 +188,24 @@ fn what_is_committed_is_found_after_every_restart() {
                 .index()
                 .wait_for(Height(last), Duration::from_secs(60))
         );
-        assert!(!handle.index().wait_for(Height(last + 1), AT_ONCE));
+        assert!(!handle.index().wait_for(Height(last + 1), NO_WAIT));
         assert_eq!(handle.index().missing_through(), Height(0));
-        holds(handle.index(), 1..=last);
+        assert_indexed(handle.index(), 1..=last);
         storage.close().unwrap();
-        let gone = handle.index().tx(&tx(1)).unwrap_err();
-        assert!(gone.to_string().contains("closed"), "{gone}");
+        let error = handle.index().tx(&tx(1)).unwrap_err();
+        assert!(error.to_string().contains("closed"), "{error}");
     }
     let (storage, _) = open(home.path()).unwrap();
     let handle = storage.handle();
-    let sets = handle.index().set_heights_between(Height(1), Height(3));
+    let sets = handle.index().validator_set_heights(Height(1), Height(3));
     assert_eq!(sets.unwrap(), [2, 3].map(Height));
 }
 
 /// Removes the index, as if the state had been written by a release that has none.
-fn forget_index(home: &Path) {
+fn delete_index(home: &Path) {
     let kv = SledKv::open(&home.join("data/state")).unwrap();
     let mut batch = Batch::new();
+    // All keys of the chain index start with 0xF3.
     kv.scan(&[0xF3], &mut |key, _| {
         batch.delete(key.to_vec()).unwrap();
         Flow::Continue(())
@@ -218,31 +221,31 @@ fn blocks_of_an_older_release_count_as_missing_until_indexed() {
     let (storage, _) = open(home.path()).unwrap();
     (1..=8).for_each(|height| commit(&storage.handle(), height, rows(height)));
     storage.close().unwrap();
-    forget_index(home.path());
-    // Twice: a start that enters nothing changes nothing.
+    delete_index(home.path());
+    // Restart twice: without a backfill, the same heights stay missing.
     for next in [9, 10] {
         let (storage, _) = open(home.path()).unwrap();
         let handle = storage.handle();
         assert_eq!(handle.index().missing_through(), Height(8));
-        assert!(handle.index().wait_for(Height(next - 1), AT_ONCE));
+        assert!(handle.index().wait_for(Height(next - 1), NO_WAIT));
         commit(&handle, next, rows(next));
         storage.close().unwrap();
     }
     let (storage, _) = open(home.path()).unwrap();
     let handle = storage.handle();
     for (heights, missing) in [(1..=5, 8), (6..=8, 0)] {
-        let mut entered = IndexRows::default();
-        heights.for_each(|height| entered.append(rows(height)));
-        ask(|answer| handle.backfill_index(entered, Height(missing), answer)).unwrap();
+        let mut backfill = IndexRows::default();
+        heights.for_each(|height| backfill.append(rows(height)));
+        ask(|answer| handle.backfill_index(backfill, Height(missing), answer)).unwrap();
         assert_eq!(handle.index().missing_through(), Height(missing));
     }
-    holds(handle.index(), 1..=10);
+    assert_indexed(handle.index(), 1..=10);
     storage.close().unwrap();
     let (storage, recovered) = open(home.path()).unwrap();
     assert_eq!(storage.handle().index().missing_through(), Height(0));
     assert_eq!(
         recovered.state.leaves.len(),
         5,
-        "the index is no part of the state"
+        "index rows must not be loaded as state"
     );
 }

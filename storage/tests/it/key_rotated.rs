@@ -1,5 +1,6 @@
-//! Goal: one last-signed watermark covers all keys that a host has had, whenever the host dies during a
-//! rotation. Method: homes opened with each key before, between and after the steps.
+//! Goal: the last-signed watermark carries over to a new consensus key, even if the node crashes
+//! during the rotation. Method: sign, change the key, sign again, then reopen the home with the old
+//! and the new key.
 
 use std::fs;
 use std::path::Path;
@@ -47,17 +48,19 @@ fn the_sign_state_follows_a_rotated_key() {
     init_sign_state(home);
     let (storage, _) = open(home).unwrap();
     vote(&storage, 3, b"v").unwrap();
-    let before = fs::read(&slots).unwrap();
+    let before_rotation = fs::read(&slots).unwrap();
     ask(|answer| storage.handle().change_key(next_key(), answer)).unwrap();
-    // The new key signs nothing where the old one has signed.
+    // The new key must not sign a different vote at the height and round at which the old key
+    // voted.
     let refused = vote(&storage, 3, b"other").unwrap_err();
     assert!(matches!(refused, JournalError::Refused(_)), "{refused}");
     vote(&storage, 4, b"v").unwrap();
     storage.close().unwrap();
 
-    let other = open_as(home, key().public(), None).unwrap_err();
-    let is_other = matches!(other, OpenError::Sign(SignStateError::OtherKey { .. }));
-    assert!(is_other, "{other}");
+    // The store now opens only if the new key is configured, as the current or the next signer.
+    let error = open_as(home, key().public(), None).unwrap_err();
+    let is_other_key = matches!(error, OpenError::Sign(SignStateError::OtherKey { .. }));
+    assert!(is_other_key, "{error}");
     for (signer, next) in [(key().public(), Some(next_key())), (next_key(), None)] {
         let (storage, recovered) = open_as(home, signer, next).unwrap();
         let last = recovered.last_signed.unwrap().point;
@@ -65,9 +68,10 @@ fn the_sign_state_follows_a_rotated_key() {
         storage.close().unwrap();
     }
 
-    // The process ended between the writes of the two slots, so one of them still names the old key.
+    // The sign-state is stored twice, in two slots. Simulate a crash between their writes, which
+    // leaves the old key in the first slot.
     let mut torn = fs::read(&slots).unwrap();
-    torn[..SLOT_BYTES].copy_from_slice(&before[..SLOT_BYTES]);
+    torn[..SLOT_BYTES].copy_from_slice(&before_rotation[..SLOT_BYTES]);
     fs::write(&slots, &torn).unwrap();
     let (storage, _) = open_as(home, key().public(), Some(next_key())).unwrap();
     storage.close().unwrap();

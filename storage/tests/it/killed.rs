@@ -1,8 +1,10 @@
-//! Goal: a process killed at any moment keeps what it acknowledged. Method: a child process writes
-//! numbered requests and prints each acknowledgement; it is killed with SIGKILL after a random
-//! number of them; the parent opens the home and compares. Thirty rounds on one home.
+//! Goal: every acknowledged write survives when the process is killed. Method: a child process
+//! sends storage requests and prints each acknowledgement. The parent kills it with SIGKILL after a
+//! pseudo-random number of them, opens the home and checks its content. This is repeated thirty
+//! times on the same home.
 //!
-//! The page cache survives SIGKILL, so this shows order and atomicity, not durability.
+//! The page cache survives SIGKILL, so this tests order and atomicity. `power_cut` tests
+//! durability.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -17,27 +19,30 @@ use storage::wal::WalEntry;
 
 use crate::setup::{ask, block, digest, home, mark, noise, open, reply, state};
 
-const HOME: &str = "STORAGE_TEST_HOME";
-const ROUNDS: u64 = 30;
+const HOME_VAR: &str = "STORAGE_TEST_HOME";
+const KILLS: u64 = 30;
 
-/// The child's part. Without a home in the environment there is nothing to write.
+/// Entry point of the child process. Does nothing in a normal test run, where `HOME_VAR` is unset.
 #[test]
 fn writer() {
-    let Some(home) = std::env::var_os(HOME) else {
+    let Some(home) = std::env::var_os(HOME_VAR) else {
         return;
     };
     write_until_killed(Path::new(&home));
 }
 
-/// Each height: two inputs, an own prevote and precommit, a seat commit, the block.
+/// Writes as a validator does. Each height has consensus inputs, a signed prevote and precommit, a
+/// commit to a job result, and the block.
 fn write_until_killed(home: &Path) {
     let (storage, recovered) = open(home).unwrap();
     let handle = storage.handle();
     let mut next = recovered.tip.map_or(1, |tip| tip.height.0 + 1);
+    // The state may lag behind the block log after a kill, so replay the missing heights.
     let from = recovered.state.meta.map_or(Height(0), |meta| meta.height);
     for height in from.0 + 1..next {
         ask(|answer| handle.commit_state(state(height), answer)).unwrap();
     }
+    // If the previous child has already signed at this height, continue in the next round.
     let mut round = match recovered.last_signed.unwrap().point {
         point if point.height.0 == next => point.round.0 + 1,
         _ => 0,
@@ -60,7 +65,7 @@ fn write_until_killed(home: &Path) {
             };
             ask(|answer| handle.append_wal(vec![input.clone(), own], Durability::Now, answer))
                 .unwrap();
-            say(&format!("signed {next} {round} {}", step as u8));
+            print_ack(&format!("signed {next} {round} {}", step as u8));
         }
         let seat = SeatKey {
             job: JobId(digest("job")),
@@ -68,22 +73,23 @@ fn write_until_killed(home: &Path) {
             seat: 0,
         };
         ask(|answer| handle.record_seat_commit(seat, digest(&next.to_string()), answer)).unwrap();
-        say(&format!("seat {next}"));
+        print_ack(&format!("seat {next}"));
         ask(|answer| handle.commit_block(block(next), state(next), answer)).unwrap();
-        say(&format!("block {next}"));
+        print_ack(&format!("block {next}"));
         next += 1;
         round = 0;
     }
 }
 
-/// One line in one write; the harness may have left text before it.
-fn say(line: &str) {
+/// Prints an acknowledgement in a single write. The newline and `@` separate it from the output of
+/// the test harness.
+fn print_ack(line: &str) {
     let mut out = std::io::stdout().lock();
     out.write_all(format!("\n@{line}\n").as_bytes()).unwrap();
     out.flush().unwrap();
 }
 
-fn spawn(home: &Path) -> Child {
+fn spawn_writer(home: &Path) -> Child {
     Command::new(std::env::current_exe().unwrap())
         .args([
             "--exact",
@@ -91,18 +97,21 @@ fn spawn(home: &Path) -> Child {
             "--nocapture",
             "--test-threads=1",
         ])
-        .env(HOME, home)
+        .env(HOME_VAR, home)
         .stdout(Stdio::piped())
         .stderr(Stdio::inherit())
         .spawn()
         .unwrap()
 }
 
-/// What the child acknowledged.
+/// The latest acknowledgements that the child has printed.
 #[derive(Debug, Default)]
 struct Acknowledged {
+    /// Height, round and step of the last signed vote.
     signed: Option<(u64, u32, u8)>,
+    /// Height at which the last commit to a job result was recorded. There is one per height.
     seat: u64,
+    /// Height of the last committed block.
     block: u64,
 }
 
@@ -134,41 +143,42 @@ impl Acknowledged {
 }
 
 #[test]
-fn kill_nine_thirty_times() {
+fn acknowledged_writes_survive_repeated_sigkill() {
     let home = home();
     let mut acknowledged = Acknowledged::default();
-    for round in 0..ROUNDS {
-        let mut child = spawn(home.path());
-        let lines_before_kill = 1 + usize::from(noise(round, 1)[0] % 40);
+    for run in 0..KILLS {
+        let mut child = spawn_writer(home.path());
+        let lines_before_kill = 1 + usize::from(noise(run, 1)[0] % 40);
         let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
-        let acknowledgements = lines.by_ref().map_while(Result::ok);
-        let mut own = acknowledgements.filter_map(|line| Some(line.strip_prefix('@')?.to_owned()));
-        own.by_ref()
+        let output = lines.by_ref().map_while(Result::ok);
+        let mut acks = output.filter_map(|line| Some(line.strip_prefix('@')?.to_owned()));
+        acks.by_ref()
             .take(lines_before_kill)
             .for_each(|line| acknowledged.read(&line));
         child.kill().unwrap();
-        own.for_each(|line| acknowledged.read(&line));
+        // Read the lines that the child printed before the signal arrived.
+        acks.for_each(|line| acknowledged.read(&line));
         assert!(!child.wait().unwrap().success());
-        check(home.path(), &acknowledged, round);
+        assert_recovered(home.path(), &acknowledged, run);
     }
     assert!(
-        acknowledged.block > ROUNDS,
-        "too few blocks to mean anything: {acknowledged:?}"
+        acknowledged.block > KILLS,
+        "too few blocks were committed for a meaningful test: {acknowledged:?}"
     );
 }
 
-fn check(home: &Path, acknowledged: &Acknowledged, round: u64) {
+fn assert_recovered(home: &Path, acknowledged: &Acknowledged, run: u64) {
     let (storage, recovered) = open(home).unwrap();
     let tip = recovered.tip.map_or(0, |tip| tip.height.0);
     assert!(
         tip >= acknowledged.block,
-        "round {round}: tip {tip}, {acknowledged:?}"
+        "run {run}: tip {tip}, {acknowledged:?}"
     );
     let reader = storage.handle().blocks().clone();
     assert_eq!(
         reader.contiguous_after(Height(0)),
         Height(tip),
-        "round {round}: a gap"
+        "run {run}: gap in the block log"
     );
     for height in 1..=tip {
         assert_eq!(
@@ -176,26 +186,28 @@ fn check(home: &Path, acknowledged: &Acknowledged, round: u64) {
             block(height)
         );
     }
-    let meta = recovered.state.meta.map_or(0, |meta| meta.height.0);
+    let state_height = recovered.state.meta.map_or(0, |meta| meta.height.0);
+    // The state may lag by the `STATE_LAG_MAX` acknowledged blocks and one that is being committed.
     assert!(
-        meta <= tip && tip - meta <= 9,
-        "round {round}: state {meta}, tip {tip}"
+        state_height <= tip && tip - state_height <= 9,
+        "run {run}: state {state_height}, tip {tip}"
     );
-    // Not a partial batch: the leaf of each of the last five heights is there.
-    for height in meta.saturating_sub(4).max(1)..=meta {
+    // State commits are atomic: the leaves that the last five heights wrote are all present.
+    for height in state_height.saturating_sub(4).max(1)..=state_height {
         let (key, value) = state(height).changes[0].clone();
         assert!(
             recovered.state.leaves.contains(&(key, value.unwrap())),
-            "round {round}"
+            "run {run}"
         );
     }
-    if let Some((height, round_signed, step)) = acknowledged.signed {
-        let (height, round_signed) = (Height(height), protocol::units::Round(round_signed));
-        let point = SignPoint::new(height, round_signed, Step::from_byte(step).unwrap());
+    if let Some((height, round, step)) = acknowledged.signed {
+        let (height, round) = (Height(height), protocol::units::Round(round));
+        let point = SignPoint::new(height, round, Step::from_byte(step).unwrap());
         assert!(
             recovered.last_signed.unwrap().point >= point,
-            "round {round}: below {point:?}"
+            "run {run}: below {point:?}"
         );
+        // A vote of an uncommitted height must also be in the write-ahead log.
         if height.0 > tip {
             let marks = recovered
                 .wal
@@ -203,7 +215,7 @@ fn check(home: &Path, acknowledged: &Acknowledged, round: u64) {
                 .filter_map(|record| record.entry.mark());
             assert!(
                 marks.map(|mark| mark.point).any(|found| found == point),
-                "round {round}"
+                "run {run}"
             );
         }
     }

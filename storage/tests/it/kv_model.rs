@@ -1,5 +1,5 @@
-//! Goal: every backend is the same ordered map. Method: random batches, reads and scans against
-//! a `BTreeMap`, with the durable backends closed and opened again on the way.
+//! Goal: every key-value backend behaves like an ordered map. Method: apply random batches to the
+//! backend and to a `BTreeMap`, and compare reads and scans. sled is also reopened between batches.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -11,6 +11,7 @@ use storage::kv::{Batch, Kv, StoreError};
 
 #[derive(Clone, Debug)]
 enum Step {
+    /// A batch of keys with their new values. `None` deletes the key.
     Commit(Vec<(Vec<u8>, Option<Vec<u8>>)>),
     Reopen,
 }
@@ -28,7 +29,9 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 
 type Model = BTreeMap<Vec<u8>, Vec<u8>>;
 
-fn same(kv: &dyn Kv, model: &Model, prefix: &[u8]) {
+/// Compares a full scan of `prefix`, a scan that stops at the first entry, and a read of `prefix`
+/// as a key.
+fn assert_matches_model(kv: &dyn Kv, model: &Model, prefix: &[u8]) {
     let mut found = Vec::new();
     kv.scan(prefix, &mut |key, value| {
         found.push((key.to_vec(), value.to_vec()));
@@ -45,7 +48,7 @@ fn same(kv: &dyn Kv, model: &Model, prefix: &[u8]) {
     kv.scan(prefix, &mut |key, _| {
         assert!(
             first.replace(key.to_vec()).is_none(),
-            "a stopped scan went on"
+            "the scan continued after `Break`"
         );
         ControlFlow::Break(())
     })
@@ -54,6 +57,7 @@ fn same(kv: &dyn Kv, model: &Model, prefix: &[u8]) {
     assert_eq!(kv.get(prefix).unwrap(), model.get(prefix).cloned());
 }
 
+/// Applies the steps and compares after each one. `reopen` is `None` for a backend without files.
 fn run(steps: &[Step], mut kv: Box<dyn Kv>, reopen: Option<&dyn Fn() -> Box<dyn Kv>>) {
     let mut model = Model::new();
     for step in steps {
@@ -81,7 +85,7 @@ fn run(steps: &[Step], mut kv: Box<dyn Kv>, reopen: Option<&dyn Fn() -> Box<dyn 
             (Step::Reopen, None) => {}
         }
         for prefix in [&[][..], &[0], &[1, 2], &[2, 2, 2, 2], &[9]] {
-            same(kv.as_ref(), &model, prefix);
+            assert_matches_model(kv.as_ref(), &model, prefix);
         }
     }
 }
@@ -98,7 +102,7 @@ proptest! {
     #![proptest_config(cases(300))]
 
     #[test]
-    fn memory(steps in steps()) {
+    fn the_memory_backend_matches_the_model(steps in steps()) {
         run(&steps, Box::new(MemKv::new()), None);
     }
 }
@@ -107,7 +111,7 @@ proptest! {
     #![proptest_config(cases(12))]
 
     #[test]
-    fn guarded_sled(steps in steps()) {
+    fn the_sled_backend_matches_the_model(steps in steps()) {
         let dir = tempfile::tempdir().unwrap();
         let open = || -> Box<dyn Kv> { Box::new(SledKv::open(&dir.path().join("state")).unwrap()) };
         run(&steps, open(), Some(&open));
@@ -115,7 +119,7 @@ proptest! {
 }
 
 #[test]
-fn lengths_are_limited() {
+fn key_and_value_lengths_are_limited() {
     let mut batch = Batch::new();
     assert!(batch.put(vec![1], vec![0; 32 << 10]).is_ok());
     let long = batch.put(vec![1], vec![0; (32 << 10) + 1]).unwrap_err();

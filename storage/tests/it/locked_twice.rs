@@ -1,5 +1,6 @@
-//! Goal: one process per home, one chain and layout per directory. Method: a second process tries,
-//! and STORE is rewritten.
+//! Goal: only one process at a time can use a home, the lock file records a clean shutdown, and a
+//! data directory of another chain or layout version is refused. Method: open the home from a
+//! second process, and edit the lock file and `STORE`, the file that names chain and layout.
 
 use std::fs;
 use std::path::Path;
@@ -14,12 +15,13 @@ use storage::{Durability, ExitKind, HomeLock, OpenError};
 
 use crate::setup::{ask, chain, home, mark, open};
 
-const HOME: &str = "STORAGE_TEST_LOCKED_HOME";
+const HOME_VAR: &str = "STORAGE_TEST_LOCKED_HOME";
 
-/// The second process's part: exits as the node would.
+/// Entry point of the second process, which opens the home and exits with the code that a node
+/// would use. Does nothing in a normal test run, where `HOME_VAR` is unset.
 #[test]
 fn second_process() {
-    let Some(home) = std::env::var_os(HOME) else {
+    let Some(home) = std::env::var_os(HOME_VAR) else {
         return;
     };
     match open(Path::new(&home)) {
@@ -31,10 +33,11 @@ fn second_process() {
     }
 }
 
-fn run_second(home: &Path) -> (i32, String) {
+/// Returns the exit code of the second process, and the error that it printed after an `@`.
+fn run_second_process(home: &Path) -> (i32, String) {
     let output = Command::new(std::env::current_exe().unwrap())
         .args(["--exact", "locked_twice::second_process", "--nocapture"])
-        .env(HOME, home)
+        .env(HOME_VAR, home)
         .stderr(Stdio::inherit())
         .output()
         .unwrap();
@@ -53,14 +56,18 @@ fn run_second(home: &Path) -> (i32, String) {
 fn a_second_process_exits_with_75_and_names_the_first() {
     let home = home();
     let (storage, _) = open(home.path()).unwrap();
-    let (code, error) = run_second(home.path());
+    let (code, error) = run_second_process(home.path());
     assert_eq!(code, 75, "{error}");
     assert!(
         error.contains(&format!("process {}", std::process::id())),
         "{error}"
     );
     storage.close().unwrap();
-    assert_eq!(run_second(home.path()).0, 0, "the lock outlived its holder");
+    assert_eq!(
+        run_second_process(home.path()).0,
+        0,
+        "the lock outlived its holder"
+    );
 }
 
 #[test]
@@ -98,35 +105,39 @@ fn a_clean_shutdown_is_distinguished_from_a_crash() {
     assert_eq!(lock.stopped_ago(TimeMs(2234)), Some(second));
     assert_eq!(lock.stopped_ago(TimeMs(1000)), None, "the clock went back");
     lock.release(TimeMs(1234), true).unwrap();
-    // The same lines in a copy of the home, and from before the machine was started again.
+    // A clean shutdown does not count if the lock file was copied from another home, or was written
+    // before the machine was rebooted.
     let file = home.path().join("run/lock");
     let text = fs::read_to_string(&file).unwrap();
     let copy = tempfile::tempdir().unwrap();
     fs::create_dir(copy.path().join("run")).unwrap();
     fs::write(copy.path().join("run/lock"), &text).unwrap();
-    assert_eq!(stopped_ago(copy.path()), (Some(TimeMs(1234)), None));
+    assert_eq!(last_stop(copy.path()), (Some(TimeMs(1234)), None));
     let lock = HomeLock::acquire(home.path()).unwrap();
-    let earlier = text.replace(lock.boot_id(), "other");
-    assert_ne!(earlier, text);
+    let other_boot = text.replace(lock.boot_id(), "other");
+    assert_ne!(other_boot, text);
     drop(lock);
-    fs::write(&file, earlier).unwrap();
-    assert_eq!(stopped_ago(home.path()), (Some(TimeMs(1234)), None));
+    fs::write(&file, other_boot).unwrap();
+    assert_eq!(last_stop(home.path()), (Some(TimeMs(1234)), None));
 }
 
-/// When the run before stopped, and how long that counts as ago a second later.
-fn stopped_ago(home: &Path) -> (Option<TimeMs>, Option<Duration>) {
+/// The recorded time of the last shutdown, and the result of `stopped_ago` at 2234 ms.
+fn last_stop(home: &Path) -> (Option<TimeMs>, Option<Duration>) {
     let lock = HomeLock::acquire(home).unwrap();
     let stopped = lock.previous().unwrap().stopped;
     (stopped, lock.stopped_ago(TimeMs(2234)))
 }
 
-/// Goal: a run that ended before it had made sure of being alone tells the next one nothing.
+/// A recent clean shutdown lets the node skip the doppelganger check. A run that signed nothing may
+/// have stopped before it completed that check, so its shutdown must not count.
 #[test]
 fn only_a_run_that_signed_counts_as_recently_stopped() {
     let home = home();
-    for (signs, vouched) in [(false, false), (true, false), (false, true), (false, false)] {
+    for (signs, previous_run_signed) in
+        [(false, false), (true, false), (false, true), (false, false)]
+    {
         let (storage, recovered) = open(home.path()).unwrap();
-        assert_eq!(recovered.stopped_ago.is_some(), vouched);
+        assert_eq!(recovered.stopped_ago.is_some(), previous_run_signed);
         if signs {
             let own = WalEntry::Own {
                 mark: mark(1, 0, Step::Prevote, b"vote"),
@@ -140,7 +151,7 @@ fn only_a_run_that_signed_counts_as_recently_stopped() {
 }
 
 #[test]
-fn store_file() {
+fn the_store_file_must_match_the_chain_and_layout() {
     let home = tempfile::tempdir().unwrap();
     let data = home.path().join("data");
     check_store(&data, chain(), "0.1.0").unwrap();

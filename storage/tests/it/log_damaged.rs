@@ -1,5 +1,6 @@
-//! Goal: a record file on disk is repaired, refused or set aside exactly as its bytes say.
-//! Method: write with small segments through several rotations, damage files, open again.
+//! Goal: opening a record file repairs a torn tail. Other damage makes the open fail, or the
+//! damaged segment is set aside (renamed), depending on `OnDamage`. Method: write records across
+//! several small segments, damage the files, and reopen the log.
 
 use std::fs;
 use std::os::unix::fs::FileExt;
@@ -28,7 +29,7 @@ fn payload(seq: u64) -> Vec<u8> {
     format!("payload of record {seq:04}").into_bytes()
 }
 
-/// Appends up to record `last`, two to a group.
+/// Appends records up to sequence number `last`, and syncs after every second one and at the end.
 fn write(log: &mut RecordLog, last: u64) {
     while log.next_seq() <= last {
         let seq = log.next_seq();
@@ -40,18 +41,19 @@ fn write(log: &mut RecordLog, last: u64) {
     log.sync().unwrap();
 }
 
-fn seqs(opening: &LogReport) -> Vec<u64> {
-    for found in &opening.records {
+/// Checks the payloads of the recovered records, and returns their sequence numbers.
+fn seqs(report: &LogReport) -> Vec<u64> {
+    for found in &report.records {
         assert_eq!(found.payload, payload(found.seq));
     }
-    opening.records.iter().map(|found| found.seq).collect()
+    report.records.iter().map(|found| found.seq).collect()
 }
 
 fn segment(dir: &Path, ordinal: u32) -> PathBuf {
     dir.join(format!("log/{ordinal:010}.plsr"))
 }
 
-fn flip(path: &Path, offset: u64) {
+fn flip_bit(path: &Path, offset: u64) {
     let file = fs::OpenOptions::new()
         .read(true)
         .write(true)
@@ -66,13 +68,13 @@ fn flip(path: &Path, offset: u64) {
 fn rotation_keeps_all_records_and_creates_the_next_segment() {
     let dir = tempfile::tempdir().unwrap();
     for last in [7, 8, 9, 40, 41] {
-        let (mut log, opening) = open(dir.path(), OnDamage::Refuse).unwrap();
-        assert!(!opening.tail_zeroed);
+        let (mut log, report) = open(dir.path(), OnDamage::Refuse).unwrap();
+        assert!(!report.tail_zeroed);
         write(&mut log, last);
         let active = log.active_ordinal();
         drop(log);
-        let (log, opening) = open(dir.path(), OnDamage::Refuse).unwrap();
-        assert_eq!(seqs(&opening), (1..=last).collect::<Vec<_>>());
+        let (log, report) = open(dir.path(), OnDamage::Refuse).unwrap();
+        assert_eq!(seqs(&report), (1..=last).collect::<Vec<_>>());
         assert_eq!(log.active_ordinal(), active);
     }
     let (log, _) = open(dir.path(), OnDamage::Refuse).unwrap();
@@ -90,20 +92,21 @@ fn a_torn_tail_is_zeroed_and_overwritten() {
     log.append(1, &payload(6)).unwrap();
     log.write().unwrap();
     drop(log);
-    flip(&segment(dir.path(), at.ordinal), at.offset + 30);
-    let (mut log, opening) = open(dir.path(), OnDamage::Refuse).unwrap();
-    assert!(opening.tail_zeroed);
-    assert_eq!(seqs(&opening), [1, 2, 3, 4]);
+    // Damage the payload of record 5, which was written but never synced.
+    flip_bit(&segment(dir.path(), at.ordinal), at.offset + 30);
+    let (mut log, report) = open(dir.path(), OnDamage::Refuse).unwrap();
+    assert!(report.tail_zeroed);
+    assert_eq!(seqs(&report), [1, 2, 3, 4]);
     let bytes = fs::read(segment(dir.path(), at.ordinal)).unwrap();
     let tail = usize::try_from(at.offset).unwrap();
     assert!(
         bytes[tail..].iter().all(|&byte| byte == 0),
-        "a stale record may follow a new one"
+        "the torn tail was not zeroed"
     );
     write(&mut log, 8);
     drop(log);
-    let (_, opening) = open(dir.path(), OnDamage::Refuse).unwrap();
-    assert_eq!((seqs(&opening).len(), opening.tail_zeroed), (8, false));
+    let (_, report) = open(dir.path(), OnDamage::Refuse).unwrap();
+    assert_eq!((seqs(&report).len(), report.tail_zeroed), (8, false));
 }
 
 #[test]
@@ -113,7 +116,7 @@ fn damage_before_acknowledged_records_is_refused_and_nothing_changes() {
     write(&mut log, 40);
     drop(log);
     let victim = segment(dir.path(), 2);
-    flip(&victim, 100);
+    flip_bit(&victim, 100);
     let before = fs::read(&victim).unwrap();
     let error = open(dir.path(), OnDamage::Refuse).unwrap_err();
     assert!(matches!(error, LogError::Refused { .. }), "{error}");
@@ -141,56 +144,56 @@ fn a_damaged_segment_of_refetchable_data_is_set_aside() {
         let active = log.active_ordinal();
         assert!(active > 4);
         drop(log);
-        let held = |ordinal| {
-            let (_, opening) = open(dir.path(), OnDamage::SetAside).unwrap();
-            let records = opening
+        let seqs_in_segment = |ordinal| {
+            let (_, report) = open(dir.path(), OnDamage::SetAside).unwrap();
+            let records = report
                 .records
                 .iter()
                 .filter(|found| found.at.ordinal == ordinal);
             records.map(|found| found.seq).collect::<Vec<_>>()
         };
-        let lost = held(victim);
-        flip(&segment(dir.path(), victim), offset);
-        let (mut log, opening) = open(dir.path(), OnDamage::SetAside).unwrap();
+        let lost = seqs_in_segment(victim);
+        flip_bit(&segment(dir.path(), victim), offset);
+        let (mut log, report) = open(dir.path(), OnDamage::SetAside).unwrap();
         assert_eq!(
-            opening.set_aside,
+            report.set_aside,
             [segment(dir.path(), victim)],
             "segment {victim}"
         );
         let expected: Vec<_> = (1..=40).filter(|seq| !lost.contains(seq)).collect();
-        assert_eq!(seqs(&opening), expected, "segment {victim}");
-        // The hole stays acceptable at later starts, and the file can grow.
+        assert_eq!(seqs(&report), expected, "segment {victim}");
+        // Later opens accept the gap in the sequence numbers, and appending still works.
         write(&mut log, 50);
         drop(log);
-        let (_, opening) = open(dir.path(), OnDamage::SetAside).unwrap();
-        assert!(opening.set_aside.is_empty());
-        assert_eq!(seqs(&opening).len(), expected.len() + 10);
+        let (_, report) = open(dir.path(), OnDamage::SetAside).unwrap();
+        assert!(report.set_aside.is_empty());
+        assert_eq!(seqs(&report).len(), expected.len() + 10);
     }
 }
 
-/// Goal: folding sees what collecting does, and nothing of a reading that was begun anew. Method: a
-/// segment in the middle is set aside by an opening that folds.
+/// `open_with` folds the records into a value instead of collecting them. When it sets a segment
+/// aside, it must restart the fold, so that it ends with the same records as `open` returns.
 #[test]
-fn a_fold_begins_anew_when_a_segment_is_set_aside() {
+fn a_fold_restarts_when_a_segment_is_set_aside() {
     let dir = tempfile::tempdir().unwrap();
     let (mut log, _) = open(dir.path(), OnDamage::SetAside).unwrap();
     write(&mut log, 40);
     drop(log);
-    flip(&segment(dir.path(), 2), 80);
+    flip_bit(&segment(dir.path(), 2), 80);
     let config = config(dir.path(), OnDamage::SetAside);
-    let seen = |seen: &mut Vec<_>, at, record: &Record<'_>| {
-        seen.push((at, record.seq, record.payload.to_vec()));
+    let add = |records: &mut Vec<_>, at, record: &Record<'_>| {
+        records.push((at, record.seq, record.payload.to_vec()));
     };
-    let (log, folded, opening) = RecordLog::open_with(os(), config, Vec::new, seen).unwrap();
-    assert_eq!((opening.set_aside.len(), opening.records.len()), (1, 0));
+    let (log, folded, report) = RecordLog::open_with(os(), config, Vec::new, add).unwrap();
+    assert_eq!((report.set_aside.len(), report.records.len()), (1, 0));
     assert_eq!(log.next_seq(), 41);
     drop(log);
-    let (_, opening) = open(dir.path(), OnDamage::SetAside).unwrap();
-    assert!(opening.set_aside.is_empty());
-    let collected = opening.records.into_iter();
+    let (_, report) = open(dir.path(), OnDamage::SetAside).unwrap();
+    assert!(report.set_aside.is_empty());
+    let collected = report.records.into_iter();
     let collected = collected.map(|found| (found.at, found.seq, found.payload));
     assert_eq!(folded, collected.collect::<Vec<_>>());
-    assert!(folded.len() < 40, "without those of the segment");
+    assert!(folded.len() < 40, "no records were dropped");
 }
 
 #[test]
@@ -201,16 +204,21 @@ fn the_oldest_segments_can_be_deleted() {
     while log.oldest_sealed().is_some() {
         log.remove_oldest().unwrap();
     }
-    let left = log.active_ordinal();
+    let remaining_ordinal = log.active_ordinal();
     drop(log);
-    let (mut log, opening) = open(dir.path(), OnDamage::Refuse).unwrap();
+    let (mut log, report) = open(dir.path(), OnDamage::Refuse).unwrap();
     assert_eq!(log.next_seq(), 41);
-    assert!(opening.records.iter().all(|found| found.at.ordinal == left));
+    assert!(
+        report
+            .records
+            .iter()
+            .all(|found| found.at.ordinal == remaining_ordinal)
+    );
     write(&mut log, 60);
 }
 
 #[test]
-fn a_crash_at_any_moment_of_making_a_segment_leaves_no_trace() {
+fn a_partly_created_segment_does_not_affect_recovery() {
     let dir = tempfile::tempdir().unwrap();
     let (mut log, _) = open(dir.path(), OnDamage::Refuse).unwrap();
     write(&mut log, 40);
@@ -219,13 +227,13 @@ fn a_crash_at_any_moment_of_making_a_segment_leaves_no_trace() {
     for leftover in [&b""[..], &[0; 100], &[0; 512]] {
         drop(fs::remove_file(segment(dir.path(), next)));
         fs::write(dir.path().join("log/next.tmp"), leftover).unwrap();
-        let (_, opening) = open(dir.path(), OnDamage::Refuse).unwrap();
-        assert_eq!(seqs(&opening).len(), 40);
+        let (_, report) = open(dir.path(), OnDamage::Refuse).unwrap();
+        assert_eq!(seqs(&report).len(), 40);
     }
 }
 
 #[test]
-fn limits_are_named() {
+fn size_errors_report_the_size_and_the_limit() {
     let dir = tempfile::tempdir().unwrap();
     let (mut log, _) = open(dir.path(), OnDamage::Refuse).unwrap();
     let error = log.append(1, &[0; 101]).unwrap_err();
@@ -243,9 +251,10 @@ fn limits_are_named() {
     assert_eq!(
         log.append(1, &[0; 100]).unwrap().0,
         1,
-        "a refusal takes no seq"
+        "the refused record used up a seq"
     );
     let mut small = config(dir.path(), OnDamage::Refuse);
+    // One byte too few for the segment header (51), a record header (25) and the payload (100).
     small.segment_bytes = 175;
     let error = RecordLog::open(os(), small, |_, _| Vec::new()).unwrap_err();
     assert!(

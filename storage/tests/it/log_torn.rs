@@ -1,10 +1,14 @@
-//! Goal: recovery over bytes never panics, never invents a record, and never drops one that a
-//! later record vouches for. Method: a log of five groups, cut at every byte and with every bit
-//! flipped, against what was written; then random damage.
+//! Goal: recovery of a record file never panics, never invents a record, and never drops a record
+//! that is provably acknowledged. The proof is the field `durable` of a later record: the highest
+//! sequence number that had been synced when that record was appended.
+//!
+//! Method: encode a log in memory, truncate it at every byte, flip every bit, overwrite its end
+//! with random bytes, and compare the recovered records with the original ones.
 
 use proptest::prelude::*;
 use storage::record::format::{
-    FileKind, Identity, Record, SEGMENT_HEADER_BYTES, encode_record, encode_segment_header,
+    FileKind, Identity, RECORD_HEADER_BYTES, Record, SEGMENT_HEADER_BYTES, encode_record,
+    encode_segment_header,
 };
 use storage::record::recovery::{LogEnd, PlacedRecord, RecoveryError, recover};
 
@@ -28,13 +32,28 @@ fn append(bytes: &mut Vec<u8>, seq: u64, durable: u64, payload: &[u8]) {
     encode_record(bytes, &record);
 }
 
-/// (seq, durable, payload, offset) of each record, and the segment.
+struct WrittenRecord {
+    seq: u64,
+    durable: u64,
+    payload: Vec<u8>,
+    /// Position of the record's first byte in the segment.
+    offset: usize,
+}
+
+impl WrittenRecord {
+    fn end(&self) -> usize {
+        self.offset + RECORD_HEADER_BYTES + self.payload.len()
+    }
+}
+
+/// An undamaged segment and the records in it.
 struct Written {
-    records: Vec<(u64, u64, Vec<u8>, usize)>,
+    records: Vec<WrittenRecord>,
     bytes: Vec<u8>,
 }
 
-/// Groups of 1, 2, 3, 1, 2 records: within a group `durable` is the end of the group before.
+/// Encodes nine records in groups of 1, 2, 3, 1 and 2, as if the log was synced after each group.
+/// 64 zero bytes follow the last record.
 fn written() -> Written {
     let mut bytes = encode_segment_header(&identity(), 1);
     let mut records = Vec::new();
@@ -43,7 +62,12 @@ fn written() -> Written {
         for _ in 0..group {
             seq += 1;
             let payload = format!("record {seq}").into_bytes();
-            records.push((seq, durable, payload.clone(), bytes.len()));
+            records.push(WrittenRecord {
+                seq,
+                durable,
+                payload: payload.clone(),
+                offset: bytes.len(),
+            });
             append(&mut bytes, seq, durable, &payload);
         }
         durable = seq;
@@ -52,57 +76,53 @@ fn written() -> Written {
     Written { records, bytes }
 }
 
-fn outcome(bytes: &[u8]) -> Result<(Vec<PlacedRecord<'_>>, LogEnd), RecoveryError> {
+fn recover_segment(bytes: &[u8]) -> Result<(Vec<PlacedRecord<'_>>, LogEnd), RecoveryError> {
     recover(identity(), &[bytes])
 }
 
-/// What must hold whatever happened to the bytes. `damage` is the first byte that is wrong.
-fn check(written: &Written, bytes: &[u8], damage: usize) {
-    match outcome(bytes) {
-        Ok((found, ending)) => {
-            for (placed, (seq, durable, payload, offset)) in found.iter().zip(&written.records) {
+/// Checks the invariants of recovery on `bytes`, a damaged copy of `written`. `damage` is the
+/// offset of the first byte that differs.
+fn check_invariants(written: &Written, bytes: &[u8], damage: usize) {
+    match recover_segment(bytes) {
+        Ok((found, log_end)) => {
+            for (placed, original) in found.iter().zip(&written.records) {
                 let record = placed.record;
                 assert_eq!(
                     (record.seq, record.durable),
-                    (*seq, *durable),
+                    (original.seq, original.durable),
                     "damage at {damage}"
                 );
                 assert_eq!(
                     (record.payload, placed.offset),
-                    (payload.as_slice(), *offset)
+                    (original.payload.as_slice(), original.offset)
                 );
             }
             assert!(found.len() <= written.records.len(), "invented at {damage}");
-            let next = ending.next_seq;
+            let next = log_end.next_seq;
             assert_eq!(next, found.len() as u64 + 1);
-            // Nothing dropped that an intact later record vouches for.
-            let whole_after = written
+            // No record is dropped if an intact record after the damage proves that it was synced.
+            let after_damage = written
                 .records
                 .iter()
-                .filter(|(.., offset)| *offset > damage);
-            let vouched = whole_after
-                .filter(|(_, _, payload, offset)| {
-                    let range = *offset..offset + 25 + payload.len();
+                .filter(|record| record.offset > damage);
+            let proven_durable = after_damage
+                .filter(|record| {
+                    let range = record.offset..record.end();
                     bytes.get(range.clone()) == written.bytes.get(range)
                 })
-                .map(|(_, durable, ..)| *durable)
+                .map(|record| record.durable)
                 .max();
             assert!(
-                vouched.is_none_or(|durable| durable < next),
+                proven_durable.is_none_or(|durable| durable < next),
                 "dropped at {damage}"
             );
         }
         Err(RecoveryError::Acknowledged { seq, offset, .. }) => {
-            let first_bad = written
-                .records
-                .iter()
-                .find(|(_, _, payload, offset)| damage < offset + 25 + payload.len());
+            let first_bad = written.records.iter().find(|record| damage < record.end());
             let expected = if damage < SEGMENT_HEADER_BYTES {
                 (1, 0)
             } else {
-                first_bad
-                    .map(|(seq, _, _, offset)| (*seq, *offset))
-                    .unwrap()
+                first_bad.map(|record| (record.seq, record.offset)).unwrap()
             };
             assert_eq!((seq, offset), expected, "damage at {damage}");
         }
@@ -113,11 +133,11 @@ fn check(written: &Written, bytes: &[u8], damage: usize) {
 #[test]
 fn untouched_log_is_read_whole() {
     let written = written();
-    let (found, ending) = outcome(&written.bytes).unwrap();
+    let (found, log_end) = recover_segment(&written.bytes).unwrap();
     assert_eq!(found.len(), 9);
     let end = written.bytes.len() - 64;
     assert_eq!(
-        ending,
+        log_end,
         LogEnd {
             next_seq: 10,
             position: Some((0, end)),
@@ -127,46 +147,47 @@ fn untouched_log_is_read_whole() {
 }
 
 #[test]
-fn every_truncation() {
+fn a_log_truncated_at_any_byte_is_accepted() {
     let written = written();
     for length in 0..written.bytes.len() {
-        check(&written, &written.bytes[..length], length);
-        // A cut can lose records, never make earlier ones look damaged.
+        check_invariants(&written, &written.bytes[..length], length);
+        // Truncation loses the last records, but recovery must not report it as damage.
         assert!(
-            outcome(&written.bytes[..length]).is_ok(),
+            recover_segment(&written.bytes[..length]).is_ok(),
             "refused at {length}"
         );
     }
 }
 
 #[test]
-fn every_truncation_filled_with_zeroes() {
+fn a_zeroed_tail_loses_no_earlier_record() {
     let written = written();
     for length in 0..written.bytes.len() {
         let mut bytes = written.bytes[..length].to_vec();
         bytes.resize(written.bytes.len(), 0);
-        let (found, _) = outcome(&bytes).unwrap();
+        let (found, _) = recover_segment(&bytes).unwrap();
         let whole = written
             .records
             .iter()
-            .filter(|(_, _, payload, offset)| offset + 25 + payload.len() <= length);
-        // The zeroes may stand where zeroes stood.
+            .filter(|record| record.end() <= length);
+        // More records can survive, if the bytes that were replaced were already zero.
         assert!(found.len() >= whole.count(), "lost before {length}");
     }
 }
 
 #[test]
-fn every_flipped_bit() {
+fn a_flipped_bit_is_refused_only_before_the_last_group() {
     let written = written();
-    let last_group = written.records[7].3;
+    let last_group_offset = written.records[7].offset;
     for byte in 0..written.bytes.len() {
         for bit in 0..8 {
             let mut bytes = written.bytes.clone();
             bytes[byte] ^= 1 << bit;
-            check(&written, &bytes, byte);
-            let refused = outcome(&bytes).is_err();
-            // The last group has no successor; everything before it is vouched for.
-            assert_eq!(refused, byte < last_group, "byte {byte} bit {bit}");
+            check_invariants(&written, &bytes, byte);
+            let refused = recover_segment(&bytes).is_err();
+            // No later record proves that the last group was synced, so damage there counts as a
+            // torn write. Damage before it is refused.
+            assert_eq!(refused, byte < last_group_offset, "byte {byte} bit {bit}");
         }
     }
 }
@@ -175,12 +196,13 @@ fn every_flipped_bit() {
 fn reordered_sectors_of_the_last_group_are_dropped_whole() {
     let written = written();
     let mut bytes = written.bytes.clone();
-    let (first, second) = (written.records[7].3, written.records[8].3);
+    let (first, second) = (written.records[7].offset, written.records[8].offset);
+    // Of the last two records, only the second one reached the disk.
     bytes[first..second].fill(0);
-    let (found, ending) = outcome(&bytes).unwrap();
+    let (found, log_end) = recover_segment(&bytes).unwrap();
     assert_eq!(found.len(), 7);
     assert_eq!(
-        ending,
+        log_end,
         LogEnd {
             next_seq: 8,
             position: Some((0, first)),
@@ -197,18 +219,19 @@ fn a_record_inside_a_payload_is_ignored() {
     let torn_at = bytes.len();
     append(&mut bytes, 1, 0, b"torn");
     append(&mut bytes, 2, 0, &fake);
-    bytes[torn_at + 30 - 4] ^= 1;
-    let (found, ending) = outcome(&bytes).unwrap();
+    // Damage the payload of record 1. `fake` claims that record 1 was synced, but is no proof.
+    bytes[torn_at + RECORD_HEADER_BYTES + 1] ^= 1;
+    let (found, log_end) = recover_segment(&bytes).unwrap();
     assert!(found.is_empty());
-    assert!(ending.is_torn);
+    assert!(log_end.is_torn);
 }
 
 #[test]
-fn other_files_are_named() {
+fn a_segment_of_another_kind_or_chain_is_refused() {
     use storage::record::format::HeaderError;
     let written = written();
-    let other = |identity: Identity| recover(identity, &[&written.bytes]).unwrap_err();
-    let kind = other(Identity {
+    let error_for = |identity: Identity| recover(identity, &[&written.bytes]).unwrap_err();
+    let kind = error_for(Identity {
         kind: FileKind::Audit,
         ..identity()
     });
@@ -217,7 +240,7 @@ fn other_files_are_named() {
         expected: 5,
     };
     assert_eq!(kind, RecoveryError::Header { segment: 0, error });
-    let genesis = other(Identity {
+    let genesis = error_for(Identity {
         genesis: protocol::digest::Digest::ZERO,
         ..identity()
     });
@@ -226,18 +249,18 @@ fn other_files_are_named() {
 }
 
 #[test]
-fn segments_continue_each_other() {
+fn sequence_numbers_must_continue_across_segments() {
     let written = written();
     let mut second = encode_segment_header(&identity(), 10);
     append(&mut second, 10, 9, b"ten");
     let mut later = encode_segment_header(&identity(), 12);
     append(&mut later, 12, 11, b"twelve");
-    let (found, ending) = recover(identity(), &[&written.bytes, &second, &[0; 99]]).unwrap();
+    let (found, log_end) = recover(identity(), &[&written.bytes, &second, &[0; 99]]).unwrap();
     assert_eq!(
-        (found.len(), ending.next_seq, ending.is_torn),
+        (found.len(), log_end.next_seq, log_end.is_torn),
         (10, 11, false)
     );
-    // Record 11 was acknowledged, says record 12, and is gone.
+    // Record 11 is missing, although record 12 proves that it was acknowledged.
     let refused = recover(identity(), &[&written.bytes, &second, &later]).unwrap_err();
     assert!(
         matches!(
@@ -255,21 +278,20 @@ fn segments_continue_each_other() {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 2_000, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Noise from some byte on: what comes before stays, nothing is invented.
+    /// Replaces the end of the log with random bytes, starting at a random offset.
     #[test]
-    fn noise_after_any_byte(from in 0_usize..400, noise in proptest::collection::vec(any::<u8>(), 1..200)) {
+    fn a_random_tail_keeps_the_invariants(from in 0_usize..400, noise in proptest::collection::vec(any::<u8>(), 1..200)) {
         let written = written();
         let from = from.min(written.bytes.len());
         let mut bytes = written.bytes[..from].to_vec();
         bytes.extend_from_slice(&noise);
-        let same = written.bytes.iter().zip(&bytes).take_while(|(a, b)| a == b).count();
-        check(&written, &bytes, same);
+        let first_difference = written.bytes.iter().zip(&bytes).take_while(|(a, b)| a == b).count();
+        check_invariants(&written, &bytes, first_difference);
     }
 
-    /// Bytes that were never a log.
     #[test]
-    fn any_bytes(bytes in proptest::collection::vec(any::<u8>(), 0..600)) {
-        if let Ok((found, _)) = outcome(&bytes) {
+    fn random_bytes_yield_no_records(bytes in proptest::collection::vec(any::<u8>(), 0..600)) {
+        if let Ok((found, _)) = recover_segment(&bytes) {
             prop_assert!(found.is_empty());
         }
     }

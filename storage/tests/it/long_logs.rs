@@ -1,6 +1,6 @@
-//! Goal: what a start takes in memory does not grow with the logs that are kept for ever. Method: a child
-//! process opens an audit log and a block log, and says how much it held at most; once with short logs,
-//! once with long ones, both of many segments.
+//! Goal: memory use at startup does not grow with the length of the audit log and the block log.
+//! Method: a child process opens both logs and prints its peak resident memory. The test compares
+//! short logs with logs that are four times as long.
 
 use std::fs;
 use std::path::Path;
@@ -13,10 +13,11 @@ use storage::blocks::BlockLog;
 
 use crate::setup::{audit_entry, block, chain, os};
 
-const LOGS: &str = "STORAGE_TEST_LOGS";
+const LOGS_DIR_VAR: &str = "STORAGE_TEST_LOGS";
 const AUDIT_SEGMENT: u64 = 64 << 10;
 const BLOCK_SEGMENT: u64 = 4 << 20;
-/// A log read whole would take several times as much.
+/// Allowed difference in peak memory. Reading the long logs into memory would exceed it several
+/// times.
 const GROWTH_KIB_MAX: u64 = 4 << 10;
 
 fn open(dir: &Path) -> (AuditLog, BlockLog) {
@@ -44,10 +45,11 @@ fn write(dir: &Path, records: u64) {
     }
 }
 
-/// The child's part. Without logs in the environment there is nothing to open.
+/// Entry point of the child process. Does nothing in a normal test run, where `LOGS_DIR_VAR` is
+/// unset.
 #[test]
 fn opener() {
-    let Some(dir) = std::env::var_os(LOGS) else {
+    let Some(dir) = std::env::var_os(LOGS_DIR_VAR) else {
         return;
     };
     let (audit, blocks) = open(Path::new(&dir));
@@ -58,23 +60,23 @@ fn opener() {
     println!("\nopened {} {} peak {peak}", audit.size(), tip.height);
 }
 
-/// The most a process held that opened logs of so many records, in KiB.
+/// Peak resident memory, in KiB, of a process that opens logs with this many records each.
 fn peak_kib(records: u64) -> u64 {
     let dir = tempfile::tempdir().unwrap();
     write(dir.path(), records);
     let output = Command::new(std::env::current_exe().unwrap())
         .args(["--exact", "long_logs::opener", "--nocapture"])
-        .env(LOGS, dir.path())
+        .env(LOGS_DIR_VAR, dir.path())
         .output()
         .unwrap();
-    let said = String::from_utf8(output.stdout).unwrap();
-    let opened = format!("opened {records} {records} peak ");
-    let peak = said.lines().find_map(|line| line.strip_prefix(&opened));
-    peak.unwrap_or_else(|| panic!("{said}")).parse().unwrap()
+    let stdout = String::from_utf8(output.stdout).unwrap();
+    let prefix = format!("opened {records} {records} peak ");
+    let peak = stdout.lines().find_map(|line| line.strip_prefix(&prefix));
+    peak.unwrap_or_else(|| panic!("{stdout}")).parse().unwrap()
 }
 
 #[test]
-fn a_start_holds_no_more_for_long_logs_than_for_short_ones() {
+fn startup_memory_does_not_grow_with_log_length() {
     let (short, long) = (peak_kib(20_000), peak_kib(80_000));
     assert!(long < short + GROWTH_KIB_MAX, "{short} KiB, then {long}");
 }

@@ -1,4 +1,6 @@
-//! The store against the faults it must survive; one file per fault.
+//! Integration tests of the storage crate. Most modules inject one kind of fault, such as a crash,
+//! a power cut or a damaged file, and check the data after recovery. `setup` has the shared
+//! fixtures.
 
 mod audit_proofs;
 mod audit_tampered;

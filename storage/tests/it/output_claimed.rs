@@ -1,6 +1,7 @@
-//! Goal: nobody reads another client's answer by naming it as a file of his own. Method: a stranger knows
-//! an output's hash and length from the chain, and names them in a model and in an input; once where the
-//! output is held, once where it was fetched from another validator for the stranger's job.
+//! Goal: a client cannot read the output of another client's job by declaring it as its own model
+//! or input. Method: build manifests from the output's hash and length, which are public on the
+//! chain. Offer them to a store that has the output, and to one that fetched it as a chunk from
+//! another validator.
 
 use std::path::Path;
 
@@ -22,8 +23,8 @@ fn open(dir: &Path) -> BlobStore {
     .unwrap()
 }
 
-/// A model and an input made of this file, by root.
-fn claims(file: &FileDigest) -> [(Digest, Vec<u8>); 2] {
+/// A model manifest and an input manifest that refer to `file`, each as its root and its encoding.
+fn manifests_for(file: &FileDigest) -> [(Digest, Vec<u8>); 2] {
     let model = ModelManifest {
         version: MANIFEST_VERSION,
         kind: ModelKind::Probe,
@@ -55,35 +56,35 @@ fn claims(file: &FileDigest) -> [(Digest, Vec<u8>); 2] {
 
 #[test]
 fn an_output_is_refused_as_model_or_input() {
-    let answer = OutputTensor {
+    let tensor = OutputTensor {
         name: "y".to_owned(),
         dtype: Dtype::U8,
         dims: vec![5_000],
         elements: noise(1, 5_000),
     };
-    let output = encode_blob(&[answer]).unwrap();
+    let output = encode_blob(&[tensor]).unwrap();
     let file = FileDigest::of(&output);
-    let (seat, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let (mut holds, mut fetched) = (open(seat.path()), open(other.path()));
-    holds.put(file.sha256, &output).unwrap();
-    fetched.put_chunk(file.sha256, &output).unwrap();
-    for store in [&mut holds, &mut fetched] {
-        for (root, manifest) in claims(&file) {
+    let (producer_dir, fetcher_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (mut producer, mut fetcher) = (open(producer_dir.path()), open(fetcher_dir.path()));
+    producer.put(file.sha256, &output).unwrap();
+    fetcher.put_chunk(file.sha256, &output).unwrap();
+    for store in [&mut producer, &mut fetcher] {
+        for (root, manifest) in manifests_for(&file) {
             assert_eq!(store.assemble(&file).unwrap(), []);
-            let claimed = store.put_manifest(root, &manifest);
+            let result = store.put_manifest(root, &manifest);
             assert!(
-                matches!(claimed, Err(BlobError::Output { key }) if key == file.sha256),
-                "{claimed:?}"
+                matches!(result, Err(BlobError::Output { key }) if key == file.sha256),
+                "{result:?}"
             );
             assert!(!store.has_file_of(&root));
         }
         assert_eq!(store.get(&file.sha256).unwrap(), output);
     }
-    // Any other file of that length may be both.
+    // A file of the same length that is not an output is accepted as a model and as an input.
     let file = noise(2, output.len());
-    holds.put(sha256(&file), &file).unwrap();
-    for (root, manifest) in claims(&FileDigest::of(&file)) {
-        holds.put_manifest(root, &manifest).unwrap();
-        assert!(holds.has_file_of(&root));
+    producer.put(sha256(&file), &file).unwrap();
+    for (root, manifest) in manifests_for(&FileDigest::of(&file)) {
+        producer.put_manifest(root, &manifest).unwrap();
+        assert!(producer.has_file_of(&root));
     }
 }

@@ -1,9 +1,10 @@
-//! Goal: whatever was acknowledged survives a power cut that keeps any subset of the sectors written since
-//! the last sync, in any order. Method: a file system that keeps such sectors apart; a writer runs against it,
-//! the power is cut at a random request, a random subset of the unsynced sectors reaches the disk, and a
-//! healthy start on those bytes is compared with what was acknowledged. The seed is part of every failure.
+//! Goal: acknowledged writes survive a power cut, whichever of the unsynced sectors reach the disk.
+//! Method: write a log and a sign-state to an in-memory file system that tracks synced and unsynced
+//! content separately. After a random number of writes, copy the synced content and a random subset
+//! of the unsynced sectors to real files, and recover from those. Every failure prints its seed.
 //!
-//! Names count as durable at once here, which the real file system obtains by syncing directories.
+//! In this model, creating, renaming and removing a file is durable immediately. The real file
+//! system needs a sync of the directory for that.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -20,26 +21,26 @@ use crate::setup::{identity, log_config, mark, noise, os};
 
 const SECTOR: usize = 512;
 
-/// One file: what is on the disk, and what only the page cache has.
+/// The content of one file: `durable` as of the last sync, `cached` as in the page cache.
 #[derive(Debug, Default)]
 struct Content {
     durable: Vec<u8>,
     cached: Vec<u8>,
 }
 
-/// The machine: its files, and whether it still has power.
+/// All files of the simulated disk.
 #[derive(Debug, Default)]
-struct Machine {
+struct FileTable {
     files: BTreeMap<PathBuf, Arc<Mutex<Content>>>,
 }
 
 #[derive(Clone, Debug, Default)]
-struct PowerCutFileSystem(Arc<Mutex<Machine>>);
+struct PowerCutFileSystem(Arc<Mutex<FileTable>>);
 
 #[derive(Debug)]
-struct PowerFile(Arc<Mutex<Content>>);
+struct PowerCutFile(Arc<Mutex<Content>>);
 
-impl FileHandle for PowerFile {
+impl FileHandle for PowerCutFile {
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize> {
         let mut content = self.0.lock().unwrap();
         let offset = usize::try_from(offset).unwrap();
@@ -60,25 +61,26 @@ impl FileHandle for PowerFile {
 
 impl PowerCutFileSystem {
     fn content(&self, path: &Path) -> io::Result<Arc<Mutex<Content>>> {
-        let machine = self.0.lock().unwrap();
-        machine
+        let table = self.0.lock().unwrap();
+        table
             .files
             .get(path)
             .cloned()
             .ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
-    /// Writes to `dir` what the disk holds after the cut.
+    /// Simulates the power cut: writes each file to `dir` with its synced content and a
+    /// pseudo-random half of its unsynced sectors.
     fn cut(&self, dir: &Path, seed: u64) {
-        let machine = self.0.lock().unwrap();
-        for (index, (path, content)) in (0_u64..).zip(&machine.files) {
+        let table = self.0.lock().unwrap();
+        for (index, (path, content)) in (0_u64..).zip(&table.files) {
             let content = content.lock().unwrap();
             let mut bytes = content.durable.clone();
             bytes.resize(content.cached.len(), 0);
-            let kept = noise(seed * 1_000 + index, bytes.len() / SECTOR + 1);
-            for (sector, kept) in kept.iter().enumerate() {
+            let coins = noise(seed * 1_000 + index, bytes.len() / SECTOR + 1);
+            for (sector, coin) in coins.iter().enumerate() {
                 let range = sector * SECTOR..((sector + 1) * SECTOR).min(bytes.len());
-                if kept % 2 == 0 {
+                if coin % 2 == 0 {
                     bytes[range.clone()].copy_from_slice(&content.cached[range]);
                 }
             }
@@ -89,8 +91,9 @@ impl PowerCutFileSystem {
     }
 }
 
-/// Paths are relative to the machine's root, which only the real directories share.
-fn inside(path: &Path) -> PathBuf {
+/// The last two components of a path, such as `sign-state/slots`. They identify a simulated file,
+/// regardless of the temporary directory.
+fn relative_path(path: &Path) -> PathBuf {
     let mut names = path.components().rev();
     let (name, dir) = (names.next().unwrap(), names.next().unwrap());
     Path::new(dir.as_os_str()).join(name)
@@ -103,32 +106,37 @@ impl FileSystem for PowerCutFileSystem {
             .lock()
             .unwrap()
             .files
-            .insert(inside(path), Arc::clone(&content));
-        Ok(Box::new(PowerFile(content)))
+            .insert(relative_path(path), Arc::clone(&content));
+        Ok(Box::new(PowerCutFile(content)))
     }
     fn open(&self, path: &Path) -> io::Result<Box<dyn FileHandle>> {
-        Ok(Box::new(PowerFile(self.content(&inside(path))?)))
+        Ok(Box::new(PowerCutFile(self.content(&relative_path(path))?)))
     }
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
-        Ok(self.content(&inside(path))?.lock().unwrap().cached.clone())
+        Ok(self
+            .content(&relative_path(path))?
+            .lock()
+            .unwrap()
+            .cached
+            .clone())
     }
     fn names(&self, dir: &Path) -> io::Result<Vec<String>> {
-        let machine = self.0.lock().unwrap();
+        let table = self.0.lock().unwrap();
         let dir = Path::new(dir.file_name().unwrap());
-        let here = machine.files.keys().filter(|path| path.starts_with(dir));
-        Ok(here
+        let in_dir = table.files.keys().filter(|path| path.starts_with(dir));
+        Ok(in_dir
             .map(|path| path.file_name().unwrap().to_str().unwrap().to_owned())
             .collect())
     }
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        let content = self.content(&inside(from))?;
-        let mut machine = self.0.lock().unwrap();
-        machine.files.remove(&inside(from));
-        machine.files.insert(inside(to), content);
+        let content = self.content(&relative_path(from))?;
+        let mut table = self.0.lock().unwrap();
+        table.files.remove(&relative_path(from));
+        table.files.insert(relative_path(to), content);
         Ok(())
     }
     fn remove(&self, path: &Path) -> io::Result<()> {
-        let removed = self.0.lock().unwrap().files.remove(&inside(path));
+        let removed = self.0.lock().unwrap().files.remove(&relative_path(path));
         removed
             .map(|_| ())
             .ok_or_else(|| io::ErrorKind::NotFound.into())
@@ -143,33 +151,37 @@ fn payload(seed: u64, seq: u64) -> Vec<u8> {
     noise(seq, length)
 }
 
-fn wal_of(home: &Path) -> LogConfig {
+fn wal_config(home: &Path) -> LogConfig {
     log_config(home.join("wal"), 2_000, 8_192)
 }
 
-/// What the writer may rely on when the power goes.
+/// How far the writer got before the power cut.
 #[derive(Debug, Default)]
-struct Promised {
+struct Progress {
+    /// Sequence number of the last synced record.
     acknowledged: u64,
+    /// Sequence number of the last written record, synced or not.
     written: u64,
+    /// The last vote that was stored in the sign-state, and so may have been sent to peers.
     released: Option<SignMark>,
 }
 
-/// Groups of one to four records, some handed over without a sync, each group with a vote whose
-/// mark goes into the slots once the log is durable; the last group never gets its sync.
-fn run(root: &Path, fs: &PowerCutFileSystem, seed: u64) -> Promised {
+/// Writes groups of one to four records. About half of the groups are synced, and after each sync a
+/// vote is stored in the sign-state. The last group is never synced.
+fn write_until_power_cut(root: &Path, fs: &PowerCutFileSystem, seed: u64) -> Progress {
     let shared: Arc<dyn FileSystem> = Arc::new(fs.clone());
     init(fs, &root.join("sign-state"), identity(), Height(0)).unwrap();
     let keep = |_: u8, payload: &[u8]| payload.to_vec();
-    let (mut log, _) = RecordLog::open(Arc::clone(&shared), wal_of(root), keep).unwrap();
+    let (mut log, _) = RecordLog::open(Arc::clone(&shared), wal_config(root), keep).unwrap();
     let dir = root.join("sign-state");
     let mut slots = SignState::open(&shared, &dir, identity(), None, 0).unwrap();
-    let mut promised = Promised::default();
+    let mut progress = Progress::default();
+    // One pseudo-random byte for each group decides its size and whether it is synced.
     let script = noise(seed, 64);
     let groups = 2 + usize::from(script[0] % 24);
     for (group, byte) in script[..groups].iter().enumerate() {
         for _ in 0..=byte % 4 {
-            promised.written = log.append(1, &payload(seed, log.next_seq())).unwrap().0;
+            progress.written = log.append(1, &payload(seed, log.next_seq())).unwrap().0;
         }
         log.write().unwrap();
         if group + 1 == groups {
@@ -177,20 +189,20 @@ fn run(root: &Path, fs: &PowerCutFileSystem, seed: u64) -> Promised {
         }
         if byte & 0x40 == 0 {
             let end = log.sync().unwrap();
-            promised.acknowledged = end;
+            progress.acknowledged = end;
             let vote = mark(1, u32::try_from(group).unwrap(), Step::Prevote, &[*byte]);
             slots.advance_all(&[vote]).unwrap();
             slots.store(end).unwrap();
-            promised.released = Some(vote);
+            progress.released = Some(vote);
         }
     }
     // A last slot write that the cut may tear.
     let torn = mark(2, 0, Step::Prevote, b"torn");
     slots.advance_all(&[torn]).unwrap();
-    fs.tear_next_sync(&slots_path(), || {
-        slots.store(promised.acknowledged).unwrap()
+    fs.run_without_sync(&slots_path(), || {
+        slots.store(progress.acknowledged).unwrap()
     });
-    promised
+    progress
 }
 
 fn slots_path() -> PathBuf {
@@ -198,8 +210,9 @@ fn slots_path() -> PathBuf {
 }
 
 impl PowerCutFileSystem {
-    /// Runs `write` and then forgets that the file was synced by it.
-    fn tear_next_sync(&self, path: &Path, write: impl FnOnce()) {
+    /// Runs `write`, then undoes its syncs of the file at `path`, so that its changes are only
+    /// cached.
+    fn run_without_sync(&self, path: &Path, write: impl FnOnce()) {
         let content = self.content(path).unwrap();
         let before = content.lock().unwrap().durable.clone();
         write();
@@ -212,32 +225,32 @@ fn nothing_acknowledged_is_lost_and_nothing_is_refused() {
     for seed in 0..200 {
         let root = tempfile::tempdir().unwrap();
         let fs = PowerCutFileSystem::default();
-        let promised = run(root.path(), &fs, seed);
+        let progress = write_until_power_cut(root.path(), &fs, seed);
         let disk = tempfile::tempdir().unwrap();
         fs.cut(disk.path(), seed);
         let keep = |_: u8, payload: &[u8]| payload.to_vec();
-        let opened = RecordLog::open(os(), wal_of(disk.path()), keep);
-        let (mut log, opening) = opened.unwrap_or_else(|error| panic!("seed {seed}: {error}"));
-        let found = opening.records.len() as u64;
+        let opened = RecordLog::open(os(), wal_config(disk.path()), keep);
+        let (mut log, report) = opened.unwrap_or_else(|error| panic!("seed {seed}: {error}"));
+        let found = report.records.len() as u64;
         assert!(
-            found >= promised.acknowledged,
-            "seed {seed}: {found}, {promised:?}"
+            found >= progress.acknowledged,
+            "seed {seed}: {found}, {progress:?}"
         );
         assert!(
-            found <= promised.written,
-            "seed {seed}: {found}, {promised:?}"
+            found <= progress.written,
+            "seed {seed}: {found}, {progress:?}"
         );
-        for record in &opening.records {
+        for record in &report.records {
             assert_eq!(record.payload, payload(seed, record.seq), "seed {seed}");
         }
         let end = log.durable_seq();
         let dir = disk.path().join("sign-state");
         let slots = SignState::open(&os(), &dir, identity(), None, end)
             .unwrap_or_else(|error| panic!("seed {seed}: {error}"));
-        if let Some(released) = promised.released {
+        if let Some(released) = progress.released {
             assert!(
                 slots.last_signed().point >= released.point,
-                "seed {seed}: {promised:?}"
+                "seed {seed}: {progress:?}"
             );
             assert!(
                 slots
@@ -246,24 +259,25 @@ fn nothing_acknowledged_is_lost_and_nothing_is_refused() {
                     .is_err()
             );
         }
-        // What follows must be readable after one more start, whatever lay behind the tail.
+        // A new record must be readable after another restart, whatever bytes followed the old
+        // tail.
         log.append(1, b"after").unwrap();
         log.sync().unwrap();
         drop(log);
-        let (_, again) = RecordLog::open(os(), wal_of(disk.path()), keep).unwrap();
+        let (_, again) = RecordLog::open(os(), wal_config(disk.path()), keep).unwrap();
         assert_eq!(again.records.len() as u64, found + 1, "seed {seed}");
         assert!(!again.tail_zeroed, "seed {seed}");
     }
 }
 
-/// A log that has deleted its old segments must not seem empty after a power cut: the sign-state would report
-/// it as lost.
+/// A log that has deleted its old segments must not appear empty after a power cut. Otherwise the
+/// sign-state would report the write-ahead log as lost.
 #[test]
 fn a_segment_is_deleted_only_when_later_records_are_durable() {
     let root = tempfile::tempdir().unwrap();
     let fs = PowerCutFileSystem::default();
     let shared: Arc<dyn FileSystem> = Arc::new(fs.clone());
-    let (mut log, _) = RecordLog::open(shared, wal_of(root.path()), |_, _| Vec::new()).unwrap();
+    let (mut log, _) = RecordLog::open(shared, wal_config(root.path()), |_, _| Vec::new()).unwrap();
     while log.active_ordinal() == 1 {
         log.append(1, &[1; 2_000]).unwrap();
     }
@@ -274,7 +288,7 @@ fn a_segment_is_deleted_only_when_later_records_are_durable() {
     for seed in 0..8 {
         let disk = tempfile::tempdir().unwrap();
         fs.cut(disk.path(), seed);
-        let opened = RecordLog::open(os(), wal_of(disk.path()), |_, _| Vec::new());
+        let opened = RecordLog::open(os(), wal_config(disk.path()), |_, _| Vec::new());
         let (log, _) = opened.unwrap_or_else(|error| panic!("seed {seed}: {error}"));
         assert_eq!(log.next_seq(), next_seq, "seed {seed}");
     }

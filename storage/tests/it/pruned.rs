@@ -1,5 +1,6 @@
-//! Goal: old blocks are deleted, but none that this node is to keep, nor any that a peer needs after the oldest
-//! snapshot. Method: write snapshots over blocks in several segments, and start again.
+//! Goal: pruning deletes old blocks, but keeps the last `blocks_kept` blocks and all blocks after
+//! the oldest snapshot, which peers need to sync from that snapshot. Method: commit blocks that
+//! fill several segments, write a snapshot to trigger pruning, and restart.
 
 use std::fs;
 
@@ -9,10 +10,11 @@ use storage::request::SnapshotOutcome;
 use storage::snapshots::LeafSource;
 
 use crate::block_log_damaged::{commit, large};
-use crate::setup::{home, open, open_keeping, state};
+use crate::setup::{home, open, open_with_blocks_kept, state};
 
-const KEPT: u64 = 30;
+const BLOCKS_KEPT: u64 = 30;
 
+/// The smallest state from which a snapshot can be written.
 struct OneLeaf;
 
 impl LeafSource for OneLeaf {
@@ -25,18 +27,19 @@ impl LeafSource for OneLeaf {
 fn old_segments_are_deleted() {
     let home = home();
     let mut first = Height(1);
-    // The second time, the snapshot of the first one is the oldest.
-    for (begin, last, deleted_below) in [(1, 100, 100 - KEPT), (101, 200, 100)] {
-        let (storage, ends) = open_keeping(home.path(), Some(KEPT));
+    // In the first pass, `BLOCKS_KEPT` limits the pruning. In the second pass, the snapshot at
+    // height 100 limits it.
+    for (begin, last, first_kept_max) in [(1, 100, 100 - BLOCKS_KEPT), (101, 200, 100)] {
+        let (storage, outcomes) = open_with_blocks_kept(home.path(), Some(BLOCKS_KEPT));
         let handle = storage.handle();
         assert_eq!(handle.blocks().first(), first);
         (begin..=last).for_each(|height| commit(&handle, height));
         handle
             .write_snapshot(state(last).meta, Box::new(OneLeaf))
             .unwrap();
-        assert_eq!(ends.recv().unwrap(), SnapshotOutcome::Written);
+        assert_eq!(outcomes.recv().unwrap(), SnapshotOutcome::Written);
         let blocks = handle.blocks();
-        assert!(blocks.first() > first && blocks.first() <= Height(deleted_below));
+        assert!(blocks.first() > first && blocks.first() <= Height(first_kept_max));
         first = blocks.first();
         assert_eq!(blocks.lowest(), Some(first));
         assert_eq!(blocks.gaps_through(Height(last)), []);
@@ -50,12 +53,13 @@ fn old_segments_are_deleted() {
     assert!(!oldest.exists());
 }
 
-/// Goal: if a node ends while it deletes a segment, its next start is as short as ever. Method: only the segment can
-/// be deleted, not its summary.
+/// Goal: a crash during pruning does not force the next start to read whole segments. Each full
+/// segment has a summary file that is read in its place, so the segment must be deleted first.
+/// Method: replace the summary with a directory, so that its deletion fails.
 #[test]
-fn an_interrupted_deletion_delays_no_start() {
+fn interrupted_pruning_does_not_slow_the_next_start() {
     let home = home();
-    let (storage, ends) = open_keeping(home.path(), Some(KEPT));
+    let (storage, outcomes) = open_with_blocks_kept(home.path(), Some(BLOCKS_KEPT));
     let handle = storage.handle();
     (1..=100).for_each(|height| commit(&handle, height));
     let blocks = home.path().join("data/blocks");
@@ -65,7 +69,7 @@ fn an_interrupted_deletion_delays_no_start() {
     handle
         .write_snapshot(state(100).meta, Box::new(OneLeaf))
         .unwrap();
-    assert_eq!(ends.recv().unwrap(), SnapshotOutcome::Written);
+    assert_eq!(outcomes.recv().unwrap(), SnapshotOutcome::Written);
     storage.close().unwrap();
     assert!(!blocks.join("0000000001.plsr").exists());
     let (storage, recovered) = open(home.path()).unwrap();

@@ -1,6 +1,6 @@
-//! Goal: the headers that change the validator set are recorded before a snapshot, each once, also across
-//! restarts, and lead from genesis to every block. Method: a chain whose set changes at known heights, with
-//! snapshots at others.
+//! Goal: with each snapshot, the store records the headers that change the validator set, each
+//! once, also across restarts. A light client can follow these headers from genesis to any block.
+//! Method: commit a chain whose set changes at known heights, and write snapshots along the way.
 
 use std::time::Duration;
 
@@ -19,12 +19,12 @@ use storage::request::SnapshotOutcome;
 use storage::set_changes::{SetChangeError, certified_set, trust_path};
 use storage::snapshots::LeafSource;
 
-use crate::setup::{ask, home, open_with_snapshot_ends, state};
+use crate::setup::{ask, home, open_with_snapshot_outcomes, state};
 
-/// First heights of the sets of this chain.
+/// Heights at which a new validator set takes effect. The headers at 4, 5 and 11 announce them.
 const FIRST_HEIGHTS: [u64; 4] = [1, 5, 6, 12];
 
-/// The only validator of a height.
+/// The only validator at a height. It has a different consensus key in each set.
 fn validator(height: u64) -> ValidatorEntry {
     let since = FIRST_HEIGHTS.iter().rev().find(|first| **first <= height);
     let seed = u8::try_from(*since.unwrap()).unwrap();
@@ -39,6 +39,7 @@ fn set(height: u64) -> ValidatorSet {
     ValidatorSet::new(vec![validator(height)])
 }
 
+/// The header at a height, with a dummy certificate and the validator set of the next height.
 fn certified(height: u64) -> CertifiedSet {
     let header = Header {
         height: Height(height),
@@ -84,6 +85,7 @@ fn commit(handle: &StorageHandle, height: u64) {
     ask(|answer| handle.commit_block(block, state, answer)).unwrap();
 }
 
+/// The smallest state from which a snapshot can be written.
 struct OneLeaf;
 
 impl LeafSource for OneLeaf {
@@ -100,14 +102,14 @@ fn changes_of_the_set_are_recorded_up_to_each_snapshot() {
         (5..=10, &[4, 5][..]),
         (11..=12, &[4, 5, 11][..]),
     ] {
-        let (storage, ends) = open_with_snapshot_ends(home.path());
+        let (storage, outcomes) = open_with_snapshot_outcomes(home.path());
         let handle = storage.handle();
         let last = *heights.end();
         heights.for_each(|height| commit(&handle, height));
         handle
             .write_snapshot(state(last).meta, Box::new(OneLeaf))
             .unwrap();
-        assert_eq!(ends.recv().unwrap(), SnapshotOutcome::Written);
+        assert_eq!(outcomes.recv().unwrap(), SnapshotOutcome::Written);
         let expected: Vec<_> = recorded.iter().map(|height| certified(*height)).collect();
         let changes = |after, through, limit| {
             let changes = handle.set_changes();
@@ -121,12 +123,12 @@ fn changes_of_the_set_are_recorded_up_to_each_snapshot() {
     }
 }
 
-/// Goal: a node that joined the chain again proves nothing from before that, because changes of the set are missing in
-/// between. Method: an earlier block is still in the log.
+/// A node that rejoined the chain from a snapshot may still have older blocks, but lacks the set
+/// changes between them and the snapshot. It must not serve their headers as proofs.
 #[test]
-fn headers_before_the_first_kept_block_prove_nothing() {
+fn headers_before_the_first_kept_block_are_refused() {
     let home = home();
-    let (storage, _) = open_with_snapshot_ends(home.path());
+    let (storage, _) = open_with_snapshot_outcomes(home.path());
     let handle = storage.handle();
     (1..=4).for_each(|height| commit(&handle, height));
     assert!(handle.index().wait_for(Height(4), Duration::from_secs(60)));
@@ -148,18 +150,18 @@ fn headers_before_the_first_kept_block_prove_nothing() {
     storage.close().unwrap();
 }
 
-/// Goal: the path from genesis to a block has recorded headers and newer ones, and a node that joined the chain
-/// finds it with the headers by which it joined, only.
+/// The trust path from genesis to a block combines the recorded set changes with those after the
+/// last snapshot.
 #[test]
 fn headers_lead_from_genesis_to_a_block() {
     let home = home();
-    let (storage, ends) = open_with_snapshot_ends(home.path());
+    let (storage, outcomes) = open_with_snapshot_outcomes(home.path());
     let handle = storage.handle();
     (1..=4).for_each(|height| commit(&handle, height));
     handle
         .write_snapshot(state(4).meta, Box::new(OneLeaf))
         .unwrap();
-    assert_eq!(ends.recv().unwrap(), SnapshotOutcome::Written);
+    assert_eq!(outcomes.recv().unwrap(), SnapshotOutcome::Written);
     (5..=13).for_each(|height| commit(&handle, height));
     assert!(handle.index().wait_for(Height(13), Duration::from_secs(60)));
     let links = |height| {
@@ -171,6 +173,8 @@ fn headers_lead_from_genesis_to_a_block() {
     assert_eq!(links(5).unwrap(), changes[..1]);
     assert!(links(4).unwrap().is_empty());
 
+    // A node that joined from a snapshot lacks the early blocks. It finds the path only if it has
+    // stored the headers with which it verified that snapshot.
     handle.blocks().keep_from(Height(6)).unwrap();
     handle.set_changes().replace(&[]).unwrap();
     assert_eq!(links(13), None);

@@ -1,4 +1,5 @@
-//! Shared fixtures: a home, a chain, a key, and replies that can be waited for.
+//! Shared fixtures of the storage tests: a temporary home (the directory of a node), a chain id, a
+//! consensus key, made-up blocks and states, and blocking wrappers for storage requests.
 
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
@@ -46,20 +47,20 @@ pub(crate) fn os() -> Arc<dyn FileSystem> {
     Arc::new(OsFileSystem)
 }
 
-/// Remembers every fatal failure.
+/// Observer that records every fatal failure.
 #[derive(Debug, Default)]
-pub(crate) struct Fatal(pub(crate) Mutex<Vec<(ExitKind, String)>>);
+pub(crate) struct FatalRecorder(pub(crate) Mutex<Vec<(ExitKind, String)>>);
 
-impl Observer for Fatal {
+impl Observer for FatalRecorder {
     fn fatal(&self, exit: ExitKind, reason: &str) {
         self.0.lock().unwrap().push((exit, reason.to_owned()));
     }
 }
 
-/// Reports the end of each snapshot.
-struct SnapshotEnds(Mutex<Sender<SnapshotOutcome>>);
+/// Observer that sends the outcome of each snapshot to a channel, and panics on a fatal failure.
+struct SnapshotObserver(Mutex<Sender<SnapshotOutcome>>);
 
-impl Observer for SnapshotEnds {
+impl Observer for SnapshotObserver {
     fn fatal(&self, exit: ExitKind, reason: &str) {
         panic!("{exit:?}: {reason}");
     }
@@ -69,24 +70,25 @@ impl Observer for SnapshotEnds {
     }
 }
 
-/// Opens the store with a channel that reports the end of each snapshot.
-pub(crate) fn open_with_snapshot_ends(home: &Path) -> (Storage, Receiver<SnapshotOutcome>) {
-    open_keeping(home, None)
+/// Opens the store, and returns it with a channel that receives the outcome of each snapshot.
+pub(crate) fn open_with_snapshot_outcomes(home: &Path) -> (Storage, Receiver<SnapshotOutcome>) {
+    open_with_blocks_kept(home, None)
 }
 
-/// As [`open_with_snapshot_ends`], for a store with this setting of `blocks_kept`.
-pub(crate) fn open_keeping(
+/// Like [`open_with_snapshot_outcomes`], but also sets `blocks_kept`.
+pub(crate) fn open_with_blocks_kept(
     home: &Path,
     blocks_kept: Option<u64>,
 ) -> (Storage, Receiver<SnapshotOutcome>) {
-    let (sender, ends) = channel();
+    let (sender, outcomes) = channel();
     let mut config = config(home);
     config.blocks_kept = blocks_kept;
-    config.observer = Arc::new(SnapshotEnds(Mutex::new(sender)));
+    config.observer = Arc::new(SnapshotObserver(Mutex::new(sender)));
     let (storage, _) = open_with(config, home).unwrap();
-    (storage, ends)
+    (storage, outcomes)
 }
 
+/// Configuration of a validator's store, with small segments so that tests reach their rotation.
 pub(crate) fn config(home: &Path) -> StorageConfig {
     StorageConfig {
         data: home.join("data"),
@@ -104,11 +106,11 @@ pub(crate) fn config(home: &Path) -> StorageConfig {
         blocks_kept: None,
         backend: Backend::Sled,
         fs: os(),
-        observer: Arc::new(Fatal::default()),
+        observer: Arc::new(FatalRecorder::default()),
     }
 }
 
-/// Makes the sign-state of a new home.
+/// Creates the sign-state of a new home.
 pub(crate) fn init_sign_state(home: &Path) {
     let lock = HomeLock::acquire(home).unwrap();
     let data = home.join("data");
@@ -125,7 +127,7 @@ pub(crate) fn home() -> TempDir {
     home
 }
 
-/// A log of the write-ahead log's kind.
+/// Configuration of a record file of kind `Wal` that refuses to open if it is damaged.
 pub(crate) fn log_config(dir: PathBuf, payload_bytes_max: usize, segment_bytes: u64) -> LogConfig {
     LogConfig {
         identity: Identity {
@@ -143,7 +145,7 @@ pub(crate) fn open(home: &Path) -> Result<(Storage, Recovered), OpenError> {
     open_with(config(home), home)
 }
 
-/// What a start finds in a home.
+/// Opens and closes the store, and returns the recovered data.
 pub(crate) fn recover(home: &Path) -> Recovered {
     let (storage, recovered) = open(home).unwrap();
     storage.close().unwrap();
@@ -158,12 +160,12 @@ pub(crate) fn open_with(
     storage::open(config, lock)
 }
 
-/// A reply and where its outcome arrives.
+/// Creates a reply callback, and the channel to which it sends the outcome.
 pub(crate) fn reply<T: Send + 'static, E: Send + 'static>() -> (Reply<T, E>, Receiver<Result<T, E>>)
 {
     let (sender, receiver) = channel();
     let reply = Box::new(move |outcome| {
-        // A test that has seen enough does not wait for every reply.
+        // The send fails if the test has dropped the receiver because it does not need the reply.
         drop(sender.send(outcome));
     });
     (reply, receiver)
@@ -178,6 +180,7 @@ pub(crate) fn ask<T: Send + 'static, E: Send + 'static>(
     outcome.recv().unwrap()
 }
 
+/// The sign-state's record of a message with these bytes, signed at this height, round and step.
 pub(crate) fn mark(height: u64, round: u32, step: Step, bytes: &[u8]) -> SignMark {
     SignMark {
         point: SignPoint::new(Height(height), Round(round), step),
@@ -185,6 +188,7 @@ pub(crate) fn mark(height: u64, round: u32, step: Step, bytes: &[u8]) -> SignMar
     }
 }
 
+/// A made-up block. The store does not validate blocks, so arbitrary bytes suffice.
 pub(crate) fn block(height: u64) -> CommittedBlock {
     let mut bytes = vec![b'h'; HEADER_BYTES];
     bytes.extend_from_slice(&height.to_be_bytes());
@@ -196,6 +200,7 @@ pub(crate) fn block(height: u64) -> CommittedBlock {
     }
 }
 
+/// The state changes of `block(height)`. Each height overwrites one of five leaves in turn.
 pub(crate) fn state(height: u64) -> StateCommit {
     let key = [vec![1, 1], (height % 5).to_be_bytes().to_vec()].concat();
     StateCommit {
@@ -210,6 +215,7 @@ pub(crate) fn state(height: u64) -> StateCommit {
     }
 }
 
+/// Commits the blocks of these heights with their state changes, and waits for each reply.
 pub(crate) fn commit(handle: &StorageHandle, heights: RangeInclusive<u64>) {
     for height in heights {
         ask(|answer| handle.commit_block(block(height), state(height), answer)).unwrap();

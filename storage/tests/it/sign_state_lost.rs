@@ -1,5 +1,8 @@
-//! Goal: the last-signed watermark is where it was after the loss of any one file, and the node
-//! refuses to start when it cannot know. Method: damaged homes.
+//! Goal: a validator never signs twice because a file was lost or damaged. The node either recovers
+//! its last-signed watermark (the height, round and step of its last signature) or refuses to
+//! start. Method: sign votes, damage the home, and reopen it.
+//!
+//! The file `slots_path` holds the watermark in two checksummed slots, which are written in turn.
 
 use std::fs;
 use std::path::Path;
@@ -28,8 +31,9 @@ fn vote(handle: &StorageHandle, mark: SignMark) -> Result<u64, JournalError> {
     ask(|answer| handle.append_wal(vec![entry], Durability::Now, answer))
 }
 
-/// A home whose last own message is a precommit at (3, 1), with heights 1 and 2 committed.
-fn voted(home: &Path) -> SignPoint {
+/// Initializes a home, commits heights 1 and 2, and signs up to a precommit at height 3, round 1.
+/// Returns the point of that precommit.
+fn init_with_votes(home: &Path) -> SignPoint {
     init_sign_state(home);
     let (storage, _) = open(home).unwrap();
     let handle = storage.handle();
@@ -49,14 +53,14 @@ fn last_point(home: &Path) -> Result<SignPoint, OpenError> {
     Ok(recovered.last_signed.unwrap().point)
 }
 
-fn slots(home: &Path) -> std::path::PathBuf {
+fn slots_path(home: &Path) -> std::path::PathBuf {
     home.join("data/sign-state/slots")
 }
 
 #[test]
 fn a_refused_signature_writes_nothing() {
     let home = tempfile::tempdir().unwrap();
-    voted(home.path());
+    init_with_votes(home.path());
     let (storage, before) = open(home.path()).unwrap();
     let handle = storage.handle();
     let again = mark(3, 1, Step::Precommit, b"v");
@@ -71,7 +75,7 @@ fn a_refused_signature_writes_nothing() {
     .unwrap_err();
     assert!(matches!(error, JournalError::Refused(_)), "{error}");
     assert_eq!(error.exit(), Some(ExitKind::SignState));
-    // Allowed and refused in one batch: all of it is refused.
+    // A batch with two conflicting votes is refused as a whole, including the first vote.
     let (answer, outcome) = reply();
     let batch = [
         mark(4, 0, Step::Prevote, b"x"),
@@ -90,33 +94,34 @@ fn a_refused_signature_writes_nothing() {
     ));
     storage.close().unwrap();
     let after = recover(home.path());
+    // Only the repetition of the identical vote was written.
     assert_eq!(after.wal.len(), before.wal.len() + 1);
     assert_eq!(after.last_signed, before.last_signed);
 }
 
 #[test]
 fn either_slot_may_be_lost() {
-    for place in [0, 1] {
+    for slot in [0, 1] {
         let home = tempfile::tempdir().unwrap();
-        let expected = voted(home.path());
-        let mut bytes = fs::read(slots(home.path())).unwrap();
-        bytes[place * SLOT_BYTES + 80] ^= 1;
-        fs::write(slots(home.path()), &bytes).unwrap();
-        assert_eq!(last_point(home.path()).unwrap(), expected, "slot {place}");
-        // Opening rewrote it, so now the other one may go.
-        let mut bytes = fs::read(slots(home.path())).unwrap();
-        bytes[(1 - place) * SLOT_BYTES + 80] ^= 1;
-        fs::write(slots(home.path()), &bytes).unwrap();
+        let expected = init_with_votes(home.path());
+        let mut bytes = fs::read(slots_path(home.path())).unwrap();
+        bytes[slot * SLOT_BYTES + 80] ^= 1;
+        fs::write(slots_path(home.path()), &bytes).unwrap();
+        assert_eq!(last_point(home.path()).unwrap(), expected, "slot {slot}");
+        // The open has repaired the damaged slot, so the other slot can now be lost.
+        let mut bytes = fs::read(slots_path(home.path())).unwrap();
+        bytes[(1 - slot) * SLOT_BYTES + 80] ^= 1;
+        fs::write(slots_path(home.path()), &bytes).unwrap();
         assert_eq!(
             last_point(home.path()).unwrap(),
             expected,
-            "slot {place}, then the other"
+            "slot {slot}, then the other"
         );
     }
 }
 
 #[test]
-fn every_byte_of_both_slots() {
+fn damage_to_any_byte_of_a_slot_is_detected() {
     let home = tempfile::tempdir().unwrap();
     let dir = home.path().join("sign-state");
     init(
@@ -126,10 +131,11 @@ fn every_byte_of_both_slots() {
         Height(7),
     )
     .unwrap();
-    let whole = fs::read(dir.join("slots")).unwrap();
-    // Only the second slot is written by init, so damage to its bytes must never be believed.
+    let intact = fs::read(dir.join("slots")).unwrap();
+    // `init` writes only the second slot, so damaging it leaves no valid slot. The fields and the
+    // checksum are its first 137 bytes.
     for offset in 0..137 {
-        let mut bytes = whole.clone();
+        let mut bytes = intact.clone();
         bytes[SLOT_BYTES + offset] ^= 0x10;
         fs::write(dir.join("slots"), &bytes).unwrap();
         let found = storage::sign::state::SignState::open(&os(), &dir, identity(), None, 0);
@@ -143,10 +149,10 @@ fn every_byte_of_both_slots() {
 #[test]
 fn stale_slots_are_corrected_by_the_log() {
     let home = home();
-    let fresh = fs::read(slots(home.path())).unwrap();
+    let fresh = fs::read(slots_path(home.path())).unwrap();
     let other = tempfile::tempdir().unwrap();
-    let expected = voted(other.path());
-    fs::write(slots(other.path()), fresh).unwrap();
+    let expected = init_with_votes(other.path());
+    fs::write(slots_path(other.path()), fresh).unwrap();
     assert_eq!(last_point(other.path()).unwrap(), expected);
 }
 
@@ -160,7 +166,7 @@ fn committed_heights_are_never_signed_again() {
         last_point(home.path()).unwrap(),
         SignPoint::end_of(Height(4))
     );
-    // Also when only the state remembers them.
+    // Without the block log, the height of the state gives the same watermark.
     fs::remove_dir_all(home.path().join("data/blocks")).unwrap();
     assert_eq!(
         last_point(home.path()).unwrap(),
@@ -171,7 +177,7 @@ fn committed_heights_are_never_signed_again() {
 #[test]
 fn a_lost_log_is_noticed() {
     let home = tempfile::tempdir().unwrap();
-    voted(home.path());
+    init_with_votes(home.path());
     fs::remove_dir_all(home.path().join("data/wal")).unwrap();
     let error = last_point(home.path()).unwrap_err();
     assert!(
@@ -186,13 +192,13 @@ fn a_lost_log_is_noticed() {
 
 #[test]
 fn a_signer_without_sign_state_does_not_start() {
-    for ruin in [false, true] {
+    for is_overwritten in [false, true] {
         let home = tempfile::tempdir().unwrap();
-        voted(home.path());
-        if ruin {
-            fs::write(slots(home.path()), vec![0xAA; 2 * SLOT_BYTES]).unwrap();
+        init_with_votes(home.path());
+        if is_overwritten {
+            fs::write(slots_path(home.path()), vec![0xAA; 2 * SLOT_BYTES]).unwrap();
         } else {
-            fs::remove_file(slots(home.path())).unwrap();
+            fs::remove_file(slots_path(home.path())).unwrap();
         }
         let error = last_point(home.path()).unwrap_err();
         assert!(
@@ -219,7 +225,7 @@ fn a_signer_without_sign_state_does_not_start() {
 #[test]
 fn another_key_or_chain_is_refused() {
     let home = tempfile::tempdir().unwrap();
-    voted(home.path());
+    init_with_votes(home.path());
     let mut other_key = config(home.path());
     other_key.signer = Some(
         protocol::keys::SecretKey::from_bytes(&[8; 32])
@@ -254,6 +260,7 @@ fn seat(seat: u16) -> SeatKey {
     }
 }
 
+/// Records this validator's commit to a job result for one seat of the job's committee.
 fn commit_seat(handle: &StorageHandle, key: SeatKey, commit: &str) -> Result<(), JournalError> {
     ask(|answer| handle.record_seat_commit(key, digest(commit), answer))
 }
@@ -280,9 +287,9 @@ fn each_seat_has_one_commit_across_restarts() {
 }
 
 #[test]
-fn export_and_import_take_the_maximum() {
+fn an_import_merges_commits_and_never_lowers_the_watermark() {
     let home = tempfile::tempdir().unwrap();
-    let expected = voted(home.path());
+    let expected = init_with_votes(home.path());
     let (storage, _) = open(home.path()).unwrap();
     commit_seat(&storage.handle(), seat(1), "a").unwrap();
     storage.close().unwrap();
@@ -308,17 +315,17 @@ fn export_and_import_take_the_maximum() {
         stopped.import(&higher).unwrap().point,
         SignPoint::end_of(Height(8))
     );
-    let foreign = SignerIdentity {
+    let own_identity = SignerIdentity {
         public_key: key().public(),
         chain: chain(),
     };
-    assert_eq!(export.identity, foreign);
+    assert_eq!(export.identity, own_identity);
     drop(lock);
     assert_eq!(
         last_point(home.path()).unwrap(),
         SignPoint::end_of(Height(8))
     );
-    // On a host without sign-state the import becomes it.
+    // On a host without a sign-state, the import creates one.
     let fresh = tempfile::tempdir().unwrap();
     let lock = HomeLock::acquire(fresh.path()).unwrap();
     let data = fresh.path().join("data");

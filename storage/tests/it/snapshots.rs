@@ -1,5 +1,6 @@
-//! Goal: a snapshot of the state is there as a whole or not at all, costs no commit time, and is never used if it
-//! is damaged. Method: write snapshots directly and through the handle, and damage each of their files.
+//! Goal: a snapshot of the state is written atomically, does not delay commits, and is never read
+//! if it is damaged. Method: write snapshots directly and through the storage handle, and damage
+//! each of their files.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -13,7 +14,7 @@ use protocol::units::Height;
 use storage::request::SnapshotOutcome;
 use storage::snapshots::{LeafSource, SNAPSHOTS_KEPT, SnapshotStore, SnapshotStoreError};
 
-use crate::setup::{chain, commit, home, noise, open, open_with_snapshot_ends, state};
+use crate::setup::{chain, commit, home, noise, open, open_with_snapshot_outcomes, state};
 
 /// Leaves that fill about four chunks, different at each height.
 fn leaves(height: u64) -> Vec<Leaf> {
@@ -25,8 +26,12 @@ fn leaves(height: u64) -> Vec<Leaf> {
 }
 
 fn write(store: &SnapshotStore, height: u64) -> Result<(), SnapshotStoreError> {
-    let running = AtomicBool::new(false);
-    store.write(&state(height).meta, leaves(height).into_iter(), &running)
+    let is_stopping = AtomicBool::new(false);
+    store.write(
+        &state(height).meta,
+        leaves(height).into_iter(),
+        &is_stopping,
+    )
 }
 
 /// All leaves of a stored snapshot.
@@ -55,8 +60,8 @@ fn the_newest_snapshots_are_kept_and_found_again() {
     for height in [10, 20, 30, 40, 50] {
         write(&store, height).unwrap();
     }
-    let again = SnapshotStore::open(&dir.path().join("snapshots"), chain());
-    for store in [store, again] {
+    let reopened = SnapshotStore::open(&dir.path().join("snapshots"), chain());
+    for store in [store, reopened] {
         assert_eq!(heights(&store), [50, 40, 30]);
         for manifest in store.manifests() {
             let height = manifest.height.0;
@@ -78,21 +83,21 @@ fn damaged_snapshots_are_not_read() {
     let path = dir.path().join("10");
     write(&SnapshotStore::open(dir.path(), chain()), 10).unwrap();
     for file in files(&path) {
-        let whole = fs::read(&file).unwrap();
-        let mut flipped = whole.clone();
-        flipped[whole.len() / 2] ^= 1;
-        for damaged in [flipped, whole[..whole.len() - 1].to_vec(), Vec::new()] {
+        let intact = fs::read(&file).unwrap();
+        let mut flipped = intact.clone();
+        flipped[intact.len() / 2] ^= 1;
+        for damaged in [flipped, intact[..intact.len() - 1].to_vec(), Vec::new()] {
             fs::write(&file, damaged).unwrap();
             let store = SnapshotStore::open(dir.path(), chain());
             let is_read = store.manifests().iter().any(|m| read(&store, m).is_ok());
             assert!(!is_read, "{}", file.display());
             if !path.exists() {
-                // The manifest was damaged, and the snapshot removed.
+                // The open removed the snapshot, because its manifest was damaged.
                 assert!(heights(&store).is_empty());
                 write(&store, 10).unwrap();
             }
         }
-        fs::write(&file, whole).unwrap();
+        fs::write(&file, intact).unwrap();
     }
     let store = SnapshotStore::open(dir.path(), chain());
     assert_eq!(read(&store, &store.manifests()[0]).unwrap(), leaves(10));
@@ -113,19 +118,19 @@ fn unfinished_snapshots_are_removed() {
     assert_eq!(files(dir.path()), [dir.path().join("2")]);
 }
 
-/// Goal: an interrupted join reuses the chunks that it has stored. Method: store two, one of them only in
-/// part.
+/// Goal: a node that joins the chain from a peer's snapshot resumes an interrupted download.
+/// Method: store two chunks, damage the second one, and resume. Only the first one is reused.
 #[test]
 fn chunks_of_an_interrupted_join_are_kept() {
     let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let served = SnapshotStore::open(from.path(), chain());
-    write(&served, 10).unwrap();
-    let manifest = served.manifests()[0].clone();
+    let peer_store = SnapshotStore::open(from.path(), chain());
+    write(&peer_store, 10).unwrap();
+    let manifest = peer_store.manifests()[0].clone();
     let store = SnapshotStore::open(to.path(), chain());
     let (writer, stored) = store.resume(&manifest).unwrap();
     assert!(stored.is_empty());
     for hash in &manifest.chunks[..2] {
-        writer.add_chunk(&served.chunk(hash).unwrap()).unwrap();
+        writer.add_chunk(&peer_store.chunk(hash).unwrap()).unwrap();
     }
     let unfinished = to.path().join("unfinished");
     fs::write(unfinished.join(manifest.chunks[1].to_string()), b"half").unwrap();
@@ -135,7 +140,7 @@ fn chunks_of_an_interrupted_join_are_kept() {
     assert_eq!(stored, BTreeSet::from([manifest.chunks[0]]));
     assert!(writer.leaves(&manifest).any(|leaf| leaf.is_err()));
     for hash in &manifest.chunks[1..] {
-        writer.add_chunk(&served.chunk(hash).unwrap()).unwrap();
+        writer.add_chunk(&peer_store.chunk(hash).unwrap()).unwrap();
     }
     let fetched: Result<Vec<Leaf>, _> = writer.leaves(&manifest).collect();
     assert_eq!(fetched.unwrap(), leaves(10));
@@ -144,10 +149,10 @@ fn chunks_of_an_interrupted_join_are_kept() {
     assert_eq!(read(&store, &manifest).unwrap(), leaves(10));
 }
 
-/// A state whose leaves can be read once the channel is closed.
-struct Held(Receiver<()>);
+/// A state whose `leaves` blocks until the sender of the channel is dropped.
+struct BlockedSource(Receiver<()>);
 
-impl LeafSource for Held {
+impl LeafSource for BlockedSource {
     fn leaves(&self) -> Box<dyn Iterator<Item = Leaf> + '_> {
         assert!(self.0.recv().is_err());
         Box::new(leaves(7).into_iter())
@@ -157,24 +162,24 @@ impl LeafSource for Held {
 #[test]
 fn commits_do_not_wait_for_a_snapshot() {
     let home = home();
-    let (storage, ends) = open_with_snapshot_ends(home.path());
+    let (storage, outcomes) = open_with_snapshot_outcomes(home.path());
     let handle = storage.handle();
-    let (release, held) = channel();
-    let source = Box::new(Held(held));
+    let (release, blocked) = channel();
+    let source = Box::new(BlockedSource(blocked));
     commit(&handle, 1..=7);
     handle.write_snapshot(state(7).meta, source).unwrap();
     commit(&handle, 8..=20);
     assert!(heights(handle.snapshots()).is_empty());
     drop(release);
-    assert_eq!(ends.recv().unwrap(), SnapshotOutcome::Written);
+    assert_eq!(outcomes.recv().unwrap(), SnapshotOutcome::Written);
     assert_eq!(heights(handle.snapshots()), [7]);
     storage.close().unwrap();
 }
 
-/// A state that never ends. Closes the channel when the first leaf is read.
-struct Endless(Mutex<Option<Sender<()>>>);
+/// A state with infinitely many leaves. Closes the channel when the first leaf is read.
+struct EndlessSource(Mutex<Option<Sender<()>>>);
 
-impl LeafSource for Endless {
+impl LeafSource for EndlessSource {
     fn leaves(&self) -> Box<dyn Iterator<Item = Leaf> + '_> {
         Box::new((0_u64..).map(move |index| {
             drop(self.0.lock().unwrap().take());
@@ -188,7 +193,7 @@ fn closing_does_not_wait_for_a_snapshot() {
     let home = home();
     let (storage, _) = open(home.path()).unwrap();
     let (sender, began) = channel();
-    let source = Box::new(Endless(Mutex::new(Some(sender))));
+    let source = Box::new(EndlessSource(Mutex::new(Some(sender))));
     let handle = storage.handle();
     commit(&handle, 1..=7);
     handle.write_snapshot(state(7).meta, source).unwrap();

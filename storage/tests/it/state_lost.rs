@@ -1,5 +1,6 @@
-//! Goal: a lost or ruined state directory costs time, never content. Method: commit blocks, stop, delete the
-//! directory or overwrite every file in it with noise, open, replay from the block log, and compare.
+//! Goal: a lost or corrupted state database can be rebuilt from the block log. Method: commit
+//! blocks, close the store, and delete the state directory or overwrite its files with random
+//! bytes. Then reopen, replay the blocks, and compare the state with the original.
 
 use std::fs;
 use std::path::Path;
@@ -10,8 +11,8 @@ use storage::state::{ActorId, RebuildCause, StateImage};
 
 use crate::setup::{ask, block, commit, home, init_sign_state, noise, open, recover, state};
 
-/// A home with ten blocks, closed, and the state that it held.
-fn ten_blocks(home: &Path) -> StateImage {
+/// Initializes a home, commits ten blocks and closes the store. Returns the resulting state.
+fn init_with_ten_blocks(home: &Path) -> StateImage {
     init_sign_state(home);
     let (storage, _) = open(home).unwrap();
     commit(&storage.handle(), 1..=10);
@@ -27,40 +28,39 @@ fn replay(storage: &Storage, from: Height) {
     let handle = storage.handle();
     let last = handle.blocks().contiguous_after(from);
     for height in from.0 + 1..=last.0 {
-        let held = handle.blocks().block(Height(height)).unwrap().unwrap();
-        assert_eq!(held, block(height));
+        let stored = handle.blocks().block(Height(height)).unwrap().unwrap();
+        assert_eq!(stored, block(height));
         ask(|answer| handle.commit_state(state(height), answer)).unwrap();
     }
 }
 
-fn rebuilt_equals(home: &Path, before: &StateImage, cause: Option<RebuildCause>) {
+/// Opens the home, replays the block log, and checks that the state equals `before`. Returns why
+/// the open set the database aside, if it did.
+fn assert_replay_restores(home: &Path, before: &StateImage) -> Option<RebuildCause> {
     let (storage, recovered) = open(home).unwrap();
-    if cause.is_some() {
-        assert!(recovered.rebuilt.is_some(), "ruined state was accepted");
-    }
     assert_eq!(recovered.tip.unwrap().height, Height(10));
     replay(
         &storage,
         recovered.state.meta.map_or(Height(0), |meta| meta.height),
     );
     storage.close().unwrap();
-    let recovered = recover(home);
-    assert_eq!(&recovered.state, before);
+    assert_eq!(&recover(home).state, before);
+    recovered.rebuilt
 }
 
 #[test]
-fn deleted() {
+fn a_deleted_state_is_rebuilt() {
     let home = tempfile::tempdir().unwrap();
-    let before = ten_blocks(home.path());
+    let before = init_with_ten_blocks(home.path());
     fs::remove_dir_all(home.path().join("data/state")).unwrap();
-    rebuilt_equals(home.path(), &before, None);
+    assert_replay_restores(home.path(), &before);
 }
 
 #[test]
-fn overwritten_with_noise() {
+fn a_corrupted_state_is_set_aside_and_rebuilt() {
     for seed in 0..6 {
         let home = tempfile::tempdir().unwrap();
-        let before = ten_blocks(home.path());
+        let before = init_with_ten_blocks(home.path());
         for entry in fs::read_dir(home.path().join("data/state")).unwrap() {
             let path = entry.unwrap().path();
             if path.is_file() {
@@ -68,15 +68,16 @@ fn overwritten_with_noise() {
                 fs::write(&path, noise(seed, usize::try_from(length).unwrap())).unwrap();
             }
         }
-        rebuilt_equals(home.path(), &before, Some(RebuildCause::Error));
+        let cause = assert_replay_restores(home.path(), &before);
+        assert!(cause.is_some(), "the corrupted state was accepted");
         assert!(home.path().join("data/state.bad-1").is_dir(), "seed {seed}");
     }
 }
 
 #[test]
-fn a_state_with_a_wrong_root_is_set_aside_and_three_are_kept() {
+fn a_reset_sets_the_state_aside_and_keeps_the_last_three() {
     let home = tempfile::tempdir().unwrap();
-    let before = ten_blocks(home.path());
+    let before = init_with_ten_blocks(home.path());
     let (storage, _) = open(home.path()).unwrap();
     for _ in 0..5 {
         ask(|answer| storage.handle().reset_state(answer)).unwrap();
@@ -89,13 +90,13 @@ fn a_state_with_a_wrong_root_is_set_aside_and_three_are_kept() {
             .exists()
     };
     assert_eq!([1, 2, 3, 4, 5].map(kept), [false, false, true, true, true]);
-    rebuilt_equals(home.path(), &before, None);
+    assert_replay_restores(home.path(), &before);
 }
 
 #[test]
 fn processed_heights_and_events_are_stored_beside_the_leaves() {
     let home = tempfile::tempdir().unwrap();
-    let before = ten_blocks(home.path());
+    let before = init_with_ten_blocks(home.path());
     let (storage, _) = open(home.path()).unwrap();
     let handle = storage.handle();
     ask(|answer| handle.store_processed_height(ActorId(3), Height(9), answer)).unwrap();
@@ -114,13 +115,15 @@ fn processed_heights_and_events_are_stored_beside_the_leaves() {
     );
 }
 
-/// Goal: leaves of a snapshot are a state only when all of them are stored. Method: store some without the meta
-/// record, which comes last, and open the store again; then store them with it.
+/// Goal: a state that is loaded from a snapshot is used only if it is complete. Method: load leaves
+/// without the meta record, which is written last, and reopen the store. Then load them with it.
 #[test]
 fn a_partly_loaded_state_is_set_aside() {
     let home = home();
     let leaves = vec![(vec![1, 1], vec![7])];
     let meta = state(7).meta;
+    // `rebuilt` is expected of the open before each load, so the second open reports the first
+    // load.
     for (meta, rebuilt) in [(None, None), (Some(meta), Some(RebuildCause::Error))] {
         let (storage, recovered) = open(home.path()).unwrap();
         assert_eq!(recovered.state, StateImage::default());

@@ -1,5 +1,5 @@
-//! Goal: the three threads answer in the order that the promises need. Method: requests through
-//! the handle, with the state thread held back where the lag matters.
+//! Tests of the storage threads through `StorageHandle`: backpressure, size limits, and retention
+//! of stored data. To make a thread fall behind, a test blocks it inside a reply callback.
 
 use std::sync::mpsc::{TryRecvError, channel};
 
@@ -13,21 +13,21 @@ use storage::{Durability, JournalError, QueueError};
 
 use crate::setup::{ask, audit_entry, block, commit, digest, home, open, recover, reply, state};
 
-/// While the state thread stands still, eight commits are answered and the ninth is not; votes
-/// are answered all the same.
+/// While the state thread is blocked, eight block commits are acknowledged and the ninth waits.
+/// Appends to the write-ahead log are still acknowledged.
 #[test]
 fn a_commit_waits_once_the_state_lags_by_eight() {
     let home = home();
     let (storage, _) = open(home.path()).unwrap();
     let handle = storage.handle();
-    let (release, held) = channel::<()>();
-    let (standing, stands) = channel();
-    let block_thread = Box::new(move |_: Result<Option<Vec<u8>>, _>| {
-        standing.send(()).unwrap();
-        held.recv().unwrap();
+    let (release, released) = channel::<()>();
+    let (blocked_sender, blocked) = channel();
+    let blocking_reply = Box::new(move |_: Result<Option<Vec<u8>>, _>| {
+        blocked_sender.send(()).unwrap();
+        released.recv().unwrap();
     });
-    handle.events(Height(1), block_thread).unwrap();
-    stands.recv().unwrap();
+    handle.events(Height(1), blocking_reply).unwrap();
+    blocked.recv().unwrap();
     let mut outcomes = Vec::new();
     for height in 1..=STATE_LAG_MAX + 1 {
         let (answer, outcome) = reply();
@@ -53,7 +53,7 @@ fn a_commit_waits_once_the_state_lags_by_eight() {
     assert_eq!(
         handle.blocks().tip().unwrap().height,
         Height(9),
-        "the block itself is durable"
+        "the ninth block must be in the block log"
     );
     release.send(()).unwrap();
     last.recv().unwrap().unwrap();
@@ -67,9 +67,9 @@ fn a_full_queue_refuses_at_once() {
     let home = home();
     let (storage, _) = open(home.path()).unwrap();
     let handle = storage.handle();
-    let (release, held) = channel::<()>();
+    let (release, released) = channel::<()>();
     handle
-        .get_blob(digest("none"), Box::new(move |_| held.recv().unwrap()))
+        .get_blob(digest("none"), Box::new(move |_| released.recv().unwrap()))
         .unwrap();
     let refused = (0..storage::handle::BLOB_QUEUE + 2)
         .find_map(|_| handle.get_blob(digest("none"), Box::new(|_| {})).err());
@@ -109,7 +109,7 @@ fn the_same_block_again_is_accepted_and_another_is_not() {
 }
 
 #[test]
-fn the_log_returns_open_heights_and_forgets_committed_ones() {
+fn the_wal_keeps_only_uncommitted_heights() {
     let home = home();
     let (storage, _) = open(home.path()).unwrap();
     let handle = storage.handle();
@@ -118,8 +118,8 @@ fn the_log_returns_open_heights_and_forgets_committed_ones() {
         id: block(height).id,
         bytes: vec![7; 1 << 20],
     };
-    // Each body nearly fills a segment, so committing must delete five of them and spare the
-    // sealed ones of open heights.
+    // Each body takes just over half a segment, so each gets its own. Committing heights 1 to 5
+    // must delete five segments, and keep those of the uncommitted heights.
     for height in 1..=8 {
         ask(|answer| handle.append_wal(vec![body(height)], Durability::Now, answer)).unwrap();
     }
@@ -133,17 +133,17 @@ fn the_log_returns_open_heights_and_forgets_committed_ones() {
         .collect();
     assert_eq!(entries, [body(6), body(7), body(8)]);
     assert_eq!(recovered.wal[0].seq, 6);
-    let held = |ordinal| {
+    let segment_exists = |ordinal| {
         home.path()
             .join(format!("data/wal/{ordinal:010}.plsr"))
             .exists()
     };
     let expected = [false, false, false, false, false, true, true, true, true];
-    assert_eq!([1, 2, 3, 4, 5, 6, 7, 8, 9].map(held), expected);
+    assert_eq!([1, 2, 3, 4, 5, 6, 7, 8, 9].map(segment_exists), expected);
 }
 
 #[test]
-fn entries_too_long_are_refused_and_the_rest_goes_on() {
+fn oversized_wal_entries_are_refused_and_later_appends_succeed() {
     let home = home();
     let (storage, _) = open(home.path()).unwrap();
     let handle = storage.handle();
@@ -191,6 +191,8 @@ fn events_of_old_heights_are_deleted() {
     let last = EVENT_HEIGHTS + 3;
     for height in 1..=last {
         let mut commit = state(height);
+        // Even heights have 70,000 bytes of events, more than one database value holds. Odd heights
+        // have none.
         commit.events = vec![1; 70_000 * usize::from(height % 2 == 0)];
         ask(|answer| handle.commit_state(commit, answer)).unwrap();
     }
@@ -200,7 +202,7 @@ fn events_of_old_heights_are_deleted() {
     assert_eq!(
         events(last),
         Some(Vec::new()),
-        "no events is not the same as forgotten"
+        "an empty event list must not read as deleted"
     );
     storage.close().unwrap();
 }

@@ -24,7 +24,7 @@ impl Scale {
     }
 }
 
-fn root() -> PathBuf {
+fn workspace_root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
@@ -39,8 +39,8 @@ pub(crate) fn binary() -> Result<PathBuf> {
             .canonicalize()
             .with_context(|| format!("PALISADE_BIN={}", path.display()));
     }
-    let target =
-        std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root().join("target"), PathBuf::from);
+    let target = std::env::var_os("CARGO_TARGET_DIR")
+        .map_or_else(|| workspace_root().join("target"), PathBuf::from);
     let host = format!(
         "{}-unknown-linux-gnu/release/palisade",
         std::env::consts::ARCH
@@ -55,6 +55,7 @@ pub(crate) fn binary() -> Result<PathBuf> {
     }
 }
 
+/// A running testnet of four validators in a temporary directory.
 pub(crate) struct BenchNet {
     binary: PathBuf,
     dir: tempfile::TempDir,
@@ -63,8 +64,9 @@ pub(crate) struct BenchNet {
 }
 
 impl BenchNet {
-    /// Starts a new testnet with four nodes. `genesis` is the section `[genesis]` of the manifest,
-    /// `fund` are accounts for `--fund`, and `node_toml` are settings for every node.
+    /// Starts a new testnet with four nodes. `genesis` is the content of the manifest's `[genesis]`
+    /// section. Each entry of `fund` is passed to `--fund`. `node_toml` is merged into the
+    /// configuration of every node.
     ///
     /// # Errors
     /// If a command fails.
@@ -98,6 +100,7 @@ impl BenchNet {
             args.extend(["--fund", account]);
         }
         net.endpoints = net.run(&args)?;
+        // The first start creates the `node.toml` files, so changing them takes a restart.
         if !node_toml.is_empty() {
             net.run(&["testnet", "down", "--name", "bench"])?;
             for name in names {
@@ -195,7 +198,7 @@ impl Drop for BenchNet {
 /// Merges settings into a TOML file and returns the new content.
 ///
 /// # Errors
-/// If one of them is not TOML, or a setting is in no section.
+/// If `file` or `settings` is not valid TOML, or a setting is outside a section.
 pub(crate) fn merged(file: &str, settings: &str) -> Result<String> {
     let mut table: toml::Table = toml::from_str(file)?;
     for (section, values) in toml::from_str::<toml::Table>(settings)? {
@@ -205,8 +208,8 @@ pub(crate) fn merged(file: &str, settings: &str) -> Result<String> {
         let entry = table
             .entry(section)
             .or_insert_with(|| toml::Value::Table(toml::Table::new()));
-        if let toml::Value::Table(known) = entry {
-            known.extend(values);
+        if let toml::Value::Table(existing) = entry {
+            existing.extend(values);
         }
     }
     Ok(toml::to_string(&table)?)
@@ -222,6 +225,7 @@ pub(crate) fn merged(file: &str, settings: &str) -> Result<String> {
 pub(crate) fn cpu_ms(pid: u64) -> Result<f64> {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
     let (_, rest) = stat.rsplit_once(')').context("no name in stat")?;
+    // `rest` starts at field 3.
     let ticks = rest.split_whitespace().skip(11).take(2);
     ticks.map(|field| Ok(field.parse::<f64>()? * 10.0)).sum()
 }

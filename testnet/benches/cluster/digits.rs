@@ -1,4 +1,5 @@
-//! Measures the time of a job from submission to settlement, and of running the model alone.
+//! Measures the latency of a job from submission to settlement, and compares it with a local run of
+//! the same model. The model is `demo/digits`, a small classifier of handwritten digits.
 
 use std::path::Path;
 use std::time::Duration;
@@ -19,9 +20,9 @@ pub(crate) struct Digits {
     pub settled_s: Vec<f64>,
     /// Number of blocks from inclusion to settlement.
     pub blocks: Vec<u64>,
-    /// Seconds of `job estimate`, which runs the model once in a sandbox, sorted.
+    /// Duration in seconds of `job estimate`, which runs the model once in a sandbox, sorted.
     pub bare_s: Vec<f64>,
-    /// Seconds of a client command that does nothing, sorted.
+    /// Duration in seconds of a trivial command, which is the client's startup time, sorted.
     pub client_s: Vec<f64>,
     /// The chain's block interval, in milliseconds.
     pub block_ms: u64,
@@ -49,7 +50,7 @@ impl Digits {
     }
 }
 
-/// Measures jobs and runs of the model alone in turn.
+/// Starts a testnet, then alternates between jobs and local runs of the model.
 ///
 /// # Errors
 /// If a job does not settle.
@@ -57,7 +58,7 @@ pub(crate) fn measure(binary: &Path, scale: Scale) -> Result<Digits> {
     let net = BenchNet::up(binary, "", &[], "")?;
     let model = Model::by_name("demo/digits").context("no digits")?;
     let (file, inputs) = model.write(&net.file("models"))?;
-    let (file, input) = (path(&file)?, path(&inputs[0])?);
+    let (file, input) = (absolute_path(&file)?, absolute_path(&inputs[0])?);
     let alice = ApiClient::new(net.apis()?.swap_remove(0));
     let job_args = ["--model", file.as_str(), "--input", input.as_str()];
     let estimate = net.run(&[&["job", "estimate"], &job_args[..]].concat())?;
@@ -95,7 +96,7 @@ pub(crate) fn measure(binary: &Path, scale: Scale) -> Result<Digits> {
     })
 }
 
-fn path(path: &Path) -> Result<String> {
+fn absolute_path(path: &Path) -> Result<String> {
     let path = path.canonicalize()?;
     Ok(path.to_str().context("the path is not UTF-8")?.to_owned())
 }

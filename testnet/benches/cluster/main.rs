@@ -1,10 +1,15 @@
 //! Benchmark of a testnet with four real processes: `cargo bench -p testnet`.
 //!
-//! It uses the public command line and API of the release binary, which must be built before
-//! (`cargo build --release`) or named by `PALISADE_BIN`. With `-- --write`, the table is also written
-//! to `docs/benchmarks.md`. `--beside=FILE` also measures the binary of another release, because
-//! results are comparable only if they are from the same machine. `--malachite=FILE` also measures the
-//! speed of Malachite's test application (see `malachite.rs`).
+//! There are three benchmarks: `unpaced` (heights per second without a block interval), `transfers`
+//! (throughput) and `digits` (latency of a job). They use the public command line and API of the
+//! release binary. Build it first with `cargo build --release`, or set `PALISADE_BIN`.
+//!
+//! Options, after `--`:
+//! - `--write` also writes the table to `docs/benchmarks.md`.
+//! - `--beside=FILE` also measures the binary of another release. Results are comparable only if
+//!   they are from the same machine.
+//! - `--malachite=FILE` also measures Malachite's test application (see `malachite.rs`).
+//! - `--only=NAME` runs a single benchmark, and `--quick` shortens the measurements.
 #![forbid(unsafe_code)]
 
 mod bench_net;
@@ -20,7 +25,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 
-/// Names of the benchmarks, in their order.
+/// Names of the benchmarks, in the order in which they run.
 const BENCHMARKS: [&str; 3] = ["unpaced", "transfers", "digits"];
 
 /// Number of new testnets on which each benchmark runs. Single results differ by up to 20 %.
@@ -33,17 +38,21 @@ fn main() -> Result<()> {
         binaries.push(MeasuredBinary::new(other.clone())?);
     }
     let mut malachite = unpaced::Unpaced::default();
-    for part in BENCHMARKS {
-        if options.only.as_deref().is_some_and(|only| only != part) {
+    for benchmark in BENCHMARKS {
+        if options
+            .only
+            .as_deref()
+            .is_some_and(|only| only != benchmark)
+        {
             continue;
         }
         for round in 1..=options.scale.choose(1, ROUNDS) {
-            eprintln!("{part}, round {round} ...");
+            eprintln!("{benchmark}, round {round} ...");
             // Alternate between the binaries, so that other load on the machine affects them equally.
             for binary in &mut binaries {
-                binary.measure(part, options.scale)?;
+                binary.measure(benchmark, options.scale)?;
             }
-            if part == "unpaced"
+            if benchmark == "unpaced"
                 && let Some(binary) = &options.malachite
             {
                 malachite.add(malachite::measure(binary, options.scale)?);
@@ -70,7 +79,7 @@ struct MeasuredBinary {
     binary: PathBuf,
     /// Description of the machine before the run.
     machine: Vec<String>,
-    verify: verify::Verify,
+    verify: verify::SignatureTimes,
     unpaced: unpaced::Unpaced,
     transfers: Vec<transfers::Transfers>,
     digits: digits::Digits,
@@ -88,8 +97,8 @@ impl MeasuredBinary {
         })
     }
 
-    fn measure(&mut self, part: &str, scale: bench_net::Scale) -> Result<()> {
-        match part {
+    fn measure(&mut self, benchmark: &str, scale: bench_net::Scale) -> Result<()> {
+        match benchmark {
             "unpaced" => self.unpaced.add(unpaced::measure(&self.binary, scale)?),
             "transfers" => self
                 .transfers
@@ -140,8 +149,8 @@ impl Options {
                 ("--bench", _) => {}
                 ("--write", _) => options.write = true,
                 ("--quick", _) => options.scale = bench_net::Scale::Quick,
-                (_, Some(part)) if BENCHMARKS.contains(&part) => {
-                    options.only = Some(part.to_owned())
+                (_, Some(benchmark)) if BENCHMARKS.contains(&benchmark) => {
+                    options.only = Some(benchmark.to_owned())
                 }
                 _ => {
                     let (option, file) = match arg.split_once('=') {

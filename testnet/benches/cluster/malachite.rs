@@ -18,7 +18,8 @@ use crate::unpaced::{Unpaced, measure_speed};
 
 /// Port at which the application's first node serves its metrics, on loopback.
 const METRICS_PORT: u16 = 29_000;
-/// Without a target time, the application sleeps for 500 ms after each height.
+/// Merged into the configuration of every node. Without `target_time`, the application sleeps for
+/// 500 ms after each height.
 const SETTINGS: &str = "[logging]\nlog_level = \"error\"\n[test]\ntarget_time = \"1ms\"\n";
 /// Time within which a new testnet must commit its first height.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
@@ -45,7 +46,7 @@ pub(crate) fn measure(binary: &Path, scale: Scale) -> Result<Unpaced> {
 }
 
 struct MalachiteNet {
-    /// Home folders of the nodes, deleted after these have ended.
+    /// Contains the home folders of the nodes. It is deleted after `drop` has killed them.
     dir: tempfile::TempDir,
     nodes: Vec<Child>,
     metrics: ApiClient,
@@ -53,7 +54,8 @@ struct MalachiteNet {
 
 impl MalachiteNet {
     fn up(binary: &Path) -> Result<Self> {
-        // Otherwise the metrics would be those of another process, because a node runs without its port.
+        // Check that the port is free. A node keeps running if it cannot bind its metrics port, and
+        // the benchmark would then read the metrics of another process.
         TcpListener::bind(("127.0.0.1", METRICS_PORT))
             .with_context(|| describe_taken(Transport::Tcp, METRICS_PORT))?;
         let command = |home: &Path, args: &[&str]| {
@@ -104,7 +106,7 @@ impl MalachiteNet {
 impl Drop for MalachiteNet {
     fn drop(&mut self) {
         for node in &mut self.nodes {
-            // Both fail only for a node that has ended.
+            // `kill` and `wait` fail only if the node has already exited.
             drop(node.kill());
             drop(node.wait());
         }

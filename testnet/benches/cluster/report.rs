@@ -5,24 +5,27 @@ use std::path::Path;
 use anyhow::Result;
 
 use crate::digits::Digits;
-use crate::transfers::{TX_FACTOR, Transfers};
+use crate::transfers::{TRANSFERS_PER_ACCOUNT, TX_FACTOR, Transfers};
 use crate::unpaced::{CONSENSUS_FACTOR, Unpaced};
-use crate::verify::Verify;
+use crate::verify::SignatureTimes;
 
 /// Number of signatures that each of four nodes verifies for one height: a prevote and a precommit
 /// of each other node, and the proposal.
 const CHECKS_PER_NODE_HEIGHT: f64 = 7.0;
 
-const HEIGHTS: &str = "heights per second, four processes, WAL synced, unpaced";
-const CPU: &str = "CPU of one node for one height";
+// Names of the two rows that also have a value in Malachite's column.
+const HEIGHTS_ROW: &str = "heights per second, four processes, WAL synced, unpaced";
+const CPU_ROW: &str = "CPU of one node for one height";
 
-/// Rows of the table, each with a name, a value and a description of the measurement.
+/// The table of results, with a description of the machine.
 #[derive(Debug)]
 pub(crate) struct Report {
     machine: Vec<String>,
+    /// Each row has a name, a value and a description of the method.
     rows: Vec<[String; 3]>,
-    /// Columns of what else was measured in the same run: the heading, and rows with the same names.
-    beside: Vec<(&'static str, Vec<[String; 3]>)>,
+    /// Extra columns for other binaries measured in the same run: a heading, and rows that are
+    /// matched to `rows` by name.
+    comparisons: Vec<(&'static str, Vec<[String; 3]>)>,
 }
 
 fn median(sorted: &[f64]) -> f64 {
@@ -33,11 +36,12 @@ fn largest(values: &[f64]) -> f64 {
     values.iter().copied().fold(0.0, f64::max)
 }
 
-fn range(sorted: &[f64], digits: usize) -> String {
+/// Formats values as `median (min to max)`.
+fn median_and_range(sorted: &[f64], decimals: usize) -> String {
     match (sorted.first(), sorted.last()) {
-        (Some(least), Some(most)) => {
+        (Some(min), Some(max)) => {
             format!(
-                "{:.digits$} ({least:.digits$} to {most:.digits$})",
+                "{:.decimals$} ({min:.decimals$} to {max:.decimals$})",
                 median(sorted)
             )
         }
@@ -50,31 +54,37 @@ impl Report {
         Self {
             machine,
             rows: Vec::new(),
-            beside: Vec::new(),
+            comparisons: Vec::new(),
         }
     }
 
+    /// Adds the results of another release as a column.
     pub(crate) fn add_release(&mut self, other: Self) {
         let heading = "an earlier release, in the same run";
-        self.beside.push((heading, other.rows));
+        self.comparisons.push((heading, other.rows));
     }
 
+    /// Adds the results of Malachite's test application as a column.
     pub(crate) fn add_malachite(&mut self, version: &str, speed: &Unpaced) {
         self.machine
             .push(format!("Malachite's test application: {version}"));
         let mut column = Self::new(Vec::new());
-        column.row(HEIGHTS, range(&speed.heights_per_second, 1), "");
-        let cpu = range(&speed.cpu_ms_per_node_height, 2);
-        column.row(CPU, format!("{cpu} ms"), "");
+        column.row(
+            HEIGHTS_ROW,
+            median_and_range(&speed.heights_per_second, 1),
+            "",
+        );
+        let cpu = median_and_range(&speed.cpu_ms_per_node_height, 2);
+        column.row(CPU_ROW, format!("{cpu} ms"), "");
         let heading = "Malachite's test application, in the same run";
-        self.beside.push((heading, column.rows));
+        self.comparisons.push((heading, column.rows));
     }
 
-    fn row(&mut self, what: &str, value: String, how: &str) {
-        self.rows.push([what.to_owned(), value, how.to_owned()]);
+    fn row(&mut self, name: &str, value: String, method: &str) {
+        self.rows.push([name.to_owned(), value, method.to_owned()]);
     }
 
-    pub(crate) fn verify(&mut self, verify: &Verify) {
+    pub(crate) fn verify(&mut self, verify: &SignatureTimes) {
         let value = format!(
             "{:.1} µs check, {:.1} µs sign",
             verify.verify_us, verify.sign_us
@@ -86,22 +96,23 @@ impl Report {
         );
     }
 
-    pub(crate) fn unpaced(&mut self, unpaced: &Unpaced, verify: &Verify) {
+    pub(crate) fn unpaced(&mut self, unpaced: &Unpaced, verify: &SignatureTimes) {
         self.row(
-            HEIGHTS,
-            range(&unpaced.heights_per_second, 1),
+            HEIGHTS_ROW,
+            median_and_range(&unpaced.heights_per_second, 1),
             &format!(
                 "block interval 1 ms, empty blocks, QUIC over loopback; median (least to most) of three windows of 6 s on each of three nets. \
                  Rate limits on consensus messages raised: `limits.consensus_factor = {CONSENSUS_FACTOR}`"
             ),
         );
+        // Lower bound for the CPU time of a height, in milliseconds: its signature checks alone.
         let bound = verify.verify_us * CHECKS_PER_NODE_HEIGHT / 1000.0;
         let cpu = median(&unpaced.cpu_ms_per_node_height);
         self.row(
-            CPU,
+            CPU_ROW,
             format!(
                 "{} ms; the bound is {bound:.2} ms, ratio {:.1}",
-                range(&unpaced.cpu_ms_per_node_height, 2),
+                median_and_range(&unpaced.cpu_ms_per_node_height, 2),
                 cpu / bound
             ),
             "user and system time of the node's processes; the bound is 7 signature checks, n = 4. A header brings a VRF \
@@ -155,29 +166,35 @@ impl Report {
         };
         let repeated: Vec<String> = rounds.iter().map(|r| r.repeated.to_string()).collect();
         let blocks: Vec<String> = rounds.iter().map(|r| r.blocks.to_string()).collect();
-        let how = format!(
+        let method = format!(
             "{} transfers from {} accounts, signed beforehand, sent over 8 connections to four nodes; from the \
              first request to the last inclusion; median (least to most) of {} fresh nets: {} blocks, {} requests repeated. \
              Rate limits on transactions raised: `limits.tx_factor = {TX_FACTOR}`; block interval 250 ms",
             transfers.sent,
-            transfers.sent / 16,
+            transfers.sent / TRANSFERS_PER_ACCOUNT,
             rounds.len(),
             blocks.join(", "),
             repeated.join(", ")
         );
         self.row(
             "finalised signed transfers per second",
-            range(&sorted(Transfers::per_second), 0),
-            &how,
+            median_and_range(&sorted(Transfers::per_second), 0),
+            &method,
         );
         self.row(
             "CPU of all four nodes for one transfer",
-            format!("{} ms", range(&sorted(|round| round.cpu_ms_each), 2)),
+            format!(
+                "{} ms",
+                median_and_range(&sorted(|round| round.cpu_ms_each), 2)
+            ),
             "the same runs",
         );
         self.row(
             "memory of a loaded validator",
-            format!("{} MiB", range(&sorted(|round| largest(&round.rss_mib)), 0)),
+            format!(
+                "{} MiB",
+                median_and_range(&sorted(|round| largest(&round.rss_mib)), 0)
+            ),
             "VmRSS, largest of four, right after each of those runs",
         );
     }
@@ -188,7 +205,7 @@ impl Report {
             .get(digits.blocks.len() / 2)
             .copied()
             .unwrap_or_default();
-        let how = format!(
+        let method = format!(
             "three seats of four, {} ms blocks, {blocks} blocks from inclusion to settlement; from the start of the client's \
              command, without its trial run; median (least to most) of {}",
             digits.block_ms,
@@ -196,17 +213,21 @@ impl Report {
         );
         self.row(
             "digits job, submitted to settled",
-            format!("{} s", range(&digits.settled_s, 2)),
-            &how,
+            format!("{} s", median_and_range(&digits.settled_s, 2)),
+            &method,
         );
         let bare = median(&digits.bare_s);
-        let how = format!(
+        let method = format!(
             "`palisade job estimate`: client, sandbox with its self-test, runner, model, {} fuel; interleaved with the jobs. \
              A client that does nothing takes {:.0} ms of it",
             digits.fuel,
             median(&digits.client_s) * 1000.0
         );
-        self.row("digits model, one bare run", format!("{:.2} s", bare), &how);
+        self.row(
+            "digits model, one bare run",
+            format!("{:.2} s", bare),
+            &method,
+        );
         self.row(
             "job over bare run",
             format!("{:.1} times", median(&digits.settled_s) / bare),
@@ -220,17 +241,20 @@ impl Report {
     }
 
     fn table(&self) -> String {
-        let headings = self.beside.iter().map(|(heading, _)| format!("{heading}|"));
+        let headings = self
+            .comparisons
+            .iter()
+            .map(|(heading, _)| format!("{heading}|"));
         let headings: String = headings.collect();
-        let line = "---|".repeat(3 + self.beside.len());
+        let line = "---|".repeat(3 + self.comparisons.len());
         let mut text = format!("|what|measured|{headings}how|\n|{line}\n");
-        for [what, value, how] in &self.rows {
-            let others = self.beside.iter().map(|(_, rows)| {
-                let other = rows.iter().find(|[name, ..]| name == what);
+        for [name, value, method] in &self.rows {
+            let others = self.comparisons.iter().map(|(_, rows)| {
+                let other = rows.iter().find(|[other, ..]| other == name);
                 other.map_or_else(|| "|".to_owned(), |[_, value, _]| format!("{value}|"))
             });
             let others: String = others.collect();
-            text.push_str(&format!("|{what}|{value}|{others}{how}|\n"));
+            text.push_str(&format!("|{name}|{value}|{others}{method}|\n"));
         }
         text
     }
@@ -247,7 +271,7 @@ impl Report {
     pub(crate) fn write(&self) -> Result<()> {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/benchmarks.md");
         let old = std::fs::read_to_string(&path).unwrap_or_default();
-        let launches = old.find("## A sandbox launch").and_then(|at| old.get(at..));
+        let sandbox_section = old.find("## A sandbox launch").and_then(|at| old.get(at..));
         let text = format!(
             "# Benchmarks\n\n\
              Written by `cargo bench -p testnet -- --write` after `cargo build --release`; not by hand.\n\n\
@@ -260,7 +284,7 @@ impl Report {
              ## A net of four\n\n{}\n{}\n",
             self.machine.join("\n\n"),
             self.table(),
-            launches.unwrap_or_default().trim_end()
+            sandbox_section.unwrap_or_default().trim_end()
         );
         std::fs::write(path, text)?;
         Ok(())

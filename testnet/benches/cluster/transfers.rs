@@ -15,8 +15,8 @@ use testnet::clock::{Deadline, Stopwatch};
 use crate::bench_net::{BenchNet, Scale};
 use crate::unpaced::as_float;
 
-/// Maximum number of pending transactions of one account in a mempool.
-const TRANSFERS_PER_ACCOUNT: u64 = 16;
+/// Transfers that each account sends. A mempool holds at most this many for one account.
+pub(crate) const TRANSFERS_PER_ACCOUNT: u64 = 16;
 /// Time within which all transfers must be in blocks.
 const INCLUSION_TIMEOUT: Duration = Duration::from_secs(240);
 const SENDERS_PER_NODE: usize = 2;
@@ -66,12 +66,12 @@ pub(crate) fn measure(binary: &Path, scale: Scale) -> Result<Transfers> {
     let apis = net.apis()?;
     let alice = ApiClient::new(apis[0].clone());
     let signed = sign(&accounts, &chain, alice.height()?);
-    let (from, cpu, clock) = (alice.height()?, net.cpu_ms()?, Stopwatch::start());
+    let (from, cpu_ms_before, clock) = (alice.height()?, net.cpu_ms()?, Stopwatch::start());
     let repeated = send(&apis, &signed)?;
     let sent = u64::try_from(accounts.len())? * TRANSFERS_PER_ACCOUNT;
     let blocks = wait_until_included(&alice, from, sent)?;
     let seconds = clock.seconds();
-    let cpu_ms_each = (net.cpu_ms()? - cpu) / as_float(sent);
+    let cpu_ms_each = (net.cpu_ms()? - cpu_ms_before) / as_float(sent);
     Ok(Transfers {
         sent,
         blocks,
@@ -87,7 +87,8 @@ fn key(index: u64) -> Result<SecretKey> {
     Ok(SecretKey::from_bytes(seed.as_bytes())?)
 }
 
-/// Signs the transfers of each account, in the order of their nonces.
+/// Returns the encoded transfers of each account, in nonce order. Each account pays itself, and the
+/// transfers expire 900 blocks after `height`.
 fn sign(accounts: &[SecretKey], chain: &ChainId, height: u64) -> Vec<Vec<Vec<u8>>> {
     let sign_transfer = |key: &SecretKey, nonce| {
         let (to, amount) = (key.public().address(), Amount(1));
@@ -105,16 +106,16 @@ fn sign(accounts: &[SecretKey], chain: &ChainId, height: u64) -> Vec<Vec<Vec<u8>
         .collect()
 }
 
-/// Sends the transfers from several threads. Those of one account go to one node, in order. Returns
-/// the number of repeated requests.
+/// Sends the transfers from several threads. All transfers of an account go to the same node, in
+/// order. Returns the number of repeated requests.
 fn send(apis: &[String], signed: &[Vec<Vec<u8>>]) -> Result<u64> {
     let senders = apis.len() * SENDERS_PER_NODE;
     std::thread::scope(|scope| {
         let threads: Vec<_> = (0..senders)
             .map(|index| {
                 let api = &apis[index % apis.len()];
-                let mine: Vec<_> = signed.iter().skip(index).step_by(senders).collect();
-                scope.spawn(move || send_all(api, &mine))
+                let accounts: Vec<_> = signed.iter().skip(index).step_by(senders).collect();
+                scope.spawn(move || send_all(api, &accounts))
             })
             .collect();
         let joined = threads.into_iter().map(|thread| match thread.join() {

@@ -1,4 +1,6 @@
-//! Measures the speed of consensus between four processes without a block interval.
+//! Measures the speed of consensus between four processes when it is unpaced: the block interval is
+//! 1 ms, so each height starts as soon as the previous one is decided. Also measures the memory and
+//! CPU use of an idle testnet.
 
 use std::path::Path;
 use std::time::Duration;
@@ -15,6 +17,7 @@ pub(crate) const CONSENSUS_FACTOR: u32 = 500;
 /// Number of nodes of a testnet.
 const NODES: f64 = 4.0;
 
+/// Measurements of one or more testnets. [`Self::add`] sorts each list.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Unpaced {
     /// Heights per second, one value for each time window.
@@ -53,7 +56,7 @@ impl Unpaced {
 /// # Errors
 /// If a testnet does not start, or a node does not answer.
 pub(crate) fn measure(binary: &Path, scale: Scale) -> Result<Unpaced> {
-    let (idle_rss_mib, idle_cpu_percent) = idle(binary, scale)?;
+    let (idle_rss_mib, idle_cpu_percent) = measure_idle(binary, scale)?;
     // With the smallest interval, the next height starts immediately.
     let settings =
         format!("[limits]\nconsensus_factor = {CONSENSUS_FACTOR}\n[log]\nfilter = \"warn\"\n");
@@ -79,18 +82,19 @@ pub(crate) fn measure_speed(
     cpu_ms: impl Fn() -> Result<f64>,
 ) -> Result<Unpaced> {
     let window = scale.choose(Duration::from_secs(2), Duration::from_secs(6));
+    // The first window is a warm-up and is not measured.
     sleep(window);
-    let (first, cpu) = (height()?, cpu_ms()?);
+    let (first, cpu_ms_before) = (height()?, cpu_ms()?);
     let mut heights_per_second = Vec::new();
     let mut last = first;
     for _ in 0..scale.choose(2, 3) {
         let clock = Stopwatch::start();
         sleep(window);
-        let now = height()?;
-        heights_per_second.push(as_float(now - last) / clock.seconds());
-        last = now;
+        let current = height()?;
+        heights_per_second.push(as_float(current - last) / clock.seconds());
+        last = current;
     }
-    let cpu_ms_per_node_height = (cpu_ms()? - cpu) / NODES / as_float(last - first);
+    let cpu_ms_per_node_height = (cpu_ms()? - cpu_ms_before) / NODES / as_float(last - first);
     Ok(Unpaced {
         heights_per_second,
         cpu_ms_per_node_height: vec![cpu_ms_per_node_height],
@@ -98,17 +102,19 @@ pub(crate) fn measure_speed(
     })
 }
 
-fn idle(binary: &Path, scale: Scale) -> Result<(Vec<f64>, f64)> {
+/// Returns the resident memory of each idle node in MiB, and their mean CPU use in percent of a
+/// core.
+fn measure_idle(binary: &Path, scale: Scale) -> Result<(Vec<f64>, f64)> {
     let net = BenchNet::up(binary, "", &[], "")?;
     let time = scale.choose(Duration::from_secs(3), Duration::from_secs(8));
-    let (cpu, clock) = (net.cpu_ms()?, Stopwatch::start());
+    let (cpu_ms_before, clock) = (net.cpu_ms()?, Stopwatch::start());
     sleep(time);
-    let cpu_seconds = (net.cpu_ms()? - cpu) / 1000.0 / NODES;
+    let cpu_seconds = (net.cpu_ms()? - cpu_ms_before) / 1000.0 / NODES;
     let percent = 100.0 * cpu_seconds / clock.seconds();
     Ok((net.rss_mib()?, percent))
 }
 
-/// Lets the testnet run for the time of a measurement. This waits for no condition.
+/// Lets the testnet run for a measurement window. The fixed delay is intended here.
 fn sleep(time: Duration) {
     std::thread::sleep(time);
 }

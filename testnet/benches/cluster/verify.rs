@@ -5,17 +5,18 @@ use protocol::keys::SecretKey;
 use testnet::clock::Stopwatch;
 
 const ROUNDS: usize = 9;
-const CHECKS: u32 = 400;
+/// Number of operations that are timed together in one round.
+const CALLS_PER_ROUND: u32 = 400;
 
-/// Medians over several rounds, in microseconds.
+/// Time of one verification and of one signing, in microseconds: the medians over all rounds.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Verify {
+pub(crate) struct SignatureTimes {
     pub verify_us: f64,
     pub sign_us: f64,
 }
 
-/// Measures them on one core.
-pub(crate) fn measure() -> Verify {
+/// Measures signing and verification on one core.
+pub(crate) fn measure() -> SignatureTimes {
     let key = key();
     let digest = sha256(b"a vote");
     let signature = key.sign(&digest);
@@ -26,7 +27,7 @@ pub(crate) fn measure() -> Verify {
     let sign_us = median_us(|| {
         std::hint::black_box(key.sign(&digest));
     });
-    Verify { verify_us, sign_us }
+    SignatureTimes { verify_us, sign_us }
 }
 
 fn key() -> SecretKey {
@@ -36,12 +37,12 @@ fn key() -> SecretKey {
     }
 }
 
-fn median_us(mut act: impl FnMut()) -> f64 {
+fn median_us(mut operation: impl FnMut()) -> f64 {
     let mut times: Vec<f64> = (0..ROUNDS)
         .map(|_| {
             let clock = Stopwatch::start();
-            (0..CHECKS).for_each(|_| act());
-            clock.seconds() * 1e6 / f64::from(CHECKS)
+            (0..CALLS_PER_ROUND).for_each(|_| operation());
+            clock.seconds() * 1e6 / f64::from(CALLS_PER_ROUND)
         })
         .collect();
     times.sort_by(f64::total_cmp);

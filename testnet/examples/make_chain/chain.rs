@@ -1,8 +1,8 @@
 //! Builds valid blocks, signed with the keys of all validators, and writes them to the files of a node.
 //! Some blocks contain a transfer, or a job that is cancelled in the next block.
 //!
-//! One thread builds the blocks, and another one certifies and writes them. Two things that a node does are left out,
-//! because they took most of the time: checks of the signatures made here, and a sync of the disk for each block.
+//! One thread builds the blocks, and another one certifies and writes them. For speed, and unlike a
+//! node, this tool does not verify header and vote signatures, and syncs blocks in batches.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -41,14 +41,15 @@ const TRANSFER_INTERVAL: u64 = 50;
 /// Number of blocks from one job to the next.
 const JOB_INTERVAL: u64 = 500;
 const FEE: Amount = Amount(100_000);
-/// Number of new accounts in each of the last blocks, until there are as many as wanted.
+/// Maximum number of accounts that one block creates.
 const ACCOUNTS_PER_BLOCK: u64 = 1_000;
 /// Number of blocks that are synced together.
 const BLOCKS_PER_SYNC: usize = 512;
 // Each block deletes the events of an old one, which must be in the database by then.
 const _: () = assert!((BLOCKS_PER_SYNC as u64) < EVENT_HEIGHTS);
 
-/// Writes blocks into the home of a node that has none. The last ones create this many accounts.
+/// Writes a chain of `blocks` blocks into the home of a node that has no chain yet. The last blocks
+/// create `accounts` new accounts.
 pub(crate) fn make(net: &NetDir, node: &str, blocks: u64, accounts: u64) -> Result<()> {
     ensure!(
         accounts <= blocks.saturating_mul(ACCOUNTS_PER_BLOCK),
@@ -67,8 +68,8 @@ pub(crate) fn make(net: &NetDir, node: &str, blocks: u64, accounts: u64) -> Resu
     let home = net.home(node);
     let lock = HomeLock::acquire(&home)?;
     let mut files = ChainFiles::create(&home.join("data"), genesis.chain_id)?;
-    let first = database_rows::from_genesis(&chain.state);
-    files.state.commit(vec![first], &BTreeMap::new())?;
+    let genesis_commit = database_rows::from_genesis(&chain.state);
+    files.state.commit(vec![genesis_commit], &BTreeMap::new())?;
     let (begin, now) = (genesis.time_ms.0, clock::wall().0);
     let step_ms = now.saturating_sub(begin) / blocks.max(1);
     let (sender, built) = sync_channel(BLOCKS_PER_SYNC);
@@ -78,7 +79,7 @@ pub(crate) fn make(net: &NetDir, node: &str, blocks: u64, accounts: u64) -> Resu
         for height in 1..=blocks {
             let block = chain.next(TimeMs(begin + height * step_ms))?;
             if sender.send(block).is_err() {
-                // The writer has failed, and returns the reason.
+                // The writer has failed. `join` below returns its error.
                 break;
             }
         }
@@ -87,7 +88,8 @@ pub(crate) fn make(net: &NetDir, node: &str, blocks: u64, accounts: u64) -> Resu
         written.map_err(|_| anyhow::Error::msg("the writer has panicked"))?
     })?;
     drop(files);
-    lock.release(clock::wall(), false)?;
+    let signed = false;
+    lock.release(clock::wall(), signed)?;
     Ok(())
 }
 
@@ -133,6 +135,7 @@ impl Keys {
         })
     }
 
+    /// Creates the commit certificate of a block from round 0 precommits of all validators.
     fn certify(&self, height: Height, block: BlockId) -> CommitCertificate {
         let mut certificate = CommitCertificate {
             height,
@@ -249,6 +252,7 @@ impl Chain<'_> {
         })
     }
 
+    /// The signed transactions of the block at `height`, all from the client's account.
     fn txs(&mut self, height: Height) -> Vec<Signed<Tx>> {
         let mut bodies = Vec::new();
         if let Some(job) = self.job.take() {
@@ -265,7 +269,7 @@ impl Chain<'_> {
             return Vec::new();
         }
         let signer = self.keys.client.public();
-        let first = self.state.account(&signer.address()).nonce;
+        let first_nonce = self.state.account(&signer.address()).nonce;
         let sign = |(nonce, body)| {
             let tx = Tx {
                 fee: FEE,
@@ -273,14 +277,18 @@ impl Chain<'_> {
             };
             Signed::sign(tx, &self.keys.client, &self.keys.chain)
         };
-        (first..).zip(bodies).map(sign).collect()
+        (first_nonce..).zip(bodies).map(sign).collect()
     }
 
     /// The transfers that create accounts in a block. They are in the last blocks, because every invariant check
     /// reads all accounts.
     fn new_accounts(&self, height: Height) -> impl Iterator<Item = TxBody> {
-        let later = (self.last.0 - height.0).saturating_mul(ACCOUNTS_PER_BLOCK);
-        let numbers = later..self.accounts.min(later.saturating_add(ACCOUNTS_PER_BLOCK));
+        // Account numbers start at 0 in the last block and grow towards earlier blocks.
+        let first_number = (self.last.0 - height.0).saturating_mul(ACCOUNTS_PER_BLOCK);
+        let numbers = first_number
+            ..self
+                .accounts
+                .min(first_number.saturating_add(ACCOUNTS_PER_BLOCK));
         numbers.map(|number| {
             let hash = sha256(&number.to_be_bytes());
             let to = Address(std::array::from_fn(|index| hash.0[index]));
@@ -289,6 +297,7 @@ impl Chain<'_> {
         })
     }
 
+    /// Creates a job with made-up files, and remembers its id so that the next block cancels it.
     fn submit_job(&mut self, height: Height) -> TxBody {
         let params = &self.genesis.params;
         let fuel_limit = Fuel(1_000_000);
@@ -311,7 +320,8 @@ impl Chain<'_> {
     }
 }
 
-/// The context of a block with this header, whose signature is not checked. Its VRF proof is, for the beacon.
+/// Builds the execution context of a block without checking the header's signature. The VRF proof
+/// is verified, because the randomness beacon needs its output.
 fn context_of(state: &State, header: &Header, vrf: &VrfSecretKey) -> Result<BlockContext> {
     let previous = state.beacon();
     let alpha = beacon::alpha(&state.chain_id(), header.height, &previous);

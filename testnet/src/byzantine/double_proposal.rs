@@ -1,5 +1,5 @@
-//! Signs two proposals in one round. The second one contains the ID of a block that does not exist,
-//! which is still double signing.
+//! Byzantine profile `double-proposal`: signs two proposals in one round. The second proposal names
+//! a block that does not exist, but the two signatures are still evidence of equivocation.
 
 use actors::byzantine::{ByzantineContext, ByzantineProfile, Outgoing};
 use protocol::digest::{BlockId, sha256};

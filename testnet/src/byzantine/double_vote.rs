@@ -1,4 +1,5 @@
-//! Votes twice in one round: for the block and for nil.
+//! Byzantine profile `double-vote`: sends a conflicting vote for nil after each vote for a block.
+//! Honest nodes should report the pair as evidence of equivocation.
 
 use actors::byzantine::{ByzantineContext, ByzantineProfile, Outgoing};
 use protocol::signed::Signed;

@@ -1,4 +1,5 @@
-//! Publishes transactions far above any quota.
+//! Byzantine profile `flood`: publishes transactions at a rate far above the rate limits of peers.
+//! The flooding peer of the demo (`crate::flooder`) uses the same helper functions.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,6 +18,8 @@ use crate::clock::{Deadline, Stopwatch};
 pub(crate) const FLOOD_RATE: u32 = 5_000;
 /// Maximum duration of a flood, even if the profile is not switched off.
 const FLOOD_MAX: Duration = Duration::from_secs(60);
+/// Fee of each transfer, well above the minimum for its length.
+const TRANSFER_FEE: Amount = Amount(10_000);
 
 #[derive(Debug, Default)]
 pub(super) struct Flood {
@@ -55,30 +58,33 @@ impl ByzantineProfile for Flood {
 }
 
 /// Creates a well-formed transfer from an account without balance. `number` makes each one unique.
+///
+/// Its expiry height is also too far ahead. Peers that receive it by gossip therefore ignore it
+/// before the signature check, and penalize the sender only for exceeding their rate limits.
 #[must_use]
 pub(crate) fn unpayable_transfer(number: u32, key: &SecretKey) -> Tx {
     let (to, amount) = (Address([0; 20]), Amount(1));
     let body = TxBody::Transfer(Transfer { to, amount });
     Tx {
-        fee: Amount(10_000),
+        fee: TRANSFER_FEE,
         ..Tx::of_account(key.public(), number.into(), Height(u64::MAX), body)
     }
 }
 
-/// Calls `act` with a running number, `rate` times a second, until it is stopped or the time is
-/// over. Returns the number of calls.
+/// Calls `send` with a running number, `rate` times a second, until `stop` is set or `limit` has
+/// passed. Returns the number of calls.
 pub(crate) fn repeat_at_rate(
     rate: u32,
     limit: Duration,
     stop: &AtomicBool,
-    mut act: impl FnMut(u32),
+    mut send: impl FnMut(u32),
 ) -> u32 {
     let (deadline, clock) = (Deadline::after(limit), Stopwatch::start());
     let mut sent = 0;
     while !stop.load(Ordering::Relaxed) && !deadline.passed() {
         let due = clock.elapsed().as_millis() * u128::from(rate) / 1000;
         while u128::from(sent) < due && !stop.load(Ordering::Relaxed) {
-            act(sent);
+            send(sent);
             sent += 1;
         }
         std::thread::park_timeout(Duration::from_millis(2));

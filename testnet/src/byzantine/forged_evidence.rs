@@ -1,4 +1,5 @@
-//! Includes forged evidence against other validators in its own blocks, bypassing honest mempools.
+//! Byzantine profile `forged-evidence`: accuses an honest validator of double voting, with forged
+//! signatures. The node puts the report into its own blocks, which bypasses honest mempools.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -15,13 +16,15 @@ use protocol::vote::{Vote, VoteKind};
 
 /// Fee of each forged report, well above the minimum for its length.
 pub const FORGED_EVIDENCE_FEE: Amount = Amount(200_000);
-/// Number of blocks for which a forged report is valid. It is included in the next one.
+/// Number of blocks until the transaction of a report expires.
 const VALID_BLOCKS: u64 = 10;
 
 #[derive(Debug)]
 pub(super) struct ForgedEvidence {
-    /// Signs the reports and pays their fees. A report without a fee that fails would make the block invalid.
+    /// Signs the reports and pays their fees. A block may contain a failing transaction only if
+    /// that transaction pays a fee.
     operator: Arc<SecretKey>,
+    /// The most recent commit, from which the victim and the nonce are taken.
     last: Mutex<Option<CommitEvent>>,
 }
 
@@ -33,7 +36,8 @@ impl ForgedEvidence {
         }
     }
 
-    /// A report with two conflicting votes of an honest validator, signed with our own key.
+    /// Builds a report with two conflicting votes that name another validator as their signer, but
+    /// are signed with our operator key.
     fn forged_report(&self, last: &CommitEvent, context: &ByzantineContext) -> Option<Vec<u8>> {
         let victim = last.others.first()?;
         let vote = |block: &[u8]| {

@@ -1,5 +1,6 @@
-//! Signs proposals for later rounds, each with a full block of invalid transfers. A node that
-//! fetched and checked them all would have no time for the block of the current round.
+//! Byzantine profile `heavy-proposals`: signs proposals for later rounds, each with a full block of
+//! invalid transfers. A node that fetched and validated all these blocks would have no time left
+//! for the block of the current round.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
@@ -18,15 +19,15 @@ use super::flood::unpayable_transfer;
 
 /// Number of future rounds for which nodes accept messages.
 const ROUNDS_AHEAD: u32 = 10;
-/// Room in a block for the encoding of the list of transfers.
+/// Bytes reserved in a block for the encoding of the list of transfers.
 const LIST_BYTES: usize = 1_024;
-/// Room for the length of each transfer.
+/// Bytes reserved for the length prefix of each transfer.
 const LENGTH_BYTES: usize = 8;
 
 #[derive(Debug, Default)]
 pub(super) struct HeavyProposals {
-    /// The transfers, which are the same in every block. They are signed once, but others check
-    /// them each time.
+    /// The transfers, which are the same in every block. This node signs them once, but peers
+    /// have to verify them for each block.
     body: OnceLock<Body>,
     /// The blocks proposed for the current height, kept to answer requests for them.
     blocks: Mutex<BTreeMap<BlockId, Vec<u8>>>,
@@ -39,7 +40,7 @@ impl HeavyProposals {
 }
 
 /// Signs as many transfers as fit into a block.
-fn body(key: &SecretKey, context: &ByzantineContext) -> Body {
+fn full_body(key: &SecretKey, context: &ByzantineContext) -> Body {
     let mut bytes_left = BLOCK_BYTES_MAX - HEADER_BYTES - LIST_BYTES;
     let signed = (0..).map(|number| {
         let tx = unpayable_transfer(number, key);
@@ -70,7 +71,7 @@ impl ByzantineProfile for HeavyProposals {
         }
     }
 
-    /// Removes the node's own proposals from responses about a round as well.
+    /// Removes the proposals of later rounds from responses to peers, for the same reason.
     fn round_messages(&self, mut messages: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
         messages.retain(|bytes| {
             let header = EnvelopeHeader::parse(bytes);
@@ -84,6 +85,8 @@ impl ByzantineProfile for HeavyProposals {
         self.blocks().get(id).cloned()
     }
 
+    /// Proposes a heavy block for each later round of the next height in which this node is the
+    /// proposer.
     fn committed(&self, commit: &CommitEvent, context: &ByzantineContext) {
         let height = commit.height.next();
         let roster = commit.state.roster(height);
@@ -92,13 +95,14 @@ impl ByzantineProfile for HeavyProposals {
         else {
             return;
         };
-        let body = self.body.get_or_init(|| body(key, context));
+        let body = self.body.get_or_init(|| full_body(key, context));
         self.blocks().clear();
         for round in (1..=ROUNDS_AHEAD).map(Round) {
             let proposer = roster.proposer(round);
             if proposer.is_none_or(|entry| entry.consensus_key != key.public()) {
                 continue;
             }
+            // The time of a block must be later than its parent's.
             let time = commit.state.head().time_ms.0 + u64::from(round.0);
             let header = commit
                 .state

@@ -1,5 +1,9 @@
-//! Tries to make other nodes skip the block interval by making them believe that they lag behind:
-//! it sends the certificate of each height before they can build it, and claims to be far ahead.
+//! Byzantine profile `hurried-pace`: tries to make other nodes skip the block interval, the pause
+//! between two blocks, as they do when they lag behind the chain.
+//!
+//! The node withholds its precommit, so that it can publish the commit certificate of each height
+//! before its peers can assemble it. After each commit, it also publishes a certificate without
+//! signatures for a height far ahead.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -22,7 +26,8 @@ const CLAIMED_LEAD: u64 = 5_000;
 struct Precommits {
     height: Height,
     set: ValidatorSet,
-    found: BTreeMap<(Round, BlockId), BTreeMap<PublicKey, Signature>>,
+    /// The signatures received for each round and block.
+    votes: BTreeMap<(Round, BlockId), BTreeMap<PublicKey, Signature>>,
 }
 
 impl Precommits {
@@ -33,15 +38,15 @@ impl Precommits {
         if vote.message.kind != VoteKind::Precommit || height != self.height {
             return None;
         }
-        let signatures = self.found.entry((round, block)).or_default();
-        let before = power(&self.set, signatures);
+        let signatures = self.votes.entry((round, block)).or_default();
+        let power_before = power(&self.set, signatures);
         signatures.insert(vote.message.signer, vote.signature);
         let is_complete = self.set.is_quorum(power(&self.set, signatures));
         let signatures = signatures.iter().map(|(signer, signature)| {
             let (signer, signature) = (*signer, *signature);
             CertificateSignature { signer, signature }
         });
-        (is_complete && !self.set.is_quorum(before)).then(|| CommitCertificate {
+        (is_complete && !self.set.is_quorum(power_before)).then(|| CommitCertificate {
             height,
             round,
             block,
@@ -89,8 +94,8 @@ impl ByzantineProfile for HurriedPace {
         "hurried-pace"
     }
 
-    /// Sends the own precommit only as part of the certificate, so that this node completes it
-    /// first.
+    /// Sends this node's precommit only as part of the certificate, so that this node reaches the
+    /// quorum first. A precommit for nil is dropped.
     fn broadcast(&self, message: Outgoing, context: &ByzantineContext) -> Vec<Outgoing> {
         match &message {
             Outgoing::Vote(vote) if vote.message.kind == VoteKind::Precommit => {
@@ -105,6 +110,7 @@ impl ByzantineProfile for HurriedPace {
         self.add_precommit(vote, context);
     }
 
+    /// Starts to collect the precommits of the next height, and claims to be far ahead.
     fn committed(&self, commit: &CommitEvent, context: &ByzantineContext) {
         let height = commit.height.next();
         *self
@@ -117,7 +123,7 @@ impl ByzantineProfile for HurriedPace {
                 .validator_set(height)
                 .cloned()
                 .unwrap_or_default(),
-            found: BTreeMap::new(),
+            votes: BTreeMap::new(),
         };
         publish_certificate(
             CommitCertificate {

@@ -1,4 +1,5 @@
-//! Proposes a block with a malformed transaction.
+//! Byzantine profile `invalid-proposal`: appends a malformed transaction to each block that this
+//! node proposes. Honest validators should reject the block and prevote nil.
 
 use actors::byzantine::{ByzantineContext, ByzantineProfile};
 use protocol::block::Block;

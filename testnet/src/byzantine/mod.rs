@@ -1,7 +1,8 @@
-//! Byzantine profiles. Each changes, delays or adds to the messages that an honest node would send.
+//! Byzantine profiles: named kinds of misbehaviour for testnet nodes. Each profile implements
+//! `actors::byzantine::ByzantineProfile` to change, delay or add to the messages of an honest node.
 //!
-//! A node accepts them only on its admin socket, on a local chain, and if it was built with the
-//! feature `byzantine`.
+//! A profile can be activated only through the admin socket of a node that runs a local chain and
+//! was built with the feature `byzantine`.
 
 #[cfg(feature = "byzantine")]
 mod double_proposal;

@@ -1,4 +1,5 @@
-//! Creates byzantine profiles by name.
+//! Creates byzantine profiles by name, when `palisade testnet byzantine` or a manifest tells a node
+//! to misbehave.
 
 use std::sync::Arc;
 
@@ -10,10 +11,11 @@ use super::{
     hurried_pace, invalid_proposal, seats, slow_files, slow_sync, wrong_result,
 };
 
-/// The profiles of one node.
+/// Factory for the profiles of one node.
 #[derive(Clone, Default)]
 pub struct ByzantineProfiles {
-    /// The operator's key, which is public on local chains. Some profiles need it to pay fees.
+    /// The wallet key of the validator's operator, which is publicly known on local chains.
+    /// `forged-evidence` pays fees with it, and counts as an unknown profile if this is `None`.
     pub operator: Option<Arc<SecretKey>>,
 }
 

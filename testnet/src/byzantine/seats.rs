@@ -1,9 +1,11 @@
-//! Profiles for committee seats: no commitment, no reveal, or a reveal that does not match the
-//! commitment.
+//! Byzantine profiles that break the commit-reveal protocol of a job. An honest seat (a validator's
+//! place in the job's committee) first commits to a salted hash of its result, and then reveals the
+//! result and the salt.
 
 use actors::byzantine::{ByzantineContext, ByzantineProfile};
 use protocol::tx::TxBody;
 
+/// Sends no transaction at all for its seats.
 #[derive(Debug)]
 pub(super) struct NoShow;
 
@@ -21,6 +23,7 @@ impl ByzantineProfile for NoShow {
     }
 }
 
+/// Commits to its result, but never reveals it.
 #[derive(Debug)]
 pub(super) struct WithholdReveal;
 
@@ -38,6 +41,7 @@ impl ByzantineProfile for WithholdReveal {
     }
 }
 
+/// Reveals a wrong salt, so that the reveal does not match the commitment.
 #[derive(Debug)]
 pub(super) struct BadReveal;
 

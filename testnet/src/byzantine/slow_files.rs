@@ -1,5 +1,6 @@
-//! Delays responses to requests for files: half of them until just before the requesting node would
-//! ask another peer, the others until after the timeout.
+//! Byzantine profile `slow-files`: delays its responses to requests for files, such as models. Half
+//! of the responses arrive just before the requesting node would ask another peer, and the other
+//! half arrive after the request has timed out.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Answers requests for decided blocks with only one block, as late as possible.
+//! Byzantine profile `slow-sync`: slows down peers that are catching up. It answers each block sync
+//! request with only one block, shortly before the request would time out.
 
 use std::time::Duration;
 

@@ -1,9 +1,13 @@
-//! Commits to and reveals a wrong result.
+//! Byzantine profiles that commit to and reveal a wrong job result.
+//!
+//! If the members of a job's committee disagree, the job is escalated: every validator runs it, and
+//! the validators whose result differs from the two-thirds majority are slashed.
 
 use actors::byzantine::{ByzantineProfile, SeatResult};
 use protocol::job::{Outcome, SeatRef};
 use protocol::result::root_of_blob;
 
+/// Falsifies the result of every successful run, as a committee member and in an escalation.
 #[derive(Debug)]
 pub(super) struct WrongResult;
 
@@ -17,8 +21,8 @@ impl ByzantineProfile for WrongResult {
     }
 }
 
-/// Reveals a wrong result only if the job is escalated to the whole set, to support a faulty
-/// committee member.
+/// Is honest as a committee member, but falsifies its result when it joins an escalation, to
+/// support a faulty committee member.
 #[derive(Debug)]
 pub(super) struct WrongEscalationVote;
 
@@ -27,8 +31,9 @@ impl ByzantineProfile for WrongEscalationVote {
         "wrong-juror"
     }
 
-    fn result(&self, seat: &SeatRef, k: u16, result: SeatResult) -> SeatResult {
-        let is_committee_member = seat.seat < k;
+    fn result(&self, seat: &SeatRef, committee_size: u16, result: SeatResult) -> SeatResult {
+        // The validators that join an escalation get the seat numbers after those of the committee.
+        let is_committee_member = seat.seat < committee_size;
         if is_committee_member {
             return result;
         }
@@ -36,8 +41,8 @@ impl ByzantineProfile for WrongEscalationVote {
     }
 }
 
-/// Flips the last bit of the output and computes its root again. The result is consistent, so only
-/// a comparison with the other seats shows that it is wrong.
+/// Flips one bit of the output and recomputes its root. The result is consistent, so only
+/// a comparison with the results of other validators shows that it is wrong.
 fn falsify(mut result: SeatResult) -> SeatResult {
     if result.outcome != Outcome::Ok {
         return result;

@@ -1,4 +1,9 @@
-//! `testnet wait` and `testnet assert`.
+//! `testnet wait` and `testnet assert`: poll a running testnet until expressions such as
+//! `height > 20 && agree` are true (see [`crate::expect`]).
+//!
+//! `wait` takes one expression and fails with a timeout. `assert` takes several, which share one
+//! time limit, and prints the result of each. It waits for them one after the other, so they need
+//! not be true at the same time.
 
 use std::time::Duration;
 
@@ -23,7 +28,7 @@ pub(crate) fn wait(
     let timeout = parse_duration("--timeout", timeout)?;
     let clock = Stopwatch::start();
     let expr = parse_expression(&net, expression)?;
-    // If the testnet does not run, this is an error at once and not a timeout.
+    // Fail immediately if the testnet is not running, instead of reporting a timeout.
     net.nodes()?;
     if !wait_until_true(&net, &expr, timeout) {
         return Err(CommandError {
@@ -58,7 +63,7 @@ pub(crate) fn assert(
         .iter()
         .map(|text| parse_expression(&net, text))
         .collect::<Result<_>>()?;
-    // If the testnet does not run, this is an error at once and not a false assertion.
+    // Fail immediately if the testnet is not running, instead of reporting false assertions.
     net.nodes()?;
     let deadline = Deadline::after(timeout);
     let results: Vec<bool> = parsed
@@ -68,13 +73,13 @@ pub(crate) fn assert(
     let rows: Vec<_> = expressions
         .iter()
         .zip(&results)
-        .map(|(that, ok)| json!({ "that": that, "ok": ok }))
+        .map(|(text, ok)| json!({ "that": text, "ok": ok }))
         .collect();
     let ok = results.iter().all(|result| *result);
     let document = json!({ "schema": "palisade.testnet-assert/1", "ok": ok, "expects": rows });
     print_document(context, &document, || {
-        let row = |(that, ok): (&String, &bool)| {
-            format!("{}  {that}", if *ok { "true " } else { "FALSE" })
+        let row = |(text, ok): (&String, &bool)| {
+            format!("{}  {text}", if *ok { "true " } else { "FALSE" })
         };
         expressions
             .iter()
@@ -87,11 +92,12 @@ pub(crate) fn assert(
         return Ok(());
     }
     let failed = results.iter().filter(|result| !**result).count();
-    Err(CommandError::assertion(format!("{failed} of {} do not hold", results.len())).into())
+    let detail = format!("{failed} of {} expressions do not hold", results.len());
+    Err(CommandError::assertion(detail).into())
 }
 
 /// Evaluates an expression until it is true, but at least once. Returns whether it was true within
-/// the time.
+/// `timeout`.
 pub(crate) fn wait_until_true(net: &Net, expression: &Expr, timeout: Duration) -> bool {
     let evaluate_now = || {
         let view = net.view().ok()?;

@@ -24,7 +24,7 @@ pub(crate) fn run(net_args: &NetArgs, purge: bool, context: &Context<'_>) -> Res
     }
     if purge {
         // Another command may still hold the lock while it waits for the testnet to start. If it does not
-        // release the lock in time, the last attempt returns the error that names it.
+        // release the lock in time, the last attempt returns an error that names the holder.
         let net_lock = poll(LOCK_TIMEOUT, || NetLock::acquire(&dir).ok());
         net_lock
             .map_or_else(|| NetLock::acquire(&dir), Ok)?
@@ -34,7 +34,7 @@ pub(crate) fn run(net_args: &NetArgs, purge: bool, context: &Context<'_>) -> Res
         "schema": "palisade.testnet-down/1", "name": net_args.name, "was_up": was_up, "purged": purge,
     });
     print_document(context, &document, || {
-        let ended = if was_up { "ended" } else { "was down already" };
-        format!("net {} {ended}", net_args.name)
+        let outcome = if was_up { "stopped" } else { "was not running" };
+        format!("testnet {} {outcome}", net_args.name)
     })
 }

@@ -1,4 +1,8 @@
-//! `testnet fault` and `testnet byzantine`.
+//! `testnet fault` and `testnet byzantine`: fault injection into a running testnet.
+//!
+//! `fault` asks the supervisor, the parent process of all nodes, to kill, pause or restart nodes or
+//! to disturb their network links. `byzantine` tells a node through its admin socket to misbehave
+//! according to a profile of [`crate::byzantine`].
 
 use anyhow::Result;
 use serde_json::json;
@@ -31,9 +35,8 @@ pub(crate) fn fault(args: &FaultArgs, context: &Context<'_>) -> Result<()> {
         check_pausable(&net, &args.nodes)?;
     }
     let mut reports = net.request(&request)?;
-    if let Some((time, undo)) = undo {
-        // The fault lasts for the given time. This waits for no condition.
-        std::thread::sleep(time);
+    if let Some((duration, undo)) = undo {
+        std::thread::sleep(duration);
         reports = net.request(&undo)?;
     }
     let document = json!({
@@ -54,24 +57,24 @@ pub(crate) fn fault(args: &FaultArgs, context: &Context<'_>) -> Result<()> {
 fn fault_request(args: &FaultArgs, net: &Net) -> Result<Request, CommandError> {
     let nodes = args.nodes.clone();
     if nodes.is_empty() && args.kind != FaultKind::Heal {
-        let hint = format!("there are {}", net.plan.names().join(", "));
-        return Err(CommandError::config("name the nodes of the fault", hint));
+        let hint = format!("the nodes are {}", net.plan.names().join(", "));
+        return Err(CommandError::config("this fault needs a node name", hint));
     }
-    let has_strength = matches!(args.kind, FaultKind::Delay | FaultKind::Loss);
-    if args.by.is_some() != has_strength {
-        let detail = "--by: `delay` and `loss` need it, the other faults have no strength";
+    let needs_by_option = matches!(args.kind, FaultKind::Delay | FaultKind::Loss);
+    if args.by.is_some() != needs_by_option {
+        let detail = "--by is required for `delay` and `loss`, and not allowed for other faults";
         return Err(CommandError::config(
             detail,
             "write `--by 80ms` or `--by 5%`",
         ));
     }
-    let process = |kind, nodes| Ok(Request::Fault { kind, nodes });
+    let process_fault = |kind, nodes| Ok(Request::Fault { kind, nodes });
     let by = args.by.as_deref().unwrap_or_default();
     let fault = match args.kind {
-        FaultKind::Kill => return process(Fault::Kill, nodes),
-        FaultKind::Pause => return process(Fault::Pause, nodes),
-        FaultKind::Resume => return process(Fault::Resume, nodes),
-        FaultKind::Restart => return process(Fault::Restart, nodes),
+        FaultKind::Kill => return process_fault(Fault::Kill, nodes),
+        FaultKind::Pause => return process_fault(Fault::Pause, nodes),
+        FaultKind::Resume => return process_fault(Fault::Resume, nodes),
+        FaultKind::Restart => return process_fault(Fault::Restart, nodes),
         FaultKind::Disconnect => Ok(LinkFault::Disconnect),
         FaultKind::Partition => Ok(LinkFault::Partition),
         FaultKind::Delay => LinkFault::delay(by),
@@ -84,7 +87,7 @@ fn fault_request(args: &FaultArgs, net: &Net) -> Result<Request, CommandError> {
     link_request(fault, nodes, net)
 }
 
-/// The request that injects a fault into the links of these nodes, or of all if there are none.
+/// The request that injects a fault into the links of `nodes`, or of all nodes if it is empty.
 fn link_request(
     fault: LinkFault,
     mut nodes: Vec<String>,
@@ -123,14 +126,16 @@ pub(crate) fn byzantine(
     check_node_exists(&net, node)?;
     let new_profile = (profile != "off").then_some(profile);
     if new_profile.is_some_and(|profile| !PROFILE_NAMES.contains(&profile)) {
-        let near = nearest(profile, PROFILE_NAMES.iter().copied())
+        let suggestion = nearest(profile, PROFILE_NAMES.iter().copied())
             .map_or_else(String::new, |n| format!(" Did you mean `{n}`?"));
-        let hint = format!("there are {} and off", PROFILE_NAMES.join(", "));
-        let detail = format!("no profile `{profile}`.{near}");
+        let hint = format!("use one of {} or off", PROFILE_NAMES.join(", "));
+        let detail = format!("no profile `{profile}`.{suggestion}");
         return Err(CommandError::config(detail, hint).into());
     }
+    // Fail here if the testnet is not running.
     net.nodes()?;
     if new_profile.is_some() {
+        // Expectations about honest nodes exclude this node from now on, even after `off`.
         net.add_byzantine_node(node)?;
     }
     crate::admin::set_byzantine(&net.dir.home(node), new_profile, from_height)?;
@@ -143,7 +148,7 @@ pub(crate) fn byzantine(
     })
 }
 
-/// Returns an error if one of the nodes has no process.
+/// Returns an error if one of the nodes has no process, which the supervisor would silently skip.
 fn check_pausable(net: &Net, nodes: &[String]) -> Result<()> {
     let ended = net.nodes()?.into_iter().find(|report| {
         nodes.contains(&report.name)
@@ -161,6 +166,6 @@ fn check_node_exists(net: &Net, node: &str) -> Result<()> {
     if net.plan.node(node).is_some() {
         return Ok(());
     }
-    let hint = format!("there are {}", net.plan.names().join(", "));
+    let hint = format!("the nodes are {}", net.plan.names().join(", "));
     Err(CommandError::not_found(format!("no node `{node}`"), hint).into())
 }

@@ -1,4 +1,5 @@
-//! `testnet endpoints` and `testnet accounts`: print files of the testnet.
+//! `testnet endpoints` and `testnet accounts`: print the addresses of the nodes and the development
+//! accounts, from `endpoints.json` and `accounts.json` in the folder of the testnet.
 
 use anyhow::Result;
 
@@ -10,15 +11,15 @@ use crate::supervisor::running_pid;
 
 pub(crate) fn endpoints(net_args: &NetArgs, context: &Context<'_>) -> Result<()> {
     let dir = NetDir::of(&net_args.name)?;
-    // The file remains if the supervisor was killed.
+    // A killed supervisor leaves a stale `endpoints.json`, so check that it is still running.
     let found: Option<Endpoints> = match running_pid(&dir)? {
         Some(_) => dir.read("endpoints.json")?,
         None => None,
     };
     let endpoints = found.ok_or_else(|| {
         CommandError::unavailable(
-            format!("net `{}` is not up", net_args.name),
-            "`palisade testnet up`",
+            format!("testnet `{}` is not running", net_args.name),
+            "`palisade testnet up` starts it",
         )
     })?;
     print_document(context, &endpoints, || {
@@ -41,8 +42,8 @@ pub(crate) fn accounts(net_args: &NetArgs, context: &Context<'_>) -> Result<()> 
     let found: Option<Accounts> = NetDir::of(&net_args.name)?.read("accounts.json")?;
     let accounts = found.ok_or_else(|| {
         CommandError::not_found(
-            format!("no net `{}`", net_args.name),
-            "`palisade testnet up`",
+            format!("no testnet `{}`", net_args.name),
+            "`palisade testnet up` creates one",
         )
     })?;
     print_document(context, &accounts, || {
@@ -50,7 +51,7 @@ pub(crate) fn accounts(net_args: &NetArgs, context: &Context<'_>) -> Result<()> 
             format!("{:<18} {}  {}", account.name, account.address, account.path)
         };
         let mut rows: Vec<String> = accounts.accounts.iter().map(row).collect();
-        rows.push("DEV ONLY — public keys, worthless".to_owned());
+        rows.push("DEV ONLY — publicly known keys".to_owned());
         rows.join("\n")
     })
 }

@@ -34,12 +34,13 @@ pub(crate) fn run(args: &InitArgs, context: &Context<'_>) -> Result<()> {
     {
         return print_document(context, &InitDocument::of(&plan), || {
             format!(
-                "{} holds chain {} already",
+                "{} already contains chain {}",
                 args.dir.display(),
                 plan.chain_id
             )
         });
     }
+    // No node is started, so no address slot is locked. The default addresses use the first slot.
     let slot = *crate::address_slot::SLOTS.start();
     let mut setup = Setup::local(&args.chain_name, &dir, &manifest, slot);
     setup.client = args.client.as_deref();
@@ -71,16 +72,17 @@ fn check(args: &InitArgs, nodes: usize) -> Result<(), CommandError> {
             "--chain-name {}: development keys are public",
             args.chain_name
         );
-        let hint = "`--keys random`, or a name that begins with palisade-local- or palisade-dev-";
+        let hint = "use `--keys random`, or begin the name with palisade-local- or palisade-dev-";
         return Err(CommandError::config(detail, hint));
     }
     if let Some(time) = args.genesis_time_ms.filter(|time| *time > TIME_MS_MAX) {
         let detail = format!("--genesis-time-ms {time} is after the year 9999");
-        return Err(CommandError::config(detail, "milliseconds since 1970"));
+        let hint = "the time is in milliseconds since 1970";
+        return Err(CommandError::config(detail, hint));
     }
     if args.client.is_some() && args.keys == KeysFrom::Dev {
-        let detail = "--client goes with --keys random".to_owned();
-        let hint = "development nets have client-0 to client-3: palisade testnet accounts";
+        let detail = "--client requires --keys random".to_owned();
+        let hint = "use client-0 to client-3, which `palisade testnet accounts` lists";
         return Err(CommandError::config(detail, hint));
     }
     if let Some(name) = &args.client {
@@ -107,28 +109,27 @@ impl<'a> InitDocument<'a> {
 /// Checks that each node has its own IPv4 address, because all nodes listen on the same port. On a
 /// local chain, only loopback addresses are allowed, because development keys are public.
 fn check_addresses(args: &InitArgs, nodes: usize) -> Result<(), CommandError> {
-    let given = &args.addr;
     let refuse = |detail| {
         Err(CommandError::config(
             detail,
             "--addr takes one address for each node",
         ))
     };
-    if !given.is_empty() && given.len() != nodes {
-        return refuse(format!("{} addresses for {nodes} nodes", given.len()));
+    if !args.addr.is_empty() && args.addr.len() != nodes {
+        return refuse(format!("{} addresses for {nodes} nodes", args.addr.len()));
     }
-    let mut seen = BTreeSet::new();
-    for text in given {
+    let mut used = BTreeSet::new();
+    for text in &args.addr {
         let Ok(address) = text.parse::<Ipv4Addr>() else {
             return refuse(format!("--addr: `{text}` is not an IPv4 address"));
         };
-        if !seen.insert(address) {
+        if !used.insert(address) {
             return refuse(format!("--addr: {address} is given to two nodes"));
         }
         if is_local_name(&args.chain_name) && !address.is_loopback() {
             let name = &args.chain_name;
-            let detail = format!("--addr: {text} on {name}: a local chain stays on loopback");
-            let hint = "`--keys random --chain-name NAME`, where NAME begins with neither \
+            let detail = format!("--addr: {text} is not loopback, as local chain {name} requires");
+            let hint = "use `--keys random --chain-name NAME`, where NAME begins with neither \
                         palisade-local- nor palisade-dev-";
             return Err(CommandError::config(detail, hint));
         }
@@ -136,7 +137,7 @@ fn check_addresses(args: &InitArgs, nodes: usize) -> Result<(), CommandError> {
     Ok(())
 }
 
-/// The names from the arguments, or the first of the default names.
+/// The names from `--names`, or else as many default names as `--nodes` asks for.
 fn node_names(args: &InitArgs) -> Result<Vec<String>> {
     if !args.names.is_empty() {
         return Ok(args.names.clone());
@@ -145,7 +146,7 @@ fn node_names(args: &InitArgs) -> Result<Vec<String>> {
         .get(..args.nodes)
         .filter(|names| !names.is_empty());
     let names = names.ok_or_else(|| {
-        let detail = format!("--nodes {}: 1 to {} nodes", args.nodes, NODE_NAMES.len());
+        let detail = format!("--nodes {}: must be 1 to {}", args.nodes, NODE_NAMES.len());
         CommandError::config(detail, "`--nodes 4` is the default")
     })?;
     Ok(names.iter().map(|name| (*name).to_owned()).collect())

@@ -1,4 +1,7 @@
 //! `testnet logs`: prints and follows the logs of the nodes.
+//!
+//! The logs are printed node by node, not merged by time. Because the output is a stream,
+//! `--output json` prints one object per line instead of a single document.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, ErrorKind, Write};
@@ -21,7 +24,7 @@ pub(crate) fn run(args: &LogsArgs, context: &Context<'_>) -> Result<()> {
         None => net.plan.names(),
         Some(name) if net.plan.node(name).is_some() => vec![name.to_owned()],
         Some(name) => {
-            let hint = format!("there are {}", net.plan.names().join(", "));
+            let hint = format!("the nodes are {}", net.plan.names().join(", "));
             return Err(CommandError::not_found(format!("no node `{name}`"), hint).into());
         }
     };
@@ -42,7 +45,7 @@ pub(crate) fn run(args: &LogsArgs, context: &Context<'_>) -> Result<()> {
             match print_new_lines(name, file, &filter, &mut std::io::stdout().lock()) {
                 // The reader closed the pipe, as in `testnet logs | head`.
                 Err(error) if error.kind() == ErrorKind::BrokenPipe => return Ok(()),
-                copied => copied?,
+                result => result?,
             }
         }
         if !args.follow {
@@ -56,8 +59,8 @@ pub(crate) fn run(args: &LogsArgs, context: &Context<'_>) -> Result<()> {
 
 /// Parses a duration and returns the time that long ago.
 fn parse_since(text: &str) -> Result<TimeMs> {
-    let back = u64::try_from(parse_duration("--since", text)?.as_millis()).unwrap_or(u64::MAX);
-    Ok(TimeMs(crate::clock::wall().0.saturating_sub(back)))
+    let ago = u64::try_from(parse_duration("--since", text)?.as_millis()).unwrap_or(u64::MAX);
+    Ok(TimeMs(crate::clock::wall().0.saturating_sub(ago)))
 }
 
 /// Filter and format of the printed lines.
@@ -71,15 +74,15 @@ struct LineFilter {
 
 impl LineFilter {
     /// Whether a line is from before `since`. A line without a timestamp belongs to the previous
-    /// one, as in a backtrace, so it gets the same result.
-    fn is_old(&self, line: &str, previous: bool) -> bool {
+    /// line, as in a backtrace, so the result is then `previous_is_old`.
+    fn is_old(&self, line: &str, previous_is_old: bool) -> bool {
         let Some(since) = self.since else {
             return false;
         };
-        time(line).map_or(previous, |time| time < since)
+        time(line).map_or(previous_is_old, |time| time < since)
     }
 
-    fn is_event(&self, line: &str) -> bool {
+    fn matches_event(&self, line: &str) -> bool {
         let event = self.event.as_deref();
         event.is_none_or(|event| is_event(line, event))
     }
@@ -103,10 +106,11 @@ fn print_new_lines(
     out: &mut impl Write,
 ) -> std::io::Result<()> {
     let mut line = String::new();
+    // With `--since`, lines before the first timestamp are skipped.
     let mut old = true;
     while file.read_line(&mut line)? > 0 {
         old = filter.is_old(&line, old);
-        if !old && filter.is_event(&line) {
+        if !old && filter.matches_event(&line) {
             match filter.output {
                 Output::Human => write!(out, "{name:<8} {line}")?,
                 Output::Json | Output::JsonLines => {
@@ -148,18 +152,19 @@ a panic's second line
     }
 
     #[test]
-    fn lines_since_a_moment_with_those_that_belong_to_them() {
-        let second = 1_790_000_001_500;
+    fn since_keeps_newer_lines_with_their_continuation_lines() {
+        // The timestamp of the `job_ended` line.
+        let cutoff = 1_790_000_001_500;
         assert_eq!(printed(None, None).len(), 5);
         assert_eq!(printed(Some(0), None).len(), 4);
-        assert_eq!(printed(Some(second), None).len(), 3);
-        assert!(printed(Some(second), None)[1].ends_with("second line"));
-        assert_eq!(printed(Some(second + 1), None).len(), 1);
+        assert_eq!(printed(Some(cutoff), None).len(), 3);
+        assert!(printed(Some(cutoff), None)[1].ends_with("second line"));
+        assert_eq!(printed(Some(cutoff + 1), None).len(), 1);
         assert_eq!(printed(Some(u64::MAX), None).len(), 0);
     }
 
     #[test]
-    fn lines_of_an_event_since_a_moment() {
+    fn event_filter_matches_whole_names_and_combines_with_since() {
         assert_eq!(printed(None, Some("node_started")).len(), 2);
         let late = printed(Some(1_790_000_001_000), Some("node_started"));
         assert_eq!(late.len(), 1);
@@ -168,7 +173,7 @@ a panic's second line
     }
 
     #[test]
-    fn a_program_gets_an_object_a_line() {
+    fn json_output_has_one_object_per_line() {
         for output in [Output::Json, Output::JsonLines] {
             let lines = printed_as(output, None, None);
             let parsed = lines.iter().map(|line| serde_json::from_str(line).unwrap());
@@ -181,15 +186,15 @@ a panic's second line
     }
 
     #[test]
-    fn durations_are_read_or_refused() {
-        let (now, back) = (crate::clock::wall(), parse_since("30s").unwrap());
-        assert!((29_000..=31_000).contains(&(now.0 - back.0)));
-        assert!(parse_since("2m").unwrap() < back);
+    fn since_accepts_only_valid_durations() {
+        let (now, since) = (crate::clock::wall(), parse_since("30s").unwrap());
+        assert!((29_000..=31_000).contains(&(now.0 - since.0)));
+        assert!(parse_since("2m").unwrap() < since);
         for bad in ["", "30", "s", "-30s", "30 seconds", "1.5s", "soon", "30h"] {
             let error = parse_since(bad).unwrap_err();
-            let known = error.downcast_ref::<CommandError>().unwrap();
-            assert_eq!((known.exit, &*known.code), (78, "testnet.config"), "{bad}");
-            assert!(known.detail.contains("--since") && known.hint.contains("10s"));
+            let error = error.downcast_ref::<CommandError>().unwrap();
+            assert_eq!((error.exit, &*error.code), (78, "testnet.config"), "{bad}");
+            assert!(error.detail.contains("--since") && error.hint.contains("10s"));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The commands of `palisade testnet`, one in each file.
+//! Implementations of the `palisade testnet` commands, whose arguments are in [`crate::cli`].
 
 pub(crate) mod assert;
 pub(crate) mod down;
@@ -34,6 +34,7 @@ fn print_document(
     })
 }
 
+/// Parses a duration such as `500ms` or `2m`. The error names the command line option `flag`.
 fn parse_duration(flag: &str, text: &str) -> Result<Duration> {
     let milliseconds = duration_ms(text).ok_or_else(|| {
         CommandError::config(

@@ -1,4 +1,8 @@
 //! `testnet run FILE`: runs a scenario and reports which expectations held.
+//!
+//! The file is a manifest ([`crate::manifest`]) with nodes, faults, a job load and expectations.
+//! The command starts a new testnet, submits the load, injects the faults, checks the expectations,
+//! and writes the report to `run.json` in the folder of the testnet.
 
 mod expectations;
 mod load;
@@ -54,18 +58,22 @@ pub(crate) fn run(file: &Path, keep: bool, name: &str, context: &Context<'_>) ->
     to_result(&result, name, keep)
 }
 
+/// Formats the result for the terminal: each expectation (`that`) with its detail, then the honest
+/// nodes that crashed or exited with an error.
 fn table(result: &RunResult) -> String {
-    let expect = |row: &Value| {
+    let format_row = |row: &Value| {
         let mark = if row["ok"] == true { "true " } else { "FALSE" };
         let text = |key: &str| row[key].as_str().unwrap_or_default().to_owned();
         format!("{mark} {}\n      {}", text("that"), text("detail"))
     };
     let halted = result.halted.iter();
-    let halted = halted.map(|name| format!("HALTED {name}: it ended by itself"));
-    let rows: Vec<String> = result.expects.iter().map(expect).chain(halted).collect();
+    let halted = halted.map(|name| format!("HALTED {name}: exited unexpectedly"));
+    let expectations = result.expects.iter().map(format_row);
+    let rows: Vec<String> = expectations.chain(halted).collect();
     rows.join("\n")
 }
 
+/// Converts a failed run into an error. `kept` says whether the testnet is still running.
 fn to_result(result: &RunResult, name: &str, kept: bool) -> Result<()> {
     if result.ok() {
         return Ok(());
@@ -77,20 +85,21 @@ fn to_result(result: &RunResult, name: &str, kept: bool) -> Result<()> {
         .collect();
     let detail = match failed.first() {
         Some(first) => format!(
-            "{} of {} do not hold, the first: `{}`: {}",
+            "{} of {} expectations do not hold; the first is `{}`: {}",
             failed.len(),
             result.expects.len(),
             first["that"].as_str().unwrap_or_default(),
             first["detail"].as_str().unwrap_or_default()
         ),
-        None => format!("ended by themselves: {}", result.halted.join(", ")),
+        None => format!("nodes exited unexpectedly: {}", result.halted.join(", ")),
     };
-    let more = if kept {
+    let advice = if kept {
         format!("`palisade testnet status --name {name}` shows their state")
     } else {
         "`--keep` keeps them running after a run".to_owned()
     };
-    let hint = format!("`palisade testnet logs --name {name}` shows the logs of the nodes; {more}");
+    let hint =
+        format!("`palisade testnet logs --name {name}` shows the logs of the nodes; {advice}");
     Err(CommandError {
         hint,
         ..CommandError::assertion(detail)
@@ -107,7 +116,7 @@ fn create_net(
 ) -> Result<Net> {
     let dir = NetDir::of(name)?;
     let setup = |slot| Setup::local(name, &dir, manifest, slot);
-    // The check needs any slot; the testnet gets a free one below.
+    // Validate the setup before the old testnet is removed. Any address slot will do for that.
     setup(*SLOTS.start()).check(context.services)?;
     net_lock.remove_net()?;
     let slot = AddressSlot::allocate(&dir)?;

@@ -19,6 +19,7 @@ pub(crate) struct StatusReport {
     schema: String,
     /// Lowest height of the running honest nodes; `None` if one of them does not answer.
     pub(crate) height: Option<u64>,
+    /// Value of the expression `agree`; `None` if a node does not answer.
     agree: Option<bool>,
     jobs: JobCounts,
     slashes: Option<u64>,
@@ -41,7 +42,7 @@ struct NodeRow {
     signing: Option<bool>,
     restarts: u32,
     exit_code: Option<i32>,
-    /// Last error in the log of a node that ended by itself.
+    /// Last error in the log of a node that has halted.
     reason: Option<String>,
     /// State of the validator on the chain, such as `active` or `jailed`.
     validator: Option<String>,
@@ -85,6 +86,8 @@ impl StatusReport {
     }
 }
 
+/// Queries the supervisor and the nodes. The totals are terms of the expression language
+/// ([`crate::expect`]), such as `height` and `jobs(paid)`.
 pub(crate) fn collect_status(net: &Net) -> Result<StatusReport> {
     let view = net.view()?;
     let count = |name: &str, argument: &str| {
@@ -202,7 +205,7 @@ mod tests {
     fn remarks_name_the_exit_and_the_validator_state() {
         assert_eq!(row(None, None, "active").remarks(), "");
         assert_eq!(row(Some(1), None, "active").remarks(), "exit 1");
-        let said = row(Some(76), Some("no space"), "jailed").remarks();
-        assert_eq!(said, "jailed, exit 76: no space");
+        let remarks = row(Some(76), Some("no space"), "jailed").remarks();
+        assert_eq!(remarks, "jailed, exit 76: no space");
     }
 }

@@ -1,4 +1,5 @@
-//! `testnet submit`: submits jobs from client-0 with the `palisade` command line client.
+//! `testnet submit`: submits jobs from the development account `client-0`, by running
+//! `palisade job submit` against a node of the testnet.
 
 use std::path::PathBuf;
 
@@ -23,16 +24,18 @@ pub(crate) fn run(args: &SubmitArgs, context: &Context<'_>) -> Result<()> {
     let client = PalisadeCli::new(api.base(), &net.dir);
     let mut jobs = Vec::new();
     for number in 1..=args.count {
-        let run = client.submit(&model, &inputs, args.watch)?;
-        let id = if args.watch { &run["id"] } else { &run["job"] };
+        let job = client.submit(&model, &inputs, args.watch)?;
+        // With --watch the output describes the finished job, whose ID has a different key.
+        let id = if args.watch { &job["id"] } else { &job["job"] };
         context.progress(&format!(
             "job {number}/{}: {}",
             args.count,
             id.as_str().unwrap_or_default()
         ));
-        jobs.push(run);
+        jobs.push(job);
     }
-    // Without --watch, an accepted job counts as a success; with it, only a job with a result does.
+    // Without --watch, an accepted job counts as a success; with it, only a paid job does.
+    // A job is `settled` if its committee agreed, and `resolved` if all validators decided it.
     let is_paid = |job: &&Value| job["state"] == "settled" || job["state"] == "resolved";
     let successful = jobs
         .iter()
@@ -49,17 +52,17 @@ pub(crate) fn run(args: &SubmitArgs, context: &Context<'_>) -> Result<()> {
     Err(CommandError {
         exit: EXIT_FALSE,
         code: "testnet.false".into(),
-        detail: format!("{} jobs did not end paid", jobs.len() - successful),
+        detail: format!("{} jobs ended without payment", jobs.len() - successful),
         hint: "`palisade job list` shows how they ended".into(),
     }
     .into())
 }
 
-/// Returns the path of a model and those of its example inputs. Writes the files of a shipped model
-/// into the testnet's folder.
+/// Returns the path of a model and those of its example inputs. Writes the files of a built-in
+/// model into the testnet's folder.
 fn model_files(net: &Net, model: &str) -> Result<(PathBuf, Vec<PathBuf>)> {
     match Model::by_name(model) {
-        Some(shipped) => shipped.write(&net.dir.file("models")),
+        Some(built_in) => built_in.write(&net.dir.file("models")),
         None => Ok((PathBuf::from(model), Vec::new())),
     }
 }

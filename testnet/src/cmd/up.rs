@@ -23,8 +23,8 @@ use crate::plan::Isolation;
 use crate::relocation::update_addresses;
 use crate::setup::Setup;
 
-/// Number of validators above which two cores are overloaded.
-const NODES_COMFORTABLE: usize = 7;
+/// `testnet up` warns about more nodes than this, because they overload a machine with two cores.
+const NODES_WARN_ABOVE: usize = 7;
 
 pub(crate) fn run(args: &UpArgs, context: &Context<'_>) -> Result<()> {
     let clock = Stopwatch::start();
@@ -46,6 +46,7 @@ pub(crate) fn run(args: &UpArgs, context: &Context<'_>) -> Result<()> {
         let command = write_prometheus_config(&net.dir)?;
         context.progress(&format!("to monitor the testnet: {command}"));
     }
+    // Updates the scrape targets if this or an earlier `up --monitoring` configured Prometheus.
     write_targets(&net.dir, &endpoints)?;
     print_document(context, &endpoints, || describe(&net, &endpoints))?;
     if args.detach {
@@ -94,15 +95,15 @@ fn prepare(request: &UpRequest<'_>, net_lock: &NetLock, context: &Context<'_>) -
     if !request.args.fresh && request.dir.file("plan.json").exists() {
         return resume(request.args, &request.dir, context);
     }
-    // The check needs any slot; the testnet gets a free one below.
+    // Validate the setup before any file is changed. Any address slot will do for that.
     request.setup(*SLOTS.start()).check(context.services)?;
     if request.args.fresh {
         net_lock.remove_net()?;
     }
     let nodes = request.manifest.node.len();
-    if nodes > NODES_COMFORTABLE {
+    if nodes > NODES_WARN_ABOVE {
         context.progress(&format!(
-            "{nodes} nodes: more than {NODES_COMFORTABLE} overload a machine with two cores"
+            "{nodes} nodes: more than {NODES_WARN_ABOVE} overload a machine with two cores"
         ));
     }
     context.progress(&format!("new testnet in {}", request.dir.path().display()));
@@ -110,9 +111,11 @@ fn prepare(request: &UpRequest<'_>, net_lock: &NetLock, context: &Context<'_>) -
     net_lock.create_net(&request.setup(slot.number()), context.services)
 }
 
+/// Opens a stopped testnet for a new start. Rejects options that apply only to a new testnet.
+/// The ports of an earlier start are forgotten, whereas `--netns` stays in effect.
 fn resume(args: &UpArgs, dir: &NetDir, context: &Context<'_>) -> Result<Net> {
     let mut net = Net::open(dir.clone())?;
-    // An explicit `--nodes 4` cannot be told from the default, so it does not count as a change.
+    // An explicit `--nodes 4` looks the same as the default, so it does not count as a change.
     let changes_nodes = args.nodes != DEFAULT_NODES && args.nodes != net.plan.nodes.len();
     let changes_genesis = args.file.is_some() || args.block_time.is_some() || !args.fund.is_empty();
     if changes_nodes || changes_genesis || !args.allow_degraded.is_empty() {
@@ -123,7 +126,7 @@ fn resume(args: &UpArgs, dir: &NetDir, context: &Context<'_>) -> Result<Net> {
         return Err(CommandError::config(detail, "`--fresh` replaces the testnet").into());
     }
     net.require_down()?;
-    context.progress(&format!("resuming the net in {}", dir.path().display()));
+    context.progress(&format!("resuming testnet in {}", dir.path().display()));
     net.plan.api_port = args.api_port;
     net.plan.metrics_port = args.metrics_port;
     if args.netns {
@@ -134,12 +137,13 @@ fn resume(args: &UpArgs, dir: &NetDir, context: &Context<'_>) -> Result<Net> {
     Ok(net)
 }
 
+/// Reads the manifest from `--file`, or builds one from `--nodes` and `--block-time`.
 fn manifest(args: &UpArgs) -> Result<Manifest> {
     if let Some(path) = &args.file {
         return read_manifest(path);
     }
     if !(1..=NODE_NAMES.len()).contains(&args.nodes) {
-        let detail = format!("--nodes {}: 1 to {} nodes", args.nodes, NODE_NAMES.len());
+        let detail = format!("--nodes {}: must be 1 to {}", args.nodes, NODE_NAMES.len());
         return Err(CommandError::config(detail, "`--nodes 4` is the default").into());
     }
     let names: Vec<String> = NODE_NAMES[..args.nodes]
@@ -155,7 +159,7 @@ fn manifest(args: &UpArgs) -> Result<Manifest> {
             .insert("block_time".to_owned(), time);
         manifest.params().map_err(|error| {
             let detail = format!("--block-time: {error}");
-            CommandError::config(detail, "give a time, as in `--block-time 500ms`")
+            CommandError::config(detail, "use a duration, as in `--block-time 500ms`")
         })?;
     }
     Ok(manifest)
@@ -164,7 +168,7 @@ fn manifest(args: &UpArgs) -> Result<Manifest> {
 /// Reads a manifest file.
 ///
 /// # Errors
-/// [`CommandError`] with the position of the mistake.
+/// If the file cannot be read or is invalid, or needs byzantine profiles that this build lacks.
 pub(crate) fn read_manifest(path: &std::path::Path) -> Result<Manifest> {
     let text = std::fs::read_to_string(path).map_err(|error| {
         let detail = format!("{}: {error}", path.display());
@@ -173,18 +177,18 @@ pub(crate) fn read_manifest(path: &std::path::Path) -> Result<Manifest> {
             std::io::ErrorKind::InvalidData => {
                 CommandError::config(detail, "a manifest is TOML: docs/reference/manifest.md")
             }
-            _ => CommandError::not_found(detail, "give a manifest file"),
+            _ => CommandError::not_found(detail, "check the path of the manifest file"),
         }
     })?;
     let manifest = Manifest::parse(&text).map_err(|error| {
         let detail = format!("{}: {error}", path.display());
         CommandError::config(detail, "docs/reference/manifest.md lists the keys")
     })?;
-    let misbehaves = manifest
+    let has_byzantine_node = manifest
         .node
         .values()
         .any(|node| !node.byzantine.is_empty());
-    if misbehaves && crate::byzantine::PROFILE_NAMES.is_empty() {
+    if has_byzantine_node && crate::byzantine::PROFILE_NAMES.is_empty() {
         return Err(CommandError::needs_byzantine_feature("this manifest").into());
     }
     Ok(manifest)
@@ -195,8 +199,8 @@ fn parse_funding(text: &str) -> Result<(Address, Amount)> {
         .split_once(':')
         .and_then(|(address, pal)| Some((address.parse().ok()?, Amount::pal(pal.parse().ok()?))));
     parsed.ok_or_else(|| {
-        let detail = format!("--fund: `{text}` is not like pal1…:1000");
-        CommandError::config(detail, "an address, a colon, whole PAL").into()
+        let detail = format!("--fund: `{text}` is not ADDRESS:AMOUNT");
+        CommandError::config(detail, "use whole PAL, as in pal1…:1000").into()
     })
 }
 
@@ -214,7 +218,7 @@ fn describe(net: &Net, endpoints: &Endpoints) -> String {
     text.push_str(&format!("explorer: {}/\n", endpoints.api));
     let accounts = net.dir.file("accounts.json");
     text.push_str(&format!("accounts: {}\n", accounts.display()));
-    text.push_str("DEV ONLY — public keys, worthless");
+    text.push_str("DEV ONLY — publicly known keys");
     text
 }
 

@@ -1,4 +1,5 @@
-//! Fact 8: all audit logs are valid, and verification detects a changed byte.
+//! Check 8 of `palisade demo`: the audit logs of all nodes are valid, and `palisade audit verify`
+//! detects a changed byte in a copy of one log.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -33,8 +34,9 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
         detected == tampered,
         "changed record {tampered}, found {detected}: {report}"
     );
-    let detail =
-        format!("{records} records in four logs verify; a changed byte is found at {detected}");
+    let detail = format!(
+        "{records} records in four logs verify; a changed byte is found in record {detected}"
+    );
     Ok((
         detail,
         json!({ "records": records, "tampered": tampered, "detected": detected }),
@@ -48,7 +50,8 @@ fn verify(demo: &DemoNet, node: &str, dir: &Path) -> Result<Value> {
 }
 
 /// Copies an audit log and flips a bit in the payload of its first record. Returns the index of
-/// the changed record.
+/// the changed record, which is always 0. The record's checksum is not updated, so this does not
+/// test the hash chain or the signatures.
 fn flip_bit(original: &Path, copy: &Path) -> Result<u64> {
     std::fs::create_dir_all(copy)?;
     let mut segments: Vec<PathBuf> = Vec::new();

@@ -1,4 +1,4 @@
-//! Fact 1: four validators commit the same block.
+//! Check 1 of `palisade demo`: four validators commit the same block.
 
 use std::time::Duration;
 
@@ -7,6 +7,7 @@ use serde_json::json;
 use super::demo_net::DemoNet;
 use super::{CheckResult, VALIDATORS};
 
+/// Height at which the blocks of the nodes are compared.
 const HEIGHT: u64 = 3;
 
 pub(super) fn check(demo: &DemoNet) -> CheckResult {

@@ -1,4 +1,5 @@
-//! Fact 4: a killed validator catches up after its restart, and does not sign twice.
+//! Check 4 of `palisade demo`: a killed validator catches up after its restart, and does not sign
+//! twice.
 
 use std::time::Duration;
 
@@ -23,7 +24,7 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
         nodes: nodes.clone(),
     })?;
     demo.wait(
-        "heights without the killed node",
+        "new blocks while the killed node is down",
         Duration::from_secs(25),
         || {
             let heights = demo.heights(&OTHERS)?;
@@ -38,7 +39,7 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
         kind: Fault::Resume,
         nodes,
     })?;
-    let caught_up_at = demo.wait("the killed node's return", Duration::from_secs(15), || {
+    let caught_up_at = demo.wait("the node to catch up", Duration::from_secs(15), || {
         let heights = demo.heights(&VALIDATORS)?;
         let lowest = heights.iter().min().copied()?;
         (lowest > restarted_at).then_some(lowest)
@@ -46,6 +47,7 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
     for height in [killed_at, restarted_at, caught_up_at] {
         demo.common_block(height, &VALIDATORS)?;
     }
+    // If the node had signed twice, the chain would contain evidence against it.
     let evidence = demo.api().get("/v1/evidence")?;
     ensure!(
         list(&evidence, "evidence")?.is_empty(),

@@ -1,4 +1,4 @@
-//! Requests to the testnet of the demo, which several checks use.
+//! Helpers that the checks of `palisade demo` share: waiting, API queries and job submission.
 
 use std::time::Duration;
 
@@ -41,7 +41,7 @@ impl DemoNet {
     }
 
     /// Calls `condition` until it returns a value. Fails after `timeout` or at the deadline of the
-    /// demo, with `description` in the error.
+    /// demo, with an error that ends in "waiting for `description`".
     pub(super) fn wait<T>(
         &self,
         description: &str,
@@ -49,8 +49,9 @@ impl DemoNet {
         condition: impl FnMut() -> Option<T>,
     ) -> Result<T> {
         let timeout = timeout.min(self.deadline.left());
+        let seconds = timeout.as_secs_f64();
         poll(timeout, condition)
-            .with_context(|| format!("{description}: not within {:.0} s", timeout.as_secs_f64()))
+            .with_context(|| format!("timed out after {seconds:.0} s waiting for {description}"))
     }
 
     /// API of the first node.
@@ -95,7 +96,7 @@ impl DemoNet {
             .iter()
             .find(|row| row["id"] == **id);
         row.cloned()
-            .with_context(|| format!("{node} is no validator"))
+            .with_context(|| format!("{node} is not a validator"))
     }
 
     /// Gets the state of a job from a node.
@@ -103,19 +104,20 @@ impl DemoNet {
         api.get(&format!("/v1/jobs/{id}"))
     }
 
-    /// Waits for a job's end and returns it.
+    /// Waits until a job has ended, and returns its API document.
     pub(super) fn job_end(&self, id: &str, limit: Duration) -> Result<Value> {
-        self.wait(&format!("end of job {id}"), limit, || {
+        self.wait(&format!("the end of job {id}"), limit, || {
             let job = self.job(self.api(), id).ok()?;
             number(&job, "end_height").ok().map(|_| job)
         })
     }
 
-    /// Submits a job with a shipped model and its example input. Returns the job ID.
+    /// Submits a job with a built-in model and its example input. Returns the job ID.
     pub(super) fn submit(&self, model: &str, flags: &[&str]) -> Result<String> {
         let model = Model::by_name(model).context("no such model")?;
         let (file, inputs) = model.write(&self.net.dir.file("models"))?;
-        let answer = self.client.submit_with(&file, &inputs, false, flags)?;
+        let watch = false;
+        let answer = self.client.submit_with(&file, &inputs, watch, flags)?;
         job_id(&answer)
     }
 }
@@ -125,7 +127,7 @@ pub(super) fn job_id(answer: &Value) -> Result<String> {
     Ok(text(answer, "job")?.to_owned())
 }
 
-/// Whether the state of a job starts with one of these names. A detail can follow.
+/// Whether the `state` of a job, in lower case, starts with one of these names.
 pub(super) fn ended_in(job: &Value, states: &[&str]) -> bool {
     let state = job["state"]
         .as_str()
@@ -149,10 +151,10 @@ pub(super) fn require_sandbox(dir: &NetDir) -> Result<()> {
         .unwrap_or_default()
         .iter()
         .filter(|row| row["ok"] == false);
-    let named: Vec<String> = failing
+    let failures: Vec<String> = failing
         .map(|row| format!("{}: {}", row["check"], row["found"]))
         .collect();
-    let detail = format!("this host's sandbox is too weak: {}", named.join(", "));
+    let detail = format!("this host's sandbox is too weak: {}", failures.join(", "));
     let hint = "`palisade doctor --sandbox` shows how to fix this; --allow-degraded accepts it";
     Err(CommandError::unavailable(detail, hint).into())
 }

@@ -1,5 +1,5 @@
-//! Fact 6: a peer that floods the network is rate limited and banned, and blocks are still
-//! committed.
+//! Check 6 of `palisade demo`: a peer that floods the network is rate limited and banned, and
+//! blocks are still committed.
 
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -12,17 +12,17 @@ use super::{CheckResult, VALIDATORS};
 use crate::client::{ApiClient, list};
 use crate::flooder::Flooder;
 
-/// Number of blocks that must be committed since the start of the flood.
+/// Number of blocks that must be committed from the start of this check, during or after the flood.
 const MIN_BLOCKS: u64 = 5;
 /// Time within which all nodes must ban the flooder.
 const FLOOD_MAX: Duration = Duration::from_secs(25);
 
 pub(super) fn check(demo: &DemoNet) -> CheckResult {
-    let before = demo.api().height()?;
+    let start_height = demo.api().height()?;
     let limited_before = count_rate_limited(demo)?;
     let flooder = Flooder::start(&demo.net)?;
     demo.wait(
-        "connections of the flooder",
+        "the flooder to connect to all nodes",
         Duration::from_secs(10),
         || (flooder.connections() == VALIDATORS.len()).then_some(()),
     )?;
@@ -39,7 +39,7 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
         stop.store(true, std::sync::atomic::Ordering::Relaxed);
         let sent = flood
             .join()
-            .map_err(|_| anyhow::anyhow!("the flood panicked"))?;
+            .map_err(|_| anyhow::anyhow!("the flooder's thread panicked"))?;
         Ok((sent, banned))
     })?;
     banned.with_context(|| format!("{sent} messages sent"))?;
@@ -50,15 +50,15 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
             .collect();
         ensure!(others.is_empty(), "{name} banned honest peers: {others:?}");
     }
-    demo.wait("heights during the flood", Duration::from_secs(10), || {
+    demo.wait("blocks after the flood", Duration::from_secs(10), || {
         let heights = demo.heights(&VALIDATORS)?;
         heights
             .iter()
-            .all(|height| *height >= before + MIN_BLOCKS)
+            .all(|height| *height >= start_height + MIN_BLOCKS)
             .then_some(())
     })?;
     let limited = count_rate_limited(demo)?.saturating_sub(limited_before);
-    ensure!(limited > 0, "no node counted a rate limit");
+    ensure!(limited > 0, "no node has rate limited a message");
     let detail = format!("{sent} messages sent, {limited} over quota, banned by all four nodes");
     let data = json!({
         "peer_id": flooder.peer_id(), "sent": sent, "rate_limited": limited, "banned_by": VALIDATORS,
@@ -72,7 +72,8 @@ fn banned_peers(demo: &DemoNet, node: &str) -> Result<Vec<String>> {
     Ok(list(&peers, "bans")?.iter().filter_map(id).collect())
 }
 
-/// Number of messages over a quota, summed over the metrics of all nodes.
+/// Number of messages over a quota, summed over all nodes and all quotas. The metric has no label
+/// for the peer, so the sum also includes messages that are not from the flooder.
 fn count_rate_limited(demo: &DemoNet) -> Result<u64> {
     let mut total = 0;
     for report in demo.net.nodes()? {

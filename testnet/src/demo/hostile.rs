@@ -1,7 +1,9 @@
-//! Fact 3: a model that has compromised its runner cannot escape the sandbox.
+//! Check 3 of `palisade demo`: a model that has compromised its runner, the process that executes
+//! it, cannot escape the sandbox.
 //!
-//! Three jobs with the engine `probe` act as a compromised runner. They try to read a secret file,
-//! to connect to a listener on loopback, and to start processes.
+//! Three jobs use the test engine `probe`, which attacks the sandbox instead of running a model.
+//! They try to open a socket, to read secret files of the host, and to start processes. The sandbox
+//! must stop each attack, no process may be left, and no validator may be slashed or jailed.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -19,9 +21,10 @@ const ATTACKS: [&str; 3] = ["open_socket", "read_secret", "fork_bomb"];
 const CONTAINED: &str = "sandbox_killed";
 
 pub(super) fn check(demo: &DemoNet) -> CheckResult {
-    let before = job_processes()?;
+    let earlier_pids = runner_pids()?;
     let mut ids = Vec::new();
     for attack in ATTACKS {
+        // With the engine `probe`, `job submit` ignores the model and its input.
         ids.push(demo.submit(
             "demo/echo",
             &["--engine", "probe", "--probe-attack", attack],
@@ -39,8 +42,9 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
         ensure!(outcome == CONTAINED, "{attack}: declined as {outcome}");
         attacks.push(json!({ "attack": attack, "outcome": outcome }));
     }
-    demo.wait("end of all job processes", Duration::from_secs(5), || {
-        job_processes().ok()?.is_subset(&before).then_some(())
+    demo.wait("all runners to exit", Duration::from_secs(5), || {
+        let pids = runner_pids().ok()?;
+        pids.is_subset(&earlier_pids).then_some(())
     })?;
     check_nobody_punished(demo)?;
     let tier = tier(demo)?;
@@ -51,7 +55,7 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
     Ok((detail, json!({ "tier": tier, "attacks": attacks })))
 }
 
-/// Reasons why the seats declined the job.
+/// The reasons for which the members of the job's committee declined to deliver a result.
 fn decline_reasons(job: &Value) -> Result<String> {
     let declined: BTreeSet<&str> = list(job, "seats")?
         .iter()
@@ -65,7 +69,7 @@ fn check_nobody_punished(demo: &DemoNet) -> Result<()> {
     let slashes = demo.api().get("/v1/slashes")?;
     ensure!(
         list(&slashes, "slashes")?.is_empty(),
-        "somebody was slashed: {slashes}"
+        "a validator was slashed: {slashes}"
     );
     for name in VALIDATORS {
         let row = demo.validator(demo.api(), name)?;
@@ -76,17 +80,18 @@ fn check_nobody_punished(demo: &DemoNet) -> Result<()> {
     Ok(())
 }
 
+/// The isolation tier of this host's sandbox: `full`, or the names of its missing layers.
 fn tier(demo: &DemoNet) -> Result<String> {
     let report = demo.client.json(&["doctor", "--sandbox"])?;
     Ok(report["tier"]
         .as_str()
-        .context("the doctor names no tier")?
+        .context("the output of `palisade doctor` has no `tier`")?
         .to_owned())
 }
 
-/// IDs of all processes that are sandboxed runners, by their command line.
-fn job_processes() -> Result<BTreeSet<u32>> {
-    let mut found = BTreeSet::new();
+/// IDs of all runner processes on this host. A runner has `__runner` in its command line.
+fn runner_pids() -> Result<BTreeSet<u32>> {
+    let mut pids = BTreeSet::new();
     for entry in std::fs::read_dir("/proc")?.flatten() {
         let Some(pid) = entry
             .file_name()
@@ -100,8 +105,8 @@ fn job_processes() -> Result<BTreeSet<u32>> {
             .split(|byte| *byte == 0)
             .any(|argument| argument == b"__runner")
         {
-            found.insert(pid);
+            pids.insert(pid);
         }
     }
-    Ok(found)
+    Ok(pids)
 }

@@ -1,7 +1,8 @@
 //! `palisade demo`: starts four validators, checks eight facts about them and prints a report.
 //!
-//! All checks use the public API and the command line. The exit code is 0 only if all of them
-//! succeed.
+//! Each fact has a module with a `check` function; [`FACTS`] lists them in order. The checks read
+//! the state of the nodes through the public API and the command line. The exit code is 0 only if
+//! all checks succeed.
 
 mod audit;
 mod commits;
@@ -52,7 +53,7 @@ pub struct DemoCommand {
     /// Maximum duration of the whole demo, such as `120s` or `5m`.
     #[arg(long, default_value = "120s")]
     pub timeout: String,
-    /// Take jobs even without this sandbox layer: cgroup, landlock-abi or namespaces.
+    /// Run jobs even if this sandbox layer is unavailable: cgroup, landlock-abi or namespaces.
     #[arg(long, value_name = "NAME")]
     pub allow_degraded: Vec<String>,
 }
@@ -66,7 +67,7 @@ struct Fact {
     data: Value,
 }
 
-/// The document of the demo, schema `palisade.demo/1`.
+/// The report that `--output json` prints, with the schema `palisade.demo/1`.
 #[derive(Debug, Clone, Serialize)]
 struct DemoReport {
     schema: &'static str,
@@ -88,12 +89,12 @@ struct DemoError {
     detail: String,
 }
 
-/// The result of a successful check: a sentence and its data.
+/// A successful check returns a one-line summary and the JSON data for the report.
 type CheckResult = Result<(String, Value)>;
 type Check = fn(&DemoNet) -> CheckResult;
 
-/// The checks in their order. After mallory is jailed, three equal validators remain and blocks
-/// need all of them, so the crash comes before the wrong result.
+/// Names and functions of the checks, in the order in which they run. The crash must come before
+/// the wrong result: once mallory is jailed, a quorum needs all three remaining validators.
 const FACTS: [(&str, Check); 8] = [
     ("validators_commit", commits::check),
     ("job_paid", paid::check),
@@ -115,7 +116,7 @@ impl DemoCommand {
         let clock = Stopwatch::start();
         let timeout = duration_ms(&self.timeout).ok_or_else(|| {
             let detail = format!("--timeout: `{}` is not a duration", self.timeout);
-            CommandError::config(detail, "write 120s or 2m")
+            CommandError::config(detail, "use a duration such as 120s or 2m")
         })?;
         let deadline = Deadline::after(Duration::from_millis(timeout));
         let mut report = self.initial_report();
@@ -171,6 +172,7 @@ impl DemoCommand {
             ..Setup::local(NET_NAME, &dir, &manifest, slot.number())
         };
         let net = net_lock.create_net(&setup, context.services)?;
+        // Release the address slot, because the supervisor locks it again when it starts.
         drop(slot);
         demo_net::require_sandbox(&dir)?;
         let lifetime = if self.keep {
@@ -226,7 +228,6 @@ impl DemoCommand {
                 return Ok(());
             }
             if !self.fast && context.output == Output::Human {
-                // This pause is for the reader. It waits for no condition.
                 std::thread::sleep(READING_TIME);
             }
         }
@@ -240,8 +241,8 @@ impl DemoCommand {
 
 fn manifest() -> Manifest {
     let names: Vec<String> = VALIDATORS.iter().map(|name| (*name).to_owned()).collect();
-    // Carol and mallory, who fail during the demo, hold half of the stake. They fail one after the other,
-    // so never more than a quarter is faulty at once.
+    // carol and mallory hold half of the stake, but fail one after the other. The checks inject
+    // these faults, not the manifest, so `allow_unsafe` only shows up in the saved `manifest.toml`.
     Manifest {
         allow_unsafe: true,
         ..Manifest::of_names(&names, CHAIN_NAME)
@@ -301,6 +302,7 @@ fn print(report: &DemoReport, context: &Context<'_>) -> Result<()> {
     })
 }
 
+/// Converts the error of a report into the error of the command, with its exit code.
 fn to_result(report: &DemoReport) -> Result<()> {
     let Some(error) = &report.error else {
         return Ok(());

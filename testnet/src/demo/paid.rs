@@ -1,4 +1,7 @@
-//! Fact 2: a job is executed and paid, and its receipt can be verified offline.
+//! Check 2 of `palisade demo`: a job is executed and paid, and its receipt can be verified offline.
+//!
+//! The job's committee has three seats, each held by one validator. All three must reveal the same
+//! result, and the amount locked in escrow must equal the sum of payment, refund and fee.
 
 use std::time::Duration;
 
@@ -9,11 +12,11 @@ use super::CheckResult;
 use super::demo_net::{DemoNet, ended_in};
 use crate::client::{list, number, text};
 
-/// Amount that the client locks. It is far above the price, so that a part is refunded.
+/// Amount that the client locks in escrow. It is far above the price, so a part is refunded.
 const PRICE_MAX: &str = "5PAL";
 
-/// Maximum number of jobs to try until one has reveals from all three seats. On a slow host, seats may
-/// miss the reveal window.
+/// Maximum number of jobs to try until one has reveals from all three seats. On a slow host, a
+/// validator can miss the deadline for revealing its result.
 const JOBS_MAX: usize = 3;
 
 pub(super) fn check(demo: &DemoNet) -> CheckResult {
@@ -26,10 +29,12 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
             return check_settlement(demo, &id, &job);
         }
     }
+    // The last attempt is checked even if a seat has missed its reveal.
     let (id, job) = run_job(demo)?;
     check_settlement(demo, &id, &job)
 }
 
+/// Submits a job and waits until it is settled. Returns its ID and its API document.
 fn run_job(demo: &DemoNet) -> Result<(String, Value)> {
     let id = demo.submit("demo/digits", &["--max-price", PRICE_MAX])?;
     let job = demo.job_end(&id, Duration::from_secs(30))?;
@@ -54,7 +59,7 @@ fn check_settlement(demo: &DemoNet, id: &str, job: &Value) -> CheckResult {
     let (refunded, fee) = (number(job, "refunded")?, number(job, "fee")?);
     ensure!(
         locked == paid + refunded + fee,
-        "{locked} locked, {paid} + {refunded} + {fee} out"
+        "{locked} locked, but {paid} paid, {refunded} refunded and {fee} charged as fee"
     );
     verify_receipt(demo, id)?;
     let committee: Vec<&str> = seats

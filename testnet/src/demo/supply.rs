@@ -1,4 +1,7 @@
-//! Fact 7: the total supply is unchanged, and all nodes have the same state.
+//! Check 7 of `palisade demo`: the total supply is unchanged, and all nodes have the same state.
+//!
+//! Every token is in exactly one compartment: account balances, bonded stake, unbonding stake,
+//! escrow, the fee pool or burned tokens. Their sum must equal the supply at genesis.
 
 use std::time::Duration;
 
@@ -53,7 +56,7 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
     ))
 }
 
-/// Sums `compartments` of `/v1/chain`: the amounts, in upal, into which the total supply is divided.
+/// Sums the `compartments` in a response of `/v1/chain`, in upal (a millionth of a PAL).
 fn sum_compartments(chain: &Value) -> anyhow::Result<u64> {
     let parts = chain["compartments"]
         .as_object()

@@ -1,4 +1,9 @@
-//! Fact 5: a validator that reveals a wrong result is slashed and jailed.
+//! Check 5 of `palisade demo`: a validator that reveals a wrong result is slashed and jailed.
+//!
+//! The check switches one validator to the byzantine profile `wrong-result` and submits jobs until
+//! that validator has a seat in a job's committee. The results of the committee then differ, so all
+//! validators run the job and vote. The job ends as `resolved` if one result has more than two
+//! thirds of the stake, and as `ambiguous` otherwise.
 
 use std::time::Duration;
 
@@ -12,21 +17,23 @@ use super::{CheckResult, VALIDATORS};
 use crate::client::{list, number, text};
 
 const FAULTY: &str = "mallory";
-/// Maximum number of jobs until mallory is selected. Each job selects three of the four validators,
-/// so the probability of eight misses is 1.5·10⁻⁵.
+/// Maximum number of jobs until [`FAULTY`] has a seat. Each committee has three of the four
+/// validators, so the probability of eight misses is 1.5·10⁻⁵.
 const JOBS_MAX: usize = 8;
-/// Maximum number of attempts. On a slow host, a job can end without a decision.
+/// Maximum number of attempts. On a slow host, a job can end as `ambiguous`.
 const ATTEMPTS_MAX: usize = 3;
+/// Start height for a change of the byzantine profile that takes effect immediately.
+const IMMEDIATELY: u64 = 0;
 
 pub(super) fn check(demo: &DemoNet) -> CheckResult {
     let home = demo.net.dir.home(FAULTY);
     for _ in 0..ATTEMPTS_MAX {
         let stake = number(&demo.validator(demo.api(), FAULTY)?, "stake")?;
         let balance = operator_balance(demo)?;
-        crate::admin::set_byzantine(&home, Some("wrong-result"), 0)?;
+        crate::admin::set_byzantine(&home, Some("wrong-result"), IMMEDIATELY)?;
         let id = job_with_faulty_seat(demo)?;
         let job = demo.job_end(&id, Duration::from_secs(40))?;
-        crate::admin::set_byzantine(&home, None, 0)?;
+        crate::admin::set_byzantine(&home, None, IMMEDIATELY)?;
         if ended_in(&job, &["resolved"]) {
             return check_slash(demo, &id, &job, stake, balance);
         }
@@ -62,28 +69,34 @@ fn operator_balance(demo: &DemoNet) -> Result<u64> {
     number(&account, "balance")
 }
 
+/// Checks the slash, the jail term and the result of a resolved job. `stake` and `balance` are the
+/// faulty validator's stake and its operator's balance before the job.
 fn check_slash(demo: &DemoNet, id: &str, job: &Value, stake: u64, balance: u64) -> CheckResult {
     let slash = slash_of_job(demo, id)?;
     let (slashed, height) = (number(&slash, "amount")?, number(&slash, "height")?);
     let expected_slash = expected_slash(demo, job, stake)?.0;
     ensure!(
         slashed == expected_slash,
-        "{slashed} upal slashed, the rule says {expected_slash}"
+        "{slashed} upal slashed, expected {expected_slash}"
     );
-    let left = number(&demo.validator(demo.api(), FAULTY)?, "stake")?;
+    let stake_after = number(&demo.validator(demo.api(), FAULTY)?, "stake")?;
     ensure!(
-        stake - left == expected_slash,
-        "stake fell from {stake} to {left}, not by {expected_slash}"
+        stake - stake_after == expected_slash,
+        "stake fell from {stake} to {stake_after}, not by {expected_slash}"
     );
     check_jailed_everywhere(demo)?;
-    let paid = operator_balance(demo)?.checked_sub(balance);
+    // The balance can grow by rewards that are unrelated to this job, so it is only reported.
+    let earned_meanwhile = operator_balance(demo)?.checked_sub(balance);
     ensure!(faulty_seat_pay(job)? == 0, "the faulty validator was paid");
     let root = text(job, "result_root")?;
-    let honest = list(job, "seats")?
+    let honest_seats_match = list(job, "seats")?
         .iter()
         .filter(|seat| seat["moniker"] != FAULTY)
         .all(|seat| seat["result_root"].is_null() || seat["result_root"] == root);
-    ensure!(honest, "the resolved root is not the honest one");
+    ensure!(
+        honest_seats_match,
+        "the resolved root is not the honest one"
+    );
     let detail = format!(
         "{FAULTY} revealed a wrong result in job {}, slashed {} PAL at height {height} and jailed",
         &id[..12],
@@ -91,7 +104,7 @@ fn check_slash(demo: &DemoNet, id: &str, job: &Value, stake: u64, balance: u64) 
     );
     let data = json!({
         "node": FAULTY, "job": id, "offence": slash["offence"], "slashed": slashed,
-        "expected": expected_slash, "height": height, "earned_meanwhile": paid,
+        "expected": expected_slash, "height": height, "earned_meanwhile": earned_meanwhile,
     });
     Ok((detail, data))
 }
@@ -114,7 +127,8 @@ fn slash_of_job(demo: &DemoNet, id: &str) -> Result<Value> {
     }
 }
 
-/// The seat bond of the job or 5 % of the stake, whichever is larger: the rule of `ledger::staking`.
+/// Computes the slash as `ledger::staking::slashing` does: 5 % of the stake or, if that is more,
+/// the seat bond, which is the part of the stake that a seat in this job locks.
 fn expected_slash(demo: &DemoNet, job: &Value, stake: u64) -> Result<Amount> {
     let genesis = Genesis::parse(&std::fs::read(demo.net.dir.file("genesis.toml"))?)?;
     let fuel_limit = Fuel(number(job, "fuel_limit")?);
@@ -122,12 +136,13 @@ fn expected_slash(demo: &DemoNet, job: &Value, stake: u64) -> Result<Amount> {
     Ok(seat_bond.max(Amount(stake).share(5, 100)))
 }
 
+/// Checks that every node reports the faulty validator as jailed, with the same `jailed_until`.
 fn check_jailed_everywhere(demo: &DemoNet) -> Result<()> {
     let mut terms = Vec::new();
     for name in VALIDATORS {
         let api = demo.api_of(name)?;
         terms.push(
-            demo.wait("the jail on every node", Duration::from_secs(5), || {
+            demo.wait("the status `jailed`", Duration::from_secs(5), || {
                 let row = demo.validator(api, FAULTY).ok()?;
                 (row["state"] == "jailed").then(|| row["jailed_until"].clone())
             })?,

@@ -5,11 +5,12 @@ use super::parser::{Expr, Operator, Term};
 /// The value of a term.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TermValue {
-    /// A count, an amount in upal or a duration in milliseconds.
+    /// A count, an amount in upal or a duration in milliseconds. The unit is not kept, so any two
+    /// numbers can be compared.
     Number(u64),
     Bool(bool),
     Text(String),
-    /// A node did not answer.
+    /// A node did not answer, or does not have the value, such as a misspelt metric.
     Unknown,
 }
 
@@ -30,7 +31,7 @@ impl From<Option<bool>> for TermValue {
 pub enum Truth {
     True,
     False,
-    /// A node did not answer. This does not count as true.
+    /// A term is unknown, or the types of the terms do not fit. Does not count as true.
     Unknown,
 }
 
@@ -49,8 +50,10 @@ impl Truth {
         }
     }
 
-    /// Combines truth values: `decisive` if any part is, else unknown if any part is, else the
-    /// opposite of `decisive`.
+    /// Computes the OR of `parts` if `decisive` is `True`, and their AND if it is `False`.
+    ///
+    /// The first part that equals `decisive` determines the result. Without such a part, any
+    /// unknown part makes the result unknown.
     fn fold(parts: impl Iterator<Item = Self>, decisive: Self) -> Self {
         let mut result = decisive.not();
         for part in parts {
@@ -69,7 +72,7 @@ impl Truth {
 pub trait NetView {
     /// Evaluates a function call that the parser has checked.
     fn call(&self, name: &str, arguments: &[String]) -> TermValue;
-    /// The nodes in a set, `honest` or `validators`.
+    /// The nodes in the set `honest` or `validators`; `None` for any other name.
     fn set(&self, name: &str) -> Option<Vec<String>>;
 }
 
@@ -127,6 +130,7 @@ fn evaluate_quantified(
     match quantifier {
         "all" => Truth::fold(truths, Truth::False),
         "any" => Truth::fold(truths, Truth::True),
+        // The parser accepts only one other quantifier, `none`.
         _ => Truth::fold(truths, Truth::True).not(),
     }
 }

@@ -1,4 +1,5 @@
-//! Splits an expression into tokens with their columns.
+//! Lexer of the expression language in [`super`]. It splits an expression into tokens and records
+//! their columns for error messages.
 
 use super::ExpectError;
 
@@ -14,7 +15,7 @@ pub(super) enum Token {
     Symbol(&'static str),
 }
 
-/// Symbols. Longer ones come first, so that `<=` is not read as `<`.
+/// Operators and punctuation. Longer symbols come first, so that `<=` is not read as `<`.
 const SYMBOLS: [&str; 12] = [
     "||", "&&", "==", "!=", "<=", ">=", "<", ">", "!", "(", ")", ",",
 ];
@@ -50,11 +51,11 @@ pub(super) fn tokens(text: &str) -> Result<Vec<(usize, Token)>, ExpectError> {
 /// returns the token and its length in bytes.
 fn quoted(rest: &str, column: usize) -> Result<(Token, usize), ExpectError> {
     let mut text = String::new();
-    let mut letters = rest.char_indices().skip(1);
-    while let Some((index, letter)) = letters.next() {
-        match letter {
+    let mut chars = rest.char_indices().skip(1);
+    while let Some((index, character)) = chars.next() {
+        match character {
             '"' => return Ok((Token::Text(text), index + 1)),
-            '\\' => match letters.next() {
+            '\\' => match chars.next() {
                 Some((_, escaped @ ('"' | '\\'))) => text.push(escaped),
                 _ => {
                     return Err(ExpectError::at(
@@ -84,13 +85,13 @@ fn number(rest: &str, column: usize) -> Result<(Token, usize), ExpectError> {
     let too_large = || ExpectError::at(column, "number too large");
     let value: u64 = rest[..digits].parse().map_err(|_| too_large())?;
     let after = &rest[digits..];
-    let spaced = after.trim_start();
-    let unit_end = spaced
+    let from_unit = after.trim_start();
+    let unit_end = from_unit
         .find(|c: char| !c.is_ascii_alphabetic())
-        .unwrap_or(spaced.len());
-    let used = rest.len() - spaced.len() + unit_end;
+        .unwrap_or(from_unit.len());
+    let used = rest.len() - from_unit.len() + unit_end;
     let scaled = |factor: u64| value.checked_mul(factor).ok_or_else(too_large);
-    let token = match &spaced[..unit_end] {
+    let token = match &from_unit[..unit_end] {
         "PAL" => Token::Amount(scaled(protocol::units::UPAL_PER_PAL)?),
         "upal" => Token::Amount(value),
         "ms" => Token::Duration(value),

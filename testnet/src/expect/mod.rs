@@ -1,5 +1,7 @@
-//! Expression language of `[[expect]]`, `testnet wait` and `testnet assert`
-//! (docs/reference/expect.md).
+//! Expression language for conditions on a testnet, such as `height > 10 && !jailed(alice)`.
+//!
+//! The `[[expect]]` sections of a manifest, `testnet wait` and `testnet assert` use it.
+//! docs/reference/expect.md lists the functions.
 //!
 //! ```text
 //! or   := and ("||" and)*          and := not ("&&" not)*

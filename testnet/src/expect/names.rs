@@ -1,4 +1,6 @@
-//! Functions and names that an expression can use, and suggestions for misspelt ones.
+//! Functions and names of the expression language in [`super`], and suggestions for misspelt names.
+//!
+//! The parser checks calls against [`FUNCTIONS`], and [`crate::view::LiveView`] evaluates them.
 
 /// Sets of nodes that `all`, `any` and `none` accept in addition to names of nodes.
 pub(super) const SETS: [&str; 2] = ["honest", "validators"];
@@ -7,7 +9,9 @@ pub(super) const SETS: [&str; 2] = ["honest", "validators"];
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Argument {
     Node,
+    /// An address, or the name of a development account.
     Account,
+    /// A peer id, or the name of a node.
     Peer,
     Offence,
     EvidenceOutcome,
@@ -22,7 +26,7 @@ pub(super) struct Function {
     pub arguments: &'static [Argument],
     /// Number of arguments that are not optional. They come first.
     pub required: usize,
-    /// Whether `all`, `any` and `none` accept it.
+    /// Whether the function is a predicate of one node, which `all`, `any` and `none` accept.
     pub predicate: bool,
 }
 
@@ -46,7 +50,7 @@ const fn predicate(name: &'static str, arguments: &'static [Argument]) -> Functi
 
 use Argument::{Account, EvidenceOutcome, JobOutcome, Node, Offence, Peer, Text};
 
-/// All functions. For values, the number says how many of the arguments are required.
+/// All functions. The last parameter of [`value`] is the number of required arguments.
 pub(super) const FUNCTIONS: [Function; 23] = [
     value("height", &[Node], 0),
     value("agree", &[], 0),
@@ -73,14 +77,17 @@ pub(super) const FUNCTIONS: [Function; 23] = [
     value("slashes", &[], 0),
 ];
 
-/// Names of offences in the API. `wrong_juror` is a wrong vote on an escalated job.
+/// Names of offences in the API. `wrong_juror` is a wrong result in the vote of all validators that
+/// follows if the results of a job's committee differ.
 pub(super) const OFFENCES: [&str; 4] = [
     "double_vote",
     "double_proposal",
     "wrong_result",
     "wrong_juror",
 ];
+/// There is only one outcome, because the chain does not store rejected evidence.
 pub(super) const EVIDENCE_OUTCOMES: [&str; 1] = ["accepted"];
+/// Groups of final job states; `LiveView::jobs` lists the states of each.
 pub(super) const JOB_OUTCOMES: [&str; 3] = ["paid", "refunded", "failed"];
 
 /// Names of a testnet that an expression can use.
@@ -128,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nearest_names_help_and_far_ones_do_not() {
+    fn only_similar_names_are_suggested() {
         assert_eq!(nearest("jaild", ["jailed", "active"]), Some("jailed"));
         assert_eq!(nearest("zzzzz", ["jailed", "active"]), None);
     }

@@ -1,4 +1,5 @@
-//! Recursive descent parser for expressions. It also checks all names and arguments.
+//! Recursive descent parser for the grammar in [`super`], with one method for each rule. It also
+//! checks the names of functions and their arguments.
 
 use super::ExpectError;
 use super::lexer::{Token, tokens};
@@ -18,7 +19,7 @@ pub enum Operator {
     GreaterOrEqual,
 }
 
-/// A constant or a value of the testnet.
+/// A constant, or a call that reads the state of the testnet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Term {
     Integer(u64),
@@ -43,6 +44,7 @@ pub enum Term {
     },
 }
 
+/// Syntax tree of an expression.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Expr {
     Or(Vec<Expr>),
@@ -53,7 +55,7 @@ pub enum Expr {
     Term(Term),
 }
 
-/// Maximum nesting depth of parentheses and `!`.
+/// Maximum nesting depth of parentheses and `!`, so that the recursion cannot overflow the stack.
 const DEPTH_MAX: usize = 32;
 
 /// Parses an expression and checks its names.
@@ -65,7 +67,7 @@ pub(crate) fn parse(text: &str, names: &KnownNames) -> Result<Expr, ExpectError>
     let mut parser = Parser {
         tokens: &tokens,
         position: 0,
-        end: text.len() + 1,
+        end_column: text.len() + 1,
         names,
     };
     let expression = parser.or(0)?;
@@ -76,9 +78,12 @@ pub(crate) fn parse(text: &str, names: &KnownNames) -> Result<Expr, ExpectError>
 }
 
 struct Parser<'a> {
+    /// The tokens, each with its column.
     tokens: &'a [(usize, Token)],
+    /// Index of the next token.
     position: usize,
-    end: usize,
+    /// Column that errors at the end of the input report.
+    end_column: usize,
     names: &'a KnownNames,
 }
 
@@ -90,13 +95,14 @@ impl<'a> Parser<'a> {
     fn column(&self) -> usize {
         self.tokens
             .get(self.position)
-            .map_or(self.end, |(column, _)| *column)
+            .map_or(self.end_column, |(column, _)| *column)
     }
 
     fn error(&self, problem: impl Into<String>) -> ExpectError {
         ExpectError::at(self.column(), problem)
     }
 
+    /// Skips the next token if it is `symbol`, and returns whether it was.
     fn consume(&mut self, symbol: &str) -> bool {
         let found = matches!(self.peek(), Some(Token::Symbol(found)) if *found == symbol);
         self.position += usize::from(found);
@@ -242,6 +248,7 @@ impl<'a> Parser<'a> {
         })
     }
 
+    /// Parses an optional argument list in parentheses. Returns each argument with its column.
     fn arguments(&mut self) -> Result<Vec<(usize, String)>, ExpectError> {
         let mut arguments = Vec::new();
         if !self.consume("(") {
@@ -256,7 +263,7 @@ impl<'a> Parser<'a> {
                 Some(Token::Name(text) | Token::Text(text)) => {
                     arguments.push((column, text.clone()));
                 }
-                _ => return Err(self.error("expected a name or a text")),
+                _ => return Err(self.error("expected a name or a quoted string")),
             }
             self.position += 1;
             if self.consume(")") {
@@ -268,11 +275,12 @@ impl<'a> Parser<'a> {
 
     fn check_argument(&self, kind: Argument, text: &str, column: usize) -> Result<(), ExpectError> {
         let nodes: Vec<&str> = self.names.nodes.iter().map(String::as_str).collect();
-        let (what, known): (&str, &[&str]) = match kind {
+        let (category, known): (&str, &[&str]) = match kind {
             Argument::Node => ("node", &nodes),
             Argument::Offence => ("offence", &OFFENCES),
             Argument::EvidenceOutcome => ("outcome", &EVIDENCE_OUTCOMES),
             Argument::JobOutcome => ("outcome", &JOB_OUTCOMES),
+            // These can be any address, peer id or text, so a misspelt name is not detected.
             Argument::Account | Argument::Peer | Argument::Text => return Ok(()),
         };
         if known.contains(&text) {
@@ -280,7 +288,7 @@ impl<'a> Parser<'a> {
         }
         Err(ExpectError::at(
             column,
-            unknown(what, text, known.iter().copied()),
+            unknown_name_message(category, text, known.iter().copied()),
         ))
     }
 }
@@ -290,7 +298,7 @@ fn known_function(name: &str, column: usize) -> Result<&'static Function, Expect
         let names = FUNCTIONS.iter().map(|function| function.name);
         ExpectError::at(
             column,
-            unknown("value", name, names.chain(["all", "any", "none"])),
+            unknown_name_message("function", name, names.chain(["all", "any", "none"])),
         )
     })
 }
@@ -317,10 +325,14 @@ fn check_arity(
     Err(ExpectError::at(column, problem))
 }
 
-fn unknown<'a>(what: &str, word: &str, known: impl IntoIterator<Item = &'a str>) -> String {
+fn unknown_name_message<'a>(
+    category: &str,
+    word: &str,
+    known: impl IntoIterator<Item = &'a str>,
+) -> String {
     match nearest(word, known) {
-        Some(near) => format!("unknown {what} `{word}`, did you mean `{near}`?"),
-        None => format!("unknown {what} `{word}`"),
+        Some(near) => format!("unknown {category} `{word}`, did you mean `{near}`?"),
+        None => format!("unknown {category} `{word}`"),
     }
 }
 
@@ -372,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn deep_nesting_is_refused_not_overflowed() {
+    fn deep_nesting_is_rejected_without_stack_overflow() {
         let text = "(".repeat(2000);
         assert!(
             parse(&text, &names())

@@ -1,4 +1,7 @@
-//! The section `[genesis.fund]`: balances at genesis, by development name or address.
+//! The section `[genesis.fund]` of a manifest: balances at genesis.
+//!
+//! A key is an address or the name of a development account: `client-0`, `operator-alice`, `faucet`
+//! and so on.
 
 use protocol::digest::Address;
 use protocol::units::Amount;
@@ -40,7 +43,7 @@ impl Manifest {
                 let near = crate::expect::nearest(name, known.iter().map(String::as_str));
                 let hint =
                     near.map_or_else(String::new, |near| format!(", did you mean `{near}`?"));
-                let reason = format!("no development account and no address{hint}");
+                let reason = format!("neither a development account nor an address{hint}");
                 return Err(invalid_value(format!("genesis.fund.{name}"), reason));
             }
             fund_amount(name, text)?;
@@ -50,6 +53,6 @@ impl Manifest {
 }
 
 fn fund_amount(name: &str, text: &str) -> Result<Amount, ManifestError> {
-    let reason = || format!("`{text}` is not like \"1000 PAL\"");
+    let reason = || format!("`{text}` is not an amount such as \"1000 PAL\"");
     amount(text).ok_or_else(|| invalid_value(format!("genesis.fund.{name}"), reason()))
 }

@@ -1,30 +1,32 @@
-//! Chain parameters in the manifest.
+//! Builds the chain parameters of a testnet: the preset [`Params::local`], overridden by the keys
+//! of the manifest's section `[genesis]`.
 
 use protocol::params::Params;
 use protocol::units::TimeMs;
 
-use super::{Manifest, ManifestError, invalid_value, number};
+use super::{Manifest, ManifestError, invalid_value, param_value};
 
-/// Default block interval under load, with which a job takes less than a second.
+/// Default block interval under load. It is short enough for a job to take less than a second.
 const BLOCK_TIME: TimeMs = TimeMs(100);
-/// Default block interval without transactions, which saves CPU time.
+/// Default block interval without transactions. It is longer to save CPU time.
 const IDLE_BLOCK_TIME: TimeMs = TimeMs(1_000);
 
 impl Manifest {
-    /// The local parameters with the changes of `[genesis]`. By default, the committee
-    /// size `k` is at most the number of nodes.
+    /// Returns the chain parameters. Unless `[genesis]` sets the committee size `k`, it is capped
+    /// at the number of nodes.
     ///
     /// # Errors
     /// [`ManifestError`] with the name of the invalid parameter.
     pub(crate) fn params(&self) -> Result<Params, ManifestError> {
         let mut params = self.preset();
         for (key, value) in &self.genesis.params {
-            let named = || format!("genesis.{key}");
+            let key_path = || format!("genesis.{key}");
+            // `features` is not a parameter, but the genesis file's list of protocol extensions.
             if key == "features" {
                 if value.as_array().is_none_or(|list| !list.is_empty()) {
                     return Err(invalid_value(
-                        named(),
-                        "this release knows no features: use []",
+                        key_path(),
+                        "this release has no optional features: use []",
                     ));
                 }
                 continue;
@@ -38,13 +40,16 @@ impl Manifest {
                 let near = crate::expect::nearest(name, Params::NAMES.iter().copied());
                 let hint =
                     near.map_or_else(String::new, |near| format!(", did you mean `{near}`?"));
-                return Err(invalid_value(named(), format!("no such parameter{hint}")));
+                return Err(invalid_value(
+                    key_path(),
+                    format!("no such parameter{hint}"),
+                ));
             }
-            let number =
-                number(value).ok_or_else(|| invalid_value(named(), "not a number or unit text"))?;
+            let number = param_value(value)
+                .ok_or_else(|| invalid_value(key_path(), "not a number, amount or duration"))?;
             params
                 .set(name, number)
-                .map_err(|error| invalid_value(named(), error.to_string()))?;
+                .map_err(|error| invalid_value(key_path(), error.to_string()))?;
         }
         if !self.genesis.params.contains_key("k") {
             let nodes = u16::try_from(self.node.len()).unwrap_or(u16::MAX);
@@ -56,18 +61,26 @@ impl Manifest {
         Ok(params)
     }
 
-    /// The local parameters, with time windows adapted to the given or default `block_time`. If
-    /// `block_interval_ms` is given instead, the windows stay as they are.
+    /// Returns [`Params::local`] adapted to `block_time` by [`Params::with_block_interval`], which
+    /// scales the periods that are counted in blocks. If the manifest sets `block_interval_ms`
+    /// instead, the periods are not scaled. If it sets either key, the idle interval defaults to
+    /// the same value.
     fn preset(&self) -> Params {
-        let given = |key: &str| self.genesis.params.get(key).and_then(number).map(TimeMs);
-        let interval = given("block_time");
+        let configured = |key: &str| {
+            self.genesis
+                .params
+                .get(key)
+                .and_then(param_value)
+                .map(TimeMs)
+        };
+        let block_time = configured("block_time");
         let mut params = Params::local();
-        if let Some(interval) = given("block_interval_ms") {
+        if let Some(interval) = configured("block_interval_ms") {
             params.idle_block_interval_ms = interval;
             return params;
         }
-        params = params.with_block_interval(interval.unwrap_or(BLOCK_TIME));
-        params.idle_block_interval_ms = interval.unwrap_or(IDLE_BLOCK_TIME);
+        params = params.with_block_interval(block_time.unwrap_or(BLOCK_TIME));
+        params.idle_block_interval_ms = block_time.unwrap_or(IDLE_BLOCK_TIME);
         params
     }
 }

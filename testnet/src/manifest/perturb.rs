@@ -20,7 +20,7 @@ pub enum Perturbation {
     Restart,
     /// Cut all links of the node.
     Disconnect,
-    /// Cut the links between the node, together with these others, and the rest.
+    /// Partition the network: the node and the listed nodes on one side, all others on the other.
     Partition(Vec<String>),
     /// Delay the links of the node by a time such as `"80ms"`.
     Delay(String),
@@ -32,14 +32,14 @@ impl Perturbation {
     /// The request to the supervisor that injects this fault into a node.
     ///
     /// # Errors
-    /// The reason why the strength of the fault is invalid.
+    /// A message for the user if the delay or the loss rate is invalid.
     pub(crate) fn request(&self, node: &str) -> Result<Request, String> {
         let mut nodes = vec![node.to_owned()];
-        let process = |kind, nodes| Ok(Request::Fault { kind, nodes });
+        let process_fault = |kind, nodes| Ok(Request::Fault { kind, nodes });
         let fault = match self {
-            Self::Kill => return process(Fault::Kill, nodes),
-            Self::Pause => return process(Fault::Pause, nodes),
-            Self::Restart => return process(Fault::Restart, nodes),
+            Self::Kill => return process_fault(Fault::Kill, nodes),
+            Self::Pause => return process_fault(Fault::Pause, nodes),
+            Self::Restart => return process_fault(Fault::Restart, nodes),
             Self::Disconnect => LinkFault::Disconnect,
             Self::Partition(others) => {
                 nodes.extend(others.iter().cloned());
@@ -70,7 +70,7 @@ impl Manifest {
         Ok(())
     }
 
-    /// The nodes with perturbations, and those that are cut off together with them.
+    /// The nodes that have perturbations or are listed in the partition of another node.
     pub(super) fn perturbed_nodes(&self) -> BTreeSet<&String> {
         let mut nodes = BTreeSet::new();
         for (name, node) in &self.node {

@@ -1,4 +1,6 @@
 //! Protocol between commands and the supervisor: one JSON object per line over `supervisor.sock`.
+//!
+//! A running supervisor also locks `supervisor.lock`, which shows whether the testnet is up.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::os::fd::AsRawFd;
@@ -22,7 +24,10 @@ const LOCK: &str = "supervisor.lock";
 const LINE_BYTES_MAX: u64 = 64 << 10;
 /// Timeout for a response. The supervisor stops and starts nodes before it responds.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
-/// Time for another command to release the lock, which [`running_pid`] takes for a moment.
+/// Time within which a connected client must send its request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a starting supervisor retries the lock, which [`running_pid`] may hold for a moment in
+/// another process.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// A fault to inject into a node's process.
@@ -33,7 +38,8 @@ pub enum Fault {
     Kill,
     /// Pause the process with SIGSTOP.
     Pause,
-    /// Continue a paused process with SIGCONT, or start a killed one.
+    /// Continue a paused process with SIGCONT, or start a node that has no process, even before its
+    /// `start_at`. Such a start counts as a restart.
     Resume,
     /// Stop the process with SIGTERM and start it again.
     Restart,
@@ -47,7 +53,7 @@ pub enum Request {
     Status,
     /// Inject a fault into the processes of some nodes.
     Fault { kind: Fault, nodes: Vec<String> },
-    /// Inject a fault into the links of some nodes.
+    /// Inject a fault into the links of some nodes. Unlike `Fault`, this ignores unknown names.
     Links {
         fault: LinkFault,
         nodes: Vec<String>,
@@ -57,7 +63,8 @@ pub enum Request {
 }
 
 impl Request {
-    /// The request that undoes this fault. Returns `None` if there is nothing to undo.
+    /// The request that undoes this fault. Returns `None` if there is nothing to undo. Undoing a
+    /// link fault also undoes all other faults on the links of the same nodes.
     #[must_use]
     pub(crate) fn undo(&self) -> Option<Self> {
         match self {
@@ -106,11 +113,11 @@ pub struct Response {
 /// A request and the channel for its response.
 pub(super) type PendingRequest = (Request, SyncSender<Response>);
 
-/// Path of the control socket through the open folder in `/proc`. The path of a Unix socket is
-/// limited to 108 bytes, and that of the folder may be longer.
+/// Opens the testnet's folder and returns a path to the control socket below `/proc/self/fd`, valid
+/// while the folder stays open. The real path may exceed the 108 bytes that a Unix socket allows.
 fn socket_path(dir: &NetDir) -> Result<(std::fs::File, PathBuf)> {
     let folder = std::fs::File::open(dir.path())
-        .with_context(|| format!("no net in {}", dir.path().display()))?;
+        .with_context(|| format!("no testnet in {}", dir.path().display()))?;
     let path = PathBuf::from(format!("/proc/self/fd/{}/{SOCKET}", folder.as_raw_fd()));
     Ok((folder, path))
 }
@@ -123,7 +130,7 @@ pub(crate) fn send_to_supervisor(dir: &NetDir, request: &Request) -> Result<Resp
     let (_folder, path) = socket_path(dir)?;
     let mut stream = UnixStream::connect(path).with_context(|| {
         format!(
-            "no net runs in {}: `palisade testnet up` starts one",
+            "no testnet is running in {}: `palisade testnet up` starts one",
             dir.path().display()
         )
     })?;
@@ -142,7 +149,7 @@ pub(crate) fn send_to_supervisor(dir: &NetDir, request: &Request) -> Result<Resp
 /// Returns the process ID of the supervisor of a testnet, if one is running.
 ///
 /// # Errors
-/// If the lock file exists and cannot be read.
+/// If the lock cannot be tested, or the locked file cannot be read.
 pub(crate) fn running_pid(dir: &NetDir) -> Result<Option<u32>> {
     let Ok(file) = std::fs::File::open(dir.file(LOCK)) else {
         return Ok(None);
@@ -176,7 +183,7 @@ pub(super) fn acquire_lock(dir: &NetDir) -> Result<std::fs::File> {
     Ok(file)
 }
 
-/// Starts a thread that accepts requests on the control socket and sends them to the receiver.
+/// Starts a thread that accepts requests on the control socket, and returns their queue.
 pub(super) fn listen(dir: &NetDir) -> Result<Receiver<PendingRequest>> {
     let (folder, path) = socket_path(dir)?;
     // This supervisor holds the lock, so an existing socket belongs to one that has ended.
@@ -185,7 +192,7 @@ pub(super) fn listen(dir: &NetDir) -> Result<Receiver<PendingRequest>> {
         _ => {}
     }
     let listener = UnixListener::bind(path)
-        .with_context(|| format!("cannot make {}", dir.file(SOCKET).display()))?;
+        .with_context(|| format!("cannot create {}", dir.file(SOCKET).display()))?;
     drop(folder);
     let (sender, requests) = sync_channel(16);
     std::thread::Builder::new()
@@ -194,7 +201,7 @@ pub(super) fn listen(dir: &NetDir) -> Result<Receiver<PendingRequest>> {
             for stream in listener.incoming().flatten() {
                 // Clients are served one after the other, so a silent one must not block the next.
                 let answered = stream
-                    .set_read_timeout(Some(Duration::from_secs(2)))
+                    .set_read_timeout(Some(REQUEST_TIMEOUT))
                     .map_err(anyhow::Error::from)
                     .and_then(|()| handle_client(stream, &sender));
                 if let Err(error) = answered {

@@ -1,4 +1,4 @@
-//! The supervisor's last error message, which it sends to the command that started it.
+//! The fatal error of a supervisor, which it reports to the command that started it.
 
 use std::io::{Error, ErrorKind};
 
@@ -15,14 +15,14 @@ pub struct SupervisorFailure {
 }
 
 impl SupervisorFailure {
-    /// Maximum length of a line.
+    /// Maximum number of bytes that a command reads from the supervisor's stdout.
     pub(crate) const BYTES_MAX: u64 = 64 << 10;
 
     /// Converts an error, with a hint if its cause is a [`CommandError`] or a full disk.
     #[must_use]
     pub fn from_error(error: &anyhow::Error) -> Self {
-        let known = error.downcast_ref::<CommandError>().cloned();
-        let full = |cause: &&(dyn std::error::Error + 'static)| {
+        let command_error = error.downcast_ref::<CommandError>().cloned();
+        let is_disk_full = |cause: &&(dyn std::error::Error + 'static)| {
             let kind = cause.downcast_ref::<Error>().map(Error::kind);
             matches!(
                 kind,
@@ -30,16 +30,17 @@ impl SupervisorFailure {
             )
         };
         let detail = format!("{error:#}");
-        let no_room = error
+        let disk_full_error = error
             .chain()
-            .find(full)
+            .find(is_disk_full)
             .map(|_| CommandError::disk_full(&detail));
         Self {
             detail,
-            hint: known.or(no_room).map(|known| known.hint),
+            hint: command_error.or(disk_full_error).map(|error| error.hint),
         }
     }
 
+    /// Encodes the failure as the line that the supervisor prints.
     #[must_use]
     pub fn to_line(&self) -> String {
         serde_json::to_string(self).unwrap_or_else(|_| self.detail.clone())
@@ -66,24 +67,26 @@ mod tests {
     #[test]
     fn errors_arrive_with_their_hints() {
         let plain = anyhow::anyhow!("no room").context("cannot write x");
-        let words = SupervisorFailure::from_error(&plain);
-        assert_eq!(words.detail, "cannot write x: no room");
+        let failure = SupervisorFailure::from_error(&plain);
+        assert_eq!(failure.detail, "cannot write x: no room");
         assert_eq!(
-            SupervisorFailure::parse(&format!("{}\n", words.to_line())),
-            words
+            SupervisorFailure::parse(&format!("{}\n", failure.to_line())),
+            failure
         );
         let full = anyhow::Error::new(Error::from(ErrorKind::StorageFull)).context("x");
         let hint = SupervisorFailure::from_error(&full).hint;
         assert!(hint.is_some_and(|hint| hint.contains("--fresh")));
-        let known = CommandError::unavailable("taken", "end it").into();
+        let command_error = CommandError::unavailable("taken", "end it").into();
         assert_eq!(
-            SupervisorFailure::from_error(&known).hint.as_deref(),
+            SupervisorFailure::from_error(&command_error)
+                .hint
+                .as_deref(),
             Some("end it")
         );
     }
 
     #[test]
-    fn other_output_is_the_detail() {
+    fn output_that_is_not_json_becomes_the_detail() {
         assert!(
             SupervisorFailure::parse("")
                 .detail

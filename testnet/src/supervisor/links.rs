@@ -1,4 +1,7 @@
-//! Links between the nodes of a testnet, and the faults that change them.
+//! Simulated links between the nodes of a testnet, and the faults that cut, delay or degrade them.
+//!
+//! The supervisor's main loop injects the faults. For each datagram, [`super::relay`] looks up here
+//! whether to drop it and how long to delay it.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -20,32 +23,32 @@ pub enum LinkFault {
     Disconnect,
     /// Cut the links between the nodes and all others.
     Partition,
-    /// Deliver everything later by this time, in each direction.
+    /// Delay every datagram by this time, in each direction.
     Delay { ms: u64 },
-    /// Lose this share of all datagrams, 1 to 100.
+    /// Drop this percentage of all datagrams, 1 to 100.
     Loss { percent: u8 },
     /// Undo all faults of the nodes' links.
     Heal,
 }
 
 impl LinkFault {
-    /// Parses the strength of a delay, such as `80ms`.
+    /// Parses a delay, such as `80ms`.
     ///
     /// # Errors
-    /// What is expected instead.
+    /// A message that describes the expected format.
     pub(crate) fn delay(text: &str) -> Result<Self, String> {
         delay_ms(text).map(|ms| Self::Delay { ms })
     }
 
-    /// Parses the strength of a loss, such as `5%`.
+    /// Parses a loss rate, such as `5%`.
     ///
     /// # Errors
-    /// What is expected instead.
+    /// A message that describes the expected format.
     pub(crate) fn loss(text: &str) -> Result<Self, String> {
         let percent: Option<u8> = text.strip_suffix('%').and_then(|text| text.parse().ok());
         match percent {
             Some(percent @ 1..=100) => Ok(Self::Loss { percent }),
-            _ => Err(format!("`{text}` is not a share from 1% to 100%")),
+            _ => Err(format!("`{text}` is not a rate from 1% to 100%")),
         }
     }
 }
@@ -59,12 +62,12 @@ pub(crate) fn delay_ms(text: &str) -> Result<u64, String> {
 /// A link from one node to another, by their positions in the plan.
 pub(super) type Link = (usize, usize);
 
-/// What happens to datagrams on a link.
+/// Current delay and loss of one link.
 #[derive(Debug, Clone, Copy, Default)]
 struct LinkState {
-    /// Delay by the zones of the nodes, which no fault changes.
-    distance: Duration,
-    delay: Duration,
+    /// Delay from the manifest's `[zones]`, which no fault changes.
+    zone_delay: Duration,
+    fault_delay: Duration,
     loss_percent: u8,
     is_cut: bool,
 }
@@ -73,11 +76,11 @@ impl LinkState {
     fn inject(&mut self, fault: LinkFault) {
         match fault {
             LinkFault::Disconnect | LinkFault::Partition => self.is_cut = true,
-            LinkFault::Delay { ms } => self.delay = Duration::from_millis(ms),
+            LinkFault::Delay { ms } => self.fault_delay = Duration::from_millis(ms),
             LinkFault::Loss { percent } => self.loss_percent = percent,
             LinkFault::Heal => {
                 *self = Self {
-                    distance: self.distance,
+                    zone_delay: self.zone_delay,
                     ..Self::default()
                 }
             }
@@ -102,7 +105,7 @@ impl Links {
                 let mut delays = delays.iter();
                 let delay = delays.find(|delay| (&delay.from, &delay.to) == (sender, receiver));
                 let state = LinkState {
-                    distance: Duration::from_millis(delay.map_or(0, |delay| delay.ms)),
+                    zone_delay: Duration::from_millis(delay.map_or(0, |delay| delay.ms)),
                     ..LinkState::default()
                 };
                 states.insert((from, to), state);
@@ -117,10 +120,10 @@ impl Links {
     /// Injects a fault into the links of these nodes, in both directions.
     pub(super) fn inject(&self, fault: LinkFault, nodes: &[String]) {
         for ((from, to), state) in self.states().iter_mut() {
-            let [from, to] = [from, to].map(|node| nodes.contains(&self.names[*node]));
+            let [has_from, has_to] = [from, to].map(|node| nodes.contains(&self.names[*node]));
             let is_affected = match fault {
-                LinkFault::Partition => from != to,
-                _ => from || to,
+                LinkFault::Partition => has_from != has_to,
+                _ => has_from || has_to,
             };
             if is_affected {
                 state.inject(fault);
@@ -131,8 +134,9 @@ impl Links {
     /// Decides how long a datagram takes. Returns `None` if it is lost.
     pub(super) fn transit_time(&self, link: Link) -> Option<Duration> {
         let state = self.states().get(&link).copied()?;
-        let is_lost = state.is_cut || (state.loss_percent > 0 && draw() < state.loss_percent);
-        (!is_lost).then_some(state.distance + state.delay)
+        let is_lost =
+            state.is_cut || (state.loss_percent > 0 && random_percent() < state.loss_percent);
+        (!is_lost).then_some(state.zone_delay + state.fault_delay)
     }
 
     fn states(&self) -> MutexGuard<'_, BTreeMap<Link, LinkState>> {
@@ -141,8 +145,8 @@ impl Links {
 }
 
 /// A random number from 0 to 99.
-fn draw() -> u8 {
-    // Without randomness from the operating system, only a loss of 100 % loses anything.
+fn random_percent() -> u8 {
+    // With the fallback of 99, datagrams are dropped only at a loss rate of 100 %.
     let random = getrandom::u32().unwrap_or(99);
     u8::try_from(random % 100).unwrap_or(99)
 }
@@ -157,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn faults_concern_the_links_of_their_nodes() {
+    fn faults_affect_only_the_links_of_their_nodes() {
         let names = ["a", "b", "c"].map(str::to_owned);
         let delay = LinkDelay {
             from: "a".into(),
@@ -187,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn strengths_have_units_and_limits() {
+    fn delay_and_loss_need_a_unit_and_a_valid_range() {
         for bad in ["", "80", "11s", "-1ms"] {
             let error = LinkFault::delay(bad).unwrap_err();
             assert!(error.contains("like 80ms"), "{error}");

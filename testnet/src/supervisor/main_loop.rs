@@ -41,7 +41,7 @@ pub fn supervise(dir: &NetDir, tied_to: Option<u32>) -> Result<()> {
     let _lock = acquire_lock(dir)?;
     let plan: Plan = dir
         .read("plan.json")?
-        .context("no plan.json: `palisade testnet up` makes it")?;
+        .context("no plan.json: `palisade testnet up` creates it")?;
     let _slot = AddressSlot::acquire(plan.slot, dir)?;
     let stop = Arc::new(AtomicBool::new(false));
     for signal in [signal_hook::consts::SIGTERM, signal_hook::consts::SIGINT] {
@@ -84,7 +84,7 @@ fn isolate(plan: &Plan, nodes: &mut [NodeProcess]) -> Result<Links> {
 /// If the parent process has ended already.
 pub fn exit_with_parent(parent: u32) -> Result<()> {
     nix::sys::prctl::set_pdeathsig(nix::sys::signal::Signal::SIGKILL)?;
-    // It may have ended before the call above, and another process adopted this one.
+    // If the parent ended before the call above, no signal comes and the parent id has changed.
     let current_parent = u32::try_from(nix::unistd::getppid().as_raw())?;
     if current_parent == parent {
         return Ok(());
@@ -98,6 +98,7 @@ struct SupervisedNet {
     nodes: Vec<NodeProcess>,
     /// Links on which faults can be injected; `None` if the nodes use the host's network.
     links: Option<Links>,
+    /// Whether every started node has had its first block, and `endpoints.json` is written.
     ready: bool,
 }
 
@@ -118,7 +119,7 @@ impl SupervisedNet {
                     return Ok(());
                 }
                 Ok((request, reply)) => {
-                    // The response has the state of all nodes, which is all that `Status` needs.
+                    // `Status` injects nothing. Every response has the state of all nodes.
                     let result = self.inject_faults(&request);
                     drop(reply.send(self.response(result)));
                 }
@@ -155,7 +156,7 @@ impl SupervisedNet {
         if !self.ready || !states.any(|state| state == NodeState::Waiting) {
             return Ok(());
         }
-        // Only the nodes that started at once count: a late one is still behind them.
+        // Read the height from a node without `start_at`, because a late node may still be syncing.
         let mut nodes = self.nodes.iter();
         let first = nodes.find(|n| n.state() == NodeState::Running && n.plan.start_at.is_none());
         let height = first.and_then(|node| ApiClient::new(node.api_url()).height().ok());
@@ -222,7 +223,7 @@ impl SupervisedNet {
 
     fn inject_faults(&mut self, request: &Request) -> Result<()> {
         if let Request::Links { fault, nodes } = request {
-            let links = self.links.as_ref().context("the nodes have no links")?;
+            let links = self.links.as_ref().context("link faults need `--netns`")?;
             links.inject(*fault, nodes);
             return Ok(());
         }
@@ -231,7 +232,8 @@ impl SupervisedNet {
         };
         for name in nodes {
             if self.plan.node(name).is_none() {
-                bail!("no node `{name}`: {}", self.plan.names().join(", "));
+                let names = self.plan.names().join(", ");
+                bail!("no node `{name}`: choose from {names}");
             }
         }
         for node in self
@@ -251,6 +253,7 @@ impl SupervisedNet {
             }
         }
         if self.ready {
+            // The file contains the process IDs, which the fault may have changed.
             self.dir.write("endpoints.json", &self.endpoints())?;
         }
         Ok(())
@@ -281,11 +284,12 @@ fn stop(nodes: &mut [&mut NodeProcess]) -> Result<()> {
     Ok(())
 }
 
-/// Opens the sockets of all nodes before any node starts, so that no other process can take a port
-/// in between.
+/// Opens the API and metrics sockets of all nodes before any node starts, so that no other process
+/// can take a port in between.
 fn open_sockets(plan: &Plan) -> Result<Vec<NodeProcess>> {
     let mut nodes = Vec::new();
     for (index, node) in plan.nodes.iter().cloned().enumerate() {
+        // Only the first node gets well-known ports. For port 0, the kernel picks a free port.
         let (api, metrics) = if index == 0 {
             (
                 bind_preferred("--api-port", plan.api_port, API_PORT)?,
@@ -303,7 +307,8 @@ fn bind(port: u16) -> std::io::Result<TcpListener> {
     TcpListener::bind(SocketAddr::from((Ipv4Addr::LOCALHOST, port)))
 }
 
-/// Binds the requested port. Without a request, binds the default port or, if that is taken, any.
+/// Binds the `requested` port; an error names the command line `flag` that set it. Without a
+/// requested port, binds `default_port` or, if that is taken, any free port.
 fn bind_preferred(flag: &str, requested: Option<u16>, default_port: u16) -> Result<TcpListener> {
     match requested {
         Some(port) => bind(port).map_err(|error| {

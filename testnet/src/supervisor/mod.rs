@@ -1,4 +1,4 @@
-//! The process that runs the nodes of a net: `palisade __supervise DIR`.
+//! The process that runs the nodes of a testnet: `palisade __supervise DIR`.
 //!
 //! ```text
 //!   palisade testnet …  ──control socket──▶  supervisor (main thread)
@@ -6,10 +6,12 @@
 //!                                              ▼
 //!                                   one `palisade node run` per node
 //! ```
-//! It is the parent process of every node. It spawns them only from its main thread, because a
-//! parent-death signal is bound to the parent *thread*, and it ends after all of them have ended.
-//! With `mode = "netns"` it also carries all datagrams between the nodes, so that links can fail.
-//! Commands use a socket in the net's folder, with one line of JSON per request and response.
+//! The supervisor is the parent process of every node. It runs until it is told to stop, and
+//! restarts a node only on request. If it is killed, a parent-death signal kills the nodes. That
+//! signal is bound to the parent *thread*, so nodes are spawned only from the main thread.
+//!
+//! With `mode = "netns"` it also relays all datagrams, so that it can inject link faults.
+//! Commands use a socket in the testnet's folder, with one line of JSON per request and response.
 
 mod control;
 mod failure;

@@ -129,6 +129,7 @@ impl NodeProcess {
     }
 
     /// Switches a new process to the planned byzantine profile, as soon as its admin socket answers.
+    /// Until then the node is honest. A restart therefore undoes `testnet byzantine`.
     pub(super) fn apply_profile(&mut self, dir: &NetDir) {
         let Some((profile, height)) = self
             .plan
@@ -142,6 +143,7 @@ impl NodeProcess {
         self.profile_pending = crate::admin::set_byzantine(&home, Some(profile), *height).is_err();
     }
 
+    /// Starts a node that has no process, and counts a restart.
     pub(super) fn restart(&mut self, dir: &NetDir) -> Result<()> {
         self.restarts += 1;
         self.start(dir)
@@ -234,7 +236,7 @@ impl NodeProcess {
     }
 }
 
-/// The waiting nodes whose `start_at` is at most `height`.
+/// The waiting nodes whose `start_at` is at most `height`. No node is due if `height` is `None`.
 pub(super) fn due_nodes(
     nodes: &mut [NodeProcess],
     height: Option<u64>,
@@ -270,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_start_in_the_order_of_their_heights() {
+    fn a_node_is_due_from_its_start_height() {
         let mut nodes = [Some(9), Some(5), None, Some(7)].map(waiting_node);
         let mut due = |height| -> Vec<Option<u64>> {
             let due = due_nodes(&mut nodes, height);

@@ -16,24 +16,24 @@ const NO_SPACE: &str = "No space left on device";
 /// Free space below which a disk counts as full.
 const FREE_BYTES_MIN: u64 = 1 << 20;
 
-/// Error for a node that ended before its first block.
+/// Error for a node that ended before every started node had its first block.
 pub(super) fn startup_failure(dir: &NetDir, node: &str, exit_code: Option<i32>) -> CommandError {
     let home = dir.home(node);
-    let code = match exit_code {
+    let exit = match exit_code {
         Some(code) => format!("exit code {code}"),
-        None => "a signal".to_owned(),
+        None => "killed by a signal".to_owned(),
     };
     let mut causes: Vec<String> = last_problem(&dir.log(node)).into_iter().collect();
-    // A failed write of a large file can leave more free space than `is_full` allows.
+    // Check the log too: after a large write fails, `is_full` can still see free space.
     let write_failed = causes.iter().any(|cause| cause.contains(NO_SPACE));
     let full = write_failed || is_full(&home);
     if full && !write_failed {
-        causes.push(no_space(&home));
+        causes.push(no_space_message(&home));
     }
     if causes.is_empty() {
         causes.push(format!("see {}", dir.log(node).display()));
     }
-    let detail = format!("{node} ended while starting, {code}: {}", causes.join("; "));
+    let detail = format!("{node} ended while starting, {exit}: {}", causes.join("; "));
     if full {
         return CommandError::disk_full(detail);
     }
@@ -45,7 +45,7 @@ pub(super) fn startup_failure(dir: &NetDir, node: &str, exit_code: Option<i32>) 
 pub(super) fn no_first_block(dir: &NetDir, seconds: u64) -> CommandError {
     let detail = format!("no first block within {seconds} s");
     if is_full(dir.path()) {
-        return CommandError::disk_full(format!("{detail}: {}", no_space(dir.path())));
+        return CommandError::disk_full(format!("{detail}: {}", no_space_message(dir.path())));
     }
     CommandError::unavailable(
         detail,
@@ -53,7 +53,7 @@ pub(super) fn no_first_block(dir: &NetDir, seconds: u64) -> CommandError {
     )
 }
 
-fn no_space(path: &Path) -> String {
+fn no_space_message(path: &Path) -> String {
     format!("no space is left on the disk of {}", path.display())
 }
 
@@ -67,7 +67,8 @@ fn is_full(path: &Path) -> bool {
     })
 }
 
-/// Title and detail of the error with which a log ends. A node prints this line when it fails.
+/// Returns title and detail of the fatal error at the end of a node's log. A failing node prints a
+/// JSON problem document as its last line.
 pub(crate) fn last_problem(log: &Path) -> Option<String> {
     let mut file = File::open(log).ok()?;
     let length = file.metadata().ok()?.len();
@@ -78,6 +79,7 @@ pub(crate) fn last_problem(log: &Path) -> Option<String> {
     let text = String::from_utf8_lossy(&bytes);
     let last = text.lines().rfind(|line| !line.trim().is_empty())?;
     let problem: Value = serde_json::from_str(last).ok()?;
+    // Only a line with a `code` is a problem document.
     problem["code"].as_str()?;
     let (title, detail) = (problem["title"].as_str()?, problem["detail"].as_str()?);
     Some(format!("{title}: {detail}"))
@@ -98,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn the_problem_that_ends_a_log_is_the_reason() {
+    fn the_last_logged_error_is_reported() {
         let line = "{\"code\":\"storage.failed\",\"title\":\"A durable write failed\",\
                     \"detail\":\"cannot write x: No space left on device\",\"hint\":\"\"}";
         let error = failure_with_log(&format!("{{\"message\":\"node_starting\"}}\n{line}\n\n"));
@@ -116,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_problem_the_log_is_named() {
+    fn without_a_logged_error_the_log_path_is_reported() {
         for log in ["", "noise\n", "{\"message\":\"node_started\"}\n"] {
             let error = failure_with_log(log);
             assert!(error.detail.contains("log.jsonl"), "{error}");

@@ -1,12 +1,12 @@
-//! Carries datagrams between nodes whose network namespaces have no interface but loopback.
+//! Relays UDP datagrams between nodes whose network namespaces have only a loopback interface.
 //!
 //! ```text
 //!   namespace of alice                               namespace of bob
 //!   alice, 127.77.1.1 ──▶ socket on 127.77.2.1  ···  socket on 127.77.1.1 ──▶ bob, 127.77.2.1
 //! ```
 //! In the namespace of each node, the supervisor has a socket on the address of every other node.
-//! So nodes have the same addresses as without namespaces, and [`Links`] decides about each
-//! datagram. This works on every kernel, while `netem` is missing in many.
+//! Nodes therefore have the same addresses as without namespaces. [`Links`] determines whether a
+//! datagram is delayed or dropped. The relay replaces `netem`, which many kernels lack.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -29,9 +29,9 @@ const DATAGRAM_BYTES_MAX: usize = 64 << 10;
 /// Size of a socket's receive buffer, enough for bursts on a busy machine. The default holds less
 /// than a hundred datagrams.
 const RECEIVE_BUFFER_BYTES: usize = 4 << 20;
-/// Maximum number of datagrams from one socket before the others have their turn.
+/// Maximum number of datagrams that are read from one socket before the next socket is served.
 const BATCH: usize = 64;
-/// Maximum number of delayed datagrams. Further ones are lost, as in a router.
+/// Maximum number of delayed datagrams. Further datagrams are dropped, as in a router.
 const DELAYED_MAX: usize = 50_000;
 
 /// Creates a namespace for each node and starts the thread that connects them.
@@ -74,13 +74,13 @@ fn bind_others(addresses: &[SocketAddr], node: usize) -> io::Result<Vec<(Link, U
 
 struct Relay {
     addresses: Vec<SocketAddr>,
-    /// For each link, the socket that takes its datagrams: in the namespace of the sender, with the
-    /// address of the receiver.
+    /// For each link, the socket that receives its datagrams. The socket is in the namespace of the
+    /// sender and is bound to the address of the receiver.
     sockets: BTreeMap<Link, UdpSocket>,
     links: Links,
-    /// Datagrams on their way, by the time of their arrival and a number that keeps their order.
+    /// Delayed datagrams, keyed by delivery time and a sequence number that preserves their order.
     delayed: BTreeMap<(Deadline, u64), (Link, Vec<u8>)>,
-    delayed_count: u64,
+    last_sequence: u64,
     buffer: Vec<u8>,
 }
 
@@ -98,22 +98,22 @@ impl Relay {
             sockets,
             links,
             delayed: BTreeMap::new(),
-            delayed_count: 0,
+            last_sequence: 0,
             buffer: vec![0; DATAGRAM_BYTES_MAX],
         })
     }
 
-    /// Carries datagrams until waiting for them fails, and returns why.
+    /// Relays datagrams until `poll` fails, and returns its error.
     fn run(mut self) -> io::Error {
         loop {
-            if let Err(error) = self.turn() {
+            if let Err(error) = self.step() {
                 return error;
             }
         }
     }
 
-    /// Waits until a datagram arrives or a delayed one is due, and carries all such datagrams.
-    fn turn(&mut self) -> io::Result<()> {
+    /// Waits until a datagram arrives or a delayed one is due, and relays these datagrams.
+    fn step(&mut self) -> io::Result<()> {
         for link in self.wait()? {
             self.receive(link);
         }
@@ -147,7 +147,7 @@ impl Relay {
         Ok(ready.map(|(link, _)| *link).collect())
     }
 
-    /// Takes the datagrams that have arrived on a link.
+    /// Reads up to [`BATCH`] datagrams of a link, and delivers, delays or drops each of them.
     fn receive(&mut self, link: Link) {
         for _ in 0..BATCH {
             let Ok(length) = self.sockets[&link].recv(&mut self.buffer) else {
@@ -156,8 +156,8 @@ impl Relay {
             match self.links.transit_time(link) {
                 Some(time) if time.is_zero() => self.deliver(link, &self.buffer[..length]),
                 Some(time) if self.delayed.len() < DELAYED_MAX => {
-                    self.delayed_count += 1;
-                    let arrival = (Deadline::after(time), self.delayed_count);
+                    self.last_sequence += 1;
+                    let arrival = (Deadline::after(time), self.last_sequence);
                     let datagram = self.buffer[..length].to_vec();
                     self.delayed.insert(arrival, (link, datagram));
                 }
@@ -166,8 +166,8 @@ impl Relay {
         }
     }
 
-    /// Sends a datagram to the receiver, with the address of the sender. What the kernel does not
-    /// take is lost, as on any link.
+    /// Sends a datagram to the receiver through the socket of the reverse link, which has the
+    /// address of the sender. A failed send counts as packet loss.
     fn deliver(&self, (from, to): Link, datagram: &[u8]) {
         drop(self.sockets[&(to, from)].send_to(datagram, self.addresses[to]));
     }
@@ -179,8 +179,8 @@ mod tests {
     use crate::clock::Stopwatch;
     use crate::supervisor::links::LinkFault;
 
-    /// Goal: datagrams arrive with the sender's address, later or never as the faults of their link
-    /// say. Method: two nodes in one namespace, whose sockets have ports instead of addresses.
+    /// Datagrams arrive with the sender's address, and link faults delay or drop them. The test
+    /// needs no namespaces, because its sockets differ by port instead of by address.
     #[test]
     fn datagrams_are_carried_as_the_link_allows() {
         let socket = || UdpSocket::bind("127.0.0.1:0").unwrap();
@@ -194,9 +194,9 @@ mod tests {
         let mut relay = Relay::new(addresses.to_vec(), sockets, links.clone()).unwrap();
         let mut carry = |text: &str| {
             alice.send_to(text.as_bytes(), to_bob).unwrap();
-            relay.turn().unwrap();
+            relay.step().unwrap();
             while !relay.delayed.is_empty() {
-                relay.turn().unwrap();
+                relay.step().unwrap();
             }
         };
         bob.set_read_timeout(Some(Duration::from_secs(30))).unwrap();

@@ -1,3 +1,6 @@
+//! Tests of `LiveView`, which supplies the values for expressions such as `finality_p95 < 2s`. Stub
+//! HTTP servers stand in for the nodes.
+
 use std::io::{Read as _, Write as _};
 use std::net::TcpListener;
 
@@ -6,20 +9,21 @@ use crate::expect::{KnownNames, Truth, evaluate, parse};
 use crate::plan::{Isolation, PlannedNode};
 
 #[test]
-fn names_of_kinds_are_compared_in_one_spelling() {
+fn kind_names_are_normalized_to_snake_case() {
     for name in ["DoubleVote", "double-vote", "double_vote"] {
         assert_eq!(to_snake_case(name), "double_vote");
     }
 }
 
-/// Serves metrics with a number of commits that all took at most `bound` seconds. Returns their URL.
+/// Serves a finality histogram in which all `commits` took at most `bound` seconds. Returns its
+/// URL.
 fn serve_metrics(bound: &str, commits: u32) -> String {
     let row = |le: &str, count| format!("{FINALITY_METRIC}_bucket{{le=\"{le}\"}} {count}\n");
     let page = format!("{}{}", row(bound, commits), row("+Inf", commits));
     serve(move |_| page.clone())
 }
 
-/// Answers each HTTP request with the page for its head. Returns the URL of the metrics.
+/// Starts an HTTP server that responds with `page(request_head)`. Returns its `/metrics` URL.
 fn serve(page: impl Fn(&str) -> String + Send + 'static) -> String {
     let socket = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}/metrics", socket.local_addr().unwrap());
@@ -42,16 +46,16 @@ fn serve(page: impl Fn(&str) -> String + Send + 'static) -> String {
 fn checks_of_all_nodes_are_unknown_while_none_runs() {
     let nodes = [("alice", UNREACHABLE, NodeState::Halted)];
     for check in ["supply_conserved", "audit_ok"] {
-        assert_eq!(truth(&nodes, check), Truth::Unknown, "{check}");
+        assert_eq!(evaluate_on(&nodes, check), Truth::Unknown, "{check}");
     }
 }
 
 /// URL of a node that does not answer.
 const UNREACHABLE: &str = "http://127.0.0.1:1/metrics";
 
-/// Evaluates an expression for nodes, each with its name, metrics URL and state. One server has metrics and
-/// API.
-fn truth(nodes: &[(&str, &str, NodeState)], text: &str) -> Truth {
+/// Evaluates the expression `text` on nodes given as (name, metrics URL, state). The server of the
+/// metrics also serves the API. A node named `mallory` is byzantine.
+fn evaluate_on(nodes: &[(&str, &str, NodeState)], text: &str) -> Truth {
     let planned = |(name, ..): &(&str, &str, NodeState)| PlannedNode {
         name: (*name).to_owned(),
         validator: String::new(),
@@ -97,7 +101,7 @@ fn jobs_are_counted_on_all_pages() {
     });
     let nodes = [("alice", url.as_str(), NodeState::Running)];
     let text = "jobs(paid) == 2 && jobs(failed) == 0";
-    assert_eq!(truth(&nodes, text), Truth::True);
+    assert_eq!(evaluate_on(&nodes, text), Truth::True);
 }
 
 #[test]
@@ -108,28 +112,31 @@ fn finality_is_that_of_the_slowest_honest_node() {
         serve_metrics("2", 40),
         serve_metrics("2", 0),
     );
-    let quick_and = |other| [("alice", quick.as_str(), Running), other];
-    let slow_bob = quick_and(("bob", slow.as_str(), Running));
-    assert_eq!(truth(&slow_bob, "finality_p95 < 2s"), Truth::True);
-    assert_eq!(truth(&slow_bob, "finality_p95 < 1s"), Truth::False);
+    let quick_alice_and = |other| [("alice", quick.as_str(), Running), other];
+    let slow_bob = quick_alice_and(("bob", slow.as_str(), Running));
+    assert_eq!(evaluate_on(&slow_bob, "finality_p95 < 2s"), Truth::True);
+    assert_eq!(evaluate_on(&slow_bob, "finality_p95 < 1s"), Truth::False);
     // Byzantine nodes do not count, and neither do nodes that an injected fault has taken down.
     for other in [
         ("mallory", slow.as_str(), Running),
         ("bob", UNREACHABLE, Killed),
     ] {
-        assert_eq!(truth(&quick_and(other), "finality_p95 < 1s"), Truth::True);
+        assert_eq!(
+            evaluate_on(&quick_alice_and(other), "finality_p95 < 1s"),
+            Truth::True
+        );
     }
     // If a running node does not answer or has no data yet, the result is unknown.
     for page in [UNREACHABLE, no_commits.as_str()] {
-        let nodes = quick_and(("bob", page, Running));
+        let nodes = quick_alice_and(("bob", page, Running));
         for text in [
             "finality_p95 < 2s",
             "finality_p95 > 2s",
             "!(finality_p95 < 2s)",
         ] {
-            assert_eq!(truth(&nodes, text), Truth::Unknown, "{page} {text}");
+            assert_eq!(evaluate_on(&nodes, text), Truth::Unknown, "{page} {text}");
         }
     }
-    let nobody = [("alice", UNREACHABLE, Killed)];
-    assert_eq!(truth(&nobody, "finality_p95 < 2s"), Truth::Unknown);
+    let all_down = [("alice", UNREACHABLE, Killed)];
+    assert_eq!(evaluate_on(&all_down, "finality_p95 < 2s"), Truth::Unknown);
 }

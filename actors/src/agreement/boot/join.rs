@@ -1,7 +1,8 @@
 //! Fetches a snapshot of the state from peers, for a node that lacks the blocks from genesis on.
 //!
-//! The node itself starts afterwards. Until then a separate network instance fetches the snapshot; it
-//! serves no requests.
+//! This is the counterpart of CometBFT's state sync. `rebuild` calls it before the actors start, so
+//! it runs a temporary network instance, which serves no requests. The pure `snapshot_fetch` module
+//! chooses the requests and checks the responses; this module does the I/O.
 
 mod snapshot_fetch;
 
@@ -37,7 +38,7 @@ const SHUTDOWN_MAX: Duration = Duration::from_secs(5);
 
 /// Settings for joining the chain by a snapshot.
 pub(crate) struct JoinSettings<'a> {
-    /// The block that the operator trusts. The state must contain it.
+    /// The block that the operator trusts. The state must be of its height or a later one.
     pub(crate) checkpoint: Option<Checkpoint>,
     pub(crate) net: &'a net::Config,
     pub(crate) peer_store: &'a Arc<dyn PeerStore>,
@@ -50,27 +51,28 @@ impl JoinSettings<'_> {
             .map_or(Height::ZERO, |checkpoint| checkpoint.height)
     }
 
-    /// Checks that a stored block at the height of the checkpoint is the checkpoint.
-    pub(super) fn check(&self, storage: &StorageHandle) -> Result<(), Fatal> {
+    /// Fails if the block log has a different block at the height of the checkpoint.
+    pub(super) fn check_block_log(&self, storage: &StorageHandle) -> Result<(), Fatal> {
         let Some(Checkpoint { height, block }) = self.checkpoint else {
             return Ok(());
         };
         match storage.blocks().id(height) {
-            Some(held) if held != block => Err(Fatal::new(
+            Some(stored_id) if stored_id != block => Err(Fatal::new(
                 HaltReason::Configuration,
-                format!("node.checkpoint: block {height} of this home is {held}, not {block}"),
+                format!("node.checkpoint: block {height} of this node is {stored_id}, not {block}"),
             )),
             _ => Ok(()),
         }
     }
 
-    /// The block from which the verification of headers starts: the configured checkpoint, or a later block
-    /// of the block log that is old enough for peers to have a newer snapshot.
+    /// The block from which the verification of headers starts: the configured checkpoint or a
+    /// block of the block log, whichever is higher.
     fn trusted_block(&self, storage: &StorageHandle) -> Result<Checkpoint, Fatal> {
         let blocks = storage.blocks();
-        let own = blocks.tip().and_then(|tip| {
-            // Some of these blocks may be missing: old ones are deleted, and the one at `first` is not fetched yet
-            // if an earlier join was interrupted.
+        let stored = blocks.tip().and_then(|tip| {
+            // Prefer a block that is old enough for peers to have a newer snapshot. If it was
+            // pruned, use the first kept block. If that is missing too, as after an interrupted
+            // join, use the tip.
             let old = tip.height.minus(2 * SNAPSHOT_INTERVAL);
             let mut heights = [old, blocks.first(), tip.height].into_iter();
             heights.find_map(|height| {
@@ -78,24 +80,25 @@ impl JoinSettings<'_> {
                 Some(Checkpoint { height, block })
             })
         });
-        let latest = own
+        let latest = stored
             .into_iter()
             .chain(self.checkpoint)
             .max_by_key(|checkpoint| checkpoint.height);
         latest.ok_or_else(|| {
-            let text = "node.checkpoint: name a recent block; this home has neither a state nor the first blocks";
+            let text = "node.checkpoint: set it to a recent block; this node has no state and lacks the first blocks";
             Fatal::new(HaltReason::Configuration, text)
         })
     }
 }
 
-/// A node that fetches a snapshot.
+/// A join in progress. Its methods block on the asynchronous download.
 pub(super) struct Joining {
     runtime: Runtime,
-    peers: Peers,
+    downloader: Downloader,
 }
 
-struct Peers {
+/// Connects [`SnapshotFetch`] to the network and to storage.
+struct Downloader {
     net: NetHandle,
     queues: EventQueues,
     fetch: SnapshotFetch,
@@ -113,7 +116,7 @@ fn trusted_since(genesis: &Genesis) -> TimeMs {
     wall().saturating_sub(genesis.params.unbonding_ms)
 }
 
-fn start_error(detail: impl std::fmt::Display) -> Fatal {
+fn join_error(detail: impl std::fmt::Display) -> Fatal {
     Fatal::new(HaltReason::Stuck, detail.to_string())
 }
 
@@ -130,14 +133,14 @@ impl Joining {
         config.listen.clear();
         config.announce = None;
         let interface = NodeInterface::without_chain(settings.peer_store.clone());
-        let metrics = net::Metrics::new(&Registry::new()).map_err(start_error)?;
-        let (net, queues) = net::start(config, interface, metrics).map_err(start_error)?;
+        let metrics = net::Metrics::new(&Registry::new()).map_err(join_error)?;
+        let (net, queues) = net::start(config, interface, metrics).map_err(join_error)?;
         let sentries = settings.net.sentries.iter().copied().collect();
         let (genesis_set, since) = (TrustedSet::of_genesis(genesis), trusted_since(genesis));
         let runtime = Builder::new_current_thread().enable_time().build();
         Ok(Self {
-            runtime: runtime.map_err(start_error)?,
-            peers: Peers {
+            runtime: runtime.map_err(join_error)?,
+            downloader: Downloader {
                 net,
                 queues,
                 fetch: SnapshotFetch::new(genesis_set, checkpoint, since, sentries),
@@ -152,27 +155,29 @@ impl Joining {
         &mut self,
         storage: &'a StorageHandle,
     ) -> Result<(SnapshotManifest, SnapshotWriter<'a>), Fatal> {
-        self.runtime.block_on(self.peers.fetch_snapshot(storage))
+        self.runtime
+            .block_on(self.downloader.fetch_snapshot(storage))
     }
 
-    /// Stores the headers that lead from genesis to the snapshot, so that this node can make receipts.
+    /// Stores the headers that lead from genesis to the snapshot, so that this node can create job
+    /// receipts that clients verify against genesis.
     pub(super) fn store_path_from_genesis(&self, storage: &StorageHandle) -> Result<(), Fatal> {
-        match self.peers.fetch.path_from_genesis() {
+        match self.downloader.fetch.path_from_genesis() {
             [] => Ok(()),
             path => storage.set_changes().replace(path).map_err(storage_error),
         }
     }
 
-    /// Called if the chunks do not have the certified state root.
+    /// Drops a snapshot whose chunks do not match the certified state root, and reports its peer.
     pub(super) fn reject_snapshot(&mut self, detail: &str) {
-        if let Some(peer) = self.peers.fetch.reject_snapshot() {
-            self.peers.report(peer, detail);
+        if let Some(peer) = self.downloader.fetch.reject_snapshot() {
+            self.downloader.report(peer, detail);
         }
     }
 
     /// Ends the network, so that the node can start its own with the same identity.
     pub(super) fn stop(self) {
-        let net = self.peers.net;
+        let net = self.downloader.net;
         let mut ended = net.ended();
         net.shutdown();
         self.runtime.block_on(async {
@@ -194,7 +199,7 @@ fn ticks(period: Duration) -> Interval {
     ticks
 }
 
-impl Peers {
+impl Downloader {
     async fn fetch_snapshot<'a>(
         &mut self,
         storage: &'a StorageHandle,
@@ -220,12 +225,12 @@ impl Peers {
                 _ = retries.tick() => self.fetch.tick(),
                 _ = logs.tick() => self.log_progress(),
                 _ = ended.wait_for(|ended| *ended) => {
-                    return Err(start_error("the network has ended"));
+                    return Err(join_error("the network has ended"));
                 }
             }
             if let Some(Checkpoint { height, .. }) = self.fetch.outdated_checkpoint() {
                 let text = format!(
-                    "node.checkpoint: name a newer block; {height} is older than the unbonding time"
+                    "node.checkpoint: set it to a newer block; block {height} is older than the unbonding time"
                 );
                 return Err(Fatal::new(HaltReason::Configuration, text));
             }
@@ -237,8 +242,9 @@ impl Peers {
         }
     }
 
-    /// Starts to store the snapshot that was found, or continues an interrupted attempt. `None` if the disk
-    /// has too little space: then other peers are asked, because this one may have listed too many chunks.
+    /// Starts to store the snapshot that was found, or continues an interrupted attempt. `None` if
+    /// the disk is too full for it. Other peers are then asked, because the offer may list too many
+    /// chunks.
     fn resume<'a>(
         &mut self,
         storage: &'a StorageHandle,
@@ -251,6 +257,7 @@ impl Peers {
                 self.fetch.skip_chunks(&stored);
                 Ok(Some(writer))
             }
+            // With less than `FREE_SPACE_MIN`, the disk is too full for any snapshot.
             Err(SnapshotStoreError::DiskFull { free, needed }) if free >= FREE_SPACE_MIN => {
                 self.space_needed = Some(needed);
                 self.fetch.postpone_snapshot();
@@ -295,7 +302,7 @@ impl Peers {
         let received = self
             .fetch
             .offer_received(event.peer, event.offer.as_deref());
-        self.valid(event.peer, received)
+        self.accept_or_report(event.peer, received)
     }
 
     /// Returns a chunk to store.
@@ -306,10 +313,11 @@ impl Peers {
             outcome,
         } = event;
         let received = self.fetch.chunk_received(peer, request.key, outcome);
-        self.valid(peer, received)
+        self.accept_or_report(peer, received)
     }
 
-    fn valid<T>(&self, peer: PeerId, received: Received<T>) -> Option<T> {
+    /// Returns the contents of a valid response, and reports the sender of an invalid one.
+    fn accept_or_report<T>(&self, peer: PeerId, received: Received<T>) -> Option<T> {
         match received {
             Received::Valid(response) => Some(response),
             Received::Ignored => None,
@@ -341,9 +349,9 @@ impl Peers {
 mod tests {
     use super::*;
 
-    /// Goal: peers are not given up for the time in which this node writes their chunks.
+    /// Goal: the time that this node spends writing chunks does not count as silence of its peers.
     #[test]
-    fn late_ticks_are_not_made_up_for() {
+    fn missed_ticks_do_not_fire_in_a_burst() {
         let runtime = Builder::new_current_thread().enable_time().build().unwrap();
         runtime.block_on(async {
             let behavior = ticks(RETRY_INTERVAL).missed_tick_behavior();

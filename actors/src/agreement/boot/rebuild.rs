@@ -15,8 +15,8 @@ use super::{diverged, matches_block_log, replay_blocks, request_state, state_of,
 use crate::database_rows;
 use crate::supervisor::{Fatal, HaltReason};
 
-/// Number of leaves that are stored at once. Most have less than 200 bytes, but sled copies the page of each one that
-/// it inserts, and frees no copy before the batch is complete.
+/// Number of leaves (key-value pairs of the state) that are stored at once. Most have less than 200
+/// bytes, but sled copies a page for each insert and frees the copies only after the batch.
 const LEAVES_PER_BATCH: usize = 256;
 
 /// Whether the state database holds anything. A state in it must be set aside before another one is stored.
@@ -27,7 +27,7 @@ pub(super) enum StateDatabase {
 }
 
 /// Rebuilds the state from the first snapshot that is intact and fits the block log, or from genesis. If
-/// the blocks after these are missing, fetches a snapshot from peers.
+/// neither is followed by the necessary blocks, fetches a snapshot from peers.
 pub(super) fn rebuild(
     genesis: &Genesis,
     storage: &StorageHandle,
@@ -39,9 +39,9 @@ pub(super) fn rebuild(
     let tip = tip.map_or(Height::ZERO, |tip| tip.height);
     let leads_to_checkpoint = |height| blocks.contiguous_after(height) >= join.height_min();
     let mut manifests = storage.snapshots().manifests();
-    manifests.retain(|found| found.height >= first && leads_to_checkpoint(found.height));
-    // Snapshots that are old enough to rebuild the events of recent heights as well come first. The sort is stable,
-    // so the newest of them is the first.
+    manifests.retain(|manifest| manifest.height >= first && leads_to_checkpoint(manifest.height));
+    // Prefer snapshots that are old enough for the replay to restore the events of recent heights.
+    // The list is newest first and the sort is stable, so the newest such snapshot is tried first.
     manifests.sort_by_key(|manifest| manifest.height.plus(EVENT_HEIGHTS) > tip);
     for manifest in manifests {
         let snapshot = manifest.height;
@@ -65,8 +65,8 @@ pub(super) fn rebuild(
         set_old_state_aside(storage, database)?;
         return replay_blocks(storage, store_genesis(genesis, storage)?);
     }
-    // This snapshot is certified. If it cannot be loaded, or the blocks of this node do not fit it, no other peer
-    // could help.
+    // The fetched snapshot is certified. If it cannot be loaded or does not fit this node's blocks,
+    // a snapshot from another peer would fail as well, so there is no second attempt.
     let manifest = fetch_snapshot(genesis, storage, join)?;
     let state = load_snapshot(genesis, storage, &manifest)?;
     restore_state(storage, state, &mut database)
@@ -85,8 +85,8 @@ fn fetch_snapshot(
             joining.reject_snapshot(&detail);
             continue;
         }
-        // Set before the snapshot is complete, so that a node that is interrupted here does not request earlier
-        // blocks.
+        // Record that the block log starts at this height before the snapshot is marked complete,
+        // so that a node that is interrupted here does not request earlier blocks.
         let blocks = storage.blocks();
         blocks.keep_from(manifest.height).map_err(storage_error)?;
         joining.store_path_from_genesis(storage)?;
@@ -100,7 +100,7 @@ fn fetch_snapshot(
 /// state is not loaded for this, because a false snapshot can be larger than the available memory.
 ///
 /// # Errors
-/// When this node cannot read its own files, for which no peer is to blame.
+/// If this node cannot read its own files. No peer is penalized for that.
 fn verify_root(
     writer: &SnapshotWriter<'_>,
     manifest: &SnapshotManifest,
@@ -171,11 +171,11 @@ fn store_leaves(storage: &StorageHandle, state: &State) -> Result<(), Fatal> {
     let mut leaves = state.leaves();
     loop {
         let batch: Vec<Leaf> = leaves.by_ref().take(LEAVES_PER_BATCH).collect();
-        let is_over = batch.is_empty();
+        let is_last = batch.is_empty();
         // The meta record comes last, because it marks the state as complete.
-        let meta = is_over.then(|| database_rows::meta_of(state));
+        let meta = is_last.then(|| database_rows::meta_of(state));
         request_state(|reply| storage.load_state(batch, meta, reply))?;
-        if is_over {
+        if is_last {
             return Ok(());
         }
     }
@@ -200,7 +200,8 @@ mod tests {
 
     use super::*;
 
-    /// Goal: false data counts against the peer that named it, but not a file that this node cannot read.
+    /// Goal: a wrong manifest counts against the peer that offered it, while a damaged or missing
+    /// local file does not.
     #[test]
     fn own_files_do_not_count_against_peers() {
         let dir = tempfile::tempdir().unwrap();

@@ -1,4 +1,5 @@
-//! Tracks missing blocks, chooses the peers to request them from, and checks responses. Pure.
+//! Tracks missing blocks, chooses the peers to request them from, and checks responses.
+//! `Refetch` sends the requests and stores the blocks; this module only reads the block log.
 //!
 //! ```text
 //!  block log:   1 2 3 _ _ _ _ 8 9 __     state of height 10
@@ -6,7 +7,7 @@
 //! ```
 //! The header of each block contains the id of its parent, and the state contains the id of the last
 //! block. So the id of every fetched block is known in advance, and its sender need not be trusted. Its
-//! certificate is verified if the caller still knows the validator set of its height.
+//! certificate must name its height and id; the caller decides whether the signatures are valid.
 
 use std::collections::VecDeque;
 
@@ -18,15 +19,15 @@ use protocol::units::Height;
 use protocol::vote::CommitCertificate;
 use storage::blocks::{BlockReader, CommittedBlock, Gap, Tip};
 
-/// Number of peers that are asked in turn.
+/// Maximum number of peers that are asked in turn.
 const PEERS_MAX: usize = 32;
-/// Maximum number of blocks per request. Checking them must not delay consensus.
+/// Maximum number of blocks that are used of one response. Checking them must not delay consensus.
 const SPAN_MAX: u64 = 16;
 
 /// Placeholder for an unknown id; no block has it.
 const UNKNOWN_ID: BlockId = BlockId::ZERO;
 
-/// A peer sent a block with another id, or with an invalid certificate.
+/// A peer sent a block with an unexpected id, or with an invalid certificate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct InvalidResponse;
 
@@ -37,7 +38,8 @@ pub(crate) struct MissingBlocks {
     /// The id of the highest block of the last gap.
     expected_id: BlockId,
     peers: VecDeque<PeerId>,
-    /// Number of blocks in the next request.
+    /// Number of blocks at the top of the last gap that the next request is for. A request names
+    /// only its first height; blocks of the response that are above the gap are ignored.
     span: u64,
 }
 
@@ -83,6 +85,7 @@ impl MissingBlocks {
             .last()
             .filter(|_| self.expected_id != UNKNOWN_ID)?;
         let from = gap.last.minus(self.span.saturating_sub(1)).max(gap.first);
+        // Move on to the next peer. Rotating an empty deque by one would panic.
         self.peers.rotate_left(usize::from(!self.peers.is_empty()));
         Some((*self.peers.front()?, from))
     }
@@ -96,7 +99,7 @@ impl MissingBlocks {
     /// Returns the next block of a response to restore; `None` if the response contains no further one.
     ///
     /// # Errors
-    /// [`InvalidResponse`] if the block at that height has another id or an invalid certificate.
+    /// [`InvalidResponse`] if the block has an unexpected id or an invalid certificate.
     pub(super) fn next_block(
         &mut self,
         from: Height,
@@ -108,37 +111,37 @@ impl MissingBlocks {
         };
         let index = height.0.checked_sub(from.0);
         let index = index.and_then(|index| usize::try_from(index).ok());
-        let Some(found) = index.and_then(|index| blocks.get(index)) else {
+        let Some(candidate) = index.and_then(|index| blocks.get(index)) else {
             // The blocks are so large that the response ended before the expected one.
             if !blocks.is_empty() && index.is_some() {
                 self.span = (self.span / 2).max(1);
             }
             return Ok(None);
         };
-        let block = Block::from_bytes(&found.block).map_err(|_| InvalidResponse)?;
+        let block = Block::from_bytes(&candidate.block).map_err(|_| InvalidResponse)?;
         let id = block.header.id();
-        let certificate = decode_canonical::<CommitCertificate>(&found.certificate);
-        let proven = certificate.is_ok_and(|certificate| {
+        let certificate = decode_canonical::<CommitCertificate>(&candidate.certificate);
+        let is_certified = certificate.is_ok_and(|certificate| {
             (certificate.height, certificate.block) == (height, id) && is_valid(&certificate)
         });
-        if id != self.expected_id || !proven {
+        if id != self.expected_id || !is_certified {
             return Err(InvalidResponse);
         }
         Ok(Some(CommittedBlock {
             height,
             id,
-            block: found.block.clone(),
-            certificate: found.certificate.clone(),
+            block: candidate.block.clone(),
+            certificate: candidate.certificate.clone(),
         }))
     }
 
-    /// Called when a block is being restored. The next one is its parent, or the last one of the next
-    /// lower gap.
+    /// Removes a block from its gap once storage has accepted it. The next expected block is its
+    /// parent, or the highest block of the next lower gap.
     pub(super) fn mark_restored(&mut self, block: &CommittedBlock, blocks: &BlockReader) {
         let Some(gap) = self.gaps.last_mut() else {
             return;
         };
-        // Grow the range again, because large blocks may have been an exception.
+        // Increase `span` again, because large blocks may have been an exception.
         self.span = self.span.saturating_add(1).min(SPAN_MAX);
         if gap.first < gap.last {
             gap.last = gap.last.previous();
@@ -162,8 +165,7 @@ fn parent_id(header: Header) -> BlockId {
     BlockId(header.parent)
 }
 
-/// The parent id in the stored block at a height. If that is unreadable, the result is the id zero,
-/// which no block has, so that every response is rejected.
+/// The parent id in the stored block at `height`. Returns `UNKNOWN_ID` if the block is unreadable.
 fn parent_of(blocks: &BlockReader, height: Height) -> BlockId {
     let stored = blocks.block(height).ok().flatten();
     let header = stored.and_then(|stored| header_of(&stored.block));
@@ -246,10 +248,10 @@ mod tests {
         NodeKey::from_secret(&secret).unwrap().peer_id()
     }
 
-    /// The response of an honest peer with at most `most` blocks.
-    fn answer(chain: &[CommittedBlock], from: Height, most: usize) -> Vec<DecidedBlock> {
+    /// The response of an honest peer with at most `max_blocks` blocks.
+    fn response(chain: &[CommittedBlock], from: Height, max_blocks: usize) -> Vec<DecidedBlock> {
         let rest = chain.iter().filter(|block| block.height >= from);
-        rest.take(most)
+        rest.take(max_blocks)
             .map(|block| DecidedBlock {
                 block: block.block.clone(),
                 certificate: block.certificate.clone(),
@@ -257,30 +259,30 @@ mod tests {
             .collect()
     }
 
-    fn yes(_: &CommitCertificate) -> bool {
+    fn accept_all(_: &CommitCertificate) -> bool {
         true
     }
 
     /// Requests blocks until none is missing and returns their heights in order.
-    fn all(
+    fn fetch_all(
         missing: &mut MissingBlocks,
         reader: &BlockReader,
         chain: &[CommittedBlock],
-        most: usize,
+        max_blocks: usize,
     ) -> Vec<u64> {
-        let mut came = Vec::new();
+        let mut restored = Vec::new();
         for _ in 0..200 {
             let Some((_, from)) = missing.next_request() else {
                 break;
             };
-            let answer = answer(chain, from, most);
-            while let Some(block) = missing.next_block(from, &answer, &yes).unwrap() {
+            let response = response(chain, from, max_blocks);
+            while let Some(block) = missing.next_block(from, &response, &accept_all).unwrap() {
                 assert_eq!(block, chain[usize::try_from(block.height.0).unwrap() - 1]);
-                came.push(block.height.0);
+                restored.push(block.height.0);
                 missing.mark_restored(&block, reader);
             }
         }
-        came
+        restored
     }
 
     /// Goal: every gap is filled, from the top, also when the state's own block is missing.
@@ -290,11 +292,11 @@ mod tests {
         let held: &[u64] = &[1, 2, 3, 30, 31];
         let (mut missing, reader, _dir) = missing(&chain, held);
         assert_eq!(missing.count(), 35);
-        assert_eq!(missing.next_request(), None, "nobody is there");
+        assert_eq!(missing.next_request(), None, "no peer is connected");
         missing.add_peer(peer(1));
-        let came = all(&mut missing, &reader, &chain, 64);
+        let restored = fetch_all(&mut missing, &reader, &chain, 64);
         let expected: Vec<u64> = (32..=40).rev().chain((4..=29).rev()).collect();
-        assert_eq!(came, expected);
+        assert_eq!(restored, expected);
         assert_eq!((missing.count(), missing.next_request()), (0, None));
         assert!(!missing.is_requested(Height(1)));
     }
@@ -305,35 +307,38 @@ mod tests {
         let chain = chain(30);
         let (mut missing, reader, _dir) = missing(&chain, &[]);
         missing.add_peer(peer(1));
-        assert_eq!(all(&mut missing, &reader, &chain, 2).len(), 30);
+        assert_eq!(fetch_all(&mut missing, &reader, &chain, 2).len(), 30);
     }
 
-    /// Goal: a block is rejected if the one above has another parent id, or if its certificate is
-    /// for another block or invalid.
+    /// Goal: a block is rejected if its id is not the expected one, or if its certificate is
+    /// invalid or belongs to a different block.
     #[test]
-    fn another_block_is_rejected() {
+    fn wrong_blocks_and_certificates_are_rejected() {
         let chain = chain(5);
         let (mut missing, _reader, _dir) = missing(&chain, &[1]);
         missing.add_peer(peer(1));
         let from = missing.next_request().unwrap().1;
         assert_eq!(from, Height(2));
-        let right = answer(&chain, from, 64);
-        let mut swapped = right.clone();
-        swapped[3] = right[2].clone();
-        let mut uncertified = right.clone();
-        uncertified[3].certificate = right[2].certificate.clone();
-        let mut noise = right.clone();
-        noise[3].block.truncate(20);
-        for wrong in [swapped, uncertified, noise] {
-            assert_eq!(missing.next_block(from, &wrong, &yes), Err(InvalidResponse));
+        let valid = response(&chain, from, 64);
+        let mut swapped = valid.clone();
+        swapped[3] = valid[2].clone();
+        let mut uncertified = valid.clone();
+        uncertified[3].certificate = valid[2].certificate.clone();
+        let mut truncated = valid.clone();
+        truncated[3].block.truncate(20);
+        for wrong in [swapped, uncertified, truncated] {
+            assert_eq!(
+                missing.next_block(from, &wrong, &accept_all),
+                Err(InvalidResponse)
+            );
         }
         assert_eq!(
-            missing.next_block(from, &right, &|_| false),
+            missing.next_block(from, &valid, &|_| false),
             Err(InvalidResponse)
         );
-        assert_eq!(missing.next_block(from, &[], &yes), Ok(None));
+        assert_eq!(missing.next_block(from, &[], &accept_all), Ok(None));
         assert_eq!(
-            missing.next_block(from, &right, &yes),
+            missing.next_block(from, &valid, &accept_all),
             Ok(Some(chain[4].clone()))
         );
     }
@@ -347,7 +352,7 @@ mod tests {
         assert_eq!((missing.count(), missing.next_request()), (1, None));
     }
 
-    /// Goal: peers are asked in turn, and not more of them than fit.
+    /// Goal: peers are asked in turn, and at most `PEERS_MAX` are remembered.
     #[test]
     fn peers_are_asked_in_turn() {
         let chain = chain(3);

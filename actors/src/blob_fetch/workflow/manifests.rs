@@ -1,11 +1,14 @@
-//! Decodes the manifests of models and inputs. Pure.
+//! Decodes the manifests of models and inputs for the blob fetcher. Pure.
+//!
+//! A manifest lists the hashes of a file's chunks. Its root identifies the artifact.
 
 use protocol::codec::decode_canonical;
 use protocol::manifest::{FileDigest, InputManifest, ModelManifest};
 
 use crate::jobs::workflow::Artifact;
 
-/// Returns the file that a manifest describes; `None` if the manifest is invalid or that of another artifact.
+/// Returns the file that a manifest describes; `None` if the manifest is invalid or belongs to
+/// another artifact.
 pub(super) fn file_in_manifest(artifact: &Artifact, manifest: &[u8]) -> Option<FileDigest> {
     match artifact {
         Artifact::Model(root) => {

@@ -1,9 +1,9 @@
-//! Fetches outputs. They have no manifest with hashes of their chunks, so only the whole can be
-//! verified. Pure.
+//! Fetches the outputs of jobs. They have no manifest with hashes of their chunks, so only the
+//! complete blob can be verified. Pure.
 //!
-//! A result root covers hash and length of the output blob. So the committee has agreed on both, and the
-//! ledger rejects the reveal of a seat that names others. But the ledger does not see the blob: a faulty
-//! committee can agree on a wrong length, or on a blob that is no output. That is not the fault of a peer.
+//! The result root on which the committee agreed covers the hash and length of the output blob. The
+//! ledger never sees the blob itself, so a faulty committee can agree on a wrong length, or on a
+//! blob that does not decode as an output. The serving peer is not penalized in these cases.
 //!
 //! All pieces are fetched from the same peer. If the hash of the whole is wrong, this peer is faulty. With
 //! pieces of several peers, one faulty peer could spoil every attempt without being identified.
@@ -28,6 +28,7 @@ impl Fetcher {
         self.schedule_requests()
     }
 
+    /// Marks all pieces of the output as missing, and discards those received so far.
     fn start_output(&mut self, artifact: Artifact) {
         let Artifact::Output { sha256, size, .. } = artifact else {
             return;
@@ -42,6 +43,7 @@ impl Fetcher {
         }
     }
 
+    /// Makes `peer` the only source of an output. Does nothing for models and inputs.
     pub(super) fn set_source(&mut self, artifact: &Artifact, peer: PeerId) {
         if let Some(Stage::FetchingOutput { source, .. }) = self.transfers.get_mut(artifact) {
             *source = Some(peer);
@@ -79,8 +81,8 @@ impl Fetcher {
 
     /// Called with a stored output. Checks that it is the result on which the committee agreed.
     pub(super) fn output_read(&mut self, artifact: Artifact, bytes: &[u8]) -> Vec<Intent> {
-        let fits = is_result(&artifact, bytes);
-        self.finish(artifact, fits)
+        let is_valid = has_result_root(&artifact, bytes);
+        self.finish(artifact, is_valid)
     }
 
     pub(super) fn output_piece_received(
@@ -88,7 +90,7 @@ impl Fetcher {
         artifact: Artifact,
         peer: PeerId,
         offset: u64,
-        answer: Chunk,
+        response: Chunk,
     ) -> Vec<Intent> {
         let Artifact::Output {
             sha256: hash, size, ..
@@ -96,7 +98,7 @@ impl Fetcher {
         else {
             return Vec::new();
         };
-        if answer.size != size {
+        if response.size != size {
             // Either the committee has agreed on a wrong length, or the peer is wrong.
             return self.peer_failed(artifact, peer, Failure::InvalidData);
         }
@@ -107,29 +109,31 @@ impl Fetcher {
         if *source != Some(peer) {
             return self.schedule_requests();
         }
-        received.insert(offset, answer.bytes);
+        received.insert(offset, response.bytes);
         self.pieces.remove(&(artifact, hash, offset));
-        if self.pieces.keys().any(|(of, ..)| *of == artifact) {
+        if self.pieces.keys().any(|(owner, ..)| *owner == artifact) {
             return self.schedule_requests();
         }
-        let whole: Vec<u8> = std::mem::take(received).into_values().flatten().collect();
-        if sha256(&whole) != hash {
+        let blob: Vec<u8> = std::mem::take(received).into_values().flatten().collect();
+        if sha256(&blob) != hash {
             let mut intents = vec![Intent::Report(peer)];
             intents.extend(self.peer_failed(artifact, peer, Failure::InvalidData));
             return intents;
         }
-        if !is_result(&artifact, &whole) {
-            // The peer has served the agreed blob, but the blob is no output.
+        if !has_result_root(&artifact, &blob) {
+            // Hash and length are the agreed ones, so the blob does not decode as an output. No
+            // other peer could serve a better one.
             return self.finish(artifact, false);
         }
         self.transfers.insert(artifact, Stage::StoringLast);
-        let mut intents = vec![Intent::Store(artifact, hash, whole)];
+        let mut intents = vec![Intent::Store(artifact, hash, blob)];
         intents.extend(self.schedule_requests());
         intents
     }
 }
 
-fn is_result(artifact: &Artifact, bytes: &[u8]) -> bool {
+/// Whether `bytes` decode as an output with the artifact's result root.
+fn has_result_root(artifact: &Artifact, bytes: &[u8]) -> bool {
     matches!(artifact, Artifact::Output { result_root, .. }
         if root_of_blob(bytes).is_ok_and(|root| root == *result_root))
 }

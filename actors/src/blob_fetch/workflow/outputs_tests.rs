@@ -1,4 +1,5 @@
-//! Outputs, whose pieces are checked together.
+//! Tests of the download of job outputs by the blob fetcher. An output has no manifest with chunk
+//! hashes, so it is verified only after all of its chunks have arrived.
 
 use protocol::result::{OutputTensor, encode_blob, result_root};
 
@@ -11,11 +12,11 @@ fn an_output_with_an_invalid_size_is_not_requested() {
         size: u64::MAX,
         result_root: sha256(b"agreed"),
     };
-    let (_, intents) = looking(artifact, &[peer()]);
+    let (_, intents) = start_fetch(artifact, &[peer()]);
     assert_eq!(intents, [Intent::Finished(artifact, false)]);
 }
 
-/// A result whose blob has three chunks.
+/// An output of three chunks: its artifact and its bytes.
 fn output() -> (Artifact, Vec<u8>) {
     let length = CHUNK_BYTES * 2;
     let outputs = [OutputTensor {
@@ -33,25 +34,27 @@ fn output() -> (Artifact, Vec<u8>) {
     (artifact, blob)
 }
 
-/// Goal: all pieces of an output come from one peer, which is at fault if the whole is wrong.
+/// Goal: all chunks of an output are requested from one peer, which is reported if the hash of the
+/// assembled output is wrong.
 #[test]
 fn an_output_is_checked_as_a_whole() {
     let (artifact, bytes) = output();
     let (faulty, good) = (peer(), peer());
-    let (mut fetcher, intents) = looking(artifact, &[faulty, good]);
-    let ask = |peer| [0, 1, 2].map(|at| Intent::Request(peer, request(artifact.root(), at)));
-    assert_eq!(intents, ask(faulty));
+    let (mut fetcher, intents) = start_fetch(artifact, &[faulty, good]);
+    let requests =
+        |peer| [0, 1, 2].map(|index| Intent::Request(peer, request(artifact.root(), index)));
+    assert_eq!(intents, requests(faulty));
     let mut wrong = bytes.clone();
     wrong[5] ^= 1;
     fetcher.received(faulty, request(artifact.root(), 0), answer(&wrong, 0));
     fetcher.received(faulty, request(artifact.root(), 1), answer(&bytes, 1));
-    let again = fetcher.received(faulty, request(artifact.root(), 2), answer(&bytes, 2));
-    assert_eq!(again[0], Intent::Report(faulty));
-    assert_eq!(again[1..], ask(good));
+    let retry = fetcher.received(faulty, request(artifact.root(), 2), answer(&bytes, 2));
+    assert_eq!(retry[0], Intent::Report(faulty));
+    assert_eq!(retry[1..], requests(good));
     fetcher.received(good, request(artifact.root(), 0), answer(&bytes, 0));
     fetcher.received(good, request(artifact.root(), 1), answer(&bytes, 1));
-    let put = fetcher.received(good, request(artifact.root(), 2), answer(&bytes, 2));
-    assert_eq!(put, [Intent::Store(artifact, sha256(&bytes), bytes)]);
+    let completed = fetcher.received(good, request(artifact.root(), 2), answer(&bytes, 2));
+    assert_eq!(completed, [Intent::Store(artifact, sha256(&bytes), bytes)]);
     assert_eq!(
         fetcher.piece_stored(artifact, true),
         [Intent::Finished(artifact, true)]
@@ -67,42 +70,44 @@ fn no_peer_is_reported_for_a_wrongly_revealed_output() {
         panic!("{artifact:?}")
     };
     let (honest, result_root) = (peer(), sha256);
-    let longer = Artifact::Output {
+    let wrong_size = Artifact::Output {
         sha256,
         size: size + 1,
         result_root,
     };
-    let (mut fetcher, _) = looking(longer, &[honest]);
+    let (mut fetcher, _) = start_fetch(wrong_size, &[honest]);
     let first = request(sha256, 0);
     assert_eq!(fetcher.received(honest, first, answer(&bytes, 0)), []);
-    let another = Artifact::Output {
+    let wrong_root = Artifact::Output {
         sha256,
         size,
         result_root,
     };
-    let (mut fetcher, _) = looking(another, &[honest]);
-    let ends =
-        [0, 1, 2].map(|at| fetcher.received(honest, request(sha256, at), answer(&bytes, at)));
-    assert_eq!(ends[2], [Intent::Finished(another, false)]);
-    assert_eq!(fetcher.fetch(another), [Intent::ReadManifest(another)]);
+    let (mut fetcher, _) = start_fetch(wrong_root, &[honest]);
+    let outcomes = [0, 1, 2]
+        .map(|index| fetcher.received(honest, request(sha256, index), answer(&bytes, index)));
+    assert_eq!(outcomes[2], [Intent::Finished(wrong_root, false)]);
     assert_eq!(
-        fetcher.manifest_read(another, Some(bytes)),
-        [Intent::Finished(another, false)],
-        "nor is it taken from the disk"
+        fetcher.fetch(wrong_root),
+        [Intent::ReadManifest(wrong_root)]
+    );
+    assert_eq!(
+        fetcher.manifest_read(wrong_root, Some(bytes)),
+        [Intent::Finished(wrong_root, false)],
+        "a stored blob that does not match the result is rejected, too"
     );
 }
 
-/// A source that stalls an output is left for another.
 #[test]
 fn a_stalled_output_is_fetched_from_another_peer() {
     let (artifact, bytes) = output();
     let (stalled, good) = (peer(), peer());
-    let (mut fetcher, _) = looking(artifact, &[stalled, good]);
+    let (mut fetcher, _) = start_fetch(artifact, &[stalled, good]);
     fetcher.received(stalled, request(artifact.root(), 0), answer(&bytes, 0));
     let mut intents = Vec::new();
     for _ in 0..20 {
-        intents.extend(after(&mut fetcher, ms(100)));
+        intents.extend(advance(&mut fetcher, ms(100)));
     }
-    let ask = [0, 1, 2].map(|at| Intent::Request(good, request(artifact.root(), at)));
-    assert_eq!(intents, ask);
+    let requests = [0, 1, 2].map(|index| Intent::Request(good, request(artifact.root(), index)));
+    assert_eq!(intents, requests);
 }

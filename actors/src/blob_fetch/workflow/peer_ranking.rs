@@ -1,7 +1,8 @@
-//! Ranks peers by their response times. Pure.
+//! Ranks peers by their response times, so that the blob fetcher asks fast peers first. Pure.
 //!
-//! Slow peers get requests only if no other peer is available. A response just before the timeout counts as
-//! slow, too, so that a peer cannot delay every transfer unnoticed.
+//! Each peer has a penalty score, its *slowness*. A response that takes longer than
+//! `pending_requests::SLOW_AFTER` raises the score, and a prompt response lowers it. Slow peers get
+//! requests only if no faster peer is available.
 
 use std::collections::BTreeMap;
 
@@ -36,14 +37,15 @@ impl PeerRanking {
         &self.peers
     }
 
-    /// Called for a request that is late, and for a slow response, whatever its result.
+    /// Called for a request that is still unanswered after `LATE_AFTER`, and for a slow response,
+    /// whatever its result.
     pub(super) fn record_slow(&mut self, peer: PeerId) {
         let slowness = self.slowness.entry(peer).or_default();
         *slowness = slowness.saturating_add(SLOW_PENALTY).min(SLOWNESS_MAX);
         self.sort();
     }
 
-    /// Records a prompt and valid response.
+    /// Records a prompt response that carries data.
     pub(super) fn record_prompt(&mut self, peer: PeerId) {
         if let Some(slowness) = self.slowness.get_mut(&peer) {
             *slowness = slowness.saturating_sub(1);
@@ -54,16 +56,16 @@ impl PeerRanking {
         }
     }
 
-    /// Returns the best peer for which `can_serve` is true: one that has helped before and is not slow,
-    /// or else the least slow one.
+    /// Returns the best peer for which `can_serve` is true: one that has already served a piece of
+    /// the artifact and is not slow, or else the least slow one.
     pub(super) fn choose(
         &self,
-        has_helped: impl Fn(&PeerId) -> bool,
+        has_served: impl Fn(&PeerId) -> bool,
         can_serve: impl Fn(&PeerId) -> bool,
     ) -> Option<PeerId> {
-        let good = |peer: &&PeerId| has_helped(peer) && !self.slowness.contains_key(*peer);
-        let mut helpful = self.peers.iter().filter(good);
-        let first = helpful.find(|peer| can_serve(peer));
+        let is_preferred = |peer: &&PeerId| has_served(peer) && !self.slowness.contains_key(*peer);
+        let mut preferred = self.peers.iter().filter(is_preferred);
+        let first = preferred.find(|peer| can_serve(peer));
         first
             .or_else(|| self.peers.iter().find(|peer| can_serve(peer)))
             .copied()

@@ -1,7 +1,8 @@
-//! Pending requests to peers. Pure.
+//! Tracks the blob fetcher's unanswered requests for pieces (manifests and chunks). Pure.
 //!
-//! When a request is late, the same piece is requested from another peer, and the late request does not
-//! count against the total limit any more. It still counts for its peer, and its response is accepted.
+//! When a request is late, the same piece is requested from another peer (except for outputs, which
+//! have a single source). The late request does not count against the total limit any more. It
+//! still counts for its peer, and its response is accepted.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,7 +15,8 @@ use crate::jobs::workflow::Artifact;
 /// Time after which a request without a response is late. It is a fifth of the shortest commit window of a
 /// local chain, and far longer than an honest peer needs.
 pub(super) const LATE_AFTER: Duration = Duration::from_millis(500);
-/// Time after which a response counts as slow, so that a peer cannot always respond just in time unnoticed.
+/// Time after which a response lowers the rank of its peer. It is less than [`LATE_AFTER`], so that
+/// a peer cannot keep its rank by always responding just before a request becomes late.
 pub(super) const SLOW_AFTER: Duration = Duration::from_millis(250);
 /// Time after which a request is removed. The network reports a response or a timeout earlier, unless this
 /// report was lost.
@@ -45,12 +47,12 @@ impl PendingRequests {
         request: &BlobRequest,
         now: Duration,
     ) -> Option<(PieceKey, Duration)> {
-        let of_peer = self.0.get_mut(peer)?;
-        let matches =
+        let requests = self.0.get_mut(peer)?;
+        let is_match =
             |(_, key, offset): &&PieceKey| (*key, *offset) == (request.key, request.offset);
-        let piece = *of_peer.keys().find(matches)?;
-        let pending = of_peer.remove(&piece)?;
-        if of_peer.is_empty() {
+        let piece = *requests.keys().find(is_match)?;
+        let pending = requests.remove(&piece)?;
+        if requests.is_empty() {
             self.0.remove(peer);
         }
         Some((piece, now.saturating_sub(pending.since)))
@@ -61,10 +63,11 @@ impl PendingRequests {
     }
 
     pub(super) fn is_requested(&self, peer: &PeerId, piece: &PieceKey) -> bool {
-        let of_peer = self.0.get(peer);
-        of_peer.is_some_and(|of_peer| of_peer.contains_key(piece))
+        let requests = self.0.get(peer);
+        requests.is_some_and(|requests| requests.contains_key(piece))
     }
 
+    /// Number of pending requests that are not late.
     pub(super) fn in_time_count(&self) -> usize {
         let all = self.0.values().flat_map(BTreeMap::values);
         all.filter(|pending| !pending.late).count()
@@ -73,41 +76,42 @@ impl PendingRequests {
     /// Whether to request a piece from another peer. One peer is asked at first, and the number asked doubles when
     /// all requests are late, so that a few silent peers cannot use up the commit window one by one.
     pub(super) fn needs_another_peer(&self, piece: &PieceKey) -> bool {
-        let of_piece = self.0.values().filter_map(|of_peer| of_peer.get(piece));
+        let requests = self.0.values().filter_map(|requests| requests.get(piece));
         let (late, in_time): (Vec<&PendingRequest>, Vec<&PendingRequest>) =
-            of_piece.partition(|of| of.late);
+            requests.partition(|pending| pending.late);
         in_time.len() < late.len().max(1)
     }
 
     pub(super) fn is_piece_requested(&self, piece: &PieceKey) -> bool {
-        self.0.values().any(|of_peer| of_peer.contains_key(piece))
+        self.0.values().any(|requests| requests.contains_key(piece))
     }
 
     /// Whether a request for this artifact is pending and not late.
     pub(super) fn is_any_in_time(&self, artifact: &Artifact) -> bool {
         let mut all = self.0.values().flatten();
-        all.any(|((of, ..), pending)| of == artifact && !pending.late)
+        all.any(|((owner, ..), pending)| owner == artifact && !pending.late)
     }
 
     /// Returns the time of the oldest pending request for this artifact to this peer.
     pub(super) fn oldest_request(&self, peer: &PeerId, artifact: &Artifact) -> Option<Duration> {
-        let of_peer = self.0.get(peer)?.iter();
-        let of_artifact = of_peer.filter(|((of, ..), _)| of == artifact);
-        of_artifact.map(|(_, pending)| pending.since).min()
+        let requests = self.0.get(peer)?.iter();
+        let matching = requests.filter(|((owner, ..), _)| owner == artifact);
+        matching.map(|(_, pending)| pending.since).min()
     }
 
-    /// Marks requests that have become late, and returns their peers and artifacts.
+    /// Marks requests that have become late, and returns their peers and artifacts. Also removes
+    /// requests older than `LOST_AFTER`.
     pub(super) fn mark_late(&mut self, now: Duration) -> Vec<(PeerId, Artifact)> {
         let mut late = Vec::new();
-        self.0.retain(|peer, of_peer| {
-            of_peer.retain(|_, pending| now.saturating_sub(pending.since) < LOST_AFTER);
-            for ((artifact, ..), pending) in of_peer.iter_mut() {
+        self.0.retain(|peer, requests| {
+            requests.retain(|_, pending| now.saturating_sub(pending.since) < LOST_AFTER);
+            for ((artifact, ..), pending) in requests.iter_mut() {
                 if !pending.late && now.saturating_sub(pending.since) >= LATE_AFTER {
                     pending.late = true;
                     late.push((*peer, *artifact));
                 }
             }
-            !of_peer.is_empty()
+            !requests.is_empty()
         });
         late
     }

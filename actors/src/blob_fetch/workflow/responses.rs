@@ -1,9 +1,11 @@
-//! Handles responses of peers. Pure.
+//! Checks and handles the responses of peers to the blob fetcher's requests. Pure.
 //!
-//! A job names the root of a manifest, a manifest the hashes of its chunks, and the result on which a
-//! committee agreed the hash and length of an output. All of these can be wrong. If a response does not
-//! match them, the peer is not asked again, but not penalized either. It is reported only if its data do
-//! not have the hash under which it serves them, or the length that it states.
+//! A peer is reported only if it is certainly at fault: its data do not match the requested key
+//! (the hash of the whole blob), or the size stated in the same response.
+//!
+//! Other expected values come from third parties and can be wrong: a client supplies the chunk
+//! hashes in a manifest, and a committee supplies the length of an output. A peer whose response
+//! does not match these values is not asked for the artifact again, but it is not reported.
 
 use net::{BlobRequest, Chunk, FetchFailure, PeerId};
 use protocol::digest::{Digest, sha256};
@@ -22,18 +24,19 @@ enum ResponseCheck {
     WholeBlob,
     /// The response contains a part of the blob, which cannot be verified alone.
     Part,
-    /// The response does not match the key, or the size that it states.
+    /// The bytes do not match the requested key, or the size stated in the response.
     Contradictory,
 }
 
 /// Checks length and key of a response. It must have [`CHUNK_LEN`] bytes, or as many as are left of the blob.
-fn check_response(request: &BlobRequest, answer: &Chunk) -> ResponseCheck {
-    let remaining = answer.size.saturating_sub(request.offset);
-    if u64::try_from(answer.bytes.len()) != Ok(remaining.min(CHUNK_LEN)) {
+fn check_response(request: &BlobRequest, response: &Chunk) -> ResponseCheck {
+    let remaining = response.size.saturating_sub(request.offset);
+    if u64::try_from(response.bytes.len()) != Ok(remaining.min(CHUNK_LEN)) {
         return ResponseCheck::Contradictory;
     }
-    match (request.offset, answer.size <= CHUNK_LEN) {
-        (0, true) if is_blob_with_key(&request.key, &answer.bytes) => ResponseCheck::WholeBlob,
+    let is_single_chunk = response.size <= CHUNK_LEN;
+    match (request.offset, is_single_chunk) {
+        (0, true) if is_blob_with_key(&request.key, &response.bytes) => ResponseCheck::WholeBlob,
         (0, true) => ResponseCheck::Contradictory,
         _ => ResponseCheck::Part,
     }
@@ -60,14 +63,14 @@ impl Fetcher {
             return self.schedule_requests();
         };
         let (artifact, ..) = piece;
-        let answer = match outcome {
-            Ok(answer) => answer,
+        let response = match outcome {
+            Ok(response) => response,
             Err(FetchFailure::NotHeld) => {
                 return self.peer_failed(artifact, peer, Failure::NotHeld);
             }
             Err(_) => return self.peer_failed(artifact, peer, Failure::NoResponse),
         };
-        let check = check_response(&request, &answer);
+        let check = check_response(&request, &response);
         if check == ResponseCheck::Contradictory {
             let mut intents = vec![Intent::Report(peer)];
             intents.extend(self.peer_failed(artifact, peer, Failure::InvalidData));
@@ -75,12 +78,13 @@ impl Fetcher {
         }
         match (artifact, expected) {
             (Artifact::Output { .. }, _) => {
-                self.output_piece_received(artifact, peer, request.offset, answer)
+                self.output_piece_received(artifact, peer, request.offset, response)
             }
-            (_, Some(chunk)) if sha256(&answer.bytes) == chunk => {
-                self.chunk_received(piece, peer, chunk, answer.bytes)
+            (_, Some(chunk)) if sha256(&response.bytes) == chunk => {
+                self.chunk_received(piece, peer, chunk, response.bytes)
             }
-            (_, None) => self.manifest_received(artifact, peer, check, answer.bytes),
+            // Apart from outputs, only a manifest has no expected hash.
+            (_, None) => self.manifest_received(artifact, peer, check, response.bytes),
             // Either the manifest or the peer is wrong, and there is no way to tell which.
             (_, Some(_)) => self.peer_failed(artifact, peer, Failure::InvalidData),
         }
@@ -125,18 +129,18 @@ impl Fetcher {
 
     /// Sends no further requests for this artifact to this peer in the current round, and none at all after
     /// invalid data. Invalid data from a sentry count as a missing response: a sentry relays data of other
-    /// peers, and asks another one next time.
+    /// peers, asks another one next time, and may be this validator's only peer.
     pub(super) fn peer_failed(
         &mut self,
         artifact: Artifact,
         peer: PeerId,
-        why: Failure,
+        failure: Failure,
     ) -> Vec<Intent> {
-        let why = match why {
+        let failure = match failure {
             Failure::InvalidData if self.sentries.contains(&peer) => Failure::NoResponse,
-            why => why,
+            failure => failure,
         };
-        self.backoff.record_failure(artifact, peer, why);
+        self.backoff.record_failure(artifact, peer, failure);
         self.abandon_source(artifact, peer);
         self.schedule_requests()
     }
@@ -149,7 +153,7 @@ mod tests {
     use super::*;
     use crate::blob_fetch::workflow::peer_backoff::ROUND_PAUSE;
 
-    /// A validator behind a single sentry has nobody else to ask.
+    /// Goal: a sentry is retried after wrong data, because it may be a validator's only peer.
     #[test]
     fn sentries_are_asked_again_after_wrong_data() {
         let (peer, artifact) = (PeerId::random(), Artifact::Input(sha256(b"manifest")));

@@ -1,4 +1,5 @@
-//! Schedules requests: assigns missing pieces to peers, and gives up on artifacts that no peer has. Pure.
+//! Schedules the blob fetcher's requests: assigns missing pieces (manifests and chunks) to peers,
+//! and gives up on artifacts that no peer has. Pure.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +8,8 @@ use net::{BlobRequest, PeerId};
 use super::{Fetcher, Intent, PieceKey, Stage};
 use crate::jobs::workflow::Artifact;
 
-/// Maximum number of pending requests to one peer.
+/// Maximum number of pending requests to one peer. A peer refuses more simultaneous reads than this
+/// (`DISK_READS_PER_PEER_MAX` in `net`).
 pub(super) const PER_PEER_MAX: usize = 4;
 /// Maximum number of pending requests to all peers, without late ones.
 pub(super) const IN_FLIGHT_MAX: usize = 16;
@@ -15,13 +17,13 @@ pub(super) const IN_FLIGHT_MAX: usize = 16;
 pub(super) const PREFETCH_IN_FLIGHT_MAX: usize = IN_FLIGHT_MAX / 2;
 
 impl Fetcher {
-    /// Returns requests for missing pieces, and the end of transfers that no peer can serve.
+    /// Returns requests for missing pieces, and `Intent::Finished` for artifacts that are given up.
     pub(super) fn schedule_requests(&mut self) -> Vec<Intent> {
         let mut intents = Vec::new();
         let mut pieces: Vec<PieceKey> = self.pieces.keys().copied().collect();
-        // Prefetched artifacts last. The sort is stable, so the pieces of an artifact stay in order.
+        // Sort prefetches last. The sort is stable, so the pieces of an artifact stay in order.
         pieces.sort_by_key(|(artifact, ..)| self.prefetches.contains(artifact));
-        let mut in_time = self.requests.in_time_count();
+        let mut in_flight = self.requests.in_time_count();
         let mut without_peer = BTreeSet::new();
         for piece in pieces {
             let (artifact, key, offset) = piece;
@@ -30,10 +32,10 @@ impl Fetcher {
             } else {
                 IN_FLIGHT_MAX
             };
-            if in_time >= limit {
+            if in_flight >= limit {
                 break;
             }
-            while in_time < limit
+            while in_flight < limit
                 && !without_peer.contains(&artifact)
                 && self.requests.needs_another_peer(&piece)
             {
@@ -47,7 +49,7 @@ impl Fetcher {
                 };
                 self.requests.add(peer, piece, self.now);
                 self.set_source(&artifact, peer);
-                in_time = in_time.saturating_add(1);
+                in_flight = in_flight.saturating_add(1);
                 intents.push(Intent::Request(peer, BlobRequest { key, offset }));
             }
         }
@@ -67,13 +69,13 @@ impl Fetcher {
                 && !self.requests.is_requested(peer, piece)
                 && self.backoff.may_request(artifact, peer)
         };
-        let has_helped = |peer: &PeerId| self.backoff.has_helped(artifact, peer);
-        self.ranking.choose(has_helped, can_serve)
+        let has_served = |peer: &PeerId| self.backoff.has_served(artifact, peer);
+        self.ranking.choose(has_served, can_serve)
     }
 
-    /// Ends the round of each artifact that no peer could serve.
+    /// Ends the round (see `peer_backoff`) of each artifact for which all peers have failed.
     fn end_rounds(&mut self) -> Vec<Intent> {
-        let incomplete: BTreeSet<Artifact> = self.pieces.keys().map(|(of, ..)| *of).collect();
+        let incomplete: BTreeSet<Artifact> = self.pieces.keys().map(|(owner, ..)| *owner).collect();
         let mut intents = Vec::new();
         for artifact in incomplete {
             let peers = self.ranking.peers();

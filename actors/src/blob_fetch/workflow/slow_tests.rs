@@ -1,25 +1,29 @@
-//! Peers that answer late, or just not late.
+//! Tests of the blob fetcher with slow peers: peers that respond late, never, or just before a
+//! request counts as late (`LATE_AFTER`, 500 ms).
 
 use super::*;
 use crate::blob_fetch::workflow::pending_requests::LATE_AFTER;
 
-/// The road of a file whose peers answer as this function says; gives how long it took, or that it was not
-/// to be had. Every peer works on its requests at the same time.
-fn race(
+/// Simulates the download of a file. Returns its duration, or `None` if it failed.
+///
+/// `answers` maps a peer and a chunk index to the delay of the response and whether the peer has
+/// the chunk. Each peer handles its requests concurrently.
+fn download_time(
     bytes: &[u8],
     peers: &[PeerId],
     answers: impl Fn(PeerId, usize) -> (Duration, bool),
 ) -> Option<Duration> {
     let (artifact, manifest) = input_of(bytes);
-    let (mut fetcher, mut intents) = looking(artifact, peers);
-    let mut coming: Vec<(Duration, PeerId, BlobRequest, bool)> = Vec::new();
+    let (mut fetcher, mut intents) = start_fetch(artifact, peers);
+    // Pending responses: arrival time, peer, request, and whether the peer has the chunk.
+    let mut pending: Vec<(Duration, PeerId, BlobRequest, bool)> = Vec::new();
     let step = Duration::from_millis(50);
     loop {
         while let Some(intent) = intents.pop() {
             match intent {
                 Intent::Request(peer, request) => {
                     let (delay, held) = answers(peer, index(request));
-                    coming.push((fetcher.now + delay, peer, request, held));
+                    pending.push((fetcher.now + delay, peer, request, held));
                 }
                 Intent::ListMissing(..) => {
                     let missing = Some(manifest.bundle.chunks.clone());
@@ -33,12 +37,12 @@ fn race(
                 Intent::ReadManifest(_) | Intent::Report(_) => panic!("{intent:?}"),
             }
         }
-        let due = coming.iter().position(|(at, ..)| *at <= fetcher.now);
+        let due = pending.iter().position(|(at, ..)| *at <= fetcher.now);
         let Some(next) = due else {
-            intents = after(&mut fetcher, step);
+            intents = advance(&mut fetcher, step);
             continue;
         };
-        let (_, peer, request, held) = coming.remove(next);
+        let (_, peer, request, held) = pending.remove(next);
         let outcome = if !held {
             Err(NotHeld)
         } else if request.key == artifact.root() {
@@ -50,9 +54,9 @@ fn race(
     }
 }
 
-/// Goal: no peer can spend a seat's window. Method: one honest peer has a file, and answers at once; the
-/// others, all asked before it, do what they can to hold it up. A local chain's shortest commit window is
-/// four seconds.
+/// Goal: slow peers cannot use up the commit window, the time in which a committee member must
+/// fetch a job's files, run it and commit to the result. Method: one honest peer has the file and
+/// responds at once. The three other peers are asked first and delay the download in various ways.
 #[test]
 fn slow_peers_do_not_use_up_the_commit_window() {
     let short = chunk(&input().2, 0);
@@ -71,8 +75,8 @@ fn slow_peers_do_not_use_up_the_commit_window() {
         ("denies what it has", |_| (ms(450), false)),
     ];
     for (name, hostile) in hostile {
-        for (file, most) in [(&short, ms(2_000)), (&long, ms(3_000))] {
-            let took = race(file, &peers, |peer, index| {
+        for (file, limit) in [(&short, ms(2_000)), (&long, ms(3_000))] {
+            let took = download_time(file, &peers, |peer, index| {
                 if peer == holder {
                     (ms(1), true)
                 } else {
@@ -80,51 +84,51 @@ fn slow_peers_do_not_use_up_the_commit_window() {
                 }
             });
             let took = took.unwrap_or(never);
-            assert!(took <= most, "{name}, {} bytes: {took:?}", file.len());
+            assert!(took <= limit, "{name}, {} bytes: {took:?}", file.len());
         }
     }
 }
 
-/// The one that has it may be slow itself: it is waited for while others say that they do not have it.
+/// Goal: the fetcher waits for the only peer that has the file, even if that peer is slow.
 #[test]
 fn a_slow_holder_is_not_given_up() {
     let bytes: Vec<u8> = (0..12_u8).flat_map(|n| vec![n; CHUNK_BYTES]).collect();
     let peers = [peer(), peer(), peer()];
-    let took = race(&bytes, &peers, |peer, _| {
+    let took = download_time(&bytes, &peers, |peer, _| {
         let holds = peer == peers[0];
         (ms(if holds { 1_500 } else { 1 }), holds)
     });
     assert!(took.is_some_and(|took| took < ms(10_000)), "{took:?}");
 }
 
-/// Goal: whoever was slow once is asked last from then on, whatever else is fetched.
+/// Goal: a peer that was slow in one transfer is asked last in later transfers.
 #[test]
 fn slow_peers_are_ranked_lower() {
     let ((first, ..), (second, _)) = (input(), long_input(5));
     let (slow, good) = (peer(), peer());
-    let (mut fetcher, intents) = looking(first, &[slow, good]);
+    let (mut fetcher, intents) = start_fetch(first, &[slow, good]);
     assert_eq!(intents, [Intent::Request(slow, root(first))]);
     assert_eq!(
-        after(&mut fetcher, LATE_AFTER),
+        advance(&mut fetcher, LATE_AFTER),
         [Intent::Request(good, root(first))]
     );
     fetcher.fetch(second);
-    let asked = |peer| [Intent::Request(peer, root(second))];
-    assert_eq!(fetcher.manifest_read(second, None), asked(good));
+    let request_to = |peer| [Intent::Request(peer, root(second))];
+    assert_eq!(fetcher.manifest_read(second, None), request_to(good));
     fetcher.set_peers(vec![slow, good]);
     assert_eq!(
         fetcher.received(good, root(second), Err(NotHeld)),
-        asked(slow)
+        request_to(slow)
     );
 }
 
-/// A peer may also waste time with answers that are none.
+/// Goal: a peer that delays its `NotHeld` response is ranked lower, too.
 #[test]
 fn a_slow_denial_counts_as_a_slow_response() {
     let ((first, ..), (second, _)) = (input(), long_input(5));
     let (slow, good) = (peer(), peer());
-    let (mut fetcher, _) = looking(first, &[slow, good]);
-    after(&mut fetcher, ms(450));
+    let (mut fetcher, _) = start_fetch(first, &[slow, good]);
+    advance(&mut fetcher, ms(450));
     fetcher.received(slow, root(first), Err(NotHeld));
     fetcher.fetch(second);
     assert_eq!(
@@ -133,8 +137,8 @@ fn a_slow_denial_counts_as_a_slow_response() {
     );
 }
 
-/// Goal: a stalled peer takes no share of what is under way from others. Method: it is the first choice
-/// for many files at once.
+/// Goal: requests to a stalled peer do not block requests to other peers. Method: the stalled peer
+/// is the first choice for many files at once.
 #[test]
 fn one_stalled_peer_does_not_delay_many_transfers() {
     let (stalled, good) = (peer(), peer());
@@ -155,7 +159,11 @@ fn one_stalled_peer_does_not_delay_many_transfers() {
                 intents.extend(fetcher.received(good, request, Err(NotHeld)));
             }
         }
-        intents.extend(after(&mut fetcher, ms(100)));
+        intents.extend(advance(&mut fetcher, ms(100)));
     }
-    assert_eq!(answered.len(), 40, "all are asked of the good peer");
+    assert_eq!(
+        answered.len(),
+        40,
+        "every file is requested from the good peer"
+    );
 }

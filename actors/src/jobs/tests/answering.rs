@@ -1,4 +1,7 @@
-//! Seats from the run to the reveal.
+//! Tests of the jobs workflow from the end of a run to the reveal.
+//!
+//! A seat (this validator's place in a job's committee) first sends a *commit*, the salted hash of
+//! its result, and later reveals the result. It *declines* if the host cannot run the job.
 
 use protocol::digest::{ChainId, Digest, ValidatorId, sha256};
 use protocol::events::{Event, FailCode};
@@ -9,7 +12,7 @@ use storage::request::JournalError;
 use storage::sign::commits::SeatKey;
 use storage::sign::state::SignStateError;
 
-use super::{Host, run, sent};
+use super::{Host, sent, started};
 use crate::execution::workflow::RunOrder;
 use crate::jobs::commit_opening::Opening;
 use crate::jobs::effects::is_commit_allowed;
@@ -23,15 +26,15 @@ pub(super) fn order() -> RunOrder {
     super::order(1, 20)
 }
 
-/// A host that runs the seat.
+/// A host that has fetched the seat's files and started its run.
 pub(super) fn running(order: &RunOrder) -> Host {
     let mut host = Host::new(1);
-    host.seat(order);
-    assert_eq!(run(&host.fetch(order)), [order.seat]);
+    host.start_seat(order);
+    assert_eq!(started(&host.fetch_files(order)), [order.seat]);
     host
 }
 
-/// Creates the opening of a commit to this output.
+/// Creates the opening of a commit: the result with this output, and the salt.
 pub(super) fn opening(order: &RunOrder, output: &[u8]) -> Box<Opening> {
     let result = SeatResult {
         outcome: Outcome::Ok,
@@ -54,6 +57,8 @@ impl Host {
         })
     }
 
+    /// Reports the write of the commit. `allowed` is false if storage has another commit for the
+    /// seat.
     pub(super) fn commit_saved(&mut self, allowed: bool) -> Vec<Intent> {
         let seat = order().seat;
         self.jobs.step(Input::CommitSaved { seat, allowed })
@@ -64,6 +69,7 @@ impl Host {
     }
 }
 
+/// The seat with this commit on the chain.
 pub(super) fn committed(commit: Digest) -> RunOrder {
     RunOrder {
         committed: Some(commit),
@@ -71,6 +77,7 @@ pub(super) fn committed(commit: Digest) -> RunOrder {
     }
 }
 
+/// The seat with this commit on the chain, in a reveal window that ends at height `closes`.
 pub(super) fn revealing(commit: Digest, closes: u64) -> RunOrder {
     RunOrder {
         reveal_closes: Some(Height(closes)),
@@ -80,11 +87,11 @@ pub(super) fn revealing(commit: Digest, closes: u64) -> RunOrder {
 
 /// Returns the commit that the workflow stores.
 pub(super) fn saved_commit(intents: &[Intent]) -> Digest {
-    let mark = intents.iter().find_map(|intent| match intent {
+    let commit = intents.iter().find_map(|intent| match intent {
         Intent::SaveCommit { commit, .. } => Some(*commit),
         _ => None,
     });
-    mark.expect("a commit to store")
+    commit.expect("a commit to store")
 }
 
 #[test]
@@ -98,12 +105,16 @@ fn a_seat_commits_and_reveals() {
         "nothing is sent before the commit is durable"
     );
     assert_eq!(sent(&host.commit_saved(true)), ["commit_result"]);
-    let again = host.height(10, vec![]);
-    assert_eq!(sent(&again), ["commit_result"], "until the chain has it");
+    let again = host.new_block(10, vec![]);
+    assert_eq!(
+        sent(&again),
+        ["commit_result"],
+        "sent again until a block includes it"
+    );
     host.open_seat(&committed(commit));
-    assert_eq!(sent(&host.height(11, vec![])), Vec::<&str>::new());
+    assert_eq!(sent(&host.new_block(11, vec![])), Vec::<&str>::new());
     host.open_seat(&revealing(commit, 16));
-    let intents = host.height(12, vec![]);
+    let intents = host.new_block(12, vec![]);
     let Intent::Submit { body, valid_until } = &intents[0] else {
         panic!("{intents:?}")
     };
@@ -113,7 +124,7 @@ fn a_seat_commits_and_reveals() {
     assert_eq!((reveal.salt, *valid_until), (SALT, Height(16)));
     assert_eq!(reveal.output, RevealedOutput::Inline(vec![1]));
     host.close_seat(&order().seat);
-    assert_eq!(host.height(13, vec![]), [Intent::SaveHeight(Height(13))]);
+    assert_eq!(host.new_block(13, vec![]), [Intent::SaveHeight(Height(13))]);
 }
 
 #[test]
@@ -122,22 +133,26 @@ fn a_seat_declines_after_a_failure_of_the_host() {
     let intents = host.run_ended(Err(DeclineReason::OutOfMemory));
     assert_eq!(sent(&intents), ["decline"]);
     assert_eq!(
-        sent(&host.height(10, vec![])),
+        sent(&host.new_block(10, vec![])),
         ["decline"],
-        "until the chain has it"
+        "sent again until a block includes it"
     );
 }
 
 #[test]
 fn a_slow_run_is_given_up_two_blocks_before_its_deadline() {
     let mut host = running(&order());
-    assert_eq!(host.height(17, vec![]), [Intent::SaveHeight(Height(17))]);
-    let intents = host.height(18, vec![]);
+    assert_eq!(host.new_block(17, vec![]), [Intent::SaveHeight(Height(17))]);
+    let intents = host.new_block(18, vec![]);
     assert_eq!(intents[0], Intent::Stop(order().seat));
     assert_eq!(sent(&intents), ["decline"]);
-    assert_eq!(host.run_ended(Ok(&[1])), [], "its end finds nobody");
     assert_eq!(
-        host.height(20, vec![]),
+        host.run_ended(Ok(&[1])),
+        [],
+        "the result of a stopped run is ignored"
+    );
+    assert_eq!(
+        host.new_block(20, vec![]),
         [Intent::SaveHeight(Height(20))],
         "the window is over"
     );
@@ -148,24 +163,24 @@ fn a_seat_with_another_commit_sends_nothing() {
     let mut host = running(&order());
     host.run_ended(Ok(&[1]));
     assert_eq!(host.commit_saved(false), []);
-    assert_eq!(host.height(10, vec![]), [Intent::SaveHeight(Height(10))]);
+    assert_eq!(host.new_block(10, vec![]), [Intent::SaveHeight(Height(10))]);
     host.open_seat(&revealing(Digest([7; 32]), 16));
     assert_eq!(
-        host.height(11, vec![]),
+        host.new_block(11, vec![]),
         [Intent::SaveHeight(Height(11))],
-        "a reveal would not open it"
+        "the result does not match the commit on the chain"
     );
 }
 
-/// Goal: only another commit for its seat silences a host. After any other error of storage, it saves the
-/// same commit again and then sends it.
+/// Goal: a host withholds its commit only if storage has another commit for the seat. After any
+/// other storage error, it saves the same commit again and then sends it.
 #[test]
-fn a_failed_write_does_not_silence_a_seat() {
-    let place = order().seat;
+fn a_commit_is_saved_again_after_a_failed_write() {
+    let seat_ref = order().seat;
     let seat = SeatKey {
-        job: place.job,
-        attempt: place.attempt,
-        seat: place.seat,
+        job: seat_ref.job,
+        attempt: seat_ref.attempt,
+        seat: seat_ref.seat,
     };
     let other = SignStateError::OtherCommit { seat };
     assert!(matches!(is_commit_allowed(Ok(())), Ok(true)));
@@ -175,7 +190,7 @@ fn a_failed_write_does_not_silence_a_seat() {
 
     let mut host = running(&order());
     let commit = saved_commit(&host.run_ended(Ok(&[1])));
-    let again = host.height(10, vec![]);
+    let again = host.new_block(10, vec![]);
     assert_eq!((saved_commit(&again), sent(&again).len()), (commit, 0));
     assert_eq!(sent(&host.commit_saved(true)), ["commit_result"]);
 }
@@ -190,7 +205,7 @@ fn an_ended_job_kills_its_run() {
         code: FailCode::NoQuorum,
     };
     assert_eq!(
-        host.height(10, vec![event]),
+        host.new_block(10, vec![event]),
         [Intent::Stop(seat), Intent::SaveHeight(Height(10))]
     );
 }
@@ -217,13 +232,21 @@ fn a_restarted_seat_reveals_only_what_it_committed() {
 /// Goal: a seat with a commit on the chain runs again, because it must reveal.
 #[test]
 fn a_committed_seat_runs_again_after_a_failure() {
-    let bound = revealing(Digest([7; 32]), 30);
-    for (at, runs_again) in [(10, true), (29, true), (30, false)] {
-        let mut host = running(&bound);
+    let committed_order = revealing(Digest([7; 32]), 30);
+    for (height, runs_again) in [(10, true), (29, true), (30, false)] {
+        let mut host = running(&committed_order);
         assert_eq!(host.run_ended(Err(DeclineReason::OutOfMemory)), []);
-        host.height(at, vec![]);
-        let expected = if runs_again { vec![bound.seat] } else { vec![] };
-        assert_eq!(run(&host.fetch(&bound)), expected, "at height {at}");
+        host.new_block(height, vec![]);
+        let expected = if runs_again {
+            vec![committed_order.seat]
+        } else {
+            vec![]
+        };
+        assert_eq!(
+            started(&host.fetch_files(&committed_order)),
+            expected,
+            "at height {height}"
+        );
     }
 }
 
@@ -233,20 +256,28 @@ fn a_declining_seat_runs_again_if_an_old_commit_is_included() {
     let mut host = running(&order());
     let intents = host.run_ended(Err(DeclineReason::OutOfMemory));
     assert_eq!(sent(&intents), ["decline"]);
-    let bound = committed(Digest([7; 32]));
-    host.open_seat(&bound);
-    let intents = host.height(10, vec![]);
-    assert_eq!(sent(&intents), Vec::<&str>::new(), "it cannot decline");
-    assert!(host.fetch(&bound).contains(&Intent::Run(Box::new(bound))));
+    let committed_order = committed(Digest([7; 32]));
+    host.open_seat(&committed_order);
+    let intents = host.new_block(10, vec![]);
+    assert_eq!(
+        sent(&intents),
+        Vec::<&str>::new(),
+        "a committed seat cannot decline"
+    );
+    assert!(
+        host.fetch_files(&committed_order)
+            .contains(&Intent::Run(Box::new(committed_order)))
+    );
 }
 
-/// Goal: a seat reveals if its commit from before a restart is included while it is stored again.
+/// Goal: a seat reveals if a block includes its commit from before a restart while the host is
+/// still saving that commit again.
 #[test]
 fn a_seat_reveals_if_its_commit_is_included_while_it_is_stored() {
     let mut host = running(&order());
     let commit = saved_commit(&host.run_ended(Ok(&[1])));
     host.open_seat(&revealing(commit, 16));
-    assert_eq!(saved_commit(&host.height(10, vec![])), commit);
+    assert_eq!(saved_commit(&host.new_block(10, vec![])), commit);
     assert_eq!(sent(&host.commit_saved(true)), ["reveal_result"]);
 }
 
@@ -254,10 +285,10 @@ fn a_seat_reveals_if_its_commit_is_included_while_it_is_stored() {
 fn a_replayed_height_does_not_change_a_run() {
     let mut host = running(&order());
     host.close_seat(&order().seat);
-    assert_eq!(host.height(9, vec![]), []);
+    assert_eq!(host.new_block(9, vec![]), []);
     host.open_seat(&order());
-    host.height(18, vec![]);
-    assert_eq!(host.height(18, vec![]), []);
+    host.new_block(18, vec![]);
+    assert_eq!(host.new_block(18, vec![]), []);
 }
 
 /// Goal: a commit is stored again if the queue of storage was full.
@@ -265,21 +296,26 @@ fn a_replayed_height_does_not_change_a_run() {
 fn a_commit_is_stored_again_after_a_full_queue() {
     let mut host = running(&order());
     let commit = saved_commit(&host.run_ended(Ok(&[1])));
-    assert_eq!(saved_commit(&host.height(10, vec![])), commit);
+    assert_eq!(saved_commit(&host.new_block(10, vec![])), commit);
     assert_eq!(sent(&host.commit_saved(true)), ["commit_result"]);
-    assert_eq!(host.commit_saved(true), [], "one answer is enough");
-    let again = host.height(11, vec![]);
+    assert_eq!(
+        host.commit_saved(true),
+        [],
+        "a second confirmation of the write is ignored"
+    );
+    let again = host.new_block(11, vec![]);
     assert_eq!(sent(&again), ["commit_result"]);
 }
 
-/// Goal: the slot is free again after the validator has left.
+/// Goal: a run is stopped and its slot is freed if the seat disappears from the state without an
+/// event, as when the validator leaves.
 #[test]
 fn a_run_whose_validator_is_gone_frees_its_slot() {
     let mut host = running(&order());
     host.close_seat(&order().seat);
-    let intents = host.height(10, vec![]);
+    let intents = host.new_block(10, vec![]);
     assert_eq!(intents[0], Intent::Stop(order().seat));
     let next = super::order(2, 20);
-    host.seat(&next);
-    assert_eq!(run(&host.fetch(&next)), [next.seat]);
+    host.start_seat(&next);
+    assert_eq!(started(&host.fetch_files(&next)), [next.seat]);
 }

@@ -1,9 +1,9 @@
-//! Goal: whatever the order of blocks, fetches, runs, disk writes and restarts, a seat never contradicts
-//! itself and never lets its deadline pass in silence.
+//! Property test of the jobs workflow. In any order of blocks, fetches, runs, disk writes and
+//! restarts, a committee seat sends no conflicting transactions and responds before its deadline.
 //!
-//! Method: a host with three seats and one slot beside a chain of as many rules as these seats need. Each
-//! byte pair of a random list is one thing that happens. Then everything works, and every seat that still
-//! has time must end well.
+//! Method: a host with one run slot serves three seats on a model of the chain (`chain.rs`). A
+//! random list of actions is applied first. After that all I/O succeeds, and every seat that still
+//! has enough time must reveal its result or give up on the chain.
 
 use std::collections::BTreeMap;
 
@@ -17,21 +17,23 @@ use protocol::units::Height;
 
 use super::Host;
 use super::answering::opening;
-use super::chain::{FIRST, OnChain, Seat};
+use super::chain::{OnChain, START_HEIGHT, Seat};
 use crate::jobs::prefetch::UpcomingJob;
 use crate::jobs::workflow::{Artifact, Capacity, Input, Intent, Jobs};
 
-/// Blocks in which a host that works serves a seat: take up, speak, be included.
+/// Number of blocks that a healthy host needs to start a seat and get its transaction included.
 const ENOUGH_BLOCKS: u64 = 3;
 
+/// The host under test, with a simulated chain, disk, network and sandbox.
 struct World {
     host: Host,
     height: u64,
     seats: Vec<Seat>,
-    /// Durable commits: they outlive the process.
-    marks: BTreeMap<SeatRef, Digest>,
+    /// Commits on disk, which survive a restart.
+    saved_commits: BTreeMap<SeatRef, Digest>,
     fetching: Vec<Artifact>,
     running: Vec<SeatRef>,
+    /// `SaveCommit` intents that the disk has not completed yet.
     writing: Vec<Intent>,
 }
 
@@ -39,21 +41,23 @@ impl World {
     fn new() -> Self {
         Self {
             host: Host::new(1),
-            height: FIRST,
+            height: START_HEIGHT,
             seats: (0..3).map(Seat::new).collect(),
-            marks: BTreeMap::new(),
+            saved_commits: BTreeMap::new(),
             fetching: Vec::new(),
             running: Vec::new(),
             writing: Vec::new(),
         }
     }
 
-    fn happen(&mut self, what: u8, pick: u8) {
-        match what {
+    /// Applies one random action. `kind` selects it, and `pick` supplies its random arguments.
+    fn apply(&mut self, kind: u8, pick: u8) {
+        match kind {
+            // Two bits of `pick` select the transaction of each seat.
             0..=3 => self.next_height(|seat| usize::from(pick >> (2 * seat)) % 4),
-            4..=7 => self.answer_fetch(pick.into(), !pick.is_multiple_of(8)),
+            4..=7 => self.complete_fetch(pick.into(), !pick.is_multiple_of(8)),
             8..=10 => self.end_run(pick.into(), pick % 8),
-            11..=13 => self.write(pick.into()),
+            11..=13 => self.complete_write(pick.into()),
             14 => self.restart(pick.into()),
             _ => {
                 let capacity = if pick.is_multiple_of(2) {
@@ -71,18 +75,23 @@ impl World {
         self.perform(intents);
     }
 
-    fn show(&mut self) {
-        let shown = self.seats.iter().filter_map(|seat| seat.shown(self.height));
-        self.host.open = shown.collect();
+    /// Copies the open seats from the chain to the host.
+    fn update_open_seats(&mut self) {
+        let open = self
+            .seats
+            .iter()
+            .filter_map(|seat| seat.open_order(self.height));
+        self.host.open = open.collect();
     }
 
-    /// A block with one message of each seat; there is none at a place past the end.
-    fn next_height(&mut self, message: impl Fn(usize) -> usize) {
+    /// Commits a block with at most one transaction of each seat. `tx_index` maps a seat's index to
+    /// a position in its `pool`; a position past the end includes nothing.
+    fn next_height(&mut self, tx_index: impl Fn(usize) -> usize) {
         self.height += 1;
         let mut events = Vec::new();
         for index in 0..self.seats.len() {
             let seat = &mut self.seats[index];
-            seat.include(message(index), self.height);
+            seat.include(tx_index(index), self.height);
             let SeatRef { job, attempt, .. } = seat.order.seat;
             if seat.drawn == self.height {
                 events.push(Event::Assigned {
@@ -99,76 +108,92 @@ impl World {
                 }));
             }
         }
-        self.show();
-        let intents = self.host.height(self.height, events);
+        self.update_open_seats();
+        let intents = self.host.new_block(self.height, events);
         self.perform(intents);
         self.seats.iter().for_each(|seat| self.check_deadline(seat));
     }
 
-    /// A seat that may still speak has spoken, or its commit is on its way to the disk.
+    /// Checks that, in the last two blocks of its commit window, an open seat has sent a
+    /// transaction or is saving its commit.
     fn check_deadline(&self, seat: &Seat) {
-        let place = seat.order.seat;
-        let marks =
-            |intent: &Intent| matches!(intent, Intent::SaveCommit { seat, .. } if *seat == place);
+        let seat_ref = seat.order.seat;
+        let is_its_commit = |intent: &Intent| match intent {
+            Intent::SaveCommit { seat, .. } => *seat == seat_ref,
+            _ => false,
+        };
         let is_late = (seat.commit_closes() - 2..seat.commit_closes()).contains(&self.height);
-        let is_heard = !seat.sent.is_empty() || self.writing.iter().any(marks) || seat.is_flaky;
+        // Storage may refuse the commit of a seat whose runs differ, which then sends nothing.
+        let has_responded =
+            !seat.sent.is_empty() || self.writing.iter().any(is_its_commit) || seat.is_flaky;
         assert!(
-            !is_late || seat.state != OnChain::Open || is_heard,
-            "{place:?} is silent"
+            !is_late || seat.state != OnChain::Open || has_responded,
+            "{seat_ref:?} has sent nothing"
         );
     }
 
-    fn answer_fetch(&mut self, pick: usize, held: bool) {
+    fn complete_fetch(&mut self, pick: usize, held: bool) {
         if !self.fetching.is_empty() {
             let artifact = self.fetching.remove(pick % self.fetching.len());
             self.step(Input::Fetched { artifact, held });
         }
     }
 
-    fn end_run(&mut self, pick: usize, how: u8) {
+    /// Ends a run. Outcome 0 is a wrong result, 1 and 2 are failures, and the rest the right
+    /// result.
+    fn end_run(&mut self, pick: usize, outcome: u8) {
         if self.running.is_empty() {
             return;
         }
-        let place = self.running.remove(pick % self.running.len());
-        let seat = self.seats.iter_mut().find(|seat| seat.order.seat == place);
+        let seat_ref = self.running.remove(pick % self.running.len());
+        let seat = self
+            .seats
+            .iter_mut()
+            .find(|seat| seat.order.seat == seat_ref);
         let seat = seat.unwrap();
-        seat.is_flaky |= how == 0;
-        let end = match how {
+        seat.is_flaky |= outcome == 0;
+        let end = match outcome {
             0 => Ok(opening(&seat.order, &[2])),
             1 | 2 => Err(DeclineReason::OutOfMemory),
             _ => Ok(opening(&seat.order, &[1])),
         };
-        self.step(Input::RunEnded { seat: place, end });
+        self.step(Input::RunEnded {
+            seat: seat_ref,
+            end,
+        });
     }
 
-    fn write(&mut self, pick: usize) {
+    fn complete_write(&mut self, pick: usize) {
         if self.writing.is_empty() {
             return;
         }
         if let Intent::SaveCommit { seat, commit } = self.writing.remove(pick % self.writing.len())
         {
-            let allowed = *self.marks.entry(seat).or_insert(commit) == commit;
+            let allowed = *self.saved_commits.entry(seat).or_insert(commit) == commit;
             self.step(Input::CommitSaved { seat, allowed });
         }
     }
 
-    /// What was under way is lost, and up to two heights were not noted.
+    /// Restarts the host. Pending I/O is lost, and up to two heights are replayed because they were
+    /// not saved as processed.
     fn restart(&mut self, pick: usize) {
         self.fetching.clear();
         self.running.clear();
         self.writing.clear();
         self.seats.iter_mut().for_each(|seat| seat.sent.clear());
-        let missed = u64::try_from(pick % 3).unwrap().min(self.height - FIRST);
-        let noted = self.height - missed;
-        self.host.jobs = Jobs::new(1, Height(noted));
-        for height in noted + 1..=self.height {
+        let missed = u64::try_from(pick % 3)
+            .unwrap()
+            .min(self.height - START_HEIGHT);
+        let saved = self.height - missed;
+        self.host.jobs = Jobs::new(1, Height(saved));
+        for height in saved + 1..=self.height {
             self.step(Input::Committed {
                 height: Height(height),
                 events: Vec::new(),
                 open: Vec::new(),
             });
         }
-        self.show();
+        self.update_open_seats();
         self.step(Input::Started(self.host.open.clone()));
     }
 
@@ -186,18 +211,18 @@ impl World {
                 }
                 Intent::Stop(seat) => assert_eq!(self.running.pop(), Some(seat)),
                 Intent::SaveCommit { .. } => self.writing.push(intent),
-                Intent::Submit { body, valid_until } => self.sent(*body, valid_until),
+                Intent::Submit { body, valid_until } => self.submit(*body, valid_until),
                 Intent::StoreOutput { .. } | Intent::SaveHeight(_) => {}
             }
         }
     }
 
-    /// Everything a seat may be blamed for.
-    fn sent(&mut self, body: TxBody, valid_until: Height) {
-        let place = body.seat().unwrap();
+    /// Checks a submitted transaction against the rules for seats, and adds it to the mempool.
+    fn submit(&mut self, body: TxBody, valid_until: Height) {
+        let seat_ref = body.seat().unwrap();
         let mut seats = self.seats.iter_mut();
-        let seat = seats.find(|seat| seat.order.seat == place).unwrap();
-        assert!(self.height < valid_until.0, "no block can take {body:?}");
+        let seat = seats.find(|seat| seat.order.seat == seat_ref).unwrap();
+        assert!(self.height < valid_until.0, "{body:?} has expired");
         match &body {
             TxBody::RevealResult(sent) => {
                 let RevealedOutput::Inline(output) = &sent.output else {
@@ -209,7 +234,11 @@ impl World {
             }
             TxBody::CommitResult(sent) => {
                 assert_eq!(seat.state, OnChain::Open);
-                assert_eq!(self.marks.get(&place), Some(&sent.commit), "not durable");
+                assert_eq!(
+                    self.saved_commits.get(&seat_ref),
+                    Some(&sent.commit),
+                    "not durable"
+                );
             }
             _ => assert_eq!(seat.state, OnChain::Open),
         }
@@ -228,12 +257,12 @@ impl World {
         }
     }
 
-    /// Peers have every file, runs end well, the disk writes.
-    fn work(&mut self) {
+    /// Completes all pending fetches, runs and writes successfully.
+    fn complete_io(&mut self) {
         while !(self.fetching.is_empty() && self.running.is_empty() && self.writing.is_empty()) {
-            self.answer_fetch(0, true);
+            self.complete_fetch(0, true);
             self.end_run(0, 7);
-            self.write(0);
+            self.complete_write(0);
         }
     }
 }
@@ -241,30 +270,31 @@ impl World {
 proptest! {
     #[test]
     fn every_seat_sends_consistent_messages_in_time(
-        happens in vec((0..16_u8, any::<u8>()), 0..160),
+        actions in vec((0..16_u8, any::<u8>()), 0..160),
     ) {
         let mut world = World::new();
-        for (what, pick) in happens {
-            world.happen(what, pick);
+        for (kind, pick) in actions {
+            world.apply(kind, pick);
         }
         world.step(Input::Capacity(Capacity::Open));
-        let is_due = |seat: &Seat| {
+        let must_finish = |seat: &Seat| {
             let closes = match seat.state {
                 OnChain::Open => seat.commit_closes(),
                 _ => seat.reveal_closes(),
             };
             !seat.is_flaky && world.height + ENOUGH_BLOCKS <= closes
         };
-        let due: Vec<bool> = world.seats.iter().map(is_due).collect();
+        let required: Vec<bool> = world.seats.iter().map(must_finish).collect();
         let last = world.seats.iter().map(Seat::reveal_closes).max().unwrap();
         while world.height < last {
-            world.work();
-            let newest: Vec<usize> = world.seats.iter().map(|seat| seat.pool.len()).collect();
-            world.next_height(|seat| newest[seat].saturating_sub(1));
+            world.complete_io();
+            // Each block includes the newest transaction of each seat.
+            let pool_lengths: Vec<usize> = world.seats.iter().map(|seat| seat.pool.len()).collect();
+            world.next_height(|seat| pool_lengths[seat].saturating_sub(1));
         }
-        for (seat, is_due) in world.seats.iter().zip(due) {
-            let is_served = matches!(seat.state, OnChain::Revealed | OnChain::GivenUp);
-            prop_assert!(is_served || !is_due, "{:?}: {:?}", seat.order.seat, seat.state);
+        for (seat, must_finish) in world.seats.iter().zip(required) {
+            let is_finished = matches!(seat.state, OnChain::Revealed | OnChain::GivenUp);
+            prop_assert!(is_finished || !must_finish, "{:?}: {:?}", seat.order.seat, seat.state);
         }
         prop_assert_eq!(world.running.len(), 0);
         prop_assert_eq!(world.host.jobs.waiting().count(), 0);

@@ -1,4 +1,6 @@
-//! A model of the ledger's rules for seats.
+//! A minimal model of the ledger's rules for committee seats, for the property test in
+//! `any_order.rs`. A seat is drawn, commits to a result in the commit window, and reveals the
+//! result in the reveal window.
 
 use protocol::digest::Digest;
 use protocol::tx::TxBody;
@@ -7,7 +9,7 @@ use protocol::units::Height;
 use super::order;
 use crate::execution::workflow::RunOrder;
 
-pub(super) const FIRST: u64 = 9;
+pub(super) const START_HEIGHT: u64 = 9;
 const COMMIT_BLOCKS: u64 = 8;
 const REVEAL_BLOCKS: u64 = 6;
 
@@ -22,6 +24,7 @@ pub(super) enum OnChain {
 /// The state of one seat on the chain.
 pub(super) struct Seat {
     pub(super) order: RunOrder,
+    /// Height at which the seat's committee is drawn.
     pub(super) drawn: u64,
     pub(super) state: OnChain,
     /// Its transactions in the mempool, also those from before restarts.
@@ -33,8 +36,9 @@ pub(super) struct Seat {
 }
 
 impl Seat {
+    /// Creates an open seat. Seats are drawn three blocks apart, so that their windows overlap.
     pub(super) fn new(number: u16) -> Self {
-        let drawn = FIRST + 2 + 3 * u64::from(number);
+        let drawn = START_HEIGHT + 2 + 3 * u64::from(number);
         Self {
             order: order(number, drawn + COMMIT_BLOCKS),
             drawn,
@@ -53,8 +57,8 @@ impl Seat {
         self.commit_closes() + REVEAL_BLOCKS
     }
 
-    /// Returns the seat as open in the state after a height, if it is.
-    pub(super) fn shown(&self, height: u64) -> Option<RunOrder> {
+    /// Returns the seat's order if the seat still has to commit or to reveal after this height.
+    pub(super) fn open_order(&self, height: u64) -> Option<RunOrder> {
         let is_revealing = height >= self.commit_closes();
         let committed = match self.state {
             OnChain::Open if !is_revealing => None,
@@ -76,9 +80,9 @@ impl Seat {
             })
     }
 
-    /// Includes a transaction in a block, if the rules allow it.
-    pub(super) fn include(&mut self, message: usize, height: u64) {
-        let Some(body) = self.pool.get(message) else {
+    /// Includes `pool[tx_index]` in the block of this height, if it exists and the rules allow it.
+    pub(super) fn include(&mut self, tx_index: usize, height: u64) {
+        let Some(body) = self.pool.get(tx_index) else {
             return;
         };
         let is_committing = height <= self.commit_closes();

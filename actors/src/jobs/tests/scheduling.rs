@@ -1,15 +1,17 @@
-//! Seats from the draw to the run.
+//! Tests of the jobs workflow from the draw of a seat (this validator's place in a job's committee)
+//! to the start of its run: fetching and prefetching files, assigning run slots, and giving up.
 
 use protocol::digest::Digest;
 use protocol::events::{Event, FailCode};
 use protocol::job::SeatRef;
 use protocol::units::Height;
 
-use super::{Host, input, model, order, run, sent};
+use super::{Host, input, model, order, sent, started};
 use crate::execution::workflow::RunOrder;
 use crate::jobs::prefetch::UpcomingJob;
 use crate::jobs::workflow::{Capacity, Input, Intent};
 
+/// A host that accepts no new seats, as when it is drained or its disk is nearly full.
 fn closed_host() -> Host {
     let mut host = Host::new(1);
     host.jobs.step(Input::Capacity(Capacity::Closed));
@@ -19,44 +21,48 @@ fn closed_host() -> Host {
 #[test]
 fn a_seat_runs_when_both_artifacts_are_stored() {
     let (mut host, order) = (Host::new(1), order(0, 20));
-    let intents = host.seat(&order);
+    let intents = host.start_seat(&order);
     assert!(intents.contains(&Intent::Fetch(model(&order))));
     assert!(intents.contains(&Intent::Fetch(input(&order))));
-    assert_eq!(host.seat(&order), [], "the same seat twice is one seat");
-    assert_eq!(run(&host.fetched(model(&order), true)), []);
-    assert_eq!(run(&host.fetched(input(&order), true)), [order.seat]);
+    assert_eq!(
+        host.start_seat(&order),
+        [],
+        "a known seat is not started again"
+    );
+    assert_eq!(started(&host.fetched(model(&order), true)), []);
+    assert_eq!(started(&host.fetched(input(&order), true)), [order.seat]);
 }
 
 #[test]
 fn the_most_urgent_seat_gets_the_free_slot() {
     let (mut host, late, urgent) = (Host::new(1), order(0, 30), order(1, 20));
     for order in [&late, &urgent] {
-        host.seat(order);
+        host.start_seat(order);
         host.fetched(input(order), true);
     }
-    assert_eq!(run(&host.fetched(model(&late), true)), [urgent.seat]);
+    assert_eq!(started(&host.fetched(model(&late), true)), [urgent.seat]);
     assert_eq!(host.jobs.waiting().count(), 1);
     host.close_seat(&urgent.seat);
-    assert_eq!(run(&host.height(10, vec![])), [late.seat]);
+    assert_eq!(started(&host.new_block(10, vec![])), [late.seat]);
 }
 
 #[test]
 fn a_seat_reports_an_unavailable_input() {
     let (mut host, order) = (Host::new(1), order(0, 20));
-    host.seat(&order);
+    host.start_seat(&order);
     assert_eq!(
         sent(&host.fetched(input(&order), false)),
         ["input_unavailable"]
     );
     assert_eq!(
-        sent(&host.height(10, vec![])),
+        sent(&host.new_block(10, vec![])),
         ["input_unavailable"],
-        "said until heard"
+        "sent again until a block includes it"
     );
     assert_eq!(
-        sent(&host.height(20, vec![])),
+        sent(&host.new_block(20, vec![])),
         Vec::<&str>::new(),
-        "or the window is over"
+        "not sent after the commit window"
     );
     assert_eq!(host.jobs.waiting().count(), 0);
 }
@@ -65,16 +71,16 @@ fn a_seat_reports_an_unavailable_input() {
 fn a_closed_host_declines_at_once() {
     let without_sandbox = Host::new(0);
     for mut host in [closed_host(), without_sandbox] {
-        assert_eq!(sent(&host.seat(&order(0, 20))), ["decline"]);
+        assert_eq!(sent(&host.start_seat(&order(0, 20))), ["decline"]);
     }
 }
 
 #[test]
 fn a_closed_host_runs_the_seats_that_it_has_accepted() {
     let (mut host, order) = (Host::new(1), order(0, 20));
-    host.seat(&order);
+    host.start_seat(&order);
     host.jobs.step(Input::Capacity(Capacity::Closed));
-    assert_eq!(run(&host.fetch(&order)), [order.seat]);
+    assert_eq!(started(&host.fetch_files(&order)), [order.seat]);
 }
 
 /// Goal: a validator that restarts with a nearly full disk is not punished for a missing reveal.
@@ -82,88 +88,93 @@ fn a_closed_host_runs_the_seats_that_it_has_accepted() {
 fn a_closed_host_runs_a_seat_that_must_reveal() {
     let (mut host, mut order) = (closed_host(), order(0, 20));
     order.committed = Some(Digest::ZERO);
-    host.seat(&order);
-    assert_eq!(run(&host.fetch(&order)), [order.seat]);
+    host.start_seat(&order);
+    assert_eq!(started(&host.fetch_files(&order)), [order.seat]);
 }
 
 #[test]
 fn a_seat_that_waits_too_long_is_given_up_in_time() {
     let (mut host, busy, ready, fetching) =
         (Host::new(1), order(0, 40), order(1, 20), order(2, 20));
-    host.seat(&busy);
-    host.fetch(&busy);
-    host.seat(&ready);
-    host.fetch(&ready);
-    host.seat(&fetching);
-    assert_eq!(sent(&host.height(17, vec![])), Vec::<&str>::new());
-    let mut words = sent(&host.height(18, vec![]));
-    words.sort_unstable();
-    assert_eq!(words, ["decline", "input_unavailable"]);
+    host.start_seat(&busy);
+    host.fetch_files(&busy);
+    host.start_seat(&ready);
+    host.fetch_files(&ready);
+    host.start_seat(&fetching);
+    assert_eq!(sent(&host.new_block(17, vec![])), Vec::<&str>::new());
+    let mut kinds = sent(&host.new_block(18, vec![]));
+    kinds.sort_unstable();
+    assert_eq!(kinds, ["decline", "input_unavailable"]);
 }
 
 #[test]
 fn fetches_are_cancelled_when_a_job_ends() {
     let (mut host, order) = (Host::new(1), order(0, 20));
-    host.seat(&order);
+    host.start_seat(&order);
     host.close_seat(&order.seat);
     let event = Event::Failed {
         job: order.seat.job,
         code: FailCode::NoQuorum,
     };
-    let intents = host.height(10, vec![event]);
-    let left = [model(&order), input(&order)].map(Intent::CancelFetch);
+    let intents = host.new_block(10, vec![event]);
+    let cancellations = [model(&order), input(&order)].map(Intent::CancelFetch);
     assert!(
-        left.iter().all(|leave| intents.contains(leave)),
+        cancellations.iter().all(|cancel| intents.contains(cancel)),
         "{intents:?}"
     );
-    assert_eq!(run(&host.fetch(&order)), []);
+    assert_eq!(started(&host.fetch_files(&order)), []);
 }
 
 /// Goal: cancelling a job does not end fetches that another seat needs.
 #[test]
 fn a_file_that_another_seat_needs_is_still_fetched() {
     let (mut host, cancelled, other) = (Host::new(1), order(0, 20), order(1, 20));
-    host.seat(&cancelled);
-    host.seat(&other);
+    host.start_seat(&cancelled);
+    host.start_seat(&other);
     host.close_seat(&cancelled.seat);
     let job = cancelled.seat.job;
-    let intents = host.height(10, vec![Event::Cancelled { job }]);
+    let intents = host.new_block(10, vec![Event::Cancelled { job }]);
     assert!(intents.contains(&Intent::CancelFetch(input(&cancelled))));
     assert!(
         !intents.contains(&Intent::CancelFetch(model(&cancelled))),
-        "the same for both"
+        "both seats need the model"
     );
 }
 
 #[test]
 fn a_replayed_height_changes_nothing() {
     let (mut host, order) = (Host::new(1), order(0, 20));
-    host.seat(&order);
-    host.height(12, vec![]);
+    host.start_seat(&order);
+    host.new_block(12, vec![]);
     host.close_seat(&order.seat);
     let job = order.seat.job;
-    assert_eq!(host.height(12, vec![Event::Cancelled { job }]), []);
+    assert_eq!(host.new_block(12, vec![Event::Cancelled { job }]), []);
     assert_eq!(host.jobs.waiting().count(), 1);
 }
 
-/// Goal: if an old commit is included and the reveal window opens while a seat waits, its run gets both.
+/// Goal: if a commit from before a restart is included and the reveal window opens while a seat
+/// waits for its files, the run's order has that commit and that window.
 #[test]
 fn a_waiting_seat_is_updated_from_the_chain() {
     let (mut host, order) = (Host::new(1), order(0, 20));
-    host.seat(&order);
-    let bound = RunOrder {
+    host.start_seat(&order);
+    let committed_order = RunOrder {
         committed: Some(Digest([7; 32])),
         reveal_closes: Some(Height(30)),
         ..order.clone()
     };
-    host.open_seat(&bound);
-    let words = sent(&host.height(18, vec![]));
-    assert_eq!(words, Vec::<&str>::new(), "a bound seat is not given up");
-    host.height(21, vec![]);
+    host.open_seat(&committed_order);
+    let kinds = sent(&host.new_block(18, vec![]));
+    assert_eq!(
+        kinds,
+        Vec::<&str>::new(),
+        "a committed seat does not give up"
+    );
+    host.new_block(21, vec![]);
     assert_eq!(host.jobs.waiting().next(), Some(order.seat));
-    let intents = host.fetch(&order);
+    let intents = host.fetch_files(&order);
     assert!(
-        intents.contains(&Intent::Run(Box::new(bound))),
+        intents.contains(&Intent::Run(Box::new(committed_order))),
         "{intents:?}"
     );
     assert_eq!(host.jobs.waiting().next(), None);
@@ -172,30 +183,30 @@ fn a_waiting_seat_is_updated_from_the_chain() {
 #[test]
 fn a_seat_starts_again_if_an_old_commit_is_included() {
     let (mut host, order) = (Host::new(1), order(0, 20));
-    host.seat(&order);
-    let words = sent(&host.fetched(input(&order), false));
-    assert_eq!(words, ["input_unavailable"]);
+    host.start_seat(&order);
+    let kinds = sent(&host.fetched(input(&order), false));
+    assert_eq!(kinds, ["input_unavailable"]);
     host.open_seat(&RunOrder {
         committed: Some(Digest([7; 32])),
         ..order.clone()
     });
-    let intents = host.height(10, vec![]);
+    let intents = host.new_block(10, vec![]);
     assert!(intents.contains(&Intent::Fetch(input(&order))));
     assert_eq!(sent(&intents), Vec::<&str>::new());
     assert_eq!(
         sent(&host.fetched(input(&order), false)),
         Vec::<&str>::new()
     );
-    let again = host.height(11, vec![]);
+    let again = host.new_block(11, vec![]);
     assert!(again.contains(&Intent::Fetch(input(&order))), "{again:?}");
 }
 
 #[test]
 fn a_seat_that_is_not_open_any_more_is_removed() {
     let (mut host, order) = (Host::new(1), order(0, 20));
-    host.seat(&order);
+    host.start_seat(&order);
     host.close_seat(&order.seat);
-    assert_eq!(host.height(10, vec![]), [Intent::SaveHeight(Height(10))]);
+    assert_eq!(host.new_block(10, vec![]), [Intent::SaveHeight(Height(10))]);
     assert_eq!(host.jobs.waiting().count(), 0);
 }
 
@@ -216,7 +227,8 @@ fn assigned(order: &RunOrder) -> Event {
     }
 }
 
-/// Goal: files are prefetched before the draw, because a large model takes longer than a commit window.
+/// Goal: the files of a job are prefetched before its committee is drawn. After the draw, the
+/// download continues only if this validator has a seat.
 #[test]
 fn prefetches_are_cancelled_after_a_draw_without_a_seat() {
     let (mut host, drawn, other) = (Host::new(1), order(0, 20), order(1, 20));
@@ -224,26 +236,30 @@ fn prefetches_are_cancelled_after_a_draw_without_a_seat() {
         let intents = add_upcoming_job(&mut host, order);
         assert!(intents.contains(&Intent::Prefetch(model(order))));
         assert!(intents.contains(&Intent::Prefetch(input(order))));
-        assert_eq!(add_upcoming_job(&mut host, order), [], "once");
+        assert_eq!(
+            add_upcoming_job(&mut host, order),
+            [],
+            "a known job is ignored"
+        );
     }
     assert_eq!(host.jobs.waiting().count(), 0, "there is no seat yet");
     host.fetched(model(&drawn), true);
     host.open_seat(&drawn);
-    let intents = host.height(10, vec![assigned(&drawn), assigned(&other)]);
+    let intents = host.new_block(10, vec![assigned(&drawn), assigned(&other)]);
     assert!(
         intents.contains(&Intent::Fetch(input(&drawn))),
-        "in earnest"
+        "the prefetch becomes a regular fetch"
     );
-    let left: Vec<_> = intents
+    let cancellations: Vec<_> = intents
         .iter()
         .filter(|intent| matches!(intent, Intent::CancelFetch(_)))
         .collect();
     assert_eq!(
-        left,
+        cancellations,
         [&Intent::CancelFetch(input(&other))],
-        "the model is here"
+        "the model is stored already"
     );
-    assert_eq!(run(&host.fetch(&drawn)), [drawn.seat]);
+    assert_eq!(started(&host.fetch_files(&drawn)), [drawn.seat]);
 }
 
 #[test]
@@ -257,16 +273,16 @@ fn the_number_of_prefetched_jobs_is_bounded() {
     assert_eq!(
         add_upcoming_job(&mut host, &order(4, 20)),
         [],
-        "a few at a time"
+        "at most four jobs are prefetched"
     );
-    // One file is the same for all; with the other, the first of them makes room.
+    // The prefetch of job 0 ends when the fetches of the shared model and of its input have ended.
     host.fetched(model(&order(0, 20)), true);
     host.fetched(input(&order(0, 20)), false);
     assert_ne!(add_upcoming_job(&mut host, &order(4, 20)), []);
     let event = Event::Cancelled {
         job: order(1, 20).seat.job,
     };
-    let intents = host.height(10, vec![event]);
+    let intents = host.new_block(10, vec![event]);
     assert!(intents.contains(&Intent::CancelFetch(input(&order(1, 20)))));
 }
 
@@ -277,7 +293,7 @@ fn a_failed_prefetch_does_not_make_a_seat_give_up() {
     let (mut host, order) = (Host::new(1), order(0, 20));
     add_upcoming_job(&mut host, &order);
     host.open_seat(&order);
-    host.height(10, vec![assigned(&order)]);
+    host.new_block(10, vec![assigned(&order)]);
     let intents = host.fetched(input(&order), false);
     assert_eq!(intents, [Intent::Fetch(input(&order))]);
     let intents = host.fetched(input(&order), false);

@@ -1,11 +1,14 @@
 //! Eviction policy: which transactions leave a full mempool.
 //!
-//! 1. Transactions after a missing nonce. No block can include them, so they would fill the pool without
-//!    paying a fee.
-//! 2. Those with the lowest fee per byte, if the new one pays [`REPLACE_PERCENT`] more.
-//! 3. For a free transaction, the newest one of the signer that has most in the pool.
+//! A new transaction evicts, in this order:
+//! 1. *Gapped* transactions: those after a missing nonce. No block can include them, so they would
+//!    fill the pool without paying a fee.
+//! 2. Paid transactions with the lowest fee per byte, if the new one is free or pays
+//!    [`REPLACE_PERCENT`] percent more.
+//! 3. If the new one is free, the newest free transactions of the signer that takes the most space.
 //!
-//! Free transactions may take the space of paid ones, but not the other way round.
+//! *Free* transactions are signed with a validator's session key and pay no fee. They may take the
+//! space of paid ones, but not the other way round.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,7 +25,7 @@ use super::{POOL_BYTES_MAX, Pool, PoolEntry, PoolError, PoolKey, REPLACE_PERCENT
 pub(super) struct PoolLimits {
     /// Maximum size of all transactions in bytes.
     pub(super) all: usize,
-    /// Maximum size of paid transactions in bytes.
+    /// Maximum size of paid transactions in bytes. The rest is reserved for free ones (ADR 35).
     pub(super) paid: usize,
     /// Maximum number of transactions after a missing nonce.
     pub(super) gapped: usize,
@@ -38,8 +41,8 @@ impl Default for PoolLimits {
     }
 }
 
-/// Eviction order, lowest first: fee per byte in 2^-20 upal, then arrival number. At equal fees the newest is
-/// evicted.
+/// Eviction order, lowest first: fee per byte (fixed point with 20 fractional bits), then arrival
+/// number. At equal fees the newest is evicted.
 pub(super) type Rank = (u128, Reverse<u64>);
 
 /// Index of the paid transactions, by the order of their eviction.
@@ -138,8 +141,8 @@ impl Evicted {
 }
 
 impl Pool {
-    /// The transactions to evict for a new one, `replaced` among them. `next` is the next nonce of
-    /// the account.
+    /// Returns the transactions to evict so that `entry` fits, including `replaced`. `next_nonce`
+    /// is the nonce of the sender's account on the chain.
     ///
     /// # Errors
     /// [`PoolError::Full`] if that would not free enough space.
@@ -147,31 +150,31 @@ impl Pool {
         &self,
         entry: &PoolEntry,
         replaced: Option<TxId>,
-        next: u64,
+        next_nonce: u64,
     ) -> Result<BTreeSet<TxId>, PoolError> {
         let mut evicted = Evicted::default();
         if let Some((id, replaced)) = replaced.and_then(|id| Some((id, self.entries.get(&id)?))) {
             evicted.add(id, replaced);
         }
-        let (stuck, by_fee) = (self.paid.gapped.values(), self.paid.ranks.values());
+        let (gapped, by_fee) = (self.paid.gapped.values(), self.paid.ranks.values());
         match entry.key {
             PoolKey::Wallet { account, nonce } => {
-                // After a missing nonce the fee does not count.
-                let offer = if self.has_gap(&account, next..nonce) {
+                // No block can include a gapped transaction, so its fee counts as zero.
+                let offered_fee = if self.has_gap(&account, next_nonce..nonce) {
                     Amount::ZERO
                 } else {
                     entry.fee
                 };
-                let cheap = by_fee.take_while(|id| self.pays_less(id, entry.bytes, offer));
+                let cheap = by_fee.take_while(|id| self.is_outbid(id, entry.bytes, offered_fee));
                 // Transactions of the same account are not evicted: the new one may depend on their nonces.
-                let others = stuck
+                let candidates = gapped
                     .chain(cheap)
                     .filter(|id| !self.belongs_to(id, &account));
-                self.evict_until_it_fits(entry, others, &mut evicted);
+                self.evict_until_it_fits(entry, candidates, &mut evicted);
             }
             PoolKey::Seat { signer, .. } | PoolKey::Report { signer, .. } => {
                 let free = self.newest_of_largest(&signer, entry.size());
-                self.evict_until_it_fits(entry, stuck.chain(by_fee).chain(free), &mut evicted);
+                self.evict_until_it_fits(entry, gapped.chain(by_fee).chain(free), &mut evicted);
             }
         }
         if self.fits(entry, &evicted) {
@@ -182,23 +185,23 @@ impl Pool {
     }
 
     fn fits(&self, entry: &PoolEntry, evicted: &Evicted) -> bool {
-        let with_it = |size: usize, freed: usize| {
+        let size_after = |size: usize, freed: usize| {
             let left = size.saturating_sub(freed);
             left.saturating_add(entry.size())
         };
         let is_paid = matches!(entry.key, PoolKey::Wallet { .. });
-        with_it(self.size, evicted.freed) <= self.limits.all
-            && (!is_paid || with_it(self.paid.size, evicted.freed_paid) <= self.limits.paid)
+        size_after(self.size, evicted.freed) <= self.limits.all
+            && (!is_paid || size_after(self.paid.size, evicted.freed_paid) <= self.limits.paid)
     }
 
     /// Adds candidates to the evicted ones until the entry fits.
     fn evict_until_it_fits<'a>(
         &self,
         entry: &PoolEntry,
-        others: impl Iterator<Item = &'a TxId>,
+        candidates: impl Iterator<Item = &'a TxId>,
         evicted: &mut Evicted,
     ) {
-        for id in others {
+        for id in candidates {
             if self.fits(entry, evicted) {
                 return;
             }
@@ -208,12 +211,12 @@ impl Pool {
         }
     }
 
-    /// Whether a transaction pays less per byte than a new one of this length and fee, by
-    /// [`REPLACE_PERCENT`].
-    fn pays_less(&self, id: &TxId, bytes: usize, offer: Amount) -> bool {
+    /// Whether the transaction `id` is outbid by a new one of `bytes` and `offered_fee`, which must
+    /// pay at least [`REPLACE_PERCENT`] percent more per byte.
+    fn is_outbid(&self, id: &TxId, bytes: usize, offered_fee: Amount) -> bool {
         self.entries.get(id).is_some_and(|victim| {
             let needed = fee_by_bytes(victim.fee, bytes, REPLACE_PERCENT.saturating_add(100));
-            needed <= fee_by_bytes(offer, victim.bytes, 100)
+            needed <= fee_by_bytes(offered_fee, victim.bytes, 100)
         })
     }
 
@@ -222,12 +225,13 @@ impl Pool {
         wallet.is_some_and(|wallet| wallet.waiting.values().any(|own| own == id))
     }
 
-    /// Transactions of the signer that takes most space, newest first, if it takes more than this
-    /// one would.
+    /// Returns the transactions of the signer that takes the most space, newest first. Returns none
+    /// unless that signer takes more than `signer` would after adding `size` bytes.
     fn newest_of_largest(&self, signer: &PublicKey, size: usize) -> impl Iterator<Item = &TxId> {
         let own = self.sessions.get(signer).map_or(0, |session| session.size);
         let own = own.saturating_add(size);
-        let larger = self.sessions.values().filter(move |of| of.size > own);
+        let sessions = self.sessions.values();
+        let larger = sessions.filter(move |session| session.size > own);
         let largest = larger.max_by_key(|session| session.size);
         largest
             .into_iter()
@@ -244,14 +248,14 @@ impl Pool {
         let Some(wallet) = self.wallets.get(account) else {
             return;
         };
-        let mut reached = wallet.next;
+        let mut expected = wallet.next;
         for (nonce, id) in &wallet.waiting {
             let Some(entry) = self.entries.get(id) else {
                 continue;
             };
-            if *nonce <= reached {
+            if *nonce <= expected {
                 self.paid.gapped.remove(&entry.arrival);
-                reached = nonce.saturating_add(1);
+                expected = nonce.saturating_add(1);
             } else {
                 self.paid.gapped.insert(entry.arrival, *id);
             }
@@ -259,7 +263,7 @@ impl Pool {
     }
 
     /// Evicts the oldest transactions after a missing nonce if there are too many. Gossip reorders
-    /// transactions only for a moment, so the older ones are less likely to be completed.
+    /// transactions only for a moment, so an old gap is less likely to be filled.
     pub(super) fn evict_gapped(&mut self) {
         while self.paid.gapped.len() > self.limits.gapped
             && let Some((_, id)) = self.paid.gapped.pop_first()

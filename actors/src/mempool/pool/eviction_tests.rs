@@ -1,33 +1,41 @@
-//! Which transactions enter a full pool, and which leave it.
+//! Tests of the mempool's eviction policy.
+//!
+//! *Paid* transactions are signed by wallets and pay a fee. *Free* ones are signed by validators:
+//! the transactions of committee seats, and evidence reports. A *gapped* transaction follows a
+//! missing nonce. The helpers, such as `transfer(seed, nonce, fee)`, are in `pool_tests.rs`.
 
 use super::*;
 
-/// A pool with space for this many paid transactions of the least size.
-fn small(txs: usize) -> Pool {
+/// A pool with space for this many paid transactions of the minimum size.
+fn small_pool(txs: usize) -> Pool {
     let mut pool = Pool::default();
     pool.limits.paid = txs * TX_SIZE_MIN;
     pool
 }
 
-/// Goal: paid transactions cannot keep out those of seats and evidence. Method: they fill their share of the
-/// pool.
+/// Goal: paid transactions cannot keep free ones out of the pool. Method: paid transactions fill
+/// their share of it.
 #[test]
 fn free_transactions_enter_a_pool_full_of_paid_ones() {
     let limits = Pool::default().limits;
     assert!(limits.paid < limits.all);
-    let mut pool = small(4);
+    let mut pool = small_pool(4);
     for nonce in 0..4 {
         pool.offer(transfer(1, nonce, 700), RICH).unwrap();
     }
     let refused = pool.offer(transfer(1, 4, 9_000), RICH);
-    assert_eq!(refused, Err(PoolError::Full), "its own stand before it");
+    assert_eq!(
+        refused,
+        Err(PoolError::Full),
+        "a sender cannot evict its own transactions"
+    );
     pool.offer(decline(2, 0), RICH).unwrap();
     pool.offer(evidence(3, 10), RICH).unwrap();
 }
 
 #[test]
 fn a_ten_percent_higher_fee_evicts_the_lowest() {
-    let mut pool = small(3);
+    let mut pool = small_pool(3);
     for (seed, fee) in [(1, 2_000), (2, 1_000), (3, 1_000)] {
         pool.offer(transfer(seed, 0, fee), RICH).unwrap();
     }
@@ -38,7 +46,7 @@ fn a_ten_percent_higher_fee_evicts_the_lowest() {
     assert_eq!(fees(&pool), [2_000, 1_000, 1_100]);
     assert!(
         pool.contains(&transfer(2, 0, 1_000).tx_id(&chain())),
-        "the later of two goes"
+        "at equal fees the newer transaction is evicted"
     );
 }
 
@@ -46,7 +54,7 @@ fn a_ten_percent_higher_fee_evicts_the_lowest() {
 /// missing nonces fill the pool; others with low fees evict them.
 #[test]
 fn transactions_after_a_missing_nonce_are_evicted_first() {
-    let mut pool = small(3);
+    let mut pool = small_pool(3);
     for seed in 1..4 {
         pool.offer(transfer(seed, 1, 50_000), RICH).unwrap();
     }
@@ -56,8 +64,12 @@ fn transactions_after_a_missing_nonce_are_evicted_first() {
         pool.offer(transfer(seed, 0, 700), RICH).unwrap();
     }
     assert_eq!(fees(&pool), [700, 700, 700]);
-    let promise = pool.offer(transfer(7, 1, 50_000), RICH);
-    assert_eq!(promise, Err(PoolError::Full), "it drives nobody out");
+    let gapped_offer = pool.offer(transfer(7, 1, 50_000), RICH);
+    assert_eq!(
+        gapped_offer,
+        Err(PoolError::Full),
+        "a gapped transaction cannot evict by its fee"
+    );
 }
 
 #[test]
@@ -71,34 +83,35 @@ fn the_number_of_transactions_after_a_gap_is_bounded() {
     }
     assert!(
         !pool.contains(&transfer(2, 1, 700).tx_id(&chain())),
-        "the oldest gap"
+        "the oldest gapped transaction is evicted"
     );
     assert!(
         pool.contains(&transfer(1, 1, 700).tx_id(&chain())),
         "its gap was filled"
     );
-    // Without its predecessor the second cannot be included either, and it came first.
+    // Removing nonce 0 makes nonce 1 gapped again. It is the oldest, so it is evicted next.
     pool.remove(&transfer(1, 0, 700).tx_id(&chain()));
     pool.offer(transfer(5, 1, 700), RICH).unwrap();
     assert!(!pool.contains(&transfer(1, 1, 700).tx_id(&chain())));
 }
 
-/// Returns the transactions after a missing nonce, without the index.
-fn stuck(pool: &Pool) -> BTreeSet<TxId> {
-    let of = |wallet: &WalletTxs| {
+/// Finds the gapped transactions by scanning the pool, without its index.
+fn scan_gapped(pool: &Pool) -> BTreeSet<TxId> {
+    let gapped_of = |wallet: &WalletTxs| {
         let missing = (wallet.next..).find(|nonce| !wallet.waiting.contains_key(nonce));
         let behind = wallet.waiting.range(missing.unwrap_or(u64::MAX)..);
         behind.map(|(_, id)| *id).collect::<Vec<_>>()
     };
-    pool.wallets.values().flat_map(of).collect()
+    pool.wallets.values().flat_map(gapped_of).collect()
 }
 
 /// Goal: the index of transactions after a missing nonce is always exact, because eviction depends on it.
 /// Method: random arrivals, replacements, removals and heights.
 #[test]
 fn the_index_of_gapped_transactions_is_exact() {
-    let mut pool = small(12);
+    let mut pool = small_pool(12);
     pool.limits.gapped = 6;
+    // `below` draws a number below its bound from a linear congruential generator.
     let mut random = 7_u64;
     let mut below = |bound: u64| {
         random = random
@@ -109,39 +122,39 @@ fn the_index_of_gapped_transactions_is_exact() {
     let mut nonces = [0_u64; 4];
     let mut seen_gaps = 0;
     for _ in 0..1_500 {
-        let who = usize::try_from(below(4)).unwrap();
-        let seed = u8::try_from(who + 1).unwrap();
+        let sender = usize::try_from(below(4)).unwrap();
+        let seed = u8::try_from(sender + 1).unwrap();
         let view = AccountView {
-            nonce: nonces[who],
+            nonce: nonces[sender],
             ..RICH
         };
-        let tx = transfer(seed, nonces[who] + below(5), 700 + 100 * below(9));
+        let tx = transfer(seed, nonces[sender] + below(5), 700 + 100 * below(9));
         match below(8) {
             0 => pool.remove(&tx.tx_id(&chain())),
             1 => {
-                nonces[who] += below(3);
+                nonces[sender] += below(3);
                 let nonce_of = |account: &Address| {
                     let known = |seed: &u8| key(*seed).public().address() == *account;
                     nonces[usize::from((1..5).find(known).unwrap() - 1)]
                 };
-                pool.advance(NEXT, |account| AccountView {
+                pool.advance(NEXT_HEIGHT, |account| AccountView {
                     nonce: nonce_of(account),
                     ..RICH
                 });
             }
             _ => {
-                let _refused_or_not = pool.offer(tx, view);
+                let _may_be_refused = pool.offer(tx, view);
             }
         }
-        let listed: BTreeSet<TxId> = pool.paid.gapped.values().copied().collect();
-        assert_eq!(listed, stuck(&pool));
-        seen_gaps += listed.len();
+        let indexed: BTreeSet<TxId> = pool.paid.gapped.values().copied().collect();
+        assert_eq!(indexed, scan_gapped(&pool));
+        seen_gaps += indexed.len();
     }
-    assert!(seen_gaps > 1_000, "{seen_gaps} are too few to say much");
+    assert!(seen_gaps > 1_000, "too few gaps were tested: {seen_gaps}");
 }
 
 /// A paid transaction with an evidence report of this length.
-fn long(seed: u8, nonce: u64, fee: u64, bytes: usize) -> Arc<Verified<Tx>> {
+fn long_tx(seed: u8, nonce: u64, fee: u64, bytes: usize) -> Arc<Verified<Tx>> {
     let report = evidence(seed, bytes).message().body.clone();
     let tx = Tx {
         body: report,
@@ -150,21 +163,25 @@ fn long(seed: u8, nonce: u64, fee: u64, bytes: usize) -> Arc<Verified<Tx>> {
     sign(tx, &key(seed))
 }
 
-/// Goal: a replacement needs space like any other transaction. Method: short transactions fill the pool; then
-/// long ones are to replace them.
+/// Goal: a replacement needs space like any other transaction. Method: short transactions fill the
+/// pool, and then a long one is offered in place of the first.
 #[test]
 fn a_replacement_does_not_bypass_the_size_limit() {
-    let mut pool = small(4);
+    let mut pool = small_pool(4);
     for seed in 1..5 {
         let fee = 5_000 * u64::from(seed);
         pool.offer(transfer(seed, 0, fee), RICH).unwrap();
     }
-    let cheap = pool.offer(long(1, 0, 20_000, 2 * TX_SIZE_MIN), RICH);
-    assert_eq!(cheap, Err(PoolError::Full), "per byte it pays least");
+    let cheap = pool.offer(long_tx(1, 0, 20_000, 2 * TX_SIZE_MIN), RICH);
+    assert_eq!(cheap, Err(PoolError::Full), "its fee per byte is too low");
     assert_eq!(fees(&pool), [5_000, 10_000, 15_000, 20_000]);
-    let dear = long(1, 0, 500_000, 2 * TX_SIZE_MIN);
-    pool.offer(dear, RICH).unwrap();
-    assert_eq!(fees(&pool), [20_000, 500_000], "who pays least gave way");
+    let expensive = long_tx(1, 0, 500_000, 2 * TX_SIZE_MIN);
+    pool.offer(expensive, RICH).unwrap();
+    assert_eq!(
+        fees(&pool),
+        [20_000, 500_000],
+        "the cheapest transactions are evicted"
+    );
 }
 
 /// Recomputes the sizes of the pool and checks its limits.
@@ -182,13 +199,14 @@ fn check_bounds(pool: &Pool) {
     assert!(pool.paid.gapped.len() <= pool.limits.gapped);
 }
 
-/// Goal: under any sequence of arrivals, replacements, departures and heights the pool keeps its
-/// bounds, a refusal changes nothing, and what an honest seat says finds room. Method: a pool of
-/// forty places; four honest validators with eight seats each, a fifth that says and reports
-/// whatever it can, and accounts that pay any price; after each step all is counted anew.
+/// Goal: after any sequence of insertions, replacements and removals, the pool is within its
+/// limits, a refused transaction has changed nothing, and an honest seat's transaction is admitted.
+/// Method: the pool has space for 40 transactions. Four honest validators (seeds 20 to 23) have
+/// eight seats each, a faulty one (seed 25) floods the pool, and six accounts pay random fees.
 #[test]
 fn the_pool_keeps_its_bounds_and_admits_seats() {
     const { assert!(POOL_BYTES_MAX / TX_SIZE_MIN <= POOL_TXS_MAX) };
+    // `below` draws a number below its bound from a linear congruential generator.
     let mut random = 11_u64;
     let mut below = |bound: u64| {
         random = random
@@ -196,46 +214,49 @@ fn the_pool_keeps_its_bounds_and_admits_seats() {
             .wrapping_add(1_442_695_040_888_963_407);
         (random >> 33) % bound
     };
-    let mut pool = small(30);
+    let mut pool = small_pool(30);
     pool.limits.all = 40 * TX_SIZE_MIN;
     pool.limits.gapped = 6;
-    let (mut spoken, mut full) = (0, 0);
+    let (mut seat_txs, mut full) = (0, 0);
     for _ in 0..4_000 {
         let seed = u8::try_from(1 + below(6)).unwrap();
         let (nonce, fee) = (below(6), 700 + 100 * below(2_000));
         let bytes = usize::try_from(below(6_000)).unwrap();
         let tx = match below(16) {
             0..4 => transfer(seed, nonce, fee),
-            4..8 => long(seed, nonce, fee, bytes),
+            4..8 => long_tx(seed, nonce, fee, bytes),
             8..10 => evidence(25, bytes),
             10..12 => decline(25, u16::try_from(below(60)).unwrap()),
             12..15 => {
-                let seat = decline(20 + seed % 4, u16::try_from(below(8)).unwrap());
-                let said = pool.offer(seat, RICH);
+                let seat_tx = decline(20 + seed % 4, u16::try_from(below(8)).unwrap());
+                let result = pool.offer(seat_tx, RICH);
                 assert!(
-                    matches!(said, Ok(_) | Err(PoolError::SeatTaken)),
-                    "{said:?}"
+                    matches!(result, Ok(_) | Err(PoolError::SeatTaken)),
+                    "{result:?}"
                 );
-                spoken += usize::from(said.is_ok());
+                seat_txs += usize::from(result.is_ok());
                 check_bounds(&pool);
                 continue;
             }
             _ => {
                 let waiting = pool.candidates();
-                let at = usize::try_from(below(50)).unwrap();
-                if let Some(tx) = waiting.get(at) {
+                let index = usize::try_from(below(50)).unwrap();
+                if let Some(tx) = waiting.get(index) {
                     pool.remove(&tx.tx_id(&chain()));
                 }
                 continue;
             }
         };
         let before = pool.candidates();
-        let taken = pool.offer(tx, RICH);
-        if taken.is_err() {
-            assert_eq!(pool.candidates(), before, "{taken:?}");
+        let result = pool.offer(tx, RICH);
+        if result.is_err() {
+            assert_eq!(pool.candidates(), before, "{result:?}");
         }
-        full += usize::from(taken == Err(PoolError::Full));
+        full += usize::from(result == Err(PoolError::Full));
         check_bounds(&pool);
     }
-    assert!(spoken > 100 && full > 100, "{spoken} {full} say little");
+    assert!(
+        seat_txs > 100 && full > 100,
+        "too few cases: {seat_txs} admitted, {full} refused"
+    );
 }

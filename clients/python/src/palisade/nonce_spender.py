@@ -29,7 +29,7 @@ def find_spender(node: Node, sent: SignedTransaction, blocks: range) -> bytes | 
     until = time.monotonic() + _PATIENCE_SECONDS
     for height in blocks:
         if time.monotonic() >= until:
-            detail = "the node took too long to show its blocks"
+            detail = "the node took too long to send its blocks"
             raise UnavailableError("api.timeout", detail)
         path = f"/v1/blocks/{height}"
         try:

@@ -1,5 +1,11 @@
-//! Table of open connections, and the eviction policy for connections, budgets and event streams.
-//! It uses neither clocks nor sockets.
+//! Table of the open connections of a listener, and the policy that chooses which one to close.
+//!
+//! Connections are grouped by *network*: the client's IPv4 address or IPv6 /64 prefix. When
+//! connections or the memory budget for bodies and responses run out, the table evicts an idle or
+//! stalled connection, or else a connection of the network that uses the most. Server-sent event
+//! streams are limited in a similar way for each [`StreamOwner`].
+//!
+//! The table does no I/O: the parent module passes the time and closes the sockets.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -10,13 +16,13 @@ use protocol::digest::Address;
 use crate::api::rate_limits::network_of;
 use crate::problem::Problem;
 
-/// Connections of one address. A further one replaces an idle one, if there is one.
-pub(crate) const CONNECTIONS_PER_ADDRESS: usize = 16;
-/// Maximum number of connections of a listener. It is below that of actix, so that it is enforced
-/// here.
+/// Once a network has this many connections, a new one replaces an idle or stalled one if possible.
+pub(crate) const CONNECTIONS_PER_NETWORK: usize = 16;
+/// Maximum number of connections of a listener. It is below actix's own limit, so that a full
+/// listener still accepts a connection and this table decides which one to close.
 pub(super) const CONNECTIONS_MAX: usize = 896;
-/// Maximum number of event streams of one address, of one account, and in all.
-pub(super) const STREAMS_PER_ADDRESS: usize = 4;
+/// Maximum number of event streams of one network, of one account, and in total.
+pub(super) const STREAMS_PER_NETWORK: usize = 4;
 pub(super) const STREAMS_PER_ACCOUNT: usize = 8;
 pub(super) const STREAMS_MAX: usize = 64;
 /// An idle connection is not evicted before this age, as its first request may be on the way.
@@ -25,9 +31,9 @@ const IDLE_AGE_MIN: Duration = Duration::from_millis(250);
 const STALL_AGE: Duration = Duration::from_secs(1);
 /// Timeout for sending a response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Timeout between requests. actix's own timeouts are shorter.
+/// Timeout between requests. It is a fallback, as actix's own timeouts are shorter.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Timeout for reading and handling a request, including the wait for its turn.
+/// Timeout for reading and handling a request, including the wait for a concurrency permit.
 const SERVING_TIMEOUT: Duration = Duration::from_secs(45);
 /// Interval at which overdue connections are closed.
 pub(super) const REAP_INTERVAL: Duration = Duration::from_secs(1);
@@ -45,13 +51,15 @@ pub(crate) enum Activity {
     Sending,
 }
 
-/// Whether closing another connection will free budget.
+/// The decision of [`ConnectionTable::evict`] for a request that needs memory budget.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Eviction {
-    /// Yes: close the connection with this id, or wait for one that is being closed.
-    Soon(Option<u64>),
-    /// No: no connection may be closed for this request.
-    Never,
+    /// The caller closes the connection with this id, which frees budget.
+    Close(u64),
+    /// Another connection is being closed already, and the request may wait for its budget.
+    InProgress,
+    /// No connection may be closed for this request.
+    Denied,
 }
 
 /// The account or network that an event stream counts for.
@@ -64,18 +72,19 @@ pub(crate) enum StreamOwner {
 
 impl StreamOwner {
     /// The owner of a stream that was opened without a signature.
-    pub(crate) fn address(client: IpAddr) -> Self {
+    pub(crate) fn network(client: IpAddr) -> Self {
         Self::Network(network_of(client))
     }
 
     const fn streams_max(self) -> usize {
         match self {
-            Self::Network(_) => STREAMS_PER_ADDRESS,
+            Self::Network(_) => STREAMS_PER_NETWORK,
             Self::Account(_) => STREAMS_PER_ACCOUNT,
         }
     }
 }
 
+/// The state of one connection.
 #[derive(Clone, Debug)]
 struct Row {
     network: IpAddr,
@@ -84,6 +93,7 @@ struct Row {
     last_progress: Instant,
     /// Start of the current response.
     response_start: Instant,
+    /// Set while the connection carries an event stream.
     stream: Option<StreamOwner>,
     /// The connection is being closed and no longer counts.
     closing: bool,
@@ -92,7 +102,8 @@ struct Row {
 #[derive(Debug, Default)]
 pub(super) struct ConnectionTable {
     rows: BTreeMap<u64, Row>,
-    next: u64,
+    /// The id of the most recently registered connection.
+    last_id: u64,
 }
 
 impl Row {
@@ -123,18 +134,23 @@ impl Row {
 }
 
 impl ConnectionTable {
+    /// The connections that are not being closed.
     fn live(&self) -> impl Iterator<Item = (&u64, &Row)> {
         self.rows.iter().filter(|(_, row)| !row.closing)
     }
 
     fn count(&self, network: IpAddr) -> usize {
-        let own = self.live().filter(|(_, row)| row.network == network);
-        own.count()
+        let rows = self.live().filter(|(_, row)| row.network == network);
+        rows.count()
     }
 
-    /// Adds a connection; returns its id and that of the connection to close for it, or `None` if it is refused.
-    /// From `CONNECTIONS_PER_ADDRESS` on, it replaces an idle or stalled one of its address; if there is none, the
-    /// address may have up to `limit` connections. `limit` is `None` for a trusted proxy, which has no such limit.
+    /// Adds a connection. Returns its id and the id of a connection to close to make room for it,
+    /// or `None` if the new connection is refused.
+    ///
+    /// A network that has [`CONNECTIONS_PER_NETWORK`] connections first loses an idle or stalled
+    /// one. If there is none, the network may grow to `limit` connections, which is higher only on
+    /// local chains, where all clients share one address. `limit` is `None` for a trusted proxy, to
+    /// which neither rule applies.
     pub(super) fn register(
         &mut self,
         peer: IpAddr,
@@ -144,7 +160,7 @@ impl ConnectionTable {
         let network = network_of(peer);
         let mut evicted = None;
         if let Some(limit) = limit
-            && self.count(network) >= CONNECTIONS_PER_ADDRESS
+            && self.count(network) >= CONNECTIONS_PER_NETWORK
         {
             evicted = self.find_evictable(now, |row| row.network == network);
             if evicted.is_none() && self.count(network) >= limit {
@@ -152,18 +168,19 @@ impl ConnectionTable {
             }
         }
         if evicted.is_none() && self.live().count() >= CONNECTIONS_MAX {
-            let own = self.count(network);
-            // Networks with fewer connections than this one keep theirs: on a busy machine, those of
+            let own_count = self.count(network);
+            // Evict only from the same or a larger network: on a busy machine, the connections of
             // honest clients look idle until their request is read.
             let sizes = self.network_sizes(|_| true);
-            let has_more = |row: &Row| sizes.get(&row.network).is_some_and(|size| *size > own);
+            let has_more = |row: &Row| sizes.get(&row.network).is_some_and(|n| *n > own_count);
             let found = self.find_evictable(now, |row| row.network == network || has_more(row));
-            evicted = Some(found.or_else(|| self.find_in_larger_network(own, now, |_| true))?);
+            let found = found.or_else(|| self.find_in_larger_network(own_count, now, |_| true));
+            evicted = Some(found?);
         }
         if let Some(other) = evicted {
             self.mark_closing(other);
         }
-        self.next += 1;
+        self.last_id += 1;
         let row = Row {
             network,
             activity: Activity::Idle,
@@ -172,29 +189,28 @@ impl ConnectionTable {
             stream: None,
             closing: false,
         };
-        self.rows.insert(self.next, row);
-        Some((self.next, evicted))
+        self.rows.insert(self.last_id, row);
+        Some((self.last_id, evicted))
     }
 
-    /// Chooses an evictable connection: the one without progress for the longest time, of the
-    /// network with the most of them.
+    /// As [`Self::find_in_largest_network`], but only idle or stalled connections are candidates.
     fn find_evictable(&self, now: Instant, is_candidate: impl Fn(&Row) -> bool) -> Option<u64> {
         let found =
             self.find_in_largest_network(now, |row| is_candidate(row) && row.is_evictable(now));
         found.map(|(_, id)| id)
     }
 
-    /// As [`Self::find_in_largest_network`], but `None` unless that network has more candidates
-    /// than the requesting one will have, which is `own + 1`. Active connections can be chosen,
-    /// too.
+    /// As [`Self::find_in_largest_network`], but returns `None` unless that network has more
+    /// candidates than the requesting network will have, which is `own_count + 1`. The chosen
+    /// connection may be an active one.
     fn find_in_larger_network(
         &self,
-        own: usize,
+        own_count: usize,
         now: Instant,
         is_candidate: impl Fn(&Row) -> bool,
     ) -> Option<u64> {
-        let found = self.find_in_largest_network(now, is_candidate);
-        found.filter(|(size, _)| *size > own + 1).map(|(_, id)| id)
+        let (size, id) = self.find_in_largest_network(now, is_candidate)?;
+        (size > own_count + 1).then_some(id)
     }
 
     /// Number of candidates of each network.
@@ -206,8 +222,8 @@ impl ConnectionTable {
         sizes
     }
 
-    /// Finds the network with the most candidates. Returns their number, and the id of the one
-    /// without progress for the longest time.
+    /// Finds the network with the most candidates. Returns their number, and the id of the
+    /// candidate in it that has made no progress for the longest time.
     fn find_in_largest_network(
         &self,
         now: Instant,
@@ -239,7 +255,7 @@ impl ConnectionTable {
         }
     }
 
-    /// Sets the activity of a connection.
+    /// Sets the activity of a connection, and records that it has made progress at `now`.
     pub(super) fn set(&mut self, id: u64, activity: Activity, now: Instant) {
         let Some(row) = self.rows.get_mut(&id) else {
             return;
@@ -254,33 +270,34 @@ impl ConnectionTable {
         }
     }
 
-    /// Chooses a connection to close when the budget for bodies or responses is used up: a stalled
-    /// one, or one of a network that has more of them. Only one is closed at a time.
+    /// Chooses a connection to close when connection `id` finds the budget for bodies (`Reading`)
+    /// or responses (`Sending`) used up. Among the connections with that `activity`, it picks a
+    /// stalled one, or else one of a network that has more of them. It closes one at a time.
     pub(super) fn evict(&mut self, id: u64, activity: Activity, now: Instant) -> Eviction {
-        let is_alike = |row: &Row| row.activity == activity && row.stream.is_none();
+        let competes = |row: &Row| row.activity == activity && row.stream.is_none();
         let network = self.rows.get(&id).map(|row| row.network);
-        let own = self.live().filter(|(_, row)| is_alike(row));
-        let own = own.filter(|(_, row)| Some(row.network) == network).count();
-        if self.rows.values().any(|row| row.closing && is_alike(row)) {
-            // An address that holds budget already does not wait for more.
-            return if own == 0 {
-                Eviction::Soon(None)
+        let rows = self.live().filter(|(_, row)| competes(row));
+        let own_count = rows.filter(|(_, row)| Some(row.network) == network).count();
+        if self.rows.values().any(|row| row.closing && competes(row)) {
+            // An eviction is in progress. Only a network that holds no budget may wait for it.
+            return if own_count == 0 {
+                Eviction::InProgress
             } else {
-                Eviction::Never
+                Eviction::Denied
             };
         }
-        let found = self.find_evictable(now, is_alike);
-        match found.or_else(|| self.find_in_larger_network(own, now, is_alike)) {
+        let found = self.find_evictable(now, competes);
+        match found.or_else(|| self.find_in_larger_network(own_count, now, competes)) {
             Some(other) => {
                 self.mark_closing(other);
-                Eviction::Soon(Some(other))
+                Eviction::Close(other)
             }
-            None => Eviction::Never,
+            None => Eviction::Denied,
         }
     }
 
     /// Marks all connections that exceeded a timeout as closing, and returns their ids.
-    pub(super) fn overdue(&mut self, now: Instant) -> Vec<u64> {
+    pub(super) fn mark_overdue(&mut self, now: Instant) -> Vec<u64> {
         let overdue = self.live().filter(|(_, row)| row.is_overdue(now));
         let overdue: Vec<u64> = overdue.map(|(id, _)| *id).collect();
         for id in &overdue {
@@ -290,26 +307,26 @@ impl ConnectionTable {
     }
 
     fn streams_of(&self, owner: StreamOwner) -> usize {
-        let own = self.live().filter(|(_, row)| row.stream == Some(owner));
-        own.count()
+        let rows = self.live().filter(|(_, row)| row.stream == Some(owner));
+        rows.count()
     }
 
     pub(super) fn streams(&self) -> usize {
         self.live().filter(|(_, row)| row.stream.is_some()).count()
     }
 
-    /// Turns a connection into an event stream. If all streams are in use, the oldest stream of the
-    /// owner with the most streams is closed, provided that it has more than the new owner will
-    /// have. Returns the id of the connection to close.
+    /// Turns a connection into an event stream. If all streams are in use, the owner with the most
+    /// streams loses its oldest one, provided that it has more streams than `owner` will have.
+    /// Returns the id of the connection to close.
     pub(super) fn open_stream(
         &mut self,
         id: u64,
         owner: StreamOwner,
         now: Instant,
     ) -> Result<Option<u64>, Problem> {
-        let (own, max) = (self.streams_of(owner), owner.streams_max());
-        if own >= max {
-            let text = format!("{own} event streams are open already, at most {max} allowed");
+        let (own_count, max) = (self.streams_of(owner), owner.streams_max());
+        if own_count >= max {
+            let text = format!("{own_count} event streams are open already, at most {max} allowed");
             return Err(Problem::new("api.rate", text));
         }
         let mut evicted = None;
@@ -318,7 +335,7 @@ impl ConnectionTable {
             let of_largest_owner = streams
                 .map(|(id, other)| (self.streams_of(other), std::cmp::Reverse(id)))
                 .max()
-                .filter(|(size, _)| *size > own + 1);
+                .filter(|(size, _)| *size > own_count + 1);
             let Some((_, std::cmp::Reverse(other))) = of_largest_owner else {
                 let text = format!("all {STREAMS_MAX} event streams are taken");
                 return Err(Problem::new("api.overloaded", text));

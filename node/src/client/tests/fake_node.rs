@@ -1,5 +1,5 @@
-//! Fake nodes for tests. They behave correctly, except for the faults that a test sets in their
-//! [`FakeState`].
+//! A fake node for the client's tests: an HTTP server with the routes that a payment needs. It
+//! behaves correctly, except for the faults that a test sets in its [`FakeState`].
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
@@ -21,7 +21,7 @@ use crate::home::Chain;
 use crate::receipt::CertifiedHeader;
 use crate::receipt::tests::{VALIDATORS, certify};
 
-/// Transactions of each block, in the order of heights. All are of one account.
+/// The encoded transactions of each block, from height 1 on. All come from the same account.
 pub(super) type Blocks = Arc<Mutex<Vec<Vec<Vec<u8>>>>>;
 
 pub(super) struct FakeNode {
@@ -29,33 +29,39 @@ pub(super) struct FakeNode {
     state: Arc<Mutex<FakeState>>,
 }
 
+/// The chain data of a fake node, and the faults to inject.
 pub(super) struct FakeState {
     chain: Chain,
     blocks: Blocks,
-    /// The mempool, by nonce. The next request for the status of a transaction makes a block of it.
+    /// The mempool, by nonce. The next request for the status of a transaction moves the executable
+    /// transactions into a new block.
     pending: BTreeMap<u64, Vec<u8>>,
-    /// Connections end without an answer.
+    /// The node closes connections without a response.
     pub(super) is_down: bool,
     /// The node accepts the next transaction, and stops before it responds.
     pub(super) stops_after_send: bool,
-    /// Number of readiness requests that still fail. Until then the node has no block.
-    pub(super) starting: u32,
-    /// Error code for the next transaction that is sent.
-    pub(super) refusal: Option<&'static str>,
-    /// A directory that is created at the same time, at the path of a file that the client will write.
-    pub(super) obstacle: Option<PathBuf>,
-    /// Included instead of the next transaction that is sent.
-    pub(super) rival: Option<Vec<u8>>,
-    /// Its proofs of blocks have no signatures.
-    pub(super) forges: bool,
-    /// Status with which a proxy answers for the node that takes the next transaction.
+    /// Number of readiness checks that will still fail. While it is not zero, the node knows no
+    /// blocks.
+    pub(super) unready_checks: u32,
+    /// Error code with which the node rejects the next transaction.
+    pub(super) rejection_code: Option<&'static str>,
+    /// Path at which the node creates a directory when it receives the next transaction, so that
+    /// the client fails to write a file there.
+    pub(super) blocked_path: Option<PathBuf>,
+    /// A transaction that the node includes instead of the next one that it receives.
+    pub(super) conflicting_tx: Option<Vec<u8>>,
+    /// The node serves block proofs without signatures.
+    pub(super) forges_proofs: bool,
+    /// The node accepts the next transaction, but responds with this status and an HTML page, as a
+    /// proxy in front of it might.
     pub(super) proxy_status: Option<u16>,
-    /// Number of empty blocks and used nonces that it claims to know.
-    pub(super) claimed: u64,
+    /// The node reports at least this value as its height and as the account's nonce, and serves
+    /// empty blocks above its real height.
+    pub(super) claimed_height: u64,
 }
 
-/// Status and body of an answer.
-type Answer = (u16, Vec<u8>);
+/// Status and body of an HTTP response.
+type Response = (u16, Vec<u8>);
 
 impl FakeNode {
     pub(super) fn start(chain: &Chain, blocks: &Blocks) -> Self {
@@ -67,13 +73,13 @@ impl FakeNode {
             pending: BTreeMap::new(),
             is_down: false,
             stops_after_send: false,
-            starting: 0,
-            refusal: None,
-            obstacle: None,
-            rival: None,
-            forges: false,
+            unready_checks: 0,
+            rejection_code: None,
+            blocked_path: None,
+            conflicting_tx: None,
+            forges_proofs: false,
             proxy_status: None,
-            claimed: 0,
+            claimed_height: 0,
         }));
         let shared = state.clone();
         std::thread::spawn(move || {
@@ -93,7 +99,7 @@ impl FakeNode {
     pub(super) fn restart(&self) {
         let mut state = self.state();
         state.pending.clear();
-        (state.is_down, state.starting) = (false, 2);
+        (state.is_down, state.unready_checks) = (false, 2);
     }
 }
 
@@ -102,6 +108,7 @@ fn serve(mut stream: TcpStream, state: &Mutex<FakeState>) {
     let mut reader = BufReader::new(stream.try_clone().unwrap());
     let mut head = Vec::new();
     let mut line = String::new();
+    // The head ends with an empty line, which has only the two bytes CR and LF.
     while reader.read_line(&mut line).is_ok_and(|read| read > 2) {
         head.push(std::mem::take(&mut line).to_ascii_lowercase());
     }
@@ -116,88 +123,89 @@ fn serve(mut stream: TcpStream, state: &Mutex<FakeState>) {
         return;
     };
     let mut state = state.lock().unwrap();
-    let (status, answer) = match state.is_down {
+    let (status, response) = match state.is_down {
         true => return,
-        false => state.answer(method, path, body),
+        false => state.respond(method, path, body),
     };
     if state.is_down {
         return;
     }
     let head = format!(
         "HTTP/1.1 {status} .\r\nContent-Length: {}\r\nConnection: close\r\n\r\n",
-        answer.len()
+        response.len()
     );
     // The client may have given up.
-    drop(stream.write_all(&[head.as_bytes(), &answer].concat()));
+    drop(stream.write_all(&[head.as_bytes(), &response].concat()));
 }
 
 impl FakeState {
-    fn answer(&mut self, method: &str, path: &str, body: Vec<u8>) -> Answer {
+    fn respond(&mut self, method: &str, path: &str, body: Vec<u8>) -> Response {
         let parts: Vec<&str> = path.split('/').skip(1).collect();
         let blocks = self.blocks.lock().unwrap().clone();
-        let blocks = if self.starting == 0 {
+        let blocks = if self.unready_checks == 0 {
             blocks
         } else {
             Vec::new()
         };
-        let nonce = count_txs(&blocks).max(self.claimed);
+        let nonce = count_txs(&blocks).max(self.claimed_height);
         match (method, &parts[..]) {
-            ("get", ["readyz"]) if self.starting > 0 => {
-                self.starting -= 1;
-                document(503, &json!({"failing": ["sync"]}))
+            ("get", ["readyz"]) if self.unready_checks > 0 => {
+                self.unready_checks -= 1;
+                json_response(503, &json!({"failing": ["sync"]}))
             }
-            ("get", ["readyz"]) => document(200, &json!({"failing": []})),
+            ("get", ["readyz"]) => json_response(200, &json!({"failing": []})),
             ("get", ["v1", "status"]) => {
                 let chain = self.chain.id.to_string();
-                let height = self.claimed.max(blocks.len().try_into().unwrap());
-                document(200, &json!({"height": height, "chain_id": chain}))
+                let height = self.claimed_height.max(blocks.len().try_into().unwrap());
+                json_response(200, &json!({"height": height, "chain_id": chain}))
             }
             ("get", ["v1", "accounts", _]) => {
                 let next = (nonce..).find(|nonce| !self.pending.contains_key(nonce));
-                document(200, &json!({"nonce": nonce, "next_nonce": next}))
+                json_response(200, &json!({"nonce": nonce, "next_nonce": next}))
             }
             ("post", ["v1", "tx"]) => {
-                let answer = self.take(body);
+                let response = self.submit_tx(body);
                 let status = self.proxy_status.take();
-                status.map_or(answer, |status| (status, b"<html>".to_vec()))
+                status.map_or(response, |status| (status, b"<html>".to_vec()))
             }
-            ("get", ["v1", "tx", id]) => self.look_up(id),
+            ("get", ["v1", "tx", id]) => self.tx_status(id),
             ("get", ["v1", "blocks", height]) => {
                 let block = self.block(height.parse().unwrap(), &blocks);
                 (200, block.to_bytes())
             }
             ("get", ["v1", "blocks", height, "proof"]) => {
                 let proof = self.prove(height.parse().unwrap(), &blocks);
-                document(200, &json!(proof))
+                json_response(200, &json!(proof))
             }
-            _ if blocks.is_empty() => document(404, &problem("job.unknown")),
-            _ => document(200, &json!({"state": "settled"})),
+            // Any other request is treated as a query for a job.
+            _ if blocks.is_empty() => json_response(404, &problem("job.unknown")),
+            _ => json_response(200, &json!({"state": "settled"})),
         }
     }
 
-    fn take(&mut self, tx: Vec<u8>) -> Answer {
-        if let Some(path) = self.obstacle.take() {
+    fn submit_tx(&mut self, tx: Vec<u8>) -> Response {
+        if let Some(path) = self.blocked_path.take() {
             std::fs::create_dir(path).unwrap();
         }
-        if let Some(code) = self.refusal.take() {
-            return document(422, &problem(code));
+        if let Some(code) = self.rejection_code.take() {
+            return json_response(422, &problem(code));
         }
-        if let Some(rival) = self.rival.take() {
-            self.blocks.lock().unwrap().push(vec![rival]);
-            return document(422, &problem("tx.stale_nonce"));
+        if let Some(conflicting_tx) = self.conflicting_tx.take() {
+            self.blocks.lock().unwrap().push(vec![conflicting_tx]);
+            return json_response(422, &problem("tx.stale_nonce"));
         }
         let signed = Signed::<Tx>::from_bytes(&tx).unwrap();
         if signed.message.nonce >= count_txs(&self.blocks.lock().unwrap()) {
             self.pending.insert(signed.message.nonce, tx);
         }
         self.is_down = std::mem::take(&mut self.stops_after_send);
-        document(
+        json_response(
             202,
             &json!({"id": signed.tx_id(&self.chain.id).to_string()}),
         )
     }
 
-    fn look_up(&mut self, id: &str) -> Answer {
+    fn tx_status(&mut self, id: &str) -> Response {
         let mut blocks = self.blocks.lock().unwrap();
         let nonces = count_txs(&blocks)..;
         let block: Vec<Vec<u8>> = nonces
@@ -206,16 +214,16 @@ impl FakeState {
         if !block.is_empty() {
             blocks.push(block);
         }
-        let is_it = |tx: &Vec<u8>| {
+        let has_id = |tx: &Vec<u8>| {
             let signed = Signed::<Tx>::from_bytes(tx).unwrap();
             signed.tx_id(&self.chain.id).to_string() == id
         };
-        let found = blocks.iter().position(|block| block.iter().any(is_it));
+        let found = blocks.iter().position(|block| block.iter().any(has_id));
         let (status, height) = match found {
-            Some(index) if self.starting == 0 => ("included", Some(index + 1)),
+            Some(index) if self.unready_checks == 0 => ("included", Some(index + 1)),
             _ => ("unknown", None),
         };
-        document(200, &json!({"id": id, "status": status, "height": height}))
+        json_response(200, &json!({"id": id, "status": status, "height": height}))
     }
 
     fn block(&self, height: usize, blocks: &[Vec<Vec<u8>>]) -> Block {
@@ -236,32 +244,32 @@ impl FakeState {
         Block { header, body }
     }
 
-    /// Proves a block with the votes of all validators of the chain.
+    /// Builds the proof of a block, signed by all validators unless `forges_proofs` is set.
     fn prove(&self, height: usize, blocks: &[Vec<Vec<u8>>]) -> CertifiedHeader {
-        let voters: &[&str] = if self.forges { &[] } else { &VALIDATORS };
+        let voters: &[&str] = if self.forges_proofs { &[] } else { &VALIDATORS };
         let genesis = &self.chain.genesis;
         let certified = |height| certify(genesis, self.block(height, blocks).header, voters);
-        let before = (1..height).next_back().map(certified);
+        let parent = (1..height).next_back().map(certified);
         let CertifiedSet {
             header,
             certificate,
             ..
         } = certified(height);
-        CertifiedHeader::new(&self.chain.id, &header, &certificate, before.as_slice())
+        CertifiedHeader::new(&self.chain.id, &header, &certificate, parent.as_slice())
     }
 }
 
-/// The nonce after all transactions of some blocks.
+/// Counts the transactions in `blocks`, which gives the account's next nonce.
 fn count_txs(blocks: &[Vec<Vec<u8>>]) -> u64 {
     let count: usize = blocks.iter().map(Vec::len).sum();
     count.try_into().unwrap()
 }
 
-fn document(status: u16, value: &Value) -> Answer {
+fn json_response(status: u16, value: &Value) -> Response {
     (status, value.to_string().into_bytes())
 }
 
-/// The document of an error, as a node sends it.
+/// The JSON body of an error response.
 fn problem(code: &str) -> Value {
     json!(crate::problem::Problem::new(code, "as the test wants"))
 }

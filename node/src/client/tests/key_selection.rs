@@ -1,4 +1,5 @@
-//! Goal: a command signs with the key that its user expects. Method: homes on a local chain.
+//! Goal: a command signs with the key that its user expects. Method: create home directories for a
+//! local chain with different keys, and check which key the client selects.
 
 use clap::Parser as _;
 use protocol::keys::{PublicKey, SecretKey};
@@ -12,7 +13,7 @@ use crate::keys::keystore::KeyLabel;
 use crate::keys::{KeyRole, dev, file};
 use crate::problem::from_error;
 
-/// Adds a key with the name `main`, which is decrypted without a password.
+/// Adds a key named `main` with an empty password. Its secret is `byte`, repeated.
 fn add_key(home: &Home, role: KeyRole, byte: u8) -> PublicKey {
     let key = SecretKey::from_bytes(&[byte; 32]).unwrap();
     let label = KeyLabel {
@@ -23,7 +24,7 @@ fn add_key(home: &Home, role: KeyRole, byte: u8) -> PublicKey {
     key.public()
 }
 
-/// The client of a command with this option `--key`.
+/// Creates the client of a command, with `key` as the value of `--key`.
 fn client(home: &Home, key: Option<&str>) -> NodeClient {
     let mut args = vec!["palisade", "--quiet", "--api", "http://127.0.0.1:1"];
     if let Some(name) = key {
@@ -34,28 +35,30 @@ fn client(home: &Home, key: Option<&str>) -> NodeClient {
 }
 
 #[test]
-fn the_operator_key_replaces_a_missing_wallet_for_its_account_only() {
+fn operator_key_replaces_a_missing_wallet_for_account_commands_only() {
     let dir = tempfile::tempdir().unwrap();
     let home = Home::at(dir.path());
     std::fs::write(home.genesis_file(), GENESIS).unwrap();
     let chain = home.chain().unwrap();
-    let own = |key| client(&home, key).account_key(&chain).unwrap().key.public();
-    let client_0 = dev::wallet(0).unwrap().public();
-    assert_eq!(own(None), client_0);
+    let account_key = |key| client(&home, key).account_key(&chain).unwrap().key.public();
+    // Without any key in the home, the client uses the development account `client-0`.
+    let dev_account = dev::wallet(0).unwrap().public();
+    assert_eq!(account_key(None), dev_account);
 
     let operator = add_key(&home, KeyRole::Operator, 3);
-    assert_eq!([None, Some("main")].map(own), [operator; 2]);
-    assert_eq!(own(Some("client-0")), client_0);
-    let job_client = client(&home, None).wallet(&chain).unwrap();
-    assert_eq!(job_client.key.public(), client_0);
+    assert_eq!([None, Some("main")].map(account_key), [operator; 2]);
+    assert_eq!(account_key(Some("client-0")), dev_account);
+    let job_signer = client(&home, None).wallet(&chain).unwrap();
+    assert_eq!(job_signer.key.public(), dev_account);
 
     let wallet = add_key(&home, KeyRole::Wallet, 4);
-    assert_eq!([None, Some("main")].map(own), [wallet; 2]);
+    assert_eq!([None, Some("main")].map(account_key), [wallet; 2]);
 }
 
-/// Goal: who runs `palisade validator join` on the node's host is not led to a new key without money.
+/// Goal: on the node's host, which has no operator key, the hint of `palisade validator join`
+/// points to the operator's home. It does not suggest a new key, whose account would have no funds.
 #[test]
-fn a_missing_operator_key_is_on_another_host() {
+fn missing_operator_key_hint_points_to_another_home() {
     let dir = tempfile::tempdir().unwrap();
     let home = Home::at(dir.path());
     std::fs::write(home.genesis_file(), GENESIS).unwrap();

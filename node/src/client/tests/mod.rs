@@ -1,5 +1,7 @@
-//! Goal: each payment is made exactly once, and its command reports that. Method: nodes that lose
-//! responses, restart, are behind or send false data, and the same client that the commands use.
+//! Goal: each payment is made exactly once, and the command reports its outcome correctly. Method:
+//! run the client against fake nodes that lose responses, restart, lag behind or send false data.
+//!
+//! A payment is *in doubt* if it was sent and the client cannot tell whether a block includes it.
 
 mod fake_node;
 mod key_selection;
@@ -45,7 +47,8 @@ impl Net {
         }
     }
 
-    /// The client of a new command that knows these nodes.
+    /// Creates a client for these nodes, as a new command would. All clients share the record of
+    /// sent transactions.
     fn client(&self, nodes: &[&FakeNode]) -> NodeClient {
         let urls: Vec<&str> = nodes.iter().map(|node| node.url.as_str()).collect();
         let urls = urls.join(",");
@@ -55,7 +58,7 @@ impl Net {
         client
     }
 
-    /// Runs a command that pays 5 upal.
+    /// Transfers 5 upal and waits until a block includes the transaction.
     fn pay(&self, client: &NodeClient) -> Result<SignedTx, Problem> {
         let signer = client.wallet(&self.chain).unwrap();
         let paid = client.transact(&self.chain, &signer, |_| Ok(transfer(5)));
@@ -75,6 +78,11 @@ fn transfer(amount: u64) -> TxBody {
     })
 }
 
+/// The transaction id in the hint of a `tx.in_doubt` error, where it is the second to last word.
+fn tx_id_in_hint(problem: &Problem) -> &str {
+    problem.hint.split(' ').rev().nth(1).unwrap()
+}
+
 /// Makes the client give up after one or two requests to each node.
 fn with_short_timeout(mut client: NodeClient) -> NodeClient {
     client.timeout = Duration::from_millis(1);
@@ -89,8 +97,8 @@ fn equal_payments_at_the_same_time_are_all_made() {
         let nodes = net.nodes.iter().cycle().take(COMMANDS);
         let pay = |node| scope.spawn(move || net.pay(&net.client(&[node])).unwrap());
         let commands: Vec<_> = nodes.map(pay).collect();
-        let ended = commands.into_iter().map(|command| command.join().unwrap());
-        ended.collect::<Vec<SignedTx>>()
+        let txs = commands.into_iter().map(|command| command.join().unwrap());
+        txs.collect::<Vec<SignedTx>>()
     });
     let mut nonces: Vec<u64> = txs.iter().map(|tx| tx.nonce).collect();
     nonces.sort_unstable();
@@ -99,7 +107,7 @@ fn equal_payments_at_the_same_time_are_all_made() {
 }
 
 #[test]
-fn a_node_that_stops_after_the_send_is_replaced() {
+fn client_fails_over_if_a_node_stops_after_the_send() {
     let net = Net::start();
     let [first, second] = &net.nodes;
     first.state().stops_after_send = true;
@@ -107,10 +115,10 @@ fn a_node_that_stops_after_the_send_is_replaced() {
     assert_eq!(net.included(), [tx.bytes]);
 }
 
-/// A proxy without a connection to its node responds with an error page, although the node has the
-/// transaction.
+/// A proxy that has lost the connection to its node responds with an error page, although the node
+/// has accepted the transaction.
 #[test]
-fn the_answer_of_a_proxy_is_no_refusal() {
+fn an_error_page_of_a_proxy_is_not_a_rejection() {
     for status in [200, 502, 504] {
         let net = Net::start();
         let node = &net.nodes[0];
@@ -132,21 +140,24 @@ fn a_payment_in_doubt_is_resumed_by_its_id() {
         (problem.code.as_str(), problem.exit_code),
         ("tx.in_doubt", Exit::InDoubt.code())
     );
-    let id = problem.hint.split(' ').rev().nth(1).unwrap();
+    let id = tx_id_in_hint(&problem);
     assert!(problem.detail.contains(id), "{}", problem.detail);
     assert_eq!(net.included().len(), 0);
-    // `tx.unknown` would make the user pay again, although the next payment resends this one.
-    let unknown = |id: &str| from_error(&net.client(&[first]).unknown(&id.parse().unwrap())).code;
+    // If no node knows the payment, it is still in doubt, because the next command resends it. The
+    // error `tx.unknown` would make the user pay again.
+    let unknown =
+        |id: &str| from_error(&net.client(&[first]).unknown_tx_error(&id.parse().unwrap())).code;
     assert_eq!(unknown(id), "tx.in_doubt");
     assert_eq!(unknown(&"ab".repeat(32)), "tx.unknown");
-    // The node has lost it. Another command has its bytes.
+    // The node loses the transaction. A new command resends it from the record of sent
+    // transactions.
     first.restart();
     let found = net
         .client(&[first])
         .resume(&net.chain, &id.parse().unwrap());
     assert_eq!(found.unwrap()["id"], id);
     assert_eq!(net.included().len(), 1);
-    // After it has expired, any node can be asked.
+    // Once the transaction is included, the other node reports it too.
     let found = net
         .client(&[second])
         .resume(&net.chain, &id.parse().unwrap());
@@ -170,8 +181,8 @@ fn nonces_come_from_ready_nodes_only() {
     let net = Net::start();
     let [first, second] = &net.nodes;
     net.pay(&net.client(&[second])).unwrap();
-    // It knows no block yet, so it would offer the nonce that is used.
-    first.state().starting = u32::MAX;
+    // The first node knows no block yet, so it would report a used nonce as free.
+    first.state().unready_checks = u32::MAX;
     assert_eq!(net.pay(&net.client(&[first, second])).unwrap().nonce, 1);
     let problem = net
         .pay(&with_short_timeout(net.client(&[first])))
@@ -183,90 +194,94 @@ fn nonces_come_from_ready_nodes_only() {
     assert_eq!(net.included().len(), 2, "nothing was sent");
 }
 
-/// The transaction of another host with the same key, for the account's first nonce.
-fn rival(net: &Net, client: &NodeClient) -> Vec<u8> {
+/// A transaction with nonce 0, as another host with the same key might send it.
+fn conflicting_tx(net: &Net, client: &NodeClient) -> Vec<u8> {
     let key = client.wallet(&net.chain).unwrap().key;
     SignedTx::sign(&net.chain.id, &key, 0, Height(1), transfer(1)).bytes
 }
 
 #[test]
-fn a_payment_is_signed_anew_after_proof_that_its_nonce_is_used() {
+fn a_payment_is_signed_again_after_proof_that_its_nonce_is_used() {
     let net = Net::start();
     let client = net.client(&[&net.nodes[0]]);
-    let rival = rival(&net, &client);
-    net.nodes[0].state().rival = Some(rival.clone());
+    let conflicting_tx = conflicting_tx(&net, &client);
+    net.nodes[0].state().conflicting_tx = Some(conflicting_tx.clone());
     let tx = net.pay(&client).unwrap();
     assert_eq!(tx.nonce, 1);
-    assert_eq!(net.included(), [rival, tx.bytes]);
+    assert_eq!(net.included(), [conflicting_tx, tx.bytes]);
 }
 
 #[test]
-fn without_proof_a_payment_is_not_signed_anew() {
+fn without_proof_a_payment_is_not_signed_again() {
     let net = Net::start();
     let client = with_short_timeout(net.client(&[&net.nodes[0]]));
-    let rival = rival(&net, &client);
-    net.nodes[0].state().rival = Some(rival.clone());
-    net.nodes[0].state().forges = true;
+    let conflicting_tx = conflicting_tx(&net, &client);
+    net.nodes[0].state().conflicting_tx = Some(conflicting_tx.clone());
+    net.nodes[0].state().forges_proofs = true;
     let problem = net.pay(&client).unwrap_err();
     assert_eq!(problem.code, "tx.in_doubt", "{problem}");
-    assert_eq!(net.included(), [rival]);
+    assert_eq!(net.included(), [conflicting_tx]);
 }
 
 /// A node that claims a long chain without the transaction cannot make its client search for ever.
 #[test]
-fn a_used_nonce_is_searched_for_up_to_the_last_height() {
+fn search_for_a_used_nonce_stops_when_the_transaction_expires() {
     let net = Net::start();
     let node = &net.nodes[0];
     node.state().stops_after_send = true;
     let problem = net
         .pay(&with_short_timeout(net.client(&[node])))
         .unwrap_err();
-    let id = problem.hint.split(' ').rev().nth(1).unwrap();
+    let id = tx_id_in_hint(&problem);
     node.restart();
-    node.state().claimed = 20_000;
-    let ended = net.client(&[node]).resume(&net.chain, &id.parse().unwrap());
-    assert_eq!(from_error(&ended.unwrap_err()).code, "tx.expired");
-    // The next payment has the same nonce, so that at most one is included if the rejection was false.
+    node.state().claimed_height = 20_000;
+    let resumed = net.client(&[node]).resume(&net.chain, &id.parse().unwrap());
+    assert_eq!(from_error(&resumed.unwrap_err()).code, "tx.expired");
+    // The next payment reuses the nonce, so at most one of the two is included even if the node's
+    // claim was false.
     let tx = net.pay(&net.client(&[&net.nodes[1]])).unwrap();
     assert_eq!((tx.nonce, net.included().len()), (0, 1));
 }
 
-/// One node claims that a payment has expired, or refuses it. Another one includes it, once it is ready.
+/// The first node falsely claims that a payment has expired, and later rejects another payment.
+/// Each time, the client also asks the second node, which includes the payment.
 #[test]
-fn two_nodes_must_say_that_nothing_was_paid() {
+fn one_node_alone_cannot_make_a_payment_fail() {
     let net = Net::start();
     let [first, second] = &net.nodes;
     first.state().stops_after_send = true;
     let problem = net
         .pay(&with_short_timeout(net.client(&[first])))
         .unwrap_err();
-    let id = problem.hint.split(' ').rev().nth(1).unwrap();
+    let id = tx_id_in_hint(&problem);
     first.restart();
-    first.state().starting = 0;
-    first.state().claimed = 20_000;
-    second.state().starting = 2;
+    first.state().unready_checks = 0;
+    first.state().claimed_height = 20_000;
+    second.state().unready_checks = 2;
     let client = net.client(&[first, second]);
     let found = client.resume(&net.chain, &id.parse().unwrap());
     assert_eq!(found.unwrap()["status"], "included");
 
-    first.state().claimed = 0;
-    first.state().refusal = Some("tx.insufficient_balance");
+    first.state().claimed_height = 0;
+    first.state().rejection_code = Some("tx.insufficient_balance");
     let tx = net.pay(&net.client(&[first, second])).unwrap();
     assert_eq!((tx.nonce, net.included().len()), (1, 2));
 }
 
-/// The second node takes what the first one refuses, and stops before it responds.
+/// The first node rejects the payment. The second node accepts it, but stops before it responds.
+/// The client must not report the rejection, so it keeps trying until the payment is included.
 #[test]
-fn a_lost_answer_after_a_refusal_leaves_the_payment_in_doubt() {
+fn a_rejection_is_not_final_if_another_response_is_lost() {
     let net = Net::start();
     let [first, second] = &net.nodes;
-    first.state().refusal = Some("tx.insufficient_balance");
+    first.state().rejection_code = Some("tx.insufficient_balance");
     second.state().stops_after_send = true;
     let tx = net.pay(&net.client(&[first, second])).unwrap();
     assert_eq!(net.included(), [tx.bytes]);
 }
 
-/// A node refuses an earlier payment that it has lost. If that counted, the user would make it again.
+/// A node has lost an earlier payment and rejects it when the client resends it. If the client
+/// accepted this single rejection, the user would pay again.
 #[test]
 fn two_nodes_must_refuse_an_earlier_payment() {
     let net = Net::start();
@@ -275,64 +290,66 @@ fn two_nodes_must_refuse_an_earlier_payment() {
     net.pay(&with_short_timeout(net.client(&[first])))
         .unwrap_err();
     first.restart();
-    first.state().starting = 0;
-    first.state().refusal = Some("tx.insufficient_balance");
+    first.state().unready_checks = 0;
+    first.state().rejection_code = Some("tx.insufficient_balance");
     let tx = net.pay(&net.client(&[first, second])).unwrap();
     assert_eq!((tx.nonce, net.included().len()), (1, 2));
 }
 
 #[test]
-fn a_refusal_names_the_transaction_and_frees_its_nonce() {
+fn a_rejection_names_the_transaction_and_frees_its_nonce() {
     let net = Net::start();
     let client = net.client(&[&net.nodes[0]]);
-    net.nodes[0].state().refusal = Some("tx.insufficient_balance");
+    net.nodes[0].state().rejection_code = Some("tx.insufficient_balance");
     let problem = net.pay(&client).unwrap_err();
     assert_eq!(
         (problem.code.as_str(), problem.exit_code),
         ("tx.insufficient_balance", 5)
     );
-    let said = "nothing was paid, unless the node's answer is false and transaction ";
-    assert!(problem.detail.contains(said), "{}", problem.detail);
+    let expected = "nothing was paid, unless the node's answer is false and transaction ";
+    assert!(problem.detail.contains(expected), "{}", problem.detail);
     assert_eq!(net.pay(&client).unwrap().nonce, 0);
     assert_eq!(net.included().len(), 1);
 }
 
-/// What cannot be removed from the file is sent again by the next command.
+/// If a rejected payment cannot be removed from the record of sent transactions, the next command
+/// resends it. The test blocks the path of the temporary file with which the record is rewritten.
 #[test]
-fn a_refused_payment_that_stays_in_the_file_is_in_doubt() {
+fn a_rejected_payment_that_stays_in_the_record_is_in_doubt() {
     let net = Net::start();
     let client = net.client(&[&net.nodes[0]]);
     let account = client.wallet(&net.chain).unwrap().key.public().address();
     let (chain, process) = (net.chain.id.to_string(), std::process::id());
     let temporary = format!("sent/.{account}-{}.txt.tmp-{process}", &chain[..16]);
     let mut state = net.nodes[0].state();
-    state.refusal = Some("tx.insufficient_balance");
-    state.obstacle = Some(net.dir.path().join(temporary));
+    state.rejection_code = Some("tx.insufficient_balance");
+    state.blocked_path = Some(net.dir.path().join(temporary));
     drop(state);
     assert_eq!(net.pay(&client).unwrap_err().code, "tx.in_doubt");
 }
 
-/// If a starting node does not find a job, the request is repeated, also at other nodes.
+/// If a node that is still starting does not find a job, the client repeats the request, at that
+/// node or at another one.
 #[test]
 fn an_answer_counts_only_if_its_node_is_ready() {
     let net = Net::start();
     let [first, second] = &net.nodes;
-    let job = |client: &NodeClient| {
+    let get_job = |client: &NodeClient| {
         let found = client.repeat(|| client.api.get("/v1/jobs/ab12"));
         found.map_err(|error| from_error(&error))
     };
-    first.state().starting = 3;
-    assert_eq!(job(&net.client(&[first])).unwrap()["state"], "settled");
-    first.state().starting = u32::MAX;
+    first.state().unready_checks = 3;
+    assert_eq!(get_job(&net.client(&[first])).unwrap()["state"], "settled");
+    first.state().unready_checks = u32::MAX;
     assert_eq!(
-        job(&net.client(&[first, second])).unwrap()["state"],
+        get_job(&net.client(&[first, second])).unwrap()["state"],
         "settled"
     );
     first.state().is_down = true;
     assert_eq!(
-        job(&net.client(&[first, second])).unwrap()["state"],
+        get_job(&net.client(&[first, second])).unwrap()["state"],
         "settled"
     );
-    let problem = job(&with_short_timeout(net.client(&[first]))).unwrap_err();
+    let problem = get_job(&with_short_timeout(net.client(&[first]))).unwrap_err();
     assert_eq!(problem.code, "api.unreachable");
 }

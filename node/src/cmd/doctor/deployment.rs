@@ -1,5 +1,5 @@
-//! Checks before a deployment, rows D1 to D11 of docs/security/checklists.md. Items that a program
-//! cannot check are listed as manual.
+//! Checks of `palisade doctor --profile deploy`: rows D1 to D11 of docs/security/checklists.md.
+//! Items that a program cannot check are listed as manual.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -48,7 +48,7 @@ pub(super) fn rows(
     rows.extend([
         CheckRow::manual(
             "D9 alerts",
-            "each INC-1 and INC-2 rule test-fired",
+            "every alert rule that pages (INC-1, INC-2) was fired as a test",
             "deploy/prometheus/alerts.yml, docs/operations/runbooks.md",
         ),
         CheckRow::manual(
@@ -59,13 +59,13 @@ pub(super) fn rows(
         CheckRow::manual(
             "D11 rehearsal",
             "`palisade demo` of a default build of the same commit exits 0",
-            "cargo run --release -- demo, on such a host",
+            "cargo run --release -- demo, on this kind of host",
         ),
     ]);
     rows
 }
 
-/// Adds the row number of this checklist to a check that `palisade doctor` always runs.
+/// Prefixes the host check `descriptors` or `clock` with its number in this checklist.
 fn with_row_number(mut row: CheckRow) -> CheckRow {
     let number = if row.check == "clock" { "D7" } else { "D6" };
     row.check = format!("{number} {}", row.check);
@@ -91,8 +91,8 @@ const KEYS_NEEDED_AND_REMEDY: (&str, &str) = (
 );
 
 fn keys(context: &Context, chain: &Chain, is_validator: bool) -> CheckRow {
-    let found = match file::list(&context.home.keys_dir()) {
-        Ok(found) => found,
+    let files = match file::list(&context.home.keys_dir()) {
+        Ok(files) => files,
         Err(problem) => {
             return CheckRow::new(
                 "D2 keys",
@@ -111,20 +111,20 @@ fn keys(context: &Context, chain: &Chain, is_validator: bool) -> CheckRow {
         ],
         false => &[KeyRole::Peer],
     };
-    let count = |role: KeyRole| found.iter().filter(|key| key.label.role == role).count();
-    let wrong: Vec<String> = roles
+    let count = |role: KeyRole| files.iter().filter(|key| key.label.role == role).count();
+    let wrong_counts: Vec<String> = roles
         .iter()
         .filter(|role| count(**role) != 1)
         .map(|role| format!("{} {role} keys", count(*role)))
         .collect();
-    let distinct: BTreeSet<&str> = found
+    let distinct: BTreeSet<&str> = files
         .iter()
         .map(|key| key.label.public_key.as_str())
         .collect();
-    let has_dev_key = found.iter().any(|key| key.label.dev);
-    let (verdict, text) = if !wrong.is_empty() {
-        (Verdict::Fail, wrong.join(", "))
-    } else if distinct.len() != found.len() {
+    let has_dev_key = files.iter().any(|key| key.label.dev);
+    let (verdict, text) = if !wrong_counts.is_empty() {
+        (Verdict::Fail, wrong_counts.join(", "))
+    } else if distinct.len() != files.len() {
         (Verdict::Fail, "one key has two roles".to_owned())
     } else if has_dev_key && !chain.genesis.is_local() {
         (Verdict::Fail, "a development key".to_owned())
@@ -132,12 +132,17 @@ fn keys(context: &Context, chain: &Chain, is_validator: bool) -> CheckRow {
         let text = "the operator's key is on this host".to_owned();
         (Verdict::Degraded, text)
     } else {
-        let text = format!("{} keys, all different", found.len());
+        let text = format!("{} keys, all different", files.len());
         (Verdict::Pass, text)
     };
     CheckRow::new("D2 keys", verdict, text, KEYS_NEEDED_AND_REMEDY)
 }
 
+/// Checks that the sign-state exists: the record of the last signed message, which prevents double
+/// signing.
+///
+/// Reading it needs the home's lock. Taking the lock erases the record of the node's last clean
+/// shutdown, so the next start does not skip the doppelganger check.
 fn sign_state(context: &Context, chain: &Chain) -> CheckRow {
     let (needed, remedy) = (
         "present, and locked by the node that signs",
@@ -152,6 +157,7 @@ fn sign_state(context: &Context, chain: &Chain) -> CheckRow {
     };
     let lock = match HomeLock::acquire(context.home.root()) {
         Ok(lock) => lock,
+        // A running node holds the lock, so the sign-state cannot be read now.
         Err(error @ HomeError::Locked { .. }) => {
             return row(Verdict::Pass, error.to_string());
         }
@@ -163,15 +169,16 @@ fn sign_state(context: &Context, chain: &Chain) -> CheckRow {
     };
     let data = context.home.data_dir();
     match StoppedSignState::new(Arc::new(OsFileSystem), &data, identity, &lock).export() {
-        Ok(found) => row(
+        Ok(state) => row(
             Verdict::Pass,
-            format!("signs nothing up to height {}", found.point.height),
+            format!("signs nothing up to height {}", state.point.height),
         ),
         Err(error) => row(Verdict::Fail, error.to_string()),
     }
 }
 
-/// Passes for tier `full`, or if every missing layer is allowed in the configuration.
+/// Checks the sandbox. Its tier is `full`, which passes, or the missing isolation layers joined by
+/// `+`. Missing layers are waived if `sandbox.allow_degraded` lists all of them.
 fn tier(config: &Config, sandbox: &[CheckRow]) -> CheckRow {
     let (needed, remedy) = (
         "every attack is blocked, tier full",
@@ -199,7 +206,9 @@ fn tier(config: &Config, sandbox: &[CheckRow]) -> CheckRow {
     CheckRow::new("D4 sandbox", verdict, found, (needed, remedy))
 }
 
-/// Checks that API and metrics are on loopback or encrypted. The configuration can allow plaintext.
+/// Checks that API and metrics listen on loopback or use TLS. Other listeners pass `Config::check`
+/// only if the configuration allows plaintext, so they are reported as waived. Any error of
+/// `Config::check` fails this row, even one that is not about listeners.
 fn listeners(config: &Config, chain: Option<&Chain>) -> CheckRow {
     let (needed, remedy) = (
         "API and metrics on loopback, with a certificate, or behind a proxy that terminates TLS",

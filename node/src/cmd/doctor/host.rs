@@ -1,4 +1,5 @@
-//! Checks of this machine, with or without a home: processor, ports, descriptors, clock, disk.
+//! Host checks of `palisade doctor`: processor, ports, file descriptors, clock and disk. They also
+//! work before the node's home directory exists.
 
 use std::io;
 use std::net::{TcpListener, UdpSocket};
@@ -16,6 +17,8 @@ use crate::run::describe_port_owner;
 
 /// Minimum limit of open files. With fewer, a node has to reject peers.
 const DESCRIPTORS_MIN: u64 = 4_096;
+/// Minimum share of the data volume that must be free for a deployment.
+const FREE_PERCENT_MIN: u64 = 20;
 /// Files that exist while a time daemon is running, with the text to print.
 const TIME_DAEMON_FILES: [(&str, &str); 4] = [
     (
@@ -38,16 +41,18 @@ pub(super) fn rows(home: &Home, config: &Config) -> Vec<CheckRow> {
 fn processor() -> CheckRow {
     let supported = runner::check_cpu_features();
     let verdict = Verdict::of(supported.is_ok());
-    let found = supported.map_or_else(|error| error.to_string(), |()| "runs models".to_owned());
+    let found = supported.map_or_else(|error| error.to_string(), |()| "can run models".to_owned());
     let (needed, remedy) = (
         "x86-64 with AVX2 and FMA",
-        "another processor; this one can vote only",
+        "use another processor; on this one, the node can vote but not run jobs",
     );
     CheckRow::new("processor", verdict, found, (needed, remedy))
 }
 
-/// A port passes if it is free or used by this home's own node.
+/// Checks the ports of API, metrics and peers, but not `api.admin_listen`. While this home's node
+/// seems to run, a used port passes without a check of which process uses it.
 fn ports(home: &Home, config: &Config) -> Vec<CheckRow> {
+    // A node writes this file when it starts and removes it when it stops. A crash leaves it.
     let node_runs = home.api_file().exists();
     let mut rows = Vec::new();
     let listeners = [
@@ -98,15 +103,15 @@ fn port(check: &str, address: &str, bind_error: Option<io::Error>, node_runs: bo
             (needed, remedy),
         ),
         Some(error) if node_runs && error.kind() == io::ErrorKind::AddrInUse => {
-            let found = format!("{address} is used while this home's node runs");
+            let found = format!("{address} is in use, and this home's node is running");
             CheckRow::new(check, Verdict::Pass, found, (needed, remedy))
         }
         Some(error) => {
-            let why = describe_port_owner(address, &error).unwrap_or_else(|| error.to_string());
+            let reason = describe_port_owner(address, &error).unwrap_or_else(|| error.to_string());
             CheckRow::new(
                 check,
                 Verdict::Fail,
-                format!("{address}: {why}"),
+                format!("{address}: {reason}"),
                 (needed, remedy),
             )
         }
@@ -151,7 +156,7 @@ pub(super) fn clock() -> CheckRow {
 
 /// The directory, or its nearest ancestor that exists.
 fn nearest_existing(path: &Path) -> PathBuf {
-    let found = path.ancestors().find(|above| above.exists());
+    let found = path.ancestors().find(|ancestor| ancestor.exists());
     found.unwrap_or(Path::new("/")).to_owned()
 }
 
@@ -170,13 +175,14 @@ fn disk(data: &Path) -> CheckRow {
     )
 }
 
-/// Checks that the data directory is not in memory and has free space.
+/// Row D8 of the deployment checklist: the data directory is not on a tmpfs, and enough of its
+/// volume is free.
 pub(super) fn storage(data: &Path) -> CheckRow {
     let dir = nearest_existing(data);
     let space = disk::space(&dir);
     let (free, size) = space.map_or((0, 0), |space| (space.free.0, space.size.0));
     let is_in_memory = nix::sys::statfs::statfs(&dir)
-        .is_ok_and(|found| found.filesystem_type() == nix::sys::statfs::TMPFS_MAGIC);
+        .is_ok_and(|stats| stats.filesystem_type() == nix::sys::statfs::TMPFS_MAGIC);
     let percent = free.saturating_mul(100).checked_div(size).unwrap_or(0);
     let (needed, remedy) = (
         "a disk that survives a power cut, 20 % free",
@@ -188,7 +194,7 @@ pub(super) fn storage(data: &Path) -> CheckRow {
     };
     CheckRow::new(
         "D8 storage",
-        Verdict::of(!is_in_memory && percent >= 20),
+        Verdict::of(!is_in_memory && percent >= FREE_PERCENT_MIN),
         found,
         (needed, remedy),
     )

@@ -1,5 +1,5 @@
-//! Checks of a running validator, rows P1 to P8 of docs/security/checklists.md. Items that a
-//! program cannot check are listed as manual.
+//! Checks of `palisade doctor --profile production` for a running validator: its status, and rows
+//! P1 to P8 of docs/security/checklists.md. Items that a program cannot check are listed as manual.
 
 use serde_json::Value;
 
@@ -23,13 +23,13 @@ pub(super) fn rows(node: &anyhow::Result<NodeClient>) -> Vec<CheckRow> {
         ),
         CheckRow::manual(
             "P3 backups",
-            "they contain no hot key and no sign-state; a restore was tested",
+            "backups contain no hot key and no sign-state; a restore was tested",
             "list the content of the newest backup",
         ),
         CheckRow::manual(
             "P4 signer",
             "no second copy of the consensus key runs or could be started",
-            "erase copies; moving a validator is for sign-state and key together",
+            "erase copies; always move the key together with its sign-state",
         ),
         CheckRow::manual(
             "P5 audit log",
@@ -39,7 +39,7 @@ pub(super) fn rows(node: &anyhow::Result<NodeClient>) -> Vec<CheckRow> {
         CheckRow::manual(
             "P6 people",
             "incident contacts answered within 30 days",
-            "page them; docs/security/incidents.md",
+            "page the contacts; docs/security/incidents.md",
         ),
         CheckRow::manual(
             "P7 monitoring",
@@ -49,7 +49,7 @@ pub(super) fn rows(node: &anyhow::Result<NodeClient>) -> Vec<CheckRow> {
         CheckRow::manual(
             "P8 disclosure",
             "SECURITY.md's contact is reachable",
-            "write to it",
+            "send a test message to the contact",
         ),
     ]
 }
@@ -67,8 +67,8 @@ fn can_earn(status: &Result<Value, String>) -> CheckRow {
     CheckRow::new("status", verdict, found, (needed, remedy))
 }
 
-/// Checks that there are at least four validators and that none has a third of the stake, which
-/// could stop the chain.
+/// Checks that at least four validators are active and that each has less than a third of the
+/// stake. A validator with a third could halt the chain alone.
 fn validators(list: &Result<Value, String>) -> CheckRow {
     let (needed, remedy) = (
         "four active validators or more, none with a third of the stake",

@@ -8,7 +8,7 @@ pub(super) enum Verdict {
     Pass,
     /// The requirement is not met, but the configuration accepts that.
     Waived,
-    /// The node works, but with less than is recommended.
+    /// The node works, but a recommendation is not met.
     Degraded,
     /// The operator has to check this manually.
     Manual,
@@ -34,8 +34,11 @@ impl Verdict {
 
 #[derive(Clone, Debug)]
 pub(super) struct CheckRow {
+    /// Name of the check, such as `clock` or `D2 keys`.
     pub(super) check: String,
+    /// The state that the check observed.
     pub(super) found: String,
+    /// The requirement for passing the check.
     pub(super) needed: String,
     pub(super) remedy: String,
     pub(super) verdict: Verdict,

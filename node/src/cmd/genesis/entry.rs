@@ -1,4 +1,9 @@
-//! Entry files: the signed registration of a founder and the addresses of its node.
+//! `palisade genesis entry` and the entry file that it writes.
+//!
+//! An entry holds the signed registration of a founder (a genesis validator) and the addresses of
+//! its node. `palisade genesis build` reads the registration, and `palisade init` the addresses.
+//! Of the rules, the signature covers only the chain's name, so an entry stays valid if other rules
+//! change. A founder approves those by comparing the hash of the genesis.
 
 use std::path::{Path, PathBuf};
 
@@ -33,7 +38,7 @@ pub(crate) struct EntryArgs {
     /// Display name of this validator.
     #[arg(long, default_value = "palisade", value_parser = parse_moniker)]
     moniker: String,
-    /// Public address of its node, such as /ip4/203.0.113.7/udp/8640/quic-v1.
+    /// Public address of this validator's node, such as /ip4/203.0.113.7/udp/8640/quic-v1.
     #[arg(long, value_name = "MULTIADDR")]
     address: Vec<String>,
     /// File to write the entry to.
@@ -46,10 +51,10 @@ pub(crate) struct EntryArgs {
 #[serde(deny_unknown_fields)]
 struct EntryFile {
     schema: String,
-    /// Signed registration in hexadecimal digits. The genesis contains only this.
+    /// Signed registration in hexadecimal digits. Only this field goes into the genesis.
     registration: String,
-    /// Addresses ending in the peer id from the registration. They are not signed, but at a wrong
-    /// address the handshake fails.
+    /// Addresses ending in the peer id from the registration. They need no signature, because the
+    /// handshake fails if the node at an address has a different peer id.
     peers: Vec<String>,
 }
 
@@ -62,7 +67,7 @@ pub(crate) struct Founder {
 }
 
 impl Founder {
-    /// Reads an entry for the chain of this name.
+    /// Reads an entry file and verifies that it was signed for the chain `chain_name`.
     pub(crate) fn read(path: &Path, chain_name: &str) -> Result<Self, Problem> {
         let refused = |error: &dyn std::fmt::Display| {
             Problem::new("genesis.entry", format!("{}: {error}", path.display()))
@@ -79,11 +84,11 @@ impl Founder {
         let bytes = hex::decode(&entry.registration).map_err(|error| refused(&error))?;
         let validator =
             founding::verify_entry(chain_name, &bytes).map_err(|error| refused(&error))?;
-        let own = format!("/p2p/{}", validator.peer_id);
+        let id_suffix = format!("/p2p/{}", validator.peer_id);
         for peer in &entry.peers {
             parse_peer(peer).map_err(|error| refused(&error))?;
-            if !peer.ends_with(&own) {
-                return Err(refused(&format!("{peer} does not end in {own}")));
+            if !peer.ends_with(&id_suffix) {
+                return Err(refused(&format!("{peer} does not end in {id_suffix}")));
             }
         }
         entry.peers.sort_unstable();
@@ -140,8 +145,8 @@ pub(super) fn run(context: &Context, args: &EntryArgs) -> Result<Exit> {
     };
     context.output.document(&document, || {
         format!(
-            "{to} registers {} for {name} with {}{warning}\nnext: send it to all founders; with every entry, each runs \
-             palisade genesis build",
+            "{to} registers {} for {name} with {}{warning}\nnext: send it to all founders; once they have all entries, \
+             each runs palisade genesis build",
             args.moniker,
             format_pal(args.self_bond)
         )

@@ -1,4 +1,5 @@
-//! Summary of a genesis for its founders to check before the chain starts.
+//! The summary that `palisade genesis build` and `check` print, so that the founders (the genesis
+//! validators) can review stakes, balances and start time before the chain starts.
 
 use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
@@ -27,15 +28,15 @@ pub(super) fn print_summary(
     entries: &[PathBuf],
 ) -> Result<Exit> {
     let supply = genesis.supply()?;
-    let total: u64 = genesis
+    let total_stake: u64 = genesis
         .validators
         .iter()
         .map(|founder| founder.self_bond.0)
         .sum();
     let own_keys: Vec<String> = file::list(&context.home.keys_dir())?
         .into_iter()
-        .filter(|found| found.label.role == KeyRole::Consensus)
-        .map(|found| found.label.public_key)
+        .filter(|key| key.label.role == KeyRole::Consensus)
+        .map(|key| key.label.public_key)
         .collect();
     let founders: Vec<Value> = genesis
         .validators
@@ -44,14 +45,14 @@ pub(super) fn print_summary(
             json!({
                 "moniker": founder.moniker, "operator": founder.operator.to_string(),
                 "stake": founder.self_bond.0.to_string(), "peer_id": founder.peer_id,
-                "percent": u128::from(founder.self_bond.0) * 100 / u128::from(total.max(1)),
+                "percent": u128::from(founder.self_bond.0) * 100 / u128::from(total_stake.max(1)),
                 // Blocks need votes with more than two thirds of the stake.
-                "can_stop_blocks": u128::from(founder.self_bond.0) * 3 >= u128::from(total),
+                "can_stop_blocks": u128::from(founder.self_bond.0) * 3 >= u128::from(total_stake),
                 "here": own_keys.contains(&founder.consensus_pk.to_string()),
             })
         })
         .collect();
-    // Leave out founders that have only the balance that each gets for fees.
+    // Founders get a small balance for fees by default. List their accounts only if they have more.
     let founder_balance = founding::founder_balance(&genesis.params);
     let mut accounts: Vec<&GenesisAccount> = genesis.accounts.iter().collect();
     accounts.retain(|account| account.balance > founder_balance || !is_founder(genesis, account));
@@ -92,26 +93,26 @@ fn to_text(genesis: &Genesis, document: &Value, entries: &[PathBuf]) -> String {
     let rows = |key: &str| document[key].as_array().cloned().unwrap_or_default();
     lines.extend(founder_lines(&rows("founders")));
     lines.extend(account_lines(&rows("accounts")));
-    let ahead = genesis.time_ms.0.saturating_sub(unix_millis());
-    if ahead > CLOCK_TOLERANCE_MS {
+    let ahead_ms = genesis.time_ms.0.saturating_sub(unix_millis());
+    if ahead_ms > CLOCK_TOLERANCE_MS {
         let warning = "warning: the start is in the future, and no block comes before it";
         lines.push(warning.to_owned());
     }
-    let listed: String = match entries {
+    let entry_args: String = match entries {
         [] => " ENTRY...".to_owned(),
         entries => entries
             .iter()
             .map(|path| format!(" {}", path.display()))
             .collect(),
     };
-    // By default a node listens on loopback only, as those of local chains must.
+    // A node listens on loopback by default, which is all that local chains allow.
     let listen = match genesis.is_local() {
         true => "",
         false => " --listen /ip4/0.0.0.0/udp/8640/quic-v1",
     };
     lines.push(format!(
         "next: compare the hash with the other founders; then each runs on its own host\n  palisade init --chain {} \
-         --genesis-hash {} --role validator{listen} --entries{listed}",
+         --genesis-hash {} --role validator{listen} --entries{entry_args}",
         text(&document["file"]),
         genesis.chain_id
     ));
@@ -147,7 +148,7 @@ fn founder_lines(rows: &[Value]) -> Vec<String> {
     if !names.is_empty() {
         let names = names.join(", ");
         lines.push(format!(
-            "no block is committed while the node of one of these is offline: {names}"
+            "no block is committed while any of these founders is offline: {names}"
         ));
     }
     lines

@@ -1,4 +1,5 @@
-//! Reads `.npy` files and encodes them as the input of a job.
+//! Reads the `.npy` files of `--input` and encodes them as the input of a job, for
+//! `palisade job submit`, `job estimate` and `model run`.
 
 use std::path::{Path, PathBuf};
 
@@ -14,7 +15,8 @@ use crate::problem::Problem;
 /// Maximum size of an input file: the elements and a header.
 const NPY_BYTES_MAX: u64 = INPUT_BYTES_MAX + (64 << 10);
 
-/// Encodes the files of `--input` as the input of a model; returns the manifest and the bytes.
+/// Reads the `[NAME=]FILE` arguments and checks them against the model's inputs. Returns the input
+/// manifest and the bundle, which holds the encoded tensors.
 pub(in crate::cmd) fn read(
     model: &ModelManifest,
     files: &[String],
@@ -45,8 +47,8 @@ fn describe_inputs(model: &ModelManifest) -> String {
     }
 }
 
-/// Parses `FILE` or `NAME=FILE`. Both parts can contain `=`, so the first `=` that is followed by
-/// the path of an existing file separates them.
+/// Parses `FILE` or `NAME=FILE`. Both parts can contain `=`, so unless the whole text is an
+/// existing path, the first `=` that is followed by one separates them.
 fn name_and_path(text: &str) -> (Option<String>, PathBuf) {
     let whole = PathBuf::from(text);
     if whole.exists() {
@@ -89,6 +91,7 @@ mod tests {
             assert!(refused.detail.contains("x.npy"), "{}", refused.detail);
             (refused.code, refused.exit_code)
         };
+        // Magic, version 1.0, header length as a little-endian u16, header, and no elements.
         let file = |header: &str| {
             let length = u8::try_from(header.len()).unwrap();
             [&b"\x93NUMPY\x01\0"[..], &[length, 0], header.as_bytes()].concat()

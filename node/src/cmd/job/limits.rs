@@ -18,9 +18,11 @@ pub(super) fn check_limits(
     fuel_limit: Option<u64>,
     expiry: Option<u64>,
 ) -> Result<()> {
-    // Counted from the node's height; the job is included one block later at the earliest.
+    // The ledger counts its minimum from the block that includes the job. `--expiry` counts from
+    // the current height, which is at least one block earlier.
     let expiry_min = params.job_expiry_blocks_min().saturating_add(1);
     let fuel_max = params.job_fuel_max.0;
+    // An omitted option is replaced with a value that is within its bounds.
     for (option, value, min, max) in [
         ("--fuel-limit", fuel_limit.unwrap_or(1), 1, fuel_max),
         (
@@ -38,7 +40,8 @@ pub(super) fn check_limits(
     Ok(())
 }
 
-/// Rejects a `--max-price` below the ledger's minimum for these seats and this fuel limit.
+/// Rejects a `--max-price` below the ledger's minimum, which depends on the committee size `seats`
+/// and on the job's limit of fuel (metered computation).
 pub(super) fn check_max_price(
     params: &Params,
     seats: u16,

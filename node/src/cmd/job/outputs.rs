@@ -1,4 +1,5 @@
-//! Downloads, verifies, prints and writes the outputs of a job.
+//! Downloads and verifies the output tensors of a job, and formats them as text, JSON or `.npy`
+//! files. `palisade job` and `palisade model run` use this module.
 
 use std::fmt;
 use std::fs::{self, File};
@@ -16,24 +17,27 @@ use crate::client::text;
 use crate::printable::printable;
 use crate::problem::{Problem, refuse};
 
-/// Elements of larger outputs are not printed.
+/// Maximum number of elements for which the values of an output are printed.
 const PRINTED_ELEMENTS_MAX: u64 = 64;
-/// Size of the file that tests whether a directory is writable. It is too large to be stored inline in an inode, so
-/// the write fails on a full disk.
+/// Maximum number of characters of an output's name that go into its file name.
+const NAME_CHARS_MAX: usize = 64;
+/// Size of the file that tests whether a directory is writable. It is too large to be stored inline
+/// in an inode, so the write fails on a full disk.
 const TEST_FILE_BYTES: usize = 64 << 10;
 
-/// Downloads the outputs of a job and verifies them against the result root on the chain.
+/// Downloads the outputs of a job and verifies them against the result root in `job`, the node's
+/// JSON about it. Only the receipt proves that this root is on the chain.
 pub(super) fn fetch(node: &NodeClient, job: &Value) -> Result<Vec<OutputTensor>> {
     let path = format!("/v1/jobs/{}/output", text(job, "id"));
     let blob = node.request_as_job_party(job, |api| api.get_bytes(&path))?;
-    let found = root_of_blob(&blob).map_err(|error| Problem::new("blob.digest", error))?;
+    let actual = root_of_blob(&blob).map_err(|error| Problem::new("blob.digest", error))?;
     let expected = job["result_root"]
         .as_str()
         .and_then(|root| root.parse::<Digest>().ok());
-    if expected != Some(found) {
+    if expected != Some(actual) {
         refuse!(
             "blob.digest",
-            "the node's output has root {found}, which is not the job's result root"
+            "the node's output has root {actual}, which is not the job's result root"
         );
     }
     decode_blob(&blob).map_err(|error| Problem::new("blob.digest", error).into())
@@ -85,17 +89,17 @@ fn elements<T>(output: &OutputTensor, format: impl Fn(Element) -> T) -> Option<V
     if output.dims.iter().product::<u64>() > PRINTED_ELEMENTS_MAX {
         return None;
     }
-    let (dtype, all) = (output.dtype, &output.elements);
+    let (dtype, data) = (output.dtype, &output.elements);
     if dtype == Dtype::String {
         let text = |text| Element::Text(String::from_utf8_lossy(text).into_owned());
-        return Some(string_elements(all).map(text).map(format).collect());
+        return Some(string_elements(data).map(text).map(format).collect());
     }
     let width = usize::try_from(dtype.width()).unwrap_or(1);
-    let numbers = all.chunks(width).map(|bytes| decode_number(dtype, bytes));
+    let numbers = data.chunks(width).map(|bytes| decode_number(dtype, bytes));
     Some(numbers.map(format).collect())
 }
 
-/// Decodes a number or truth value from its little-endian bytes.
+/// Decodes a number or boolean from its little-endian bytes.
 fn decode_number(dtype: Dtype, bytes: &[u8]) -> Element {
     let big_endian = bytes.iter().rev();
     let bits = big_endian.fold(0, |bits: u64, byte| bits << 8 | u64::from(*byte));
@@ -105,7 +109,7 @@ fn decode_number(dtype: Dtype, bytes: &[u8]) -> Element {
         Dtype::F32 => Element::F32(f32::from_bits(low_32)),
         Dtype::F64 => Element::F64(f64::from_bits(bits)),
         Dtype::F16 => Element::F32(f16_to_f32(low_16)),
-        // The upper half of an f32.
+        // A bfloat16 is the upper half of an f32.
         Dtype::Bf16 => Element::F32(f32::from_bits(low_32 << 16)),
         Dtype::Bool => Element::Bool(bits == 1),
         Dtype::I8 | Dtype::I16 | Dtype::I32 | Dtype::I64 => {
@@ -143,8 +147,8 @@ pub(in crate::cmd) fn to_text(output: &OutputTensor) -> String {
     }
 }
 
-/// A unique file name for each output. The names come from the model, so unsafe characters are
-/// removed and duplicates get the number of the output.
+/// Returns a unique file stem for each output. The names come from the untrusted model, so they are
+/// truncated and unsafe characters become `_`. A duplicate gets the index of its output appended.
 pub(in crate::cmd) fn file_names(outputs: &[OutputTensor]) -> Vec<String> {
     let sanitize = |c: char| {
         if c.is_ascii_alphanumeric() || c == '-' || c == '_' {
@@ -155,7 +159,12 @@ pub(in crate::cmd) fn file_names(outputs: &[OutputTensor]) -> Vec<String> {
     };
     let mut names: Vec<String> = Vec::new();
     for (index, output) in outputs.iter().enumerate() {
-        let mut name: String = output.name.chars().take(64).map(sanitize).collect();
+        let mut name: String = output
+            .name
+            .chars()
+            .take(NAME_CHARS_MAX)
+            .map(sanitize)
+            .collect();
         while names.contains(&name) {
             name.push_str(&format!("-{index}"));
         }
@@ -178,7 +187,7 @@ pub(in crate::cmd) fn create_writable_dir(dir: &Path) -> Result<()> {
     let written = write();
     drop(fs::remove_file(&test_file));
     written.map_err(|error| {
-        let hint = "Make room there, or name another --output-dir; nothing was sent.";
+        let hint = "Free disk space, or choose another --output-dir; nothing was sent.";
         write_problem(dir, &error).hint(hint).into()
     })
 }
@@ -193,7 +202,7 @@ pub(in crate::cmd) fn write(
 ) -> Result<String> {
     let path = dir.join(format!("{name}.npy"));
     let file = npy::write(&npy::Array::from(output)).map_err(|error| {
-        // A `.npy` file stores all strings at the length of the longest, which can be too much.
+        // A `.npy` file pads all strings to the length of the longest, which can make it too large.
         let hint = "GET /v1/jobs/JOB/output returns the outputs of a job without padding.";
         write_problem(&path, &error).hint(hint)
     })?;
@@ -208,8 +217,8 @@ pub(in crate::cmd) fn write(
         let problem = write_problem(&path, &error);
         match job {
             Some(job) => problem.hint(format!(
-                "Nothing is lost: palisade job watch {job} --output-dir DIR writes all of it elsewhere, \
-                 palisade receipt fetch {job} its receipt and result."
+                "Nothing is lost: palisade job watch {job} --output-dir DIR writes the outputs elsewhere, \
+                 and palisade receipt fetch {job} downloads the receipt and result."
             )),
             None => problem,
         }

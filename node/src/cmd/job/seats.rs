@@ -1,4 +1,5 @@
-//! How many seats a job gets, and whether a chain can fill them now.
+//! Committee size for `palisade job submit`: validates `--seats` and checks that the chain has
+//! enough validators. A seat is one validator's place in the committee that runs a job.
 
 use anyhow::Result;
 use protocol::digest::Address;
@@ -8,8 +9,8 @@ use serde_json::Value;
 use super::limits::HELP;
 use crate::problem::{Problem, refuse};
 
-/// The number of seats of a job. The ledger's bounds are checked here, before anything is run or
-/// sent.
+/// Returns the `wanted` number of seats, by default the chain's minimum `params.k`. Fails if the
+/// ledger would reject that number.
 pub(super) fn seat_count(params: &Params, wanted: Option<u16>) -> Result<u16> {
     let max = params.committee_size_max();
     match wanted {
@@ -21,8 +22,9 @@ pub(super) fn seat_count(params: &Params, wanted: Option<u16>) -> Result<u16> {
     }
 }
 
-/// Rejects a job if there are too few eligible validators for a committee: its price would stay
-/// locked until it expires. A validator is not eligible for jobs of its own operator.
+/// Rejects a job of `k` seats if there are too few active validators besides the client's own: its
+/// price would stay locked until it expires. The ledger has further conditions, such as free stake,
+/// so a job that passes may still expire. `validators` is the response to `GET /v1/validators`.
 pub(super) fn check_enough_validators(
     params: &Params,
     k: u16,
@@ -31,12 +33,12 @@ pub(super) fn check_enough_validators(
 ) -> Result<()> {
     let client = client.to_string();
     let rows = validators["validators"].as_array().into_iter().flatten();
-    let others = rows.filter(|row| row["state"] == "active" && row["operator"] != client);
-    let (active, needed) = (others.count() as u64, params.candidates_min(k));
+    let eligible = rows.filter(|row| row["state"] == "active" && row["operator"] != client);
+    let (active, needed) = (eligible.count() as u64, params.candidates_min(k));
     if active < needed {
         refuse!(
             "job.too_few_validators",
-            "{k} seats need {needed} active validators beside your own, there are {active}"
+            "{k} seats need {needed} active validators besides your own, there are {active}"
         );
     }
     Ok(())
@@ -51,14 +53,14 @@ mod tests {
     #[test]
     fn seat_counts_outside_the_ledgers_bounds_are_rejected() {
         let (local, network) = (Params::local(), Params::network());
-        for (params, wanted, found) in [
+        for (params, wanted, expected) in [
             (&local, None, 3),
             (&local, Some(3), 3),
             (&local, Some(16), 16),
             (&network, None, 5),
             (&network, Some(50), 50),
         ] {
-            assert_eq!(seat_count(params, wanted).unwrap(), found);
+            assert_eq!(seat_count(params, wanted).unwrap(), expected);
         }
         for (params, wanted, range) in [
             (&local, 0, "3 to 16"),
@@ -85,16 +87,16 @@ mod tests {
             row(Address([4; 20]), "active"),
             row(client, "active"),
         ];
-        let (params, answer) = (Params::local(), json!({"validators": rows}));
-        assert!(check_enough_validators(&params, 3, &client, &answer).is_ok());
-        assert!(check_enough_validators(&params, 4, &Address([8; 20]), &answer).is_ok());
-        let refused = check_enough_validators(&params, 4, &client, &answer).unwrap_err();
+        let (params, response) = (Params::local(), json!({"validators": rows}));
+        assert!(check_enough_validators(&params, 3, &client, &response).is_ok());
+        assert!(check_enough_validators(&params, 4, &Address([8; 20]), &response).is_ok());
+        let refused = check_enough_validators(&params, 4, &client, &response).unwrap_err();
         let refused = refused.downcast::<Problem>().unwrap();
         assert_eq!(refused.code, "job.too_few_validators");
         assert!(
             refused
                 .detail
-                .ends_with("need 4 active validators beside your own, there are 3")
+                .ends_with("need 4 active validators besides your own, there are 3")
         );
     }
 }

@@ -1,4 +1,8 @@
-//! Prepares, prices and submits a job.
+//! `palisade job estimate` and `palisade job submit`.
+//!
+//! Both read the model and its input, and run the job once on this machine to measure its fuel
+//! (metered computation). The fuel and the number of seats (committee members) determine the price.
+//! `submit` then uploads model and input to a node and sends the `SubmitJob` transaction.
 
 use std::path::Path;
 
@@ -30,13 +34,13 @@ use crate::problem::{Problem, refuse};
 /// Arguments of `job estimate` and `job submit`.
 #[derive(clap::Args, Debug)]
 pub(crate) struct SubmitArgs {
-    /// Root or name of an uploaded model, or an .onnx file, which is uploaded first.
+    /// Root or name of an uploaded model, or an .onnx file, which `submit` uploads and publishes.
     #[arg(long, required_unless_present = "probe_attack")]
     model: Option<String>,
     /// Input as a .npy file, FILE or NAME=FILE; repeat for each input of the model.
     #[arg(long, value_name = "[NAME=]FILE")]
     input: Vec<String>,
-    /// Maximum fuel that the job may use; the estimate's consumption by default.
+    /// Maximum fuel that the job may use; by default the fuel of a trial run on this machine.
     #[arg(long)]
     fuel_limit: Option<u64>,
     /// Amount to lock for the job, such as 1.5PAL or 300000upal; the minimum by default.
@@ -45,8 +49,8 @@ pub(crate) struct SubmitArgs {
     /// Number of seats in the committee; the chain's minimum by default.
     #[arg(long)]
     seats: Option<u16>,
-    /// Number of blocks after which a job without a committee expires; 500 by default, and more while
-    /// other jobs wait.
+    /// Number of blocks after which a job without a committee expires; by default 500 plus the
+    /// estimated wait for queued jobs.
     #[arg(long)]
     expiry: Option<u64>,
     /// Do not run the job on this machine first; needs --fuel-limit.
@@ -76,7 +80,7 @@ struct JobPrice {
     fuel_limit: Fuel,
     seats: u16,
     max_price: Amount,
-    /// Result of the run on this machine, unless there was none.
+    /// Result of the run on this machine; `None` with `--no-estimate` and for the probe engine.
     estimate: Option<Estimate>,
 }
 
@@ -125,7 +129,7 @@ pub(super) fn submit(
     check_sizes(&chain.genesis.params, &job)?;
     let signer = node.wallet(&chain)?;
     let client = signer.key.public().address();
-    // The files and the transaction go to the same node.
+    // Select a ready node now, so that the uploads and the transaction go to the same node.
     node.wait_until_ready()?;
     let seats = seats::seat_count(&chain.genesis.params, args.seats)?;
     let validators = node.api.get("/v1/validators")?;
@@ -161,7 +165,7 @@ pub(super) fn submit(
     })?;
     let id = spec.job_id(&chain.id, &client, tx.nonce);
     let mut document = included_tx_document("palisade.job-submit/1", &tx, &included);
-    // Scripts may use either name.
+    // The id appears under two keys, because scripts may read either.
     document["job"] = json!(id.to_string());
     document["job_id"] = document["job"].clone();
     document["plan"] = estimate_document(&job, &price);
@@ -181,7 +185,8 @@ fn check_sizes(params: &Params, job: &PreparedJob) -> Result<()> {
     Ok(())
 }
 
-/// Rejects a job whose estimate failed. All seats would get the same result and be paid for it.
+/// Rejects a job whose local run failed. Runs are deterministic, so the client would pay the
+/// committee for the same failure.
 fn check_estimate(price: &JobPrice) -> Result<()> {
     match &price.estimate {
         Some(estimate) if estimate.outcome != "ok" => {
@@ -237,7 +242,8 @@ fn prepare(
     })
 }
 
-/// Prepares a job for the probe engine: its model file is the name of an attack.
+/// Prepares a job for the probe engine, which tests the sandbox by attacking it from inside. The
+/// model file of such a job contains only the name of the attack.
 fn prepare_probe(chain: &Chain, args: &SubmitArgs) -> Result<PreparedJob> {
     if !chain.genesis.is_local() {
         refuse!("config.chain", "the probe engine is for local chains");
@@ -277,6 +283,7 @@ fn compute_price(
     seats: u16,
 ) -> Result<JobPrice> {
     let params = &chain.genesis.params;
+    // If both are given, a price that is too low can be rejected without waiting for the run.
     if let (Some(fuel_limit), Some(max_price)) = (args.fuel_limit, args.max_price) {
         check_max_price(params, seats, Fuel(fuel_limit), Amount(max_price))?;
     }
@@ -287,17 +294,17 @@ fn compute_price(
     if let (Some(estimate), Some(limit)) = (&mut estimate, args.fuel_limit) {
         estimate.apply_fuel_limit(Fuel(limit));
     }
-    let used = estimate.as_ref().map(|estimate| estimate.fuel);
+    let fuel_used = estimate.as_ref().map(|estimate| estimate.fuel);
     // Only jobs for the probe engine have neither a limit nor an estimate.
     let fuel_limit = args
         .fuel_limit
         .map(Fuel)
-        .or(used)
+        .or(fuel_used)
         .unwrap_or(params.fuel_per_block);
     let max_price = args
         .max_price
         .map_or_else(|| params.price_min(seats, fuel_limit), Amount);
-    // If the run failed, its reason is reported instead.
+    // Skip the price check after a failed run, so that the caller reports that failure instead.
     if estimate
         .as_ref()
         .is_none_or(|estimate| estimate.outcome == "ok")
@@ -312,6 +319,8 @@ fn compute_price(
     })
 }
 
+/// Runs the job with the chain's maximum fuel, not with `--fuel-limit`, so the estimate also tells
+/// how much fuel a job needs that exceeds its limit.
 fn run_estimate(context: &Context, job: &PreparedJob, params: &Params) -> Result<Estimate> {
     let trial = TrialRun {
         model: job.model.clone(),

@@ -1,4 +1,5 @@
-//! Follows a job: prints its events, the reason for each wait, and a summary at the end.
+//! `palisade job watch` and `job submit --watch`: polls a node and prints the events of a job.
+//! When the job has ended, it prints a summary and saves the outputs and the receipt.
 
 use std::time::Duration;
 
@@ -21,19 +22,20 @@ use crate::problem::{Problem, from_error};
 /// Interval between requests to the node.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Prints a job's events until it ends, then its result. If a node restarts meanwhile, other known nodes
-/// are asked until the job has ended.
+/// Prints a job's events until it ends, then its result. If the node becomes unavailable, requests
+/// are retried and go to other known nodes.
 pub(super) fn run(context: &Context, node: &NodeClient, id: &str, save: &SaveArgs) -> Result<Exit> {
     print_command_on_interrupt(context, id);
     let mut printed = 0;
     let job = loop {
+        // The state is read before the events, so that the last events are printed before the end.
         let state = node.repeat(|| node.api.get(&format!("/v1/jobs/{id}")))?;
         let events = node.repeat(|| node.api.get(&format!("/v1/jobs/{id}/events")))?;
         let events = events["events"].as_array().cloned().unwrap_or_default();
         for event in events.iter().skip(printed) {
             context.output.event(event, &format_event(event));
         }
-        // Another node may be some blocks behind.
+        // After a switch to a node that lags behind, the list can be shorter than before.
         printed = printed.max(events.len());
         if is_ended(text(&state, "state")) {
             break state;
@@ -43,7 +45,7 @@ pub(super) fn run(context: &Context, node: &NodeClient, id: &str, save: &SaveArg
     finish(context, node, &job, save)
 }
 
-/// Makes Ctrl-C print the command that goes on with the job, before it ends this process.
+/// Makes Ctrl-C print the command that resumes watching the job, before it ends this process.
 fn print_command_on_interrupt(context: &Context, id: &str) {
     let output = context.output;
     let text = format!("\nnext: palisade job watch {id}");
@@ -58,8 +60,9 @@ fn print_command_on_interrupt(context: &Context, id: &str) {
     });
 }
 
-/// The error for a job that this command has submitted, but not followed to its end. The exit codes for not found,
-/// unavailable and rejected become `job.in_doubt`, because a script would retry on them and pay for a second job.
+/// Converts an error that occurred while watching a job that this command has submitted. Errors
+/// with the exit codes `NotFound`, `Unavailable` and `Rejected` become `job.in_doubt`, because a
+/// script would retry on those codes and pay for a second job.
 pub(super) fn in_doubt(job: &JobId, error: anyhow::Error) -> anyhow::Error {
     let problem = from_error(&error);
     let exit = Exit::of(problem.exit_code);
@@ -115,8 +118,10 @@ fn shorten(value: &Value) -> String {
     }
 }
 
-/// Prints the summary of an ended job and saves its outputs and receipt.
+/// Prints the summary of an ended job and saves its outputs and receipt. The exit code is
+/// `JobFailed` unless the job was paid and its outcome is `ok`.
 fn finish(context: &Context, node: &NodeClient, job: &Value, save: &SaveArgs) -> Result<Exit> {
+    // A job is `settled` if its committee agreed, and `resolved` if all validators had to vote.
     let is_paid = ["settled", "resolved"].contains(&text(job, "state"));
     let is_ok = is_paid && text(job, "outcome") == "ok";
     let mut summary = job.clone();
@@ -126,9 +131,9 @@ fn finish(context: &Context, node: &NodeClient, job: &Value, save: &SaveArgs) ->
     let mut shown = format_job(job);
     if is_ok {
         match node.repeat(|| outputs::fetch(node, job)) {
-            Ok(found) => {
-                summary["outputs"] = found.iter().map(outputs::to_json).collect();
-                shown.push_str(&write_outputs(&found, text(job, "id"), save)?);
+            Ok(tensors) => {
+                summary["outputs"] = tensors.iter().map(outputs::to_json).collect();
+                shown.push_str(&write_outputs(&tensors, text(job, "id"), save)?);
             }
             Err(error) => shown.push_str(&missing_outputs_note(error, save)?),
         }
@@ -141,9 +146,9 @@ fn finish(context: &Context, node: &NodeClient, job: &Value, save: &SaveArgs) ->
 }
 
 /// Writes the outputs to files if asked to, and formats them as text.
-fn write_outputs(found: &[OutputTensor], id: &str, save: &SaveArgs) -> Result<String> {
+fn write_outputs(tensors: &[OutputTensor], id: &str, save: &SaveArgs) -> Result<String> {
     let mut lines = String::new();
-    for (output, name) in found.iter().zip(outputs::file_names(found)) {
+    for (output, name) in tensors.iter().zip(outputs::file_names(tensors)) {
         lines.push_str(&format!("\noutput {}", outputs::to_text(output)));
         if let Some(dir) = &save.output_dir {
             let path = outputs::write(dir, &name, output, Some(id))?;
@@ -153,8 +158,8 @@ fn write_outputs(found: &[OutputTensor], id: &str, save: &SaveArgs) -> Result<St
     Ok(lines)
 }
 
-/// The text to print if the outputs are not accessible. Anybody may watch a job, but only its
-/// client and its payer can read the outputs. It is an error only if output files were requested.
+/// The text to print if the outputs are not accessible. Anybody may watch a job, but the node
+/// restricts access to its outputs. It is an error only if output files were requested.
 fn missing_outputs_note(error: anyhow::Error, save: &SaveArgs) -> Result<String> {
     if save.output_dir.is_some() || !is_withheld(&error) {
         return Err(error);
@@ -162,24 +167,29 @@ fn missing_outputs_note(error: anyhow::Error, save: &SaveArgs) -> Result<String>
     Ok(format!("\nno outputs: {error:#}"))
 }
 
-/// Saves the receipt. Returns its description for the JSON output, and lines for the text output. A
-/// failure is no error, because the job has ended anyway; the lines then name the command that fetches
-/// the receipt later.
+/// Saves and verifies the receipt, an offline proof of the job's result. Returns its description
+/// for the JSON output, and lines for the text output. A receipt that is missing or does not verify
+/// is reported there, but does not change the exit code, because the job has ended anyway.
 fn save_receipt(
     context: &Context,
     node: &NodeClient,
     id: &str,
     save: &SaveArgs,
 ) -> (Value, String) {
-    let later = format!("\nnext: palisade receipt fetch {id}");
+    let fetch_hint = format!("\nnext: palisade receipt fetch {id}");
     if save.no_receipt {
-        return (Value::Null, later);
+        return (Value::Null, fetch_hint);
     }
     let name = format!("receipt-{}.json", id.get(..12).unwrap_or(id));
     let dir = save.output_dir.clone().unwrap_or_default();
     let saved = match receipt::save(node, id, &dir.join(name), None) {
         Ok(saved) => saved,
-        Err(error) => return (Value::Null, format!("\nno receipt yet: {error:#}{later}")),
+        Err(error) => {
+            return (
+                Value::Null,
+                format!("\nno receipt yet: {error:#}{fetch_hint}"),
+            );
+        }
     };
     let is_valid = receipt::verify_saved(context, &saved).ok();
     let verdict = match is_valid {
@@ -201,13 +211,13 @@ fn save_receipt(
 mod tests {
     use super::*;
 
-    /// Goal: no exit code of a command that has paid says that nothing was sent.
+    /// Goal: once a job is paid for, the exit code never suggests that it is safe to submit again.
     #[test]
     fn a_submitted_job_without_an_answer_is_in_doubt() {
         let job = JobId::ZERO;
-        let after = |code: &str| from_error(&in_doubt(&job, Problem::new(code, "gone").into()));
+        let error_for = |code: &str| from_error(&in_doubt(&job, Problem::new(code, "gone").into()));
         for code in ["api.unreachable", "job.unknown", "blob.digest"] {
-            let problem = after(code);
+            let problem = error_for(code);
             assert_eq!(
                 (problem.code.as_str(), problem.exit_code),
                 ("job.in_doubt", Exit::InDoubt.code())
@@ -217,7 +227,7 @@ mod tests {
             assert!(problem.hint.ends_with(&command), "{}", problem.hint);
         }
         // Outputs that cannot be written have their own hint.
-        assert_eq!(after("storage.failed").code, "storage.failed");
+        assert_eq!(error_for("storage.failed").code, "storage.failed");
     }
 
     /// Goal: watching the job of another client succeeds, with a note on why there are no outputs.

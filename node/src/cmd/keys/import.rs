@@ -1,4 +1,4 @@
-//! Reads keys to import: from mnemonics, encrypted key files and raw private keys.
+//! Key sources of `palisade keys import`: mnemonics, encrypted key files and raw private keys.
 
 use std::path::Path;
 
@@ -20,33 +20,37 @@ pub(super) fn from_mnemonic(path: &Path, role: KeyRole, index: u32) -> Result<Se
     if words.trim() == dev::MNEMONIC {
         refuse!(
             "key.dev",
-            "these words are public; local chains use them without a file"
+            "this is the public development mnemonic; local chains need no import of it"
         );
     }
     Ok(mnemonic::derive(words, role, index)?)
 }
 
-/// Reads a version 3 key file of any program. Its password is that of `--password-file`.
+/// Decrypts a version 3 keystore (Web3 Secret Storage), which another program may have written.
+/// Unlike the other sources, it is accepted for every role. Its label is discarded, including the
+/// marks `dev` and `moved`.
 pub(super) fn from_keystore(context: &Context, path: &Path) -> Result<SecretKey> {
     let store = file::read_keystore(path).map_err(file::as_file_problem)?;
     let password_file = context.global.password_file.as_deref();
     Ok(store.decrypt(&password::read(password_file)?)?)
 }
 
-/// Reads a private key in hexadecimal, with or without `0x`. Errors never quote the file, because it can
-/// hold another secret. Hot keys are refused, because a second host could have the same.
+/// Reads a private key in hexadecimal, with or without `0x`. Errors never quote the file, because
+/// it may hold a secret. Hot keys (those that a node signs with) are refused, because a second host
+/// could be signing with the same key.
 pub(super) fn from_private_key(path: &Path, role: KeyRole) -> Result<SecretKey, Problem> {
     if role.is_hot() {
-        let text = format!("{role} keys are made on their host, never from a private key");
+        let text =
+            format!("{role} keys must be generated on their host, not imported from a private key");
         let hint = format!("palisade keys new --role {role}");
         return Err(Problem::new("usage", text).hint(hint));
     }
     file::check_mode(path).map_err(file::as_file_problem)?;
     let bytes = file::read_user_file(path, KEY_FILE_BYTES_MAX, "key.malformed")?;
     let bytes = Zeroizing::new(bytes);
-    let malformed = |what: &str| {
-        let text = format!("{}: {what}", path.display());
-        let hint = "For words use --mnemonic-file, for an encrypted key file --keystore.";
+    let malformed = |reason: &str| {
+        let text = format!("{}: {reason}", path.display());
+        let hint = "Use --mnemonic-file for a mnemonic, or --keystore for an encrypted key file.";
         Problem::new("key.malformed", text).hint(hint)
     };
     let digits = bytes.trim_ascii();

@@ -29,7 +29,8 @@ pub(crate) struct RunArgs {
     output_dir: Option<PathBuf>,
 }
 
-/// Runs the model once and prints its outputs, resource usage and price.
+/// Runs the model once and prints its outputs, resource usage and price. No chain is involved, so
+/// limits, prices and the committee size `k` are those of the preset `Params::network`.
 pub(super) fn run(context: &Context, args: &RunArgs) -> Result<Exit> {
     let dir = args.output_dir.as_deref();
     dir.map(outputs::create_writable_dir).transpose()?;

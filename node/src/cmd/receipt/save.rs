@@ -1,4 +1,5 @@
-//! Downloads a receipt and its result and writes them to files.
+//! Downloads the receipt and the result of a job and writes them to files, for the commands
+//! `palisade receipt` and `palisade job watch`. [`crate::receipt`] describes the format.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -20,7 +21,7 @@ const NEXT_BLOCK_TIMEOUT: Duration = Duration::from_secs(15);
 /// Interval between requests for the receipt.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Paths of a saved receipt and, if the job has one, of its result.
+/// Paths of a saved receipt and, if it was available, of the job's result.
 pub(crate) struct SavedReceipt {
     pub(crate) receipt: PathBuf,
     pub(crate) result: Option<PathBuf>,
@@ -37,48 +38,52 @@ impl SavedReceipt {
     }
 }
 
-/// Writes a job's receipt to `to`, and its result to `result` or by default next to it as
-/// `<stem>-result.bin`. Jobs without a result have a receipt, too.
+/// Writes a job's receipt to `receipt_path` and its result to `result_path`, by default to
+/// `<stem>-result.bin` next to the receipt. Jobs without a result have a receipt, too.
 ///
 /// # Errors
-/// If the job has not ended, a file cannot be written, or `result` is given and there is none.
+/// If the job has not ended, a file cannot be written, or `result_path` is set but the result is
+/// not available.
 pub(crate) fn save(
     node: &NodeClient,
     job: &str,
-    to: &Path,
-    result: Option<&Path>,
+    receipt_path: &Path,
+    result_path: Option<&Path>,
 ) -> Result<SavedReceipt> {
     let bytes = fetch_receipt(node, job)?;
     Receipt::parse(&bytes)?;
-    if let Some(dir) = to.parent().filter(|dir| !dir.as_os_str().is_empty()) {
+    let parent = receipt_path.parent();
+    if let Some(dir) = parent.filter(|dir| !dir.as_os_str().is_empty()) {
         std::fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
     }
-    std::fs::write(to, &bytes).with_context(|| format!("cannot write {}", to.display()))?;
+    std::fs::write(receipt_path, &bytes)
+        .with_context(|| format!("cannot write {}", receipt_path.display()))?;
     let default_path = || {
-        let stem = to.file_stem().unwrap_or_default().to_string_lossy();
-        to.with_file_name(format!("{stem}-result.bin"))
+        let stem = receipt_path.file_stem().unwrap_or_default();
+        receipt_path.with_file_name(format!("{}-result.bin", stem.to_string_lossy()))
     };
-    let blob = fetch_result(node, job, result.is_some())?;
+    let blob = fetch_result(node, job, result_path.is_some())?;
     let mut saved = SavedReceipt {
-        receipt: to.to_owned(),
+        receipt: receipt_path.to_owned(),
         result: None,
     };
     if let Some(blob) = blob {
-        let path = result.map_or_else(default_path, Path::to_owned);
+        let path = result_path.map_or_else(default_path, Path::to_owned);
         std::fs::write(&path, blob).with_context(|| format!("cannot write {}", path.display()))?;
         saved.result = Some(path);
     }
     Ok(saved)
 }
 
-/// The document of a job; null if the chain has no record of it, which is deleted before its receipt.
+/// Fetches a job as JSON. Returns `Value::Null` if the chain has deleted the job's record; its
+/// receipt can still be available then.
 fn job_document(node: &NodeClient, job: &str) -> Result<Value> {
     let found = node.api.get_optional(&format!("/v1/jobs/{job}"))?;
     Ok(found.unwrap_or_default())
 }
 
-/// Downloads the result of a job. If there is none or this client has no access to it, returns `None`,
-/// or an error if the result is `required`.
+/// Downloads the result of a job. If there is none or this client has no access to it, returns
+/// `None`, or an error if the result is `required`.
 fn fetch_result(node: &NodeClient, job: &str, required: bool) -> Result<Option<Vec<u8>>> {
     let path = format!("/v1/jobs/{job}/output");
     let document = job_document(node, job)?;
@@ -89,8 +94,9 @@ fn fetch_result(node: &NodeClient, job: &str, required: bool) -> Result<Option<V
     }
 }
 
-/// Downloads a receipt. If the job has just ended, the node still responds `receipt.not_ended`: the
-/// receipt needs the header of the next block, which has the state root that proves the result.
+/// Downloads a receipt, retrying for up to [`NEXT_BLOCK_TIMEOUT`] if the job has just ended. The
+/// node responds `receipt.not_ended` until it has the next block, whose header contains the state
+/// root that proves the result.
 fn fetch_receipt(node: &NodeClient, job: &str) -> Result<Vec<u8>> {
     let deadline = clock::instant() + NEXT_BLOCK_TIMEOUT;
     loop {

@@ -1,4 +1,5 @@
-//! `palisade sandbox attack`: runs attacks in the sandbox and checks that they fail.
+//! `palisade sandbox attack`: runs the built-in attacks of [`sandbox::attacks`] in the sandbox and
+//! checks that they fail. Operators use it to test the isolation on their own host.
 
 use anyhow::Result;
 use sandbox::attacks::{self, Attack, AttackReport};
@@ -21,7 +22,9 @@ pub(super) fn print_names(context: &Context) {
     });
 }
 
-/// Runs one attack or all of them, and fails if the sandbox did not stop one.
+/// Runs one attack or all of them, and fails if the sandbox did not block every one. An attack
+/// counts as blocked only if it ends with one of its expected outcomes. Any other outcome, even a
+/// failed start, is printed as `SUCCEEDED`.
 pub(super) fn run(context: &Context, name: &str, profile: ProfileName) -> Result<Exit> {
     let names: Vec<&'static str> = match name {
         "all" => Attack::all().map(|attack| attack.name).collect(),
@@ -32,13 +35,13 @@ pub(super) fn run(context: &Context, name: &str, profile: ProfileName) -> Result
     };
     if names.is_empty() {
         let known: Vec<&str> = Attack::all().map(|attack| attack.name).collect();
-        let detail = format!("no attack {name}; all, or one of {}", known.join(", "));
+        let detail = format!("no attack {name}; use all, or one of {}", known.join(", "));
         let problem = Problem::new("usage", detail);
         return Err(problem.hint("palisade sandbox attack list").into());
     }
     let (config, _dir) = sandbox_config(context)?;
     let reports = attack_in_sandbox(config, names, profile)?;
-    let blocked = reports.iter().all(|report| report.blocked);
+    let all_blocked = reports.iter().all(|report| report.blocked);
     let rows: Vec<_> = reports
         .iter()
         .map(|report| {
@@ -49,7 +52,7 @@ pub(super) fn run(context: &Context, name: &str, profile: ProfileName) -> Result
             })
         })
         .collect();
-    let document = json!({"schema": "palisade.attack/1", "ok": blocked, "attacks": rows});
+    let document = json!({"schema": "palisade.attack/1", "ok": all_blocked, "attacks": rows});
     context.output.document(&document, || {
         let line = |report: &AttackReport| {
             let verdict = if report.blocked {
@@ -64,7 +67,7 @@ pub(super) fn run(context: &Context, name: &str, profile: ProfileName) -> Result
         };
         reports.iter().map(line).collect::<Vec<_>>().join("\n")
     });
-    if blocked {
+    if all_blocked {
         return Ok(Exit::Ok);
     }
     let successful = reports.iter().filter(|report| !report.blocked);

@@ -1,4 +1,5 @@
-//! Checks that a program is statically linked before it is run. For scripts and dynamic programs
+//! Checks that a program is statically linked before `palisade sandbox run` starts it. The sandbox
+//! contains no interpreter and no dynamic loader, so for scripts and dynamically linked programs
 //! the kernel would only report "no such file".
 
 use std::fs::File;
@@ -13,7 +14,7 @@ use crate::problem::{Problem, refuse};
 /// Bytes read from a file: enough for the ELF header and the program headers.
 const HEAD_BYTES: u64 = 16 * 1024;
 
-// Names, offsets and values of the ELF-64 specification, for a file of little-endian numbers.
+// Names, offsets and values of the ELF-64 specification, for little-endian files.
 const EI_CLASS: usize = 4;
 const EI_DATA: usize = 5;
 const ELFCLASS64: u8 = 2;
@@ -102,15 +103,12 @@ fn file_kind(head: &[u8]) -> FileKind {
     if !is_64_little || u16_at(head, E_MACHINE) != Some(EM_X86_64) {
         return FileKind::OtherCpu;
     }
-    match interpreter(head) {
-        Some(Some(loader)) => FileKind::Dynamic(loader),
-        Some(None) => FileKind::Static,
-        None => FileKind::Unknown,
-    }
+    linkage(head).unwrap_or(FileKind::Unknown)
 }
 
-/// The dynamic loader that the program needs, if any; the outer `None` means an invalid header.
-fn interpreter(head: &[u8]) -> Option<Option<String>> {
+/// Classifies an ELF file as static or dynamic by searching its program headers for `PT_INTERP`.
+/// Returns `None` if the headers are invalid.
+fn linkage(head: &[u8]) -> Option<FileKind> {
     let table = usize::try_from(u64_at(head, E_PHOFF)?).ok()?;
     let size = usize::from(u16_at(head, E_PHENTSIZE)?);
     let count = usize::from(u16_at(head, E_PHNUM)?);
@@ -119,16 +117,17 @@ fn interpreter(head: &[u8]) -> Option<Option<String>> {
         // The type, `p_type`, is the first field.
         let Some(segment_type) = u32_at(head, program_header) else {
             // The program headers extend beyond the bytes that were read; let the kernel decide.
-            return Some(None);
+            return Some(FileKind::Static);
         };
         if segment_type == PT_INTERP {
             let start = u64_at(head, program_header.checked_add(P_OFFSET)?)?;
             let segment = head.get(usize::try_from(start).ok()?..).unwrap_or_default();
             let path = segment.split(|byte| *byte == 0).next().unwrap_or_default();
-            return Some(Some(String::from_utf8_lossy(path).into_owned()));
+            let loader = String::from_utf8_lossy(path).into_owned();
+            return Some(FileKind::Dynamic(loader));
         }
     }
-    Some(None)
+    Some(FileKind::Static)
 }
 
 fn bytes_at<const N: usize>(head: &[u8], offset: usize) -> Option<[u8; N]> {
@@ -164,9 +163,10 @@ mod tests {
         assert_eq!(file_kind(b""), FileKind::Unknown);
         assert_eq!(file_kind(b"\x7fELF\x02\x01\x01"), FileKind::OtherCpu);
         assert_eq!(file_kind(b"\x7fELF\x01\x01\x01"), FileKind::OtherCpu);
-        // The test binary is linked as statically as the real one; programs of the host are not.
-        let own = std::env::current_exe().unwrap();
-        assert_eq!(file_kind(&head_of(own.to_str().unwrap())), FileKind::Static);
+        // The test binary is statically linked, like `palisade`; `/bin/true` is not.
+        let test_binary = std::env::current_exe().unwrap();
+        let head = head_of(test_binary.to_str().unwrap());
+        assert_eq!(file_kind(&head), FileKind::Static);
         assert!(
             matches!(file_kind(&head_of("/bin/true")), FileKind::Dynamic(loader) if loader.starts_with('/'))
         );
@@ -174,8 +174,8 @@ mod tests {
 
     #[test]
     fn a_damaged_header_does_not_panic() {
-        let own = std::env::current_exe().unwrap();
-        let head = head_of(own.to_str().unwrap());
+        let test_binary = std::env::current_exe().unwrap();
+        let head = head_of(test_binary.to_str().unwrap());
         for at in 0..64 {
             for value in [0x00, 0x7f, 0xff] {
                 let mut damaged = head.clone();

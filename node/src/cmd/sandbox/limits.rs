@@ -16,8 +16,8 @@ enum Unit {
     Count,
 }
 
-/// Sets one limit from `NAME=VALUE`. The profile's maximum is checked later, for all limits at once.
-/// After an error, the limits can be wrong and must not be used.
+/// Sets one limit from `NAME=VALUE`. `RunSpec::validate` later checks all limits against the
+/// profile's maximum. After an error, `limits` may be partly modified and must not be used.
 pub(super) fn set(limits: &mut Limits, text: &str) -> Result<()> {
     let Some((name, value)) = text.split_once('=') else {
         refuse!(

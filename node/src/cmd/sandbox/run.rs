@@ -27,16 +27,16 @@ pub(crate) struct RunArgs {
     /// File that the program gets as an open descriptor, starting with descriptor 3.
     #[arg(long, value_name = "FILE")]
     input: Vec<PathBuf>,
-    /// File for its standard input; `-` passes on this command's. Empty by default.
+    /// File for the program's standard input, or `-` for this command's stdin; empty by default.
     #[arg(long, value_name = "FILE")]
     stdin: Option<PathBuf>,
     /// Lower a limit, such as `wall=2s`, `cpu=1s`, `memory=64MiB`, `tasks=4`, `stdout=64KiB`.
     #[arg(long, value_name = "NAME=VALUE")]
     limit: Vec<String>,
-    /// File to copy out of its directory /scratch, as `NAME` or `NAME=FILE`.
+    /// Copy /scratch/NAME out of the sandbox after the run, to FILE or to the current directory.
     #[arg(long, value_name = "NAME[=FILE]")]
     collect: Vec<String>,
-    /// Set an environment variable; only some names are allowed.
+    /// Set an environment variable; only `LANG` and `RUST_BACKTRACE` are allowed.
     #[arg(long, value_name = "NAME=VALUE")]
     env: Vec<String>,
     /// Run in an empty root directory, without /scratch, /dev/null and /proc/self/exe.
@@ -52,10 +52,10 @@ pub(super) fn run(context: &Context, args: &RunArgs) -> Result<u8> {
     let (spec, destinations) = run_spec(args)?;
     let (config, _dir) = sandbox_config(context)?;
     let report = run_in_sandbox(config, spec)?;
-    for (file, to) in report.files.iter().zip(&destinations) {
+    for (file, path) in report.files.iter().zip(&destinations) {
         match &file.content {
-            Ok(bytes) => std::fs::write(to, bytes).map_err(|error| {
-                Problem::new("sandbox.file", format!("{}: {error}", to.display()))
+            Ok(bytes) => std::fs::write(path, bytes).map_err(|error| {
+                Problem::new("sandbox.file", format!("{}: {error}", path.display()))
             })?,
             Err(errno) => context.output.progress(&format!(
                 "/scratch/{} was not collected: {}",
@@ -69,14 +69,14 @@ pub(super) fn run(context: &Context, args: &RunArgs) -> Result<u8> {
     Ok(code)
 }
 
-/// The exit code of this command for an outcome, as `sandbox run --help` lists them.
+/// Maps an outcome to the exit code of this command. `sandbox run --help` lists the codes.
 fn exit_code(outcome: &RunOutcome) -> u8 {
     let byte = |number: i32| u8::try_from(number & 0xff).unwrap_or(u8::MAX);
     let signaled = |signal: i32| byte(128 + (signal & 0x7f));
     match outcome {
         RunOutcome::Exited(code) => byte(*code),
         RunOutcome::Signaled(signal) => signaled(*signal),
-        // As a shell reports the signal that ends a program in such a case outside the sandbox.
+        // Each of these maps to the signal that would end the program outside the sandbox.
         RunOutcome::MemoryLimit => signaled(libc::SIGKILL),
         RunOutcome::OutputLimit { .. } => signaled(libc::SIGPIPE),
         RunOutcome::FileSizeLimit => signaled(libc::SIGXFSZ),
@@ -84,14 +84,16 @@ fn exit_code(outcome: &RunOutcome) -> u8 {
         RunOutcome::Cancelled => signaled(libc::SIGINT),
         // The exit code of timeout(1).
         RunOutcome::WallTimeout | RunOutcome::CpuTimeout => 124,
-        // As a shell for a program that cannot be executed.
+        // Shells use this code for a program that cannot be executed.
         RunOutcome::SetupFailed { .. } => 126,
+        // The last two codes are specific to this command.
         RunOutcome::LauncherLost => 125,
         RunOutcome::PidsLimit => 123,
     }
 }
 
-/// What to run, and where to write each collected file.
+/// Builds the [`RunSpec`] from the arguments. Also returns the destination path of each `--collect`
+/// file, in the same order.
 fn run_spec(args: &RunArgs) -> Result<(RunSpec, Vec<PathBuf>)> {
     let profile = args.profile.profile();
     let name = args.command.first().map_or("", String::as_str);
@@ -148,8 +150,8 @@ fn run_spec(args: &RunArgs) -> Result<(RunSpec, Vec<PathBuf>)> {
     Ok((spec, destinations))
 }
 
-/// Reads the standard input of the program: at most one byte over its limit, which
-/// [`RunSpec::validate`] rejects.
+/// Reads the program's standard input. Stops one byte after the limit, so that
+/// [`RunSpec::validate`] rejects oversized input.
 fn read_stdin(from: Option<&Path>, limits: &Limits) -> Result<Vec<u8>> {
     let max = limits.stdin_bytes.saturating_add(1);
     let mut bytes = Vec::new();
@@ -194,13 +196,13 @@ fn print_report(context: &Context, args: &RunArgs, report: &RunReport, code: u8)
         context.output.document(&document, String::new);
         return;
     }
-    // A closed pipe is no error: the reader chose to stop.
+    // Write errors are ignored, because the reader may have closed the pipe.
     drop(std::io::stdout().lock().write_all(&report.stdout));
     drop(std::io::stderr().lock().write_all(&report.stderr));
     if !matches!(report.outcome, RunOutcome::Exited(_)) {
         let usage = &report.usage;
         context.output.progress(&format!(
-            "sandbox: {} after {:.2} s, {:.2} s of CPU, {} KiB at most{}",
+            "sandbox: {} after {:.2} s, {:.2} s of CPU, {} KiB peak memory{}",
             report.outcome,
             usage.wall.as_secs_f64(),
             usage.cpu.as_secs_f64(),

@@ -1,21 +1,22 @@
-//! A temporary directory that is removed when it is dropped.
+//! A temporary directory that is removed on drop. Commands that start a sandbox use it for the
+//! sandbox's files.
 
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// Number in the name of the next directory, which makes the names of one process unique.
-static NEXT: AtomicU32 = AtomicU32::new(0);
+/// Counter that makes directory names unique within this process.
+static NEXT_NUMBER: AtomicU32 = AtomicU32::new(0);
 
 #[derive(Debug)]
 pub(crate) struct TempDir(PathBuf);
 
 impl TempDir {
-    /// Creates a new directory. Existing ones are never used: a killed process can have left them,
-    /// or another user can have prepared them.
+    /// Creates a new directory. An existing one is never reused, because a killed process may have
+    /// left it behind or another user may have prepared it.
     pub(crate) fn new() -> io::Result<Self> {
         loop {
-            let number = NEXT.fetch_add(1, Ordering::Relaxed);
+            let number = NEXT_NUMBER.fetch_add(1, Ordering::Relaxed);
             let name = format!("palisade-{}-{number}", std::process::id());
             let path = std::env::temp_dir().join(name);
             match std::fs::create_dir(&path) {

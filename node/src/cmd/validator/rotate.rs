@@ -1,5 +1,8 @@
-//! `palisade validator rotate`: replaces keys of the validator. The running node makes the new keys, and changes
-//! over by itself at the height that the chain sets.
+//! `palisade validator rotate`: replaces the validator's consensus, session or VRF key.
+//!
+//! The running node generates the new keys and their proofs of possession. This command submits
+//! them in a `RotateKey` transaction, signed with the operator key. The node switches to the new
+//! keys at the height from which the chain accepts them.
 
 use anyhow::Result;
 use ledger::staking::new_keys_valid_from;
@@ -18,8 +21,8 @@ use crate::exit::Exit;
 use crate::keys::KeyRole;
 use crate::keys::rotation::ROTATED_ROLES;
 
-/// Rotates the key of this role, or all. After an interruption, the command can be repeated: the node offers the
-/// same keys until a block has them.
+/// Rotates the key of `role`, or all three keys if it is `None`. An interrupted command can be
+/// repeated, because the node returns the same keys until the rotation is included or expires.
 pub(super) fn run(context: &Context, node: &NodeClient, role: Option<&str>) -> Result<Exit> {
     let chain = node.chain()?;
     let operator = node.signer(&chain, KeyRole::Operator)?;
@@ -39,19 +42,19 @@ pub(super) fn run(context: &Context, node: &NodeClient, role: Option<&str>) -> R
         }))
     })?;
     let height = Height(number(&included, "height"));
-    let from = new_keys_valid_from(height, &chain.genesis.params).0;
+    let valid_from = new_keys_valid_from(height, &chain.genesis.params).0;
     let mut document = included_tx_document("palisade.validator-rotate/1", &tx, &included);
-    document["from"] = json!(from);
+    document["from"] = json!(valid_from);
     context.output.document(&document, || {
         format!(
-            "new keys ({}) sign from height {from} on\nnext: keep the node running; it changes over by itself",
+            "new keys ({}) sign from height {valid_from} on\nnext: keep the node running; it switches keys automatically",
             roles.join(", ")
         )
     });
     Ok(Exit::Ok)
 }
 
-/// A key in the node's response; `None` if it was not asked for.
+/// Parses a key and its proof from the node's response; `None` if this key is not being rotated.
 fn new_key(value: &Value) -> Result<Option<NewKey>> {
     if value.is_null() {
         return Ok(None);
@@ -62,7 +65,7 @@ fn new_key(value: &Value) -> Result<Option<NewKey>> {
     }))
 }
 
-/// As [`new_key`], for a VRF key.
+/// Like [`new_key`], but for a VRF key.
 fn new_vrf_key(value: &Value) -> Result<Option<NewVrfKey>> {
     if value.is_null() {
         return Ok(None);

@@ -1,102 +1,113 @@
-//! Convolutions beside their definition, written element by element.
+//! Compares `Conv` with a naive reference implementation that computes one output element at a
+//! time.
 
 use crate::shape::strides;
 use crate::testing::{node, tensor};
 
-/// Dimensions of input and weights, groups, strides, dilations, padding before and behind.
-type Sizes<'a> = (
-    &'a [usize],
-    &'a [usize],
-    usize,
-    &'a [i64],
-    &'a [i64],
-    &'a [i64],
-);
+#[derive(Debug)]
+struct Geometry {
+    input_dims: &'static [usize],
+    weight_dims: &'static [usize],
+    groups: usize,
+    strides: &'static [i64],
+    dilations: &'static [i64],
+    /// Padding at the start of each spatial axis, then at the end of each.
+    pads: &'static [i64],
+}
 
-const SIZES: &[Sizes<'_>] = &[
-    (&[2, 3, 11], &[5, 3, 4], 1, &[3], &[2], &[4, 1]),
-    (
-        &[1, 4, 7, 9],
-        &[4, 1, 3, 3],
-        4,
-        &[2, 2],
-        &[1, 1],
-        &[1, 1, 1, 1],
-    ),
-    (
-        &[1, 4, 7, 19],
-        &[8, 1, 3, 2],
-        4,
-        &[1, 3],
-        &[2, 4],
-        &[0, 0, 0, 0],
-    ),
-    (
-        &[2, 4, 8, 9],
-        &[6, 2, 1, 1],
-        2,
-        &[2, 3],
-        &[1, 1],
-        &[0, 0, 0, 0],
-    ),
-    (
-        &[1, 5, 6, 7],
-        &[9, 5, 1, 1],
-        1,
-        &[1, 1],
-        &[1, 1],
-        &[0, 0, 0, 0],
-    ),
-    (
-        &[1, 2, 6, 7],
-        &[7, 2, 3, 1],
-        1,
-        &[1, 1],
-        &[1, 1],
-        &[0, 0, 0, 0],
-    ),
-    (
-        &[1, 2, 4, 5, 6],
-        &[4, 2, 2, 3, 2],
-        1,
-        &[1, 2, 1],
-        &[2, 1, 2],
-        &[1, 0, 2, 0, 3, 1],
-    ),
-    (
-        &[1, 1, 1, 1],
-        &[1, 1, 3, 3],
-        1,
-        &[5, 1],
-        &[1, 1],
-        &[9, 1, 0, 1],
-    ),
+const GEOMETRIES: &[Geometry] = &[
+    Geometry {
+        input_dims: &[2, 3, 11],
+        weight_dims: &[5, 3, 4],
+        groups: 1,
+        strides: &[3],
+        dilations: &[2],
+        pads: &[4, 1],
+    },
+    Geometry {
+        input_dims: &[1, 4, 7, 9],
+        weight_dims: &[4, 1, 3, 3],
+        groups: 4,
+        strides: &[2, 2],
+        dilations: &[1, 1],
+        pads: &[1, 1, 1, 1],
+    },
+    Geometry {
+        input_dims: &[1, 4, 7, 19],
+        weight_dims: &[8, 1, 3, 2],
+        groups: 4,
+        strides: &[1, 3],
+        dilations: &[2, 4],
+        pads: &[0, 0, 0, 0],
+    },
+    Geometry {
+        input_dims: &[2, 4, 8, 9],
+        weight_dims: &[6, 2, 1, 1],
+        groups: 2,
+        strides: &[2, 3],
+        dilations: &[1, 1],
+        pads: &[0, 0, 0, 0],
+    },
+    Geometry {
+        input_dims: &[1, 5, 6, 7],
+        weight_dims: &[9, 5, 1, 1],
+        groups: 1,
+        strides: &[1, 1],
+        dilations: &[1, 1],
+        pads: &[0, 0, 0, 0],
+    },
+    Geometry {
+        input_dims: &[1, 2, 6, 7],
+        weight_dims: &[7, 2, 3, 1],
+        groups: 1,
+        strides: &[1, 1],
+        dilations: &[1, 1],
+        pads: &[0, 0, 0, 0],
+    },
+    Geometry {
+        input_dims: &[1, 2, 4, 5, 6],
+        weight_dims: &[4, 2, 2, 3, 2],
+        groups: 1,
+        strides: &[1, 2, 1],
+        dilations: &[2, 1, 2],
+        pads: &[1, 0, 2, 0, 3, 1],
+    },
+    Geometry {
+        input_dims: &[1, 1, 1, 1],
+        weight_dims: &[1, 1, 3, 3],
+        groups: 1,
+        strides: &[5, 1],
+        dilations: &[1, 1],
+        pads: &[9, 1, 0, 1],
+    },
 ];
 
-fn index(at: usize, dims: &[usize]) -> Vec<usize> {
+/// Converts a row-major offset to an index for each axis.
+fn unravel(at: usize, dims: &[usize]) -> Vec<usize> {
     let steps = strides(dims);
     (0..dims.len())
         .map(|axis| at / steps[axis] % dims[axis])
         .collect()
 }
 
-/// One output, position by position.
-fn defined(sizes: Sizes<'_>, input: &[f32], weights: &[f32], output: &[usize]) -> f32 {
-    let (dims, filters, groups, by, apart, pads) = sizes;
-    let group = output[1] / (filters[0] / groups);
-    let steps = filters[1..].iter().product::<usize>();
+/// Computes the output element at the index `output`: batch, filter, then the spatial axes.
+fn reference(geometry: &Geometry, input: &[f32], weights: &[f32], output: &[usize]) -> f32 {
+    let (dims, weight_dims) = (geometry.input_dims, geometry.weight_dims);
+    let group = output[1] / (weight_dims[0] / geometry.groups);
+    let steps = weight_dims[1..].iter().product::<usize>();
     (0..steps).fold(0.0, |sum, step| {
-        let tap = index(step, &filters[1..]);
+        // The input channel within the group, then the position within the kernel.
+        let tap = unravel(step, &weight_dims[1..]);
         let position = (2..dims.len()).map(|axis| {
-            let (by, apart) = (by[axis - 2], apart[axis - 2]);
-            output[axis] as i64 * by + tap[axis - 1] as i64 * apart - pads[axis - 2]
+            let (stride, dilation) = (geometry.strides[axis - 2], geometry.dilations[axis - 2]);
+            output[axis] as i64 * stride + tap[axis - 1] as i64 * dilation - geometry.pads[axis - 2]
         });
         let position: Vec<i64> = position.collect();
         let inside = position
             .iter()
             .zip(&dims[2..])
             .all(|(position, len)| (0..*len as i64).contains(position));
-        let mut at = output[0] * dims[1] + group * filters[1] + tap[0];
+        let mut at = output[0] * dims[1] + group * weight_dims[1] + tap[0];
         for (position, len) in position.iter().zip(&dims[2..]) {
             at = at
                 .wrapping_mul(*len)
@@ -108,31 +119,38 @@ fn defined(sizes: Sizes<'_>, input: &[f32], weights: &[f32], output: &[usize]) -
 }
 
 #[test]
-fn outputs_follow_their_definition() {
-    for sizes in SIZES {
-        let (dims, filters, groups, by, apart, pads) = *sizes;
+fn outputs_match_the_reference() {
+    for geometry in GEOMETRIES {
+        let (dims, weight_dims) = (geometry.input_dims, geometry.weight_dims);
         let numbers = |dims: &[usize]| -> Vec<f32> {
             let numbers = 0..dims.iter().product::<usize>();
             numbers
                 .map(|at| (at * 7919 % 1013) as f32 / 512.0 - 1.0)
                 .collect()
         };
-        let (input, weights) = (numbers(dims), numbers(filters));
+        let (input, weights) = (numbers(dims), numbers(weight_dims));
         let conv = || {
-            let conv = node("Conv").ints("strides", by).ints("dilations", apart);
-            conv.ints("pads", pads).int("group", groups as i64)
+            node("Conv")
+                .ints("strides", geometry.strides)
+                .ints("dilations", geometry.dilations)
+                .ints("pads", geometry.pads)
+                .int("group", geometry.groups as i64)
         };
-        let output = conv().output(&[tensor(dims, &input[..]), tensor(filters, &weights[..])]);
+        let output = conv().output(&[tensor(dims, &input[..]), tensor(weight_dims, &weights[..])]);
         for (at, found) in output.elements::<f32>().unwrap().iter().enumerate() {
-            let position = index(at, output.dims());
+            let position = unravel(at, output.dims());
             assert_eq!(
                 *found,
-                defined(*sizes, &input, &weights, &position),
-                "{sizes:?} {position:?}"
+                reference(geometry, &input, &weights, &position),
+                "{geometry:?} {position:?}"
             );
         }
-        let wide = |numbers: &[f32]| numbers.iter().map(|x| f64::from(*x)).collect::<Vec<_>>();
-        let wide = conv().output(&[tensor(dims, wide(&input)), tensor(filters, wide(&weights))]);
+        // The same convolution in f64 must agree up to rounding.
+        let widen = |numbers: &[f32]| numbers.iter().map(|x| f64::from(*x)).collect::<Vec<_>>();
+        let wide = conv().output(&[
+            tensor(dims, widen(&input)),
+            tensor(weight_dims, widen(&weights)),
+        ]);
         assert_eq!(wide.dims(), output.dims());
         let wide = wide.elements::<f64>().unwrap().iter();
         for (wide, narrow) in wide.zip(output.elements::<f32>().unwrap()) {

@@ -1,4 +1,5 @@
-//! Requantisation: converts the sums of integer products to quantised numbers.
+//! Requantisation, the last step of `QLinearMatMul`, `QLinearConv` and `QGemm`: converts the i32
+//! sums of an integer product to 8-bit numbers with the output's scale and zero point.
 
 use crate::call::Call;
 use crate::convert::{Number, cast};
@@ -7,26 +8,30 @@ use crate::error::{Result, trap, unsupported, unsupported_type};
 use crate::math::nearest;
 use crate::{Dtype, Tensor};
 
-/// Price of converting a scale, zero point or bias, which is done even if the output is empty.
+/// Fuel price of converting a scale, zero point or bias, which is done even if the output is empty.
 pub(super) const PARAMETER_MILLIFUEL: u64 = 500;
 
 /// Converts a sum to an element of the output:
-/// `round((sum + bias) · (row · column / output)) + zero`, clamped to the range of the output's type.
+/// `round((sum + bias) · (row_scale · column_scale / output_scale)) + zero_point`, clamped to the
+/// range of the output's type.
 ///
-/// `row`, `column` and `output` are scales. Rows have either one scale in common or one each, and so do columns. `bias`
-/// is the sum of the row's and the column's bias, both optional.
+/// There is either one row scale for all rows or one per row, and likewise for columns. `bias` is
+/// the sum of the row's and the column's bias, both optional.
 pub(super) struct Requantization {
-    rows: Vec<f32>,
-    columns: Vec<f32>,
-    output: f32,
-    zero: i32,
+    row_scales: Vec<f32>,
+    column_scales: Vec<f32>,
+    output_scale: f32,
+    zero_point: i32,
+    /// The minimum and maximum of the output's type.
     range: [i32; 2],
+    /// Empty if the rows have no bias.
     row_biases: Vec<i32>,
-    /// Has the same length as `columns`; all 0 if there is no bias.
+    /// Has the same length as `column_scales`; all 0 if there is no bias.
     column_biases: Vec<i32>,
 }
 
-/// Positions of the inputs that a [`Requantization`] reads.
+/// Positions of the inputs that a [`Requantization`] reads: the scales of the rows, the columns and
+/// the output, and the output's zero point.
 pub(super) struct ScaleInputs {
     pub(super) rows: usize,
     pub(super) columns: usize,
@@ -41,85 +46,97 @@ impl Requantization {
         inputs: ScaleInputs,
         [row_count, column_count]: [usize; 2],
     ) -> Result<Self> {
-        let zero = call.input(inputs.output_zero_point)?;
-        let range = match zero.dtype() {
+        let zero_point = call.input(inputs.output_zero_point)?;
+        let range = match zero_point.dtype() {
             Dtype::U8 => [0, 255],
             Dtype::I8 => [-128, 127],
             other => return Err(unsupported_type(other)),
         };
-        if zero.len() != 1 {
+        if zero_point.len() != 1 {
             return Err(trap("the output must have a single zero point"));
         }
-        let zero = cast(zero.clone(), Dtype::I32)?.elements::<i32>()?[0];
-        let [output] = scales(call, inputs.output, 1)?[..] else {
+        let zero_point = cast(zero_point.clone(), Dtype::I32)?.elements::<i32>()?[0];
+        let [output_scale] = scales(call, inputs.output, 1)?[..] else {
             return Err(trap("the output must have a single scale"));
         };
-        let columns = scales(call, inputs.columns, column_count)?;
+        let column_scales = scales(call, inputs.columns, column_count)?;
         // Memory for the `column_biases` below.
-        call.reserve_scratch(columns.len(), Dtype::I32)?;
+        call.reserve_scratch(column_scales.len(), Dtype::I32)?;
         Ok(Self {
-            rows: scales(call, inputs.rows, row_count)?,
+            row_scales: scales(call, inputs.rows, row_count)?,
             row_biases: Vec::new(),
-            column_biases: vec![0; columns.len()],
-            columns,
-            output,
-            zero,
+            column_biases: vec![0; column_scales.len()],
+            column_scales,
+            output_scale,
+            zero_point,
             range,
         })
     }
 
-    /// Sets the bias of each row.
-    pub(super) fn add_to_rows(&mut self, biases: &[i32], rows: usize) -> Result<()> {
+    /// Sets the bias of each row; fails unless there are `rows` biases.
+    pub(super) fn set_row_biases(&mut self, biases: &[i32], rows: usize) -> Result<()> {
         if biases.len() != rows {
-            return Err(trap(format!("{} biases for {rows} rows", biases.len())));
+            return Err(trap(format!(
+                "expected {rows} biases, got {}",
+                biases.len()
+            )));
         }
         self.row_biases = biases.to_vec();
         Ok(())
     }
 
-    /// Sets the bias of each column, and expands a shared column scale to one per column.
-    pub(super) fn add_to_columns(&mut self, biases: &[i32], columns: usize) -> Result<()> {
+    /// Sets the bias of each column, and expands a shared column scale to one per column. Another
+    /// number of biases is unsupported rather than invalid: `QGemm` may broadcast its bias.
+    pub(super) fn set_column_biases(&mut self, biases: &[i32], columns: usize) -> Result<()> {
         if biases.len() != columns {
             return Err(unsupported(format!(
-                "an addend of {} elements for {columns} columns",
+                "a bias with {} elements for {columns} columns",
                 biases.len()
             )));
         }
-        if self.columns.len() < columns {
-            self.columns = vec![self.columns[0]; columns];
+        if self.column_scales.len() < columns {
+            self.column_scales = vec![self.column_scales[0]; columns];
         }
         self.column_biases = biases.to_vec();
         Ok(())
     }
 
     /// Multiplies the row scales by `factor`, and thus every result before it is rounded.
-    pub(super) fn multiply(&mut self, factor: f32) {
-        self.rows.iter_mut().for_each(|scale| *scale *= factor);
+    pub(super) fn scale_by(&mut self, factor: f32) {
+        self.row_scales
+            .iter_mut()
+            .for_each(|scale| *scale *= factor);
     }
 
-    /// Requantises consecutive sums of a row, starting at `[row, column]`. Call it within `vectorised`.
+    /// Requantises consecutive sums of a row, starting at `[row, column]`. Call it within
+    /// `kernels::vectorised`, so that the loops compile to SIMD instructions.
     #[inline(always)]
     pub(super) fn write<T: Number>(&self, [row, column]: [usize; 2], sums: &[i32], out: &mut [T]) {
         let bias = self.row_biases.get(row).copied().unwrap_or(0);
-        let of_row = self.rows[if self.rows.len() == 1 { 0 } else { row }];
+        let row_scale = self.row_scales[if self.row_scales.len() == 1 { 0 } else { row }];
         let [low, high] = self.range;
         let element = |sum: i32, scale: f32| {
-            let whole = nearest(sum as f32 * scale).wrapping_add(self.zero);
-            T::from_i64(whole.max(low).min(high).into())
+            let rounded = nearest(sum as f32 * scale).wrapping_add(self.zero_point);
+            T::from_i64(rounded.max(low).min(high).into())
         };
-        if let ([of_all], [more]) = (&self.columns[..], &self.column_biases[..]) {
-            let (scale, bias) = (of_row * of_all / self.output, bias.wrapping_add(*more));
+        // Fast path: all columns share one scale and one bias.
+        if let ([column_scale], [column_bias]) = (&self.column_scales[..], &self.column_biases[..])
+        {
+            let (scale, bias) = (
+                row_scale * column_scale / self.output_scale,
+                bias.wrapping_add(*column_bias),
+            );
             for (out, sum) in out.iter_mut().zip(sums) {
                 *out = element(sum.wrapping_add(bias), scale);
             }
             return;
         }
-        let columns = self.columns[column..]
+        let columns = self.column_scales[column..]
             .iter()
             .zip(&self.column_biases[column..]);
-        for ((out, sum), (of_column, more)) in out.iter_mut().zip(sums).zip(columns) {
-            let sum = sum.wrapping_add(bias).wrapping_add(*more);
-            *out = element(sum, of_row * of_column / self.output);
+        for ((out, sum), (column_scale, column_bias)) in out.iter_mut().zip(sums).zip(columns) {
+            let sum = sum.wrapping_add(bias).wrapping_add(*column_bias);
+            *out = element(sum, row_scale * column_scale / self.output_scale);
         }
     }
 }
@@ -134,7 +151,7 @@ fn scales(call: &Call<'_>, at: usize, count: usize) -> Result<Vec<f32>> {
     call.reserve_scratch(scales.len(), Dtype::F32)?;
     if scales.len() != 1 && scales.len() != count {
         return Err(trap(format!(
-            "{} scales for {count} rows or columns",
+            "expected 1 or {count} scales, got {}",
             scales.len()
         )));
     }
@@ -142,29 +159,36 @@ fn scales(call: &Call<'_>, at: usize, count: usize) -> Result<Vec<f32>> {
 }
 
 /// Reads one zero point for all elements, or `count` zero points; 0 if the input is omitted.
-pub(super) fn zeros(call: &Call<'_>, at: usize, count: usize, of: Dtype) -> Result<Vec<i16>> {
+pub(super) fn read_zero_points(
+    call: &Call<'_>,
+    at: usize,
+    count: usize,
+    dtype: Dtype,
+) -> Result<Vec<i16>> {
     let Some(zeros) = call.optional(at) else {
         return Ok(vec![0]);
     };
     call.charge(zeros.len(), PARAMETER_MILLIFUEL)?;
     call.reserve_scratch(zeros.len(), Dtype::I16)?;
-    zeros_of(zeros, count, of)
+    check_zero_points(zeros, count, dtype)
 }
 
-pub(super) fn zeros_of(zeros: &Tensor, count: usize, of: Dtype) -> Result<Vec<i16>> {
-    if zeros.dtype() != of {
+/// Checks that `zeros` has the operand's type `dtype` and 1 or `count` elements, and converts the
+/// zero points to i16.
+pub(super) fn check_zero_points(zeros: &Tensor, count: usize, dtype: Dtype) -> Result<Vec<i16>> {
+    if zeros.dtype() != dtype {
         return Err(unsupported_type(zeros.dtype()));
     }
     if zeros.len() != 1 && zeros.len() != count {
         return Err(trap(format!(
-            "{} zero points for {count} rows or columns",
+            "expected 1 or {count} zero points, got {}",
             zeros.len()
         )));
     }
     cast(zeros.clone(), Dtype::I16)?.into_elements()
 }
 
-/// The zero point of a row or column.
+/// The zero point of row or column `at`; a single zero point applies to all of them.
 #[inline(always)]
 pub(super) fn zero_at(zeros: &[i16], at: usize) -> i16 {
     zeros[if zeros.len() == 1 { 0 } else { at }]

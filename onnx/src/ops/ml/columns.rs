@@ -1,11 +1,12 @@
-//! `ArrayFeatureExtractor`, `FeatureVectorizer` and `ZipMap`.
+//! Operators that select (`ArrayFeatureExtractor`), concatenate (`FeatureVectorizer`) or label
+//! (`ZipMap`) the columns of a matrix with one row per sample.
 
 use crate::call::{Call, to_usize};
 use crate::convert::Number;
 use crate::dtype::{STRING, Types};
 use crate::error::{Result, bad_model, trap};
 use crate::operator::{Kind, Operator, VARIADIC, attribute, operator};
-use crate::ops::ml::{NUMBERS, matrix};
+use crate::ops::ml::{NUMBERS, matrix_dims};
 use crate::tensor::by_type;
 use crate::{Dtype, Tensor};
 
@@ -28,10 +29,11 @@ pub(in crate::ops) const OPERATORS: &[Operator] = &[
         ]),
 ];
 
-/// Price of checking one index, or of the overhead per row of an input.
+/// Fuel price per column index that is checked, and per input row that is copied.
 const STEP_MILLIFUEL: u64 = 1_000;
 
-/// Selects columns: indices of the last axis. A tensor with one axis counts as one row.
+/// Selects the columns (indices of the last axis) that the second input lists. A tensor with one
+/// axis counts as one row.
 fn select_columns(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let input = call.input(0)?;
     call.charge(call.input(1)?.len(), STEP_MILLIFUEL)?;
@@ -41,7 +43,9 @@ fn select_columns(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         .map(to_usize)
         .collect::<Result<Vec<_>>>()?;
     let mut dims = input.dims().to_vec();
-    let columns = dims.pop().ok_or_else(|| trap("the input has no axes"))?;
+    let columns = dims
+        .pop()
+        .ok_or_else(|| trap("the input must not be a scalar"))?;
     if let Some(column) = selected.iter().find(|column| **column >= columns) {
         return Err(trap(format!(
             "column {column} is out of range for {columns} columns"
@@ -54,7 +58,7 @@ fn select_columns(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let len = call.reserve_copies(&dims, input)?;
     by_type!(input.data(), [F32 F64 I32 I64 String], elements => {
         let mut chosen = Vec::with_capacity(len);
-        // No row is visited if no column is selected.
+        // If no column is selected, `len` is 0 and `take` skips all rows.
         for row in elements.chunks(columns.max(1)).take(len) {
             chosen.extend(selected.iter().map(|column| Clone::clone(&row[*column])));
         }
@@ -64,16 +68,16 @@ fn select_columns(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 
 /// Concatenates the columns of the inputs, each truncated or zero-padded to its width in `inputdimensions`.
 fn concat_columns(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let tables = (0..call.inputs.len())
+    let inputs = (0..call.inputs.len())
         .map(|at| call.input(at))
         .collect::<Result<Vec<_>>>()?;
     let widths = call.int_list("inputdimensions").unwrap_or_default();
-    let rows = matrix(tables[0])?[0];
-    if widths.len() != tables.len() {
+    let rows = matrix_dims(inputs[0])?[0];
+    if widths.len() != inputs.len() {
         return Err(bad_model(format!(
-            "{} widths for {} tables",
+            "inputdimensions has {} values for {} inputs",
             widths.len(),
-            tables.len()
+            inputs.len()
         )));
     }
     let widths = widths
@@ -84,40 +88,42 @@ fn concat_columns(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let len = call.reserve_output(&[rows, width], Dtype::F32)?;
     let mut out = vec![0.0; len];
     let mut start = 0;
-    for (table, width_of_table) in tables.iter().zip(widths) {
-        let [own_rows, columns] = matrix(table)?;
-        if own_rows != rows {
-            return Err(trap(format!("tables have {rows} and {own_rows} rows")));
+    for (input, input_width) in inputs.iter().zip(widths) {
+        let [input_rows, columns] = matrix_dims(input)?;
+        if input_rows != rows {
+            return Err(trap(format!("inputs have {rows} and {input_rows} rows")));
         }
+        // An empty output (`len` is 0) copies no rows.
         call.charge(rows.min(len), STEP_MILLIFUEL)?;
-        let kept = width_of_table.min(columns);
-        by_type!(table.data(), [F32 F64 I32 I64], elements => {
-            let lines = out.chunks_mut(width.max(1)).zip(elements.chunks(columns.max(1)));
-            for (out, line) in lines {
-                for (out, element) in out[start..].iter_mut().zip(&line[..kept]) {
+        let kept = input_width.min(columns);
+        by_type!(input.data(), [F32 F64 I32 I64], elements => {
+            let row_pairs = out.chunks_mut(width.max(1)).zip(elements.chunks(columns.max(1)));
+            for (out, row) in row_pairs {
+                for (out, element) in out[start..].iter_mut().zip(&row[..kept]) {
                     *out = f32::from_f64(element.to_f64());
                 }
             }
         });
         // If there are no rows, the widths are unbounded and their sum may overflow.
-        start = start.saturating_add(width_of_table);
+        start = start.saturating_add(input_width);
     }
     Ok(vec![Tensor::new([rows, width], out)?])
 }
 
-/// The standard's `ZipMap` returns a map from labels to numbers for each row, which is not a tensor. The engine
-/// returns the input `[row, label]`, whose columns are in the order of the labels.
+/// Returns the input as `[rows, labels]`, with the columns in the order of the labels. The
+/// standard's `ZipMap` returns a map from labels to scores for each row, but the engine has no map
+/// type.
 fn zip_map(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let numbers = call.int_list("classlabels_int64s").unwrap_or_default();
     let texts = call.text_list("classlabels_strings").unwrap_or_default();
     if numbers.is_empty() == texts.is_empty() {
-        return Err(bad_model("one list of class labels is needed"));
+        return Err(bad_model("exactly one list of class labels is required"));
     }
     let labels = numbers.len() + texts.len();
     let input = call.take(0)?;
-    let dims = matrix(&input)?;
+    let dims = matrix_dims(&input)?;
     if dims[1] != labels {
-        return Err(trap(format!("{labels} labels for {} columns", dims[1])));
+        return Err(trap(format!("expected {labels} columns, got {}", dims[1])));
     }
     call.reserve_scratch(input.len(), input.dtype())?;
     Ok(vec![input.reshaped(dims)?])

@@ -74,9 +74,9 @@ pub(in crate::ops) const OPERATORS: &[Operator] = &[
         .millifuel_per_write(250),
 ];
 
-/// Price of looking up a number or a short text.
+/// Fuel price of looking up a number or a short text.
 const LOOKUP_MILLIFUEL: u64 = 30_000;
-/// Price per byte of the input elements that are looked up.
+/// Fuel price per byte of the input elements that are looked up.
 const BYTE_MILLIFUEL: u64 = 1_000;
 
 /// A map from keys of one type to values.
@@ -87,16 +87,18 @@ struct Encoding {
 }
 
 impl Encoding {
-    fn new(keys: &Tensor, values: &Tensor, other: &Tensor) -> Result<Self> {
-        let (count, known) = (keys.len(), values.len());
-        if count != known {
-            return Err(bad_model(format!("{count} keys for {known} values")));
+    fn new(keys: &Tensor, values: &Tensor, default_value: &Tensor) -> Result<Self> {
+        let (key_count, value_count) = (keys.len(), values.len());
+        if key_count != value_count {
+            return Err(bad_model(format!(
+                "there are {key_count} keys but {value_count} values"
+            )));
         }
-        if other.len() != 1 {
+        if default_value.len() != 1 {
             return Err(bad_model("the default is not a single value"));
         }
         let values = by_type!(values.data(), any, values => {
-            let all = [values, other.elements()?].concat();
+            let all = [values, default_value.elements()?].concat();
             Tensor::new([all.len()], all)?
         });
         let keys = Lookup::new(keys)?;
@@ -115,24 +117,27 @@ fn prepare_class_list(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
     )
 }
 
+/// `CategoryMapper`: maps between the texts and the integers of two parallel lists.
 fn prepare_category_mapper(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
     let texts = list(&node.attributes, "cats_strings")?;
     let numbers = list(&node.attributes, "cats_int64s")?;
     bidirectional(&node.attributes, &texts, &numbers)
 }
 
+/// Builds one [`Encoding`] for each direction; [`encode`] picks one by the type of its input.
 fn bidirectional(attributes: &Attributes, texts: &Tensor, numbers: &Tensor) -> Result<Prepared> {
     Ok(Some(Box::new(vec![
-        Encoding::new(texts, numbers, &default(attributes, Dtype::I64)?)?,
-        Encoding::new(numbers, texts, &default(attributes, Dtype::String)?)?,
+        Encoding::new(texts, numbers, &read_default(attributes, Dtype::I64)?)?,
+        Encoding::new(numbers, texts, &read_default(attributes, Dtype::String)?)?,
     ])))
 }
 
+/// `LabelEncoder` from operator set 2 on: maps a list of keys to a parallel list of values.
 fn prepare_key_values(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
     let attributes = &node.attributes;
     let one_of = |names: [&str; 4]| {
         let lists = names.iter().filter_map(|name| list(attributes, name).ok());
-        // Some converters write the other lists, too, without entries.
+        // Some converters also write the unused attributes, as empty lists.
         let mut lists = lists.filter(|list| !list.is_empty());
         match (lists.next(), lists.next()) {
             (Some(list), None) => Ok(list),
@@ -146,11 +151,11 @@ fn prepare_key_values(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
         "values_strings",
         "values_tensor",
     ])?;
-    let other = match attributes.tensor("default_tensor") {
-        Some(other) => other.clone(),
-        None => default(attributes, values.dtype())?,
+    let default_value = match attributes.tensor("default_tensor") {
+        Some(default_value) => default_value.clone(),
+        None => read_default(attributes, values.dtype())?,
     };
-    let encoding = Encoding::new(&keys, &values, &other)?;
+    let encoding = Encoding::new(&keys, &values, &default_value)?;
     node.attributes.clear();
     Ok(Some(Box::new(vec![encoding])))
 }
@@ -170,8 +175,9 @@ fn list(attributes: &Attributes, name: &str) -> Result<Tensor> {
     tensor.ok_or_else(|| bad_model(format!("{name} is missing")))
 }
 
-/// The default value for an element that is not among the keys, unless `default_tensor` is set.
-fn default(attributes: &Attributes, dtype: Dtype) -> Result<Tensor> {
+/// Reads the value for elements that are not among the keys from the `default_*` attribute for
+/// `dtype`. The fallbacks for absent attributes are those of the standard.
+fn read_default(attributes: &Attributes, dtype: Dtype) -> Result<Tensor> {
     let number = attributes.int("default_int64").unwrap_or(-1);
     let float = attributes.float("default_float").unwrap_or(-0.0);
     let text = attributes.text("default_string").unwrap_or("_Unused");
@@ -186,7 +192,7 @@ fn default(attributes: &Attributes, dtype: Dtype) -> Result<Tensor> {
     })
 }
 
-/// Replaces each element by the value of its key.
+/// Looks up each element among the keys and replaces it by that key's value, or by the default.
 fn encode(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let input = call.input(0)?;
     let encodings = call.prepared::<Vec<Encoding>>()?;
@@ -202,12 +208,13 @@ fn encode(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     by_type!(values.data(), any, values => {
         // The default value is the last one.
         let value = |index: Option<usize>| Clone::clone(&values[index.unwrap_or(values.len() - 1)]);
-        // Collecting in place would keep the larger allocation of the indices.
+        // With `into_iter`, `collect` would reuse and keep the larger allocation of `indices`.
         let encoded = indices.iter().copied().map(value).collect::<Vec<_>>();
         Ok(vec![Tensor::new(input.dims(), encoded)?])
     })
 }
 
+/// Prepares a pair of the categories' lookup table and the number of categories.
 fn prepare_one_hot(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
     let attributes = &node.attributes;
     let lists = [
@@ -221,7 +228,8 @@ fn prepare_one_hot(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
     }
 }
 
-/// Adds an axis with a 1 at the element's category. Numbers are truncated to integers.
+/// Adds an axis with a 1 at the element's category. Numbers are truncated to integers. An element
+/// in no category gives a row of zeros, or an error if the attribute `zeros` is 0.
 fn one_hot(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let input = call.input(0)?;
     let (keys, count) = call.prepared::<(Lookup, usize)>()?;
@@ -234,12 +242,12 @@ fn one_hot(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let categories = match input.data() {
         Data::String(_) => keys.indices_of(input)?,
         _ => by_type!(input.data(), [F32 F64 I32 I64], numbers => {
-            let whole = numbers.iter().map(|x| x.to_i64()).collect::<Vec<_>>();
-            keys.indices_of(&Tensor::new(input.dims(), whole)?)?
+            let integers = numbers.iter().map(|x| x.to_i64()).collect::<Vec<_>>();
+            keys.indices_of(&Tensor::new(input.dims(), integers)?)?
         }),
     };
     if !call.flag("zeros", true) && categories.contains(&None) {
-        return Err(trap("an element belongs to no category"));
+        return Err(trap("unknown category in the input, and zeros is 0"));
     }
     let mut out = vec![0.0_f32; len];
     for (row, category) in out.chunks_mut(*count).zip(categories) {

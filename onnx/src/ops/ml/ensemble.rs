@@ -1,4 +1,7 @@
-//! The operators for ensembles of decision trees.
+//! The operator table rows for ensembles of decision trees, and the scoring step that they share.
+//!
+//! At load time, `legacy_trees` or `tree_ensemble` reads a node's attributes into a [`Forest`]. At
+//! run time, `tree_classifier` and `tree_regressor` call [`scores`] and transform its result.
 
 use crate::Dtype;
 use crate::call::Call;
@@ -11,10 +14,12 @@ use crate::ops::ml::tree_classifier::{classify, prepare_classifier};
 use crate::ops::ml::tree_regressor::{
     prepare_tree_ensemble, prepare_tree_ensemble_regressor, regress,
 };
-use crate::ops::ml::{NUMBERS, matrix};
+use crate::ops::ml::{NUMBERS, matrix_dims};
 use crate::tensor::by_type;
 
-macro_rules! with_nodes {
+/// The attributes that `TreeEnsembleClassifier` and `TreeEnsembleRegressor` share, followed by the
+/// operator's own.
+macro_rules! legacy_attributes {
     ($($own:expr),+ $(,)?) => {
         &[
             attribute("nodes_treeids", Kind::Ints),
@@ -43,7 +48,7 @@ pub(in crate::ops) const OPERATORS: &[Operator] = &[
         .until(4)
         .types(NUMBERS)
         .outputs(2)
-        .attributes(with_nodes![
+        .attributes(legacy_attributes![
             attribute("class_treeids", Kind::Ints),
             attribute("class_nodeids", Kind::Ints),
             attribute("class_ids", Kind::Ints),
@@ -57,7 +62,7 @@ pub(in crate::ops) const OPERATORS: &[Operator] = &[
         .ml()
         .until(4)
         .types(NUMBERS)
-        .attributes(with_nodes![
+        .attributes(legacy_attributes![
             attribute("target_treeids", Kind::Ints),
             attribute("target_nodeids", Kind::Ints),
             attribute("target_ids", Kind::Ints),
@@ -81,7 +86,7 @@ pub(in crate::ops) const OPERATORS: &[Operator] = &[
             attribute("nodes_falsenodeids", Kind::Ints),
             attribute("nodes_falseleafs", Kind::Ints),
             attribute("nodes_missing_value_tracks_true", Kind::Ints),
-            // Statistics of the training, as above.
+            // Statistics of the training, which do not affect the result.
             attribute("nodes_hitrates", Kind::Tensor),
             attribute("membership_values", Kind::Tensor),
             attribute("leaf_targetids", Kind::Ints),
@@ -93,12 +98,14 @@ pub(in crate::ops) const OPERATORS: &[Operator] = &[
         .prepare(prepare_tree_ensemble),
 ];
 
-/// Price of evaluating one tree node for one input row.
+/// Fuel price of evaluating one tree node for one input row.
 const STEP_MILLIFUEL: u64 = 1_500;
-/// Price of converting a feature or a score.
+/// Fuel price of converting a feature or a score.
 const ELEMENT_MILLIFUEL: u64 = 500;
 
-/// Aggregates the votes of all trees, in f64 for f64 inputs and in f32 for others.
+/// Returns the scores `[rows, targets]` for the first input: the aggregated weights of the leaves
+/// that each row reaches, plus the target's `base` value. Aggregates in f64 for an f64 input, and
+/// in f32 otherwise.
 pub(super) fn scores(
     call: &Call<'_>,
     forest: &Forest,
@@ -106,14 +113,14 @@ pub(super) fn scores(
     base: &[f64],
 ) -> Result<Vec<f64>> {
     let input = call.input(0)?;
-    let [rows, columns] = matrix(input)?;
+    let [rows, columns] = matrix_dims(input)?;
     if columns < forest.features {
         let needed = forest.features;
         return Err(trap(format!(
-            "the input has {columns} features, {needed} are needed"
+            "the input has {columns} features, expected at least {needed}"
         )));
     }
-    // `row_work` reads all trees, even if there are no rows.
+    // Charge for at least one row, because `row_work` itself iterates over all trees.
     call.charge(
         rows.max(1).saturating_mul(forest.row_work()),
         STEP_MILLIFUEL,
@@ -121,6 +128,7 @@ pub(super) fn scores(
     call.charge(input.len(), ELEMENT_MILLIFUEL)?;
     call.charge(rows.saturating_mul(forest.targets), ELEMENT_MILLIFUEL)?;
     call.reserve_scratch(input.len(), Dtype::F64)?;
+    // The scores exist twice: in the type of the aggregation, and converted to f64.
     call.reserve_scratch(
         rows.saturating_mul(forest.targets).saturating_mul(2),
         Dtype::F64,

@@ -1,11 +1,12 @@
-//! `Scaler`, `Normalizer`, `Imputer` and `Binarizer`.
+//! Feature preprocessing: `Scaler`, `Normalizer`, `Imputer` and `Binarizer`. The input has one row
+//! per sample and one column per feature.
 
 use crate::call::Call;
 use crate::convert::Number;
 use crate::error::{Result, bad_model, trap, unsupported};
 use crate::kernels::sum;
 use crate::operator::{Kind, Operator, attribute, operator};
-use crate::ops::ml::{NUMBERS, matrix};
+use crate::ops::ml::{NUMBERS, matrix_dims};
 use crate::tensor::{by_type, unshared};
 use crate::{Dtype, Tensor};
 
@@ -35,11 +36,11 @@ pub(in crate::ops) const OPERATORS: &[Operator] = &[
         .attributes(&[attribute("threshold", Kind::Float)]),
 ];
 
-/// `(x - offset) · scale`, with one offset and scale for all features or for each; computed in f32 for f32,
-/// and in f64 for other types.
+/// Computes `(x - offset) · scale`. Each attribute has one value for all features or one per
+/// feature. An f32 input is computed in f32 and other types in f64; the output is always f32.
 fn scale(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let input = call.input(0)?;
-    let columns = matrix(input)?[1];
+    let columns = matrix_dims(input)?[1];
     let (offset, scale) = (call.float_list("offset"), call.float_list("scale"));
     let offset = broadcast(offset.unwrap_or(&[0.0]), columns)?;
     let scale = broadcast(scale.unwrap_or(&[1.0]), columns)?;
@@ -51,21 +52,22 @@ fn scale(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         scaled.collect()
     } else {
         by_type!(input.data(), [F64 I32 I64], numbers => {
-            let wide = |(x, (offset, scale)): (f64, (f32, f32))| {
+            let scale_in_f64 = |(x, (offset, scale)): (f64, (f32, f32))| {
                 f32::from_f64((x - f64::from(offset)) * f64::from(scale))
             };
-            numbers.iter().map(|x| x.to_f64()).zip(pairs).map(wide).collect()
+            numbers.iter().map(|x| x.to_f64()).zip(pairs).map(scale_in_f64).collect()
         })
     };
     Ok(vec![Tensor::new(input.dims(), scaled)?])
 }
 
-/// Repeats the numbers, one for all features or one for each, for every row.
+/// Cycles through an attribute's values, so that they line up with the row-major elements of the
+/// input. Fails unless there is one value for all features or one per feature.
 fn broadcast<T: Copy>(numbers: &[T], columns: usize) -> Result<impl Iterator<Item = T>> {
     match numbers.len() {
         len if len == 1 || len == columns => Ok(numbers.iter().copied().cycle()),
         len => Err(trap(format!(
-            "an attribute has {len} numbers for {columns} features"
+            "an attribute has {len} values for {columns} features"
         ))),
     }
 }
@@ -73,7 +75,7 @@ fn broadcast<T: Copy>(numbers: &[T], columns: usize) -> Result<impl Iterator<Ite
 /// Divides each row by its maximum, L1 norm or L2 norm, unless that is 0.
 fn normalize(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let input = call.input(0)?;
-    let columns = matrix(input)?[1];
+    let columns = matrix_dims(input)?[1];
     call.reserve_output(input.dims(), Dtype::F32)?;
     let mut numbers: Vec<f32> = by_type!(input.data(), [F32 F64 I32 I64], numbers => {
         numbers.iter().map(|x| f32::from_f64(x.to_f64())).collect()
@@ -93,15 +95,15 @@ fn normalize(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     Ok(vec![Tensor::new(input.dims(), numbers)?])
 }
 
-/// Replaces missing values by the replacement for their feature.
+/// Replaces each element that equals the missing-value marker by the imputed value of its feature.
 fn impute(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let input = call.take(0)?;
-    let columns = matrix(&input)?[1];
+    let columns = matrix_dims(&input)?[1];
     call.reserve_output(input.dims(), input.dtype())?;
     let (dims, data) = input.into_parts();
     by_type!(data, [F32 F64 I32 I64], elements => {
-        let example = elements.first().copied().unwrap_or_default();
-        let (replaced_value, fill) = read_imputation(call, example)?;
+        let type_witness = elements.first().copied().unwrap_or_default();
+        let (replaced_value, fill) = read_imputation(call, type_witness)?;
         let fill = broadcast(&fill, columns)?;
         let mut elements = unshared(elements);
         for (element, fill) in elements.iter_mut().zip(fill) {
@@ -113,11 +115,11 @@ fn impute(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     })
 }
 
-/// Returns the marker of a missing value, which may be NaN, and the replacements. The last argument only sets their
-/// type, which is that of the input.
+/// Returns the missing-value marker, which may be NaN, and the imputed values. The last argument
+/// only lets the compiler infer `T`, the element type of the input.
 fn read_imputation<T: Number>(call: &Call<'_>, _: T) -> Result<(T, Vec<T>)> {
-    let missing = || bad_model("the imputed values are missing");
-    // Reserves memory and fuel for the converted replacements, which may outnumber the input's elements.
+    let no_values = || bad_model("the imputed values are missing");
+    // The imputed values are charged separately, because they may outnumber the input's elements.
     let reserve = |count: usize| {
         call.reserve_scratch(count, T::DTYPE)?;
         call.charge(count, call.node.operator.millifuel_per_write)
@@ -125,13 +127,15 @@ fn read_imputation<T: Number>(call: &Call<'_>, _: T) -> Result<(T, Vec<T>)> {
     Ok(if T::IS_FLOAT {
         let fill = call
             .float_list("imputed_value_floats")
-            .ok_or_else(missing)?;
+            .ok_or_else(no_values)?;
         reserve(fill.len())?;
         let fill = fill.iter().map(|fill| T::from_f64((*fill).into()));
         let replaced_value = call.float("replaced_value_float").unwrap_or(0.0);
         (T::from_f64(replaced_value.into()), fill.collect())
     } else {
-        let fill = call.int_list("imputed_value_int64s").ok_or_else(missing)?;
+        let fill = call
+            .int_list("imputed_value_int64s")
+            .ok_or_else(no_values)?;
         reserve(fill.len())?;
         let replaced_value = call.int("replaced_value_int64").unwrap_or(0);
         (
@@ -141,7 +145,7 @@ fn read_imputation<T: Number>(call: &Call<'_>, _: T) -> Result<(T, Vec<T>)> {
     })
 }
 
-/// 1 for numbers above the threshold, 0 for others.
+/// Maps elements above the threshold to 1 and all others to 0, in the type of the input.
 fn binarize(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let input = call.input(0)?;
     let threshold = f64::from(call.float("threshold").unwrap_or(0.0));
@@ -149,12 +153,12 @@ fn binarize(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     by_type!(input.data(), [F32 F64 I32 I64], elements => {
         let bits = elements.iter().map(|x| Number::from_i64(i64::from(x.to_f64() > threshold)));
         let bits = bits.collect::<Vec<_>>();
-        Ok(vec![like(elements, input.dims(), bits)?])
+        Ok(vec![tensor_like(elements, input.dims(), bits)?])
     })
 }
 
 /// Builds a tensor; the first argument only lets the compiler infer the element type.
-fn like<T: Number>(_: &[T], dims: &[usize], elements: Vec<T>) -> Result<Tensor> {
+fn tensor_like<T: Number>(_: &[T], dims: &[usize], elements: Vec<T>) -> Result<Tensor> {
     Tensor::new(dims, elements)
 }
 
@@ -164,7 +168,7 @@ mod tests {
     use crate::testing::{node, tensor};
 
     #[test]
-    fn gaps_are_filled_by_column() {
+    fn missing_values_are_imputed_per_column() {
         let impute = node("Imputer")
             .ml()
             .floats("imputed_value_floats", &[7.0, 8.0])
@@ -185,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_fit_all_columns_or_each() {
+    fn scaler_needs_one_scale_or_one_per_column() {
         let scale = |scale: &[f32]| {
             let row = tensor(&[3], [1.0_f64, 2.0, 3.0]);
             let output = node("Scaler")

@@ -1,28 +1,35 @@
-//! Ensembles of decision trees, checked and laid out when the model is loaded.
+//! The in-memory form of an ensemble of decision trees, built when the model is loaded.
+//!
+//! The nodes of all trees are in one array, each tree in breadth-first order. The two children of a
+//! branch are adjacent and a leaf points to itself, so `forest_scores` can descend a fixed number
+//! of levels without checking for leaves. A leaf holds votes: weights for targets, which are the
+//! output columns (classes or regression outputs).
 
 use std::collections::HashMap;
 use std::ops::Range;
 
 use crate::error::{ErrorKind, ModelError, Result, bad_model};
 
-/// Rows or trees that are evaluated together, to hide the memory latency of each.
+/// Number of input rows or trees that are evaluated together, so that their memory accesses
+/// overlap.
 pub(super) const LANES: usize = 8;
 /// Cost multiplier for node visits in a forest with set membership tests, which need a hash lookup and a binary search.
-const SET_STEPS: usize = 4;
+const SET_COST_FACTOR: usize = 4;
 
-/// A node of a tree in the file.
+/// A tree node as read from the model, the input of [`Forest::add_tree`].
 pub(super) enum NodeSpec {
     Branch(Branch),
-    /// A leaf, with the range of its votes among all votes.
+    /// A leaf, with the range of its votes in [`Forest::votes`].
     Leaf(Range<usize>),
 }
 
-/// A test, and the next nodes if it is true and if it is false.
+/// An inner node, which tests one feature and continues with one of two children.
 pub(super) struct Branch {
     pub(super) test: Test,
     pub(super) feature: i64,
-    /// Result of the test for a NaN.
-    pub(super) nan: bool,
+    /// Result of the test if the feature is NaN.
+    pub(super) nan_result: bool,
+    /// The children for a true and a false test, as indices for `describe` in [`Forest::add_tree`].
     pub(super) children: [usize; 2],
 }
 
@@ -50,7 +57,8 @@ pub(super) enum Aggregate {
     Max,
 }
 
-/// A branch or leaf. A feature up to `split` leads to the node at `next`, a larger one to the node at `next + 1`.
+/// A branch or leaf. A row continues at `next` if it passes the node's test, else at `next + 1`.
+/// The test is `row[feature] <= split`, unless the node's [`Detail`] specifies another kind.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Node {
     /// Infinite in a leaf, so that a row stays there.
@@ -64,10 +72,11 @@ pub(super) struct Node {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Detail {
     pub(super) kind: TestKind,
-    /// Whether a NaN leads to `next`.
-    pub(super) nan: bool,
+    /// Result of the test if the feature is NaN; true in a leaf, so that a row stays there.
+    pub(super) nan_result: bool,
 }
 
+/// The variant of a [`Test`], whose operand is stored in [`Node::split`] or [`Forest::sets`].
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(super) enum TestKind {
     AtMost,
@@ -77,7 +86,9 @@ pub(super) enum TestKind {
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Tree {
+    /// Index of the root in [`Forest::nodes`].
     pub(super) root: u32,
+    /// Number of branches on the longest path from the root to a leaf.
     pub(super) depth: usize,
 }
 
@@ -86,27 +97,29 @@ pub(super) struct Tree {
 pub(super) struct Forest {
     pub(super) trees: Vec<Tree>,
     pub(super) nodes: Vec<Node>,
+    /// One entry for each of `nodes`.
     pub(super) details: Vec<Detail>,
     /// The numbers of each branch of the kind `Among`, by node index.
     pub(super) sets: HashMap<u32, Vec<f64>>,
-    /// The range of votes of each leaf, by node index.
-    pub(super) leaves: Vec<[u32; 2]>,
+    /// `[start, end]` of each leaf's range in `votes`, by node index; empty for a branch.
+    pub(super) vote_ranges: Vec<[u32; 2]>,
     pub(super) votes: Vec<Vote>,
     pub(super) targets: usize,
     /// Minimum number of features of a row; at least 1, because leaves read the first one.
     pub(super) features: usize,
-    /// Most votes that a row can get.
-    row_votes: usize,
+    /// Maximum number of votes that one input row can get from all trees.
+    max_row_votes: usize,
     /// Whether all branches are of the kind `AtMost`, so that `details` matter only for NaNs.
-    pub(super) plain: bool,
+    pub(super) only_at_most: bool,
 }
 
 impl Forest {
     /// Creates a forest without trees. `votes` are the weights of all leaves that will be added.
+    /// No weight may be NaN, which [`Forest::scores`] uses to mark a target without votes.
     pub(super) fn new(votes: Vec<Vote>, targets: usize) -> Result<Self> {
         let fits = |vote: &Vote| (vote.target as usize) < targets && !vote.weight.is_nan();
         if targets == 0 || !votes.iter().all(fits) {
-            let why = format!("a leaf has the weight NaN, or a target beyond {targets}");
+            let why = format!("a leaf weight is NaN, or a target id is not below {targets}");
             return Err(bad_model(why));
         }
         Ok(Self {
@@ -114,17 +127,18 @@ impl Forest {
             nodes: Vec::new(),
             details: Vec::new(),
             sets: HashMap::new(),
-            leaves: Vec::new(),
+            vote_ranges: Vec::new(),
             votes,
             targets,
             features: 1,
-            row_votes: 0,
-            plain: true,
+            max_row_votes: 0,
+            only_at_most: true,
         })
     }
 
-    /// Lays out a tree level by level. `describe` is called for every node reached from the root, and must fail if the
-    /// branches do not form a tree.
+    /// Appends a tree in breadth-first order. `describe` maps the caller's index of a node,
+    /// starting with `root`, to its description. `describe` must fail if it is called twice for one
+    /// branch; otherwise a cycle would make this function loop forever.
     pub(super) fn add_tree(
         &mut self,
         root: usize,
@@ -135,34 +149,39 @@ impl Forest {
             root: to_u32(first)?,
             depth: 0,
         };
-        let (mut sources, mut at, mut level_end, mut votes) = (vec![root], 0, 1, 0);
-        while let Some(source) = sources.get(at) {
+        // `queue[at]` is the caller's index of the node that is stored at `first + at`.
+        let mut queue = vec![root];
+        let (mut at, mut level_end, mut max_votes) = (0, 1, 0);
+        while let Some(source) = queue.get(at) {
             if at == level_end {
-                (level_end, tree.depth) = (sources.len(), tree.depth + 1);
+                (level_end, tree.depth) = (queue.len(), tree.depth + 1);
             }
             match describe(*source)? {
                 NodeSpec::Leaf(range) => {
-                    votes = range.len().max(votes);
-                    self.push(f64::INFINITY, 0, first + at, TestKind::AtMost, true)?;
-                    self.leaves.push([to_u32(range.start)?, to_u32(range.end)?]);
+                    max_votes = range.len().max(max_votes);
+                    // A leaf is a test that every value passes and that leads to the leaf itself.
+                    self.push_node(f64::INFINITY, 0, first + at, TestKind::AtMost, true)?;
+                    self.vote_ranges
+                        .push([to_u32(range.start)?, to_u32(range.end)?]);
                 }
                 NodeSpec::Branch(branch) => {
-                    let next = first + sources.len();
-                    sources.extend(branch.children);
-                    self.branch(branch, next)?;
+                    let next = first + queue.len();
+                    queue.extend(branch.children);
+                    self.push_branch(branch, next)?;
                 }
             }
             at += 1;
         }
-        self.row_votes += votes;
+        self.max_row_votes += max_votes;
         self.trees.push(tree);
         Ok(())
     }
 
-    fn branch(&mut self, branch: Branch, next: usize) -> Result<()> {
+    /// Appends a branch whose children will be stored at `next` and `next + 1`.
+    fn push_branch(&mut self, branch: Branch, next: usize) -> Result<()> {
         let feature = branch.feature;
         let feature = u32::try_from(feature)
-            .map_err(|_| bad_model(format!("{feature} is not a valid feature")))?;
+            .map_err(|_| bad_model(format!("{feature} is not a valid feature id")))?;
         self.features = self.features.max(feature as usize + 1);
         let (kind, split) = match branch.test {
             Test::AtMost(split) => (TestKind::AtMost, split),
@@ -172,17 +191,17 @@ impl Forest {
                 (TestKind::Among, 0.0)
             }
         };
-        self.leaves.push([0, 0]);
-        self.push(split, feature, next, kind, branch.nan)
+        self.vote_ranges.push([0, 0]);
+        self.push_node(split, feature, next, kind, branch.nan_result)
     }
 
-    fn push(
+    fn push_node(
         &mut self,
         split: f64,
         feature: u32,
         next: usize,
         kind: TestKind,
-        nan: bool,
+        nan_result: bool,
     ) -> Result<()> {
         let next = to_u32(next)?;
         self.nodes.push(Node {
@@ -190,30 +209,35 @@ impl Forest {
             feature,
             next,
         });
-        self.details.push(Detail { kind, nan });
-        self.plain &= kind == TestKind::AtMost;
+        self.details.push(Detail { kind, nan_result });
+        self.only_at_most &= kind == TestKind::AtMost;
         Ok(())
     }
 
-    /// Upper bound of the node visits and votes for one input row, used to charge fuel.
+    /// Upper bound of the node visits and votes for one input row, used to charge fuel. A single
+    /// row descends [`LANES`] trees together, so each group costs `LANES` times its deepest tree.
     pub(super) fn row_work(&self) -> usize {
-        let steps = self
+        let visits = self
             .trees
             .chunks(LANES)
-            .map(|trees| LANES * (deepest(trees) + 1));
-        let weight = if self.sets.is_empty() { 1 } else { SET_STEPS };
-        weight * steps.sum::<usize>() + self.row_votes
+            .map(|trees| LANES * (max_depth(trees) + 1));
+        let factor = if self.sets.is_empty() {
+            1
+        } else {
+            SET_COST_FACTOR
+        };
+        factor * visits.sum::<usize>() + self.max_row_votes
     }
 }
 
-pub(super) fn deepest(trees: &[Tree]) -> usize {
+pub(super) fn max_depth(trees: &[Tree]) -> usize {
     trees.iter().map(|tree| tree.depth).max().unwrap_or(0)
 }
 
 /// Converts an index to u32, or fails if there are too many nodes.
 fn to_u32(at: usize) -> Result<u32> {
     u32::try_from(at).map_err(|_| {
-        let why = "trees with more than 2³² nodes";
+        let why = "the trees have 2³² nodes or more";
         ModelError::new(ErrorKind::LimitExceeded, why)
     })
 }

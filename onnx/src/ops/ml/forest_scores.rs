@@ -1,17 +1,22 @@
-//! Evaluates a [`Forest`], eight rows at a time.
+//! Evaluates a [`Forest`] for the rows of an input.
+//!
+//! The rows are split into blocks, which are divided among threads. Within a block, [`LANES`] rows
+//! descend a tree together, so that their memory accesses overlap. Every row receives its votes
+//! (leaf weights) in tree order, so the result does not depend on this grouping.
 
 use std::array::from_fn;
 
 use crate::convert::Number;
 use crate::kernels::share_pieces;
-use crate::ops::ml::forest::{Aggregate, Forest, LANES, TestKind, deepest};
+use crate::ops::ml::forest::{Aggregate, Forest, LANES, TestKind, max_depth};
 
-/// Rows that stay in the cache while all trees are evaluated for them.
-const BLOCK: usize = 128;
+/// Rows per block: few enough to stay in the CPU cache while all trees are evaluated for them.
+const BLOCK_ROWS: usize = 128;
 
 impl Forest {
-    /// Aggregates the votes (leaf weights) of all trees in tree order, in the type `A`, and adds each target's `base`
-    /// value. The result has the shape `[rows, targets]`. Without votes, the aggregate is 0.
+    /// Aggregates the votes (leaf weights) of all trees in tree order, in the type `A`, and adds
+    /// each target's `base` value, if any. `rows` is a row-major matrix of `columns` features. The
+    /// result has one row of `targets` scores per input row. Without votes, the aggregate is 0.
     pub(super) fn scores<A: Number>(
         &self,
         rows: &[f64],
@@ -20,25 +25,25 @@ impl Forest {
         base: &[f64],
         threads: usize,
     ) -> Vec<f64> {
-        let none = A::from_f64(f64::NAN);
+        let no_votes = A::from_f64(f64::NAN);
         let mut scores = match aggregate {
             Aggregate::Sum | Aggregate::Average => {
                 self.aggregate_votes(rows, columns, A::default(), threads, A::plus)
             }
             // A NaN marks a target without votes; the first vote replaces it.
             Aggregate::Min => {
-                let least = |old: A, vote| if old <= vote { old } else { vote };
-                self.aggregate_votes(rows, columns, none, threads, least)
+                let min = |old: A, vote| if old <= vote { old } else { vote };
+                self.aggregate_votes(rows, columns, no_votes, threads, min)
             }
             Aggregate::Max => {
-                let most = |old: A, vote| if old >= vote { old } else { vote };
-                self.aggregate_votes(rows, columns, none, threads, most)
+                let max = |old: A, vote| if old >= vote { old } else { vote };
+                self.aggregate_votes(rows, columns, no_votes, threads, max)
             }
         };
-        let trees = A::from_f64(self.trees.len().max(1) as f64);
+        let tree_count = A::from_f64(self.trees.len().max(1) as f64);
         for score in &mut scores {
             if aggregate == Aggregate::Average {
-                *score = score.over(trees);
+                *score = score.over(tree_count);
             } else if score.is_nan() && aggregate != Aggregate::Sum {
                 *score = A::default();
             }
@@ -50,58 +55,60 @@ impl Forest {
         scores.into_iter().map(A::to_f64).collect()
     }
 
-    /// Shares the rows among threads. Each score begins as `start`, and `join` adds one vote after the other to it.
+    /// Divides the blocks of rows among threads. Each score starts as `start`, and `combine` folds
+    /// the votes into it one by one.
     fn aggregate_votes<A: Number>(
         &self,
         rows: &[f64],
         columns: usize,
         start: A,
         threads: usize,
-        join: impl Fn(A, A) -> A + Sync,
+        combine: impl Fn(A, A) -> A + Sync,
     ) -> Vec<A> {
         let mut scores = vec![start; rows.len() / columns * self.targets];
-        let outputs = scores.chunks_mut(BLOCK.saturating_mul(self.targets));
-        let blocks = rows.chunks(BLOCK.saturating_mul(columns)).zip(outputs);
+        let outputs = scores.chunks_mut(BLOCK_ROWS.saturating_mul(self.targets));
+        let blocks = rows.chunks(BLOCK_ROWS.saturating_mul(columns)).zip(outputs);
         share_pieces(blocks.collect(), threads, |blocks| {
             for (rows, scores) in blocks {
-                self.score(rows, columns, scores, &join);
+                self.score_block(rows, columns, scores, &combine);
             }
         });
         scores
     }
 
     /// Aggregates the votes for a block of rows.
-    fn score<A: Number>(
+    fn score_block<A: Number>(
         &self,
         rows: &[f64],
         columns: usize,
         scores: &mut [A],
-        join: impl Fn(A, A) -> A,
+        combine: impl Fn(A, A) -> A,
     ) {
-        let plain = self.plain && !rows.iter().any(|number| number.is_nan());
+        let fast_path = self.only_at_most && !rows.iter().any(|number| number.is_nan());
         let mut add_votes_of_leaf = |node_index: u32, row: usize| {
-            let [first, end] = self.leaves[node_index as usize];
+            let [first, end] = self.vote_ranges[node_index as usize];
             let scores = &mut scores[row * self.targets..][..self.targets];
             for vote in &self.votes[first as usize..end as usize] {
                 let score = &mut scores[vote.target as usize];
-                *score = join(*score, A::from_f64(vote.weight));
+                *score = combine(*score, A::from_f64(vote.weight));
             }
         };
         let rows: Vec<&[f64]> = rows.chunks(columns).collect();
         let (groups, rest) = rows.as_chunks::<LANES>();
         for tree in &self.trees {
             for (group, rows) in groups.iter().enumerate() {
-                let reached = self.descend([tree.root; LANES], rows, tree.depth, plain);
+                let reached = self.descend([tree.root; LANES], rows, tree.depth, fast_path);
                 for (lane, node_index) in reached.into_iter().enumerate() {
                     add_votes_of_leaf(node_index, group * LANES + lane);
                 }
             }
         }
-        // The leftover rows do not fill a group of eight, so each is evaluated on eight trees at a time instead.
+        // The leftover rows do not fill the lanes, so each descends `LANES` trees at a time.
         for (row, numbers) in (groups.len() * LANES..).zip(rest) {
             for trees in self.trees.chunks(LANES) {
+                // Unused lanes repeat the first tree; `zip` below drops their results.
                 let roots = from_fn(|lane| trees.get(lane).unwrap_or(&trees[0]).root);
-                let reached = self.descend(roots, &[numbers; LANES], deepest(trees), plain);
+                let reached = self.descend(roots, &[numbers; LANES], max_depth(trees), fast_path);
                 for (node_index, _) in reached.into_iter().zip(trees) {
                     add_votes_of_leaf(node_index, row);
                 }
@@ -109,23 +116,24 @@ impl Forest {
         }
     }
 
-    /// Descends `depth` steps from a node for each row, and returns the leaves that are reached. A leaf leads to
-    /// itself, so rows that arrive early stay there.
+    /// Descends `depth` levels from the nodes in `reached`, one for each row, and returns the
+    /// leaves. A leaf leads to itself, so rows that arrive early stay there. `fast_path` requires
+    /// that every test is `AtMost` and that no feature is NaN.
     fn descend(
         &self,
         mut reached: [u32; LANES],
         rows: &[&[f64]; LANES],
         depth: usize,
-        plain: bool,
+        fast_path: bool,
     ) -> [u32; LANES] {
         for _ in 0..depth {
             for (node_index, row) in reached.iter_mut().zip(rows) {
                 let node = self.nodes[*node_index as usize];
                 let number = row[node.feature as usize];
-                let passes = if plain {
+                let passes = if fast_path {
                     number <= node.split
                 } else {
-                    self.holds(*node_index, number)
+                    self.passes_test(*node_index, number)
                 };
                 *node_index = node.next + u32::from(!passes);
             }
@@ -134,13 +142,13 @@ impl Forest {
     }
 
     /// Evaluates a branch on a feature value: the slow path, which handles NaNs and every kind of test.
-    fn holds(&self, node_index: u32, number: f64) -> bool {
+    fn passes_test(&self, node_index: u32, number: f64) -> bool {
         let (node, detail) = (
             self.nodes[node_index as usize],
             self.details[node_index as usize],
         );
         match detail.kind {
-            _ if number.is_nan() => detail.nan,
+            _ if number.is_nan() => detail.nan_result,
             TestKind::AtMost => number <= node.split,
             TestKind::Equal => number == node.split,
             TestKind::Among => {

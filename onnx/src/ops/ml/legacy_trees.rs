@@ -1,5 +1,9 @@
-//! Reads the trees of `TreeEnsembleClassifier` and `TreeEnsembleRegressor`: parallel lists of nodes, and of the
-//! votes of leaves, each with the ids of its tree and node.
+//! Reads the trees of `TreeEnsembleClassifier` and `TreeEnsembleRegressor` into a [`Forest`].
+//! Operator set 5 of `ai.onnx.ml` replaces both operators by `TreeEnsemble`.
+//!
+//! One group of parallel list attributes describes the tree nodes, and another the votes (leaf
+//! weights). Entries are keyed by tree id and node id and may come in any order, so both groups are
+//! sorted by that key first. Votes for a branch and nodes that no root leads to have no effect.
 
 use std::mem::replace;
 use std::ops::Range;
@@ -11,7 +15,7 @@ use crate::ops::ml::branch::{Mode, branch};
 use crate::ops::ml::forest::{Forest, NodeSpec, Vote};
 use crate::tensor::by_type;
 
-/// Names of the attributes that list votes.
+/// Names of the attributes that list votes: `class_*` in a classifier, `target_*` in a regressor.
 pub(super) struct VoteNames {
     pub(super) trees: &'static str,
     pub(super) nodes: &'static str,
@@ -19,17 +23,18 @@ pub(super) struct VoteNames {
     pub(super) weights: &'static str,
 }
 
-/// Reads and checks the trees of a node.
+/// Reads and checks the trees in an operator's attributes. `targets` is the number of scores per
+/// row.
 pub(super) fn forest_of(
     attributes: &Attributes,
-    votes: &VoteNames,
+    vote_names: &VoteNames,
     targets: usize,
 ) -> Result<Forest> {
     let nodes = Nodes::of(attributes)?;
-    let (votes, ends) = votes_of(attributes, votes, &nodes)?;
+    let (votes, vote_ends) = votes_of(attributes, vote_names, &nodes)?;
     let mut forest = Forest::new(votes, targets)?;
-    let mut seen = vec![false; nodes.order.len()];
-    let same_tree = |one: &u32, other: &u32| nodes.key(*one).0 == nodes.key(*other).0;
+    let mut visited = vec![false; nodes.order.len()];
+    let same_tree = |a: &u32, b: &u32| nodes.trees[*a as usize] == nodes.trees[*b as usize];
     let mut first = 0;
     for tree in nodes.order.chunk_by(same_tree) {
         let range = first..first + tree.len();
@@ -37,27 +42,31 @@ pub(super) fn forest_of(
         // The root is the first node listed for its tree.
         let root = range.clone().min_by_key(|at| nodes.order[*at]).unwrap_or(0);
         forest.add_tree(root, |at| {
-            if replace(&mut seen[at], true) {
+            if replace(&mut visited[at], true) {
                 return Err(bad_model("two branches lead to the same node"));
             }
             nodes.describe(at, &range, || {
-                let start = at.checked_sub(1).map_or(0, |before| ends[before]);
-                start..ends[at]
+                let start = at.checked_sub(1).map_or(0, |before| vote_ends[before]);
+                start..vote_ends[at]
             })
         })?;
     }
     Ok(forest)
 }
 
-/// The attributes that list nodes, and the order of the nodes by tree and id.
+/// The parallel `nodes_*` attributes, with one entry for each tree node.
 struct Nodes<'a> {
     trees: &'a [i64],
     ids: &'a [i64],
     features: &'a [i64],
+    /// `None` for a leaf.
     modes: Vec<Option<Mode>>,
     splits: Vec<f64>,
-    missing: &'a [i64],
+    /// Non-zero if a NaN feature takes the true child; may be empty.
+    missing_tracks_true: &'a [i64],
+    /// The ids of the children for a true and a false comparison.
     children: [&'a [i64]; 2],
+    /// Indices into the lists above, sorted by tree id and node id.
     order: Vec<u32>,
 }
 
@@ -75,34 +84,36 @@ impl<'a> Nodes<'a> {
                 .map(|mode| mode_of(mode))
                 .collect::<Result<_>>()?,
             splits: numbers(attributes, "nodes_values")?,
-            missing: list("nodes_missing_value_tracks_true"),
+            missing_tracks_true: list("nodes_missing_value_tracks_true"),
             children: [list("nodes_truenodeids"), list("nodes_falsenodeids")],
-            order: ordered(trees, ids)?,
+            order: sorted_indices(trees, ids)?,
         };
-        let [yes, no] = nodes.children;
+        let [if_true, if_false] = nodes.children;
         let lengths = [
             ids.len(),
             nodes.features.len(),
             nodes.modes.len(),
             nodes.splits.len(),
         ];
-        let lengths = lengths.into_iter().chain([yes.len(), no.len()]);
-        let missing = [0, trees.len()].contains(&nodes.missing.len());
-        if !missing || lengths.into_iter().any(|length| length != trees.len()) {
-            return Err(bad_model("the lists of nodes have different lengths"));
+        let lengths = lengths.into_iter().chain([if_true.len(), if_false.len()]);
+        let missing_fits = [0, trees.len()].contains(&nodes.missing_tracks_true.len());
+        if !missing_fits || lengths.into_iter().any(|length| length != trees.len()) {
+            return Err(bad_model("the nodes_* attributes differ in length"));
         }
-        let same = |pair: &[u32]| nodes.key(pair[0]) == nodes.key(pair[1]);
-        if nodes.order.windows(2).any(same) {
+        let same_key = |pair: &[u32]| nodes.key(pair[0]) == nodes.key(pair[1]);
+        if nodes.order.windows(2).any(same_key) {
             return Err(bad_model("a tree has two nodes with the same id"));
         }
         Ok(nodes)
     }
 
+    /// The tree id and node id of entry `at` of the lists.
     fn key(&self, at: u32) -> (i64, i64) {
         (self.trees[at as usize], self.ids[at as usize])
     }
 
-    /// Describes the node at an index of `order`; `tree` is the range of its tree.
+    /// Describes the node `order[at]`. `tree` is the range of its tree in `order`, and `votes`
+    /// returns the range of its votes if it is a leaf.
     fn describe(
         &self,
         at: usize,
@@ -113,19 +124,22 @@ impl<'a> Nodes<'a> {
         let Some(mode) = self.modes[node] else {
             return Ok(NodeSpec::Leaf(votes()));
         };
-        let [yes, no] = self.children.map(|ids| self.find(ids[node], at, tree));
-        let missing = self.missing.get(node).is_some_and(|missing| *missing != 0);
+        let [if_true, if_false] = self.children.map(|ids| self.find(ids[node], at, tree));
+        let flag = self.missing_tracks_true.get(node);
+        let missing_is_true = flag.is_some_and(|flag| *flag != 0);
         let (split, feature) = (self.splits[node], self.features[node]);
         Ok(NodeSpec::Branch(branch(
             mode,
             split,
             feature,
-            missing,
-            [yes?, no?],
+            missing_is_true,
+            [if_true?, if_false?],
         )))
     }
 
-    /// Finds a node by id. As ids are usually consecutive, tries the index at the same distance from `near` first.
+    /// Returns the index in `order` of the node `id` of `tree`. Ids are usually consecutive, so
+    /// this first guesses the index from the id of the node at `near`, and only then does a binary
+    /// search.
     fn find(&self, id: i64, near: usize, tree: &Range<usize>) -> Result<usize> {
         let id_at = |at: usize| self.ids[self.order[at] as usize];
         let distance = usize::try_from(id.wrapping_sub(id_at(near))).unwrap_or(usize::MAX);
@@ -151,33 +165,34 @@ fn votes_of(
     let (trees, ids, targets) = (list(names.trees), list(names.nodes), list(names.targets));
     let weights = numbers(attributes, names.weights)?;
     if [ids.len(), targets.len(), weights.len()] != [trees.len(); 3] {
-        return Err(bad_model("the lists of weights have different lengths"));
+        return Err(bad_model("the leaf weight attributes differ in length"));
     }
-    let order = ordered(trees, ids)?;
-    let (mut votes, mut ends) = (Vec::with_capacity(trees.len()), Vec::new());
+    let order = sorted_indices(trees, ids)?;
+    let (mut votes, mut vote_ends) = (Vec::with_capacity(trees.len()), Vec::new());
     let mut rest = order.iter().map(|at| *at as usize).peekable();
     for node in &nodes.order {
         let key = nodes.key(*node);
         while let Some(at) = rest.next_if(|at| (trees[*at], ids[*at]) == key) {
+            // A target outside of u32 becomes `u32::MAX`, which `Forest::new` rejects as too large.
             let target = u32::try_from(targets[at]).unwrap_or(u32::MAX);
             let weight = weights[at];
             votes.push(Vote { target, weight });
         }
-        ends.push(votes.len());
+        vote_ends.push(votes.len());
     }
     match rest.next() {
         Some(at) => Err(bad_model(format!(
-            "a weight belongs to the missing node {}",
+            "a leaf weight refers to the missing node {}",
             ids[at]
         ))),
-        None => Ok((votes, ends)),
+        None => Ok((votes, vote_ends)),
     }
 }
 
-/// Sorts indices by tree and node id; equal ones keep their order.
-fn ordered(trees: &[i64], nodes: &[i64]) -> Result<Vec<u32>> {
+/// Returns the indices of two parallel lists, stably sorted by tree id and node id.
+fn sorted_indices(trees: &[i64], nodes: &[i64]) -> Result<Vec<u32>> {
     if trees.len() != nodes.len() {
-        return Err(bad_model("lists of trees and nodes have different lengths"));
+        return Err(bad_model("the tree id and node id lists differ in length"));
     }
     let count =
         u32::try_from(trees.len()).map_err(|_| bad_model("the trees have 2³² nodes or more"))?;

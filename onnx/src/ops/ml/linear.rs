@@ -1,4 +1,5 @@
-//! Linear models: `LinearClassifier` and `LinearRegressor`.
+//! Linear models: `LinearClassifier` and `LinearRegressor`. For each input row, both compute one
+//! score per target (a class or a regression output): `coefficients · features + intercept`.
 
 use crate::attributes::Attributes;
 use crate::call::{Call, to_usize};
@@ -6,7 +7,9 @@ use crate::error::{Result, bad_model, trap, unsupported};
 use crate::graph::Node;
 use crate::kernels::{Matrix, multiply};
 use crate::operator::{Kind, Operator, Prepared, attribute, operator};
-use crate::ops::ml::scores::{TRANSFORM_MILLIFUEL, Transform, best, labels_of, select_labels};
+use crate::ops::ml::scores::{
+    FirstScore, TRANSFORM_MILLIFUEL, Transform, argmax, labels_of, select_labels,
+};
 use crate::ops::ml::{NUMBERS, Rows};
 use crate::ops::product_cost::reserve_products;
 use crate::{Dtype, Tensor};
@@ -38,8 +41,9 @@ pub(in crate::ops) const OPERATORS: &[Operator] = &[
         .prepare(prepare_regressor),
 ];
 
+/// The parameters of a linear model, read from the attributes at load time.
 struct Linear {
-    /// The weights of the features for each target: [target, feature].
+    /// The feature weights, with the shape `[targets, features]`.
     coefficients: Vec<f32>,
     /// One for each target.
     intercepts: Vec<f32>,
@@ -58,9 +62,10 @@ impl Linear {
         }
         let fits = coefficients.len().is_multiple_of(targets.max(1));
         if targets == 0 || intercepts.len() != targets || !fits {
-            let (weights, added) = (coefficients.len(), intercepts.len());
-            let why =
-                format!("{weights} coefficients and {added} intercepts for {targets} targets");
+            let (weights, biases) = (coefficients.len(), intercepts.len());
+            let why = format!(
+                "{weights} coefficients and {biases} intercepts do not match {targets} targets"
+            );
             return Err(bad_model(why));
         }
         let transform = Transform::of(attributes)?;
@@ -72,8 +77,9 @@ impl Linear {
         })
     }
 
-    /// The sum for each target, with the intercept added last: [row, target].
-    fn sums(&self, call: &Call<'_>) -> Result<Vec<f32>> {
+    /// Computes the untransformed scores `[rows, targets]`. The intercept is added after the
+    /// product.
+    fn raw_scores(&self, call: &Call<'_>) -> Result<Vec<f32>> {
         let Rows {
             numbers,
             rows,
@@ -83,88 +89,97 @@ impl Linear {
         if columns.checked_mul(targets) != Some(self.coefficients.len()) {
             let weights = self.coefficients.len();
             return Err(trap(format!(
-                "{weights} coefficients for {columns} features"
+                "{weights} coefficients do not match an input with {columns} features"
             )));
         }
         let len = call.reserve_output(&[*rows, targets], Dtype::F32)?;
         reserve_products(call, Dtype::F32, 1, [*rows, *columns, targets])?;
         let weights = Matrix::new(&self.coefficients, targets, *columns).transposed();
-        let mut sums = vec![0.0; len];
+        let mut scores = vec![0.0; len];
         multiply(
             Matrix::new(numbers, *rows, *columns),
             weights,
-            &mut sums,
+            &mut scores,
             call.budget().threads(),
         );
-        for (sum, intercept) in sums.iter_mut().zip(self.intercepts.iter().cycle()) {
+        for (sum, intercept) in scores.iter_mut().zip(self.intercepts.iter().cycle()) {
             *sum += intercept;
         }
-        Ok(sums)
+        Ok(scores)
     }
 }
 
 fn prepare_classifier(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
     let attributes = &node.attributes;
     let labels = labels_of(attributes, "classlabels_ints", "classlabels_strings")?;
+    // As in onnxruntime, the intercepts give the number of scores, so a classifier must have them.
     let targets = attributes.float_list("intercepts").map_or(0, <[f32]>::len);
     let linear = Linear::of(attributes, targets, labels)?;
     let classes = linear.labels.len();
-    let pair = targets == 1 && classes == 2 && linear.transform != Transform::Probit;
-    if !pair && (targets < 2 || targets != classes) {
+    // A binary classifier may have a single score, except with `Probit` (see `binary_scores`).
+    let single_score = targets == 1 && classes == 2 && linear.transform != Transform::Probit;
+    if !single_score && (targets < 2 || targets != classes) {
         return Err(unsupported(format!(
-            "a model of {targets} scores for {classes} classes"
+            "a classifier with {targets} scores for {classes} classes"
         )));
     }
     Ok(Some(Box::new(linear)))
 }
 
-/// Returns the label with the highest score, and the transformed scores. A binary model may compute only one score,
-/// which is that of the second class.
+/// Returns the label with the highest score, and the transformed scores. A binary model may compute
+/// only the score of the second class, and predicts that class if the score is positive.
 fn classify(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let linear = call.prepared::<Linear>()?;
-    let mut scores = linear.sums(call)?;
+    let mut scores = linear.raw_scores(call)?;
     let (targets, classes) = (linear.intercepts.len(), linear.labels.len());
     let dims = [scores.len() / targets, classes];
     call.reserve_scratch(dims[0], Dtype::I64)?;
     call.charge(scores.len(), TRANSFORM_MILLIFUEL)?;
-    let chosen: Vec<usize>;
+    let predicted: Vec<usize>;
     if targets == 1 {
         call.reserve_output(&dims, Dtype::F32)?;
-        chosen = scores
+        predicted = scores
             .iter()
             .map(|score| usize::from(*score > 0.0))
             .collect();
-        let pairs = scores
-            .iter()
-            .map(|score| linear.transform.pair((*score).into(), true));
+        let pairs = scores.iter().map(|score| {
+            linear
+                .transform
+                .binary_scores((*score).into(), FirstScore::Complement)
+        });
         scores = pairs.flatten().collect();
     } else {
-        chosen = scores.chunks(classes).map(best).collect();
+        predicted = scores.chunks(classes).map(argmax).collect();
         scores
             .chunks_mut(classes)
             .for_each(|row| linear.transform.apply(row));
     }
     Ok(vec![
-        select_labels(call, &linear.labels, &chosen)?,
+        select_labels(call, &linear.labels, &predicted)?,
         Tensor::new(dims, scores)?,
     ])
 }
 
 fn prepare_regressor(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
     let targets = to_usize(node.attributes.int("targets").unwrap_or(1))?;
-    let mut linear = Linear::of(&node.attributes, targets, Tensor::scalar(0_i64))?;
+    let unused_labels = Tensor::scalar(0_i64);
+    let mut linear = Linear::of(&node.attributes, targets, unused_labels)?;
     linear.transform = linear.transform.for_targets(targets)?;
     Ok(Some(Box::new(linear)))
 }
 
 fn regress(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let linear = call.prepared::<Linear>()?;
-    let mut sums = linear.sums(call)?;
+    let mut scores = linear.raw_scores(call)?;
     let targets = linear.intercepts.len();
     if linear.transform != Transform::None {
-        call.charge(sums.len(), TRANSFORM_MILLIFUEL)?;
-        sums.chunks_mut(targets)
+        call.charge(scores.len(), TRANSFORM_MILLIFUEL)?;
+        scores
+            .chunks_mut(targets)
             .for_each(|row| linear.transform.apply(row));
     }
-    Ok(vec![Tensor::new([sums.len() / targets, targets], sums)?])
+    Ok(vec![Tensor::new(
+        [scores.len() / targets, targets],
+        scores,
+    )?])
 }

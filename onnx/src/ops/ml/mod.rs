@@ -1,7 +1,8 @@
 //! Operators of the domain `ai.onnx.ml`, to which scikit-learn and gradient boosting models are exported.
 //!
 //! Where the standard is ambiguous, or onnxruntime deviates from it, the engine follows onnxruntime, because
-//! converters test their models with it. Cases in which its results make no sense are rejected.
+//! converters test their models with it. The engine rejects the cases in which
+//! onnxruntime's results are meaningless.
 
 mod branch;
 pub(super) mod columns;
@@ -32,16 +33,17 @@ use crate::{Dtype, Tensor};
 /// Element types of features.
 const NUMBERS: Types = Types::of(&[Dtype::F32, Dtype::F64, Dtype::I32, Dtype::I64]);
 
-/// The number of rows and columns; a tensor with one axis counts as one row.
-fn matrix(tensor: &Tensor) -> Result<[usize; 2]> {
+/// Returns `[rows, columns]` of an input, which has one row per sample and one column per feature.
+/// A tensor with one axis counts as one row.
+fn matrix_dims(tensor: &Tensor) -> Result<[usize; 2]> {
     match *tensor.dims() {
         [columns] => Ok([1, columns]),
         [rows, columns] => Ok([rows, columns]),
-        ref dims => Err(trap(format!("an input of {dims:?} is not a matrix"))),
+        ref dims => Err(trap(format!("expected rank 1 or 2, got shape {dims:?}"))),
     }
 }
 
-/// The features of the first input as f32.
+/// The first input of a node as a row-major f32 matrix of features.
 struct Rows<'a> {
     numbers: Cow<'a, [f32]>,
     rows: usize,
@@ -51,7 +53,7 @@ struct Rows<'a> {
 impl<'a> Rows<'a> {
     fn of(call: &'a Call<'_>) -> Result<Self> {
         let input = call.input(0)?;
-        let [rows, columns] = matrix(input)?;
+        let [rows, columns] = matrix_dims(input)?;
         let numbers = if input.dtype() == Dtype::F32 {
             Cow::Borrowed(input.elements()?)
         } else {

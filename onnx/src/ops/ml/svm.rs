@@ -1,4 +1,8 @@
 //! Support vector machines: `SVMClassifier` and `SVMRegressor`.
+//!
+//! A score is a weighted sum of the kernel values of an input row and the support vectors, plus the
+//! bias `rho`. The regressor has one score per row. The classifier is one-vs-one, as in libsvm: it
+//! has one score for each pair of classes, and each pair votes for one of its two classes.
 
 use crate::attributes::Attributes;
 use crate::call::{Call, to_usize};
@@ -8,7 +12,7 @@ use crate::graph::Node;
 use crate::operator::{Kind, Operator, Prepared, attribute, operator};
 use crate::ops::ml::NUMBERS;
 use crate::ops::ml::pairwise_coupling::{probabilities, reserve_matrices};
-use crate::ops::ml::scores::{Transform, best, labels_of, select_labels};
+use crate::ops::ml::scores::{Transform, argmax, labels_of, select_labels};
 use crate::ops::ml::svm_kernel::SvmKernel;
 use crate::{Dtype, Tensor};
 
@@ -47,9 +51,9 @@ pub(in crate::ops) const OPERATORS: &[Operator] = &[
         .prepare(prepare_regressor),
 ];
 
-/// Price of adding the term of one support vector to a score.
+/// Fuel price of adding the term of one support vector to a score.
 const ADD_MILLIFUEL: u64 = 1_500;
-/// Price of classifying a row, besides its scores.
+/// Fuel price of classifying a row, besides its scores.
 const ROW_MILLIFUEL: u64 = 80_000;
 
 fn floats<'a>(attributes: &'a Attributes, name: &str) -> &'a [f32] {
@@ -105,7 +109,7 @@ fn prepare_classifier(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
         && [0, pairs].contains(&sigmoids.len());
     if !fits {
         return Err(bad_model(format!(
-            "the lengths of the attributes do not fit {classes} classes"
+            "the attribute lengths do not match {classes} classes"
         )));
     }
     Ok(Some(Box::new(Classifier {
@@ -118,52 +122,56 @@ fn prepare_classifier(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
     })))
 }
 
-/// Returns the label of the class that wins most pairs, and a probability for each class. Without `sigmoids` the
-/// second output has the score of each pair instead; for two classes, the negated score and the score.
+/// Returns the label of the class that wins the most pairs, and a probability for each class.
+/// Without `sigmoids`, the second output holds the score of each pair instead, or `[-score, score]`
+/// if there are only two classes. That order is onnxruntime's, although a positive score is a win
+/// for the first class.
 fn classify(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let machine = call.prepared::<Classifier>()?;
-    let values = machine.kernel.values(call)?;
-    let (classes, pairs) = (machine.labels.len(), machine.rho.len());
-    let rows = values.len() / machine.kernel.count;
-    let width = match machine.sigmoids.len() {
+    let classifier = call.prepared::<Classifier>()?;
+    let values = classifier.kernel.values(call)?;
+    let (classes, pairs) = (classifier.labels.len(), classifier.rho.len());
+    let rows = values.len() / classifier.kernel.vector_count;
+    let width = match classifier.sigmoids.len() {
         0 => pairs.max(2),
         _ => classes,
     };
     let len = call.reserve_output(&[rows, width], Dtype::F32)?;
     call.reserve_scratch(rows, Dtype::I64)?;
-    // The scores and votes of one row.
+    // Memory for the scores and votes of one row.
     call.reserve_scratch(pairs, Dtype::F32)?;
     call.reserve_scratch(classes, Dtype::I64)?;
-    let additions = machine.coefficients.len() + pairs;
+    let additions = classifier.coefficients.len() + pairs;
     call.charge(rows, ROW_MILLIFUEL)?;
     call.charge(rows.saturating_mul(additions), ADD_MILLIFUEL)?;
-    if !machine.sigmoids.is_empty() {
+    if !classifier.sigmoids.is_empty() {
         reserve_matrices(call, classes)?;
     }
-    let (mut out, mut chosen) = (Vec::with_capacity(len), Vec::with_capacity(rows));
-    for values in values.chunks(machine.kernel.count) {
-        let (scores, votes) = machine.pairwise_scores(values);
-        chosen.push(best(&votes));
-        match (machine.sigmoids.is_empty(), scores.as_slice()) {
+    let (mut out, mut predicted) = (Vec::with_capacity(len), Vec::with_capacity(rows));
+    for values in values.chunks(classifier.kernel.vector_count) {
+        let (scores, votes) = classifier.pairwise_scores(values);
+        predicted.push(argmax(&votes));
+        match (classifier.sigmoids.is_empty(), scores.as_slice()) {
             (false, _) => {
-                out.extend(probabilities(call, &scores, &machine.sigmoids, classes)?);
+                out.extend(probabilities(call, &scores, &classifier.sigmoids, classes)?);
             }
             (true, [score]) => out.extend([-score, *score]),
             (true, _) => out.extend(scores),
         }
     }
     Ok(vec![
-        select_labels(call, &machine.labels, &chosen)?,
+        select_labels(call, &classifier.labels, &predicted)?,
         Tensor::new([rows, width], out)?,
     ])
 }
 
 impl Classifier {
-    /// The score of each pair of classes, and the number of pairs that each class wins.
+    /// Returns the score of each pair of classes, and the number of pairs that each class wins.
+    /// `values` are the kernel values of one input row, one for each support vector.
     fn pairwise_scores(&self, values: &[f32]) -> (Vec<f32>, Vec<usize>) {
         let classes = self.ends.len();
         let (mut scores, mut votes) = (Vec::with_capacity(self.rho.len()), vec![0; classes]);
-        let part = |class: usize, row: usize| {
+        // The terms of the support vectors of `class`, weighted by one row of `coefficients`.
+        let class_terms = |class: usize, row: usize| {
             let vectors =
                 class.checked_sub(1).map_or(0, |before| self.ends[before])..self.ends[class];
             let coefficients = &self.coefficients[row * values.len()..][vectors.clone()];
@@ -172,8 +180,10 @@ impl Classifier {
         };
         for first in 0..classes {
             for second in first + 1..classes {
-                let parts = part(first, second - 1).chain(part(second, first));
-                let score = parts.fold(0.0, |sum, part| sum + part);
+                // A vector has no coefficient against its own class, so its coefficient against
+                // class `c` is in row `c - 1` if `c` is a later class, and in row `c` otherwise.
+                let terms = class_terms(first, second - 1).chain(class_terms(second, first));
+                let score = terms.fold(0.0, |sum, term| sum + term);
                 let score = score + f64::from(self.rho[scores.len()]);
                 votes[if score > 0.0 { first } else { second }] += 1;
                 scores.push(f32::from_f64(score));
@@ -187,7 +197,7 @@ struct Regressor {
     kernel: SvmKernel,
     coefficients: Vec<f32>,
     rho: f32,
-    /// Whether the result is reduced to its sign.
+    /// Whether this is a one-class SVM, which returns 1 for a positive score and -1 otherwise.
     one_class: bool,
 }
 
@@ -204,7 +214,7 @@ fn prepare_regressor(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
         ));
     }
     if coefficients.len() != count {
-        let why = format!("{} coefficients for {count} vectors", coefficients.len());
+        let why = format!("expected {count} coefficients, got {}", coefficients.len());
         return Err(bad_model(why));
     }
     Ok(Some(Box::new(Regressor {
@@ -215,26 +225,28 @@ fn prepare_regressor(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
     })))
 }
 
+/// Returns the prediction for each input row, with the shape `[rows, 1]`.
 fn regress(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let machine = call.prepared::<Regressor>()?;
-    let values = machine.kernel.values(call)?;
-    let dims = [values.len() / machine.kernel.count, 1];
+    let regressor = call.prepared::<Regressor>()?;
+    let values = regressor.kernel.values(call)?;
+    let dims = [values.len() / regressor.kernel.vector_count, 1];
     call.reserve_output(&dims, Dtype::F32)?;
     call.charge(values.len(), ADD_MILLIFUEL)?;
-    let sum = |values: &[f32]| {
-        let parts = machine.coefficients.iter().zip(values);
-        let sum = parts.fold(0.0, |sum, (weight, value)| weight.mul_add(*value, sum)) + machine.rho;
-        match machine.one_class {
+    let predict = |values: &[f32]| {
+        let terms = regressor.coefficients.iter().zip(values);
+        let sum =
+            terms.fold(0.0, |sum, (weight, value)| weight.mul_add(*value, sum)) + regressor.rho;
+        match regressor.one_class {
             true if sum > 0.0 => 1.0,
             true => -1.0,
             false => sum,
         }
     };
-    let sums = values
-        .chunks(machine.kernel.count)
-        .map(sum)
+    let predictions = values
+        .chunks(regressor.kernel.vector_count)
+        .map(predict)
         .collect::<Vec<f32>>();
-    Ok(vec![Tensor::new(dims, sums)?])
+    Ok(vec![Tensor::new(dims, predictions)?])
 }
 
 #[cfg(test)]
@@ -242,7 +254,7 @@ mod tests {
     use crate::error::ErrorKind;
     use crate::testing::{Case, node, tensor};
 
-    fn machine(counts: &[i64], coefficients: &[f32], rho: &[f32]) -> Case {
+    fn svm(counts: &[i64], coefficients: &[f32], rho: &[f32]) -> Case {
         node("SVMClassifier")
             .ml()
             .outputs(2)
@@ -254,9 +266,9 @@ mod tests {
     }
 
     #[test]
-    fn the_score_of_a_pair_is_for_its_first_class() {
-        let machine = machine(&[1, 1], &[1.0, -1.0], &[0.5]);
-        let outputs = machine
+    fn a_positive_score_votes_for_the_first_class() {
+        let svm = svm(&[1, 1], &[1.0, -1.0], &[0.5]);
+        let outputs = svm
             .run(vec![Some(tensor(&[2, 2], [2.0_f32, 0.0, 0.0, 2.0]))])
             .unwrap();
         assert_eq!(outputs[0], tensor(&[2], [5_i64, 6]));
@@ -264,15 +276,15 @@ mod tests {
     }
 
     #[test]
-    fn only_probabilities_cost_a_search() {
-        let machine = || machine(&[1, 1], &[1.0, -1.0], &[0.5]);
+    fn probabilities_cost_extra_fuel() {
+        let svm = || svm(&[1, 1], &[1.0, -1.0], &[0.5]);
         let row = || vec![Some(tensor(&[1, 2], [0.5_f32, 1.0]))];
-        let sigmoids = machine().floats("prob_a", &[-1.0]).floats("prob_b", &[0.0]);
-        assert!(machine().fuel(row()) < sigmoids.fuel(row()));
+        let sigmoids = svm().floats("prob_a", &[-1.0]).floats("prob_b", &[0.0]);
+        assert!(svm().fuel(row()) < sigmoids.fuel(row()));
     }
 
     #[test]
-    fn machines_that_do_not_fit_are_refused() {
+    fn mismatched_attributes_and_inputs_are_rejected() {
         let row = || vec![Some(tensor(&[1, 2], [1.0_f32, 1.0]))];
         for (counts, coefficients, rho) in [
             (&[1, 1][..], &[1.0][..], &[0.5][..]),
@@ -280,11 +292,11 @@ mod tests {
             (&[1, i64::MAX], &[1.0, 1.0], &[0.5]),
             (&[1, 1], &[1.0, 1.0], &[]),
         ] {
-            let refused = machine(counts, coefficients, rho).run(row()).unwrap_err();
+            let refused = svm(counts, coefficients, rho).run(row()).unwrap_err();
             assert_eq!(refused.kind, ErrorKind::BadModel, "{counts:?}");
         }
         let wide = vec![Some(tensor(&[1, 3], [1.0_f32; 3]))];
-        let refused = machine(&[1, 1], &[1.0, 1.0], &[0.5]).run(wide).unwrap_err();
+        let refused = svm(&[1, 1], &[1.0, 1.0], &[0.5]).run(wide).unwrap_err();
         assert_eq!(refused.kind, ErrorKind::Trap);
     }
 }

@@ -1,4 +1,5 @@
-//! Kernel functions of support vector machines.
+//! Kernel functions of support vector machines. `SVMClassifier` and `SVMRegressor` first evaluate
+//! the kernel for every pair of an input row `x` and a support vector `v`.
 
 use crate::Dtype;
 use crate::attributes::Attributes;
@@ -12,9 +13,13 @@ use crate::ops::product_cost::reserve_products;
 
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum KernelKind {
+    /// The dot product `x · v`.
     Linear,
+    /// `(gamma · x · v + coef0)^degree`.
     Polynomial,
+    /// The radial basis function `e^(-gamma · |x - v|²)`.
     Radial,
+    /// `tanh(gamma · x · v + coef0)`.
     Sigmoid,
 }
 
@@ -22,19 +27,24 @@ enum KernelKind {
 pub(super) struct SvmKernel {
     kind: KernelKind,
     gamma: f32,
-    added: f32,
+    coef0: f32,
     degree: f32,
-    /// The transposed support vectors: [feature, vector].
+    /// The support vectors, transposed to `[features, vector_count]`.
     vectors: Vec<f32>,
-    pub(super) count: usize,
+    pub(super) vector_count: usize,
 }
 
-/// Price of one kernel value (one row and one support vector), in addition to the dot product.
+/// Fuel price of one kernel value (one row and one support vector), in addition to the dot product.
 const KERNEL_MILLIFUEL: u64 = 10_000;
 
 impl SvmKernel {
-    /// Reads the kernel's attributes. `vectors` are the support vectors, with the shape `[count, features]`.
-    pub(super) fn of(attributes: &Attributes, vectors: &[f32], count: usize) -> Result<Self> {
+    /// Reads the kernel's attributes. `vectors` are the support vectors, with the shape
+    /// `[vector_count, features]`.
+    pub(super) fn of(
+        attributes: &Attributes,
+        vectors: &[f32],
+        vector_count: usize,
+    ) -> Result<Self> {
         let kind = match attributes.text("kernel_type").unwrap_or("LINEAR") {
             "LINEAR" => KernelKind::Linear,
             "POLY" => KernelKind::Polynomial,
@@ -42,50 +52,57 @@ impl SvmKernel {
             "SIGMOID" => KernelKind::Sigmoid,
             other => return Err(unsupported(format!("the kernel_type {other:?}"))),
         };
-        let (gamma, added, degree) = match attributes.float_list("kernel_params") {
-            Some([gamma, added, degree]) => (*gamma, *added, *degree),
+        let (gamma, coef0, degree) = match attributes.float_list("kernel_params") {
+            Some([gamma, coef0, degree]) => (*gamma, *coef0, *degree),
             _ if kind == KernelKind::Linear => (0.0, 0.0, 0.0),
             _ => return Err(bad_model("kernel_params must have three numbers")),
         };
-        if count == 0 || vectors.is_empty() || !vectors.len().is_multiple_of(count) {
-            let why = format!("{count} support vectors of {} numbers", vectors.len());
+        if vector_count == 0 || vectors.is_empty() || !vectors.len().is_multiple_of(vector_count) {
+            let why = format!(
+                "cannot form {vector_count} support vectors from {} values",
+                vectors.len()
+            );
             return Err(bad_model(why));
         }
-        let features = vectors.len() / count;
-        let transposed = (0..features).flat_map(|feature| (0..count).map(move |at| (at, feature)));
+        let features = vectors.len() / vector_count;
+        let transposed =
+            (0..features).flat_map(|feature| (0..vector_count).map(move |at| (at, feature)));
         let vectors = transposed
             .map(|(at, feature)| vectors[at * features + feature])
             .collect();
         Ok(Self {
             kind,
             gamma,
-            added,
+            coef0,
             degree,
             vectors,
-            count,
+            vector_count,
         })
     }
 
-    /// The kernel's value for every row and vector: [row, vector].
+    /// Evaluates the kernel for the node's first input. The result is `[rows, vector_count]`.
     pub(super) fn values(&self, call: &Call<'_>) -> Result<Vec<f32>> {
         let Rows {
             numbers,
             rows,
             columns,
         } = &Rows::of(call)?;
-        if columns.checked_mul(self.count) != Some(self.vectors.len()) {
-            let features = self.vectors.len() / self.count;
+        if columns.checked_mul(self.vector_count) != Some(self.vectors.len()) {
+            let features = self.vectors.len() / self.vector_count;
             return Err(trap(format!(
                 "the input has {columns} features, not {features}"
             )));
         }
-        let len = rows.saturating_mul(self.count);
+        let len = rows.saturating_mul(self.vector_count);
         call.reserve_scratch(len, Dtype::F32)?;
-        reserve_products(call, Dtype::F32, 1, [*rows, *columns, self.count])?;
+        reserve_products(call, Dtype::F32, 1, [*rows, *columns, self.vector_count])?;
         call.charge(len, KERNEL_MILLIFUEL)?;
         let mut values = vec![0.0; len];
         if self.kind == KernelKind::Radial {
-            for (row, values) in numbers.chunks(*columns).zip(values.chunks_mut(self.count)) {
+            for (row, values) in numbers
+                .chunks(*columns)
+                .zip(values.chunks_mut(self.vector_count))
+            {
                 vectorised(
                     #[inline(always)]
                     || self.radial(row, values),
@@ -93,24 +110,25 @@ impl SvmKernel {
             }
             return Ok(values);
         }
-        let vectors = Matrix::new(&self.vectors, *columns, self.count);
-        let rows = Matrix::new(numbers, *rows, *columns);
-        multiply(rows, vectors, &mut values, call.budget().threads());
+        let vectors = Matrix::new(&self.vectors, *columns, self.vector_count);
+        let inputs = Matrix::new(numbers, *rows, *columns);
+        multiply(inputs, vectors, &mut values, call.budget().threads());
         if self.kind != KernelKind::Linear {
             values
                 .iter_mut()
-                .for_each(|value| *value = self.of_product(*value));
+                .for_each(|value| *value = self.apply_to_product(*value));
         }
         Ok(values)
     }
 
-    /// `e^(-gamma · |row - vector|²)`, the squares added in the order of the features.
+    /// Evaluates the radial kernel for one row and all support vectors. `values` must be all 0; the
+    /// squared differences are added to it in feature order.
     #[inline(always)]
     fn radial(&self, row: &[f32], values: &mut [f32]) {
-        for (x, vectors) in row.iter().zip(self.vectors.chunks(self.count)) {
+        for (x, vectors) in row.iter().zip(self.vectors.chunks(self.vector_count)) {
             for (sum, vector) in values.iter_mut().zip(vectors) {
-                let distance = x - vector;
-                *sum = distance.mul_add(distance, *sum);
+                let difference = x - vector;
+                *sum = difference.mul_add(difference, *sum);
             }
         }
         for value in values {
@@ -118,8 +136,9 @@ impl SvmKernel {
         }
     }
 
-    fn of_product(&self, product: f32) -> f32 {
-        let value = self.gamma * product + self.added;
+    /// Computes the polynomial or sigmoid kernel from the dot product `x · v`.
+    fn apply_to_product(&self, product: f32) -> f32 {
+        let value = self.gamma * product + self.coef0;
         match self.kind {
             KernelKind::Sigmoid => tanh(value),
             _ if self.degree == 2.0 => value * value,

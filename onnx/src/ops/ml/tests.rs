@@ -1,10 +1,11 @@
-//! Tests of attributes and operator sets that the comparison with onnxruntime does not cover.
+//! Tests of `ai.onnx.ml` attributes and operator sets that the comparison with onnxruntime in
+//! `tests/suite` does not cover.
 
 use crate::ErrorKind;
 use crate::testing::{node, tensor};
 
 #[test]
-fn a_scaler_moves_and_stretches_each_column() {
+fn scaler_offsets_and_scales_each_column() {
     let input = tensor(&[2, 2], [3.0_f32, 5.0, 7.0, 9.0]);
     let scaler = || node("Scaler").ml().floats("offset", &[1.0, 5.0]);
     let output = scaler()
@@ -16,7 +17,7 @@ fn a_scaler_moves_and_stretches_each_column() {
 }
 
 #[test]
-fn labels_are_encoded_as_the_operator_set_says() {
+fn label_encoder_accepts_classes_strings_only_in_opset_1() {
     let labels = ["b", "a", "c"].map(str::to_owned);
     let input = tensor(&[3], labels);
     let classes = |opset| {
@@ -29,6 +30,6 @@ fn labels_are_encoded_as_the_operator_set_says() {
         .int("default_int64", -7)
         .output(std::slice::from_ref(&input));
     assert_eq!(output.elements::<i64>().unwrap(), [1, 0, -7]);
-    let refused = classes(2).run(vec![Some(input)]).unwrap_err();
-    assert_eq!(refused.kind, ErrorKind::UnsupportedOperator);
+    let error = classes(2).run(vec![Some(input)]).unwrap_err();
+    assert_eq!(error.kind, ErrorKind::UnsupportedOperator);
 }

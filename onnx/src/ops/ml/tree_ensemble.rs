@@ -1,5 +1,8 @@
-//! Reads the trees of `TreeEnsemble` (operator set 5): separate lists of branches and leaves that refer to each
-//! other by index.
+//! Reads the trees of `TreeEnsemble` (operator set 5) into a [`Forest`].
+//!
+//! The attributes list branches and leaves separately, and a branch refers to its children by
+//! index. [`Forest::add_tree`] needs a single index space, so leaf `i` gets the index
+//! `branch_count + i`.
 
 use std::collections::HashMap;
 use std::mem::{replace, take};
@@ -12,7 +15,7 @@ use crate::ops::ml::branch::{Mode, branch};
 use crate::ops::ml::forest::{Branch, Forest, NodeSpec, Test, Vote};
 use crate::tensor::by_type;
 
-/// The comparisons in `nodes_modes` by number; 6 tests whether the feature is a member of a set.
+/// The comparisons, indexed by their value in `nodes_modes`.
 const MODES: [Mode; 6] = [
     Mode::AtMost,
     Mode::Below,
@@ -21,33 +24,36 @@ const MODES: [Mode; 6] = [
     Mode::Equal,
     Mode::NotEqual,
 ];
+/// The value in `nodes_modes` of a branch that tests whether the feature is a member of a set.
 const MEMBER: u8 = 6;
 
-/// Reads and checks the trees of a node.
+/// Reads and checks the trees in an operator's attributes. `targets` is the number of scores per
+/// row.
 pub(super) fn forest_of(attributes: &Attributes, targets: usize) -> Result<Forest> {
     let mut branches = Branches::of(attributes)?;
     let list = |name: &str| attributes.int_list(name).unwrap_or_default();
     let leaf_targets = list("leaf_targetids");
     let weights = numbers(attributes, "leaf_weights")?;
     if leaf_targets.len() != weights.len() {
-        return Err(bad_model("the lists of leaves have different lengths"));
+        return Err(bad_model("the leaf_* attributes differ in length"));
     }
     let votes = leaf_targets
         .iter()
         .zip(weights)
         .map(|(target, weight)| Vote {
+            // `Forest::new` rejects a target that is out of range.
             target: u32::try_from(*target).unwrap_or(u32::MAX),
             weight,
         });
     let mut forest = Forest::new(votes.collect(), targets)?;
-    let (count, leaves) = (branches.features.len(), leaf_targets.len());
-    let mut seen = vec![false; count];
+    let (branch_count, leaf_count) = (branches.features.len(), leaf_targets.len());
+    let mut visited = vec![false; branch_count];
     for root in list("tree_roots") {
-        forest.add_tree(to_usize(*root)?, |at| match at.checked_sub(count) {
-            Some(leaf) if leaf < leaves => Ok(NodeSpec::Leaf(leaf..leaf + 1)),
+        forest.add_tree(to_usize(*root)?, |at| match at.checked_sub(branch_count) {
+            Some(leaf) if leaf < leaf_count => Ok(NodeSpec::Leaf(leaf..leaf + 1)),
             Some(leaf) => Err(bad_model(format!("there is no leaf {leaf}"))),
-            None if replace(&mut seen[at], true) => {
-                Err(bad_model("two branches lead to the same one"))
+            None if replace(&mut visited[at], true) => {
+                Err(bad_model("two branches lead to the same node"))
             }
             None => Ok(NodeSpec::Branch(branches.describe(at)?)),
         })?;
@@ -55,15 +61,16 @@ pub(super) fn forest_of(attributes: &Attributes, targets: usize) -> Result<Fores
     Ok(forest)
 }
 
-/// The attributes that list branches.
+/// The parallel `nodes_*` attributes, with one entry for each branch.
 struct Branches<'a> {
     features: &'a [i64],
     modes: Vec<u8>,
     splits: Vec<f64>,
+    /// Non-zero if a NaN feature takes the true child; may be empty.
     missing: &'a [i64],
     /// The children for a true and a false comparison, each as two lists: indices, and flags that mark leaves.
     children: [(&'a [i64], &'a [i64]); 2],
-    /// The sets of branches with mode 6, by index.
+    /// The set of values of each [`MEMBER`] branch, by branch index.
     members: HashMap<usize, Vec<f64>>,
 }
 
@@ -86,15 +93,16 @@ impl<'a> Branches<'a> {
         let count = branches.features.len();
         let children = branches.children.iter();
         let mut lengths = children.flat_map(|(ids, leaves)| [ids.len(), leaves.len()]);
-        let same = lengths.all(|length| length == count)
+        let lengths_match = lengths.all(|length| length == count)
             && [branches.modes.len(), branches.splits.len()] == [count; 2]
             && [0, count].contains(&branches.missing.len());
-        match same {
+        match lengths_match {
             true => Ok(branches),
-            false => Err(bad_model("the lists of branches have different lengths")),
+            false => Err(bad_model("the nodes_* attributes differ in length")),
         }
     }
 
+    /// Builds branch `at`. Call it once per branch, because it moves the set out of `members`.
     fn describe(&mut self, at: usize) -> Result<Branch> {
         let child = |(ids, leaves): (&[i64], &[i64])| {
             let id = to_usize(ids[at])?;
@@ -111,7 +119,7 @@ impl<'a> Branches<'a> {
             return Ok(Branch {
                 test: Test::Among(self.members.get_mut(&at).map(take).unwrap_or_default()),
                 feature,
-                nan: missing,
+                nan_result: missing,
                 children,
             });
         }
@@ -121,11 +129,12 @@ impl<'a> Branches<'a> {
     }
 }
 
-/// Reads the sets of branches with mode 6, which are separated by NaNs.
+/// Reads the set of each [`MEMBER`] branch and sorts it. `membership_values` lists the sets in
+/// branch order, separated by NaNs.
 fn members_of(attributes: &Attributes, modes: &[u8]) -> Result<HashMap<usize, Vec<f64>>> {
     let members = numbers(attributes, "membership_values")?;
     let mut lists = members.split(|member| member.is_nan());
-    let mut by_place = HashMap::new();
+    let mut by_branch = HashMap::new();
     for (at, _) in modes
         .iter()
         .enumerate()
@@ -134,15 +143,15 @@ fn members_of(attributes: &Attributes, modes: &[u8]) -> Result<HashMap<usize, Ve
         let list = lists
             .next()
             .ok_or_else(|| bad_model("membership_values has too few sets"))?;
-        // Adding 0.0 turns -0.0 into 0.0.
+        // Adding 0.0 turns -0.0 into 0.0, because `total_cmp` distinguishes the two.
         let mut list: Vec<f64> = list.iter().map(|member| member + 0.0).collect();
         list.sort_by(f64::total_cmp);
-        by_place.insert(at, list);
+        by_branch.insert(at, list);
     }
     if lists.any(|list| !list.is_empty()) {
         return Err(bad_model("membership_values has too many sets"));
     }
-    Ok(by_place)
+    Ok(by_branch)
 }
 
 /// Reads the numbers of an optional tensor attribute.
@@ -161,9 +170,10 @@ mod tests {
     use crate::error::ErrorKind;
     use crate::testing::{node, tensor};
 
-    /// Runs one tree. If its test is true, branch i leads to branch `yes[i]`, or to a leaf of 10 if that is negative.
-    /// If the test is false, it leads to a leaf of 20.
-    fn run(modes: &[u8], yes: &[i64], members: &[f32]) -> Result<Vec<f32>, ErrorKind> {
+    /// Runs one tree on the inputs 0, 1, 2 and NaN. Branch `i` has the mode `modes[i]` (0 is
+    /// `x <= 1`, 6 is `MEMBER`). Its true child is branch `true_children[i]`, or a leaf of weight
+    /// 10 if that index is negative. Its false child is a leaf of weight 20.
+    fn run(modes: &[u8], true_children: &[i64], members: &[f32]) -> Result<Vec<f32>, ErrorKind> {
         let bytes = |numbers: &[f32]| numbers.iter().flat_map(|x| x.to_le_bytes()).collect();
         let count = modes.len();
         let leaf = |id: &i64| i64::from(*id < 0);
@@ -175,9 +185,15 @@ mod tests {
             .bytes("nodes_splits", Dtype::F32, bytes(&vec![1.0; count]))
             .ints(
                 "nodes_truenodeids",
-                &yes.iter().map(|id| (*id).max(0)).collect::<Vec<_>>(),
+                &true_children
+                    .iter()
+                    .map(|id| (*id).max(0))
+                    .collect::<Vec<_>>(),
             )
-            .ints("nodes_trueleafs", &yes.iter().map(leaf).collect::<Vec<_>>())
+            .ints(
+                "nodes_trueleafs",
+                &true_children.iter().map(leaf).collect::<Vec<_>>(),
+            )
             .ints("nodes_falsenodeids", &vec![1; count])
             .ints("nodes_falseleafs", &vec![1; count])
             .bytes("membership_values", Dtype::F32, bytes(members))
@@ -190,14 +206,15 @@ mod tests {
     }
 
     #[test]
-    fn members_are_found() {
+    fn a_member_branch_matches_only_the_values_in_its_set() {
         let scores = run(&[0, 6], &[1, -1], &[-0.0, 3.0, f32::NAN]);
         assert_eq!(scores, Ok(vec![10.0, 20.0, 20.0, 20.0]));
         assert_eq!(run(&[0, 6], &[1, -1], &[]), Ok(vec![20.0; 4]));
     }
 
     #[test]
-    fn what_is_no_tree_is_refused() {
+    fn malformed_trees_are_rejected() {
+        // In order: two cycles, a missing branch, a set without a branch, and an unknown mode.
         assert_eq!(run(&[0], &[0], &[]), Err(ErrorKind::BadModel));
         assert_eq!(run(&[0, 0], &[1, 0], &[]), Err(ErrorKind::BadModel));
         assert_eq!(run(&[0], &[1], &[]), Err(ErrorKind::BadModel));

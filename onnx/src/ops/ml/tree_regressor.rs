@@ -1,4 +1,5 @@
-//! `TreeEnsembleRegressor` and `TreeEnsemble`: regression by an ensemble of decision trees.
+//! `TreeEnsembleRegressor` and its successor `TreeEnsemble`: regression by an ensemble of decision
+//! trees. The two encode their trees differently; both are read into a [`Regressor`] at load time.
 
 use crate::call::{Call, to_usize};
 use crate::convert::Number;
@@ -15,10 +16,12 @@ use crate::{Dtype, Tensor};
 struct Regressor {
     forest: Forest,
     aggregate: Aggregate,
+    /// The `base_values`, one added to each target (output column); may be empty.
     base: Vec<f64>,
     transform: Transform,
 }
 
+/// Reads the attributes of `TreeEnsembleRegressor`, then drops them to free their memory.
 pub(super) fn prepare_tree_ensemble_regressor(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
     let attributes = &node.attributes;
     let targets = to_usize(attributes.int("n_targets").unwrap_or(0))?;
@@ -30,7 +33,7 @@ pub(super) fn prepare_tree_ensemble_regressor(node: &mut Node, _: &[Tensor]) -> 
     };
     let base = numbers(attributes, "base_values")?;
     if ![0, targets].contains(&base.len()) {
-        let why = format!("{} base values for {targets} targets", base.len());
+        let why = format!("expected {targets} base_values, got {}", base.len());
         return Err(bad_model(why));
     }
     let regressor = Regressor {
@@ -49,6 +52,7 @@ pub(super) fn prepare_tree_ensemble_regressor(node: &mut Node, _: &[Tensor]) -> 
     Ok(Some(Box::new(regressor)))
 }
 
+/// Reads the attributes of `TreeEnsemble`, then drops them to free their memory.
 pub(super) fn prepare_tree_ensemble(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
     // Both lists are indexed by the integer value of their attribute.
     const TRANSFORMS: [Transform; 5] = [
@@ -65,13 +69,13 @@ pub(super) fn prepare_tree_ensemble(node: &mut Node, _: &[Tensor]) -> Result<Pre
         Aggregate::Max,
     ];
     let attributes = &node.attributes;
-    let choice = |name, default| to_usize(attributes.int(name).unwrap_or(default));
-    let targets = choice("n_targets", 0)?;
-    let transform = TRANSFORMS.get(choice("post_transform", 0)?);
-    let aggregate = AGGREGATES.get(choice("aggregate_function", 1)?);
+    let read_usize = |name, default| to_usize(attributes.int(name).unwrap_or(default));
+    let targets = read_usize("n_targets", 0)?;
+    let transform = TRANSFORMS.get(read_usize("post_transform", 0)?);
+    let aggregate = AGGREGATES.get(read_usize("aggregate_function", 1)?);
     let (transform, aggregate) = transform
         .zip(aggregate)
-        .ok_or_else(|| unsupported("the post_transform or aggregate_function"))?;
+        .ok_or_else(|| unsupported("this post_transform or aggregate_function"))?;
     let regressor = Regressor {
         forest: tree_ensemble::forest_of(attributes, targets)?,
         aggregate: *aggregate,
@@ -93,6 +97,7 @@ pub(super) fn regress(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     } = call.prepared()?;
     let mut scores = scores(call, forest, *aggregate, base)?;
     let dims = [scores.len() / forest.targets, forest.targets];
+    // From operator set 5 on, the operator is `TreeEnsemble`.
     let dtype = match call.opset() {
         5.. => call.input(0)?.dtype(),
         _ => Dtype::F32,
@@ -101,6 +106,7 @@ pub(super) fn regress(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     if dtype == Dtype::F64 && *transform == Transform::None {
         return Ok(vec![Tensor::new(dims, scores)?]);
     }
+    // Transforms are computed in f32, even for an f64 output.
     call.charge(len, TRANSFORM_MILLIFUEL)?;
     call.reserve_scratch(len, Dtype::F32)?;
     let mut out: Vec<f32> = scores.iter().map(|score| f32::from_f64(*score)).collect();

@@ -1,4 +1,6 @@
-//! The cells of recurrent layers: computes the next state of a sequence from its gates.
+//! The activation functions and state updates of `RNN`, `GRU` and `LSTM`. For each time step and
+//! sequence, `Layer` sums the products and biases of the gates, and `Gates` computes the next state
+//! from these sums.
 
 use std::slice::Iter;
 
@@ -26,8 +28,10 @@ pub(super) enum Activation<T> {
 }
 
 impl<T: Real> Activation<T> {
-    /// Reads `activations` for every direction, or takes `default`. Functions with parameters take the next
-    /// of `activation_alpha` and `activation_beta`, or else the defaults of the operators of the same name.
+    /// Reads the attribute `activations`, ignoring surplus names, or repeats `default` for every
+    /// direction. A function with parameters consumes the next value of `activation_alpha` or
+    /// `activation_beta`. If none is left, it uses the default of the ONNX operator of the same
+    /// name; `Affine` and `ScaledTanh` have no such operator and fail.
     pub(super) fn read(call: &Call<'_>, directions: usize, default: &[&str]) -> Result<Vec<Self>> {
         let count = default.len() * directions;
         let names = match call.text_list("activations") {
@@ -55,20 +59,20 @@ impl<T: Real> Activation<T> {
         };
         let mut alpha = |default| next(&mut alphas, default);
         let mut beta = |default| next(&mut betas, default);
-        let none = T::default();
+        let unused = T::default();
         let function = |name: &&str| {
             Ok(match name.to_ascii_lowercase().as_str() {
                 "affine" => Self::Affine([alpha(None)?, beta(None)?]),
-                "elu" => Self::Elu([alpha(Some(1.0))?, none]),
+                "elu" => Self::Elu([alpha(Some(1.0))?, unused]),
                 "hardsigmoid" => Self::HardSigmoid([alpha(Some(0.2))?, beta(Some(0.5))?]),
-                "leakyrelu" => Self::LeakyRelu([alpha(Some(0.01))?, none]),
+                "leakyrelu" => Self::LeakyRelu([alpha(Some(0.01))?, unused]),
                 "relu" => Self::Relu,
                 "scaledtanh" => Self::ScaledTanh([alpha(None)?, beta(None)?]),
                 "sigmoid" => Self::Sigmoid,
                 "softplus" => Self::Softplus,
                 "softsign" => Self::Softsign,
                 "tanh" => Self::Tanh,
-                "thresholdedrelu" => Self::ThresholdedRelu([alpha(Some(1.0))?, none]),
+                "thresholdedrelu" => Self::ThresholdedRelu([alpha(Some(1.0))?, unused]),
                 _ => return Err(unsupported(format!("the activation {name:?}"))),
             })
         };
@@ -79,39 +83,41 @@ impl<T: Real> Activation<T> {
     #[inline(always)]
     fn apply(self, values: &mut [T]) {
         match self {
-            Self::Affine([alpha, beta]) => each(values, |x| alpha * x + beta),
-            Self::Elu(parameters) => each(values, |x| elu(x, parameters)),
-            Self::HardSigmoid(parameters) => each(values, |x| hard_sigmoid(x, parameters)),
-            Self::LeakyRelu(parameters) => each(values, |x| leaky_relu(x, parameters)),
-            Self::Relu => each(values, rectified),
-            Self::ScaledTanh([alpha, beta]) => each(values, |x| alpha * T::tanh(beta * x)),
-            Self::Sigmoid => each(values, T::sigmoid),
-            Self::Softplus => each(values, softplus),
-            Self::Softsign => each(values, softsign),
-            Self::Tanh => each(values, T::tanh),
-            Self::ThresholdedRelu(parameters) => each(values, |x| thresholded_relu(x, parameters)),
+            Self::Affine([alpha, beta]) => map_in_place(values, |x| alpha * x + beta),
+            Self::Elu(parameters) => map_in_place(values, |x| elu(x, parameters)),
+            Self::HardSigmoid(parameters) => map_in_place(values, |x| hard_sigmoid(x, parameters)),
+            Self::LeakyRelu(parameters) => map_in_place(values, |x| leaky_relu(x, parameters)),
+            Self::Relu => map_in_place(values, rectified),
+            Self::ScaledTanh([alpha, beta]) => map_in_place(values, |x| alpha * T::tanh(beta * x)),
+            Self::Sigmoid => map_in_place(values, T::sigmoid),
+            Self::Softplus => map_in_place(values, softplus),
+            Self::Softsign => map_in_place(values, softsign),
+            Self::Tanh => map_in_place(values, T::tanh),
+            Self::ThresholdedRelu(parameters) => {
+                map_in_place(values, |x| thresholded_relu(x, parameters))
+            }
         }
     }
 }
 
 #[inline(always)]
-fn each<T: Copy>(values: &mut [T], f: impl Fn(T) -> T) {
+fn map_in_place<T: Copy>(values: &mut [T], f: impl Fn(T) -> T) {
     values.iter_mut().for_each(|value| *value = f(*value));
 }
 
-/// Replaces each value by `f` of it and the value at the same index of another list.
+/// Sets `values[i]` to `f(values[i], others[i])`. Does nothing if `others` is empty.
 #[inline(always)]
-pub(super) fn pair<T: Copy>(values: &mut [T], others: &[T], f: impl Fn(T, T) -> T) {
+pub(super) fn combine<T: Copy>(values: &mut [T], others: &[T], f: impl Fn(T, T) -> T) {
     for (value, other) in values.iter_mut().zip(others) {
         *value = f(*value, *other);
     }
 }
 
-/// Replaces each value by `f` of it and the values at the same index of two other lists.
+/// Sets `values[i]` to `f(values[i], first[i], second[i])`.
 #[inline(always)]
-fn join<T: Copy>(values: &mut [T], [one, two]: [&[T]; 2], f: impl Fn(T, T, T) -> T) {
-    for ((value, one), two) in values.iter_mut().zip(one).zip(two) {
-        *value = f(*value, *one, *two);
+fn combine3<T: Copy>(values: &mut [T], [first, second]: [&[T]; 2], f: impl Fn(T, T, T) -> T) {
+    for ((value, first), second) in values.iter_mut().zip(first).zip(second) {
+        *value = f(*value, *first, *second);
     }
 }
 
@@ -137,12 +143,12 @@ impl<T: Real> Gates<'_, T> {
     #[inline(always)]
     fn activate(&self, function: usize, gates: &mut [T]) {
         if let Some(clip) = self.clip {
-            each(gates, |gate| gate.smaller(clip).larger(-clip));
+            map_in_place(gates, |gate| gate.smaller(clip).larger(-clip));
         }
         self.activations[function].apply(gates);
     }
 
-    /// The next state of a plain layer: `f(gates)`.
+    /// The next state of an `RNN`: `f(gates)`.
     #[inline(always)]
     pub(super) fn plain(&self, gates: &mut [T], state: &mut [T]) {
         self.activate(F, gates);
@@ -160,13 +166,13 @@ impl<T: Real> Gates<'_, T> {
     pub(super) fn gru(&self, update: &[T], hidden: &mut [T], state: &mut [T]) {
         self.activate(G, hidden);
         let one = T::from_f64(1.0);
-        join(state, [update, hidden], |state, update, hidden| {
+        combine3(state, [update, hidden], |state, update, hidden| {
             (one - update) * hidden + update * state
         });
     }
 
-    /// The next state of an LSTM, whose gates are input, output, forget and cell:
-    /// `cell = forget · cell + input · g(gate)`, `state = output · h(cell)`.
+    /// The next state of an LSTM, whose gates are input, output, forget and candidate:
+    /// `cell = forget · cell + input · g(candidate)`, `state = output · h(cell)`.
     #[inline(always)]
     pub(super) fn lstm(&self, gates: &mut [T], cell: &mut [T], state: &mut [T]) {
         let width = state.len();
@@ -175,28 +181,28 @@ impl<T: Real> Gates<'_, T> {
         let (forget, candidate) = rest.split_at_mut(width);
         let add = |gate: T, peephole: T, cell: T| gate + peephole * cell;
         let peepholes = |at: usize| self.peepholes.get(at * width..(at + 1) * width);
-        if let (Some(of_input), Some(of_forget)) = (peepholes(0), peepholes(2)) {
-            join(input, [of_input, cell], add);
-            join(forget, [of_forget, cell], add);
+        if let (Some(input_peephole), Some(forget_peephole)) = (peepholes(0), peepholes(2)) {
+            combine3(input, [input_peephole, cell], add);
+            combine3(forget, [forget_peephole, cell], add);
         }
         self.activate(F, input);
         if self.coupled {
             let one = T::from_f64(1.0);
-            pair(forget, input, |_, input| one - input);
+            combine(forget, input, |_, input| one - input);
         } else {
             self.activate(F, forget);
         }
         self.activate(G, candidate);
-        pair(candidate, input, |candidate, input| input * candidate);
-        join(cell, [forget, candidate], |cell, forget, added| {
+        combine(candidate, input, |candidate, input| input * candidate);
+        combine3(cell, [forget, candidate], |cell, forget, added| {
             forget * cell + added
         });
-        if let Some(of_output) = peepholes(1) {
-            join(output, [of_output, cell], add);
+        if let Some(output_peephole) = peepholes(1) {
+            combine3(output, [output_peephole, cell], add);
         }
         self.activate(F, output);
         state.copy_from_slice(cell);
         self.activations[H].apply(state);
-        pair(state, output, |state, output| output * state);
+        combine(state, output, |state, output| output * state);
     }
 }

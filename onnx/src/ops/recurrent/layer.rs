@@ -1,6 +1,9 @@
-//! Runs a recurrent layer, one direction after the other, step by step.
+//! The time loop of `RNN`, `GRU` and `LSTM`; the parent module gives the formulas and names.
+//!
+//! For each direction, `Layer::run` computes `x · W` for all time steps at once. Each step then
+//! adds `h · R` for the whole batch and lets `Gates` compute the next states.
 
-use super::gates::{Activation, Gates, pair};
+use super::gates::{Activation, Gates, combine};
 use super::sequence::{Cell, Sizes};
 use super::weights::{B, INITIAL_C, INITIAL_H, P, PackedMatrix, SEQUENCE_LENS, StateElement};
 use crate::Dtype;
@@ -10,7 +13,7 @@ use crate::kernels::{Matrix, vectorised};
 use crate::ops::product_cost::reserve_products;
 use crate::shape::volume;
 
-/// Price of a gate, besides the products.
+/// Price of computing one gate of one hidden unit in one time step, besides the matrix products.
 const GATE_MILLIFUEL: u64 = 2_000;
 /// Price of one time step of one sequence, besides the gates.
 const STATE_MILLIFUEL: u64 = 60_000;
@@ -32,8 +35,8 @@ pub(super) struct Layer<'a, T> {
     initial_states: &'a [T],
     initial_cells: &'a [T],
     threads: usize,
-    /// The gate values of every time step and sequence, `[steps * batch, gates]`; initially `x · W`.
-    gates: Vec<T>,
+    /// The gate sums of every time step and sequence, `[steps * batch, gates]`; initially `x · W`.
+    sums: Vec<T>,
     /// Buffers with a row for each sequence: the hidden state `h`, an LSTM's cell state, `h · R`, and for a GRU
     /// `reset · h` (just `h` if `linear_before_reset`).
     states: Vec<T>,
@@ -53,8 +56,8 @@ impl<'a, T: StateElement> Layer<'a, T> {
             ..
         } = sizes;
         let rows = volume(&[steps, batch])?;
-        let all = rows.saturating_mul(gates).saturating_mul(directions);
-        call.charge(all, GATE_MILLIFUEL)?;
+        let gate_count = rows.saturating_mul(gates).saturating_mul(directions);
+        call.charge(gate_count, GATE_MILLIFUEL)?;
         // The states are initialised even if there are no steps.
         call.charge(rows.max(batch).saturating_mul(directions), STATE_MILLIFUEL)?;
         reserve_products(call, T::DTYPE, directions, [rows, sizes.inputs, gates])?;
@@ -64,14 +67,18 @@ impl<'a, T: StateElement> Layer<'a, T> {
             let columns = gates / parts.iter().sum::<usize>() * part;
             reserve_products(call, T::DTYPE, all_steps, [batch, hidden, columns])?;
         }
+        // Memory for `sums` and `products`, and for `states`, `cells` and `reset_states`.
         let states = batch.saturating_mul(hidden);
-        let room = rows.saturating_add(batch).saturating_mul(gates);
-        call.reserve_scratch(room.saturating_add(states.saturating_mul(3)), T::DTYPE)?;
-        // For each sequence its length, and its entry in `Self::rows`.
+        let gate_buffers = rows.saturating_add(batch).saturating_mul(gates);
+        call.reserve_scratch(
+            gate_buffers.saturating_add(states.saturating_mul(3)),
+            T::DTYPE,
+        )?;
+        // For each sequence its length, and its entry in `Self::active_rows`.
         call.reserve_scratch(batch.saturating_mul(3), Dtype::U64)?;
         // A quantised product keeps the sum of each row.
         call.reserve_scratch(rows, Dtype::I32)?;
-        let given = |at: usize, dims: &[usize]| match call.optional(at) {
+        let optional_input = |at: usize, dims: &[usize]| match call.optional(at) {
             Some(input) if input.dims() == dims => input.elements::<T>(),
             Some(input) => Err(trap(format!(
                 "input {at} has the shape {:?}, not {dims:?}",
@@ -79,7 +86,7 @@ impl<'a, T: StateElement> Layer<'a, T> {
             ))),
             None => Ok(&[][..]),
         };
-        let (_, last) = sizes.dims();
+        let (_, state_dims) = sizes.dims();
         let cells = if cell == Cell::Lstm { states } else { 0 };
         Ok(Self {
             cell,
@@ -88,12 +95,12 @@ impl<'a, T: StateElement> Layer<'a, T> {
             clip: call.float("clip").map(|clip| T::from_f64(clip.into())),
             coupled: call.flag("input_forget", false),
             linear_before_reset: call.flag("linear_before_reset", false),
-            biases: given(B, &[directions, 2 * gates])?,
-            initial_states: given(INITIAL_H, &last)?,
-            initial_cells: given(INITIAL_C, &last)?,
-            peepholes: given(P, &[directions, 3 * hidden])?,
+            biases: optional_input(B, &[directions, 2 * gates])?,
+            initial_states: optional_input(INITIAL_H, &state_dims)?,
+            initial_cells: optional_input(INITIAL_C, &state_dims)?,
+            peepholes: optional_input(P, &[directions, 3 * hidden])?,
             threads: call.budget().threads(),
-            gates: vec![T::default(); rows * gates],
+            sums: vec![T::default(); rows * gates],
             states: vec![T::default(); states],
             cells: vec![T::default(); cells],
             products: vec![T::default(); batch * gates],
@@ -101,7 +108,8 @@ impl<'a, T: StateElement> Layer<'a, T> {
         })
     }
 
-    /// Runs one direction and writes its state after each step.
+    /// Runs one direction, and writes the state after each step to `all_states` (the output `Y`),
+    /// which is empty if that output is unused.
     pub(super) fn run(
         &mut self,
         direction: usize,
@@ -109,13 +117,13 @@ impl<'a, T: StateElement> Layer<'a, T> {
         inputs: Matrix<'_, T>,
         [input_weights, state_weights]: [&[Box<dyn PackedMatrix<T>>]; 2],
         activations: &[Activation<T>],
-        all: &mut [T],
+        all_states: &mut [T],
     ) {
         let (sizes, width) = (self.sizes, self.sizes.hidden);
         match input_weights {
-            [weights, ..] => weights.multiply(inputs, &mut self.gates, self.threads),
-            // Inputs without features have empty weights, of which none are packed.
-            [] => self.gates.fill(T::default()),
+            [weights, ..] => weights.multiply(inputs, &mut self.sums, self.threads),
+            // If the input has no features, `W` is empty and no matrix was packed.
+            [] => self.sums.fill(T::default()),
         }
         let of_direction = |values: &'a [T], count: usize| {
             values
@@ -124,12 +132,12 @@ impl<'a, T: StateElement> Layer<'a, T> {
                 .unwrap_or_default()
         };
         let biases = of_direction(self.biases, 2 * sizes.gates);
-        let (of_inputs, of_states) = biases.split_at(biases.len() / 2);
+        let (input_biases, state_biases) = biases.split_at(biases.len() / 2);
         vectorised(
             #[inline(always)]
             || {
-                for gates in self.gates.chunks_exact_mut(sizes.gates) {
-                    pair(gates, of_inputs, |gate, bias| gate + bias);
+                for sums in self.sums.chunks_exact_mut(sizes.gates) {
+                    combine(sums, input_biases, |sum, bias| sum + bias);
                 }
             },
         );
@@ -155,20 +163,21 @@ impl<'a, T: StateElement> Layer<'a, T> {
             coupled: self.coupled,
         };
         for step in 0..self.lengths.iter().copied().max().unwrap_or(0) {
-            self.step(step, reverse, state_weights, of_states, gates);
+            self.step(step, reverse, state_weights, state_biases, gates);
             for (sequence, length) in self.lengths.iter().enumerate() {
-                if step < *length && !all.is_empty() {
+                if step < *length && !all_states.is_empty() {
                     let time = if reverse { length - 1 - step } else { step };
                     let to = sizes.output(time, direction, sequence) * width;
                     let state = &self.states[sequence * width..][..width];
-                    all[to..to + width].copy_from_slice(state);
+                    all_states[to..to + width].copy_from_slice(state);
                 }
             }
         }
     }
 
-    /// The sequences that are long enough for this step, and the offset of their gates.
-    fn rows(&self, step: usize, reverse: bool) -> Vec<(usize, usize)> {
+    /// For each sequence that is long enough for this step: its index in the batch, and the offset
+    /// of its row in `self.sums`.
+    fn active_rows(&self, step: usize, reverse: bool) -> Vec<(usize, usize)> {
         let lengths = self.lengths.iter().enumerate();
         let rows = lengths.filter(|(_, length)| step < **length);
         let rows = rows.map(|(sequence, length)| {
@@ -190,14 +199,14 @@ impl<'a, T: StateElement> Layer<'a, T> {
         gates: Gates<'_, T>,
     ) {
         let (sizes, width, cell) = (self.sizes, self.sizes.hidden, self.cell);
-        let rows = self.rows(step, reverse);
-        // The hidden gate of a GRU needs the reset gate first.
-        let first = if cell == Cell::Gru {
+        let rows = self.active_rows(step, reverse);
+        // A GRU's hidden gate, from column `split` on, needs the reset gate and is computed later.
+        let split = if cell == Cell::Gru {
             2 * width
         } else {
             sizes.gates
         };
-        let (products, hidden) = self.products.split_at_mut(sizes.batch * first);
+        let (products, hidden_products) = self.products.split_at_mut(sizes.batch * split);
         let states = Matrix::new(&self.states, sizes.batch, width);
         weights[0].multiply(states, products, self.threads);
         let plus = |one: T, other: T| one + other;
@@ -205,21 +214,21 @@ impl<'a, T: StateElement> Layer<'a, T> {
             #[inline(always)]
             || {
                 for &(sequence, row) in &rows {
-                    let own = &mut self.gates[row..row + sizes.gates];
-                    let product = &mut products[sequence * first..][..first];
-                    pair(product, biases, plus);
-                    pair(own, product, plus);
-                    let states = sequence * width..(sequence + 1) * width;
-                    let state = &mut self.states[states.clone()];
+                    let sums = &mut self.sums[row..row + sizes.gates];
+                    let product = &mut products[sequence * split..][..split];
+                    combine(product, biases, plus);
+                    combine(sums, product, plus);
+                    let units = sequence * width..(sequence + 1) * width;
+                    let state = &mut self.states[units.clone()];
                     match cell {
-                        Cell::Plain => gates.plain(own, state),
-                        Cell::Lstm => gates.lstm(own, &mut self.cells[states], state),
+                        Cell::Plain => gates.plain(sums, state),
+                        Cell::Lstm => gates.lstm(sums, &mut self.cells[units], state),
                         Cell::Gru => {
-                            gates.update_and_reset(&mut own[..first]);
-                            let reset_states = &mut self.reset_states[states];
+                            gates.update_and_reset(&mut sums[..split]);
+                            let reset_states = &mut self.reset_states[units];
                             reset_states.copy_from_slice(state);
                             if !self.linear_before_reset {
-                                pair(reset_states, &own[width..first], |state, reset| {
+                                combine(reset_states, &sums[width..split], |state, reset| {
                                     reset * state
                                 });
                             }
@@ -232,27 +241,28 @@ impl<'a, T: StateElement> Layer<'a, T> {
             return;
         }
         let reset_states = Matrix::new(&self.reset_states, sizes.batch, width);
-        weights[1].multiply(reset_states, hidden, self.threads);
+        weights[1].multiply(reset_states, hidden_products, self.threads);
         vectorised(
             #[inline(always)]
             || {
                 for &(sequence, row) in &rows {
-                    let (others, own) = self.gates[row..row + sizes.gates].split_at_mut(first);
-                    let (update, reset) = others.split_at(width);
-                    let product = &mut hidden[sequence * width..][..width];
-                    pair(product, biases.get(first..).unwrap_or_default(), plus);
+                    let (earlier, sums) = self.sums[row..row + sizes.gates].split_at_mut(split);
+                    let (update, reset) = earlier.split_at(width);
+                    let product = &mut hidden_products[sequence * width..][..width];
+                    combine(product, biases.get(split..).unwrap_or_default(), plus);
                     if self.linear_before_reset {
-                        pair(product, reset, |product, reset| reset * product);
+                        combine(product, reset, |product, reset| reset * product);
                     }
-                    pair(own, product, plus);
-                    gates.gru(update, own, &mut self.states[sequence * width..][..width]);
+                    combine(sums, product, plus);
+                    gates.gru(update, sums, &mut self.states[sequence * width..][..width]);
                 }
             },
         );
     }
 
-    /// Writes the last states and cells of a direction; those of sequences without steps stay 0.
-    pub(super) fn keep(&self, direction: usize, states: &mut [T], cells: &mut [T]) {
+    /// Writes the last states and cells of a direction. As in onnxruntime, those of a sequence
+    /// without steps stay 0, even if it has an initial state.
+    pub(super) fn write_last_states(&self, direction: usize, states: &mut [T], cells: &mut [T]) {
         let width = self.sizes.hidden;
         for (sequence, _) in self
             .lengths
@@ -277,14 +287,14 @@ fn lengths(call: &Call<'_>, steps: usize, batch: usize) -> Result<Vec<usize>> {
     if call.optional(SEQUENCE_LENS).is_none() {
         return Ok(vec![steps; batch]);
     }
-    let given = call.elements::<i32>(SEQUENCE_LENS)?;
+    let sequence_lens = call.elements::<i32>(SEQUENCE_LENS)?;
     let mut lengths = Vec::with_capacity(batch);
-    for length in given.iter().take(batch) {
+    for length in sequence_lens.iter().take(batch) {
         lengths.push(to_usize((*length).into())?);
     }
-    if given.len() != batch || lengths.iter().any(|length| *length > steps) {
+    if sequence_lens.len() != batch || lengths.iter().any(|length| *length > steps) {
         return Err(trap(format!(
-            "sequence_lens do not fit {batch} sequences of {steps} steps"
+            "sequence_lens must have {batch} values, each at most {steps}"
         )));
     }
     Ok(lengths)

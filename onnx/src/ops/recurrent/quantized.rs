@@ -1,4 +1,5 @@
-//! Quantised weights of recurrent layers.
+//! The 8-bit weights of onnxruntime's `DynamicQuantizeLSTM`. They implement `PackedMatrix`, so the
+//! rest of the layer runs as for an f32 `LSTM`.
 
 use super::sequence::Cell;
 use super::weights::{Inputs, PackedMatrix, W, Weights};
@@ -12,9 +13,11 @@ use crate::ops::integer::stored_zeros;
 use crate::ops::quantize::scale_for_range;
 use crate::tensor::by_type;
 
-/// A quantised weight matrix. The left operand is quantised as by `DynamicQuantizeLinear`; the integer sums are
-/// multiplied by the product of both scales.
+/// A quantised weight matrix. `multiply` quantises its left operand as `DynamicQuantizeLinear`
+/// does, and multiplies the integer sums by the product of both scales. All rows of the operand
+/// share one scale, so a sequence's result depends on the rest of the batch, including padding.
 struct Quantized {
+    /// The weights, packed for the 8-bit kernel.
     rows: Vec<ByteRow>,
     /// One zero point and scale for all columns, or one for each.
     zeros: Vec<i32>,
@@ -37,24 +40,25 @@ impl PackedMatrix<f32> for Quantized {
             zeros: &self.zeros,
         };
         let convert_sums = |[_, column]: [usize; 2], sums: &[i32], out: &mut [f32]| {
-            let own = |at: usize| match self.scales[..] {
-                [own] => own,
+            let weight_scale = |at: usize| match self.scales[..] {
+                [only] => only,
                 _ => self.scales[column + at],
             };
             for (at, (out, sum)) in out.iter_mut().zip(sums).enumerate() {
-                *out = *sum as f32 * (scale * own(at));
+                *out = *sum as f32 * (scale * weight_scale(at));
             }
         };
         product.write(out, threads, convert_sums);
     }
 }
 
-/// Position of the scale of `W`. Its zero point follows, then scale and zero point of `R`.
+/// Input position of `W`'s scale. Its zero point follows, then the scale and zero point of `R`.
 const W_SCALE: usize = 8;
 
-/// Packs weights of the shape `[directions, steps, gates]`, where `steps` is the inner dimension (input or hidden
-/// size). There is one scale and zero point for each direction, or for each direction and column.
-pub(super) fn quantized(
+/// Packs the weights at input position `at`, which is `W` or `R`. Their shape is
+/// `[directions, depth, gates]`, where `depth` is the inner dimension (input or hidden size). There
+/// is one scale and zero point for each direction, or for each direction and column.
+pub(super) fn pack_quantized(
     at: usize,
     _: Cell,
     inputs: Inputs<'_, '_>,
@@ -62,42 +66,42 @@ pub(super) fn quantized(
 ) -> Result<Weights<f32>> {
     let scale_at = if at == W { W_SCALE } else { W_SCALE + 2 };
     let (weights, scales, zeros) = (inputs(at)?, inputs(scale_at)?, inputs(scale_at + 1)?);
-    let &[directions @ 0..=2, steps, gates] = weights.dims() else {
+    let &[directions @ 0..=2, depth, gates] = weights.dims() else {
         return Err(trap(format!(
-            "weights must have 3 axes and at most 2 directions, not the shape {:?}",
+            "weights must have rank 3 and at most 2 directions, got shape {:?}",
             weights.dims()
         )));
     };
     if zeros.dtype() != weights.dtype() {
         return Err(unsupported_type(zeros.dtype()));
     }
-    for of_all in [scales, zeros] {
-        if of_all.len() != directions && of_all.len() != directions.saturating_mul(gates) {
+    for parameter in [scales, zeros] {
+        if parameter.len() != directions && parameter.len() != directions.saturating_mul(gates) {
             return Err(trap(format!(
-                "scales or zero points of {:?} do not fit weights of {:?}",
-                of_all.dims(),
+                "scale or zero point shape {:?} does not match weight shape {:?}",
+                parameter.dims(),
                 weights.dims()
             )));
         }
     }
-    let (dims, mut matrices) = ([directions, gates, steps], Vec::new());
+    let (dims, mut matrices) = ([directions, gates, depth], Vec::new());
     if weights.is_empty() {
         return Ok(Weights { dims, matrices });
     }
-    // The zero points as i16, and the copies of them and of the scales that the matrices keep.
+    // Reserves memory for the zero points cast to i16, then for the `zeros` and `scales` fields.
     claim(zeros.len(), Dtype::I16)?;
     claim(zeros.len() + scales.len(), Dtype::I32)?;
     let (scales, zeros) = (scales.elements::<f32>()?, cast(zeros.clone(), Dtype::I16)?);
     let scales = scales.chunks_exact(scales.len() / directions);
     let zeros = zeros.elements::<i16>()?;
-    let steps_of = scales.zip(zeros.chunks_exact(zeros.len() / directions));
-    let rows = byte_rows(steps, gates);
-    let bytes = rows.saturating_mul(size_of::<ByteRow>());
+    let parameters = scales.zip(zeros.chunks_exact(zeros.len() / directions));
+    let row_count = byte_rows(depth, gates);
+    let bytes = row_count.saturating_mul(size_of::<ByteRow>());
     claim(bytes.saturating_mul(directions), Dtype::U8)?;
     by_type!(weights.data(), [I8 U8], elements => {
-        for (from, (scales, zeros)) in elements.chunks_exact(gates * steps).zip(steps_of) {
-            let mut rows = vec![ByteRow::default(); rows];
-            pack_bytes(Matrix::new(from, steps, gates), &mut rows);
+        for (from, (scales, zeros)) in elements.chunks_exact(gates * depth).zip(parameters) {
+            let mut rows = vec![ByteRow::default(); row_count];
+            pack_bytes(Matrix::new(from, depth, gates), &mut rows);
             let (zeros, scales) = (stored_zeros(from, zeros), scales.to_vec());
             let matrix = Quantized { rows, zeros, scales };
             matrices.push(Box::new(matrix) as Box<dyn PackedMatrix<f32>>);

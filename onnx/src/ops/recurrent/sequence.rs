@@ -1,9 +1,10 @@
-//! The kinds of recurrent layers, and the layout of their tensors.
+//! The kinds of recurrent layers (`Cell`), and the sizes and layout of their tensors (`Sizes`).
+//! `X`, `Y`, `Y_h` and the other tensor names are those of the standard's `RNN`, `GRU` and `LSTM`.
 
 use crate::call::{Call, to_usize};
 use crate::error::{Result, trap, unsupported};
 
-/// The kinds of layers.
+/// The operator of a layer; `Plain` is `RNN`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Cell {
     Plain,
@@ -12,7 +13,7 @@ pub(super) enum Cell {
 }
 
 impl Cell {
-    /// Number of gates of each unit.
+    /// Number of gates of each hidden unit.
     pub(super) fn gates(self) -> usize {
         match self {
             Self::Plain => 1,
@@ -22,6 +23,7 @@ impl Cell {
     }
 
     /// How the gate columns are split into separate matrix products, as ratios: for `x · W`, then for `h · R`.
+    /// For example, `[2, 1]` is one product for the first two gates and one for the third.
     pub(super) fn parts(self) -> [&'static [usize]; 2] {
         match self {
             // The update and reset gates share one product. The hidden gate needs the reset gate, so it has its own.
@@ -51,22 +53,24 @@ pub(super) struct Sizes {
     pub(super) gates: usize,
     pub(super) hidden: usize,
     /// Whether the batch axis comes first (`layout` 1).
-    pub(super) by_batch: bool,
+    pub(super) batch_first: bool,
 }
 
 impl Sizes {
+    /// Reads the sizes from the input `X` and from `weights`, the shapes of `W` and `R`. Fails if
+    /// they disagree with each other or with the attributes.
     pub(super) fn new(call: &Call<'_>, cell: Cell, weights: [[usize; 3]; 2]) -> Result<Self> {
         let input = call.input(0)?.dims();
-        let wrong = || {
+        let shape_error = || {
             trap(format!(
-                "an input of {input:?} does not fit weights of {weights:?}"
+                "input shape {input:?}, weight shapes {weights:?} and attributes do not match"
             ))
         };
-        let by_batch = call.flag("layout", false);
+        let batch_first = call.flag("layout", false);
         let &[mut steps, mut batch, inputs] = input else {
-            return Err(wrong());
+            return Err(shape_error());
         };
-        if by_batch {
+        if batch_first {
             std::mem::swap(&mut steps, &mut batch);
         }
         let directions = match call.text("direction").unwrap_or("forward") {
@@ -77,9 +81,9 @@ impl Sizes {
         let [_, [_, _, hidden]] = weights;
         let gates = cell.gates().saturating_mul(hidden);
         let expected = [[directions, gates, inputs], [directions, gates, hidden]];
-        let named = call.int("hidden_size").map(to_usize).transpose()?;
-        if weights != expected || named.is_some_and(|named| named != hidden) {
-            return Err(wrong());
+        let hidden_size = call.int("hidden_size").map(to_usize).transpose()?;
+        if weights != expected || hidden_size.is_some_and(|hidden_size| hidden_size != hidden) {
+            return Err(shape_error());
         }
         Ok(Self {
             steps,
@@ -88,13 +92,13 @@ impl Sizes {
             directions,
             gates,
             hidden,
-            by_batch,
+            batch_first,
         })
     }
 
     /// The row of the input `X` for a time step of a sequence.
     pub(super) fn row(&self, step: usize, sequence: usize) -> usize {
-        match self.by_batch {
+        match self.batch_first {
             true => sequence * self.steps + step,
             false => step * self.batch + sequence,
         }
@@ -102,7 +106,7 @@ impl Sizes {
 
     /// The row of `Y_h`, `Y_c` and the initial states for a direction and a sequence.
     pub(super) fn state(&self, direction: usize, sequence: usize) -> usize {
-        match self.by_batch {
+        match self.batch_first {
             true => sequence * self.directions + direction,
             false => direction * self.batch + sequence,
         }
@@ -110,7 +114,7 @@ impl Sizes {
 
     /// The row of the output `Y` for a time step, a direction and a sequence.
     pub(super) fn output(&self, step: usize, direction: usize, sequence: usize) -> usize {
-        match self.by_batch {
+        match self.batch_first {
             true => self.row(step, sequence) * self.directions + direction,
             false => (step * self.directions + direction) * self.batch + sequence,
         }
@@ -125,7 +129,7 @@ impl Sizes {
             hidden,
             ..
         } = *self;
-        match self.by_batch {
+        match self.batch_first {
             true => (
                 vec![batch, steps, directions, hidden],
                 vec![batch, directions, hidden],

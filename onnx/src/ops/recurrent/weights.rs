@@ -1,4 +1,5 @@
-//! Weights of recurrent layers, packed once for the products of all steps.
+//! Weights of recurrent layers. They are packed (copied into the layout that the matrix kernel
+//! reads) once, and then reused in the product of every time step.
 
 use super::sequence::Cell;
 use crate::error::{Result, trap};
@@ -54,35 +55,35 @@ impl StateElement for f64 {
         claim: Claim<'_>,
     ) -> Result<Box<dyn PackedMatrix<Self>>> {
         claim(matrix.rows.saturating_mul(matrix.columns), Dtype::F64)?;
-        let lines = matrix.data.chunks_exact(matrix.columns.max(1));
-        let lines = lines.take(matrix.rows);
-        let steps = 0..matrix.columns;
-        let rows = steps.flat_map(|step| lines.clone().map(move |line| line[step]));
+        let rows = matrix.data.chunks_exact(matrix.columns.max(1));
+        let rows = rows.take(matrix.rows);
+        let by_column = (0..matrix.columns).flat_map(|at| rows.clone().map(move |row| row[at]));
         let columns = matrix.rows;
         let mut data = Vec::with_capacity(matrix.columns * columns);
-        data.extend(rows);
-        Ok(Box::new(Rows { data, columns }))
+        data.extend(by_column);
+        Ok(Box::new(RowMajor { data, columns }))
     }
 }
 
-/// An unpacked matrix, for f64.
-struct Rows {
+/// A plain row-major matrix. It is used for f64, which has no packed kernel.
+struct RowMajor {
     data: Vec<f64>,
     columns: usize,
 }
 
-impl PackedMatrix<f64> for Rows {
+impl PackedMatrix<f64> for RowMajor {
     fn multiply(&self, left: Matrix<'_, f64>, out: &mut [f64], threads: usize) {
         let right = Matrix::new(&self.data, left.columns, self.columns);
         multiply(left, right, out, threads);
     }
 }
 
-/// `W` or `R`, packed as transposed matrices. `dims` is `[directions, gates, steps]`, where `steps` is the inner
-/// dimension (input or hidden size), not the number of time steps.
+/// `W` or `R`, packed as transposed matrices. `dims` is `[directions, gates, depth]`, where `gates`
+/// counts the gates of all hidden units, and `depth` is the inner dimension of the product (input
+/// or hidden size).
 pub(super) struct Weights<T> {
     pub(super) dims: [usize; 3],
-    /// One matrix for each direction, or two: the hidden gate of a GRU is computed after its others.
+    /// One matrix for each direction, except that the `R` of a GRU has two (see `Cell::parts`).
     pub(super) matrices: Vec<Box<dyn PackedMatrix<T>>>,
 }
 
@@ -96,6 +97,7 @@ pub(super) type Inputs<'a, 't> = &'a dyn Fn(usize) -> Result<&'t Tensor>;
 pub(super) type Pack<T> = fn(usize, Cell, Inputs<'_, '_>, Claim<'_>) -> Result<Weights<T>>;
 
 impl<T: StateElement> Weights<T> {
+    /// Packs the floating-point weights at input position `at`, which is `W` or `R`.
     pub(super) fn new(
         at: usize,
         cell: Cell,
@@ -104,26 +106,26 @@ impl<T: StateElement> Weights<T> {
     ) -> Result<Self> {
         let weights = inputs(at)?;
         let elements = weights.elements::<T>()?;
-        let &[directions @ 0..=2, gates, steps] = weights.dims() else {
+        let &[directions @ 0..=2, gates, depth] = weights.dims() else {
             return Err(trap(format!(
-                "weights must have 3 axes and at most 2 directions, not the shape {:?}",
+                "weights must have rank 3 and at most 2 directions, got shape {:?}",
                 weights.dims()
             )));
         };
-        let [of_inputs, of_states] = cell.parts();
-        let parts = if at == W { of_inputs } else { of_states };
-        let all: usize = parts.iter().sum();
+        let [input_parts, state_parts] = cell.parts();
+        let parts = if at == W { input_parts } else { state_parts };
+        let ratio_sum: usize = parts.iter().sum();
         let mut matrices = Vec::new();
-        for direction in elements.chunks_exact(gates.saturating_mul(steps).max(1)) {
+        for of_direction in elements.chunks_exact(gates.saturating_mul(depth).max(1)) {
             let mut from = 0;
             for part in parts {
-                let rows = gates / all * part;
-                let matrix = Matrix::new(&direction[from * steps..], rows, steps);
+                let rows = gates / ratio_sum * part;
+                let matrix = Matrix::new(&of_direction[from * depth..], rows, depth);
                 matrices.push(T::transposed(matrix, claim)?);
                 from += rows;
             }
         }
-        let dims = [directions, gates, steps];
+        let dims = [directions, gates, depth];
         Ok(Self { dims, matrices })
     }
 }

@@ -1,9 +1,10 @@
-//! Lists that are filled one by one have no spare capacity, and small elements count with their allocations.
+//! Tests of memory that is easy to undercount: the spare capacity of a growing `Vec`, and the
+//! allocator's overhead for many small strings or tensors.
 
 use super::*;
 
 #[test]
-fn the_smallest_elements_are_counted_with_their_allocations() {
+fn tiny_strings_and_tensors_count_their_allocation_overhead() {
     let text = Tensor::new([1], vec!["a".to_owned()]).unwrap();
     let length = Tensor::new([1], vec![1_i64 << 16]).unwrap();
     let expand = node("Expand", &["x", "length"], &["y"]);
@@ -13,8 +14,8 @@ fn the_smallest_elements_are_counted_with_their_allocations() {
 }
 
 #[test]
-fn lists_do_not_grow_beyond_what_is_counted() {
-    // A vector that doubles its capacity has almost twice this length.
+fn index_lists_have_no_uncounted_capacity() {
+    // One more than a power of two, where a growing vector has the most spare capacity.
     let long = (1 << 17) + 1;
     let gather = node("Gather", &["x", "at"], &["y"]);
     assert_counted(gather, vec![filled(&[1], 0_u8), filled(&[long], 0_i64)]);
@@ -41,7 +42,7 @@ fn lists_do_not_grow_beyond_what_is_counted() {
 
 #[test]
 fn pads_and_pools_count_their_tables() {
-    let line = || floats(&[1, 1, ODD]);
+    let line = || floats(&[1, 1, WORST_LEN]);
     let pad = with_text(node("Pad", &["x", "pads"], &["y"]), "mode", "edge");
     assert_counted(pad, vec![line(), list(&[0; 6])]);
     for (operator, outputs) in [("MaxPool", &["y", "at"][..]), ("AveragePool", &["y"])] {
@@ -51,11 +52,11 @@ fn pads_and_pools_count_their_tables() {
 }
 
 #[test]
-fn operators_on_text_count_their_lists() {
+fn string_operators_count_their_lists() {
     // One more than a power of two, where a growing vector has the most spare capacity.
     let count = (1 << 16) + 1;
-    let sides = vec![texts(&[count], "a"), texts(&[count], "b")];
-    assert_counted(node("StringConcat", &["a", "b"], &["y"]), sides);
+    let operands = vec![texts(&[count], "a"), texts(&[count], "b")];
+    assert_counted(node("StringConcat", &["a", "b"], &["y"]), operands);
     let normalize = || node("StringNormalizer", &["x"], &["y"]);
     assert_counted(normalize(), vec![texts(&[count], "a")]);
     // In upper case, this letter takes three times as many bytes.
@@ -69,7 +70,7 @@ fn operators_on_text_count_their_lists() {
 }
 
 #[test]
-fn lists_of_parts_groups_and_rows_do_not_grow() {
+fn split_unique_and_conv_transpose_have_no_uncounted_capacity() {
     let count = (1 << 16) + 1;
     assert_counted(
         node("SplitToSequence", &["x"], &["y"]),

@@ -1,9 +1,10 @@
-//! Operators count their packed operands, offset tables and intermediate sums.
+//! Tests that operators count their temporary buffers in the memory budget: packed operands, offset
+//! tables and intermediate sums. The shapes are chosen to make these buffers large.
 
 use super::*;
 
 #[test]
-fn products_count_their_packed_side() {
+fn products_count_their_packed_operand() {
     let narrow = vec![floats(&[1 << 18, 1]), floats(&[1, 2])];
     assert_counted(node("MatMul", &["a", "b"], &["y"]), narrow);
     // Frames overlap in the signal, but not in the packed matrix.
@@ -17,7 +18,7 @@ fn products_count_their_packed_side() {
 }
 
 #[test]
-fn convolutions_count_their_offsets_and_packed_sides() {
+fn convolutions_count_their_offsets_and_packed_operands() {
     const LONG: usize = 1 << 17;
     for (input, weights) in [
         ([1, LONG, 1, 1], [1, LONG, 1, 1]),
@@ -35,24 +36,24 @@ fn convolutions_count_their_offsets_and_packed_sides() {
 }
 
 #[test]
-fn attention_counts_the_scores_that_it_keeps() {
+fn attention_counts_its_score_output() {
     let heads = vec![floats(&[1, 1, 1_025, 2]); 3];
     let outputs = ["y", "", "", "scores"];
     assert_counted(node("Attention", &["q", "k", "v"], &outputs), heads);
 }
 
 #[test]
-fn normalizations_count_what_they_keep_for_channels() {
+fn normalizations_count_their_per_channel_buffers() {
     let inputs = ["x", "scale", "bias", "mean", "variance"];
     let mut values = vec![floats(&[1 << 17]); 5];
     values[0] = floats(&[1, 1 << 17]);
     assert_counted(node("BatchNormalization", &inputs, &["y"]), values);
-    let response = with_int(node("LRN", &["x"], &["y"]), "size", 1);
-    assert_counted(response, vec![floats(&[1, 1, 1 << 18])]);
+    let lrn = with_int(node("LRN", &["x"], &["y"]), "size", 1);
+    assert_counted(lrn, vec![floats(&[1, 1, 1 << 18])]);
 }
 
 #[test]
-fn windows_count_their_taps() {
+fn sliding_window_operators_count_their_kernel_offsets() {
     let transposed = || node("ConvTranspose", &["x", "w"], &["y"]);
     let inputs = vec![
         filled(&[1, 1, 1], 0.5_f64),
@@ -66,7 +67,7 @@ fn windows_count_their_taps() {
     assert_counted(deformed(), shapes.map(|dims| floats(&dims)).into());
     let shapes = [[1, 512, 1, 2], [512, 512, 1, 1], [1, 2, 1, 2]];
     assert_counted(deformed(), shapes.map(|dims| floats(&dims)).into());
-    // Each tap reads the only element, for another window.
+    // Each of the 2^16 kernel positions reads the single input element in a different window.
     let pool = node("MaxPool", &["x"], &["y"]);
     let pool = with_ints(pool, "kernel_shape", &[1 << 16]);
     let pool = with_ints(pool, "pads", &[(1 << 16) - 1; 2]);
@@ -74,9 +75,9 @@ fn windows_count_their_taps() {
 }
 
 #[test]
-fn integer_products_count_what_they_keep_for_matrices_and_columns() {
-    let sides = vec![filled(&[256, 1, 1, 1], 1_u8), filled(&[256, 1, 1], 1_u8)];
-    assert_counted(node("MatMulInteger", &["a", "b"], &["y"]), sides);
+fn integer_products_count_their_per_matrix_and_per_column_buffers() {
+    let operands = vec![filled(&[256, 1, 1, 1], 1_u8), filled(&[256, 1, 1], 1_u8)];
+    assert_counted(node("MatMulInteger", &["a", "b"], &["y"]), operands);
     let (columns, zero, scale) = (1 << 18, Tensor::scalar(0_u8), Tensor::scalar(1.0_f32));
     let inputs = vec![
         filled(&[1, 1], 1_u8),
@@ -101,11 +102,11 @@ fn einsum_counts_its_equation() {
 }
 
 #[test]
-fn sums_biases_taps_and_counts_are_counted() {
+fn reduce_layer_norm_resize_and_tf_idf_count_their_buffers() {
     let norm = node("ReduceL2", &["x", "axes"], &["y"]);
-    assert_counted(norm, vec![floats(&[ODD, 1]), list(&[1])]);
-    // The caller keeps the input, so that it is copied.
-    let row = floats(&[1, ODD]);
+    assert_counted(norm, vec![floats(&[WORST_LEN, 1]), list(&[1])]);
+    // Both inputs share one buffer, so the operator has to copy it.
+    let row = floats(&[1, WORST_LEN]);
     let layer = node("LayerNormalization", &["x", "scale"], &["y"]);
     assert_counted(layer, vec![row.clone(), row]);
     let resize = with_text(
@@ -119,7 +120,7 @@ fn sums_biases_taps_and_counts_are_counted() {
     );
     let mut ngrams = with_text(node("TfIdfVectorizer", &["x"], &["y"]), "mode", "TF");
     for name in ["ngram_indexes", "pool_int64s"] {
-        ngrams = with_ints(ngrams, name, &vec![0; ODD]);
+        ngrams = with_ints(ngrams, name, &vec![0; WORST_LEN]);
     }
     let ngrams = with_int(
         with_ints(ngrams, "ngram_counts", &[0]),
@@ -135,10 +136,11 @@ fn recurrent_layers_count_their_sequences_and_weights() {
     let one = || floats(&[1, 1, 1]);
     assert_counted(layer(), vec![floats(&[1, (1 << 16) + 1, 1]), one(), one()]);
     let doubles = |dims: [usize; 3]| filled(&dims, 0.5_f64);
-    let wide = || doubles([1, 1, ODD]);
+    let wide = || doubles([1, 1, WORST_LEN]);
     assert_counted(layer(), vec![wide(), wide(), doubles([1; 3])]);
+    // The weights claim 2^16 directions, but the layer has one.
     let directions = vec![doubles([1; 3]), doubles([1 << 16, 1, 1]), doubles([1; 3])];
-    assert_eq!(counted_failure(layer(), 23, directions), ErrorKind::Trap);
+    assert_eq!(counted_failure(layer(), OPSET, directions), ErrorKind::Trap);
 }
 
 #[test]
@@ -152,7 +154,7 @@ fn encoders_count_their_indices() {
         categories.ints = vec![0];
     });
     assert_counted(one_hot, vec![floats(&[1 << 19])]);
-    // Twice the bytes of the attribute.
+    // For an f64 input, the f32 attribute is converted and takes twice its bytes.
     let impute = with_attribute(ml_node("Imputer"), "imputed_value_floats", |values| {
         values.floats = vec![1.0; 1 << 18];
     });

@@ -9,20 +9,20 @@ use simulator::economics::Preset;
 #[derive(Debug, Parser)]
 #[command(after_long_help = EXAMPLES)]
 pub(crate) struct Args {
-    /// Run a single seed.
+    /// Run a single seed. With `--economics`, the default is 1.
     #[arg(long, value_parser = clap::value_parser!(u64).range(..u64::MAX))]
     #[arg(conflicts_with = "seeds", required_unless_present_any = ["seeds", "economics"])]
     pub(crate) seed: Option<u64>,
-    /// Run a range of seeds without the last one, such as `0..2000`.
+    /// Run a range of seeds, such as `0..2000`; the end is excluded.
     #[arg(long, value_name = "A..B")]
     pub(crate) seeds: Option<SeedRange>,
     /// Number of validators, 1 to 256.
-    #[arg(long = "n", value_name = "N", default_value_t = 4, value_parser = nodes)]
+    #[arg(long = "n", value_name = "N", default_value_t = 4, value_parser = parse_nodes)]
     pub(crate) nodes: usize,
-    /// Heights that every honest validator must reach, 1 to 10000.
+    /// Height that every honest validator must reach, 1 to 10000.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=10_000))]
     pub(crate) heights: u64,
-    /// Kinds of faults that a seed can draw.
+    /// Kinds of faults to inject.
     #[arg(long, default_value = "mixed", value_enum)]
     pub(crate) profile: Profile,
     /// Layers to run: consensus alone, with the ledger, or both.
@@ -37,13 +37,14 @@ pub(crate) struct Args {
     /// Number of threads; the results do not depend on it.
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u16).range(1..=64))]
     pub(crate) threads: u16,
-    /// Measure what byzantine strategies earn on the ledger instead.
+    /// Measure the profit of byzantine strategies instead of simulating clusters. Ignores `--n`,
+    /// `--heights`, `--profile`, `--layer` and `--threads`.
     #[arg(long, conflicts_with_all = ["seeds", "trace", "real_signatures"])]
     pub(crate) economics: bool,
-    /// Use only this set of protocol parameters.
+    /// Measure only this preset of protocol parameters, instead of all presets.
     #[arg(long, requires = "economics")]
     pub(crate) preset: Option<Preset>,
-    /// Number of jobs for each strategy, in 20 batches.
+    /// Number of jobs per strategy, split into 20 batches.
     #[arg(long, default_value_t = 2_000, requires = "economics")]
     #[arg(value_parser = clap::value_parser!(u64).range(20..=1_000_000))]
     pub(crate) jobs: u64,
@@ -74,7 +75,7 @@ pub(crate) enum LayerChoice {
     Both,
 }
 
-/// `A..B`, the last excluded, never empty.
+/// A non-empty range of seeds, written `A..B`. `B` is excluded.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct SeedRange(pub(crate) std::ops::Range<u64>);
 
@@ -97,7 +98,7 @@ impl std::str::FromStr for SeedRange {
     }
 }
 
-fn nodes(text: &str) -> Result<usize, String> {
+fn parse_nodes(text: &str) -> Result<usize, String> {
     match text.parse() {
         Ok(nodes) if (1..=VALIDATORS_MAX).contains(&nodes) => Ok(nodes),
         Ok(nodes) => Err(format!("{nodes} is not in 1..={VALIDATORS_MAX}")),
@@ -106,9 +107,9 @@ fn nodes(text: &str) -> Result<usize, String> {
 }
 
 const EXAMPLES: &str = "\
-Everything in a run is drawn from its seed. A failure prints the end of its event log and the command that \
-repeats it. Progress goes to stderr, the result to stdout. The exit code is 8 if an invariant does not hold, \
-130 after Ctrl-C; the report then covers the seeds that were run.
+A run is fully determined by its seed. The first three failures print the end of their event log \
+and the command that repeats them. Progress goes to stderr, the result to stdout. The exit code is \
+8 if an invariant does not hold, 130 after Ctrl-C; the report then covers the seeds that were run.
 
   simulator --seeds 0..2000 --n 4            many seeds, on two threads
   simulator --seed 485 --n 4 --trace         one seed, one line for each event

@@ -1,4 +1,6 @@
-//! `simulator`: runs seeds on several threads and reports the invariants that do not hold.
+//! The `simulator` binary: simulates one validator cluster for each seed, on several threads, and
+//! reports violated invariants. With `--economics` it measures what byzantine strategies earn
+//! instead. See docs/simulator.md.
 #![forbid(unsafe_code)]
 
 mod cli;
@@ -23,17 +25,18 @@ use cli::{Args, LayerChoice, Output};
 const EXIT_VIOLATION: u8 = 8;
 const EXIT_INTERRUPTED: u8 = 130;
 
+/// A kind of simulation: layer 1 runs consensus alone, and layer 2 runs it with the ledger.
 #[derive(Debug, Clone, Copy)]
 struct Layer {
     name: &'static str,
     run: fn(u64, Setup, Tracing) -> SimulationOutcome,
 }
 
-const AGREEMENT: Layer = Layer {
+const CONSENSUS_LAYER: Layer = Layer {
     name: "1",
     run: run_consensus_layer,
 };
-const EVERYTHING: Layer = Layer {
+const LEDGER_LAYER: Layer = Layer {
     name: "2",
     run: run_ledger_layer,
 };
@@ -49,11 +52,11 @@ struct Runs {
 
 impl Runs {
     fn new(args: &Args) -> Self {
-        let one = args.seed.map(|seed| seed..seed.saturating_add(1));
-        let many = args.seeds.as_ref().map(|range| range.0.clone());
+        let single = args.seed.map(|seed| seed..seed.saturating_add(1));
+        let multiple = args.seeds.as_ref().map(|range| range.0.clone());
         Self {
-            // clap requires one of them.
-            seeds: one.or(many).unwrap_or(0..1),
+            // clap requires either `--seed` or `--seeds`, so the default is never used.
+            seeds: single.or(multiple).unwrap_or(0..1),
             setup: Setup {
                 nodes: args.nodes,
                 heights: args.heights,
@@ -65,15 +68,15 @@ impl Runs {
                 },
             },
             layers: match args.layer {
-                LayerChoice::Agreement => vec![AGREEMENT],
-                LayerChoice::Everything => vec![EVERYTHING],
-                LayerChoice::Both => vec![AGREEMENT, EVERYTHING],
+                LayerChoice::Agreement => vec![CONSENSUS_LAYER],
+                LayerChoice::Everything => vec![LEDGER_LAYER],
+                LayerChoice::Both => vec![CONSENSUS_LAYER, LEDGER_LAYER],
             },
             threads: args.threads,
         }
     }
 
-    /// The first line of the output: what is needed to repeat the runs.
+    /// The first line on stderr, which lists the parameters of the runs.
     fn headline(&self) -> String {
         let Range { start, end } = self.seeds;
         let seeds = match end.saturating_sub(start) {
@@ -89,12 +92,12 @@ impl Runs {
 
 fn main() -> ExitCode {
     let args = Args::parse();
-    let ended = if args.economics {
+    let result = if args.economics {
         measure_economics(&args)
     } else {
         simulate(&args)
     };
-    ended.unwrap_or_else(|error| {
+    result.unwrap_or_else(|error| {
         print_stderr(&format!("error: {error}"));
         ExitCode::FAILURE
     })
@@ -103,6 +106,7 @@ fn main() -> ExitCode {
 fn simulate(args: &Args) -> Result<ExitCode, String> {
     let runs = Runs::new(args);
     print_stderr(&runs.headline());
+    // These runs only print the events. The workers run the seed again for the report.
     if args.trace {
         for layer in &runs.layers {
             let traced = (layer.run)(runs.seeds.start, runs.setup, Tracing::On);
@@ -150,6 +154,7 @@ fn measure_economics(args: &Args) -> Result<ExitCode, String> {
     Ok(ExitCode::SUCCESS)
 }
 
+/// Writes `document` to stdout as JSON, or the text from `human` if the format is `Output::Human`.
 fn print(
     output: Output,
     document: &impl Serialize,

@@ -1,4 +1,7 @@
-//! The report, as a JSON document (`palisade.sim/1`) and as text.
+//! Sums up the results of all simulation runs, as a JSON document (`palisade.sim/1`) and as text.
+//!
+//! A *scenario* is one seed in one layer (1: consensus alone, 2: with the ledger). Some scenarios
+//! are run twice to check determinism.
 
 use std::collections::BTreeMap;
 
@@ -16,20 +19,21 @@ pub(super) struct Failure {
     #[serde(rename = "oracle")]
     pub(super) invariant: &'static str,
     pub(super) detail: String,
+    /// The command that repeats the run.
     pub(super) replay: String,
 }
 
 impl Failure {
-    /// The violation of a run, if any. `again` is a second run of the same seed: if its digest differs, invariant D
-    /// (determinism) is violated.
+    /// Returns the failure of a run, if it has failed. `rerun` is a second run of the same seed: if
+    /// the digest (hash) of its events differs, invariant D (determinism) is violated.
     pub(super) fn of(
         layer: Layer,
         outcome: &SimulationOutcome,
-        again: Option<&SimulationOutcome>,
+        rerun: Option<&SimulationOutcome>,
     ) -> Option<Self> {
         let violation = outcome.violation.clone().or_else(|| {
-            let again = again.filter(|again| again.digest != outcome.digest)?;
-            let text = format!("digest {:016x}, then {:016x}", outcome.digest, again.digest);
+            let rerun = rerun.filter(|rerun| rerun.digest != outcome.digest)?;
+            let text = format!("digest {:016x}, then {:016x}", outcome.digest, rerun.digest);
             Some(Violation {
                 invariant: "D",
                 detail: text,
@@ -50,23 +54,26 @@ impl Failure {
 pub(super) struct RunResult {
     pub(super) layer: &'static str,
     pub(super) outcome: SimulationOutcome,
-    pub(super) is_rerun: bool,
+    pub(super) ran_twice: bool,
     /// Processor time in nanoseconds, of both runs if there are two.
     pub(super) cpu_ns: u64,
     pub(super) failure: Option<Failure>,
 }
 
-/// Totals of one layer or one profile.
+/// Totals of one layer or one fault profile.
 #[derive(Debug, Default, Serialize)]
 pub(super) struct Totals {
     scenarios: u64,
+    /// Scenarios that violated an invariant.
     broken: u64,
-    /// Runs in which faulty validators came to hold a third of the power.
+    /// Scenarios that ended early, because faulty validators reached a third of the voting power.
     without_verdict: u64,
     cpu_ms: u64,
+    /// Throughput per second of CPU time. A scenario that ran twice counts twice.
     scenarios_per_cpu_s: u64,
     #[serde(skip)]
     cpu_ns: u64,
+    /// Number of runs, including reruns.
     #[serde(skip)]
     runs: u64,
 }
@@ -76,7 +83,7 @@ impl Totals {
         self.scenarios += 1;
         self.broken += u64::from(result.failure.is_some());
         self.without_verdict += u64::from(result.outcome.is_inconclusive);
-        self.runs += 1 + u64::from(result.is_rerun);
+        self.runs += 1 + u64::from(result.ran_twice);
         self.cpu_ns += result.cpu_ns;
         self.cpu_ms = self.cpu_ns / 1_000_000;
         let per_s = u128::from(self.runs) * 1_000_000_000 / u128::from(self.cpu_ns.max(1));
@@ -84,18 +91,23 @@ impl Totals {
     }
 }
 
+/// The JSON document. Counters are sums over all scenarios.
 #[derive(Debug, Default, Serialize)]
 pub(super) struct SimulationReport {
     schema: &'static str,
     ok: bool,
+    /// Whether all requested seeds were run; false after Ctrl-C.
     pub(super) complete: bool,
+    /// The requested seeds are `first..end`.
     first: u64,
     end: u64,
     nodes: usize,
+    /// The height that every honest node must reach (`--heights`).
     heights_min: u64,
     profile: &'static str,
     pub(super) seeds_done: u64,
     scenarios: u64,
+    /// Scenarios that were run twice.
     rerun: u64,
     without_verdict: u64,
     events: u64,
@@ -103,7 +115,9 @@ pub(super) struct SimulationReport {
     /// Encoded size of these messages.
     bytes: u64,
     heights: u64,
+    /// Simulated time in seconds.
     virtual_s: u64,
+    /// Simulated time of the longest scenario.
     virtual_ms_max: u64,
     cpu_ms: u64,
     wall_ms: u64,
@@ -112,13 +126,14 @@ pub(super) struct SimulationReport {
     /// Digest of all runs; equal for equal seeds on every machine.
     digest: String,
     layers: BTreeMap<&'static str, Totals>,
-    /// Totals by the profile that each seed drew.
+    /// Totals by fault profile. With `--profile mixed`, each seed selects one of the others.
     profiles: BTreeMap<&'static str, Totals>,
     /// How often each kind of event happened in layer 2.
     tally: BTreeMap<&'static str, u64>,
     pub(super) failures: Vec<Failure>,
     #[serde(skip)]
     digest_sum: u64,
+    /// A seed is done when its result for this layer arrives.
     #[serde(skip)]
     last_layer: &'static str,
 }
@@ -146,15 +161,17 @@ impl SimulationReport {
         for (name, count) in &outcome.tally {
             *self.tally.entry(*name).or_default() += count;
         }
-        let run_hash = result.layer.bytes().fold(outcome.seed, |all, byte| {
-            mix(all).wrapping_add(u64::from(byte))
+        // Hash seed, layer and digest together. Summing these hashes makes the report's digest
+        // independent of the order in which results arrive.
+        let run_hash = result.layer.bytes().fold(outcome.seed, |hash, byte| {
+            mix(hash).wrapping_add(u64::from(byte))
         });
         self.digest_sum = self
             .digest_sum
             .wrapping_add(mix(mix(run_hash) ^ outcome.digest));
         self.seeds_done += u64::from(result.layer == self.last_layer);
         self.scenarios += 1;
-        self.rerun += u64::from(result.is_rerun);
+        self.rerun += u64::from(result.ran_twice);
         self.without_verdict += u64::from(outcome.is_inconclusive);
         self.events += outcome.counts.events;
         self.messages += outcome.counts.messages;
@@ -167,7 +184,7 @@ impl SimulationReport {
 
     pub(super) fn finish(mut self, wall_ms: u64) -> Self {
         self.wall_ms = wall_ms;
-        self.cpu_ms = self.layers.values().map(|part| part.cpu_ms).sum();
+        self.cpu_ms = self.layers.values().map(|totals| totals.cpu_ms).sum();
         self.memory_kib = memory_kib();
         self.digest = format!("{:016x}", self.digest_sum);
         self.failures
@@ -178,9 +195,9 @@ impl SimulationReport {
     }
 
     pub(super) fn progress(&self) -> String {
-        let all = self.end.saturating_sub(self.first);
+        let total = self.end.saturating_sub(self.first);
         let broken = self.failures.len();
-        format!("{} of {all} seeds, {broken} broken", self.seeds_done)
+        format!("{} of {total} seeds, {broken} broken", self.seeds_done)
     }
 
     pub(super) fn summary(&self) -> String {
@@ -193,14 +210,15 @@ impl SimulationReport {
             self.events,
             self.digest
         )];
-        lines.extend(self.layers.iter().map(|(name, part)| {
-            let (count, per_s) = (part.scenarios, part.scenarios_per_cpu_s);
+        lines.extend(self.layers.iter().map(|(name, totals)| {
+            let (count, per_s) = (totals.scenarios, totals.scenarios_per_cpu_s);
             format!("layer {name}: {count} scenarios, {per_s} per CPU second")
         }));
         lines.join("\n")
     }
 }
 
+/// Peak resident memory of this process; 0 if the kernel does not report it.
 fn memory_kib() -> u64 {
     let text = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let line = text.lines().find_map(|line| line.strip_prefix("VmHWM:"));

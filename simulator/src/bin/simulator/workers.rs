@@ -1,4 +1,8 @@
-//! Worker threads, each of which runs one seed after the other.
+//! Runs the requested seeds on a pool of worker threads.
+//!
+//! Each worker takes the next seed from a shared counter and runs it in every requested layer
+//! (1: consensus alone, 2: with the ledger). It sends the results to the main thread, which builds
+//! the report and prints progress.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
@@ -10,18 +14,19 @@ use simulator::Tracing;
 use crate::report::{Failure, RunResult, SimulationReport};
 use crate::{Layer, Runs, print_stderr};
 
-/// Lines of the event log that a failure prints.
+/// Number of lines printed from the end of the event log of a failed run.
 const LINES_SHOWN: usize = 60;
-/// Failures whose event log is printed; the report lists all.
+/// Number of failures whose event log is printed. Only JSON output lists all failures.
 const LOGS_SHOWN: usize = 3;
-/// One seed in so many is run twice, to compare the digests.
+/// Seeds that are a multiple of this number are run twice, to check that both runs have the same
+/// event digest.
 const RERUN_EVERY: u64 = 32;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 struct Workers<'a> {
     runs: &'a Runs,
-    next: AtomicU64,
-    logs: AtomicUsize,
+    next_seed: AtomicU64,
+    failure_count: AtomicUsize,
     stop: &'a AtomicBool,
 }
 
@@ -30,8 +35,8 @@ pub(crate) fn run(runs: &Runs, stop: &AtomicBool) -> SimulationReport {
     let started = monotonic();
     let workers = Workers {
         runs,
-        next: AtomicU64::new(runs.seeds.start),
-        logs: AtomicUsize::new(0),
+        next_seed: AtomicU64::new(runs.seeds.start),
+        failure_count: AtomicUsize::new(0),
         stop,
     };
     let mut report = SimulationReport::new(runs);
@@ -42,16 +47,16 @@ pub(crate) fn run(runs: &Runs, stop: &AtomicBool) -> SimulationReport {
             scope.spawn(move || workers.run_seeds(&sender));
         }
         drop(sender);
-        let mut due = PROGRESS_INTERVAL;
+        let mut progress_due = PROGRESS_INTERVAL;
         loop {
-            match results.recv_timeout(due.saturating_sub(started.elapsed())) {
+            match results.recv_timeout(progress_due.saturating_sub(started.elapsed())) {
                 Ok(result) => report.add(result),
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,
             }
             let elapsed = started.elapsed();
-            if elapsed >= due {
-                due = elapsed.saturating_add(PROGRESS_INTERVAL);
+            if elapsed >= progress_due {
+                progress_due = elapsed.saturating_add(PROGRESS_INTERVAL);
                 print_stderr(&format!(
                     "{:>6} s: {}",
                     elapsed.as_secs(),
@@ -67,12 +72,12 @@ pub(crate) fn run(runs: &Runs, stop: &AtomicBool) -> SimulationReport {
 impl Workers<'_> {
     fn run_seeds(&self, sender: &Sender<RunResult>) {
         while !self.stop.load(Ordering::Relaxed) {
-            let seed = self.next.fetch_add(1, Ordering::Relaxed);
+            let seed = self.next_seed.fetch_add(1, Ordering::Relaxed);
             if !self.runs.seeds.contains(&seed) {
                 return;
             }
             for layer in &self.runs.layers {
-                // The receiver outlives the senders.
+                // Sending cannot fail, because the receiver outlives the senders.
                 let _sent = sender.send(self.run_seed(*layer, seed));
             }
         }
@@ -87,14 +92,14 @@ impl Workers<'_> {
         let cpu_ns = cpu_ns().saturating_sub(cpu_before);
         let failure = Failure::of(layer, &outcome, rerun.as_ref());
         if let Some(failure) = &failure
-            && self.logs.fetch_add(1, Ordering::Relaxed) < LOGS_SHOWN
+            && self.failure_count.fetch_add(1, Ordering::Relaxed) < LOGS_SHOWN
         {
             self.print_event_log(layer, failure);
         }
         RunResult {
             layer: layer.name,
             outcome,
-            is_rerun: rerun.is_some(),
+            ran_twice: rerun.is_some(),
             cpu_ns,
             failure,
         }

@@ -1,4 +1,5 @@
-//! Evidence reported by a client: forged, or valid and delayed until it has almost or just expired.
+//! The simulated client that reports double votes. Its evidence is either forged, or valid but
+//! delayed, so that some reports arrive just before the evidence expires and some after.
 
 use protocol::tx::{SubmitEvidence, TxBody};
 use protocol::units::{Height, Round};
@@ -9,27 +10,28 @@ use crate::keys::Purpose;
 use crate::ledger_app::cluster_state::{ClusterState, key_serial};
 use crate::ledger_app::double_vote;
 
-/// A round that no node reaches, so that no other vote conflicts with these.
+/// The round of the reported votes. No node reaches it, so they conflict with no real vote.
 const ROUND: Round = Round(1_000);
 
-/// How often each delayed report is sent, because some go to nodes that are down.
-const REPORTS: u32 = 4;
+/// How often each delayed report is sent, because a report may go to nodes that are down.
+const SENDS_PER_REPORT: u32 = 4;
 
 #[derive(Debug)]
 pub(super) struct DelayedReport {
     body: SubmitEvidence,
+    /// The height from which the report is sent.
     due: Height,
-    /// Reports still to be sent.
-    left: u32,
+    sends_left: u32,
 }
 
 impl DelayedReport {
     pub(super) const fn is_done(&self) -> bool {
-        self.left == 0
+        self.sends_left == 0
     }
 }
 
-/// Signs two votes with a byzantine key, to be reported after `wait_blocks`.
+/// Signs two conflicting votes with the current key of the byzantine validator `member`, and
+/// schedules their report for `wait_blocks` blocks later.
 pub(super) fn schedule_report(
     shared: &mut ClusterState,
     cx: &mut Context<'_>,
@@ -42,21 +44,24 @@ pub(super) fn schedule_report(
     let chain = shared.genesis.chain_id;
     let body = double_vote((key.public(), &key), &chain, height, ROUND);
     let due = height.plus(wait_blocks);
-    let left = REPORTS;
-    shared
-        .clients
-        .delayed_reports
-        .push(DelayedReport { body, due, left });
+    let sends_left = SENDS_PER_REPORT;
+    shared.clients.delayed_reports.push(DelayedReport {
+        body,
+        due,
+        sends_left,
+    });
 }
 
-/// Reports two votes with forged signatures.
+/// Reports a double vote of the validator `member`, with forged signatures.
+///
+/// Limitation: it always accuses the genesis key. Once that key is rotated out, the ledger refuses
+/// the report with `NotMember`, so the report no longer tests the signature check.
 pub(super) fn report_forged(shared: &mut ClusterState, cx: &mut Context<'_>, member: usize) {
-    // Accuses the genesis key. After a rotation, the ledger refuses the report before it checks signatures.
     let key = cx.keys.secret(Purpose::Consensus, member);
     let forger = cx.keys.secret(Purpose::Client, 0);
     let (chain, height) = (shared.genesis.chain_id, shared.newest.height());
     let body = double_vote((key.public(), &forger), &chain, height, ROUND);
-    super::try_once(shared, cx, REPORTER, TxBody::SubmitEvidence(body));
+    super::send_without_retry(shared, cx, REPORTER, TxBody::SubmitEvidence(body));
 }
 
 /// Sends the reports whose height has come.
@@ -64,11 +69,11 @@ pub(super) fn send_due_reports(shared: &mut ClusterState, cx: &mut Context<'_>) 
     let height = shared.newest.height();
     for index in 0..shared.clients.delayed_reports.len() {
         let report = &mut shared.clients.delayed_reports[index];
-        if report.left == 0 || report.due > height {
+        if report.sends_left == 0 || report.due > height {
             continue;
         }
-        report.left -= 1;
+        report.sends_left -= 1;
         let body = TxBody::SubmitEvidence(report.body.clone());
-        super::try_once(shared, cx, REPORTER, body);
+        super::send_without_retry(shared, cx, REPORTER, body);
     }
 }

@@ -1,4 +1,5 @@
-//! Operators of validators: they bond, unbond, unjail and replace keys.
+//! The simulated operators of validators: they bond, unbond, unjail and rotate keys. A `member` is
+//! the index of a validator of the genesis.
 
 use ledger::State;
 use protocol::digest::ValidatorId;
@@ -9,6 +10,7 @@ use crate::app::Context;
 use crate::keys::Purpose;
 use crate::ledger_app::cluster_state::{ClusterState, key_serial};
 
+/// Signs a transaction with the operator key of `member`, with a small extra fee, and submits it.
 fn send(shared: &mut ClusterState, cx: &mut Context<'_>, member: usize, body: TxBody) {
     let state = &shared.newest;
     let wallet = shared.clients.operators.get_mut(member);
@@ -17,7 +19,7 @@ fn send(shared: &mut ClusterState, cx: &mut Context<'_>, member: usize, body: Tx
     }
 }
 
-/// The stakes of the active validators, with another amount for one of them.
+/// The stakes of the active validators in upal, as they would be if validator `id` had `stake`.
 fn active_stakes_with(state: &State, id: ValidatorId, stake: u64) -> Vec<(ValidatorId, u64)> {
     state
         .active_validators()
@@ -26,6 +28,7 @@ fn active_stakes_with(state: &State, id: ValidatorId, stake: u64) -> Vec<(Valida
         .collect()
 }
 
+/// Bonds `pal` more PAL, unless faulty validators would then hold a third of the stake.
 pub(super) fn bond(shared: &mut ClusterState, cx: &mut Context<'_>, member: usize, pal: u64) {
     let amount = Amount::pal(pal);
     let (state, id) = (&shared.newest, shared.facts.validators[member]);
@@ -33,12 +36,14 @@ pub(super) fn bond(shared: &mut ClusterState, cx: &mut Context<'_>, member: usiz
         return;
     };
     let stake = row.bonded.saturating_add(amount);
-    let after = active_stakes_with(state, id, stake.0);
-    if shared.facts.is_safe(after) {
+    let stakes_after = active_stakes_with(state, id, stake.0);
+    if shared.facts.is_safe(stakes_after) {
         send(shared, cx, member, TxBody::Bond(Bond { amount }));
     }
 }
 
+/// Unbonds `permille` thousandths of the validator's stake, unless faulty validators would then
+/// hold a third of the stake.
 pub(super) fn unbond(
     shared: &mut ClusterState,
     cx: &mut Context<'_>,
@@ -50,8 +55,8 @@ pub(super) fn unbond(
         return;
     };
     let amount = row.bonded.share(permille, 1_000);
-    let after = active_stakes_with(state, id, row.bonded.saturating_sub(amount).0);
-    if shared.facts.is_safe(after) {
+    let stakes_after = active_stakes_with(state, id, row.bonded.saturating_sub(amount).0);
+    if shared.facts.is_safe(stakes_after) {
         send(shared, cx, member, TxBody::Unbond(Unbond { amount }));
     }
 }
@@ -60,7 +65,8 @@ pub(super) fn unbond(
 /// the evidence has not expired.
 const OLD_KEY_REPORT_BLOCKS: u64 = 10;
 
-/// Replaces the consensus key of a validator. A byzantine one signs two votes with the old key.
+/// Replaces the consensus key of a validator. A byzantine validator also signs two conflicting
+/// votes with its old key, which are reported after the rotation.
 pub(super) fn rotate_key(shared: &mut ClusterState, cx: &mut Context<'_>, member: usize) {
     let (state, id) = (&shared.newest, shared.facts.validators[member]);
     let row = state.validators.get(&id);
@@ -107,12 +113,14 @@ pub(super) fn register_without_node(shared: &mut ClusterState, cx: &mut Context<
         nonce,
     };
     let bond = state.balance(&operator).share(9, 10);
+    // The peer id is a placeholder, because the simulation does not use libp2p.
     let body = registrant.register("newcomer".to_owned(), "16Uiu2HAm".to_owned(), bond, keys);
     let body = TxBody::RegisterValidator(body);
     super::send(shared, cx, super::RICH_CLIENT, body);
 }
 
-/// Bonds or unbonds a little; sometimes so much that a member leaves the validator set.
+/// Bonds or unbonds a small amount for two random validators. One unbonding in ten can be as large
+/// as the whole stake, so that the validator leaves the set.
 pub(super) fn change_stakes(shared: &mut ClusterState, cx: &mut Context<'_>) {
     for _ in 0..2 {
         let member = cx.rng.index(shared.facts.validators.len());
@@ -120,19 +128,19 @@ pub(super) fn change_stakes(shared: &mut ClusterState, cx: &mut Context<'_>) {
             let pal = cx.rng.between(1, 5);
             bond(shared, cx, member, pal);
         } else {
-            let most = if cx.rng.chance_permille(100) {
+            let permille_max = if cx.rng.chance_permille(100) {
                 1_000
             } else {
                 30
             };
-            let permille = cx.rng.between(1, most);
+            let permille = cx.rng.between(1, permille_max);
             unbond(shared, cx, member, permille);
         }
     }
 }
 
-/// A little more than the fee of `Unjail`; an operator with less leaves its validator in jail.
-const UNJAIL_COSTS: Amount = Amount(5_000);
+/// Balance that covers the fee of `Unjail`. An operator with less leaves its validator in jail.
+const UNJAIL_BALANCE_MIN: Amount = Amount(5_000);
 
 /// Unjails the validators whose term has ended.
 pub(super) fn unjail_validators(shared: &mut ClusterState, cx: &mut Context<'_>) {
@@ -140,15 +148,15 @@ pub(super) fn unjail_validators(shared: &mut ClusterState, cx: &mut Context<'_>)
     let (height, block) = (state.height(), state.head().block);
     for member in 0..shared.facts.validators.len() {
         let id = shared.facts.validators[member];
-        let jailed = state.validators.get(&id).filter(|row| row.exit.is_none());
-        let served = jailed
+        let validator = state.validators.get(&id).filter(|row| row.exit.is_none());
+        let is_term_over = validator
             .and_then(|row| row.jail)
             .is_some_and(|jail| jail.until <= height.next());
-        let enough = jailed.is_some_and(|row| row.bonded >= state.params().self_bond_min);
+        let has_min_bond = validator.is_some_and(|row| row.bonded >= state.params().self_bond_min);
         let wallet = &mut shared.clients.operators[member];
-        let idle = wallet.waiting(&state).is_empty();
-        let pays = state.account(&wallet.address()).balance >= UNJAIL_COSTS;
-        if !served || !enough || !idle || !pays || height.0 == 0 {
+        let is_idle = wallet.waiting(&state).is_empty();
+        let can_pay = state.account(&wallet.address()).balance >= UNJAIL_BALANCE_MIN;
+        if !is_term_over || !has_min_bond || !is_idle || !can_pay || height.0 == 0 {
             continue;
         }
         let consensus = cx.keys.consensus(member, key_serial(&state, &id));

@@ -1,4 +1,6 @@
-//! Replays the ledger's movements of money on a map, and compares the result with the amounts in its state.
+//! Invariant M: every balance follows from the ledger's recorded movements of money, and the total
+//! never changes. The check replays the movements of each block on its own map and compares the map
+//! with the ledger's state. A `Compartment` is any place that holds money.
 
 use std::collections::BTreeMap;
 
@@ -49,19 +51,19 @@ impl Balances {
         for movement in &view.applied.moves {
             self.apply(movement)?;
         }
-        let found = amounts_in(view.after());
-        if found != self.replayed {
+        let actual = amounts_in(view.after());
+        if actual != self.replayed {
             let differs = |compartment: &&Compartment| {
-                found.get(compartment) != self.replayed.get(compartment)
+                actual.get(compartment) != self.replayed.get(compartment)
             };
-            let compartment = found.keys().chain(self.replayed.keys()).find(differs);
+            let compartment = actual.keys().chain(self.replayed.keys()).find(differs);
             let text = compartment.map(|compartment| {
-                let (found, replayed) = (found.get(compartment), self.replayed.get(compartment));
-                format!("{compartment:?} holds {found:?}, its movements give {replayed:?}")
+                let (actual, replayed) = (actual.get(compartment), self.replayed.get(compartment));
+                format!("{compartment:?} holds {actual:?}, its movements give {replayed:?}")
             });
             return Err(Violation::new("M", text.unwrap_or_default()));
         }
-        let total: u64 = found.values().sum();
+        let total: u64 = actual.values().sum();
         ensure(total == self.supply, "M", || {
             format!("{total} upal in all, {} at genesis", self.supply)
         })

@@ -1,5 +1,11 @@
-//! Invariant S6: a validator is jailed at the block in which it has missed three of its last twenty seats
-//! or has given a wrong result, for the rule's term, and for no other reason.
+//! Invariant S6: a validator is jailed as soon as it is found to have given a wrong result in a
+//! committee, or has missed three of its last twenty seats and enough stake stays active without it
+//! (`REFERENCE_BLOCKS`). It is jailed for the term that the rules set, and for no other reason.
+//!
+//! `JailTerms` follows the events of each block and keeps its own count of misses and wrong
+//! results. Each jail term that it derives must equal the ledger's next `Jailed` event, and no such
+//! event may be left over. "Whole set" means all validators, which vote on a job whose committee
+//! disagrees.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,22 +22,27 @@ use crate::app::Violation;
 /// Number of a validator's latest seats in which misses are counted.
 const MISS_WINDOW_SEATS: u32 = 20;
 const MISSES_TO_JAIL: u32 = 3;
-/// Wrong results within the doubling window for which a validator is removed.
+/// A validator is removed after this many wrong results within `jail_doubling_blocks`.
 const WRONG_RESULTS_TO_EXPEL: usize = 3;
 /// An absent validator is jailed only if the other active validators hold two thirds of the stake that is bonded
 /// now, and of the stake that was bonded this many blocks ago.
 const REFERENCE_BLOCKS: u64 = 1_000;
+
+/// The bits that `JailTerms::missed` records for a seat.
+const SERVED: u32 = 0;
+const MISSED: u32 = 1;
 
 /// A jail term: the validator, the cause, and the height at which the term ends.
 type Term = (ValidatorId, JailCause, Height);
 
 #[derive(Debug, Default)]
 pub(super) struct JailTerms {
-    /// The last seats of each validator, the newest in the lowest bit; 1 is a miss.
+    /// One bit for each of a validator's last seats, the newest in the lowest bit.
     missed: BTreeMap<ValidatorId, u32>,
-    wrong: BTreeMap<ValidatorId, Vec<Height>>,
-    /// Reveal windows that have opened.
-    opened: BTreeSet<(JobId, Level)>,
+    /// The heights of each validator's recent wrong results.
+    wrong_results: BTreeMap<ValidatorId, Vec<Height>>,
+    /// The reveal windows that have opened, for jobs that have not ended.
+    reveal_windows: BTreeSet<(JobId, Level)>,
     /// Jobs that the whole set votes on.
     escalated: BTreeSet<JobId>,
     /// Jobs whose committee's misses were counted when they started to wait for the whole set.
@@ -44,11 +55,12 @@ enum ExpectedMessage {
     Reveal,
 }
 
-/// Jail terms and exits within a block, whose jobs end one after the other.
+/// Tracks the jailed and removed validators while the events of one block are checked in order.
 struct BlockTerms<'a> {
     view: &'a BlockView<'a>,
     jailed_until: BTreeMap<ValidatorId, Height>,
     exited: BTreeSet<ValidatorId>,
+    /// The block's `Jailed` events that have not been matched yet.
     actual_terms: std::vec::IntoIter<Term>,
 }
 
@@ -57,12 +69,12 @@ impl<'a> BlockTerms<'a> {
     fn after_transactions(view: &'a BlockView<'a>) -> Self {
         let rows = || view.before.validators.iter();
         let jailed = rows().filter_map(|(id, row)| Some((*id, row.jail?.until)));
-        let out = rows().filter(|(_, row)| row.exit.is_some());
+        let exited = rows().filter(|(_, row)| row.exit.is_some());
         let mut block = Self {
             view,
             jailed_until: jailed.collect(),
-            exited: out.map(|(id, _)| *id).collect(),
-            actual_terms: terms(&view.applied.events).into_iter(),
+            exited: exited.map(|(id, _)| *id).collect(),
+            actual_terms: terms_in(&view.applied.events).into_iter(),
         };
         for event in &view.applied.events {
             match event {
@@ -82,26 +94,27 @@ impl<'a> BlockTerms<'a> {
         self.view.block.header.height
     }
 
-    /// Checks that this is the next jail term in the ledger's events.
+    /// Checks that the next `Jailed` event has this term. A longer running term is not shortened.
     fn expect_term(&mut self, id: ValidatorId, cause: JailCause, until: Height) -> CheckResult {
         let until = self
             .jailed_until
             .get(&id)
             .map_or(until, |known| (*known).max(until));
-        let (rule, found) = ((id, cause, until), self.actual_terms.next());
+        let (expected, actual) = ((id, cause, until), self.actual_terms.next());
         self.jailed_until.insert(id, until);
-        ensure(found == Some(rule), "S6", || {
-            format!("jailed {found:?}, the rules say {rule:?}")
+        ensure(actual == Some(expected), "S6", || {
+            format!("jailed {actual:?}, the rules say {expected:?}")
         })
     }
 
-    /// Whether enough stake is active without this validator. `None` if the answer changes within the
-    /// block, whose intermediate states are not known.
+    /// Whether enough stake stays active if this validator is jailed (see `REFERENCE_BLOCKS`).
+    /// Returns `None` if the answer differs before and after the block, because the states within
+    /// the block are not known.
     fn is_dispensable(&self, id: ValidatorId) -> Option<bool> {
         let (before, height) = (self.view.before, self.height());
         let at = height.minus(REFERENCE_BLOCKS);
-        let first = || before.blocks.first().map(|(_, block)| block);
-        let reference = before.blocks.get(&at).or_else(first);
+        let oldest = || before.blocks.first().map(|(_, block)| block);
+        let reference = before.blocks.get(&at).or_else(oldest);
         let reference = reference.map_or(0, |block| u128::from(block.bonded_stake.0));
         let suffices = |state: &State| {
             let reference = reference.max(u128::from(state.bonded_stake().0));
@@ -110,17 +123,18 @@ impl<'a> BlockTerms<'a> {
             let rest: u128 = others.map(|(_, stake)| u128::from(stake.0)).sum();
             rest * 3 >= reference * 2
         };
-        let (first, last) = (suffices(before), suffices(self.view.after()));
-        (first == last).then_some(first)
+        let (at_start, at_end) = (suffices(before), suffices(self.view.after()));
+        (at_start == at_end).then_some(at_start)
     }
 
-    fn is_next(&self, id: ValidatorId) -> bool {
+    /// Whether the next `Jailed` event jails this validator for absence.
+    fn is_next_absentee(&self, id: ValidatorId) -> bool {
         let next = self.actual_terms.as_slice().first();
-        next.is_some_and(|(found, cause, _)| *found == id && *cause == JailCause::Absence)
+        next.is_some_and(|(actual, cause, _)| *actual == id && *cause == JailCause::Absence)
     }
 }
 
-fn terms(events: &[Event]) -> Vec<Term> {
+fn terms_in(events: &[Event]) -> Vec<Term> {
     let term = |event: &Event| match event {
         Event::Jailed {
             validator,
@@ -142,7 +156,7 @@ impl JailTerms {
                 }
                 Event::RevealWindow { job, level, .. } => {
                     self.count_misses(&mut block, *job, *level, ExpectedMessage::Commit)?;
-                    self.opened.insert((*job, *level));
+                    self.reveal_windows.insert((*job, *level));
                 }
                 Event::CommitWindow {
                     job,
@@ -152,54 +166,61 @@ impl JailTerms {
                     self.count_misses(&mut block, *job, Level::Committee, ExpectedMessage::Reveal)?;
                     self.escalated.insert(*job);
                 }
+                // The miss may belong to a job that became disputed, which has no event of its own.
                 Event::Jailed {
                     validator,
                     cause: JailCause::Absence,
                     ..
                 } => self.count_disputed(&mut block, Some(*validator))?,
                 event => {
-                    if let Some((job, phase)) = super::settlement::end(view, event) {
+                    if let Some((job, phase)) = super::settlement::job_ended_by(view, event) {
                         self.count_ended(&mut block, job, phase)?;
                     }
                 }
             }
         }
         self.count_disputed(&mut block, None)?;
-        let more = block.actual_terms.next();
-        ensure(more.is_none(), "S6", || {
-            format!("jailed {more:?}, the rules jail nobody")
+        let unexpected = block.actual_terms.next();
+        ensure(unexpected.is_none(), "S6", || {
+            format!("jailed {unexpected:?}, the rules jail nobody")
         })
     }
 
-    /// Counts the misses of jobs that start to wait for the whole set. No event shows this, only their phase.
-    /// With `of`, counts only jobs in which this validator has not revealed.
+    /// Counts the missed reveals of jobs that start to wait for the whole set. The ledger emits no
+    /// event for this, so the jobs are found by their phase. If `absentee` is given, only jobs in
+    /// which that validator has not revealed are counted.
     fn count_disputed(
         &mut self,
         block: &mut BlockTerms<'_>,
-        of: Option<ValidatorId>,
+        absentee: Option<ValidatorId>,
     ) -> CheckResult {
         let (before, state) = (block.view.before, block.view.after());
-        let revealed = |job| {
+        let was_revealing = |job| {
             let head = before.jobs.get(job);
             head.is_some_and(|head| head.phase == Phase::Reveal(Level::Committee))
         };
-        let waits = state.jobs.iter().filter(|(job, head)| {
+        // A job that escalates at once is included, because the ledger emits its `Jailed` events
+        // before the `CommitWindow` of the whole set.
+        let waiting = state.jobs.iter().filter(|(job, head)| {
             matches!(head.phase, Phase::Disputed | Phase::Commit(Level::WholeSet))
-                && revealed(*job)
+                && was_revealing(*job)
                 && !self.escalated.contains(*job)
                 && !self.disputed.contains(*job)
         });
-        let concerns = |(job, head): &(&JobId, &JobHead)| {
+        let involves_absentee = |(job, head): &(&JobId, &JobHead)| {
             let seats = state.seats_of(**job, head, Level::Committee);
-            of.is_none_or(|of| {
-                let mut silent = seats.iter().map(|(_, seat)| seat);
-                silent.any(|seat| {
-                    seat.validator == of && matches!(seat.state, SeatState::Committed(_))
+            absentee.is_none_or(|absentee| {
+                let mut committee = seats.iter().map(|(_, seat)| seat);
+                committee.any(|seat| {
+                    seat.validator == absentee && matches!(seat.state, SeatState::Committed(_))
                 })
             })
         };
-        let begun: Vec<JobId> = waits.filter(concerns).map(|(job, _)| *job).collect();
-        for job in begun {
+        let jobs_to_count: Vec<JobId> = waiting
+            .filter(involves_absentee)
+            .map(|(job, _)| *job)
+            .collect();
+        for job in jobs_to_count {
             self.count_misses(block, job, Level::Committee, ExpectedMessage::Reveal)?;
             self.disputed.insert(job);
         }
@@ -213,7 +234,7 @@ impl JailTerms {
         } else {
             Level::Committee
         };
-        let expected = if self.opened.contains(&(job, level)) {
+        let expected = if self.reveal_windows.contains(&(job, level)) {
             ExpectedMessage::Reveal
         } else {
             ExpectedMessage::Commit
@@ -223,16 +244,17 @@ impl JailTerms {
         if phase == Phase::Resolved {
             self.count_wrong_results(block, job, head)?;
         }
-        let revealed = self.opened.remove(&(job, Level::Committee));
-        self.opened.remove(&(job, Level::WholeSet));
+        let reveals_were_due = self.reveal_windows.remove(&(job, Level::Committee));
+        self.reveal_windows.remove(&(job, Level::WholeSet));
         for seat in super::seats::seats_of(block.view.after(), job, head) {
             let has_served = match seat.state {
                 SeatState::Open | SeatState::NoShow => false,
-                SeatState::Committed(_) => !revealed,
+                // A commit is enough if the job ended before reveals were due.
+                SeatState::Committed(_) => !reveals_were_due,
                 _ => true,
             };
             if has_served {
-                self.record_seat(block, seat.validator, 0)?;
+                self.record_seat(block, seat.validator, SERVED)?;
             }
         }
         Ok(())
@@ -254,11 +276,11 @@ impl JailTerms {
                 continue;
             }
             let id = seat.validator;
-            let times = self.wrong.entry(id).or_default();
-            times.retain(|at| *at >= oldest);
-            times.push(height);
-            let count = times.len().min(WRONG_RESULTS_TO_EXPEL);
-            times.drain(..times.len() - count);
+            let heights = self.wrong_results.entry(id).or_default();
+            heights.retain(|at| *at >= oldest);
+            heights.push(height);
+            let count = heights.len().min(WRONG_RESULTS_TO_EXPEL);
+            heights.drain(..heights.len() - count);
             let until = height.plus(params.jail_wrong_blocks << (count - 1));
             block.expect_term(id, JailCause::WrongResult, until)?;
             if count == WRONG_RESULTS_TO_EXPEL {
@@ -280,42 +302,45 @@ impl JailTerms {
         level: Level,
         expected: ExpectedMessage,
     ) -> CheckResult {
+        // `count_disputed` has already counted the committee of a disputed job.
         if level == Level::Committee && self.disputed.remove(&job) {
             return Ok(());
         }
         let head = head_of(block, job)?;
         for (_, seat) in block.view.after().seats_of(job, head, level) {
-            let silent = match expected {
+            let has_missed = match expected {
                 ExpectedMessage::Commit => matches!(seat.state, SeatState::Open),
                 ExpectedMessage::Reveal => matches!(seat.state, SeatState::Committed(_)),
             };
-            if silent {
-                self.record_seat(block, seat.validator, 1)?;
+            if has_missed {
+                self.record_seat(block, seat.validator, MISSED)?;
             }
         }
         Ok(())
     }
 
-    /// Adds a seat to its validator's record, 1 for a miss. The third miss of twenty seats means jail and a
-    /// new record; seats of jailed validators do not count.
+    /// Adds a seat to its validator's record; `outcome` is `SERVED` or `MISSED`. The third miss in
+    /// twenty seats clears the record and jails the validator, if its stake is dispensable. Seats
+    /// of jailed or removed validators do not count.
     fn record_seat(
         &mut self,
         block: &mut BlockTerms<'_>,
         id: ValidatorId,
-        miss: u32,
+        outcome: u32,
     ) -> CheckResult {
         if block.jailed_until.contains_key(&id) || block.exited.contains(&id) {
             return Ok(());
         }
         let record = self.missed.entry(id).or_default();
-        *record = (*record << 1 | miss) & ((1 << MISS_WINDOW_SEATS) - 1);
-        if miss == 0 || record.count_ones() < MISSES_TO_JAIL {
+        *record = (*record << 1 | outcome) & ((1 << MISS_WINDOW_SEATS) - 1);
+        if outcome == SERVED || record.count_ones() < MISSES_TO_JAIL {
             return Ok(());
         }
         *record = 0;
+        // If the rule cannot be evaluated, the ledger's decision is accepted.
         if !block
             .is_dispensable(id)
-            .unwrap_or_else(|| block.is_next(id))
+            .unwrap_or_else(|| block.is_next_absentee(id))
         {
             return Ok(());
         }

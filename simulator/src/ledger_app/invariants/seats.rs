@@ -1,4 +1,12 @@
-//! Invariants of seats: the draw, the windows for messages, the outcome that they lead to, and salts.
+//! Invariants of the committee seats of jobs, by their names in docs/simulator.md:
+//!
+//! - J2: the committee is drawn from the candidate list that was frozen earlier.
+//! - J3: commits and reveals are accepted only within their windows.
+//! - J5: no two honest seats use the same salt.
+//! - J6: a job ends in the phase that the messages of its seats require.
+//! - J7: a wrong result wins only if all seats that revealed are byzantine.
+//!
+//! "Whole set" means all candidates of a job, which vote on the result if its committee disagrees.
 
 use std::collections::BTreeMap;
 
@@ -26,8 +34,8 @@ struct Window {
 struct JobRecord {
     /// The candidates for the committee, and the height at which that list was frozen.
     frozen: Option<(Height, CandidateList)>,
-    commits: BTreeMap<Level, Window>,
-    reveals: BTreeMap<Level, Window>,
+    commit_windows: BTreeMap<Level, Window>,
+    reveal_windows: BTreeMap<Level, Window>,
 }
 
 #[derive(Debug, Default)]
@@ -45,7 +53,7 @@ impl Seats {
     pub(in crate::ledger_app) fn check_salt(&mut self, seat: SeatRef, salt: Digest) -> CheckResult {
         let first = *self.salts.entry(salt).or_insert(seat);
         ensure(first == seat, "J5", || {
-            format!("{first:?} and {seat:?} commit with one salt")
+            format!("{first:?} and {seat:?} commit with the same salt")
         })
     }
 
@@ -57,12 +65,13 @@ impl Seats {
         Ok(())
     }
 
-    /// The list of candidates is the active set at the end of the block that freezes it, and never changes.
+    /// Checks that each candidate list equals the active validators at the end of the block that
+    /// freezes it, and never changes afterwards.
     fn check_candidate_lists(&mut self, view: &BlockView<'_>) -> CheckResult {
         let (state, height) = (view.after(), view.block.header.height);
         for (job, list) in state.candidate_lists.iter() {
-            let known = &mut self.jobs.entry(*job).or_default().frozen;
-            if let Some((_, first)) = known {
+            let frozen = &mut self.jobs.entry(*job).or_default().frozen;
+            if let Some((_, first)) = frozen {
                 ensure(first == list, "J2", || {
                     format!("the frozen list of job {job} changes")
                 })?;
@@ -73,7 +82,7 @@ impl Seats {
             ensure(listed == state.active_validators(), "J2", || {
                 format!("the frozen list of job {job} is not the active set")
             })?;
-            *known = Some((height, list.clone()));
+            *frozen = Some((height, list.clone()));
         }
         Ok(())
     }
@@ -85,7 +94,7 @@ impl Seats {
                 job, level, closes, ..
             } => {
                 let (opened, closes) = (height, *closes);
-                let windows = &mut self.jobs.entry(*job).or_default().commits;
+                let windows = &mut self.jobs.entry(*job).or_default().commit_windows;
                 windows.insert(*level, Window { opened, closes });
                 Ok(())
             }
@@ -93,7 +102,7 @@ impl Seats {
                 job, level, closes, ..
             } => {
                 let (opened, closes) = (height, *closes);
-                let windows = &mut self.jobs.entry(*job).or_default().reveals;
+                let windows = &mut self.jobs.entry(*job).or_default().reveal_windows;
                 windows.insert(*level, Window { opened, closes });
                 Ok(())
             }
@@ -124,19 +133,21 @@ impl Seats {
             .seats
             .get(&seat_ref)
             .ok_or_else(|| missing(job))?;
-        let windows = self.jobs.get(&job).ok_or_else(|| missing(job))?;
-        let (commits, reveals) = (&windows.commits, &windows.reveals);
-        let window = if step == "commit" { commits } else { reveals };
-        let open = window
+        let record = self.jobs.get(&job).ok_or_else(|| missing(job))?;
+        let (commits, reveals) = (&record.commit_windows, &record.reveal_windows);
+        let windows = if step == "commit" { commits } else { reveals };
+        let is_open = windows
             .get(&row.level)
             .is_some_and(|window| window.opened < height && height <= window.closes);
-        let over = step == "commit" && reveals.contains_key(&row.level);
-        ensure(open && !over, "J3", || {
-            format!("seat {seat} of job {job} may {step} at height {height}, outside its window")
+        // The commit window closes early when the reveal window opens.
+        let is_closed_early = step == "commit" && reveals.contains_key(&row.level);
+        ensure(is_open && !is_closed_early, "J3", || {
+            format!("{step} of seat {seat} of job {job} accepted outside its window, at {height}")
         })
     }
 
-    /// The frozen list and the randomness beacon determine the committee.
+    /// Checks that the committee equals a draw from the frozen list with this block's randomness
+    /// beacon, and that the list was frozen at least `draw_delay_blocks` earlier.
     fn check_draw(
         &self,
         view: &BlockView<'_>,
@@ -148,11 +159,14 @@ impl Seats {
             .jobs
             .get(&job)
             .and_then(|record| record.frozen.as_ref());
-        let (at, list) = frozen.ok_or_else(|| missing(job))?;
+        let (frozen_at, list) = frozen.ok_or_else(|| missing(job))?;
         let header = &view.block.header;
         let delay = view.after().params().draw_delay_blocks;
-        ensure(at.plus(delay) <= header.height, "J2", || {
-            format!("job {job} is frozen at {at} and drawn at {}", header.height)
+        ensure(frozen_at.plus(delay) <= header.height, "J2", || {
+            format!(
+                "job {job} is frozen at {frozen_at} and drawn at {}",
+                header.height
+            )
         })?;
         let head = view.after().jobs.get(&job).ok_or_else(|| missing(job))?;
         let seed = committee_seed(&view.after().chain_id(), &beacon_of(view)?, &job, attempt);
@@ -160,7 +174,7 @@ impl Seats {
         let members: Vec<_> = members.map(|m| (m.validator, m.stake.0)).collect();
         let expected = draw(&seed, &members, head.k);
         ensure(expected == seats, "J2", || {
-            format!("job {job} seats {seats:?}, its frozen list gives {expected:?}")
+            format!("job {job} has committee {seats:?}, its frozen list gives {expected:?}")
         })
     }
 
@@ -175,8 +189,8 @@ impl Seats {
         };
         let state = view.after();
         let head = state.jobs.get(&job).ok_or_else(|| missing(job))?;
-        let known = self.jobs.remove(&job).unwrap_or_default();
-        let expected = expected_end(state, job, head, &known);
+        let record = self.jobs.remove(&job).unwrap_or_default();
+        let expected = expected_end(state, job, head, &record);
         ensure(head.phase == expected, "J6", || {
             format!(
                 "job {job} ends as {:?}, the rules say {expected:?}",
@@ -186,7 +200,7 @@ impl Seats {
         self.check_result(view, job, head)
     }
 
-    /// The result of a job is correct, unless all seats that revealed are byzantine.
+    /// Checks that the result of a job is correct, unless all seats that revealed are byzantine.
     fn check_result(&self, view: &BlockView<'_>, job: JobId, head: &JobHead) -> CheckResult {
         let (Some(answer), Phase::Settled | Phase::Resolved) = (head.answer, head.phase) else {
             return Ok(());
@@ -204,27 +218,28 @@ impl Seats {
     }
 }
 
+/// All seats of a job: those of the committee, then those of the whole set.
 pub(super) fn seats_of(state: &State, job: JobId, head: &JobHead) -> Vec<Seat> {
     let levels = [Level::Committee, Level::WholeSet];
-    let of = |level| state.seats_of(job, head, level);
+    let seats_at = |level| state.seats_of(job, head, level);
     levels
         .into_iter()
-        .flat_map(of)
+        .flat_map(seats_at)
         .map(|(_, seat)| seat)
         .collect()
 }
 
 /// How a job must end, given the messages of its seats.
-fn expected_end(state: &State, job: JobId, head: &JobHead, known: &JobRecord) -> Phase {
+fn expected_end(state: &State, job: JobId, head: &JobHead, record: &JobRecord) -> Phase {
     let seats = seats_of(state, job, head);
-    let of = |level: Level| seats.iter().filter(move |seat| seat.level == level);
+    let seats_at = |level: Level| seats.iter().filter(move |seat| seat.level == level);
     let quorum = usize::from(head.k).saturating_mul(2).div_ceil(3);
-    let count = |wanted: fn(&SeatState) -> bool| {
-        of(Level::Committee)
-            .filter(|seat| wanted(&seat.state))
+    let count = |predicate: fn(&SeatState) -> bool| {
+        seats_at(Level::Committee)
+            .filter(|seat| predicate(&seat.state))
             .count()
     };
-    if !known.reveals.contains_key(&Level::Committee) {
+    if !record.reveal_windows.contains_key(&Level::Committee) {
         let unavailable = count(|state| matches!(state, SeatState::Unavailable));
         let declined = count(|state| matches!(state, SeatState::Declined(_)));
         return if unavailable >= quorum {
@@ -235,7 +250,9 @@ fn expected_end(state: &State, job: JobId, head: &JobHead, known: &JobRecord) ->
             Phase::Expired
         };
     }
-    let answers: Vec<JobAnswer> = of(Level::Committee).filter_map(Seat::answer).collect();
+    let answers: Vec<JobAnswer> = seats_at(Level::Committee)
+        .filter_map(Seat::answer)
+        .collect();
     let first = answers.first().copied();
     if answers.iter().all(|answer| Some(*answer) == first) {
         return if answers.len() >= quorum {
@@ -244,14 +261,16 @@ fn expected_end(state: &State, job: JobId, head: &JobHead, known: &JobRecord) ->
             Phase::Failed(FailCode::NoQuorum)
         };
     }
-    // A disputed job that waits too long for the whole set ends without it.
-    let asked = known.commits.contains_key(&Level::WholeSet);
-    let Some(decided) =
-        decided_answer(&seats).filter(|_| asked || !has_more_candidates(state, job, known))
+    // The results differ. The job ends as `Ambiguous` if no answer wins, or if it waited too long
+    // for its escalation. Without further candidates to ask, the committee's seats decide alone.
+    let was_escalated = record.commit_windows.contains_key(&Level::WholeSet);
+    let Some(decided) = decided_answer(&seats)
+        .filter(|_| was_escalated || !has_more_candidates(state, job, record))
     else {
         return Phase::Ambiguous;
     };
     let wrong = answers.iter().filter(|answer| **answer != decided).count();
+    // If most of the committee's reveals are wrong, the ledger assumes a fault of the engine.
     if wrong * 2 > answers.len() {
         Phase::Failed(FailCode::CohortFrozen)
     } else {
@@ -259,14 +278,15 @@ fn expected_end(state: &State, job: JobId, head: &JobHead, known: &JobRecord) ->
     }
 }
 
-/// Whether the frozen list has members without a seat that were not refuted on this model and engine before.
-fn has_more_candidates(state: &State, job: JobId, known: &JobRecord) -> bool {
+/// Whether an escalation would add seats: the frozen list has a validator without a seat that is
+/// not barred from this model and engine (`ledger::jobs::Cohort::refuted`).
+fn has_more_candidates(state: &State, job: JobId, record: &JobRecord) -> bool {
     let (Some(head), Some(request)) = (state.jobs.get(&job), state.requests.get(&job)) else {
         return false;
     };
     let cohort = (request.spec.model_root(), request.spec.engine);
     let refuted = state.cohorts.get(&cohort).map(|cohort| &cohort.refuted);
-    let mut members = known.frozen.iter().flat_map(|(_, list)| &list.members);
+    let mut members = record.frozen.iter().flat_map(|(_, list)| &list.members);
     members.any(|member| {
         let has_seat = head
             .seats
@@ -276,7 +296,7 @@ fn has_more_candidates(state: &State, job: JobId, known: &JobRecord) -> bool {
     })
 }
 
-/// The result of more than two thirds of the stake in seats.
+/// The answer that holds more than two thirds of the stake of all seats, if there is one.
 fn decided_answer(seats: &[Seat]) -> Option<JobAnswer> {
     let mut weights: BTreeMap<JobAnswer, u128> = BTreeMap::new();
     let mut total = 0;

@@ -1,5 +1,6 @@
-//! Invariants E1 and S1: payments of ended jobs and amounts of slashes, computed a second time from the
-//! rules and compared with the movements of the block.
+//! Invariants E1 (the payments, refunds and burns of each ended job) and S1 (who is slashed, and by
+//! how much). `expected` computes the amounts a second time from the rules, and `check` compares
+//! them with the block's movements of money and `Slashed` events.
 
 mod expected;
 
@@ -12,7 +13,8 @@ use super::{BlockView, CheckResult};
 use crate::app::Violation;
 use expected::{Expected, Flows, Slash};
 
-const JOB_REASONS: [Reason; 9] = [
+/// The movements of money that `Expected` predicts: those of ended jobs and of slashes.
+const CHECKED_REASONS: [Reason; 9] = [
     Reason::SeatPay,
     Reason::ProtocolFee,
     Reason::Refund,
@@ -29,22 +31,22 @@ pub(super) fn check(view: &BlockView<'_>) -> CheckResult {
     for event in &view.applied.events {
         expected.add_evidence(event)?;
     }
-    for (job, phase) in ended(view) {
+    for (job, phase) in ended_jobs(view) {
         expected.add_ended_job(job, phase)?;
     }
-    let mut found = Flows::new();
+    let mut actual = Flows::new();
     for movement in &view.applied.moves {
-        if JOB_REASONS.contains(&movement.reason) {
-            *found.entry((movement.to, movement.reason)).or_default() += movement.amount.0;
+        if CHECKED_REASONS.contains(&movement.reason) {
+            *actual.entry((movement.to, movement.reason)).or_default() += movement.amount.0;
         }
     }
     expected.flows.retain(|_, amount| *amount > 0);
-    if found != expected.flows {
+    if actual != expected.flows {
         let flows = &expected.flows;
-        let differs = |flow: &&(Compartment, Reason)| found.get(flow) != flows.get(flow);
-        let flow = found.keys().chain(flows.keys()).find(differs);
+        let differs = |flow: &&(Compartment, Reason)| actual.get(flow) != flows.get(flow);
+        let flow = actual.keys().chain(flows.keys()).find(differs);
         let text = flow.map(|flow| {
-            let (moved, rule) = (found.get(flow), flows.get(flow));
+            let (moved, rule) = (actual.get(flow), flows.get(flow));
             format!("{flow:?}: moved {moved:?}, the rule says {rule:?}")
         });
         return Err(Violation::new("E1", text.unwrap_or_default()));
@@ -58,13 +60,15 @@ pub(super) fn check(view: &BlockView<'_>) -> CheckResult {
 }
 
 /// The jobs that ended in this block, in order.
-pub(super) fn ended(view: &BlockView<'_>) -> Vec<(JobId, Phase)> {
+pub(super) fn ended_jobs(view: &BlockView<'_>) -> Vec<(JobId, Phase)> {
     let events = view.applied.events.iter();
-    events.filter_map(|event| end(view, event)).collect()
+    events
+        .filter_map(|event| job_ended_by(view, event))
+        .collect()
 }
 
 /// The job that an event ends, and its last phase.
-pub(super) fn end(view: &BlockView<'_>, event: &Event) -> Option<(JobId, Phase)> {
+pub(super) fn job_ended_by(view: &BlockView<'_>, event: &Event) -> Option<(JobId, Phase)> {
     let job = match event {
         Event::Settled { job, .. }
         | Event::Resolved { job, .. }

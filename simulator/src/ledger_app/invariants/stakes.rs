@@ -1,5 +1,11 @@
-//! Invariants of stake: honest validators lose none, evidence counts within its window only, withdrawn stake is
-//! not paid early, and proved offences are punished.
+//! Invariants of stake, by their names in docs/simulator.md:
+//!
+//! - S2: honest validators lose no stake, and can be jailed only for absence.
+//! - S3: evidence is accepted only once and only before it expires, and tombstones the offender.
+//! - S4: unbonding stake is not paid out early.
+//! - S5: proved offences are punished.
+//! - S8: in a run without crashes, partitions and lost messages, no honest validator is jailed.
+//! - S9: a validator whose node never ran does not become active.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +29,7 @@ struct UnbondingStart {
 
 #[derive(Debug, Default)]
 pub(super) struct Stakes {
-    /// Withdrawn stake that was not paid yet, by validator and number of the withdrawal.
+    /// The start of each unbonding that is not paid out yet, by validator and unbonding number.
     unbonding: BTreeMap<(ValidatorId, u64), UnbondingStart>,
     accepted_evidence: BTreeSet<EvidenceId>,
 }
@@ -69,7 +75,7 @@ impl Stakes {
                     format!("honest {validator} is jailed for {}", cause.name())
                 })?;
                 ensure(!view.facts.serves_throughout(validator), "S8", || {
-                    format!("honest {validator} serves throughout and is jailed")
+                    format!("honest {validator} is jailed in a run without faults")
                 })
             }
             Event::EvidenceAccepted {
@@ -81,7 +87,8 @@ impl Stakes {
         }
     }
 
-    /// Evidence counts once, within its window in blocks or time, and its offender is tombstoned.
+    /// Checks that accepted evidence is new and has not expired, and that its offender is
+    /// tombstoned. Evidence expires when it is too old both in blocks and in time.
     fn check_evidence(
         &mut self,
         view: &BlockView<'_>,
@@ -111,6 +118,8 @@ impl Stakes {
         })
     }
 
+    /// Checks that unbonding stake is paid out only after both `unbonding_blocks` and
+    /// `unbonding_ms` have passed.
     fn check_unbonding(&mut self, view: &BlockView<'_>) -> CheckResult {
         let (height, time) = (view.block.header.height, view.block.header.time_ms);
         let params = view.after().params();
@@ -141,7 +150,8 @@ impl Stakes {
         Ok(())
     }
 
-    /// Offences that an honest node could prove are punished, unless it found them after their evidence had expired.
+    /// Checks that each offence that an honest node can prove is punished, unless the node found it
+    /// after its evidence had expired.
     pub(super) fn at_end(&self, facts: &RunFacts, state: &State) -> CheckResult {
         for proof in facts.proven_offences() {
             let row = state.validators.get(&proof.validator);
@@ -155,17 +165,18 @@ impl Stakes {
     }
 }
 
-/// Active stake belongs to validators whose nodes run.
+/// Checks that only genesis validators are active. No other validator has a node.
 fn check_active_stake(view: &BlockView<'_>) -> CheckResult {
     for (id, stake) in view.after().active_validators() {
         ensure(view.facts.validators.contains(&id), "S9", || {
-            format!("{id} holds {stake}, and its node never ran")
+            format!("{id} is active with {stake} although its node never ran")
         })?;
     }
     Ok(())
 }
 
-/// The stake of an honest validator changes only by what its operator bonds and withdraws.
+/// Checks that the stake of each honest validator changes only by the amounts that its operator
+/// bonds and withdraws.
 fn check_honest_stake(view: &BlockView<'_>) -> CheckResult {
     let (before, after) = (totals(view.before), totals(view.after()));
     let mut requested: BTreeMap<ValidatorId, i128> = BTreeMap::new();

@@ -1,4 +1,8 @@
-//! Performs the intents of the workflows, with simulated peers, sandbox and disk.
+//! Performs the intents (requested effects) of the jobs, execution and evidence workflows, with
+//! simulated peers, sandbox and disk.
+//!
+//! An intent that takes time becomes a pending `Operation`. When its timer fires or its disk write
+//! is durable, `LedgerApp::completed` passes the result to the workflow.
 
 use actors::evidence::pairs;
 use actors::evidence::workflow as evidence;
@@ -21,6 +25,7 @@ use crate::ledger_app::{LedgerApp, sandbox, wire};
 const KILL_MS: u64 = 5;
 
 impl Workflows {
+    /// Registers an operation and returns the token that identifies it.
     fn add_pending(&mut self, operation: Operation) -> u64 {
         self.last_token += 1;
         self.pending.insert(self.last_token, operation);
@@ -32,6 +37,7 @@ impl Workflows {
         cx.timer_after(ms, token);
     }
 
+    /// Appends a record to a file of the app. `operation` completes when the record is durable.
     fn append_record(
         &mut self,
         cx: &mut Context<'_>,
@@ -58,9 +64,9 @@ impl LedgerApp {
                     Artifact::Model(root) => shared.facts.kind_of_model(&root) != JobKind::NoInput,
                     Artifact::Input(_) | Artifact::Output { .. } => true,
                 };
-                let takes = sandbox::fetch_ms(cx.rng);
+                let duration_ms = sandbox::fetch_ms(cx.rng);
                 self.workflows
-                    .complete_after(cx, takes, Operation::Fetch(artifact, held));
+                    .complete_after(cx, duration_ms, Operation::Fetch(artifact, held));
             }
             jobs::Intent::Run(order) => {
                 queue.push_back(WorkflowMessage::Execution(execution::Input::Run(order)));
@@ -69,13 +75,14 @@ impl LedgerApp {
                 queue.push_back(WorkflowMessage::Execution(execution::Input::Stop(seat)));
             }
             jobs::Intent::SaveCommit { seat, commit } => self.store_commit(cx, seat, commit, queue),
-            // Outputs are never lost.
+            // The simulation never loses an output, so storing one succeeds at once.
             jobs::Intent::StoreOutput { seat, .. } => {
                 queue.push_back(WorkflowMessage::Jobs(jobs::Input::OutputStored(seat)));
             }
             jobs::Intent::Submit { body, valid_until } => {
                 self.submit(shared, cx, *body, valid_until)
             }
+            // Downloads always run to their end, and `processed_heights` replaces the saved height.
             jobs::Intent::CancelFetch(_) | jobs::Intent::SaveHeight(_) => {}
         }
     }
@@ -90,18 +97,21 @@ impl LedgerApp {
         match intent {
             execution::Intent::Start(order) => {
                 let kind = shared.facts.kind_of(&order.spec);
-                let (takes, end) = sandbox::run(kind, &order.spec, &self.workflows.plan, cx.rng);
+                let (duration_ms, end) =
+                    sandbox::run(kind, &order.spec, &self.workflows.plan, cx.rng);
                 cx.log(|| format!("runs seat {} of {}", order.seat.seat, order.seat.job));
-                if takes >= sandbox::SLOW_MS {
+                if duration_ms >= sandbox::SLOW_MS {
                     self.workflows.hanging_runs.insert(order.seat);
                 }
                 self.workflows
-                    .complete_after(cx, takes, Operation::Run(order.seat, end));
+                    .complete_after(cx, duration_ms, Operation::Run(order.seat, end));
             }
             execution::Intent::Kill(seat) => {
-                let runs =
-                    |pending: &Operation| matches!(pending, Operation::Run(of, _) if *of == seat);
-                self.workflows.pending.retain(|_, pending| !runs(pending));
+                let is_seat_run =
+                    |op: &Operation| matches!(op, Operation::Run(other, _) if *other == seat);
+                self.workflows
+                    .pending
+                    .retain(|_, pending| !is_seat_run(pending));
                 let end = Err(DeclineReason::SandboxKilled);
                 self.workflows
                     .complete_after(cx, KILL_MS, Operation::Run(seat, end));
@@ -114,6 +124,8 @@ impl LedgerApp {
         }
     }
 
+    /// Stores a seat's commit hash before it is sent, or refuses it if the seat has another one.
+    /// The workflow repeats the intent until it is answered; a repeat during the write is ignored.
     fn store_commit(
         &mut self,
         cx: &mut Context<'_>,
@@ -121,9 +133,9 @@ impl LedgerApp {
         commit: Digest,
         queue: &mut MessageQueue,
     ) {
-        let under_way =
-            |pending: &Operation| matches!(pending, Operation::StoreCommit(of) if *of == seat);
-        if self.workflows.pending.values().any(under_way) {
+        let is_same_write =
+            |op: &Operation| matches!(op, Operation::StoreCommit(other) if *other == seat);
+        if self.workflows.pending.values().any(is_same_write) {
             return;
         }
         match self.workflows.commits.record(seat, commit) {
@@ -153,27 +165,31 @@ impl LedgerApp {
     ) {
         match intent {
             evidence::Intent::StorePair(id, proof) => {
-                let under_way = |pending: &Operation| matches!(pending, Operation::StorePair(of, _) if *of == id);
-                if self.workflows.pending.values().any(under_way) {
+                // The workflow repeats this intent at each height until the pair is stored.
+                let is_same_write =
+                    |op: &Operation| matches!(op, Operation::StorePair(other, _) if *other == id);
+                if self.workflows.pending.values().any(is_same_write) {
                     return;
                 }
                 let state = &shared.newest;
                 let (height, head) = (proof.pair.height(), state.head());
-                let stored = ProvenOffence {
+                let offence = ProvenOffence {
                     validator: proof.validator,
                     height,
                     late: state.evidence_expired(height, head.height, head.time_ms),
                 };
                 cx.log(|| {
                     format!(
-                        "keeps a pair of height {height} against {}",
+                        "stores evidence of height {height} against {}",
                         proof.validator
                     )
                 });
-                let kept = Operation::StorePair(id, stored);
+                let operation = Operation::StorePair(id, offence);
                 match self.workflows.pairs.add(id, pairs::to_disk(&proof.pair)) {
-                    Some(record) => self.workflows.append_record(cx, PAIRS_FILE, record, kept),
-                    None => self.workflows.complete_after(cx, 0, kept),
+                    Some(record) => self
+                        .workflows
+                        .append_record(cx, PAIRS_FILE, record, operation),
+                    None => self.workflows.complete_after(cx, 0, operation),
                 }
             }
             evidence::Intent::Gossip(proof) => cx.broadcast(wire::pair(&proof.pair)),
@@ -187,6 +203,7 @@ impl LedgerApp {
                         .append_record(cx, PAIRS_FILE, record, Operation::RemovePair);
                 }
             }
+            // Invariant A1: no honest validator is ever accused or punished.
             evidence::Intent::OwnKey(proof) => {
                 if shared.facts.is_honest_member(self.workflows.member) {
                     let text = format!("an honest key is accused: {:?}", proof.pair);
@@ -203,7 +220,9 @@ impl LedgerApp {
         }
     }
 
-    /// A run has ended: adds the salt of its commit, and alters the result on a byzantine host.
+    /// Turns the result of a run into an input for the jobs workflow: a byzantine host alters the
+    /// result, and every host adds the salt of its commit. The salts of honest hosts are checked
+    /// for reuse. Returns `None` if the node's session key belongs to no validator.
     fn run_ended(
         &mut self,
         shared: &mut ClusterState,

@@ -1,4 +1,6 @@
-//! Signs validator transactions and submits them to the mempool.
+//! Signs the transactions that the workflows send for their validator (commits, reveals, evidence
+//! and heartbeats) with the session key, and submits them to the node's mempool. On a byzantine
+//! host, its `SeatFault` first alters the transactions of its committee seats.
 
 use actors::mempool::admission::TxSource;
 use actors::seat;
@@ -11,6 +13,9 @@ use crate::app::Context;
 use crate::ledger_app::cluster_state::{ClusterState, key_serial};
 use crate::ledger_app::seat_faults::SeatFault;
 use crate::ledger_app::{LedgerApp, wire};
+
+/// Number of blocks for which an early reveal is valid.
+const EARLY_REVEAL_VALID_BLOCKS: u64 = 10;
 
 impl LedgerApp {
     /// With `SeatFault::EarlyReveal`, reveals as soon as the commit is on the chain.
@@ -28,13 +33,14 @@ impl LedgerApp {
             .filter(|(seat_ref, _)| committed(seat_ref))
             .map(|(_, reveal)| reveal.clone())
             .collect();
-        let until = state.height().plus(10);
+        let until = state.height().plus(EARLY_REVEAL_VALID_BLOCKS);
         for reveal in early {
             self.submit(shared, cx, TxBody::RevealResult(reveal), until);
         }
     }
 
-    /// Sends the heartbeat that activates stake, valid through the height `until`. Does nothing for `None`.
+    /// Sends the heartbeat that activates the validator's stake. `until` is the last height at
+    /// which it is valid, or `None` if no heartbeat is due.
     pub(super) fn activate(
         &mut self,
         shared: &ClusterState,
@@ -54,7 +60,7 @@ impl LedgerApp {
     }
 
     /// Signs a validator transaction and submits it to the node's mempool. A byzantine host also gossips
-    /// what its own mempool refuses.
+    /// the transactions that its own mempool refuses.
     pub(super) fn submit(
         &mut self,
         shared: &ClusterState,
@@ -68,8 +74,8 @@ impl LedgerApp {
             (&self.workflows.other_commits, &self.workflows.own_reveals);
         let other_commit = |seat: &SeatRef| {
             let commits = other_commits.get(&seat.job)?;
-            let other = commits.iter().find(|(of, _)| of != seat)?;
-            Some(other.1)
+            let (_, commit) = commits.iter().find(|(other, _)| other != seat)?;
+            Some(*commit)
         };
         if let Some(seat) = body.seat() {
             self.workflows.liveness.message_sent(cx, seat, body.kind());
@@ -98,7 +104,7 @@ impl LedgerApp {
                 .admission
                 .offer(self.executor.state(), tx, TxSource::Actor);
             self.gossip_admitted(shared, cx, &offered);
-            if let (Some(bytes), None) = (bytes, &offered.taken) {
+            if let (Some(bytes), None) = (bytes, &offered.admitted_tx) {
                 cx.broadcast(wire::tx(&bytes));
             }
         }

@@ -1,8 +1,10 @@
-//! Merging of runs, in steps that are each part of a commit.
+//! Merging of the sorted runs of the chain index (see the parent module). A merge proceeds in
+//! steps, one step per database commit that adds entries of the same kind.
 //!
-//! The oldest 16 runs of a level become one run of the next level, with the number of the last of them. A
-//! step moves the entries with the lowest keys. So while a merge is not over, some runs of the level have
-//! numbers up to that of the newest run of the next level, and the other runs have higher ones.
+//! The oldest 16 runs of a level (the sources) become one run of the next level (the output), which
+//! gets the number of the newest source. Each step moves the entries with the lowest keys. The
+//! progress of a merge needs no record of its own: the merge is unfinished as long as the level has
+//! runs whose numbers are not greater than the number of the next level's newest run.
 
 use std::collections::BTreeMap;
 
@@ -12,8 +14,9 @@ use super::{DAMAGED, Entry, MERGED_RUNS, Row, Run, Runs, put_rows};
 use crate::kv::{Batch, Flow, Kv, StoreError};
 
 impl Runs {
-    /// Continues the merge of each level that has more than 16 runs: moves about `count` entries to the next
-    /// level. The 17th run is needed because the newest run of a level may still be incomplete.
+    /// Performs one merge step, of about `count` entries, on each level that has more than
+    /// `MERGED_RUNS` runs. Exactly `MERGED_RUNS` are not enough, because the newest run may be the
+    /// output of an unfinished merge of the level below.
     pub(super) fn merge<E: Entry>(
         &mut self,
         kv: &dyn Kv,
@@ -35,12 +38,12 @@ impl Runs {
         level: usize,
         count: usize,
     ) -> Result<(), StoreError> {
-        let source = u8::try_from(level).map_err(|_| DAMAGED)?;
-        let mut runs = runs_of(kv, Run::first(E::KIND, source), MERGED_RUNS as usize)?;
-        let (Some(oldest), Some(last)) = (runs.first().copied(), runs.last().copied()) else {
+        let source_level = u8::try_from(level).map_err(|_| DAMAGED)?;
+        let mut runs = runs_of(kv, Run::first(E::KIND, source_level), MERGED_RUNS as usize)?;
+        let (Some(oldest), Some(newest)) = (runs.first().copied(), runs.last().copied()) else {
             return Err(DAMAGED);
         };
-        let newest_output = runs_of(kv, Run::first(E::KIND, source + 1), usize::MAX)?.pop();
+        let newest_output = runs_of(kv, Run::first(E::KIND, source_level + 1), usize::MAX)?.pop();
         let output = match newest_output.filter(|output| oldest.number <= output.number) {
             // A merge is under way: its remaining sources are the runs up to the number of its output.
             Some(output) => {
@@ -50,18 +53,18 @@ impl Runs {
             None => {
                 self.level_mut(level + 1).runs += 1;
                 Run {
-                    level: source + 1,
-                    ..last
+                    level: source_level + 1,
+                    ..newest
                 }
             }
         };
-        let (mut moved, is_over) = take_lowest::<E>(kv, batch, &runs, count)?;
-        let from = &mut self.levels[level];
-        from.entries = from.entries.saturating_sub(moved.len() as u64);
-        if is_over {
-            from.runs -= MERGED_RUNS;
+        let (mut moved, is_finished) = take_lowest::<E>(kv, batch, &runs, count)?;
+        let counts = &mut self.levels[level];
+        counts.entries = counts.entries.saturating_sub(moved.len() as u64);
+        if is_finished {
+            counts.runs -= MERGED_RUNS;
         }
-        // Entries that were indexed again after an interruption occur twice.
+        // An interrupted rebuild of the index starts over, so an entry can be in two runs.
         moved.sort_unstable_by_key(E::key);
         moved.dedup_by_key(|entry| entry.key());
         self.level_mut(level + 1).entries += moved.len() as u64;
@@ -82,15 +85,15 @@ fn runs_of(kv: &dyn Kv, mut from: Run, limit: usize) -> Result<Vec<Run>, StoreEr
     Ok(runs)
 }
 
-/// Removes the entries with the lowest keys from the runs: at least `count` if there are as many, and up to a
-/// row of each run more. Returns them, and whether no entry is left.
+/// Removes the entries with the lowest keys from `runs`: at least `count` if there are that many,
+/// and at most one more row per run. Returns the entries, and whether the runs are now empty.
 fn take_lowest<E: Entry>(
     kv: &dyn Kv,
     batch: &mut Batch,
     runs: &[Run],
     count: usize,
 ) -> Result<(Vec<E>, bool), StoreError> {
-    // The next row of each run, by its last key.
+    // The next row of each run, ordered by the key of its last entry.
     let mut rows = BTreeMap::new();
     for run in runs {
         if let Some((last, row)) = next_row::<E>(kv, *run, None)? {
@@ -98,9 +101,11 @@ fn take_lowest<E: Entry>(
         }
     }
     let mut taken: Vec<E> = Vec::new();
+    // The highest key taken so far. All entries up to this key are removed from every run.
     let mut through: Option<E::Key> = None;
     while let Some(next) = rows.first_entry() {
         let (last, run) = *next.key();
+        // Rows that also end at `through` are taken regardless of `count`, so none is left empty.
         if taken.len() >= count && through != Some(last) {
             break;
         }
@@ -111,6 +116,7 @@ fn take_lowest<E: Entry>(
         }
         through = Some(last);
     }
+    // The remaining rows end above `through`, but may start below it. Take those entries too.
     let is_empty = rows.is_empty();
     for ((last, run), mut row) in rows {
         let rest = row.split_off(row.partition_point(|entry| Some(entry.key()) <= through));
@@ -125,13 +131,14 @@ fn take_lowest<E: Entry>(
 /// The last key of a row, and its entries.
 type KeyedRow<E> = (<E as Entry>::Key, Vec<E>);
 
-/// The first row of a run that ends above a key.
+/// Reads the first row of a run whose last key is greater than `after`, or the run's first row if
+/// `after` is `None`.
 fn next_row<E: Entry>(
     kv: &dyn Kv,
     run: Run,
     after: Option<E::Key>,
 ) -> Result<Option<KeyedRow<E>>, StoreError> {
-    // The database key that follows the one of the row that ends with `after`.
+    // Appending a zero byte gives the smallest database key above the row that ends with `after`.
     let first = after.map_or_else(Vec::new, |key| [encode(&key), vec![0]].concat());
     let mut found = None;
     kv.scan_from(&run.key(&[]), &run.key(&first), &mut |_, value| {

@@ -1,5 +1,10 @@
-//! Checks the expectations of a run. Those with `within` are checked one after the other when the
-//! faults are over; those with `always` are checked all the time, from the first block to the end.
+//! Checks the expectations of a manifest for `testnet run`. An expectation is an expression about
+//! the testnet (see [`crate::expect`]), and has one of two kinds:
+//!
+//! - By default, it must become true before its `within` time has passed. These expectations are
+//!   checked one after the other, after all faults have been injected.
+//! - With `always`, it must be true at every check from `from_height` to the end of the run. A
+//!   separate thread checks these expectations while the faults are injected.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -32,7 +37,7 @@ pub(super) struct RunResult {
     pub(super) faults: Vec<Value>,
     /// Counts of the jobs that were submitted as load; null without `[load]`.
     pub(super) load: Value,
-    /// Honest nodes that ended by themselves.
+    /// Honest nodes that crashed or exited with an error.
     pub(super) halted: Vec<String>,
 }
 
@@ -42,7 +47,7 @@ impl RunResult {
     }
 }
 
-/// Injects faults, submits jobs and checks, until every expectation is decided.
+/// Submits the job load, injects the faults and checks the expectations until all are decided.
 pub(super) fn check_expectations(net: &Net, manifest: &Manifest) -> Result<RunResult> {
     let expectations = manifest.expectations()?;
     let (fault_active, finished) = (AtomicBool::new(false), AtomicBool::new(false));
@@ -94,7 +99,8 @@ impl Drop for SetOnDrop<'_> {
     }
 }
 
-/// Injects all faults, then checks the `within` expectations. Returns the report rows of both, in this order.
+/// Injects all faults, then checks the `within` expectations. Returns the report rows of the faults
+/// and the report rows of the expectations.
 fn inject_and_check(
     net: &Net,
     manifest: &Manifest,
@@ -109,7 +115,8 @@ fn inject_and_check(
     Ok((faults, rows.into_iter()))
 }
 
-/// Honest nodes that exited by themselves and were not restarted.
+/// Honest nodes that crashed or exited with an error, and were not restarted. A node that was ended
+/// by SIGKILL is not listed, even if no injected fault sent the signal.
 fn halted(net: &Net) -> Result<Vec<String>> {
     let byzantine_nodes = net.byzantine_nodes()?;
     let is_faulty = |name: &str| {
@@ -137,11 +144,13 @@ pub(super) fn height(net: &Net) -> Option<u64> {
         .find_map(|name| net.api(name).ok()?.height().ok())
 }
 
+/// The `within` time of an expectation, or the default.
 fn within(expect: &ExpectSection) -> Duration {
-    let given = expect.within.as_deref().and_then(duration_ms);
-    Duration::from_millis(given.unwrap_or(DEFAULT_WITHIN_MS))
+    let millis = expect.within.as_deref().and_then(duration_ms);
+    Duration::from_millis(millis.unwrap_or(DEFAULT_WITHIN_MS))
 }
 
+/// Builds the report row of an expectation. `that` is the manifest's key for the expression.
 fn result_row(
     expect: &ExpectSection,
     ok: bool,
@@ -170,23 +179,24 @@ fn describe(truth: Truth) -> &'static str {
     }
 }
 
-/// Waits until an expectation is true, for up to its `within` time.
+/// Waits until the testnet has reached `from_height` and the expectation is true, for up to its
+/// `within` time in total. Returns the report row.
 fn wait_for_expectation(net: &Net, expect: &ExpectSection, expression: &Expr) -> Value {
     let clock = Stopwatch::start();
     let deadline = Deadline::after(within(expect));
-    let due = poll(deadline.left(), || {
-        height(net).filter(|now| *now >= expect.from_height)
+    let reached = poll(deadline.left(), || {
+        height(net).filter(|height| *height >= expect.from_height)
     });
-    if due.is_none() {
-        let now = height(net);
-        return result_row(expect, false, &clock, now, not_reached(expect, now));
+    if reached.is_none() {
+        let tip = height(net);
+        return result_row(expect, false, &clock, tip, not_reached(expect, tip));
     }
     let mut last = Truth::Unknown;
     let holds = poll(deadline.left(), || {
         last = evaluate_now(net, expression);
         (last == Truth::True).then_some(())
     });
-    let now = height(net);
+    let tip = height(net);
     let detail = match holds {
         Some(()) => "true".to_owned(),
         None => format!(
@@ -195,14 +205,15 @@ fn wait_for_expectation(net: &Net, expect: &ExpectSection, expression: &Expr) ->
             within(expect).as_secs_f64()
         ),
     };
-    result_row(expect, holds.is_some(), &clock, now, detail)
+    result_row(expect, holds.is_some(), &clock, tip, detail)
 }
 
-fn not_reached(expect: &ExpectSection, now: Option<u64>) -> String {
-    let now = now.map_or("no node answers".to_owned(), |now| {
-        format!("the testnet is at {now}")
+/// The failure detail for an expectation whose `from_height` was not reached.
+fn not_reached(expect: &ExpectSection, tip: Option<u64>) -> String {
+    let tip = tip.map_or("no node answers".to_owned(), |tip| {
+        format!("the testnet is at {tip}")
     });
-    format!("height {} was not reached: {now}", expect.from_height)
+    format!("height {} was not reached: {tip}", expect.from_height)
 }
 
 /// An `always` expectation with its results so far.
@@ -227,7 +238,7 @@ impl<'a> AlwaysCheck<'a> {
     }
 
     /// Records the result of one check, with the heights before and after it. `excused` means that
-    /// an injected fault has taken a node down, so that an unknown result does not count.
+    /// a fault is active or its node is still recovering, so that an unknown result does not count.
     fn record(
         &mut self,
         truth: Truth,
@@ -247,7 +258,7 @@ impl<'a> AlwaysCheck<'a> {
         }
     }
 
-    fn into_row(self, now: Option<u64>, clock: &Stopwatch) -> Value {
+    fn into_row(self, tip: Option<u64>, clock: &Stopwatch) -> Value {
         let Self {
             expect,
             is_due,
@@ -256,23 +267,24 @@ impl<'a> AlwaysCheck<'a> {
         } = self;
         match self.failure {
             Some(failure) => failure,
-            None if !is_due => result_row(expect, false, clock, now, not_reached(expect, now)),
+            None if !is_due => result_row(expect, false, clock, tip, not_reached(expect, tip)),
             None if checks_made == 0 => {
                 let detail = "unknown at every check, a fault had taken a node down".to_owned();
-                result_row(expect, false, clock, now, detail)
+                result_row(expect, false, clock, tip, detail)
             }
             None => result_row(
                 expect,
                 true,
                 clock,
-                now,
+                tip,
                 format!("true at each of {checks_made} checks"),
             ),
         }
     }
 }
 
-/// Checks the `always` expectations until the run is over, but at least for the longest `within`.
+/// Checks the `always` expectations until the run is over, but at least for the longest `within`,
+/// even if the job load has ended by then. Returns early once all of them have failed.
 fn check_always(
     net: &Net,
     mut checks: Vec<AlwaysCheck<'_>>,
@@ -288,25 +300,26 @@ fn check_always(
     let any_undecided =
         |checks: &[AlwaysCheck<'_>]| checks.iter().any(|check| check.failure.is_none());
     while any_undecided(&checks) && (clock.elapsed() < min_duration || !is_over()) {
-        // A check is excused if a node was down when it began or when it ended.
-        let before = fault_active.load(Ordering::SeqCst);
-        let (view, now) = (net.view(), height(net));
+        // An unknown result is excused if a fault was active at the start or end of the check.
+        let was_faulted = fault_active.load(Ordering::SeqCst);
+        let (view, tip) = (net.view(), height(net));
         for check in &mut checks {
             let truth = view.as_ref().map(|view| evaluate(check.expression, view));
             let truth = truth.unwrap_or(Truth::Unknown);
-            let excused = before || fault_active.load(Ordering::SeqCst);
+            let excused = was_faulted || fault_active.load(Ordering::SeqCst);
+            // Only a failure reports its height, so the height is not read again after a success.
             let after = match truth {
-                Truth::True => now,
-                _ => height(net).or(now),
+                Truth::True => tip,
+                _ => height(net).or(tip),
             };
-            check.record(truth, (now, after), excused, &clock);
+            check.record(truth, (tip, after), excused, &clock);
         }
         std::thread::park_timeout(CHECK_INTERVAL);
     }
-    let now = height(net);
+    let tip = height(net);
     checks
         .into_iter()
-        .map(|check| check.into_row(now, &clock))
+        .map(|check| check.into_row(tip, &clock))
         .collect()
 }
 
@@ -315,7 +328,7 @@ mod tests {
     use super::*;
     use crate::expect::{KnownNames, parse};
 
-    fn planned(from_height: u64) -> ParsedExpectation {
+    fn always_agree(from_height: u64) -> ParsedExpectation {
         let expect = ExpectSection {
             that: "agree".into(),
             within: None,
@@ -327,8 +340,8 @@ mod tests {
 
     /// The row after these checks, each with its result, height and whether it was excused.
     fn row_after(from_height: u64, checks: &[(Truth, u64, bool)]) -> Value {
-        let (planned, clock) = (planned(from_height), Stopwatch::start());
-        let mut check = AlwaysCheck::new(&planned);
+        let (expectation, clock) = (always_agree(from_height), Stopwatch::start());
+        let mut check = AlwaysCheck::new(&expectation);
         for (truth, height, excused) in checks {
             let heights = (Some(*height), Some(*height));
             check.record(*truth, heights, *excused, &clock);
@@ -359,8 +372,8 @@ mod tests {
 
     #[test]
     fn an_always_expectation_fails_when_no_node_answers_any_more() {
-        let (planned, clock) = (planned(5), Stopwatch::start());
-        let mut check = AlwaysCheck::new(&planned);
+        let (expectation, clock) = (always_agree(5), Stopwatch::start());
+        let mut check = AlwaysCheck::new(&expectation);
         check.record(Truth::True, (Some(5), Some(5)), false, &clock);
         check.record(Truth::Unknown, (None, None), false, &clock);
         let row = check.into_row(None, &clock);
@@ -369,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_expectation_says_where() {
+    fn a_failed_expectation_reports_its_height_and_reason() {
         let skipped = row_after(5, &[(Truth::Unknown, 8, true)]);
         assert_eq!(
             skipped["detail"],

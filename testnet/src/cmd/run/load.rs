@@ -1,4 +1,5 @@
-//! Submits jobs continuously during a run.
+//! Load generator of `testnet run`: submits jobs to the first node, as the `[load]` section of the
+//! manifest specifies.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -16,24 +17,25 @@ use crate::palisade::PalisadeCli;
 /// Unit of time of the rate in the manifest.
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Submits jobs at a fixed rate and counts the accepted and rejected ones.
+/// Submits jobs at a fixed rate and counts the accepted and refused ones.
 pub(super) struct LoadGenerator {
     client: PalisadeCli,
     model: PathBuf,
     inputs: Vec<PathBuf>,
     jobs_per_second: u32,
     accepted: u64,
+    /// Submissions that failed for any reason, also because a fault had taken the first node down.
     refused: u64,
     last_refusal: Option<String>,
 }
 
 impl LoadGenerator {
     pub(super) fn new(net: &Net, load: &LoadSection) -> Result<Self> {
-        let shipped = Model::by_name(&load.model).ok_or_else(|| {
+        let built_in = Model::by_name(&load.model).ok_or_else(|| {
             let detail = format!("load.model: no model `{}`", load.model);
-            CommandError::config(detail, "there are demo/echo, demo/spin and demo/digits")
+            CommandError::config(detail, "use demo/echo, demo/spin or demo/digits")
         })?;
-        let (model, inputs) = shipped.write(&net.dir.file("models"))?;
+        let (model, inputs) = built_in.write(&net.dir.file("models"))?;
         Ok(Self {
             client: PalisadeCli::new(net.api(&net.plan.nodes[0].name)?.base(), &net.dir),
             model,
@@ -46,7 +48,7 @@ impl LoadGenerator {
     }
 
     /// Submits jobs until the run is over, at the requested rate or as fast as the host can.
-    /// Rejected jobs are counted, and the next one is submitted.
+    /// A refused job is counted and does not stop the load.
     pub(super) fn submit_until(&mut self, is_over: impl Fn() -> bool) {
         while !is_over() {
             let clock = Stopwatch::start();
@@ -54,7 +56,8 @@ impl LoadGenerator {
                 if is_over() {
                     return;
                 }
-                match self.client.submit(&self.model, &self.inputs, false) {
+                let watch = false;
+                match self.client.submit(&self.model, &self.inputs, watch) {
                     Ok(_) => self.accepted += 1,
                     Err(error) => {
                         self.refused += 1;
@@ -66,7 +69,7 @@ impl LoadGenerator {
         }
     }
 
-    /// The number of accepted and rejected jobs.
+    /// The number of accepted and refused jobs.
     pub(super) fn report(&self) -> Value {
         json!({
             "accepted": self.accepted, "refused": self.refused,

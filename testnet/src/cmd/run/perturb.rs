@@ -1,4 +1,5 @@
-//! Injects the faults of a manifest into nodes and their links, one after the other.
+//! Fault injection of `testnet run`: applies the `perturb` list of each node in the manifest, one
+//! fault after the other. Each fault is undone before the next one begins.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -14,8 +15,9 @@ const RECOVERY_TIME: Duration = Duration::from_secs(10);
 /// Time after which a fault is undone. A restart needs no undoing.
 const FAULT_DURATION: Duration = Duration::from_secs(3);
 
-/// Injects all faults of the manifest. `fault_active` is set from the start of each fault until
-/// [`RECOVERY_TIME`] after its end.
+/// Injects all faults of the manifest and returns a report row for each. `fault_active` is set from
+/// the start of each fault until [`RECOVERY_TIME`] after its end, so that the `always` checks
+/// tolerate a node that does not answer.
 pub(super) fn inject_all(
     net: &Net,
     manifest: &Manifest,
@@ -33,13 +35,12 @@ pub(super) fn inject_all(
     Ok(faults)
 }
 
-/// Injects one fault into a node and undoes it.
+/// Injects one fault into a node, undoes it, and gives the node time to recover.
 fn inject(net: &Net, name: &str, perturbation: &Perturbation) -> Result<Value> {
     let height = super::expectations::height(net);
     let request = perturbation.request(name).map_err(anyhow::Error::msg)?;
     net.request(&request)?;
     if let Some(undo) = request.undo() {
-        // The fault lasts for a fixed time. This waits for no condition.
         std::thread::sleep(FAULT_DURATION);
         net.request(&undo)?;
     }

@@ -3,13 +3,17 @@
 //! ```text
 //!  request an offer --> verify headers and snapshot --> request its chunks from all peers --> complete
 //!         ^                                                         |
-//!         `---- no peer has the chunks, or they have another root --´
+//!         `---- no peer has the chunks, or their root is wrong -----´
 //! ```
-//! A peer that sends invalid data gets no further requests. Only invalid chunks from a sentry of this node
-//! do not count, because sentries relay chunks of other peers.
+//! An offer holds a snapshot's manifest and a path: the certified headers that change the validator
+//! set between a trusted checkpoint and the snapshot. A long path takes several offers.
 //!
-//! The list of chunks can be verified only once all of them are there. To limit the cost of a false list, a
-//! long snapshot is accepted only after all peers were asked for a shorter one, and a slow one is given up.
+//! A peer that sends invalid data gets no further requests. Invalid chunks from a sentry of this
+//! node are an exception, because sentries relay chunks of other peers.
+//!
+//! The manifest's list of chunks can be verified only after all chunks have arrived. To limit the
+//! cost of a forged list, a long snapshot is accepted only after all peers were asked for a shorter
+//! one, and a slow download is abandoned.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,9 +36,9 @@ const LENGTH_MAX_INITIAL: usize = 256;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Request {
-    /// A snapshot of this height or a later one.
+    /// Asks for a snapshot of height `from` or later.
     Offer { peer: PeerId, from: Height },
-    /// The chunk of the snapshot with this hash.
+    /// Asks for the chunk with this hash.
     Chunk { peer: PeerId, hash: Digest },
 }
 
@@ -52,26 +56,28 @@ pub(super) enum Received<T> {
 struct PeerRecord {
     /// Number of requests without a response.
     pending: usize,
-    /// Gets no request before the next tick, because it had nothing to offer or failed to respond.
+    /// The peer gets no request before the next tick, because it had no offer or a request failed.
     is_paused: bool,
-    /// It does not have the snapshot that is being fetched.
+    /// The peer does not have the snapshot that is being fetched, or it is a sentry that has
+    /// relayed a corrupt chunk of it.
     lacks_snapshot: bool,
-    /// Last verified header of this peer, if it sends them in several offers. It is not shared with other
-    /// peers, because it may be above their snapshots.
+    /// The last verified header, if the peer sends its path in several offers. Each peer has its
+    /// own, because the header may be above the snapshots of other peers.
     path_end: Option<Checkpoint>,
-    /// The value of [`SnapshotFetch::length_max`] after its snapshot was last refused as too long.
-    refused_at: usize,
+    /// The value of [`SnapshotFetch::length_max`] after the peer's snapshot was last refused as
+    /// too long.
+    refused_at_length_max: usize,
 }
 
 /// Contents of a valid offer.
 enum Offered {
-    /// Headers only. The next offer continues after this one; `None` if the peer has no more.
+    /// Headers only. The next offer continues from this header; `None` if the peer has no more.
     Path(Option<Checkpoint>),
-    /// A snapshot, and the headers that lead to it from genesis; none if the peer lacks them.
+    /// A snapshot, and the headers that lead to it from genesis (empty if the peer lacks them).
     Snapshot(SnapshotManifest, Vec<CertifiedSet>),
 }
 
-/// A snapshot whose state root is certified, but whose chunks may be false.
+/// A snapshot whose state root is certified, but whose list of chunks may be forged.
 #[derive(Clone, Debug)]
 struct FoundSnapshot {
     manifest: SnapshotManifest,
@@ -79,9 +85,10 @@ struct FoundSnapshot {
     offered_by: PeerId,
     /// Chunks that are still to be requested.
     missing: BTreeSet<Digest>,
-    /// Chunks that are requested.
+    /// Chunks whose requests are in flight.
     requested: BTreeSet<Digest>,
-    /// Seconds without progress: each tick adds one, each received chunk subtracts one.
+    /// Each tick adds one and each received chunk subtracts one, so this grows while less than one
+    /// chunk per second arrives.
     idle_ticks: u32,
 }
 
@@ -92,9 +99,10 @@ pub(super) struct SnapshotFetch {
     /// The trusted block. It is refused if its header is older than `trusted_since`.
     checkpoint: Checkpoint,
     trusted_since: TimeMs,
-    is_outdated: bool,
-    /// Maximum number of chunks of a snapshot. It doubles if all peers were asked and one offers a longer
-    /// snapshot again. So a false snapshot is less than twice as long as the true one.
+    is_checkpoint_outdated: bool,
+    /// Maximum number of chunks of a snapshot. It doubles when all peers were asked and a peer
+    /// again offers a snapshot above the limit. Once it has doubled, an accepted snapshot is less
+    /// than twice as long as the true one.
     length_max: usize,
     /// The sentries of this node, if it has any.
     sentries: BTreeSet<PeerId>,
@@ -116,7 +124,7 @@ impl SnapshotFetch {
             genesis_set,
             checkpoint,
             trusted_since,
-            is_outdated: false,
+            is_checkpoint_outdated: false,
             length_max: LENGTH_MAX_INITIAL,
             sentries,
             peers: BTreeMap::new(),
@@ -132,7 +140,7 @@ impl SnapshotFetch {
         }
     }
 
-    /// Removes a peer that disconnected. Its requests fail by themselves.
+    /// Removes a peer that disconnected. The network reports its pending requests as failed.
     pub(super) fn remove_peer(&mut self, peer: &PeerId) {
         self.peers.remove(peer);
     }
@@ -142,7 +150,7 @@ impl SnapshotFetch {
         self.distrusted.insert(peer);
     }
 
-    /// Lets all peers get requests again. Called every second.
+    /// Unpauses all peers and counts one idle tick, if any peer is connected. Called every second.
     pub(super) fn tick(&mut self) {
         for record in self.peers.values_mut() {
             record.is_paused = false;
@@ -165,7 +173,7 @@ impl SnapshotFetch {
 
     /// The checkpoint, if it has turned out to be too old.
     pub(super) fn outdated_checkpoint(&self) -> Option<Checkpoint> {
-        self.is_outdated.then_some(self.checkpoint)
+        self.is_checkpoint_outdated.then_some(self.checkpoint)
     }
 
     /// Leaves out chunks that are stored already.
@@ -180,7 +188,7 @@ impl SnapshotFetch {
         self.found.as_ref().map(|found| &found.manifest)
     }
 
-    /// The headers that lead from genesis to the snapshot; none if the peer that offered it lacks them.
+    /// The headers that lead from genesis to the snapshot; empty if its offer lacked them.
     pub(super) fn path_from_genesis(&self) -> &[CertifiedSet] {
         let found = self.found.as_ref();
         let path = found.map(|found| found.path_from_genesis.as_slice());
@@ -196,7 +204,8 @@ impl SnapshotFetch {
         }
     }
 
-    /// If no peer has the snapshot any more, or none sends its chunks, looks for a newer one.
+    /// Drops the snapshot if no peer has it any more or its download has stalled, so that new
+    /// offers are requested.
     fn give_up_lost_snapshot(&mut self) {
         let Some(found) = &self.found else {
             return;
@@ -213,7 +222,7 @@ impl SnapshotFetch {
         }
     }
 
-    /// Asks one peer at a time, in turn.
+    /// Requests offers from one peer at a time, in round-robin order.
     fn next_offer_request(&mut self) -> Option<Request> {
         if self.peers.values().any(|record| record.pending > 0) {
             return None;
@@ -221,7 +230,7 @@ impl SnapshotFetch {
         let last = self.last_asked;
         let ready = self.peers.iter_mut();
         let ready = ready.filter(|(_, record)| !record.is_paused);
-        // Peers after the last one come first, then those before it.
+        // Take the next id above `last`, and wrap around if there is none (`false` sorts first).
         let (peer, record) = ready.min_by_key(|(peer, _)| (Some(**peer) <= last, **peer))?;
         record.pending = 1;
         self.last_asked = Some(*peer);
@@ -269,11 +278,12 @@ impl SnapshotFetch {
     ) -> Received<Height> {
         if manifest.chunks.len() > self.length_max {
             if let Some(record) = self.peers.get_mut(&peer) {
-                // Peers are asked in turn, so all others were asked since this one was.
-                if record.refused_at == self.length_max {
+                // Peers are asked in turn, so a second refusal at the same limit means that no
+                // other peer offered a shorter snapshot.
+                if record.refused_at_length_max == self.length_max {
                     self.length_max = self.length_max.saturating_mul(2);
                 }
-                record.refused_at = self.length_max;
+                record.refused_at_length_max = self.length_max;
             }
             return Received::Ignored;
         }
@@ -286,7 +296,7 @@ impl SnapshotFetch {
             path_from_genesis,
             manifest,
         });
-        // Peers that are paused after a request for an offer may have chunks.
+        // Unpause the peers that were asked for an offer, because they may have the chunks.
         self.tick();
         Received::Valid(height)
     }
@@ -294,6 +304,8 @@ impl SnapshotFetch {
     /// Follows the changes of the validator set from a trusted header on, and verifies the snapshot if there is one.
     fn verify_offer(&mut self, from: &Checkpoint, offer: &[u8]) -> Result<Offered, String> {
         let offer: SnapshotOffer = decode_canonical(offer).map_err(|error| error.to_string())?;
+        // The path may start with headers that lead from genesis to `from`. The header of `from`
+        // follows, and then the later headers that change the validator set.
         let is_earlier = |link: &CertifiedSet| link.header.height < from.height;
         let (earlier, path) = offer.path.split_at(offer.path.partition_point(is_earlier));
         let Some((first, changes)) = path.split_first() else {
@@ -303,7 +315,7 @@ impl SnapshotFetch {
         let mut trusted =
             TrustedSet::after_checkpoint(chain, from, first).map_err(|error| error.to_string())?;
         if first.header.time_ms < self.trusted_since {
-            self.is_outdated = true;
+            self.is_checkpoint_outdated = true;
             return Ok(Offered::Path(None));
         }
         for change in changes {
@@ -322,7 +334,7 @@ impl SnapshotFetch {
         let mut proven = self.genesis_set.clone();
         let mut from_genesis = earlier.iter().chain(std::iter::once(first));
         let is_proven = from_genesis.all(|link| proven.follow(link).is_ok());
-        // The node can join without such a proof, too.
+        // The headers from genesis are optional: the path is dropped if they do not verify.
         let path = if is_proven { offer.path } else { Vec::new() };
         Ok(Offered::Snapshot(snapshot.manifest, path))
     }
@@ -344,7 +356,7 @@ impl SnapshotFetch {
             return Received::Ignored;
         };
         found.requested.remove(&hash);
-        let is_false = match response {
+        let is_corrupt = match response {
             Ok(chunk) if sha256(&chunk.bytes) == hash => {
                 found.idle_ticks = found.idle_ticks.saturating_sub(1);
                 return Received::Valid(chunk.bytes);
@@ -352,7 +364,7 @@ impl SnapshotFetch {
             response => response.is_ok(),
         };
         found.missing.insert(hash);
-        if !is_false {
+        if !is_corrupt {
             return Received::Ignored;
         }
         if self.sentries.contains(&peer) {
@@ -362,10 +374,11 @@ impl SnapshotFetch {
             return Received::Ignored;
         }
         self.distrust(peer);
-        Received::Invalid(format!("chunk {hash} has another hash"))
+        Received::Invalid(format!("chunk {hash} does not match its hash"))
     }
 
-    /// Called if the disk has too little space for the snapshot. Its peer is asked again, in turn with the others.
+    /// Called if the disk has too little space for the snapshot. The peer that offered it is
+    /// asked again in its next turn.
     pub(super) fn postpone_snapshot(&mut self) {
         if let Some(found) = self.found.take()
             && let Some(record) = self.peers.get_mut(&found.offered_by)
@@ -374,8 +387,8 @@ impl SnapshotFetch {
         }
     }
 
-    /// Called if the leaves in the chunks do not have the certified state root. Returns the peer that named
-    /// these chunks.
+    /// Called if the leaves in the chunks do not have the certified state root. Returns the peer that
+    /// offered the snapshot.
     pub(super) fn reject_snapshot(&mut self) -> Option<PeerId> {
         let peer = self.found.take()?.offered_by;
         self.distrust(peer);
@@ -387,8 +400,8 @@ impl FoundSnapshot {
     /// Requests missing chunks from all peers that may have them.
     fn next_requests(&mut self, peers: &mut BTreeMap<PeerId, PeerRecord>) -> Vec<Request> {
         let mut requests = Vec::new();
-        let has_it = |record: &PeerRecord| !record.is_paused && !record.lacks_snapshot;
-        for (peer, record) in peers.iter_mut().filter(|(_, record)| has_it(record)) {
+        let may_serve = |record: &PeerRecord| !record.is_paused && !record.lacks_snapshot;
+        for (peer, record) in peers.iter_mut().filter(|(_, record)| may_serve(record)) {
             while record.pending < CHUNKS_PER_PEER_MAX
                 && self.requested.len() < CHUNKS_MAX
                 && let Some(hash) = self.missing.pop_first()

@@ -176,7 +176,9 @@ def _trusted(
     if last.height <= height:
         raise MalformedError(f"the path ends at {height}, the header is at {last.height}")
     if is_block and last.height != height + 1:
-        raise MalformedError(f"the path ends at {height}, not before {last.height}")
+        raise MalformedError(
+            f"the path ends at height {height}, not at the parent of height {last.height}"
+        )
     return last, voters
 
 

@@ -146,7 +146,7 @@ class Proof:
         """Raises `MalformedError` unless the key has this value under this root."""
         position = sha256(key)
         if self.leaf != (position, sha256(value)):
-            raise MalformedError("the leaf there is not the one claimed")
+            raise MalformedError("proof does not match the key and value")
         if len(self.siblings) > 256:
             raise MalformedError(f"{len(self.siblings)} siblings, at most 256 possible")
         found = sha256(b"JMT::LeafNode" + b"".join(self.leaf))

@@ -1,3 +1,5 @@
+//! Tests of the `ai.onnx.ml` operators `LabelEncoder` and `OneHotEncoder`.
+
 use crate::error::ErrorKind;
 use crate::testing::{node, tensor};
 use crate::{Dtype, Tensor};
@@ -22,7 +24,7 @@ fn labels_are_looked_up_in_both_directions() {
 }
 
 #[test]
-fn the_last_of_equal_keys_counts_and_every_nan_is_equal() {
+fn last_duplicate_key_wins_and_all_nans_are_one_key() {
     let encoder = node("LabelEncoder")
         .ml()
         .floats("keys_floats", &[f32::NAN, 0.0, -0.0])
@@ -33,28 +35,34 @@ fn the_last_of_equal_keys_counts_and_every_nan_is_equal() {
 }
 
 #[test]
-fn encoders_that_do_not_fit_are_refused() {
-    let kind = |case: crate::testing::Case, input| case.run(vec![Some(input)]).unwrap_err().kind;
+fn mismatched_attributes_and_input_types_are_rejected() {
+    let error_kind =
+        |case: crate::testing::Case, input| case.run(vec![Some(input)]).unwrap_err().kind;
     let keys = || node("LabelEncoder").ml().ints("keys_int64s", &[1, 2]);
     let input = || tensor(&[1], [1_i64]);
-    assert_eq!(kind(keys(), input()), ErrorKind::BadModel);
+    assert_eq!(error_kind(keys(), input()), ErrorKind::BadModel);
     assert_eq!(
-        kind(keys().ints("values_int64s", &[1]), input()),
+        error_kind(keys().ints("values_int64s", &[1]), input()),
         ErrorKind::BadModel
     );
     let encoder = keys().ints("values_int64s", &[1, 2]);
-    assert_eq!(kind(encoder, texts(&["1"])), ErrorKind::UnsupportedType);
+    assert_eq!(
+        error_kind(encoder, texts(&["1"])),
+        ErrorKind::UnsupportedType
+    );
     let encoder = keys().ints("values_int64s", &[1, 2]);
     let encoder = encoder.bytes("default_tensor", Dtype::F32, vec![0; 4]);
-    assert_eq!(kind(encoder, input()), ErrorKind::UnsupportedType);
+    assert_eq!(error_kind(encoder, input()), ErrorKind::UnsupportedType);
 }
 
 #[test]
 fn one_hot_marks_known_categories() {
     let encoder = || node("OneHotEncoder").ml().ints("cats_int64s", &[3, 4]);
+    // 4.9 is truncated to the category 4. The other two values are unknown.
     let input = || tensor(&[1, 3], [4.9_f32, 5.0, f32::NAN]);
-    let marks = tensor(&[1, 3, 2], [0.0_f32, 1.0, 0.0, 0.0, 0.0, 0.0]);
-    assert_eq!(encoder().output(&[input()]), marks);
+    let expected = tensor(&[1, 3, 2], [0.0_f32, 1.0, 0.0, 0.0, 0.0, 0.0]);
+    assert_eq!(encoder().output(&[input()]), expected);
+    // With `zeros` = 0, an unknown category is an error instead of a row of zeros.
     let strict = encoder().int("zeros", 0).run(vec![Some(input())]);
     assert_eq!(strict.unwrap_err().kind, ErrorKind::Trap);
 }

@@ -1,51 +1,55 @@
+//! Tests of `TreeEnsembleRegressor`, whose attributes describe the tree nodes as parallel lists.
+
 use crate::Tensor;
 use crate::error::ErrorKind;
 use crate::testing::{node, tensor};
 
-/// The attributes of a tree that compares feature 0 with 1, and returns 10 if the test is true, else 20.
+/// The list attributes of an ensemble; [`regress`] maps each field to its ONNX name.
 #[derive(Clone)]
-struct Lists {
+struct TreeAttributes {
     trees: Vec<i64>,
     ids: Vec<i64>,
     features: Vec<i64>,
     modes: Vec<&'static str>,
-    splits: Vec<f32>,
-    yes: Vec<i64>,
-    no: Vec<i64>,
+    thresholds: Vec<f32>,
+    true_ids: Vec<i64>,
+    false_ids: Vec<i64>,
     missing: Vec<i64>,
     leaves: Vec<i64>,
     targets: Vec<i64>,
 }
 
-fn branch(mode: &'static str, missing: i64) -> Lists {
-    Lists {
+/// A tree with one branch, which compares feature 0 with 1 as `mode` says. It returns 10 if the
+/// comparison is true, else 20. NaN takes the true branch if `missing` is 1.
+fn stump(mode: &'static str, missing: i64) -> TreeAttributes {
+    TreeAttributes {
         trees: vec![0; 3],
         ids: vec![0, 1, 2],
         features: vec![0; 3],
         modes: vec![mode, "LEAF", "LEAF"],
-        splits: vec![1.0, 0.0, 0.0],
-        yes: vec![1, 0, 0],
-        no: vec![2, 0, 0],
+        thresholds: vec![1.0, 0.0, 0.0],
+        true_ids: vec![1, 0, 0],
+        false_ids: vec![2, 0, 0],
         missing: vec![missing, 0, 0],
         leaves: vec![1, 2],
         targets: vec![0, 0],
     }
 }
 
-fn regress(lists: &Lists, rows: Tensor) -> Result<Vec<f32>, ErrorKind> {
+fn regress(tree: &TreeAttributes, rows: Tensor) -> Result<Vec<f32>, ErrorKind> {
     let trees = node("TreeEnsembleRegressor").ml().ml_opset(3);
     let trees = trees
-        .ints("nodes_treeids", &lists.trees)
-        .ints("nodes_nodeids", &lists.ids)
-        .ints("nodes_featureids", &lists.features)
-        .texts("nodes_modes", &lists.modes)
-        .floats("nodes_values", &lists.splits)
-        .ints("nodes_truenodeids", &lists.yes)
-        .ints("nodes_falsenodeids", &lists.no)
-        .ints("nodes_missing_value_tracks_true", &lists.missing)
-        .ints("target_treeids", &vec![0; lists.leaves.len()])
-        .ints("target_nodeids", &lists.leaves)
-        .ints("target_ids", &lists.targets)
+        .ints("nodes_treeids", &tree.trees)
+        .ints("nodes_nodeids", &tree.ids)
+        .ints("nodes_featureids", &tree.features)
+        .texts("nodes_modes", &tree.modes)
+        .floats("nodes_values", &tree.thresholds)
+        .ints("nodes_truenodeids", &tree.true_ids)
+        .ints("nodes_falsenodeids", &tree.false_ids)
+        .ints("nodes_missing_value_tracks_true", &tree.missing)
+        .ints("target_treeids", &vec![0; tree.leaves.len()])
+        .ints("target_nodeids", &tree.leaves)
+        .ints("target_ids", &tree.targets)
         .floats("target_weights", &[10.0, 20.0])
         .int("n_targets", 1);
     let scores = trees.run(vec![Some(rows)]).map_err(|error| error.kind)?;
@@ -53,7 +57,7 @@ fn regress(lists: &Lists, rows: Tensor) -> Result<Vec<f32>, ErrorKind> {
 }
 
 #[test]
-fn branches_compare_in_every_way() {
+fn each_branch_mode_compares_as_specified() {
     let rows = tensor(&[4, 1], [0.5_f32, 1.0, 1.5, f32::NAN]);
     let cases = [
         ("BRANCH_LEQ", [10.0, 10.0, 20.0]),
@@ -65,45 +69,47 @@ fn branches_compare_in_every_way() {
     ];
     for (mode, [below, equal, above]) in cases {
         for (missing, nan) in [(0, 20.0), (1, 10.0)] {
-            let scores = regress(&branch(mode, missing), rows.clone());
+            let scores = regress(&stump(mode, missing), rows.clone());
             assert_eq!(scores, Ok(vec![below, equal, above, nan]), "{mode}");
         }
     }
 }
 
 #[test]
-fn what_is_no_tree_is_refused() {
+fn malformed_trees_are_rejected() {
     let rows = || tensor(&[1, 1], [0.5_f32]);
-    let changes: [fn(&mut Lists); 11] = [
-        |lists| lists.yes[0] = 0,
-        |lists| lists.yes[0] = 2,
-        |lists| lists.yes[0] = 3,
-        |lists| lists.no[0] = i64::MIN,
-        |lists| lists.ids[2] = 1,
-        |lists| lists.trees[2] = 1,
-        |lists| lists.splits.truncate(2),
-        |lists| lists.missing.truncate(1),
-        |lists| lists.features[0] = -1,
-        |lists| lists.leaves[1] = 7,
-        |lists| lists.targets[0] = 1,
+    // In order: a cycle, a node with two incoming edges, two unknown children, a duplicate id, a
+    // child in another tree, two lists that are too short, and an invalid feature, leaf and target.
+    let changes: [fn(&mut TreeAttributes); 11] = [
+        |tree| tree.true_ids[0] = 0,
+        |tree| tree.true_ids[0] = 2,
+        |tree| tree.true_ids[0] = 3,
+        |tree| tree.false_ids[0] = i64::MIN,
+        |tree| tree.ids[2] = 1,
+        |tree| tree.trees[2] = 1,
+        |tree| tree.thresholds.truncate(2),
+        |tree| tree.missing.truncate(1),
+        |tree| tree.features[0] = -1,
+        |tree| tree.leaves[1] = 7,
+        |tree| tree.targets[0] = 1,
     ];
     for (at, change) in changes.into_iter().enumerate() {
-        let mut lists = branch("BRANCH_LEQ", 0);
-        change(&mut lists);
-        assert_eq!(regress(&lists, rows()), Err(ErrorKind::BadModel), "{at}");
+        let mut tree = stump("BRANCH_LEQ", 0);
+        change(&mut tree);
+        assert_eq!(regress(&tree, rows()), Err(ErrorKind::BadModel), "{at}");
     }
-    let unknown = regress(&branch("BRANCH", 0), rows());
+    let unknown = regress(&stump("BRANCH", 0), rows());
     assert_eq!(unknown, Err(ErrorKind::UnsupportedOperator));
 }
 
 #[test]
-fn rows_need_the_features_of_all_branches() {
-    let mut lists = branch("BRANCH_LEQ", 0);
-    lists.features[0] = 1;
-    let narrow = regress(&lists, tensor(&[1, 1], [0.5_f32]));
+fn rows_must_have_every_feature_that_a_branch_reads() {
+    let mut tree = stump("BRANCH_LEQ", 0);
+    tree.features[0] = 1;
+    let narrow = regress(&tree, tensor(&[1, 1], [0.5_f32]));
     assert_eq!(narrow, Err(ErrorKind::Trap));
     assert_eq!(
-        regress(&lists, tensor(&[0, 2], [0.5_f32; 0])),
+        regress(&tree, tensor(&[0, 2], [0.5_f32; 0])),
         Ok(Vec::new())
     );
 }

@@ -1,5 +1,9 @@
-//! The payments and slashes that the rules require. They repeat the percentages of `ledger::staking` and
-//! `ledger::escrow` on purpose.
+//! Computes the payments and slashes that the rules require for one block, so that the parent
+//! module can compare them with the ledger's. The percentages of `ledger::staking` and
+//! `ledger::escrow` are repeated here on purpose: the check must not depend on the code it checks.
+//!
+//! All amounts are in upal. `voters` are the seats that a job gets when its committee disagrees and
+//! it escalates to all validators.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +18,7 @@ use protocol::units::UPAL_PER_PAL;
 use crate::app::Violation;
 use crate::ledger_app::invariants::{BlockView, CheckResult, stakes};
 
-/// The most that the reporter of an equivocation gets, in upal.
+/// Largest reward for reporting an equivocation, in upal.
 const REPORTER_REWARD_MAX: u64 = 1_000 * UPAL_PER_PAL;
 
 /// Amounts by destination and reason.
@@ -36,7 +40,8 @@ pub(super) struct Expected<'a> {
     view: &'a BlockView<'a>,
     pub(super) flows: Flows,
     pub(super) slashes: Vec<Slash>,
-    /// What each validator has left to be slashed.
+    /// The stake that can still be slashed: bonded and unbonding before the block, plus the block's
+    /// bonds, minus `slashes`. Matured stake counts, because the ledger pays it out after slashing.
     stake: BTreeMap<ValidatorId, u64>,
 }
 
@@ -47,6 +52,24 @@ struct EscrowBalance<'a> {
     left: u64,
 }
 
+/// The stake slashed from one seat while it is distributed.
+struct SlashBalance {
+    left: u64,
+    /// The part of `left` that is reserved to compensate the client.
+    client_max: u64,
+}
+
+impl SlashBalance {
+    /// Reserves a quarter of the slashed amount for the client.
+    fn new(slashed: u64) -> Self {
+        Self {
+            left: slashed,
+            client_max: share(slashed, 25, 100),
+        }
+    }
+}
+
+/// Seats with their numbers.
 type Seats = Vec<(u16, Seat)>;
 
 impl<'a> Expected<'a> {
@@ -71,20 +94,20 @@ impl<'a> Expected<'a> {
         self.view.after()
     }
 
-    fn flow(&mut self, to: Compartment, reason: Reason, amount: u64) {
+    fn add_flow(&mut self, to: Compartment, reason: Reason, amount: u64) {
         *self.flows.entry((to, reason)).or_default() += amount;
     }
 
     fn operator(&self, id: &ValidatorId) -> Result<Compartment, Violation> {
         let row = self.after().validators.get(id);
         row.map(|row| Compartment::Balance(row.operator))
-            .ok_or_else(|| Violation::new("E2", format!("{id} has a seat and is no validator")))
+            .ok_or_else(|| Violation::new("E2", format!("seat holder {id} is not a validator")))
     }
 
-    /// Slashes `rule` upal, or the remaining stake if that is less. Returns the slashed amount.
-    fn slash(&mut self, validator: ValidatorId, offence: Offence, rule: u64) -> u64 {
+    /// Slashes `required` upal, or the remaining stake if that is less. Returns the slashed amount.
+    fn slash(&mut self, validator: ValidatorId, offence: Offence, required: u64) -> u64 {
         let held = self.stake.entry(validator).or_default();
-        let amount = rule.min(*held);
+        let amount = required.min(*held);
         *held -= amount;
         self.slashes.push(Slash {
             validator,
@@ -94,6 +117,8 @@ impl<'a> Expected<'a> {
         amount
     }
 
+    /// Adds the slash for an `EvidenceAccepted` event: 5 % of the offender's stake at the height of
+    /// the offence. The reporter gets 5 % of the slash, up to a limit, and the rest is burned.
     pub(super) fn add_evidence(&mut self, event: &Event) -> CheckResult {
         let Event::EvidenceAccepted {
             evidence,
@@ -114,15 +139,16 @@ impl<'a> Expected<'a> {
         };
         let amount = self.slash(*validator, offence, share(member.power, 5, 100));
         let reward = share(amount, 5, 100).min(REPORTER_REWARD_MAX);
-        self.flow(
+        self.add_flow(
             Compartment::Balance(*reporter),
             Reason::SlashReporter,
             reward,
         );
-        self.flow(Compartment::Burned, Reason::SlashBurn, amount - reward);
+        self.add_flow(Compartment::Burned, Reason::SlashBurn, amount - reward);
         Ok(())
     }
 
+    /// Adds the payments of a job that ended in `phase`. The rest of its escrow is refunded.
     pub(super) fn add_ended_job(&mut self, job: JobId, phase: Phase) -> CheckResult {
         let state = self.after();
         let missing = || Violation::new("E2", format!("the ledger has no record of job {job}"));
@@ -139,8 +165,8 @@ impl<'a> Expected<'a> {
         match phase {
             Phase::Settled => {
                 let answer = head.answer.ok_or_else(missing)?;
-                let each = self.reward(&escrow, answer)?;
-                self.pay_correct(&mut escrow, &committee, answer, each)?;
+                let per_seat = self.reward(&escrow, answer)?;
+                self.pay_correct(&mut escrow, &committee, answer, per_seat)?;
             }
             Phase::Resolved => {
                 let answer = head.answer.ok_or_else(missing)?;
@@ -149,30 +175,30 @@ impl<'a> Expected<'a> {
             Phase::Ambiguous | Phase::Failed(FailCode::CohortFrozen | FailCode::NoQuorum) => {
                 self.pay(&mut escrow, &committee, base, revealed)?;
                 self.pay(&mut escrow, &voters, base, revealed)?;
-                self.burn_unpaid(&mut escrow, &committee, &voters, base);
+                self.burn_declined_pay(&mut escrow, &committee, &voters, base);
             }
             Phase::Failed(FailCode::InputUnavailable | FailCode::Declined) => {
-                self.burn_unpaid(&mut escrow, &committee, &voters, base);
+                self.burn_declined_pay(&mut escrow, &committee, &voters, base);
             }
             Phase::Expired => {
                 let committed = |state: &SeatState| matches!(state, SeatState::Committed(_));
                 self.pay(&mut escrow, &committee, base, committed)?;
-                self.burn_unpaid(&mut escrow, &committee, &voters, base);
+                self.burn_declined_pay(&mut escrow, &committee, &voters, base);
             }
             Phase::Cancelled if self.was_frozen(job) => {
                 let burned = (base * u64::from(head.k)).min(escrow.left);
                 escrow.left -= burned;
-                self.flow(Compartment::Burned, Reason::CancelledDraw, burned);
+                self.add_flow(Compartment::Burned, Reason::CancelledDraw, burned);
             }
             _ => {}
         }
         let payer = Compartment::Balance(escrow.head.payer);
-        self.flow(payer, Reason::Refund, escrow.left);
+        self.add_flow(payer, Reason::Refund, escrow.left);
         Ok(())
     }
 
-    /// The pay of seats that declined is burned.
-    fn burn_unpaid(
+    /// Burns the base pay of each seat that declined or reported the input as unavailable.
+    fn burn_declined_pay(
         &mut self,
         escrow: &mut EscrowBalance<'_>,
         committee: &Seats,
@@ -188,14 +214,15 @@ impl<'a> Expected<'a> {
         let count = committee.iter().chain(voters).filter(declined).count() as u64;
         let burned = (base * count).min(escrow.left);
         escrow.left -= burned;
-        self.flow(Compartment::Burned, Reason::DeclinedPay, burned);
+        self.add_flow(Compartment::Burned, Reason::DeclinedPay, burned);
     }
 
-    /// Whether the candidates were fixed: cancelling then costs the seats' base pay.
+    /// Whether the job's candidate list was frozen. A cancellation then costs the seats' base pay.
     fn was_frozen(&self, job: JobId) -> bool {
         self.view.before.candidate_lists.get(&job).is_some()
     }
 
+    /// The pay of one correct seat, which depends on the fuel that the job used.
     fn reward(&self, escrow: &EscrowBalance<'_>, answer: JobAnswer) -> Result<u64, Violation> {
         let request = self.after().requests.get(&escrow.job);
         let request = request
@@ -213,20 +240,21 @@ impl<'a> Expected<'a> {
         let paid = amount.min(escrow.left);
         escrow.left -= paid;
         let to = self.operator(holder)?;
-        self.flow(to, Reason::SeatPay, paid);
+        self.add_flow(to, Reason::SeatPay, paid);
         Ok(paid)
     }
 
+    /// Pays `per_seat` from the escrow to each seat that `is_paid` selects, and returns the sum.
     fn pay(
         &mut self,
         escrow: &mut EscrowBalance<'_>,
         seats: &Seats,
-        each: u64,
-        wanted: fn(&SeatState) -> bool,
+        per_seat: u64,
+        is_paid: fn(&SeatState) -> bool,
     ) -> Result<u64, Violation> {
         let mut paid = 0;
-        for (_, seat) in seats.iter().filter(|(_, seat)| wanted(&seat.state)) {
-            paid += self.pay_one(escrow, &seat.validator, each)?;
+        for (_, seat) in seats.iter().filter(|(_, seat)| is_paid(&seat.state)) {
+            paid += self.pay_one(escrow, &seat.validator, per_seat)?;
         }
         Ok(paid)
     }
@@ -237,22 +265,25 @@ impl<'a> Expected<'a> {
         escrow: &mut EscrowBalance<'_>,
         seats: &Seats,
         answer: JobAnswer,
-        each: u64,
+        per_seat: u64,
     ) -> Result<u64, Violation> {
         let mut paid = 0;
-        for (_, seat) in correct(seats, answer) {
-            paid += self.pay_one(escrow, &seat.validator, each)?;
+        for (_, seat) in correct_seats(seats, answer) {
+            paid += self.pay_one(escrow, &seat.validator, per_seat)?;
         }
-        Ok(paid + self.keep_fee(escrow, paid))
+        Ok(paid + self.take_protocol_fee(escrow, paid))
     }
 
-    fn keep_fee(&mut self, escrow: &mut EscrowBalance<'_>, paid: u64) -> u64 {
+    fn take_protocol_fee(&mut self, escrow: &mut EscrowBalance<'_>, paid: u64) -> u64 {
         let fee = share(paid, 2, 100).min(escrow.left);
         escrow.left -= fee;
-        self.flow(Compartment::FeePool, Reason::ProtocolFee, fee);
+        self.add_flow(Compartment::FeePool, Reason::ProtocolFee, fee);
         fee
     }
 
+    /// Pays for a job that an escalation has decided. Correct committee seats are paid from the
+    /// escrow; correct voters from the slashes first, then from the escrow. The slashes also
+    /// compensate the client for its cost, and the remainder is burned.
     fn pay_resolved(
         &mut self,
         escrow: &mut EscrowBalance<'_>,
@@ -260,70 +291,70 @@ impl<'a> Expected<'a> {
         voters: &Seats,
         answer: JobAnswer,
     ) -> CheckResult {
-        let each = self.reward(escrow, answer)?;
+        let per_seat = self.reward(escrow, answer)?;
         let mut slashes = self.slash_wrong_seats(committee, voters, answer);
-        let mut cost = self.pay_correct(escrow, committee, answer, each)?;
+        let mut cost = self.pay_correct(escrow, committee, answer, per_seat)?;
         let mut from_escrow = 0;
-        for (_, seat) in correct(voters, answer) {
-            let from_slash = draw_from(&mut slashes, each);
+        for (_, seat) in correct_seats(voters, answer) {
+            let from_slash = take_from_slashes(&mut slashes, per_seat);
             let to = self.operator(&seat.validator)?;
-            self.flow(to, Reason::SlashEscalationVoter, from_slash);
-            from_escrow += self.pay_one(escrow, &seat.validator, each - from_slash)?;
+            self.add_flow(to, Reason::SlashEscalationVoter, from_slash);
+            from_escrow += self.pay_one(escrow, &seat.validator, per_seat - from_slash)?;
         }
-        cost += from_escrow + self.keep_fee(escrow, from_escrow);
+        cost += from_escrow + self.take_protocol_fee(escrow, from_escrow);
         let payer: Address = escrow.head.payer;
-        for (left, client_most) in slashes {
-            let given = client_most.min(cost);
-            cost -= given;
-            self.flow(Compartment::Balance(payer), Reason::SlashClient, given);
-            self.flow(Compartment::Burned, Reason::SlashBurn, left - given);
+        for SlashBalance { left, client_max } in slashes {
+            let refund = client_max.min(cost);
+            cost -= refund;
+            self.add_flow(Compartment::Balance(payer), Reason::SlashClient, refund);
+            self.add_flow(Compartment::Burned, Reason::SlashBurn, left - refund);
         }
         Ok(())
     }
 
-    /// Slashes each seat with a wrong result. Returns for each the slashed amount and a quarter of it, which is
-    /// the most that the client gets as compensation.
+    /// Slashes each seat with a wrong result. A committee seat loses 5 % of its stake or its seat
+    /// bond, whichever is more; a voter loses 0.5 % of its stake.
     fn slash_wrong_seats(
         &mut self,
         committee: &Seats,
         voters: &Seats,
         answer: JobAnswer,
-    ) -> Vec<(u64, u64)> {
+    ) -> Vec<SlashBalance> {
         let mut slashes = Vec::new();
-        for (_, seat) in wrong(committee, answer) {
-            let rule = seat.bond.0.max(share(seat.stake.0, 5, 100));
-            let taken = self.slash(seat.validator, Offence::WrongResult, rule);
-            slashes.push((taken, share(taken, 25, 100)));
+        for (_, seat) in wrong_seats(committee, answer) {
+            let required = seat.bond.0.max(share(seat.stake.0, 5, 100));
+            let taken = self.slash(seat.validator, Offence::WrongResult, required);
+            slashes.push(SlashBalance::new(taken));
         }
-        for (_, seat) in wrong(voters, answer) {
-            let rule = share(seat.stake.0, 5, 1_000);
-            let taken = self.slash(seat.validator, Offence::WrongEscalationVote, rule);
-            slashes.push((taken, share(taken, 25, 100)));
+        for (_, seat) in wrong_seats(voters, answer) {
+            let required = share(seat.stake.0, 5, 1_000);
+            let taken = self.slash(seat.validator, Offence::WrongEscalationVote, required);
+            slashes.push(SlashBalance::new(taken));
         }
         slashes
     }
 }
 
-/// Takes up to `amount` from the slashes for an escalation voter's pay, and returns what it took. Each slash is
-/// (amount left, part reserved for the client); the reserved part is not touched.
-fn draw_from(slashes: &mut [(u64, u64)], amount: u64) -> u64 {
+/// Takes up to `amount` from the slashes for a voter's pay, and returns the amount taken. The parts
+/// reserved for the client are not touched.
+fn take_from_slashes(slashes: &mut [SlashBalance], amount: u64) -> u64 {
     let mut paid = 0;
-    for (left, client_most) in slashes {
-        let part = (*left - *client_most).min(amount - paid);
+    for SlashBalance { left, client_max } in slashes {
+        let part = (*left - *client_max).min(amount - paid);
         *left -= part;
         paid += part;
     }
     paid
 }
 
-fn correct(seats: &Seats, answer: JobAnswer) -> impl Iterator<Item = &(u16, Seat)> {
+fn correct_seats(seats: &Seats, answer: JobAnswer) -> impl Iterator<Item = &(u16, Seat)> {
     seats
         .iter()
         .filter(move |(_, seat)| seat.answer() == Some(answer))
 }
 
-fn wrong(seats: &Seats, answer: JobAnswer) -> impl Iterator<Item = &(u16, Seat)> {
+fn wrong_seats(seats: &Seats, answer: JobAnswer) -> impl Iterator<Item = &(u16, Seat)> {
     seats
         .iter()
-        .filter(move |(_, seat)| seat.answer().is_some_and(|given| given != answer))
+        .filter(move |(_, seat)| seat.answer().is_some_and(|revealed| revealed != answer))
 }
