@@ -13,20 +13,23 @@ use tokio::sync::watch;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum HaltReason {
-    /// An actor panicked or has no space for a vital message, or a thread is stuck. A restart recovers.
+    /// An actor panicked, a mailbox had no space for a message that must not be dropped, a thread
+    /// is stuck, or a write of data that can be rebuilt failed. A restart recovers.
     Stuck,
     /// The ledger or consensus broke one of its own invariants.
     InvariantBroken,
     /// A peer or a block has evidence of equivocation by our own key.
     OwnKeyInEvidence,
-    /// Another process signs with our consensus key, or consensus would sign below its last signature.
+    /// Another process signs with our consensus key, or consensus tried to sign below its
+    /// last-signed watermark.
     Doppelganger,
-    /// Our state differs from a block that was decided.
+    /// A quorum decided a block that does not match our state.
     Divergence,
     /// The chain needs another version of the binary.
     Upgrade,
-    /// The sign-state is missing or locked, or refused a signature; or there is no validator set to start
-    /// with.
+    /// The sign-state (the file that records the last signature) is missing, belongs to another
+    /// key or refused a signature; another process has locked the data directory; or consensus has
+    /// no validator set to start with.
     SignState,
     /// A durable write failed, or stored data is damaged.
     Durability,
@@ -85,11 +88,13 @@ impl HaltReason {
         }
     }
 
-    /// Converts the exit code of an error in storage or consensus.
+    /// Converts the exit code of an error in storage or consensus. An unknown code gives `Stuck`.
     #[must_use]
     pub(crate) fn from_exit_code(code: u8) -> Self {
-        let reason = Self::ALL.into_iter().find(|of| of.exit_code() == code);
-        reason.unwrap_or(Self::Stuck)
+        Self::ALL
+            .into_iter()
+            .find(|reason| reason.exit_code() == code)
+            .unwrap_or(Self::Stuck)
     }
 }
 
@@ -136,7 +141,7 @@ pub struct Supervisor {
 
 #[derive(Debug)]
 struct Inner {
-    first: watch::Sender<Option<Fatal>>,
+    first_fatal: watch::Sender<Option<Fatal>>,
     /// Whether mailboxes discard their messages: after a fatal error and during an orderly shutdown.
     closed: AtomicBool,
 }
@@ -152,7 +157,7 @@ impl Supervisor {
     #[must_use]
     pub fn new() -> Self {
         let inner = Inner {
-            first: watch::Sender::new(None),
+            first_fatal: watch::Sender::new(None),
             closed: AtomicBool::new(false),
         };
         Self {
@@ -166,7 +171,7 @@ impl Supervisor {
             return;
         }
         tracing::error!(reason = fatal.reason.name(), detail = %fatal.detail, "node_halts");
-        self.inner.first.send_replace(Some(fatal));
+        self.inner.first_fatal.send_replace(Some(fatal));
     }
 
     /// Starts an orderly shutdown: mailboxes discard their messages from now on.
@@ -180,16 +185,21 @@ impl Supervisor {
         self.inner.closed.load(Ordering::SeqCst)
     }
 
-    /// Returns a receiver that changes when a fatal error is raised.
+    /// Returns a receiver that changes when a fatal error is raised, or at once if one was raised
+    /// before.
     #[must_use]
     pub fn watch(&self) -> watch::Receiver<Option<Fatal>> {
-        self.inner.first.subscribe()
+        let mut receiver = self.inner.first_fatal.subscribe();
+        if receiver.borrow().is_some() {
+            receiver.mark_changed();
+        }
+        receiver
     }
 
     /// Returns the fatal error, if there is one.
     #[must_use]
     pub fn fatal(&self) -> Option<Fatal> {
-        self.inner.first.borrow().clone()
+        self.inner.first_fatal.borrow().clone()
     }
 }
 
@@ -198,7 +208,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn first_fault_wins_and_closes() {
+    fn first_fatal_error_is_kept_and_closes_mailboxes() {
         let supervisor = Supervisor::new();
         assert!(!supervisor.is_closed());
         supervisor.raise(Fatal::new(HaltReason::Fork, "first"));
@@ -211,6 +221,14 @@ mod tests {
     }
 
     #[test]
+    fn a_late_watcher_learns_of_an_earlier_error() {
+        let supervisor = Supervisor::new();
+        assert!(!supervisor.watch().has_changed().unwrap());
+        supervisor.raise(Fatal::new(HaltReason::Fork, "while the API starts"));
+        assert!(supervisor.watch().has_changed().unwrap());
+    }
+
+    #[test]
     fn exit_codes_are_the_documented_ones() {
         let codes = HaltReason::ALL.map(HaltReason::exit_code);
         assert_eq!(codes, [69, 70, 71, 72, 73, 74, 75, 76, 77, 78]);
@@ -220,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn an_orderly_stop_is_no_fault() {
+    fn errors_during_an_orderly_shutdown_are_ignored() {
         let supervisor = Supervisor::new();
         supervisor.close();
         supervisor.raise(Fatal::new(HaltReason::Stuck, "a mailbox closing down"));
