@@ -41,8 +41,9 @@ pub struct NetworkView {
 
 /// Handle to the running network. Clones share it; the network ends when all are dropped.
 ///
-/// Commands fail with [`CommandError::Ended`] after the end of the network. If too many commands wait,
-/// requests to peers and dials fail with [`CommandError::Busy`], others with [`CommandError::Stuck`].
+/// Every command fails with [`CommandError::Ended`] once the network has ended. If its queue is
+/// full, a request to a peer or a dial fails with [`CommandError::Busy`], and any other command
+/// with [`CommandError::Stuck`]. The methods document only their additional errors.
 #[derive(Clone, Debug)]
 pub struct NetHandle {
     pub(crate) runtime: tokio::runtime::Handle,
@@ -54,8 +55,8 @@ pub struct NetHandle {
 }
 
 impl NetHandle {
-    /// Runs a task on the runtime of the network, so that events wake no other thread. It must not
-    /// block, and is aborted when the network ends.
+    /// Spawns a task on the network's runtime, so that it receives events without waking another
+    /// thread. The task must not block, and is aborted when the network ends.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         drop(self.runtime.spawn(task));
     }
@@ -71,11 +72,12 @@ impl NetHandle {
         self.publish(Topic::Consensus, seal_vote(vote))
     }
 
-    /// Publishes a proposal, with its block if the proposal announces it inline.
+    /// Publishes a proposal. `block` is sent with it if the proposal declares its block as inline.
     ///
     /// # Errors
-    /// Also [`CommandError::TooLarge`]. The caller cannot then just omit the block: the signature covers whether
-    /// the block is inline, so the proposal would have to be signed again.
+    /// [`CommandError::TooLarge`] if the proposal and block do not fit into a gossip message.
+    /// Retrying without the block needs a new signature, because the signature covers the inline
+    /// flag.
     pub fn broadcast_proposal(
         &self,
         proposal: &Signed<Proposal>,
@@ -100,7 +102,7 @@ impl NetHandle {
     /// Publishes a transaction, on the topic for wallets or for validators according to its key.
     ///
     /// # Errors
-    /// Also [`CommandError::Busy`] for a wallet's transaction, if the command queue is three quarters full.
+    /// [`CommandError::Busy`] for a wallet transaction if the command queue is three quarters full.
     pub fn broadcast_tx(&self, tx: &Signed<Tx>) -> Result<(), CommandError> {
         let kind = match tx.message.key_kind {
             KeyKind::Wallet => EnvelopeKind::Tx,
@@ -108,19 +110,20 @@ impl NetHandle {
         };
         let message = &tx.message;
         let bytes = encode(message);
-        let (signer, until) = (message.signer, message.valid_until);
-        let sealed = seal_tx(kind, &bytes, signer, until, &tx.signature);
+        let (signer, valid_until) = (message.signer, message.valid_until);
+        let sealed = seal_tx(kind, &bytes, signer, valid_until, &tx.signature);
         if kind == EnvelopeKind::Tx {
             command::check_room_for_tx(&self.urgent)?;
         }
         self.publish(topic_of(kind), sealed)
     }
 
-    /// Publishes an envelope without checking its contents. Consensus messages are sent at once, others
-    /// within our own [`crate::RateLimits`].
+    /// Publishes an envelope without checking its contents. Consensus messages are sent at once.
+    /// Others wait for our own [`crate::RateLimits`], and are dropped without an error if too many
+    /// wait already.
     ///
     /// # Errors
-    /// Also [`CommandError::TooLarge`].
+    /// [`CommandError::TooLarge`] if the envelope does not fit into a gossip message.
     pub fn publish(&self, topic: Topic, bytes: Vec<u8>) -> Result<(), CommandError> {
         let bytes_max = match topic {
             Topic::Tx => ENVELOPE_BYTES_MAX,
@@ -141,10 +144,11 @@ impl NetHandle {
         self.send_urgent(UrgentCommand::PublishRaw { topic, bytes })
     }
 
-    /// Publishes a single envelope without a rate limit.
+    /// Publishes a single envelope without a rate limit, as a flooding peer would.
     ///
     /// # Errors
-    /// Also [`CommandError::Busy`], so that a flood does not make its own event loop seem stuck.
+    /// [`CommandError::Busy`] if the command queue is three quarters full, so that the flood does
+    /// not make this node's own event loop seem stuck.
     #[cfg(feature = "hostile")]
     pub fn publish_unpaced(&self, topic: Topic, envelope: Vec<u8>) -> Result<(), CommandError> {
         command::check_room_for_tx(&self.urgent)?;
@@ -155,18 +159,20 @@ impl NetHandle {
         self.publish_raw(topic, bytes)
     }
 
-    /// Exchanges the votes and proposal of a round with all peers of validators: sends those that we
-    /// have and requests those that we lack. Gossip would drop repeated messages as duplicates.
+    /// Exchanges the votes and proposal of a round with the peers that belong to validators, or
+    /// with all peers if there are none. This uses requests, because gossip would drop repeated
+    /// messages as duplicates.
     pub fn exchange_votes(&self, height: Height, round: Round) -> Result<(), CommandError> {
         self.send_urgent(UrgentCommand::ExchangeVotes { height, round })
     }
 
-    /// Replaces the set of admitted validators, whose peers are protected.
+    /// Replaces the set of admitted validators: those whose [`PeerProof`]s this node accepts. Their
+    /// peers are protected from automatic bans and from eviction.
     pub fn set_validators(&self, validators: Vec<ValidatorIdentity>) -> Result<(), CommandError> {
         self.send_urgent(UrgentCommand::SetValidators(validators))
     }
 
-    /// Replaces the proofs that this node and its sentries belong to its validator.
+    /// Replaces the [`PeerProof`]s that this node and its sentries present to their peers.
     pub fn set_proofs(&self, own: PeerProof, sentries: Vec<PeerProof>) -> Result<(), CommandError> {
         self.send_urgent(UrgentCommand::SetProofs { own, sentries })
     }
@@ -176,7 +182,8 @@ impl NetHandle {
         self.send_urgent(UrgentCommand::ReportOffence { peer, offence })
     }
 
-    /// Bans a peer on behalf of the operator.
+    /// Bans a peer on behalf of the operator, even one that belongs to a validator. The ban expires
+    /// like an automatic one: after 15 minutes, or up to a day if the peer was banned before.
     pub fn ban(&self, peer: PeerId) -> Result<(), CommandError> {
         self.send_urgent(UrgentCommand::Ban(peer))
     }
@@ -186,24 +193,26 @@ impl NetHandle {
         self.send_urgent(UrgentCommand::Unban(peer))
     }
 
-    /// Requests a block. Followed by [`crate::ConsensusEvent::Block`] unless its queue is full.
+    /// Requests a block. The result arrives as [`crate::ConsensusEvent::Block`], unless the event
+    /// queue is full.
     pub fn fetch_block(&self, peer: PeerId, block: BlockId) -> Result<(), CommandError> {
         self.send_bulk(BulkCommand::FetchBlock { peer, block })
     }
 
-    /// Requests decided blocks. Followed by [`crate::ConsensusEvent::DecidedBlocks`] unless its queue is
-    /// full.
+    /// Requests decided blocks, starting at height `from`. The result arrives as
+    /// [`crate::ConsensusEvent::DecidedBlocks`], unless the event queue is full.
     pub fn fetch_decided_blocks(&self, peer: PeerId, from: Height) -> Result<(), CommandError> {
         self.send_bulk(BulkCommand::FetchDecidedBlocks { peer, from })
     }
 
-    /// Requests the description of a chain state snapshot of this height or a later one. Followed by a
-    /// [`crate::SnapshotEvent`] unless its queue is full.
+    /// Requests the description of a state snapshot at height `from` or later. The result arrives
+    /// as a [`crate::SnapshotEvent`], unless the event queue is full.
     pub fn fetch_snapshot_offer(&self, peer: PeerId, from: Height) -> Result<(), CommandError> {
         self.send_bulk(BulkCommand::FetchSnapshotOffer { peer, from })
     }
 
-    /// Requests a chunk. Followed by a [`crate::ChunkEvent`] unless its queue is full.
+    /// Requests a chunk of a blob, such as a model file. The result arrives as a
+    /// [`crate::ChunkEvent`], unless the event queue is full.
     pub fn fetch_chunk(&self, peer: PeerId, request: BlobRequest) -> Result<(), CommandError> {
         self.send_bulk(BulkCommand::FetchChunk { peer, request })
     }
@@ -227,12 +236,16 @@ impl NetHandle {
 
     /// Starts to shut the network down; [`Self::ended`] signals the end.
     pub fn shutdown(&self) {
-        if self.send_urgent(UrgentCommand::Shutdown).is_err() {
-            tracing::debug!(event = "shutdown_of_ended_network");
-        }
+        // Unlike other commands, this one waits for room in the queue, so that it is never lost.
+        let urgent = self.urgent.clone();
+        self.spawn(async move {
+            if urgent.send(UrgentCommand::Shutdown).await.is_err() {
+                tracing::debug!(event = "shutdown_of_ended_network");
+            }
+        });
     }
 
-    /// Becomes true when the network has ended for any reason.
+    /// Returns a channel whose value becomes `true` when the network has ended for any reason.
     #[must_use]
     pub fn ended(&self) -> watch::Receiver<bool> {
         self.ended.clone()
@@ -270,7 +283,7 @@ mod tests {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .build()
             .unwrap();
-        let (urgent, _waiting) = mpsc::channel(URGENT_COMMANDS_MAX);
+        let (urgent, mut waiting) = mpsc::channel(URGENT_COMMANDS_MAX);
         let net = NetHandle {
             runtime: runtime.handle().clone(),
             peer_id: PeerId::random(),
@@ -302,5 +315,14 @@ mod tests {
             assert_eq!(net.broadcast_vote(&vote), Ok(()));
         }
         assert_eq!(net.broadcast_vote(&vote), Err(CommandError::Stuck));
+
+        // A shutdown is delivered even though the queue is full.
+        net.shutdown();
+        drop(net);
+        let mut last = None;
+        while let Some(command) = runtime.block_on(waiting.recv()) {
+            last = Some(command);
+        }
+        assert!(matches!(last, Some(UrgentCommand::Shutdown)));
     }
 }
