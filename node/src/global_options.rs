@@ -1,4 +1,5 @@
-//! Options that every command takes.
+//! Command-line options that every `palisade` command accepts. Commands read them from
+//! `Context::global`.
 
 use std::path::PathBuf;
 
@@ -16,11 +17,11 @@ pub(crate) struct Global {
     /// Configuration file, instead of `node.toml` in the home directory.
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
-    /// URL of the node's API, such as http://127.0.0.1:8645 or https://node.example:8645. Of several,
-    /// separated by commas, another is asked while the first is not ready.
+    /// URL of the node's API, such as http://127.0.0.1:8645 or https://node.example:8645. Separate
+    /// several URLs with commas; the others are fallbacks for when the first is not ready.
     #[arg(long, global = true, value_name = "URL")]
     pub(crate) api: Option<String>,
-    /// PEM file of the authorities to trust for https://, instead of the home's and the system's.
+    /// PEM file with the CA certificates to trust for HTTPS, instead of the home's and system's.
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) ca: Option<PathBuf>,
     /// URL of the admin listener of a node on another host, such as https://node.example:8646, for commands that
@@ -34,7 +35,7 @@ pub(crate) struct Global {
     /// Output format of the command.
     #[arg(long, global = true, value_enum, default_value_t, value_name = "FMT")]
     pub(crate) output: Format,
-    /// When to use colour; NO_COLOR is obeyed. Only help texts are coloured in this release.
+    /// When to colour a node's text log; auto: on a terminal, unless NO_COLOR is set.
     #[arg(long, global = true, value_enum, default_value_t = clap::ColorChoice::Auto)]
     pub(crate) color: clap::ColorChoice,
     /// Log format of a node; taken from the configuration by default.
@@ -43,13 +44,13 @@ pub(crate) struct Global {
     /// Print no progress messages on stderr.
     #[arg(short, long, global = true)]
     pub(crate) quiet: bool,
-    /// Log more; repeat for even more detail.
+    /// Make a node log at debug level; twice for trace level.
     #[arg(short, long, global = true, action = clap::ArgAction::Count)]
     pub(crate) verbose: u8,
     /// Name of the wallet or operator key that signs.
     #[arg(long, global = true, value_name = "NAME")]
     pub(crate) key: Option<String>,
-    /// File with the password of that key, mode 0600.
+    /// File with the password of the key, mode 0600.
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) password_file: Option<PathBuf>,
     /// Name of the testnet under ./palisade-testnet to use if there is no home.

@@ -1,5 +1,5 @@
-//! Starts the parts of a node in order, and stops them. The HTTP servers stop last, so that the metrics of a halted
-//! node can still be scraped.
+//! Starts the parts of a node in order, and stops them. The HTTP servers stop last, so that the
+//! metrics of a halted node can still be scraped.
 
 use std::net::TcpListener;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -43,7 +43,7 @@ use crate::tls::Certificate;
 pub(crate) struct RunOptions {
     /// Listening sockets inherited from the service manager.
     pub(crate) inherited_sockets: InheritedSockets,
-    /// Id of the parent process; the node ends when that does.
+    /// Id of the parent process, if a testnet started this node. The node exits with its parent.
     pub(crate) die_with: Option<u32>,
 }
 
@@ -57,16 +57,17 @@ pub(crate) fn run(context: &Context, options: RunOptions) -> Result<Exit> {
     let home = &context.home;
     let loaded = home.load_config(context.global.config.as_deref())?;
     let config = &loaded.config;
-    let format = context.global.log_format.unwrap_or(config.log.format);
-    let log_filter = log::install(format, &config.log.filter, context.global.verbose);
+    let global = &context.global;
+    let format = global.log_format.unwrap_or(config.log.format);
+    let log_filter = log::install(format, global.color, &config.log.filter, global.verbose);
     let chain = home.chain()?;
     loaded.check(Some(&chain.genesis.chain_name))?;
     let config = loaded.config;
     if options.die_with.is_some() && config.api.certificate.is_some() {
-        let text = "api.certificate: the tools of a testnet speak plain HTTP";
+        let text = "api.certificate: testnet commands support only plain HTTP";
         let problem = Problem::new("config.invalid", text);
         return Err(problem
-            .hint("take it out of node.toml, or run this node alone with palisade node run")
+            .hint("remove it from node.toml, or run this node alone with palisade node run")
             .into());
     }
     for dir in [home.run_dir(), home.data_dir()] {
@@ -107,9 +108,11 @@ pub(crate) fn run(context: &Context, options: RunOptions) -> Result<Exit> {
         .inspect_err(|_| shut_down(&node))
 }
 
+/// Converts a startup failure to the error that the user sees. Fatal errors other than an invalid
+/// configuration are also written to the halt file.
 fn start_problem(home: &Home, error: StartError) -> anyhow::Error {
     match error {
-        // Nothing was running yet, so no halt file is needed.
+        // An invalid configuration is a user error and not a halt.
         StartError::Fatal(fatal) if fatal.reason == HaltReason::Configuration => {
             Problem::new("config.invalid", fatal.detail).into()
         }
@@ -124,30 +127,33 @@ fn start_problem(home: &Home, error: StartError) -> anyhow::Error {
     }
 }
 
-/// Operator builds contain no byzantine profiles.
+/// Returns no profiles: without the feature `byzantine`, a node cannot simulate faulty behaviour.
 #[cfg(not(feature = "byzantine"))]
 fn byzantine_profiles(_: &Chain, _: &HotKeys) -> Arc<dyn Profiles> {
+    // Compilation fails if another crate has enabled the feature in `testnet`.
     const _: () = assert!(testnet::byzantine::PROFILE_NAMES.is_empty());
     Arc::new(NoProfiles)
 }
 
-/// Byzantine profiles can be used on local chains only, where even the operator's key is public.
+/// Returns the byzantine profiles, which make a validator misbehave on purpose for tests. They are
+/// available only on local chains, where the operator's key is a publicly known development key.
 #[cfg(feature = "byzantine")]
 fn byzantine_profiles(chain: &Chain, keys: &HotKeys) -> Arc<dyn Profiles> {
     if !chain.genesis.is_local() {
         return Arc::new(NoProfiles);
     }
-    let own = keys.consensus.as_ref().map(|key| key.public());
+    let own_key = keys.consensus.as_ref().map(|key| key.public());
     let validators = &chain.genesis.validators;
     let operator = validators
         .iter()
-        .find(|validator| Some(validator.consensus_pk) == own)
+        .find(|validator| Some(validator.consensus_pk) == own_key)
         .and_then(|validator| crate::keys::dev::operator(&validator.operator));
     Arc::new(testnet::byzantine::ByzantineProfiles {
         operator: operator.map(Arc::new),
     })
 }
 
+/// Starts the actors and the peer-to-peer network. Returns the node's handle and its peer id.
 fn start(
     home: &Home,
     config: &Config,
@@ -272,16 +278,16 @@ fn serve(home: &Home, shared: &Arc<ApiState>, sockets: Sockets) -> Result<Exit> 
     file::write_private(&home.api_file(), url.as_bytes())?;
     tracing::info!(api = %api_address, metrics = %metrics_address, admin = admin_address, peer_id = %shared.peer_id, height = node.snapshot().height.0, blocks_read = node.storage().blocks().records_read(), "node_started");
     notify::ready();
-    let fault = signals.wait(node, certificate.as_deref());
+    let fatal_error = signals.wait(node, certificate.as_deref());
     notify::stopping();
-    let exit = fault.as_ref().map_or(Exit::Ok, |fatal| {
+    let exit = fatal_error.as_ref().map_or(Exit::Ok, |fatal| {
         halt::write_file(home, fatal);
         shared.halted.store(true, Ordering::SeqCst);
         shared.metrics.set_halted(fatal.reason.name());
         Exit::of(fatal.reason.exit_code())
     });
     shut_down(node);
-    // After a panic, the service manager restarts the node, so it should not wait for scrapes.
+    // The service manager restarts the node after `Exit::Panic`, so waiting would delay that.
     if exit != Exit::Ok && exit != Exit::Panic {
         signals.wait_for_scrapes();
     }
@@ -290,5 +296,5 @@ fn serve(home: &Home, shared: &Arc<ApiState>, sockets: Sockets) -> Result<Exit> 
         drop(std::fs::remove_file(file));
     }
     tracing::info!(code = exit.code(), "node_stopped");
-    fault.map_or(Ok(Exit::Ok), |fatal| Err(halt::problem(&fatal).into()))
+    fatal_error.map_or(Ok(Exit::Ok), |fatal| Err(halt::problem(&fatal).into()))
 }

@@ -2,6 +2,7 @@
 
 use std::io::IsTerminal as _;
 
+use clap::ColorChoice;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::filter::ParseError;
 use tracing_subscriber::layer::SubscriberExt as _;
@@ -10,13 +11,13 @@ use tracing_subscriber::{EnvFilter, Layer as _, Registry, fmt, reload};
 
 use crate::config::{LogFormat, default_filter};
 
-/// The filter of the running log.
+/// Handle for changing the log filter of a running node.
 #[derive(Clone, Debug)]
 pub(crate) struct LogFilter(reload::Handle<EnvFilter, Registry>);
 
 impl LogFilter {
-    /// Replaces the filter until the node restarts, and returns the new one. A level alone is for
-    /// the node's own modules, as in the configuration.
+    /// Replaces the filter until the node restarts, and returns the new filter. A bare level such
+    /// as `debug` is expanded by `default_filter`, which keeps noisy libraries at `warn`.
     ///
     /// # Errors
     /// If the text is not a filter.
@@ -27,7 +28,7 @@ impl LogFilter {
         };
         EnvFilter::try_new(&requested)?;
         // This fails only if another subscriber is installed, as in tests.
-        let _not_ours = self.0.reload(build_filter(&requested)).is_err();
+        let _reload_failed = self.0.reload(build_filter(&requested)).is_err();
         Ok(requested)
     }
 }
@@ -35,7 +36,8 @@ impl LogFilter {
 /// Modules that log each malformed request. They are off, because clients could flood the log.
 const CLIENT_TRIGGERED: [&str; 2] = ["actix_http::h1::dispatcher", "actix_http::h1::decoder"];
 
-/// The requested filter without [`CLIENT_TRIGGERED`] modules, unless it names them.
+/// Builds the requested filter and turns off each [`CLIENT_TRIGGERED`] module that it does not
+/// name. An invalid filter is replaced by `info`.
 fn build_filter(requested: &str) -> EnvFilter {
     let off = CLIENT_TRIGGERED
         .iter()
@@ -45,8 +47,25 @@ fn build_filter(requested: &str) -> EnvFilter {
     off.fold(filter, EnvFilter::add_directive)
 }
 
-/// Starts logging. `PALISADE_LOG` overrides the filter and `verbose`.
-pub(crate) fn install(format: LogFormat, filter: &str, verbose: u8) -> LogFilter {
+/// Whether the text log is coloured. By the convention of `NO_COLOR`, an empty value counts as unset.
+fn is_coloured(color: ColorChoice) -> bool {
+    let no_color = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
+    match color {
+        ColorChoice::Always => true,
+        ColorChoice::Never => false,
+        ColorChoice::Auto => std::io::stderr().is_terminal() && !no_color,
+    }
+}
+
+/// Starts logging. `verbose` is the number of `-v` flags; if it is not 0, it overrides `filter`.
+/// The environment variable `PALISADE_LOG` overrides both. Unlike in [`LogFilter::set`], a bare
+/// level in `filter` or `PALISADE_LOG` also applies to the noisy libraries.
+pub(crate) fn install(
+    format: LogFormat,
+    color: ColorChoice,
+    filter: &str,
+    verbose: u8,
+) -> LogFilter {
     let requested = std::env::var("PALISADE_LOG").unwrap_or_else(|_| match verbose {
         0 => filter.to_owned(),
         1 => default_filter("debug"),
@@ -61,12 +80,12 @@ pub(crate) fn install(format: LogFormat, filter: &str, verbose: u8) -> LogFilter
     let (filter, handle) = reload::Layer::new(filter);
     let lines = fmt::layer()
         .with_writer(std::io::stderr)
-        // If stderr is full, lines are lost. Reporting that on the same stderr would panic.
+        // A line that cannot be written is lost. Reporting the failure on stderr would panic.
         .log_internal_errors(false);
     let lines = if json {
         lines.json().flatten_event(true).boxed()
     } else {
-        lines.with_ansi(std::io::stderr().is_terminal()).boxed()
+        lines.with_ansi(is_coloured(color)).boxed()
     };
     let subscriber = tracing_subscriber::registry().with(filter).with(lines);
     // Installing a second subscriber, as tests do, fails and changes nothing.
@@ -125,7 +144,7 @@ mod tests {
         }
     }
 
-    /// Goal: the filter of a running log can be changed, but not to nonsense.
+    /// Goal: the filter can be replaced at runtime, and an invalid filter is rejected.
     #[test]
     fn filter_can_be_replaced() {
         let (layer, handle) = reload::Layer::new(build_filter("warn"));
