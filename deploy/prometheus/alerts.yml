@@ -121,7 +121,7 @@ groups:
         labels: { incident_level: INC-3, severity: ticket }
         annotations:
           summary: "Commits without our signature"
-          impact: "A step towards being jailed for absence."
+          impact: "Its votes do not count towards the quorum, so the chain tolerates fewer other faults."
           runbook_url: docs/operations/runbooks.md#missed-signatures
       - alert: PalisadePeerSlashed
         expr: 'increase(palisade_slashing_slashes_total{self="false"}[10m]) > 0'

@@ -214,7 +214,7 @@ tests:
           - exp_labels: {"incident_level": "INC-3", "severity": "ticket", "job": "palisade", "instance": "alice"}
             exp_annotations:
               summary: "Commits without our signature"
-              impact: "A step towards being jailed for absence."
+              impact: "Its votes do not count towards the quorum, so the chain tolerates fewer other faults."
               runbook_url: "docs/operations/runbooks.md#missed-signatures"
   - name: PeerSlashed
     interval: 1m
