@@ -19,8 +19,7 @@ use super::format::{
 
 /// The search after a damaged record ignores candidates whose seq exceeds the expected one by more
 /// than this. The limit bounds how many checksum computations a hostile payload can cause.
-/// Limitation: if the first segment's header is damaged, the expected seq is 1, so a file whose
-/// records all lie beyond this limit looks like an interrupted write.
+/// It does not apply if the first segment's header is damaged, because no seq is known then.
 const SEQ_AHEAD_MAX: u64 = 1 << 24;
 
 /// Why a record file is refused.
@@ -257,9 +256,15 @@ impl Recovery {
     /// are not mistaken for a record.
     fn find_later_records(&mut self, bytes: &[u8], from: usize) {
         let Some(tail) = &mut self.tail else { return };
+        let is_start_unknown = tail.damage.is_some() && tail.next_seq == 1;
+        let ahead_max = if is_start_unknown {
+            u64::MAX
+        } else {
+            SEQ_AHEAD_MAX
+        };
         let mut offset = from;
         while let Some(seq) = claimed_seq(bytes, offset) {
-            let plausible = seq > tail.next_seq && seq - tail.next_seq <= SEQ_AHEAD_MAX;
+            let plausible = seq > tail.next_seq && seq - tail.next_seq <= ahead_max;
             let record = plausible
                 .then(|| decode_record(bytes, offset, self.identity.payload_bytes_max))
                 .flatten();

@@ -296,3 +296,17 @@ proptest! {
         }
     }
 }
+
+/// Goal: an old log whose first header is damaged is refused, not emptied as an interrupted write.
+#[test]
+fn a_damaged_first_header_is_refused_at_any_seq() {
+    for first in [1, 1 << 40] {
+        let mut bytes = encode_segment_header(&identity(), first);
+        append(&mut bytes, first, first - 1, b"acknowledged");
+        append(&mut bytes, first + 1, first, b"proof of it");
+        bytes[SEGMENT_HEADER_BYTES - 1] ^= 1;
+        let recovered = recover(identity(), &[&bytes]);
+        let is_refused = matches!(recovered, Err(RecoveryError::Acknowledged { .. }));
+        assert!(is_refused, "{first}: {recovered:?}");
+    }
+}
