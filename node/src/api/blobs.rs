@@ -11,7 +11,7 @@ use std::sync::{Arc, MutexGuard, PoisonError};
 
 use actors::node::BlobAccessError;
 use protocol::codec::decode_canonical;
-use protocol::digest::{Address, Digest};
+use protocol::digest::{Address, Digest, sha256};
 use protocol::manifest::{FileDigest, InputManifest, ModelKind, ModelManifest};
 use runner::describe::begins_like_model;
 use serde_json::json;
@@ -109,11 +109,14 @@ pub(crate) async fn put(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult
     let account = signer_account(&request)?;
     let length = shared.node.blob_length(key).await.map_err(access_problem)?;
     let is_new = length.is_none();
-    if is_new {
+    // Wrong bytes must not touch the quota: undoing their charge would also erase earlier charges
+    // under this key, such as that for a failed manifest.
+    let is_counted = is_new && sha256(&request.body) == key;
+    if is_counted {
         count_upload(&shared, account, key, request.body.len())?;
     }
     let stored = shared.node.put_chunk(key, request.body).await;
-    if stored.is_err() && is_new {
+    if stored.is_err() && is_counted {
         lock_uploads(&shared).remove(&account, &key);
     }
     stored.map_err(access_problem)?;

@@ -71,6 +71,27 @@ fn quota_counts_the_file_size_despite_repeated_chunks() {
     assert!(status == 429 && text.contains("blob.quota"), "{text}");
 }
 
+/// Goal: a client cannot erase the charge for a false manifest by a failed upload to its root.
+#[test]
+fn a_failed_upload_refunds_no_other_charge() {
+    let client = client("client-1");
+    let chunk = vec![6; CHUNK_BYTES];
+    upload_chunk(&client, &chunk);
+    let false_file = |chunks: usize| FileDigest {
+        sha256: sha256(b"not the content"),
+        size: (chunks * CHUNK_BYTES) as u64,
+        chunks: vec![sha256(&chunk); chunks],
+    };
+    let post = |manifest: &[u8]| client.request("POST", "/v1/blobs/manifests", manifest).1;
+    let manifest = manifests::model("claimed", ModelKind::Probe, false_file(150));
+    assert!(post(&encode(&manifest)).contains("model.refused"));
+    let (_, text) = client.request("PUT", &format!("/v1/blobs/{}", manifest.root()), b"other");
+    assert!(text.contains("blob.digest"), "{text}");
+    // The largest model fits the quota only if the false manifest is no longer counted.
+    let text = post(&model_manifest(false_file(2_048)));
+    assert!(text.contains("blob.quota"), "{text}");
+}
+
 /// Any file can be stored with a model manifest, but the search finds it as a model only if it
 /// looks like ONNX.
 #[test]
