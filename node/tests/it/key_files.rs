@@ -92,6 +92,14 @@ fn mnemonic_restores_a_wallet() {
     let restored = run_keys("b", "import --role wallet --mnemonic-file words");
     assert_eq!(created["address"], restored["address"]);
     assert!(restored["mnemonic"].is_null());
+
+    // The public development mnemonic is refused, however its words are separated.
+    std::fs::write(&words, "test\n".repeat(11) + "junk").unwrap();
+    let line = "--home c --password-file pw keys import --role wallet --mnemonic-file words";
+    assert_eq!(
+        crate::problem(&run_line(dir.path(), line))["code"],
+        "key.dev"
+    );
 }
 
 #[test]

@@ -17,7 +17,7 @@ pub(super) fn from_mnemonic(path: &Path, role: KeyRole, index: u32) -> Result<Se
     let bytes = file::read_user_file(path, KEY_FILE_BYTES_MAX, "key.mnemonic")?;
     let bytes = Zeroizing::new(bytes);
     let words = std::str::from_utf8(&bytes)?;
-    if words.trim() == dev::MNEMONIC {
+    if words.split_whitespace().eq(dev::MNEMONIC.split(' ')) {
         refuse!(
             "key.dev",
             "this is the public development mnemonic; local chains need no import of it"
