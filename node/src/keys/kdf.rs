@@ -96,8 +96,9 @@ impl Kdf {
 }
 
 fn check_scrypt(dklen: u32, n: u64, r: u32, p: u32) -> Result<(), Problem> {
-    // The table has 128 * n * r bytes (RFC 7914). The buffer of 128 * p * r bytes is not counted.
+    // The table has 128 * n * r bytes and the buffer 128 * p * r (RFC 7914); the limit is for each.
     let memory = n
+        .max(u64::from(p))
         .checked_mul(u64::from(r))
         .and_then(|size| size.checked_mul(128));
     if memory.is_none_or(|bytes| bytes > SCRYPT_BYTES_MAX) || p > SCRYPT_P_MAX {
@@ -190,6 +191,7 @@ mod tests {
             scrypt_of(1 << 40, 8, 1),
             scrypt_of(u64::MAX, u32::MAX, 1),
             scrypt_of(1 << 12, 8, 17),
+            scrypt_of(2, 1 << 21, 16),
             Kdf::Pbkdf2 {
                 dklen: 32,
                 c: 10_000_001,
