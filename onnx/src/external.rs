@@ -28,16 +28,17 @@ pub struct ExternalData {
 /// Returns the model file with all external constants embedded, or `None` if it has no external ones.
 ///
 /// `read` returns the bytes at a location. Parts that the engine never reads, such as documentation, are
-/// left out of the new file. Unlike `Model::load`, this does not limit the memory that decoding the
-/// file takes.
+/// left out of the new file.
 ///
 /// # Errors
-/// If the file does not decode, a location is invalid, or `read` fails.
+/// If the file does not decode or would take too much memory, a location is invalid, or `read` fails.
 pub fn inline_external_data<E: From<ModelError>>(
     file: impl Into<Bytes>,
     mut read: impl FnMut(&ExternalData) -> Result<Vec<u8>, E>,
 ) -> Result<Option<Vec<u8>>, E> {
-    let mut model = proto::Model::decode(file.into())
+    let file = file.into();
+    crate::wire::check_size(&file, u64::MAX)?;
+    let mut model = proto::Model::decode(file)
         .map_err(|error| bad_model(format!("not an ONNX file: {error}")))?;
     let mut tensors = Vec::new();
     if let Some(graph) = &mut model.graph {
@@ -144,6 +145,14 @@ mod tests {
             ..Default::default()
         }
         .encode_to_vec()
+    }
+
+    #[test]
+    fn a_file_that_would_take_too_much_memory_is_not_decoded() {
+        // Each repetition is a graph with one empty node; protobuf merges them into one graph.
+        let file = [58, 2, 10, 0].repeat(1 << 20);
+        let result = inline_external_data(file, |_| Ok::<_, ModelError>(Vec::new()));
+        assert_eq!(result.unwrap_err().kind, ErrorKind::LimitExceeded);
     }
 
     #[test]
