@@ -24,15 +24,9 @@ impl ApiState {
     /// Polls the free disk space and declines new jobs while the disk is nearly full, because a
     /// failed write stops the node. Never returns.
     pub(crate) async fn watch_disk(self: Arc<Self>) {
-        let mut was_full = false;
         loop {
-            let is_full = self.is_disk_nearly_full();
-            // The update is dropped if the actor's mailbox is full, so it is repeated while the
-            // disk is full. The update that reopens the node is sent only once, as is a drain.
-            if is_full || was_full {
-                self.update_capacity();
-            }
-            was_full = is_full;
+            // Sent even without a change, because an update is dropped if the mailbox is full.
+            self.update_capacity();
             tokio::time::sleep(DISK_CHECK_INTERVAL).await;
         }
     }
