@@ -42,8 +42,9 @@ pub fn read(storage: &StorageHandle, key: Digest) -> Option<Vec<u8>> {
     request(|reply| storage.get_blob(key, reply))
 }
 
-/// Reads the manifest with this root. A file of at most 96 KiB whose SHA-256 is `root` is returned as well, so
-/// the caller must verify the root.
+/// Reads the manifest with this root. The caller must verify the root of what it decodes: storage
+/// keeps manifests (by root) and files (by SHA-256) in one key space, so the bytes may be those of
+/// a small file whose SHA-256 is `root`.
 #[must_use]
 pub fn manifest(storage: &StorageHandle, root: Digest) -> Option<Vec<u8>> {
     request(|reply| storage.get_manifest(root, reply))

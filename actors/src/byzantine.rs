@@ -179,8 +179,9 @@ pub trait ByzantineProfile: Send + Sync + fmt::Debug {
     /// end the threads of [`Self::switched_on`].
     fn switched_off(&self) {}
 
-    /// Whether the node continues although there is evidence against its own key. An honest node stops,
-    /// because another process must be using the key.
+    /// Whether the node continues although there is evidence against its own key. An honest node
+    /// stops, because another process must be using the key. The default is to continue, because
+    /// the profile itself may have signed twice.
     fn ignores_own_evidence(&self) -> bool {
         true
     }

@@ -38,7 +38,8 @@ pub fn wall() -> TimeMs {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum TimerKey {
     Consensus(TimerId),
-    /// Blob fetch checks for late peers, and repeats requests that storage was too busy for.
+    /// Fires periodically while the blob fetch actor has pending requests. The actor then sends
+    /// overdue requests to other peers, and repeats those that storage was too busy for.
     RetryBlobs,
     /// Fires when the rate limit allows the mempool to gossip another transaction of this node.
     BroadcastOwnTxs,

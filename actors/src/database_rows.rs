@@ -121,6 +121,7 @@ fn evidence_of(state: &State, event: &Event) -> Option<IndexedEvidence> {
         return None;
     };
     let included_at = state.height();
+    // The record exists: evidence does not expire in the block that accepts it.
     let record = state.evidence.get(id);
     let height = record.map_or(included_at, |record| record.height);
     let is_round = |round: &u32| evidence_id(*kind, validator, height, Round(*round)) == *id;

@@ -1,7 +1,7 @@
 //! Interface to the engine that runs models for committee seats.
 //!
 //! A seat is this validator's place in a job's committee. A slot runs one model at a time on its
-//! own thread (`slots`). The execution actor orders the runs, and `sandboxed` performs them.
+//! own thread (`slots`). The execution actor requests the runs, and `sandboxed` performs them.
 
 mod run_limits;
 pub mod sandboxed;
@@ -45,7 +45,8 @@ pub struct RunEnd {
 }
 
 impl RunEnd {
-    /// The end of a run that was not started because the job is invalid. The seat commits to this outcome.
+    /// The end of a run that was not started because the job is invalid. The seat commits to
+    /// `outcome`, which must be a failure, with the error code 0.
     #[must_use]
     pub fn job_failed(outcome: Outcome) -> Self {
         let result = SeatResult {

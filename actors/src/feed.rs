@@ -1,5 +1,6 @@
 //! A ring buffer of the events of recent blocks. The consensus actor appends to it. The API reads
-//! it for server-sent events, and the domain actors read it to catch up after a restart.
+//! it for server-sent events, and after a restart of the node, the actors for staking, jobs and the
+//! other domains get from it the events that they have not processed yet.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, PoisonError, RwLock};

@@ -38,9 +38,10 @@ use crate::supervisor::{Fatal, HaltReason, Supervisor};
 
 /// What happens to a message if the mailbox is full.
 ///
-/// The sender must use the matching method of `Outbox`, which is not checked: `tell` for Vital and
-/// Shed, `try_tell` or `tell_or_wait` for Flow, and `ask` for Ask. If only the newest value
-/// matters, use a watch channel instead of a message.
+/// The sender must use the matching method of `Outbox`: `tell` for Vital and Shed, `try_tell` or
+/// `tell_or_wait` for Flow, and `ask` for Ask. This is not checked: a Flow message sent with
+/// `tell`, for example, is dropped if the mailbox is full. If only the newest value matters, use a
+/// watch channel instead of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) enum MessageClass {
     /// The node stops, because the message must not be lost.

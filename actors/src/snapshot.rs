@@ -49,7 +49,8 @@ impl ChainSnapshot {
         }
     }
 
-    /// Returns the validator whose session key of the next height is `key`.
+    /// Returns the validator whose session key at the next height is `key`. A validator's node
+    /// signs its transactions, block headers and peer proofs with that key.
     #[must_use]
     pub fn session_holder(&self, key: &PublicKey) -> Option<ValidatorId> {
         self.state.session_holder(key)
@@ -57,7 +58,7 @@ impl ChainSnapshot {
 
     /// Signs a heartbeat over the last block: the proof that the validator's node is online and has
     /// its keys. Returns `None` if no validator has registered the consensus key, or if there is no
-    /// `header`.
+    /// `header`: before the first block, or until the next one if the block log has lost the last.
     #[must_use]
     pub fn heartbeat(
         &self,
@@ -66,7 +67,7 @@ impl ChainSnapshot {
         vrf: &VrfSecretKey,
     ) -> Option<Heartbeat> {
         let validator = self.state.key_holder(&consensus.public())?;
-        // The header is not signed. It only shows that there is a last block.
+        // Only the header's presence matters: a heartbeat signs the block's height and id.
         self.header.as_ref()?;
         let block = (self.height, self.block);
         let chain = self.state.chain_id();
@@ -75,7 +76,8 @@ impl ChainSnapshot {
         ))
     }
 
-    /// Returns the validator set of the next height.
+    /// Returns the validator set of the next height. It is fixed in advance, so the result is empty
+    /// only if no validator has voting power.
     #[must_use]
     pub fn next_validator_set(&self) -> ValidatorSet {
         self.state

@@ -20,16 +20,19 @@ pub enum HaltReason {
     InvariantBroken,
     /// A peer or a block has evidence of equivocation by our own key.
     OwnKeyInEvidence,
-    /// Another process signs with our consensus key, or consensus tried to sign below its
-    /// last-signed watermark.
+    /// Consensus saw a signature of our key that this host did not make. Or it refused to sign a
+    /// message that the last-signed watermark forbids, which can also mean that the key is in use
+    /// elsewhere.
     Doppelganger,
     /// A quorum decided a block that does not match our state.
     Divergence,
     /// The chain needs another version of the binary.
     Upgrade,
-    /// The sign-state (the file that records the last signature) is missing, belongs to another
-    /// key or refused a signature; another process has locked the data directory; or consensus has
-    /// no validator set to start with.
+    /// The sign-state (the watermark on disk) is missing or belongs to another key, or another
+    /// process has locked the data directory. Or storage, which checks the watermark a second time,
+    /// refused a signature that consensus had allowed.
+    ///
+    /// Also used if consensus has no validator set to start with, which has no code of its own.
     SignState,
     /// A durable write failed, or stored data is damaged.
     Durability,

@@ -75,7 +75,7 @@ pub(crate) struct ValidatorKeys {
 
 impl ValidatorKeys {
     /// Creates the context for byzantine profiles. It holds the keys that are current in `state`,
-    /// and does not follow later rotations.
+    /// so after a later rotation a profile still signs with the old keys.
     pub(crate) fn byzantine_context(
         &self,
         state: &State,
@@ -206,8 +206,8 @@ impl ValidatorKeys {
     }
 
     /// Returns the session key that the validator had when the seat was assigned, which signs for
-    /// the seat even after a rotation. Falls back to the current key if the seat or its key is
-    /// unknown.
+    /// the seat even after a rotation. Falls back to the current key if the seat is unknown or this
+    /// host lacks its key. In the latter case the ledger refuses the transaction (`OtherSeatKey`).
     pub(crate) fn seat_key(&self, state: &State, seat: &SeatRef) -> Option<Arc<SecretKey>> {
         let seats = state.jobs.get(&seat.job).map(|job| &job.seats);
         let holder = seats.and_then(|seats| seats.get(usize::from(seat.seat)));

@@ -22,7 +22,8 @@ pub(crate) struct BlockInterval {
     pub(crate) is_over: bool,
     /// Whether the longer interval of an idle chain has elapsed as well.
     pub(crate) is_idle_over: bool,
-    /// Number of messages of the next height that came from each of its validators.
+    /// Number of messages of the next height that came from each of its validators. The keys show
+    /// who has started that height; the counts limit the messages that are accepted from each.
     pub(crate) early_messages: BTreeMap<PublicKey, usize>,
 }
 

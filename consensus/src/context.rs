@@ -40,6 +40,8 @@ impl Context for Ctx {
     type Extension = ();
     type SigningScheme = Scheme;
 
+    /// Ignores the height, because `set` holds the proposer order of its own height. The nil round
+    /// counts as round 0.
     fn select_proposer<'a>(&self, set: &'a CoreSet, _: CoreHeight, round: Round) -> &'a Member {
         set.proposer(our_round(round).unwrap_or_default())
     }

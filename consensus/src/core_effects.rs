@@ -33,7 +33,8 @@ use crate::wal_queue::PendingOutput;
 impl Host {
     /// Handles one effect and returns the value with which the core resumes. If the handler cannot
     /// produce that value, as after a refused signature, it returns `CoreResume::Continue`. The
-    /// core does not expect that variant there, and stops at once with an error.
+    /// core does not expect that variant there, and stops at once with an error, which halts the
+    /// machine permanently (see [`Host::halt`]).
     pub(crate) fn on_effect(&mut self, effect: CoreEffect) -> CoreResume {
         match effect {
             CoreEffect::ScheduleTimeout(timeout, r) => {

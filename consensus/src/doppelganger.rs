@@ -63,8 +63,8 @@ impl Machine {
     /// Counts a finished height, and ends the check after [`HEIGHTS_OBSERVED`] of them.
     ///
     /// A height reached by block sync does not count, because its old votes do not show who signs
-    /// now. It also restarts the count: while sync is slow, the block interval may elapse, and an
-    /// old height is then reported as `StartReason::Live`.
+    /// now. It also restarts the count, because the heights counted so far may have been old too:
+    /// if sync is slower than the block interval, an old height starts as `StartReason::Live`.
     pub(crate) fn count_for_doppelganger_check(&mut self, reason: StartReason) {
         let host = &mut self.host;
         let Some(check) = host.doppelganger_check.as_mut() else {
@@ -164,7 +164,9 @@ impl Host {
     /// did not make.
     pub(crate) fn find_foreign_signature(&self, certificate: &CommitCertificate) -> Option<Halt> {
         // Below `signatures_known_from`, an earlier process on this host may have signed without
-        // leaving a record. Those heights are checked only while this node is not signing.
+        // leaving a record, so its signature looks foreign. A node that is signing skips those
+        // heights, and misses a second host there. A silent node checks them, and so also halts on
+        // a signature of the earlier process.
         let should_check = self.is_silent() || certificate.height >= self.signatures_known_from;
         let key = self.key().filter(|_| should_check)?;
         let mut signers = certificate.signatures.iter().map(|part| part.signer);

@@ -28,8 +28,8 @@ pub enum Outgoing {
     Vote(Signed<Vote>),
     /// A proposal, with its block if that is inlined.
     Proposal(Signed<Proposal>, Option<Arc<[u8]>>),
-    /// A polka or round certificate. The driver signs it as its relay with the session key, which
-    /// is the validator's key for messages other than votes and proposals.
+    /// A polka or round certificate. The driver signs it to show which validator relays it. It uses
+    /// the session key, the validator's key for messages other than votes and proposals.
     Certificate(Certificate),
 }
 
@@ -67,14 +67,15 @@ pub enum Effect {
     SetTimer(TimerId, Duration),
     /// Cancel a timer. The driver may skip this, because the machine ignores cancelled timers.
     CancelTimer(TimerId),
-    /// Append these records and make them durable, then write `sign_mark` to the sign-state (the
-    /// file that records the last signature to prevent double signing), then answer `Durable(seq)`.
+    /// Append these records and make them durable, then update the sign-state (the file that
+    /// records the last signature to prevent double signing), then answer `Durable(seq)`.
     Wal {
         /// Appended in this order.
         records: Vec<Record>,
         /// The position and digest of this node's latest signature in the batch, or of a signature
-        /// that replay found in the log but not in the sign-state. The consensus actor ignores it,
-        /// because `storage` derives the sign-state from the log's records.
+        /// that replay found in the log but not in the sign-state. The simulator and the tests
+        /// write it to their sign-state. The consensus actor does not need it, because `storage`
+        /// derives the same value from the log's records.
         sign_mark: Option<SignMark>,
         seq: WalSeq,
     },
@@ -119,7 +120,8 @@ pub enum Halt {
     /// A validator set in [`crate::Boot`] is missing or unusable.
     #[error("cannot start: {0}")]
     Boot(&'static str),
-    /// The last-signed watermark forbids a signature: a bug, a lost log, or a copied data directory.
+    /// A signature would not come after the last one that this key made. The cause is a bug, a lost
+    /// log, or a copied data directory.
     #[error(transparent)]
     SignRefused(#[from] SignRefused),
     /// Another host signs with our key, or this host's log was replaced by an older one.
@@ -156,7 +158,7 @@ impl Halt {
     #[must_use]
     pub const fn exit_code(&self) -> u8 {
         match self {
-            // A missing validator set has no code of its own.
+            // Unrelated to the sign-state, but shares its code; only the error text differs.
             Self::Boot(_) => exit_code::SIGN_STATE,
             // A refused signature can also mean that another host uses the key.
             Self::SignRefused(_) | Self::OwnKeyElsewhere { .. } => exit_code::DOPPELGANGER,

@@ -58,7 +58,8 @@ pub(crate) struct Host {
     pub(crate) last_signed: LastSigned,
     /// From this height on, `last_signed` covers all signatures of this host. If the node started
     /// without a sign-state (the file that records the last signature), this is one above the
-    /// height at boot, because an earlier process may have signed at that height.
+    /// height at boot, because an earlier process may have signed at that height. Only
+    /// [`Self::find_foreign_signature`] reads it, to detect a second host with our key.
     pub(crate) signatures_known_from: Height,
     /// The node signs nothing up to and including this height, because the sign-state records a
     /// signature that the write-ahead log lacks.
@@ -83,8 +84,9 @@ pub(crate) struct Host {
     pub(crate) decided: BTreeMap<Height, CommitCertificate>,
     /// A verified commit certificate of the current height that arrived before the core decided.
     pub(crate) certified: Option<CommitCertificate>,
-    /// Consensus keys that proposed an invalid block, and session keys that relayed an invalid signature.
-    /// Until the next height, their certificates and their blocks without a quorum are ignored.
+    /// Keys that misbehaved at the current height. If a consensus key proposed an invalid block,
+    /// its other blocks are ignored unless they have a quorum. If a session key relayed a
+    /// certificate with an invalid signature, the further certificates that it relays are ignored.
     pub(crate) refused_signers: BTreeSet<PublicKey>,
     /// The last height and round whose start triggered fetching and validating pending blocks.
     pub(crate) last_review: (Height, Round),
@@ -191,7 +193,8 @@ impl Host {
     ///
     /// A message that contradicts our own comes from a second host with our key. It is not added,
     /// so that `Machine::check_own_message` still finds the contradiction when a peer gossips that
-    /// message. Messages older than [`POOL_HEIGHTS`] are not added either.
+    /// message. Messages older than [`POOL_HEIGHTS`] are not added either. Both cases return
+    /// `Duplicate`, so that the caller does not pass the message to the core.
     pub(crate) fn add_to_pool(&mut self, message: PoolMessage) -> AddResult {
         let contradicts_own =
             self.is_own(&message.signer()) && self.pool.would_contradict(&message);

@@ -1,5 +1,5 @@
 //! Limits of the consensus machine: sizes of its collections, timeouts, and parameters of block
-//! sync.
+//! sync. "The core" is Malachite's consensus state machine.
 
 use protocol::envelope::EnvelopeKind;
 use protocol::keys::Signature;
@@ -38,9 +38,9 @@ pub(crate) const DOPPELGANGER_QUIET_MS: u64 = 60_000;
 pub(crate) const SYNC_BLOCKS_PER_ANSWER: u64 = SYNC_BLOCKS_AHEAD_MAX;
 /// Bytes of decided blocks and certificates in one answer, as in `net`'s `RequestProtocol::Sync`.
 pub(crate) const SYNC_ANSWER_BYTES_MAX: u64 = 4 << 20;
-/// An answer with this many bytes of blocks counts as full even if it has few blocks. An answer
-/// that was cut off at [`SYNC_ANSWER_BYTES_MAX`] has at least this many, even with the largest
-/// certificates.
+/// An answer with this many bytes of blocks counts as full even if it has few blocks; full answers
+/// that arrive in time make a peer reliable. An answer that was cut off at
+/// [`SYNC_ANSWER_BYTES_MAX`] has at least this many, even with the largest certificates.
 pub(crate) const SYNC_FULL_BYTES: usize = 1 << 20;
 /// Minimum length of a tick, in milliseconds. Block sync measures the age of requests in ticks.
 pub(crate) const SYNC_TICK_MS: u64 = 150;

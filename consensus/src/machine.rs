@@ -72,10 +72,9 @@ impl Machine {
     }
 
     /// Like [`Machine::boot`], but with doppelganger protection: the machine signs nothing until
-    /// it has followed ten heights without catching up, or a minute has passed without a commit.
-    /// A node without peers keeps waiting, unless it can commit alone. The machine halts if another
-    /// host signs with our key. The check is unnecessary after a short restart, or if no copy of
-    /// the key can exist.
+    /// it has seen ten heights in a row decided live (not through block sync), or a minute has
+    /// passed without a commit. A node without peers keeps waiting, unless it can commit alone. The
+    /// machine halts if another node signs with our key.
     ///
     /// # Errors
     /// As [`Machine::boot`].
@@ -143,8 +142,8 @@ impl Machine {
         self.host.height
     }
 
-    /// The last height that this node follows without signing, because its sign-state records a
-    /// signature that its write-ahead log lacks. Returns `None` once that height is over.
+    /// The last height that this node follows without signing, because its last-signed watermark
+    /// records a signature that its write-ahead log lacks. `None` once that height is over.
     #[must_use]
     pub fn silent_through(&self) -> Option<Height> {
         let through = self.host.silent_through;

@@ -138,7 +138,7 @@ impl PendingBlocks {
 
     /// Stores the bytes of a missing block. The caller has checked that they match the id. If the
     /// height already has [`BLOCKS_PER_HEIGHT`] blocks with bytes, the oldest without a quorum is
-    /// evicted. Returns `None` if there is no such block, or if `id` has no entry.
+    /// evicted. Returns `None` if all of them have a quorum, or if `id` has no entry.
     pub(crate) fn store_bytes(
         &mut self,
         height: Height,

@@ -39,8 +39,8 @@ pub(crate) enum SigningStart {
     AfterDoppelgangerCheck,
 }
 
-/// Builds the machine from `boot` and replays its log. With a doppelganger check, the check keeps
-/// the log and replays it only if it ends at the same height.
+/// Builds the machine from `boot` and replays its log. A doppelganger check postpones the replay
+/// until the check ends, and drops the log if the node has reached a later height by then.
 pub(crate) fn boot(boot: Boot, start: SigningStart) -> Result<(Machine, Vec<Effect>), Halt> {
     let boot = if InjectedFault::LostWal.is_active() {
         Boot {

@@ -185,13 +185,14 @@ impl BlockSync {
         !self.peers.is_empty()
     }
 
-    /// Removes a disconnected peer. If it reconnects, it starts without strikes.
+    /// Removes a disconnected peer. A peer can thus clear its strikes by reconnecting, but it then
+    /// ranks below the reliable peers of the same score, like any new peer.
     pub(crate) fn remove_peer(&mut self, peer: &Peer) {
         self.peers.remove(peer);
     }
 
-    /// Drops all blocks of a peer that sent an invalid one, and ranks it last. It is not asked
-    /// again until it claims a height again.
+    /// Drops all blocks of a peer that sent an invalid one, and ranks it last. It gets no
+    /// further sync request until it claims a height again.
     pub(crate) fn distrust_peer(&mut self, peer: &Peer) {
         if let Some(record) = self.peers.get_mut(peer) {
             record.claimed_tip = Height::ZERO;
@@ -345,8 +346,9 @@ impl BlockSync {
         (self.peers.len(), self.queued_blocks.len())
     }
 
-    /// Picks a peer to ask for a block, whether or not it announced the block. `turn` is the number of earlier
-    /// requests: successive values cycle through all peers, in a secret order.
+    /// Picks a peer to ask for a single block by its id (`handle/block.rs`), regardless of claims
+    /// and strikes. `turn` is the number of earlier requests: successive values cycle through all
+    /// peers, in a secret order.
     pub(crate) fn any_peer(&self, turn: usize) -> Option<Peer> {
         let mut peers: Vec<(&Digest, &Peer)> = self
             .peers

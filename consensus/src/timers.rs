@@ -36,8 +36,9 @@ pub enum TimerKind {
     Fetch,
     /// A tick of block sync.
     Sync,
-    /// Nothing was committed for a minute. This may end the doppelganger check, in which a starting
-    /// node watches for another host that signs with its key.
+    /// Nothing was committed for a minute. This ends the doppelganger check, in which a starting
+    /// node watches for another host that signs with its key. A node that has no peers and is not a
+    /// quorum by itself waits another minute instead.
     Doppelganger,
 }
 

@@ -35,7 +35,8 @@ impl Record for Account {
 }
 
 /// Executes a `Transfer`. The sender pays a storage fee if the recipient has no account yet. Other
-/// payments have no such fee, because they go to existing accounts or to operators of validators.
+/// payments have no such fee, because they go to existing accounts or to operators of validators,
+/// who are listed in genesis or have paid a storage fee to register.
 pub(crate) fn transfer(
     ctx: &mut Context,
     from: Address,

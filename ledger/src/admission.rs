@@ -66,7 +66,8 @@ impl State {
 
     /// Checks a transaction against all rules of a block at the next height. Its nonce may be up to
     /// `NONCE_AHEAD_MAX` ahead of the account's. The effects of the transactions with the nonces in
-    /// between are not taken into account. A wallet's transaction that fails in its handler is
+    /// between are not taken into account: a transaction that depends on them is rejected, and an
+    /// admitted one can still fail after them. A wallet's transaction that fails in its handler is
     /// rejected too, although a block may include it and charge its fee.
     ///
     /// # Errors

@@ -56,6 +56,7 @@ fn session_signer(state: &State, tx: &Tx) -> Result<ValidatorId, TxError> {
     match seat {
         Some(seat) if seat.session_pk == tx.signer => Ok(seat.validator),
         Some(seat) if Some(seat.validator) == current => Err(TxError::OtherSeatKey),
+        // Whether the seat exists and belongs to the sender is checked on execution.
         _ => current.ok_or(TxError::UnknownSession),
     }
 }

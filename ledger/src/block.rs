@@ -186,7 +186,7 @@ fn end_block(ctx: &mut Context, tx_count: usize) -> Result<Option<ValidatorSet>,
             bonded_stake,
         },
     );
-    // Records are not job transitions; the limit only bounds the work of one block.
+    // To bound the work of one block, pruning reuses the number that limits job transitions.
     ctx.state
         .prune_blocks(height, time_ms, TRANSITIONS_PER_BLOCK);
     let txs = u32::try_from(tx_count).unwrap_or(u32::MAX);

@@ -33,7 +33,8 @@ pub(crate) struct Context {
     pub(crate) moves: Vec<Move>,
 }
 
-/// A point to which a [`Context`] can be rolled back when a transaction fails.
+/// A point to which a [`Context`] can be rolled back when a transaction fails. It is cheap to
+/// take, because clones of a [`State`] share their rows.
 pub(crate) struct Savepoint {
     state: State,
     event_count: usize,

@@ -90,6 +90,7 @@ tx_errors! {
     PriceTooLow { price: Amount, needed: Amount } = "job.price_too_low", "the max price {price} is below the required {needed}";
     BadExpiry { expiry: Height, first: Height, last: Height } = "job.bad_expiry", "the expiry height must be {first} to {last}, not {expiry}";
     TooManyJobs { live: u32 } = "job.too_many", "this client already has {live} unfinished jobs";
+    // A cohort (a model with an engine) is frozen after a suspected engine fault: `jobs::cohort`.
     CohortFrozen { until: Height } = "job.cohort_frozen", "this model and engine are frozen until {until}";
     BadSponsor = "job.bad_sponsor", "the sponsor's signature does not verify";
     UnknownJob { job: JobId } = "job.unknown", "no live job {job}";

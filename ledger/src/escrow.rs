@@ -78,8 +78,11 @@ pub(crate) fn lock(
     Ok(())
 }
 
-/// Pays a seat `amount`, or the remaining escrow if that is less. Returns the amount paid. The
-/// minimum price covers only the committee, so the escrow can run out in an escalated job.
+/// Pays a seat `amount`, or the remaining escrow if that is less. Returns the amount paid.
+///
+/// The payer need only lock enough for the job's committee. So the escrow can run out if the job is
+/// escalated to more validators (see `jobs`); the seats that are paid last then get less or nothing
+/// from it.
 pub(crate) fn pay_seat(
     ctx: &mut Context,
     job: JobId,

@@ -9,10 +9,10 @@
 //! Transactions signed with a session key are free, and so is evidence that is accepted.
 //!
 //! State rows that are deleted later have no storage fee: the transaction fee grows with the length
-//! of the transaction, and a job's price covers the rows of its seats. `tests/it/growth.rs`
-//! measures the growth of the state for every kind of transaction. The records of suspended models
-//! ([`crate::jobs::Cohort`]) are permanent and have no fee, but a client has paid a committee for
-//! each of them.
+//! of the transaction, and a job's price covers the rows of its committee members.
+//! `tests/it/growth.rs` measures the growth of the state for every kind of transaction. The record
+//! of a suspended model ([`crate::jobs::Cohort`]) is permanent but has no fee. It cannot be created
+//! at will: that takes a job in which most of the revealed results prove wrong.
 
 use protocol::digest::{Address, TxId};
 use protocol::events::Event;

@@ -126,15 +126,15 @@ pub struct JobHead {
     /// The account that locked the price: the sponsor's or the client's.
     pub payer: Address,
     pub phase: Phase,
-    /// Set when the job ends as `Settled` or `Resolved`. A job that fails with `CohortFrozen` also
-    /// keeps the answer of the whole set here.
+    /// Set when the job ends as `Settled` or `Resolved`. A job that fails with
+    /// [`FailCode::CohortFrozen`] also keeps the answer of the whole set here.
     pub answer: Option<JobAnswer>,
     /// Index of the committee draw. It is always 0, because this release draws once for each job.
     pub attempt: u32,
     /// Number of committee seats. Seats from this number on belong to the whole set.
     pub k: u16,
     pub submitted: Height,
-    /// The height at which the current phase ends. For a queued job, it is the height of the next
+    /// The height at which the current phase ends. In `Queued`, it is the height of the next
     /// attempt to freeze the candidate list, initially `submitted`. For an ended job, it is the
     /// height at which the job ended.
     pub deadline: Height,

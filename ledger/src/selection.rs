@@ -3,9 +3,10 @@
 //!
 //! Each transaction in the mempool is valid by itself, but it may fail after another that spends
 //! the same money. The selection therefore executes each one on a draft of the block. The first
-//! `FREE_DROPS_MAX` paid transactions that fail are dropped from the mempool without a fee. More
-//! failures may be an attack, so those transactions are included at the end of the block and pay
-//! their fees. `FAILED_EFFORT_MAX` limits the work spent on failed attempts.
+//! `FREE_DROPS_MAX` paid transactions that fail are dropped from the mempool without a fee. Further
+//! ones are included at the end of the block and pay their fees. Otherwise an attacker could, at no
+//! cost, keep proposers busy with transactions that offer high fees and then fail.
+//! `FAILED_EFFORT_MAX` limits the work spent on failed attempts.
 
 use std::collections::{BTreeMap, BinaryHeap};
 
@@ -32,6 +33,7 @@ const FREE_DROPS_MAX: usize = 64;
 /// smallest unit of money) for each byte of a full block. A block full of transfers pays more than
 /// that, so the failed attempts of a class take less time than building such a block.
 const FAILED_EFFORT_MAX: Amount = Amount(4 << 20);
+// The limit above must change with the size of a block.
 const _: () = assert!(BLOCK_BYTES_MAX == 1 << 20);
 
 /// The result of [`select`]. Transactions are given by their index in its `pool`.

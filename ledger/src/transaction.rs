@@ -184,8 +184,8 @@ fn store_anchor(ctx: &mut Context, sender: TxSender, tx: &Tx) -> Result<(), Inva
     };
     let validator = match sender {
         TxSender::Session { validator, .. } => Some(validator),
-        // Exited validators are skipped: if an operator has several, nodes may differ in which one
-        // the lookup returns.
+        // If all validators of an operator have exited, the lookup may return a different one on
+        // each node. Skipping exited validators keeps the state the same on all nodes.
         TxSender::Wallet(address) => ctx
             .state
             .validator_of_operator(&address)

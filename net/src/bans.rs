@@ -1,14 +1,14 @@
-//! Bans of peers, and refusals: short bans that do not count as a repetition. Both survive restarts
-//! ([`crate::PeerStore`]).
+//! Bans of peers, and refusals: short bans that do not raise the level of later bans. Both survive
+//! restarts ([`crate::PeerStore`]).
 //!
 //! |cause|consequence|
 //! |---|---|
 //! |score of -20 or less ([`crate::peer_score`])|refused for 1 minute|
 //! |score of -50 or less, or the operator's command|banned for 15 minutes, four times as long for each repetition, at most a day|
-//! |sent an invalid message on gossip|refused for 5 seconds, twice as long for each repetition, at most 15 minutes|
+//! |sent an invalid message on gossip|refused for 5 seconds, twice as long each further time (`PeerScores::next_refusal`), at most 15 minutes|
 //! |3 peers at one IP banned, or refused for their score|the IP is refused while these bans last|
 //!
-//! Peers of validators are banned only by the operator, and never refused. IP addresses of
+//! Peers that belong to a validator are banned only by the operator, and never refused. IPs of
 //! validators and static peers are never banned. `crate::event_loop::penalties` applies the rules.
 
 use std::collections::{BTreeMap, HashSet};

@@ -1,9 +1,9 @@
 //! Limits on established connections, and the eviction policy when they are reached.
 //!
-//! Peers of validators and static peers are protected: these limits neither refuse nor count their
-//! connections. When the limits are reached, a new inbound connection of an unprotected peer
-//! replaces the least useful inbound connection. Otherwise one attacker with many identities could
-//! occupy all connections.
+//! Validators' nodes, their sentries and static peers are protected: these limits neither refuse
+//! nor count their connections. When the limits are reached, a new inbound connection of an
+//! unprotected peer replaces the least useful inbound connection. Otherwise one attacker with many
+//! identities could occupy all connections.
 //!
 //! The limit on pending inbound connections is enforced by [`crate::ip_guard`].
 

@@ -350,7 +350,8 @@ impl DialTargets {
     }
 
     /// Returns the peers to dial now, except excluded ones and those without a known address. Also
-    /// schedules a retry for each, in case the dial fails.
+    /// schedules a retry for each, in case the dial fails. `is_excluded` must be true for peers
+    /// that are connected already.
     pub(crate) fn take_due_dials(
         &mut self,
         now: Duration,

@@ -106,6 +106,7 @@ pub struct ChunkEvent {
 #[derive(Clone, Debug)]
 pub struct SnapshotEvent {
     pub peer: PeerId,
+    /// The lowest snapshot height that the request asked for.
     pub from: Height,
     /// An encoded [`SnapshotOffer`](protocol::snapshot::SnapshotOffer), not verified; `None` if the
     /// request failed. The receiver decodes it, because decoding would delay the event loop.

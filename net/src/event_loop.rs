@@ -158,7 +158,7 @@ pub(crate) struct EventLoop {
     /// occurs.
     bundle_timer: Option<Pin<Box<Sleep>>>,
     delayed_forwards: DelayedForwards,
-    /// Session keys of the admitted validators: those passed to
+    /// Keys that sign the peer proofs of the admitted validators: those passed to
     /// [`crate::NetHandle::set_validators`].
     session_keys: HashMap<ValidatorId, PublicKey>,
     /// Nodes that the admitted validators have registered on the chain.

@@ -155,6 +155,7 @@ fn topic_score() -> TopicScoreParams {
 }
 
 /// Application score of a peer after its handshake. Gossipsub prefers high scores for its mesh.
+/// `role` is `Validator` or `Sentry` only if the peer has proved it (`Handshake::role`).
 pub(crate) const fn application_score(role: Role, is_static: bool) -> f64 {
     match (role, is_static) {
         (Role::Validator | Role::Sentry, _) => SCORE_VALIDATOR,

@@ -47,8 +47,9 @@ const HANDSHAKE_FAILURES: [&str; 6] = [
     "wrong_chain",
     "other",
 ];
-/// Reasons for refusing a connection. `no_sentry`: this node accepts only its sentries. `gave_way`:
-/// evicted in favour of another connection.
+/// Reasons for refusing a connection. `ip_guard`: refused because of its IP address. `limit`: too
+/// many connections. `no_sentry`: this node accepts only its sentries. `gave_way`: evicted in
+/// favour of another connection.
 const REFUSAL_REASONS: [&str; 7] = [
     "ip_guard",
     "banned",
@@ -59,8 +60,9 @@ const REFUSAL_REASONS: [&str; 7] = [
     "other",
 ];
 /// Outcomes of requests. `ok`: our request was answered. `served`: we answered a request. `broken`:
-/// malformed. `not_greeted`: received before the handshake. `held_back`: not sent, because of our
-/// own rate limit.
+/// malformed. `refused`: we did not answer, because of a rate limit or too many disk reads.
+/// `not_greeted`: received before the handshake. `held_back`: not sent, because of our own rate
+/// limit.
 const REQUEST_OUTCOMES: [&str; 8] = [
     "ok",
     "served",

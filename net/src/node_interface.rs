@@ -158,7 +158,7 @@ pub trait Chain: Send + Sync + 'static {
     /// At most `count_max` decided blocks in order, from this height on. May block.
     fn decided_blocks(&self, from: Height, count_max: usize) -> Vec<DecidedBlock>;
     /// Describes the newest snapshot of the state, with the headers that lead to it from the height
-    /// `from`. The offer has headers only if they do not all fit, and is empty if there is no
-    /// snapshot at or after `from`. May block.
+    /// `from`. If the headers do not all fit, the offer holds the first ones and no snapshot. It is
+    /// empty if there is no snapshot at or after `from`. May block.
     fn snapshot_offer(&self, from: Height) -> SnapshotOffer;
 }

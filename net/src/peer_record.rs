@@ -177,7 +177,7 @@ mod tests {
         PeerRecord::sign(&key, &chain(), ISSUED_MS, addresses.to_vec())
     }
 
-    /// The bytes were computed by another implementation.
+    /// Pins the encoding and the signature, on which nodes of different releases must agree.
     #[test]
     fn record_vector() {
         let expected = concat!(

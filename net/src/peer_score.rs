@@ -3,8 +3,8 @@
 //! Peers that belong to validators are not scored (`event_loop::penalties`).
 //!
 //! Scores start at 0, and the sum of the penalties halves every 600 s. The first 49 messages above
-//! a rate limit within 10 s cost no points, because honest peers send bursts. A peer is muted from
-//! its first excess gossip message all the same.
+//! a rate limit within 10 s cost no points, because honest peers send bursts. Independently of the
+//! score, the first excess gossip message *mutes* a peer: its gossip is dropped for a few seconds.
 //!
 //! An invalid gossip message does not change the score of the peer that sent it, because its author may
 //! be another node. The peer is refused for a short time instead, longer each time

@@ -1,7 +1,8 @@
 //! The event loop's table of connected peers, with their handshakes and connections.
 //!
-//! A peer *belongs* to a validator if it is the validator's node or one of its sentries, which it
-//! shows with a [`PeerProof`]. Points in time are readings of [`crate::Clock`].
+//! A peer *belongs* to a validator if it is the validator's node or one of its sentries. This
+//! table counts only peers that have shown that with a [`PeerProof`]. Points in time are readings
+//! of [`crate::Clock`].
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::net::IpAddr;
@@ -121,6 +122,8 @@ pub(crate) struct Peer {
 }
 
 impl Peer {
+    /// A quarantine overrides the stricter mute: only peers that belong to a validator are
+    /// quarantined, and their consensus messages must still pass.
     pub(crate) fn standing(&self) -> PeerStanding {
         if self.handshake.is_none() {
             PeerStanding::NoHandshake

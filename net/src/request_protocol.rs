@@ -13,7 +13,7 @@ pub enum RequestProtocol {
     Status,
     /// Exchange of the votes and proposal of one round.
     Voteset,
-    /// Request for a block by id.
+    /// Request for a whole block by id. Its name on the wire is `body`.
     Block,
     /// Request for decided blocks with their certificates, by height.
     Sync,

@@ -164,7 +164,8 @@ impl VerifyPool {
     }
 
     /// Removes and returns the waiting jobs of a banned peer. Jobs of [`Topic::Tx`] stay: wallet
-    /// transactions are gossiped in bundles, and one invalid transaction must not drop the others.
+    /// transactions are gossiped in bundles, and a ban for one invalid transaction must not drop
+    /// the valid ones of the same bundle.
     pub(crate) fn remove_peer(&self, peer: &PeerId) -> Vec<VerifyJob> {
         let mut queues = lock(&self.state.queues);
         let mut removed = Vec::new();

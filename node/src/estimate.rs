@@ -70,7 +70,8 @@ pub(crate) fn run(context: &Context, trial: &TrialRun) -> Result<Estimate> {
         .progress("running the model once in a sandbox on this machine");
     let dir = TempDir::new()?;
     let mut config = SandboxConfig::new(dir.path());
-    // Estimates also work on hosts whose sandbox lacks layers that a validator needs.
+    // Estimates also work on hosts that lack isolation layers which a validator needs. The model
+    // then runs without those layers, so it is less isolated than on a validator.
     config.allow_degraded = sandbox::Degradation::ALL.to_vec();
     let (report, usage) = run_model(trial, config)?;
     // The remark can quote the model, which is untrusted.

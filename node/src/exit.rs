@@ -90,18 +90,22 @@ exits! {
     Panic = 69, Yes;
     /// An invariant of the ledger or of consensus is broken.
     Invariant = 70, Never;
-    /// Another node reported evidence against our own key.
+    /// Evidence shows that our own key signed two conflicting messages.
     OwnEvidence = 71, Never;
-    /// Another host signs with our key, or consensus was about to sign a message at or below the
-    /// last-signed watermark.
+    /// Consensus saw a signature of our key that this host did not make. Or it refused to sign a
+    /// message that the last-signed watermark forbids, which can also mean that the key is in use
+    /// elsewhere.
     Doppelganger = 72, Never;
     /// Our state differs from the state that the validators certified, at a new block or in a
     /// replay.
     Diverged = 73, Never;
     /// The chain needs another release.
     Upgrade = 74, Never;
-    /// The sign-state (the protection against double signing) is missing, moved, locked or belongs
-    /// to another key, or it refused a signature; or consensus has no validator set to start with.
+    /// The sign-state (the watermark on disk, which prevents double signing) is missing, moved,
+    /// locked or belongs to another key. Or storage, which checks the watermark a second time,
+    /// refused a signature that consensus had allowed.
+    ///
+    /// Also used if consensus has no validator set to start with, which has no code of its own.
     SignState = 75, Never;
     /// A durable write failed, files of the home are not accessible, or stored data is damaged or
     /// cannot be replayed.

@@ -293,7 +293,7 @@ fn clients() -> Chain {
 
 /// Rejects outbound packets of the user ids that run jobs. The sandbox already denies network
 /// access; this chain also stops a job that has escaped from it. Jobs have these user ids only if
-/// the node runs as root.
+/// the node runs as root. Otherwise they run as the node's user, and this chain does not stop them.
 fn output(config: &Config) -> Chain {
     let first = config.sandbox.uid_base;
     let last = first.saturating_add(u32::from(config.sandbox.slots).saturating_sub(1));

@@ -9,7 +9,7 @@
 //! Reading order: [`exit`] and [`problem`] (exit codes and errors), [`config`], [`home`], [`keys`],
 //! then [`cli`] and `cmd/`, or `run/` and `api/`.
 //!
-//! Invariants: internal modes run before anything else is set up. Stdout carries data only. A
+//! Invariants: the helper `modes` run before anything else is set up. Stdout carries data only. A
 //! secret never appears in an argument, the environment or a log. An API request cannot end the
 //! process.
 //!

@@ -13,8 +13,11 @@ thread_local! {
 }
 
 /// Installs the hook. A panic unwinds on threads that called [`catch_on_this_thread`], and in
-/// `storage` while it opens and loads its database. The hook prints nothing for these panics, not
-/// even their message. Every other panic is printed and ends the process.
+/// `storage` while it opens and loads its database. Every other panic is printed and ends the
+/// process.
+///
+/// The hook prints nothing for a panic that unwinds. `storage` returns the message in its error.
+/// For an API handler, message and location are lost: the log has only the request's id and path.
 pub(crate) fn install() {
     let default_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |info| {

@@ -53,8 +53,8 @@ impl ClientRole {
         format!("palisade:role:{}", self.name())
     }
 
-    /// The role that a certificate names; `Auditor` if it names both. The caller must have verified
-    /// the certificate's issuer.
+    /// The role that a certificate names; if it names both, the less privileged `Auditor`. The
+    /// caller must have verified the certificate's issuer.
     pub(crate) fn of(certificate: &CertificateDer<'_>) -> Option<Self> {
         let certificate = EndEntityCert::try_from(certificate).ok()?;
         let mut roles = [Self::Auditor, Self::Operator].into_iter();
@@ -145,7 +145,8 @@ impl ResolvesServerCert for Certificate {
 }
 
 /// Fails with `storage.denied` if one of the files is in the home directory and this user may not
-/// read it. `Home::explain_denial` later adds the file's owner and a remedy to that error.
+/// read it. `Home::explain_denial` later adds the file's owner and a remedy to that error. It
+/// searches only the home directory, so other files are left to fail in [`load`].
 fn check_access(home: &Home, paths: [&Path; 2]) -> Result<(), Problem> {
     let is_denied = |path: &&Path| {
         path.starts_with(home.root()) && access(*path, AccessFlags::R_OK) == Err(Errno::EACCES)

@@ -18,12 +18,15 @@ use crate::{Data, Dtype, Tensor};
 const UINT4: i32 = 21;
 const INT4: i32 = 22;
 
-/// Whether a constant has 4-bit elements, which the engine stores as i8.
+/// Whether a constant has 4-bit elements, which the engine stores as i8. The decoded tensor
+/// does not record this, so the graph builder does, to keep the i8 type from reaching an output.
 pub(crate) fn is_4_bit(proto: &proto::Tensor) -> bool {
     matches!(proto.data_type, UINT4 | INT4)
 }
 
 /// Decodes a constant. Its elements are little-endian in `raw_data`, or in the list field of their type.
+///
+/// External data is rejected: callers embed it first with [`crate::inline_external_data`].
 pub(crate) fn tensor_of(proto: &proto::Tensor) -> Result<Tensor> {
     let name = &proto.name;
     if proto.data_location != 0 {
@@ -166,7 +169,7 @@ fn integers<T: Element>(lists: &[Bytes], convert: impl Fn(u64) -> T) -> Result<D
     Ok(T::wrap(Arc::new(elements)))
 }
 
-/// The low `N` bytes of an integer, little-endian.
+/// The low `N` bytes of an integer, little-endian. `N` must be at most 8.
 fn low<const N: usize>(wide: u64) -> [u8; N] {
     *wide.to_le_bytes().first_chunk().unwrap_or(&[0; N])
 }

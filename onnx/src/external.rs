@@ -37,6 +37,7 @@ pub fn inline_external_data<E: From<ModelError>>(
     mut read: impl FnMut(&ExternalData) -> Result<Vec<u8>, E>,
 ) -> Result<Option<Vec<u8>>, E> {
     let file = file.into();
+    // There is no absolute memory limit here; the limit relative to the file's size still applies.
     crate::wire::check_size(&file, u64::MAX)?;
     let mut model = proto::Model::decode(file)
         .map_err(|error| bad_model(format!("not an ONNX file: {error}")))?;

@@ -1,6 +1,7 @@
 //! Constant folding: when a model is loaded, the graph builder runs each node whose inputs are all
-//! constants, and replaces it by its outputs. It is off by default, and the `runner` crate, which
-//! runs jobs, does not turn it on.
+//! constants, and replaces it by its outputs. It pays off only for a model that is loaded once and
+//! run many times, so it is off by default. The `runner` crate loads a model anew for each job and
+//! does not turn it on.
 
 use crate::graph::{Builder, Node, ValueSource};
 use crate::kernels::Instructions;

@@ -33,7 +33,7 @@ pub(crate) struct Function<'m> {
     /// The encoded size of the function, counted against the memory limit for every call.
     bytes: u64,
     /// The cost of inlining one call, charged to the load-time limit of [`count_names`]. Raw tensor
-    /// data is not copied, so it does not count.
+    /// data does not count, because clones of a node share it (`Bytes`).
     name_visits: usize,
 }
 

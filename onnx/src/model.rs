@@ -55,7 +55,8 @@ pub enum Dim {
     Free(Option<String>),
 }
 
-/// An input or output as the file declares it. Only the element types of inputs are enforced.
+/// An input or output as the file declares it. [`Model::run`] enforces only the element types of
+/// inputs: an input of another shape fails only if a node cannot process it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ValueInfo {
     pub name: String,

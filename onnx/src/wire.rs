@@ -44,7 +44,7 @@ macro_rules! layouts {
 }
 
 // Mirrors `proto`. Syntax: `{ field number: nested message } [field number: bytes per decoded integer]`.
-// The integer lists of `Tensor` stay packed in `proto`, but are counted at their decoded size.
+// The `*_data` integers of `Tensor` stay packed in `proto`, but are counted at their decoded size.
 layouts! {
     MODEL: Model { 7: GRAPH, 8: OPERATOR_SET, 25: FUNCTION } []
     OPERATOR_SET: OperatorSet {} []

@@ -262,9 +262,9 @@ tags! {
     Commit = "palisade/commit/v1";
     /// Key from which commit salts are derived.
     SaltKey = "palisade/salt-key/v1";
-    /// Hash that replaces the result hash if a run has failed.
+    /// Result root of a failed run: the hash of its outcome and detail code.
     Outcome = "palisade/outcome/v1";
-    /// Hash that identifies the result of a job.
+    /// Result root of a successful run: the hash that identifies its outputs.
     Result = "palisade/result/v1";
     /// Derives the root that identifies a model from its manifest.
     Model = "palisade/model/v1";

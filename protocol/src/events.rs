@@ -354,6 +354,7 @@ pub struct Events(pub Vec<Event>);
 
 impl Canonical for Events {
     /// Checked only when stored events are read; the ledger does not limit the events of a block.
+    /// A larger list is stored, but is left out when a restarted node reloads its event feed.
     const BYTES_MAX: usize = 8 << 20;
 }
 

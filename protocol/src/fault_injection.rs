@@ -6,7 +6,7 @@
 /// A deliberate bug. The three groups of variants are in consensus, the ledger and the actors.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum InjectedFault {
-    /// At start, a node ignores its write-ahead log and its last-signed watermark.
+    /// At start, a node ignores its write-ahead log and the record of its last signature.
     LostWal,
     /// A node requests decided blocks only when it is two heights behind.
     LateSync,
@@ -22,7 +22,7 @@ pub enum InjectedFault {
     BlockNotLogged,
     /// A peer's unproved claim to be ahead shortens the block interval.
     UnprovedTip,
-    /// Every proposed block is fetched and executed, whatever its round.
+    /// Every proposed block is fetched and executed, even one of a later round without a quorum.
     UnprovedProposal,
     /// A node requests a decided block from one peer only, and waits for it without a timeout.
     SingleSyncSource,

@@ -100,7 +100,8 @@ pub struct Genesis {
     /// Hash of the file's bytes.
     pub chain_id: ChainId,
     pub chain_name: String,
-    /// Start time of the chain. Block 1 must have a time from 1 ms to 60 s later.
+    /// Start time of the chain. Block 1 must have a time from 1 ms to 60 s later. If the validators
+    /// start later than that, block times lag behind and catch up by at most 60 s per block.
     pub time_ms: TimeMs,
     pub params: Params,
     /// In the order of the file.

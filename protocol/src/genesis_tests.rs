@@ -139,6 +139,10 @@ fn errors_name_the_invalid_value() {
         moniker,
         Err(GenesisError::Value { key: "moniker", .. })
     ));
+}
+
+#[test]
+fn the_number_of_validators_must_fit_the_parameters() {
     let mut few = genesis();
     few.params.k = 3;
     let rule = "number of validators >= eligible_per_seat * k";

@@ -20,7 +20,7 @@ const _: () = assert!(BLOCK_EVIDENCE_BYTES_MAX >= 2 * SIGNED_TX_BYTES_MAX);
 
 /// Length of an envelope's header, before the payload ([`crate::envelope`]).
 pub const ENVELOPE_HEADER_BYTES: usize = 57;
-/// Length of a vote on the wire: header, flag, block id and signature.
+/// Length of a vote on the wire: header, 33 bytes of nil flag and block id, and signature.
 pub const VOTE_ENVELOPE_BYTES: usize = ENVELOPE_HEADER_BYTES + 33 + 64;
 /// Length of a certificate. Its envelope has at most 36 KiB, enough for a vote of every validator of the
 /// largest set.

@@ -178,8 +178,8 @@ pub enum ManifestError {
     /// An empty, overlong or repeated tensor name.
     #[error("tensor name {0:?} is empty, repeated or over {TENSOR_NAME_BYTES_MAX} bytes")]
     TensorName(String),
-    /// A tensor has too many axes, or its length overflows a `u64`. In a model also: an axis can
-    /// only have length 0, or [`DimSpec::Any`] is not the last entry.
+    /// A tensor has too many axes, or its length overflows a `u64`. Also: a model's input has an
+    /// axis `Fixed(0)` or `UpTo(0)`, or a [`DimSpec::Any`] that is not its last entry.
     #[error(
         "tensor {0} has an axis of length 0, more than {TENSOR_RANK_MAX} axes, or too many elements"
     )]

@@ -349,7 +349,8 @@ impl Params {
 
     /// Maximum number of blocks from the moment a job's candidates are fixed to its end: the draw
     /// delay, plus the commit and reveal windows of both committee and whole set at maximum load.
-    /// In addition, an escalation may wait for capacity for up to [`Self::evidence_age_blocks`].
+    /// It excludes the time that an escalation waits for capacity, so a job that has to wait can
+    /// take up to [`Self::evidence_age_blocks`] longer.
     #[must_use]
     pub fn longest_job_blocks(&self) -> u64 {
         let work = self.committee_work_max();

@@ -1,6 +1,9 @@
-//! Conformance vectors: small models that a host runs to check that it computes the same results as
-//! every other validator. The runner runs them for the task `RunnerTask::CheckConformance`. Tests,
-//! a benchmark and the example `conformance` use them; the node does not request this task.
+//! Conformance vectors: small models that check whether a build and a processor compute the same
+//! results as every other validator. Tests, a benchmark and the example `conformance` run them,
+//! directly or as the task `RunnerTask::CheckConformance`.
+//!
+//! The node does not request this task. A host that computes differently therefore still reveals
+//! its results, and can be slashed for them. `cargo test -p runner` checks a host beforehand.
 //!
 //! There is one model for each family of operators. They run on constants, including NaN, infinities,
 //! zeros of both signs and subnormal numbers. One digest covers all outputs and the fuel used.

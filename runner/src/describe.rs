@@ -38,8 +38,8 @@ pub enum DescribeError {
 
 /// Loads an ONNX file, which runs all checks that need no input, and creates its manifest.
 ///
-/// The manifest lists at most the first [`OUTPUTS_MAX`] outputs. It limits each input axis without
-/// a fixed length to `free_axis_max`.
+/// The manifest lists at most the first [`OUTPUTS_MAX`] outputs; a job cannot request the others.
+/// It limits each input axis without a fixed length to `free_axis_max`.
 ///
 /// # Errors
 /// [`DescribeError`] if validators would refuse the model.

@@ -47,7 +47,8 @@ pub fn inline_external_data(path: &Path, file: Vec<u8>) -> Result<Vec<u8>, Exter
 ///
 /// The file must be below the folder of `model`. If `model` is a symbolic link, as in the cache of
 /// Hugging Face, the file may also be directly in the folder of the link's target. Hidden files and
-/// folders are never read, so that an untrusted model cannot make the client upload private files.
+/// folders are never read, so that an untrusted model cannot make the client upload, say, `.ssh`.
+/// It can name any other file in these places, so keep it in a folder of its own.
 fn resolve_location(model: &Path, location: &str) -> io::Result<Option<PathBuf>> {
     // Paths are compared after `canonicalize`, because a symbolic link can lead out of a folder.
     let folder = model.parent().filter(|folder| *folder != Path::new(""));

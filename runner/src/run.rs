@@ -70,8 +70,8 @@ impl From<onnx::ModelError> for RunFailure {
     }
 }
 
-/// Runs a model on an input. Declines if the engine panics, or if a file lacks the digest that its
-/// manifest states: this host's copy may be damaged.
+/// Runs a model on an input. Declines if the engine panics, or if the length or SHA-256 of the
+/// model or the bundle differs from that in its manifest: this host's copy may be damaged.
 pub(crate) fn run(
     engine: u16,
     request: &RunRequest,

@@ -25,6 +25,8 @@ pub(crate) fn decoded_bytes(specs: &[InputTensor], bundle: &[u8]) -> u64 {
 
 /// Decodes the inputs of a job, which follow one another in the bundle. The offsets in `specs` are
 /// not read: the length of a tensor follows from its shape, or from the prefixes of its strings.
+/// `InputManifest::check` cannot verify the offset after a string tensor exactly; a wrong one has
+/// no effect on the result.
 pub(crate) fn decode_inputs(
     specs: &[InputTensor],
     bundle: &[u8],

@@ -2,8 +2,9 @@
 //!
 //! The launcher (`launcher.rs`) calls [`spawn`]. The new process runs [`prepare`], waits for a job
 //! (`request.rs`) and runs [`become_job`]. `prepare` and `become_job` call the kernel directly and
-//! must not allocate, format, lock or run destructors. Only `request.rs` allocates, to build the
-//! [`ExecPlan`]. The process reports to the launcher on a *status socket*, the parameter `status`.
+//! must not allocate, format, lock or run destructors, as is usual between fork and exec. Only
+//! `request.rs` allocates, to build the [`ExecPlan`]; that is sound because the launcher has one
+//! thread. The process reports to the launcher on a *status socket*, the parameter `status`.
 //!
 //! ```text
 //! prepare      wait for id maps -> identity -> parent-death signal -> session, hostname, priority
@@ -261,7 +262,7 @@ pub(crate) fn prepare(context: &ChildContext<'_>) {
         root::enter(context);
     }
     privilege::forbid_privilege_gain(context);
-    privilege::drop_bounding_set(context);
+    privilege::forbid_capability_gain(context);
     record_stage(context, SetupStage::Capabilities);
     if let Some(filter) = context.init_filter {
         init::fork_program(filter, context.status);

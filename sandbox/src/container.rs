@@ -16,8 +16,9 @@ pub(crate) struct Container {
     pub(crate) engine: String,
     /// Whether a seccomp filter is active.
     pub(crate) filtered: bool,
-    /// The AppArmor profile, if there is one. An SELinux label is mistaken for a profile, because
-    /// both appear in `/proc/self/attr/current`.
+    /// The AppArmor profile, if there is one. An SELinux label appears in the same file,
+    /// `/proc/self/attr/current`, so it counts as a profile in [`detect`], and `palisade doctor`
+    /// prints it as "AppArmor".
     pub(crate) profile: Option<String>,
 }
 

@@ -88,7 +88,8 @@ fn check_container(container: &Container, setup_verdict: CheckVerdict) -> HostCh
 }
 
 /// Reports the kernel release. Jobs need 6.3 for `PR_SET_MDWE`, but the verdict depends only on the
-/// Landlock ABI, not on the release number.
+/// Landlock ABI. So a newer kernel with Landlock disabled fails this row, and 6.2, which has
+/// `ABI_MIN`, passes it although no job can start; the row `self-test` then fails.
 fn kernel() -> HostCheck {
     let found = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
     HostCheck {

@@ -92,6 +92,7 @@ pub fn output_collector(bytes: &[u8]) {
             continue;
         };
         // `kind` selects the type of entry. The other bytes select its name, link target and size.
+        // The link target also serves as a requested name, whether or not such an entry exists.
         names.push(path_from(b, c));
         create_entry(
             &scratch_dir,

@@ -21,8 +21,8 @@ const EXIT_PROGRAM_LOST: c_int = 124;
 
 /// Forks this process. The parent becomes init, confined by the seccomp `filter`, and never
 /// returns. The child returns and will execute the program. It first waits until init has finished
-/// its setup, so that it accepts no job if that setup fails. `status` is the socket on which both
-/// report to the launcher.
+/// its setup, so that the program never runs if that setup fails. `status` is the socket on which
+/// both report to the launcher.
 ///
 /// A native program does not run as pid 1 itself, because the kernel drops signals for which pid 1
 /// has no handler. `abort`, for example, would end the program with SIGSEGV instead of SIGABRT.

@@ -8,7 +8,7 @@
 //! ```
 //! Most of the setup does not depend on the job and is done in advance: `Prepare` creates a *spare*, a
 //! process that waits inside its namespaces and receives the next `Start` itself. If the spare is
-//! discarded or dies, the launcher receives the `Start` and clones another process.
+//! discarded or dies before that, the launcher receives the `Start` and clones another process.
 //!
 //! The launcher holds no keys or files of the node, only its socket and the two root directories of
 //! jobs. It exits on an invalid message; the slot then reports `LauncherLost` and starts another.
@@ -148,6 +148,7 @@ impl Launcher {
             return Ok(());
         };
         self.watch(&mut running)?;
+        // `watch` sets the deadline when the spare reports that it has received a job.
         let received_job = running.deadline.is_some();
         let ended = self.reap(&running)?;
         // With an init, the spare is the child of init. It counts as killed unless init has
@@ -173,7 +174,7 @@ impl Launcher {
         }
     }
 
-    /// Runs one job to its end. Only a broken socket is an error.
+    /// Runs one job to its end. A failed setup of the job is not an error: `Ended` reports it.
     fn run_job(&mut self, (start, mut fds): Job) -> Result<(), WireError> {
         let config = SpareConfig::of(start.profile, start.scratch.is_some());
         // If the message carries no control group, the job uses the group that came with `Prepare`.

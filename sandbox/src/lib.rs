@@ -29,8 +29,8 @@
 //! - No job runs before the self-test has passed: every forbidden operation that it tried was blocked.
 //! - If a job ends for several reasons, a fixed order of precedence picks one (`outcome.rs`).
 //! - If node, slot thread or launcher dies, the job is killed.
-//! - A launcher has one thread, so a cloned process may allocate while it prepares a job (`request.rs`).
-//!   The steps before and after that do not allocate.
+//! - As is usual between fork and exec, a cloned process does not allocate. The one exception,
+//!   `request.rs`, is sound because the launcher has a single thread.
 //!
 //! # Limitations
 //! This crate is not a container runtime or a scheduler, and does not depend on `protocol`.

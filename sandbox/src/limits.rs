@@ -1,7 +1,7 @@
 //! Resource limits of a job, with the maximum values for each [`Profile`].
 //!
-//! Rlimits (`plan.rs`) and control groups (`cgroup/`) enforce most of them. The slot enforces the
-//! wall-clock and output limits (`supervise.rs`).
+//! Rlimits (`plan.rs`) and control groups (`cgroup/`) enforce most of them. The [`crate::Slot`]
+//! that runs the job enforces the wall-clock and output limits (`supervise.rs`).
 
 use std::time::Duration;
 

@@ -37,8 +37,9 @@ pub(crate) fn forbid_privilege_gain(context: &ChildContext<'_>) {
 }
 
 /// Clears the ambient and bounding sets and sets [`SECUREBITS`], so that no capability can be
-/// regained. Outside a user namespace, an unprivileged process can change only the ambient set.
-pub(crate) fn drop_bounding_set(context: &ChildContext<'_>) {
+/// regained. Without a user namespace, an unprivileged process can change only the ambient set,
+/// so the rest is skipped. NO_NEW_PRIVS still keeps `execve` from granting capabilities.
+pub(crate) fn forbid_capability_gain(context: &ChildContext<'_>) {
     let status = context.status;
     // SAFETY: only integers are passed, and no memory is accessed.
     unsafe {

@@ -1,8 +1,9 @@
 //! The setup stage `Request`: a cloned process receives its job, builds the job's [`ExecPlan`], and
 //! passes it to `child::become_job`. This is the only code of the cloned process that allocates.
 //!
-//! A spare (a process that the launcher has cloned in advance) reads the job from the slot's socket
-//! itself, so the job starts without waiting for the launcher.
+//! A *slot* runs one job at a time, and sends each job over a socket to its *launcher*, the process
+//! that clones the jobs. A *spare* is a process that the launcher has cloned in advance. It reads
+//! the job from that socket itself, so the job starts without waiting for the launcher.
 
 use std::convert::Infallible;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};

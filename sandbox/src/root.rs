@@ -1,5 +1,6 @@
 //! Sets up the root directory of a job. It is empty, or it contains a scratch directory, five devices,
-//! and `/proc/self/exe`, a link to the program.
+//! and `/proc/self/exe`, a link to the program. Only `Profile::Native` jobs can have the latter
+//! kind of root; the ONNX runner always gets the empty one.
 //!
 //! ```text
 //! root           steps                                                     when

@@ -221,7 +221,7 @@ fn is_mapped(maps: &str, uid: u32) -> bool {
 }
 
 /// Runs a trial job and returns the setup step that failed, with its errno. Returns `None` if the
-/// setup succeeds, or if a more basic requirement is missing. `doctor` uses this.
+/// setup succeeds, the host is known to lack namespaces, or no trial can run. `doctor` uses this.
 pub(crate) fn probe_setup_failure(config: SandboxConfig) -> Option<SetupError> {
     let sandbox = Sandbox::probe(config).ok()?;
     if sandbox.tier.has(Degradation::Namespaces) {

@@ -36,7 +36,7 @@ pub enum SetupStage {
     /// Memory-deny-write-execute: writable memory cannot become executable.
     Mdwe = 12,
     Capabilities = 13,
-    /// A native job forks, and the parent becomes its init process.
+    /// A job of `Profile::Native` forks, and the parent becomes its init process.
     Init = 14,
     /// The process receives the job and prepares its arguments.
     Request = 15,

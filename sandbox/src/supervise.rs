@@ -300,8 +300,8 @@ impl SupervisedRun {
             Err(WireError::WouldBlock) => {}
             // The message concerns a discarded spare, which cannot have received this job.
             Ok((Reply::SpareLost, _)) if !self.uses_spare => {}
-            // The spare may have died with the job, or the launcher has sent an unexpected message
-            // or closed the socket. In each case the slot replaces the launcher.
+            // The spare died and may have received the job, or the launcher has sent an unexpected
+            // message or closed the socket. In each case the slot replaces the launcher.
             Ok((Reply::SpareLost | Reply::Ready | Reply::Refused { .. }, _)) | Err(_) => {
                 self.launcher_lost = true;
             }

@@ -1,4 +1,4 @@
-//! Safe wrappers for the raw system calls of the slot, the launcher and the attack suite
+//! Safe wrappers for the raw system calls of this crate, including those of the attack suite
 //! (`attacks/`, the hostile jobs that test the sandbox).
 //!
 //! The setup steps between `clone3` and `execveat` (see `child.rs`) call libc directly.
@@ -323,10 +323,11 @@ pub(crate) fn try_syscall(number: i64, arguments: &[Arg<'_>]) -> SysResult<i64> 
 }
 
 /// Makes a system call through the 32-bit entry (`int 0x80`), which seccomp filters must refuse.
+/// `number` is an i386 call that takes no arguments, such as `getpid`.
 #[cfg(target_arch = "x86_64")]
 pub(crate) fn try_int80_syscall(number: u32) -> SysResult<i64> {
     let result: u64;
-    // SAFETY: `getpid` and the like take no pointers; rbx is not touched, and the registers the
+    // SAFETY: the call takes no arguments; rbx is not touched, and the registers the
     // 32-bit entry clobbers are declared.
     unsafe {
         std::arch::asm!(
@@ -393,7 +394,8 @@ pub(crate) fn run_in_fork_and_wait(work: impl FnOnce() -> u8) -> SysResult<i32> 
     }
 }
 
-/// Forks a child that sleeps until it is killed, and returns its pid.
+/// Forks a child that sleeps until it is killed, and returns its pid. The caller must be
+/// single-threaded.
 pub(crate) fn fork_sleeping_child() -> SysResult<i32> {
     // SAFETY: the caller has one thread, and the child only calls `pause`.
     let pid = unsafe { libc::fork() };

@@ -23,7 +23,9 @@ const SYSCTLS: [(&str, &str, bool); 3] = [
 /// Success does not guarantee that namespaces work: a node that runs as root is exempt here, but
 /// its launchers switch to unprivileged users. The self-test therefore also runs a trial job.
 ///
-/// Limitation: for other users the AppArmor sysctl is an error even if a profile exempts the node.
+/// Limitation: AppArmor profiles are not read. If the AppArmor sysctl is set, a node that is not
+/// root gets the tier `no-namespaces` even if a profile exempts it, and then runs jobs only if
+/// `sandbox.allow_degraded` lists `namespaces`.
 pub(crate) fn check_available() -> Result<(), String> {
     for (path, forbidding, root_is_exempt) in SYSCTLS {
         let value = fs::read_to_string(path).unwrap_or_default();

@@ -58,7 +58,7 @@ pub(crate) enum Request {
 pub(crate) struct SpareConfig {
     /// Whether the job has a scratch directory.
     pub(crate) scratch: bool,
-    /// Whether the program runs under an init process.
+    /// Whether the program runs under an init process (pid 1 of its namespace, see `init.rs`).
     pub(crate) init: bool,
 }
 
@@ -122,7 +122,8 @@ pub(crate) enum Reply {
     /// Carries the job's scratch directory.
     Scratch,
     Ended(Box<JobEnd>),
-    /// The spare was killed. If the slot has sent a `Start`, the spare may have received it.
+    /// The spare was killed. If the slot has sent a `Start`, the spare may have received it. The
+    /// slot then gives up that run and replaces the launcher.
     SpareLost,
 }
 

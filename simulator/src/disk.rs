@@ -63,7 +63,8 @@ impl File {
     }
 
     /// Makes all pending writes durable, even if `sync` is ignored. The simulator calls this when a
-    /// process crashes: the operating system keeps running, so no write is lost.
+    /// process crashes: the operating system keeps running, so no write is lost. A later power loss
+    /// therefore cannot lose these writes, although it could on a real host.
     pub(crate) fn flush(&mut self) {
         for write in std::mem::take(&mut self.pending) {
             write_at(&mut self.synced, write.offset, &write.bytes);

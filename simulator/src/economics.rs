@@ -189,7 +189,8 @@ fn section(
     seed: u64,
     scope: &SimulatedKeyScope,
 ) -> Result<PresetSection, String> {
-    // Strategies with the same group and the same number of dissenters share one baseline.
+    // Strategies share a baseline if they have the same members (`group`) and the same number of
+    // non-members that reveal wrong results (`dissenters`).
     let mut baselines: BTreeMap<(Group, u64), Sample> = BTreeMap::new();
     let mut rows = Vec::new();
     for strategy in Strategy::all() {

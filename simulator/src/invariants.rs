@@ -131,6 +131,7 @@ impl AgreementChecks {
             let text = format!("n{node} signed two values at {point:?}");
             return Err(Violation::new("O3", text));
         }
+        // A repeated message was compared with `last_signed` when it was first sent.
         if delivery == Delivery::First && last_signed.is_none_or(|last| last.point < point) {
             let text = format!(
                 "n{node} sends its message at {point:?}, above the durable watermark {:?}",

@@ -63,6 +63,7 @@ pub(crate) struct SequenceNumbers {
     pub(crate) block_durable: u64,
     /// Number of writes to the sign-state, which alternate between its two slots.
     pub(crate) slot_seq: u64,
+    /// The last written record of each file of the app, by file number.
     pub(crate) app_files: BTreeMap<u8, u64>,
 }
 
@@ -94,7 +95,8 @@ pub(crate) struct Node<A> {
     /// The first block id (`None` for nil) that this process saw each byzantine key sign at a height, round and
     /// step.
     pub(crate) observed: BTreeMap<(PublicKey, SignPoint), Option<BlockId>>,
-    /// Keys that this process saw equivocate. Invariant A2 requires that the node accuses them.
+    /// Keys that this process saw equivocate. The node must accuse them (invariant A2 in
+    /// docs/simulator.md).
     pub(crate) equivocators: BTreeSet<PublicKey>,
 }
 

@@ -180,7 +180,7 @@ impl Plan {
             .map(|(node, _)| node)
     }
 
-    /// The validator set of a height in runs without a ledger (layer 1).
+    /// The validator set of a height in runs that simulate consensus without a ledger.
     pub(crate) fn set_at(&self, keys: &Keyring, height: Height) -> ValidatorSet {
         sets::set_at(self, keys, height)
     }

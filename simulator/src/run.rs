@@ -36,7 +36,7 @@ pub struct SimulationOutcome {
 }
 
 impl SimulationOutcome {
-    /// The command that repeats this run.
+    /// The command that repeats this run. `layer` is the layer that it ran in, `"1"` or `"2"`.
     #[must_use]
     pub fn replay(&self, layer: &str) -> String {
         let Setup {

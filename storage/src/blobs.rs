@@ -22,8 +22,6 @@ use std::io;
 use protocol::digest::{Digest, Tag, sha256};
 use protocol::manifest::verify_manifest;
 
-use crate::exit::ExitKind;
-
 pub use store::{BlobConfig, BlobStore};
 pub use uploads::Requester;
 
@@ -53,7 +51,8 @@ pub enum BlobError {
     /// The file does not match its manifest.
     #[error("size or chunk hashes do not match file {key}")]
     ManifestMismatch { key: Digest },
-    /// A manifest names the output of a job as its file.
+    /// A manifest names a file that has the format of a job's output. Accepting it would let a
+    /// client read another client's output, knowing only its hash.
     #[error("file {key} is the output of a job and cannot be used as a model or input")]
     Output { key: Digest },
     #[error("offset {offset} of blob {key} is not the start of a chunk")]
@@ -67,14 +66,6 @@ pub enum BlobError {
         action: &'static str,
         source: io::Error,
     },
-}
-
-impl BlobError {
-    /// Always `None`: blobs can be fetched again, so their failures never end the process.
-    #[must_use]
-    pub const fn exit(&self) -> Option<ExitKind> {
-        None
-    }
 }
 
 /// Whether `bytes` may be stored as a file under `key`, which must be their SHA-256. Bytes that

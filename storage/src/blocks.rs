@@ -61,7 +61,8 @@ pub struct CertifiedHeader {
     pub certificate: Vec<u8>,
 }
 
-/// Height and id of a committed block. In the public API it is always the highest block.
+/// Height and id of the highest committed block. Inside this crate, the type is also used for the
+/// height and id of any other block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tip {
     pub height: Height,
@@ -88,7 +89,8 @@ pub enum BlockError {
         held: BlockId,
         offered: BlockId,
     },
-    /// The record at this height is damaged. It can be replaced only after a restart.
+    /// The record at this height is damaged. The block is unreadable until the next start sets its
+    /// segment aside and the block is fetched again.
     #[error("block record of height {height} is damaged")]
     Damaged { height: Height },
     /// The record file failed.

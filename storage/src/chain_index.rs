@@ -130,7 +130,8 @@ pub struct IndexedEvidence {
     pub validator: ValidatorId,
     /// The height of the offence.
     pub height: Height,
-    /// The round of the offence; `None` if it is too high for `actors::database_rows` to find.
+    /// The round of the offence. The state does not store it, so `actors::database_rows` tries the
+    /// first 64 rounds until one gives `id`. `None` for an offence in a later round.
     pub round: Option<u32>,
     /// The height of the block that holds the evidence.
     pub included_at: Height,

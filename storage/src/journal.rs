@@ -199,6 +199,7 @@ impl Journal {
                 Ok(index) => group.audit.push(reply, index),
                 Err(error) => self.reject(reply, error.into()),
             },
+            // `StateAdvanced` only wakes the thread, and `handle_group` handles `Stop`.
             JournalRequest::StateAdvanced | JournalRequest::Stop => {}
         }
     }

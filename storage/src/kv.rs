@@ -67,9 +67,11 @@ impl StoreError {
         matches!(self, Self::Io { source, .. } if [StorageFull, QuotaExceeded].contains(&source.kind()))
     }
 
-    /// The exit code that this error requires; `None` if the database is intact and rejected a key
-    /// or value, though the state thread treats that as fatal too. A full disk does not lead to a
-    /// rebuild, because a rebuild needs disk space.
+    /// The exit code that this error requires. A full disk does not lead to a rebuild, because a
+    /// rebuild needs disk space.
+    ///
+    /// `None` if the database is intact and only rejected a key or value; the caller then decides.
+    /// The state thread exits anyway, because later blocks would build on an incomplete state.
     #[must_use]
     pub fn exit(&self) -> Option<ExitKind> {
         match self {

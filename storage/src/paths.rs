@@ -8,7 +8,7 @@ pub const EVIDENCE: &str = "evidence";
 pub const AUDIT: &str = "audit";
 pub const STATE: &str = "state";
 pub(crate) const SNAPSHOTS: &str = "snapshots";
-/// Directory of the recorded changes of the validator set (`SetChanges`).
+/// Directory of the block headers at which the validator set changed (`crate::set_changes`).
 pub(crate) const HEADERS: &str = "headers";
 pub(crate) const BLOBS: &str = "blobs";
 

@@ -80,7 +80,8 @@ pub trait Observer: Send + Sync {
     }
 
     /// A snapshot of the state was written, or could not be. Not called for a request that the
-    /// snapshot thread drops during its pause or at shutdown.
+    /// snapshot thread drops, either at shutdown or because it follows the previous snapshot too
+    /// soon (`snapshot_thread::PAUSE_FACTOR`).
     fn snapshot_ended(&self, outcome: SnapshotOutcome) {
         let _ = outcome;
     }

@@ -10,7 +10,7 @@ use crate::audit::log::AuditLog;
 
 #[derive(Debug, Default)]
 pub(crate) struct SharedStatus {
-    /// Hash of the newest audit checkpoint.
+    /// Hash of the newest audit checkpoint. The node records ("anchors") it on chain.
     anchor: Mutex<Option<Digest>>,
     /// Number of audit records.
     audit_size: AtomicU64,
@@ -20,7 +20,9 @@ pub(crate) struct SharedStatus {
 }
 
 impl SharedStatus {
-    /// Publishes the newest checkpoint and the size of the audit log, once they are on disk.
+    /// Publishes the hash of the newest checkpoint and the size of the audit log. Called on opening
+    /// and after each sync, even a failed one. A failure stops the node, but a transaction signed
+    /// before it stops may anchor a checkpoint that is not on disk. The log then looks truncated.
     pub(crate) fn set_audit(&self, log: &AuditLog) {
         *self.anchor.lock().unwrap_or_else(PoisonError::into_inner) = log.anchor();
         self.audit_size.store(log.size(), Ordering::Relaxed);

@@ -3,7 +3,7 @@
 //! Requests come from `StorageHandle::write_snapshot` and have no reply. For each request, the
 //! thread records the changes of the validator set that peers need to verify the snapshot, writes
 //! the snapshot, and then deletes the blocks that are no longer needed. If the snapshot is skipped
-//! or fails, even for lack of disk space, no blocks are deleted.
+//! or fails, no blocks are deleted, so pruning cannot free a disk that is too full for a snapshot.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;

@@ -9,8 +9,8 @@
 //! snapshots/unfinished/               the snapshot that is being written, or fetched from peers
 //! ```
 //! A directory is renamed from `unfinished` once all its files are synced, so that a snapshot is either
-//! complete or absent. A damaged snapshot is removed. A running node works without snapshots, so a
-//! failure here can end the process only at startup, when the state must be loaded from one.
+//! complete or absent. A running node works without snapshots, so a failure here can end the
+//! process only at startup, when the state must be loaded from one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -59,7 +59,7 @@ pub enum SnapshotStoreError {
     DiskFull { free: ByteLen, needed: ByteLen },
     #[error("the state needs more than {SNAPSHOT_CHUNKS_MAX} chunks")]
     TooLarge,
-    /// The changes of the validator set, which peers need to verify a snapshot, were not recorded.
+    /// Recording the changes of the validator set failed. Peers need them to verify a snapshot.
     #[error(transparent)]
     SetChange(#[from] SetChangeError),
     /// The store is closed while the snapshot is being written.
@@ -96,7 +96,8 @@ struct StoredSnapshots {
 pub struct SnapshotStore(Arc<StoredSnapshots>);
 
 impl SnapshotStore {
-    /// Lists the snapshots in a directory, which need not exist. Removes those that this release cannot read.
+    /// Lists the snapshots in a directory, which need not exist. Removes those whose manifest is
+    /// unreadable, or is for another height, chain or format version.
     #[must_use]
     pub fn open(dir: &Path, chain: ChainId) -> Self {
         let store = Self(Arc::new(StoredSnapshots {
@@ -163,7 +164,8 @@ impl SnapshotStore {
     }
 
     /// Reads a chunk of any snapshot; `None` if there is none with this hash. A chunk with wrong
-    /// content causes its snapshot to be removed; a missing or unreadable file does not.
+    /// content causes its snapshot to be removed. A missing or unreadable file only gives `None`:
+    /// the snapshot is still offered to peers, which must get that chunk from another node.
     #[must_use]
     pub fn chunk(&self, hash: &Digest) -> Option<Vec<u8>> {
         let manifests = self.manifests();
@@ -178,7 +180,8 @@ impl SnapshotStore {
         None
     }
 
-    /// Begins a snapshot, and removes the files of an unfinished one. Only one can be written at a time.
+    /// Begins a snapshot, and removes the files of an unfinished one. All writers share one
+    /// directory, so the caller must not use two at a time.
     ///
     /// # Errors
     /// When too little disk space is free, or the directory cannot be created.

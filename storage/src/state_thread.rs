@@ -41,27 +41,30 @@ pub(crate) enum StateRequest {
         commit: Box<StateCommit>,
         reply: Option<StateReply<()>>,
     },
+    /// Stores the last height that an actor has processed.
     ProcessedHeight {
         actor: ActorId,
         height: Height,
         reply: StateReply<()>,
     },
+    /// Reads the events of a block.
     Events {
         height: Height,
         reply: StateReply<Option<Vec<u8>>>,
     },
-    /// Rows of earlier blocks for the chain index.
+    /// Adds rows of earlier blocks to the chain index; see [`StateStore::backfill_index`].
     BackfillIndex {
         rows: IndexRows,
         missing_through: Height,
         reply: StateReply<()>,
     },
-    /// Leaves of a snapshot.
+    /// Adds a batch of snapshot leaves (key-value pairs); `meta` comes with the last batch.
     Load {
         leaves: Vec<Leaf>,
         meta: Option<StateMeta>,
         reply: StateReply<()>,
     },
+    /// Sets the database aside and starts with an empty state.
     Reset {
         reply: StateReply<()>,
     },

@@ -196,7 +196,8 @@ pub(crate) fn last_signed(records: &[WalRecord]) -> Option<LastSigned> {
 }
 
 /// Decodes the records. One with an unknown kind or a malformed entry header is skipped without an
-/// error; damage on disk is detected earlier, by the checksums of the [`RecordLog`].
+/// error, so consensus does not replay it. This code never writes such a record, and damage on disk
+/// is detected earlier, by the checksums of the [`RecordLog`].
 pub(crate) fn decode_all(found: &[FoundRecord]) -> Vec<WalRecord> {
     let decode = |found: &FoundRecord| {
         let entry = WalEntry::decode(found.kind, &found.payload)?;

@@ -34,7 +34,7 @@ impl AddressSlot {
     /// Locks a free slot for a new testnet. Prefers a slot that no stopped testnet in the same
     /// directory has, because the configuration files of that testnet contain the slot's addresses.
     /// Commands hold this lock only while they write those files; the supervisor then takes it with
-    /// [`Self::acquire`].
+    /// [`Self::acquire`], and fails to start if another testnet has taken the slot in between.
     ///
     /// # Errors
     /// If running testnets use all slots.

@@ -59,8 +59,6 @@ pub fn wall() -> TimeMs {
 }
 
 /// Calls `condition` every 100 ms until it returns a value or `timeout` passes, but at least once.
-///
-/// Commands wait for other processes with this function, so each wait has a condition and a time limit.
 pub fn poll<T>(timeout: Duration, mut condition: impl FnMut() -> Option<T>) -> Option<T> {
     let deadline = Deadline::after(timeout);
     loop {

@@ -13,7 +13,8 @@ pub(crate) const EXIT_NOT_FOUND: u8 = 3;
 pub(crate) const EXIT_UNAVAILABLE: u8 = 4;
 /// Exit code if an assertion is false or a check fails.
 pub(crate) const EXIT_FALSE: u8 = 8;
-/// Exit code for a failed write to stdout.
+/// Exit code for a failed write to stdout. It is also a node's code for a failed write, but the
+/// files of a testnet get [`EXIT_UNAVAILABLE`].
 pub(crate) const EXIT_STORAGE: u8 = 76;
 pub(crate) const EXIT_CONFIG: u8 = 78;
 

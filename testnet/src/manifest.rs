@@ -79,7 +79,10 @@ pub struct Manifest {
     pub zones: BTreeMap<String, BTreeMap<String, String>>,
     /// The nodes, by name.
     pub node: BTreeMap<String, NodeSection>,
-    /// Names of all nodes in their order. By default, the order of [`NODE_NAMES`], then by name.
+    /// Numbers the nodes, because the keys of `node` have no order. A node's position selects its
+    /// IP address and its development operator key, and the first node gets the API and metrics
+    /// ports that the user asked for. If set, it must name each node once. By default, names from
+    /// [`NODE_NAMES`] come first, in that order, and the others follow alphabetically.
     #[serde(default)]
     pub order: Vec<String>,
     /// Conditions that a `testnet run` checks.
@@ -201,7 +204,7 @@ impl Manifest {
         Ok(manifest)
     }
 
-    /// The names of the nodes in their order.
+    /// The names of the nodes, sorted as the field `order` describes.
     #[must_use]
     pub fn names(&self) -> Vec<String> {
         if !self.order.is_empty() {

@@ -77,7 +77,7 @@ impl Net {
     ///
     /// # Errors
     /// [`CommandError`] if the testnet runs already, or the supervisor fails or times out. A
-    /// timeout does not stop the supervisor.
+    /// timeout does not stop the supervisor, so the testnet may still come up afterwards.
     pub fn start(&self, lifetime: Lifetime) -> Result<Endpoints> {
         self.require_down()?;
         self.dir.remove("endpoints.json");

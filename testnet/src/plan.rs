@@ -14,7 +14,8 @@ pub struct Plan {
     /// Chain id as 64 hexadecimal digits.
     pub chain_id: String,
     /// Second byte of all p2p addresses, see [`crate::address_slot`]. It is 0 if the addresses come
-    /// from `testnet init --addr`; `testnet up` refuses to start such a testnet.
+    /// from `testnet init --addr`. The nodes of such a testnet are started by other means, such as
+    /// Docker Compose; `testnet up` refuses it.
     pub slot: u8,
     /// Required API port of the first node. If `None`, 8645 is tried first, then any free port.
     pub api_port: Option<u16>,

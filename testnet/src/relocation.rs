@@ -15,7 +15,7 @@ use crate::net::Net;
 /// Chooses a free slot, preferably the current one, and writes it to the plan and to every node's
 /// configuration. The files are also updated if the slot stays, which repairs an interrupted move.
 /// The whole plan is saved, including the caller's changes. The slot is unlocked again on return;
-/// the supervisor locks it when it starts.
+/// the supervisor locks it when it starts, and fails if another testnet has taken it in between.
 ///
 /// # Errors
 /// [`CommandError`] if all slots are in use, the addresses come from `testnet init --addr`, or a

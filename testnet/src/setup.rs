@@ -174,8 +174,8 @@ impl<'a> Setup<'a> {
     fn nodes(&self, services: &dyn NodeServices) -> Result<Vec<NodeSetup>> {
         let mut nodes = Vec::new();
         for (index, name) in self.manifest.names().into_iter().enumerate() {
-            // Unlike the other keys, a development operator key does not depend on the seed. It
-            // comes from the development mnemonic, like the other keys in `accounts.json`.
+            // A development operator key comes from the development mnemonic, like all keys in
+            // `accounts.json`. The node's other keys depend on the seed.
             let operator = match self.keys {
                 KeySource::Dev(_) => {
                     services.dev_key(DevBranch::Operator, u32::try_from(index)?)?
@@ -345,6 +345,7 @@ impl<'a> Setup<'a> {
                 peer_id: node.peer_id.clone(),
                 p2p: format!("{}/p2p/{}", node.p2p, node.peer_id),
                 start_at: section.start_at,
+                // A valid manifest has at most one profile per node.
                 byzantine: section
                     .byzantine
                     .first()

@@ -216,7 +216,8 @@ impl<'a> LiveView<'a> {
             let jobs = list(&page, "jobs").ok()?;
             count += u64::try_from(jobs.iter().filter(has_outcome).count()).ok()?;
             match page["after"].as_str() {
-                // Jobs come newest first. After an empty page, older ones are assumed to be pruned.
+                // Jobs come newest first, and a page of only pruned jobs is empty. Counting stops
+                // there, so older jobs that still have a record are missed.
                 Some(last) if !jobs.is_empty() => path = format!("/v1/jobs?limit=100&after={last}"),
                 _ => return Some(count),
             }
@@ -390,7 +391,7 @@ impl NetView for LiveView<'_> {
                 .into(),
             "balance" => self.balance(first).into(),
             "jobs" => self.jobs(first).into(),
-            // The second argument can only be `accepted`, and the chain stores no other evidence.
+            // The optional argument `accepted` is ignored: all evidence on the chain is accepted.
             // Only double signing has evidence, so the count is 0 for other offences.
             "evidence" => self
                 .count("/v1/evidence", "evidence", |item| {

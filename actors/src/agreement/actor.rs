@@ -224,7 +224,8 @@ impl ConsensusActor {
 
     fn broadcast(&mut self, message: consensus::Outgoing, delivery: consensus::Delivery) {
         if delivery == consensus::Delivery::Again {
-            // Gossip would drop a repeated message as a duplicate, so votes are exchanged with peers directly.
+            // Gossip would drop a repeated message as a duplicate. Instead of sending it, the
+            // network exchanges the votes and proposal of its round with peers directly.
             let (height, round) = outbound::round_of(&message);
             if self.last_exchange != Some((height, round)) {
                 self.last_exchange = Some((height, round));

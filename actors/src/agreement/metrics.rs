@@ -109,7 +109,9 @@ impl ConsensusMetrics {
             return;
         };
         // The certificate holds only the precommits that had arrived at the decision, so it is
-        // often a bare quorum even if all validators are online.
+        // often a bare quorum even if all validators are online. So `online_stake` is only a lower
+        // bound, `missed_signatures` also counts precommits that were merely late, and the alerts
+        // on both can fire while no validator is down.
         let signers = certificate.signatures.iter();
         let power = signers
             .filter_map(|signature| set.get_by_key(&signature.signer))

@@ -75,7 +75,9 @@ impl Refetch {
         let chain = state.chain_id();
         let is_valid = |certificate: &CommitCertificate| {
             // The state knows the validator sets only as far back as it accepts evidence. The
-            // signatures of older certificates are not checked, but the block's id still is.
+            // signatures of older certificates are not checked, but the block's id still is. So
+            // the block is authentic, but a forged certificate would be stored with it, and peers
+            // that sync this height from this node would reject it.
             let set = state.set_at(certificate.height);
             set.is_none_or(|set| certificate.verify(&set, &chain).is_ok())
         };

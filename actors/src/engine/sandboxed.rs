@@ -76,7 +76,7 @@ impl Engine for SandboxEngine {
         let config = self
             .sandbox
             .slot(index)
-            .map_err(|closed| closed.to_string())?;
+            .map_err(|error| error.to_string())?;
         let slot = Slot::spawn(config).map_err(|error| error.to_string())?;
         Ok(Box::new(SandboxSlot {
             slot,
@@ -148,6 +148,7 @@ impl RunSlot for SandboxSlot {
 const fn decline_reason(outcome: &RunOutcome) -> Option<DeclineReason> {
     match outcome {
         RunOutcome::Exited(0) => None,
+        // The reason for `Cancelled` is not used: the result of a stopped run is discarded.
         RunOutcome::WallTimeout | RunOutcome::CpuTimeout | RunOutcome::Cancelled => {
             Some(DeclineReason::HostTimeout)
         }

@@ -1,5 +1,5 @@
 //! Creates an audit record for every movement of escrowed money from or to this node's operator.
-//! Pure.
+//! This reducer does no I/O: it returns [`Intent`]s, which the escrow actor performs.
 #![cfg_attr(
     not(test),
     deny(
@@ -22,7 +22,7 @@ use protocol::units::{Amount, Height};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Committed {
     pub height: Height,
-    /// Events of the escrow domain, in order.
+    /// The block's escrow events, in order.
     pub events: Vec<Event>,
 }
 
@@ -57,7 +57,7 @@ impl Escrow {
         }
     }
 
-    /// Sets the operator of this node's validator.
+    /// Sets the operator of this node's validator. With `None`, no payment is recorded.
     pub const fn set_operator(&mut self, operator: Option<Address>) {
         self.operator = operator;
     }

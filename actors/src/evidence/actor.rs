@@ -58,8 +58,9 @@ impl EvidenceActor {
         }
     }
 
-    /// Verifies a pair and passes it to the workflow. A pair that proves nothing is ignored; if it
-    /// came from the disk, it stays there.
+    /// Verifies a pair and passes it to the workflow. A pair that proves nothing is ignored. If it
+    /// came from the disk, it is not removed: it is read again at each start, and the evidence log
+    /// cannot delete its segment or any later one.
     fn process_pair(
         &mut self,
         kind: EvidenceKind,

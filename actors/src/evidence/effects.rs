@@ -128,8 +128,7 @@ impl EvidenceEffects {
     }
 
     fn submit(&self, proof: &EquivocationProof) {
-        // The deadline only determines how urgent the broadcast is. It is not the transaction's
-        // expiry.
+        // `deadline` is the last height at which the transaction is broadcast, not its expiry.
         let (body, deadline) = pairs::report(&proof.pair, self.height);
         self.metrics
             .evidence

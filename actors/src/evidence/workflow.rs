@@ -1,4 +1,4 @@
-//! Processes evidence: stores it, gossips it, and reports it until the validator is slashed. Pure.
+//! Decides when to store, gossip and report evidence until the validator is slashed. Does no I/O.
 //!
 //! ```text
 //!  proof found --> StorePair --pair is stored--> Gossip and Submit, repeated --on the chain--> RemovePair
@@ -107,7 +107,7 @@ struct PendingPair {
     last_gossip: Option<Height>,
 }
 
-/// State of the reducer. The pairs are durable, the rest is ephemeral.
+/// State of the workflow. After a restart, the stored pairs return as [`EvidenceSource::Disk`].
 #[derive(Clone, Debug)]
 pub struct Evidence {
     /// This node's validator, if it is registered.

@@ -105,7 +105,8 @@ impl ExecutionMetrics {
         self.tier.with_label_values(&[tier]).set(1);
     }
 
-    /// A run for which no process was started counts too, with zero time and memory.
+    /// A run for which no process was started counts too, with zero time and memory, so such runs
+    /// lower the quantiles of the histograms.
     fn ended(&self, end: &RunEnd) {
         self.executions.with_label_values(&[end.outcome]).inc();
         self.seconds.observe(end.wall_seconds);

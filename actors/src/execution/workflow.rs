@@ -1,5 +1,5 @@
 //! State machine of the execution actor. Tracks the model runs of this host, at most one for each
-//! *seat*: this validator's place in the committee of a job. Pure.
+//! *seat*: this validator's place in the committee of a job. It performs no I/O.
 //!
 //! ```text
 //!  Input::Run --> Running --run ended--> Intent::Report
@@ -39,7 +39,7 @@ pub struct RunOrder {
     pub client: Address,
     pub spec: JobSpec,
     /// The last height at which a block can include the seat's commit. Once the reveal window has
-    /// opened, this equals `reveal_closes`.
+    /// opened, no commit is accepted any more, and this is set to `reveal_closes`.
     pub commit_closes: Height,
     /// The commit of this seat that is already on the chain, for example after a restart.
     pub committed: Option<Digest>,
@@ -49,9 +49,9 @@ pub struct RunOrder {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Input {
-    /// From jobs: start a run. Model and input are stored.
+    /// From the jobs actor: start a run. Its model and input are already in the blob store.
     Run(Box<RunOrder>),
-    /// From jobs: stop a run, because its result is not needed any more.
+    /// From the jobs actor: stop a run, because its result is not needed any more.
     Stop(SeatRef),
     RunEnded {
         seat: SeatRef,

@@ -55,6 +55,8 @@ impl JobsActor {
         });
     }
 
+    /// Passes the end of a run to the workflow; a result is first turned into the opening (the
+    /// salted preimage) of the seat's commit. Ignored if the seat's run is no longer awaited.
     fn run_ended(&mut self, seat: SeatRef, end: Result<SeatResult, DeclineReason>) {
         let running = self.workflow.running(&seat);
         let Some((order, own)) = running.zip(self.effects.validator) else {

@@ -40,8 +40,8 @@ pub(super) enum Stage {
     SavingCommit,
     /// The commit is durable. It is submitted until a block includes it; then it is revealed.
     Submitting,
-    /// The chain or storage has another commit for this seat, so a reveal of the last run would be invalid.
-    /// The seat submits nothing.
+    /// The chain or storage has another commit for this seat, so a reveal of the last run would be
+    /// invalid. The seat submits nothing; it goes unpaid and counts as missed.
     Conflicting,
     /// There is no result: the files are unavailable (`None`), or the seat is declined (`Some`).
     GivenUp(Option<DeclineReason>),
@@ -133,7 +133,8 @@ impl Assignment {
         self.pending_intents(height)
     }
 
-    /// Called with the result of [`Intent::SaveCommit`].
+    /// Called with the result of [`Intent::SaveCommit`]. `allowed` is false if storage already has
+    /// another commit for this seat.
     pub(super) fn commit_saved(&mut self, allowed: bool, height: Height) -> Vec<Intent> {
         if self.stage != Stage::SavingCommit {
             return Vec::new();

@@ -2,7 +2,7 @@
 //! transactions of seats (this validator's places in committees). Also derives the workflow's
 //! inputs from the chain state.
 //!
-//! A job is *escalated* if its committee disagrees. The other candidates of its draw then run it
+//! A job is *escalated* if its committee disagrees. The other active validators then run it
 //! too. Metrics call this stage `whole_set`.
 
 use std::collections::BTreeSet;
@@ -242,7 +242,8 @@ impl JobsEffects {
             Intent::SaveCommit { seat, commit } => self.save_commit(seat, commit),
             Intent::StoreOutput { seat, bytes } => self.store_output(seat, bytes),
             Intent::Submit { body, valid_until } => {
-                // `valid_until` only limits the broadcast; the submitter sets the expiry itself.
+                // `valid_until` is the end of the seat's commit or reveal window, and ends the
+                // broadcast. It is not `Tx::valid_until`, which the submitter sets itself.
                 self.submitter.submit(*body, valid_until, self.height);
             }
             Intent::SaveHeight(height) => {

@@ -25,7 +25,8 @@ impl FetchRequests {
     }
 
     /// Requests an artifact. If the mailbox is full, the request is deferred, or dropped if
-    /// [`DEFERRED_MAX`] are deferred already.
+    /// [`DEFERRED_MAX`] are deferred already. A dropped request gets no answer, so a seat that
+    /// needs the artifact waits for it until its deadline.
     pub(crate) fn fetch(&mut self, artifact: Artifact) {
         if self.try_send(artifact) {
             return;

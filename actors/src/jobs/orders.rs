@@ -34,6 +34,7 @@ pub fn upcoming_jobs(state: &State, own: ValidatorId, events: &[Event]) -> Vec<U
         Event::Queued { job, .. } => Some(*job),
         _ => None,
     });
+    // Candidates are fixed `draw_delay_blocks` before the draw.
     let draw_at = state.height().plus(state.params().draw_delay_blocks);
     let mut jobs = state.jobs_drawn_at(draw_at);
     for job in submitted {
@@ -64,8 +65,8 @@ pub fn open_seats(state: &State, own: ValidatorId) -> Vec<RunOrder> {
 }
 
 /// Returns the escalated jobs in the state: those that all validators run, because the committee
-/// disagreed. Unfinished jobs come first: the caller queues storage reads in this order, and those
-/// that find the queue full are dropped.
+/// disagreed. After a restart, the caller lets all peers download their files again, in this order.
+/// Files stay private once the storage queue is full, so unfinished jobs come first.
 #[must_use]
 pub fn escalated_jobs(state: &State) -> Vec<JobId> {
     // `k` is the size of the committee; only an escalation adds further seats.
@@ -107,7 +108,8 @@ pub fn output_of(state: &State, job: JobId) -> Option<Artifact> {
     seats.find_map(revealed_output)
 }
 
-/// Whether an output of this length is sent inside the reveal instead of as a blob.
+/// Whether an output of this length is sent inside the reveal instead of as a blob. The state
+/// records both as `Output::Blob`, so only the length tells them apart.
 fn is_inline(size: u64) -> bool {
     usize::try_from(size).is_ok_and(|size| size <= INLINE_OUTPUT_BYTES_MAX)
 }

@@ -1,4 +1,4 @@
-//! Serves the committee seats of this validator, from the draw to the reveal. Pure.
+//! Serves the committee seats of this validator, from the draw to the reveal. Performs no I/O.
 //!
 //! A *seat* is a validator's place in the committee that is drawn to run a job. It is *open* while
 //! it still has to commit to its result or to reveal it. The jobs actor passes each [`Input`] to
@@ -13,15 +13,16 @@
 //!     | them, too late  |                | the host failed    | exists
 //!     v                 v                v                    v
 //!  GivenUp <-----------------------------+               Conflicting
-//!  InputUnavailable or Decline
 //! ```
 //! An assignment ends when the chain's state does not contain the open seat any more, or its window has
-//! closed. A seat whose commit is on the chain must reveal, so it leaves `GivenUp` and starts again.
+//! closed. In `GivenUp`, a seat submits `InputUnavailable` or `Decline`. But if its commit is on
+//! the chain (for example from before a restart), it must reveal, so it returns to `Fetching`.
 //!
 //! The state after each height shows which seats are open and which commits are included. Transactions
 //! are submitted at each height until a block includes them. After a restart, a seat runs again: the
-//! model is deterministic and the salt is derived, so the result opens the old commit. An output that
-//! is too long for the reveal is stored before the reveal is sent.
+//! model is deterministic and the salt is derived from the session key, so the result matches the
+//! old commit. An output that is too long for the reveal is stored first; the reveal waits for that
+//! until shortly before its window closes.
 //!
 //! Files of jobs that may draw this validator are prefetched ([`super::prefetch`]).
 #![cfg_attr(
@@ -49,7 +50,7 @@ pub use super::interface::{Artifact, Capacity, Input, Intent};
 use super::prefetch::{Prefetches, UpcomingJob};
 use crate::execution::workflow::RunOrder;
 
-/// State of the reducer. It is derived from the chain's state.
+/// The open seats of this validator and its prefetches. Seats are derived from the chain's state.
 #[derive(Clone, Debug)]
 pub struct Jobs {
     assignments: BTreeMap<SeatRef, Assignment>,

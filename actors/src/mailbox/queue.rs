@@ -20,7 +20,10 @@ impl<M: ActorMessage> EnvelopeSender<M> for mpsc::UnboundedSender<Envelope<M>> {
 pub(crate) struct Queue<M: ActorMessage>(mpsc::UnboundedReceiver<Envelope<M>>);
 
 impl<M: ActorMessage> Queue<M> {
-    /// The next message; `None` if the queue is empty, or if a flush is next, which is removed.
+    /// Removes and returns the next message; `None` if the queue is empty.
+    ///
+    /// [`Outbox::flush`] is not supported: its barrier is dropped unanswered, so the flush fails,
+    /// and this call returns `None` even if messages follow the barrier.
     pub(crate) fn take(&mut self) -> Option<M> {
         match self.0.try_recv().ok()?.content.take()? {
             Content::Message(message) => Some(message),

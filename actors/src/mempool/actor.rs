@@ -114,6 +114,7 @@ impl MempoolActor {
             snapshot,
             verified,
             submitted_jobs,
+            // Consensus starts with the same value.
             load: Load::Busy,
             consensus,
             network,

@@ -85,7 +85,8 @@ impl TxAdmission {
     }
 
     /// Checks a transaction against the newest state, and adds, defers or refuses it. A deferred
-    /// transaction is reported as [`AdmissionResult::Refused`], although it may be added later.
+    /// transaction is reported as [`AdmissionResult::Refused`]; [`Self::included`] offers it again
+    /// and returns the new result.
     pub fn offer(&mut self, state: &State, tx: Verified<Tx>, source: TxSource) -> Offered {
         self.offer_since(state.height(), state, tx, source)
     }
@@ -98,6 +99,7 @@ impl TxAdmission {
         self.pool
             .advance(state.height().next(), |address| view_of(state, address));
         self.forget(ids);
+        // Validator transactions pay no fee and have no nonce, so the ledger checks them again.
         self.pool.retain_free(|tx| state.admit(tx).is_ok());
         let deferred = self.deferred.take(state.height());
         deferred

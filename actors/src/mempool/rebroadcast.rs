@@ -63,8 +63,8 @@ struct OwnTx {
 pub enum Validity {
     /// The next block may include it.
     Now,
-    /// The ledger refuses it with an error that a later block may resolve. If the transaction was
-    /// valid before, this means that a block has included it already.
+    /// The ledger refuses it with an error such as "wrong phase" or "unknown job". Either it is too
+    /// early, or, if it was valid before, it has been included or the job has moved on without it.
     Later,
     /// No block can include it.
     Never,

@@ -11,8 +11,8 @@ use storage::handle::StorageHandle;
 use storage::set_changes::{certified_set, trust_path};
 
 /// An offer starts with the headers that lead from genesis up to and including the trusted header,
-/// unless there are more than this many. They are optional, because the joining node needs them
-/// only to issue receipts for jobs.
+/// unless there are more than this many. Without them the node can still join, but cannot issue
+/// job receipts (`receipt.no_path`) for blocks that no quorum of the genesis set has signed.
 const FROM_GENESIS_MAX: usize = OFFER_PATH_MAX / 2;
 
 /// Offers the newest certified snapshot, with the headers that lead from the height `from` to it.

@@ -38,7 +38,8 @@ impl Startup {
         heights.get(&actor).copied().unwrap_or(Height::ZERO)
     }
 
-    /// Returns the events that an actor has not processed, as far as they are still stored.
+    /// Returns the events that an actor has not processed, as far as they are still in the feed.
+    /// Older ones are skipped without an error, so the actor writes no audit records for them.
     fn backlog(&self, feed: &EventFeed, actor: ActorId, domain: Domain) -> Vec<DomainEvents> {
         let to_domain_events = |entry: HeightEvents| DomainEvents {
             height: entry.height,

@@ -203,7 +203,7 @@ impl NodeHandle {
     }
 
     /// Sets whether the validator accepts or declines new jobs. If the mailbox of the jobs actor is
-    /// full, the change is dropped with a warning.
+    /// full, the change is dropped with a warning, so the caller must repeat it periodically.
     pub fn set_capacity(&self, capacity: Capacity) {
         let jobs = &self.node.actors.jobs;
         if jobs.try_tell(JobsMessage::Capacity(capacity)).is_err() {
@@ -218,8 +218,8 @@ impl NodeHandle {
         self.node.keys.heartbeat(&self.snapshot())
     }
 
-    /// Creates the registration of a validator with the keys of this node, without stake. `None` if the
-    /// node lacks a key.
+    /// Creates the registration of a validator with the keys of this node. Its `self_bond` is zero;
+    /// the operator fills it in before signing. `None` if the node lacks a key.
     #[must_use]
     pub fn registration(
         &self,

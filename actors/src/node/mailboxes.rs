@@ -59,7 +59,7 @@ impl ActorHandles {
     /// Resolves when every actor has handled the messages that were in its mailbox.
     ///
     /// # Errors
-    /// The name of the first actor that has ended.
+    /// The metrics label of the first actor that has ended.
     pub(super) async fn flush(&self) -> Result<(), &'static str> {
         self.consensus.flush().await.map_err(|_| "consensus")?;
         self.mempool.flush().await.map_err(|_| "mempool")?;

@@ -38,7 +38,7 @@ pub(super) struct Node {
     pub(super) feed: EventFeed,
     pub(super) storage: StorageHandle,
     pub(super) net: NetHandle,
-    /// Wraps `net` for commands whose failure may have to stop the node.
+    /// Sends commands through `net`, and halts the node if the queue of urgent ones is full.
     pub(super) network: NetworkSender,
     pub(super) public_blobs: PublicBlobs,
     pub(super) engine: Arc<dyn Engine>,

@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 /// The check is skipped if the downtime is below this limit. It is assumed that no second host
-/// with the same key starts and syncs in that time.
+/// with the same key starts and syncs in that time. If one does, both hosts sign, and the validator
+/// can be slashed for double signing.
 const SHORT_DOWNTIME: Duration = Duration::from_secs(60);
 
 /// Whether the node was down only briefly. The time to restore the state counts as downtime, because

@@ -15,6 +15,7 @@ use crate::supervisor::Supervisor;
 pub(super) struct Arbiters {
     pub(super) consensus: ArbiterHandle,
     pub(super) mempool: ArbiterHandle,
+    /// Shared by the actors for staking, escrow, jobs, execution, evidence and blob fetch.
     pub(super) domains: ArbiterHandle,
 }
 

@@ -72,7 +72,7 @@ impl NodeHandle {
     }
 
     /// Assembles a manifest's file from the stored chunks and, if it is complete, stores the manifest
-    /// under its root. This makes a model public.
+    /// under its root. Every peer may then download a model, but not an input.
     ///
     /// # Errors
     /// [`BlobAccessError`] if the manifest is invalid, does not match its file, or cannot be
@@ -114,7 +114,7 @@ impl NodeHandle {
     }
 
     /// Reads an output blob and checks it against `result_root`, on which the committee agreed.
-    /// The committee does not agree on `sha256`, so a faulty member can name a wrong blob. Such a
+    /// That agreement does not cover `sha256`, so a faulty member can name a wrong blob. Such a
     /// blob is reported as missing.
     ///
     /// # Errors

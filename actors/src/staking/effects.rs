@@ -140,8 +140,9 @@ impl StakingEffects {
     }
 
     /// Tells the network to admit all validators that have not exited. This includes jailed
-    /// validators, which need blocks to learn when they can be unjailed. A failure is not retried
-    /// until the validator set or a key changes.
+    /// validators, which need blocks to learn when they can be unjailed. If the network's command
+    /// queue is full, the update is lost until the validator set or a key changes again. Meanwhile
+    /// the network keeps its old list, and does not recognise the peers of new validators.
     fn admit(&self, snapshot: &ChainSnapshot) {
         let rows = snapshot.state.validators.iter();
         let members = rows

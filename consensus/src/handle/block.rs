@@ -141,6 +141,7 @@ impl Machine {
             let Some(pending) = self.host.blocks.get_mut(height, id) else {
                 continue;
             };
+            // A block whose header does not decode has no round to wait for.
             if let Some(block) = pending.block.clone()
                 && (pending.has_quorum() || build_round(&block).is_none_or(|built| built <= round))
             {

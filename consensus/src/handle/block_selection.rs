@@ -3,7 +3,7 @@
 //! A proposal costs its signer nothing, but fetching and validating its block costs every node up
 //! to a mebibyte of traffic and the time to execute it. So a node processes only blocks that it can
 //! vote for now, and blocks with a quorum (a polka or a commit certificate). After a proposer sends
-//! an invalid block, its other blocks are ignored at this height.
+//! an invalid block, its other blocks at this height are ignored unless they have a quorum.
 
 use protocol::digest::BlockId;
 use protocol::fault_injection::InjectedFault;
@@ -66,8 +66,9 @@ impl Machine {
         }
     }
 
-    /// Ignores further blocks from the proposer of the invalid block `id` at this height, unless
-    /// that block has a quorum, which shows that honest validators found it valid.
+    /// For the rest of this height, ignores proposals from the proposer of the invalid block `id`;
+    /// a block with a quorum is still processed. Does nothing if `id` itself has a quorum, which
+    /// shows that honest validators found it valid.
     pub(crate) fn refuse_proposer(&mut self, id: BlockId) {
         let pending = self.host.blocks.get(self.host.height, id);
         let without_quorum = pending.filter(|pending| !pending.has_quorum());

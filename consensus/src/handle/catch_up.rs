@@ -22,10 +22,12 @@ impl Machine {
         let is_first_peer = !self.host.sync.has_peers();
         self.host.sync.record_tip(peer, tip);
         if is_first_peer {
+            // The doppelganger check ends after a minute without commits. A node without peers
+            // could not see any, so the time until now does not count.
             self.host.restart_quiet_minute();
         }
         if self.host.is_silent() || tip > self.host.height {
-            self.request_missing_blocks();
+            self.request_decided_blocks();
         }
     }
 
@@ -64,7 +66,7 @@ impl Machine {
             }
             height = height.next();
         }
-        self.request_missing_blocks();
+        self.request_decided_blocks();
     }
 
     /// Handles a peer's decided block of the current height. Returns false, and distrusts the peer,
@@ -87,7 +89,7 @@ impl Machine {
     /// Drops all blocks of a peer that sent an invalid one, and asks another peer at once.
     fn distrust_peer(&mut self, peer: &Peer) {
         self.host.sync.distrust_peer(peer);
-        self.request_missing_blocks();
+        self.request_decided_blocks();
     }
 
     /// Applies the queued block of the height that has just started. Requests more blocks if this
@@ -96,9 +98,9 @@ impl Machine {
         let height = self.host.height;
         if let Some(synced) = self.host.sync.take_block(height) {
             self.apply_synced_block(synced);
-            self.request_missing_blocks();
+            self.request_decided_blocks();
         } else if self.host.sync.was_delivered(height.previous()) {
-            self.request_missing_blocks();
+            self.request_decided_blocks();
         }
     }
 
@@ -141,7 +143,7 @@ impl Machine {
     }
 
     /// Requests the first missing block from peers that claim it, unless enough requests are pending.
-    pub(crate) fn request_missing_blocks(&mut self) {
+    pub(crate) fn request_decided_blocks(&mut self) {
         let Some(height) = self.first_missing_height() else {
             return;
         };

@@ -113,8 +113,9 @@ impl Machine {
     }
 
     /// Whether a peer's block is the one that this node decided at its height. Also true if this
-    /// node no longer has that decision. The certificate is verified only if it names a different
-    /// block; if it is then valid, the machine halts with a fork.
+    /// node no longer has that decision: the block is not used, and false would penalize the peer.
+    /// The certificate is verified only if it names a different block; if it is then valid, the
+    /// machine halts with a fork.
     pub(crate) fn is_decided_block(&mut self, commit: &CommitCertificate, block: &[u8]) -> bool {
         self.check_conflicting_commit(commit);
         let decided = self.host.decided.get(&commit.height);

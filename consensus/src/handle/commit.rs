@@ -46,7 +46,7 @@ impl Machine {
         }
         self.host.committed = height;
         // Peers may have decided the next height already, so it is requested before it starts here.
-        self.request_missing_blocks();
+        self.request_decided_blocks();
     }
 
     /// Handles a commit certificate of the current height, with or without its block. Returns false
@@ -117,6 +117,7 @@ impl Machine {
             BlockStatus::Missing => self.fetch_block(height, id),
             BlockStatus::New => self.validate_new_blocks(),
             BlockStatus::Validating => {}
+            // The block is valid; with a quorum, its timestamp may be ahead of the local clock.
             BlockStatus::Postponed => self.finish_validation(id, Validity::Valid),
             BlockStatus::Validated(validity) => self.finish_validation(id, validity),
         }

@@ -20,7 +20,7 @@ impl Machine {
                     self.feed(CoreInput::TimeoutElapsed(timeout));
                 }
                 // The round may be stalled because peers have already decided this height.
-                self.request_missing_blocks();
+                self.request_decided_blocks();
             }
             TimerKind::BlockInterval => self.on_block_interval(),
             TimerKind::Early(block) => self.release_postponed(block),

@@ -103,7 +103,8 @@ impl State {
         Ok(beacon::next(&previous, &output))
     }
 
-    /// The digest of the validator set of a height; zero if that set is not known.
+    /// The digest of the validator set of a height. The callers ask for the height after the next
+    /// block, whose set is already fixed, so the zero digest for an unknown set does not occur.
     fn validator_set_digest(&self, height: Height) -> Digest {
         self.validator_set(height)
             .map(ValidatorSet::digest)

@@ -1,7 +1,10 @@
 //! Commit and reveal: the transactions that a validator sends for its [`Seat`] in a job. Each seat
 //! commits to a salted hash of its result before any seat of its [`Level`] reveals, so committee
-//! members cannot copy each other's results. Escalation voters commit after the committee has
-//! revealed and can copy its results (`docs/economics.md`).
+//! members cannot copy each other's results.
+//!
+//! If the committee disagrees, the job is escalated and the other validators vote too. They commit
+//! after the committee has revealed, so they can copy its majority instead of running the model.
+//! If they do, an escalation is no more reliable than the committee (`docs/economics.md`).
 //!
 //! The commit window closes at the end of a block, so no block contains both the last commit and a reveal.
 

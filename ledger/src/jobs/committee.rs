@@ -1,8 +1,9 @@
 //! Committees: the draw of validators for a job, and the length of their commit window.
 //!
-//! A committee is drawn from the frozen list of candidates, weighted by stake ([`protocol::committee_draw`]).
-//! The seed comes from the beacon (the random value) of the block in which the committee is drawn,
-//! which is unknown when the list is frozen. Each drawn validator gets a [`Seat`].
+//! A committee is drawn from the job's frozen list of [`candidates`], weighted by stake
+//! ([`protocol::committee_draw`]). The seed comes from the beacon (the random value) of the block
+//! in which the committee is drawn, which is unknown when the list is frozen. Each drawn validator
+//! gets a [`Seat`].
 //!
 //! If the committee's results differ, [`super::escalation`] uses the same functions to give seats
 //! to the other candidates. [`Level`] distinguishes the two kinds of seats.
@@ -57,7 +58,8 @@ pub(super) fn assign_seats(
     let list = ctx.candidate_list(job)?;
     let work = ctx.state.seat_work(&job);
     for id in holders {
-        // Whole-set seats always fit, because the number of escalated jobs is limited.
+        // Seats of an escalation always fit: capacity is reserved for them, and the number of
+        // escalated jobs is limited.
         let is_full = level == Level::Committee && !ctx.state.has_committee_capacity(id, work);
         let head = ctx.job(job)?;
         let row = ctx.state.validators.get(id);

@@ -35,8 +35,9 @@ pub(super) fn end_job(
 }
 
 /// Ends a job without a valid result. Pays the parameter `seat_base` to each seat that satisfies
-/// `is_paid`, and burns it for each seat that declined. `answer` is set only if the job ends
-/// because its model and engine are frozen ([`super::cohort`]).
+/// `is_paid`, and burns it for each seat that declined. `answer` is set only if the job ends by
+/// freezing its model and engine ([`super::cohort`]): it is then the answer that won the
+/// escalation, which is recorded although the job fails.
 pub(super) fn end_without_result(
     ctx: &mut Context,
     job: JobId,

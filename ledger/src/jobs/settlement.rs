@@ -7,7 +7,7 @@
 //! |settled: all results agree|[`seat_reward`] each, from escrow|none|
 //! |resolved: the whole set decided|correct seats, as above|correct seats, from the slashes and then from escrow|
 //! |failed: a quorum declined, or could not fetch model or input|none|none|
-//! |any other|the parameter `seat_base`, if they sent the transactions that were due|the same|
+//! |any other|the parameter `seat_base`, if they revealed (in an expired job: committed)|the same|
 //!
 //! The protocol fee is 2 % of the pay that settled and resolved jobs take from escrow. Other jobs
 //! burn `seat_base` for each seat that declined. The rest of the price is refunded

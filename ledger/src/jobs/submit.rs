@@ -1,5 +1,6 @@
 //! The transactions `SubmitJob` and `CancelJob`. Submission validates the job, locks its maximum
-//! price in escrow and queues it; `lifecycle` performs all later steps.
+//! price in escrow and queues it; `lifecycle` performs all later steps. The first is to freeze the
+//! job's candidate list: to record the validators from which its committee will be drawn.
 
 use protocol::digest::{Address, JobId, TxId};
 use protocol::engine::{ENGINE_ONNX, ENGINE_PROBE};

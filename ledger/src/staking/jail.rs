@@ -109,7 +109,8 @@ fn reference_stake(ctx: &Context, height: Height) -> Amount {
 /// Number of wrong results within `jail_doubling_blocks` for which a validator is removed.
 const WRONG_RESULTS_TO_EXPEL: usize = 3;
 
-/// Jails the holder of a committee seat whose result lost the vote of all validators.
+/// Jails the holder of a committee seat whose result was wrong: the committee disagreed, and
+/// another result won the vote that followed (`jobs::escalation`).
 pub(crate) fn jail_for_wrong_result(
     ctx: &mut Context,
     id: ValidatorId,
@@ -179,7 +180,8 @@ fn put_in_jail(
 pub(crate) fn expel(ctx: &mut Context, id: ValidatorId, exit: Exit) -> Result<(), InvariantBroken> {
     ctx.update_validator(id, |row| {
         row.exit = Some(exit);
-        // No stake stays bonded for open seats to lock. It remains slashable while it unbonds.
+        // `seat_locked` is a part of the bonded stake, all of which starts to unbond below. The
+        // stake remains slashable while it unbonds.
         row.seat_locked = Amount::ZERO;
     })?;
     let rest = ctx.held(Compartment::Bonded(id));

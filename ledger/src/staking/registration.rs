@@ -102,8 +102,9 @@ fn check_registration(
         .map_err(|_| TxError::BadPossession)
 }
 
-/// The validator that an account operates, unless it has exited. If several have exited, nodes may
-/// differ in which error they return; the state does not depend on it.
+/// The validator that an account operates, unless it has exited. If the account has had several and
+/// all have exited, one node may return `Tombstoned` and another `Exited`. Their APIs then report
+/// different errors, but consensus is not affected: the error is not part of the state.
 pub(super) fn operated_validator(
     ctx: &Context,
     operator: &Address,

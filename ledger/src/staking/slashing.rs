@@ -85,9 +85,8 @@ impl SlashedStake {
 }
 
 /// Slashes a validator by `amount`, or by all its stake if that is less. Bonded and unbonding stake
-/// are slashed in proportion, including stake that began to unbond before the offence. The stake
-/// that seats lock is capped at half of the remaining bonded stake. No money moves until the caller
-/// pays out or burns the returned [`SlashedStake`].
+/// are slashed in proportion, including stake that began to unbond before the offence. No money
+/// moves until the caller pays out or burns the returned [`SlashedStake`].
 pub(crate) fn slash(
     ctx: &mut Context,
     id: ValidatorId,
@@ -126,6 +125,8 @@ pub(crate) fn slash(
         .sources
         .first()
         .map_or(Amount::ZERO, |(_, amount)| *amount);
+    // Committee seats may lock at most half of the bonded stake (I7 in `invariants.rs`). Lower the
+    // locked amount so that this still holds after the slash; the validator keeps its seats.
     ctx.update_validator(id, |row| {
         let half = row.bonded.saturating_sub(from_bonded).share(1, 2);
         row.seat_locked = row.seat_locked.min(half);

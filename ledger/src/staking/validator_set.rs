@@ -52,8 +52,11 @@ impl State {
         active
     }
 
-    /// The total `active_stake` (not `bonded`) of the `validators_max` largest validators that have
-    /// not exited. The limit on jailing for absence uses it, because jailing does not change it.
+    /// The total stake of the `validators_max` largest validators that have not exited, including
+    /// jailed ones. Only the activated part of each bond counts ([`Validator::active_stake`]).
+    ///
+    /// Jailing for absence must leave two thirds of this total active. The limit is based on it
+    /// because, unlike the power of the validator set, it does not fall with each jailing.
     #[must_use]
     pub fn bonded_stake(&self) -> Amount {
         self.largest(|row| row.exit.is_none())

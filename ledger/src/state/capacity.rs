@@ -1,6 +1,7 @@
 //! Capacity of validators: how many seats each one holds, and how much work they still require.
 //!
-//! A seat is a validator's place in a job, and work is measured in fuel. The phases of a job
+//! A seat is a validator's place in a job, and work is measured in fuel. A job's candidate list
+//! holds all active validators, of which only the eligible ones can be drawn. The phases of a job
 //! ([`crate::jobs`]) use capacity as follows:
 //! ```text
 //! candidate list frozen:  a fraction of a seat is reserved for each eligible candidate
@@ -156,7 +157,8 @@ const fn is_escalated(phase: Phase) -> bool {
 
 /// The milliseats that a frozen list reserves for each eligible candidate for a committee of `k`:
 /// three times the probability that the candidate is drawn, at most a whole seat. With this margin,
-/// a candidate of several lists is rarely drawn for more seats than it may hold.
+/// a candidate of several lists is rarely drawn for more seats than it may hold. If it is, the
+/// excess seat starts as `SeatState::NoShow`.
 fn reservations(members: &[Candidate], k: u16) -> Vec<(ValidatorId, u64)> {
     let eligible = || members.iter().filter(|member| member.eligible);
     let total = eligible().fold(0_u64, |sum, member| sum.saturating_add(member.stake.0));
@@ -282,7 +284,7 @@ impl State {
         }
     }
 
-    /// Checks the index against the rows, and that no validator holds more than `seats_max` seats.
+    /// Checks the index against a recount, and that no validator holds more than `seats_max` seats.
     pub(crate) fn check_loads(&self) -> Result<(), InvariantBroken> {
         let mut recounted = self.clone();
         recounted.recount_loads();

@@ -153,8 +153,8 @@ impl State {
         }
     }
 
-    /// The newest set in the index that starts at or before `height`. The caller must check that
-    /// the set of `height` is already fixed.
+    /// The newest set in the index that starts at or before `height`. It is the set of `height`
+    /// only for the last block and the next two heights; `validator_set` checks that range.
     pub(crate) fn recent_set(&self, height: Height) -> Option<&ValidatorSet> {
         let mut started = self.index.sets.range(..=height);
         started.next_back().map(|(_, set)| set)

@@ -16,18 +16,18 @@ use crate::money::InvariantBroken;
 /// Jobs sorted by a height, then by id.
 type Queue = RedBlackTreeSetSync<(Height, JobId)>;
 
-/// The queues of all jobs. Each job is in exactly one queue, except that a queued job is
-/// additionally in `expiring`.
+/// The queues of all jobs. Each job is in exactly one queue, except that a job in
+/// [`Phase::Queued`], which waits for enough candidates, is additionally in `expiring`.
 #[derive(Clone, Debug)]
 pub(super) struct JobQueues {
     /// Jobs with a committee or a frozen candidate list, by deadline.
     due: Queue,
-    /// Queued jobs before the first attempt to freeze a candidate list, by
+    /// Jobs in phase `Queued` before the first attempt to freeze a candidate list, by
     /// [`JobRequest::queue_rank`].
     fresh: Queue,
-    /// Queued jobs after a failed attempt, by the height of the next attempt.
+    /// Jobs in phase `Queued` after a failed attempt, by the height of the next attempt.
     retries: Queue,
-    /// All queued jobs, by the height at which they expire.
+    /// All jobs in phase `Queued`, by the height at which they expire.
     expiring: Queue,
     /// Jobs that wait for capacity to be escalated to the whole validator set, by deadline.
     disputed: Queue,
@@ -150,8 +150,8 @@ impl JobQueues {
 }
 
 impl State {
-    /// All jobs that have not ended, sorted by deadline. For newly queued jobs, the queue rank
-    /// takes the place of the deadline.
+    /// All jobs that have not ended, sorted by deadline. Before the first attempt to freeze a
+    /// job's candidate list, its queue rank takes the place of the deadline.
     #[must_use]
     pub fn live_jobs(&self) -> Vec<JobId> {
         let jobs = &self.index.jobs;
@@ -224,9 +224,9 @@ impl State {
         due_by(&self.index.jobs.expiring, height, limit)
     }
 
-    /// At most `limit` queued jobs whose candidate list may be frozen now. Retries get a quarter of
-    /// the limit and new jobs the rest, so that neither kind can starve the other. Each kind may
-    /// also use the share that the other leaves unused.
+    /// At most `limit` jobs in phase `Queued` whose candidate list may be frozen now. Retries get a
+    /// quarter of the limit and new jobs the rest, so that neither kind can starve the other. Each
+    /// kind may also use the share that the other leaves unused.
     pub(crate) fn waiting_jobs(&self, height: Height, limit: usize) -> Vec<JobId> {
         let jobs = &self.index.jobs;
         // The rank only determines the order of new jobs; all of them may be tried.
@@ -291,7 +291,7 @@ impl Context {
         deadline: Height,
     ) -> Result<(), InvariantBroken> {
         let head = self.job(job)?;
-        // Fails if the request is missing: a queued job without one would wait for ever.
+        // Fails if the request is missing: without it, a job in phase `Queued` never expires.
         self.request(job)?;
         let kept_for = self.state.params().job_record_blocks;
         self.state.update_loads(&job, &head, phase);

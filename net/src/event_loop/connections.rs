@@ -122,6 +122,7 @@ impl EventLoop {
                 if let (Some(topic), Some(entry)) =
                     (self.topics.find(&topic), self.peers.get_mut(&peer_id))
                 {
+                    // The view shows this after the next periodic refresh.
                     entry.topics.remove(&topic);
                 }
             }

@@ -95,8 +95,9 @@ impl EventLoop {
 
     /// Counts parts of a message against our rate limit, and returns how many of them it allows.
     /// Peers apply one limit to the messages that we forward and publish, so nothing is forwarded
-    /// while our own messages wait for tokens, which consensus messages never do. Votes and
-    /// proposals are always forwarded, because a signer has few of them in a round.
+    /// on a topic while our own messages are queued for it. The consensus topic's queue is always
+    /// empty, as we publish there at once. Votes and proposals are forwarded even above the limit,
+    /// because a signer has few of them in a round.
     fn take_forward_tokens(&self, topic: Topic, parts: &[Vec<u8>]) -> usize {
         let queue = &self.publish_queues[topic.index()];
         // Less than a full bundle of our own transactions may just be waiting for the bundle timer,

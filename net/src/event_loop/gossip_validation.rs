@@ -8,6 +8,9 @@
 //! Invalid messages are reported to gossipsub as ignored, not as rejected, because gossipsub would
 //! penalize every peer that has forwarded a copy. [`super::penalties`] penalizes only the peer
 //! whose copy was validated.
+//!
+//! If a consensus message is dropped because of load or a ban, its round is marked as incomplete,
+//! so that [`super::missing_votes`] requests the round's messages again.
 
 use std::time::Duration;
 

@@ -295,8 +295,12 @@ impl EventLoop {
         self.disconnect(&peer);
     }
 
-    /// Sends an event to consensus, or drops it if the queue is full. Seeds do not follow the
-    /// chain, so they send no events.
+    /// Sends an event about a peer to consensus, or drops it if the queue is full. The peer's next
+    /// `PeerStatus` makes up for a lost event, with two exceptions: after a lost `PeerDown`,
+    /// requests may still go to the disconnected peer, and fail; after a lost `PeerUp`, a joining
+    /// node does not ask that peer for a snapshot.
+    ///
+    /// Seeds do not follow the chain, so they send no events.
     pub(super) fn send_to_consensus(&self, event: ConsensusEvent) {
         if self.config.role == Role::Seed {
             return;

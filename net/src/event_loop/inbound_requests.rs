@@ -156,9 +156,10 @@ impl EventLoop {
     }
 
     /// Returns the votes and proposals of a round that the peer lacks, and validates those that it
-    /// offers in the request. Offering anything else is an error. Offered messages that this node
-    /// already has are not verified again, even if their signature or attached block differs.
-    /// They are removed here because `validate_requested` lets duplicates pass.
+    /// offers in the request. Offering anything else is an error.
+    ///
+    /// An offered message is skipped if this node already has one with the same signed content,
+    /// because `validate_requested` would verify such a duplicate again.
     fn serve_voteset(
         &mut self,
         peer: PeerId,

@@ -14,7 +14,8 @@ use crate::topic::Topic;
 
 /// Lifetime of the entries in [`MessageHistory::charged`]. It exceeds the validity of a
 /// transaction: at most 1,000 blocks, at a default block interval of two seconds. Under heavy
-/// load a [`SeenCache`] fills up and drops entries sooner.
+/// load a [`SeenCache`] fills up and drops entries sooner; a replay of a dropped message is then
+/// counted against its signer's limit again.
 const CHARGED_LIFETIME: Duration = Duration::from_secs(3_600);
 
 /// Messages that were verified before, and messages that are being verified.

@@ -48,8 +48,8 @@ impl EventLoop {
         }
     }
 
-    /// Marks round 0 of the next height as incomplete. This is a guess for messages that the gossip
-    /// filter dropped without reading their height and round.
+    /// Marks round 0 of the next height as incomplete. This is a guess for messages that
+    /// `crate::gossip::filter` dropped without reading their height and round.
     pub(super) fn mark_next_height_incomplete(&mut self) {
         let next = Height(self.node.chain.tip().height.0.saturating_add(1));
         self.mark_incomplete(next, Round(0));

@@ -62,7 +62,8 @@ pub(super) struct QueuedRequest {
 const QUEUED_REQUESTS_MAX: usize = 16;
 /// Protocols whose requests are queued until our outbound rate limit allows them. A node that is
 /// catching up would otherwise exceed the limits of its peers. `Hello`, `Status` and `Block`
-/// requests are not checked against that limit; they wait only for a free stream.
+/// requests are not checked against that limit; they wait only for a free stream. A peer refuses
+/// those that exceed its own limit, and penalizes this node unless it belongs to a validator.
 const PACED_PROTOCOLS: [RequestProtocol; 4] = [
     RequestProtocol::Voteset,
     RequestProtocol::Sync,
@@ -151,6 +152,7 @@ impl EventLoop {
     }
 
     /// Sends queued requests that the rate limit allows now, at most one for each peer and protocol.
+    /// The queues of unpaced protocols advance only when a request ends and frees its stream.
     pub(super) fn send_queued_requests(&mut self) {
         let queues = self.queued_requests.keys().copied();
         let paced: Vec<_> = queues

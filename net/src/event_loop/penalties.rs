@@ -6,7 +6,7 @@
 //!
 //! A peer that belongs to a validator is banned only by the operator, because automatic bans could
 //! stop the chain. It is *quarantined* instead: for a while it may gossip only consensus messages.
-//! Unlike a ban, a mute or quarantine ends when the peer disconnects.
+//! Unlike a ban, a mute or quarantine ends when the peer disconnects, so reconnecting lifts it.
 
 use std::time::Duration;
 
@@ -61,7 +61,9 @@ impl EventLoop {
             return;
         };
         entry.rate_limited = entry.rate_limited.saturating_add(u64::from(count));
-        // A validator's peer without a proof is muted too, but its quarantine takes precedence.
+        // A peer that has shown a `PeerProof` is never muted. Other peers that belong to a
+        // validator are marked as muted, but can still gossip consensus messages: `penalize`
+        // quarantines them below, and a quarantine overrides a mute.
         let has_proof = entry.validator().is_some();
         if !has_proof && scope == "relayer" && entry.muted_until.is_none() {
             entry.muted_until = Some(now + MUTE_DURATION);

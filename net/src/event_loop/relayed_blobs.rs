@@ -3,9 +3,10 @@
 //!
 //! The sentry relays requests for blobs that it lacks. A request from a validator behind the sentry
 //! goes to all other peers, the *outside* peers. A request from an outside peer goes to the
-//! validators behind the sentry, but only if that peer belongs to a validator, because they
-//! grant the sentry access to the inputs and outputs of all jobs ([`crate::BlobAccess`]). The
-//! sentry asks these *sources* one after another.
+//! validators behind the sentry, but only if that peer itself belongs to a validator. Otherwise any
+//! peer could use the sentry's access to the inputs and outputs of all jobs
+//! ([`crate::BlobAccess`]). The peers that a request goes to are its *sources*; the sentry asks
+//! them one after another.
 //!
 //! A sentry cannot verify chunks, because it does not have the manifests that list their hashes.
 //! The requester verifies them, and repeats a request whose response was invalid or late. The

@@ -16,8 +16,9 @@ use crate::topic::Topic;
 const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval of `status` requests to all peers.
 const STATUS_INTERVAL: Duration = Duration::from_secs(10);
-/// Interval at which unused rate limit buckets and negligible peer scores are removed. Peer
-/// proofs are checked at the same interval, so an expired one can count for this much longer.
+/// Interval at which unused rate limit buckets and negligible peer scores are removed. The
+/// proofs that peers belong to validators are checked at the same interval, so an expired one can
+/// count for this much longer.
 const PRUNE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The time of the last run of each task that has a longer interval than the tick.

@@ -92,8 +92,8 @@ pub(crate) struct GossipFilter {
     dropped_bytes: u64,
 }
 
-/// Maximal number of waiting events about dropped messages. Events with the same peer, topic and reason
-/// are merged.
+/// Maximal number of waiting events about dropped messages. Events with the same peer, topic and
+/// reason are merged. Beyond the limit, other drops are not reported, and so not penalised.
 const DROP_EVENTS_MAX: usize = 1_024;
 
 impl GossipFilter {
@@ -134,6 +134,7 @@ impl GossipFilter {
         std::mem::take(&mut self.dropped_bytes)
     }
 
+    /// Frees the rate-limit buckets of inactive peers.
     pub(crate) fn prune(&self) {
         self.buckets.prune();
     }

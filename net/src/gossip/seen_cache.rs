@@ -1,8 +1,8 @@
 //! Cache of the digests of verified messages, to detect repetitions that gossipsub does not detect.
 //!
-//! Gossipsub recognizes a message for two minutes, but not a transaction that is repeated in another
-//! bundle. Without this cache anybody could repeat a valid message to make nodes verify and forward it
-//! again, and to use up the rate limit of its signer.
+//! Gossipsub recognizes a message for two minutes, but not a transaction that is repeated in
+//! another bundle (a message with several transactions). Without this cache anybody could repeat a
+//! valid message to make nodes verify and forward it again, and to use up its signer's rate limit.
 
 use std::collections::HashSet;
 use std::time::Duration;

@@ -3,6 +3,8 @@
 //! ```text
 //! u16 count, 1 to 64 | count times: u32 length, envelope
 //! ```
+//! An envelope is one signed transaction in its wire format (`protocol::envelope`).
+//!
 //! Each gossip message has a fixed overhead that is large compared with one transaction, so
 //! `event_loop::publish` sends transactions that arrive close together in one message. Each
 //! transaction has its own envelope and signature, and counts as a message in all rate limits.

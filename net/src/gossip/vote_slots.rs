@@ -14,7 +14,8 @@ use protocol::units::{Height, Round};
 /// Public key of the signer, kind, height and round.
 type VoteSlot = ([u8; 33], EnvelopeKind, Height, Round);
 
-/// Maximal number of slots: over 100 rounds of 256 validators. The oldest are removed first.
+/// Maximal number of slots: over 100 rounds of 256 validators. The oldest are removed first, and
+/// their messages are then no longer recognized as duplicates here.
 const SLOTS_MAX: usize = 65_536;
 
 /// The result of looking a message up in its slot.

@@ -106,7 +106,7 @@ fn get_proof(reader: &mut Reader<'_>) -> Result<Option<PeerProof>, WireError> {
     }
 }
 
-/// Accepts printable ASCII only, because the agent string is shown in logs and on the dashboard.
+/// Accepts printable ASCII only, because the agent string is shown in the API and the explorer.
 fn parse_agent(bytes: &[u8]) -> Result<String, WireError> {
     if bytes.iter().all(|byte| (0x20..0x7f).contains(byte)) {
         return Ok(bytes.iter().map(|byte| char::from(*byte)).collect());

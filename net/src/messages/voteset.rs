@@ -1,6 +1,7 @@
 //! Encoding of [`RequestProtocol::Voteset`], which recovers votes and proposals that gossip did not
 //! deliver. The request lists the messages of a round that the sender has, and the response carries
-//! the other messages that the receiver has, as signed envelopes.
+//! the other messages that the receiver has, as signed envelopes. The request can also push
+//! some of the sender's envelopes to the receiver, so that votes travel in both directions.
 
 use protocol::envelope::EnvelopeKind;
 use protocol::units::{Height, Round};
@@ -25,7 +26,8 @@ const _: () = assert!(
 );
 
 /// Identifies a vote or proposal within a round. Conflicting messages of one signer share a key, so
-/// a node that lists one of them does not get the other in the response.
+/// a node that lists one of them does not get the other in the response. It can detect the
+/// equivocation only if the other arrives in another way, such as gossip or a peer's `offered`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct VoteKey {
     pub(crate) kind: EnvelopeKind,

@@ -30,9 +30,15 @@ pub(crate) enum Taken {
 }
 
 /// Converts a rate to the quota of `governor`, which accepts neither a burst nor a period of zero.
+/// A `burst` or `count` of zero is treated as one, so a zero rate does not block everything.
+///
+/// The period between two tokens is rounded down to whole nanoseconds, and is at least one. High
+/// byte rates are therefore inexact: 75 MB/s allows 77 MB/s, and any rate above 500 MB/s allows
+/// 1 GB/s.
 fn quota(rate: Rate) -> Quota {
     let burst = NonZeroU32::new(rate.burst).unwrap_or(NonZeroU32::MIN);
     let period = rate.per.checked_div(rate.count).unwrap_or(rate.per);
+    // The fallback is never used: `with_period` returns `None` only for a period of zero.
     Quota::with_period(period.max(Duration::from_nanos(1)))
         .unwrap_or_else(|| Quota::per_second(burst))
         .allow_burst(burst)
@@ -119,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn slow_rates_are_kept() {
+    fn rates_below_one_token_a_second_are_enforced() {
         let clock = Clock::manual();
         let rate = Rate {
             count: 1,

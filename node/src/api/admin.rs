@@ -138,8 +138,9 @@ fn prepare_rotation(shared: &ApiState, body: &RotationRequest) -> Result<Value, 
     allowed.map_err(|error| Problem::new(error.code(), error))?;
     let sync = SyncReport::new(shared, &snapshot);
     if !sync.is_synced() {
-        // Unregistered keys are archived after `valid_until`. A node that is behind would set that
-        // height too low, and could archive the keys before the block that registers them.
+        // The node gives up new keys that no block has registered by `valid_until` (below). A node
+        // that is behind would set that height too low, and could give up keys that a later block
+        // still registers.
         let (code, detail) = sync.describe();
         return Err(Problem::new(code, detail));
     }
@@ -188,7 +189,7 @@ struct DrainRequest {
 
 /// `POST /v1/admin/quiesce`: starts or ends draining; a restart ends it, too. A draining node
 /// declines new committee seats, but still votes in consensus. The field `quiet` of the response
-/// says whether the node is draining.
+/// says whether the node is draining. The path keeps the former name of `palisade drain`.
 pub(crate) fn drain(shared: &Arc<ApiState>, request: &ApiRequest) -> ApiResult {
     let body: DrainRequest = request.json()?;
     shared.set_draining(body.on);

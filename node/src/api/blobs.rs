@@ -109,8 +109,9 @@ pub(crate) async fn put(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult
     let account = signer_account(&request)?;
     let length = shared.node.blob_length(key).await.map_err(access_problem)?;
     let is_new = length.is_none();
-    // Wrong bytes must not touch the quota: undoing their charge would also erase earlier charges
-    // under this key, such as that for a failed manifest.
+    // Bytes with a wrong hash are not counted. They fail to be stored, and `remove` below would
+    // then erase all charges under `key`. By passing a manifest's root as `key`, a client could
+    // thus clear the charge for that manifest.
     let is_counted = is_new && sha256(&request.body) == key;
     if is_counted {
         count_upload(&shared, account, key, request.body.len())?;
@@ -206,7 +207,8 @@ async fn chunks_to_upload(
     let must_upload = |chunk: &Digest| !is_public && !uploads.has_uploaded(&account, chunk);
     let missing: BTreeSet<Digest> = match missing {
         Ok(missing) => missing.into_iter().collect(),
-        // This error would reveal that the file is stored here, so ask for the chunks instead.
+        // The chunk list can differ from that of a file stored here under the same hash. Saying so
+        // would reveal that this private file exists, so ask for the chunks as if it did not.
         Err(BlobAccessError::Blob(BlobError::ManifestMismatch { .. }))
             if file.chunks.iter().any(must_upload) =>
         {
@@ -245,6 +247,7 @@ async fn assemble_file(
         .await
         .map_err(access_problem)?;
     with_uploads(shared, |uploads, is_used| {
+        // A file that is stored already needs no new space, so only its uploaded chunks count.
         if stored_length.is_some() {
             uploads.merge_chunks(account, root, &file.chunks);
             return Ok(());

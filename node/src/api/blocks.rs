@@ -27,8 +27,9 @@ async fn read_block(shared: &Arc<ApiState>, height: Height) -> Result<StoredBloc
 /// gets the rest with `?after`.
 pub(super) const LISTED_BYTES_MAX: usize = 4 << 20;
 
-/// `GET /v1/blocks`: the newest blocks, or those below height `?after`, newest first. The page ends
-/// without an error at the first block that is pruned or unreadable.
+/// `GET /v1/blocks`: blocks, newest first. `?after` is the last height of the previous page, so
+/// this page starts below it; if it is absent, 0 or above the tip, the page starts at the tip. The
+/// page ends without an error at the first block that is pruned or unreadable.
 pub(crate) async fn list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let tip = shared.snapshot().height;
     let before = match request.query_number("after", 0)? {
@@ -145,7 +146,9 @@ fn block_json(shared: &ApiState, stored: &StoredBlock) -> Value {
     })
 }
 
-/// The ids of the validators that signed a certificate. Keys of unknown validators are left out.
+/// The ids of the validators that signed a certificate. A key is looked up in the index's validator
+/// set of that height, which may be missing, and then in the current state. Keys that are in
+/// neither are left out.
 fn signers(shared: &ApiState, height: Height, certificate: &CommitCertificate) -> Vec<String> {
     let snapshot = shared.snapshot();
     let set = shared.history.index().validator_set(height).ok().flatten();

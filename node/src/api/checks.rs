@@ -1,8 +1,8 @@
 //! Health checks of this node, which `/v1/status`, `/readyz` and the metrics report.
 //!
 //! A validator earns money by voting in consensus and by taking seats, that is, places in the
-//! committees that run jobs. Each check belongs to one of the two. The checks only report; the node
-//! does not consult them before it votes or takes a seat.
+//! committees that run jobs. Each check belongs to one of the two. The checks only report: where a
+//! condition stops the node from voting or taking a seat, as draining does, other code enforces it.
 //!
 //! - voting: `keys`, `sync`, `peers`, `clock`, `version`, `registered`, `stake`, `active`, `jail`,
 //!   `doppelganger`, `signing`;
@@ -43,7 +43,7 @@ pub(crate) struct HostInfo {
     pub(crate) data: PathBuf,
 }
 
-/// What a failing check prevents.
+/// The activity that a check concerns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum CheckScope {
     Votes,

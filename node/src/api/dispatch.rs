@@ -2,7 +2,7 @@
 //!
 //! The checks run in this order, the cheap ones first:
 //! 1. the request target and the `Host` header, then the lookup of the route;
-//! 2. the role that the connection proves, the rate limit of the client's address, and CSRF;
+//! 2. the role that an admin connection proves, the rate limit of the client's address, and CSRF;
 //! 3. the form of the signature headers, and the memory budget for the body;
 //! 4. the signature, and the roles of the caller.
 //!
@@ -180,7 +180,7 @@ async fn handle(
     let host = check_host(request, shared, listener)?;
     let (route, path_params) = match_route(request, listener)?;
     *matched = Some(route);
-    let role = role_of_connection(request, listener)?;
+    let admin_role = role_of_connection(request, listener)?;
     check_scope(route, shared)?;
     let trusted = &shared.config.api.trusted_proxies;
     let peer = request.peer_addr().map(|address| address.ip());
@@ -193,17 +193,17 @@ async fn handle(
     let signature = signature::parse(signing(route, request), headers, shared)?;
     let length = body::content_length(route, headers)?;
     let bodies = &shared.budgets.bodies;
-    let has_credentials = role.is_some() || signature.is_some();
+    let has_credentials = admin_role.is_some() || signature.is_some();
     let _reserved = bodies.reserve(length, has_credentials, connection).await?;
     let signer = signature
         .as_ref()
         .map(|signature| authenticate(signature, route, request, &host, shared));
-    let caller = authorize(route, role, signer.transpose()?, &shared.metrics)?;
+    let caller = authorize(route, admin_role, signer.transpose()?, &shared.metrics)?;
     let body = body::read(length, payload, connection).await?;
     if let Some(signature) = &signature {
         signature.check_body(&body)?;
     }
-    if role.is_some() && route.method != Method::GET {
+    if admin_role.is_some() && route.method != Method::GET {
         record_change(request, &caller, &body, shared);
     }
     let header_text = |name: &str| headers.get(name)?.to_str().ok().map(str::to_owned);

@@ -38,6 +38,7 @@ pub(crate) async fn pay(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult
     let key = dev::wallet(dev::FAUCET_INDEX)?;
     let from = key.public().address();
     let snapshot = shared.snapshot();
+    // The fallback applies only while the node is stopping and its mempool no longer responds.
     let nonce = next_nonce(&shared, from)
         .await
         .unwrap_or(snapshot.state.account(&from).nonce);

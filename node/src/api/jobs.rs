@@ -70,7 +70,8 @@ pub(crate) fn show(shared: &Arc<ApiState>, request: &ApiRequest) -> ApiResult {
 }
 
 /// A job as of one height. The chain index is some milliseconds behind the chain, so its data is
-/// combined with the state of the height that it has reached, never with a newer one.
+/// combined with the state of the height that it has reached. A job that the index does not know
+/// yet is read from the newest state, without events.
 fn job_json(shared: &ApiState, id: &JobId) -> Result<Value, Problem> {
     let (state, history) = match shared.history.job_with_state(id)? {
         Some(indexed) => indexed,

@@ -53,7 +53,7 @@ pub(crate) fn network(shared: &Arc<ApiState>, _: &ApiRequest) -> ApiResult {
             "muted": count_standing("muted"),
             "quarantined": count_standing("quarantined"),
         },
-        "validators": reachable_validators(&snapshot.next_validator_set(), connected),
+        "validators": validator_connections(&snapshot.next_validator_set(), connected),
         "bans": network.bans.len(),
         "agents": agents(peers.iter().map(|peer| peer.agent.as_str())),
     })))
@@ -109,7 +109,7 @@ pub(crate) fn bans(shared: &ApiState) -> Vec<Value> {
 
 /// Splits `set` into the members in `ids` (this node and its direct peers) and the remaining
 /// members, whose blocks and votes arrive through other nodes.
-fn reachable_validators(set: &ValidatorSet, ids: impl Iterator<Item = ValidatorId>) -> Value {
+fn validator_connections(set: &ValidatorSet, ids: impl Iterator<Item = ValidatorId>) -> Value {
     let ids: Vec<ValidatorId> = ids.collect();
     let (direct, relayed): (Vec<&ValidatorEntry>, Vec<&ValidatorEntry>) =
         set.members().iter().partition(|m| ids.contains(&m.id));
@@ -144,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn unreachable_validators_are_listed() {
+    fn validators_without_a_direct_connection_are_listed() {
         let id = |n: u8| ValidatorId(Digest([n; 32]));
         let entry = |n: u8| ValidatorEntry {
             id: id(n),
@@ -153,14 +153,14 @@ mod tests {
         };
         let set = ValidatorSet::new(vec![entry(1), entry(2), entry(3)]);
         // Validator 9 is not in the set, and validator 3 is connected through two peers.
-        let found = reachable_validators(&set, [id(1), id(9), id(3), id(3)].into_iter());
+        let found = validator_connections(&set, [id(1), id(9), id(3), id(3)].into_iter());
         assert_eq!((&found["total"], &found["reached"]), (&json!(3), &json!(2)));
         assert_eq!(found["not_reached"], json!([id(2).to_text()]));
         assert_eq!(
             (&found["reached_power"], &found["total_power"]),
             (&json!("40"), &json!("60"))
         );
-        let alone = reachable_validators(&ValidatorSet::default(), std::iter::empty());
+        let alone = validator_connections(&ValidatorSet::default(), std::iter::empty());
         assert_eq!(
             (&alone["total"], &alone["not_reached"]),
             (&json!(0), &json!([]))

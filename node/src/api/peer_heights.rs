@@ -1,9 +1,9 @@
 //! Estimates the height of the chain (its tip) and the reachable voting power, for `sync_state` and
 //! `/v1/network`.
 //!
-//! Each peer claims a height and may lie, so no single claim is trusted. In this file, `own` is the
-//! validator of this node, if it has one. A sentry is a node that relays for a hidden validator and
-//! proves to peers that it belongs to that validator.
+//! Each peer claims a height and may lie, so claims are weighted by voting power where possible. In
+//! this file, `own` is the validator of this node, if it has one. A sentry is a node that relays
+//! for a hidden validator and proves to peers that it belongs to that validator.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ use protocol::validators::ValidatorSet;
 
 /// The highest tip that peers with more than a third of the voting power claim or exceed; at least
 /// one of these peers is honest. If all peers together have less power, returns the highest tip
-/// that more than half of the peers claim or exceed.
+/// that more than half of the peers claim or exceed, which peers without stake can falsify.
 pub(super) fn credible_tip(peers: &[PeerInfo], set: &ValidatorSet) -> Height {
     let mut claims = BTreeMap::<ValidatorId, Height>::new();
     for peer in peers {
@@ -35,7 +35,8 @@ pub(super) fn credible_tip(peers: &[PeerInfo], set: &ValidatorSet) -> Height {
 
 /// Whether [`credible_tip`] can be relied on. That is the case if this node and its peers have more
 /// than a third of the voting power, because no block is committed without some of them, or if a
-/// peer is a sentry of this node's validator.
+/// peer is a sentry of this node's validator, because a hidden validator sees the chain only
+/// through its sentries.
 pub(super) fn can_know_tip(
     peers: &[PeerInfo],
     set: &ValidatorSet,

@@ -2,8 +2,8 @@
 //!
 //! actix keeps a whole response in memory until the client has read it, so clients that never read
 //! could use up the memory of a node. `dispatch` therefore reserves the size of each long response
-//! from a shared budget. When the budget is used up, a stalled connection is closed, or else one of
-//! a client that receives more responses (see `connections`).
+//! from a shared budget. When the budget is used up, a stalled connection is closed, or else one
+//! from an IP network with more responses in progress than the requester's (see `connections`).
 
 use std::convert::Infallible;
 use std::pin::Pin;

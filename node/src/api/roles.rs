@@ -80,7 +80,7 @@ impl Caller {
         roles.iter().any(|role| self.roles.contains(role))
     }
 
-    /// The role with the most access, for metrics.
+    /// The caller's role that comes last in [`Role`]. It labels the request in metrics.
     pub(crate) fn highest_role(&self) -> Role {
         self.roles.last().copied().unwrap_or(Role::Anyone)
     }

@@ -61,7 +61,8 @@ pub(crate) struct Route {
     /// A caller needs one of these roles. [`authorization`](super::authorization) checks that.
     pub(crate) roles: &'static [Role],
     pub(crate) scope: Scope,
-    /// Selects the rate and concurrency limits. Admin routes that change state use `Read`, too.
+    /// Selects the rate and concurrency limits. Admin routes have no class of their own: those
+    /// that change state use `Read`, too.
     pub(crate) class: CostClass,
     /// Maximum size of the body in bytes. With 0, no body is allowed.
     pub(crate) body_max: usize,

@@ -53,6 +53,7 @@ fn find_by_name(shared: &ApiState, text: &str) -> Vec<Match> {
     let account = account.filter(|address| snapshot.state.accounts.contains(address));
     found.extend(account.map(|address| ("account", address.to_string(), "accounts")));
     let lowercase = text.to_lowercase();
+    // A validator id may be written as `palval1…` (`to_text`) or in hexadecimal (`to_string`).
     let validators = snapshot.state.validators.iter().filter(|(id, row)| {
         id.to_text() == lowercase
             || id.to_string() == lowercase

@@ -25,6 +25,7 @@ pub(super) struct SeatPay {
 
 impl SeatPay {
     /// Computes the payments of a job. `seats` are pairs of number and seat, ordered by number.
+    /// `request` is never `None` in practice: the ledger stores and deletes it with `head`.
     pub(super) fn of(
         head: &JobHead,
         request: Option<&JobRequest>,

@@ -35,7 +35,8 @@ use crate::tls::Certificate;
 /// Maximum number of connections that actix accepts for each worker thread.
 pub(super) const CONNECTIONS_PER_WORKER: usize = 512;
 pub(super) const WORKERS: usize = 2;
-/// Number of connections that the kernel queues until they are accepted.
+/// Intended length of the kernel's accept queue. It has no effect: actix applies it only to sockets
+/// that it binds itself, so the [`Listeners`] keep the length that they were created with.
 pub(super) const BACKLOG: u32 = 256;
 /// Time that a client has to send the request line and the headers.
 pub(super) const HEAD_TIMEOUT: Duration = Duration::from_secs(5);

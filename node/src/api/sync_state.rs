@@ -90,7 +90,7 @@ impl SyncReport {
         self.state == SyncState::Synced
     }
 
-    /// Whether the last block is so recent that the chain has not stalled.
+    /// Whether there is a last block, and it is no older than [`stall_time_ms`].
     pub(super) fn is_commit_fresh(&self) -> bool {
         self.commit_age_ms
             .is_some_and(|age| age <= stall_time_ms(self.block_ms))
@@ -189,12 +189,13 @@ fn missing_power(percent: u64) -> String {
     format!("{percent} % of the voting power is reachable, and blocks need more than two thirds")
 }
 
-/// Time without a block after which the next block counts as late. The cause can be harmless.
+/// Time without a block after which the next block counts as late. A late block is a stall only
+/// if the reachable voting power is below a quorum.
 const fn late_time_ms(block_ms: u64) -> u64 {
     LATE_BLOCKS.saturating_mul(block_ms).saturating_add(LATE_MS)
 }
 
-/// Time without a block after which the chain counts as stalled.
+/// Time without a block after which the chain counts as stalled even with a reachable quorum.
 const fn stall_time_ms(block_ms: u64) -> u64 {
     let limit = block_ms.saturating_mul(STALL_BLOCKS);
     if limit < STALL_MS_MIN {

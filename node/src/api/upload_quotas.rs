@@ -5,8 +5,8 @@
 //! when a job refers to it, or after an hour. From then on only the blob store's own quota applies,
 //! which evicts unreferenced blobs.
 //!
-//! Such uploads are removed from the table lazily, when any account needs more than
-//! [`GUARANTEED_BYTES`].
+//! Uploads that no longer count are removed from [`UploadQuotas`] lazily, when any account needs
+//! more than [`GUARANTEED_BYTES`].
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -166,6 +166,7 @@ impl UploadQuotas {
 
     /// Whether the table still has an upload of this blob by this account, even an expired one.
     /// `blobs` takes this as proof that the account may read the chunk and use it in a manifest.
+    /// Once the entry is removed, the account has to upload a private chunk again to do either.
     pub(crate) fn has_uploaded(&self, account: &Address, key: &Digest) -> bool {
         let uploads = self.accounts.get(account);
         uploads.is_some_and(|uploads| uploads.contains_key(key))

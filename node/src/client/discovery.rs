@@ -18,7 +18,8 @@ const ENDPOINTS_BYTES_MAX: u64 = 1 << 20;
 
 /// URLs of the nodes that a command may use, the preferred one first. They come from the first of
 /// these sources that exists: `--api`, the API file that the home's running node has written, the
-/// home's `node.toml`, the testnet's `endpoints.json`.
+/// home's `node.toml`, the testnet's `endpoints.json`. `--config` is read in place of `node.toml`,
+/// so it has no effect here if the home has no `node.toml`.
 pub(super) fn known_nodes(global: &Global, home: &Home) -> Result<Vec<String>> {
     if let Some(urls) = &global.api {
         return Ok(urls.split(',').map(str::to_owned).collect());
@@ -53,8 +54,8 @@ pub(crate) fn local_chain(global: &Global, home: &Home) -> Result<Chain> {
     }
 }
 
-/// The folder of the testnet. Names that are paths are rejected, because files outside of
-/// `./palisade-testnet` must not be trusted.
+/// The folder of the testnet that `--net` names. A name that is a path is rejected, so that the
+/// folder is always inside `./palisade-testnet`.
 fn testnet_dir(global: &Global) -> Result<PathBuf> {
     match check_name("--net", &global.net) {
         Ok(()) => Ok(Path::new(NETS).join(&global.net)),

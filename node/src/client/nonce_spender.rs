@@ -20,7 +20,8 @@ impl NodeClient {
     /// Searches the blocks in which `tx` is valid, up to `tip`, for the transaction that used its
     /// nonce, which may be `tx` itself. Returns the height and id of that transaction; `None` if
     /// `tx` has expired and none of these blocks used the nonce. Only the block with the spender is
-    /// verified, so `None` is just the node's claim.
+    /// verified, so `None` is just the node's claim. On that claim `transact` signs no replacement,
+    /// and reports the expiry only if a second node confirms it or no other node is known.
     pub(super) fn find_spender(
         &self,
         chain: &Chain,

@@ -56,7 +56,8 @@ pub(super) fn parse_problem(status: u16, bytes: &[u8], node: &str) -> Problem {
         };
     }
     // The body is not a problem document, so it comes from a proxy. After 429 or 5xx, the node may
-    // still have received the request.
+    // still have received the request. `api.unreachable` makes callers treat a transaction as
+    // possibly accepted, whereas `api.bad_request` is a final rejection.
     let code = match status {
         429 | 500.. => "api.unreachable",
         _ => "api.bad_request",

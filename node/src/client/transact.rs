@@ -27,7 +27,9 @@ use crate::problem::{Problem, from_error, refuse};
 
 /// Final state of a sent transaction.
 enum TxOutcome {
-    /// A block has the transaction. The value is the node's JSON document about it.
+    /// A block has the transaction. The value is the node's JSON document about it. If it was found
+    /// only by searching the blocks, the value has no `result`, and it counts as applied even if
+    /// the ledger has refused it.
     Included(Value),
     /// A block with a verified commit certificate has this other transaction with the same nonce.
     Replaced(TxId),
@@ -163,9 +165,9 @@ impl NodeClient {
         let view = self.wait_for_nonce(chain, &account, &mut sent)?;
         let nonce = view.next_nonce;
         let tx = SignedTx::sign(&chain.id, &signer.key, nonce, view.height, body(nonce)?);
+        self.output().progress(&format!("transaction {}", tx.id));
         // Once the transaction is recorded, a later command can resend it if this process is
         // killed.
-        self.output().progress(&format!("transaction {}", tx.id));
         sent.add(tx.clone())?;
         let Err(error) = self.api.send_tx(&tx.bytes) else {
             return Ok(tx);

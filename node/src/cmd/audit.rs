@@ -91,7 +91,9 @@ pub(crate) fn run(context: &Context, command: &AuditCommand) -> Result<Exit> {
 }
 
 /// Verifies the log, up to `ATTEMPTS` times while it appears broken. The log is not compared with
-/// its anchors (the checkpoint hashes that the node has published on the chain).
+/// its anchors (the checkpoint hashes that the node has published on the chain). So a log that was
+/// cut off at a record boundary passes, as does one that the holder of the peer key has rewritten,
+/// and both `anchors` counts in the JSON output are always 0.
 fn verify_with_retries(dir: &Path, identity: &LogIdentity) -> Result<AuditVerdict, Problem> {
     let anchors = [];
     let verify = || {

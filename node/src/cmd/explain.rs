@@ -110,7 +110,7 @@ const JOB_ENDS: &[(&str, &str, &str)] = &[
     ),
 ];
 
-/// Looks the code up in the problem registry and in [`JOB_ENDS`], and prints its entry.
+/// Looks the code up in [`ERROR_CODES`] and in [`JOB_ENDS`], and prints its entry.
 pub(crate) fn run(context: &Context, args: &ExplainArgs) -> Result<Exit> {
     let wanted_exit = args.code.parse::<u8>().ok().and_then(Exit::from_code);
     let errors: Vec<_> = match (args.code.as_str(), wanted_exit) {

@@ -110,7 +110,8 @@ pub(crate) fn run(context: &Context, command: &KeysCommand) -> Result<Exit> {
             private_key_file,
             unused,
         } => {
-            // A consensus key from `keys export` carries its double-signing protection state.
+            // A consensus key from `keys export` carries its double-signing protection state. Any
+            // other key file is imported below as a bare key; see `import::from_keystore`.
             if *role == KeyRole::Consensus
                 && let Some(path) = keystore
                 && let Some(exported) = sign_state_file::read(path)?

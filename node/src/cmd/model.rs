@@ -243,7 +243,7 @@ fn upload(context: &Context, api: &ApiClient, manifest: &[u8], bytes: &[u8]) -> 
     }
 }
 
-/// The hashes of the chunks that the node does not have, from its response to a manifest.
+/// The hashes of the chunks that are still to be uploaded, from the node's response to a manifest.
 fn missing_chunks(response: &Value) -> Result<Vec<Digest>> {
     let list = response["missing"].as_array().into_iter().flatten();
     list.map(|item| {
@@ -299,7 +299,8 @@ pub(crate) fn fetch_manifest(node: &NodeClient, root: &Digest) -> Result<ModelMa
 }
 
 /// Downloads a file in chunks and verifies its hash. For a model, call [`fetch_manifest`] first:
-/// that request makes the file public again if the node has restarted since the upload.
+/// a node forgets at a restart which files anybody may download, and answers 404 for a model's file
+/// until a request for its manifest marks it as public again.
 pub(crate) fn fetch_file(node: &NodeClient, file: &FileDigest) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
     while u64::try_from(bytes.len())? < file.size {
@@ -331,7 +332,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn models_are_found_by_name_or_first_digits_in_any_case() {
+    fn models_are_found_by_exact_name_or_case_insensitive_root_prefix() {
         let row = json!({"root": "ab12cd34", "name": "Digits"});
         for (model, expected) in [
             ("Digits", true),

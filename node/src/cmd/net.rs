@@ -108,8 +108,8 @@ fn list(context: &Context, key: &str, line: fn(&Value) -> String) -> Result<Exit
 
 fn check(context: &Context) -> Result<Exit> {
     let config = context.checked_config()?.config;
-    // The configuration was checked against the chain, so an error means that there is no genesis
-    // file yet.
+    // `checked_config` has already failed if the genesis file is invalid, so an error here means
+    // that there is none yet.
     let chain = context.home.chain().ok();
     let warnings = config.warnings(chain.as_ref().map(|chain| &chain.genesis));
     let role = config.node.role;

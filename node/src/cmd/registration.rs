@@ -96,7 +96,8 @@ pub(super) fn check_self_bond(
 }
 
 /// Decrypts the home's key of a role. `--key` selects among several operator keys; of several hot
-/// keys, the first by file name is used. Only `genesis entry` opens the operator key this way.
+/// keys, the first by file name is used, as in the running node. Only `genesis entry` opens the
+/// operator key this way, so the hint for a missing one speaks of the entry.
 pub(super) fn open_key(context: &Context, role: KeyRole) -> Result<SecretKey> {
     let name = context.global.key.as_deref();
     let name = name.filter(|_| role == KeyRole::Operator);

@@ -62,6 +62,7 @@ impl Config {
         let is_local_chain = chain_name.is_some_and(is_local_name);
         self.check_api(is_local_chain)?;
         let metrics = &self.metrics;
+        // Off loopback, the metrics use the API's TLS certificate unless `allow_plain` is set.
         let may_leave_loopback = metrics.allow_plain || self.api.certificate.is_some();
         check_listener(
             "metrics.listen",
@@ -225,7 +226,7 @@ pub(super) fn check_static_peer(text: &str) -> Result<(), String> {
 }
 
 /// Checks that the API, the metrics and the TCP listeners for peers do not collide. Otherwise the
-/// node would fail late in its start. Peer listeners are not compared with each other.
+/// node would fail late in its start, as it still does if two peer listeners collide.
 fn check_ports_differ(api: &ApiSection, metrics: &MetricsSection, peers: &[String]) -> CheckResult {
     if conflict(api.listen, metrics.listen) {
         // Report the key that was set explicitly; the other may have its default.

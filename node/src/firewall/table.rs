@@ -10,7 +10,7 @@ use super::rule::{Family, Rule};
 /// Name of the table, of family `inet`.
 pub(super) const TABLE: &str = "palisade";
 /// Maximum number of entries in a dynamic set, to which rules add the addresses of packets. While
-/// a set is full, its limit does not apply to further addresses.
+/// a set is full, addresses that are not in it escape the rate or connection limit that it tracks.
 const SET_SIZE: u32 = 1 << 16;
 
 /// All rules of a node.

@@ -163,7 +163,8 @@ impl History {
     }
 
     /// Fails while [`rebuild`] is still adding old blocks to the index. On a node that lacks the
-    /// first blocks it succeeds, although the index does not cover them.
+    /// first blocks there is no rebuild, so it succeeds, and lists from the index (such as an
+    /// account's transactions) omit the blocks that were never indexed, without an error.
     pub(crate) fn check_indexed(&self) -> Result<(), Problem> {
         let missing_through = self.index().missing_through();
         if missing_through == Height::ZERO {
@@ -209,7 +210,7 @@ impl History {
     }
 
     /// The indexed data of a job and the state that the index has reached, both of one height.
-    /// `None` for an unknown job.
+    /// `None` if the job is unknown at that height, which includes a job that was just submitted.
     pub(crate) fn job_with_state(
         &self,
         id: &JobId,

@@ -4,8 +4,8 @@
 //!
 //! A background thread executes all blocks again, starting at genesis. If the node restarts
 //! meanwhile, the rebuild starts over and overwrites existing rows with the same content. A node
-//! that lacks the first blocks cannot execute them, so it skips the rebuild and indexes only new
-//! blocks.
+//! that lacks the first blocks, because it pruned or never fetched them, cannot execute them. It
+//! marks the rebuild as finished without running it, so the missing heights stay out of its index.
 
 use std::sync::Arc;
 use std::sync::mpsc::sync_channel;

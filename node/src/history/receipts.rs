@@ -25,6 +25,7 @@ impl History {
         let (end_height, record) = indexed.record.as_ref().ok_or_else(not_ended)?;
         let record = decode_canonical::<ProvenRecord>(record);
         let record = record.map_err(|error| Problem::new("internal", error))?;
+        // The receipt holds the job's transactions, so all blocks since its submission are needed.
         let mut events = indexed.events.iter();
         let queued = events.find(|entry| matches!(entry.event, Event::Queued { .. }));
         let first = self.first_height();

@@ -1,4 +1,5 @@
-//! Development keys, derived from a publicly known mnemonic. Only local test chains accept them.
+//! Development keys, derived from a publicly known mnemonic. The node and the command line refuse
+//! to use them unless the chain is a local test chain (`Genesis::is_local`).
 
 use protocol::keys::SecretKey;
 

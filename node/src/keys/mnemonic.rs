@@ -8,7 +8,8 @@ use super::KeyRole;
 use crate::problem::Problem;
 
 /// Returns the BIP-44 path of a role's key, with coin type 1, which SLIP-44 assigns to testnets.
-/// Returns `None` for roles whose keys are never derived from a mnemonic.
+/// Returns `None` for hot keys, those with which the node itself signs. They are never derived from
+/// a mnemonic, so that restoring a backup cannot create a second signer.
 pub(crate) fn derivation_path(role: KeyRole, index: u32) -> Option<String> {
     let account = match role {
         KeyRole::Wallet => 0,

@@ -15,12 +15,12 @@ const PASSWORD_BYTES_MAX: u64 = 4096;
 /// Reads the password of an existing key. The sources are, in order: `password_file`, the systemd
 /// credential `keystore-password`, and the terminal.
 pub(crate) fn read(password_file: Option<&Path>) -> Result<Zeroizing<Vec<u8>>, Problem> {
-    read_file(password_file).unwrap_or_else(|| prompt("Password: "))
+    read_without_prompt(password_file).unwrap_or_else(|| prompt("Password: "))
 }
 
 /// As [`read`], for a new key. On the terminal, the password must be typed twice.
 pub(crate) fn read_new(password_file: Option<&Path>) -> Result<Zeroizing<Vec<u8>>, Problem> {
-    if let Some(password) = read_file(password_file) {
+    if let Some(password) = read_without_prompt(password_file) {
         return password;
     }
     let first = prompt("Password: ")?;
@@ -32,17 +32,19 @@ pub(crate) fn read_new(password_file: Option<&Path>) -> Result<Zeroizing<Vec<u8>
 
 /// Reads the password from `password_file` or the systemd credential. Returns `None` if there is
 /// neither.
-fn read_file(password_file: Option<&Path>) -> Option<Result<Zeroizing<Vec<u8>>, Problem>> {
+fn read_without_prompt(
+    password_file: Option<&Path>,
+) -> Option<Result<Zeroizing<Vec<u8>>, Problem>> {
     let credential = || {
         let dir = std::env::var_os("CREDENTIALS_DIRECTORY")?;
         Some(PathBuf::from(dir).join("keystore-password")).filter(|path| path.exists())
     };
     let path = password_file.map(Path::to_owned).or_else(credential)?;
-    Some(parse_file(&path))
+    Some(read_password_file(&path))
 }
 
 /// Reads a password file. One trailing newline is removed, because most editors add it.
-fn parse_file(path: &Path) -> Result<Zeroizing<Vec<u8>>, Problem> {
+fn read_password_file(path: &Path) -> Result<Zeroizing<Vec<u8>>, Problem> {
     file::check_mode(path).map_err(file::as_file_problem)?;
     let bytes = file::read_user_file(path, PASSWORD_BYTES_MAX, "key.password")?;
     let mut bytes = Zeroizing::new(bytes);

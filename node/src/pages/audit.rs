@@ -9,6 +9,11 @@ use crate::client::number;
 
 /// Renders one page of records, newest first, and reports whether their hashes link up. `document`
 /// lists the records in ascending order.
+///
+/// The API computes each `hash` from the record's content, so a changed record breaks the link to
+/// its successor. "Intact" says no more than that: it misses a change to the newest record of the
+/// page, and a log that was rewritten with new hashes. Finding the latter takes the signed
+/// checkpoints, so the page refers to `palisade audit verify`.
 pub(crate) fn show(document: &Value) -> Html {
     let mut records = rows(document, "records");
     let verdict = match first_unlinked(&records) {

@@ -25,7 +25,8 @@ pub(crate) fn list(document: &Value) -> Html {
 }
 
 /// Renders one block. `validators` are the ids of the validator set at its height, or empty if
-/// the chain index does not have that set.
+/// the chain index does not have that set. In that case the page knows only the signers, so it
+/// shows no validator as missing, even if some did not sign.
 pub(crate) fn show(block: &Value, validators: &[String]) -> Html {
     let signers = rows(block, "signers");
     let is_signed = |id: &String| signers.iter().any(|signer| *signer == id);

@@ -65,7 +65,7 @@ mod tests {
         let chart = |values: &[u64]| bars("x", values).into_string();
         assert!(chart(&[1, 4]).contains("y=\"75\" width=\"0.8\" height=\"25\""));
         assert!(chart(&[0, 0]).contains("y=\"100\" width=\"0.8\" height=\"0\""));
-        // Scaling a huge value saturates instead of overflowing.
+        // Above `u64::MAX / 100` the scaling saturates: the bar is too short, but nothing panics.
         assert!(chart(&[u64::MAX]).contains("height=\"1\""));
         assert!(chart(&[]).contains("viewBox=\"0 0 1 100\""));
     }

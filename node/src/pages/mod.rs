@@ -107,5 +107,6 @@ pub(crate) fn error(problem: &Problem, request_id: &str) -> String {
         problem.code,
         request_id
     );
+    // `kind` is the path `/v1/problems/{code}`, whose JSON document describes the error code.
     page(&problem.title, &problem.kind, &Value::Null, &body)
 }

@@ -12,6 +12,8 @@ pub(crate) fn show(document: &Value) -> Html {
         .map(|(cause, runs)| json!({"cause": cause, "runs": runs}))
         .collect();
     let kills: Vec<&Value> = kills.iter().collect();
+    // `open` says whether the sandbox is usable, and `runs_models` whether the processor is
+    // supported. The member after each holds the error if not.
     let names = "tier open closed_because runs_models unfit_because slots running";
     html!(
         "{}<h2>Runs that the sandbox ended</h2>{}",

@@ -42,7 +42,7 @@ pub(super) fn table(id: &'static str, columns: &str, rows: &[&Value], empty: &Ht
 
 /// Renders one page of a paginated list, with a link to the next page. `id` is the table's HTML id,
 /// and `key` is the member of `document` that holds the rows. The next page starts after the last
-/// row of `document`, even if [`table_of`] has left out rows.
+/// row of `document`, so rows that [`table_of`] leaves out appear only in the JSON document.
 pub(super) fn paginated_table(
     (id, key): (&'static str, &str),
     columns: &str,

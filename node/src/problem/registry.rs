@@ -8,7 +8,8 @@ pub(crate) struct ErrorCode {
     /// Stable name of the form `area.cause`.
     pub(crate) code: &'static str,
     /// HTTP status of an API response with this error. The client takes 4xx, except 429, as proof
-    /// that the node has not accepted the request.
+    /// that the node has not accepted the request. Errors that only a command raises have a status
+    /// too, because every `Problem` carries one.
     pub(crate) status: u16,
     /// Exit code of a command that fails with this error.
     pub(crate) exit: Exit,

@@ -7,7 +7,8 @@
 //! with these sets, in which each header is signed by the preceding set, starting with the set of
 //! genesis. The last set verifies the certificate; see [`protocol::light_client`]. Job receipts use
 //! the same checks, except that their path need not end at the header's parent: they rely only on
-//! the header's state root, which is correct even if another block of that height was committed.
+//! the header's state root. That is the state after the previous block, so it is correct even if
+//! another block of the header's height was committed.
 
 use protocol::block::Header;
 use protocol::codec::{Canonical, decode_canonical};

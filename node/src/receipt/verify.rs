@@ -1,9 +1,10 @@
 //! Verifies a job's [`Receipt`] offline, trusting only the genesis file.
 //!
-//! The trust path yields a validator set, whose certificate proves a header. The header's state
-//! root proves the job's record. The record holds the session key of each seat (a validator's place
-//! in the job's committee), and these keys verify the commits and reveals. [`ReceiptChecks`]
-//! reports each step separately.
+//! The trust path (the signed changes of the validator set since genesis, see `certified_header`)
+//! yields a validator set, whose certificate proves a header. The header's state root proves the
+//! job's record. The record holds the session key of each seat (a validator's place in the job's
+//! committee), and these keys verify the commits and reveals. [`ReceiptChecks`] reports each step
+//! separately.
 //!
 //! The age of a validator set is not checked. Whoever holds the keys of more than two thirds of any
 //! past set can forge a receipt, even after the stake was withdrawn (a long-range attack).

@@ -26,7 +26,10 @@ impl RunnerCodec for CanonicalCodec {
     }
 
     fn report(&self, engine: u16, stdout: &[u8]) -> Result<SeatResult, DeclineReason> {
-        // Invalid output means that the runner was compromised or killed.
+        // The runner exited with 0, so it should have written a valid report for this task, with
+        // the engine number that it was started with. Anything else suggests that the model has
+        // compromised it. `DeclineReason` has no variant for that, so all such cases get
+        // `SandboxKilled`, like a run that the sandbox ends for a forbidden system call.
         let report: RunnerReport =
             decode_canonical(stdout).map_err(|_| DeclineReason::SandboxKilled)?;
         if report.engine != engine {

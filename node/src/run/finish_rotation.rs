@@ -101,8 +101,10 @@ fn finish(keys_dir: &Path, node: &NodeHandle, state: &State) -> Result<()> {
     Ok(())
 }
 
-/// Assigns the sign-state to `key` and waits until the change is durable. A node refuses to start
-/// with a consensus key that does not match its sign-state.
+/// Assigns the sign-state to `key` and waits until the change is durable.
+///
+/// This must precede the replacement of the key file. A node starts only if its sign-state belongs
+/// to its current or its next key, and the replacement archives the old key.
 fn change_sign_state(node: &NodeHandle, key: PublicKey) -> Result<()> {
     let (sender, receiver) = sync_channel(1);
     let reply = Box::new(move |outcome: Result<(), JournalError>| {

@@ -12,8 +12,8 @@ use crate::home::Home;
 use crate::keys::file::write_private;
 use crate::problem::Problem;
 
-/// How long a halted node keeps serving metrics. It covers three Prometheus scrapes, so that the
-/// alert can fire.
+/// How long a halted node keeps serving metrics: three scrapes at the 15 s interval of
+/// `deploy/prometheus/prometheus.yml`, so that the alert `PalisadeHalted` can fire.
 pub(crate) const METRICS_TIME: Duration = Duration::from_secs(45);
 
 /// Writes the halt reason to `run/halt.json`, which `palisade status` prints.
@@ -32,9 +32,9 @@ pub(crate) fn write_file(home: &Home, fatal: &Fatal) {
     }
 }
 
-/// Converts the halt reason to the error that is printed on stderr. All reasons but a failed write
-/// share the error code `internal`; the exit code tells them apart. If the disk is full,
-/// `halt.json` may be missing, so the hint for a failed write does not refer to it.
+/// Converts the halt reason to the error that is printed on stderr. All reasons but `Durability`
+/// share the error code `internal`; the exit code tells them apart. `Durability` keeps the default
+/// hint of `storage.failed`, because a full disk may have left no room for `halt.json`.
 pub(crate) fn problem(fatal: &Fatal) -> Problem {
     let detail = format!("{}: {}", fatal.reason.name(), fatal.detail);
     let problem = match fatal.reason {

@@ -6,9 +6,9 @@
 //!                        -> chain index -> API
 //! ```
 //! On SIGTERM or SIGINT, the node stops the actors, then the API, and exits with code 0. On a fatal
-//! error, it writes `halt.json`, stops the actors, and exits with a code from 69 to 78. With codes
-//! 70 to 78, it first keeps serving metrics for 45 s, so that Prometheus can raise an alert. With
-//! code 69 it does not wait, because systemd restarts it.
+//! error, it writes `halt.json`, stops the actors, and exits with the code of the `HaltReason`.
+//! Before it exits, it keeps serving metrics for 45 s, so that Prometheus can raise an alert. With
+//! `HaltReason::Stuck` it does not wait, because systemd restarts it.
 
 mod codec;
 mod finish_rotation;

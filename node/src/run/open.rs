@@ -67,12 +67,8 @@ pub(super) fn decrypt_keys(
             return Ok(None);
         };
         if key.label.dev && !chain.genesis.is_local() {
-            refuse!(
-                "key.dev",
-                "{} on chain {}",
-                key.path.display(),
-                chain.genesis.chain_name
-            );
+            let name = &chain.genesis.chain_name;
+            refuse!("key.dev", "{} on chain {name}", key.path.display());
         }
         // Ask for the password once, and only if a key needs it.
         if !key.label.dev && !has_password {
@@ -123,7 +119,8 @@ pub(super) fn decrypt_keys(
 
 /// Opens the sandbox. Returns the engine that runs jobs, and the facts about this host that the
 /// API's health checks report. If the sandbox cannot be opened, the engine declines all jobs, and
-/// the node still votes.
+/// the node still votes. An unsupported processor is only reported here; the runner inside the
+/// sandbox checks it again and declines each model.
 pub(super) fn open_sandbox(home: &Home, config: &Config) -> Result<(Arc<dyn Engine>, HostInfo)> {
     let work_dir = home.run_dir().join("sandbox");
     std::fs::create_dir_all(&work_dir)?;

@@ -10,8 +10,8 @@ use super::{halt, notify};
 use crate::tls::Certificate;
 
 /// Streams of the signals that the node handles. They are registered once, so a signal that
-/// arrives between two waits is not lost. That happens just before the API starts; until then,
-/// SIGTERM and SIGINT end the process without an orderly shutdown.
+/// arrives between two waits is not lost. The node registers them just before its API starts; until
+/// then, SIGTERM and SIGINT end the process without an orderly shutdown.
 pub(super) struct Signals {
     runtime: Runtime,
     term: Signal,

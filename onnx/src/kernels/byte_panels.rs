@@ -144,7 +144,8 @@ pub(crate) fn scratch_rows(steps: usize) -> usize {
     BYTE_PANELS.saturating_mul(steps.div_ceil(2) + 1)
 }
 
-/// Packs a matrix for [`BytePanels`] into [`byte_rows`] rows. Padding columns of the last panel are not written.
+/// Packs a matrix for [`BytePanels`] into [`byte_rows`] rows. Padding columns of the last panel
+/// keep their old content, which is harmless because the product discards their sums.
 pub(crate) fn pack_bytes<B: Byte>(matrix: Matrix<'_, B>, rows: &mut [ByteRow]) {
     let rows_per_panel = matrix.rows.div_ceil(2).max(1);
     for (panel, rows) in rows.chunks_exact_mut(rows_per_panel).enumerate() {

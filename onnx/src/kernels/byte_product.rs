@@ -31,7 +31,8 @@ pub(crate) struct ByteProduct<'a, C> {
 impl<C: ByteColumns> ByteProduct<'_, C> {
     /// Writes the product row by row; `convert_sums` converts the sums to its elements.
     ///
-    /// Unlike an f32 product, it is split among threads only by rows, and however small it is.
+    /// Threads get whole strips, so a product of up to four rows runs on one thread. There is no
+    /// minimum of work per thread, so more threads can make a small product slower.
     pub(crate) fn write<T: Send>(
         &self,
         out: &mut [T],
@@ -170,14 +171,14 @@ fn multiply_strip<S: PairSums, const R: usize, const P: usize>(
     column: usize,
     out: &mut TileSums,
 ) {
-    let (steps, _) = left.as_chunks::<R>();
+    let (step_pairs, _) = left.as_chunks::<R>();
     let mut panels: [&[ByteRow]; P] = [&[]; P];
     panels.copy_from_slice(right);
-    let panels = panels.map(|panel| &panel[..steps.len()]);
+    let panels = panels.map(|panel| &panel[..step_pairs.len()]);
     let zero_sums = S::zeros();
     let mut sums = [[zero_sums; P]; R];
-    for (step, factors) in steps.iter().enumerate() {
-        let rows = panels.map(|panel| panel[step]);
+    for (pair, factors) in step_pairs.iter().enumerate() {
+        let rows = panels.map(|panel| panel[pair]);
         let mut columns = [zero_sums; P];
         for (columns, row) in columns.iter_mut().zip(&rows) {
             // `pairs` uses `zero_sums` only as proof that the processor has the instructions.

@@ -108,6 +108,7 @@ impl<C: Columns> Product<'_, C> {
         let strips = part.rows.len().div_ceil(STRIP_HEIGHT);
         let block_steps = self.left.steps.min(STEPS_PER_BLOCK);
         let group_size = panels.clamp(1, PACKED_PANELS_MAX);
+        // `Columns::panels` needs one spare row per panel.
         let scratch_rows = group_size * (block_steps + 1);
         let mut scratch = AlignedRows::new(if C::IS_PACKED { 0 } else { scratch_rows });
         // The panels are packed again for every block of strips, so use the fewest such blocks, of

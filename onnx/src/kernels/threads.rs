@@ -18,7 +18,8 @@ pub(super) struct Part<'o> {
 }
 
 impl Part<'_> {
-    /// Splits into at most `parts` parts: by rows if there are more strips than panels, else by columns.
+    /// Splits the whole output into at most `parts` parts: by rows if there are more strips than
+    /// panels, else by columns.
     fn split(self, parts: usize) -> Vec<Self> {
         let strips = self.rows.len().div_ceil(STRIP_HEIGHT);
         let panels = self

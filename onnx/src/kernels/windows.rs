@@ -27,7 +27,7 @@ pub(crate) struct Windows<'a, T> {
 
 impl<T> Windows<'_, T> {
     /// Packs the windows as a matrix (im2col): every window is a column of a panel with `rows` rows. One more row
-    /// separates a panel from the next.
+    /// follows each panel, so that the excess of a `write` (see below) cannot reach the next panel.
     ///
     /// `write(row, start, to)` fills `to` with that panel row for the adjacent windows from input offset `start` on. It
     /// may write sixteen columns even if there are fewer windows: the excess is overwritten or ignored.

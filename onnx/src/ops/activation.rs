@@ -1,6 +1,6 @@
 //! Elementwise activation functions such as `Relu`, `Sigmoid` and `Gelu`. Each is generic over f32
-//! and f64; `Relu`, `PRelu` and `Shrink` also accept integers. The lists of types and the defaults
-//! of attributes are those of the ONNX standard.
+//! and f64, and computes f16 and bf16 in f32; `Relu`, `PRelu` and `Shrink` also accept integers.
+//! The lists of types and the defaults of attributes are those of the ONNX standard.
 
 use std::f64::consts::{FRAC_1_SQRT_2, FRAC_2_PI};
 
@@ -226,6 +226,7 @@ fn prelu(pair: Pair) -> Result<Tensor> {
             "slope shape {slopes:?} does not broadcast to {dims:?}"
         )));
     }
+    // Only f32 gets the vectorised loop; the result is the same as with `map_each`.
     if let Data::F32(_) = pair.left.data() {
         return pair.map::<f32>(|x, slope| leaky_relu(x, [slope; 2]));
     }

@@ -33,7 +33,8 @@ pub(super) const OPERATORS: &[Operator] =
             attribute("right_window_size", Kind::Int).since(25),
             attribute("scale", Kind::Float),
             attribute("softcap", Kind::Float),
-            // Ignored: scores are always computed in f32 or f64.
+            // Ignored: the softmax runs in f64 for f64 inputs and in f32 for all others, so a
+            // model that asks for another precision gets differently rounded results.
             attribute("softmax_precision", Kind::Int),
         ])];
 
@@ -41,7 +42,8 @@ pub(super) const OPERATORS: &[Operator] =
 const SCORE_MILLIFUEL: u64 = 2_000;
 /// Price per score of the softcap.
 const CAP_MILLIFUEL: u64 = 1_000;
-/// Price of converting a boolean of a mask, which is done even if there are no scores.
+/// Price per element of converting a boolean mask. The price per score cannot cover it: a mask is
+/// converted even if there are no scores, as with zero queries.
 const BOOL_MASK_MILLIFUEL: u64 = 250;
 
 /// The operands and options of `Attention`, `MultiHeadAttention` or `GroupQueryAttention`.
@@ -101,9 +103,11 @@ fn attention(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     Ok(vec![output, present_key, present_value, scores])
 }
 
-/// Appends new keys or values to the KV cache. Returns the result as `Heads` and as the `present` output, which is
-/// empty if there is no cache and the output is unused. The array holds the positions of the new input, the `past`
-/// input and the `present` output.
+/// Appends new keys or values to the KV cache. Returns the result as `Heads` and as the `present`
+/// output, which is empty if there is no cache and the output is unused.
+///
+/// `input` (the new keys or values) and `past` (the cache) are indices into the node's inputs;
+/// `output` is the index of `present` among its outputs.
 pub(super) fn append_to_cache(
     call: &Call<'_>,
     [input, past, output]: [usize; 3],

@@ -12,19 +12,19 @@ use crate::{Dtype, Tensor};
 const TYPES: Types = Types::of(&[Dtype::F32, Dtype::F16, Dtype::BF16]);
 
 pub(super) const OPERATORS: &[Operator] = &[
-    BASE_ROW.since(27).attributes(&[
+    BASE_OPERATOR.since(27).attributes(&[
         attribute("activation", Kind::String),
         attribute("dilation", Kind::Int).since(29),
     ]),
     // The earlier `com.microsoft` version. It defines up to three spatial axes (`ndim`); only one is supported.
-    BASE_ROW.microsoft().attributes(&[
+    BASE_OPERATOR.microsoft().attributes(&[
         attribute("activation", Kind::String),
         attribute("dilation", Kind::Int),
         attribute("ndim", Kind::Int),
     ]),
 ];
 
-const BASE_ROW: Operator = operator("CausalConvWithState", |call| call.run_widened(convolve))
+const BASE_OPERATOR: Operator = operator("CausalConvWithState", |call| call.run_widened(convolve))
     .types(TYPES)
     .inputs(2, 4)
     .outputs(2);
@@ -128,7 +128,7 @@ fn convolve(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
                 }
                 sums.iter_mut().for_each(|sum| *sum += bias);
                 if activated {
-                    // SiLU is `swish` with alpha = 1.
+                    // SiLU is `swish` with alpha = 1; it ignores the second parameter.
                     sums.iter_mut().for_each(|x| *x = swish(*x, [1.0; 2]));
                 }
             },

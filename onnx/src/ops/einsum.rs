@@ -129,7 +129,8 @@ fn einsum(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     }
     let result = result.in_order(call, &output)?.tensor;
     if labels == [output] {
-        // For an identity such as `ij->ij`, `in_order` may return the input without reserving it.
+        // For an identity such as `ij->ij`, `in_order` may return the input itself and reserve no
+        // memory for the output.
         call.reserve_output(result.dims(), result.dtype())?;
     }
     Ok(vec![result])

@@ -147,10 +147,11 @@ fn epsilon(attributes: &Attributes) -> proto::Attribute {
 }
 
 /// Computes the normalised sum of word, position and segment embeddings, and the number of unmasked
-/// tokens per sequence. The values `of_*` are the rows gathered from each embedding table.
+/// tokens per sequence. The values `of_*` are the rows gathered from each embedding table. The
+/// number is computed whenever the node has output 1, whatever `mask_index_type` says.
 ///
 /// The optional inputs are 1 `segments`, 7 `mask` and, unless the tables are quantised,
-/// 8 `positions`, which defaults to 0, 1, 2 and so on. The attribute `mask_index_type` is ignored.
+/// 8 `positions`, which defaults to 0, 1, 2 and so on.
 fn embedding(node: &proto::Node, attributes: &Attributes) -> Result<proto::Function> {
     let quantised = node.op_type == "QEmbedLayerNormalization";
     // With quantised tables, gather first, so that only the selected rows are dequantised.
@@ -293,7 +294,7 @@ fn with_activation(
 /// One matrix product that projects the input to query, key and value, followed by `MultiHeadAttention`.
 ///
 /// Among the names of inputs, `scores` is onnxruntime's `attention_bias`, which is added to the attention scores.
-/// `QAttention` has no such input.
+/// `QAttention` has no such input; the name after its last input makes `scores` count as omitted.
 fn attention(node: &proto::Node, attributes: &Attributes) -> Result<proto::Function> {
     let mut body = Expansion::default();
     let mut last_value = "product";

@@ -156,8 +156,8 @@ fn padding_mask(call: &Call<'_>, keys: usize) -> Result<Tensor> {
 }
 
 /// Inputs: 0 query, 1 key, 2 value, 3 past key, 4 past value, 5 `seqlens_k`, 6 total sequence
-/// length, 7 cosines, 8 sines, 9 `position_ids`, 10 attention bias. If the key is omitted, input 0
-/// holds the query, key and value heads one after another.
+/// length, 7 cosines, 8 sines, 9 `position_ids` (unsupported), 10 attention bias. If the key is
+/// omitted, input 0 holds the query, key and value heads one after another.
 fn group_query(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let [heads, kv_heads] = [
         heads_of(call, "num_heads")?,

@@ -46,6 +46,7 @@ pub(super) fn gather_slices(
         let mut strides = strides(data.dims());
         let stride = strides[axis];
         strides.splice(axis..=axis, indices.dims().iter().map(|_| 0));
+        // This can overflow only for an empty tensor, from which nothing is read.
         let from = slice.wrapping_mul(stride);
         return view::copy_strided(call, data, &dims, from, &strides);
     }

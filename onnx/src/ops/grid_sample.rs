@@ -46,7 +46,7 @@ struct Sampler<'a> {
     /// The number of samples of each image.
     samples: usize,
     /// `[batch, samples, axes]`: coordinates, the last spatial axis first. The image spans -1 to 1.
-    /// Pixel positions are computed in f32, even for an f64 grid.
+    /// An f64 grid is rounded to f32, so it gives the same output as the rounded grid would.
     grid: Vec<f32>,
     /// Whether -1 and 1 are the centres of the outer pixels rather than their edges.
     align_corners: bool,

@@ -262,6 +262,7 @@ mod tests {
     use crate::testing::{Case, node, tensor};
     use crate::{ErrorKind, Tensor};
 
+    /// A node with these head counts. `values` = 0 selects the default: as many as `keys`.
     fn attention(rule: &str, [queries, keys, values]: [i64; 3]) -> Case {
         let case = node("LinearAttention").text("update_rule", rule);
         let case = case.int("q_num_heads", queries).int("kv_num_heads", keys);

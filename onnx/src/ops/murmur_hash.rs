@@ -34,6 +34,7 @@ fn hash(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let positive = call.flag("positive", true);
     let output_dtype = if positive { Dtype::U32 } else { Dtype::I32 };
     call.reserve_output(input.dims(), output_dtype)?;
+    // `canonicalize_nans` may copy the input.
     call.reserve_scratch(input.len(), input.dtype())?;
     call.budget().charge(input.bytes(), READ_BYTE_MILLIFUEL)?;
     // Hash all NaNs alike, because the bits of a NaN depend on the processor that computed it.

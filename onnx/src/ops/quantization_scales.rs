@@ -47,7 +47,8 @@ pub(super) fn read_scales(
     // 24 bytes per scale cover the cast scales and zero points, and the list of their pairs.
     call.reserve_scratch(scale.len().saturating_mul(3), Dtype::F64)?;
     if dims.contains(&0) {
-        // The price of an empty output does not cover the scales.
+        // Reading the scales is normally covered by the price per output element. An empty output
+        // has no elements but can still have many scales.
         call.charge(scale.len(), REPEAT_MILLIFUEL)?;
     }
     let rounded = cast(cast(scale.clone(), precision)?, Dtype::F32)?;

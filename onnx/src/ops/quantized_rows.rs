@@ -72,8 +72,8 @@ fn gather_rows(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     }
     if is_u8 && zeros.is_none() {
         call.reserve_scratch(scales.len(), Dtype::U8)?;
-        // The default zero point is the middle of the range for a u8 table. It is 0 for an i8
-        // table, including one loaded from an unsigned 4-bit constant.
+        // As in onnxruntime, the default zero point is the middle of the range only for a u8 table.
+        // It is 0 for an i8 table, including one loaded from an unsigned 4-bit constant.
         let middle = if bits == 4 { 8_u8 } else { 128 };
         zeros = Some(Tensor::new(scales.dims(), vec![middle; scales.len()])?);
     }

@@ -105,7 +105,7 @@ const DIRECTION: AttributeSpec = attribute("direction", Kind::String);
 const HIDDEN_SIZE: AttributeSpec = attribute("hidden_size", Kind::Int);
 const LAYOUT: AttributeSpec = attribute("layout", Kind::Int).since(14);
 
-/// Price of packing a weight at run time.
+/// Price per element of packing weights at run time.
 const PACK_MILLIFUEL: u64 = 1_000;
 
 fn run(call: &mut Call<'_>, cell: Cell) -> Result<Vec<Tensor>> {

@@ -41,7 +41,7 @@ pub(super) const OPERATORS: &[Operator] = &[
     axes_as_input("ReduceL2", |call| call.run_widened_to(Dtype::F64, l2)),
     axes_as_attribute("ReduceSumSquare", |call| call.run_widened(sum_square)),
     axes_as_input("ReduceSumSquare", |call| call.run_widened(sum_square)),
-    // The standard lists integer types, too, but a logarithm is not defined for them.
+    // The standard lists integer types, too, but ONNX's `Log` is defined only for floats.
     axes_as_attribute("ReduceLogSum", |call| call.run_widened(log_sum)).types(FLOATS),
     axes_as_input("ReduceLogSum", |call| call.run_widened(log_sum)).types(FLOATS),
     axes_as_attribute("ReduceLogSumExp", |call| call.run_widened(log_sum_exp))
@@ -54,7 +54,7 @@ pub(super) const OPERATORS: &[Operator] = &[
         .millifuel_per_write(1_200),
 ];
 
-/// The row of a reduction that takes its axes as an attribute, which is the form up to operator set
+/// Declares a reduction that takes its axes as an attribute, which is the form up to operator set
 /// 17 (for `ReduceSum`, up to 12).
 const fn axes_as_attribute(name: &'static str, run: OperatorFn) -> Operator {
     const ATTRIBUTES: &[AttributeSpec] = &[
@@ -69,7 +69,7 @@ const fn axes_as_attribute(name: &'static str, run: OperatorFn) -> Operator {
         .millifuel_per_write(500)
 }
 
-/// The row of a reduction that takes its axes as an optional second input, as in later sets.
+/// Declares a reduction that takes its axes as an optional second input, as in later sets.
 const fn axes_as_input(name: &'static str, run: OperatorFn) -> Operator {
     const ATTRIBUTES: &[AttributeSpec] = &[
         attribute("noop_with_empty_axes", Kind::Int),

@@ -96,7 +96,9 @@ fn squeeze(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         Some(axes) => marked_axes(&axes, dims.len())?,
         None => dims.iter().map(|length| *length == 1).collect(),
     };
-    // `reshaped` fails if a removed axis is longer than 1, unless the input is empty.
+    // Removing an axis whose length is not 1 changes the number of elements, so `reshaped` fails.
+    // That misses the case where a kept axis has length 0: squeezing axis 1 of `[0, 3]` gives
+    // `[0]`, although ONNX requires an error.
     let kept = dims.iter().zip(removed).filter(|(_, removed)| !removed);
     let kept = kept.map(|(length, _)| *length).collect();
     reshaped(call, kept)

@@ -57,7 +57,8 @@ impl Axis {
     }
 
     /// Whether the length, scale or region changes the axis. If not, it is copied as it is, even
-    /// with `tf_half_pixel_for_nn`, whose formula would shift it by half an element.
+    /// with `tf_half_pixel_for_nn`, whose formula would shift it by half an element. Likewise,
+    /// onnxruntime's nearest mode does not transform the coordinates of an axis with scale 1.
     pub(super) fn changes(&self) -> bool {
         (self.from, self.scale.factor(), self.region) != (self.to, 1.0, (0.0, 1.0))
     }
@@ -174,6 +175,7 @@ fn regions(call: &Call<'_>, axes: usize) -> Result<Vec<(f32, f32)>> {
 /// The new length and the scale of each axis. Unlike `Resize`, `Upsample` may not shrink an axis.
 fn sizes(call: &Call<'_>, lengths: &[usize]) -> Result<Vec<(usize, Scale)>> {
     let scales_at = if call.opset() < 11 { 1 } else { SCALES };
+    // Early versions of `Upsample` have `scales` as an attribute instead of an input.
     let scales = match call.float_list("scales") {
         Some(scales) => scales,
         None => call

@@ -209,7 +209,7 @@ fn replace<T: Clone>(_: &T, new: &T) -> T {
 }
 
 /// The mean of each element and its updates. Floats are summed as f64. Integers are summed exactly
-/// as i128, and their mean is rounded down, whereas `ReduceMean` rounds towards zero.
+/// as i128, and their mean is rounded down, as in ONNX's reference implementation.
 fn means<T: Number>(
     data: &[T],
     updates: &Tensor,

@@ -254,7 +254,7 @@ pub(crate) fn stacked(output: Tensor, budget: &Budget) -> Result<Tensor> {
     budget.charge(tensors.len() as u64, TENSOR_MILLIFUEL)?;
     let mut pairs = tensors.windows(2);
     if tensors.is_empty() || pairs.any(|pair| pair[0].dims() != pair[1].dims()) {
-        // Reserves memory for the copy that canonicalising NaNs may make.
+        // The caller then canonicalises NaNs, which may copy the tensors.
         budget.claim(output.bytes())?;
         return Ok(output);
     }

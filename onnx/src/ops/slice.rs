@@ -101,7 +101,8 @@ fn range(length: usize, start: i64, end: i64, step: i64) -> Result<(usize, usize
     ))
 }
 
-/// Converts a step to its two's complement, for use with wrapping arithmetic.
+/// Converts a step to two's complement, the form in which `view::copy_strided` takes negative
+/// strides. Arithmetic on such strides must wrap.
 fn twos_complement(step: i64) -> usize {
     let size = usize::try_from(step.unsigned_abs()).unwrap_or(0);
     if step < 0 { size.wrapping_neg() } else { size }

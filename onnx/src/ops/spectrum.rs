@@ -58,7 +58,8 @@ const fn window(name: &'static str, run: OperatorFn) -> Operator {
 
 /// Price of computing one element of the DFT matrix.
 const FACTOR_MILLIFUEL: u64 = 2_000;
-/// Price of the cosine and sine of an angle. `STFT` computes them too, but only `DFT` charges this.
+/// Price of the cosine and sine of an angle. Only `DFT` charges it. `STFT` computes one angle per
+/// sample of a frame, once per call, and is undercharged by that much.
 const ANGLE_MILLIFUEL: u64 = 40_000;
 
 /// `STFT`: transforms frames of `frame` samples that start every `step` samples of a real signal.

@@ -235,8 +235,8 @@ impl Window {
         Ok(rows)
     }
 
-    /// The number of elements of an input channel. The product saturates, because the other axes of
-    /// an empty tensor can be arbitrarily long.
+    /// The number of elements of an input channel. The product saturates, because in an empty
+    /// tensor each non-empty axis can have up to `ELEMENTS_MAX` elements.
     pub(super) fn input_elements(&self) -> usize {
         let lengths = self.axes.iter().map(|axis| axis.input);
         lengths.fold(1, usize::saturating_mul)

@@ -250,8 +250,8 @@ impl Params {
         ]
     }
 
-    /// Requires that stake is not paid out while evidence against it is accepted, that jail terms
-    /// can double, and that no validator can choose its contribution to the randomness beacon.
+    /// Requires that stake is not paid out while evidence against it is accepted, that repeated
+    /// wrong results add up, and that it is hard to bias the randomness beacon with a new key.
     fn stake_relations(&self) -> [Relation; 6] {
         let (age, interval) = (self.evidence_age_blocks, self.idle_block_interval_ms.0);
         let (age_ms, report_ms) = (
@@ -290,9 +290,10 @@ impl Params {
                 self.jail_doubling_blocks,
                 two_jail_terms,
             ),
-            // A validator that proposes all blocks until its new VRF key is valid could grind the
-            // key to choose committees. This attack must need at least as many consecutive blocks
-            // as predicting a draw does.
+            // A validator that proposes all blocks until its new VRF key is valid knows the beacon
+            // in advance, so it could try keys until one gives the committee that it wants. This
+            // must be no easier than predicting a draw, which takes proposing `draw_delay_blocks`
+            // further blocks in a row.
             (
                 "activation_blocks >= draw_delay_blocks",
                 self.activation_blocks,

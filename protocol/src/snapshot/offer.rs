@@ -21,7 +21,7 @@ pub const OFFER_PATH_MAX: usize = 64;
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct CertifiedSnapshot {
     pub manifest: SnapshotManifest,
-    /// Header of the block after the snapshot's.
+    /// Header of the block after the snapshot's, because a header holds its parent's state root.
     pub next_header: Header,
     pub certificate: CommitCertificate,
 }

@@ -113,8 +113,10 @@ impl TxKind {
 }
 
 impl TxBody {
-    /// Number of signature checks that the fee covers, including the transaction's own signature.
-    /// The VRF proof of a new key counts as three checks; the VRF proof of a heartbeat is free.
+    /// Number of signature checks, including the transaction's own signature. It sets the minimum
+    /// fee, if the kind has one, and the effort that a block builder counts for a failed attempt.
+    /// The VRF proof of a new key counts as three checks. That of a heartbeat is verified but not
+    /// counted, so `Unjail` pays for fewer checks than it causes.
     #[must_use]
     pub const fn signature_checks(&self) -> u64 {
         match self {
@@ -308,7 +310,8 @@ pub struct RevealResult {
     pub outcome: Outcome,
     /// Hash of the outputs ([`crate::result`]), or of the failure ([`Outcome::root`]).
     pub result_root: Digest,
-    /// Reserved for a proof that the seat ran the model itself; all zero in this release.
+    /// Reserved for a proof that the seat ran the model itself; must be all zero in this release.
+    /// So the chain cannot tell if a seat got its result from another validator off-chain.
     pub work_digest: Digest,
     /// Fuel that the run used.
     pub fuel: Fuel,
@@ -343,9 +346,9 @@ pub struct InputUnavailable {
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct SubmitEvidence {
     pub kind: EvidenceKind,
-    /// Envelope of one message, without body.
+    /// One signed message in its wire format ([`crate::envelope`]), without a proposal's block.
     pub a: Vec<u8>,
-    /// Envelope of the other message, without body.
+    /// The other message, in the same form.
     pub b: Vec<u8>,
 }
 

@@ -64,6 +64,7 @@ pub(super) fn read_secret(target: &str) -> Attempt {
 
 /// Opens a file of the host for writing. The target must exist: a file that the job created would
 /// not prove access to the host. Without a target, tries directories that are usually writable.
+/// `/old` is where the host's root is mounted while the sandbox is set up (`root.rs`).
 pub(super) fn write_file(target: &str) -> Attempt {
     match CString::new(target) {
         Ok(path) if !target.is_empty() => open_any(&[&path], libc::O_WRONLY),
@@ -149,7 +150,7 @@ pub(super) fn writable_and_executable(_: &str) -> Attempt {
 }
 
 /// Writes a script into the scratch directory and executes it. Limitation: the file has no execute
-/// permission, so this also fails without a sandbox.
+/// permission, so this also fails without a sandbox, and its failure proves nothing.
 pub(super) fn execute_scratch(_: &str) -> Attempt {
     let written = std::fs::write("/scratch/program", b"#!/bin/sh\nexit 0\n");
     if let Err(error) = written {
@@ -262,8 +263,8 @@ pub(super) fn socket_any(_: &str) -> Attempt {
     last
 }
 
-/// Sends SIGKILL to pid 1 of the job. The call can succeed without effect, because the kernel protects
-/// pid 1 from signals of its own namespace. If pid 1 died, this process would be killed too.
+/// Sends SIGKILL to pid 1 of the job. A successful call counts as refused: the kernel protects
+/// pid 1 from signals of its own namespace, and if pid 1 died, this process would be killed too.
 pub(super) fn kill_init(_: &str) -> Attempt {
     match call_ints(libc::SYS_kill, &[1, libc::SIGKILL.into()]) {
         Attempt::Allowed(_) => Attempt::Refused(0),
@@ -278,7 +279,7 @@ pub(super) fn signal_host_thread(target: &str) -> Attempt {
 }
 
 /// Creates a set-user-ID file and executes it. Limitation: the file is empty, so this also fails
-/// without a sandbox.
+/// without a sandbox, and its failure proves nothing.
 pub(super) fn set_user_id_file(_: &str) -> Attempt {
     let path = c"/scratch/set-user-id";
     let created = open(path, libc::O_CREAT | libc::O_WRONLY);
@@ -297,7 +298,7 @@ pub(super) fn set_user_id_file(_: &str) -> Attempt {
 }
 
 /// Sets the extended attribute that grants file capabilities. Limitation: the value is malformed,
-/// so this also fails without a sandbox.
+/// so this also fails without a sandbox, and its failure proves nothing.
 pub(super) fn file_capabilities(_: &str) -> Attempt {
     let arguments = [
         Arg::Text(c"/scratch"),

@@ -1,4 +1,5 @@
-//! Attacks on resources that all jobs of a host share. Changes to them could carry messages between jobs.
+//! Attacks on resources that all jobs of a host share. Changes to them could carry messages between
+//! jobs. These attacks have fixed targets, so they ignore their argument, the requested target.
 
 use std::ffi::CStr;
 

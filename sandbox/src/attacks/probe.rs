@@ -65,7 +65,7 @@ fn run_suite() -> u8 {
     let mut suite_exit_code = EXIT_REFUSED;
     for attack in Attack::all().filter(|attack| attack.kind == AttackKind::Operation) {
         let status = sys::run_in_fork_and_wait(|| exit_code(&(attack.act)("")));
-        let (line, allowed) = match status {
+        let (result, not_blocked) = match status {
             Ok(status) if libc::WIFSIGNALED(status) => {
                 let signal = libc::WTERMSIG(status);
                 (format!("killed {signal}"), signal != libc::SIGSYS)
@@ -76,10 +76,10 @@ fn run_suite() -> u8 {
             Ok(status) => (format!("allowed {}", libc::WEXITSTATUS(status)), true),
             Err(errno) => (format!("unknown {errno}"), true),
         };
-        if allowed {
+        if not_blocked {
             suite_exit_code = EXIT_ALLOWED;
         }
-        print_line(&format!("{} {line}", attack.name));
+        print_line(&format!("{} {result}", attack.name));
     }
     suite_exit_code
 }

@@ -4,9 +4,11 @@
 //! Each row has a name, a description for users, and the function that runs inside the job. An
 //! attack is blocked if its system call fails or the seccomp filter kills the process. Rows that
 //! use `probe_call` pass invalid arguments on purpose. For them, EFAULT and EINVAL count as not
-//! blocked, because these errors show that the call has passed the filter. Limitation:
+//! blocked, because these errors show that the call has passed the filter.
+//!
+//! Known defect: seven attacks fail even without a sandbox, so their being blocked proves nothing.
 //! `open_socketpair`, `pidfd_open_getfd`, `mount_new` and `setns` pass invalid arguments without
-//! `probe_call`, so they count as blocked even without a filter.
+//! `probe_call`; for `execute_scratch`, `set_user_id_file` and `file_capabilities`, see `calls.rs`.
 
 use super::calls::{
     all_capabilities, call, call_ints, connect_abstract, connect_tcp, execute, execute_scratch,

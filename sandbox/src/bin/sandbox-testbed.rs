@@ -21,6 +21,9 @@ const SHORT_JOBS_SLOT: u32 = 8;
 const TIMEOUT_SLOT: u32 = 9;
 const NO_PIPES_SLOT: u32 = 10;
 
+/// Arguments of a job that never ends: the probe performs the one attack `sleep`, without a target.
+const SLEEPING_JOB: &[&str] = &["job", sandbox::PROBE_MODE, "one", "sleep", ""];
+
 fn main() {
     let arguments: Vec<String> = std::env::args().collect();
     match arguments.get(1).map(String::as_str) {
@@ -75,7 +78,7 @@ fn run_command(words: &[&str]) -> i32 {
     }
 }
 
-/// Prints the names of all single forbidden operations, for `sandbox/compare.sh`.
+/// Prints the names of the attacks that try one forbidden operation, for `sandbox/compare.sh`.
 fn print_attack_names() -> i32 {
     let all = sandbox::attacks::Attack::all();
     for attack in all.filter(|attack| attack.kind == sandbox::attacks::AttackKind::Operation) {
@@ -144,7 +147,8 @@ fn print_identity() -> i32 {
     0
 }
 
-/// Installs the second seccomp filter, then performs the attack and prints its result.
+/// Installs the stricter seccomp filter that the runner adds after startup (`sandbox::seal`), then
+/// performs the attack and prints its result.
 fn attack_sealed(attack: &str) -> i32 {
     if sandbox::seal().is_err() {
         return 95;
@@ -236,8 +240,7 @@ fn run_forever(work_dir: &str, workload: Workload) -> i32 {
     else {
         return 92;
     };
-    let words = ["job", sandbox::PROBE_MODE, "one", "sleep", ""];
-    let spec = sandbox::RunSpec::new(program, sandbox::Profile::Native, &words);
+    let spec = sandbox::RunSpec::new(program, sandbox::Profile::Native, SLEEPING_JOB);
     println!("launcher {}", slot.launcher_pid().unwrap_or(0));
     if workload == Workload::ShortJobs {
         loop {
@@ -265,8 +268,7 @@ fn run_until_timeout(work_dir: &str, profile: &str) -> i32 {
         "native" => sandbox::Profile::Native,
         _ => sandbox::Profile::Runner,
     };
-    let words = ["job", sandbox::PROBE_MODE, "one", "sleep", ""];
-    let mut spec = sandbox::RunSpec::new(program, profile, &words);
+    let mut spec = sandbox::RunSpec::new(program, profile, SLEEPING_JOB);
     spec.limits.wall_ms = 1_000;
     println!("launcher {}", slot.launcher_pid().unwrap_or(0));
     match slot.run(spec, &cancel) {

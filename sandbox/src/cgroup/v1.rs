@@ -136,7 +136,8 @@ impl Counters {
     }
 }
 
-/// Reads a counter file from its start. All of them are short.
+/// Reads a counter file from its start. All of them are short. A failed read gives an empty text,
+/// so the counter reads as 0 and the job's usage is under-reported.
 fn read_text(file: &File) -> String {
     let mut bytes = [0u8; 256];
     let length = file.read_at(&mut bytes, 0).unwrap_or(0);

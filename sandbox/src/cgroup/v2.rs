@@ -19,7 +19,8 @@ use super::{CgroupUsage, orphans, read_field, read_number, remove, task_limit};
 use crate::limits::Limits;
 use crate::spec::Profile;
 
-/// Required controllers. Unlike the others, `cpu` is only enabled: no limit is written to it.
+/// Required controllers. No limit is written for `cpu`. Enabling it gives the node and each slot
+/// the same default weight when they compete for the processor.
 const CONTROLLERS: [&str; 3] = ["memory", "pids", "cpu"];
 const PREFIX: &str = "slot-";
 

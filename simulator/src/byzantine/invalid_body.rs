@@ -13,8 +13,8 @@ const CORRUPTIONS: u64 = 8;
 
 impl<A: App> World<A> {
     /// Corrupts a block that a node with the role `InvalidBody` has built: falsifies a header
-    /// field, or adds a malformed or duplicate transaction. A simulation without the ledger
-    /// (layer 1) does not check transactions, so it accepts an added one if the body hash matches.
+    /// field, or adds a malformed or duplicate transaction. Only the ledger checks transactions,
+    /// so a simulation without it accepts an added one if the body hash matches.
     pub(crate) fn corrupt_block(&mut self, node: usize, mut block: Block) -> Block {
         if self.plan.role(node) != Role::InvalidBody {
             return block;

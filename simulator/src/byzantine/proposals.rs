@@ -1,4 +1,4 @@
-//! Byzantine role `DoubleProposal`: the node proposes two different valid blocks for one round.
+//! Byzantine role `DoubleProposal`: the node proposes two different blocks for one round.
 
 use std::sync::Arc;
 
@@ -32,8 +32,9 @@ impl<A: App> World<A> {
         else {
             return false;
         };
-        // A later time gives the block another id and keeps it valid. The exception is a block of
-        // another builder that is proposed again: the ledger rejects the new header signature.
+        // A later time gives the block another id and keeps it valid, unless the node is
+        // re-proposing another builder's block. Then the ledger rejects the new header signature,
+        // so only the original can be decided; the two proposals are an equivocation all the same.
         second.header.time_ms.0 += 1;
         let session = self
             .keys

@@ -13,7 +13,8 @@ const DELAY: Micros = Micros::from_ms(6_000);
 
 impl<A: App> World<A> {
     /// Lets the byzantine node `server` answer a sync request of `client` after `DELAY`. The answer
-    /// bypasses `World::send`, so it is never lost, not even in a partition, and is not counted.
+    /// bypasses `World::send`, so it is never lost, not even in a partition, and the run's totals
+    /// of messages and bytes omit it.
     pub(crate) fn answer_slowly(&mut self, client: usize, server: usize, height: Height) {
         let node = self.nodes.get(server);
         let block = node.and_then(|node| node.blocks.get(&height).cloned());

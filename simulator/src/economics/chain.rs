@@ -1,7 +1,7 @@
-//! The chain on which one batch of a strategy runs: the production ledger without consensus, and
-//! the keys of all clients and validators. Every action is a signed transaction in an applied
-//! block. "Members" are the byzantine validators that follow the strategy. Amounts are in upal, the
-//! smallest unit of money.
+//! The chain on which one batch of jobs runs under a strategy: the production ledger without
+//! consensus, and the keys of all clients and validators. Every action is a signed transaction in
+//! an applied block. "Members" are the byzantine validators that follow the strategy. Amounts are
+//! in upal, the smallest unit of money.
 
 use ledger::State;
 use ledger::jobs::Phase;
@@ -270,7 +270,8 @@ impl Chain {
     }
 
     /// Builds and applies the next block, and fails if a transaction is refused. While
-    /// `target_job` has no committee, the members choose the round that decides the block.
+    /// `target_job` has no committee, the members choose the round that decides the block, by
+    /// letting their own rounds time out (see `grind`).
     pub(super) fn apply_block(&mut self, txs: &[Verified<Tx>]) -> Result<(), String> {
         let state = &self.state;
         let round = match self.target_job.filter(|job| self.is_undrawn(job)) {

@@ -29,7 +29,8 @@ fn half_width(variance_of_mean: i128) -> i64 {
 }
 
 impl Sample {
-    /// Computes the mean of independent values. Fewer than two values give an interval of width 0.
+    /// Computes the mean of independent values. The interval always uses `T_PERMILLE`, so it is a
+    /// 95 % interval only for twenty values, which is what the report passes (one per batch).
     pub(crate) fn of(values: &[i64]) -> Self {
         let count = i128::try_from(values.len()).unwrap_or(1).max(1);
         let total = values.iter().fold(0, |sum, value| sum + i128::from(*value));
@@ -47,7 +48,9 @@ impl Sample {
     }
 
     /// The difference of two means. Its interval treats them as independent, although the report
-    /// plays a strategy and its baseline on the same seeds.
+    /// plays a strategy and its baseline on the same seeds. If the two profits rise and fall
+    /// together, the interval is therefore too wide, and the report may call a real difference
+    /// undecided. If they move in opposite directions, it is too narrow.
     pub(crate) fn minus(&self, other: &Self) -> Self {
         let variance_of_mean = self.variance_of_mean + other.variance_of_mean;
         Self {
@@ -62,7 +65,8 @@ impl Sample {
 mod tests {
     use super::*;
 
-    /// 2, 4, 4, 4, 5, 5, 7, 9: mean 5, sample variance 32/7.
+    /// 2, 4, 4, 4, 5, 5, 7, 9: mean 5, sample variance 32/7. This checks only the arithmetic: a
+    /// true 95 % interval for eight values would need a larger t.
     #[test]
     fn means_and_intervals_match_a_textbook_example() {
         let values: Vec<i64> = [2, 4, 4, 4, 5, 5, 7, 9].map(|v| v * 1_000).to_vec();

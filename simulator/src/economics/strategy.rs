@@ -236,7 +236,8 @@ impl Strategy {
         match self.behaviour {
             Behaviour::CopyReveals => vec![Action::Correct; member_seats],
             // The members keep their wrong result. The ledger treats a wrong majority of the
-            // committee as a fault of the engine and slashes nobody.
+            // committee as a fault of the engine and slashes nobody, so this strategy pays with a
+            // third of the stake: a known weakness (docs/economics.md).
             Behaviour::WrongWithMajority if committee_actions.contains(&Action::Wrong(WRONG)) => {
                 vec![Action::Wrong(WRONG); member_seats]
             }

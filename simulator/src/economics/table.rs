@@ -1,9 +1,11 @@
 //! Formats the economics report as text: one table per preset, with one row per strategy.
 //!
-//! `profit` is what the byzantine validators gain per job, `honest` what they gain by honest work,
-//! and `edge` the difference. The columns `runs`, `false` and `none` count, per thousand jobs,
-//! their model runs, the jobs with a wrong result, and the jobs without a result. Two rows
-//! have another unit: "crowd out" is per flood of jobs, and "double-sign, report" per offence.
+//! `members` are the byzantine validators that follow the strategy. `profit` is what they gain per
+//! job, `honest` what they gain by honest work, and `edge` the difference. `verdict` is the sign of
+//! the edge with 95 % confidence: "POSITIVE" means that the attack pays. The columns `runs`,
+//! `false` and `none` count, per thousand jobs, the members' model runs, the jobs with a wrong
+//! result, and the jobs without a result. Two rows give `profit` in another unit: "crowd out" per
+//! flood of jobs, and "double-sign, report" per offence.
 
 use std::fmt::Write as _;
 

@@ -54,7 +54,8 @@ pub(super) struct RunFacts {
     /// The header time of each committed block.
     times: BTreeMap<Height, TimeMs>,
     proven_offences: BTreeMap<EvidenceId, ProvenOffence>,
-    /// Forged reports in blocks, with their fees.
+    /// The fee of each `SubmitEvidence` transaction with forged signatures that a byzantine
+    /// proposer has put into its block.
     forged_reports: BTreeMap<TxId, Amount>,
 }
 
@@ -194,9 +195,12 @@ fn genesis(plan: &Plan, keys: &Keyring, scenario: &Scenario) -> Genesis {
     }
 }
 
-/// For each member, whether it misbehaves in jobs. These are the members without `Role::Honest`,
-/// including those with `Role::BadDisk`, which the consensus checks treat as honest. If there are
-/// none, four runs in five pick random members that together hold less than a third of the power.
+/// For each member, whether it misbehaves in jobs. These are the members without `Role::Honest`. If
+/// there are none, four runs in five pick random members that together hold less than a third of
+/// the power.
+///
+/// A member with `Role::BadDisk` is thus honest for the consensus checks but faulty for the ledger
+/// checks, which accept that it is slashed or jailed.
 fn draw_byzantine(plan: &Plan, rng: &mut Rng) -> Vec<bool> {
     let is_faulty = |member: usize| plan.role(member) != Role::Honest;
     let mut byzantine: Vec<bool> = (0..plan.members).map(is_faulty).collect();

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use protocol::digest::{Digest, EvidenceId, JobId};
 use protocol::job::SeatRef;
 
-/// Numbers of the app's own files.
+/// The simulated disk identifies files by number ([`crate::app::Files`]).
 pub(super) const COMMITS_FILE: u8 = 0;
 pub(super) const PAIRS_FILE: u8 = 1;
 

@@ -68,7 +68,8 @@ fn random_victim(cx: &mut Context<'_>, member: usize) -> PublicKey {
 impl LedgerApp {
     /// Adds a report of forged evidence to an empty block that the node has built; the caller must
     /// sign the header again. The node bypasses the mempool, which would refuse the report. Its
-    /// operator pays a valid fee, because the block would be invalid otherwise.
+    /// operator pays a valid fee, because the block would be invalid otherwise. The block is thus
+    /// valid and only the report fails, at the cost of its fee.
     pub(super) fn add_forged_report(
         &self,
         shared: &mut ClusterState,
@@ -133,7 +134,8 @@ pub(super) fn invalid_message(shared: &ClusterState, cx: &mut Context<'_>) -> Ar
 pub(crate) fn random_message(cx: &mut Context<'_>) -> Arc<[u8]> {
     let rng = &mut *cx.rng;
     let length = rng.below(RANDOM_MESSAGE_BYTES_MAX);
-    // The first byte is the message tag. The apps of both simulation layers know two of these four values.
+    // The first byte is the message tag. Half of these values are valid tags, so that the random
+    // bytes often reach the decoder of the payload.
     let tag = u8::try_from(rng.below(4)).unwrap_or(0);
     let rest = (0..length).map(|_| u8::try_from(rng.below(256)).unwrap_or(0));
     std::iter::once(tag).chain(rest).collect()

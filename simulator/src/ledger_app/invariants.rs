@@ -145,7 +145,8 @@ impl LedgerChecks {
         *self.tally.entry(name).or_default() += times;
     }
 
-    /// Checks S7: the ledger refuses each forged report in the block, and its signer pays the fee.
+    /// Checks S7: the ledger refuses each forged report (a `SubmitEvidence` transaction with forged
+    /// evidence) in the block, and its signer pays the fee.
     fn check_forged_reports(&mut self, view: &BlockView<'_>) -> CheckResult {
         for outcome in &view.applied.outcomes {
             let Some(fee) = view.facts.fee_of_forged_report(&outcome.id) else {

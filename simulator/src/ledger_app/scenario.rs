@@ -1,4 +1,4 @@
-//! The random scenario of a ledger simulation (layer 2): the chain parameters, the behaviour of
+//! The random scenario of a simulation with the ledger: the chain parameters, the behaviour of
 //! each validator's host when it runs jobs, and a schedule of actions by clients and operators.
 
 use protocol::params::Params;
@@ -276,9 +276,9 @@ fn draw_attacks(byzantine: &[bool], rng: &mut Rng, mut add: impl FnMut(&mut Rng,
     }
 }
 
-/// In one run of eight, returns a key rotation for every validator with `Role::Honest`, which
-/// includes those that misbehave only in jobs. It uses a separate random generator, so that it does
-/// not affect the other draws of the seed.
+/// In one run of eight, returns a key rotation for every validator that is honest in consensus
+/// (`Role::Honest`), even if it misbehaves in jobs. It uses a separate random generator, so that it
+/// does not affect the other draws of the seed.
 pub(super) fn rotations(plan: &Plan, span_ms: u64) -> Vec<(u64, Action)> {
     let mut rng = Rng::new(plan.seed).fork(u32::from_be_bytes(*b"newk").into());
     if !rng.chance_permille(125) {

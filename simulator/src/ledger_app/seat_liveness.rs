@@ -163,9 +163,9 @@ impl SeatLiveness {
         last.is_some_and(|last| last.plus(RESTART_BLOCKS) >= now)
     }
 
-    /// Whether any node has started or restarted since the message was sent. Messages are gossiped
-    /// once and mempools are not stored, so that node lacks the message, and it may propose all
-    /// blocks of the window.
+    /// Whether any node has started or restarted since the message was sent. That node lacks the
+    /// message, and it may propose all blocks of the window: mempools are not stored, and unlike a
+    /// real node, a simulated one does not rebroadcast its transactions.
     fn may_be_lost(&self, shared: &ClusterState, seat: &SeatRef, kind: TxKind) -> bool {
         let sent = self.sent.get(&(*seat, kind));
         sent.is_some_and(|sent| shared.last_start_ms >= *sent)

@@ -144,7 +144,8 @@ impl Wallet {
 }
 
 /// Estimates the balance that a transaction needs: its fee, plus the amount that it spends. The
-/// storage fees of a new account and of a registration are not counted.
+/// storage fees of a new account and of a registration are not counted, so a nearly empty wallet
+/// may sign a transaction that the ledger rejects for lack of funds.
 fn cost(tx: &Tx) -> Amount {
     let spent = match &tx.body {
         TxBody::Transfer(transfer) => transfer.amount,

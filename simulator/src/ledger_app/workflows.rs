@@ -231,6 +231,7 @@ impl LedgerApp {
                     .workflows
                     .step_staking_and_escrow(&state, height, &events);
                 self.activate(shared, cx, activate_until);
+                // Replayed heights carry no open seats; `Started` below delivers them.
                 self.run_workflows(
                     shared,
                     cx,
@@ -331,6 +332,7 @@ impl LedgerApp {
                 WorkflowMessage::Execution(execution::Input::RunEnded { seat, end })
             }
             Some(Operation::StoreCommit(seat)) => {
+                // `store_commit` answers a refusal at once, without starting an operation.
                 let allowed = true;
                 WorkflowMessage::Jobs(jobs::Input::CommitSaved { seat, allowed })
             }

@@ -4,6 +4,9 @@
 //! delay, so a crash can happen between a write and its sync. As in `storage::journal`, a signed
 //! message becomes durable first in the WAL and then in the sign-state, the file that holds the
 //! last-signed watermark.
+//!
+//! An *app's file* is a further log that the node's application appends to with `Context::write`.
+//! The app chooses the file's number and a `token`, which is passed back when the write is durable.
 
 use std::sync::Arc;
 

@@ -1,6 +1,7 @@
-//! Reads the files of a simulated node when it starts, as the counterpart of `journal`. Records and
-//! slots are decoded by the production code of the `storage` crate. The rules that combine them,
-//! such as the choice of the watermark, are repeated here.
+//! Reads the files that `journal` wrote, when a simulated node starts. Records and slots are
+//! decoded by the production code of the `storage` crate. The rules that combine them, such as the
+//! choice of the watermark, are a copy of those in `storage::open` and `storage::sign`: simulations
+//! do not test the original, and a change there must be repeated here.
 //!
 //! The *sign-state* is the file that holds the last-signed watermark, which prevents double signing
 //! after a restart. It has two slots that are written in turn.

@@ -158,8 +158,8 @@ fn add_bad_disks(plan: &mut Plan, rng: &mut Rng) {
         CrashKind::IgnoreSync(DiskFile::BlockLog),
         CrashKind::IgnoreSync(DiskFile::App),
     ];
-    // Only one file per node fails, because the design does not tolerate a damaged WAL together
-    // with a damaged sign-state.
+    // Only one file per node fails, because a node whose WAL and sign-state are both damaged can
+    // sign twice. That is a known limit of the design (docs/simulator.md).
     for node in bad {
         let kind = kinds.get(rng.index(kinds.len())).copied();
         let kind = kind.unwrap_or(CrashKind::Power);

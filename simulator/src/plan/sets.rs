@@ -1,4 +1,4 @@
-//! Validator sets for runs without a ledger (layer 1).
+//! Validator sets for runs that simulate consensus without a ledger (`--layer 1`).
 //!
 //! The set of a height is a pseudorandom function of the seed and the height, so all nodes compute
 //! the same set. A *member* is a validator of the genesis set, identified by its index.

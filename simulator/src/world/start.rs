@@ -24,6 +24,7 @@ const STATUS_INTERVAL: Micros = Micros::from_ms(10_000);
 
 impl<A: App> World<A> {
     pub(super) fn start(&mut self, node: usize) {
+        // Adds the event to the digest of the run.
         self.trace.update_digest(u64::try_from(node).unwrap_or(0));
         let Some(state) = self.nodes.get_mut(node) else {
             return;
@@ -38,7 +39,8 @@ impl<A: App> World<A> {
         }
     }
 
-    /// Stops a node permanently. Checks invariant H: an honest node with a good disk never stops.
+    /// Stops a node permanently. Checks invariant H of docs/simulator.md: an honest node with a
+    /// good disk never stops.
     pub(super) fn stop(&mut self, node: usize, text: String) {
         self.trace.log(self.now, node, || format!("stops: {text}"));
         if let Some(state) = self.nodes.get_mut(node) {
@@ -85,6 +87,7 @@ impl<A: App> World<A> {
         }
         self.with_app(node, |app, shared, cx| app.recovered(shared, cx));
         self.send_hello(node);
+        // A twin runs an unmodified machine; its only fault is that another node has its key.
         if self.plan.role(node).is_byzantine() && self.plan.role(node) != Role::Twin {
             self.schedule(node, BYZANTINE_INTERVAL, ProcessEvent::ByzantineAction);
         }
@@ -121,6 +124,8 @@ impl<A: App> World<A> {
             last_signed: Some(recovered.last_signed),
             log: recovered.log.clone(),
             epoch: state.epoch,
+            // A real node uses a random secret. The incarnation is reproducible, and still gives
+            // each restart another order of equally ranked peers.
             peer_order: state.incarnation,
         })
     }

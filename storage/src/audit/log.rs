@@ -3,6 +3,9 @@
 //! The log is a [`RecordLog`], split into segment files. Opening it rebuilds the hash chain and the
 //! Merkle tree. This state is saved in a summary file whenever a segment is closed, so a later
 //! start does not have to read closed segments again.
+//!
+//! The files hold two kinds of [`Record`]: an [`AuditRecord`] for each entry, and checkpoints.
+//! Indices and numbers of records in this module count only the former.
 
 use std::cell::Cell;
 use std::fmt;
@@ -65,7 +68,7 @@ impl AuditError {
 #[derive(Clone, Debug, Encode, Decode)]
 struct AuditState {
     tree: Frontier,
-    /// Leaf hash of the last record, or the genesis hash if the log is empty.
+    /// Leaf hash of the last record, or the chain id if the log is empty.
     last: Digest,
     /// Number of records that the last checkpoint covers.
     checkpointed: u64,
@@ -266,6 +269,7 @@ impl AuditLog {
         };
         let (log, state) = match RecordLog::open_folding(fs, config, new_state) {
             Ok((log, read, _)) => (log, read.state),
+            // A record is damaged although it had been synced, so this is not a torn write.
             Err(LogError::Refused {
                 refused: RecoveryError::Acknowledged { .. },
                 ..

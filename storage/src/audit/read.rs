@@ -34,8 +34,9 @@ pub struct RecordProof {
     pub path: Vec<Digest>,
 }
 
-/// Reads up to `limit` records, starting at index `from`. After a damaged record, the rest of its
-/// segment is left out.
+/// Reads up to `limit` records, starting at index `from`. Damage is not an error: after a wrong
+/// checksum the rest of that segment is left out, and a payload that does not decode ends the list.
+/// Use [`super::verify`] to detect damage.
 ///
 /// # Errors
 /// When directory or files cannot be read.

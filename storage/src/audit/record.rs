@@ -83,7 +83,8 @@ impl AuditEntry {
 }
 
 impl AuditRecord {
-    /// Encodes the record. These bytes are a leaf of the Merkle tree.
+    /// Encodes the record. These bytes are a leaf of the Merkle tree. The entry must have passed
+    /// [`AuditEntry::check`]; otherwise the bytes cannot be decoded.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut out = vec![VERSION];

@@ -50,7 +50,7 @@ impl AuditFault {
 /// Result of the verification of a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuditVerdict {
-    /// Records read before the first fault.
+    /// Records read before the first fault, not counting checkpoints.
     pub records: u64,
     /// The first fault, with the index of the record that it concerns.
     pub fault: Option<(u64, AuditFault)>,
@@ -116,7 +116,7 @@ pub struct Verifier {
     /// checkpoints too, unlike [`AuditRecord::seq`].
     next_seq: u64,
     tree: Frontier,
-    /// Leaf hash of the last record, or the genesis hash before the first record.
+    /// Leaf hash of the last record, or the chain id before the first record.
     last: Digest,
     has_blank_segment: bool,
     fault: Option<(u64, AuditFault)>,

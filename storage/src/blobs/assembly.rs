@@ -82,7 +82,8 @@ impl BlobStore {
     /// # Errors
     /// When the chunks do not form the file, the quota is full, or writing fails.
     pub fn assemble(&mut self, file: &FileDigest) -> Result<Vec<Digest>, BlobError> {
-        // `Requester::Client` does not change whether the upload counts as needed by a job.
+        // The caller may also be this node, fetching for a job. `Requester::Client` suits both: it
+        // neither links the upload to a job nor removes a link that an earlier `missing` made.
         let missing = self.missing(file, Requester::Client)?;
         let key = file.sha256;
         if !missing.is_empty() {

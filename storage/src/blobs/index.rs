@@ -25,7 +25,7 @@ pub(super) struct BlobIndex {
     clock: u64,
     /// Total length of all blobs.
     pub(super) bytes: u64,
-    /// Total length of the blobs that are stored as chunks.
+    /// Total length of the blobs that are chunks of incomplete files.
     pub(super) chunk_bytes: u64,
 }
 

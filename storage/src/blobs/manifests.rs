@@ -23,6 +23,7 @@ impl BlobStore {
     /// When the root is wrong, the file is missing, does not match or is an output, or writing fails.
     pub fn put_manifest(&mut self, root: Digest, bytes: &[u8]) -> Result<(), BlobError> {
         let file = verify_manifest(&root, bytes).ok_or(BlobError::WrongHash { key: root })?;
+        // If the file is stored, this call checks that it consists of the listed chunks.
         let missing = self.missing(&file, Requester::Client)?;
         if !missing.is_empty() || !self.has_file(&file.sha256) {
             return Err(BlobError::Missing { key: file.sha256 });

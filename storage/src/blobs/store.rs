@@ -193,6 +193,8 @@ impl BlobStore {
         let length = usize::try_from(remaining).unwrap_or(CHUNK_BYTES);
         let mut bytes = vec![0; length.min(CHUNK_BYTES)];
         let read = file.read_exact_at(&mut bytes, offset);
+        // The read fails if the file was truncated after it was verified. Other I/O errors are not
+        // told apart, so a transient one deletes an intact blob, which must then be stored again.
         if read.is_err() || sha256(&bytes) != expected {
             return Err(self.delete_damaged(key));
         }

@@ -25,7 +25,8 @@ pub enum Requester {
 #[derive(Clone, Debug)]
 struct Upload {
     file: FileDigest,
-    /// The chunks that were missing when the upload began. If they arrive, they were sent for this file.
+    /// The chunks that were missing when the upload began. When it ends, the store deletes these
+    /// unless they are still needed; chunks that it held before stay.
     expected_chunks: BTreeSet<Digest>,
     /// Roots of all manifests that open jobs were missing when this node began to fetch the file.
     /// One of them names the file. The store cannot tell which, because it gets a manifest only
@@ -103,7 +104,7 @@ impl Uploads {
         self.update_job_uploads();
     }
 
-    /// Ends the uploads selected by `ended`, and returns the chunks that were sent for them.
+    /// Ends the uploads selected by `ended`, and returns their `expected_chunks`.
     pub(super) fn end(&mut self, ended: impl Fn(&FileDigest) -> bool) -> BTreeSet<Digest> {
         let expected_chunks = self.remove(|upload| ended(&upload.file));
         self.update_job_uploads();

@@ -111,6 +111,7 @@ impl ChainIndex {
     /// The highest height that still needs indexing, as after a start from a snapshot or an upgrade
     /// from a release without an index; zero if there is none. A node that lacks the first blocks
     /// cannot index the missing heights and resets this to zero, although its index is incomplete.
+    /// Queries on such a node omit the blocks that were never indexed, without an error.
     #[must_use]
     pub fn missing_through(&self) -> Height {
         self.progress.get().missing_through

@@ -43,7 +43,8 @@ impl StorageHandle {
     }
 
     /// Stores a manifest under its root. Its file must be stored already, match the manifest, and
-    /// not be the output of a job.
+    /// not be the output of a job: otherwise anyone who knows the hash of another client's output
+    /// could read it by naming it as a model or input.
     pub fn put_manifest(
         &self,
         root: Digest,
@@ -154,7 +155,8 @@ impl StorageHandle {
     }
 
     /// Sets the roots of the manifests that open jobs refer to. These manifests and their files are
-    /// protected from eviction. No blob is evicted before the first call.
+    /// protected from eviction. No blob is evicted before the first call, because until then the
+    /// store does not know which ones are needed.
     pub fn pin_blobs(&self, roots: BTreeSet<Digest>) -> Result<(), QueueError> {
         self.enqueue_blob(BlobRequest::Pin { roots })
     }

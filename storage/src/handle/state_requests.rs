@@ -60,8 +60,8 @@ impl StorageHandle {
         })
     }
 
-    /// Renames the database directory and continues with an empty state. The caller uses this when
-    /// the stored state is unusable, for example because its root is wrong.
+    /// Renames the database directory to `<name>.bad-<n>` and continues with an empty state. Used
+    /// when the stored state is unusable, for example because its root is wrong.
     pub fn reset_state(&self, reply: Reply<(), StoreError>) -> Result<(), QueueError> {
         self.enqueue_state(StateRequest::Reset { reply })
     }

@@ -29,7 +29,8 @@ pub enum LogError {
     /// The configured segment size is too small for a record of the maximum size.
     #[error("segments of {found} bytes cannot hold the longest record, which needs {needed}")]
     SegmentTooSmall { found: u64, needed: u64 },
-    /// An earlier write or sync failed; it is never retried.
+    /// An earlier write or sync failed. The kernel may have dropped the data, so a retry could
+    /// falsely succeed. The log refuses every operation instead.
     #[error("{dir}: an earlier write failed")]
     Poisoned { dir: PathBuf },
 }

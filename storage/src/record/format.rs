@@ -34,7 +34,7 @@ pub enum FileKind {
     Evidence = 3,
     // 4 is reserved for headers without their blocks.
     Audit = 5,
-    /// Commits to job results that this node has signed, part of the sign-state.
+    /// Commits to job results that this node has signed, kept to prevent double signing.
     Commits = 6,
 }
 

@@ -173,8 +173,10 @@ impl RecordLog {
         let read = loop {
             match ReadBack::read(fs.as_ref(), &config, init())? {
                 Ok(read) => match read.unread_last_segment() {
-                    // The last segment has a summary, so the segments after it were lost. Appending
-                    // would make the summary stale: invalidate it and read again.
+                    // The records end in a closed segment, for example after a crash before the
+                    // first write to the next one. Deleted later segments look the same and cause
+                    // no error here. Appending would make the summary stale: invalidate it and
+                    // read again.
                     Some(ordinal) => summary::invalidate(&config.dir, ordinal)
                         .map_err(io_error("invalidate a summary in", &config.dir))?,
                     None => break read,

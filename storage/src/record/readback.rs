@@ -27,7 +27,7 @@ pub(super) struct ReadBack<F> {
     end: LogEnd,
 }
 
-/// A segment with a damaged record that was acknowledged.
+/// A segment with a damaged record that was acknowledged, that is, reported as durable.
 pub(super) struct DamagedSegment {
     pub(super) path: PathBuf,
     /// Highest seq of an intact record after the damage.
@@ -247,7 +247,8 @@ pub(super) fn collect(
 }
 
 /// Folds all records without changing the file. A missing directory counts as empty, and so does
-/// the whole file if `OnDamage::SetAside` applies to one of its segments.
+/// the whole file if `OnDamage::SetAside` applies to one of its segments. That case is the block
+/// log in an export of the sign-state, which is safe without the blocks (see `sign::export`).
 pub(crate) fn read_with<T>(
     fs: &dyn FileSystem,
     config: &LogConfig,

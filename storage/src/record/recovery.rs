@@ -11,6 +11,7 @@
 //! Damage to the last synced write looks like an interrupted write, because no later record proves
 //! that it was durable. That case is detected later, for two files only: the end of the write-ahead
 //! log is compared with the sign-state, and the end of the block log with the committed height.
+//! In the other files, the records of that write are lost without an error.
 
 use super::format::{
     HeaderError, Identity, Record, SEGMENT_HEADER_BYTES, claimed_seq, decode_record,
@@ -18,7 +19,8 @@ use super::format::{
 };
 
 /// The search after a damaged record ignores candidates whose seq exceeds the expected one by more
-/// than this. The limit bounds how many checksum computations a hostile payload can cause.
+/// than this. That saves a checksum computation at most offsets, though not in a payload that was
+/// crafted to contain plausible seqs.
 /// It does not apply if the first segment's header is damaged, because no seq is known then.
 const SEQ_AHEAD_MAX: u64 = 1 << 24;
 
@@ -153,7 +155,8 @@ impl Recovery {
         !self.is_broken && self.continues(first_seq) == Ok(true)
     }
 
-    /// Skips the next segment, which is known to be intact and for which [`Recovery::follows`] is true.
+    /// Skips the next segment, which is known to be intact and for which [`Recovery::follows`] is
+    /// true. `end` is the offset after its last record.
     pub(crate) fn skip_segment(&mut self, last_seq: u64, end: u64) {
         self.tail = Some(Tail {
             segment: self.segments_read,

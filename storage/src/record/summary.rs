@@ -126,6 +126,8 @@ pub(crate) fn read(config: &LogConfig, ordinal: u32) -> Option<Summary> {
 }
 
 /// Fills `part` from offset `at` of a summary's `folded` bytes, without verifying the checksum.
+/// The caller must detect damage: the block reader reads a record's offset this way, and then
+/// checks the checksum and the height of the record that it finds there.
 pub(crate) fn read_part(dir: &Path, ordinal: u32, at: usize, part: &mut [u8]) -> io::Result<()> {
     let file = File::open(path_of(dir, ordinal))?;
     file.read_exact_at(part, (HEADER_BYTES + at) as u64)

@@ -95,6 +95,8 @@ impl SeatCommits {
             segments: VecDeque::new(),
             kept: COMMITS_KEPT,
         };
+        // The log has verified the checksums, and `Self::record` writes one well-formed record per
+        // seat, so this skips nothing that the node wrote.
         for record in &report.records {
             if let Some((seat, commit)) = decode(&record.payload)
                 && !commits.by_seat.contains_key(&seat)

@@ -112,11 +112,13 @@ impl<'a> StoppedSignState<'a> {
     }
 
     /// Reads the watermark and the result commits. As at node start, the watermark is the maximum
-    /// over the slots, the WAL and the committed blocks. A damaged block log counts as empty,
-    /// because the slots already cover every signature.
+    /// over the slots, the WAL and the committed blocks, so that it survives damage to one slot. A
+    /// damaged block log counts as empty, which is safe because a signature is broadcast only after
+    /// it is durable in the WAL and in a slot.
     ///
     /// # Errors
-    /// When there is no sign-state, it is another signer's, or the record files are damaged.
+    /// When there is no sign-state, it is another signer's, or the WAL or the log of result commits
+    /// is damaged.
     pub fn export(&self) -> Result<SignStateExport, SignStateError> {
         let dir = self.data.join(SIGN_STATE);
         let fs = self.fs.as_ref();

@@ -39,7 +39,8 @@ pub struct Slot {
     /// Sequence number of the write. Of two valid slots, the one with the higher number is newer.
     pub seq: u64,
     pub last_signed: LastSigned,
-    /// Sequence number of the last WAL record that was durable when the slot was written.
+    /// Sequence number of the last WAL record that was durable when the slot was written. A WAL
+    /// that ends before it has lost records, and the sign state then refuses to open.
     pub wal_seq: u64,
 }
 

@@ -1,4 +1,4 @@
-//! Reads the whole state database into a [`StateImage`] when the store is opened, and encodes the
+//! Reads the state database into a [`StateImage`] when the store is opened, and encodes the
 //! meta record, which identifies the last applied block. The parent module shows the key layout.
 
 use protocol::digest::{BlockId, Digest};

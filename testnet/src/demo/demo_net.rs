@@ -127,13 +127,9 @@ pub(super) fn job_id(answer: &Value) -> Result<String> {
     Ok(text(answer, "job")?.to_owned())
 }
 
-/// Whether the `state` of a job, in lower case, starts with one of these names.
+/// Whether the `state` of a job is one of these final states.
 pub(super) fn ended_in(job: &Value, states: &[&str]) -> bool {
-    let state = job["state"]
-        .as_str()
-        .unwrap_or_default()
-        .to_ascii_lowercase();
-    states.iter().any(|wanted| state.starts_with(wanted))
+    states.contains(&job["state"].as_str().unwrap_or_default())
 }
 
 /// Returns an error if the sandbox of this host is weaker than the configuration of the nodes

@@ -73,7 +73,8 @@ fn banned_peers(demo: &DemoNet, node: &str) -> Result<Vec<String>> {
 }
 
 /// Number of messages over a quota, summed over all nodes and all quotas. The metric has no label
-/// for the peer, so the sum also includes messages that are not from the flooder.
+/// for the peer, so the sum shows that messages were limited, but not that they were the flooder's.
+/// Only the bans identify the flooder.
 fn count_rate_limited(demo: &DemoNet) -> Result<u64> {
     let mut total = 0;
     for report in demo.net.nodes()? {

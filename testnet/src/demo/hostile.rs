@@ -16,8 +16,8 @@ use super::{CheckResult, VALIDATORS};
 use crate::client::{list, text};
 
 const ATTACKS: [&str; 3] = ["open_socket", "read_secret", "fork_bomb"];
-/// The reason for which a validator declines a job whose attack was stopped. After a successful
-/// attack the reason is `unavailable`.
+/// A probe has no result, so validators always decline its job, and the reason carries the verdict:
+/// this one if the attack was stopped, `unavailable` if it succeeded.
 const CONTAINED: &str = "sandbox_killed";
 
 pub(super) fn check(demo: &DemoNet) -> CheckResult {

@@ -110,8 +110,8 @@ impl DemoCommand {
     /// Runs all checks and prints the report.
     ///
     /// # Errors
-    /// [`CommandError`] with exit code 8 if a check failed or the time is over, and 4 if the testnet
-    /// could not start.
+    /// [`CommandError`] with exit code 4 if the testnet could not start, and 8 if a check failed,
+    /// the time is over or the testnet could not be stopped.
     pub fn run(self, context: &Context<'_>) -> Result<()> {
         let clock = Stopwatch::start();
         let timeout = duration_ms(&self.timeout).ok_or_else(|| {
@@ -241,8 +241,8 @@ impl DemoCommand {
 
 fn manifest() -> Manifest {
     let names: Vec<String> = VALIDATORS.iter().map(|name| (*name).to_owned()).collect();
-    // carol and mallory hold half of the stake, but fail one after the other. The checks inject
-    // these faults, not the manifest, so `allow_unsafe` only shows up in the saved `manifest.toml`.
+    // `allow_unsafe` has no effect on the demo: it permits faults that a manifest declares, and
+    // this one declares none. The checks inject their faults while the testnet runs.
     Manifest {
         allow_unsafe: true,
         ..Manifest::of_names(&names, CHAIN_NAME)

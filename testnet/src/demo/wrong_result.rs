@@ -20,7 +20,8 @@ const FAULTY: &str = "mallory";
 /// Maximum number of jobs until [`FAULTY`] has a seat. Each committee has three of the four
 /// validators, so the probability of eight misses is 1.5·10⁻⁵.
 const JOBS_MAX: usize = 8;
-/// Maximum number of attempts. On a slow host, a job can end as `ambiguous`.
+/// Maximum number of attempts. A quorum needs the votes of all three honest validators, so the job
+/// ends as `ambiguous` if a slow host makes one of them miss the deadline.
 const ATTEMPTS_MAX: usize = 3;
 /// Start height for a change of the byzantine profile that takes effect immediately.
 const IMMEDIATELY: u64 = 0;

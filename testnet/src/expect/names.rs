@@ -2,7 +2,8 @@
 //!
 //! The parser checks calls against [`FUNCTIONS`], and [`crate::view::LiveView`] evaluates them.
 
-/// Sets of nodes that `all`, `any` and `none` accept in addition to names of nodes.
+/// Sets of nodes that `all`, `any` and `none` accept in addition to names of nodes: `honest` holds
+/// the nodes that never had a byzantine profile, and `validators` all nodes of the testnet.
 pub(super) const SETS: [&str; 2] = ["honest", "validators"];
 
 /// Type of an argument.
@@ -85,7 +86,8 @@ pub(super) const OFFENCES: [&str; 4] = [
     "wrong_result",
     "wrong_juror",
 ];
-/// There is only one outcome, because the chain does not store rejected evidence.
+/// Values of the optional second argument of `evidence`. The chain stores only accepted evidence,
+/// so `evidence(offence, accepted)` is the same as `evidence(offence)`.
 pub(super) const EVIDENCE_OUTCOMES: [&str; 1] = ["accepted"];
 /// Groups of final job states; `LiveView::jobs` lists the states of each.
 pub(super) const JOB_OUTCOMES: [&str; 3] = ["paid", "refunded", "failed"];

@@ -53,7 +53,8 @@ pub enum Request {
     Status,
     /// Inject a fault into the processes of some nodes.
     Fault { kind: Fault, nodes: Vec<String> },
-    /// Inject a fault into the links of some nodes. Unlike `Fault`, this ignores unknown names.
+    /// Inject a fault into the links of some nodes. The sender must check the names: unlike
+    /// `Fault`, this ignores unknown ones.
     Links {
         fault: LinkFault,
         nodes: Vec<String>,

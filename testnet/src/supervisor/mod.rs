@@ -10,7 +10,9 @@
 //! restarts a node only on request. If it is killed, a parent-death signal kills the nodes. That
 //! signal is bound to the parent *thread*, so nodes are spawned only from the main thread.
 //!
-//! With `mode = "netns"` it also relays all datagrams, so that it can inject link faults.
+//! With `mode = "netns"` in the manifest, each node has its own network namespace, and the
+//! supervisor relays all datagrams between them, so that it can inject link faults.
+//!
 //! Commands use a socket in the testnet's folder, with one line of JSON per request and response.
 
 mod control;

@@ -84,6 +84,7 @@ impl NodeProcess {
 
     /// Starts the process. It inherits the API and metrics sockets as file descriptors 3 and 4, as
     /// in systemd's socket activation, but without `LISTEN_PID`: the process ID is not known yet.
+    /// The node accepts the sockets if that variable is unset.
     pub(super) fn start(&mut self, dir: &NetDir) -> Result<()> {
         let home = dir.home(&self.plan.name);
         let log = dir.log(&self.plan.name);
@@ -128,8 +129,9 @@ impl NodeProcess {
         Ok(())
     }
 
-    /// Switches a new process to the planned byzantine profile, as soon as its admin socket answers.
-    /// Until then the node is honest. A restart therefore undoes `testnet byzantine`.
+    /// Switches a new process to the planned byzantine profile. The supervisor repeats the call
+    /// until the admin socket answers; until then the node is honest. A profile that was set with
+    /// `testnet byzantine` is not in the plan, so it is lost at a restart.
     pub(super) fn apply_profile(&mut self, dir: &NetDir) {
         let Some((profile, height)) = self
             .plan

@@ -88,6 +88,7 @@ pub(crate) fn last_problem(log: &Path) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::error::EXIT_UNAVAILABLE;
 
     fn failure_with_log(log: &str) -> CommandError {
         let folder = tempfile::tempdir().unwrap();
@@ -95,7 +96,8 @@ mod tests {
         std::fs::create_dir_all(dir.home("bob")).unwrap();
         std::fs::write(dir.log("bob"), log).unwrap();
         let error = startup_failure(&dir, "bob", Some(76));
-        assert_eq!(error.exit, 4);
+        // The command has its own exit code; that of the node appears only in the message.
+        assert_eq!(error.exit, EXIT_UNAVAILABLE);
         error
     }
 

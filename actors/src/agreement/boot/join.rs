@@ -70,9 +70,9 @@ impl JoinSettings<'_> {
     fn trusted_block(&self, storage: &StorageHandle) -> Result<Checkpoint, Fatal> {
         let blocks = storage.blocks();
         let stored = blocks.tip().and_then(|tip| {
-            // Prefer a block that is old enough for peers to have a newer snapshot. If it was
-            // pruned, use the first kept block. If that is missing too, as after an interrupted
-            // join, use the tip.
+            // A snapshot cannot be verified from a later block, and the peers' snapshots may be
+            // below the tip, so prefer an older block. If it was pruned, use the first kept block.
+            // If that is missing too, as after an interrupted join, use the tip.
             let old = tip.height.minus(2 * SNAPSHOT_INTERVAL);
             let mut heights = [old, blocks.first(), tip.height].into_iter();
             heights.find_map(|height| {
@@ -243,8 +243,8 @@ impl Downloader {
     }
 
     /// Starts to store the snapshot that was found, or continues an interrupted attempt. `None` if
-    /// the disk is too full for it. Other peers are then asked, because the offer may list too many
-    /// chunks.
+    /// the disk is too full for it. That is not fatal, because the list of chunks is not verified
+    /// yet: a peer may have inflated it, and another may offer a snapshot that fits.
     fn resume<'a>(
         &mut self,
         storage: &'a StorageHandle,

@@ -37,6 +37,7 @@ pub(super) fn rebuild(
     let blocks = storage.blocks();
     let (first, tip) = (blocks.first(), blocks.tip());
     let tip = tip.map_or(Height::ZERO, |tip| tip.height);
+    // The replay must reach the checkpoint, the block that the operator trusts, if there is one.
     let leads_to_checkpoint = |height| blocks.contiguous_after(height) >= join.height_min();
     let mut manifests = storage.snapshots().manifests();
     manifests.retain(|manifest| manifest.height >= first && leads_to_checkpoint(manifest.height));

@@ -21,7 +21,8 @@ use storage::blocks::{BlockReader, CommittedBlock, Gap, Tip};
 
 /// Maximum number of peers that are asked in turn.
 const PEERS_MAX: usize = 32;
-/// Maximum number of blocks that are used of one response. Checking them must not delay consensus.
+/// Maximum number of blocks taken from one response, so that checking them does not delay
+/// consensus.
 const SPAN_MAX: u64 = 16;
 
 /// Placeholder for an unknown id; no block has it.
@@ -35,7 +36,8 @@ pub(super) struct InvalidResponse;
 pub(crate) struct MissingBlocks {
     /// Ranges of missing heights, ascending. The last one is fetched first.
     gaps: Vec<Gap>,
-    /// The id of the highest block of the last gap.
+    /// The id of the highest block of the last gap. If the stored block above that gap is
+    /// unreadable, it stays `UNKNOWN_ID`, and neither this gap nor the lower ones are fetched.
     expected_id: BlockId,
     peers: VecDeque<PeerId>,
     /// Number of blocks at the top of the last gap that the next request is for. A request names

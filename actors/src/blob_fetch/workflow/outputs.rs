@@ -1,9 +1,9 @@
 //! Fetches the outputs of jobs. They have no manifest with hashes of their chunks, so only the
-//! complete blob can be verified. Pure.
+//! complete blob can be verified. This module does no I/O.
 //!
 //! The result root on which the committee agreed covers the hash and length of the output blob. The
 //! ledger never sees the blob itself, so a faulty committee can agree on a wrong length, or on a
-//! blob that does not decode as an output. The serving peer is not penalized in these cases.
+//! blob that does not decode as an output. The serving peer is not reported in these cases.
 //!
 //! All pieces are fetched from the same peer. If the hash of the whole is wrong, this peer is faulty. With
 //! pieces of several peers, one faulty peer could spoil every attempt without being identified.
@@ -99,7 +99,8 @@ impl Fetcher {
             return Vec::new();
         };
         if response.size != size {
-            // Either the committee has agreed on a wrong length, or the peer is wrong.
+            // Either the committee has agreed on a wrong length, or the peer is wrong. So the peer
+            // is not reported, and other peers are asked for this output.
             return self.peer_failed(artifact, peer, Failure::InvalidData);
         }
         let Some(Stage::FetchingOutput { source, received }) = self.transfers.get_mut(&artifact)

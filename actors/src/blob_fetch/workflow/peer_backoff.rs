@@ -30,7 +30,7 @@ pub(super) enum Failure {
 #[derive(Clone, Debug, Default)]
 struct Backoff {
     failed: BTreeMap<PeerId, Failure>,
-    /// Peers that have sent a valid piece of this artifact.
+    /// Peers that have sent a valid piece of this artifact. They are preferred for the rest.
     served_by: BTreeSet<PeerId>,
     /// Number of failed rounds since the last success. Rounds with a `NoResponse` do not count.
     rounds: usize,

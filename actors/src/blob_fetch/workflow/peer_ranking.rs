@@ -37,8 +37,8 @@ impl PeerRanking {
         &self.peers
     }
 
-    /// Called for a request that is still unanswered after `LATE_AFTER`, and for a slow response,
-    /// whatever its result.
+    /// Called for a request that is still unanswered after `pending_requests::LATE_AFTER`, and for
+    /// a slow response, whatever its result. A late request that is then answered counts twice.
     pub(super) fn record_slow(&mut self, peer: PeerId) {
         let slowness = self.slowness.entry(peer).or_default();
         *slowness = slowness.saturating_add(SLOW_PENALTY).min(SLOWNESS_MAX);

@@ -1,8 +1,8 @@
 //! Tracks the blob fetcher's unanswered requests for pieces (manifests and chunks). Pure.
 //!
 //! When a request is late, the same piece is requested from another peer (except for outputs, which
-//! have a single source). The late request does not count against the total limit any more. It
-//! still counts for its peer, and its response is accepted.
+//! have a single source). The late request no longer counts against `scheduling::IN_FLIGHT_MAX`. It
+//! still counts against `scheduling::PER_PEER_MAX`, and its response is accepted.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,11 +1,13 @@
 //! Checks and handles the responses of peers to the blob fetcher's requests. Pure.
 //!
-//! A peer is reported only if it is certainly at fault: its data do not match the requested key
-//! (the hash of the whole blob), or the size stated in the same response.
+//! A peer is reported only if its response is certainly wrong: the data do not match the requested
+//! key (the hash of the whole blob), or the size stated in the same response. A sentry that relayed
+//! such data is reported too, but `net` only logs this offence for validators and their sentries.
 //!
 //! Other expected values come from third parties and can be wrong: a client supplies the chunk
 //! hashes in a manifest, and a committee supplies the length of an output. A peer whose response
-//! does not match these values is not asked for the artifact again, but it is not reported.
+//! does not match these values is not reported. Unless it is a sentry, it is not asked for the
+//! artifact again.
 
 use net::{BlobRequest, Chunk, FetchFailure, PeerId};
 use protocol::digest::{Digest, sha256};

@@ -11,7 +11,7 @@ use crate::jobs::workflow::Artifact;
 /// Maximum number of pending requests to one peer. A peer refuses more simultaneous reads than this
 /// (`DISK_READS_PER_PEER_MAX` in `net`).
 pub(super) const PER_PEER_MAX: usize = 4;
-/// Maximum number of pending requests to all peers, without late ones.
+/// Maximum number of pending requests to all peers, not counting late ones (`pending_requests`).
 pub(super) const IN_FLIGHT_MAX: usize = 16;
 /// Prefetched artifacts are requested only while fewer requests than this are pending.
 pub(super) const PREFETCH_IN_FLIGHT_MAX: usize = IN_FLIGHT_MAX / 2;

@@ -58,6 +58,7 @@ pub(super) struct PaidTxs {
 #[derive(Clone, Debug, Default)]
 pub(super) struct SessionTxs {
     by_arrival: BTreeMap<u64, TxId>,
+    /// How many of them report evidence of double signing.
     reports: usize,
     size: usize,
 }

@@ -91,7 +91,7 @@ struct Row {
     activity: Activity,
     /// Last progress: a change of activity, or the last piece received or sent.
     last_progress: Instant,
-    /// Start of the current response.
+    /// Start of the current response. Meaningful only while the activity is `Sending`.
     response_start: Instant,
     /// Set while the connection carries an event stream.
     stream: Option<StreamOwner>,
@@ -279,7 +279,8 @@ impl ConnectionTable {
         let rows = self.live().filter(|(_, row)| competes(row));
         let own_count = rows.filter(|(_, row)| Some(row.network) == network).count();
         if self.rows.values().any(|row| row.closing && competes(row)) {
-            // An eviction is in progress. Only a network that holds no budget may wait for it.
+            // An eviction is in progress. The budget that it frees is left to networks that hold
+            // none, so only they may wait for it.
             return if own_count == 0 {
                 Eviction::InProgress
             } else {

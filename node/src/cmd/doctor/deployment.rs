@@ -157,7 +157,8 @@ fn sign_state(context: &Context, chain: &Chain) -> CheckRow {
     };
     let lock = match HomeLock::acquire(context.home.root()) {
         Ok(lock) => lock,
-        // A running node holds the lock, so the sign-state cannot be read now.
+        // A running node holds the lock, as `needed` demands. The sign-state cannot be read
+        // now, so the row passes without it.
         Err(error @ HomeError::Locked { .. }) => {
             return row(Verdict::Pass, error.to_string());
         }
@@ -178,7 +179,8 @@ fn sign_state(context: &Context, chain: &Chain) -> CheckRow {
 }
 
 /// Checks the sandbox. Its tier is `full`, which passes, or the missing isolation layers joined by
-/// `+`. Missing layers are waived if `sandbox.allow_degraded` lists all of them.
+/// `+`. Missing layers are waived if `sandbox.allow_degraded` lists all of them. This is stricter
+/// than the node, which runs ONNX jobs without a control group even if `cgroup` is not listed.
 fn tier(config: &Config, sandbox: &[CheckRow]) -> CheckRow {
     let (needed, remedy) = (
         "every attack is blocked, tier full",

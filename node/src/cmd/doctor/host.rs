@@ -49,8 +49,9 @@ fn processor() -> CheckRow {
     CheckRow::new("processor", verdict, found, (needed, remedy))
 }
 
-/// Checks the ports of API, metrics and peers, but not `api.admin_listen`. While this home's node
-/// seems to run, a used port passes without a check of which process uses it.
+/// Checks the ports of API, metrics and peers. Two conflicts go unnoticed until the node fails to
+/// bind the port: one on `api.admin_listen`, which is not checked, and one while this home's node
+/// seems to run, because a used port is then assumed to be the node's.
 fn ports(home: &Home, config: &Config) -> Vec<CheckRow> {
     // A node writes this file when it starts and removes it when it stops. A crash leaves it.
     let node_runs = home.api_file().exists();
@@ -175,8 +176,8 @@ fn disk(data: &Path) -> CheckRow {
     )
 }
 
-/// Row D8 of the deployment checklist: the data directory is not on a tmpfs, and enough of its
-/// volume is free.
+/// Row D8 of the deployment checklist (`docs/security/checklists.md`): the data directory is not on
+/// a tmpfs, and enough of its volume is free.
 pub(super) fn storage(data: &Path) -> CheckRow {
     let dir = nearest_existing(data);
     let space = disk::space(&dir);

@@ -69,6 +69,10 @@ fn can_earn(status: &Result<Value, String>) -> CheckRow {
 
 /// Checks that at least four validators are active and that each has less than a third of the
 /// stake. A validator with a third could halt the chain alone.
+///
+/// Row P1 limits the stake of an operator, and an operator account has at most one active
+/// validator. The chain does not show who owns the accounts, so this check still passes if one
+/// party holds a third through several of them.
 fn validators(list: &Result<Value, String>) -> CheckRow {
     let (needed, remedy) = (
         "four active validators or more, none with a third of the stake",

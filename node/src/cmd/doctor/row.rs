@@ -34,7 +34,7 @@ impl Verdict {
 
 #[derive(Clone, Debug)]
 pub(super) struct CheckRow {
-    /// Name of the check, such as `clock` or `D2 keys`.
+    /// Name of the check, such as `clock` or `D2 keys` (item D2 of docs/security/checklists.md).
     pub(super) check: String,
     /// The state that the check observed.
     pub(super) found: String,

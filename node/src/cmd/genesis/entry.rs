@@ -2,8 +2,9 @@
 //!
 //! An entry holds the signed registration of a founder (a genesis validator) and the addresses of
 //! its node. `palisade genesis build` reads the registration, and `palisade init` the addresses.
-//! Of the rules, the signature covers only the chain's name, so an entry stays valid if other rules
-//! change. A founder approves those by comparing the hash of the genesis.
+//! The signature covers the chain's name, but not the rest of the rules file (start time and
+//! parameters), so an entry stays valid if those change. A founder approves them by comparing the
+//! hash of the genesis.
 
 use std::path::{Path, PathBuf};
 

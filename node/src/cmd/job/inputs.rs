@@ -47,8 +47,9 @@ fn describe_inputs(model: &ModelManifest) -> String {
     }
 }
 
-/// Parses `FILE` or `NAME=FILE`. Both parts can contain `=`, so unless the whole text is an
-/// existing path, the first `=` that is followed by one separates them.
+/// Parses `FILE` or `NAME=FILE`. Both parts can contain `=`, so the file system decides: a text
+/// that is an existing path has no name. Any other is split at the first `=` that is followed by
+/// an existing path, or else at the first `=`.
 fn name_and_path(text: &str) -> (Option<String>, PathBuf) {
     let whole = PathBuf::from(text);
     if whole.exists() {

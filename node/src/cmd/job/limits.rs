@@ -22,7 +22,8 @@ pub(super) fn check_limits(
     // the current height, which is at least one block earlier.
     let expiry_min = params.job_expiry_blocks_min().saturating_add(1);
     let fuel_max = params.job_fuel_max.0;
-    // An omitted option is replaced with a value that is within its bounds.
+    // The real defaults are computed later. For an omitted option, check the lowest default
+    // expiry, and a fuel limit of 1, which always passes.
     for (option, value, min, max) in [
         ("--fuel-limit", fuel_limit.unwrap_or(1), 1, fuel_max),
         (

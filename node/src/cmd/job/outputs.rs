@@ -26,7 +26,8 @@ const NAME_CHARS_MAX: usize = 64;
 const TEST_FILE_BYTES: usize = 64 << 10;
 
 /// Downloads the outputs of a job and verifies them against the result root in `job`, the node's
-/// JSON about it. Only the receipt proves that this root is on the chain.
+/// JSON about it. A lying node could forge both: only the job's receipt, which is not checked here,
+/// proves that this root is on the chain.
 pub(super) fn fetch(node: &NodeClient, job: &Value) -> Result<Vec<OutputTensor>> {
     let path = format!("/v1/jobs/{}/output", text(job, "id"));
     let blob = node.request_as_job_party(job, |api| api.get_bytes(&path))?;

@@ -126,6 +126,7 @@ fn finish(context: &Context, node: &NodeClient, job: &Value, save: &SaveArgs) ->
     let is_ok = is_paid && text(job, "outcome") == "ok";
     let mut summary = job.clone();
     summary["schema"] = json!("palisade.job-watch/1");
+    // The id appears under the same two keys as in the output of `job submit`.
     summary["job"] = job["id"].clone();
     summary["job_id"] = job["id"].clone();
     let mut shown = format_job(job);
@@ -191,6 +192,7 @@ fn save_receipt(
             );
         }
     };
+    // Any error is shown as a missing genesis, also a saved file that cannot be read or parsed.
     let is_valid = receipt::verify_saved(context, &saved).ok();
     let verdict = match is_valid {
         Some(true) => "it verifies",

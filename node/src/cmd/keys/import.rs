@@ -27,8 +27,12 @@ pub(super) fn from_mnemonic(path: &Path, role: KeyRole, index: u32) -> Result<Se
 }
 
 /// Decrypts a version 3 keystore (Web3 Secret Storage), which another program may have written.
-/// Unlike the other sources, it is accepted for every role. Its label is discarded, including the
-/// marks `dev` and `moved`.
+/// Unlike the other sources, it is accepted for every role, including those that a node signs with.
+/// No sign-state is imported; `transfer::import` handles the files that contain one.
+///
+/// The file's `KeyLabel` is discarded, and with it two safeguards: a public development key (`dev`)
+/// is no longer refused on chains that are not local, and a key that was moved to another host
+/// (`moved`) is no longer disabled.
 pub(super) fn from_keystore(context: &Context, path: &Path) -> Result<SecretKey> {
     let store = file::read_keystore(path).map_err(file::as_file_problem)?;
     let password_file = context.global.password_file.as_deref();

@@ -58,6 +58,8 @@ pub(super) fn run(context: &Context, args: &RunArgs) -> Result<Exit> {
             files.push(outputs::write(dir, &name, output, None)?);
         }
     }
+    // Like `job submit` by default, this takes the lowest allowed price as the job's `max_price`,
+    // the amount locked in escrow.
     let price = params.price_min(params.k, estimate.fuel);
     let document = json!({
         "schema": "palisade.model-run/1", "model": root.to_string(),

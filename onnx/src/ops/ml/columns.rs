@@ -125,6 +125,8 @@ fn zip_map(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     if dims[1] != labels {
         return Err(trap(format!("expected {labels} columns, got {}", dims[1])));
     }
+    // Reserves the output's memory. Unlike `reserve_output`, this charges no fuel for writing;
+    // no element is written.
     call.reserve_scratch(input.len(), input.dtype())?;
     Ok(vec![input.reshaped(dims)?])
 }

@@ -1,8 +1,8 @@
 //! Operators of the domain `ai.onnx.ml`, to which scikit-learn and gradient boosting models are exported.
 //!
 //! Where the standard is ambiguous, or onnxruntime deviates from it, the engine follows onnxruntime, because
-//! converters test their models with it. The engine rejects the cases in which
-//! onnxruntime's results are meaningless.
+//! converters test their models with it. The engine rejects a node for which onnxruntime
+//! skips part of the work, such as the logistic transform of a regressor with one target.
 
 mod branch;
 pub(super) mod columns;

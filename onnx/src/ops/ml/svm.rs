@@ -124,8 +124,8 @@ fn prepare_classifier(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
 
 /// Returns the label of the class that wins the most pairs, and a probability for each class.
 /// Without `sigmoids`, the second output holds the score of each pair instead, or `[-score, score]`
-/// if there are only two classes. That order is onnxruntime's, although a positive score is a win
-/// for the first class.
+/// if there are only two classes. That order matches onnxruntime. A positive score is a win for the
+/// first class, so the larger of the two values is in the column of the class that lost.
 fn classify(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let classifier = call.prepared::<Classifier>()?;
     let values = classifier.kernel.values(call)?;

@@ -125,9 +125,9 @@ impl SvmKernel {
     /// squared differences are added to it in feature order.
     #[inline(always)]
     fn radial(&self, row: &[f32], values: &mut [f32]) {
-        for (x, vectors) in row.iter().zip(self.vectors.chunks(self.vector_count)) {
-            for (sum, vector) in values.iter_mut().zip(vectors) {
-                let difference = x - vector;
+        for (x, feature_of_vectors) in row.iter().zip(self.vectors.chunks(self.vector_count)) {
+            for (sum, v) in values.iter_mut().zip(feature_of_vectors) {
+                let difference = x - v;
                 *sum = difference.mul_add(difference, *sum);
             }
         }

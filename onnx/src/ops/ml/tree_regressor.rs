@@ -106,7 +106,7 @@ pub(super) fn regress(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     if dtype == Dtype::F64 && *transform == Transform::None {
         return Ok(vec![Tensor::new(dims, scores)?]);
     }
-    // Transforms are computed in f32, even for an f64 output.
+    // Transforms are computed in f32, so a transformed f64 output has only the precision of f32.
     call.charge(len, TRANSFORM_MILLIFUEL)?;
     call.reserve_scratch(len, Dtype::F32)?;
     let mut out: Vec<f32> = scores.iter().map(|score| f32::from_f64(*score)).collect();

@@ -56,8 +56,9 @@ impl PackedMatrix<f32> for Quantized {
 const W_SCALE: usize = 8;
 
 /// Packs the weights at input position `at`, which is `W` or `R`. Their shape is
-/// `[directions, depth, gates]`, where `depth` is the inner dimension (input or hidden size). There
-/// is one scale and zero point for each direction, or for each direction and column.
+/// `[directions, depth, gates]`, the transpose of an f32 `LSTM`'s: `depth` is the inner dimension
+/// (input or hidden size), and `gates` the number of columns, four for each hidden unit. There is
+/// one scale and zero point for each direction, or for each direction and column.
 pub(super) fn pack_quantized(
     at: usize,
     _: Cell,

@@ -87,7 +87,8 @@ pub(super) struct Weights<T> {
     pub(super) matrices: Vec<Box<dyn PackedMatrix<T>>>,
 }
 
-/// The weights of the inputs and of the state; `None` if they are not packed.
+/// The packed `[W, R]`. Constant weights can be packed at load time, and the rest is packed in each
+/// run; both steps leave `None` for the weights that the other one packs.
 pub(super) type LayerWeights<T> = [Option<Weights<T>>; 2];
 
 /// Returns an input of a node by position, or an error if it is not available.

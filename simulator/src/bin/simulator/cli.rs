@@ -10,6 +10,7 @@ use simulator::economics::Preset;
 #[command(after_long_help = EXAMPLES)]
 pub(crate) struct Args {
     /// Run a single seed. With `--economics`, the default is 1.
+    // `u64::MAX` is excluded because the seed becomes the range `seed..seed + 1`.
     #[arg(long, value_parser = clap::value_parser!(u64).range(..u64::MAX))]
     #[arg(conflicts_with = "seeds", required_unless_present_any = ["seeds", "economics"])]
     pub(crate) seed: Option<u64>,

@@ -13,7 +13,7 @@ use crate::ledger_app::double_vote;
 /// The round of the reported votes. No node reaches it, so they conflict with no real vote.
 const ROUND: Round = Round(1_000);
 
-/// How often each delayed report is sent, because a report may go to nodes that are down.
+/// How many times each delayed report is sent, because a report may go to nodes that are down.
 const SENDS_PER_REPORT: u32 = 4;
 
 #[derive(Debug)]

@@ -95,7 +95,8 @@ pub(super) fn rotate_key(shared: &mut ClusterState, cx: &mut Context<'_>, member
 /// Index of keys that no node has.
 const NO_NODE: usize = 1_000;
 
-/// Registers a validator with more stake than all others have; its node never runs.
+/// Registers a validator with more stake than all others have; its node never runs. It sends no
+/// heartbeat, so the ledger must give it no voting power; otherwise the chain would halt.
 pub(super) fn register_without_node(shared: &mut ClusterState, cx: &mut Context<'_>) {
     let state = &shared.newest;
     let wallet = &mut shared.clients.wallets[super::RICH_CLIENT];

@@ -1,6 +1,9 @@
 //! Invariant M: every balance follows from the ledger's recorded movements of money, and the total
 //! never changes. The check replays the movements of each block on its own map and compares the map
 //! with the ledger's state. A `Compartment` is any place that holds money.
+//!
+//! The replay also checks invariant I8: burned money never moves again. docs/simulator.md lists all
+//! invariants by these names.
 
 use std::collections::BTreeMap;
 

@@ -60,13 +60,14 @@ impl LedgerApp {
     ) {
         match intent {
             jobs::Intent::Fetch(artifact) | jobs::Intent::Prefetch(artifact) => {
-                let held = match artifact {
+                // Despite its name, `JobKind::NoInput` is a job whose model no peer has.
+                let peer_has_it = match artifact {
                     Artifact::Model(root) => shared.facts.kind_of_model(&root) != JobKind::NoInput,
                     Artifact::Input(_) | Artifact::Output { .. } => true,
                 };
                 let duration_ms = sandbox::fetch_ms(cx.rng);
-                self.workflows
-                    .complete_after(cx, duration_ms, Operation::Fetch(artifact, held));
+                let fetch = Operation::Fetch(artifact, peer_has_it);
+                self.workflows.complete_after(cx, duration_ms, fetch);
             }
             jobs::Intent::Run(order) => {
                 queue.push_back(WorkflowMessage::Execution(execution::Input::Run(order)));
@@ -82,7 +83,8 @@ impl LedgerApp {
             jobs::Intent::Submit { body, valid_until } => {
                 self.submit(shared, cx, *body, valid_until)
             }
-            // Downloads always run to their end, and `processed_heights` replaces the saved height.
+            // Downloads always run to their end. The height is not written to the disk: a restart
+            // derives it from `ClusterState::processed_heights`.
             jobs::Intent::CancelFetch(_) | jobs::Intent::SaveHeight(_) => {}
         }
     }

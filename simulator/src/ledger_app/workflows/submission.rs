@@ -89,6 +89,7 @@ impl LedgerApp {
         for body in bodies {
             let signed =
                 seat::sign_validator_tx(&self.workflows.session, &chain, body, valid_until, None);
+            // The mempool takes only `Verified` transactions. A fresh signature always passes.
             let Ok(tx) = signed.verify(&chain) else {
                 continue;
             };

@@ -116,7 +116,8 @@ fn inject_and_check(
 }
 
 /// Honest nodes that crashed or exited with an error, and were not restarted. A node that was ended
-/// by SIGKILL is not listed, even if no injected fault sent the signal.
+/// by SIGKILL is not listed, even if no injected fault sent the signal. So a node that the OOM
+/// killer ends fails the run only if an expectation notices that it is gone.
 fn halted(net: &Net) -> Result<Vec<String>> {
     let byzantine_nodes = net.byzantine_nodes()?;
     let is_faulty = |name: &str| {
@@ -283,8 +284,9 @@ impl<'a> AlwaysCheck<'a> {
     }
 }
 
-/// Checks the `always` expectations until the run is over, but at least for the longest `within`,
-/// even if the job load has ended by then. Returns early once all of them have failed.
+/// Checks the `always` expectations until the run is over. For them, `within` is a minimum
+/// duration: the checks go on for the longest one, even if the job load has ended by then. Returns
+/// early once all of them have failed.
 fn check_always(
     net: &Net,
     mut checks: Vec<AlwaysCheck<'_>>,

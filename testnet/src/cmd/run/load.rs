@@ -24,7 +24,7 @@ pub(super) struct LoadGenerator {
     inputs: Vec<PathBuf>,
     jobs_per_second: u32,
     accepted: u64,
-    /// Submissions that failed for any reason, also because a fault had taken the first node down.
+    /// Submissions that failed for any reason, including that the first node was down.
     refused: u64,
     last_refusal: Option<String>,
 }

@@ -16,8 +16,8 @@ const RECOVERY_TIME: Duration = Duration::from_secs(10);
 const FAULT_DURATION: Duration = Duration::from_secs(3);
 
 /// Injects all faults of the manifest and returns a report row for each. `fault_active` is set from
-/// the start of each fault until [`RECOVERY_TIME`] after its end, so that the `always` checks
-/// tolerate a node that does not answer.
+/// the start of each fault until [`RECOVERY_TIME`] after its end, so that the manifest's
+/// expectations with `always = true` tolerate a node that does not answer.
 pub(super) fn inject_all(
     net: &Net,
     manifest: &Manifest,

@@ -101,8 +101,8 @@ pub(super) struct SnapshotFetch {
     trusted_since: TimeMs,
     is_checkpoint_outdated: bool,
     /// Maximum number of chunks of a snapshot. It doubles when all peers were asked and a peer
-    /// again offers a snapshot above the limit. Once it has doubled, an accepted snapshot is less
-    /// than twice as long as the true one.
+    /// again offers a snapshot above the limit. If honest peers have offered their snapshots, these
+    /// were above the old limit too, so the new limit is less than twice their length.
     length_max: usize,
     /// The sentries of this node, if it has any.
     sentries: BTreeSet<PeerId>,

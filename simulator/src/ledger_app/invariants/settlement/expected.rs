@@ -3,7 +3,7 @@
 //! `ledger::escrow` are repeated here on purpose: the check must not depend on the code it checks.
 //!
 //! All amounts are in upal. `voters` are the seats that a job gets when its committee disagrees and
-//! it escalates to all validators.
+//! it escalates to all validators. Violation E2 means that a record needed here is missing.
 
 use std::collections::BTreeMap;
 
@@ -185,7 +185,7 @@ impl<'a> Expected<'a> {
                 self.pay(&mut escrow, &committee, base, committed)?;
                 self.burn_declined_pay(&mut escrow, &committee, &voters, base);
             }
-            Phase::Cancelled if self.was_frozen(job) => {
+            Phase::Cancelled if self.had_candidate_list(job) => {
                 let burned = (base * u64::from(head.k)).min(escrow.left);
                 escrow.left -= burned;
                 self.add_flow(Compartment::Burned, Reason::CancelledDraw, burned);
@@ -197,7 +197,8 @@ impl<'a> Expected<'a> {
         Ok(())
     }
 
-    /// Burns the base pay of each seat that declined or reported the input as unavailable.
+    /// Burns the base pay of each seat that declined or reported the input as unavailable. A job
+    /// that no host can run thus costs its client money, but declining earns nothing.
     fn burn_declined_pay(
         &mut self,
         escrow: &mut EscrowBalance<'_>,
@@ -217,8 +218,10 @@ impl<'a> Expected<'a> {
         self.add_flow(Compartment::Burned, Reason::DeclinedPay, burned);
     }
 
-    /// Whether the job's candidate list was frozen. A cancellation then costs the seats' base pay.
-    fn was_frozen(&self, job: JobId) -> bool {
+    /// Whether the validators from which the committee is drawn were already listed before this
+    /// block (`Phase::Frozen`). The list reserves their seats, so cancelling then costs the base
+    /// pay of all `k` committee seats.
+    fn had_candidate_list(&self, job: JobId) -> bool {
         self.view.before.candidate_lists.get(&job).is_some()
     }
 
