@@ -96,14 +96,8 @@ fn einsum(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         labels.push(labels_of(term, unnamed)?);
     }
     let output = match output {
-        Some(output) => {
-            let unnamed = if output.contains("...") {
-                max_unnamed
-            } else {
-                0
-            };
-            labels_of(output, unnamed)?
-        }
+        Some(output) if output.contains("...") => labels_of(output, max_unnamed)?,
+        Some(output) => labels_of(output, 0)?,
         None => implicit_output(&labels),
     };
     call.charge(terms.len(), TERM_MILLIFUEL)?;
