@@ -102,6 +102,11 @@ fn exported_consensus_key_signs_on_the_new_host_only() {
     assert_fails(&run(old.path(), &NODE_RUN), "key.moved", 75);
     assert_eq!(consensus_key(old.path())["moved"], true);
 
+    // The file that stays behind cannot be imported in place of the export.
+    let left_behind = home(old.path()).join("keys/consensus-alice.json");
+    let refused = import(new.path(), left_behind.to_str().unwrap());
+    assert_fails(&refused, "key.moved", 75);
+
     let imported = expect_json(&import(new.path(), to));
     assert_eq!(imported["raised"], true);
     assert_eq!(imported["sign_state"], exported["sign_state"]);

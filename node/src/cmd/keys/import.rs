@@ -30,11 +30,15 @@ pub(super) fn from_mnemonic(path: &Path, role: KeyRole, index: u32) -> Result<Se
 /// Unlike the other sources, it is accepted for every role, including those that a node signs with.
 /// No sign-state is imported; `transfer::import` handles the files that contain one.
 ///
-/// The file's `KeyLabel` is discarded, and with it two safeguards: a public development key (`dev`)
-/// is no longer refused on chains that are not local, and a key that was moved to another host
-/// (`moved`) is no longer disabled.
+/// The imported key gets a new `KeyLabel`. Files that are marked as a development key or as moved to
+/// another host are therefore refused, because the import would remove the mark.
 pub(super) fn from_keystore(context: &Context, path: &Path) -> Result<SecretKey> {
     let store = file::read_keystore(path).map_err(file::as_file_problem)?;
+    match &store.palisade {
+        Some(label) if label.moved => refuse!("key.moved", "{}", path.display()),
+        Some(label) if label.dev => refuse!("key.dev", "{}", path.display()),
+        _ => {}
+    }
     let password_file = context.global.password_file.as_deref();
     Ok(store.decrypt(&password::read(password_file)?)?)
 }
