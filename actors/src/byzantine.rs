@@ -52,7 +52,6 @@ pub struct ByzantineContext {
     pub session_key: Option<Arc<SecretKey>>,
     /// Proves the validator's part of the random beacon.
     pub vrf_key: Option<Arc<VrfSecretKey>>,
-    /// Sends messages without rate limits.
     pub sender: Arc<dyn ByzantineSender>,
 }
 
@@ -88,7 +87,7 @@ impl fmt::Debug for ByzantineContext {
     }
 }
 
-/// Sends messages without the rate limits of an honest node.
+/// Sends the messages of a profile.
 pub trait ByzantineSender: Send + Sync {
     /// Publishes a signed transaction to all peers.
     fn publish_tx(&self, tx: &Signed<Tx>);

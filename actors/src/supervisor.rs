@@ -26,7 +26,7 @@ pub enum HaltReason {
     Doppelganger,
     /// A quorum decided a block that does not match our state.
     Divergence,
-    /// The chain needs another version of the binary.
+    /// The data directory needs a newer version of the binary.
     Upgrade,
     /// The sign-state (the watermark on disk) is missing or belongs to another key, or another
     /// process has locked the data directory. Or storage, which checks the watermark a second time,

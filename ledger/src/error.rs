@@ -114,7 +114,7 @@ tx_errors! {
     AlreadyTombstoned = "evidence.offender_out", "the validator is already tombstoned";
 }
 
-/// Why a block is invalid. Validators vote nil on it; its builder is not punished.
+/// Why a block is invalid. Validators vote nil on it; its builder is not slashed or jailed.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum BlockInvalid {

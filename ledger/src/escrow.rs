@@ -1,6 +1,6 @@
 //! Escrow: the maximum price of a job is locked at submission. By the end of the job all of it has
-//! been paid to seats (the places of validators in the job's committee), charged as protocol fee,
-//! refunded or burned. `jobs::settlement` determines the payments.
+//! been paid to seats (the places of validators in the job), charged as protocol fee, refunded or
+//! burned. `jobs::settlement` determines the payments.
 //!
 //! I3, I4 and I8 are invariants that `invariants.rs` lists.
 

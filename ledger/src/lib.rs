@@ -20,7 +20,7 @@
 //! Invariants: I1–I9 (`invariants`). A state depends only on genesis and the blocks, and its root
 //! only on its rows.
 //!
-//! This crate does not store anything or verify consensus votes, and uses no clock or file.
+//! This crate does not store anything or verify commit certificates, and uses no clock or file.
 #![forbid(unsafe_code)]
 #![cfg_attr(
     not(test),

@@ -9,8 +9,8 @@
 //! ```
 //! Bonded stake gets voting power only after the validator's node has shown that it is running,
 //! with a heartbeat: a signature over a recent block. Withdrawn stake is paid out after
-//! the unbonding period and stays slashable until then. A seat is a validator's place in the
-//! committee of a job ([`crate::jobs`]); it locks a part of the stake as a bond.
+//! the unbonding period and stays slashable until then. A seat is a validator's place in a job
+//! ([`crate::jobs`]); a committee seat locks a part of the stake as a bond.
 //!
 //! Reading order: `registration`, `activation`, `bonding`, `validator_set`, `rotation`, `jail`, `slashing`.
 

@@ -53,7 +53,7 @@ pub struct Config {
     pub noise_prologue: NoisePrologue,
     pub limits: RateLimits,
     pub connections: ConnectionLimits,
-    /// Limits per IP address, enforced before any cryptography.
+    /// Limits per IP address, enforced when a connection arrives.
     pub ip_guard: IpGuardLimits,
     /// IP addresses that are exempt from the per-address limits of `ip_guard`, from IP bans, and from gossipsub's
     /// colocation penalty.

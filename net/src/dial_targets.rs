@@ -246,8 +246,9 @@ impl DialTargets {
         }
     }
 
-    /// Removes a target with [`DialReason::Known`] that has not answered or was disconnected. It stays in the
-    /// address book, and may be chosen again after the usual backoff, or after `pause` if that is longer.
+    /// Records a failure of any peer in the address book, and removes its target if that has
+    /// [`DialReason::Known`]. The book may choose the peer again after the usual backoff or
+    /// `pause`, whichever is longer, with jitter.
     fn remove_known(
         &mut self,
         peer: PeerId,

@@ -150,7 +150,7 @@ pub(crate) struct EventLoop {
     signer_limits: [SignerBuckets; 4],
     /// Rate limits for each peer, by [`RequestProtocol::index`].
     request_limits: [RequestBuckets; 8],
-    /// Rate limit on the bytes of blobs (models, inputs and outputs) sent to all peers together.
+    /// Rate limit on the bytes of blobs (models, job data, snapshots) sent to all peers together.
     uplink: TokenBuckets<()>,
     /// This node's messages that wait to be gossiped, by [`Topic::index`].
     publish_queues: [PublishQueue; 4],
@@ -163,7 +163,7 @@ pub(crate) struct EventLoop {
     session_keys: HashMap<ValidatorId, PublicKey>,
     /// Nodes that the admitted validators have registered on the chain.
     registered_peers: HashSet<PeerId>,
-    /// The last peer that proved to belong to each validator, connected or not.
+    /// For each validator, one peer that has proved to belong to it, connected or not.
     validator_peers: BTreeMap<ValidatorId, PeerId>,
     /// Last IP addresses of the peers that are exempt from [`crate::connection_limits`].
     protected_ips: HashMap<PeerId, IpAddr>,

@@ -1,4 +1,4 @@
-//! Limits on inbound connections for each IP address and subnet, enforced before any cryptography.
+//! Limits on inbound connections for each IP address and subnet, enforced as a handshake starts.
 //! In this module "handshake" means that of the transport (Noise, TLS or QUIC).
 //!
 //! TCP and QUIC are counted separately, so that an attacker who forges UDP source addresses cannot

@@ -138,8 +138,8 @@ pub trait Blobs: Send + Sync + 'static {
 /// Access rights of the requesting peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BlobAccess {
-    /// Any peer may read models, state snapshots and the data of escalated jobs. A job is escalated
-    /// when its result is disputed and all validators run it.
+    /// Any peer may read models, state snapshots and the inputs of escalated jobs. A job is
+    /// escalated when its result is disputed and all validators run it.
     Public,
     /// A peer that belongs to a validator may also read the inputs and outputs of all jobs.
     Validator,

@@ -20,8 +20,8 @@ use crate::bans::Sanction;
 /// An offence of a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Offence {
-    /// A gossip message that is malformed, on the wrong topic, or from a signer that may not send
-    /// it.
+    /// A gossip or `Voteset` message that is malformed, on the wrong topic, or from a signer that
+    /// may not send it.
     Malformed,
     BadSignature,
     /// Messages or requests above a rate limit.

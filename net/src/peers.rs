@@ -81,8 +81,8 @@ pub(crate) struct Handshake {
     pub(crate) agent: String,
     pub(crate) tip: Tip,
     pub(crate) proof: Option<PeerProof>,
-    /// The validator that `proof` names. It is set only while the proof is valid and the validator
-    /// is among those passed to [`crate::NetHandle::set_validators`].
+    /// The validator that `proof` names. It is set only if the proof was valid at its last check
+    /// and the validator is among those passed to [`crate::NetHandle::set_validators`].
     pub(crate) validator: Option<ValidatorId>,
 }
 

@@ -10,7 +10,7 @@
 //! | sentry | anyone | validators and some known peers |
 //! | full | anyone | some known peers |
 //! | client | nobody (the node gives it no public listener) | some known peers |
-//! | seed | anyone, for a minute each | static peers only |
+//! | seed | anyone, for a minute each | nobody (the node gives it no static peers) |
 
 use std::fmt;
 

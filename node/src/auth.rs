@@ -1,7 +1,7 @@
 //! Signatures of API requests: HTTP Message Signatures (RFC 9421), profile `palisade-api-v1`.
 //!
-//! The client signs with a wallet key or a validator's session key ([`sign`]). The node verifies
-//! the signature ([`ParsedSignature`]) and rejects replays ([`UsedNonces`]).
+//! The client signs with an account's key or a validator's session key ([`sign`]). The node
+//! verifies the signature ([`ParsedSignature`]) and rejects replays ([`UsedNonces`]).
 //!
 //! `Signature-Input` has exactly one accepted encoding: it is parsed, encoded again and compared
 //! byte for byte. The signed digest has its own domain separation tag, so a request signature is
@@ -157,7 +157,7 @@ pub(crate) struct ParsedSignature {
 }
 
 impl ParsedSignature {
-    /// Parses the headers. This is cheap, so it is done before any other work for a signed request.
+    /// Parses the headers. This is cheap, so it is done before the signature is verified.
     pub(crate) fn parse(headers: &SignatureHeaders, chain: &ChainId) -> Result<Self, Problem> {
         let malformed = |header: &str| Problem::new("auth.form", header);
         let text = headers.input.strip_prefix("pal=");

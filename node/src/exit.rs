@@ -99,7 +99,7 @@ exits! {
     /// Our state differs from the state that the validators certified, at a new block or in a
     /// replay.
     Diverged = 73, Never;
-    /// The chain needs another release.
+    /// The data directory needs a newer release.
     Upgrade = 74, Never;
     /// The sign-state (the watermark on disk, which prevents double signing) is missing, moved,
     /// locked or belongs to another key. Or storage, which checks the watermark a second time,

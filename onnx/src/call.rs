@@ -17,7 +17,7 @@ use crate::{Data, Dtype, Tensor};
 /// One execution of a node.
 pub(crate) struct Call<'a> {
     pub(crate) node: &'a Node,
-    /// The inputs by position; `None` for an omitted optional input. An input that no later node
+    /// The inputs by position; `None` for an omitted or packed input. An input that no later node
     /// reads is moved here, so [`Tensor::into_elements`] copies it only if it is shared.
     pub(crate) inputs: Vec<Option<Tensor>>,
     pub(crate) frame: &'a Frame<'a>,
@@ -167,7 +167,7 @@ impl Call<'_> {
         self.budget().charge(count as u64, millifuel)
     }
 
-    /// The data that the operator's `prepare` function derived from the node at load time.
+    /// The data that the operator's `prepare` or `pack` derived from the node at load time.
     pub(crate) fn prepared<T: 'static>(&self) -> Result<&T> {
         let prepared = self.node.prepared.as_ref();
         let prepared = prepared.and_then(|prepared| prepared.downcast_ref());

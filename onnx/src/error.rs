@@ -9,7 +9,7 @@ pub enum ErrorKind {
     BadModel,
     /// An operator, domain, operator set or attribute that the engine does not support.
     UnsupportedOperator,
-    /// An element type that the engine, or the node's operator, does not support.
+    /// An element type that the engine, or the node's operator, does not support; or external data.
     UnsupportedType,
     /// The file needs too much memory, or exceeds a limit on nodes, axes, nesting, or the size of a list or axis.
     LimitExceeded,

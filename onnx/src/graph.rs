@@ -37,7 +37,7 @@ pub(crate) struct Node {
     /// The operator set that the model uses for the operator's domain.
     pub(crate) opset: i64,
     pub(crate) attributes: Attributes,
-    /// The data that the operator's `prepare` function derived from the node at load time.
+    /// The data that the operator's `prepare` or `pack` derived from the node at load time.
     pub(crate) prepared: Prepared,
     pub(crate) inputs: Vec<Option<ValueSource>>,
     /// The slot of each output; `None` if the node leaves the output unnamed.

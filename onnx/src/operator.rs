@@ -88,8 +88,8 @@ pub(crate) type PrepareFn = fn(node: &mut Node, constants: &[Tensor]) -> Result<
 /// Converts the weights that only this node reads to the memory layout of the kernels, at load
 /// time. `constants` has one entry for each input, which is `Some` only for such weights. An entry
 /// that the function takes is dropped from the graph, and that input is `None` when the node runs.
-/// If `claim` fails, nothing is packed. The result replaces that of [`PrepareFn`], so a row must
-/// not have both.
+/// A weight stays unpacked if `claim` fails. The result replaces that of [`PrepareFn`], so a row
+/// must not have both.
 pub(crate) type PackFn =
     fn(node: &Node, constants: &mut [Option<Tensor>], claim: Claim<'_>) -> Prepared;
 

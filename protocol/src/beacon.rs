@@ -10,8 +10,8 @@
 //! beacon_0 = TH("palisade/beacon/v1", chain)
 //! ```
 //! Neither round nor block is part of alpha, so a builder has only one output for each height, whatever
-//! blocks it proposes. It can bias the beacon only by not proposing, in which case the output of
-//! the next proposer is used.
+//! blocks it proposes. It can bias the beacon only by withholding its block, in which case the
+//! output of another proposer is used.
 
 use crate::digest::{ChainId, Digest, Tag, tagged_hash};
 use crate::units::Height;

@@ -27,9 +27,7 @@ pub struct Header {
     /// This block's height, from 1.
     pub height: Height,
     /// The builder's clock, clamped to between 1 ms and 60 s after the parent's time. Validators
-    /// check only this range; they do not compare the time with their own clocks. A byzantine
-    /// builder can therefore move the time ahead of real time. It cannot shorten unbonding or the
-    /// life of evidence below their number of blocks, which must pass as well.
+    /// postpone a block that is more than 1 s ahead of their own clocks, unless it has a quorum.
     pub time_ms: TimeMs,
     /// Id of the previous block; the chain id at height 1.
     pub parent: Digest,

@@ -6,8 +6,9 @@
 //! A seat ([`SeatRef`]) is the place of one validator in the committee. Each holder of a seat runs
 //! the model, commits to a salted hash of its result ([`CommitPreimage`]), and reveals the result
 //! after the commits are closed, so that no member can copy from another. If the results differ,
-//! the job is escalated: all validators of the candidate list (the whole set) vote on the result.
-//! The committee's reveals count as its votes, and the others run the job in the same way.
+//! the job is escalated: all validators of the candidate list (the whole set) vote on the result,
+//! except those refuted on this model and engine before. The committee's reveals count as its
+//! votes, and the others run the job in the same way.
 //!
 //! `TH` is the tagged hash of [`crate::digest`].
 

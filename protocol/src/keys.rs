@@ -1,7 +1,7 @@
 //! secp256k1 keys and signatures (SEC 1, RFC 6979, low S).
 //!
 //! A [`PublicKey`] is validated when it is constructed. A [`SecretKey`] is wiped when dropped, and
-//! cannot be copied or printed.
+//! cannot be cloned or printed.
 //!
 //! Two libraries are used (docs/adr/0015). libsecp256k1 verifies, because it is twice as fast as
 //! `k256`. `k256` signs, so that secret keys are never passed to C code.
@@ -205,7 +205,7 @@ impl SecretKey {
             .map_err(|_| KeyError::SecretKey)
     }
 
-    /// Returns the secret bytes, to encrypt them in the keystore or to derive other keys from them.
+    /// Returns the secret bytes, to store or copy the key, or to derive other keys from them.
     /// They are wiped when dropped. A simulated key returns zeroes, which are not a valid key.
     #[must_use]
     pub fn expose(&self) -> zeroize::Zeroizing<[u8; 32]> {

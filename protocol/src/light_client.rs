@@ -16,9 +16,10 @@
 //! the block's own height.
 //!
 //! A set is trusted as long as less than a third of its power is byzantine. That cannot be assumed
-//! once its stake can be withdrawn, but this module has no trusting period and checks no times. A
-//! joining node requires a checkpoint younger than the unbonding time. Receipts are verified from
-//! genesis, so keys with a quorum of the genesis stake can forge them at any later time (ADR 56).
+//! once its stake can be withdrawn, but this module has no trusting period and checks no times.
+//! Except on local chains, a joining node requires a checkpoint younger than the unbonding time.
+//! Receipts are verified from genesis, so keys with a quorum of the genesis stake can forge them at
+//! any later time (ADR 56).
 
 use std::fmt;
 use std::str::FromStr;

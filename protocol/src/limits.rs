@@ -4,8 +4,8 @@
 //!
 //! Lengths are in bytes, and a `_MAX` constant is the maximum of the quantity that its comment
 //! names. The `const` assertions check relations between limits. In sums, 32 is the length of a
-//! hash, 33 of a public key and 64 of a signature. Other literal terms are margins for the
-//! remaining fields of a record.
+//! hash, 33 of a public key and 64 of a signature. Other literal terms cover the remaining
+//! fields of a record.
 
 /// Length of a signed transaction, on the wire and in a block.
 pub const SIGNED_TX_BYTES_MAX: usize = 32 << 10;

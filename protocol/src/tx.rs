@@ -85,7 +85,7 @@ pub struct Tx {
     pub signer: PublicKey,
     /// The account's next sequence number, against replay; 0 for session keys.
     pub nonce: u64,
-    /// Fee, charged in full; 0 for session keys.
+    /// Fee, charged in full except for accepted evidence; 0 for session keys.
     pub fee: Amount,
     /// The last height that may include it. The ledger refuses a value that is more than
     /// [`VALID_UNTIL_BLOCKS_MAX`](crate::limits::VALID_UNTIL_BLOCKS_MAX) blocks ahead.

@@ -17,7 +17,7 @@ pub use onnx::begins_like_model;
 use crate::tensor::dtype_of;
 
 /// Default limit for an input axis without a fixed length. An element takes at least one byte, so
-/// this value excludes no valid input.
+/// this value excludes no valid input that has elements.
 pub const FREE_AXIS_MAX: u64 = INPUT_BYTES_MAX;
 
 /// Why no manifest can be created.
@@ -38,7 +38,7 @@ pub enum DescribeError {
 
 /// Loads an ONNX file, which runs all checks that need no input, and creates its manifest.
 ///
-/// The manifest lists at most the first [`OUTPUTS_MAX`] outputs; a job cannot request the others.
+/// The manifest lists at most the first [`OUTPUTS_MAX`] outputs.
 /// It limits each input axis without a fixed length to `free_axis_max`.
 ///
 /// # Errors

@@ -20,7 +20,7 @@ const _: () = assert!(REMARK_BYTES_MAX < 64 << 10);
 /// Why an engine refuses a model or an input, before or during a run.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Encode, Decode)]
 pub enum RefusalReason {
-    /// The model file is malformed or inconsistent.
+    /// The model file or its manifest is malformed or inconsistent.
     BadModel,
     /// The engine does not support an operator, domain, operator set or attribute.
     UnsupportedOp,
@@ -28,7 +28,7 @@ pub enum RefusalReason {
     UnsupportedType,
     /// The inputs do not match the model.
     ShapeMismatch,
-    /// The model has too many nodes, nested graphs or axes, or takes too much memory when it is read.
+    /// The model exceeds a size limit of the engine, or takes too much memory when it is read.
     LimitExceeded,
     /// A requested output does not exist, is requested twice or cannot be encoded.
     OutputMismatch,

@@ -339,7 +339,7 @@ fn set_parent_death_signal(context: &ChildContext<'_>) {
     }
 }
 
-/// Minimum niceness of a job, so that the node gets CPU time first.
+/// Minimum niceness of a job, so that the node gets CPU time first (not with cgroups v2).
 const NICENESS: c_long = 5;
 
 /// Starts a session without a terminal, and sets hostname, umask and priority.

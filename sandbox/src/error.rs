@@ -91,7 +91,7 @@ pub enum SandboxError {
     /// An attack of the self-test was not blocked, or the self-test could not run.
     #[error("self-test failed: {0}")]
     SelfTest(String),
-    /// The self-test has not been run.
+    /// The self-test has not been run, or has failed.
     #[error("the self-test has not been run")]
     Untested,
     /// A launcher could not be started.

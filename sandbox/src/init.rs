@@ -76,7 +76,7 @@ fn run_init(filter: &[sock_filter], status: RawFd, ready_write: RawFd, program_p
             child::report(status, STATUS_INIT, 0, wait_status);
             child::exit_now(0);
         }
-        // Init has no signal handlers, so the error can only be ECHILD: no child is left.
+        // After `clone3`, init has no signal handlers, so the error is ECHILD: no child is left.
         if pid < 0 {
             child::exit_now(EXIT_PROGRAM_LOST);
         }

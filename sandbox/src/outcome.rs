@@ -45,8 +45,8 @@ pub enum RunOutcome {
         stage: SetupStage,
         errno: i32,
     },
-    /// The launcher died, stopped responding or could not be started, or the job's control group
-    /// could not be set up. The next run starts a new launcher.
+    /// The launcher died, stopped responding or could not be started, its spare was killed, or the
+    /// job's control group could not be set up. The next run starts a new launcher.
     LauncherLost,
 }
 

@@ -1,4 +1,4 @@
-//! Builds the [`ExecPlan`] of a job: its arguments, rlimits, descriptor numbers and mount options.
+//! Defines the [`ExecPlan`] of a job: its arguments, rlimits, descriptor numbers and mount options.
 //!
 //! The last setup steps before `execveat` (`child::become_job`) must not allocate, so `request.rs`
 //! prepares all their data with the functions of this module.

@@ -132,7 +132,7 @@ impl<A> Node<A> {
         self.machine.is_some()
     }
 
-    /// Ends the process and discards its in-memory state.
+    /// Ends the process and discards its machine, its app and its pending syncs.
     pub(crate) fn end_process(&mut self) {
         self.incarnation += 1;
         self.machine = None;

@@ -2,7 +2,7 @@
 
 /// Why the process must end after a failure of the store.
 ///
-/// This crate never ends the process itself. Its errors have a method `exit()` that tells the node
+/// This crate never ends the process itself. Most errors have a method `exit()` that tells the node
 /// which code to exit with, or returns `None` if only the request failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum ExitKind {

@@ -30,7 +30,7 @@ pub enum StoreError {
     /// The key is empty or too long.
     #[error("key of {found} bytes, expected 1 to {limit}")]
     KeyLength { found: usize, limit: usize },
-    /// The database reported an error.
+    /// An error of the database, or the text of any failed write in a reply of the state thread.
     #[error("database: {0}")]
     Database(String),
     /// The database panicked while it was opened or scanned.

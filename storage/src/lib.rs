@@ -10,9 +10,9 @@
 //!
 //! Record files are append-only logs ([`record`]); the write-ahead log, the block log and the audit
 //! log are examples. The sign-state ([`sign`]) records what this validator has signed. Both are
-//! written with `fdatasync` and survive crashes and power cuts. The database holds only data that
-//! can be rebuilt from the block log and, if old blocks are missing, a snapshot. Blobs (the files
-//! of jobs) can be fetched from peers again.
+//! written with `fdatasync` and survive crashes and power cuts. The database can be rebuilt from
+//! the block log; if old blocks are missing, from a snapshot, but without their chain index. Blobs
+//! (the files of jobs) can be fetched from peers again.
 //!
 //! A request carries a reply callback, which the thread calls once the data is durable. Only the
 //! requests to write a snapshot and to pin blobs have no reply.

@@ -12,7 +12,7 @@ use crate::record::log::LogError;
 use crate::sign::state::SignStateError;
 
 /// Callback for the outcome of a request. It runs on the thread that handled the request and must
-/// not block. If that thread ends after a failure, the callback is dropped without being called.
+/// not block. If that thread ends before handling it, the callback is dropped without being called.
 pub type Reply<T, E> = Box<dyn FnOnce(Result<T, E>) + Send>;
 
 /// Why a request could not be queued. Its reply is never called.

@@ -21,7 +21,7 @@ pub enum Output {
     /// Text for reading on a terminal.
     #[default]
     Human,
-    /// A single JSON document at the end.
+    /// A single JSON document at the end, except for `logs` and `status --watch`.
     Json,
     /// One JSON object per line for each event.
     JsonLines,

@@ -1,4 +1,4 @@
-//! Client of the public HTTP API. Testnets are checked only with data that is publicly available.
+//! Client of the public HTTP API.
 
 use std::time::Duration;
 

@@ -1,5 +1,4 @@
-//! Local testnets of real node processes, with fault injection and checks that use public data
-//! only.
+//! Local testnets of real node processes, with fault injection and checks.
 //!
 //! ```text
 //!   cli ─ cmd/…            palisade testnet up|down|status|wait|assert|submit|run|byzantine|fault
@@ -14,7 +13,7 @@
 //! ```
 //! Reading order: [`manifest`], [`setup`], [`supervisor`], [`net`], [`expect`], [`demo`].
 //!
-//! When a testnet stops, all its processes end. Every wait has a condition and a time limit.
+//! When a testnet stops, all its processes end.
 //!
 //! Do not run a network for other people with this crate: the default keys are public.
 #![forbid(unsafe_code)]

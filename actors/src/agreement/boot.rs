@@ -227,7 +227,7 @@ fn load_head(storage: &StorageHandle, tip: Height) -> Result<Head, Fatal> {
 
 /// Loads the events of recent heights, oldest first, and at most `EVENTS_MAX` of them. A height
 /// whose events are missing or unreadable is skipped without an error, so it is absent from the
-/// event feed: neither API clients nor the actors that catch up after the restart see its events.
+/// event feed, and the actors that catch up after the restart do not see its events.
 fn recent_events(storage: &StorageHandle, tip: Height) -> Vec<HeightEvents> {
     let mut recent = VecDeque::new();
     let mut capacity = EVENTS_MAX;

@@ -74,7 +74,7 @@ impl Refetch {
     fn restore(&mut self, peer: PeerId, from: Height, blocks: &[DecidedBlock], state: &State) {
         let chain = state.chain_id();
         let is_valid = |certificate: &CommitCertificate| {
-            // The state knows the validator sets only as far back as it accepts evidence. The
+            // The state knows the validator sets only as far back as its block records. The
             // signatures of older certificates are not checked, but the block's id still is. So
             // the block is authentic, but a forged certificate would be stored with it, and peers
             // that sync this height from this node would reject it.

@@ -76,7 +76,7 @@ impl NodeHandle {
     ///
     /// # Errors
     /// [`BlobAccessError`] if the manifest is invalid, does not match its file, or cannot be
-    /// stored. A file in the format of a job's output is rejected too, because a manifest could
+    /// stored. A file in the format of a long job output is rejected too, because a manifest could
     /// otherwise expose the output of another client.
     pub async fn put_manifest(&self, bytes: Vec<u8>) -> Result<ManifestPut, BlobAccessError> {
         let (artifact, file) = read_manifest(&bytes)?;
@@ -114,8 +114,7 @@ impl NodeHandle {
     }
 
     /// Reads an output blob and checks it against `result_root`, on which the committee agreed.
-    /// That agreement does not cover `sha256`, so a faulty member can name a wrong blob. Such a
-    /// blob is reported as missing.
+    /// A blob that does not match is reported as missing.
     ///
     /// # Errors
     /// [`BlobAccessError`] if the blob is missing or damaged.

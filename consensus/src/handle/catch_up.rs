@@ -31,7 +31,7 @@ impl Machine {
         }
     }
 
-    /// Handles decided blocks from a peer. An answer that was not requested, or came too late, may
+    /// Handles decided blocks from a peer. An answer that matches no pending request may
     /// still decide the current height, but its later blocks are dropped. Blocks of earlier heights
     /// are compared with this node's decisions, so that a peer cannot improve its rank with false
     /// blocks.

@@ -82,7 +82,8 @@ impl State {
     /// returns the new beacon.
     ///
     /// If any validator could build, colluding validators could pick the VRF output that suits
-    /// them. For the same reason, `consensus` does not validate a block before its build round.
+    /// them. For the same reason, `consensus` does not validate a block before its build round,
+    /// unless it has a quorum.
     fn check_builder(&self, header: &Header) -> Result<Digest, BlockInvalid> {
         let (chain, builder, round) = (self.chain_id(), header.builder, header.build_round);
         let roster = self.roster(header.height);

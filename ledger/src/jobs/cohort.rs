@@ -35,10 +35,10 @@ pub struct Cohort {
     /// Jobs are accepted again from this height.
     pub frozen_until: Height,
     /// Refuted validators, sorted by id; at most `VALIDATORS_MAX`. Their results for this cohort
-    /// have proved wrong, so they get no further seats in its jobs, not even as escalation voters
-    /// (ADR 8). The exclusion outlasts the freeze: no rule removes an entry. If too few validators
-    /// remain eligible, the cohort's jobs get no committee. Once the list is full, further refuted
-    /// validators are not excluded.
+    /// have proved wrong, so they are ineligible in its later candidate lists and are no escalation
+    /// voters (ADR 8). The exclusion outlasts the freeze: no rule removes an entry. If too few
+    /// validators remain eligible, the cohort's jobs get no committee. Once the list is full,
+    /// further refuted validators are not excluded.
     pub refuted: Vec<ValidatorId>,
 }
 

@@ -4,7 +4,7 @@
 //!
 //! The number of jobs that are escalated at a time is limited (`state/capacity.rs`), so that faulty
 //! validators cannot overload honest hosts by provoking conflicts. Further jobs wait in order, for
-//! at most `evidence_age_blocks`. A faulty validator cannot withdraw its stake during that wait,
+//! at most `evidence_age_blocks`. A faulty validator's stake stays slashable during that wait,
 //! because unbonding takes longer.
 
 use std::collections::BTreeMap;

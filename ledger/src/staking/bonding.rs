@@ -58,7 +58,7 @@ fn check_bond_change(ctx: &Context, amount: Amount) -> Result<(), TxError> {
 }
 
 /// Adds stake. It gets voting power only after the validator's node has shown that it is running,
-/// by signing this block or a later one in an `Activate` transaction ([`super::activation`]).
+/// by signing this block or a later one in an `Activate` or `Unjail` ([`super::activation`]).
 pub(crate) fn bond(ctx: &mut Context, operator: Address, body: &Bond) -> Result<(), TxError> {
     let (validator, row) = operated_validator(ctx, &operator)?;
     check_bond_change(ctx, body.amount)?;

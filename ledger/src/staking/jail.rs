@@ -6,8 +6,8 @@
 //! |wrong result of a committee seat|`jail_wrong_blocks`, doubled for the second within `jail_doubling_blocks`; the third removes the validator|
 //! |double signing|tombstoned: removed for ever ([`crate::evidence`])|
 //!
-//! A seat is a validator's place in the committee of a job ([`crate::jobs`]). After its term, a
-//! validator stays jailed until the operator sends an Unjail transaction.
+//! A seat is a validator's place in a job ([`crate::jobs`]). After its term, a validator stays
+//! jailed until the operator sends an Unjail transaction.
 
 use bincode::{Decode, Encode};
 use protocol::digest::{Address, EvidenceId, ValidatorId};

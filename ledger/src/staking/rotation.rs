@@ -10,7 +10,7 @@
 //!
 //! A validator cannot bias the chain's randomness ([`protocol::beacon`]) by choosing between its
 //! old and new VRF key. The VRF input at `from` depends on all blocks in between, so it is unknown
-//! when the rotation is included.
+//! when the rotation is included, unless the validator proposes all of them.
 
 use bincode::{Decode, Encode};
 use protocol::codec::Canonical;

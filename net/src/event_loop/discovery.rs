@@ -85,7 +85,7 @@ impl EventLoop {
     /// current record has reached half of its lifetime.
     fn update_own_record(&mut self) {
         let addresses = match &self.config.announce {
-            // Clients do not listen, and validators behind sentries must stay private.
+            // Clients have no public listener, and validators behind sentries must stay private.
             _ if self.config.role == Role::Client || !self.config.sentries.is_empty() => Vec::new(),
             Some(announce) => {
                 let addresses = announce.iter().filter_map(NodeAddress::from_multiaddr);

@@ -6,7 +6,7 @@
 //! 4. `on_verify_result`: duplicates again, rate limit of the signer, delivery to the node, forwarding.
 //!
 //! Invalid messages are reported to gossipsub as ignored, not as rejected, because gossipsub would
-//! penalize every peer that has forwarded a copy. [`super::penalties`] penalizes only the peer
+//! blame every peer that has forwarded a copy. [`super::penalties`] penalizes only the peer
 //! whose copy was validated.
 //!
 //! If a consensus message is dropped because of load or a ban, its round is marked as incomplete,

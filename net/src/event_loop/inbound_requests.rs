@@ -87,7 +87,7 @@ impl EventLoop {
     }
 
     /// Whether this is a blob request from one of this validator's sentries. Such requests are
-    /// exempt from per-peer limits. The sentry relays them for many peers and limits each peer
+    /// exempt from per-peer rate limits. The sentry relays them for many peers and limits each peer
     /// itself; with one limit for the sentry, a single peer could use it up for all.
     fn is_relayed_blob(&self, protocol: RequestProtocol, peer: &PeerId) -> bool {
         protocol == RequestProtocol::Blob && self.config.sentries.contains(peer)

@@ -111,7 +111,7 @@ impl EventLoop {
         self.relayed_requests.prune(|peer| peers.is_connected(peer));
         self.scores.prune(now);
         self.recheck_proofs();
-        // Addresses learned from peers change often, so they are stored only at this interval.
+        // Addresses learned from peers change often, so they cause a write only at this interval.
         self.address_book_changed |= std::mem::take(&mut self.discovery.has_unsaved_addresses);
     }
 

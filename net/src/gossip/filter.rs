@@ -64,7 +64,7 @@ pub(crate) enum DropReason {
 #[derive(Debug)]
 pub(crate) enum FilterEvent {
     Gossip(gossipsub::Event),
-    /// Messages that were not passed to gossipsub.
+    /// Messages that the filter, or gossipsub's decoder, has refused.
     Dropped {
         peer: PeerId,
         /// `None` for unknown topics.

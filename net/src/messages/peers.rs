@@ -24,7 +24,7 @@ pub(crate) struct PeersRequest {
     /// After the responder's own record, the response lists records in the order of peer ids, from
     /// this id on and wrapping around. A node can thus look up one peer, or page through them all.
     pub(crate) first: PeerId,
-    /// The record of the requesting node, if it accepts connections.
+    /// The record of the requesting node, if it announces addresses.
     pub(crate) own: Option<PeerRecord>,
 }
 

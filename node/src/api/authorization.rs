@@ -80,8 +80,8 @@ pub(super) fn signing(route: &Route, request: &HttpRequest) -> Signing {
 }
 
 /// The roles that `key` gets by signing a request to `listener`. On the public listener, a
-/// validator's keys get none, except its current session key: a consensus key must sign only
-/// consensus messages.
+/// validator's keys get none, except its current session key: a consensus key must not sign
+/// API requests.
 pub(super) fn roles_of(key: &PublicKey, listener: ListenerKind, shared: &ApiState) -> Vec<Role> {
     let is_key = |text: &String| text.parse::<PublicKey>().is_ok_and(|other| other == *key);
     let is_listed = |keys: &[String]| keys.iter().any(is_key);

@@ -130,7 +130,7 @@ pub(crate) async fn put(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult
 }
 
 /// `GET /v1/blobs/{sha256}?offset=N`: the chunk of a blob at this offset, a multiple of 256 KiB.
-/// Anybody can read the blobs in `actors::network::PublicBlobs`: models and the files of disputed
+/// Anybody can read the blobs in `actors::network::PublicBlobs`: models, and inputs of escalated
 /// jobs. Any other blob can be read only by auditors, the operator, and an account that has
 /// recently uploaded it as a chunk (see [`UploadQuotas`]). All other callers get 404.
 pub(crate) async fn get(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {

@@ -26,7 +26,7 @@ use super::roles::Caller;
 use crate::panic::run_blocking;
 use crate::problem::Problem;
 
-/// How long a request waits for the output blob. A node that did not run the job starts to fetch
+/// How long a request waits for the output blob. The node that submitted the job starts to fetch
 /// the blob only when the job ends, which is also when clients ask for it. The wait is shorter
 /// than the handler timeout of `dispatch`, so that it ends with `blob.missing`.
 const FETCH_TIME_MAX: Duration = Duration::from_secs(8);

@@ -2,7 +2,7 @@
 //!
 //! A model is identified by its root, the hash of its manifest. The blob store does not record
 //! which blobs are models, so [`ModelList`] keeps their roots in a file. The store may evict a
-//! model at any time; its root is then removed when the list is opened or paged through.
+//! model that no open job needs; its root is then removed when the list is opened or paged through.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, OpenOptions};

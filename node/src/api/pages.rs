@@ -1,7 +1,7 @@
 //! Route handlers of the explorer, the node's web interface.
 //!
-//! Each handler calls handlers of the JSON API and renders their documents with [`crate::pages`],
-//! so a page shows the same data as the API.
+//! Most handlers call handlers of the JSON API and render their documents with [`crate::pages`].
+//! The pages of a validator and of a block also read the node's history.
 
 use std::sync::Arc;
 

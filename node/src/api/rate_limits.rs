@@ -2,7 +2,7 @@
 //! account.
 //!
 //! `dispatch` takes a token of the IP address for every request over TCP, and also a token of the
-//! account if the request has an HTTP signature. The signature inside a transaction does not count
+//! account if it has verified an HTTP signature. The signature inside a transaction does not count
 //! as one.
 
 use std::hash::Hash;
@@ -21,7 +21,7 @@ pub(crate) const LOCAL_FACTOR: u32 = 8;
 /// Number of keys (IP addresses or accounts) in a limiter above which idle keys are removed.
 const KEYS_MAX: usize = 100_000;
 
-/// How costly a route is. Each class has a rate limit and a limit on concurrent requests.
+/// How costly a route is. Each class has a rate limit, and all but `Health` a concurrency limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CostClass {
     Read,

@@ -21,7 +21,7 @@ use crate::problem::Problem;
 const EXTRA_BYTES: u64 = 4 << 20;
 /// Quota of all accounts together.
 const TOTAL_BYTES: u64 = 6 << 30;
-/// Quota that every account has even if [`TOTAL_BYTES`] is used up: an input and a small model.
+/// Quota that every account has even if [`TOTAL_BYTES`] is used up: a small input and model.
 const GUARANTEED_BYTES: u64 = 8 << 20;
 /// Minimum charge for an upload, because small files need a directory entry, too.
 const UPLOAD_BYTES_MIN: u64 = 16 << 10;

@@ -12,7 +12,7 @@ use super::response::{ApiResponse, ApiResult};
 use crate::problem::Problem;
 
 /// The state of a validator in the API, which has fewer states than the ledger. A `candidate` has
-/// too little active stake to vote. A validator that has left or was expelled stays `unbonding`
+/// too little active stake to vote. A validator that is `gone` in the ledger stays `unbonding`
 /// even after its stake is paid out. The field `detail` of a response has the ledger's state.
 pub(crate) fn api_state_name(validator: &Validator, state: &ledger::State) -> &'static str {
     match validator.state_name(state.params().self_bond_min) {

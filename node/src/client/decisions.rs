@@ -47,7 +47,7 @@ pub(super) enum NonceStep<'a> {
     Use(u64),
     /// The node lacks this transaction, and a new one would get the same nonce.
     SendAgain(&'a SignedTx),
-    /// The account has as many transactions in the mempool as a node accepts.
+    /// The account has at least [`NONCE_AHEAD_MAX`] transactions in the mempool.
     Wait,
 }
 

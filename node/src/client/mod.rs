@@ -1,4 +1,4 @@
-//! Client of the HTTP API, used by all commands that talk to a node.
+//! Client of the HTTP API, used by commands that talk to a node over TCP.
 //!
 //! [`ApiClient`] sends and signs single requests. [`node_client::NodeClient`] builds on it: it adds
 //! the local chain and keys, fails over to a node that is in sync (`readiness`), and follows
@@ -48,7 +48,7 @@ pub(crate) struct ApiClient {
 
 /// How long a rate-limited request is retried.
 const RATE_LIMIT_TIMEOUT: Duration = Duration::from_secs(60);
-/// Timeout of requests that transfer files.
+/// Timeout of requests that transfer files, and of `POST` requests except in `send_tx`.
 const FILE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout of other requests: twice the node's own timeout for a handler. The connect timeout is
 /// not enough, because a testnet's supervisor keeps the port of a killed node open.

@@ -76,7 +76,7 @@ impl SentDir {
     /// the two is included.
     pub(super) fn forget(&self, chain: &ChainId, tx: &SignedTx) {
         let sent = self.lock(chain, &tx.signer.address());
-        // If the removal fails, the account's next command resends the transaction.
+        // If the removal fails, the account's next command may resend the transaction.
         drop(sent.and_then(|mut sent| sent.retain(|other| other.id != tx.id)));
     }
 

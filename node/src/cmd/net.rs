@@ -87,7 +87,7 @@ pub(crate) fn run(context: &Context, command: &NetCommand) -> Result<Exit> {
 
 /// Prints the array `key` (`peers` or `bans`) of the running node's response to `GET /v1/peers`.
 fn list(context: &Context, key: &str, line: fn(&Value) -> String) -> Result<Exit> {
-    // Prefer the admin API, because only it shows the addresses of peers. If the local admin socket
+    // Prefer the admin API, because anonymous callers see no addresses. If the local admin socket
     // fails, fall back to the public API; if an explicit `--admin-api` fails, report the error.
     let is_remote = context.global.admin_api.is_some();
     let has_socket = context.global.api.is_none() && context.home.admin_socket().exists();

@@ -218,8 +218,9 @@ fn confirm_risks(context: &Context, chain: &Chain, self_bond: u64, yes: bool) ->
     use std::io::IsTerminal as _;
     let params = &chain.genesis.params;
     context.output.progress(&format!(
-        "bond {}; double signing costs 5 % and bans the validator for good; a wrong result costs \
-         the seat bond (at least 5 %) and jails it; unbonding takes {} blocks",
+        "bond {}; double signing costs 5 % of the stake and bans the validator for good; a wrong \
+         result in a committee costs 5 % of the stake, or the stake locked for that job if that \
+         is more, and jails the validator; unbonding takes {} blocks",
         format_pal(self_bond),
         params.unbonding_blocks
     ));

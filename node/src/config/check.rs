@@ -226,7 +226,7 @@ pub(super) fn check_static_peer(text: &str) -> Result<(), String> {
 }
 
 /// Checks that the API, the metrics and the TCP listeners for peers do not collide. Otherwise the
-/// node would fail late in its start, as it still does if two peer listeners collide.
+/// node would fail late in its start, as it still does if two QUIC listeners collide.
 fn check_ports_differ(api: &ApiSection, metrics: &MetricsSection, peers: &[String]) -> CheckResult {
     if conflict(api.listen, metrics.listen) {
         // Report the key that was set explicitly; the other may have its default.

@@ -46,7 +46,7 @@ impl Config {
                  node.toml, or use palisade init --listen",
             );
         }
-        // Clients are exempt: they accept no connections, and their home may serve only the CLI.
+        // Clients are exempt: other hosts cannot reach them, and their home may serve only the CLI.
         let is_client = self.node.role == NodeRole::Client;
         if !is_client && is_isolated(&self.net) && genesis.is_some_and(has_other_hosts) {
             warnings.push(

@@ -41,7 +41,7 @@ pub(crate) struct KeyLabel {
     pub(crate) public_key: String,
     /// Time of creation in RFC 3339 format.
     pub(crate) created: String,
-    /// A publicly known development key, which only local chains accept.
+    /// A publicly known development key or its successor, which only local chains accept.
     pub(crate) dev: bool,
     /// The key was moved to another host and must not sign here any more.
     pub(crate) moved: bool,

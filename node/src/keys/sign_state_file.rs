@@ -45,7 +45,7 @@ pub(crate) struct SignStateFile {
 #[serde(deny_unknown_fields)]
 struct CommitEntry {
     job: String,
-    /// Number of the job's committee draw, starting at 0.
+    /// Number of the job's committee draw; always 0.
     attempt: u32,
     seat: u16,
     commit: String,

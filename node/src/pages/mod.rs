@@ -1,5 +1,5 @@
-//! HTML rendering for the explorer, the node's web interface. Pages are rendered from the JSON
-//! documents of the HTTP API and the current time; this module reads no other node state.
+//! HTML rendering for the explorer, the node's web interface. Pages are rendered mostly from the
+//! JSON documents of the HTTP API; this module reads no node state itself.
 //!
 //! ```text
 //! route -> api::pages (fetches the JSON) -> a submodule (renders the body) -> page (adds the rest)

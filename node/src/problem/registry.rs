@@ -5,7 +5,7 @@ use crate::exit::Exit;
 /// An error code with its description.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ErrorCode {
-    /// Stable name of the form `area.cause`.
+    /// Stable name, usually of the form `area.cause`.
     pub(crate) code: &'static str,
     /// HTTP status of an API response with this error. The client takes 4xx, except 429, as proof
     /// that the node has not accepted the request. Errors that only a command raises have a status

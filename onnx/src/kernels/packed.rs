@@ -117,7 +117,7 @@ fn padded_rows(rows: usize) -> usize {
 
 /// Multiplications per index of the inner dimension for a `[rows, columns]` output, including those for padding.
 pub(crate) fn padded_multiplications(rows: usize, columns: usize) -> usize {
-    // A product with one column is computed as its transpose, which has one row.
+    // `multiply_f32` computes a product with one column as its transpose, which has one row.
     let (rows, columns) = if columns == 1 {
         (1, rows)
     } else {

@@ -116,7 +116,7 @@ impl Columns for Windows<'_, f32> {
 }
 
 /// Direct convolution with one filter, which is faster than im2col for one channel and few filters.
-/// It also computes all f64 convolutions. The input must end in [`SLACK`] spare elements.
+/// `Conv` also uses it for all f64 inputs. The input must end in [`SLACK`] spare elements.
 ///
 /// Each window's output starts at 0, is updated by `sum = fma(weights[k], window[k], sum)` for
 /// ascending k, and then gets the bias added.

@@ -150,8 +150,8 @@ fn epsilon(attributes: &Attributes) -> proto::Attribute {
 /// tokens per sequence. The values `of_*` are the rows gathered from each embedding table. The
 /// number is computed whenever the node has output 1, whatever `mask_index_type` says.
 ///
-/// The optional inputs are 1 `segments`, 7 `mask` and, unless the tables are quantised,
-/// 8 `positions`, which defaults to 0, 1, 2 and so on.
+/// The optional inputs are 1 `segments`, 4 `segment_vectors`, 7 `mask` and, unless the tables are
+/// quantised, 8 `positions`, which defaults to 0, 1, 2 and so on.
 fn embedding(node: &proto::Node, attributes: &Attributes) -> Result<proto::Function> {
     let quantised = node.op_type == "QEmbedLayerNormalization";
     // With quantised tables, gather first, so that only the selected rows are dequantised.

@@ -8,7 +8,8 @@ use crate::shape::strides;
 use crate::tensor::by_type;
 use crate::{Data, Tensor};
 
-/// Limit on head counts and head sizes: far above any real model, and low enough that their sums cannot overflow.
+/// Limit on the attributes that [`count`] reads: far above any real model, and low enough that
+/// their sums cannot overflow.
 const COUNT_MAX: usize = 1 << 20;
 
 /// Fixed price per head that is copied to the KV cache, on top of the price per element.
@@ -82,7 +83,7 @@ impl Heads {
     }
 }
 
-/// Reads an attribute that holds a head count or a head size; `None` if it is absent or 0.
+/// Reads an attribute that holds a head count or a rotary dimension; `None` if it is absent or 0.
 pub(super) fn count(call: &Call<'_>, name: &str) -> Result<Option<usize>> {
     let count = call.int(name).filter(|count| *count != 0);
     let count = count.map(to_usize).transpose()?;

@@ -37,7 +37,7 @@ pub(super) const OPERATORS: &[Operator] = &[
 /// Minimum number of columns for packing the right operand. Narrower matrices would be mostly padding.
 const PACKED_COLUMNS_MIN: usize = 8;
 
-/// Packs the right operand into the kernel's layout at load time, if it is a constant f32 matrix.
+/// Packs the right operand at load time, if it is an unshared constant f32 matrix.
 fn pack_right(node: &Node, constants: &mut [Option<Tensor>], claim: Claim<'_>) -> Prepared {
     let right = constants.get_mut(1)?;
     let transposed = node.attributes.int("transB").is_some_and(|flag| flag != 0);

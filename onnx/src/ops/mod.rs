@@ -2,7 +2,7 @@
 //!
 //! Each family of related operators has a module that begins with `OPERATORS`, its rows of the
 //! table; [`Operator`] describes a row. Modules without `OPERATORS` hold helpers. Loading a model
-//! fails if it uses an operator that has no row.
+//! fails if it uses an operator that has no row and that the model does not define as a function.
 
 mod activation;
 mod affine_grid;

@@ -63,7 +63,7 @@ pub(super) fn charge_products(
     )
 }
 
-/// As [`charge_products`], and reserves the peak memory of the f32 kernel for one product: the packed left operand, and
+/// As [`charge_products`], and reserves memory for one f32 product: the packed left operand, and
 /// a slice for each row of the output.
 pub(super) fn reserve_products(
     call: &Call<'_>,

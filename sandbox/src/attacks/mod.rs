@@ -57,7 +57,7 @@ impl Attempt {
 pub enum AttackKind {
     /// A single forbidden operation. It must fail, or the seccomp filter must kill the process.
     Operation,
-    /// A job that uses up resources. It must end with one of these outcomes.
+    /// A job that uses up resources or ends in an unusual way. It must have one of these outcomes.
     Bomb {
         /// Accepted outcome labels in profile `runner`.
         runner: &'static [&'static str],

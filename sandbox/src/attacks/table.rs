@@ -6,7 +6,7 @@
 //! use `probe_call` pass invalid arguments on purpose. For them, EFAULT and EINVAL count as not
 //! blocked, because these errors show that the call has passed the filter.
 //!
-//! Known defect: seven attacks fail even without a sandbox, so their being blocked proves nothing.
+//! Known defect: at least seven attacks fail even without a sandbox, so they prove nothing.
 //! `open_socketpair`, `pidfd_open_getfd`, `mount_new` and `setns` pass invalid arguments without
 //! `probe_call`; for `execute_scratch`, `set_user_id_file` and `file_capabilities`, see `calls.rs`.
 

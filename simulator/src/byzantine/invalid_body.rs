@@ -42,7 +42,7 @@ impl<A: App> World<A> {
                 block.header.body_hash = block.body.hash();
             }
         }
-        // Sign the header again, or the ledger would reject its signature before any other check.
+        // Sign the header again, so that the corruption is the block's only defect.
         let session = self
             .keys
             .secret(Purpose::Session, self.plan.member_of(node));

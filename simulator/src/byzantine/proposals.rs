@@ -33,8 +33,8 @@ impl<A: App> World<A> {
             return false;
         };
         // A later time gives the block another id and keeps it valid, unless the node is
-        // re-proposing another builder's block. Then the ledger rejects the new header signature,
-        // so only the original can be decided; the two proposals are an equivocation all the same.
+        // re-proposing another builder's block. Then the ledger, if simulated, rejects the new
+        // header signature; the two proposals are an equivocation all the same.
         second.header.time_ms.0 += 1;
         let session = self
             .keys

@@ -237,7 +237,7 @@ impl ClusterState {
         let honest = honest
             .filter(|(_, is_byzantine)| !**is_byzantine)
             .map(|(id, _)| *id);
-        // A genesis of this size is always valid.
+        // `State::genesis` always accepts a genesis of this size.
         let genesis_state =
             State::genesis(&genesis).unwrap_or_else(|error| panic!("genesis: {error}"));
         let facts = RunFacts {

@@ -363,7 +363,7 @@ impl AuditLog {
         Ok(())
     }
 
-    /// Hash of the newest checkpoint, which the node's next transaction anchors on chain.
+    /// Hash of the newest checkpoint, which the node's next validator transaction anchors on chain.
     #[must_use]
     pub const fn anchor(&self) -> Option<Digest> {
         self.state.anchor

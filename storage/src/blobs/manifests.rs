@@ -16,7 +16,7 @@ use super::{BlobError, BlobStore};
 
 impl BlobStore {
     /// Stores a manifest under its root, if its file is stored and consists of the listed chunks.
-    /// Peers therefore never get an incorrect manifest from this node. The output of a job is
+    /// Peers therefore never get an incorrect manifest from this store. The output of a job is
     /// refused as a model or an input.
     ///
     /// # Errors

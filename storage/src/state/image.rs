@@ -40,7 +40,7 @@ pub(super) fn read_image(kv: &dyn Kv) -> Result<(StateImage, IndexHeader), Store
             Flow::Break(())
         }
         // The remaining rows are processed heights, and events, which are skipped. A malformed
-        // processed height is skipped too; its actor then processes all stored events again.
+        // processed height is skipped too; its actor then processes recent events again.
         _ => {
             if let (Some(actor), Some(height)) =
                 (key.strip_prefix(&PROCESSED_HEIGHTS), array_at(value, 0))

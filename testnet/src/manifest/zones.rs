@@ -11,7 +11,7 @@ impl Manifest {
     /// Returns the delay of every directed link for which `[zones]` has an entry.
     ///
     /// # Errors
-    /// [`ManifestError`] if a zone or a delay is invalid.
+    /// [`ManifestError`] if a node's zone or a link's delay is invalid.
     pub(crate) fn link_delays(&self) -> Result<Vec<LinkDelay>, ManifestError> {
         if !self.zones.is_empty() && self.mode != Isolation::Netns {
             return Err(invalid_value("zones", "zones need `mode = \"netns\"`"));

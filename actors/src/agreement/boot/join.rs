@@ -1,7 +1,7 @@
 //! Fetches a snapshot of the state from peers, for a node that lacks the blocks from genesis on.
 //!
 //! This is the counterpart of CometBFT's state sync. `rebuild` calls it before the actors start, so
-//! it runs a temporary network instance, which serves no requests. The pure `snapshot_fetch` module
+//! it runs a temporary network instance, which serves no blocks. The pure `snapshot_fetch` module
 //! chooses the requests and checks the responses; this module does the I/O.
 
 mod snapshot_fetch;

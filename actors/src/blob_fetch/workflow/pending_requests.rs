@@ -73,8 +73,8 @@ impl PendingRequests {
         all.filter(|pending| !pending.late).count()
     }
 
-    /// Whether to request a piece from another peer. One peer is asked at first, and the number asked doubles when
-    /// all requests are late, so that a few silent peers cannot use up the commit window one by one.
+    /// Whether to request a piece from another peer. One peer is asked at first, then as many as
+    /// are late, so that a few silent peers cannot use up the commit window one by one.
     pub(super) fn needs_another_peer(&self, piece: &PieceKey) -> bool {
         let requests = self.0.values().filter_map(|requests| requests.get(piece));
         let (late, in_time): (Vec<&PendingRequest>, Vec<&PendingRequest>) =

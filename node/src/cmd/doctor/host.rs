@@ -15,7 +15,7 @@ use crate::config::values::parse_multiaddr;
 use crate::home::Home;
 use crate::run::describe_port_owner;
 
-/// Minimum limit of open files. With fewer, a node has to reject peers.
+/// Minimum limit of open files. With fewer, a node may have to reject peers.
 const DESCRIPTORS_MIN: u64 = 4_096;
 /// Minimum share of the data volume that must be free for a deployment.
 const FREE_PERCENT_MIN: u64 = 20;

@@ -3,7 +3,7 @@
 //!
 //! One group of parallel list attributes describes the tree nodes, and another the votes (leaf
 //! weights). Entries are keyed by tree id and node id and may come in any order, so both groups are
-//! sorted by that key first. Votes for a branch and nodes that no root leads to have no effect.
+//! sorted by that key first. Votes for a branch and nodes that no root leads to are not scored.
 
 use std::mem::replace;
 use std::ops::Range;

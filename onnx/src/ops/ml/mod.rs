@@ -1,8 +1,9 @@
 //! Operators of the domain `ai.onnx.ml`, to which scikit-learn and gradient boosting models are exported.
 //!
-//! Where the standard is ambiguous, or onnxruntime deviates from it, the engine follows onnxruntime, because
-//! converters test their models with it. The engine rejects a node for which onnxruntime
-//! skips part of the work, such as the logistic transform of a regressor with one target.
+//! Where the standard is ambiguous, or onnxruntime deviates from it, the engine mostly follows
+//! onnxruntime, because converters test their models with it. The engine rejects some nodes for
+//! which onnxruntime skips part of the work, such as the logistic transform of a regressor with one
+//! target.
 
 mod branch;
 pub(super) mod columns;

@@ -1,5 +1,5 @@
-//! Invariant S6: a validator is jailed as soon as it is found to have given a wrong result in a
-//! committee, or has missed three of its last twenty seats and enough stake stays active without it
+//! Invariant S6: a validator is jailed for a wrong result in the committee of a resolved job, or
+//! if it has missed three of its last twenty seats and enough stake stays active without it
 //! (`REFERENCE_BLOCKS`). It is jailed for the term that the rules set, and for no other reason.
 //!
 //! `JailTerms` follows the events of each block and keeps its own count of misses and wrong

@@ -1,6 +1,6 @@
 //! Invariants of the committee seats of jobs, by their names in docs/simulator.md:
 //!
-//! - J1: reported if a check cannot find a record of a job that it needs.
+//! - J1 (not listed there): reported if a check cannot find a record of a job that it needs.
 //! - J2: the committee is drawn from the candidate list that was frozen earlier.
 //! - J3: commits and reveals are accepted only within their windows.
 //! - J5: no two honest seats use the same salt.

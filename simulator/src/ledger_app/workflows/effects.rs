@@ -205,7 +205,7 @@ impl LedgerApp {
                         .append_record(cx, PAIRS_FILE, record, Operation::RemovePair);
                 }
             }
-            // Invariant A1: no honest validator is ever accused or punished.
+            // Invariant A1: no honest validator is ever accused of equivocation.
             evidence::Intent::OwnKey(proof) => {
                 if shared.facts.is_honest_member(self.workflows.member) {
                     let text = format!("an honest key is accused: {:?}", proof.pair);
