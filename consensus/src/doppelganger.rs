@@ -160,13 +160,13 @@ impl Host {
         })
     }
 
-    /// Returns the reason to halt if the certificate holds a signature of our key that this host
-    /// did not make.
+    /// Returns the reason to halt if the certificate holds a signature of our key of which this host
+    /// has no record.
     pub(crate) fn find_foreign_signature(&self, certificate: &CommitCertificate) -> Option<Halt> {
         // Below `signatures_known_from`, an earlier process on this host may have signed without
-        // leaving a record, so its signature looks foreign. A node that is signing skips those
-        // heights, and misses a second host there. A silent node checks them, and so also halts on
-        // a signature of the earlier process.
+        // leaving a record, and its signature cannot be told from that of a second host. While it
+        // is silent, the node halts in either case, because a false alarm costs only downtime.
+        // Once it signs, it skips those heights.
         let should_check = self.is_silent() || certificate.height >= self.signatures_known_from;
         let key = self.key().filter(|_| should_check)?;
         let mut signers = certificate.signatures.iter().map(|part| part.signer);

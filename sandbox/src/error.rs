@@ -92,7 +92,7 @@ pub enum SandboxError {
     #[error("self-test failed: {0}")]
     SelfTest(String),
     /// The self-test has not been run, or has failed.
-    #[error("the self-test has not been run")]
+    #[error("the self-test has not passed")]
     Untested,
     /// A launcher could not be started.
     #[error(transparent)]

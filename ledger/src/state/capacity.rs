@@ -52,7 +52,9 @@ impl Load {
 
     /// Adds a safety margin to a reserved load, so that a validator is rarely drawn for more seats
     /// than it has free. A fractional number of seats is rounded up and one more seat is added. A
-    /// whole number is unchanged: if each list has reserved a whole seat, no draw can exceed it.
+    /// whole number gets no margin, which is exact if each list has reserved a whole seat. It is an
+    /// approximation if fractions happen to add up to a whole number: the validator can then be
+    /// drawn for more seats than were reserved.
     fn with_margin(self) -> Self {
         let whole = self.milliseats.next_multiple_of(SEAT_IN_MILLISEATS);
         let margin = if whole == self.milliseats {

@@ -108,17 +108,20 @@ pub(crate) fn bans(shared: &ApiState) -> Vec<Value> {
 }
 
 /// Splits `set` into the members in `ids` (this node and its direct peers) and the remaining
-/// members, whose blocks and votes arrive through other nodes.
+/// members. Those are offline, hidden, or reached only through other nodes.
 fn validator_connections(set: &ValidatorSet, ids: impl Iterator<Item = ValidatorId>) -> Value {
     let ids: Vec<ValidatorId> = ids.collect();
-    let (direct, relayed): (Vec<&ValidatorEntry>, Vec<&ValidatorEntry>) =
+    let (direct, not_reached): (Vec<&ValidatorEntry>, Vec<&ValidatorEntry>) =
         set.members().iter().partition(|m| ids.contains(&m.id));
     let power = direct
         .iter()
         .fold(0_u64, |sum, m| sum.saturating_add(m.power));
-    let relayed: Vec<String> = relayed.iter().map(|member| member.id.to_text()).collect();
+    let not_reached: Vec<String> = not_reached
+        .iter()
+        .map(|member| member.id.to_text())
+        .collect();
     json!({
-        "total": set.len(), "reached": direct.len(), "not_reached": relayed,
+        "total": set.len(), "reached": direct.len(), "not_reached": not_reached,
         "reached_power": power.to_string(), "total_power": set.total_power().to_string(),
     })
 }
