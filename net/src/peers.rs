@@ -145,17 +145,24 @@ impl Peer {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Peers(HashMap<PeerId, Peer>);
+pub(crate) struct Peers {
+    connected: HashMap<PeerId, Peer>,
+    /// End of the quarantine of each peer that disconnected during one. Every new connection
+    /// removes the expired entries, which bounds the map.
+    quarantines: HashMap<PeerId, Duration>,
+}
 
 impl Peers {
+    /// Adds a connection. A peer that reconnects before the end of its quarantine stays in it.
     pub(crate) fn add_connection(&mut self, peer: PeerId, connection: Connection, now: Duration) {
-        let entry = self.0.entry(peer).or_insert_with(|| Peer {
+        self.quarantines.retain(|_, until| *until > now);
+        let entry = self.connected.entry(peer).or_insert_with(|| Peer {
             connections: Vec::new(),
             since: now,
             handshake: None,
             hello_sent: false,
             muted_until: None,
-            quarantined_until: None,
+            quarantined_until: self.quarantines.remove(&peer),
             rate_limited: 0,
             disk_reads: 0,
             silent_windows: 0,
@@ -172,37 +179,39 @@ impl Peers {
         peer: &PeerId,
         connection: ConnectionId,
     ) -> Option<Peer> {
-        let entry = self.0.get_mut(peer)?;
+        let entry = self.connected.get_mut(peer)?;
         entry.connections.retain(|open| open.id != connection);
-        if entry.connections.is_empty() {
-            self.0.remove(peer)
-        } else {
-            None
+        if !entry.connections.is_empty() {
+            return None;
         }
+        if let Some(until) = entry.quarantined_until {
+            self.quarantines.insert(*peer, until);
+        }
+        self.connected.remove(peer)
     }
 
     pub(crate) fn get(&self, peer: &PeerId) -> Option<&Peer> {
-        self.0.get(peer)
+        self.connected.get(peer)
     }
 
     pub(crate) fn get_mut(&mut self, peer: &PeerId) -> Option<&mut Peer> {
-        self.0.get_mut(peer)
+        self.connected.get_mut(peer)
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&PeerId, &Peer)> {
-        self.0.iter()
+        self.connected.iter()
     }
 
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = (&PeerId, &mut Peer)> {
-        self.0.iter_mut()
+        self.connected.iter_mut()
     }
 
     pub(crate) fn is_connected(&self, peer: &PeerId) -> bool {
-        self.0.contains_key(peer)
+        self.connected.contains_key(peer)
     }
 
     pub(crate) fn is_handshaked(&self, peer: &PeerId) -> bool {
-        self.0
+        self.connected
             .get(peer)
             .is_some_and(|peer| peer.handshake.is_some())
     }
@@ -210,7 +219,7 @@ impl Peers {
     /// Peers whose handshake is complete, those that belong to validators first.
     pub(crate) fn handshaked(&self) -> Vec<PeerId> {
         let mut peers: Vec<(&PeerId, &Peer)> = self
-            .0
+            .connected
             .iter()
             .filter(|(_, peer)| peer.handshake.is_some())
             .collect();
@@ -221,13 +230,13 @@ impl Peers {
     /// Whether any peer with a complete handshake subscribes to a topic.
     pub(crate) fn has_subscriber(&self, topic: Topic) -> bool {
         let subscribes = |peer: &Peer| peer.handshake.is_some() && peer.topics.contains(&topic);
-        self.0.values().any(subscribes)
+        self.connected.values().any(subscribes)
     }
 
     /// The IP address of this node that its outbound peers report most often. Inbound peers do not
     /// count, because an attacker can run any number of them.
     pub(crate) fn observed_ip(&self) -> Option<IpAddr> {
-        let dialled = self.0.values().filter(|peer| {
+        let dialled = self.connected.values().filter(|peer| {
             let mut connections = peer.connections.iter();
             connections.any(|connection| connection.direction == Direction::Outbound)
         });
@@ -241,7 +250,10 @@ impl Peers {
 
     /// Connected peers with a valid [`PeerProof`]. Being registered on the chain is not enough.
     pub(crate) fn validators(&self) -> HashSet<PeerId> {
-        let peers = self.0.iter().filter(|(_, peer)| peer.validator().is_some());
+        let peers = self
+            .connected
+            .iter()
+            .filter(|(_, peer)| peer.validator().is_some());
         peers.map(|(id, _)| *id).collect()
     }
 }
@@ -257,4 +269,47 @@ pub(crate) fn peer_transport_label(peer: &Peer) -> &'static str {
 pub(crate) fn transport_label(address: &Multiaddr) -> &'static str {
     let quic = address.iter().any(|part| matches!(part, Protocol::QuicV1));
     if quic { "quic" } else { "tcp" }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn connect(peers: &mut Peers, peer: PeerId, id: usize, now: Duration) {
+        let connection = Connection {
+            id: ConnectionId::new_unchecked(id),
+            address: Multiaddr::empty(),
+            direction: Direction::Inbound,
+            since: now,
+        };
+        peers.add_connection(peer, connection, now);
+    }
+
+    fn disconnect(peers: &mut Peers, peer: PeerId, id: usize) {
+        let removed = peers.remove_connection(&peer, ConnectionId::new_unchecked(id));
+        assert!(removed.is_some());
+    }
+
+    /// Goal: reconnecting neither lifts nor extends a quarantine, and an expired one is forgotten
+    /// even if its peer never returns.
+    #[test]
+    fn reconnecting_does_not_lift_a_quarantine() {
+        let mut peers = Peers::default();
+        let (offender, other) = (PeerId::random(), PeerId::random());
+        let until = Duration::from_secs(60);
+        connect(&mut peers, offender, 0, Duration::ZERO);
+        peers.get_mut(&offender).unwrap().quarantined_until = Some(until);
+        disconnect(&mut peers, offender, 0);
+
+        connect(&mut peers, other, 1, Duration::from_secs(1));
+        assert_eq!(peers.get(&other).unwrap().quarantined_until, None);
+        connect(&mut peers, offender, 2, Duration::from_secs(59));
+        assert_eq!(peers.get(&offender).unwrap().quarantined_until, Some(until));
+        disconnect(&mut peers, offender, 2);
+
+        connect(&mut peers, other, 3, until);
+        assert!(peers.quarantines.is_empty());
+        connect(&mut peers, offender, 4, until);
+        assert_eq!(peers.get(&offender).unwrap().quarantined_until, None);
+    }
 }

@@ -6,7 +6,7 @@
 //!
 //! A peer that belongs to a validator is banned only by the operator, because automatic bans could
 //! stop the chain. It is *quarantined* instead: for a while it may gossip only consensus messages.
-//! Unlike a ban, a mute or quarantine ends when the peer disconnects, so reconnecting lifts it.
+//! A quarantine continues if the peer reconnects. A mute does not, but the lowered score remains.
 
 use std::time::Duration;
 
