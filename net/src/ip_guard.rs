@@ -1,5 +1,6 @@
 //! Limits on inbound connections for each IP address and subnet, enforced as a handshake starts.
-//! In this module "handshake" means that of the transport (Noise, TLS or QUIC).
+//! The limits on established connections are checked again when it completes. In this module
+//! "handshake" means that of the transport (Noise, TLS or QUIC).
 //!
 //! TCP and QUIC are counted separately, so that an attacker who forges UDP source addresses cannot
 //! block TCP connections from those addresses.
@@ -37,8 +38,6 @@ pub struct IpGuardLimits {
     /// At this limit, a new connection aborts the oldest pending handshake of its address. At any
     /// other limit, the new connection is refused.
     pub pending_per_address: u32,
-    /// Checked when a handshake starts, as is `established_per_subnet`. Handshakes that are pending
-    /// already may still complete, so both limits can be exceeded by their number.
     pub established_per_address: u32,
     pub handshakes_per_address: Rate,
     pub established_per_subnet: u32,
@@ -189,6 +188,19 @@ impl IpGuard {
         if self.banned.contains(&address.ip) {
             return Err(IpRefused::Banned);
         }
+        self.check_established(address)?;
+        if self.per_address.take(&address, 1) != Taken::Yes {
+            return Err(IpRefused::Rate);
+        }
+        if self.per_subnet.take(&subnet, 1) != Taken::Yes {
+            return Err(IpRefused::SubnetRate);
+        }
+        Ok(())
+    }
+
+    /// Checks that an address and its subnet have room for one more established connection.
+    fn check_established(&self, address: Source) -> Result<(), IpRefused> {
+        let subnet = subnet_of(address);
         let established = |select: fn(&InboundConnection) -> Source, source: Source| {
             let is_counted = |connection: &&InboundConnection| {
                 matches!(connection.stage, Stage::Established)
@@ -204,12 +216,6 @@ impl IpGuard {
         }
         if established(|inbound| inbound.subnet, subnet) >= limits.established_per_subnet {
             return Err(IpRefused::SubnetEstablished);
-        }
-        if self.per_address.take(&address, 1) != Taken::Yes {
-            return Err(IpRefused::Rate);
-        }
-        if self.per_subnet.take(&subnet, 1) != Taken::Yes {
-            return Err(IpRefused::SubnetRate);
         }
         Ok(())
     }
@@ -358,6 +364,14 @@ impl NetworkBehaviour for IpGuard {
         _local: &Multiaddr,
         remote: &Multiaddr,
     ) -> Result<THandler<Self>, ConnectionDenied> {
+        // Other handshakes may have completed since this one started.
+        if let Some(inbound) = self.connections.get(&connection)
+            && !inbound.is_exempt
+            && !self.protected.contains(&inbound.address.ip)
+        {
+            self.check_established(inbound.address)
+                .map_err(ConnectionDenied::new)?;
+        }
         match self.connections.get_mut(&connection) {
             Some(inbound) => inbound.stage = Stage::Established,
             // The connection was evicted just as its handshake completed. Refuse it, because it is

@@ -15,17 +15,23 @@ fn start_handshake(guard: &mut IpGuard, id: usize, from: &str) -> Result<(), IpR
         .map_err(|denied| denied.downcast::<IpRefused>().unwrap())
 }
 
+/// Completes the handshake of inbound connection `id`.
+fn complete_handshake(guard: &mut IpGuard, id: usize, from: &str) -> Result<(), IpRefused> {
+    let (local, remote) = (
+        "/ip4/127.0.0.1/tcp/1".parse().unwrap(),
+        from.parse().unwrap(),
+    );
+    let connection = ConnectionId::new_unchecked(id);
+    guard
+        .handle_established_inbound_connection(connection, PeerId::random(), &local, &remote)
+        .map(|_| ())
+        .map_err(|denied| denied.downcast::<IpRefused>().unwrap())
+}
+
 /// Starts and completes the handshake of inbound connection `id`.
 fn connect(guard: &mut IpGuard, id: usize, from: &str) -> Result<(), IpRefused> {
     start_handshake(guard, id, from)?;
-    let local: Multiaddr = "/ip4/127.0.0.1/tcp/1".parse().unwrap();
-    let connected = guard.handle_established_inbound_connection(
-        ConnectionId::new_unchecked(id),
-        PeerId::random(),
-        &local,
-        &from.parse().unwrap(),
-    );
-    assert!(connected.is_ok());
+    assert_eq!(complete_handshake(guard, id, from), Ok(()));
     Ok(())
 }
 
@@ -142,6 +148,50 @@ fn an_address_may_have_four_connections_and_a_subnet_eight() {
     let ninth = connect(&mut guard, 9, "/ip4/10.0.0.3/tcp/5");
     assert_eq!(ninth, Err(IpRefused::SubnetEstablished));
     assert_eq!(connect(&mut guard, 10, "/ip4/10.0.1.1/tcp/5"), Ok(()));
+}
+
+/// Goal: of two handshakes that compete for the last connection of an address, only the first to
+/// complete gets it, unless the address is exempt or protected.
+#[test]
+fn concurrent_handshakes_do_not_exceed_the_limit_of_an_address() {
+    let exempt = HashSet::from([IpAddr::from([127, 0, 0, 1])]);
+    for (from, expected) in [
+        ("/ip4/10.0.0.1/tcp/5", Err(IpRefused::Established)),
+        ("/ip4/127.0.0.1/tcp/5", Ok(())),
+        ("/ip4/10.9.0.1/tcp/5", Ok(())),
+    ] {
+        let mut guard = guard_with_exempt(exempt.clone(), &Clock::manual());
+        guard.set_protected(HashSet::from([IpAddr::from([10, 9, 0, 1])]));
+        for id in 0..3 {
+            assert_eq!(connect(&mut guard, id, from), Ok(()));
+        }
+        for id in 3..5 {
+            assert_eq!(start_handshake(&mut guard, id, from), Ok(()));
+        }
+        assert_eq!(complete_handshake(&mut guard, 3, from), Ok(()));
+        assert_eq!(complete_handshake(&mut guard, 4, from), expected, "{from}");
+    }
+}
+
+/// Goal: of eleven concurrent handshakes from one subnet, the ninth to complete is refused. Those
+/// of an exempt and a protected address are accepted although the subnet is full.
+#[test]
+fn concurrent_handshakes_do_not_exceed_the_limit_of_a_subnet() {
+    let exempt = HashSet::from([IpAddr::from([10, 0, 0, 10])]);
+    let mut guard = guard_with_exempt(exempt, &Clock::manual());
+    guard.set_protected(HashSet::from([IpAddr::from([10, 0, 0, 11])]));
+    let from = |id: usize| format!("/ip4/10.0.0.{id}/tcp/5");
+    for id in 1..=11 {
+        assert_eq!(start_handshake(&mut guard, id, &from(id)), Ok(()));
+    }
+    for id in 1..=8 {
+        assert_eq!(complete_handshake(&mut guard, id, &from(id)), Ok(()));
+    }
+    let completed = [9, 10, 11].map(|id| complete_handshake(&mut guard, id, &from(id)));
+    assert_eq!(
+        completed,
+        [Err(IpRefused::SubnetEstablished), Ok(()), Ok(())]
+    );
 }
 
 #[test]
