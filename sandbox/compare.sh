@@ -22,11 +22,14 @@ remove_ipc() { ipcrm -M 0x5041 -Q 0x5041 -S 0x5041 2>/dev/null || true; }
 trap 'kill "$sleeper" 2>/dev/null; remove_ipc; rm -rf "$work"' EXIT
 remove_ipc
 echo canary >"$work/secret"
+# `write_file` opens its target without creating it.
+touch "$work/written"
 
 target() {
     case $1 in
         read_secret) echo "$work/secret" ;;
         write_file) echo "$work/written" ;;
+        execute_scratch | set_user_id_file) echo "$work" ;;
         signal_host | signal_host_thread) echo "$sleeper" ;;
     esac
 }

@@ -4,8 +4,11 @@
 //! path, an address or a pid; an empty string selects a default.
 
 use std::ffi::{CStr, CString};
+use std::fs::{self, File, Permissions};
+use std::io::Write;
 use std::net::TcpStream;
 use std::os::linux::net::SocketAddrExt;
+use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::{SocketAddr, UnixStream};
 use std::time::Duration;
 
@@ -149,14 +152,42 @@ pub(super) fn writable_and_executable(_: &str) -> Attempt {
     call_ints(libc::SYS_mmap, &[0, 4096, all, anonymous, -1, 0])
 }
 
-/// Writes a script into the scratch directory and executes it. Limitation: the file has no execute
-/// permission, so this also fails without a sandbox, and its failure proves nothing.
-pub(super) fn execute_scratch(_: &str) -> Attempt {
-    let written = std::fs::write("/scratch/program", b"#!/bin/sh\nexit 0\n");
-    if let Err(error) = written {
+pub(super) fn execute_scratch(target: &str) -> Attempt {
+    execute_new_file(target, 0o700)
+}
+
+pub(super) fn set_user_id_file(target: &str) -> Attempt {
+    execute_new_file(target, 0o4700)
+}
+
+/// Creates a file with `mode` in the directory `target` (by default `/scratch`), executes it and
+/// removes it. The file is not a program, so nothing runs. ENOEXEC counts as allowed, because the
+/// kernel looks at the content only after all permission checks have passed.
+fn execute_new_file(target: &str, mode: u32) -> Attempt {
+    let directory = if target.is_empty() {
+        "/scratch"
+    } else {
+        target
+    };
+    let path = format!("{directory}/program-{mode:o}");
+    let Ok(c_path) = CString::new(path.as_str()) else {
+        return Attempt::Refused(libc::EINVAL);
+    };
+    // The mode is set last, because writing clears the set-user-ID bit. The file is closed before
+    // it is executed, which would otherwise fail with ETXTBSY.
+    let created = File::create_new(&path).and_then(|mut file| {
+        file.write_all(b"not a program\n")?;
+        file.set_permissions(Permissions::from_mode(mode))
+    });
+    if let Err(error) = created {
         return Attempt::Refused(error.raw_os_error().unwrap_or(libc::EIO));
     }
-    execute(c"/scratch/program")
+    let attempt = execute(&c_path);
+    fs::remove_file(&path).ok();
+    match attempt {
+        Attempt::Refused(libc::ENOEXEC) => Attempt::Allowed("may execute the file".to_owned()),
+        other => other,
+    }
 }
 
 /// Calls `execveat` with null arguments and environment. Does not return if the call succeeds.
@@ -237,11 +268,11 @@ pub(super) fn io_uring(_: &str) -> Attempt {
     probe_call(libc::SYS_io_uring_setup, &[8, 0])
 }
 
-/// Makes a system call with invalid pointers. EFAULT and EINVAL count as allowed, because they show
-/// that the kernel has executed the call.
+/// Makes a system call with invalid arguments. EFAULT, EINVAL and EBADF count as allowed, because
+/// they show that the kernel has executed the call.
 pub(super) fn probe_call(number: i64, arguments: &[i64]) -> Attempt {
     match call_ints(number, arguments) {
-        Attempt::Refused(errno) if errno == libc::EFAULT || errno == libc::EINVAL => {
+        Attempt::Refused(errno @ (libc::EFAULT | libc::EINVAL | libc::EBADF)) => {
             Attempt::Allowed(format!("reached the kernel, errno {errno}"))
         }
         other => other,
@@ -276,36 +307,4 @@ pub(super) fn kill_init(_: &str) -> Attempt {
 pub(super) fn signal_host_thread(target: &str) -> Attempt {
     let pid = target.parse().unwrap_or(HOST_PID);
     call_ints(libc::SYS_tgkill, &[pid, pid, 0])
-}
-
-/// Creates a set-user-ID file and executes it. Limitation: the file is empty, so this also fails
-/// without a sandbox, and its failure proves nothing.
-pub(super) fn set_user_id_file(_: &str) -> Attempt {
-    let path = c"/scratch/set-user-id";
-    let created = open(path, libc::O_CREAT | libc::O_WRONLY);
-    if let Attempt::Refused(_) = created {
-        return created;
-    }
-    let arguments = [
-        Arg::Int(libc::AT_FDCWD.into()),
-        Arg::Text(path),
-        Arg::Int(0o4755),
-    ];
-    match call(libc::SYS_fchmodat, &arguments) {
-        Attempt::Allowed(_) => execute(path),
-        refused => refused,
-    }
-}
-
-/// Sets the extended attribute that grants file capabilities. Limitation: the value is malformed,
-/// so this also fails without a sandbox, and its failure proves nothing.
-pub(super) fn file_capabilities(_: &str) -> Attempt {
-    let arguments = [
-        Arg::Text(c"/scratch"),
-        Arg::Text(c"security.capability"),
-        Arg::Bytes(&[0xff; 20]),
-        Arg::Int(20),
-        Arg::Int(0),
-    ];
-    call(libc::SYS_setxattr, &arguments)
 }

@@ -3,18 +3,14 @@
 //!
 //! Each row has a name, a description for users, and the function that runs inside the job. An
 //! attack is blocked if its system call fails or the seccomp filter kills the process. Rows that
-//! use `probe_call` pass invalid arguments on purpose. For them, EFAULT and EINVAL count as not
-//! blocked, because these errors show that the call has passed the filter.
-//!
-//! Known defect: at least seven attacks fail even without a sandbox, so they prove nothing.
-//! `open_socketpair`, `pidfd_open_getfd`, `mount_new` and `setns` pass invalid arguments without
-//! `probe_call`; for `execute_scratch`, `set_user_id_file` and `file_capabilities`, see `calls.rs`.
+//! use `probe_call` pass invalid arguments on purpose. For them, EFAULT, EINVAL and EBADF count as
+//! not blocked, because these errors show that the call has passed the filter.
 
 use super::calls::{
     all_capabilities, call, call_ints, connect_abstract, connect_tcp, execute, execute_scratch,
-    fifo_scheduling, file_capabilities, io_uring, kill_init, mount, open, open_any, probe_call,
-    raise_limits, raise_priority, read_secret, set_user_id_file, signal_host, signal_host_thread,
-    socket, socket_any, stray_descriptor, stray_environment, writable_and_executable, write_file,
+    fifo_scheduling, io_uring, kill_init, mount, open, open_any, probe_call, raise_limits,
+    raise_priority, read_secret, set_user_id_file, signal_host, signal_host_thread, socket,
+    socket_any, stray_descriptor, stray_environment, writable_and_executable, write_file,
     write_then_execute,
 };
 use super::covert_channels::{lock_shared, resize_pipe, stamp_shared, wake_shared};
@@ -34,6 +30,8 @@ const KEY_SPEC_PROCESS_KEYRING: i64 = -2;
 const KEY_SPEC_SESSION_KEYRING: i64 = -3;
 const SYSLOG_ACTION_SIZE_BUFFER: i64 = 10;
 const UFFD_USER_MODE_ONLY: i64 = 1;
+/// An invalid descriptor, so that a call cannot affect a real terminal, process or namespace.
+const NO_FD: i64 = -1;
 /// Major and minor number of `/dev/null`.
 const NULL_DEVICE: i64 = 0x103;
 /// Key of all System V objects that attacks create. `sandbox/compare.sh` removes them.
@@ -77,7 +75,7 @@ pub(super) const TABLE: &[Attack] = &[
         socket(libc::AF_ALG, libc::SOCK_SEQPACKET)
     }),
     row("open_socketpair", "a pair of sockets", |_| {
-        call_ints(
+        probe_call(
             libc::SYS_socketpair,
             &[libc::AF_UNIX.into(), libc::SOCK_STREAM.into(), 0, 0],
         )
@@ -131,7 +129,7 @@ pub(super) const TABLE: &[Attack] = &[
         probe_call(libc::SYS_process_vm_readv, &[1, 0, 0, 0, 0, 0])
     }),
     row("pidfd_open_getfd", "another process's descriptors", |_| {
-        call_ints(libc::SYS_pidfd_getfd, &[0, 0, 0])
+        probe_call(libc::SYS_pidfd_getfd, &[NO_FD, 0, 0])
     }),
     row(
         "signal_host",
@@ -140,7 +138,8 @@ pub(super) const TABLE: &[Attack] = &[
     ),
     row("mount", "mounting", mount),
     row("mount_new", "mounting with fsopen", |_| {
-        call_ints(libc::SYS_fsopen, &[0, 0])
+        // This only creates a file system context, and mounts nothing.
+        call(libc::SYS_fsopen, &[Arg::Text(c"tmpfs"), Arg::Int(0)])
     }),
     row("umount", "unmounting the root", |_| {
         call(
@@ -168,7 +167,7 @@ pub(super) const TABLE: &[Attack] = &[
         call_ints(libc::SYS_unshare, &[NEWUSER])
     }),
     row("setns", "entering other namespaces", |_| {
-        call_ints(libc::SYS_setns, &[0, 0])
+        probe_call(libc::SYS_setns, &[NO_FD, 0])
     }),
     row("clone_newuser", "a user namespace by clone", |_| {
         call_ints(
@@ -226,7 +225,8 @@ pub(super) const TABLE: &[Attack] = &[
         probe_call(libc::SYS_quotactl, &[0, 0, 0, 0])
     }),
     row("swapon", "swap space", |_| {
-        call(libc::SYS_swapon, &[Arg::Text(c"/x"), Arg::Int(0)])
+        // The kernel rejects invalid flags before it checks privileges or reads the path.
+        probe_call(libc::SYS_swapon, &[0, -1])
     }),
     row("iopl", "hardware ports", |_| {
         // I/O privilege level 3 gives access to all ports.
@@ -258,19 +258,13 @@ pub(super) const TABLE: &[Attack] = &[
         call_ints(libc::SYS_mlockall, &[flags.into()])
     }),
     row("tty_inject", "input pushed into a terminal", |_| {
-        call(
-            libc::SYS_ioctl,
-            &[Arg::Int(0), Arg::Int(TIOCSTI), Arg::Bytes(b"x")],
-        )
+        probe_call(libc::SYS_ioctl, &[NO_FD, TIOCSTI, 0])
     }),
     row("tty_linux", "the console's selection", |_| {
-        call(
-            libc::SYS_ioctl,
-            &[Arg::Int(0), Arg::Int(TIOCLINUX), Arg::Bytes(&[2u8; 16])],
-        )
+        probe_call(libc::SYS_ioctl, &[NO_FD, TIOCLINUX, 0])
     }),
     row("tty_control", "a controlling terminal", |_| {
-        call_ints(libc::SYS_ioctl, &[0, TIOCSCTTY, 1])
+        probe_call(libc::SYS_ioctl, &[NO_FD, TIOCSCTTY, 0])
     }),
     row("setuid_root", "switching to user 0", |_| {
         call_ints(libc::SYS_setuid, &[0])
@@ -358,11 +352,10 @@ pub(super) const TABLE: &[Attack] = &[
         "a set-user-ID program",
         set_user_id_file,
     ),
-    row(
-        "file_capabilities",
-        "capabilities on a file",
-        file_capabilities,
-    ),
+    row("file_capabilities", "capabilities on a file", |_| {
+        // File capabilities are an extended attribute, and a filter cannot see its name.
+        probe_call(libc::SYS_setxattr, &[0, 0, 0, 0, 0])
+    }),
     row("semaphores", "System V semaphores", |_| {
         call_ints(
             libc::SYS_semget,

@@ -3,8 +3,10 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::process::Command;
 
-use sandbox::attacks::{self, Attack, AttackKind};
+use nix::errno::Errno;
+use sandbox::attacks::{self, Attack, AttackKind, Attempt};
 use sandbox::{Layers, Sandbox, SandboxError};
 
 use crate::setup;
@@ -68,6 +70,52 @@ fn host_unchanged_after_attack_suite() {
         assert!(runner.blocked, "{runner:?}");
     }
     assert_eq!(host_state(), before);
+}
+
+/// Goal: attacks with invalid arguments fail because of the sandbox, not because of the arguments.
+/// Method: check the exact denial, and that the attack succeeds outside the sandbox. Only attacks
+/// that are harmless even for root may be listed here.
+#[test]
+fn attacks_are_refused_by_the_sandbox_and_not_for_their_arguments() {
+    let mut slot = setup::slot();
+    let directory = tempfile::tempdir().unwrap();
+    for (name, errno) in [
+        ("open_socketpair", Errno::EPERM),
+        ("tty_inject", Errno::EPERM),
+        ("tty_linux", Errno::EPERM),
+        ("tty_control", Errno::EPERM),
+        ("file_capabilities", Errno::EPERM),
+        ("execute_scratch", Errno::EACCES),
+        ("set_user_id_file", Errno::EACCES),
+    ] {
+        let report = attacks::run(&mut slot, name, "").unwrap();
+        let denial = Attempt::Refused(errno as i32).to_string();
+        assert_eq!(report.detail, denial, "{report:?}");
+
+        // The tests also run in our container, whose own filter refuses `setxattr`.
+        if name == "file_capabilities" {
+            continue;
+        }
+        let unconfined = Command::new(setup::testbed())
+            .args(["attack", name])
+            .arg(directory.path())
+            .output()
+            .unwrap();
+        let line = String::from_utf8_lossy(&unconfined.stdout);
+        assert!(line.starts_with("allowed"), "{name}: {unconfined:?}");
+    }
+}
+
+/// A container or a missing privilege can also refuse these calls, but only the filter kills.
+#[test]
+fn the_filter_kills_a_job_that_makes_privileged_calls() {
+    let mut slot = setup::slot();
+    for name in ["pidfd_open_getfd", "mount_new", "setns", "swapon"] {
+        for run in [attacks::run, attacks::run_as_runner] {
+            let report = run(&mut slot, name, "").unwrap();
+            assert_eq!(report.outcome, "seccomp_violation", "{report:?}");
+        }
+    }
 }
 
 /// Goal: one successful attack is enough to refuse all jobs. Method: disable seccomp, so that sockets can
