@@ -176,7 +176,7 @@ impl BlobStore {
     /// Reads one chunk of a blob and checks its hash. The first call for a blob verifies the whole blob.
     ///
     /// # Errors
-    /// When the blob is not stored or damaged, or the offset is not the start of a chunk.
+    /// When the blob is not stored, damaged or unreadable, or the offset is not the start of a chunk.
     pub fn chunk(&mut self, key: &Digest, offset: u64) -> Result<Vec<u8>, BlobError> {
         let bad_offset = BlobError::Offset { key: *key, offset };
         let aligned = offset.is_multiple_of(CHUNK_BYTES as u64);
@@ -192,13 +192,14 @@ impl BlobStore {
             .saturating_sub(offset);
         let length = usize::try_from(remaining).unwrap_or(CHUNK_BYTES);
         let mut bytes = vec![0; length.min(CHUNK_BYTES)];
-        let read = file.read_exact_at(&mut bytes, offset);
-        // The read fails if the file was truncated after it was verified. Other I/O errors are not
-        // told apart, so a transient one deletes an intact blob, which must then be stored again.
-        if read.is_err() || sha256(&bytes) != expected {
-            return Err(self.delete_damaged(key));
+        match file.read_exact_at(&mut bytes, offset) {
+            Ok(()) if sha256(&bytes) == expected => Ok(bytes),
+            Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => {
+                Err(io_error("read")(error))
+            }
+            // The file was changed or truncated after it was verified.
+            _ => Err(self.delete_damaged(key)),
         }
-        Ok(bytes)
     }
 
     /// Opens the file of a blob, without checking its hash, and marks the blob as recently used.

@@ -92,6 +92,26 @@ fn a_file_cut_short_is_corrupt() {
     assert!(matches!(error, BlobError::Corrupt { .. }), "{error}");
 }
 
+/// A directory in place of the file can be opened, but every read of it fails.
+#[test]
+fn a_read_error_does_not_delete_a_blob() {
+    let dir = tempfile::tempdir().unwrap();
+    let bytes = noise(7, 1_000);
+    let key = sha256(&bytes);
+    let mut store = open(dir.path(), 1 << 20);
+    store.put(key, &bytes).unwrap();
+    store.chunk(&key, 0).unwrap();
+    let (file, aside) = (path(dir.path(), &key), dir.path().join("aside"));
+    fs::rename(&file, &aside).unwrap();
+    fs::create_dir(&file).unwrap();
+    let error = store.chunk(&key, 0).unwrap_err();
+    let is_read_error = matches!(error, BlobError::Io { action: "read", .. });
+    assert!(is_read_error, "{error}");
+    fs::remove_dir(&file).unwrap();
+    fs::rename(&aside, &file).unwrap();
+    assert_eq!(store.chunk(&key, 0).unwrap(), bytes);
+}
+
 #[test]
 fn chunk_offsets_must_be_aligned_and_within_the_blob() {
     let dir = tempfile::tempdir().unwrap();
