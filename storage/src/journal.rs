@@ -20,6 +20,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError};
 use std::time::Duration;
 
+use protocol::keys::PublicKey;
 use protocol::units::Height;
 
 use crate::audit::log::AuditLog;
@@ -179,8 +180,7 @@ impl Journal {
                 }
             }
             JournalRequest::ChangeKey { public_key, reply } => {
-                let signer = self.signer.as_mut().ok_or(JournalError::NoSigner);
-                match signer.and_then(|signer| Ok(signer.sign_state.change_key(public_key)?)) {
+                match self.change_key(public_key, group) {
                     Ok(()) => reply(Ok(())),
                     Err(error) => self.reject(reply, error),
                 }
@@ -202,6 +202,14 @@ impl Journal {
             // `StateAdvanced` only wakes the thread, and `handle_group` handles `Stop`.
             JournalRequest::StateAdvanced | JournalRequest::Stop => {}
         }
+    }
+
+    /// Assigns the sign-state to a new key. This also stores the watermark, which may cover messages
+    /// of `group` that are only buffered, so the WAL is synced first.
+    fn change_key(&mut self, key: PublicKey, group: &WriteGroup) -> Result<(), JournalError> {
+        self.sync_wal(group.signed)?;
+        let signer = self.signer.as_mut().ok_or(JournalError::NoSigner)?;
+        Ok(signer.sign_state.change_key(key)?)
     }
 
     /// Appends a batch to the WAL. The whole batch is first checked against the last-signed

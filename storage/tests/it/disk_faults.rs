@@ -5,6 +5,7 @@
 use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc::channel;
 use std::sync::{Arc, Mutex};
 
 use protocol::signing::Step;
@@ -15,7 +16,8 @@ use storage::sign::state::{SignState, SignStateError, init};
 use storage::{Durability, ExitKind, JournalError};
 
 use crate::setup::{
-    FatalRecorder, ask, config, home, identity, log_config, mark, open_with, os, recover,
+    FatalRecorder, ask, config, home, identity, key, log_config, mark, open_with, os, recover,
+    reply,
 };
 use storage::wal::WalEntry;
 
@@ -354,4 +356,44 @@ fn a_vote_is_synced_to_the_wal_then_to_the_sign_state_before_the_reply() {
         assert!(steps.is_sorted(), "{order:?}");
     }
     storage.close().unwrap();
+}
+
+/// A vote and a key change share a group, because both are queued while the journal thread is
+/// blocked in a reply. The vote cannot be synced to the WAL, so its watermark must not be written.
+#[test]
+fn a_key_change_does_not_store_the_watermark_before_the_wal() {
+    let home = home();
+    let plan = Arc::new(FaultPlan::healthy());
+    let mut config = config(home.path());
+    config.fs = Arc::new(FaultyFileSystem(Arc::clone(&plan)));
+    let (storage, _) = open_with(config, home.path()).unwrap();
+    let handle = storage.handle();
+    let (release, released) = channel::<()>();
+    let (blocked_sender, blocked) = channel();
+    let blocking_reply = Box::new(move |_: Result<u64, JournalError>| {
+        blocked_sender.send(()).unwrap();
+        released.recv().unwrap_err();
+    });
+    handle
+        .append_wal(Vec::new(), Durability::Now, blocking_reply)
+        .unwrap();
+    blocked.recv().unwrap();
+    let vote = WalEntry::Own {
+        mark: mark(1, 0, Step::Precommit, b"vote"),
+        bytes: b"vote".to_vec(),
+    };
+    let (answer, voted) = reply();
+    handle
+        .append_wal(vec![vote], Durability::Now, answer)
+        .unwrap();
+    let (answer, changed) = reply();
+    handle.change_key(key().public(), answer).unwrap();
+    plan.log.lock().unwrap().clear();
+    plan.syncs_until_error.store(0, Ordering::SeqCst);
+    drop(release);
+    let error = changed.recv().unwrap().unwrap_err();
+    assert!(matches!(error, JournalError::Log(_)), "{error}");
+    assert!(voted.recv().unwrap().is_err());
+    let log = plan.log.lock().unwrap().clone();
+    assert!(log.iter().all(|(_, dir)| dir != "sign-state"), "{log:?}");
 }
