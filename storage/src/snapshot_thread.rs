@@ -2,8 +2,8 @@
 //!
 //! Requests come from `StorageHandle::write_snapshot` and have no reply. For each request, the
 //! thread records the changes of the validator set that peers need to verify the snapshot, writes
-//! the snapshot, and then deletes the blocks that are no longer needed. If the snapshot is skipped
-//! or fails, no blocks are deleted, so pruning cannot free a disk that is too full for a snapshot.
+//! the snapshot, and then deletes the blocks that are no longer needed. It deletes them even if the
+//! snapshot cannot be written, so that pruning continues on a nearly full disk.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -78,14 +78,17 @@ impl SnapshotThread {
     }
 
     fn write(&self, meta: &StateMeta, source: &dyn LeafSource) -> Result<(), SnapshotStoreError> {
+        // Nothing is pruned if this fails: an index that is being rebuilt needs the old blocks.
         self.set_changes
             .record(meta.height, &self.blocks, &self.index)?;
-        self.store.write(meta, source.leaves(), &self.is_stopping)?;
-        self.delete_blocks(meta.height);
-        Ok(())
+        let written = self.store.write(meta, source.leaves(), &self.is_stopping);
+        if !matches!(written, Err(SnapshotStoreError::Stopping)) {
+            self.delete_blocks(meta.height);
+        }
+        written
     }
 
-    /// Deletes the blocks that are more than `blocks_kept` below the new snapshot. All blocks from
+    /// Deletes the blocks that are more than `blocks_kept` below `snapshot_height`. All blocks from
     /// the oldest snapshot on stay, because a node that loads that snapshot must replay them.
     fn delete_blocks(&self, snapshot_height: Height) {
         let oldest = self.store.manifests().last().map(|oldest| oldest.height);

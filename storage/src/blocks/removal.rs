@@ -1,4 +1,4 @@
-//! Pruning of the block log. `crate::snapshot_thread` calls it after each snapshot of the state.
+//! Pruning of the block log. `crate::snapshot_thread` calls it after each attempt at a snapshot.
 //! Only whole, closed segment files are deleted. The journal thread no longer writes to those, so
 //! pruning needs only a `BlockReader`.
 

@@ -53,6 +53,35 @@ fn old_segments_are_deleted() {
     assert!(!oldest.exists());
 }
 
+/// Goal: pruning continues when no snapshot can be written, as on a nearly full disk, and keeps the
+/// blocks from the stored snapshot on. Method: put a file in place of the new snapshot's directory.
+#[test]
+fn blocks_are_pruned_when_the_snapshot_fails() {
+    let home = home();
+    let (storage, outcomes) = open_with_blocks_kept(home.path(), None);
+    let handle = storage.handle();
+    (1..=50).for_each(|height| commit(&handle, height));
+    handle
+        .write_snapshot(state(50).meta, Box::new(OneLeaf))
+        .unwrap();
+    assert_eq!(outcomes.recv().unwrap(), SnapshotOutcome::Written);
+    storage.close().unwrap();
+
+    let (storage, outcomes) = open_with_blocks_kept(home.path(), Some(BLOCKS_KEPT));
+    let handle = storage.handle();
+    (51..=120).for_each(|height| commit(&handle, height));
+    assert_eq!(handle.blocks().first(), Height(1));
+    fs::write(home.path().join("data/snapshots/unfinished"), b"").unwrap();
+    handle
+        .write_snapshot(state(120).meta, Box::new(OneLeaf))
+        .unwrap();
+    assert_eq!(outcomes.recv().unwrap(), SnapshotOutcome::Failed);
+    let first = handle.blocks().first();
+    assert!(first > Height(1) && first <= Height(50), "{first}");
+    assert_eq!(handle.blocks().lowest(), Some(first));
+    storage.close().unwrap();
+}
+
 /// Goal: a crash during pruning does not force the next start to read whole segments. Each full
 /// segment has a summary file that is read in its place, so the segment must be deleted first.
 /// Method: replace the summary with a directory, so that its deletion fails.
