@@ -108,8 +108,8 @@ pub struct HomeLock {
 
 impl HomeLock {
     /// Locks the file `run/lock` under `home`, and erases its record of the last clean shutdown, so
-    /// that a crash is recognized. After any holder that does not call [`Self::release`], such as
-    /// `palisade doctor --profile deploy`, the next start does not skip the doppelganger check.
+    /// that a crash is recognized. After any holder that does not call [`Self::release`], the
+    /// next start does not skip the doppelganger check.
     ///
     /// # Errors
     /// When another process holds the lock, or the file cannot be created, read or written.

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use protocol::digest::ChainId;
+use protocol::units::TimeMs;
 use storage::file_system::OsFileSystem;
 use storage::home::{HomeError, HomeLock};
 use storage::sign::export::StoppedSignState;
@@ -12,6 +13,7 @@ use storage::sign::slot::SignerIdentity;
 
 use super::host;
 use super::row::{CheckRow, Verdict};
+use crate::clock;
 use crate::cmd::Context;
 use crate::config::{Config, NodeRole};
 use crate::home::Chain;
@@ -140,9 +142,6 @@ fn keys(context: &Context, chain: &Chain, is_validator: bool) -> CheckRow {
 
 /// Checks that the sign-state exists: the record of the last signed message, which prevents double
 /// signing.
-///
-/// Reading it needs the home's lock. Taking the lock erases the record of the node's last clean
-/// shutdown, so the next start does not skip the doppelganger check.
 fn sign_state(context: &Context, chain: &Chain) -> CheckRow {
     let (needed, remedy) = (
         "present, and locked by the node that signs",
@@ -169,12 +168,28 @@ fn sign_state(context: &Context, chain: &Chain) -> CheckRow {
         public_key,
     };
     let data = context.home.data_dir();
-    match StoppedSignState::new(Arc::new(OsFileSystem), &data, identity, &lock).export() {
+    let state = StoppedSignState::new(Arc::new(OsFileSystem), &data, identity, &lock).export();
+    if let Err(error) = unlock_keeping_shutdown(lock) {
+        return row(Verdict::Fail, format!("cannot write run/lock: {error}"));
+    }
+    match state {
         Ok(state) => row(
             Verdict::Pass,
             format!("signs nothing up to height {}", state.point.height),
         ),
         Err(error) => row(Verdict::Fail, error.to_string()),
+    }
+}
+
+/// Unlocks the home and restores the record of the last clean shutdown, which locking has erased.
+/// A record from another boot or from a copied home is not restored: written here, it would let the
+/// node skip the doppelganger check.
+fn unlock_keeping_shutdown(lock: HomeLock) -> std::io::Result<()> {
+    let is_valid = lock.stopped_ago(TimeMs(clock::unix_millis())).is_some();
+    let previous = lock.previous().filter(|_| is_valid);
+    match previous.and_then(|run| Some((run.stopped?, run.signed))) {
+        Some((stopped, signed)) => lock.release(stopped, signed),
+        None => Ok(()),
     }
 }
 
