@@ -37,19 +37,10 @@ use crate::wal::WalEntry;
 
 /// Capacity of the journal thread's queue.
 pub(crate) const JOURNAL_QUEUE: usize = 1_024;
-/// Capacity of the state thread's queue. At most [`crate::journal::STATE_LAG_MAX`] of its requests
-/// are blocks from the journal thread.
-pub(crate) const STATE_QUEUE: usize = 256;
 /// Capacity of the blob thread's queue. Each request may carry a whole chunk or file.
 pub const BLOB_QUEUE: usize = 64;
 /// Capacity of the snapshot thread's queue. Each request keeps a whole state in memory.
 const SNAPSHOT_QUEUE: usize = 1;
-
-/// Creates the state thread's queue. It is needed before `Storage::start`, because the journal
-/// holds a sender.
-pub(crate) fn state_queue() -> (SyncSender<StateRequest>, Receiver<StateRequest>) {
-    sync_channel(STATE_QUEUE)
-}
 
 /// Sends requests to the threads of the store, and reads blocks and the chain index. Cheap to clone. A request
 /// fails with [`QueueError`] if it cannot be queued.

@@ -221,7 +221,7 @@ pub fn open(config: StorageConfig, lock: HomeLock) -> Result<(Storage, Recovered
     let status = Arc::new(SharedStatus::default());
     status.set_audit(&audit);
     let reader = blocks.reader();
-    let (state_sender, state_requests) = crate::handle::state_queue();
+    let (state_sender, state_requests) = crate::state_thread::state_queue();
     let journal = Journal {
         wal,
         signer,

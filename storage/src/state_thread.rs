@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{Receiver, SyncSender, TrySendError};
+use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::time::Duration;
 
 use protocol::snapshot::Leaf;
@@ -22,8 +22,12 @@ use crate::kv::StoreError;
 use crate::request::{Observer, Reply, StorePart};
 use crate::state::{ActorId, StateCommit, StateMeta, StateStore};
 
+/// Capacity of the state thread's queue. At most [`STATE_LAG_MAX`] of its requests
+/// are blocks from the journal thread.
+const STATE_QUEUE: usize = 256;
 /// Maximum number of requests that are handled as one group.
 const GROUP_REQUESTS_MAX: usize = 64;
+const _: () = assert!(GROUP_REQUESTS_MAX <= STATE_QUEUE);
 /// How long the thread waits for more requests to share a commit, which costs a few milliseconds of
 /// disk time. The delay risks no data, because the blocks are already durable in the block log.
 const GROUP_DELAY: Duration = Duration::from_millis(40);
@@ -106,10 +110,21 @@ struct CommitGroup {
 /// The database has failed, so the thread must end.
 struct DatabaseFailed;
 
+/// Creates the state thread's queue. It is needed before `Storage::start`, because the journal
+/// holds a sender.
+pub(crate) fn state_queue() -> (SyncSender<StateRequest>, Receiver<StateRequest>) {
+    sync_channel(STATE_QUEUE)
+}
+
 impl StateThread {
     pub(crate) fn run(mut self, requests: &Receiver<StateRequest>) {
         while let Ok(first) = requests.recv() {
-            match self.handle_group(gather(first, requests)) {
+            let group = gather(first, requests);
+            // The journal thread may have found the queue full. A full queue yields a full group.
+            if group.len() == GROUP_REQUESTS_MAX {
+                self.wake_journal();
+            }
+            match self.handle_group(group) {
                 Ok(true) => {}
                 Ok(false) | Err(DatabaseFailed) => break,
             }
@@ -247,4 +262,45 @@ fn is_urgent(group: &[StateRequest]) -> bool {
         .iter()
         .filter(|request| matches!(request, StateRequest::Commit { .. }));
     blocks.count() >= GROUP_BLOCKS || !group.iter().all(|request| can_wait(&request))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::exit::ExitKind;
+    use crate::state::Backend;
+
+    struct PanicOnFatal;
+
+    impl Observer for PanicOnFatal {
+        fn fatal(&self, exit: ExitKind, reason: &str) {
+            panic!("{exit:?}: {reason}");
+        }
+    }
+
+    /// The queue holds only reads, so no commit of a block wakes the journal thread.
+    #[test]
+    fn draining_a_full_queue_wakes_the_journal() {
+        let dir = tempfile::tempdir().unwrap();
+        let (store, _, _) = StateStore::open(&dir.path().join("state"), Backend::Memory).unwrap();
+        let (sender, requests) = state_queue();
+        for _ in 0..STATE_QUEUE {
+            let request = StateRequest::Events {
+                height: Height(1),
+                reply: Box::new(|_| {}),
+            };
+            sender.try_send(request).unwrap();
+        }
+        drop(sender);
+        let (journal, wakeups) = sync_channel(1);
+        let thread = StateThread {
+            store,
+            state_lag: Arc::default(),
+            journal,
+            observer: Arc::new(PanicOnFatal),
+        };
+        thread.run(&requests);
+        let wakeup = wakeups.try_recv();
+        assert!(matches!(wakeup, Ok(JournalRequest::StateAdvanced)));
+    }
 }

@@ -63,7 +63,7 @@ pub(crate) enum JournalRequest {
         entry: AuditEntry,
         reply: JournalReply<u64>,
     },
-    /// Wakes the journal thread after the state thread has committed blocks and has room for more.
+    /// Wakes the journal thread when the state thread has room for more blocks.
     StateAdvanced,
     Stop,
 }
