@@ -267,9 +267,9 @@ fn matmul_requantizer<T: Number>(
     )
 }
 
-/// `QGemm`: requantises `alpha · (left · right + addend)`. The addend has one i32 for each column,
-/// in the scale of the product. Unlike in onnxruntime, the output's scale and zero point are
-/// required, so the output cannot be f32.
+/// `QGemm`: requantises `alpha · (left · right + addend)`. The addend has one i32 for each column
+/// or, with the shape `[rows, 1]`, for each row, in the scale of the product. Unlike in onnxruntime,
+/// the output's scale and zero point are required, so the output cannot be f32.
 fn quantized_gemm(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     if call.flag("transA", false) {
         return Err(unsupported("transA"));
@@ -288,7 +288,14 @@ fn gemm_requantizer<T: Number>(call: &Call<'_>, sizes: [usize; 2]) -> Result<imp
         call.charge(addend.len(), requantize::PARAMETER_MILLIFUEL)?;
         // `set_column_biases` allocates a bias and a scale for each column.
         call.reserve_scratch(addend.len().saturating_mul(2), Dtype::I32)?;
-        requantization.set_column_biases(addend.elements()?, sizes[1])?;
+        let [rows, columns] = sizes;
+        match *addend.dims() {
+            [_, _, _, ..] => return Err(trap("the bias must have at most two axes")),
+            [count, 1] if count > 1 => {
+                requantization.set_row_biases(addend.elements()?, rows)?;
+            }
+            _ => requantization.set_column_biases(addend.elements()?, columns)?,
+        }
     }
     Ok(
         #[inline(always)]

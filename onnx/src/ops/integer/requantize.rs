@@ -193,3 +193,40 @@ pub(super) fn check_zero_points(zeros: &Tensor, count: usize, dtype: Dtype) -> R
 pub(super) fn zero_at(zeros: &[i16], at: usize) -> i16 {
     zeros[if zeros.len() == 1 { 0 } else { at }]
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::{node, tensor};
+    use crate::{ErrorKind, Tensor};
+
+    /// The expected values are those of onnxruntime.
+    #[test]
+    fn gemm_bias_follows_its_shape() {
+        let run = |rows: usize, bias_dims: &[usize]| {
+            let (one, zero) = (|| Tensor::scalar(1.0_f32), || Tensor::scalar(0_u8));
+            let left = tensor(&[rows, 2], vec![1_u8; rows * 2]);
+            let right = tensor(&[2, 2], [1_u8, 0, 0, 2]);
+            let bias = tensor(bias_dims, [10_i32, 20]);
+            let inputs = [
+                left,
+                one(),
+                zero(),
+                right,
+                one(),
+                zero(),
+                bias,
+                one(),
+                zero(),
+            ];
+            let case = node("QGemm").domain("com.microsoft");
+            let outputs = case.run(inputs.into_iter().map(Some).collect());
+            outputs.map_err(|error| error.kind)
+        };
+        let square = |elements: [u8; 4]| vec![tensor(&[2, 2], elements)];
+        assert_eq!(run(2, &[2, 1]), Ok(square([11, 12, 21, 22])));
+        assert_eq!(run(2, &[1, 2]), Ok(square([11, 22, 11, 22])));
+        assert_eq!(run(2, &[2]), Ok(square([11, 22, 11, 22])));
+        assert_eq!(run(3, &[2, 1]), Err(ErrorKind::Trap));
+        assert_eq!(run(2, &[1, 2, 1]), Err(ErrorKind::Trap));
+    }
+}
