@@ -96,9 +96,9 @@ fn squeeze(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         Some(axes) => marked_axes(&axes, dims.len())?,
         None => dims.iter().map(|length| *length == 1).collect(),
     };
-    // Removing an axis whose length is not 1 changes the number of elements, so `reshaped` fails.
-    // That misses the case where a kept axis has length 0: squeezing axis 1 of `[0, 3]` gives
-    // `[0]`, although ONNX requires an error.
+    if let Some(axis) = (0..dims.len()).find(|axis| removed[*axis] && dims[*axis] != 1) {
+        return Err(trap(format!("cannot squeeze axis {axis} of {dims:?}")));
+    }
     let kept = dims.iter().zip(removed).filter(|(_, removed)| !removed);
     let kept = kept.map(|(length, _)| *length).collect();
     reshaped(call, kept)
@@ -197,6 +197,17 @@ mod tests {
             run("Unsqueeze", &[0, 1, 2, 3, 4, 5, 6]),
             Err(ErrorKind::LimitExceeded)
         );
+    }
+
+    #[test]
+    fn squeeze_checks_the_axes_of_an_empty_tensor() {
+        let run = |dims: &[usize]| {
+            let outputs = node("Squeeze").run(vec![Some(zeros(dims)), Some(list(&[1]))]);
+            outputs.map_err(|error| error.kind)
+        };
+        assert_eq!(run(&[0, 1]), Ok(vec![zeros(&[0])]));
+        assert_eq!(run(&[0, 3]), Err(ErrorKind::Trap));
+        assert_eq!(run(&[0, 0]), Err(ErrorKind::Trap));
     }
 
     #[test]

@@ -138,8 +138,12 @@ fn at(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     Ok(vec![tensor.clone()])
 }
 
-/// Checks at load time that the body of `SequenceMap` has as many inputs and outputs as the node.
+/// Checks at load time that the body of `SequenceMap` has as many inputs and outputs as the node,
+/// and that the node omits no input.
 fn check_body(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
+    if let Some(at) = node.inputs.iter().position(Option::is_none) {
+        return Err(bad_model(format!("input {at} is missing")));
+    }
     let body = node.attributes.graph("body")?;
     let (inputs, outputs) = (body.inputs.len(), body.outputs.len());
     if (inputs, outputs) != (node.inputs.len(), node.outputs.len()) {

@@ -139,6 +139,14 @@ fn sequence_map_runs_its_body_on_each_tensor() {
 }
 
 #[test]
+fn sequence_map_rejects_an_omitted_input_even_if_the_body_never_runs() {
+    let body = graph("a b c", vec![node("Sum").wired("a b c", "sum")], "sum");
+    let inputs = vec![Some(sequence(&[])), None, Some(vector(&[1.0]))];
+    let outputs = node("SequenceMap").graph("body", body).run(inputs);
+    assert_eq!(outputs.unwrap_err().kind, ErrorKind::BadModel);
+}
+
+#[test]
 fn random_numbers_differ_between_tensors() {
     let draw = node("RandomUniformLike").wired("x", "y");
     let map = node("SequenceMap").graph("body", graph("x", vec![draw], "y"));
