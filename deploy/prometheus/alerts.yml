@@ -67,7 +67,7 @@ groups:
         for: 2m
         labels: { incident_level: INC-2, severity: page }
         annotations:
-          summary: "Less than three quarters of the power signed the last commit"
+          summary: "Less than three quarters of the power recently signed a commit or built a block"
           impact: "At two thirds the chain stops."
           runbook_url: docs/operations/runbooks.md#online-stake-low
       - alert: PalisadeStakeJailedHigh

@@ -117,7 +117,7 @@ tests:
         exp_alerts:
           - exp_labels: {"incident_level": "INC-2", "severity": "page", "job": "palisade", "instance": "alice"}
             exp_annotations:
-              summary: "Less than three quarters of the power signed the last commit"
+              summary: "Less than three quarters of the power recently signed a commit or built a block"
               impact: "At two thirds the chain stops."
               runbook_url: "docs/operations/runbooks.md#online-stake-low"
   - name: StakeJailedHigh

@@ -1,14 +1,24 @@
 //! Metrics of the consensus actor.
 
+use std::collections::BTreeMap;
+
 use ledger::AppliedBlock;
 use prometheus::core::Collector;
 use prometheus::{Gauge, Histogram, HistogramOpts, IntCounter, IntGauge, Registry};
 use protocol::block::Header;
 use protocol::digest::ValidatorId;
 use protocol::units::{Height, Round, TimeMs};
+use protocol::validators::ValidatorSet;
 use protocol::vote::CommitCertificate;
 
 use crate::clock::wall;
+
+/// A validator counts as online for this many blocks after it signed a commit or built a block.
+///
+/// A certificate holds only the precommits that had arrived at the decision, often a bare quorum,
+/// and may always lack the same distant validators. Those still build blocks in proportion to their
+/// power, so the window is long enough for much of even the largest set to have a turn.
+const ONLINE_WINDOW_BLOCKS: u64 = 200;
 
 #[derive(Clone, Debug)]
 pub(crate) struct ConsensusMetrics {
@@ -21,6 +31,8 @@ pub(crate) struct ConsensusMetrics {
     missed_signatures: IntCounter,
     /// Header time of the last block that was committed since the start of the node.
     last_header_time: Option<TimeMs>,
+    /// The validators that count as online, with the last height that each signed or built.
+    last_seen: BTreeMap<ValidatorId, Height>,
 }
 
 fn to_i64(value: u64) -> i64 {
@@ -61,13 +73,14 @@ impl ConsensusMetrics {
             )?,
             online_stake: Gauge::new(
                 "palisade_consensus_online_stake_ratio",
-                "Share of the voting power that signed the last commit",
+                "Share of the voting power that recently signed a commit or built a block",
             )?,
             missed_signatures: IntCounter::new(
                 "palisade_consensus_missed_signatures_total",
                 "Commits without this validator's signature while it was in the set",
             )?,
             last_header_time: None,
+            last_seen: BTreeMap::new(),
         };
         let all: [Box<dyn Collector>; 7] = [
             Box::new(metrics.height.clone()),
@@ -108,21 +121,66 @@ impl ConsensusMetrics {
         let Some(set) = applied.state.validator_set(header.height) else {
             return;
         };
-        // The certificate holds only the precommits that had arrived at the decision, so it is
-        // often a bare quorum even if all validators are online. So `online_stake` is only a lower
-        // bound, `missed_signatures` also counts precommits that were merely late, and the alerts
-        // on both can fire while no validator is down.
         let signers = certificate.signatures.iter();
-        let power = signers
-            .filter_map(|signature| set.get_by_key(&signature.signer))
-            .fold(0_u64, |sum, member| sum.saturating_add(member.power));
-        self.online_stake
-            .set(to_f64(power) / to_f64(set.total_power().max(1)));
+        let signers = signers.filter_map(|signature| set.get_by_key(&signature.signer));
+        let signers = signers.map(|member| member.id);
+        self.update_online_stake(set, header.height, header.builder, signers);
+        // A precommit that arrives after the decision also counts as missed.
         let own_key = own
             .and_then(|id| set.get(&id))
             .map(|member| member.consensus_key);
         if own_key.is_some_and(|key| certificate.signatures.iter().all(|s| s.signer != key)) {
             self.missed_signatures.inc();
         }
+    }
+
+    /// Records who built and signed the block at `height`, and sets the online share of `set`.
+    fn update_online_stake(
+        &mut self,
+        set: &ValidatorSet,
+        height: Height,
+        builder: ValidatorId,
+        signers: impl Iterator<Item = ValidatorId>,
+    ) {
+        self.last_seen.insert(builder, height);
+        self.last_seen.extend(signers.map(|id| (id, height)));
+        self.last_seen
+            .retain(|_, seen| height.0.saturating_sub(seen.0) < ONLINE_WINDOW_BLOCKS);
+        let online = self.last_seen.keys().filter_map(|id| set.get(id));
+        let power = online.fold(0_u64, |sum, member| sum.saturating_add(member.power));
+        self.online_stake
+            .set(to_f64(power) / to_f64(set.total_power().max(1)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::digest::Digest;
+    use protocol::keys::SecretKey;
+    use protocol::validators::ValidatorEntry;
+
+    use super::*;
+
+    /// The same five of seven validators sign every commit. The other two count as online while
+    /// they build blocks, and as offline one window after they stop.
+    #[test]
+    fn bare_quorums_do_not_lower_the_online_stake() {
+        let id = |seed: u8| ValidatorId(Digest([seed; 32]));
+        let member = |seed: u8| ValidatorEntry {
+            id: id(seed),
+            consensus_key: SecretKey::from_bytes(&[seed; 32]).unwrap().public(),
+            power: 1,
+        };
+        let set = ValidatorSet::new((1..=7).map(member).collect());
+        let mut metrics = ConsensusMetrics::new(&Registry::new()).unwrap();
+        let mut commit = |height: u64, builder: u8| {
+            metrics.update_online_stake(&set, Height(height), id(builder), (1..=5).map(id));
+            format!("{:.2}", metrics.online_stake.get())
+        };
+        assert_eq!(commit(1, 6), "0.86");
+        assert_eq!(commit(2, 7), "1.00");
+        assert_eq!(commit(ONLINE_WINDOW_BLOCKS, 1), "1.00");
+        assert_eq!(commit(ONLINE_WINDOW_BLOCKS + 1, 1), "0.86");
+        assert_eq!(commit(ONLINE_WINDOW_BLOCKS + 2, 1), "0.71");
     }
 }
