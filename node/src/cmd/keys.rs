@@ -282,6 +282,13 @@ fn change_password(
     new_password_file: Option<&Path>,
 ) -> Result<Exit> {
     if key_file.label.role.is_hot() {
+        if key_file.label.dev {
+            let path = key_file.path.display();
+            let text =
+                format!("{path} is a development key, which the node opens without a password");
+            let hint = "Keys from palisade keys new --role ROLE have a password.";
+            return Err(Problem::new("usage", text).hint(hint).into());
+        }
         // The node opens all hot keys with one password, so the operator changes each in turn. This
         // command cannot reach the pending keys of an unfinished rotation.
         rotation::check_finished(&context.home.keys_dir())?;

@@ -63,6 +63,20 @@ fn password_cannot_change_during_a_rotation() {
     assert_eq!(run_line(dir.path(), CHANGE_PASSWORD).status.code(), Some(0));
 }
 
+/// Goal: a node can still open its development keys, for which it never asks for a password.
+#[test]
+fn development_key_of_a_node_gets_no_password() {
+    let dir = tempfile::tempdir().unwrap();
+    crate::node::make_home(dir.path());
+    write_password_file(dir.path(), 0o600);
+    let file = crate::node::home(dir.path()).join("keys/session-alice.json");
+    let before = std::fs::read(&file).unwrap();
+    let line = "--home net/nodes/alice keys passwd alice --role session --new-password-file pw";
+    let problem = assert_fails(&run_line(dir.path(), line), "usage", 2);
+    assert_contains(&problem, "detail", "development key");
+    assert_eq!(std::fs::read(&file).unwrap(), before);
+}
+
 #[test]
 fn new_key_needs_a_password() {
     let dir = tempfile::tempdir().unwrap();
