@@ -10,10 +10,12 @@ use serde_json::Value;
 
 use super::Context;
 use crate::api::IdRange;
+use crate::client::node_client::NodeClient;
 use crate::client::text;
 use crate::exit::Exit;
+use crate::home::Chain;
 use crate::keys::file::read_user_file;
-use crate::problem::Problem;
+use crate::problem::{Problem, refuse};
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum TxCommand {
@@ -23,7 +25,7 @@ pub(crate) enum TxCommand {
         id: String,
         /// Wait until the transaction is included or can no longer be; the exit code tells whether
         /// it took effect. If it was sent from this user account and a node has lost it, it is
-        /// resent. Ignored unless the full id is given.
+        /// resent.
         #[arg(long)]
         wait: bool,
     },
@@ -44,9 +46,9 @@ pub(crate) fn run(context: &Context, command: &TxCommand) -> Result<Exit> {
     let (document, text_output) = match command {
         TxCommand::Show { id, wait } => {
             let path = format!("/v1/tx/{}", check_id(id, "tx.unknown")?);
-            let found = match id.parse::<TxId>() {
-                Ok(id) if *wait => node.resume(&node.chain()?, &id)?,
-                _ => node.api.get(&path)?,
+            let found = match *wait {
+                true => wait_for(&node, &node.chain()?, id)?,
+                false => node.api.get(&path)?,
             };
             if text(&found, "status") == "unknown" {
                 let id = id.parse().map_err(|_| Problem::new("tx.unknown", id))?;
@@ -71,6 +73,23 @@ pub(crate) fn run(context: &Context, command: &TxCommand) -> Result<Exit> {
     };
     context.output.document(&document, || text_output);
     Ok(Exit::Ok)
+}
+
+/// Waits for the transaction with this id or id prefix, and fails unless it took effect. A node
+/// finds only included transactions by a prefix.
+pub(crate) fn wait_for(node: &NodeClient, chain: &Chain, prefix: &str) -> Result<Value> {
+    if let Ok(id) = prefix.parse::<TxId>() {
+        return node.resume(chain, &id);
+    }
+    let range = IdRange::parse(prefix, "tx.unknown")?;
+    let found = node.api.get(&format!("/v1/tx/{prefix}"))?;
+    match text(&found, "id").parse::<TxId>() {
+        Ok(id) if range.contains(&id.0) => node.resume(chain, &id),
+        _ => refuse!(
+            "tx.unknown",
+            "the node returned a different transaction for {prefix}"
+        ),
+    }
 }
 
 /// Formats the status of a transaction as text. If the transaction has submitted a job, a second

@@ -45,6 +45,8 @@ pub(super) struct FakeState {
     pub(super) unready_checks: u32,
     /// Error code with which the node rejects the next transaction.
     pub(super) rejection_code: Option<&'static str>,
+    /// Error code with which the node reports that included transactions had no effect.
+    pub(super) failure_code: Option<&'static str>,
     /// Path at which the node creates a directory when it receives the next transaction, so that
     /// the client fails to write a file there.
     pub(super) blocked_path: Option<PathBuf>,
@@ -75,6 +77,7 @@ impl FakeNode {
             stops_after_send: false,
             unready_checks: 0,
             rejection_code: None,
+            failure_code: None,
             blocked_path: None,
             conflicting_tx: None,
             forges_proofs: false,
@@ -205,7 +208,7 @@ impl FakeState {
         )
     }
 
-    fn tx_status(&mut self, id: &str) -> Response {
+    fn tx_status(&mut self, prefix: &str) -> Response {
         let mut blocks = self.blocks.lock().unwrap();
         let nonces = count_txs(&blocks)..;
         let block: Vec<Vec<u8>> = nonces
@@ -214,16 +217,24 @@ impl FakeState {
         if !block.is_empty() {
             blocks.push(block);
         }
-        let has_id = |tx: &Vec<u8>| {
+        let id_of = |tx: &Vec<u8>| {
             let signed = Signed::<Tx>::from_bytes(tx).unwrap();
-            signed.tx_id(&self.chain.id).to_string() == id
+            signed.tx_id(&self.chain.id).to_string()
         };
+        let mut ids = blocks.iter().flatten().map(id_of);
+        let id = ids.find(|id| id.starts_with(prefix));
+        let id = id.unwrap_or_else(|| prefix.to_owned());
+        let has_id = |tx: &Vec<u8>| id_of(tx) == id;
         let found = blocks.iter().position(|block| block.iter().any(has_id));
         let (status, height) = match found {
             Some(index) if self.unready_checks == 0 => ("included", Some(index + 1)),
             _ => ("unknown", None),
         };
-        json_response(200, &json!({"id": id, "status": status, "height": height}))
+        let result = self
+            .failure_code
+            .map(|code| json!({"applied": false, "code": code}));
+        let tx = json!({"id": id, "status": status, "height": height, "result": result});
+        json_response(200, &tx)
     }
 
     fn block(&self, height: usize, blocks: &[Vec<Vec<u8>>]) -> Block {

@@ -129,6 +129,18 @@ fn an_error_page_of_a_proxy_is_not_a_rejection() {
 }
 
 #[test]
+fn waiting_for_an_id_prefix_reports_the_outcome() {
+    let net = Net::start();
+    let node = &net.nodes[0];
+    let client = net.client(&[node]);
+    let id = net.pay(&client).unwrap().id.to_string();
+    let wait = || crate::cmd::tx::wait_for(&client, &net.chain, &id[..8]);
+    assert_eq!(wait().unwrap()["id"], id);
+    node.state().failure_code = Some("tx.stale_nonce");
+    assert_eq!(from_error(&wait().unwrap_err()).code, "tx.stale_nonce");
+}
+
+#[test]
 fn a_payment_in_doubt_is_resumed_by_its_id() {
     let net = Net::start();
     let [first, second] = &net.nodes;
