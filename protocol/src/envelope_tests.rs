@@ -1,7 +1,7 @@
 //! Tests of the envelope encoding: round trips, and rejection of modified or truncated bytes.
 
 use super::*;
-use crate::digest::sha256;
+use crate::digest::{ChainId, sha256};
 use crate::keys::SecretKey;
 use crate::limits::VOTE_ENVELOPE_BYTES;
 use crate::vote::CommitCertificate;
