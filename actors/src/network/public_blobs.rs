@@ -14,9 +14,8 @@ const PUBLIC_BLOBS_MAX: usize = 1 << 15;
 
 /// Keys of the public blobs: models, and the files of escalated jobs (jobs with a disputed result).
 ///
-/// The set is in memory only. After a restart, the node adds the models of open jobs again, and a
-/// validator also adds the files of escalated jobs. Other stored models are served only to
-/// validators until they are added again (see [`Self::add`]).
+/// The set is in memory only. After a restart, the node adds its uploaded models and those of open
+/// jobs again, and a validator also adds the files of escalated jobs.
 #[derive(Clone, Debug, Default)]
 pub struct PublicBlobs {
     inner: Arc<RwLock<BlobKeys>>,

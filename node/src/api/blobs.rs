@@ -266,7 +266,7 @@ pub(crate) async fn manifest(shared: Arc<ApiState>, request: ApiRequest) -> ApiR
     let decoded = DecodedManifest::parse(&request.body).ok_or_else(malformed)?;
     let root = decoded.root;
     // A manifest that is stored already is not counted again, and any account may repeat it without
-    // uploading the chunks. Storing it again makes a model public again, as needed after a restart.
+    // uploading the chunks. Storing it again makes a model public again.
     let missing = if is_stored(&shared, root).await {
         lock_uploads(&shared).merge_chunks(account, root, &decoded.file.chunks);
         let put = shared.node.put_manifest(request.body).await;

@@ -12,6 +12,7 @@ use std::path::PathBuf;
 use std::sync::mpsc::sync_channel;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use actors::node::NodeHandle;
 use protocol::codec::decode_canonical;
 use protocol::digest::Digest;
 use protocol::manifest::{ModelKind, ModelManifest};
@@ -28,6 +29,9 @@ use crate::problem::Problem;
 
 /// Maximum number of cached summaries, because anybody may upload models. A full cache is cleared.
 const SUMMARIES_MAX: usize = 4_096;
+/// Maximum number of models that are made public at startup. It bounds the startup time, and leaves
+/// room for the models of open jobs in the bounded set of public blobs.
+const PUBLISHED_AT_START_MAX: usize = 4_096;
 
 #[derive(Debug)]
 pub(crate) struct ModelList {
@@ -39,9 +43,17 @@ pub(crate) struct ModelList {
 }
 
 impl ModelList {
-    /// Opens the list. A damaged line loses one model, which can be uploaded again.
-    pub(crate) fn open(file: PathBuf, storage: &StorageHandle) -> Self {
-        Self::load_and_compact(file, |root| is_evicted(storage, root))
+    /// Opens the list and makes its models public, because the set of public blobs is in memory
+    /// only. A damaged line loses one model, which can be uploaded again.
+    pub(crate) fn open(file: PathBuf, node: &NodeHandle) -> Self {
+        let storage = node.storage();
+        let list = Self::load_and_compact(file, |root| is_evicted(storage, root));
+        for root in list.roots().iter().take(PUBLISHED_AT_START_MAX) {
+            if let Some(model) = manifest(storage, *root) {
+                publish(node, &model);
+            }
+        }
+        list
     }
 
     /// Reads the list, and rewrites the file if it has evicted, repeated or damaged lines.
@@ -170,6 +182,13 @@ fn manifest(storage: &StorageHandle, root: Digest) -> Option<ModelManifest> {
     (model.root() == root).then_some(model)
 }
 
+/// Lets everybody download the manifest and the file of a model.
+fn publish(node: &NodeHandle, model: &ModelManifest) {
+    for key in [model.root(), model.file.sha256] {
+        node.public_blobs().add(key);
+    }
+}
+
 /// `GET /v1/models`: a page of the models of this node, ordered by root.
 pub(crate) async fn list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let after = request.query.get("after").map(|text| text.parse());
@@ -192,18 +211,15 @@ pub(crate) async fn list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResul
 
 /// `GET /v1/models/{root}`: name, licence, inputs and outputs of a model.
 ///
-/// As a side effect, a listed model becomes downloadable by everybody again. The set of public
-/// blobs is in memory only: after a restart, a listed model stays private until it is requested
-/// here, uploaded again or needed for a job.
+/// As a side effect, a listed model is made public, because the bounded set of public blobs may
+/// not hold every model.
 pub(crate) async fn show(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let root: Digest = request.parse_param(0, "model.unknown")?;
     let node = shared.node.clone();
     let found = run_blocking(move || manifest(node.storage(), root)).await;
     let model = found.ok_or_else(|| Problem::new("model.unknown", root))?;
     if shared.model_list.roots().contains(&root) {
-        for key in [root, model.file.sha256] {
-            shared.node.public_blobs().add(key);
-        }
+        publish(&shared.node, &model);
     }
     let mut value = summary(&root, &model);
     value["schema"] = json!("palisade.model/1");

@@ -299,8 +299,7 @@ pub(crate) fn fetch_manifest(node: &NodeClient, root: &Digest) -> Result<ModelMa
 }
 
 /// Downloads a file in chunks and verifies its hash. For a model, call [`fetch_manifest`] first:
-/// a node forgets at a restart which files anybody may download, and answers 404 for a model's file
-/// until a request for its manifest marks it as public again.
+/// a node keeps a bounded set of public files, and a request for a model's manifest adds its file.
 pub(crate) fn fetch_file(node: &NodeClient, file: &FileDigest) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
     while u64::try_from(bytes.len())? < file.size {

@@ -239,7 +239,7 @@ fn api_state(home: &Home, parts: ApiParts, sockets: &Sockets) -> Result<Arc<ApiS
         rate_limits: RateLimits::new(chain.genesis.is_local(), config.limits.tx_factor),
         budgets: Budgets::new(&chain.genesis.params),
         plaintext_exposed: sockets.plaintext_exposed(&config),
-        model_list: ModelList::open(home.data_dir().join("models.list"), node.storage()),
+        model_list: ModelList::open(home.data_dir().join("models.list"), &node),
         metrics: ApiMetrics::new(&parts.registry)?,
         node,
         chain,

@@ -2,11 +2,14 @@
 //! that its sender has not uploaded. Method: refer to another client's file by its hash, and
 //! describe large files that repeat one small chunk.
 
+use std::sync::Arc;
+
 use protocol::codec::encode;
 use protocol::digest::{Digest, sha256};
 use protocol::manifest::{CHUNK_BYTES, FileDigest, ModelKind};
 
 use crate::manifests;
+use crate::node::{HOST, Node};
 use crate::request_signatures::Signer;
 
 /// A signer for this account, with a source address that only the tests of this file use.
@@ -48,6 +51,20 @@ fn manifest_needs_uploaded_chunks() {
     upload_chunk(&other, bytes);
     post_manifest(&other, &manifest, &[]);
     assert_eq!(other.request("GET", &path, b"").0, 200);
+}
+
+#[test]
+fn only_models_are_public_after_a_restart() {
+    let owner = Signer::of(Arc::new(Node::start()), HOST, "client-0");
+    let (model, input) = (b"a model", b"an input");
+    upload_chunk(&owner, model);
+    post_manifest(&owner, &model_manifest(FileDigest::of(model)), &[]);
+    upload_chunk(&owner, input);
+    let manifest = manifests::input(FileDigest::of(input));
+    post_manifest(&owner, &encode(&manifest), &[]);
+    let node = Arc::into_inner(owner.node).unwrap().restart();
+    let status = |bytes: &[u8]| node.get(&format!("/v1/blobs/{}", sha256(bytes))).0;
+    assert_eq!((status(model), status(input)), (200, 404));
 }
 
 #[test]

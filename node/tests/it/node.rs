@@ -241,6 +241,13 @@ impl Node {
         nix::sys::signal::kill(pid, signal).unwrap();
     }
 
+    /// Stops the node and starts it again in the same home.
+    pub(crate) fn restart(mut self) -> Self {
+        let dir = std::mem::replace(&mut self.dir, tempfile::tempdir().unwrap());
+        assert_eq!(self.stop(), Some(0));
+        Self::start_in(dir, &[])
+    }
+
     /// Stops the node with SIGTERM and returns its exit code.
     pub(crate) fn stop(mut self) -> Option<i32> {
         self.signal(Signal::SIGTERM);

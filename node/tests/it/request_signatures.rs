@@ -27,7 +27,11 @@ impl Signer {
 
     /// As [`Self::new`], with an address of its own.
     pub(crate) fn at(source: &'static str, account: &str) -> Self {
-        let node = Node::shared();
+        Self::of(Node::shared(), source, account)
+    }
+
+    /// As [`Self::at`], for any node.
+    pub(crate) fn of(node: Arc<Node>, source: &'static str, account: &str) -> Self {
         let (key, chain) = node.account(account);
         Self {
             node,
