@@ -92,8 +92,6 @@ pub trait ByzantineSender: Send + Sync {
     /// Publishes a signed transaction to all peers.
     fn publish_tx(&self, tx: &Signed<Tx>);
     fn publish(&self, message: Outgoing);
-    /// Submits an encoded signed transaction to the node's own mempool.
-    fn submit(&self, tx: Vec<u8>);
 }
 
 /// The chain after a commit, for profiles that act at certain heights.

@@ -1,25 +1,20 @@
 //! Implements [`ByzantineSender`], through which a byzantine profile (deliberate misbehaviour on a
 //! test network) sends its messages. `publish_tx` bypasses the outgoing rate limits of an honest
-//! node; `publish` and `submit` take the usual paths.
+//! node; `publish` takes the usual path.
 
 use net::{CommandError, NetHandle, Topic};
 use protocol::codec::encode;
-use protocol::digest::ChainId;
 use protocol::envelope::{EnvelopeKind, seal_tx};
 use protocol::signed::Signed;
 use protocol::tx::{KeyKind, Tx};
 
 use crate::byzantine::{ByzantineSender, Outgoing};
-use crate::catalogue::MempoolMessage;
-use crate::mailbox::Outbox;
 use crate::network::sender::NetworkSender;
 
 #[derive(Debug)]
 pub(crate) struct UnlimitedSender {
     pub(crate) net: NetHandle,
     pub(crate) network: NetworkSender,
-    pub(crate) mempool: Outbox<MempoolMessage>,
-    pub(crate) chain: ChainId,
 }
 
 impl UnlimitedSender {
@@ -56,19 +51,5 @@ impl ByzantineSender for UnlimitedSender {
 
     fn publish(&self, message: Outgoing) {
         self.network.broadcast(&message);
-    }
-
-    fn submit(&self, tx: Vec<u8>) {
-        let verified = Signed::<Tx>::from_bytes(&tx)
-            .ok()
-            .and_then(|tx| tx.verify(&self.chain).ok());
-        if let Some(tx) = verified {
-            let deadline = tx.message().valid_until;
-            let tx = Box::new(tx);
-            // If the mailbox of the mempool is full, the transaction is lost.
-            let _dropped = self
-                .mempool
-                .try_tell(MempoolMessage::ValidatorTx { tx, deadline });
-        }
     }
 }

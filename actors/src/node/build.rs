@@ -137,12 +137,9 @@ pub fn start(mut parts: NodeParts) -> Result<NodeHandle, StartError> {
     let interface = served.node_interface(parts.peer_store);
     let (net, queues) = net::start(parts.net, interface, metrics.net.clone())?;
     let network = NetworkSender::new(net.clone(), supervisor.clone());
-    let chain = parts.genesis.chain_id;
     let sender = UnlimitedSender {
         net: net.clone(),
         network: network.clone(),
-        mempool: actors.mempool.clone(),
-        chain,
     };
     let context = keys.byzantine_context(&snapshot.state, Arc::new(sender));
     // Set late: byzantine profiles need the network, which in turn needs `served` to start.
@@ -165,7 +162,7 @@ pub fn start(mut parts: NodeParts) -> Result<NodeHandle, StartError> {
         window: views.window,
         engine: parts.engine,
         byzantine: byzantine.clone(),
-        chain,
+        chain: parts.genesis.chain_id,
         keys,
         actors,
         validator_status,
