@@ -2,10 +2,10 @@
 
 use anyhow::Result;
 use clap::Subcommand;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::Context;
-use crate::config::load::commented_default;
+use crate::config::load::{LoadedConfig, commented_default};
 use crate::exit::Exit;
 use crate::problem::refuse;
 use crate::tls::Certificate;
@@ -25,45 +25,52 @@ pub(crate) enum ConfigCommand {
 }
 
 pub(crate) fn run(context: &Context, command: &ConfigCommand) -> Result<Exit> {
-    if matches!(command, ConfigCommand::Default) {
-        let text = commented_default();
-        context.output.document(
-            &json!({"schema": "palisade.config/1", "toml": text}),
-            || text.clone(),
-        );
-        return Ok(Exit::Ok);
-    }
+    let (document, text) = match command {
+        ConfigCommand::Default => {
+            let text = commented_default();
+            (json!({"schema": "palisade.config/1", "toml": text}), text)
+        }
+        ConfigCommand::Check => check(context)?,
+        ConfigCommand::Show { origins } => {
+            let loaded = context.checked_config()?;
+            let mut text = toml::to_string(&loaded.config)?;
+            if *origins {
+                for origin in &loaded.origins {
+                    text.push_str(&format!("# {} from {}\n", origin.key, origin.from));
+                }
+            }
+            (to_json(&loaded), text)
+        }
+    };
+    context.output.document(&document, || text);
+    Ok(Exit::Ok)
+}
+
+/// Checks the configuration and the TLS certificate that it names. Returns JSON and text output.
+fn check(context: &Context) -> Result<(Value, String)> {
     let loaded = context.checked_config()?;
     let root = context.home.root();
-    // Without this test, `check` would pass for a mistyped home, because the defaults are valid.
-    if matches!(command, ConfigCommand::Check) && loaded.file.is_none() && !root.exists() {
+    // Without this test, a mistyped home would pass, because the defaults are valid.
+    if loaded.file.is_none() && !root.exists() {
         refuse!("home.missing", "{}: no configuration", root.display());
     }
-    if matches!(command, ConfigCommand::Check) {
-        // Fails if the configured TLS certificate or its key cannot be loaded.
-        Certificate::open(&context.home, &loaded.config.api)?;
-    }
+    Certificate::open(&context.home, &loaded.config.api)?;
+    let text = match &loaded.file {
+        Some(file) => format!("ok: {}", file.display()),
+        None => "ok: no file, all defaults".to_owned(),
+    };
+    Ok((to_json(&loaded), text))
+}
+
+fn to_json(loaded: &LoadedConfig) -> Value {
     let file = loaded.file.as_ref().map(|path| path.display().to_string());
     let origins: Vec<_> = loaded
         .origins
         .iter()
         .map(|origin| json!({"key": origin.key, "from": origin.from}))
         .collect();
-    let document = json!({
+    json!({
         "schema": "palisade.config/1", "ok": true, "file": file,
         "config": loaded.config, "origins": origins,
-    });
-    context.output.document(&document, || match command {
-        ConfigCommand::Show {
-            origins: show_origins,
-        } => {
-            let mut text = toml::to_string(&loaded.config).unwrap_or_default();
-            for origin in loaded.origins.iter().filter(|_| *show_origins) {
-                text.push_str(&format!("# {} from {}\n", origin.key, origin.from));
-            }
-            text
-        }
-        _ => format!("ok: {}", file.as_deref().unwrap_or("no file, all defaults")),
-    });
-    Ok(Exit::Ok)
+    })
 }
