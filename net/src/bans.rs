@@ -73,7 +73,7 @@ pub struct Ban {
     pub ip: Option<IpAddr>,
 }
 
-/// The banned IP addresses (for IPv6 the /64): those with at least [`BANNED_PEERS_PER_IP`] banned
+/// The banned IP addresses (for IPv6 the /64): those with at least `BANNED_PEERS_PER_IP` banned
 /// peers. Maps each address to the end of its ban in milliseconds since 1970, which is when the
 /// number of its banned peers falls below that threshold.
 #[must_use]

@@ -16,7 +16,7 @@ use crate::peer_proof::PeerProof;
 use crate::rate_limits::RateLimits;
 use crate::role::Role;
 
-/// Settings of the network, passed to [`crate::start`].
+/// Settings of the network, passed to [`crate::start()`].
 #[derive(Clone, Debug)]
 pub struct Config {
     /// Peers of other chains are refused.

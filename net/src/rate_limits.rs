@@ -117,7 +117,7 @@ pub struct RateLimits {
     pub blob: RequestLimits,
     pub peers: RequestLimits,
     pub snapshot: RequestLimits,
-    /// Maximal number of signature checks a second, for all topics together.
+    /// Maximum number of signature checks a second, for all topics together.
     pub verify_checks_per_second: u32,
 }
 

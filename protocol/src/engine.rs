@@ -7,7 +7,7 @@
 //! Conformance vectors are fixed test computations. The tests of the `runner` crate compare the
 //! digest of their results with [`conformance_digest`], which shows that a build and a CPU agree
 //! with other hosts. A node does not make this check yet, so a validator whose build or CPU
-//! computes other bits still takes jobs, and can be slashed for a wrong result.
+//! computes different bits still takes jobs, and can be slashed for a wrong result.
 
 use crate::digest::Digest;
 

@@ -265,7 +265,7 @@ pub(crate) fn become_user(id: u32) -> SysResult<()> {
 
 /// Takes ownership of each open descriptor in the range `first..first + count`.
 ///
-/// Each number must be taken at most once per process, which [`crate::inherited`] ensures.
+/// Each number must be taken at most once per process, which [`crate::inherited()`] ensures.
 pub(crate) fn take_inherited(first: i32, count: usize) -> Vec<OwnedFd> {
     (first..)
         .take(count)

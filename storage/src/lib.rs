@@ -18,7 +18,7 @@
 //! requests to write a snapshot and to pin blobs have no reply.
 //!
 //! Reading order: [`record::format`] and [`record::recovery`] (pure), [`record::log`], [`sign`],
-//! [`wal`], [`blocks`], [`state`], [`chain_index`], [`snapshots`], then [`open`] and [`handle`],
+//! [`wal`], [`blocks`], [`state`], [`chain_index`], [`snapshots`], then [`mod@open`] and [`handle`],
 //! which put the parts together.
 //!
 //! Invariants:

@@ -5,7 +5,7 @@
 //! Records are appended to the active segment; earlier segments are closed (sealed). Each record
 //! has a checksum and a sequence number (`seq`).
 //!
-//! [`format`] encodes records, [`recovery`] finds the valid ones after a crash, and [`log`] appends
+//! [`mod@format`] encodes records, [`recovery`] finds the valid ones after a crash, and [`log`] appends
 //! them.
 
 mod error;

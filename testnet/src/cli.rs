@@ -1,5 +1,5 @@
 //! Command line arguments of `palisade testnet …`. [`TestnetCommand::run`] dispatches to the
-//! implementations in [`crate::cmd`].
+//! implementations in `crate::cmd`.
 
 use std::path::PathBuf;
 

@@ -82,7 +82,7 @@ pub struct Manifest {
     /// Numbers the nodes, because the keys of `node` have no order. A node's position selects its
     /// IP address and its development operator key, and the first node gets the API and metrics
     /// ports that the user asked for. If set, it must name each node once. By default, names from
-    /// [`NODE_NAMES`] come first, in that order, and the others follow alphabetically.
+    /// `NODE_NAMES` come first, in that order, and the others follow alphabetically.
     #[serde(default)]
     pub order: Vec<String>,
     /// Conditions that a `testnet run` checks.

@@ -59,10 +59,10 @@ impl JobsActor {
     /// salted preimage) of the seat's commit. Ignored if the seat's run is no longer awaited.
     fn run_ended(&mut self, seat: SeatRef, end: Result<SeatResult, DeclineReason>) {
         let running = self.workflow.running(&seat);
-        let Some((order, own)) = running.zip(self.effects.validator) else {
+        let Some((order, validator)) = running.zip(self.effects.validator) else {
             return;
         };
-        let end = end.map(|result| self.effects.opening(order, own, result));
+        let end = end.map(|result| self.effects.opening(order, validator, result));
         self.step(Input::RunEnded { seat, end });
     }
 }

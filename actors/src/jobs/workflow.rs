@@ -4,7 +4,7 @@
 //! it still has to commit to its result or to reveal it. The jobs actor passes each [`Input`] to
 //! [`Jobs::step`] and performs the returned [`Intent`]s.
 //!
-//! Each open seat has an [`Assignment`] with one of these stages:
+//! Each open seat has an `Assignment` with one of these stages:
 //! ```text
 //!  Fetching --------> Ready --------> Running --------> SavingCommit --------> Submitting
 //!     |  files stored   |  slot free     |  run succeeded     |  commit durable   CommitResult, then

@@ -100,7 +100,7 @@ impl PoolEntry {
     }
 }
 
-/// The waiting transactions. Bounded by [`POOL_BYTES_MAX`] and [`POOL_TXS_MAX`].
+/// The waiting transactions. Bounded by `POOL_BYTES_MAX` and `POOL_TXS_MAX`.
 #[derive(Clone, Debug, Default)]
 pub struct Pool {
     entries: BTreeMap<TxId, PoolEntry>,

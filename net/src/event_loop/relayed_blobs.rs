@@ -124,8 +124,8 @@ impl EventLoop {
         let mut sources = self.peers.handshaked();
         // Relay only across the sentry: from a private peer to outside peers, or the reverse.
         sources.retain(|source| source != peer && private.contains(source) != is_private);
-        // `handshaked` lists the peers that belong to validators first, and the last source is
-        // asked first.
+        // `handshaked` lists the peers that belong to validators first, and `sources` is asked
+        // from its end.
         sources.reverse();
         if let Some(requester) = self.relayed_requests.requesters.get(peer) {
             requester.sort(&mut sources, request);

@@ -25,6 +25,8 @@ pub(super) fn apply_scales<T: Element + Copy, U: Element>(
     scales: &[ScaleAndZero],
     f: impl Fn(T, ScaleAndZero) -> U + Copy,
 ) -> Result<Tensor> {
+    // This is an elementwise operation on the input and the broadcast scales: `charged_rows` splits
+    // it into rows and charges fuel for them, `zip` visits each row, and `fill` applies `f` to one.
     let rows = charged_rows(call, input.dims(), [input.dims(), scale_dims])?;
     let row = |out: &mut [U], input: &[T], scales: &[ScaleAndZero]| {
         vectorised_with(fill, (out, input, scales, f))
@@ -108,6 +110,7 @@ fn repeat_per_block(
 ) -> Vec<ScaleAndZero> {
     let mut out = Vec::with_capacity(elements);
     let blocks = lines.length.div_ceil(block);
+    // An empty tensor can still have huge `outer` and `length`, for which no fuel was charged.
     if elements > 0 {
         for (outer, index) in
             (0..lines.outer).flat_map(|outer| (0..lines.length).map(move |index| (outer, index)))

@@ -33,12 +33,12 @@ fn unpool_of<T: Element + Copy>(call: &Call<'_>, elements: &[T]) -> Result<Vec<T
     let dims = output_dims(call)?;
     let mut out = vec![T::default(); call.reserve_output(&dims, T::DTYPE)?];
     for (element, index) in elements.iter().zip(indices) {
-        let target = out.get_mut(to_usize(*index)?);
-        *target.ok_or_else(|| {
-            trap(format!(
+        let Some(target) = out.get_mut(to_usize(*index)?) else {
+            return Err(trap(format!(
                 "index {index} is out of range for output shape {dims:?}"
-            ))
-        })? = *element;
+            )));
+        };
+        *target = *element;
     }
     Ok(vec![Tensor::new(dims, out)?])
 }

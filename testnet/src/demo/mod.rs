@@ -1,6 +1,6 @@
 //! `palisade demo`: starts four validators, checks eight facts about them and prints a report.
 //!
-//! Each fact has a module with a `check` function; [`FACTS`] lists them in order. The checks read
+//! Each fact has a module with a `check` function; `FACTS` lists them in order. The checks read
 //! the state of the nodes through the public API and the command line. The exit code is 0 only if
 //! all checks succeed.
 
