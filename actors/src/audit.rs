@@ -94,13 +94,7 @@ impl AuditTrail {
         for collector in all {
             registry.register(collector)?;
         }
-        Ok(Self {
-            queue: Arc::default(),
-            storage,
-            supervisor,
-            records,
-            failures,
-        })
+        Ok(Self { queue: Arc::default(), storage, supervisor, records, failures })
     }
 
     /// Records that `actor` did `action` to `subject`; `actor` names a part of the node or a
@@ -165,8 +159,7 @@ impl AuditTrail {
     fn failed(&self, error: &dyn std::fmt::Display) {
         self.failures.inc();
         let detail = format!("audit record: {error}");
-        self.supervisor
-            .raise(Fatal::new(HaltReason::Durability, detail));
+        self.supervisor.raise(Fatal::new(HaltReason::Durability, detail));
     }
 }
 

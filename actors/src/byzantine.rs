@@ -237,11 +237,7 @@ impl fmt::Debug for ByzantineSwitch {
 impl ByzantineSwitch {
     #[must_use]
     pub fn new(profiles: Arc<dyn Profiles>, context: ByzantineContext) -> Self {
-        Self {
-            active: Arc::default(),
-            profiles,
-            context,
-        }
+        Self { active: Arc::default(), profiles, context }
     }
 
     /// Passes an inbound vote to the active profile, and returns whether consensus may process the
@@ -271,18 +267,9 @@ impl ByzantineSwitch {
             Some((name, from)) => {
                 let profile = self.profiles.make(name).ok_or_else(|| UnknownProfile {
                     name: name.to_owned(),
-                    known: self
-                        .profiles
-                        .names()
-                        .into_iter()
-                        .map(str::to_owned)
-                        .collect(),
+                    known: self.profiles.names().into_iter().map(str::to_owned).collect(),
                 })?;
-                Some(ActiveProfile {
-                    profile,
-                    from,
-                    is_switched_on: false,
-                })
+                Some(ActiveProfile { profile, from, is_switched_on: false })
             }
         };
         let previous = std::mem::replace(&mut *self.write(), next);

@@ -28,9 +28,7 @@ pub fn monotonic() -> Instant {
 #[expect(clippy::disallowed_methods, reason = "the clock of this crate")]
 #[must_use]
 pub fn wall() -> TimeMs {
-    let since = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default();
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     TimeMs(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
@@ -59,10 +57,7 @@ pub struct Timers<K> {
 
 impl<K> Clone for Timers<K> {
     fn clone(&self) -> Self {
-        Self {
-            commands: self.commands.clone(),
-            supervisor: self.supervisor.clone(),
-        }
+        Self { commands: self.commands.clone(), supervisor: self.supervisor.clone() }
     }
 }
 
@@ -80,19 +75,13 @@ impl<K: Clone + Eq + Hash + Send + 'static> Timers<K> {
         std::thread::Builder::new()
             .name("clock".into())
             .spawn(move || Deadlines::default().run(&inbox, fire))?;
-        Ok(Self {
-            commands,
-            supervisor,
-        })
+        Ok(Self { commands, supervisor })
     }
 
     /// Sets the timer to expire after this duration.
     pub fn set(&self, key: K, after: Duration) {
         let now = monotonic();
-        self.command(Command::Set {
-            key,
-            at: now.checked_add(after).unwrap_or(now),
-        });
+        self.command(Command::Set { key, at: now.checked_add(after).unwrap_or(now) });
     }
 
     /// Cancels the timer if it is set.
@@ -102,8 +91,7 @@ impl<K: Clone + Eq + Hash + Send + 'static> Timers<K> {
 
     fn command(&self, command: Command<K>) {
         if self.commands.try_send(command).is_err() {
-            self.supervisor
-                .raise(Fatal::new(HaltReason::Stuck, "the clock thread is stuck"));
+            self.supervisor.raise(Fatal::new(HaltReason::Stuck, "the clock thread is stuck"));
         }
     }
 }
@@ -118,11 +106,7 @@ struct Deadlines<K> {
 
 impl<K> Default for Deadlines<K> {
     fn default() -> Self {
-        Self {
-            queue: BTreeMap::new(),
-            deadlines: HashMap::new(),
-            sequence: 0,
-        }
+        Self { queue: BTreeMap::new(), deadlines: HashMap::new(), sequence: 0 }
     }
 }
 

@@ -45,11 +45,7 @@ pub fn from_block(applied: &AppliedBlock) -> StateCommit {
 
 pub(crate) fn meta_of(state: &State) -> StateMeta {
     let head = state.head();
-    StateMeta {
-        height: head.height,
-        block: head.block,
-        root: state.root(),
-    }
+    StateMeta { height: head.height, block: head.block, root: state.root() }
 }
 
 /// Creates the rows of the chain index for the validator sets that a state knows.
@@ -68,15 +64,11 @@ pub fn block_rows(applied: &AppliedBlock) -> IndexRows {
     let (state, height) = (&applied.state, applied.state.height());
     let mut rows = IndexRows::default();
     for (index, outcome) in (0..).zip(&applied.outcomes) {
-        let failure = outcome.refused.as_ref().map(|error| TxFailure {
-            code: error.code().to_owned(),
-            detail: error.to_string(),
-        });
-        let tx = IndexedTx {
-            height,
-            index,
-            failure,
-        };
+        let failure = outcome
+            .refused
+            .as_ref()
+            .map(|error| TxFailure { code: error.code().to_owned(), detail: error.to_string() });
+        let tx = IndexedTx { height, index, failure };
         rows.tx(outcome.id, tx, &outcome.accounts);
     }
     for (index, event) in (0..).zip(&applied.events) {
@@ -111,13 +103,7 @@ fn jobs_ended(applied: &AppliedBlock) -> BTreeSet<JobId> {
 
 /// Creates the index entry for an `EvidenceAccepted` event; `None` for other events.
 fn evidence_of(state: &State, event: &Event) -> Option<IndexedEvidence> {
-    let Event::EvidenceAccepted {
-        evidence: id,
-        kind,
-        validator,
-        reporter,
-    } = event
-    else {
+    let Event::EvidenceAccepted { evidence: id, kind, validator, reporter } = event else {
         return None;
     };
     let included_at = state.height();

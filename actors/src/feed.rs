@@ -21,11 +21,7 @@ impl HeightEvents {
     /// Returns the events of one domain, such as staking or jobs.
     #[must_use]
     pub fn in_domain(&self, domain: Domain) -> Vec<Event> {
-        self.events
-            .iter()
-            .filter(|event| event.domain() == domain)
-            .cloned()
-            .collect()
+        self.events.iter().filter(|event| event.domain() == domain).cloned().collect()
     }
 }
 
@@ -70,10 +66,7 @@ impl EventFeed {
     pub fn new(history: Vec<HeightEvents>, newest: Height) -> Self {
         let mut ring = Ring::default();
         history.into_iter().for_each(|entry| ring.push(entry));
-        Self {
-            ring: Arc::new(RwLock::new(ring)),
-            newest: watch::Sender::new(newest),
-        }
+        Self { ring: Arc::new(RwLock::new(ring)), newest: watch::Sender::new(newest) }
     }
 
     /// Returns a receiver of the newest committed height.
@@ -93,10 +86,7 @@ impl EventFeed {
     /// Returns the events of one height, if they are still in memory.
     #[must_use]
     pub fn at(&self, height: Height) -> Option<HeightEvents> {
-        self.after(height.previous())
-            .into_iter()
-            .next()
-            .filter(|entry| entry.height == height)
+        self.after(height.previous()).into_iter().next().filter(|entry| entry.height == height)
     }
 
     /// Returns the oldest height in memory.
@@ -121,10 +111,7 @@ mod tests {
     use super::*;
 
     fn entry(height: u64) -> HeightEvents {
-        HeightEvents {
-            height: Height(height),
-            events: Arc::default(),
-        }
+        HeightEvents { height: Height(height), events: Arc::default() }
     }
 
     #[test]
@@ -143,11 +130,7 @@ mod tests {
     }
 
     fn burned() -> Event {
-        Event::Burned {
-            amount: protocol::units::Amount(1),
-            job: None,
-            tx: None,
-        }
+        Event::Burned { amount: protocol::units::Amount(1), job: None, tx: None }
     }
 
     #[test]
@@ -158,16 +141,10 @@ mod tests {
         }
         assert_eq!(feed.oldest(), Some(Height(3)));
         assert_eq!(*feed.watch().borrow(), Height(EVENT_HEIGHTS + 2));
-        let last: Vec<u64> = feed
-            .after(Height(EVENT_HEIGHTS))
-            .iter()
-            .map(|entry| entry.height.0)
-            .collect();
+        let last: Vec<u64> =
+            feed.after(Height(EVENT_HEIGHTS)).iter().map(|entry| entry.height.0).collect();
         assert_eq!(last, [EVENT_HEIGHTS + 1, EVENT_HEIGHTS + 2]);
         assert!(feed.at(Height(2)).is_none());
-        assert_eq!(
-            feed.at(Height(3)).map(|entry| entry.height),
-            Some(Height(3))
-        );
+        assert_eq!(feed.at(Height(3)).map(|entry| entry.height), Some(Height(3)));
     }
 }

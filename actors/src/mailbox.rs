@@ -242,10 +242,7 @@ pub(crate) struct Outbox<M: ActorMessage> {
 
 impl<M: ActorMessage> Clone for Outbox<M> {
     fn clone(&self) -> Self {
-        Self {
-            state: self.state.clone(),
-            sender: self.sender.clone(),
-        }
+        Self { state: self.state.clone(), sender: self.sender.clone() }
     }
 }
 
@@ -324,8 +321,7 @@ impl<M: ActorMessage> Outbox<M> {
     }
 
     fn push(&self, content: Content<M>, permit: Option<OwnedSemaphorePermit>) {
-        self.sender
-            .push(Envelope::new(content, &self.state, permit));
+        self.sender.push(Envelope::new(content, &self.state, permit));
     }
 }
 
@@ -350,11 +346,7 @@ impl<A: Receive> Mailbox<A> {
     {
         let Self { receiver, state } = self;
         arbiter.spawn_fn(move || {
-            let shell = Shell {
-                actor,
-                state,
-                inbound,
-            };
+            let shell = Shell { actor, state, inbound };
             Context::with_receiver(receiver).run(shell);
         })
     }
@@ -369,18 +361,12 @@ pub(crate) struct MailboxFactory {
 
 impl MailboxFactory {
     pub(crate) const fn new(metrics: MailboxMetrics, supervisor: Supervisor) -> Self {
-        Self {
-            metrics,
-            supervisor,
-        }
+        Self { metrics, supervisor }
     }
 
     fn state(&self, actor: &'static str, capacity: MailboxCapacity) -> Arc<MailboxState> {
         let (label, metrics) = (&[actor], &self.metrics);
-        let MailboxCapacity {
-            vital_messages,
-            other_messages,
-        } = capacity;
+        let MailboxCapacity { vital_messages, other_messages } = capacity;
         let total = i64::try_from(vital_messages.saturating_add(other_messages));
         let capacity_gauge = metrics.capacity.with_label_values(label);
         capacity_gauge.set(total.unwrap_or(i64::MAX));
@@ -412,13 +398,7 @@ impl MailboxFactory {
         // Zero means unbounded: the permits are the bound.
         let (sender, receiver) = channel(0);
         let address: Addr<Shell<A>> = Addr::new(sender);
-        (
-            Outbox {
-                state: state.clone(),
-                sender: Arc::new(address),
-            },
-            Mailbox { receiver, state },
-        )
+        (Outbox { state: state.clone(), sender: Arc::new(address) }, Mailbox { receiver, state })
     }
 }
 

@@ -53,9 +53,6 @@ impl SubmittedJobs {
     }
 
     pub(crate) fn contains(&self, id: &TxId) -> bool {
-        self.submissions
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .contains(id)
+        self.submissions.lock().unwrap_or_else(PoisonError::into_inner).contains(id)
     }
 }

@@ -59,36 +59,24 @@ impl StorageObserver {
         let collector: Box<dyn Collector> = Box::new(snapshots.clone());
         registry.register(collector)?;
         // Creates each series, so that it is exported with the value zero from the start.
-        for outcome in [
-            SnapshotOutcome::Written,
-            SnapshotOutcome::Skipped,
-            SnapshotOutcome::Failed,
-        ] {
+        for outcome in [SnapshotOutcome::Written, SnapshotOutcome::Skipped, SnapshotOutcome::Failed]
+        {
             snapshots.with_label_values(&[outcome_label(outcome)]);
         }
-        Ok(Self {
-            supervisor,
-            flush,
-            snapshots,
-        })
+        Ok(Self { supervisor, flush, snapshots })
     }
 }
 
 impl Observer for StorageObserver {
     fn fatal(&self, exit: ExitKind, reason: &str) {
-        self.supervisor
-            .raise(Fatal::new(HaltReason::from_exit_code(exit.code()), reason));
+        self.supervisor.raise(Fatal::new(HaltReason::from_exit_code(exit.code()), reason));
     }
 
     fn flushed(&self, store: StorePart, took: Duration) {
-        self.flush
-            .with_label_values(&[store_label(store)])
-            .observe(took.as_secs_f64());
+        self.flush.with_label_values(&[store_label(store)]).observe(took.as_secs_f64());
     }
 
     fn snapshot_ended(&self, outcome: SnapshotOutcome) {
-        self.snapshots
-            .with_label_values(&[outcome_label(outcome)])
-            .inc();
+        self.snapshots.with_label_values(&[outcome_label(outcome)]).inc();
     }
 }

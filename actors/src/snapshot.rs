@@ -40,13 +40,7 @@ impl ChainSnapshot {
         certificate: Option<Arc<CommitCertificate>>,
     ) -> Self {
         let head = state.head();
-        Self {
-            height: head.height,
-            block: head.block,
-            header,
-            certificate,
-            state,
-        }
+        Self { height: head.height, block: head.block, header, certificate, state }
     }
 
     /// Returns the validator whose session key at the next height is `key`. A validator's node
@@ -71,18 +65,13 @@ impl ChainSnapshot {
         self.header.as_ref()?;
         let block = (self.height, self.block);
         let chain = self.state.chain_id();
-        Some(Heartbeat::sign(
-            &chain, &validator, block, consensus, session, vrf,
-        ))
+        Some(Heartbeat::sign(&chain, &validator, block, consensus, session, vrf))
     }
 
     /// Returns the validator set of the next height. It is fixed in advance, so the result is empty
     /// only if no validator has voting power.
     #[must_use]
     pub fn next_validator_set(&self) -> ValidatorSet {
-        self.state
-            .validator_set(self.height.next())
-            .cloned()
-            .unwrap_or_default()
+        self.state.validator_set(self.height.next()).cloned().unwrap_or_default()
     }
 }

@@ -55,9 +55,7 @@ impl Submitter {
             if let Some(tx) = self.sign(body, height.plus(VALIDITY_BLOCKS)) {
                 let tx = Box::new(tx);
                 // If the mailbox is full, the actor submits the transaction again later.
-                let _dropped = self
-                    .mempool
-                    .try_tell(MempoolMessage::ValidatorTx { tx, deadline });
+                let _dropped = self.mempool.try_tell(MempoolMessage::ValidatorTx { tx, deadline });
             }
         }
     }
@@ -88,8 +86,7 @@ impl Submitter {
     /// Derives the salt for one of this validator's seats. Returns zero without a session key;
     /// no commit can be signed then, so that salt is never published.
     pub(crate) fn salt(&self, seat: &SeatRef, validator: &ValidatorId) -> Digest {
-        self.seat_key(seat).map_or(Digest::ZERO, |session| {
-            seat::salt(&session, &self.chain, seat, validator)
-        })
+        self.seat_key(seat)
+            .map_or(Digest::ZERO, |session| seat::salt(&session, &self.chain, seat, validator))
     }
 }

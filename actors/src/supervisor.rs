@@ -94,10 +94,7 @@ impl HaltReason {
     /// Converts the exit code of an error in storage or consensus. An unknown code gives `Stuck`.
     #[must_use]
     pub(crate) fn from_exit_code(code: u8) -> Self {
-        Self::ALL
-            .into_iter()
-            .find(|reason| reason.exit_code() == code)
-            .unwrap_or(Self::Stuck)
+        Self::ALL.into_iter().find(|reason| reason.exit_code() == code).unwrap_or(Self::Stuck)
     }
 }
 
@@ -117,22 +114,14 @@ impl Fatal {
     /// Creates an error without evidence.
     #[must_use]
     pub fn new(reason: HaltReason, detail: impl Into<String>) -> Self {
-        Self {
-            reason,
-            detail: detail.into(),
-            height: None,
-            evidence: Vec::new(),
-        }
+        Self { reason, detail: detail.into(), height: None, evidence: Vec::new() }
     }
 
     /// Creates an error that is proven by two signed messages.
     #[must_use]
     pub fn proven(reason: HaltReason, detail: impl Into<String>, messages: &[Vec<u8>; 2]) -> Self {
         let hex = |bytes: &Vec<u8>| bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-        Self {
-            evidence: messages.iter().map(hex).collect(),
-            ..Self::new(reason, detail)
-        }
+        Self { evidence: messages.iter().map(hex).collect(), ..Self::new(reason, detail) }
     }
 }
 
@@ -159,13 +148,8 @@ impl Supervisor {
     /// Creates the supervisor of one node.
     #[must_use]
     pub fn new() -> Self {
-        let inner = Inner {
-            first_fatal: watch::Sender::new(None),
-            closed: AtomicBool::new(false),
-        };
-        Self {
-            inner: Arc::new(inner),
-        }
+        let inner = Inner { first_fatal: watch::Sender::new(None), closed: AtomicBool::new(false) };
+        Self { inner: Arc::new(inner) }
     }
 
     /// Stops the node, unless it is stopping already.
@@ -217,10 +201,7 @@ mod tests {
         supervisor.raise(Fatal::new(HaltReason::Fork, "first"));
         supervisor.raise(Fatal::new(HaltReason::Stuck, "second"));
         assert!(supervisor.is_closed());
-        assert_eq!(
-            supervisor.fatal().map(|fatal| fatal.reason),
-            Some(HaltReason::Fork)
-        );
+        assert_eq!(supervisor.fatal().map(|fatal| fatal.reason), Some(HaltReason::Fork));
     }
 
     #[test]

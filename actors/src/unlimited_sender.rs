@@ -38,13 +38,7 @@ impl ByzantineSender for UnlimitedSender {
             KeyKind::Session => (EnvelopeKind::ValidatorTx, Topic::ValidatorTx),
         };
         let bytes = encode(message);
-        let sealed = seal_tx(
-            kind,
-            &bytes,
-            message.signer,
-            message.valid_until,
-            &tx.signature,
-        );
+        let sealed = seal_tx(kind, &bytes, message.signer, message.valid_until, &tx.signature);
         // If the queue of the network is full, the message is lost.
         let _dropped = self.publish_sealed(topic, sealed);
     }

@@ -44,11 +44,7 @@ pub(crate) struct Builder {
 
 impl Builder {
     pub(crate) fn keys(&self) -> BuilderKeys<'_> {
-        BuilderKeys {
-            id: self.id,
-            session: &self.session,
-            vrf: &self.vrf,
-        }
+        BuilderKeys { id: self.id, session: &self.session, vrf: &self.vrf }
     }
 }
 
@@ -211,9 +207,7 @@ impl ValidatorKeys {
     pub(crate) fn seat_key(&self, state: &State, seat: &SeatRef) -> Option<Arc<SecretKey>> {
         let seats = state.jobs.get(&seat.job).map(|job| &job.seats);
         let holder = seats.and_then(|seats| seats.get(usize::from(seat.seat)));
-        holder
-            .and_then(|holder| self.secret(&holder.session_pk))
-            .or_else(|| self.session(state))
+        holder.and_then(|holder| self.secret(&holder.session_pk)).or_else(|| self.session(state))
     }
 
     /// Signs a heartbeat over the last block. `None` if the validator is not registered, a key is missing, or

@@ -66,10 +66,7 @@ impl Machine {
             host.block_interval.is_idle_over = true;
             return;
         }
-        let remainder = host
-            .timing
-            .idle_interval
-            .saturating_sub(host.timing.interval);
+        let remainder = host.timing.idle_interval.saturating_sub(host.timing.interval);
         if remainder.is_zero() {
             host.block_interval.is_idle_over = true;
         } else if host.load == Load::Idle || host.committed != host.height {
@@ -85,9 +82,7 @@ impl Host {
             return false;
         };
         let early = self.block_interval.early_messages.keys();
-        let power = early
-            .filter_map(|key| set.power_of(key))
-            .fold(0_u64, u64::saturating_add);
+        let power = early.filter_map(|key| set.power_of(key)).fold(0_u64, u64::saturating_add);
         set.is_above_third(power)
     }
 }

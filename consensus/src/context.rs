@@ -64,13 +64,7 @@ impl Context for Ctx {
         value: NilOrVal<BlockId>,
         address: CoreAddress,
     ) -> CoreVote {
-        CoreVote {
-            kind: VoteType::Prevote,
-            height,
-            round,
-            value,
-            address,
-        }
+        CoreVote { kind: VoteType::Prevote, height, round, value, address }
     }
 
     fn new_precommit(
@@ -80,12 +74,6 @@ impl Context for Ctx {
         value: NilOrVal<BlockId>,
         address: CoreAddress,
     ) -> CoreVote {
-        CoreVote {
-            kind: VoteType::Precommit,
-            height,
-            round,
-            value,
-            address,
-        }
+        CoreVote { kind: VoteType::Precommit, height, round, value, address }
     }
 }

@@ -188,10 +188,7 @@ impl Host {
         };
         self.wal.append(match own_mark {
             Some(mark) => Record::Own { mark, bytes },
-            None => Record::Input {
-                height: self.height,
-                bytes,
-            },
+            None => Record::Input { height: self.height, bytes },
         });
     }
 
@@ -222,10 +219,7 @@ impl Host {
 
     fn sign_vote(&mut self, vote: CoreVote) -> Option<SignedVote> {
         let mark = self.vote_mark(&vote)?;
-        Some(SignedMessage::new(
-            vote,
-            self.sign(mark.point, mark.digest)?,
-        ))
+        Some(SignedMessage::new(vote, self.sign(mark.point, mark.digest)?))
     }
 
     /// Chooses whether the block is inlined, and signs that choice with the proposal.
@@ -238,10 +232,7 @@ impl Host {
             proposal.place = BodyPlace::Inline;
         }
         let mark = self.proposal_mark(&proposal)?;
-        Some(SignedMessage::new(
-            proposal,
-            self.sign(mark.point, mark.digest)?,
-        ))
+        Some(SignedMessage::new(proposal, self.sign(mark.point, mark.digest)?))
     }
 
     fn publish(&mut self, message: SignedConsensusMsg<Ctx>) {
@@ -297,10 +288,7 @@ impl Host {
     fn request_block(&mut self, round: Round) {
         match &mut self.mode {
             Mode::Replay { build, .. } => *build = Some(round),
-            Mode::Live => self.out.push(Effect::Build {
-                height: self.height,
-                round,
-            }),
+            Mode::Live => self.out.push(Effect::Build { height: self.height, round }),
         }
     }
 
@@ -311,10 +299,7 @@ impl Host {
         let Some(certificate) = commit_from_core(certificate) else {
             return self.halt(Halt::Invariant("the core's certificate is malformed"));
         };
-        if let Some(other) = self
-            .certified
-            .take_if(|other| other.block != certificate.block)
-        {
+        if let Some(other) = self.certified.take_if(|other| other.block != certificate.block) {
             return self.halt_for_fork(other, certificate);
         }
         let pending = self.blocks.get(self.height, certificate.block);

@@ -64,9 +64,7 @@ pub(crate) fn from_bytes(height: Height, bytes: &[u8]) -> Option<CoreInput> {
         return None;
     }
     Some(match *tag {
-        VOTE => CoreInput::Vote(CoreVote::signed(
-            &Envelope::parse(payload).ok()?.to_vote().ok()?,
-        )),
+        VOTE => CoreInput::Vote(CoreVote::signed(&Envelope::parse(payload).ok()?.to_vote().ok()?)),
         PROPOSAL => {
             let signed = Envelope::parse(payload).ok()?.to_proposal().ok()?;
             CoreInput::Proposal(CoreProposal::signed(&signed))
@@ -170,13 +168,7 @@ mod tests {
         let signer = SecretKey::from_bytes(&[1; 32]).unwrap().public();
         let (height, round, block) = (Height(3), units::Round(2), BlockId(sha256(b"block")));
         let signature = Signature([7; 64]);
-        let vote = Vote {
-            kind: VoteKind::Precommit,
-            height,
-            round,
-            block: Some(block),
-            signer,
-        };
+        let vote = Vote { kind: VoteKind::Precommit, height, round, block: Some(block), signer };
         let proposal = Proposal {
             height,
             round,
@@ -195,21 +187,12 @@ mod tests {
         };
         let signatures = vec![CertificateSignature { signer, signature }];
         vec![
-            CoreInput::Vote(CoreVote::signed(&Signed {
-                message: vote,
-                signature,
-            })),
-            CoreInput::Proposal(CoreProposal::signed(&Signed {
-                message: proposal,
-                signature,
-            })),
+            CoreInput::Vote(CoreVote::signed(&Signed { message: vote, signature })),
+            CoreInput::Proposal(CoreProposal::signed(&Signed { message: proposal, signature })),
             CoreInput::TimeoutElapsed(Timeout::precommit(Round::new(2))),
             CoreInput::ProposedValue(value.clone(), ValueOrigin::Sync),
             CoreInput::ProposedValue(
-                ProposedValue {
-                    validity: Validity::Invalid,
-                    ..value
-                },
+                ProposedValue { validity: Validity::Invalid, ..value },
                 ValueOrigin::Consensus,
             ),
             CoreInput::PolkaCertificate(polka_to_core(&PolkaCertificate {

@@ -49,13 +49,7 @@ pub(crate) struct DoppelgangerCheck {
 
 impl DoppelgangerCheck {
     pub(crate) const fn new(height: Height, log: Vec<Record>, own: BTreeSet<SignPoint>) -> Self {
-        Self {
-            heights_left: HEIGHTS_OBSERVED,
-            height,
-            log,
-            own,
-            timer_number: Round::ZERO,
-        }
+        Self { heights_left: HEIGHTS_OBSERVED, height, log, own, timer_number: Round::ZERO }
     }
 }
 
@@ -116,15 +110,9 @@ impl Machine {
     /// Halts if a message signed with our own key was not signed by this host.
     pub(crate) fn check_own_message(&mut self, message: &PoolMessage) {
         let (point, digest) = (message.point(), self.digest_of(message));
-        let is_foreign = self
-            .host
-            .last_signed
-            .is_foreign(&SignMark { point, digest });
+        let is_foreign = self.host.last_signed.is_foreign(&SignMark { point, digest });
         if is_foreign || self.host.pool.would_contradict(message) {
-            self.host.halt(Halt::OwnKeyElsewhere {
-                key: message.signer(),
-                found: point,
-            });
+            self.host.halt(Halt::OwnKeyElsewhere { key: message.signer(), found: point });
         }
     }
 
@@ -145,8 +133,7 @@ impl Host {
         let previous = check.timer_number;
         check.timer_number = previous.next();
         let timer_number = check.timer_number;
-        self.timers
-            .cancel(TimerKind::Doppelganger, previous, &mut self.out);
+        self.timers.cancel(TimerKind::Doppelganger, previous, &mut self.out);
         let quiet = Duration::from_millis(DOPPELGANGER_QUIET_MS);
         self.set_timer(TimerKind::Doppelganger, timer_number, quiet);
     }
@@ -173,10 +160,7 @@ impl Host {
         signers.find(|signer| *signer == key)?;
         let vote = certificate.vote(key);
         let (found, digest) = (vote.point(), vote.signing_digest(&self.chain));
-        let is_foreign = self.last_signed.is_foreign(&SignMark {
-            point: found,
-            digest,
-        });
+        let is_foreign = self.last_signed.is_foreign(&SignMark { point: found, digest });
         is_foreign.then_some(Halt::OwnKeyElsewhere { key, found })
     }
 }

@@ -110,11 +110,7 @@ impl Host {
 
     /// Whether this node signs, and therefore logs, at the current height.
     pub(crate) fn logging(&self) -> Logging {
-        if self.signer.is_some() && !self.is_silent() {
-            Logging::On
-        } else {
-            Logging::Off
-        }
+        if self.signer.is_some() && !self.is_silent() { Logging::On } else { Logging::Off }
     }
 
     pub(crate) fn is_decided(&self) -> bool {
@@ -160,8 +156,7 @@ impl Host {
             return None;
         };
         let signature = signer.sign(&digest);
-        self.verifier
-            .cache_valid(digest, signer.public(), signature);
+        self.verifier.cache_valid(digest, signer.public(), signature);
         self.wal.record_signature(mark);
         Some(signature)
     }
@@ -173,16 +168,12 @@ impl Host {
         };
         let parts = &certificate.signatures;
         // Strictly ascending keys rule out that a signer is counted twice.
-        let is_ordered = parts
-            .iter()
-            .zip(parts.iter().skip(1))
-            .all(|(a, b)| a.signer < b.signer);
+        let is_ordered = parts.iter().zip(parts.iter().skip(1)).all(|(a, b)| a.signer < b.signer);
         let power = parts.iter().try_fold(0_u64, |sum, part| {
             let power = set.power_of(&part.signer)?;
             let digest = certificate.vote(part.signer).signing_digest(&self.chain);
             let is_valid =
-                self.verifier
-                    .is_valid_signature(Some(digest), &part.signer, &part.signature);
+                self.verifier.is_valid_signature(Some(digest), &part.signer, &part.signature);
             is_valid.then(|| sum.saturating_add(power))
         });
         is_ordered && power.is_some_and(|power| set.roster().set().is_quorum(power))

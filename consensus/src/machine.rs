@@ -55,9 +55,7 @@ fn new_core(host: &Host, set: CoreSet) -> CoreState {
 
 impl fmt::Debug for Machine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Machine")
-            .field("height", &self.host.height)
-            .finish_non_exhaustive()
+        f.debug_struct("Machine").field("height", &self.host.height).finish_non_exhaustive()
     }
 }
 
@@ -83,10 +81,7 @@ impl Machine {
     }
 
     pub(crate) fn new(host: Host) -> Result<Self, Halt> {
-        let set = host
-            .set()
-            .ok_or(Halt::Boot("no validator set for the next height"))?
-            .clone();
+        let set = host.set().ok_or(Halt::Boot("no validator set for the next height"))?.clone();
         let core = new_core(&host, set);
         Ok(Self { core, host })
     }
@@ -112,17 +107,8 @@ impl Machine {
         match input {
             Input::Message(peer, message) => self.on_message(&peer, message),
             Input::Block(_, id, block) => self.on_block(id, block),
-            Input::Built {
-                height,
-                round,
-                id,
-                block,
-            } => self.on_built(height, round, id, block),
-            Input::Verdict {
-                height,
-                id,
-                verdict,
-            } => self.on_verdict(height, id, verdict),
+            Input::Built { height, round, id, block } => self.on_built(height, round, id, block),
+            Input::Verdict { height, id, verdict } => self.on_verdict(height, id, verdict),
             Input::Timeout(id) => self.on_timeout(id),
             Input::Durable(seq) => self.host.wal.mark_durable(seq),
             Input::Committed { height, roster } => self.on_committed(height, roster),
@@ -245,13 +231,7 @@ impl Machine {
         // depend on the clock.
         let (is_restart, target_time) = (false, None);
         let policy = VoteExtensionPolicy::Disabled;
-        self.feed(CoreInput::StartHeight(
-            CoreHeight(height),
-            set,
-            is_restart,
-            target_time,
-            policy,
-        ));
+        self.feed(CoreInput::StartHeight(CoreHeight(height), set, is_restart, target_time, policy));
         self.host.last_review = (height, self.round());
         self.validate_new_blocks();
         self.fetch_missing_blocks();
@@ -264,18 +244,12 @@ impl Machine {
             && let Some((after, output)) = self.host.wal.next_durable_output()
         {
             let effect = match output {
-                PendingOutput::Commit(block, certificate) => Effect::Commit {
-                    after,
-                    block,
-                    certificate,
-                },
+                PendingOutput::Commit(block, certificate) => {
+                    Effect::Commit { after, block, certificate }
+                }
                 PendingOutput::Broadcast(message, delivery) => {
                     self.pool_own_message(&message, delivery);
-                    Effect::Broadcast {
-                        after,
-                        message,
-                        delivery,
-                    }
+                    Effect::Broadcast { after, message, delivery }
                 }
             };
             self.host.out.push(effect);
@@ -292,8 +266,7 @@ impl Machine {
                 self.host.add_to_pool(PoolMessage::Vote(vote.clone()));
             }
             Outgoing::Proposal(proposal, _) => {
-                self.host
-                    .add_to_pool(PoolMessage::Proposal(proposal.clone()));
+                self.host.add_to_pool(PoolMessage::Proposal(proposal.clone()));
             }
             Outgoing::Certificate(_) => {}
         }

@@ -88,11 +88,7 @@ impl AdmissionWindow {
     /// Decides on a message by its header, whose fields are not verified yet.
     #[must_use]
     pub fn admit(&self, header: &EnvelopeHeader) -> MessageAdmission {
-        let rule = AdmissionRule {
-            height: self.height,
-            round: self.round,
-            pool: &self.pool,
-        };
+        let rule = AdmissionRule { height: self.height, round: self.round, pool: &self.pool };
         rule.admit(header, self.rosters.get(&header.height).map(Arc::as_ref))
     }
 
@@ -111,11 +107,7 @@ impl AdmissionWindow {
             PoolMessage::Vote(vote) => seal_vote(vote),
             PoolMessage::Proposal(proposal) => seal_proposal(proposal, &[]),
         };
-        self.pool
-            .round_messages(height, round)
-            .iter()
-            .map(seal)
-            .collect()
+        self.pool.round_messages(height, round).iter().map(seal).collect()
     }
 
     /// Canonical bytes of a block of this height or the next.
@@ -129,11 +121,8 @@ impl Machine {
     /// Like [`AdmissionWindow::admit`], but without taking a snapshot. The simulator uses this.
     #[must_use]
     pub fn admit(&self, header: &EnvelopeHeader) -> MessageAdmission {
-        let rule = AdmissionRule {
-            height: self.host.height,
-            round: self.round(),
-            pool: &self.host.pool,
-        };
+        let rule =
+            AdmissionRule { height: self.host.height, round: self.round(), pool: &self.host.pool };
         let set = self.host.schedule.get(header.height);
         rule.admit(header, set.map(|set| set.roster().as_ref()))
     }
@@ -161,11 +150,7 @@ impl AdmissionRule<'_> {
         if header.height < self.height.minus(POOL_HEIGHTS) {
             return MessageAdmission::UnknownSet;
         }
-        let current_round = if header.height == self.height {
-            self.round
-        } else {
-            Round::ZERO
-        };
+        let current_round = if header.height == self.height { self.round } else { Round::ZERO };
         let round_max = current_round.saturating_add(Round(ROUNDS_AHEAD_MAX));
         let is_ahead = header.height > self.height.next()
             || (header.height >= self.height && header.round > round_max);
@@ -189,11 +174,8 @@ impl AdmissionRule<'_> {
         let Some(roster) = roster else {
             return MessageAdmission::UnknownSet;
         };
-        let member = roster
-            .set()
-            .members()
-            .iter()
-            .find(|m| *m.consensus_key.as_bytes() == header.signer);
+        let member =
+            roster.set().members().iter().find(|m| *m.consensus_key.as_bytes() == header.signer);
         let Some(member) = member else {
             return MessageAdmission::NotAllowed;
         };
@@ -211,10 +193,6 @@ impl AdmissionRule<'_> {
     }
 
     fn admit_height(&self, height: Height) -> MessageAdmission {
-        if height < self.height {
-            MessageAdmission::Late
-        } else {
-            MessageAdmission::Admit
-        }
+        if height < self.height { MessageAdmission::Late } else { MessageAdmission::Admit }
     }
 }

@@ -96,13 +96,7 @@ impl MessagePool {
         let key = (signer, point.round, point.step);
         let Some(slot) = slots.get_mut(&key) else {
             evict_lowest_round(slots, signer);
-            slots.insert(
-                key,
-                MessageSlot {
-                    message,
-                    has_conflict: false,
-                },
-            );
+            slots.insert(key, MessageSlot { message, has_conflict: false });
             return AddResult::New;
         };
         match slot.message.conflict_with(&message) {
@@ -140,13 +134,11 @@ impl MessagePool {
 
     /// Whether there is evidence of equivocation by this signer at this point.
     pub(crate) fn has_equivocation(&self, signer: PublicKey, point: SignPoint) -> bool {
-        self.slot(signer, point)
-            .is_some_and(|slot| slot.has_conflict)
+        self.slot(signer, point).is_some_and(|slot| slot.has_conflict)
     }
 
     fn slot(&self, signer: PublicKey, point: SignPoint) -> Option<&MessageSlot> {
-        self.height(point.height)?
-            .get(&(signer, point.round, point.step))
+        self.height(point.height)?.get(&(signer, point.round, point.step))
     }
 
     /// The first block that this proposer proposed in a round.
@@ -170,10 +162,7 @@ impl MessagePool {
         round: Round,
         id: BlockId,
     ) -> impl Iterator<Item = PublicKey> {
-        let slots = self
-            .height(height)
-            .into_iter()
-            .flat_map(|slots| slots.iter());
+        let slots = self.height(height).into_iter().flat_map(|slots| slots.iter());
         slots.filter_map(move |((signer, r, step), slot)| match &slot.message {
             PoolMessage::Vote(vote) if (*r, *step) == (round, Step::Precommit) => {
                 (vote.message.block == Some(id)).then_some(*signer)
@@ -184,22 +173,14 @@ impl MessagePool {
 
     /// The messages of one round, for peers that missed them.
     pub(crate) fn round_messages(&self, height: Height, round: Round) -> Vec<PoolMessage> {
-        let slots = self
-            .height(height)
-            .into_iter()
-            .flat_map(|slots| slots.iter());
-        slots
-            .filter(|((_, r, _), _)| *r == round)
-            .map(|(_, slot)| slot.message.clone())
-            .collect()
+        let slots = self.height(height).into_iter().flat_map(|slots| slots.iter());
+        slots.filter(|((_, r, _), _)| *r == round).map(|(_, slot)| slot.message.clone()).collect()
     }
 
     /// The messages of one height, in a fixed order.
     pub(crate) fn height_messages(&self, height: Height) -> Vec<PoolMessage> {
         let slots = self.height(height).into_iter();
-        slots
-            .flat_map(|slots| slots.values().map(|slot| slot.message.clone()))
-            .collect()
+        slots.flat_map(|slots| slots.values().map(|slot| slot.message.clone())).collect()
     }
 
     pub(crate) fn height_count(&self) -> usize {
@@ -270,28 +251,16 @@ mod tests {
         let mut pool = MessagePool::default();
         assert_eq!(pool.add(vote(0, None)), AddResult::New);
         assert_eq!(pool.add(vote(0, None)), AddResult::Duplicate);
-        assert!(matches!(
-            pool.add(vote(0, Some(b"a"))),
-            AddResult::Equivocation(_)
-        ));
+        assert!(matches!(pool.add(vote(0, Some(b"a"))), AddResult::Equivocation(_)));
         assert_eq!(pool.add(vote(0, Some(b"b"))), AddResult::AlreadyProven);
-        assert_eq!(
-            pool.add(vote(1, Some(b"a"))),
-            AddResult::New,
-            "another round is another slot"
-        );
+        assert_eq!(pool.add(vote(1, Some(b"a"))), AddResult::New, "another round is another slot");
     }
 
     #[test]
     fn two_signatures_of_one_message_are_not_equivocation() {
         let mut pool = MessagePool::default();
-        let PoolMessage::Vote(first) = vote(0, None) else {
-            panic!("a vote")
-        };
-        let second = Signed {
-            signature: Signature([9; 64]),
-            ..first.clone()
-        };
+        let PoolMessage::Vote(first) = vote(0, None) else { panic!("a vote") };
+        let second = Signed { signature: Signature([9; 64]), ..first.clone() };
         assert_eq!(pool.add(PoolMessage::Vote(first)), AddResult::New);
         assert_eq!(pool.add(PoolMessage::Vote(second)), AddResult::Duplicate);
     }
@@ -312,10 +281,7 @@ mod tests {
         };
         let mut pool = MessagePool::default();
         assert_eq!(pool.add(proposal(BodyPlace::Inline)), AddResult::New);
-        assert_eq!(
-            pool.add(proposal(BodyPlace::Separate)),
-            AddResult::Duplicate
-        );
+        assert_eq!(pool.add(proposal(BodyPlace::Separate)), AddResult::Duplicate);
     }
 
     #[test]
@@ -325,11 +291,7 @@ mod tests {
         for current in 1..=POOL_HEIGHTS {
             pool.prune(Height(current));
             let window = pool.clone();
-            assert_eq!(
-                window.round_messages(Height(1), Round(0)).len(),
-                1,
-                "at {current}"
-            );
+            assert_eq!(window.round_messages(Height(1), Round(0)).len(), 1, "at {current}");
         }
         pool.prune(Height(POOL_HEIGHTS + 1));
         let added = pool.add(vote(0, Some(b"a")));
@@ -346,10 +308,6 @@ mod tests {
         });
         let slots = pool.height(Height(1)).unwrap();
         assert_eq!(slots.len(), POOL_SLOTS_PER_VALIDATOR);
-        assert_eq!(
-            pool.round_messages(Height(1), Round(99)).len(),
-            1,
-            "the newest stays"
-        );
+        assert_eq!(pool.round_messages(Height(1), Round(99)).len(), 1, "the newest stays");
     }
 }

@@ -113,11 +113,8 @@ impl PendingBlocks {
         is_counted: fn(&PendingBlock) -> bool,
     ) -> Option<()> {
         let range = (height, BlockId::ZERO)..(height.next(), BlockId::ZERO);
-        let counted = || {
-            self.blocks
-                .range(range.clone())
-                .filter(|(_, pending)| is_counted(pending))
-        };
+        let counted =
+            || self.blocks.range(range.clone()).filter(|(_, pending)| is_counted(pending));
         if counted().count() < max {
             return Some(());
         }
@@ -190,19 +187,14 @@ impl PendingBlocks {
     /// Ids of the blocks of one height with this status.
     pub(crate) fn with_status(&self, height: Height, status: BlockStatus) -> Vec<BlockId> {
         let range = (height, BlockId::ZERO)..(height.next(), BlockId::ZERO);
-        let matching = self
-            .blocks
-            .range(range)
-            .filter(|(_, pending)| pending.status == status);
+        let matching = self.blocks.range(range).filter(|(_, pending)| pending.status == status);
         matching.map(|((_, id), _)| *id).collect()
     }
 
     /// All blocks whose bytes are here, to serve them to peers.
     pub(crate) fn available(&self) -> BTreeMap<BlockId, Arc<[u8]>> {
-        let available = self
-            .blocks
-            .iter()
-            .filter_map(|((_, id), pending)| Some((*id, pending.block.clone()?)));
+        let available =
+            self.blocks.iter().filter_map(|((_, id), pending)| Some((*id, pending.block.clone()?)));
         available.collect()
     }
 
@@ -268,11 +260,7 @@ mod tests {
     #[test]
     fn bytes_of_an_unknown_block_id_are_not_kept() {
         let mut blocks = PendingBlocks::default();
-        assert!(
-            blocks
-                .store_bytes(Height(1), id(1), Arc::from([1_u8].as_slice()))
-                .is_none()
-        );
+        assert!(blocks.store_bytes(Height(1), id(1), Arc::from([1_u8].as_slice())).is_none());
         assert!(blocks.available().is_empty());
     }
 }

@@ -43,32 +43,22 @@ pub(crate) enum SigningStart {
 /// until the check ends, and drops the log if the node has reached a later height by then.
 pub(crate) fn boot(boot: Boot, start: SigningStart) -> Result<(Machine, Vec<Effect>), Halt> {
     let boot = if InjectedFault::LostWal.is_active() {
-        Boot {
-            log: Vec::new(),
-            last_signed: None,
-            ..boot
-        }
+        Boot { log: Vec::new(), last_signed: None, ..boot }
     } else {
         boot
     };
     let mut schedule = ValidatorSchedule::default();
     for (height, roster) in boot.rosters {
-        schedule
-            .insert(height, roster)
-            .ok_or(Halt::Boot("a validator set is unusable"))?;
+        schedule.insert(height, roster).ok_or(Halt::Boot("a validator set is unusable"))?;
     }
     let height = boot.committed.next();
-    schedule
-        .get(height.next())
-        .ok_or(Halt::Boot("no validator set for the height after next"))?;
+    schedule.get(height.next()).ok_or(Halt::Boot("no validator set for the height after next"))?;
     let committed = LastSigned::end_of(boot.committed);
     let mut host = Host {
         chain: boot.chain,
         signer: boot.signer,
         next_signer: None,
-        last_signed: boot
-            .last_signed
-            .map_or(committed, |last| committed.max(last)),
+        last_signed: boot.last_signed.map_or(committed, |last| committed.max(last)),
         signatures_known_from: boot.last_signed.map_or(height.next(), |_| height),
         silent_through: Height::ZERO,
         doppelganger_check: None,
@@ -97,11 +87,8 @@ pub(crate) fn boot(boot: Boot, start: SigningStart) -> Result<(Machine, Vec<Effe
     host.silent_through = silent_through(host.last_signed.point, height, &own);
     let mut log = boot.log;
     if start == SigningStart::AfterDoppelgangerCheck && host.signer.is_some() {
-        host.doppelganger_check = Some(DoppelgangerCheck::new(
-            height,
-            std::mem::take(&mut log),
-            own,
-        ));
+        host.doppelganger_check =
+            Some(DoppelgangerCheck::new(height, std::mem::take(&mut log), own));
     } else {
         host.mode = Mode::Replay { own, build: None };
     }
@@ -118,11 +105,7 @@ pub(crate) fn boot(boot: Boot, start: SigningStart) -> Result<(Machine, Vec<Effe
 /// round of that height could break agreement, so the node does not sign there.
 fn silent_through(last: SignPoint, height: Height, own: &BTreeSet<SignPoint>) -> Height {
     let is_logged = last.height == height && own.contains(&last);
-    if last.height < height || is_logged {
-        Height::ZERO
-    } else {
-        last.height
-    }
+    if last.height < height || is_logged { Height::ZERO } else { last.height }
 }
 
 /// Returns the round and block of a logged verdict (`ProposedValue`) whose proposer is `key`.
@@ -271,11 +254,7 @@ impl Machine {
             CoreInput::Proposal(proposal) => {
                 if let Some(ours) = proposal.message.to_ours() {
                     let (round, pol_round) = (ours.round, ours.pol_round);
-                    let info = ProposalInfo {
-                        round,
-                        pol_round,
-                        proposer: ours.signer,
-                    };
+                    let info = ProposalInfo { round, pol_round, proposer: ours.signer };
                     self.record_proposal(height, ours.block, info);
                 }
             }
@@ -298,11 +277,7 @@ impl Machine {
     fn go_live(&mut self) {
         let mode = std::mem::replace(&mut self.host.mode, Mode::Live);
         let height = self.host.height;
-        if let Mode::Replay {
-            own,
-            build: Some(round),
-        } = mode
-        {
+        if let Mode::Replay { own, build: Some(round) } = mode {
             let point = SignPoint::new(height, round, Step::Propose);
             let is_needed =
                 !own.contains(&point) && round == self.round() && !self.host.is_decided();
@@ -313,10 +288,7 @@ impl Machine {
         self.validate_new_blocks();
         self.fetch_missing_blocks();
         debug_assert!(
-            self.host
-                .blocks
-                .with_status(height, BlockStatus::Validated(Validity::Valid))
-                .len()
+            self.host.blocks.with_status(height, BlockStatus::Validated(Validity::Valid)).len()
                 <= crate::limits::BLOCKS_PER_HEIGHT
         );
     }

@@ -50,13 +50,7 @@ mod tests {
     #[test]
     fn a_full_cache_evicts_the_oldest_entry() {
         let secret = SecretKey::from_bytes(&[1; 32]).unwrap();
-        let key = |n: usize| {
-            (
-                sha256(&n.to_be_bytes()),
-                secret.public(),
-                Signature([0; 64]),
-            )
-        };
+        let key = |n: usize| (sha256(&n.to_be_bytes()), secret.public(), Signature([0; 64]));
         let mut cache = SignatureCache::default();
         (0..=CACHED_SIGNATURES).for_each(|n| cache.insert(key(n)));
         assert!(!cache.contains(&key(0)));

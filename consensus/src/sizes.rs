@@ -47,11 +47,7 @@ impl Machine {
         let (block_ids, blocks) = host.blocks.max_per_height();
         let (peers, queued_blocks) = host.sync.sizes();
         Sizes([
-            (
-                "heights in the pool",
-                host.pool.height_count(),
-                pool_heights_max,
-            ),
+            ("heights in the pool", host.pool.height_count(), pool_heights_max),
             (
                 "messages of one validator at one height",
                 host.pool.max_messages_per_validator(host.height),
@@ -60,22 +56,14 @@ impl Machine {
             ("block ids of one height", block_ids, BLOCK_IDS_PER_HEIGHT),
             ("blocks of one height", blocks, BLOCKS_PER_HEIGHT),
             ("peers in block sync", peers, SYNC_PEERS_MAX),
-            (
-                "blocks queued by block sync",
-                queued_blocks,
-                queued_blocks_max,
-            ),
+            ("blocks queued by block sync", queued_blocks, queued_blocks_max),
             (
                 "senders of the next height",
                 host.block_interval.early_messages.len(),
                 VALIDATORS_MAX,
             ),
             ("pending outputs", host.wal.pending_outputs(), OUTPUTS_MAX),
-            (
-                "cached signatures",
-                host.verifier.cached_signatures(),
-                CACHED_SIGNATURES,
-            ),
+            ("cached signatures", host.verifier.cached_signatures(), CACHED_SIGNATURES),
             (
                 "inputs queued in the core",
                 self.core.input_queue.size(),

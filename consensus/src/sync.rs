@@ -145,9 +145,7 @@ impl BlockSync {
     /// every few requests lost since.
     pub(crate) fn tick_length(&self) -> Duration {
         let bytes = u64::try_from(self.last_delivered_bytes).unwrap_or(u64::MAX);
-        let bytes = bytes
-            .saturating_mul(SYNC_BLOCKS_PER_ANSWER)
-            .min(SYNC_ANSWER_BYTES_MAX);
+        let bytes = bytes.saturating_mul(SYNC_BLOCKS_PER_ANSWER).min(SYNC_ANSWER_BYTES_MAX);
         let transfer_ms = bytes.checked_div(SYNC_BYTES_PER_MS).unwrap_or(0);
         let doublings = self.lost_requests.checked_div(SYNC_LOST_PER_DOUBLING);
         let doublings = doublings.unwrap_or(0).min(SYNC_DOUBLINGS_MAX);
@@ -204,19 +202,13 @@ impl BlockSync {
 
     /// Whether any peer claims this height.
     pub(crate) fn is_claimed(&self, height: Height) -> bool {
-        self.peers
-            .values()
-            .any(|record| record.claimed_tip >= height)
+        self.peers.values().any(|record| record.claimed_tip >= height)
     }
 
     /// The best available peer that claims the height `from`: by score, then fewest strikes, then
     /// reliability, then least recently asked.
     fn best_peer(&self, from: Height) -> Option<(&Peer, &PeerRecord)> {
-        let needed = if InjectedFault::LateSync.is_active() {
-            from.next()
-        } else {
-            from
-        };
+        let needed = if InjectedFault::LateSync.is_active() { from.next() } else { from };
         let candidates = self
             .peers
             .iter()
@@ -264,9 +256,7 @@ impl BlockSync {
     pub(crate) fn pending_requests(&self, height: Height) -> (usize, usize) {
         let count = |ticks: u32| {
             let records = self.peers.values();
-            records
-                .filter(|record| record.has_pending_request(height, ticks))
-                .count()
+            records.filter(|record| record.has_pending_request(height, ticks)).count()
         };
         (count(SYNC_LOST_TICKS), count(SYNC_LATE_TICKS))
     }
@@ -302,9 +292,8 @@ impl BlockSync {
         };
         let expected = record.expected_blocks(from);
         let count = u64::try_from(blocks.len()).unwrap_or(u64::MAX);
-        let bytes = blocks.iter().fold(0, |sum: usize, decided| {
-            sum.saturating_add(decided.block.len())
-        });
+        let bytes =
+            blocks.iter().fold(0, |sum: usize, decided| sum.saturating_add(decided.block.len()));
         if count >= SYNC_BLOCKS_PER_ANSWER || bytes >= SYNC_FULL_BYTES {
             if request.ticks < SYNC_LATE_TICKS {
                 record.strikes = record.strikes.saturating_sub(1);
@@ -350,11 +339,8 @@ impl BlockSync {
     /// and strikes. `turn` is the number of earlier requests: successive values cycle through all
     /// peers, in a secret order.
     pub(crate) fn any_peer(&self, turn: usize) -> Option<Peer> {
-        let mut peers: Vec<(&Digest, &Peer)> = self
-            .peers
-            .iter()
-            .map(|(peer, record)| (&record.tie_breaker, peer))
-            .collect();
+        let mut peers: Vec<(&Digest, &Peer)> =
+            self.peers.iter().map(|(peer, record)| (&record.tie_breaker, peer)).collect();
         peers.sort_unstable();
         let index = turn.checked_rem(peers.len())?;
         peers.get(index).map(|(_, peer)| (*peer).clone())

@@ -32,11 +32,7 @@ fn only_peers_that_claim_the_height_are_asked() {
     sync.record_tip(&peer("a"), Height(4));
     assert_eq!(sync.start_request(Height(5)), None);
     assert_eq!(sync.start_request(Height(4)), Some(peer("a")));
-    assert_eq!(
-        sync.start_request(Height(4)),
-        None,
-        "a peer has at most one pending request"
-    );
+    assert_eq!(sync.start_request(Height(4)), None, "a peer has at most one pending request");
 }
 
 /// Goal: a peer whose answer is late, short or empty is ranked below a peer that answers in full
@@ -63,11 +59,7 @@ fn peers_are_ranked_by_what_they_delivered() {
         }
         assert_eq!(sync.start_request(from), Some(peer("good")));
         assert!(sync.finish_request(&peer("good"), from, &blocks(64)));
-        assert_eq!(
-            sync.additional_requests(from),
-            1,
-            "one reliable peer is enough"
-        );
+        assert_eq!(sync.additional_requests(from), 1, "one reliable peer is enough");
         assert_eq!(sync.start_request(from), Some(peer("good")));
         assert_eq!(sync.additional_requests(from), 0);
     }
@@ -80,9 +72,7 @@ fn no_peer_id_always_comes_first() {
     let names: Vec<Peer> = (0..4_u8).map(|n| Peer::new(&[n])).collect();
     let first = |secret: u64| {
         let mut sync = BlockSync::new(secret);
-        names
-            .iter()
-            .for_each(|name| sync.record_tip(name, Height(9)));
+        names.iter().for_each(|name| sync.record_tip(name, Height(9)));
         request_from_all(&mut sync, Height(1)).first().cloned()
     };
     for name in &names {

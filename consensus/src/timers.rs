@@ -96,8 +96,7 @@ impl Timing {
             TimerKind::Prevote | TimerKind::Precommit => (self.vote, self.vote_step),
             _ => (self.rebroadcast, Duration::ZERO),
         };
-        base.saturating_add(step.saturating_mul(round.0))
-            .min(self.cap)
+        base.saturating_add(step.saturating_mul(round.0)).min(self.cap)
     }
 }
 
@@ -110,18 +109,11 @@ pub(crate) struct Timers {
 
 impl Timers {
     pub(crate) const fn new(epoch: u64) -> Self {
-        Self {
-            epoch,
-            running: BTreeSet::new(),
-        }
+        Self { epoch, running: BTreeSet::new() }
     }
 
     const fn id(&self, kind: TimerKind, round: Round) -> TimerId {
-        TimerId {
-            epoch: self.epoch,
-            kind,
-            round,
-        }
+        TimerId { epoch: self.epoch, kind, round }
     }
 
     /// Starts a new epoch and cancels all timers of the old one.
@@ -197,22 +189,10 @@ mod tests {
     fn a_timer_of_the_last_height_is_ignored() {
         let mut timers = Timers::new(7);
         let mut out = Vec::new();
-        timers.set(
-            TimerKind::Propose,
-            Round(0),
-            Duration::from_millis(1),
-            &mut out,
-        );
-        let Some(Effect::SetTimer(old, _)) = out.first().cloned() else {
-            panic!("no timer")
-        };
+        timers.set(TimerKind::Propose, Round(0), Duration::from_millis(1), &mut out);
+        let Some(Effect::SetTimer(old, _)) = out.first().cloned() else { panic!("no timer") };
         timers.next_epoch(&mut out);
-        timers.set(
-            TimerKind::Propose,
-            Round(0),
-            Duration::from_millis(1),
-            &mut out,
-        );
+        timers.set(TimerKind::Propose, Round(0), Duration::from_millis(1), &mut out);
         assert!(!timers.fired(old), "same kind and round, another height");
         assert!(timers.fired(TimerId { epoch: 8, ..old }));
         assert!(!timers.fired(TimerId { epoch: 8, ..old }), "fires once");
@@ -221,13 +201,7 @@ mod tests {
     #[test]
     fn timeouts_grow_to_the_cap() {
         let timing = Timing::from(&Params::local());
-        assert_eq!(
-            timing.timeout(TimerKind::Propose, Round(2)),
-            Duration::from_millis(700)
-        );
-        assert_eq!(
-            timing.timeout(TimerKind::Prevote, Round(u32::MAX)),
-            timing.cap
-        );
+        assert_eq!(timing.timeout(TimerKind::Propose, Round(2)), Duration::from_millis(700));
+        assert_eq!(timing.timeout(TimerKind::Prevote, Round(u32::MAX)), timing.cap);
     }
 }

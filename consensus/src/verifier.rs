@@ -40,10 +40,7 @@ pub(crate) struct CachedVerifier {
 
 impl CachedVerifier {
     pub(crate) fn new(chain: ChainId) -> Self {
-        Self {
-            chain,
-            state: Mutex::default(),
-        }
+        Self { chain, state: Mutex::default() }
     }
 
     fn state(&self) -> MutexGuard<'_, VerifierState> {
@@ -182,10 +179,7 @@ pub(crate) fn commit_from_core(
     certificate: &core::CommitCertificate<Ctx>,
 ) -> Option<CommitCertificate> {
     let mut signatures = certificate_signatures(
-        certificate
-            .commit_signatures
-            .iter()
-            .map(|vote| (vote.address, vote.signature)),
+        certificate.commit_signatures.iter().map(|vote| (vote.address, vote.signature)),
     )?;
     signatures.sort_by_key(|vote| vote.signer);
     Some(CommitCertificate {
@@ -213,10 +207,7 @@ pub(crate) fn commit_to_core(
 /// Converts a polka certificate: a quorum of prevotes for one block.
 pub(crate) fn polka_from_core(polka: &core::PolkaCertificate<Ctx>) -> Option<PolkaCertificate> {
     let signatures = certificate_signatures(
-        polka
-            .polka_signatures
-            .iter()
-            .map(|vote| (vote.address, vote.signature)),
+        polka.polka_signatures.iter().map(|vote| (vote.address, vote.signature)),
     )?;
     Some(PolkaCertificate {
         height: polka.height.0,
@@ -263,11 +254,7 @@ pub(crate) fn round_from_core(
             core::RoundCertificateType::Precommit => RoundCertificateKind::Precommit,
             core::RoundCertificateType::Skip => RoundCertificateKind::Skip,
         },
-        signatures: certificate
-            .round_signatures
-            .iter()
-            .map(convert)
-            .collect::<Option<Vec<_>>>()?,
+        signatures: certificate.round_signatures.iter().map(convert).collect::<Option<Vec<_>>>()?,
     })
 }
 

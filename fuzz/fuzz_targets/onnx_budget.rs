@@ -15,10 +15,7 @@ const UNCOUNTED_BYTES: u64 = 1 << 20;
 
 /// Loads and runs a model. Panics if the run allocates more memory than the engine counted.
 pub fn run_within_budget(file: Vec<u8>, inputs: Vec<Tensor>) {
-    let limits = Limits {
-        memory: MEMORY_BYTES,
-        ..Limits::default()
-    };
+    let limits = Limits { memory: MEMORY_BYTES, ..Limits::default() };
     let Ok(model) = Model::load(file, &limits) else {
         return;
     };

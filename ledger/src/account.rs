@@ -56,12 +56,7 @@ pub(crate) fn transfer(
         body.amount,
         Reason::Transfer,
     )?;
-    ctx.emit(Event::Transferred {
-        from,
-        to: body.to,
-        amount: body.amount,
-        tx,
-    });
+    ctx.emit(Event::Transferred { from, to: body.to, amount: body.amount, tx });
     Ok(())
 }
 
@@ -73,10 +68,7 @@ pub(crate) fn check_balance(
 ) -> Result<(), TxError> {
     let balance = ctx.state.balance(&address);
     if balance < amount {
-        return Err(TxError::InsufficientBalance {
-            balance,
-            needed: amount,
-        });
+        return Err(TxError::InsufficientBalance { balance, needed: amount });
     }
     Ok(())
 }

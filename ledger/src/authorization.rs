@@ -49,9 +49,7 @@ fn session_signer(state: &State, tx: &Tx) -> Result<ValidatorId, TxError> {
     let seat = tx.body.seat().and_then(|seat| {
         let job = state.jobs.get(&seat.job)?;
         let number = usize::from(seat.seat);
-        job.seats
-            .get(number)
-            .filter(|_| job.attempt == seat.attempt)
+        job.seats.get(number).filter(|_| job.attempt == seat.attempt)
     });
     match seat {
         Some(seat) if seat.session_pk == tx.signer => Ok(seat.validator),
@@ -76,14 +74,8 @@ pub(crate) fn resolve(state: &State, tx: &Tx) -> Result<TxSender, TxError> {
         KeyKind::Wallet => Ok(TxSender::Wallet(tx.signer.address())),
         KeyKind::Session => {
             let validator = session_signer(state, tx)?;
-            let row = state
-                .validators
-                .get(&validator)
-                .ok_or(TxError::UnknownSession)?;
-            Ok(TxSender::Session {
-                validator,
-                operator: row.operator,
-            })
+            let row = state.validators.get(&validator).ok_or(TxError::UnknownSession)?;
+            Ok(TxSender::Session { validator, operator: row.operator })
         }
     }
 }

@@ -55,9 +55,7 @@ pub fn verify_body(state: &State, body: &Body) -> Result<Vec<Verified<Tx>>, Bloc
     let decode = |(index, bytes): (usize, &Vec<u8>)| {
         let signed = Signed::<Tx>::from_bytes(bytes);
         let signed = signed.map_err(|error| BlockInvalid::Decode { index, error })?;
-        signed
-            .verify(&state.chain_id())
-            .map_err(|_| BlockInvalid::Signature { index })
+        signed.verify(&state.chain_id()).map_err(|_| BlockInvalid::Signature { index })
     };
     body.0.iter().enumerate().map(decode).collect()
 }
@@ -92,21 +90,9 @@ impl State {
         if cfg!(debug_assertions) || context.height.0.is_multiple_of(self.invariant_interval()) {
             ctx.state.check_invariants()?;
         }
-        let Context {
-            mut state,
-            events,
-            moves,
-            ..
-        } = ctx;
+        let Context { mut state, events, moves, .. } = ctx;
         let changes = state.commit_changes()?;
-        Ok(AppliedBlock {
-            state,
-            events,
-            outcomes,
-            moves,
-            changes,
-            next_set,
-        })
+        Ok(AppliedBlock { state, events, outcomes, moves, changes, next_set })
     }
 
     /// Number of blocks from one check of all invariants to the next.
@@ -140,12 +126,10 @@ fn execute_transactions(
         } else {
             has_non_evidence = true;
         }
-        outcomes.push(
-            execute(ctx, tx, NonceRule::Next).map_err(|error| match error {
-                TxError::InvariantBroken(breach) => BlockInvalid::InvariantBroken(breach),
-                error => BlockInvalid::Tx { index, error },
-            })?,
-        );
+        outcomes.push(execute(ctx, tx, NonceRule::Next).map_err(|error| match error {
+            TxError::InvariantBroken(breach) => BlockInvalid::InvariantBroken(breach),
+            error => BlockInvalid::Tx { index, error },
+        })?);
     }
     Ok(outcomes)
 }
@@ -154,13 +138,7 @@ fn execute_transactions(
 /// unbonded stake, removes expired evidence, schedules the next validator set, records the block,
 /// and prunes old block records. Returns the scheduled set if it has changed.
 fn end_block(ctx: &mut Context, tx_count: usize) -> Result<Option<ValidatorSet>, InvariantBroken> {
-    let BlockContext {
-        height,
-        time_ms,
-        id,
-        builder,
-        beacon,
-    } = ctx.block;
+    let BlockContext { height, time_ms, id, builder, beacon } = ctx.block;
     // Before the jobs, so that new seats get the session keys that are valid at the next height.
     staking::apply_rotations(ctx)?;
     jobs::end_block(ctx)?;
@@ -168,33 +146,15 @@ fn end_block(ctx: &mut Context, tx_count: usize) -> Result<Option<ValidatorSet>,
     staking::pay_matured(ctx, BLOCK_TXS_MAX)?;
     evidence::remove_expired(ctx);
     let next_set = staking::schedule_set(ctx);
-    let head = ChainHead {
-        height,
-        time_ms,
-        block: id,
-        ..ctx.state.head()
-    };
+    let head = ChainHead { height, time_ms, block: id, ..ctx.state.head() };
     ctx.state.chain.put(SingletonKey, head);
     let bonded_stake = ctx.state.bonded_stake();
-    ctx.state.blocks.put(
-        height,
-        BlockRecord {
-            version: 1,
-            block: id,
-            time_ms,
-            beacon,
-            bonded_stake,
-        },
-    );
-    // To bound the work of one block, pruning reuses the number that limits job transitions.
     ctx.state
-        .prune_blocks(height, time_ms, TRANSITIONS_PER_BLOCK);
+        .blocks
+        .put(height, BlockRecord { version: 1, block: id, time_ms, beacon, bonded_stake });
+    // To bound the work of one block, pruning reuses the number that limits job transitions.
+    ctx.state.prune_blocks(height, time_ms, TRANSITIONS_PER_BLOCK);
     let txs = u32::try_from(tx_count).unwrap_or(u32::MAX);
-    ctx.emit(Event::Block {
-        height,
-        id,
-        builder,
-        txs,
-    });
+    ctx.emit(Event::Block { height, id, builder, txs });
     Ok(next_set)
 }

@@ -43,12 +43,7 @@ pub(crate) struct Savepoint {
 
 impl Context {
     pub(crate) fn new(state: State, block: BlockContext) -> Self {
-        Self {
-            state,
-            block,
-            events: Vec::new(),
-            moves: Vec::new(),
-        }
+        Self { state, block, events: Vec::new(), moves: Vec::new() }
     }
 
     pub(crate) fn savepoint(&self) -> Savepoint {
@@ -76,9 +71,8 @@ impl Context {
         change: impl FnOnce(&mut Validator),
     ) -> Result<(), InvariantBroken> {
         let row = self.state.validators.get(&id);
-        let mut row = row
-            .cloned()
-            .ok_or_else(|| InvariantBroken(format!("validator {id} is missing")))?;
+        let mut row =
+            row.cloned().ok_or_else(|| InvariantBroken(format!("validator {id} is missing")))?;
         change(&mut row);
         self.state.validators.put(id, row);
         Ok(())
@@ -90,9 +84,8 @@ impl Context {
         change: impl FnOnce(&mut JobHead),
     ) -> Result<(), InvariantBroken> {
         let row = self.state.jobs.get(&id);
-        let mut row = row
-            .cloned()
-            .ok_or_else(|| InvariantBroken(format!("job {id} is missing")))?;
+        let mut row =
+            row.cloned().ok_or_else(|| InvariantBroken(format!("job {id} is missing")))?;
         change(&mut row);
         self.state.jobs.put(id, row);
         Ok(())

@@ -65,12 +65,7 @@ pub(crate) fn lock(
     payer: Address,
     amount: Amount,
 ) -> Result<(), InvariantBroken> {
-    ctx.move_money(
-        Compartment::Balance(payer),
-        Compartment::Escrow(job),
-        amount,
-        Reason::Lock,
-    )?;
+    ctx.move_money(Compartment::Balance(payer), Compartment::Escrow(job), amount, Reason::Lock)?;
     ctx.update_job(job, |head| {
         head.amounts.locked = amount;
     })?;
@@ -97,12 +92,7 @@ pub(crate) fn pay_seat(
     let (from, to_balance) = (Compartment::Escrow(job), Compartment::Balance(to));
     ctx.move_money(from, to_balance, amount, Reason::SeatPay)?;
     add_to_total(ctx, job, |head| &mut head.amounts.paid, amount)?;
-    ctx.emit(Event::Released {
-        job,
-        to,
-        amount,
-        seat,
-    });
+    ctx.emit(Event::Released { job, to, amount, seat });
     Ok(amount)
 }
 
@@ -113,12 +103,7 @@ pub(crate) fn charge_protocol_fee(
     paid: Amount,
 ) -> Result<Amount, InvariantBroken> {
     let fee = paid.share(2, 100).min(ctx.held(Compartment::Escrow(job)));
-    ctx.move_money(
-        Compartment::Escrow(job),
-        Compartment::FeePool,
-        fee,
-        Reason::ProtocolFee,
-    )?;
+    ctx.move_money(Compartment::Escrow(job), Compartment::FeePool, fee, Reason::ProtocolFee)?;
     add_to_total(ctx, job, |head| &mut head.amounts.fee, fee)?;
     Ok(fee)
 }
@@ -134,18 +119,9 @@ pub(crate) fn burn(
     if amount == Amount::ZERO {
         return Ok(());
     }
-    ctx.move_money(
-        Compartment::Escrow(job),
-        Compartment::Burned,
-        amount,
-        reason,
-    )?;
+    ctx.move_money(Compartment::Escrow(job), Compartment::Burned, amount, reason)?;
     add_to_total(ctx, job, |head| &mut head.amounts.burned, amount)?;
-    ctx.emit(Event::Burned {
-        amount,
-        job: Some(job),
-        tx: None,
-    });
+    ctx.emit(Event::Burned { amount, job: Some(job), tx: None });
     Ok(())
 }
 
@@ -158,11 +134,7 @@ pub(crate) fn refund(ctx: &mut Context, job: JobId, payer: Address) -> Result<()
     let (from, to) = (Compartment::Escrow(job), Compartment::Balance(payer));
     ctx.move_money(from, to, amount, Reason::Refund)?;
     add_to_total(ctx, job, |head| &mut head.amounts.refunded, amount)?;
-    ctx.emit(Event::Refunded {
-        job,
-        to: payer,
-        amount,
-    });
+    ctx.emit(Event::Refunded { job, to: payer, amount });
     Ok(())
 }
 

@@ -68,24 +68,12 @@ pub(crate) fn submit(
     }
     let member = ctx.state.member_at(height, &key);
     let member = member.ok_or(TxError::NotMember)?;
-    let row = ctx
-        .state
-        .validators
-        .get(&member.id)
-        .ok_or(TxError::NotMember)?;
+    let row = ctx.state.validators.get(&member.id).ok_or(TxError::NotMember)?;
     if matches!(row.exit, Some(Exit::Tombstoned(_))) {
         return Err(TxError::AlreadyTombstoned);
     }
     pair.verify(&ctx.state.chain_id())?;
-    punish(
-        ctx,
-        sender,
-        pair.kind(),
-        member.id,
-        height,
-        Amount(member.power),
-        id,
-    )?;
+    punish(ctx, sender, pair.kind(), member.id, height, Amount(member.power), id)?;
     Ok(())
 }
 
@@ -122,12 +110,7 @@ fn punish(
         slashed: amount,
     };
     ctx.state.evidence.put(evidence, record);
-    ctx.emit(Event::EvidenceAccepted {
-        evidence,
-        kind,
-        validator,
-        reporter,
-    });
+    ctx.emit(Event::EvidenceAccepted { evidence, kind, validator, reporter });
     ctx.emit(Event::Slashed {
         validator,
         offence,
@@ -137,10 +120,7 @@ fn punish(
         evidence: Some(evidence),
     });
     expel(ctx, validator, Exit::Tombstoned(evidence))?;
-    ctx.emit(Event::Tombstoned {
-        validator,
-        evidence,
-    });
+    ctx.emit(Event::Tombstoned { validator, evidence });
     Ok(())
 }
 

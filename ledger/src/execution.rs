@@ -114,16 +114,9 @@ impl Seat {
     #[must_use]
     pub const fn answer(&self) -> Option<JobAnswer> {
         match self.state {
-            SeatState::Revealed(Reveal {
-                outcome,
-                result_root,
-                fuel,
-                ..
-            }) => Some(JobAnswer {
-                outcome,
-                result_root,
-                fuel,
-            }),
+            SeatState::Revealed(Reveal { outcome, result_root, fuel, .. }) => {
+                Some(JobAnswer { outcome, result_root, fuel })
+            }
             _ => None,
         }
     }

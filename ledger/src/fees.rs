@@ -38,21 +38,13 @@ pub(crate) fn charge(
         return Ok(());
     }
     let remainder = fee.saturating_sub(half).saturating_sub(half);
-    let builder = ctx
-        .state
-        .validators
-        .get(&ctx.block.builder)
-        .map(|row| row.operator);
+    let builder = ctx.state.validators.get(&ctx.block.builder).map(|row| row.operator);
     // The builder is unknown during mempool admission.
     let to = builder.map_or(Compartment::FeePool, Compartment::Balance);
     ctx.move_money(from, Compartment::Burned, half, Reason::Fee)?;
     ctx.move_money(from, to, half, Reason::Fee)?;
     ctx.move_money(from, Compartment::FeePool, remainder, Reason::Fee)?;
-    ctx.emit(Event::Burned {
-        amount: half,
-        job: None,
-        tx: Some(tx),
-    });
+    ctx.emit(Event::Burned { amount: half, job: None, tx: Some(tx) });
     Ok(())
 }
 
@@ -66,10 +58,6 @@ pub(crate) fn burn_storage_fee(
     check_balance(ctx, payer, amount)?;
     let (from, to) = (Compartment::Balance(payer), Compartment::Burned);
     ctx.move_money(from, to, amount, Reason::StorageFee)?;
-    ctx.emit(Event::Burned {
-        amount,
-        job: None,
-        tx: Some(tx),
-    });
+    ctx.emit(Event::Burned { amount, job: None, tx: Some(tx) });
     Ok(())
 }

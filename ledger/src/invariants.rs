@@ -18,8 +18,7 @@ use crate::money::InvariantBroken;
 use crate::state::State;
 
 fn add(sum: Amount, part: Amount) -> Result<Amount, InvariantBroken> {
-    sum.checked_add(part)
-        .ok_or_else(|| InvariantBroken("I1: a sum overflows".to_owned()))
+    sum.checked_add(part).ok_or_else(|| InvariantBroken("I1: a sum overflows".to_owned()))
 }
 
 impl State {
@@ -66,18 +65,9 @@ impl State {
         for (job, head) in self.jobs.iter() {
             let amounts = head.amounts;
             if head.phase.is_end() && amounts.held != Amount::ZERO {
-                return Err(InvariantBroken(format!(
-                    "I3: ended job {job} holds {}",
-                    amounts.held
-                )));
+                return Err(InvariantBroken(format!("I3: ended job {job} holds {}", amounts.held)));
             }
-            let parts = [
-                amounts.held,
-                amounts.paid,
-                amounts.fee,
-                amounts.refunded,
-                amounts.burned,
-            ];
+            let parts = [amounts.held, amounts.paid, amounts.fee, amounts.refunded, amounts.burned];
             let sum = parts.into_iter().try_fold(Amount::ZERO, add)?;
             if sum != amounts.locked {
                 let locked = amounts.locked;
@@ -92,17 +82,13 @@ impl State {
     fn check_stakes(&self) -> Result<(), InvariantBroken> {
         for ((id, number), row) in self.unbonding.iter() {
             if row.amount > row.started_with {
-                return Err(InvariantBroken(format!(
-                    "I6: unbonding {number} of {id} grew"
-                )));
+                return Err(InvariantBroken(format!("I6: unbonding {number} of {id} grew")));
             }
         }
         for (id, row) in self.validators.iter() {
             if row.seat_locked > row.bonded.share(1, 2) {
                 let (locked, bonded) = (row.seat_locked, row.bonded);
-                return Err(InvariantBroken(format!(
-                    "I7: {id} locks {locked} of {bonded}"
-                )));
+                return Err(InvariantBroken(format!("I7: {id} locks {locked} of {bonded}")));
             }
             let entries = self.unbonding_of(id).count();
             if u32::try_from(entries).ok() != Some(row.unbonding_entries) {

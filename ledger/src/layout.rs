@@ -81,10 +81,7 @@ impl Key for UnbondingKey {
     }
     fn read(bytes: &[u8]) -> Option<Self> {
         let (validator, number) = bytes.split_at_checked(32)?;
-        Some((
-            ValidatorId::read(validator)?,
-            u64::from_be_bytes(number.try_into().ok()?),
-        ))
+        Some((ValidatorId::read(validator)?, u64::from_be_bytes(number.try_into().ok()?)))
     }
 }
 
@@ -112,10 +109,7 @@ impl Key for CohortKey {
     }
     fn read(bytes: &[u8]) -> Option<Self> {
         let (model, engine) = bytes.split_at_checked(32)?;
-        Some((
-            Digest(model.try_into().ok()?),
-            u16::from_be_bytes(engine.try_into().ok()?),
-        ))
+        Some((Digest(model.try_into().ok()?), u16::from_be_bytes(engine.try_into().ok()?)))
     }
 }
 

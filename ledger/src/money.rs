@@ -81,16 +81,10 @@ impl Context {
         }
         self.change(from, |held| held.checked_sub(amount))
             .ok_or_else(|| InvariantBroken(format!("{from:?} lacks {amount} for {reason:?}")))?;
-        self.change(to, |held| held.checked_add(amount))
-            .ok_or_else(|| {
-                InvariantBroken(format!("{to:?} cannot take {amount} for {reason:?}"))
-            })?;
-        self.moves.push(Move {
-            from,
-            to,
-            amount,
-            reason,
-        });
+        self.change(to, |held| held.checked_add(amount)).ok_or_else(|| {
+            InvariantBroken(format!("{to:?} cannot take {amount} for {reason:?}"))
+        })?;
+        self.moves.push(Move { from, to, amount, reason });
         Ok(())
     }
 

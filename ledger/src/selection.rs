@@ -110,8 +110,7 @@ impl TxsBySender {
     fn next_of_all(&mut self, state: &State, pool: &[&Verified<Tx>]) -> BinaryHeap<NextTx> {
         let senders: Vec<Address> = self.0.keys().copied().collect();
         let next = senders.into_iter();
-        next.filter_map(|sender| self.take_next(sender, state, pool))
-            .collect()
+        next.filter_map(|sender| self.take_next(sender, state, pool)).collect()
     }
 
     /// Removes and returns the transaction with the sender's next nonce.
@@ -131,8 +130,7 @@ impl TxsBySender {
     fn remove_rest(&mut self, sender: Address, state: &State) -> Vec<(usize, TxError)> {
         let expected = state.account(&sender).nonce;
         let rest = self.0.remove(&sender).unwrap_or_default().into_iter();
-        rest.map(|(nonce, index)| (index, TxError::NonceGap { nonce, expected }))
-            .collect()
+        rest.map(|(nonce, index)| (index, TxError::NonceGap { nonce, expected })).collect()
     }
 }
 

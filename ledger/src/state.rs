@@ -111,20 +111,9 @@ impl State {
     pub fn genesis(genesis: &Genesis) -> Result<Self, GenesisError> {
         let mut state = Self::empty(genesis);
         let supply = genesis.supply()?;
-        state.pools.put(
-            SingletonKey,
-            Pools {
-                version: 1,
-                supply,
-                ..Pools::default()
-            },
-        );
+        state.pools.put(SingletonKey, Pools { version: 1, supply, ..Pools::default() });
         for account in &genesis.accounts {
-            let row = Account {
-                version: 1,
-                balance: account.balance,
-                ..Account::default()
-            };
+            let row = Account { version: 1, balance: account.balance, ..Account::default() };
             state.accounts.put(account.address, row);
         }
         for validator in &genesis.validators {
@@ -155,23 +144,16 @@ impl State {
         }
         state.init_validator_sets(Height(1));
         state.init_chain_head(genesis.time_ms);
-        let to_genesis_error = |InvariantBroken(reason)| GenesisError::Value {
-            key: "state",
-            reason,
-        };
+        let to_genesis_error =
+            |InvariantBroken(reason)| GenesisError::Value { key: "state", reason };
         state.commit_changes().map_err(to_genesis_error)?;
         Ok(state)
     }
 
     fn init_chain_head(&mut self, time_ms: TimeMs) {
         let block = protocol::digest::BlockId(self.chain_id().0);
-        let head = ChainHead {
-            version: 1,
-            height: Height::ZERO,
-            time_ms,
-            block,
-            next_unbonding: 0,
-        };
+        let head =
+            ChainHead { version: 1, height: Height::ZERO, time_ms, block, next_unbonding: 0 };
         self.chain.put(SingletonKey, head);
         let bonded_stake = self.bonded_stake();
         self.blocks.put(
@@ -231,20 +213,14 @@ impl State {
     /// An account; an empty one if it does not exist.
     #[must_use]
     pub fn account(&self, address: &Address) -> Account {
-        let empty = Account {
-            version: 1,
-            ..Account::default()
-        };
+        let empty = Account { version: 1, ..Account::default() };
         self.accounts.get(address).cloned().unwrap_or(empty)
     }
 
     /// The balance of an account.
     #[must_use]
     pub fn balance(&self, address: &Address) -> Amount {
-        self.accounts
-            .get(address)
-            .map(|row| row.balance)
-            .unwrap_or_default()
+        self.accounts.get(address).map(|row| row.balance).unwrap_or_default()
     }
 
     /// The validator that an account operates. If all its validators have exited, returns any one
@@ -266,10 +242,7 @@ impl State {
     #[must_use]
     pub fn session_holder(&self, key: &PublicKey) -> Option<ValidatorId> {
         let id = self.index.validator_of_key(key)?;
-        self.validators
-            .get(&id)
-            .filter(|row| row.session_pk == *key)
-            .map(|_| id)
+        self.validators.get(&id).filter(|row| row.session_pk == *key).map(|_| id)
     }
 
     /// The seats of a job at one level (its committee, or the further voters that an escalation
@@ -278,11 +251,7 @@ impl State {
     pub fn seats_of(&self, job: JobId, head: &JobHead, level: Level) -> Vec<(u16, Seat)> {
         let mut seats = Vec::new();
         for (number, _) in (0_u16..).zip(&head.seats) {
-            let key = protocol::job::SeatRef {
-                job,
-                attempt: head.attempt,
-                seat: number,
-            };
+            let key = protocol::job::SeatRef { job, attempt: head.attempt, seat: number };
             if let Some(row) = self.seats.get(&key).filter(|row| row.level == level) {
                 seats.push((number, row.clone()));
             }
@@ -296,9 +265,7 @@ impl State {
         id: &ValidatorId,
     ) -> impl Iterator<Item = (&(ValidatorId, u64), &Unbonding)> {
         let id = *id;
-        self.unbonding
-            .range_from((id, 0))
-            .take_while(move |((owner, _), _)| *owner == id)
+        self.unbonding.range_from((id, 0)).take_while(move |((owner, _), _)| *owner == id)
     }
 
     /// The state root, which the header of the next block contains.
@@ -333,9 +300,7 @@ impl State {
         self.cohorts.drain_changes(&mut changes)?;
         self.seats.drain_changes(&mut changes)?;
         self.evidence.drain_changes(&mut changes)?;
-        let updates = changes
-            .iter()
-            .map(|change| (change.key.as_slice(), change.value.as_deref()));
+        let updates = changes.iter().map(|change| (change.key.as_slice(), change.value.as_deref()));
         self.tree = self.tree.update(updates);
         Ok(changes)
     }

@@ -62,10 +62,7 @@ pub struct Table<R: Record> {
 
 impl<R: Record> Default for Table<R> {
     fn default() -> Self {
-        Self {
-            rows: RedBlackTreeMapSync::new_sync(),
-            changed: RedBlackTreeSetSync::new_sync(),
-        }
+        Self { rows: RedBlackTreeMapSync::new_sync(), changed: RedBlackTreeSetSync::new_sync() }
     }
 }
 
@@ -145,10 +142,7 @@ impl<R: Record> Table<R> {
     ) -> Result<(), InvariantBroken> {
         for key in &self.changed {
             let value = self.rows.get(key).map(encode_row).transpose()?;
-            out.push(LeafChange {
-                key: leaf_key::<R>(key),
-                value,
-            });
+            out.push(LeafChange { key: leaf_key::<R>(key), value });
         }
         self.changed = RedBlackTreeSetSync::new_sync();
         Ok(())
@@ -156,9 +150,7 @@ impl<R: Record> Table<R> {
 
     /// All rows as leaves, by key.
     pub(crate) fn leaves(&self) -> impl Iterator<Item = Leaf> {
-        self.rows
-            .iter()
-            .map(|(key, row)| (leaf_key::<R>(key), encode(row)))
+        self.rows.iter().map(|(key, row)| (leaf_key::<R>(key), encode(row)))
     }
 
     /// Loads a leaf. `None` if it belongs to another table, `Some(false)` if it is malformed.

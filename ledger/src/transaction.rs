@@ -35,23 +35,15 @@ pub(crate) fn check(
 ) -> Result<TxSender, TxError> {
     let message = &tx.message;
     if message.version != TX_VERSION {
-        return Err(TxError::Version {
-            found: message.version,
-        });
+        return Err(TxError::Version { found: message.version });
     }
     let sender = authorization::resolve(state, message)?;
     let (valid_until, latest) = (message.valid_until, height.plus(VALID_UNTIL_BLOCKS_MAX));
     if valid_until < height {
-        return Err(TxError::Expired {
-            valid_until,
-            height,
-        });
+        return Err(TxError::Expired { valid_until, height });
     }
     if valid_until > latest {
-        return Err(TxError::TooFarAhead {
-            valid_until,
-            latest,
-        });
+        return Err(TxError::TooFarAhead { valid_until, latest });
     }
     match sender {
         TxSender::Session { .. } => check_session(message)?,
@@ -60,10 +52,7 @@ pub(crate) fn check(
             check_nonce(message.nonce, account.nonce, nonces)?;
             let needed = tx.fee_min();
             if message.fee < needed {
-                return Err(TxError::FeeTooLow {
-                    fee: message.fee,
-                    needed,
-                });
+                return Err(TxError::FeeTooLow { fee: message.fee, needed });
             }
             if account.balance < message.fee {
                 let (balance, needed) = (account.balance, message.fee);
@@ -203,9 +192,7 @@ fn apply(ctx: &mut Context, sender: TxSender, tx: &Tx, id: TxId) -> Result<(), T
     let account = sender.account();
     let validator = match sender {
         TxSender::Session { validator, .. } => Ok(validator),
-        TxSender::Wallet(_) => Err(TxError::WrongKey {
-            kind: tx.body.kind().name(),
-        }),
+        TxSender::Wallet(_) => Err(TxError::WrongKey { kind: tx.body.kind().name() }),
     };
     match &tx.body {
         TxBody::Transfer(body) => account::transfer(ctx, account, body, id),

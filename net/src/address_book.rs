@@ -78,11 +78,7 @@ impl AddressBook {
     pub(crate) fn new(known: Vec<KnownPeer>, allow_private: bool) -> Self {
         let entry_of = |known: KnownPeer| {
             let entry = Entry {
-                reached: known
-                    .addresses
-                    .into_iter()
-                    .take(NODE_ADDRESSES_MAX)
-                    .collect(),
+                reached: known.addresses.into_iter().take(NODE_ADDRESSES_MAX).collect(),
                 record: known.record.filter(|record| record.peer() == known.peer),
                 ..Entry::default()
             };
@@ -156,10 +152,7 @@ impl AddressBook {
         now_ms: u64,
     ) -> Result<bool, BadSignature> {
         let peer = record.peer();
-        let stored = self
-            .known
-            .get(&peer)
-            .and_then(|entry| entry.record.as_ref());
+        let stored = self.known.get(&peer).and_then(|entry| entry.record.as_ref());
         let is_newer = stored.is_none_or(|stored| record.issued_ms() > stored.issued_ms());
         let has_moved = stored.is_none_or(|stored| record.addresses() != stored.addresses());
         let mut addresses = record.addresses().iter();
@@ -228,11 +221,7 @@ impl AddressBook {
     /// The IP addresses at which this node has reached these peers, as [`host_prefix`] returns them.
     pub(crate) fn reached_ips(&self, peers: &HashSet<PeerId>) -> HashSet<IpAddr> {
         let entries = peers.iter().filter_map(|peer| self.known.get(peer));
-        entries
-            .flat_map(|entry| &entry.reached)
-            .filter_map(ip_address)
-            .map(host_prefix)
-            .collect()
+        entries.flat_map(|entry| &entry.reached).filter_map(ip_address).map(host_prefix).collect()
     }
 
     /// The networks of a peer's public addresses.

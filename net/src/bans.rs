@@ -125,9 +125,8 @@ impl BanTable {
     /// Bans a peer and raises its level, so that its next ban is longer.
     pub(crate) fn ban(&mut self, peer: PeerId, reason: &str, now_ms: u64) -> &Ban {
         let level = self.level(&peer, now_ms);
-        let duration = BAN_DURATION_MIN
-            .saturating_mul(4u32.saturating_pow(level))
-            .min(BAN_DURATION_MAX);
+        let duration =
+            BAN_DURATION_MIN.saturating_mul(4u32.saturating_pow(level)).min(BAN_DURATION_MAX);
         self.insert(peer, level.saturating_add(1), reason, now_ms, duration)
     }
 
@@ -185,8 +184,7 @@ impl BanTable {
 
     /// Removes past bans whose level does not count any more.
     pub(crate) fn prune(&mut self, now_ms: u64) {
-        self.bans
-            .retain(|_, ban| ban.until_ms > now_ms || current_level(ban, now_ms) > 0);
+        self.bans.retain(|_, ban| ban.until_ms > now_ms || current_level(ban, now_ms) > 0);
     }
 
     fn level(&self, peer: &PeerId, now_ms: u64) -> u32 {
@@ -226,11 +224,7 @@ impl BanTable {
         if self.bans.len() < BANS_MAX || self.bans.contains_key(peer) {
             return;
         }
-        let oldest = self
-            .bans
-            .values()
-            .min_by_key(|ban| ban.since_ms)
-            .map(|ban| ban.peer);
+        let oldest = self.bans.values().min_by_key(|ban| ban.since_ms).map(|ban| ban.peer);
         if let Some(oldest) = oldest {
             self.bans.remove(&oldest);
         }
@@ -241,8 +235,7 @@ impl BanTable {
 fn current_level(ban: &Ban, now_ms: u64) -> u32 {
     let lifetime_ms = u64::try_from(LEVEL_LIFETIME.as_millis()).unwrap_or(u64::MAX);
     let elapsed_periods = now_ms.saturating_sub(ban.until_ms) / lifetime_ms;
-    ban.level
-        .saturating_sub(u32::try_from(elapsed_periods).unwrap_or(u32::MAX))
+    ban.level.saturating_sub(u32::try_from(elapsed_periods).unwrap_or(u32::MAX))
 }
 
 #[cfg(test)]
@@ -273,11 +266,7 @@ mod tests {
         table.ban(peer, "malformed", 0);
         let until = table.ban(peer, "malformed", 20 * MINUTE_MS).until_ms;
         let next = table.ban(peer, "malformed", until + DAY_MS).until_ms;
-        assert_eq!(
-            next - until - DAY_MS,
-            60 * MINUTE_MS,
-            "one of two levels is left"
-        );
+        assert_eq!(next - until - DAY_MS, 60 * MINUTE_MS, "one of two levels is left");
         table.prune(next + 3 * DAY_MS);
         assert!(table.all().is_empty());
     }
@@ -287,10 +276,7 @@ mod tests {
         let mut table = BanTable::default();
         let peer = PeerId::random();
         let until = table.ban(peer, "malformed", 0).until_ms;
-        assert_eq!(
-            table.refuse(peer, "overflow", 1, REFUSAL_DURATION).until_ms,
-            until
-        );
+        assert_eq!(table.refuse(peer, "overflow", 1, REFUSAL_DURATION).until_ms, until);
         assert!(table.is_banned(&peer, until - 1));
         assert!(!table.is_banned(&peer, until));
     }

@@ -142,9 +142,7 @@ fn gossip_filter(config: &Config, topics: &Topics) -> Result<GossipFilter, Behav
     )
     .map_err(|reason| BehaviourError::Gossip(reason.to_owned()))?;
     let (params, thresholds) = gossip::score_params(topics, &config.ip_exempt);
-    gossip
-        .with_peer_score(params, thresholds)
-        .map_err(BehaviourError::Gossip)?;
+    gossip.with_peer_score(params, thresholds).map_err(BehaviourError::Gossip)?;
     // Seeds only hand out addresses and take no part in gossip.
     let subscribed = Topic::ALL.iter().filter(|_| config.role != Role::Seed);
     for topic in subscribed {
@@ -168,9 +166,5 @@ fn request_behaviour(protocol: RequestProtocol, prefix: &str) -> RequestBehaviou
         .with_request_timeout(protocol.timeout())
         // Doubled, because libp2p counts inbound and outbound streams together.
         .with_max_concurrent_streams(2 * protocol.streams_max());
-    RequestBehaviour::with_codec(
-        FrameCodec(protocol),
-        [(name, ProtocolSupport::Full)],
-        config,
-    )
+    RequestBehaviour::with_codec(FrameCodec(protocol), [(name, ProtocolSupport::Full)], config)
 }

@@ -23,31 +23,21 @@ const MANUAL_EPOCH_MS: u64 = 1_704_067_200_000;
 impl Clock {
     /// The clock of the operating system.
     #[must_use]
-    #[allow(
-        clippy::disallowed_methods,
-        reason = "this file is where the crate reads the clock"
-    )]
+    #[allow(clippy::disallowed_methods, reason = "this file is where the crate reads the clock")]
     pub fn system() -> Self {
-        Self(Arc::new(TimeSource::System {
-            start: Instant::now(),
-        }))
+        Self(Arc::new(TimeSource::System { start: Instant::now() }))
     }
 
     /// A clock that only [`Self::advance`] moves.
     #[must_use]
     pub fn manual() -> Self {
-        Self(Arc::new(TimeSource::Manual {
-            nanos: AtomicU64::new(0),
-        }))
+        Self(Arc::new(TimeSource::Manual { nanos: AtomicU64::new(0) }))
     }
 
     /// Advances a manual clock; has no effect on a system clock.
     pub fn advance(&self, by: Duration) {
         if let TimeSource::Manual { nanos } = &*self.0 {
-            nanos.fetch_add(
-                u64::try_from(by.as_nanos()).unwrap_or(u64::MAX),
-                Ordering::SeqCst,
-            );
+            nanos.fetch_add(u64::try_from(by.as_nanos()).unwrap_or(u64::MAX), Ordering::SeqCst);
         }
     }
 
@@ -62,17 +52,12 @@ impl Clock {
 
     /// Wall-clock time in milliseconds since 1970.
     #[must_use]
-    #[allow(
-        clippy::disallowed_methods,
-        reason = "this file is where the crate reads the clock"
-    )]
+    #[allow(clippy::disallowed_methods, reason = "this file is where the crate reads the clock")]
     pub fn unix_ms(&self) -> u64 {
         match &*self.0 {
             TimeSource::System { .. } => SystemTime::now()
                 .duration_since(SystemTime::UNIX_EPOCH)
-                .map_or(0, |since| {
-                    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
-                }),
+                .map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX)),
             TimeSource::Manual { .. } => MANUAL_EPOCH_MS
                 .saturating_add(u64::try_from(self.now().as_millis()).unwrap_or(u64::MAX)),
         }

@@ -194,21 +194,14 @@ impl ConnectionLimiter {
     /// 3. Its last useful message is the oldest.
     /// 4. The connection is the oldest.
     fn least_useful(&self) -> Option<(ConnectionId, ConnectionEntry)> {
-        let inbound = self
-            .counted()
-            .filter(|(_, entry)| entry.direction == Direction::Inbound);
+        let inbound = self.counted().filter(|(_, entry)| entry.direction == Direction::Inbound);
         let mut per_ip: HashMap<Option<IpAddr>, usize> = HashMap::new();
         for (_, entry) in inbound.clone() {
             *per_ip.entry(entry.ip).or_default() += 1;
         }
         let eviction_order = |entry: &ConnectionEntry| {
             let same_ip = per_ip.get(&entry.ip).copied().unwrap_or(0);
-            (
-                entry.useful_at.is_some(),
-                Reverse(same_ip),
-                entry.useful_at,
-                entry.number,
-            )
+            (entry.useful_at.is_some(), Reverse(same_ip), entry.useful_at, entry.number)
         };
         let first = inbound.min_by_key(|(_, entry)| eviction_order(entry));
         first.map(|(connection, entry)| (*connection, *entry))
@@ -226,8 +219,7 @@ impl NetworkBehaviour for ConnectionLimiter {
         _local: &Multiaddr,
         remote: &Multiaddr,
     ) -> Result<THandler<Self>, ConnectionDenied> {
-        self.accept(connection, peer, Direction::Inbound, remote)
-            .map_err(ConnectionDenied::new)?;
+        self.accept(connection, peer, Direction::Inbound, remote).map_err(ConnectionDenied::new)?;
         Ok(dummy::ConnectionHandler)
     }
 
@@ -292,10 +284,7 @@ impl NetworkBehaviour for ConnectionLimiter {
             return Poll::Pending;
         };
         let connection = CloseConnection::One(connection);
-        Poll::Ready(ToSwarm::CloseConnection {
-            peer_id,
-            connection,
-        })
+        Poll::Ready(ToSwarm::CloseConnection { peer_id, connection })
     }
 }
 
@@ -304,10 +293,7 @@ mod tests {
     use super::*;
 
     fn limiter(established_in: u32) -> ConnectionLimiter {
-        let limits = ConnectionLimits {
-            established_in,
-            ..ConnectionLimits::default()
-        };
+        let limits = ConnectionLimits { established_in, ..ConnectionLimits::default() };
         ConnectionLimiter::new(limits, Clock::manual())
     }
 
@@ -340,11 +326,7 @@ mod tests {
             let oldest = (id > 7).then(|| connected.pop_front().unwrap());
             assert_eq!(evicted, oldest);
         }
-        assert_eq!(
-            open(&mut limiter, 100, protected, 1),
-            None,
-            "a protected peer evicts nobody"
-        );
+        assert_eq!(open(&mut limiter, 100, protected, 1), None, "a protected peer evicts nobody");
         assert_eq!((limiter.count(|_| true), limiter.take_evicted()), (8, 92));
     }
 

@@ -157,8 +157,7 @@ impl DialTargets {
 
     /// Whether the operator has configured this peer.
     pub(crate) fn is_static(&self, peer: &PeerId) -> bool {
-        self.peers_of(DialReason::Static)
-            .any(|other| other == *peer)
+        self.peers_of(DialReason::Static).any(|other| other == *peer)
     }
 
     /// The static peers whose ids are known.
@@ -370,10 +369,7 @@ impl DialTargets {
             if addresses.is_empty() {
                 continue;
             }
-            dials.push(Dial {
-                peer: target.peer,
-                addresses,
-            });
+            dials.push(Dial { peer: target.peer, addresses });
             let wait = match target.reason {
                 DialReason::Known => KNOWN_PEER_TIMEOUT,
                 DialReason::Static | DialReason::Validator => {
@@ -400,9 +396,7 @@ impl DialTargets {
 }
 
 fn backoff(attempts: u32) -> Duration {
-    BACKOFF_MIN
-        .saturating_mul(2u32.saturating_pow(attempts.min(16)))
-        .min(BACKOFF_MAX)
+    BACKOFF_MIN.saturating_mul(2u32.saturating_pow(attempts.min(16))).min(BACKOFF_MAX)
 }
 
 #[cfg(test)]

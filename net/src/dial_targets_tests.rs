@@ -49,9 +49,7 @@ fn a_static_peer_is_dialled_at_all_its_addresses() {
 
 #[test]
 fn backoff_doubles_to_five_minutes() {
-    let seconds: Vec<u64> = (0..11)
-        .map(|attempts| backoff(attempts).as_secs())
-        .collect();
+    let seconds: Vec<u64> = (0..11).map(|attempts| backoff(attempts).as_secs()).collect();
     assert_eq!(seconds, [1, 2, 4, 8, 16, 32, 64, 128, 256, 300, 300]);
 }
 
@@ -105,10 +103,7 @@ fn seeds_are_not_dialled_again_for_minutes() {
     for (peer, role, pause) in [(other, Role::Full, 1), (seed, Role::Seed, 150)] {
         let mut targets = static_target(address(1).with_p2p(peer).unwrap());
         targets.on_disconnected(peer, role, Duration::ZERO, &mut book);
-        let (before, after) = (
-            Duration::from_secs(pause - 1),
-            Duration::from_secs(pause * 2),
-        );
+        let (before, after) = (Duration::from_secs(pause - 1), Duration::from_secs(pause * 2));
         assert_eq!(dialled(&mut targets, &book, before), BTreeSet::new());
         assert_eq!(dialled(&mut targets, &book, after), BTreeSet::from([peer]));
         let is_other = |known: &PeerId| *known != peer;
@@ -172,10 +167,7 @@ fn nodes_of_large_sets_always_dial_their_neighbours() {
     targets.add_known_peers(later, &mut book, is_far, is_far);
     let due = targets.take_due_dials(later, &book, is_far).into_iter();
     let due: BTreeSet<PeerId> = due.filter_map(|dial| dial.peer).collect();
-    assert_eq!(
-        due, neighbours,
-        "neighbours are dialled even if enough other peers are connected"
-    );
+    assert_eq!(due, neighbours, "neighbours are dialled even if enough other peers are connected");
 }
 
 /// Only the last four of twelve known peers answer. The other eight are retried with a growing
@@ -228,10 +220,7 @@ fn addresses_at_which_another_peer_answered_are_skipped() {
     let mut targets = static_target(configured.clone());
     let book = book_of(&[peer]);
     let dial = targets.take_due_dials(Duration::ZERO, &book, |_| false);
-    assert_eq!(
-        targets.addresses_to_dial(&dial[0]),
-        [address(7), address(1)]
-    );
+    assert_eq!(targets.addresses_to_dial(&dial[0]), [address(7), address(1)]);
     targets.on_wrong_peer(peer, &configured);
     assert_eq!(targets.addresses_to_dial(&dial[0]), [address(1)]);
     targets.on_wrong_peer(peer, &address(1));

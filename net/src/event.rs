@@ -41,10 +41,7 @@ pub enum ConsensusEvent {
     },
     /// A certificate that a validator relays. That validator's signature is verified, but the votes
     /// inside are not.
-    Certificate {
-        peer: PeerId,
-        certificate: Verified<RelayedCertificate>,
-    },
+    Certificate { peer: PeerId, certificate: Verified<RelayedCertificate> },
     /// The handshake with a peer is complete, or the validator that it belongs to has changed.
     PeerUp {
         peer: PeerId,

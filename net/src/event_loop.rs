@@ -286,11 +286,8 @@ impl EventLoop {
         if self.stopping {
             return Poll::Ready(());
         }
-        has_more |= drain(
-            self,
-            |event_loop| event_loop.swarm.poll_next_unpin(cx),
-            Self::on_swarm_event,
-        );
+        has_more |=
+            drain(self, |event_loop| event_loop.swarm.poll_next_unpin(cx), Self::on_swarm_event);
         has_more |= drain(
             self,
             |event_loop| event_loop.prepared_responses.poll_recv(cx),
@@ -313,11 +310,8 @@ impl EventLoop {
             |event_loop| event_loop.resolving.poll_next_unpin(cx),
             |event_loop, dial| event_loop.dial_peer(&dial),
         );
-        has_more |= drain(
-            self,
-            |event_loop| event_loop.channels.bulk.poll_recv(cx),
-            Self::on_bulk_command,
-        );
+        has_more |=
+            drain(self, |event_loop| event_loop.channels.bulk.poll_recv(cx), Self::on_bulk_command);
         if has_more {
             cx.waker().wake_by_ref();
         }

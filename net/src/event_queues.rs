@@ -61,18 +61,7 @@ impl EventSenders {
             bulk: bulk_rx,
             snapshot: snapshot_rx,
         };
-        (
-            Self {
-                consensus,
-                evidence,
-                validator_tx,
-                tx,
-                bulk,
-                snapshot,
-                metrics,
-            },
-            queues,
-        )
+        (Self { consensus, evidence, validator_tx, tx, bulk, snapshot, metrics }, queues)
     }
 
     pub(crate) fn consensus(&self, event: ConsensusEvent) -> SendResult {

@@ -90,10 +90,7 @@ where
         return Err(malformed("length prefix above the limit"));
     }
     let mut bytes = Vec::new();
-    (&mut *io)
-        .take(u64::from(length))
-        .read_to_end(&mut bytes)
-        .await?;
+    (&mut *io).take(u64::from(length)).read_to_end(&mut bytes).await?;
     if u32::try_from(bytes.len()) != Ok(length) {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
@@ -140,36 +137,21 @@ mod tests {
             let bytes = vec![7; protocol.request_bytes_max()];
             let mut wire = Cursor::new(Vec::new());
             block_on(write_frame(&mut wire, &bytes, protocol.request_bytes_max())).unwrap();
-            assert_eq!(
-                read(wire.get_ref(), protocol.request_bytes_max()).unwrap(),
-                bytes
-            );
+            assert_eq!(read(wire.get_ref(), protocol.request_bytes_max()).unwrap(), bytes);
         }
     }
 
     #[test]
     fn malformed_and_truncated_frames_have_different_error_kinds() {
         let kind = |bytes: &[u8]| read(bytes, 4).unwrap_err().kind();
-        assert_eq!(
-            kind(&[0x80, 0, 0, 0]),
-            io::ErrorKind::InvalidData,
-            "two gigabytes"
-        );
+        assert_eq!(kind(&[0x80, 0, 0, 0]), io::ErrorKind::InvalidData, "two gigabytes");
         assert_eq!(
             kind(&[0, 0, 0, 5, 1, 2, 3, 4, 5]),
             io::ErrorKind::InvalidData,
             "one byte above the limit"
         );
-        assert_eq!(
-            kind(&[0, 0, 0, 1, 1, 2]),
-            io::ErrorKind::InvalidData,
-            "trailing byte"
-        );
-        assert_eq!(
-            kind(&[0, 0, 0, 4, 1, 2, 3]),
-            io::ErrorKind::UnexpectedEof,
-            "cut short"
-        );
+        assert_eq!(kind(&[0, 0, 0, 1, 1, 2]), io::ErrorKind::InvalidData, "trailing byte");
+        assert_eq!(kind(&[0, 0, 0, 4, 1, 2, 3]), io::ErrorKind::UnexpectedEof, "cut short");
         assert_eq!(kind(&[0, 0]), io::ErrorKind::UnexpectedEof, "half a prefix");
     }
 }

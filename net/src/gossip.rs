@@ -57,10 +57,7 @@ const SCORE_VALIDATOR: f64 = 1e12;
 pub(crate) type SubscriptionFilter = MaxCountSubscriptionFilter<WhitelistSubscriptionFilter>;
 
 pub(crate) fn subscription_filter(topics: &Topics) -> SubscriptionFilter {
-    let hashes: HashSet<_> = Topic::ALL
-        .iter()
-        .map(|topic| topics.hash(*topic).clone())
-        .collect();
+    let hashes: HashSet<_> = Topic::ALL.iter().map(|topic| topics.hash(*topic).clone()).collect();
     MaxCountSubscriptionFilter {
         max_subscribed_topics: hashes.len(),
         max_subscriptions_per_request: 2 * hashes.len(),
@@ -106,10 +103,8 @@ pub(crate) fn score_params(
     topics: &Topics,
     exempt: &HashSet<IpAddr>,
 ) -> (PeerScoreParams, PeerScoreThresholds) {
-    let topic_params: HashMap<_, _> = Topic::ALL
-        .iter()
-        .map(|topic| (topics.hash(*topic).clone(), topic_score()))
-        .collect();
+    let topic_params: HashMap<_, _> =
+        Topic::ALL.iter().map(|topic| (topics.hash(*topic).clone(), topic_score())).collect();
     let params = PeerScoreParams {
         topics: topic_params,
         app_specific_weight: 1.0,

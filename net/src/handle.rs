@@ -130,10 +130,7 @@ impl NetHandle {
             Topic::Consensus | Topic::Evidence | Topic::ValidatorTx => PAYLOAD_BYTES_MAX,
         };
         if bytes.len() > bytes_max {
-            return Err(CommandError::TooLarge {
-                len: bytes.len(),
-                max: bytes_max,
-            });
+            return Err(CommandError::TooLarge { len: bytes.len(), max: bytes_max });
         }
         self.send_urgent(UrgentCommand::Publish { topic, bytes })
     }
@@ -280,9 +277,7 @@ mod tests {
     /// event loop, send more transactions than the queue can hold, then votes.
     #[test]
     fn transactions_leave_room_for_votes() {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .build()
-            .unwrap();
+        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         let (urgent, mut waiting) = mpsc::channel(URGENT_COMMANDS_MAX);
         let net = NetHandle {
             runtime: runtime.handle().clone(),
@@ -292,10 +287,7 @@ mod tests {
             view: watch::channel(Arc::default()).1,
             ended: watch::channel(false).1,
         };
-        let (key, chain) = (
-            SecretKey::from_bytes(&[7; 32]).unwrap(),
-            ChainId::of_genesis(b""),
-        );
+        let (key, chain) = (SecretKey::from_bytes(&[7; 32]).unwrap(), ChainId::of_genesis(b""));
         let (to, amount) = (Address([0; 20]), Amount(1));
         let body = TxBody::Transfer(Transfer { to, amount });
         let tx = Tx::of_account(key.public(), 0, Height(9), body);

@@ -49,11 +49,7 @@ impl Default for IpGuardLimits {
         Self {
             pending_per_address: 2,
             established_per_address: 4,
-            handshakes_per_address: Rate {
-                count: 1,
-                per: Duration::from_secs(2),
-                burst: 10,
-            },
+            handshakes_per_address: Rate { count: 1, per: Duration::from_secs(2), burst: 10 },
             established_per_subnet: 8,
             handshakes_per_subnet: Rate::per_second(64, 128),
         }
@@ -259,16 +255,13 @@ impl IpGuard {
             let same_address = counts.get(&connection.address).copied().unwrap_or(0);
             (Reverse(same_address), connection.sequence)
         };
-        let victim = self
-            .pending(&condition)
-            .min_by_key(|(_, connection)| eviction_order(connection));
+        let victim =
+            self.pending(&condition).min_by_key(|(_, connection)| eviction_order(connection));
         let Some(id) = victim.map(|(id, _)| *id) else {
             return false;
         };
-        if let Some(InboundConnection {
-            stage: Stage::Pending(Some(abort_handle)),
-            ..
-        }) = self.connections.remove(&id)
+        if let Some(InboundConnection { stage: Stage::Pending(Some(abort_handle)), .. }) =
+            self.connections.remove(&id)
         {
             abort_handle.abort();
         }
@@ -281,11 +274,7 @@ impl IpGuard {
 fn source_of(address: &Multiaddr) -> Option<Source> {
     let ip = host_prefix(ip_address(address)?);
     let is_udp = address.iter().any(|part| matches!(part, Protocol::Udp(_)));
-    let protocol = if is_udp {
-        IpProtocol::Udp
-    } else {
-        IpProtocol::Tcp
-    };
+    let protocol = if is_udp { IpProtocol::Udp } else { IpProtocol::Tcp };
     Some(Source { ip, protocol })
 }
 
@@ -369,8 +358,7 @@ impl NetworkBehaviour for IpGuard {
             && !inbound.is_exempt
             && !self.protected.contains(&inbound.address.ip)
         {
-            self.check_established(inbound.address)
-                .map_err(ConnectionDenied::new)?;
+            self.check_established(inbound.address).map_err(ConnectionDenied::new)?;
         }
         match self.connections.get_mut(&connection) {
             Some(inbound) => inbound.stage = Stage::Established,

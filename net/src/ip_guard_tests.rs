@@ -17,10 +17,7 @@ fn start_handshake(guard: &mut IpGuard, id: usize, from: &str) -> Result<(), IpR
 
 /// Completes the handshake of inbound connection `id`.
 fn complete_handshake(guard: &mut IpGuard, id: usize, from: &str) -> Result<(), IpRefused> {
-    let (local, remote) = (
-        "/ip4/127.0.0.1/tcp/1".parse().unwrap(),
-        from.parse().unwrap(),
-    );
+    let (local, remote) = ("/ip4/127.0.0.1/tcp/1".parse().unwrap(), from.parse().unwrap());
     let connection = ConnectionId::new_unchecked(id);
     guard
         .handle_established_inbound_connection(connection, PeerId::random(), &local, &remote)
@@ -51,19 +48,14 @@ fn guard_with_exempt(exempt: HashSet<IpAddr>, clock: &Clock) -> IpGuard {
 
 fn is_pending(guard: &IpGuard, id: usize) -> bool {
     let connection = ConnectionId::new_unchecked(id);
-    guard
-        .pending(|_| true)
-        .any(|(found, _)| *found == connection)
+    guard.pending(|_| true).any(|(found, _)| *found == connection)
 }
 
 #[test]
 fn third_pending_handshake_of_an_address_evicts_the_first_of_the_same_protocol() {
     let mut guard = guard(&Clock::manual());
     let tcp = "/ip4/10.0.0.1/tcp/5";
-    assert_eq!(
-        start_handshake(&mut guard, 1, "/ip4/10.0.0.1/udp/5/quic-v1"),
-        Ok(())
-    );
+    assert_eq!(start_handshake(&mut guard, 1, "/ip4/10.0.0.1/udp/5/quic-v1"), Ok(()));
     for id in 2..5 {
         assert_eq!(start_handshake(&mut guard, id, tcp), Ok(()));
     }
@@ -77,10 +69,7 @@ fn third_pending_handshake_of_an_address_evicts_the_first_of_the_same_protocol()
 #[test]
 fn an_aborted_connection_is_refused() {
     let mut guard = guard(&Clock::manual());
-    let (local, remote) = (
-        "/ip4/127.0.0.1/tcp/1".parse().unwrap(),
-        "/ip4/10.0.0.1/tcp/5",
-    );
+    let (local, remote) = ("/ip4/127.0.0.1/tcp/1".parse().unwrap(), "/ip4/10.0.0.1/tcp/5");
     for id in 1..4 {
         assert_eq!(start_handshake(&mut guard, id, remote), Ok(()));
     }
@@ -88,9 +77,7 @@ fn an_aborted_connection_is_refused() {
     let connected = [1, 2, 3].map(|id| {
         let connection = ConnectionId::new_unchecked(id);
         let peer = PeerId::random();
-        guard
-            .handle_established_inbound_connection(connection, peer, &local, &remote)
-            .is_ok()
+        guard.handle_established_inbound_connection(connection, peer, &local, &remote).is_ok()
     });
     assert_eq!(connected, [false, true, true]);
 }
@@ -104,10 +91,7 @@ fn stalled_handshakes_do_not_block_new_connections() {
     let protected = |id: u8| format!("/ip4/10.9.0.{id}/tcp/5");
     guard.set_protected((0..8).map(|id| IpAddr::from([10, 9, 0, id])).collect());
     for id in 0..8u8 {
-        assert_eq!(
-            start_handshake(&mut guard, id.into(), &protected(id)),
-            Ok(())
-        );
+        assert_eq!(start_handshake(&mut guard, id.into(), &protected(id)), Ok(()));
     }
     let stalled = |id: usize| format!("/ip4/10.{}.{}.1/tcp/5", 10 + id / 250, id % 250);
     for id in 100..1_100 {
@@ -123,10 +107,7 @@ fn stalled_handshakes_do_not_block_new_connections() {
 #[test]
 fn addresses_with_the_most_pending_handshakes_are_evicted_first() {
     let mut guard = guard(&Clock::manual());
-    assert_eq!(
-        start_handshake(&mut guard, 0, "/ip4/10.0.0.1/tcp/5"),
-        Ok(())
-    );
+    assert_eq!(start_handshake(&mut guard, 0, "/ip4/10.0.0.1/tcp/5"), Ok(()));
     for id in 1..=60 {
         let from = format!("/ip4/10.1.{}.1/tcp/5", id % 16);
         assert_eq!(start_handshake(&mut guard, id, &from), Ok(()));
@@ -188,10 +169,7 @@ fn concurrent_handshakes_do_not_exceed_the_limit_of_a_subnet() {
         assert_eq!(complete_handshake(&mut guard, id, &from(id)), Ok(()));
     }
     let completed = [9, 10, 11].map(|id| complete_handshake(&mut guard, id, &from(id)));
-    assert_eq!(
-        completed,
-        [Err(IpRefused::SubnetEstablished), Ok(()), Ok(())]
-    );
+    assert_eq!(completed, [Err(IpRefused::SubnetEstablished), Ok(()), Ok(())]);
 }
 
 #[test]
@@ -208,14 +186,8 @@ fn an_address_may_start_ten_handshakes_and_then_one_every_two_seconds() {
     }
     assert_eq!(accepted, 10);
     clock.advance(Duration::from_secs(2));
-    assert_eq!(
-        start_handshake(&mut guard, 40, "/ip4/10.0.0.1/tcp/5"),
-        Ok(())
-    );
-    assert_eq!(
-        start_handshake(&mut guard, 41, "/ip4/10.0.0.1/tcp/5"),
-        Err(IpRefused::Rate)
-    );
+    assert_eq!(start_handshake(&mut guard, 40, "/ip4/10.0.0.1/tcp/5"), Ok(()));
+    assert_eq!(start_handshake(&mut guard, 41, "/ip4/10.0.0.1/tcp/5"), Err(IpRefused::Rate));
 }
 
 #[test]
@@ -237,10 +209,7 @@ fn exempt_addresses_are_unlimited_and_banned_ones_are_refused() {
         assert_eq!(connect(&mut guard, id, "/ip4/127.0.0.1/tcp/5"), Ok(()));
     }
     guard.set_banned(HashSet::from([IpAddr::from([10, 0, 0, 9])]));
-    assert_eq!(
-        start_handshake(&mut guard, 60, "/ip4/10.0.0.9/tcp/5"),
-        Err(IpRefused::Banned)
-    );
+    assert_eq!(start_handshake(&mut guard, 60, "/ip4/10.0.0.9/tcp/5"), Err(IpRefused::Banned));
 }
 
 #[test]
@@ -256,8 +225,5 @@ fn ipv6_addresses_can_be_exempt_and_are_banned_by_prefix() {
         let started = start_handshake(&mut guard, 60, &format!("/ip6/{from}/tcp/5"));
         assert_eq!(started, Err(IpRefused::Banned), "{from}");
     }
-    assert_eq!(
-        start_handshake(&mut guard, 61, "/ip6/2001:db8:0:1::5/tcp/5"),
-        Ok(())
-    );
+    assert_eq!(start_handshake(&mut guard, 61, "/ip6/2001:db8:0:1::5/tcp/5"), Ok(()));
 }

@@ -43,10 +43,7 @@ pub struct Tip {
 /// The tip of a node without a chain, such as one that is joining.
 impl Default for Tip {
     fn default() -> Self {
-        Self {
-            height: Height(0),
-            block: BlockId(Digest([0; 32])),
-        }
+        Self { height: Height(0), block: BlockId(Digest([0; 32])) }
     }
 }
 
@@ -56,10 +53,7 @@ fn put_tip(out: &mut Vec<u8>, tip: &Tip) {
 }
 
 fn get_tip(reader: &mut Reader<'_>) -> Result<Tip, WireError> {
-    Ok(Tip {
-        height: Height(reader.u64()?),
-        block: BlockId(reader.digest()?),
-    })
+    Ok(Tip { height: Height(reader.u64()?), block: BlockId(reader.digest()?) })
 }
 
 /// Encodes a request or response of [`RequestProtocol::Status`].
@@ -152,10 +146,7 @@ pub(crate) fn decode_sync_response(bytes: &[u8]) -> Result<Vec<DecidedBlock>, Wi
     let count = reader.count(SYNC_BLOCKS_MAX)?;
     let blocks = (0..count)
         .map(|_| {
-            Ok(DecidedBlock {
-                block: reader.var_bytes(max)?,
-                certificate: reader.var_bytes(max)?,
-            })
+            Ok(DecidedBlock { block: reader.var_bytes(max)?, certificate: reader.var_bytes(max)? })
         })
         .collect::<Result<_, WireError>>()?;
     reader.end()?;
@@ -190,10 +181,7 @@ impl BlobRequest {
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, WireError> {
         let mut reader = Reader::new(bytes);
-        let request = Self {
-            key: reader.digest()?,
-            offset: reader.u64()?,
-        };
+        let request = Self { key: reader.digest()?, offset: reader.u64()? };
         reader.end()?;
         Ok(request)
     }
@@ -212,10 +200,7 @@ pub(crate) fn decode_blob_response(bytes: &[u8]) -> Result<Option<Chunk>, WireEr
     let mut reader = Reader::new(bytes);
     let chunk = match reader.flag("blob flag")? {
         false => None,
-        true => Some(Chunk {
-            size: reader.u64()?,
-            bytes: reader.var_bytes(CHUNK_BYTES)?,
-        }),
+        true => Some(Chunk { size: reader.u64()?, bytes: reader.var_bytes(CHUNK_BYTES)? }),
     };
     reader.end()?;
     Ok(chunk)

@@ -33,10 +33,7 @@ fn hello() -> Hello {
         chain: ChainId(Digest([1; 32])),
         instance: InstanceId(9),
         role: Role::Validator,
-        tip: Tip {
-            height: Height(7),
-            block: BlockId(Digest([2; 32])),
-        },
+        tip: Tip { height: Height(7), block: BlockId(Digest([2; 32])) },
         agent: "palisade/0".to_owned(),
         proof: Some(proof()),
         sentry_proof: None,
@@ -47,11 +44,7 @@ fn hello() -> Hello {
 fn hello_round_trip_with_and_without_proofs() {
     let (none, one) = (None, Some(proof()));
     for (proof, sentry_proof) in [(&none, &none), (&one, &none), (&none, &one), (&one, &one)] {
-        let hello = Hello {
-            proof: proof.clone(),
-            sentry_proof: sentry_proof.clone(),
-            ..hello()
-        };
+        let hello = Hello { proof: proof.clone(), sentry_proof: sentry_proof.clone(), ..hello() };
         let bytes = hello.encode();
         assert!(bytes.len() <= RequestProtocol::Hello.request_bytes_max());
         assert_eq!(Hello::decode(&bytes), Ok(hello));
@@ -63,44 +56,18 @@ fn malformed_hellos_are_rejected_and_long_agents_are_truncated() {
     let mut bytes = hello().encode();
     bytes.push(0);
     assert_eq!(Hello::decode(&bytes), Err(WireError::Trailing(1)));
-    let non_ascii = Hello {
-        agent: "caf\u{e9}".to_owned(),
-        ..hello()
-    };
-    assert_eq!(
-        Hello::decode(&non_ascii.encode()),
-        Err(WireError::Value("agent"))
-    );
-    assert_eq!(
-        Hello::decode(&[0, 1]),
-        Err(WireError::Value("hello version"))
-    );
-    let long = Hello {
-        agent: "x".repeat(500),
-        ..hello()
-    };
-    assert_eq!(
-        Hello::decode(&long.encode()).unwrap().agent.len(),
-        AGENT_BYTES_MAX
-    );
+    let non_ascii = Hello { agent: "caf\u{e9}".to_owned(), ..hello() };
+    assert_eq!(Hello::decode(&non_ascii.encode()), Err(WireError::Value("agent")));
+    assert_eq!(Hello::decode(&[0, 1]), Err(WireError::Value("hello version")));
+    let long = Hello { agent: "x".repeat(500), ..hello() };
+    assert_eq!(Hello::decode(&long.encode()).unwrap().agent.len(), AGENT_BYTES_MAX);
 }
 
 #[test]
 fn voteset_messages_are_truncated_to_their_size_limits() {
-    let have = vec![
-        VoteKey {
-            kind: EnvelopeKind::Prevote,
-            signer: [2; 33]
-        };
-        1_000
-    ];
+    let have = vec![VoteKey { kind: EnvelopeKind::Prevote, signer: [2; 33] }; 1_000];
     let offered = vec![vec![9; 4_000]; 100];
-    let request = VotesetRequest {
-        height: Height(1),
-        round: Round(2),
-        have,
-        offered,
-    };
+    let request = VotesetRequest { height: Height(1), round: Round(2), have, offered };
     let bytes = request.encode();
     assert!(bytes.len() <= RequestProtocol::Voteset.request_bytes_max());
     let decoded = VotesetRequest::decode(&bytes).unwrap();
@@ -113,10 +80,7 @@ fn voteset_messages_are_truncated_to_their_size_limits() {
 
 #[test]
 fn sync_responses_are_truncated_to_the_blocks_that_fit() {
-    let decided = DecidedBlock {
-        block: vec![1; 1 << 20],
-        certificate: vec![2; 1_000],
-    };
+    let decided = DecidedBlock { block: vec![1; 1 << 20], certificate: vec![2; 1_000] };
     let response = encode_sync_response(&vec![decided.clone(); 9]);
     assert!(response.len() <= RequestProtocol::Sync.response_bytes_max());
     assert_eq!(decode_sync_response(&response), Ok(vec![decided; 3]));
@@ -128,10 +92,7 @@ fn the_largest_block_and_chunk_fit_their_responses() {
     let response = encode_block_response(Some(&block));
     assert!(response.len() <= RequestProtocol::Block.response_bytes_max());
     assert_eq!(decode_block_response(&response), Ok(Some(block)));
-    let chunk = Chunk {
-        size: 1 << 30,
-        bytes: vec![7; CHUNK_BYTES],
-    };
+    let chunk = Chunk { size: 1 << 30, bytes: vec![7; CHUNK_BYTES] };
     let response = encode_blob_response(Some(&chunk));
     assert!(response.len() <= RequestProtocol::Blob.response_bytes_max());
     assert_eq!(decode_blob_response(&response), Ok(Some(chunk)));
@@ -145,10 +106,7 @@ fn the_largest_address_records_fit_and_their_number_is_limited() {
     let address = NodeAddress::from_multiaddr(&address).unwrap();
     let record = PeerRecord::sign(&key, &ChainId::of_genesis(b""), 1, vec![address; 4]);
     for own in [None, Some(record.clone())] {
-        let request = PeersRequest {
-            first: key.peer_id(),
-            own,
-        };
+        let request = PeersRequest { first: key.peer_id(), own };
         let bytes = request.encode();
         assert!(bytes.len() <= RequestProtocol::Peers.request_bytes_max());
         assert_eq!(PeersRequest::decode(&bytes), Ok(request));

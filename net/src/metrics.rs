@@ -39,40 +39,19 @@ const RATE_SCOPES: [&str; 5] = ["relayer", "signer", "request", "egress", "forwa
 /// quarantined, and other peers are muted (`event_loop::penalties`).
 pub(crate) const FLOODING_STANDINGS: [&str; 2] = ["muted", "quarantined"];
 const TRANSPORTS: [&str; 2] = ["tcp", "quic"];
-const HANDSHAKE_FAILURES: [&str; 6] = [
-    "transport",
-    "denied",
-    "wrong_peer",
-    "hello_timeout",
-    "wrong_chain",
-    "other",
-];
+const HANDSHAKE_FAILURES: [&str; 6] =
+    ["transport", "denied", "wrong_peer", "hello_timeout", "wrong_chain", "other"];
 /// Reasons for refusing a connection. `ip_guard`: refused because of its IP address. `limit`: too
 /// many connections. `no_sentry`: this node accepts only its sentries. `gave_way`: evicted in
 /// favour of another connection.
-const REFUSAL_REASONS: [&str; 7] = [
-    "ip_guard",
-    "banned",
-    "no_sentry",
-    "limit",
-    "memory",
-    "gave_way",
-    "other",
-];
+const REFUSAL_REASONS: [&str; 7] =
+    ["ip_guard", "banned", "no_sentry", "limit", "memory", "gave_way", "other"];
 /// Outcomes of requests. `ok`: our request was answered. `served`: we answered a request. `broken`:
 /// malformed. `refused`: we did not answer, because of a rate limit or too many disk reads.
 /// `not_greeted`: received before the handshake. `held_back`: not sent, because of our own rate
 /// limit.
-const REQUEST_OUTCOMES: [&str; 8] = [
-    "ok",
-    "served",
-    "timeout",
-    "failed",
-    "broken",
-    "refused",
-    "not_greeted",
-    "held_back",
-];
+const REQUEST_OUTCOMES: [&str; 8] =
+    ["ok", "served", "timeout", "failed", "broken", "refused", "not_greeted", "held_back"];
 
 /// The metrics of the network.
 #[derive(Clone, Debug)]
@@ -184,10 +163,8 @@ impl Metrics {
         let protocols = RequestProtocol::ALL.map(RequestProtocol::name);
         let mut reasons: Vec<&str> = Offence::ALL.map(Offence::name).to_vec();
         reasons.push(OPERATOR);
-        let banned_peers = IntGauge::new(
-            "palisade_p2p_banned_peers",
-            "Peers that are currently banned.",
-        )?;
+        let banned_peers =
+            IntGauge::new("palisade_p2p_banned_peers", "Peers that are currently banned.")?;
         registry.register(Box::new(banned_peers.clone()))?;
         Ok(Self {
             peers: build.gauges(
@@ -329,9 +306,6 @@ mod tests {
         assert_eq!(families.len(), 18);
         let rows = families.iter().flat_map(|f| f.get_metric()).count();
         assert!(rows > 150, "{rows}");
-        assert!(
-            Metrics::new(&registry).is_err(),
-            "names are already registered"
-        );
+        assert!(Metrics::new(&registry).is_err(), "names are already registered");
     }
 }

@@ -76,11 +76,7 @@ impl NodeAddress {
             [Protocol::Tcp(port)] => (Transport::Tcp, *port),
             _ => return None,
         };
-        Some(Self {
-            ip,
-            transport,
-            port,
-        })
+        Some(Self { ip, transport, port })
     }
 
     /// Whether this address may be announced, or dialled when a peer has announced it.
@@ -127,11 +123,7 @@ impl NodeAddress {
             _ => return Err(WireError::Value("transport")),
         };
         let ip: [u8; 16] = reader.array()?;
-        Ok(Self {
-            ip: Ipv6Addr::from(ip).to_canonical(),
-            transport,
-            port: reader.u16()?,
-        })
+        Ok(Self { ip: Ipv6Addr::from(ip).to_canonical(), transport, port: reader.u16()? })
     }
 }
 
@@ -155,10 +147,8 @@ pub(crate) fn own_addresses(
     observed_ip: Option<IpAddr>,
     allow_private: bool,
 ) -> Vec<NodeAddress> {
-    let listening: Vec<NodeAddress> = listening
-        .iter()
-        .filter_map(NodeAddress::from_multiaddr)
-        .collect();
+    let listening: Vec<NodeAddress> =
+        listening.iter().filter_map(NodeAddress::from_multiaddr).collect();
     let is_usable = |address: &NodeAddress| address.is_usable(allow_private);
     let mut own: Vec<NodeAddress> = listening.iter().copied().filter(is_usable).collect();
     if let (true, Some(ip)) = (own.is_empty(), observed_ip) {
@@ -241,9 +231,7 @@ mod tests {
             ("/ip6/2001:db8:7::1/tcp/1", Some("2001:db8::")),
             ("/ip4/10.0.0.1/tcp/1", None),
         ] {
-            let network = NodeAddress::from_multiaddr(&multiaddr(text))
-                .unwrap()
-                .network();
+            let network = NodeAddress::from_multiaddr(&multiaddr(text)).unwrap().network();
             assert_eq!(network, expected.map(|ip| ip.parse().unwrap()), "{text}");
         }
     }
@@ -252,10 +240,7 @@ mod tests {
     /// addresses that the node should announce.
     #[test]
     fn announced_addresses() {
-        let interfaces = [
-            "/ip4/127.0.0.1/udp/8640/quic-v1",
-            "/ip4/10.0.0.5/udp/8640/quic-v1",
-        ];
+        let interfaces = ["/ip4/127.0.0.1/udp/8640/quic-v1", "/ip4/10.0.0.5/udp/8640/quic-v1"];
         let public = "/ip4/203.0.113.7/udp/8640/quic-v1";
         let with_public = [interfaces[0], interfaces[1], public];
         let public_ip = Some("203.0.113.7");
@@ -274,10 +259,8 @@ mod tests {
             let listening: Vec<Multiaddr> = listening.iter().copied().map(multiaddr).collect();
             let observed = observed.map(|ip| ip.parse().unwrap());
             let own = own_addresses(&listening, observed, allow_private);
-            let own: Vec<String> = own
-                .into_iter()
-                .map(|address| Multiaddr::from(address).to_string())
-                .collect();
+            let own: Vec<String> =
+                own.into_iter().map(|address| Multiaddr::from(address).to_string()).collect();
             assert_eq!(own, expected, "{listening:?} {observed:?} {allow_private}");
         }
     }

@@ -52,17 +52,10 @@ pub struct PeerProof {
 pub enum PeerProofError {
     /// The proof names a different peer than the one that presented it.
     #[error("proof for peer {named}, presented by {presented_by}")]
-    ForeignPeer {
-        named: Box<PeerId>,
-        presented_by: Box<PeerId>,
-    },
+    ForeignPeer { named: Box<PeerId>, presented_by: Box<PeerId> },
     /// Not valid now, or valid for longer than a day.
     #[error("proof valid from {not_before_ms} to {expires_ms}, now {now_ms}")]
-    Time {
-        not_before_ms: u64,
-        expires_ms: u64,
-        now_ms: u64,
-    },
+    Time { not_before_ms: u64, expires_ms: u64, now_ms: u64 },
     #[error("not signed with the validator's session key")]
     Signature,
 }

@@ -135,10 +135,7 @@ impl PeerRecord {
         let issued_ms = reader.u64()?;
         let count = usize::from(reader.u8()?);
         if count > NODE_ADDRESSES_MAX {
-            return Err(WireError::TooMany {
-                found: count,
-                max: NODE_ADDRESSES_MAX,
-            });
+            return Err(WireError::TooMany { found: count, max: NODE_ADDRESSES_MAX });
         }
         let mut addresses = Vec::with_capacity(count);
         for _ in 0..count {
@@ -165,10 +162,7 @@ mod tests {
     }
 
     fn record() -> PeerRecord {
-        let addresses = [
-            "/ip4/203.0.113.7/udp/8640/quic-v1",
-            "/ip6/2001:db8::1/tcp/8641",
-        ];
+        let addresses = ["/ip4/203.0.113.7/udp/8640/quic-v1", "/ip6/2001:db8::1/tcp/8641"];
         let addresses = addresses.map(|text| {
             let address = text.parse().unwrap();
             NodeAddress::from_multiaddr(&address).unwrap()

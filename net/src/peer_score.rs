@@ -119,8 +119,7 @@ impl ScoreEntry {
     /// The number of refusals that still count: one less for each [`REFUSAL_MAX`] since the last one.
     fn current_refusals(&self, now: Duration) -> u32 {
         let expired = now.saturating_sub(self.refused_until).as_secs() / REFUSAL_MAX.as_secs();
-        self.refusals
-            .saturating_sub(u32::try_from(expired).unwrap_or(u32::MAX))
+        self.refusals.saturating_sub(u32::try_from(expired).unwrap_or(u32::MAX))
     }
 
     /// Orders entries for eviction: those with the highest value are removed first.
@@ -169,11 +168,7 @@ impl PeerScores {
         };
         entry.score = entry.score(now) - f64::from(charged) * offence.penalty();
         entry.updated_at = now;
-        if charged == 0 {
-            Sanction::None
-        } else {
-            Sanction::for_score(entry.score)
-        }
+        if charged == 0 { Sanction::None } else { Sanction::for_score(entry.score) }
     }
 
     /// Counts a refusal of a peer for an invalid gossip message, and returns its duration.
@@ -181,9 +176,7 @@ impl PeerScores {
         self.make_room_for(&peer, now);
         let entry = self.entries.entry(peer).or_default();
         let previous = entry.current_refusals(now);
-        let duration = REFUSAL_MIN
-            .saturating_mul(2u32.saturating_pow(previous))
-            .min(REFUSAL_MAX);
+        let duration = REFUSAL_MIN.saturating_mul(2u32.saturating_pow(previous)).min(REFUSAL_MAX);
         entry.refusals = previous.saturating_add(1);
         entry.refused_until = now.saturating_add(duration);
         duration
@@ -227,16 +220,10 @@ mod tests {
     fn five_invalid_blocks_lead_to_a_ban() {
         let mut scores = PeerScores::default();
         let peer = PeerId::random();
-        let sanctions: Vec<Sanction> = (0..5)
-            .map(|_| scores.charge(peer, Offence::InvalidBlock, 1, NOW))
-            .collect();
-        let expected = [
-            Sanction::None,
-            Sanction::Refuse,
-            Sanction::Refuse,
-            Sanction::Refuse,
-            Sanction::Ban,
-        ];
+        let sanctions: Vec<Sanction> =
+            (0..5).map(|_| scores.charge(peer, Offence::InvalidBlock, 1, NOW)).collect();
+        let expected =
+            [Sanction::None, Sanction::Refuse, Sanction::Refuse, Sanction::Refuse, Sanction::Ban];
         assert_eq!(sanctions, expected);
     }
 
@@ -254,11 +241,7 @@ mod tests {
         scores.prune(now);
         let later = scores.next_refusal(peer, now + REFUSAL_MAX * 9);
         assert_eq!(later.as_secs(), 10, "one of ten refusals still counts");
-        assert_eq!(
-            scores.score(&peer, now),
-            0.0,
-            "refusals do not lead to a ban"
-        );
+        assert_eq!(scores.score(&peer, now), 0.0, "refusals do not lead to a ban");
         scores.prune(now + REFUSAL_MAX * 20);
         assert!(scores.entries.is_empty());
     }
@@ -267,20 +250,11 @@ mod tests {
     fn overflow_penalties_start_at_the_fiftieth_message() {
         let mut scores = PeerScores::default();
         let peer = PeerId::random();
-        assert_eq!(
-            scores.charge(peer, Offence::Overflow, 49, NOW),
-            Sanction::None
-        );
+        assert_eq!(scores.charge(peer, Offence::Overflow, 49, NOW), Sanction::None);
         assert_eq!(scores.score(&peer, NOW), 0.0);
-        assert_eq!(
-            scores.charge(peer, Offence::Overflow, 1, NOW),
-            Sanction::None
-        );
+        assert_eq!(scores.charge(peer, Offence::Overflow, 1, NOW), Sanction::None);
         assert_eq!(scores.score(&peer, NOW), -1.0);
-        assert_eq!(
-            scores.charge(peer, Offence::Overflow, 19, NOW),
-            Sanction::Refuse
-        );
+        assert_eq!(scores.charge(peer, Offence::Overflow, 19, NOW), Sanction::Refuse);
     }
 
     #[test]
@@ -289,10 +263,7 @@ mod tests {
         let peer = PeerId::random();
         for second in 0..100 {
             let now = NOW + Duration::from_secs(second);
-            assert_eq!(
-                scores.charge(peer, Offence::Overflow, 4, now),
-                Sanction::None
-            );
+            assert_eq!(scores.charge(peer, Offence::Overflow, 4, now), Sanction::None);
         }
         assert_eq!(scores.score(&peer, NOW + Duration::from_secs(100)), 0.0);
     }
@@ -311,10 +282,7 @@ mod tests {
     #[test]
     fn foreign_proof_bans_at_once() {
         let mut scores = PeerScores::default();
-        assert_eq!(
-            scores.charge(PeerId::random(), Offence::ForeignProof, 1, NOW),
-            Sanction::Ban
-        );
+        assert_eq!(scores.charge(PeerId::random(), Offence::ForeignProof, 1, NOW), Sanction::Ban);
     }
 
     #[test]

@@ -77,10 +77,7 @@ impl JsonPeerStore {
     /// Creates a store in `directory`, which must exist.
     #[must_use]
     pub fn new(directory: impl Into<PathBuf>) -> Self {
-        Self {
-            directory: directory.into(),
-            write_lock: Mutex::new(()),
-        }
+        Self { directory: directory.into(), write_lock: Mutex::new(()) }
     }
 
     /// Reads the rows of a file. A missing file has no rows.
@@ -122,10 +119,7 @@ impl JsonPeerStore {
 
     /// Replaces a file atomically and durably.
     fn write<T: Serialize>(&self, name: &str, rows: &[T]) -> io::Result<()> {
-        let _guard = self
-            .write_lock
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.write_lock.lock().unwrap_or_else(PoisonError::into_inner);
         let path = self.directory.join(name);
         let temporary = self.directory.join(format!("{name}.new"));
         let bytes = serde_json::to_vec(rows)?;
@@ -148,10 +142,7 @@ fn with_path(path: &Path, error: &io::Error) -> io::Error {
 }
 
 fn invalid(path: &Path, reason: &str) -> io::Error {
-    io::Error::new(
-        io::ErrorKind::InvalidData,
-        format!("{}: {reason}", path.display()),
-    )
+    io::Error::new(io::ErrorKind::InvalidData, format!("{}: {reason}", path.display()))
 }
 
 impl PeerStore for JsonPeerStore {
@@ -195,10 +186,7 @@ impl PeerStore for JsonPeerStore {
             .map(|known| StoredPeer {
                 peer: known.peer.to_string(),
                 addresses: known.addresses.iter().map(ToString::to_string).collect(),
-                record: known
-                    .record
-                    .as_ref()
-                    .map(|record| hex::encode(record.to_bytes())),
+                record: known.record.as_ref().map(|record| hex::encode(record.to_bytes())),
                 anchor: known.is_anchor,
             })
             .collect();
@@ -218,10 +206,7 @@ mod tests {
     fn round_trip() {
         let directory = tempfile::tempdir().unwrap();
         let store = JsonPeerStore::new(directory.path());
-        assert!(
-            store.load_bans().unwrap().is_empty(),
-            "a missing file is no error"
-        );
+        assert!(store.load_bans().unwrap().is_empty(), "a missing file is no error");
         let ban = Ban {
             peer: PeerId::random(),
             level: 2,

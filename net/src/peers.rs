@@ -138,9 +138,7 @@ impl Peer {
 
     /// The validator that the peer has proved to belong to.
     pub(crate) fn validator(&self) -> Option<ValidatorId> {
-        self.handshake
-            .as_ref()
-            .and_then(|handshake| handshake.validator)
+        self.handshake.as_ref().and_then(|handshake| handshake.validator)
     }
 }
 
@@ -211,18 +209,13 @@ impl Peers {
     }
 
     pub(crate) fn is_handshaked(&self, peer: &PeerId) -> bool {
-        self.connected
-            .get(peer)
-            .is_some_and(|peer| peer.handshake.is_some())
+        self.connected.get(peer).is_some_and(|peer| peer.handshake.is_some())
     }
 
     /// Peers whose handshake is complete, those that belong to validators first.
     pub(crate) fn handshaked(&self) -> Vec<PeerId> {
-        let mut peers: Vec<(&PeerId, &Peer)> = self
-            .connected
-            .iter()
-            .filter(|(_, peer)| peer.handshake.is_some())
-            .collect();
+        let mut peers: Vec<(&PeerId, &Peer)> =
+            self.connected.iter().filter(|(_, peer)| peer.handshake.is_some()).collect();
         peers.sort_by_key(|(id, peer)| (peer.validator().is_none(), **id));
         peers.into_iter().map(|(id, _)| *id).collect()
     }
@@ -250,19 +243,14 @@ impl Peers {
 
     /// Connected peers with a valid [`PeerProof`]. Being registered on the chain is not enough.
     pub(crate) fn validators(&self) -> HashSet<PeerId> {
-        let peers = self
-            .connected
-            .iter()
-            .filter(|(_, peer)| peer.validator().is_some());
+        let peers = self.connected.iter().filter(|(_, peer)| peer.validator().is_some());
         peers.map(|(id, _)| *id).collect()
     }
 }
 
 /// Label of a peer's transport in metrics.
 pub(crate) fn peer_transport_label(peer: &Peer) -> &'static str {
-    peer.connections
-        .first()
-        .map_or("tcp", |connection| transport_label(&connection.address))
+    peer.connections.first().map_or("tcp", |connection| transport_label(&connection.address))
 }
 
 /// Label of the transport of an address in metrics.

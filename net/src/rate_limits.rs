@@ -32,11 +32,7 @@ impl Rate {
     /// `count` tokens a second, up to `burst`.
     #[must_use]
     pub const fn per_second(count: u32, burst: u32) -> Self {
-        Self {
-            count,
-            per: SECOND,
-            burst,
-        }
+        Self { count, per: SECOND, burst }
     }
 
     /// A rate `factor` times as high.
@@ -147,11 +143,7 @@ impl Default for RateLimits {
                 signer_messages: Rate::per_second(5, 20),
             },
             hello: RequestLimits {
-                requests: Rate {
-                    count: 1,
-                    per: Duration::from_secs(10),
-                    burst: 2,
-                },
+                requests: Rate { count: 1, per: Duration::from_secs(10), burst: 2 },
                 response_bytes: Rate::per_second(KIB, 4 * KIB),
             },
             status: RequestLimits {

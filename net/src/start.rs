@@ -35,10 +35,7 @@ pub enum StartError {
     #[error("cannot set up the transport: {0}")]
     Transport(String),
     #[error("cannot listen on {address}: {source}")]
-    Listen {
-        address: Multiaddr,
-        source: io::Error,
-    },
+    Listen { address: Multiaddr, source: io::Error },
     /// The message of the I/O error contains the path of the file.
     #[error("cannot read the stored bans or peers")]
     PeerStore(#[source] io::Error),
@@ -71,23 +68,17 @@ pub fn start(
     let mut swarm = transport::swarm(&config, latest_upgrade, behaviour)
         .map_err(|error| StartError::Transport(error.to_string()))?;
     for address in &config.listen {
-        swarm
-            .listen_on(address.clone())
-            .map_err(|error| StartError::Listen {
-                address: address.clone(),
-                source: os_error(error),
-            })?;
+        swarm.listen_on(address.clone()).map_err(|error| StartError::Listen {
+            address: address.clone(),
+            source: os_error(error),
+        })?;
     }
     let (urgent, urgent_rx) = mpsc::channel(URGENT_COMMANDS_MAX);
     let (bulk, bulk_rx) = mpsc::channel(BULK_COMMANDS_MAX);
     let (view, view_rx) = watch::channel(Arc::new(NetworkView::default()));
     let (ended, ended_rx) = watch::channel(false);
     let peer_id = *swarm.local_peer_id();
-    let channels = Channels {
-        urgent: urgent_rx,
-        bulk: bulk_rx,
-        view,
-    };
+    let channels = Channels { urgent: urgent_rx, bulk: bulk_rx, view };
     let (mut event_loop, queues) =
         EventLoop::new(config, node, metrics, swarm, topics, channels, bans, known)
             .map_err(StartError::Thread)?;

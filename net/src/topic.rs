@@ -78,8 +78,6 @@ impl Topics {
 
     /// The topic with this hash; `None` if the hash belongs to no topic of this chain.
     pub(crate) fn find(&self, hash: &TopicHash) -> Option<Topic> {
-        Topic::ALL
-            .into_iter()
-            .find(|topic| self.hash(*topic) == hash)
+        Topic::ALL.into_iter().find(|topic| self.hash(*topic) == hash)
     }
 }

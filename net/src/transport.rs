@@ -46,9 +46,7 @@ fn prologue(config: &Config) -> Vec<u8> {
 }
 
 fn tcp_config() -> tcp::Config {
-    tcp::Config::default()
-        .nodelay(true)
-        .listen_backlog(TCP_BACKLOG)
+    tcp::Config::default().nodelay(true).listen_backlog(TCP_BACKLOG)
 }
 
 fn yamux_config() -> yamux::Config {
@@ -161,11 +159,7 @@ pub(crate) fn swarm(
         TcpSecurity::Tls => tcp_or_quic!(keypair, tls),
     };
     let inner = TransportTimeout::new(transport, CONNECTION_TIMEOUT).boxed();
-    let transport = AbortableTransport {
-        inner,
-        latest_upgrade,
-    }
-    .boxed();
+    let transport = AbortableTransport { inner, latest_upgrade }.boxed();
     let swarm_config = swarm_config(swarm::Config::with_tokio_executor());
     let peer = keypair.public().to_peer_id();
     Ok(Swarm::new(transport, behaviour, peer, swarm_config))

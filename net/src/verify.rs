@@ -136,10 +136,7 @@ impl VerifyPool {
             chain,
         });
         let (sender, receiver) = mpsc::channel(RESULTS_MAX);
-        let mut pool = Self {
-            state,
-            threads: Vec::new(),
-        };
+        let mut pool = Self { state, threads: Vec::new() };
         for index in 0..THREADS {
             let (state, sender) = (Arc::clone(&pool.state), sender.clone());
             let thread = std::thread::Builder::new()
@@ -215,11 +212,7 @@ fn run_worker(state: &PoolState, results: &mpsc::Sender<VerifyResult>) {
             }
         };
         let duration = state.clock.now().saturating_sub(job.submitted_at);
-        let result = VerifyResult {
-            job,
-            outcome,
-            duration,
-        };
+        let result = VerifyResult { job, outcome, duration };
         if results.blocking_send(result).is_err() {
             return;
         }
@@ -266,9 +259,7 @@ fn verify_envelope(
     match envelope.header.kind {
         EnvelopeKind::Prevote | EnvelopeKind::Precommit => {
             let vote = envelope.to_vote().map_err(|_| Offence::Malformed)?;
-            Ok(VerifiedMessage::Vote(
-                vote.verify(chain).map_err(|_| Offence::BadSignature)?,
-            ))
+            Ok(VerifiedMessage::Vote(vote.verify(chain).map_err(|_| Offence::BadSignature)?))
         }
         EnvelopeKind::Proposal => {
             let proposal = envelope.to_proposal().map_err(|_| Offence::Malformed)?;
@@ -294,9 +285,7 @@ fn verify_envelope(
         }
         EnvelopeKind::Pair => {
             let pair = envelope.to_pair().map_err(|_| Offence::Malformed)?;
-            Ok(VerifiedMessage::Pair(
-                pair.verify(chain).map_err(|_| Offence::BadSignature)?,
-            ))
+            Ok(VerifiedMessage::Pair(pair.verify(chain).map_err(|_| Offence::BadSignature)?))
         }
         EnvelopeKind::Tx | EnvelopeKind::ValidatorTx => verify_tx(&envelope, chain),
     }
@@ -319,9 +308,7 @@ fn verify_tx(envelope: &Envelope<'_>, chain: &ChainId) -> Result<VerifiedMessage
     if !is_header_consistent {
         return Err(Offence::Malformed);
     }
-    Ok(VerifiedMessage::Tx(Box::new(
-        tx.verify(chain).map_err(|_| Offence::BadSignature)?,
-    )))
+    Ok(VerifiedMessage::Tx(Box::new(tx.verify(chain).map_err(|_| Offence::BadSignature)?)))
 }
 
 /// The topic on which messages of this kind are published.

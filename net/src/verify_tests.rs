@@ -48,10 +48,7 @@ fn tx(key_kind: KeyKind) -> Signed<Tx> {
         fee: Amount(1_000),
         valid_until: Height(9),
         anchor: None,
-        body: TxBody::Transfer(Transfer {
-            to: key().public().address(),
-            amount: Amount(1),
-        }),
+        body: TxBody::Transfer(Transfer { to: key().public().address(), amount: Amount(1) }),
     };
     Signed::sign(message, &key(), &chain())
 }
@@ -59,13 +56,7 @@ fn tx(key_kind: KeyKind) -> Signed<Tx> {
 /// Wraps a transaction in an envelope whose header states `kind` and `valid_until`.
 fn seal(kind: EnvelopeKind, tx: &Signed<Tx>, valid_until: u64) -> Vec<u8> {
     let bytes = encode(&tx.message);
-    seal_tx(
-        kind,
-        &bytes,
-        tx.message.signer(),
-        Height(valid_until),
-        &tx.signature,
-    )
+    seal_tx(kind, &bytes, tx.message.signer(), Height(valid_until), &tx.signature)
 }
 
 fn job(bytes: Vec<u8>, submitted_at: Duration) -> VerifyJob {
@@ -101,15 +92,9 @@ fn make_high_s(signature: &mut [u8]) {
 #[test]
 fn each_fault_is_reported_as_the_right_offence() {
     let good = seal_vote(&vote(1));
-    assert!(matches!(
-        check(&good, &chain()),
-        Ok(VerifiedMessage::Vote(_))
-    ));
+    assert!(matches!(check(&good, &chain()), Ok(VerifiedMessage::Vote(_))));
     let other_chain = ChainId::of_genesis(b"elsewhere");
-    assert_eq!(
-        check(&good, &other_chain).unwrap_err(),
-        Offence::BadSignature
-    );
+    assert_eq!(check(&good, &other_chain).unwrap_err(), Offence::BadSignature);
 
     let mut malleated = good.clone();
     let at = malleated.len() - 64;
@@ -161,16 +146,10 @@ fn a_block_can_be_neither_removed_nor_added_nor_replaced() {
         Signed::sign(message, &key(), &chain())
     };
     let mut inline = seal_proposal(&proposal(BodyPlace::Inline), &block);
-    assert!(matches!(
-        check(&inline, &chain()),
-        Ok(VerifiedMessage::Proposal(_, Some(_)))
-    ));
+    assert!(matches!(check(&inline, &chain()), Ok(VerifiedMessage::Proposal(_, Some(_)))));
     let mut swapped = inline.clone();
     *swapped.last_mut().unwrap() ^= 1;
-    for source in [
-        EnvelopeSource::Request,
-        EnvelopeSource::Gossip(MessageId::new(b"m")),
-    ] {
+    for source in [EnvelopeSource::Request, EnvelopeSource::Gossip(MessageId::new(b"m"))] {
         let refused = verify_envelope(&swapped, &source, &chain());
         assert_eq!(refused.unwrap_err(), Offence::Malformed);
     }
@@ -185,10 +164,7 @@ fn a_block_can_be_neither_removed_nor_added_nor_replaced() {
     separate.extend_from_slice(&block);
     assert_eq!(check(&separate, &chain()).unwrap_err(), Offence::Malformed);
     separate[5] = 1;
-    assert_eq!(
-        check(&separate, &chain()).unwrap_err(),
-        Offence::BadSignature
-    );
+    assert_eq!(check(&separate, &chain()).unwrap_err(), Offence::BadSignature);
 }
 
 #[test]
@@ -206,11 +182,7 @@ fn the_envelope_header_must_match_its_transaction() {
         ),
     ];
     for (bytes, flaw) in flawed {
-        assert_eq!(
-            check(&bytes, &chain()).unwrap_err(),
-            Offence::Malformed,
-            "{flaw}"
-        );
+        assert_eq!(check(&bytes, &chain()).unwrap_err(), Offence::Malformed, "{flaw}");
     }
     let mut forged = tx(KeyKind::Wallet);
     forged.signature.0[5] ^= 1;
@@ -221,51 +193,30 @@ fn the_envelope_header_must_match_its_transaction() {
 #[test]
 fn checks_are_rate_limited_and_every_job_gets_one_result() {
     let clock = Clock::manual();
-    let limits = RateLimits {
-        verify_checks_per_second: 100,
-        ..RateLimits::default()
-    };
+    let limits = RateLimits { verify_checks_per_second: 100, ..RateLimits::default() };
     let (pool, mut results) = VerifyPool::start(chain(), &limits, &clock).unwrap();
     for height in 0..100 {
-        assert!(
-            pool.submit(job(seal_vote(&vote(height)), clock.now()))
-                .is_ok()
-        );
+        assert!(pool.submit(job(seal_vote(&vote(height)), clock.now())).is_ok());
     }
     let mut heights = std::collections::BTreeSet::new();
     let mut count_verified = |count: usize| {
         let mut verified = 0;
         for _ in 0..count {
             let done = results.blocking_recv().unwrap();
-            assert!(
-                heights.insert(done.job.header.height),
-                "twice: {:?}",
-                done.job.header
-            );
+            assert!(heights.insert(done.job.header.height), "twice: {:?}", done.job.header);
             verified += usize::from(matches!(done.outcome, VerifyOutcome::Verified(_)));
         }
         verified
     };
-    assert_eq!(
-        count_verified(70),
-        70,
-        "consensus messages get 70 % of the checks"
-    );
+    assert_eq!(count_verified(70), 70, "consensus messages get 70 % of the checks");
     clock.advance(JOB_AGE_MAX + Duration::from_millis(1));
-    assert_eq!(
-        count_verified(30),
-        0,
-        "the other jobs have expired in the queue"
-    );
+    assert_eq!(count_verified(30), 0, "the other jobs have expired in the queue");
 }
 
 #[test]
 fn a_full_queue_returns_the_job() {
     let clock = Clock::manual();
-    let limits = RateLimits {
-        verify_checks_per_second: 10,
-        ..RateLimits::default()
-    };
+    let limits = RateLimits { verify_checks_per_second: 10, ..RateLimits::default() };
     let (pool, mut results) = VerifyPool::start(chain(), &limits, &clock).unwrap();
     let bytes = seal(EnvelopeKind::Tx, &tx(KeyKind::Wallet), 9);
     // This topic gets one check a second. The first job uses it, and the clock does not advance.

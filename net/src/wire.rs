@@ -80,11 +80,7 @@ impl<'a> Reader<'a> {
     /// Reads a u16 count of at most `max`.
     pub(crate) fn count(&mut self, max: usize) -> Result<usize, WireError> {
         let found = usize::from(self.u16()?);
-        if found > max {
-            Err(WireError::TooMany { found, max })
-        } else {
-            Ok(found)
-        }
+        if found > max { Err(WireError::TooMany { found, max }) } else { Ok(found) }
     }
 
     /// Reads a u32 length of at most `max`, and that many bytes.
@@ -100,21 +96,14 @@ impl<'a> Reader<'a> {
     pub(crate) fn peer_id(&mut self) -> Result<PeerId, WireError> {
         let found = usize::from(self.u8()?);
         if found > PEER_ID_BYTES_MAX {
-            return Err(WireError::TooLong {
-                found,
-                max: PEER_ID_BYTES_MAX,
-            });
+            return Err(WireError::TooLong { found, max: PEER_ID_BYTES_MAX });
         }
         PeerId::from_bytes(self.bytes(found)?).map_err(|_| WireError::Value("peer id"))
     }
 
     /// Checks that no bytes are left.
     pub(crate) const fn end(self) -> Result<(), WireError> {
-        if self.0.is_empty() {
-            Ok(())
-        } else {
-            Err(WireError::Trailing(self.0.len()))
-        }
+        if self.0.is_empty() { Ok(()) } else { Err(WireError::Trailing(self.0.len())) }
     }
 }
 

@@ -61,10 +61,7 @@ fn remote_node(context: &Context) -> Result<Option<NodeClient>> {
         let hint = "Create a certificate on the node's host: palisade certs client operator";
         return Err(problem.hint(hint).into());
     }
-    let global = Global {
-        api: global.admin_api.clone(),
-        ..global.clone()
-    };
+    let global = Global { api: global.admin_api.clone(), ..global.clone() };
     NodeClient::new(&global, &context.home).map(Some)
 }
 
@@ -109,15 +106,9 @@ fn socket_request(home: &Home, method: &str, path: &str, body: &str) -> Result<V
     );
     stream.write_all(request.as_bytes()).map_err(unreachable)?;
     let mut response = Vec::new();
-    stream
-        .take(RESPONSE_BYTES_MAX + 1)
-        .read_to_end(&mut response)
-        .map_err(unreachable)?;
+    stream.take(RESPONSE_BYTES_MAX + 1).read_to_end(&mut response).map_err(unreachable)?;
     if u64::try_from(response.len()).unwrap_or(u64::MAX) > RESPONSE_BYTES_MAX {
-        refuse!(
-            "api.bad_request",
-            "the response has more than {RESPONSE_BYTES_MAX} bytes"
-        );
+        refuse!("api.bad_request", "the response has more than {RESPONSE_BYTES_MAX} bytes");
     }
     parse_response(&response)
 }
@@ -136,11 +127,7 @@ fn connect(socket: &Path) -> std::io::Result<UnixStream> {
 fn parse_response(response: &[u8]) -> Result<Value> {
     let text = String::from_utf8_lossy(response);
     let (head, body) = text.split_once("\r\n\r\n").unwrap_or((&text, ""));
-    let status: u16 = head
-        .split(' ')
-        .nth(1)
-        .and_then(|code| code.parse().ok())
-        .unwrap_or(0);
+    let status: u16 = head.split(' ').nth(1).and_then(|code| code.parse().ok()).unwrap_or(0);
     if (200..300).contains(&status) {
         return serde_json::from_str(body).map_err(|error| {
             Problem::new("api.bad_request", format!("response is not JSON: {error}")).into()
@@ -148,10 +135,7 @@ fn parse_response(response: &[u8]) -> Result<Value> {
     }
     match serde_json::from_str::<Problem>(body) {
         Ok(problem) => Err(problem.into()),
-        Err(_) => refuse!(
-            "api.bad_request",
-            "the admin socket answered with HTTP status {status}"
-        ),
+        Err(_) => refuse!("api.bad_request", "the admin socket answered with HTTP status {status}"),
     }
 }
 
@@ -179,10 +163,7 @@ mod tests {
         let problem = Problem::new("auth.required", "x");
         let refused = format!("HTTP/1.1 401 No\r\n\r\n{}", problem.to_json_line());
         let error = parse_response(refused.as_bytes()).unwrap_err();
-        assert_eq!(
-            error.downcast_ref::<Problem>().unwrap().code,
-            "auth.required"
-        );
+        assert_eq!(error.downcast_ref::<Problem>().unwrap().code, "auth.required");
         assert!(parse_response(b"").is_err());
     }
 

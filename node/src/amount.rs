@@ -22,26 +22,19 @@ pub(crate) fn format_pal(upal: u64) -> String {
 pub(crate) fn parse_amount(text: &str) -> Result<u64, String> {
     let text = text.trim();
     if let Some(upal) = text.strip_suffix("upal") {
-        return upal
-            .trim()
-            .parse()
-            .map_err(|_| format!("{text:?} is not an amount"));
+        return upal.trim().parse().map_err(|_| format!("{text:?} is not an amount"));
     }
     let number = text.strip_suffix("PAL").unwrap_or(text).trim();
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     let is_digits = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
     let is_bad_fraction = number.contains('.') && !is_digits(fraction);
     if !is_digits(whole) || fraction.len() > DECIMALS || is_bad_fraction {
-        return Err(format!(
-            "{text:?} is not an amount: write 1.5PAL or 1500000upal"
-        ));
+        return Err(format!("{text:?} is not an amount: write 1.5PAL or 1500000upal"));
     }
     let padded = format!("{fraction:0<DECIMALS$}");
     let amount = (|| {
         let whole: u64 = whole.parse().ok()?;
-        whole
-            .checked_mul(UPAL_PER_PAL)?
-            .checked_add(padded.parse().ok()?)
+        whole.checked_mul(UPAL_PER_PAL)?.checked_add(padded.parse().ok()?)
     })();
     amount.ok_or_else(|| format!("{text:?} is too large"))
 }
@@ -56,16 +49,7 @@ mod tests {
         assert_eq!(parse_amount("10 PAL"), Ok(10_000_000));
         assert_eq!(parse_amount("7upal"), Ok(7));
         assert_eq!(parse_amount("3"), Ok(3_000_000));
-        for bad in [
-            "",
-            "x",
-            "1.",
-            ".5",
-            "1.0000001",
-            "-1",
-            "1e3",
-            "99999999999999999999",
-        ] {
+        for bad in ["", "x", "1.", ".5", "1.0000001", "-1", "1e3", "99999999999999999999"] {
             assert!(parse_amount(bad).is_err(), "{bad}");
         }
         assert_eq!(format_pal(1_500_000), "1.5 PAL");

@@ -67,12 +67,7 @@ pub(crate) struct SignatureParams {
 
 impl SignatureParams {
     fn encode(&self, chain: &ChainId) -> String {
-        let Self {
-            created,
-            expires,
-            nonce,
-            key,
-        } = self;
+        let Self { created, expires, nonce, key } = self;
         let chain = chain.to_string();
         // The key id names the chain by the first 8 digits of its id.
         let chain_prefix = chain.get(..8).unwrap_or_default();
@@ -103,21 +98,12 @@ impl SignatureParams {
 
 /// The `Content-Digest` header of a body.
 pub(crate) fn content_digest(body: &[u8]) -> String {
-    format!(
-        "sha-256=:{}:",
-        BASE64_STANDARD.encode(sha256(body).as_bytes())
-    )
+    format!("sha-256=:{}:", BASE64_STANDARD.encode(sha256(body).as_bytes()))
 }
 
 /// The digest that is signed: the chain id and the signature base (RFC 9421, section 2.5).
 fn signing_digest(request: &CoveredComponents<'_>, params: &str, chain: &ChainId) -> Digest {
-    let CoveredComponents {
-        method,
-        authority,
-        path,
-        query,
-        digest,
-    } = request;
+    let CoveredComponents { method, authority, path, query, digest } = request;
     let base = format!(
         "\"@method\": {method}\n\"@authority\": {authority}\n\"@path\": {path}\n\"@query\": ?{query}\n\
          \"content-digest\": {digest}\n\"@signature-params\": {params}"
@@ -170,11 +156,7 @@ impl ParsedSignature {
             .and_then(|text| BASE64_STANDARD.decode(text.strip_suffix(':')?).ok())
             .and_then(|bytes| Signature::from_slice(&bytes).ok())
             .ok_or_else(|| malformed("Signature"))?;
-        Ok(Self {
-            params,
-            text: text.to_owned(),
-            signature,
-        })
+        Ok(Self { params, text: text.to_owned(), signature })
     }
 
     /// Verifies the signature and returns its public key.
@@ -218,12 +200,7 @@ impl UsedNonces {
 
     /// Checks that a signature is not expired and its nonce is unused.
     pub(crate) fn check(&self, signature: &ParsedSignature, now: u64) -> Result<(), Problem> {
-        let SignatureParams {
-            created,
-            expires,
-            ref nonce,
-            key,
-        } = signature.params;
+        let SignatureParams { created, expires, ref nonce, key } = signature.params;
         let is_current = created <= now + CLOCK_SKEW_SECONDS_MAX
             && created >= self.started
             && expires > created

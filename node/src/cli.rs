@@ -115,17 +115,10 @@ pub(crate) fn asks_for_json_version(error: &clap::Error, args: &[OsString]) -> b
 /// Prints the version and the enabled cargo features as JSON.
 pub(crate) fn print_version() {
     let version = env!("CARGO_PKG_VERSION");
-    let features: &[&str] = if cfg!(feature = "byzantine") {
-        &["byzantine"]
-    } else {
-        &[]
-    };
+    let features: &[&str] = if cfg!(feature = "byzantine") { &["byzantine"] } else { &[] };
     let document = serde_json::json!({
         "schema": "palisade.version/1", "version": version, "features": features,
     });
-    let output = Output {
-        format: Format::Json,
-        quiet: false,
-    };
+    let output = Output { format: Format::Json, quiet: false };
     output.document(&document, || version.to_owned());
 }

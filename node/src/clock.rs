@@ -20,9 +20,7 @@ pub(crate) fn instant() -> Instant {
 }
 
 fn since_epoch() -> Duration {
-    SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default()
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
 /// Formats a time according to RFC 3339, in UTC with seconds.
@@ -49,11 +47,7 @@ pub(crate) fn civil_from_days(days: u64) -> (u64, u64, u64) {
     // Months count from March as 0. Each run of five months has 153 days.
     let march_month = (5 * day_of_year + 2) / 153;
     let day = day_of_year - (153 * march_month + 2) / 5 + 1;
-    let month = if march_month < 10 {
-        march_month + 3
-    } else {
-        march_month - 9
-    };
+    let month = if march_month < 10 { march_month + 3 } else { march_month - 9 };
     (year + era * 400 + u64::from(month <= 2), month, day)
 }
 

@@ -65,9 +65,7 @@ impl Estimate {
 
 /// Runs the trial and converts the report of the runner.
 pub(crate) fn run(context: &Context, trial: &TrialRun) -> Result<Estimate> {
-    context
-        .output
-        .progress("running the model once in a sandbox on this machine");
+    context.output.progress("running the model once in a sandbox on this machine");
     let dir = TempDir::new()?;
     let mut config = SandboxConfig::new(dir.path());
     // Estimates also work on hosts that lack isolation layers which a validator needs. The model
@@ -121,18 +119,12 @@ fn run_model(trial: &TrialRun, config: SandboxConfig) -> Result<(RunnerReport, U
     let engine = ENGINE_ONNX.to_string();
     let args = ["palisade", crate::modes::RUNNER_MODE, &engine];
     let mut spec = RunSpec::new(Program::current()?, Profile::Runner, &args);
-    spec.inputs = vec![
-        Input::new(&encode(&request))?,
-        Input::new(&trial.file)?,
-        Input::new(&trial.bundle)?,
-    ];
+    spec.inputs =
+        vec![Input::new(&encode(&request))?, Input::new(&trial.file)?, Input::new(&trial.bundle)?];
     let run = run_in_sandbox(config, spec)?;
     match (run.outcome, decode_canonical::<RunnerReport>(&run.stdout)) {
         (RunOutcome::Exited(0), Ok(report)) => Ok((report, run.usage)),
-        (outcome, _) => refuse!(
-            "model.refused",
-            "the run ended without a report: {outcome:?}"
-        ),
+        (outcome, _) => refuse!("model.refused", "the run ended without a report: {outcome:?}"),
     }
 }
 
@@ -156,11 +148,7 @@ mod tests {
 
     #[test]
     fn fuel_above_the_limit_is_exhausted() {
-        let finished_run = || Estimate {
-            fuel: Fuel(10),
-            outcome: "ok",
-            ..Estimate::default()
-        };
+        let finished_run = || Estimate { fuel: Fuel(10), outcome: "ok", ..Estimate::default() };
         for enough in [10, 11] {
             let mut estimate = finished_run();
             estimate.apply_fuel_limit(Fuel(enough));

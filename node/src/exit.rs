@@ -126,9 +126,7 @@ mod tests {
     #[test]
     fn exit_code_table() {
         let codes: Vec<u8> = Exit::ALL.iter().map(|exit| exit.code()).collect();
-        let expected = [
-            0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 69, 70, 71, 72, 73, 74, 75, 76, 77, 78, 130,
-        ];
+        let expected = [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 69, 70, 71, 72, 73, 74, 75, 76, 77, 78, 130];
         assert_eq!(codes, expected);
     }
 

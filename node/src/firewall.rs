@@ -32,15 +32,9 @@ use crate::problem::Problem;
 // makes it cheaper to refuse a flood.
 
 /// Limit on new peer connections from one subnet (IPv4 /24, IPv6 /48).
-const NETWORK_RATE: Rate = Rate {
-    per_second: 64,
-    burst: 128,
-};
+const NETWORK_RATE: Rate = Rate { per_second: 64, burst: 128 };
 /// Limit on new peer connections from one host.
-const HOST_RATE: Rate = Rate {
-    per_second: 5,
-    burst: 20,
-};
+const HOST_RATE: Rate = Rate { per_second: 5, burst: 20 };
 /// Maximum number of open TCP connections from one host to the P2P ports.
 const PEER_CONNECTIONS_MAX: u32 = 8;
 /// Maximum number of open connections from one host to the public API ports.
@@ -61,13 +55,8 @@ impl Firewall {
         chains.push(peers(config));
         chains.extend((!client_ports.is_empty()).then(clients));
         chains.push(output(config));
-        let sets = FAMILIES
-            .iter()
-            .flat_map(|family| sets(config, family, &client_ports));
-        Ok(Self {
-            sets: sets.collect(),
-            chains,
-        })
+        let sets = FAMILIES.iter().flat_map(|family| sets(config, family, &client_ports));
+        Ok(Self { sets: sets.collect(), chains })
     }
 }
 
@@ -106,9 +95,7 @@ fn client_ports(config: &Config) -> Result<Ports, Problem> {
     let metrics = has_tls.then_some(("metrics.listen", metrics));
     let listeners = std::iter::once(api).chain(admin).chain(metrics);
     let public = listeners.filter(|(_, listen)| !listen.ip().is_loopback());
-    public
-        .map(|(key, listen)| service_port(key, "tcp", listen.port()))
-        .collect()
+    public.map(|(key, listen)| service_port(key, "tcp", listen.port())).collect()
 }
 
 /// The IP addresses of the persistent peers and sentries; `None` for a peer with a DNS name.
@@ -124,10 +111,7 @@ fn sets(config: &Config, family: &Family, client_ports: &Ports) -> Vec<AddressSe
     let allowed: BTreeSet<IpAddr> = peer_addresses(config).flatten().chain(exempt).collect();
     let is_of_family = |ip: &IpAddr| family.contains(*ip);
     let mut contents = vec![
-        (
-            "allowed",
-            Content::Fixed(allowed.into_iter().filter(is_of_family).collect()),
-        ),
+        ("allowed", Content::Fixed(allowed.into_iter().filter(is_of_family).collect())),
         ("banned", Content::Banned),
     ];
     if !accepts_only_sentries(config) {
@@ -138,11 +122,7 @@ fn sets(config: &Config, family: &Family, client_ports: &Ports) -> Vec<AddressSe
         ]);
     }
     contents.extend((!client_ports.is_empty()).then_some(("clients", Content::Connections)));
-    let set = |(name, content)| AddressSet {
-        name: family.set(name),
-        family: *family,
-        content,
-    };
+    let set = |(name, content)| AddressSet { name: family.set(name), family: *family, content };
     contents.into_iter().map(set).collect()
 }
 
@@ -169,11 +149,7 @@ fn banned(peer_ports: &Ports) -> Chain {
     }
     Chain {
         name: "banned",
-        hook: Some(Hook {
-            name: "prerouting",
-            priority: ("raw", -300),
-            policy: "accept",
-        }),
+        hook: Some(Hook { name: "prerouting", priority: ("raw", -300), policy: "accept" }),
         rules,
     }
 }
@@ -210,10 +186,7 @@ fn input(
     }
     if let Some(kept_ports) = kept_ports {
         // The host needs ICMP and the DHCPv6 client port to keep its network configuration.
-        let dhcp = Ports::from([ServicePort {
-            protocol: "udp",
-            port: 546,
-        }]);
+        let dhcp = Ports::from([ServicePort { protocol: "udp", port: 546 }]);
         let icmp = Part::of_protocols(&["icmp", "ipv6-icmp"]);
         rules.extend([
             Rule::new("ICMP", [icmp, accept()]),
@@ -248,11 +221,7 @@ fn peers(config: &Config) -> Chain {
         rules.extend(FAMILIES.iter().flat_map(limits));
         rules.push(Rule::new("within the limits", [Part::verdict("accept")]));
     }
-    Chain {
-        name: "peers",
-        hook: None,
-        rules,
-    }
+    Chain { name: "peers", hook: None, rules }
 }
 
 /// The three rules that limit peers: rate per subnet, rate per host and open connections per host.
@@ -263,15 +232,9 @@ fn limits(family: &Family) -> [Rule; 3] {
     let open = Part::exceeds_connections(family, "peers", PEER_CONNECTIONS_MAX);
     let tcp = Part::of_protocols(&["tcp"]);
     [
-        Rule::new(
-            "rate of a network",
-            [Part::of_family(family), network, drop()],
-        ),
+        Rule::new("rate of a network", [Part::of_family(family), network, drop()]),
         Rule::new("rate of a host", [Part::of_family(family), host, drop()]),
-        Rule::new(
-            "open connections",
-            [Part::of_family(family), tcp, open, Part::reset()],
-        ),
+        Rule::new("open connections", [Part::of_family(family), tcp, open, Part::reset()]),
     ]
 }
 
@@ -284,11 +247,7 @@ fn clients() -> Chain {
     };
     let mut rules: Vec<Rule> = FAMILIES.iter().map(limit).collect();
     rules.push(Rule::new("within the limits", [Part::verdict("accept")]));
-    Chain {
-        name: "clients",
-        hook: None,
-        rules,
-    }
+    Chain { name: "clients", hook: None, rules }
 }
 
 /// Rejects outbound packets of the user ids that run jobs. The sandbox already denies network
@@ -300,11 +259,7 @@ fn output(config: &Config) -> Chain {
     let parts = [Part::of_users(first, last), Part::reject()];
     Chain {
         name: "output",
-        hook: Some(Hook {
-            name: "output",
-            priority: ("filter", 0),
-            policy: "accept",
-        }),
+        hook: Some(Hook { name: "output", priority: ("filter", 0), policy: "accept" }),
         rules: vec![Rule::new("users of jobs", parts)],
     }
 }

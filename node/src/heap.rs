@@ -94,17 +94,14 @@ mod tests {
     /// threshold was set.
     #[test]
     fn large_buffers_never_move_into_the_heap() {
-        run_isolated(
-            "heap::tests::large_buffers_never_move_into_the_heap",
-            || {
-                assert!(keep_small());
-                drop(Vec::<u8>::with_capacity(LARGE));
-                let before = mapped_bytes();
-                let buffer = Vec::<u8>::with_capacity(LARGE);
-                let mapped = mapped_bytes();
-                assert!(mapped >= before + LARGE / 2, "{} bytes", buffer.capacity());
-            },
-        );
+        run_isolated("heap::tests::large_buffers_never_move_into_the_heap", || {
+            assert!(keep_small());
+            drop(Vec::<u8>::with_capacity(LARGE));
+            let before = mapped_bytes();
+            let buffer = Vec::<u8>::with_capacity(LARGE);
+            let mapped = mapped_bytes();
+            assert!(mapped >= before + LARGE / 2, "{} bytes", buffer.capacity());
+        });
     }
 
     /// Goal: a runner can reuse the memory of large tensors. Method: a buffer that would get its
@@ -134,10 +131,7 @@ mod tests {
         run_isolated("heap::tests::free_pages_are_returned", || {
             let mut buffers: Vec<Option<Vec<u8>>> =
                 (0..1024).map(|_| Some(vec![1; BUFFER_BYTES])).collect();
-            buffers
-                .iter_mut()
-                .step_by(2)
-                .for_each(|buffer| *buffer = None);
+            buffers.iter_mut().step_by(2).for_each(|buffer| *buffer = None);
             let before = resident_bytes();
             assert!(trim());
             // 32 MiB were freed; at least half of that must be returned.

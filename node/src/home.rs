@@ -48,11 +48,9 @@ impl Home {
                 return Self::at(path);
             }
         }
-        let base = std::env::var_os("XDG_DATA_HOME")
-            .map(PathBuf::from)
-            .or_else(|| {
-                std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".local/share"))
-            });
+        let base = std::env::var_os("XDG_DATA_HOME").map(PathBuf::from).or_else(|| {
+            std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".local/share"))
+        });
         Self::at(base.unwrap_or_else(|| PathBuf::from(".")).join("palisade"))
     }
 
@@ -77,12 +75,7 @@ impl Home {
 
     /// Creates the directories of the home and its genesis file, all private to this user.
     pub(crate) fn create(&self, genesis: &[u8]) -> Result<(), Problem> {
-        for dir in [
-            self.root.clone(),
-            self.keys_dir(),
-            self.run_dir(),
-            self.data_dir(),
-        ] {
+        for dir in [self.root.clone(), self.keys_dir(), self.run_dir(), self.data_dir()] {
             file::private_dir(&dir)?;
         }
         file::write_private(&self.genesis_file(), genesis)
@@ -138,10 +131,9 @@ impl Home {
             .map(|dir| PathBuf::from(dir).join("node.toml"));
         let file = match explicit {
             Some(path) => Some(path.to_owned()),
-            None => [Some(from_home), from_service]
-                .into_iter()
-                .flatten()
-                .find(|path| path.exists()),
+            None => {
+                [Some(from_home), from_service].into_iter().flatten().find(|path| path.exists())
+            }
         };
         load::load(file.as_deref(), &load::environment())
     }
@@ -192,10 +184,6 @@ impl Chain {
         let genesis = Genesis::parse(&bytes).map_err(|error| {
             Problem::new("config.invalid", format!("{}: {error}", path.display()))
         })?;
-        Ok(Self {
-            id: ChainId::of_genesis(&bytes),
-            genesis,
-            bytes,
-        })
+        Ok(Self { id: ChainId::of_genesis(&bytes), genesis, bytes })
     }
 }

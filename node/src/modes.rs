@@ -43,10 +43,7 @@ fn supervise(args: &[OsString]) -> ExitCode {
         return ExitCode::from(Exit::Usage.code());
     };
     let parent = match args.get(3).and_then(|option| option.to_str()) {
-        Some("--tied") => args
-            .get(4)
-            .and_then(|pid| pid.to_str())
-            .and_then(|pid| pid.parse().ok()),
+        Some("--tied") => args.get(4).and_then(|pid| pid.to_str()).and_then(|pid| pid.parse().ok()),
         _ => None,
     };
     let dir = testnet::files::NetDir::at(std::path::PathBuf::from(dir));
@@ -78,18 +75,12 @@ pub(crate) fn set_process_name(args: &[OsString]) {
 fn run_job(engine: Option<&OsString>) -> ExitCode {
     // If this fails, models only run more slowly.
     let _kept = crate::heap::keep_for_tensors();
-    let engine = engine
-        .and_then(|text| text.to_str())
-        .and_then(|text| text.parse().ok());
+    let engine = engine.and_then(|text| text.to_str()).and_then(|text| text.parse().ok());
     let mut files = sandbox::inherited().into_iter().map(File::from);
     let (Some(engine), Some(task)) = (engine, files.next()) else {
         return ExitCode::from(Exit::Usage.code());
     };
-    let files = RunnerFiles {
-        task,
-        model: files.next(),
-        bundle: files.next(),
-    };
+    let files = RunnerFiles { task, model: files.next(), bundle: files.next() };
     // The runner calls `seal` to tighten its seccomp filter before it reads untrusted data.
     let seal = || sandbox::seal().map_err(io::Error::other);
     let mut out = io::stdout().lock();

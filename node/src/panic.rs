@@ -73,9 +73,7 @@ mod tests {
 
     #[test]
     fn panics_of_blocking_work_reach_the_caller() {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .build()
-            .unwrap();
+        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         assert!(runtime.block_on(run_blocking(catches_panics)));
         let failed = || runtime.block_on(run_blocking::<()>(|| panic!("as planned")));
         assert!(std::panic::catch_unwind(std::panic::AssertUnwindSafe(failed)).is_err());

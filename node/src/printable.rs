@@ -22,37 +22,21 @@ mod tests {
     fn control_characters_are_escaped() {
         for (text, escaped) in [
             ("\x1b[2J\x1b[31mHACK\n", "\\u{1b}[2J\\u{1b}[31mHACK\\n"),
-            (
-                "a\rb\tc\0d\u{7f}\u{9b}31m",
-                "a\\rb\\tc\\0d\\u{7f}\\u{9b}31m",
-            ),
+            ("a\rb\tc\0d\u{7f}\u{9b}31m", "a\\rb\\tc\\0d\\u{7f}\\u{9b}31m"),
             ("exe\u{202e}gnp", "exe\\u{202e}gnp"),
-            (
-                "\u{2066}x\u{2069}\u{200f}\u{61c}",
-                "\\u{2066}x\\u{2069}\\u{200f}\\u{61c}",
-            ),
+            ("\u{2066}x\u{2069}\u{200f}\u{61c}", "\\u{2066}x\\u{2069}\\u{200f}\\u{61c}"),
             ("two\u{2028}lines\u{2029}", "two\\u{2028}lines\\u{2029}"),
             ("\u{200b}\u{feff}\u{e0041}", "\\u{200b}\\u{feff}\\u{e0041}"),
         ] {
             assert_eq!(printable(text), escaped);
-            assert_eq!(
-                printable(escaped),
-                escaped,
-                "escaping twice changes nothing"
-            );
+            assert_eq!(printable(escaped), escaped, "escaping twice changes nothing");
         }
     }
 
     #[test]
     fn printable_text_is_unchanged() {
-        for text in [
-            "",
-            "Ziffern für Müller",
-            "数字 🦀",
-            "e\u{301}a",
-            r#"it's "a\b""#,
-            "a/b:0",
-        ] {
+        for text in ["", "Ziffern für Müller", "数字 🦀", "e\u{301}a", r#"it's "a\b""#, "a/b:0"]
+        {
             assert_eq!(printable(text), text);
         }
     }

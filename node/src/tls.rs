@@ -79,11 +79,7 @@ impl Certificate {
         let (chain, key) = (home.root().join(chain), home.root().join(key));
         check_access(home, [&chain, &key])?;
         let current = RwLock::new(load(&chain, &key)?);
-        Ok(Some(Arc::new(Self {
-            chain,
-            key,
-            current,
-        })))
+        Ok(Some(Arc::new(Self { chain, key, current })))
     }
 
     /// Reloads the files for new connections. After an error, the old certificate stays in use.
@@ -115,10 +111,7 @@ impl Certificate {
         authority: &Path,
     ) -> Result<ServerConfig, Problem> {
         let invalid = |error: &dyn std::fmt::Display| {
-            Problem::new(
-                "tls.certificate",
-                format!("{}: {error}", authority.display()),
-            )
+            Problem::new("tls.certificate", format!("{}: {error}", authority.display()))
         };
         let mut roots = RootCertStore::empty();
         for certificate in CertificateDer::pem_slice_iter(&read(authority)?) {
@@ -177,10 +170,7 @@ pub(crate) fn load(chain: &Path, key: &Path) -> Result<Arc<CertifiedKey>, Proble
     if certificates.is_empty() {
         return Err(invalid(chain, &"contains no certificate"));
     }
-    let length: usize = certificates
-        .iter()
-        .map(|certificate| certificate.len())
-        .sum();
+    let length: usize = certificates.iter().map(|certificate| certificate.len()).sum();
     if length > CHAIN_BYTES_MAX {
         let text = format!("{length} bytes of certificates, at most {CHAIN_BYTES_MAX} allowed");
         return Err(invalid(chain, &text));
@@ -188,9 +178,7 @@ pub(crate) fn load(chain: &Path, key: &Path) -> Result<Arc<CertifiedKey>, Proble
     let secret =
         PrivateKeyDer::from_pem_slice(&read(key)?).map_err(|error| invalid(key, &error))?;
     let certified = CertifiedKey::from_der(certificates, secret, &provider());
-    certified
-        .map(Arc::new)
-        .map_err(|error| invalid(chain, &error))
+    certified.map(Arc::new).map_err(|error| invalid(chain, &error))
 }
 
 /// Reads a PEM file. Its bytes are zeroed when they are dropped.

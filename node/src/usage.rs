@@ -14,10 +14,7 @@ use crate::problem::Problem;
 /// [`Problem`] as one JSON line, whose hint names the `--help` of the subcommand.
 pub(crate) fn report(error: &clap::Error, args: &[OsString]) -> ExitCode {
     // clap prints the human-readable message, so only the JSON line is left to print.
-    let output = Output {
-        format: Format::Jsonl,
-        quiet: false,
-    };
+    let output = Output { format: Format::Jsonl, quiet: false };
     let printed = error.print();
     if !error.use_stderr() {
         if let Err(error) = printed {
@@ -93,10 +90,7 @@ mod tests {
             "the following arguments were not provided: --model <MODEL> <X>"
         );
         assert_eq!(one_line("error: unknown `x`\n\n  tip: y\n"), "unknown `x`");
-        assert_eq!(
-            one_line("Jobs\n\nUsage: palisade job\n"),
-            "a subcommand is missing"
-        );
+        assert_eq!(one_line("Jobs\n\nUsage: palisade job\n"), "a subcommand is missing");
     }
 
     #[test]
@@ -111,14 +105,8 @@ mod tests {
             ("palisade --output=json -v job list", "palisade job list"),
             ("palisade --home job status --x", "palisade status"),
             ("palisade job --home x cancel", "palisade job cancel"),
-            (
-                "palisade testnet fault murder bob",
-                "palisade testnet fault",
-            ),
-            (
-                "palisade account transfer job list",
-                "palisade account transfer",
-            ),
+            ("palisade testnet fault murder bob", "palisade testnet fault"),
+            ("palisade account transfer job list", "palisade account transfer"),
             ("palisade testnet wait --timeout", "palisade testnet wait"),
             ("palisade -- job", "palisade"),
         ] {

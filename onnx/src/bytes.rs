@@ -35,10 +35,7 @@ impl Tensor {
     pub fn to_bytes(&self) -> Vec<u8> {
         macro_rules! little_endian {
             ($elements:expr) => {
-                $elements
-                    .iter()
-                    .flat_map(|element| element.to_le_bytes())
-                    .collect()
+                $elements.iter().flat_map(|element| element.to_le_bytes()).collect()
             };
         }
         match self.data() {

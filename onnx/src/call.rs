@@ -106,10 +106,9 @@ impl Call<'_> {
     pub(crate) fn scalar<T: Element + Copy>(&self, at: usize) -> Result<T> {
         match self.elements::<T>(at)? {
             [value] => Ok(*value),
-            several => Err(trap(format!(
-                "input {at} must have one element, not {}",
-                several.len()
-            ))),
+            several => {
+                Err(trap(format!("input {at} must have one element, not {}", several.len())))
+            }
         }
     }
 
@@ -273,12 +272,8 @@ impl Call<'_> {
         if let Some(rejected) = types.find(|dtype| !self.allows_type(*dtype)) {
             return Err(unsupported_type(rejected));
         }
-        let input_elements = self
-            .inputs
-            .iter()
-            .flatten()
-            .map(Tensor::len)
-            .fold(0, usize::saturating_add);
+        let input_elements =
+            self.inputs.iter().flatten().map(Tensor::len).fold(0, usize::saturating_add);
         self.charge(1, NODE_MILLIFUEL)?;
         self.charge(self.inputs.len(), INPUT_MILLIFUEL)?;
         self.charge(input_elements, operator.millifuel_per_read)

@@ -34,10 +34,7 @@ pub(crate) fn tensor_of(proto: &proto::Tensor) -> Result<Tensor> {
         return Err(ModelError::new(ErrorKind::UnsupportedType, why));
     }
     if proto.dims.len() > RANK_MAX {
-        let why = format!(
-            "{name:?} has {} axes, at most {RANK_MAX} allowed",
-            proto.dims.len()
-        );
+        let why = format!("{name:?} has {} axes, at most {RANK_MAX} allowed", proto.dims.len());
         return Err(ModelError::new(ErrorKind::LimitExceeded, why));
     }
     let dims = proto.dims.iter().map(|dim| usize::try_from(*dim));
@@ -49,10 +46,7 @@ pub(crate) fn tensor_of(proto: &proto::Tensor) -> Result<Tensor> {
         false => proto.data_type.into(),
     };
     let dtype = Dtype::from_code(code).ok_or_else(|| {
-        let why = format!(
-            "{name:?} has elements of the unknown type {}",
-            proto.data_type
-        );
+        let why = format!("{name:?} has elements of the unknown type {}", proto.data_type);
         ModelError::new(ErrorKind::UnsupportedType, why)
     })?;
     let data = if proto.raw_data.is_empty() {
@@ -93,12 +87,7 @@ fn unpack_nibbles(bytes: &[u8], signed: bool) -> Vec<i8> {
 macro_rules! from_le {
     ($bytes:expr, $type:ty) => {{
         let (chunks, _) = $bytes.as_chunks();
-        <$type>::wrap(Arc::new(
-            chunks
-                .iter()
-                .map(|chunk| <$type>::from_le_bytes(*chunk))
-                .collect(),
-        ))
+        <$type>::wrap(Arc::new(chunks.iter().map(|chunk| <$type>::from_le_bytes(*chunk)).collect()))
     }};
 }
 

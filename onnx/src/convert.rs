@@ -59,11 +59,7 @@ pub(crate) trait Number: Element + Copy + PartialOrd {
 /// long on some processors.
 #[inline(always)]
 fn unless_nan<T: Number>(value: T, compared: T) -> T {
-    if compared.is_nan() {
-        T::from_f64(f64::NAN)
-    } else {
-        value
-    }
+    if compared.is_nan() { T::from_f64(f64::NAN) } else { value }
 }
 
 /// Implements the conversion methods of [`Number`] with `as` casts.
@@ -228,11 +224,7 @@ pub(crate) fn widen(tensor: Tensor) -> Result<Tensor> {
 
 /// Converts between numeric and boolean types. A number is true unless it is zero.
 pub(crate) fn cast(tensor: Tensor, to: Dtype) -> Result<Tensor> {
-    let tensor = if tensor.dtype() == to {
-        tensor
-    } else {
-        widen(tensor)?
-    };
+    let tensor = if tensor.dtype() == to { tensor } else { widen(tensor)? };
     match (tensor.dtype(), to) {
         (from, to) if from == to => Ok(tensor),
         (Dtype::F32, Dtype::F16 | Dtype::BF16) => narrow(tensor, to),
@@ -270,10 +262,8 @@ fn convert_all<A: Number>(elements: &[A], to: Dtype) -> Result<Data> {
         Dtype::U32 => typed::<A, u32>(elements),
         Dtype::U64 => typed::<A, u64>(elements),
         Dtype::Bool => {
-            let bools: Vec<bool> = elements
-                .iter()
-                .map(|element| *element != A::default())
-                .collect();
+            let bools: Vec<bool> =
+                elements.iter().map(|element| *element != A::default()).collect();
             bool::wrap(bools.into())
         }
         Dtype::String | Dtype::Sequence => return Err(unsupported_type(to)),
@@ -315,10 +305,7 @@ mod tests {
         let tie = (1_i64 << 62) + (1 << 54);
         let excess = |value: i64| convert::<i64, bf16>(value).to_f64() - libm::exp2(62.0);
         assert_eq!([tie, tie + 1].map(excess), [0.0, libm::exp2(55.0)]);
-        assert_eq!(
-            convert::<i64, bf16>(-tie - 1),
-            -convert::<i64, bf16>(tie + 1)
-        );
+        assert_eq!(convert::<i64, bf16>(-tie - 1), -convert::<i64, bf16>(tie + 1));
     }
 
     #[test]

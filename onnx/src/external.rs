@@ -101,10 +101,7 @@ fn external_data_of(tensor: &proto::Tensor) -> Result<ExternalData, ModelError> 
         })
     };
     let location = value("location").ok_or_else(|| {
-        bad_model(format!(
-            "the external data of {:?} has no location",
-            tensor.name
-        ))
+        bad_model(format!("the external data of {:?} has no location", tensor.name))
     })?;
     Ok(ExternalData {
         location: location.to_owned(),
@@ -131,21 +128,14 @@ mod tests {
             external_data: entries.iter().map(entry).collect(),
             ..Default::default()
         };
-        let output = proto::ValueInfo {
-            name: "c".to_owned(),
-            r#type: None,
-        };
+        let output = proto::ValueInfo { name: "c".to_owned(), r#type: None };
         let graph = proto::Graph {
             initializer: vec![constant],
             output: vec![output],
             ..Default::default()
         };
         let graph = Some(graph);
-        proto::Model {
-            graph,
-            ..Default::default()
-        }
-        .encode_to_vec()
+        proto::Model { graph, ..Default::default() }.encode_to_vec()
     }
 
     #[test]
@@ -162,14 +152,7 @@ mod tests {
         assert!(Model::load(file.clone(), &Limits::default()).is_err());
         let inlined = inline_external_data(file, |external| {
             let (location, offset, length) = ("w.data".to_owned(), 8, Some(8));
-            assert_eq!(
-                *external,
-                ExternalData {
-                    location,
-                    offset,
-                    length
-                }
-            );
+            assert_eq!(*external, ExternalData { location, offset, length });
             Ok::<_, ModelError>([1.5_f32, -2.0].map(f32::to_le_bytes).concat())
         });
         let inlined = inlined.unwrap().unwrap();

@@ -43,11 +43,7 @@ impl<'m> Function<'m> {
         let constants = attributes.filter_map(|attribute| attribute.t.as_ref());
         let raw_bytes: usize = constants.map(|constant| constant.raw_data.len()).sum();
         let bytes = proto.encoded_len();
-        Self {
-            proto,
-            bytes: bytes as u64,
-            name_visits: (bytes - raw_bytes) / NAME_BYTES,
-        }
+        Self { proto, bytes: bytes as u64, name_visits: (bytes - raw_bytes) / NAME_BYTES }
     }
 }
 
@@ -78,11 +74,7 @@ impl Builder<'_> {
         &mut self,
         scope: &mut Scope,
         node: &proto::Node,
-        Function {
-            proto: function,
-            bytes,
-            name_visits,
-        }: Function<'_>,
+        Function { proto: function, bytes, name_visits }: Function<'_>,
         depth: usize,
     ) -> Result<()> {
         self.claim(bytes)?;
@@ -151,11 +143,7 @@ impl<'a> FunctionCall<'a> {
         let arguments = node.input.iter().map(String::as_str).chain(repeat(""));
         let pairs = names.zip(arguments);
         let (absent, inputs): (Vec<_>, _) = pairs.partition(|(_, argument)| argument.is_empty());
-        Ok(Self {
-            inputs,
-            absent: absent.into_iter().map(|(name, _)| name).collect(),
-            attributes,
-        })
+        Ok(Self { inputs, absent: absent.into_iter().map(|(name, _)| name).collect(), attributes })
     }
 
     /// A node of the function's body with omitted inputs cleared and references to the function's attributes
@@ -166,21 +154,14 @@ impl<'a> FunctionCall<'a> {
         node.input.iter_mut().filter(absent).for_each(String::clear);
         let attributes = node.attribute.into_iter().filter_map(|mut attribute| {
             if let Some(graph) = &mut attribute.g {
-                graph.node = graph
-                    .node
-                    .iter()
-                    .map(|node| self.substituted(node))
-                    .collect();
+                graph.node = graph.node.iter().map(|node| self.substituted(node)).collect();
             }
             if attribute.ref_attr_name.is_empty() {
                 return Some(attribute);
             }
             let value = *self.attributes.get(attribute.ref_attr_name.as_str())?;
             let name = attribute.name;
-            Some(proto::Attribute {
-                name,
-                ..value.clone()
-            })
+            Some(proto::Attribute { name, ..value.clone() })
         });
         node.attribute = attributes.collect();
         node
@@ -222,17 +203,13 @@ mod tests {
         let graph = graph(&names.join(" "), vec![node], "out");
         let run = |model: crate::Model| model.run(inputs, &mut Budget::new(1 << 30, 1 << 30));
         let outputs = model(graph, functions).and_then(run);
-        outputs
-            .map(|mut outputs| outputs.remove(0))
-            .map_err(|error| error.kind)
+        outputs.map(|mut outputs| outputs.remove(0)).map_err(|error| error.kind)
     }
 
     /// A function that joins two tensors along its attribute `along`, which is 0 unless the caller
     /// sets it.
     fn join() -> proto::Function {
-        let concat = node("Concat")
-            .reference("axis", "along")
-            .wired("a b", "joined");
+        let concat = node("Concat").reference("axis", "along").wired("a b", "joined");
         let mut join = function("Join", &["a", "b"], vec![concat], &["joined"]);
         let along = node("").int("along", 0).wired("", "");
         join.attribute_proto = along.attribute;
@@ -245,11 +222,7 @@ mod tests {
         let call = || node("Join").domain("local");
         let joined = run_node(call().wired("x y", "out"), vec![join()], inputs());
         assert_eq!(joined.unwrap().dims(), [2, 2]);
-        let joined = run_node(
-            call().int("along", 1).wired("x y", "out"),
-            vec![join()],
-            inputs(),
-        );
+        let joined = run_node(call().int("along", 1).wired("x y", "out"), vec![join()], inputs());
         assert_eq!(joined.unwrap().dims(), [1, 4]);
         let unknown = call().int("axis", 1).wired("x y", "out");
         let result = run_node(unknown, vec![join()], inputs());

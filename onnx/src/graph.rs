@@ -180,13 +180,9 @@ impl Builder<'_> {
         let nesting = self.limits.nesting;
         for node in sorted_topologically(&proto.node, nesting, &mut self.name_visits_left)? {
             let describe = || format!("{} {:?}", node.op_type, node.name);
-            self.add_node(&mut scope, node, depth)
-                .map_err(|error| error.at(describe))?;
+            self.add_node(&mut scope, node, depth).map_err(|error| error.at(describe))?;
         }
-        let outputs = proto
-            .output
-            .iter()
-            .map(|output| scope.resolve(&output.name));
+        let outputs = proto.output.iter().map(|output| scope.resolve(&output.name));
         let outputs = outputs.collect::<Result<Vec<_>>>()?;
         if outputs.iter().any(|source| scope.is_4_bit(*source)) {
             return Err(unsupported_4_bit());
@@ -201,10 +197,8 @@ impl Builder<'_> {
     pub(crate) fn claim(&mut self, bytes: u64) -> Result<()> {
         let bytes = self.bytes.saturating_add(bytes);
         if bytes > self.limits.memory {
-            let why = format!(
-                "constants and attributes take more than {} bytes",
-                self.limits.memory
-            );
+            let why =
+                format!("constants and attributes take more than {} bytes", self.limits.memory);
             return Err(ModelError::new(ErrorKind::LimitExceeded, why));
         }
         self.bytes = bytes;
@@ -283,16 +277,10 @@ impl Builder<'_> {
     /// Finds a node's operator and operator set, and checks the number of its inputs and outputs.
     fn find_operator(&self, proto: &proto::Node) -> Result<(&'static Operator, i64)> {
         let domain = domain_of(&proto.domain).ok_or_else(|| {
-            unsupported(format!(
-                "the domain {:?} of {}",
-                proto.domain, proto.op_type
-            ))
+            unsupported(format!("the domain {:?} of {}", proto.domain, proto.op_type))
         })?;
         let opset = *self.opsets.get(&domain).ok_or_else(|| {
-            bad_model(format!(
-                "no operator set is imported for {:?}",
-                proto.domain
-            ))
+            bad_model(format!("no operator set is imported for {:?}", proto.domain))
         })?;
         let operator = operator_of(domain, &proto.op_type, opset)
             .ok_or_else(|| unsupported(format!("{} of operator set {opset}", proto.op_type)))?;
@@ -350,11 +338,7 @@ impl Builder<'_> {
                     None
                 }
             };
-            captured.push(Captured {
-                name,
-                constant,
-                four_bit: scope.is_4_bit(source),
-            });
+            captured.push(Captured { name, constant, four_bit: scope.is_4_bit(source) });
         }
         let graph = self.build_graph(proto, captured, depth)?;
         Ok(AttributeValue::Graph(Box::new(Subgraph {

@@ -49,13 +49,7 @@ fn exp_parts(x: f32) -> (f32, i32) {
     let rest = whole.mul_add(LN_2_EXCESS, whole.mul_add(-LN_2, x));
     let tail = polynomial(
         rest,
-        [
-            1.382_146_8e-3,
-            8.368_663e-3,
-            4.166_825_5e-2,
-            0.166_665_21,
-            0.499_999_94,
-        ],
+        [1.382_146_8e-3, 8.368_663e-3, 4.166_825_5e-2, 0.166_665_21, 0.499_999_94],
     );
     (tail.mul_add(rest * rest, rest), power.cast_signed())
 }
@@ -80,10 +74,7 @@ pub(crate) fn nearest(x: f32) -> i32 {
     const LIMIT: f32 = 4_194_304.0;
     let x = if x > -LIMIT { x } else { -LIMIT };
     let x = if x < LIMIT - 1.0 { x } else { LIMIT - 1.0 };
-    (x + ROUNDER)
-        .to_bits()
-        .wrapping_sub(ROUNDER.to_bits())
-        .cast_signed()
+    (x + ROUNDER).to_bits().wrapping_sub(ROUNDER.to_bits()).cast_signed()
 }
 
 /// `e^x`. The input is clamped to where the result underflows to 0 or overflows to infinity.
@@ -200,13 +191,7 @@ mod tests {
     use super::*;
 
     /// Name, f32 function, f64 reference, range of inputs, and largest allowed error in ULP.
-    type Case = (
-        &'static str,
-        fn(f32) -> f32,
-        fn(f64) -> f64,
-        (f32, f32),
-        f64,
-    );
+    type Case = (&'static str, fn(f32) -> f32, fn(f64) -> f64, (f32, f32), f64);
 
     const ALL: (f32, f32) = (f32::NEG_INFINITY, f32::INFINITY);
     const CASES: [Case; 7] = [

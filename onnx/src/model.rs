@@ -38,12 +38,7 @@ pub struct Limits {
 
 impl Default for Limits {
     fn default() -> Self {
-        Self {
-            nodes: 16_384,
-            nesting: 8,
-            memory: 2 << 30,
-            folding_fuel: 0,
-        }
+        Self { nodes: 16_384, nesting: 8, memory: 2 << 30, folding_fuel: 0 }
     }
 }
 
@@ -86,10 +81,7 @@ impl Model {
         check_size(&file, limits.memory)?;
         let decoded = proto::Model::decode(file);
         let model = decoded.map_err(|error| bad_model(format!("not an ONNX file: {error}")))?;
-        let graph = model
-            .graph
-            .as_ref()
-            .ok_or_else(|| bad_model("the file has no graph"))?;
+        let graph = model.graph.as_ref().ok_or_else(|| bad_model("the file has no graph"))?;
         let mut builder = Builder {
             limits,
             functions: Functions::new(&model.functions)?,
@@ -170,41 +162,27 @@ impl Model {
                 )));
             }
         }
-        let live_bytes = inputs
-            .iter()
-            .map(Tensor::bytes)
-            .fold(self.bytes, u64::saturating_add);
+        let live_bytes = inputs.iter().map(Tensor::bytes).fold(self.bytes, u64::saturating_add);
         budget.claim(live_bytes)?;
         let inputs = inputs.into_iter().map(Some).collect();
         let observer = RefCell::new(observer);
         let observe = |outputs: &[Tensor]| (observer.borrow_mut())(outputs);
         let outputs = crate::run::run(&self.graph, inputs, budget, &observe)?;
-        outputs
-            .into_iter()
-            .map(|output| canonicalize_nans(stacked(output, budget)?))
-            .collect()
+        outputs.into_iter().map(|output| canonicalize_nans(stacked(output, budget)?)).collect()
     }
 }
 
 /// Reads the declaration of an input or output. A length of 0 or less counts as free; an absent
 /// length decodes as 0.
 pub(crate) fn value_info_of(value: &proto::ValueInfo) -> ValueInfo {
-    let declared = value
-        .r#type
-        .as_ref()
-        .and_then(|declared| declared.tensor_type.as_ref());
-    let dims = declared
-        .and_then(|tensor| tensor.shape.as_ref())
-        .map(|shape| {
-            let dims = shape
-                .dim
-                .iter()
-                .map(|dim| match usize::try_from(dim.dim_value) {
-                    Ok(length) if length > 0 => Dim::Fixed(length),
-                    _ => Dim::Free(Some(dim.dim_param.clone()).filter(|name| !name.is_empty())),
-                });
-            dims.collect()
+    let declared = value.r#type.as_ref().and_then(|declared| declared.tensor_type.as_ref());
+    let dims = declared.and_then(|tensor| tensor.shape.as_ref()).map(|shape| {
+        let dims = shape.dim.iter().map(|dim| match usize::try_from(dim.dim_value) {
+            Ok(length) if length > 0 => Dim::Fixed(length),
+            _ => Dim::Free(Some(dim.dim_param.clone()).filter(|name| !name.is_empty())),
         });
+        dims.collect()
+    });
     ValueInfo {
         name: value.name.clone(),
         dtype: declared.and_then(|tensor| Dtype::from_code(tensor.elem_type.into())),

@@ -37,10 +37,7 @@ pub(crate) fn free_names<'m>(
         .checked_sub(1)
         .ok_or_else(|| ModelError::new(ErrorKind::LimitExceeded, "graphs are nested too deep"))?;
     let inputs = graph.input.iter().map(|input| input.name.as_str());
-    let constants = graph
-        .initializer
-        .iter()
-        .map(|constant| constant.name.as_str());
+    let constants = graph.initializer.iter().map(|constant| constant.name.as_str());
     let written = graph.node.iter().flat_map(|node| &node.output);
     let defined = inputs.chain(constants).chain(written.map(String::as_str));
     let defined: BTreeSet<&str> = defined.collect();
@@ -131,9 +128,7 @@ mod tests {
         let choice = node("If").graph("then_branch", branch.clone());
         let unsorted = vec![
             choice.graph("else_branch", branch).wired("cond", "y"),
-            node("Cast")
-                .int("to", Dtype::Bool.code())
-                .wired("x", "cond"),
+            node("Cast").int("to", Dtype::Bool.code()).wired("x", "cond"),
             node("Add").wired("a x", "b"),
             node("Add").wired("x x", "a"),
         ];

@@ -15,10 +15,7 @@ impl Builder<'_> {
             return;
         }
         let mut readers = vec![0_usize; graph.constants.len()];
-        let inputs = graph
-            .nodes
-            .iter()
-            .flat_map(|node| node.inputs.iter().flatten());
+        let inputs = graph.nodes.iter().flat_map(|node| node.inputs.iter().flatten());
         for source in inputs.chain(&graph.outputs) {
             if let ValueSource::Constant(at) = source {
                 readers[*at] += 1;

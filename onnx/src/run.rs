@@ -33,10 +33,7 @@ impl Frame<'_> {
         subgraph: &Subgraph,
         inputs: Vec<Tensor>,
     ) -> Result<Vec<Tensor>> {
-        let captured = subgraph
-            .captures
-            .iter()
-            .map(|slot| self.values[*slot].clone());
+        let captured = subgraph.captures.iter().map(|slot| self.values[*slot].clone());
         let mut values: Vec<_> = inputs.into_iter().map(Some).collect();
         values.extend(captured);
         run(&subgraph.graph, values, self.budget, self.observer)
@@ -55,11 +52,7 @@ pub(crate) fn run(
     observer: Observer<'_>,
 ) -> Result<Vec<Tensor>> {
     if values.len() != graph.inputs {
-        let why = format!(
-            "the graph takes {} inputs, not {}",
-            graph.inputs,
-            values.len()
-        );
+        let why = format!("the graph takes {} inputs, not {}", graph.inputs, values.len());
         return Err(bad_model(why));
     }
     budget.charge(graph.slots as u64, SLOT_MILLIFUEL)?;
@@ -74,11 +67,7 @@ pub(crate) fn run(
             .iter()
             .map(|source| source.and_then(|source| read_input(graph, source, &mut values)));
         let inputs = inputs.collect();
-        let frame = Frame {
-            values: &values,
-            budget,
-            observer,
-        };
+        let frame = Frame { values: &values, budget, observer };
         let outputs = run_node(node, inputs, &frame);
         let describe = || format!("{} {:?}", node.operator.name, node.name);
         let outputs = outputs.map_err(|error| error.at(describe))?;
@@ -113,21 +102,13 @@ pub(crate) fn run_alone(
     inputs: Vec<Option<Tensor>>,
     budget: &Budget,
 ) -> Result<Vec<Tensor>> {
-    let frame = Frame {
-        values: &[],
-        budget,
-        observer: &|_| {},
-    };
+    let frame = Frame { values: &[], budget, observer: &|_| {} };
     run_node(node, inputs, &frame)
 }
 
 fn run_node(node: &Node, inputs: Vec<Option<Tensor>>, frame: &Frame<'_>) -> Result<Vec<Tensor>> {
     let live = frame.budget.live_bytes();
-    let mut call = Call {
-        node,
-        inputs,
-        frame,
-    };
+    let mut call = Call { node, inputs, frame };
     call.charge_inputs()?;
     let outputs = (node.operator.run)(&mut call)?;
     check_outputs(outputs, frame.budget.live_bytes() - live)
@@ -157,19 +138,11 @@ fn read_input(graph: &Graph, source: ValueSource, values: &mut [Option<Tensor>])
 /// Fails if an output has more than [`RANK_MAX`] axes. Debug builds also assert that the operator
 /// reserved its outputs: they must fit in the `claimed` bytes.
 fn check_outputs(outputs: Vec<Tensor>, claimed: u64) -> Result<Vec<Tensor>> {
-    let produced = outputs
-        .iter()
-        .map(|output| output.len() as u64 * output.dtype().width() as u64);
-    debug_assert!(
-        produced.sum::<u64>() <= claimed,
-        "an output was not reserved in the budget"
-    );
+    let produced = outputs.iter().map(|output| output.len() as u64 * output.dtype().width() as u64);
+    debug_assert!(produced.sum::<u64>() <= claimed, "an output was not reserved in the budget");
     match outputs.iter().find(|output| output.rank() > RANK_MAX) {
         Some(output) => {
-            let why = format!(
-                "an output has {} axes, at most {RANK_MAX} allowed",
-                output.rank()
-            );
+            let why = format!("an output has {} axes, at most {RANK_MAX} allowed", output.rank());
             Err(ModelError::new(ErrorKind::LimitExceeded, why))
         }
         None => Ok(outputs),

@@ -14,9 +14,7 @@ pub(crate) fn volume(dims: &[usize]) -> Result<usize> {
         return Ok(0);
     }
     let volume = dims.iter().try_fold(1_usize, |volume, dim| {
-        volume
-            .checked_mul(*dim)
-            .filter(|volume| *volume <= ELEMENTS_MAX)
+        volume.checked_mul(*dim).filter(|volume| *volume <= ELEMENTS_MAX)
     });
     volume.ok_or_else(|| {
         // A shape from an attribute can be arbitrarily long, so the message shows only its start.
@@ -29,9 +27,7 @@ pub(crate) fn volume(dims: &[usize]) -> Result<usize> {
 /// Converts an `axis` attribute, which may count from the end as a negative number, to the index of the axis.
 pub(crate) fn normalize_axis(axis: i64, rank: usize) -> Result<usize> {
     let from_start = if axis < 0 {
-        usize::try_from(axis.unsigned_abs())
-            .ok()
-            .and_then(|back| rank.checked_sub(back))
+        usize::try_from(axis.unsigned_abs()).ok().and_then(|back| rank.checked_sub(back))
     } else {
         usize::try_from(axis).ok().filter(|axis| *axis < rank)
     };
@@ -58,9 +54,7 @@ pub(crate) fn broadcast(left: &[usize], right: &[usize]) -> Result<Vec<usize>> {
         .map(|at| match (length(left, at), length(right, at)) {
             (one, other) if one == other || other == 1 => Ok(one),
             (1, other) => Ok(other),
-            _ => Err(trap(format!(
-                "the shapes {left:?} and {right:?} do not broadcast"
-            ))),
+            _ => Err(trap(format!("the shapes {left:?} and {right:?} do not broadcast"))),
         })
         .collect()
 }
@@ -89,10 +83,8 @@ impl Lines {
     /// The lines along one axis.
     pub(crate) fn along(dims: &[usize], axis: usize) -> Self {
         // The product saturates, because the other axes of an empty tensor can be arbitrarily long.
-        let product = |dims: &[usize]| {
-            dims.iter()
-                .fold(1, |all: usize, dim| all.saturating_mul(*dim))
-        };
+        let product =
+            |dims: &[usize]| dims.iter().fold(1, |all: usize, dim| all.saturating_mul(*dim));
         Self {
             outer: product(&dims[..axis]),
             length: dims[axis],
@@ -111,11 +103,7 @@ impl Lines {
             *length = length.saturating_mul(*dim);
         }
         let [outer, length, inner] = lengths;
-        Some(Self {
-            outer,
-            length,
-            inner,
-        })
+        Some(Self { outer, length, inner })
     }
 
     /// How many lines there are.
@@ -179,11 +167,7 @@ impl<const N: usize> Runs<N> {
         };
         let (len, step) = (lengths.pop().unwrap_or(0), steps.pop().unwrap_or([0; N]));
         Self {
-            next: (len > 0).then_some(Run {
-                at: [0; N],
-                step,
-                len,
-            }),
+            next: (len > 0).then_some(Run { at: [0; N], step, len }),
             index: vec![0; lengths.len()],
             lengths,
             steps,
@@ -246,24 +230,15 @@ pub(crate) fn gather<T: Clone>(
     strides: &[usize],
 ) -> Vec<T> {
     let mut out = Vec::with_capacity(volume(dims).unwrap_or(0));
-    walk(
-        dims,
-        [strides],
-        |Run {
-             at: [at],
-             step: [step],
-             len,
-         }| {
-            let first = from.wrapping_add(at);
-            match step {
-                1 => out.extend_from_slice(&elements[first..first + len]),
-                0 => out.extend(std::iter::repeat_n(&elements[first], len).cloned()),
-                _ => out.extend(
-                    (0..len)
-                        .map(|nth| elements[first.wrapping_add(nth.wrapping_mul(step))].clone()),
-                ),
-            }
-        },
-    );
+    walk(dims, [strides], |Run { at: [at], step: [step], len }| {
+        let first = from.wrapping_add(at);
+        match step {
+            1 => out.extend_from_slice(&elements[first..first + len]),
+            0 => out.extend(std::iter::repeat_n(&elements[first], len).cloned()),
+            _ => out.extend(
+                (0..len).map(|nth| elements[first.wrapping_add(nth.wrapping_mul(step))].clone()),
+            ),
+        }
+    });
     out
 }

@@ -170,9 +170,7 @@ impl Tensor {
         let dims = dims.into();
         if volume(&dims)? != data.len() {
             let elements = data.len();
-            return Err(trap(format!(
-                "{elements} elements do not match the shape {dims:?}"
-            )));
+            return Err(trap(format!("{elements} elements do not match the shape {dims:?}")));
         }
         Ok(Self { dims, data })
     }
@@ -181,10 +179,7 @@ impl Tensor {
     #[must_use]
     pub fn scalar<T: Element>(value: T) -> Self {
         let data = T::wrap(Arc::new(vec![value]));
-        Self {
-            dims: Vec::new(),
-            data,
-        }
+        Self { dims: Vec::new(), data }
     }
 
     /// The lengths of its axes.
@@ -252,9 +247,7 @@ impl Tensor {
     /// If the element type is not `T`.
     pub fn into_elements<T: Element>(self) -> Result<Vec<T>> {
         let elements = T::owned(self.data);
-        Ok(unshared(
-            elements.map_err(|data| unsupported_type(data.dtype()))?,
-        ))
+        Ok(unshared(elements.map_err(|data| unsupported_type(data.dtype()))?))
     }
 
     /// Bytes of memory that the elements take, including the contents of strings and sequences.

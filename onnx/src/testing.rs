@@ -29,16 +29,8 @@ pub(crate) struct Case {
 /// A node of the newest supported operator set, with one output.
 pub(crate) fn node(operator: &str) -> Case {
     let op_type = operator.to_owned();
-    let node = proto::Node {
-        op_type,
-        ..Default::default()
-    };
-    Case {
-        node,
-        opset: OPSETS.1,
-        ml_opset: ML_OPSETS.1,
-        outputs: 1,
-    }
+    let node = proto::Node { op_type, ..Default::default() };
+    Case { node, opset: OPSETS.1, ml_opset: ML_OPSETS.1, outputs: 1 }
 }
 
 /// A graph of nodes built with [`Case::wired`]. `inputs` and `outputs` are space-separated names.
@@ -60,19 +52,13 @@ fn value(name: &str) -> proto::ValueInfo {
 
 /// An input or output with a declared type and shape.
 pub(crate) fn typed(name: &str, dtype: Dtype, dims: &[i64]) -> proto::ValueInfo {
-    let dim = dims.iter().map(|dim| proto::Dimension {
-        dim_value: *dim,
-        ..Default::default()
-    });
+    let dim = dims.iter().map(|dim| proto::Dimension { dim_value: *dim, ..Default::default() });
     let tensor_type = Some(proto::TensorType {
         elem_type: i32::try_from(dtype.code()).unwrap(),
         shape: Some(proto::Shape { dim: dim.collect() }),
     });
     let r#type = Some(proto::ValueType { tensor_type });
-    proto::ValueInfo {
-        r#type,
-        ..value(name)
-    }
+    proto::ValueInfo { r#type, ..value(name) }
 }
 
 /// Loads a model that imports the newest operator sets. `functions` belong to the domain `local`.
@@ -97,16 +83,9 @@ fn load(
 
 /// The `opset_import` list of a model or function.
 pub(crate) fn opsets(opset: i64, ml_opset: i64) -> Vec<proto::OperatorSet> {
-    let versions = [
-        ("", opset),
-        ("ai.onnx.ml", ml_opset),
-        ("com.microsoft", 1),
-        ("local", 1),
-    ];
-    let opsets = versions.map(|(domain, version)| proto::OperatorSet {
-        domain: domain.to_owned(),
-        version,
-    });
+    let versions = [("", opset), ("ai.onnx.ml", ml_opset), ("com.microsoft", 1), ("local", 1)];
+    let opsets =
+        versions.map(|(domain, version)| proto::OperatorSet { domain: domain.to_owned(), version });
     opsets.into()
 }
 
@@ -123,76 +102,31 @@ impl Case {
     }
 
     pub(crate) fn int(self, name: &str, i: i64) -> Self {
-        self.with(
-            name,
-            proto::Attribute {
-                i,
-                r#type: INT,
-                ..Default::default()
-            },
-        )
+        self.with(name, proto::Attribute { i, r#type: INT, ..Default::default() })
     }
 
     pub(crate) fn ints(self, name: &str, ints: &[i64]) -> Self {
         let ints = ints.to_vec();
-        self.with(
-            name,
-            proto::Attribute {
-                ints,
-                r#type: INTS,
-                ..Default::default()
-            },
-        )
+        self.with(name, proto::Attribute { ints, r#type: INTS, ..Default::default() })
     }
 
     pub(crate) fn float(self, name: &str, f: f32) -> Self {
-        self.with(
-            name,
-            proto::Attribute {
-                f,
-                r#type: FLOAT,
-                ..Default::default()
-            },
-        )
+        self.with(name, proto::Attribute { f, r#type: FLOAT, ..Default::default() })
     }
 
     pub(crate) fn floats(self, name: &str, floats: &[f32]) -> Self {
         let floats = floats.to_vec();
-        self.with(
-            name,
-            proto::Attribute {
-                floats,
-                r#type: FLOATS,
-                ..Default::default()
-            },
-        )
+        self.with(name, proto::Attribute { floats, r#type: FLOATS, ..Default::default() })
     }
 
     pub(crate) fn text(self, name: &str, text: &str) -> Self {
         let s = Bytes::copy_from_slice(text.as_bytes());
-        self.with(
-            name,
-            proto::Attribute {
-                s,
-                r#type: STRING,
-                ..Default::default()
-            },
-        )
+        self.with(name, proto::Attribute { s, r#type: STRING, ..Default::default() })
     }
 
     pub(crate) fn texts(self, name: &str, texts: &[&str]) -> Self {
-        let strings = texts
-            .iter()
-            .map(|text| Bytes::copy_from_slice(text.as_bytes()))
-            .collect();
-        self.with(
-            name,
-            proto::Attribute {
-                strings,
-                r#type: STRINGS,
-                ..Default::default()
-            },
-        )
+        let strings = texts.iter().map(|text| Bytes::copy_from_slice(text.as_bytes())).collect();
+        self.with(name, proto::Attribute { strings, r#type: STRINGS, ..Default::default() })
     }
 
     /// Adds a tensor attribute with one axis, from its elements' little-endian bytes.
@@ -203,36 +137,16 @@ impl Case {
             raw_data: bytes.into(),
             ..Default::default()
         };
-        self.with(
-            name,
-            proto::Attribute {
-                t: Some(tensor),
-                r#type: TENSOR,
-                ..Default::default()
-            },
-        )
+        self.with(name, proto::Attribute { t: Some(tensor), r#type: TENSOR, ..Default::default() })
     }
 
     pub(crate) fn graph(self, name: &str, graph: proto::Graph) -> Self {
-        self.with(
-            name,
-            proto::Attribute {
-                g: Some(graph),
-                r#type: GRAPH,
-                ..Default::default()
-            },
-        )
+        self.with(name, proto::Attribute { g: Some(graph), r#type: GRAPH, ..Default::default() })
     }
 
     /// For a node in a function body: adds an attribute that refers to the function attribute `of`.
     pub(crate) fn reference(self, name: &str, of: &str) -> Self {
-        self.with(
-            name,
-            proto::Attribute {
-                ref_attr_name: of.to_owned(),
-                ..Default::default()
-            },
-        )
+        self.with(name, proto::Attribute { ref_attr_name: of.to_owned(), ..Default::default() })
     }
 
     /// Moves the node to the domain `ai.onnx.ml`.

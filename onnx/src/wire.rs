@@ -69,10 +69,8 @@ pub(crate) fn check_size(file: &[u8], memory: u64) -> Result<()> {
         BASE_MEMORY.saturating_add((file.len() as u64).saturating_mul(MEMORY_PER_FILE_BYTE));
     let needed = decoded_bytes(file, &MODEL, DEPTH_MAX)?;
     if needed > allowed.min(memory) {
-        let why = format!(
-            "decoding the {}-byte file would take {needed} bytes of memory",
-            file.len()
-        );
+        let why =
+            format!("decoding the {}-byte file would take {needed} bytes of memory", file.len());
         return Err(ModelError::new(ErrorKind::LimitExceeded, why));
     }
     Ok(())
@@ -154,9 +152,8 @@ fn take<'a>(bytes: &mut &'a [u8], length: u64) -> Result<&'a [u8]> {
 pub(crate) fn varint(bytes: &mut &[u8]) -> Result<u64> {
     let mut value = 0;
     for shift in (0..64).step_by(7) {
-        let (byte, rest) = bytes
-            .split_first()
-            .ok_or_else(|| bad_model("a protobuf varint is truncated"))?;
+        let (byte, rest) =
+            bytes.split_first().ok_or_else(|| bad_model("a protobuf varint is truncated"))?;
         *bytes = rest;
         value |= u64::from(byte & 0x7f) << shift;
         if byte & 0x80 == 0 {

@@ -152,26 +152,17 @@ impl Block {
     /// # Errors
     /// [`BlockError`] for bytes that are not exactly one well-formed block.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, BlockError> {
-        let (head, rest) = bytes
-            .split_at_checked(HEADER_BYTES)
-            .ok_or(BlockError::TooShort(bytes.len()))?;
+        let (head, rest) =
+            bytes.split_at_checked(HEADER_BYTES).ok_or(BlockError::TooShort(bytes.len()))?;
         let header: Header = decode_canonical(head)?;
         if header.version != HEADER_VERSION {
-            return Err(BlockError::Version {
-                found: header.version,
-            });
+            return Err(BlockError::Version { found: header.version });
         }
         let found = tagged_hash(Tag::Body, &[rest]);
         if found != header.body_hash {
-            return Err(BlockError::BodyHash {
-                found,
-                expected: header.body_hash,
-            });
+            return Err(BlockError::BodyHash { found, expected: header.body_hash });
         }
-        Ok(Self {
-            header,
-            body: decode_canonical(rest)?,
-        })
+        Ok(Self { header, body: decode_canonical(rest)? })
     }
 }
 
@@ -181,13 +172,11 @@ impl Block {
 /// mismatch means that the bytes are not the block that was proposed.
 #[must_use]
 pub fn is_block_with_id(bytes: &[u8], id: &BlockId) -> bool {
-    bytes
-        .split_at_checked(HEADER_BYTES)
-        .is_some_and(|(head, body)| {
-            decode_canonical::<Header>(head).is_ok_and(|header| {
-                header.id() == *id && header.body_hash == tagged_hash(Tag::Body, &[body])
-            })
+    bytes.split_at_checked(HEADER_BYTES).is_some_and(|(head, body)| {
+        decode_canonical::<Header>(head).is_ok_and(|header| {
+            header.id() == *id && header.body_hash == tagged_hash(Tag::Body, &[body])
         })
+    })
 }
 
 #[cfg(test)]

@@ -38,10 +38,7 @@ pub enum CodecError {
 const DECODE_LIMIT: usize = 32 << 20;
 
 const fn config() -> Configuration<BigEndian, Fixint, Limit<DECODE_LIMIT>> {
-    standard()
-        .with_big_endian()
-        .with_fixed_int_encoding()
-        .with_limit::<DECODE_LIMIT>()
+    standard().with_big_endian().with_fixed_int_encoding().with_limit::<DECODE_LIMIT>()
 }
 
 /// The canonical bytes of a value.
@@ -60,10 +57,7 @@ pub fn encode<T: bincode::Encode>(value: &T) -> Vec<u8> {
 /// [`CodecError`] if `bytes` are longer than `T::BYTES_MAX` or not the canonical encoding of a `T`.
 pub fn decode_canonical<T: Canonical>(bytes: &[u8]) -> Result<T, CodecError> {
     if bytes.len() > T::BYTES_MAX {
-        return Err(CodecError::TooLong {
-            len: bytes.len(),
-            max: T::BYTES_MAX,
-        });
+        return Err(CodecError::TooLong { len: bytes.len(), max: T::BYTES_MAX });
     }
     let (value, used) = bincode::decode_from_slice::<T, _>(bytes, config())
         .map_err(|error| CodecError::Malformed(error_text(&error)))?;
@@ -177,11 +171,7 @@ mod tests {
     }
 
     fn sample() -> Sample {
-        Sample {
-            version: 1,
-            list: vec![7, 8],
-            map: [(1, 2), (3, 4)].into(),
-        }
+        Sample { version: 1, list: vec![7, 8], map: [(1, 2), (3, 4)].into() }
     }
 
     #[test]
@@ -190,15 +180,9 @@ mod tests {
         assert_eq!(decode_canonical::<Sample>(&bytes), Ok(sample()));
         let mut longer = bytes.clone();
         longer.push(0);
-        assert_eq!(
-            decode_canonical::<Sample>(&longer),
-            Err(CodecError::Trailing(1))
-        );
+        assert_eq!(decode_canonical::<Sample>(&longer), Err(CodecError::Trailing(1)));
         let shorter = &bytes[..bytes.len() - 1];
-        assert!(matches!(
-            decode_canonical::<Sample>(shorter),
-            Err(CodecError::Malformed(_))
-        ));
+        assert!(matches!(decode_canonical::<Sample>(shorter), Err(CodecError::Malformed(_))));
     }
 
     #[test]
@@ -213,14 +197,8 @@ mod tests {
         let rows: [(&[u8], &str); 5] = [
             (&[7], "malformed: unknown variant 7"),
             (&[0, 9], "malformed: 9 is not a bool, which is 0 or 1"),
-            (
-                &[0, 1, 0],
-                "malformed: unexpected end of input, at least 7 more bytes needed",
-            ),
-            (
-                &[0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 255],
-                "malformed: a string is not UTF-8",
-            ),
+            (&[0, 1, 0], "malformed: unexpected end of input, at least 7 more bytes needed"),
+            (&[0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 255], "malformed: a string is not UTF-8"),
             (&long, "malformed: a length exceeds the limit"),
         ];
         for (bytes, expected) in rows {
@@ -241,20 +219,14 @@ mod tests {
         let mut bytes = encode(&sample());
         let end = bytes.len();
         bytes[end - 4..].copy_from_slice(&[3, 4, 1, 2]);
-        assert_eq!(
-            decode_canonical::<Sample>(&bytes),
-            Err(CodecError::NotCanonical)
-        );
+        assert_eq!(decode_canonical::<Sample>(&bytes), Err(CodecError::NotCanonical));
     }
 
     #[test]
     fn huge_length_prefixes_and_overlong_inputs_are_rejected() {
         let mut bomb = vec![1];
         bomb.extend_from_slice(&u64::MAX.to_be_bytes());
-        assert!(matches!(
-            decode_canonical::<Sample>(&bomb),
-            Err(CodecError::Malformed(_))
-        ));
+        assert!(matches!(decode_canonical::<Sample>(&bomb), Err(CodecError::Malformed(_))));
         let long = vec![0; 65];
         assert_eq!(
             decode_canonical::<Sample>(&long),

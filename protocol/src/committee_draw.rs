@@ -17,10 +17,7 @@ use crate::digest::{ChainId, Digest, JobId, Tag, ValidatorId, tagged_hash};
 #[must_use]
 pub fn committee_seed(chain: &ChainId, beacon: &Digest, job: &JobId, attempt: u32) -> Digest {
     let attempt = attempt.to_be_bytes();
-    tagged_hash(
-        Tag::Committee,
-        &[chain.as_ref(), beacon.as_ref(), job.as_ref(), &attempt],
-    )
+    tagged_hash(Tag::Committee, &[chain.as_ref(), beacon.as_ref(), job.as_ref(), &attempt])
 }
 
 /// A member's weight in a draw of `k` seats: its stake, capped at `total / (2 * k)`, where `total`
@@ -36,18 +33,14 @@ pub fn capped_weight(stake: u64, total: u64, k: u16) -> u64 {
 /// returns them in seat order. `members` lists ids with their stakes and must be sorted by id.
 #[must_use]
 pub fn draw(seed: &Digest, members: &[(ValidatorId, u64)], k: u16) -> Vec<ValidatorId> {
-    let total = members
-        .iter()
-        .fold(0_u64, |sum, (_, stake)| sum.saturating_add(*stake));
-    let mut remaining: Vec<(ValidatorId, u64)> = members
-        .iter()
-        .map(|(id, stake)| (*id, capped_weight(*stake, total, k)))
-        .collect();
+    let total = members.iter().fold(0_u64, |sum, (_, stake)| sum.saturating_add(*stake));
+    let mut remaining: Vec<(ValidatorId, u64)> =
+        members.iter().map(|(id, stake)| (*id, capped_weight(*stake, total, k))).collect();
     let mut winners = Vec::new();
     for seat in 0..u32::from(k) {
-        let total_weight = remaining.iter().fold(0_u128, |sum, (_, weight)| {
-            sum.saturating_add(u128::from(*weight))
-        });
+        let total_weight = remaining
+            .iter()
+            .fold(0_u128, |sum, (_, weight)| sum.saturating_add(u128::from(*weight)));
         let Some(mut point) = uniform_below(seed, seat, total_weight) else {
             break;
         };
@@ -69,17 +62,12 @@ pub fn draw(seed: &Digest, members: &[(ValidatorId, u64)], k: u16) -> Vec<Valida
 /// if `bound` is zero.
 fn uniform_below(seed: &Digest, seat: u32, bound: u128) -> Option<u128> {
     // Computes 2^128 mod bound as (u128::MAX mod bound + 1) mod bound, to avoid overflow.
-    let remainder = u128::MAX
-        .checked_rem(bound)?
-        .checked_add(1)?
-        .checked_rem(bound)?;
+    let remainder = u128::MAX.checked_rem(bound)?.checked_add(1)?.checked_rem(bound)?;
     let largest_accepted = u128::MAX.checked_sub(remainder)?;
     let mut counter: u32 = 0;
     loop {
-        let digest = tagged_hash(
-            Tag::Draw,
-            &[seed.as_ref(), &seat.to_be_bytes(), &counter.to_be_bytes()],
-        );
+        let digest =
+            tagged_hash(Tag::Draw, &[seed.as_ref(), &seat.to_be_bytes(), &counter.to_be_bytes()]);
         let sample = u128::from_be_bytes(*digest.as_bytes().first_chunk::<16>()?);
         if sample <= largest_accepted {
             return sample.checked_rem(bound);
@@ -132,10 +120,7 @@ mod tests {
     #[test]
     fn first_seat_frequency_follows_capped_stake() {
         let stakes = [100_u64, 200, 300, 3_400];
-        let members: Vec<_> = (0..)
-            .zip(stakes)
-            .map(|(n, stake)| member(n, stake))
-            .collect();
+        let members: Vec<_> = (0..).zip(stakes).map(|(n, stake)| member(n, stake)).collect();
         let weights = stakes.map(|stake| capped_weight(stake, 4_000, 3));
         assert_eq!(weights, [100, 200, 300, 666]);
         let total = 100 + 200 + 300 + 666_u64;
@@ -149,10 +134,7 @@ mod tests {
             let share = weight as f64 / total as f64;
             let expected = f64::from(runs) * share;
             let deviation = (f64::from(runs) * share * (1.0 - share)).sqrt();
-            assert!(
-                (*count as f64 - expected).abs() < 4.0 * deviation,
-                "{counts:?} {weights:?}"
-            );
+            assert!((*count as f64 - expected).abs() < 4.0 * deviation, "{counts:?} {weights:?}");
         }
     }
 }

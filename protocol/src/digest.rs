@@ -162,10 +162,7 @@ impl ValidatorId {
     #[must_use]
     pub fn derive(chain: &ChainId, operator: &Address, registration_nonce: u64) -> Self {
         let nonce = registration_nonce.to_be_bytes();
-        Self(tagged_hash(
-            Tag::Validator,
-            &[chain.as_ref(), operator.as_ref(), &nonce],
-        ))
+        Self(tagged_hash(Tag::Validator, &[chain.as_ref(), operator.as_ref(), &nonce]))
     }
 }
 
@@ -331,10 +328,7 @@ mod tests {
     #[test]
     fn chain_id_vector() {
         let text = ChainId::of_genesis(b"palisade-local").to_string();
-        assert!(
-            text.starts_with("769511a9") && text.ends_with("145911e5"),
-            "{text}"
-        );
+        assert!(text.starts_with("769511a9") && text.ends_with("145911e5"), "{text}");
     }
 
     #[test]

@@ -230,15 +230,9 @@ impl<'a> Envelope<'a> {
     pub fn parse(bytes: &'a [u8]) -> Result<Self, EnvelopeError> {
         let header = EnvelopeHeader::parse(bytes)?;
         let truncated = EnvelopeError::Truncated(bytes.len());
-        let rest = bytes
-            .get(ENVELOPE_HEADER_BYTES..)
-            .ok_or(truncated.clone())?;
-        let (payload, rest) = rest
-            .split_at_checked(header.payload_len)
-            .ok_or(truncated.clone())?;
-        let (signature, body) = rest
-            .split_at_checked(Signature::LEN)
-            .ok_or(truncated.clone())?;
+        let rest = bytes.get(ENVELOPE_HEADER_BYTES..).ok_or(truncated.clone())?;
+        let (payload, rest) = rest.split_at_checked(header.payload_len).ok_or(truncated.clone())?;
+        let (signature, body) = rest.split_at_checked(Signature::LEN).ok_or(truncated.clone())?;
         let signature = Signature::from_slice(signature).map_err(|_| truncated)?;
         let body_max = match header.body {
             BodyPlace::Separate => 0,
@@ -247,12 +241,7 @@ impl<'a> Envelope<'a> {
         if body.len() > body_max {
             return Err(EnvelopeError::Trailing(body.len().saturating_sub(body_max)));
         }
-        Ok(Self {
-            header,
-            payload,
-            signature,
-            body,
-        })
+        Ok(Self { header, payload, signature, body })
     }
 
     fn signer(&self) -> Result<PublicKey, EnvelopeError> {
@@ -273,10 +262,8 @@ impl<'a> Envelope<'a> {
             EnvelopeKind::Precommit => VoteKind::Precommit,
             _ => return Err(self.unexpected_kind()),
         };
-        let payload: &[u8; VOTE_PAYLOAD_BYTES] = self
-            .payload
-            .try_into()
-            .map_err(|_| EnvelopeError::Payload)?;
+        let payload: &[u8; VOTE_PAYLOAD_BYTES] =
+            self.payload.try_into().map_err(|_| EnvelopeError::Payload)?;
         let (flag, id) = payload.split_first().ok_or(EnvelopeError::Payload)?;
         let id = Digest(id.try_into().map_err(|_| EnvelopeError::Payload)?);
         let block = match flag {
@@ -285,17 +272,8 @@ impl<'a> Envelope<'a> {
             _ => return Err(EnvelopeError::Payload),
         };
         let EnvelopeHeader { height, round, .. } = self.header;
-        let message = Vote {
-            kind,
-            height,
-            round,
-            block,
-            signer: self.signer()?,
-        };
-        Ok(Signed {
-            message,
-            signature: self.signature,
-        })
+        let message = Vote { kind, height, round, block, signer: self.signer()? };
+        Ok(Signed { message, signature: self.signature })
     }
 
     /// Decodes a proposal without verifying it. Its inline block is in [`Self::body`].
@@ -324,10 +302,7 @@ impl<'a> Envelope<'a> {
             body: self.header.body,
             signer: self.signer()?,
         };
-        Ok(Signed {
-            message,
-            signature: self.signature,
-        })
+        Ok(Signed { message, signature: self.signature })
     }
 
     /// Decodes a relayed certificate without verifying it.
@@ -342,14 +317,8 @@ impl<'a> Envelope<'a> {
         if certificate.height() != self.header.height || certificate.round() != self.header.round {
             return Err(EnvelopeError::Payload);
         }
-        let message = RelayedCertificate {
-            certificate,
-            signer: self.signer()?,
-        };
-        Ok(Signed {
-            message,
-            signature: self.signature,
-        })
+        let message = RelayedCertificate { certificate, signer: self.signer()? };
+        Ok(Signed { message, signature: self.signature })
     }
 
     /// Decodes a relayed pair without verifying it.
@@ -362,17 +331,8 @@ impl<'a> Envelope<'a> {
         }
         let PairPayload { first, second } = decode_canonical(self.payload)?;
         let EnvelopeHeader { height, round, .. } = self.header;
-        let message = RelayedPair {
-            height,
-            round,
-            first,
-            second,
-            signer: self.signer()?,
-        };
-        Ok(Signed {
-            message,
-            signature: self.signature,
-        })
+        let message = RelayedPair { height, round, first, second, signer: self.signer()? };
+        Ok(Signed { message, signature: self.signature })
     }
 
     /// The bytes of a transaction with its signature, as [`Signed<Tx>`](crate::tx) encodes them.

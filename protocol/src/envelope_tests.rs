@@ -85,16 +85,10 @@ fn certificates_and_pairs_round_trip() {
         block: BlockId(sha256(b"b")),
         signatures: Vec::new(),
     });
-    let relayed = RelayedCertificate {
-        certificate,
-        signer: key().public(),
-    };
+    let relayed = RelayedCertificate { certificate, signer: key().public() };
     let relayed = Signed::sign(relayed, &key(), &chain());
     let bytes = seal_certificate(&relayed);
-    assert_eq!(
-        Envelope::parse(&bytes).unwrap().to_certificate(),
-        Ok(relayed)
-    );
+    assert_eq!(Envelope::parse(&bytes).unwrap().to_certificate(), Ok(relayed));
 
     let pair = RelayedPair {
         height: Height(3),
@@ -113,14 +107,8 @@ fn lengths_are_checked_before_anything_is_read() {
     let mut bytes = seal_vote(&vote());
     // Bytes 53 to 56 hold the payload length.
     bytes[53..57].copy_from_slice(&u32::MAX.to_be_bytes());
-    assert!(matches!(
-        Envelope::parse(&bytes),
-        Err(EnvelopeError::PayloadLength { .. })
-    ));
-    assert!(matches!(
-        Envelope::parse(&bytes[..20]),
-        Err(EnvelopeError::Truncated(20))
-    ));
+    assert!(matches!(Envelope::parse(&bytes), Err(EnvelopeError::PayloadLength { .. })));
+    assert!(matches!(Envelope::parse(&bytes[..20]), Err(EnvelopeError::Truncated(20))));
 }
 
 #[test]

@@ -37,14 +37,8 @@ pub enum Domain {
 }
 
 impl Domain {
-    pub const ALL: [Self; 6] = [
-        Self::Staking,
-        Self::Escrow,
-        Self::Jobs,
-        Self::Execution,
-        Self::Evidence,
-        Self::Chain,
-    ];
+    pub const ALL: [Self; 6] =
+        [Self::Staking, Self::Escrow, Self::Jobs, Self::Execution, Self::Evidence, Self::Chain];
 
     /// The name in SSE and JSON.
     #[must_use]
@@ -393,10 +387,7 @@ mod tests {
 
     #[test]
     fn events_carry_domain_name_fields_and_bytes() {
-        let event = Event::Failed {
-            job: JobId::ZERO,
-            code: FailCode::Declined,
-        };
+        let event = Event::Failed { job: JobId::ZERO, code: FailCode::Declined };
         assert_eq!((event.domain(), event.name()), (Domain::Jobs, "Failed"));
         assert_eq!(
             event.fields(),
@@ -406,12 +397,8 @@ mod tests {
             ]
         );
         assert_eq!(event.job(), Some(JobId::ZERO));
-        let escalated = Event::Escalated {
-            job: JobId::ZERO,
-            attempt: 0,
-            first_seat: 3,
-            voters: Vec::new(),
-        };
+        let escalated =
+            Event::Escalated { job: JobId::ZERO, attempt: 0, first_seat: 3, voters: Vec::new() };
         assert_eq!(escalated.fields()[3].0, "jurors");
         let events = Events(vec![event]);
         assert_eq!(decode_canonical::<Events>(&encode(&events)), Ok(events));

@@ -76,10 +76,7 @@ pub fn evidence_id(
     round: Round,
 ) -> EvidenceId {
     let (height, round) = (height.0.to_be_bytes(), round.0.to_be_bytes());
-    EvidenceId(tagged_hash(
-        Tag::Evidence,
-        &[&[kind.code()], validator.as_ref(), &height, &round],
-    ))
+    EvidenceId(tagged_hash(Tag::Evidence, &[&[kind.code()], validator.as_ref(), &height, &round]))
 }
 
 /// Why two messages do not prove equivocation.
@@ -212,35 +209,19 @@ fn parse_envelope(bytes: &[u8]) -> Result<Envelope<'_>, EquivocationError> {
         return Err(EquivocationError::TooLong { len: bytes.len() });
     }
     let envelope = Envelope::parse(bytes)?;
-    if envelope.body.is_empty() {
-        Ok(envelope)
-    } else {
-        Err(EquivocationError::Body)
-    }
+    if envelope.body.is_empty() { Ok(envelope) } else { Err(EquivocationError::Body) }
 }
 
 fn check_same_signer(a: PublicKey, b: PublicKey) -> Result<(), EquivocationError> {
-    if a == b {
-        Ok(())
-    } else {
-        Err(EquivocationError::Signers(a, b))
-    }
+    if a == b { Ok(()) } else { Err(EquivocationError::Signers(a, b)) }
 }
 
 fn check_same_round<T: PartialEq>(a: T, b: T) -> Result<(), EquivocationError> {
-    if a == b {
-        Ok(())
-    } else {
-        Err(EquivocationError::DifferentRound)
-    }
+    if a == b { Ok(()) } else { Err(EquivocationError::DifferentRound) }
 }
 
 fn check_different_value(a: Option<BlockId>, b: Option<BlockId>) -> Result<(), EquivocationError> {
-    if a == b {
-        Err(EquivocationError::SameValue)
-    } else {
-        Ok(())
-    }
+    if a == b { Err(EquivocationError::SameValue) } else { Ok(()) }
 }
 
 #[cfg(test)]

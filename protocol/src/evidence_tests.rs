@@ -70,18 +70,11 @@ fn proposals_conflict_only_if_their_blocks_differ() {
         seal_proposal(&Signed::sign(proposal(name, body), &key(1), &chain()), &[])
     };
     let kind = EvidenceKind::DoubleProposal;
-    let pair = Equivocation::parse(
-        kind,
-        &seal(b"a", BodyPlace::Separate),
-        &seal(b"b", BodyPlace::Inline),
-    );
+    let pair =
+        Equivocation::parse(kind, &seal(b"a", BodyPlace::Separate), &seal(b"b", BodyPlace::Inline));
     assert_eq!(pair.unwrap().verify(&chain()), Ok(()));
     assert_eq!(
-        Equivocation::parse(
-            kind,
-            &seal(b"a", BodyPlace::Separate),
-            &seal(b"a", BodyPlace::Inline)
-        ),
+        Equivocation::parse(kind, &seal(b"a", BodyPlace::Separate), &seal(b"a", BodyPlace::Inline)),
         Err(EquivocationError::SameValue),
         "an inline body does not change the value"
     );
@@ -93,41 +86,20 @@ fn messages_that_do_not_contradict_are_refused() {
     let other = vote(Some(b"b"));
     assert_eq!(parse_votes(base, base), Err(EquivocationError::SameValue));
     for changed in [
-        Vote {
-            height: Height(8),
-            ..other
-        },
-        Vote {
-            round: Round(2),
-            ..other
-        },
-        Vote {
-            kind: VoteKind::Precommit,
-            ..other
-        },
+        Vote { height: Height(8), ..other },
+        Vote { round: Round(2), ..other },
+        Vote { kind: VoteKind::Precommit, ..other },
     ] {
-        assert_eq!(
-            parse_votes(base, changed),
-            Err(EquivocationError::DifferentRound)
-        );
+        assert_eq!(parse_votes(base, changed), Err(EquivocationError::DifferentRound));
     }
-    let other_signer = Vote {
-        signer: key(2).public(),
-        ..other
-    };
-    assert!(matches!(
-        parse_votes(base, other_signer),
-        Err(EquivocationError::Signers(..))
-    ));
+    let other_signer = Vote { signer: key(2).public(), ..other };
+    assert!(matches!(parse_votes(base, other_signer), Err(EquivocationError::Signers(..))));
 }
 
 #[test]
 fn one_message_with_two_signatures_is_not_evidence() {
     let a = Signed::sign(vote(Some(b"a")), &key(1), &chain());
-    let b = Signed {
-        signature: Signature([7; 64]),
-        ..a.clone()
-    };
+    let b = Signed { signature: Signature([7; 64]), ..a.clone() };
     let pair = Equivocation::parse(EvidenceKind::DoubleVote, &seal_vote(&a), &seal_vote(&b));
     assert_eq!(pair, Err(EquivocationError::SameValue));
 }
@@ -140,10 +112,7 @@ fn evidence_with_one_forged_signature_does_not_verify() {
         &signed_envelope(vote(Some(b"a")), &key(1)),
         &forged,
     );
-    assert!(matches!(
-        pair.unwrap().verify(&chain()),
-        Err(EquivocationError::Signature(_))
-    ));
+    assert!(matches!(pair.unwrap().verify(&chain()), Err(EquivocationError::Signature(_))));
 }
 
 #[test]
@@ -173,12 +142,7 @@ fn malformed_messages_are_refused() {
 #[test]
 fn evidence_id_depends_on_kind_height_and_round() {
     let id = |kind, height, round| {
-        evidence_id(
-            kind,
-            &ValidatorId(Digest::ZERO),
-            Height(height),
-            Round(round),
-        )
+        evidence_id(kind, &ValidatorId(Digest::ZERO), Height(height), Round(round))
     };
     let base = id(EvidenceKind::DoubleVote, 7, 1);
     assert_eq!(base, id(EvidenceKind::DoubleVote, 7, 1));

@@ -170,16 +170,8 @@ impl Genesis {
             chain_name: raw.chain_name,
             time_ms: TimeMs(raw.time_ms),
             params: read_params(&raw.params)?,
-            accounts: raw
-                .account
-                .iter()
-                .map(read_account)
-                .collect::<Result<_, _>>()?,
-            validators: raw
-                .validator
-                .into_iter()
-                .map(read_validator)
-                .collect::<Result<_, _>>()?,
+            accounts: raw.account.iter().map(read_account).collect::<Result<_, _>>()?,
+            validators: raw.validator.into_iter().map(read_validator).collect::<Result<_, _>>()?,
         })
     }
 
@@ -228,11 +220,7 @@ impl Genesis {
             writeln!(out, "balance = {}", account.balance)?;
         }
         for validator in &self.validators {
-            writeln!(
-                out,
-                "\n[[validator]]\nmoniker = {}",
-                quoted(&validator.moniker)
-            )?;
+            writeln!(out, "\n[[validator]]\nmoniker = {}", quoted(&validator.moniker))?;
             writeln!(out, "operator = \"{}\"", validator.operator)?;
             writeln!(out, "consensus_pk = \"{}\"", validator.consensus_pk)?;
             writeln!(out, "session_pk = \"{}\"", validator.session_pk)?;
@@ -247,18 +235,9 @@ impl Genesis {
         check_chain_name(&self.chain_name)?;
         self.params.check()?;
         self.check_supply()?;
-        check_unique(
-            "address",
-            self.accounts.iter().map(|account| account.address),
-        )?;
-        check_unique(
-            "operator",
-            self.validators.iter().map(|validator| validator.operator),
-        )?;
-        let keys = self
-            .validators
-            .iter()
-            .flat_map(|v| [v.consensus_pk, v.session_pk]);
+        check_unique("address", self.accounts.iter().map(|account| account.address))?;
+        check_unique("operator", self.validators.iter().map(|validator| validator.operator))?;
+        let keys = self.validators.iter().flat_map(|v| [v.consensus_pk, v.session_pk]);
         check_unique("key", keys)?;
         check_unique("vrf_pk", self.validators.iter().map(|v| v.vrf_pk))?;
         self.check_validators()
@@ -266,9 +245,7 @@ impl Genesis {
 
     /// The supply must cover the price of the largest job with the smallest committee.
     fn check_supply(&self) -> Result<(), GenesisError> {
-        let Params {
-            k, job_fuel_max, ..
-        } = self.params;
+        let Params { k, job_fuel_max, .. } = self.params;
         let (supply, price) = (self.supply()?.0, self.params.price_min(k, job_fuel_max).0);
         if supply >= price {
             return Ok(());
@@ -280,23 +257,14 @@ impl Genesis {
     fn check_validators(&self) -> Result<(), GenesisError> {
         let count = u64::try_from(self.validators.len()).unwrap_or(u64::MAX);
         if count == 0 || count > self.params.validators_max {
-            let reason = format!(
-                "{count} validators, 1 to {} allowed",
-                self.params.validators_max
-            );
-            return Err(GenesisError::Value {
-                key: "validator",
-                reason,
-            });
+            let reason = format!("{count} validators, 1 to {} allowed", self.params.validators_max);
+            return Err(GenesisError::Value { key: "validator", reason });
         }
         // With fewer validators no committee could be drawn until others have joined.
         let needed = self.params.candidates_min(self.params.k);
         if count < needed {
-            let (rule, left, right) = (
-                "number of validators >= eligible_per_seat * k",
-                count,
-                needed,
-            );
+            let (rule, left, right) =
+                ("number of validators >= eligible_per_seat * k", count, needed);
             return Err(ParamsError::Relation { rule, left, right }.into());
         }
         for validator in &self.validators {
@@ -305,24 +273,15 @@ impl Genesis {
                     "{} is below self_bond_min ({})",
                     validator.self_bond, self.params.self_bond_min
                 );
-                return Err(GenesisError::Value {
-                    key: "self_bond",
-                    reason,
-                });
+                return Err(GenesisError::Value { key: "self_bond", reason });
             }
             if !moniker_is_valid(&validator.moniker) {
                 let reason = format!("{:?} is not a valid moniker", validator.moniker);
-                return Err(GenesisError::Value {
-                    key: "moniker",
-                    reason,
-                });
+                return Err(GenesisError::Value { key: "moniker", reason });
             }
             if !peer_id_is_valid(&validator.peer_id) {
                 let reason = format!("{:?} is not a peer id", validator.peer_id);
-                return Err(GenesisError::Value {
-                    key: "peer_id",
-                    reason,
-                });
+                return Err(GenesisError::Value { key: "peer_id", reason });
             }
         }
         Ok(())
@@ -332,9 +291,7 @@ impl Genesis {
 /// Whether a chain of this name is local.
 #[must_use]
 pub fn is_local_name(chain_name: &str) -> bool {
-    LOCAL_PREFIXES
-        .iter()
-        .any(|prefix| chain_name.starts_with(prefix))
+    LOCAL_PREFIXES.iter().any(|prefix| chain_name.starts_with(prefix))
 }
 
 /// Whether a moniker is valid: 1 to 32 bytes without control characters.
@@ -347,9 +304,7 @@ pub fn moniker_is_valid(moniker: &str) -> bool {
 #[must_use]
 pub fn peer_id_is_valid(peer_id: &str) -> bool {
     (1..=PEER_ID_BYTES_MAX).contains(&peer_id.len())
-        && peer_id
-            .bytes()
-            .all(|b| b.is_ascii_alphanumeric() && !b"0OIl".contains(&b))
+        && peer_id.bytes().all(|b| b.is_ascii_alphanumeric() && !b"0OIl".contains(&b))
 }
 
 /// The text as a TOML string, escaped where necessary.
@@ -359,18 +314,11 @@ fn quoted(text: &str) -> toml::Value {
 
 fn check_chain_name(name: &str) -> Result<(), GenesisError> {
     let fits = (1..=CHAIN_NAME_BYTES_MAX).contains(&name.len());
-    if fits
-        && name
-            .bytes()
-            .all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-')
-    {
+    if fits && name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-') {
         return Ok(());
     }
     let reason = format!("{name:?} must be 1 to {CHAIN_NAME_BYTES_MAX} characters of a-z, 0-9, -");
-    Err(GenesisError::Value {
-        key: "chain_name",
-        reason,
-    })
+    Err(GenesisError::Value { key: "chain_name", reason })
 }
 
 fn check_unique<T: Ord + Copy + std::fmt::Display>(
@@ -380,10 +328,7 @@ fn check_unique<T: Ord + Copy + std::fmt::Display>(
     let mut seen = BTreeSet::new();
     for value in values {
         if !seen.insert(value) {
-            return Err(GenesisError::Duplicate {
-                key,
-                value: value.to_string(),
-            });
+            return Err(GenesisError::Duplicate { key, value: value.to_string() });
         }
     }
     Ok(())
@@ -392,13 +337,9 @@ fn check_unique<T: Ord + Copy + std::fmt::Display>(
 fn read_params(table: &toml::Table) -> Result<Params, GenesisError> {
     let mut entries = Vec::new();
     for (name, value) in table {
-        let number = value
-            .as_integer()
-            .and_then(|number| u64::try_from(number).ok());
-        let number = number.ok_or_else(|| ParamsError::Value {
-            name: name.clone(),
-            value: value.to_string(),
-        })?;
+        let number = value.as_integer().and_then(|number| u64::try_from(number).ok());
+        let number = number
+            .ok_or_else(|| ParamsError::Value { name: name.clone(), value: value.to_string() })?;
         entries.push((name.as_str(), number));
     }
     Ok(Params::from_entries(entries)?)
@@ -409,10 +350,7 @@ where
     T: std::str::FromStr,
     T::Err: std::fmt::Display,
 {
-    text.parse().map_err(|error: T::Err| GenesisError::Value {
-        key,
-        reason: error.to_string(),
-    })
+    text.parse().map_err(|error: T::Err| GenesisError::Value { key, reason: error.to_string() })
 }
 
 fn read_account(raw: &RawAccount) -> Result<GenesisAccount, GenesisError> {

@@ -23,14 +23,8 @@ fn genesis() -> Genesis {
         chain_id: ChainId::ZERO,
         chain_name: "palisade-local-1".to_owned(),
         time_ms: TimeMs(1_790_000_000_000),
-        params: Params {
-            k: 2,
-            ..Params::local()
-        },
-        accounts: vec![GenesisAccount {
-            address: public(1).address(),
-            balance: Amount(5),
-        }],
+        params: Params { k: 2, ..Params::local() },
+        accounts: vec![GenesisAccount { address: public(1).address(), balance: Amount(5) }],
         validators: vec![validator(1), validator(2)],
     }
 }
@@ -52,21 +46,12 @@ fn genesis_round_trips_through_toml() {
     let text = genesis().to_toml();
     let parsed = parse(&text).unwrap();
     assert_eq!(parsed.chain_id, ChainId::of_genesis(text.as_bytes()));
-    assert_eq!(
-        Genesis {
-            chain_id: ChainId::ZERO,
-            ..parsed.clone()
-        },
-        genesis()
-    );
+    assert_eq!(Genesis { chain_id: ChainId::ZERO, ..parsed.clone() }, genesis());
     assert_eq!(parsed.to_toml(), text);
     assert_eq!(parsed.supply(), Ok(Amount(2_000 * 1_000_000 + 5)));
     assert!(parsed.is_local());
     let spaced = parse(&format!("{text}\n")).unwrap();
-    assert_ne!(
-        spaced.chain_id, parsed.chain_id,
-        "the chain id covers every byte of the file"
-    );
+    assert_ne!(spaced.chain_id, parsed.chain_id, "the chain id covers every byte of the file");
 }
 
 #[test]
@@ -88,23 +73,11 @@ fn errors_name_the_invalid_value() {
     let feature = parse_with("features = []", "features = [\"beacon\"]");
     assert_eq!(feature, Err(GenesisError::Feature("beacon".to_owned())));
     let windows = parse_with("unbonding_blocks = 800", "unbonding_blocks = 60");
-    assert!(matches!(
-        windows,
-        Err(GenesisError::Params(ParamsError::Relation { .. }))
-    ));
+    assert!(matches!(windows, Err(GenesisError::Params(ParamsError::Relation { .. }))));
     let negative = parse_with("unbonding_blocks = 800", "unbonding_blocks = -1");
-    assert!(matches!(
-        negative,
-        Err(GenesisError::Params(ParamsError::Value { .. }))
-    ));
+    assert!(matches!(negative, Err(GenesisError::Params(ParamsError::Value { .. }))));
     let bond = parse_with("self_bond = 1000000000", "self_bond = 1");
-    assert!(matches!(
-        bond,
-        Err(GenesisError::Value {
-            key: "self_bond",
-            ..
-        })
-    ));
+    assert!(matches!(bond, Err(GenesisError::Value { key: "self_bond", .. })));
     let supply = parse_with("balance = 5", "balance = 1152921504606846976");
     assert_eq!(supply, Err(GenesisError::Supply));
     let price = parse_with("seat_base = 10000\n", "seat_base = 1000000000\n");
@@ -113,32 +86,17 @@ fn errors_name_the_invalid_value() {
         matches!(&price, Err(GenesisError::Params(ParamsError::Relation { rule: found, .. })) if *found == rule)
     );
     let mut expensive = genesis();
-    (
-        expensive.params.seat_base.0,
-        expensive.params.seat_bond_multiple,
-    ) = (1_000_000_000, 0);
+    (expensive.params.seat_base.0, expensive.params.seat_bond_multiple) = (1_000_000_000, 0);
     let rule = "supply >= price of the largest job";
     assert!(
         matches!(parse(&expensive.to_toml()), Err(GenesisError::Params(ParamsError::Relation { rule: found, .. })) if found == rule)
     );
     let name = parse_with("palisade-local-1", "Palisade");
-    assert!(matches!(
-        name,
-        Err(GenesisError::Value {
-            key: "chain_name",
-            ..
-        })
-    ));
+    assert!(matches!(name, Err(GenesisError::Value { key: "chain_name", .. })));
     let peer = parse_with("16Uiu2", "0OIl");
-    assert!(matches!(
-        peer,
-        Err(GenesisError::Value { key: "peer_id", .. })
-    ));
+    assert!(matches!(peer, Err(GenesisError::Value { key: "peer_id", .. })));
     let moniker = parse_with("'node \"1\"'", "\"\\n\"");
-    assert!(matches!(
-        moniker,
-        Err(GenesisError::Value { key: "moniker", .. })
-    ));
+    assert!(matches!(moniker, Err(GenesisError::Value { key: "moniker", .. })));
 }
 
 #[test]
@@ -151,13 +109,7 @@ fn the_number_of_validators_must_fit_the_parameters() {
     );
     let mut many = genesis();
     (many.params.k, many.params.validators_max) = (1, 1);
-    assert!(matches!(
-        parse(&many.to_toml()),
-        Err(GenesisError::Value {
-            key: "validator",
-            ..
-        })
-    ));
+    assert!(matches!(parse(&many.to_toml()), Err(GenesisError::Value { key: "validator", .. })));
 }
 
 #[test]
@@ -186,13 +138,7 @@ fn duplicate_addresses_and_keys_are_rejected() {
 
 #[test]
 fn non_utf8_and_oversized_files_are_rejected() {
-    assert!(matches!(
-        Genesis::parse(&[0xff; 4]),
-        Err(GenesisError::Syntax(_))
-    ));
+    assert!(matches!(Genesis::parse(&[0xff; 4]), Err(GenesisError::Syntax(_))));
     let long = vec![b' '; GENESIS_BYTES_MAX + 1];
-    assert_eq!(
-        Genesis::parse(&long),
-        Err(GenesisError::TooLong { len: long.len() })
-    );
+    assert_eq!(Genesis::parse(&long), Err(GenesisError::TooLong { len: long.len() }));
 }

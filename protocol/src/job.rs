@@ -164,10 +164,7 @@ pub fn spec_hash(spec: &[u8]) -> Digest {
 #[must_use]
 pub fn job_id(chain: &ChainId, client: &Address, nonce: u64, spec: &Digest) -> JobId {
     let nonce = nonce.to_be_bytes();
-    JobId(tagged_hash(
-        Tag::Job,
-        &[chain.as_ref(), client.as_ref(), &nonce, spec.as_ref()],
-    ))
+    JobId(tagged_hash(Tag::Job, &[chain.as_ref(), client.as_ref(), &nonce, spec.as_ref()]))
 }
 
 /// An account that pays the price of a job instead of the client.
@@ -239,10 +236,7 @@ impl Outcome {
     pub fn root(self, code: u32) -> Option<Digest> {
         match self {
             Self::Ok => None,
-            failed => Some(tagged_hash(
-                Tag::Outcome,
-                &[&[failed.code()], &code.to_be_bytes()],
-            )),
+            failed => Some(tagged_hash(Tag::Outcome, &[&[failed.code()], &code.to_be_bytes()])),
         }
     }
 }
@@ -314,20 +308,13 @@ mod tests {
     #[test]
     fn job_id_vector() {
         let text = vector_job().1.to_string();
-        assert!(
-            text.starts_with("164933f0") && text.ends_with("190fffb4"),
-            "{text}"
-        );
+        assert!(text.starts_with("164933f0") && text.ends_with("190fffb4"), "{text}");
     }
 
     #[test]
     fn commit_vector() {
         let (chain, job, validator) = vector_job();
-        let seat = SeatRef {
-            job,
-            attempt: 0,
-            seat: 2,
-        };
+        let seat = SeatRef { job, attempt: 0, seat: 2 };
         let preimage = CommitPreimage {
             chain,
             seat,
@@ -367,10 +354,7 @@ mod tests {
     fn outcome_roots_differ_and_ok_has_none() {
         assert_eq!(Outcome::Ok.root(0), None);
         assert_ne!(Outcome::ModelTrap.root(1), Outcome::EngineRefused.root(1));
-        assert_ne!(
-            Outcome::EngineRefused.root(1),
-            Outcome::EngineRefused.root(2)
-        );
+        assert_ne!(Outcome::EngineRefused.root(1), Outcome::EngineRefused.root(2));
     }
 
     #[test]
@@ -380,10 +364,7 @@ mod tests {
             engine: 1,
             input: ManifestRef::new(9, sha256(b"input")),
             input_proof: Digest::ZERO,
-            params: JobParams {
-                outputs: vec!["probs".to_owned()],
-                ..JobParams::default()
-            },
+            params: JobParams { outputs: vec!["probs".to_owned()], ..JobParams::default() },
             fuel_limit: Fuel(1),
             k: 3,
             max_price: Amount(9),

@@ -278,10 +278,7 @@ mod tests {
         let signature = key().sign(&digest);
         assert_eq!(signature, key().sign(&digest));
         assert_eq!(key().public().verify(&digest, &signature), Ok(()));
-        assert_eq!(
-            key().public().verify(&sha256(b"other"), &signature),
-            Err(BadSignature)
-        );
+        assert_eq!(key().public().verify(&sha256(b"other"), &signature), Err(BadSignature));
     }
 
     #[test]
@@ -289,24 +286,17 @@ mod tests {
         let digest = sha256(b"message");
         let high_s = with_high_s(&key().sign(&digest));
         assert_eq!(key().public().verify(&digest, &high_s), Err(BadSignature));
-        assert_eq!(
-            key().public().verify(&digest, &Signature([0; 64])),
-            Err(BadSignature)
-        );
-        assert_eq!(
-            key().public().verify(&digest, &Signature([0xff; 64])),
-            Err(BadSignature)
-        );
+        assert_eq!(key().public().verify(&digest, &Signature([0; 64])), Err(BadSignature));
+        assert_eq!(key().public().verify(&digest, &Signature([0xff; 64])), Err(BadSignature));
     }
 
     /// Verifies with `k256`, which shares no code with libsecp256k1.
     fn k256_accepts(key: [u8; 33], digest: &Digest, signature: &Signature) -> bool {
         use k256::ecdsa::VerifyingKey;
         use k256::ecdsa::signature::hazmat::PrehashVerifier;
-        let (Ok(key), Ok(raw)) = (
-            VerifyingKey::from_sec1_bytes(&key),
-            RawSignature::from_slice(&signature.0),
-        ) else {
+        let (Ok(key), Ok(raw)) =
+            (VerifyingKey::from_sec1_bytes(&key), RawSignature::from_slice(&signature.0))
+        else {
             return false;
         };
         raw.normalize_s() == raw && key.verify_prehash(digest.as_bytes(), &raw).is_ok()
@@ -321,20 +311,11 @@ mod tests {
         let check = |key: [u8; 33], digest: Digest, signature: Signature| {
             let accepted =
                 PublicKey::from_bytes(key).is_ok_and(|key| key.verify(&digest, &signature).is_ok());
-            assert_eq!(
-                accepted,
-                k256_accepts(key, &digest, &signature),
-                "{key:?} {signature:?}"
-            );
+            assert_eq!(accepted, k256_accepts(key, &digest, &signature), "{key:?} {signature:?}");
             accepted
         };
         let mut good = 0;
-        for digest in [
-            sha256(b"message"),
-            Digest::ZERO,
-            Digest(ORDER),
-            Digest([0xff; 32]),
-        ] {
+        for digest in [sha256(b"message"), Digest::ZERO, Digest(ORDER), Digest([0xff; 32])] {
             let (public, signature) = (key().public().0, key().sign(&digest));
             good += usize::from(check(public, digest, signature));
             check(public, digest, with_high_s(&signature));

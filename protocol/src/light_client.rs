@@ -137,11 +137,7 @@ impl TrustedSet {
         if found != expected || link.header.height != checkpoint.height {
             return Err(TrustError::Checkpoint { found, expected });
         }
-        let mut trusted = Self {
-            chain,
-            height: Height::ZERO,
-            set: ValidatorSet::default(),
-        };
+        let mut trusted = Self { chain, height: Height::ZERO, set: ValidatorSet::default() };
         trusted.adopt(link)?;
         Ok(trusted)
     }
@@ -245,14 +241,8 @@ impl TrustPath {
     /// Returns the links followed by `target`, whose certificate is replaced by the reduced one.
     #[must_use]
     pub fn through(self, target: CertifiedSet) -> Vec<CertifiedSet> {
-        let Self {
-            mut links,
-            certificate,
-        } = self;
-        links.push(CertifiedSet {
-            certificate,
-            ..target
-        });
+        let Self { mut links, certificate } = self;
+        links.push(CertifiedSet { certificate, ..target });
         links
     }
 }
@@ -266,10 +256,7 @@ fn quorum_of(set: &ValidatorSet, certificate: &CommitCertificate) -> Option<Comm
         power = power.saturating_add(member.map_or(0, |member| member.power));
         member.is_some()
     });
-    set.is_quorum(power).then_some(CommitCertificate {
-        signatures,
-        ..*certificate
-    })
+    set.is_quorum(power).then_some(CommitCertificate { signatures, ..*certificate })
 }
 
 /// Finds the latest header that a quorum of `set` has signed, by binary search. The search assumes
@@ -285,10 +272,7 @@ fn latest_signed_by<E>(
         let link = read(*height)?;
         match quorum_of(set, &link.certificate) {
             Some(certificate) => {
-                found = Some(CertifiedSet {
-                    certificate,
-                    ..link
-                });
+                found = Some(CertifiedSet { certificate, ..link });
                 heights = farther;
             }
             None => heights = nearer,

@@ -70,18 +70,11 @@ fn link_of(height: u64, voters: Range<u8>, next: Range<u8>) -> CertifiedSet {
         });
     }
     certificate.signatures.sort_by_key(|part| part.signer);
-    CertifiedSet {
-        header,
-        certificate,
-        next_set,
-    }
+    CertifiedSet { header, certificate, next_set }
 }
 
 fn checkpoint(link: &CertifiedSet) -> Checkpoint {
-    Checkpoint {
-        height: link.header.height,
-        block: link.header.id(),
-    }
+    Checkpoint { height: link.header.height, block: link.header.id() }
 }
 
 #[test]
@@ -127,10 +120,7 @@ fn header_and_set_must_match_the_checkpoint() {
     let (trusted_block, other_link) = (checkpoint(&link(10, 1, 1)), link(10, 1, 2));
     let after = |link: &CertifiedSet| TrustedSet::after_checkpoint(chain(), &trusted_block, link);
     let (found, expected) = (other_link.header.id(), trusted_block.block);
-    assert_eq!(
-        after(&other_link),
-        Err(TrustError::Checkpoint { found, expected })
-    );
+    assert_eq!(after(&other_link), Err(TrustError::Checkpoint { found, expected }));
     let mut other_set = link(10, 1, 1);
     other_set.next_set = set(2);
     assert_eq!(after(&other_set), Err(TrustError::NextSet));
@@ -166,11 +156,7 @@ fn a_path_needs_a_header_for_each_third_of_the_stake() {
         trusted.follow(&link).unwrap();
     }
     assert_eq!(trusted.set(), &set_of(22..32));
-    assert_eq!(
-        path_to_last(30..40, &headers),
-        None,
-        "an unrelated set has no path"
-    );
+    assert_eq!(path_to_last(30..40, &headers), None, "an unrelated set has no path");
 }
 
 /// Each header has nine permanent signers and one that changes. The first set still proves the last
@@ -180,9 +166,7 @@ fn a_set_proves_all_headers_that_two_thirds_of_it_sign() {
     let with_outsider = |height: u8| {
         let mut link = link_of(height.into(), 1..10, 1..10);
         let other = link_of(height.into(), 10 + height..11 + height, 1..10);
-        link.certificate
-            .signatures
-            .extend(other.certificate.signatures);
+        link.certificate.signatures.extend(other.certificate.signatures);
         link.certificate.signatures.sort_by_key(|part| part.signer);
         link
     };

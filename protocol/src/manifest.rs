@@ -200,11 +200,7 @@ pub enum ManifestError {
         found: Option<String>,
     },
     #[error("input {name} must be {expected}, not {found}")]
-    InputDtype {
-        name: String,
-        expected: Dtype,
-        found: Dtype,
-    },
+    InputDtype { name: String, expected: Dtype, found: Dtype },
     #[error("input {name} may not have shape {found:?}")]
     InputDims { name: String, found: Vec<u64> },
 }
@@ -228,17 +224,11 @@ impl FileDigest {
 
     fn check(&self, max: u64) -> Result<(), ManifestError> {
         if self.size == 0 || self.size > max {
-            return Err(ManifestError::FileSize {
-                size: self.size,
-                max,
-            });
+            return Err(ManifestError::FileSize { size: self.size, max });
         }
         let chunk = u64::try_from(CHUNK_BYTES).unwrap_or(u64::MAX);
         if u64::try_from(self.chunks.len()) != Ok(self.size.div_ceil(chunk)) {
-            return Err(ManifestError::Chunks {
-                chunks: self.chunks.len(),
-                size: self.size,
-            });
+            return Err(ManifestError::Chunks { chunks: self.chunks.len(), size: self.size });
         }
         Ok(())
     }
@@ -358,29 +348,18 @@ impl InputSpec {
         let name = self.name.clone();
         if self.dtype != input.dtype {
             let (expected, found) = (self.dtype, input.dtype);
-            return Err(ManifestError::InputDtype {
-                name,
-                expected,
-                found,
-            });
+            return Err(ManifestError::InputDtype { name, expected, found });
         }
         let rank_fits = match self.dims.strip_suffix(&[DimSpec::Any]) {
             Some(declared) => input.dims.len() >= declared.len(),
             None => input.dims.len() == self.dims.len(),
         };
-        let fits = rank_fits
-            && self
-                .dims
-                .iter()
-                .zip(&input.dims)
-                .all(|(spec, dim)| spec.allows(*dim));
+        let fits =
+            rank_fits && self.dims.iter().zip(&input.dims).all(|(spec, dim)| spec.allows(*dim));
         if fits {
             Ok(())
         } else {
-            Err(ManifestError::InputDims {
-                name,
-                found: input.dims.clone(),
-            })
+            Err(ManifestError::InputDims { name, found: input.dims.clone() })
         }
     }
 }
@@ -416,13 +395,11 @@ impl InputManifest {
         let ends = self.inputs.iter().skip(1).map(|next| next.offset);
         for (input, end) in self.inputs.iter().zip(ends.chain([self.bundle.size])) {
             let needed = tensor_len(&input.name, input.dtype, &input.dims)?;
-            let fits = end
-                .checked_sub(input.offset)
-                .is_some_and(|bytes| match input.dtype {
-                    // The text of strings is not part of `needed`.
-                    Dtype::String => bytes >= needed,
-                    _ => bytes == needed,
-                });
+            let fits = end.checked_sub(input.offset).is_some_and(|bytes| match input.dtype {
+                // The text of strings is not part of `needed`.
+                Dtype::String => bytes >= needed,
+                _ => bytes == needed,
+            });
             if !fits {
                 return Err(ManifestError::Offset(input.name.clone()));
             }

@@ -16,11 +16,7 @@ fn model() -> ModelManifest {
             dtype: Dtype::F32,
             dims: vec![DimSpec::UpTo(64), DimSpec::Fixed(8)],
         }],
-        outputs: vec![OutputSpec {
-            name: "label".into(),
-            dtype: Some(Dtype::I64),
-            rank: Some(1),
-        }],
+        outputs: vec![OutputSpec { name: "label".into(), dtype: Some(Dtype::I64), rank: Some(1) }],
     }
 }
 
@@ -55,10 +51,7 @@ fn manifests_round_trip_and_have_distinct_roots() {
 fn understated_file_length_does_not_verify() {
     let (model, correct) = (model(), model().reference());
     let manifest = encode(&model);
-    assert_eq!(
-        verify_manifest(&correct.model_root(), &manifest),
-        Some(model.file)
-    );
+    assert_eq!(verify_manifest(&correct.model_root(), &manifest), Some(model.file));
     let understated = ManifestRef::new(correct.file_bytes - 1, correct.manifest);
     assert_eq!(verify_manifest(&understated.model_root(), &manifest), None);
 }
@@ -67,10 +60,7 @@ fn understated_file_length_does_not_verify() {
 #[test]
 fn roots_match_golden_values() {
     let expected = [MODEL_ROOT, INPUT_ROOT];
-    assert_eq!(
-        [model().root().to_string(), input().root().to_string()],
-        expected
-    );
+    assert_eq!([model().root().to_string(), input().root().to_string()], expected);
 }
 const MODEL_ROOT: &str = "df34298a2e555e99de30fc3cf65f4e0b3552a0ac55582288056929f191f9d66d";
 const INPUT_ROOT: &str = "cb3272e023233839472a84334734b6935b06a05e9a6e09e45aa6521fc278de26";
@@ -84,34 +74,13 @@ fn invalid_model_manifests_are_rejected() {
         model.check().unwrap_err()
     };
     assert_eq!(check_error(|m| m.version = 2), ManifestError::Version(2));
-    assert_eq!(
-        check_error(|m| m.name = "n".repeat(65)),
-        ManifestError::Label
-    );
-    assert!(matches!(
-        check_error(|m| m.file.size = 0),
-        ManifestError::FileSize { .. }
-    ));
-    assert!(matches!(
-        check_error(|m| m.file.size = 513 << 20),
-        ManifestError::FileSize { .. }
-    ));
-    assert!(matches!(
-        check_error(|m| m.file.chunks.truncate(1)),
-        ManifestError::Chunks { .. }
-    ));
-    assert_eq!(
-        check_error(|m| m.inputs.clear()),
-        ManifestError::InputCount { count: 0 }
-    );
-    assert!(matches!(
-        check_error(|m| m.outputs.clear()),
-        ManifestError::OutputCount { .. }
-    ));
-    assert!(matches!(
-        check_error(|m| m.inputs[0].name.clear()),
-        ManifestError::TensorName(_)
-    ));
+    assert_eq!(check_error(|m| m.name = "n".repeat(65)), ManifestError::Label);
+    assert!(matches!(check_error(|m| m.file.size = 0), ManifestError::FileSize { .. }));
+    assert!(matches!(check_error(|m| m.file.size = 513 << 20), ManifestError::FileSize { .. }));
+    assert!(matches!(check_error(|m| m.file.chunks.truncate(1)), ManifestError::Chunks { .. }));
+    assert_eq!(check_error(|m| m.inputs.clear()), ManifestError::InputCount { count: 0 });
+    assert!(matches!(check_error(|m| m.outputs.clear()), ManifestError::OutputCount { .. }));
+    assert!(matches!(check_error(|m| m.inputs[0].name.clear()), ManifestError::TensorName(_)));
     assert!(matches!(
         check_error(|m| m.outputs.push(m.outputs[0].clone())),
         ManifestError::TensorName(_)
@@ -120,23 +89,13 @@ fn invalid_model_manifests_are_rejected() {
         check_error(|m| m.inputs[0].dims[0] = DimSpec::UpTo(0)),
         ManifestError::Shape(_)
     ));
-    assert!(matches!(
-        check_error(|m| m.outputs[0].rank = Some(9)),
-        ManifestError::Shape(_)
-    ));
-    assert!(matches!(
-        check_error(|m| m.inputs[0].dims[0] = DimSpec::Any),
-        ManifestError::Shape(_)
-    ));
+    assert!(matches!(check_error(|m| m.outputs[0].rank = Some(9)), ManifestError::Shape(_)));
+    assert!(matches!(check_error(|m| m.inputs[0].dims[0] = DimSpec::Any), ManifestError::Shape(_)));
 }
 
 #[test]
 fn sandbox_probes_need_no_input() {
-    let probe = ModelManifest {
-        kind: ModelKind::Probe,
-        inputs: Vec::new(),
-        ..model()
-    };
+    let probe = ModelManifest { kind: ModelKind::Probe, inputs: Vec::new(), ..model() };
     assert_eq!(probe.check(), Ok(()));
 }
 
@@ -148,30 +107,15 @@ fn invalid_input_manifests_are_rejected() {
         change(&mut input);
         input.check().unwrap_err()
     };
-    assert!(matches!(
-        check_error(|i| i.inputs[0].offset = 4),
-        ManifestError::Offset(_)
-    ));
-    assert_eq!(
-        check_error(|i| i.inputs.clear()),
-        ManifestError::InputCount { count: 0 }
-    );
-    assert!(matches!(
-        check_error(|i| i.inputs[0].dims[0] = 3),
-        ManifestError::Offset(_)
-    ));
-    assert!(matches!(
-        check_error(|i| i.inputs[0].dims[0] = 0),
-        ManifestError::Offset(_)
-    ));
+    assert!(matches!(check_error(|i| i.inputs[0].offset = 4), ManifestError::Offset(_)));
+    assert_eq!(check_error(|i| i.inputs.clear()), ManifestError::InputCount { count: 0 });
+    assert!(matches!(check_error(|i| i.inputs[0].dims[0] = 3), ManifestError::Offset(_)));
+    assert!(matches!(check_error(|i| i.inputs[0].dims[0] = 0), ManifestError::Offset(_)));
     assert!(matches!(
         check_error(|i| i.inputs[0].dims = vec![u64::MAX, 8]),
         ManifestError::Shape(_)
     ));
-    assert!(matches!(
-        check_error(|i| i.bundle.size = 65 << 20),
-        ManifestError::FileSize { .. }
-    ));
+    assert!(matches!(check_error(|i| i.bundle.size = 65 << 20), ManifestError::FileSize { .. }));
 }
 
 #[test]
@@ -190,10 +134,7 @@ fn inputs_must_fit_the_model() {
         accept_error(|i| i.inputs[0].name = "x".into()),
         ManifestError::Inputs { .. }
     ));
-    assert!(matches!(
-        accept_error(|i| i.inputs.clear()),
-        ManifestError::Inputs { .. }
-    ));
+    assert!(matches!(accept_error(|i| i.inputs.clear()), ManifestError::Inputs { .. }));
     assert!(matches!(
         accept_error(|i| i.inputs[0].dtype = Dtype::I32),
         ManifestError::InputDtype { .. }
@@ -201,10 +142,7 @@ fn inputs_must_fit_the_model() {
     for dims in [vec![2, 0], vec![65, 8], vec![2, 9], vec![2, 8, 1]] {
         let mut input = input();
         input.inputs[0].dims = dims;
-        assert!(matches!(
-            model().accepts(&input),
-            Err(ManifestError::InputDims { .. })
-        ));
+        assert!(matches!(model().accepts(&input), Err(ManifestError::InputDims { .. })));
     }
 }
 
@@ -214,12 +152,9 @@ fn any_allows_extra_axes_after_the_declared_ones() {
     let mut model = model();
     model.inputs[0].dims.push(DimSpec::Any);
     assert_eq!(model.check(), Ok(()));
-    for (dims, fits) in [
-        (vec![2], false),
-        (vec![2, 9], false),
-        (vec![2, 8], true),
-        (vec![2, 8, 5, 7], true),
-    ] {
+    for (dims, fits) in
+        [(vec![2], false), (vec![2, 9], false), (vec![2, 8], true), (vec![2, 8, 5, 7], true)]
+    {
         let mut input = input();
         input.inputs[0].dims = dims;
         assert_eq!(model.accepts(&input).is_ok(), fits, "{input:?}");

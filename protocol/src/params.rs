@@ -270,11 +270,7 @@ impl Params {
             *blocks = blocks.saturating_mul(from).div_ceil(to);
         }
         for work in [&mut self.fuel_per_block.0, &mut self.fetched_per_block] {
-            *work = work
-                .saturating_mul(to)
-                .checked_div(from)
-                .unwrap_or(*work)
-                .max(1);
+            *work = work.saturating_mul(to).checked_div(from).unwrap_or(*work).max(1);
         }
         self
     }
@@ -307,9 +303,7 @@ impl Params {
     pub fn commit_window_blocks(&self, work: Fuel) -> u64 {
         let triple = work.0.saturating_mul(3);
         let double = self.fuel_per_block.0.saturating_mul(2).max(1);
-        triple
-            .div_ceil(double)
-            .saturating_add(self.commit_slack_blocks)
+        triple.div_ceil(double).saturating_add(self.commit_slack_blocks)
     }
 
     /// The amount by which a seat raises its holder's open work (the sum over its unfinished
@@ -357,9 +351,7 @@ impl Params {
         let windows = self
             .commit_window_blocks(work.saturating_add(self.whole_set_work_max()))
             .saturating_add(self.reveal_blocks);
-        windows
-            .saturating_mul(2)
-            .saturating_add(self.draw_delay_blocks)
+        windows.saturating_mul(2).saturating_add(self.draw_delay_blocks)
     }
 
     /// The reward of a seat for a run that used this much fuel: `seat_base`, plus the fuel at
@@ -428,10 +420,7 @@ impl Params {
     /// The part of a validator's bond that a seat of a job with this fuel limit locks.
     #[must_use]
     pub fn seat_bond(&self, fuel_limit: Fuel) -> Amount {
-        let reward = self
-            .seat_reward(fuel_limit)
-            .0
-            .saturating_mul(self.seat_bond_multiple);
+        let reward = self.seat_reward(fuel_limit).0.saturating_mul(self.seat_bond_multiple);
         self.seat_bond_min.max(Amount(reward))
     }
 }

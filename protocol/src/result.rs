@@ -56,8 +56,7 @@ impl Dtype {
     /// Bytes of a tensor with these dims, without the text of strings; `None` if that exceeds a `u64`.
     #[must_use]
     pub fn tensor_bytes(self, dims: &[u64]) -> Option<u64> {
-        dims.iter()
-            .try_fold(self.width(), |bytes, dim| bytes.checked_mul(*dim))
+        dims.iter().try_fold(self.width(), |bytes, dim| bytes.checked_mul(*dim))
     }
 
     /// Length of the elements of a tensor with these dims at the start of `bytes`; `None` if `bytes` ends
@@ -121,11 +120,7 @@ pub enum ResultError {
     Rank { rank: usize },
     /// The length of the elements does not fit the dims.
     #[error("output {name} has {bytes} bytes, which does not fit its shape {dims:?}")]
-    Length {
-        name: String,
-        bytes: usize,
-        dims: Vec<u64>,
-    },
+    Length { name: String, bytes: usize, dims: Vec<u64> },
     /// The blob is longer than any job may request.
     #[error("{bytes} bytes, at most {OUTPUT_BYTES_MAX} allowed")]
     TooLong { bytes: usize },
@@ -164,9 +159,7 @@ impl OutputTensor {
             return Err(ResultError::Name);
         }
         if self.dims.len() > TENSOR_RANK_MAX {
-            return Err(ResultError::Rank {
-                rank: self.dims.len(),
-            });
+            return Err(ResultError::Rank { rank: self.dims.len() });
         }
         let bytes = self.elements.len();
         if self.dtype.elements_len(&self.dims, &self.elements) != Some(bytes) {
@@ -190,9 +183,7 @@ impl OutputTensor {
         bytes.extend_from_slice(self.name.as_bytes());
         bytes.push(self.dtype.code());
         bytes.push(byte(self.dims.len()));
-        self.dims
-            .iter()
-            .for_each(|dim| bytes.extend_from_slice(&dim.to_be_bytes()));
+        self.dims.iter().for_each(|dim| bytes.extend_from_slice(&dim.to_be_bytes()));
         bytes
     }
 }
@@ -206,10 +197,7 @@ fn has_canonical_nans<const N: usize>(elements: &[u8], infinity: u64) -> bool {
     let without_sign = infinity | infinity.saturating_sub(1);
     let (numbers, _) = elements.as_chunks::<N>();
     numbers.iter().all(|number| {
-        let bits = number
-            .iter()
-            .rev()
-            .fold(0, |bits, byte| bits << 8 | u64::from(*byte));
+        let bits = number.iter().rev().fold(0, |bits, byte| bits << 8 | u64::from(*byte));
         // Without the sign bit, the bits of a NaN are greater than those of infinity.
         bits == canonical_nan || (bits & without_sign) <= infinity
     })
@@ -222,9 +210,7 @@ fn encode_count(outputs: &[OutputTensor]) -> Result<[u8; 2], ResultError> {
         return Err(ResultError::Count { count });
     }
     outputs.iter().try_for_each(OutputTensor::check)?;
-    Ok(u16::try_from(count)
-        .map_err(|_| ResultError::Count { count })?
-        .to_be_bytes())
+    Ok(u16::try_from(count).map_err(|_| ResultError::Count { count })?.to_be_bytes())
 }
 
 fn check_length(blob: &[u8]) -> Result<(), ResultError> {
@@ -275,16 +261,11 @@ pub fn blob_len<'a>(outputs: impl IntoIterator<Item = (&'a str, usize, u64)>) ->
     /// Name length, dtype and rank of a record.
     const FIXED_BYTES: u64 = 3;
     const DIM_BYTES: usize = 8;
-    outputs
-        .into_iter()
-        .fold(COUNT_BYTES, |total, (name, rank, elements)| {
-            let header = name.len().saturating_add(rank.saturating_mul(DIM_BYTES));
-            let header = u64::try_from(header).unwrap_or(u64::MAX);
-            total
-                .saturating_add(FIXED_BYTES)
-                .saturating_add(header)
-                .saturating_add(elements)
-        })
+    outputs.into_iter().fold(COUNT_BYTES, |total, (name, rank, elements)| {
+        let header = name.len().saturating_add(rank.saturating_mul(DIM_BYTES));
+        let header = u64::try_from(header).unwrap_or(u64::MAX);
+        total.saturating_add(FIXED_BYTES).saturating_add(header).saturating_add(elements)
+    })
 }
 
 /// Decodes the outputs in a blob.
@@ -298,9 +279,7 @@ pub fn decode_blob(blob: &[u8]) -> Result<Vec<OutputTensor>, ResultError> {
     if count == 0 || count > OUTPUTS_MAX {
         return Err(ResultError::Count { count });
     }
-    let outputs = (0..count)
-        .map(|_| decode_record(&mut rest))
-        .collect::<Result<Vec<_>, _>>()?;
+    let outputs = (0..count).map(|_| decode_record(&mut rest)).collect::<Result<Vec<_>, _>>()?;
     if !rest.is_empty() {
         return Err(ResultError::Trailing(rest.len()));
     }
@@ -319,9 +298,7 @@ pub fn root_of_blob(blob: &[u8]) -> Result<Digest, ResultError> {
 fn decode_record(rest: &mut &[u8]) -> Result<OutputTensor, ResultError> {
     let [length] = take_array(rest)?;
     let name = take(rest, usize::from(length))?;
-    let name = std::str::from_utf8(name)
-        .map_err(|_| ResultError::Name)?
-        .to_owned();
+    let name = std::str::from_utf8(name).map_err(|_| ResultError::Name)?.to_owned();
     let [code] = take_array(rest)?;
     let dtype = Dtype::from_code(code).ok_or(ResultError::Dtype(code))?;
     let rank = usize::from(take_array::<1>(rest).map(|[rank]| rank)?);
@@ -331,32 +308,21 @@ fn decode_record(rest: &mut &[u8]) -> Result<OutputTensor, ResultError> {
     let dims = (0..rank)
         .map(|_| take_array(rest).map(u64::from_be_bytes))
         .collect::<Result<Vec<_>, ResultError>>()?;
-    let length = dtype
-        .elements_len(&dims, rest)
-        .ok_or(ResultError::Truncated)?;
+    let length = dtype.elements_len(&dims, rest).ok_or(ResultError::Truncated)?;
     let elements = take(rest, length)?.to_vec();
-    let output = OutputTensor {
-        name,
-        dtype,
-        dims,
-        elements,
-    };
+    let output = OutputTensor { name, dtype, dims, elements };
     output.check()?;
     Ok(output)
 }
 
 fn take<'a>(rest: &mut &'a [u8], length: usize) -> Result<&'a [u8], ResultError> {
-    let (taken, left) = rest
-        .split_at_checked(length)
-        .ok_or(ResultError::Truncated)?;
+    let (taken, left) = rest.split_at_checked(length).ok_or(ResultError::Truncated)?;
     *rest = left;
     Ok(taken)
 }
 
 fn take_array<const N: usize>(rest: &mut &[u8]) -> Result<[u8; N], ResultError> {
-    take(rest, N)?
-        .try_into()
-        .map_err(|_| ResultError::Truncated)
+    take(rest, N)?.try_into().map_err(|_| ResultError::Truncated)
 }
 
 #[cfg(test)]

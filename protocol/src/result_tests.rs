@@ -4,12 +4,7 @@
 use super::*;
 
 fn tensor(name: &str, dtype: Dtype, dims: &[u64], elements: &[u8]) -> OutputTensor {
-    OutputTensor {
-        name: name.into(),
-        dtype,
-        dims: dims.to_vec(),
-        elements: elements.to_vec(),
-    }
+    OutputTensor { name: name.into(), dtype, dims: dims.to_vec(), elements: elements.to_vec() }
 }
 
 fn sample() -> Vec<OutputTensor> {
@@ -34,9 +29,7 @@ fn blob_round_trip_gives_the_same_root() {
     let blob = encode_blob(&outputs).unwrap();
     assert_eq!(decode_blob(&blob).unwrap(), outputs);
     assert_eq!(root_of_blob(&blob), result_root(&outputs));
-    let shapes = outputs
-        .iter()
-        .map(|o| (o.name.as_str(), o.dims.len(), o.elements.len() as u64));
+    let shapes = outputs.iter().map(|o| (o.name.as_str(), o.dims.len(), o.elements.len() as u64));
     assert_eq!(blob_len(shapes), blob.len() as u64);
 }
 
@@ -44,10 +37,7 @@ fn blob_round_trip_gives_the_same_root() {
 fn every_truncation_and_addition_is_refused() {
     let blob = encode_blob(&sample()).unwrap();
     for end in 0..blob.len() {
-        assert!(
-            decode_blob(&blob[..end]).is_err(),
-            "{end} bytes were accepted"
-        );
+        assert!(decode_blob(&blob[..end]).is_err(), "{end} bytes were accepted");
     }
     let mut longer = blob;
     longer.push(0);
@@ -85,10 +75,7 @@ fn non_canonical_nans_bools_and_strings_are_rejected() {
         let expected = Err(ResultError::NotCanonical("x".into()));
         assert_eq!(check(dtype, &bad.to_le_bytes()[..width]), expected);
     }
-    assert!(matches!(
-        check(Dtype::String, b"\x01\0\0\0\xff"),
-        Err(ResultError::NotCanonical(_))
-    ));
+    assert!(matches!(check(Dtype::String, b"\x01\0\0\0\xff"), Err(ResultError::NotCanonical(_))));
 }
 
 #[test]
@@ -98,10 +85,7 @@ fn string_lengths_must_match_the_data() {
     let good = tensor("x", Dtype::String, &[2], elements);
     let blob = encode_blob(std::slice::from_ref(&good)).unwrap();
     assert_eq!(decode_blob(&blob), Ok(vec![good.clone()]));
-    assert_eq!(
-        string_elements(elements).collect::<Vec<_>>(),
-        [&b"ab"[..], b""]
-    );
+    assert_eq!(string_elements(elements).collect::<Vec<_>>(), [&b"ab"[..], b""]);
     for (dims, elements) in [
         (vec![1], &elements[..]),
         (vec![3], elements),
@@ -120,10 +104,7 @@ fn huge_dimensions_and_invalid_counts_are_rejected() {
     (0..8).for_each(|_| blob.extend_from_slice(&u64::MAX.to_be_bytes()));
     assert_eq!(decode_blob(&blob), Err(ResultError::Truncated));
     assert_eq!(decode_blob(&[0, 0]), Err(ResultError::Count { count: 0 }));
-    assert_eq!(
-        decode_blob(&[0xff, 0xff]),
-        Err(ResultError::Count { count: 65_535 })
-    );
+    assert_eq!(decode_blob(&[0xff, 0xff]), Err(ResultError::Count { count: 65_535 }));
     assert_eq!(decode_blob(&[0, 1, 0, 1, 0]), Err(ResultError::Truncated));
     assert_eq!(result_root(&[]), Err(ResultError::Count { count: 0 }));
 }

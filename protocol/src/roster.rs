@@ -63,9 +63,7 @@ impl Roster {
     /// The proposer of a round; `None` only if the set is empty.
     #[must_use]
     pub fn proposer(&self, round: Round) -> Option<&ValidatorEntry> {
-        let turn = usize::try_from(round.0)
-            .ok()?
-            .checked_rem(self.proposers.len())?;
+        let turn = usize::try_from(round.0).ok()?.checked_rem(self.proposers.len())?;
         self.set.members().get(*self.proposers.get(turn)?)
     }
 }
@@ -82,11 +80,7 @@ fn minus_log2(x: u64) -> u64 {
     for _ in 0..FRACTION_BITS {
         let square = u128::from(mantissa).saturating_mul(mantissa.into());
         let carry = square >> 127;
-        let shifted = if carry == 1 {
-            square >> 64
-        } else {
-            square >> 63
-        };
+        let shifted = if carry == 1 { square >> 64 } else { square >> 63 };
         mantissa = u64::try_from(shifted).unwrap_or(u64::MAX);
         log = log.saturating_mul(2).saturating_add(u64::from(carry == 1));
     }

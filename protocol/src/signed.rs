@@ -38,9 +38,7 @@ impl<T: Message> Signed<T> {
     /// # Errors
     /// [`BadSignature`] if the signer did not sign this message for this chain.
     pub fn verify(self, chain: &ChainId) -> Result<Verified<T>, BadSignature> {
-        self.message
-            .signer()
-            .verify(&self.message.signing_digest(chain), &self.signature)?;
+        self.message.signer().verify(&self.message.signing_digest(chain), &self.signature)?;
         Ok(Verified(self))
     }
 }

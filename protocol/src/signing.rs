@@ -55,11 +55,7 @@ pub struct SignPoint {
 impl SignPoint {
     #[must_use]
     pub const fn new(height: Height, round: Round, step: Step) -> Self {
-        Self {
-            height,
-            round,
-            step,
-        }
+        Self { height, round, step }
     }
 
     /// The last point of a height.
@@ -120,10 +116,7 @@ pub struct LastSigned {
 
 impl From<SignMark> for LastSigned {
     fn from(mark: SignMark) -> Self {
-        Self {
-            point: mark.point,
-            digest: Some(mark.digest),
-        }
+        Self { point: mark.point, digest: Some(mark.digest) }
     }
 }
 
@@ -131,10 +124,7 @@ impl LastSigned {
     /// A watermark that forbids all signatures up to the end of a height.
     #[must_use]
     pub const fn end_of(height: Height) -> Self {
-        Self {
-            point: SignPoint::end_of(height),
-            digest: None,
-        }
+        Self { point: SignPoint::end_of(height), digest: None }
     }
 
     /// Raises the watermark for a signature that is about to be made. `mark` must be above the
@@ -148,10 +138,7 @@ impl LastSigned {
             *self = next;
             Ok(())
         } else {
-            Err(SignRefused {
-                requested: mark.point,
-                last: self.point,
-            })
+            Err(SignRefused { requested: mark.point, last: self.point })
         }
     }
 
@@ -163,10 +150,7 @@ impl LastSigned {
             Ordering::Less => other,
             Ordering::Greater => self,
             Ordering::Equal if self.digest == other.digest => self,
-            Ordering::Equal => Self {
-                point: self.point,
-                digest: None,
-            },
+            Ordering::Equal => Self { point: self.point, digest: None },
         }
     }
 
@@ -207,15 +191,9 @@ mod tests {
         ];
         for (requested, is_allowed) in table {
             let mut moved = last;
-            let refused = SignRefused {
-                requested: requested.point,
-                last: last.point,
-            };
-            let (outcome, after) = if is_allowed {
-                (Ok(()), requested.into())
-            } else {
-                (Err(refused), last)
-            };
+            let refused = SignRefused { requested: requested.point, last: last.point };
+            let (outcome, after) =
+                if is_allowed { (Ok(()), requested.into()) } else { (Err(refused), last) };
             assert_eq!(moved.advance(&requested), outcome, "{requested:?}");
             assert_eq!(moved, after, "{requested:?}");
         }
@@ -232,10 +210,7 @@ mod tests {
     /// An imported watermark has no digest, so a message at its point may be this host's own.
     #[test]
     fn a_signature_at_a_point_with_unknown_digest_is_not_foreign() {
-        let mut last = LastSigned {
-            digest: None,
-            ..mark(4, 0, Step::Precommit, b"").into()
-        };
+        let mut last = LastSigned { digest: None, ..mark(4, 0, Step::Precommit, b"").into() };
         assert!(!last.is_foreign(&mark(4, 0, Step::Precommit, b"a")));
         assert!(last.is_foreign(&mark(4, 1, Step::Propose, b"a")));
         assert!(last.advance(&mark(4, 0, Step::Precommit, b"a")).is_err());
@@ -243,10 +218,7 @@ mod tests {
 
     #[test]
     fn two_signatures_at_one_point_allow_neither() {
-        let (one, other) = (
-            mark(1, 0, Step::Prevote, b"a"),
-            mark(1, 0, Step::Prevote, b"b"),
-        );
+        let (one, other) = (mark(1, 0, Step::Prevote, b"a"), mark(1, 0, Step::Prevote, b"b"));
         let mut last = LastSigned::from(one).max(other.into());
         assert_eq!((last.point, last.digest), (one.point, None));
         assert!(last.advance(&one).is_err());

@@ -113,19 +113,14 @@ impl SnapshotManifest {
             return Err(SnapshotError::Version { found });
         }
         if self.chain != *chain {
-            return Err(SnapshotError::OtherChain {
-                found: self.chain,
-                expected: *chain,
-            });
+            return Err(SnapshotError::OtherChain { found: self.chain, expected: *chain });
         }
         Ok(())
     }
 }
 
 fn leaf_bytes((key, value): &Leaf) -> usize {
-    LEAF_LENGTHS_BYTES
-        .saturating_add(key.len())
-        .saturating_add(value.len())
+    LEAF_LENGTHS_BYTES.saturating_add(key.len()).saturating_add(value.len())
 }
 
 /// Splits the leaves of a state, ascending by key, into chunks of the greatest possible length.
@@ -158,12 +153,7 @@ impl<'a> ChunkReader<'a> {
     /// Starts with the first chunk of this manifest.
     #[must_use]
     pub const fn new(manifest: &'a SnapshotManifest) -> Self {
-        Self {
-            manifest,
-            chunks: 0,
-            leaves: 0,
-            last_key: Vec::new(),
-        }
+        Self { manifest, chunks: 0, leaves: 0, last_key: Vec::new() }
     }
 
     /// Decodes the next chunk.
@@ -207,11 +197,7 @@ impl<'a> ChunkReader<'a> {
         ];
         let differs = |(_, found, expected): &(&str, u64, u64)| found != expected;
         match counts.into_iter().find(differs) {
-            Some((what, found, expected)) => Err(SnapshotError::Count {
-                what,
-                found,
-                expected,
-            }),
+            Some((what, found, expected)) => Err(SnapshotError::Count { what, found, expected }),
             None => Ok(()),
         }
     }

@@ -30,9 +30,7 @@ fn read(chunks: &[Vec<u8>], leaves: u64) -> Result<Vec<Leaf>, SnapshotError> {
 
 /// Encodes a chunk. Each leaf is given as a one-byte key and the length of its value.
 fn chunk(leaves: &[(u8, usize)]) -> Vec<u8> {
-    let leaves = leaves
-        .iter()
-        .map(|(key, length)| (vec![*key], vec![7; *length]));
+    let leaves = leaves.iter().map(|(key, length)| (vec![*key], vec![7; *length]));
     encode(&SnapshotChunk(leaves.collect()))
 }
 
@@ -68,10 +66,7 @@ fn the_largest_manifest_can_be_decoded() {
 
 #[test]
 fn invalid_chunks_are_rejected_with_a_specific_error() {
-    let good = [
-        chunk(&[(1, 0), (2, 9)]),
-        chunk(&[(3, STATE_VALUE_BYTES_MAX)]),
-    ];
+    let good = [chunk(&[(1, 0), (2, 9)]), chunk(&[(3, STATE_VALUE_BYTES_MAX)])];
     assert_eq!(read(&good, 3).map(|leaves| leaves.len()), Ok(3));
     let order = |index| Err(SnapshotError::Order { index });
     assert_eq!(read(&[chunk(&[(2, 0), (1, 0)])], 2), order(0));
@@ -85,22 +80,12 @@ fn invalid_chunks_are_rejected_with_a_specific_error() {
     assert_eq!(read(&[chunk(&[(1, found)])], 1), too_long);
     let trailing = [good[0].clone(), vec![0]].concat();
     let error = CodecError::Trailing(1);
-    assert_eq!(
-        read(&[trailing], 2),
-        Err(SnapshotError::Codec { index, error })
-    );
+    assert_eq!(read(&[trailing], 2), Err(SnapshotError::Codec { index, error }));
     let oversized = vec![0; SNAPSHOT_CHUNK_BYTES_MAX + 1];
-    assert!(matches!(
-        read(&[oversized], 0),
-        Err(SnapshotError::Codec { .. })
-    ));
+    assert!(matches!(read(&[oversized], 0), Err(SnapshotError::Codec { .. })));
     let (found, expected) = (3, 4);
     let what = "leaves";
-    let count = Err(SnapshotError::Count {
-        what,
-        found,
-        expected,
-    });
+    let count = Err(SnapshotError::Count { what, found, expected });
     assert_eq!(read(&good, 4), count);
 }
 
@@ -116,16 +101,10 @@ fn missing_additional_and_damaged_chunks_are_noticed() {
     }
     reader.read(&chunks[0]).unwrap();
     let (what, found, expected) = ("chunks", 1, 2);
-    let missing = SnapshotError::Count {
-        what,
-        found,
-        expected,
-    };
+    let missing = SnapshotError::Count { what, found, expected };
     assert_eq!(reader.finish(), Err(missing));
     let mut reader = ChunkReader::new(&manifest);
-    chunks
-        .iter()
-        .for_each(|chunk| drop(reader.read(chunk).unwrap()));
+    chunks.iter().for_each(|chunk| drop(reader.read(chunk).unwrap()));
     let additional = reader.read(&chunks[1]);
     assert_eq!(additional, Err(SnapshotError::Hash { index: 2 }));
 }
@@ -135,18 +114,9 @@ fn other_chains_and_versions_are_refused() {
     let manifest = manifest(&[], 0);
     let other = ChainId(Digest([9; 32]));
     assert_eq!(manifest.check(&manifest.chain), Ok(()));
-    assert!(matches!(
-        manifest.check(&other),
-        Err(SnapshotError::OtherChain { .. })
-    ));
-    let newer = SnapshotManifest {
-        version: 2,
-        ..manifest
-    };
-    assert_eq!(
-        newer.check(&newer.chain),
-        Err(SnapshotError::Version { found: 2 })
-    );
+    assert!(matches!(manifest.check(&other), Err(SnapshotError::OtherChain { .. })));
+    let newer = SnapshotManifest { version: 2, ..manifest };
+    assert_eq!(newer.check(&newer.chain), Err(SnapshotError::Version { found: 2 }));
 }
 
 proptest! {

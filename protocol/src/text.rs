@@ -51,10 +51,7 @@ fn decode_id<const N: usize>(text: &str, prefix: &'static str) -> Result<[u8; N]
         .map_err(|error| TextError::Malformed(error.to_string()))?;
     let found = checked.hrp().to_lowercase();
     if found != prefix {
-        return Err(TextError::Prefix {
-            expected: prefix,
-            found,
-        });
+        return Err(TextError::Prefix { expected: prefix, found });
     }
     let payload: Vec<u8> = checked.byte_iter().collect();
     match payload.split_first() {
@@ -119,10 +116,7 @@ mod tests {
         let chain = ChainId::of_genesis(b"palisade-local");
         let id = ValidatorId::derive(&chain, &operator, 0);
         let hex = id.to_string();
-        assert!(
-            hex.starts_with("c9e53786") && hex.ends_with("67b28bbe"),
-            "{hex}"
-        );
+        assert!(hex.starts_with("c9e53786") && hex.ends_with("67b28bbe"), "{hex}");
         let text = id.to_text();
         assert_eq!(text.len(), 66);
         assert_eq!(ValidatorId::from_text(&text), Ok(id));
@@ -131,14 +125,8 @@ mod tests {
     #[test]
     fn bad_checksum_and_wrong_prefix_give_different_errors() {
         let text = "pal1qp2xp6j539jhsk8e7eq0ah3upnzjrr6zqulzhf5q";
-        assert!(matches!(
-            text.parse::<Address>(),
-            Err(TextError::Malformed(_))
-        ));
+        assert!(matches!(text.parse::<Address>(), Err(TextError::Malformed(_))));
         let account = "pal1qp2xp6j539jhsk8e7eq0ah3upnzjrr6zqulzhf5p";
-        assert!(matches!(
-            ValidatorId::from_text(account),
-            Err(TextError::Prefix { .. })
-        ));
+        assert!(matches!(ValidatorId::from_text(account), Err(TextError::Prefix { .. })));
     }
 }

@@ -200,10 +200,7 @@ impl Signed<Tx> {
             return Err(TxDecodeError::TooLong { len: bytes.len() });
         }
         let short = TxDecodeError::TooShort(bytes.len());
-        let split = bytes
-            .len()
-            .checked_sub(Signature::LEN)
-            .ok_or(short.clone())?;
+        let split = bytes.len().checked_sub(Signature::LEN).ok_or(short.clone())?;
         let (tx, signature) = bytes.split_at_checked(split).ok_or(short.clone())?;
         match tx.first() {
             Some(&TX_VERSION) => {}
@@ -211,10 +208,7 @@ impl Signed<Tx> {
             None => return Err(short),
         }
         let signature = Signature::from_slice(signature).map_err(|_| short)?;
-        Ok(Self {
-            message: decode_canonical(tx)?,
-            signature,
-        })
+        Ok(Self { message: decode_canonical(tx)?, signature })
     }
 
     /// The transaction's id: its signed digest, so it does not depend on the signature.
@@ -248,9 +242,7 @@ pub const VALIDATOR_FEE: Amount = Amount(ACCOUNT_FEE.0 * 10);
 /// The transaction fee for this many bytes of `Signed<Tx>` and signature checks.
 #[must_use]
 pub fn fee_for(bytes: usize, signatures: u64) -> Amount {
-    let bytes = u64::try_from(bytes)
-        .unwrap_or(u64::MAX)
-        .saturating_mul(FEE_PER_BYTE);
+    let bytes = u64::try_from(bytes).unwrap_or(u64::MAX).saturating_mul(FEE_PER_BYTE);
     let signatures = signatures.saturating_mul(FEE_PER_SIGNATURE);
     Amount(FEE_BASE.saturating_add(bytes).saturating_add(signatures))
 }

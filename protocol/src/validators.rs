@@ -58,9 +58,7 @@ impl ValidatorSet {
     /// The total voting power. It cannot exceed the token supply, so only a forged set saturates.
     #[must_use]
     pub fn total_power(&self) -> u64 {
-        self.0
-            .iter()
-            .fold(0, |total, member| total.saturating_add(member.power))
+        self.0.iter().fold(0, |total, member| total.saturating_add(member.power))
     }
 
     /// The member with this id.
@@ -98,11 +96,7 @@ mod tests {
 
     fn entry(seed: u8, power: u64) -> ValidatorEntry {
         let key = SecretKey::from_bytes(&[seed; 32]).unwrap();
-        ValidatorEntry {
-            id: ValidatorId(sha256(&[seed])),
-            consensus_key: key.public(),
-            power,
-        }
+        ValidatorEntry { id: ValidatorId(sha256(&[seed])), consensus_key: key.public(), power }
     }
 
     #[test]

@@ -264,20 +264,14 @@ impl CommitCertificate {
                 .ok_or(CertificateError::UnknownSigner(entry.signer))?;
             entry
                 .signer
-                .verify(
-                    &self.vote(entry.signer).signing_digest(chain),
-                    &entry.signature,
-                )
+                .verify(&self.vote(entry.signer).signing_digest(chain), &entry.signature)
                 .map_err(|_| CertificateError::BadSignature(entry.signer))?;
             power = power.saturating_add(member.power);
         }
         if set.is_quorum(power) {
             return Ok(());
         }
-        Err(CertificateError::InsufficientPower {
-            found: power,
-            total: set.total_power(),
-        })
+        Err(CertificateError::InsufficientPower { found: power, total: set.total_power() })
     }
 }
 

@@ -12,9 +12,7 @@ fn chain() -> ChainId {
 }
 
 fn keys() -> Vec<SecretKey> {
-    (1..=4)
-        .map(|seed| SecretKey::from_bytes(&[seed; 32]).unwrap())
-        .collect()
+    (1..=4).map(|seed| SecretKey::from_bytes(&[seed; 32]).unwrap()).collect()
 }
 
 fn set() -> ValidatorSet {
@@ -37,10 +35,7 @@ fn certificate(signers: usize) -> CommitCertificate {
     for key in keys().iter().take(signers) {
         let vote = certificate.vote(key.public());
         let signature = Signed::sign(vote, key, &chain()).signature;
-        certificate.signatures.push(CertificateSignature {
-            signer: key.public(),
-            signature,
-        });
+        certificate.signatures.push(CertificateSignature { signer: key.public(), signature });
     }
     certificate.signatures.sort_by_key(|part| part.signer);
     certificate
@@ -57,15 +52,9 @@ fn vote_digest_and_signature_match_golden_values() {
         signer: key.public(),
     };
     let digest = vote.signing_digest(&chain()).to_string();
-    assert!(
-        digest.starts_with("bce47d3b") && digest.ends_with("9b35bc9"),
-        "{digest}"
-    );
+    assert!(digest.starts_with("bce47d3b") && digest.ends_with("9b35bc9"), "{digest}");
     let signature = format!("{:?}", Signed::sign(vote, &key, &chain()).signature);
-    assert!(
-        signature.starts_with("6cead166") && signature.ends_with("69717"),
-        "{signature}"
-    );
+    assert!(signature.starts_with("6cead166") && signature.ends_with("69717"), "{signature}");
 }
 
 #[test]
@@ -81,25 +70,16 @@ fn three_of_four_commit_and_two_do_not() {
 fn duplicate_forged_and_unknown_signers_are_rejected() {
     let mut duplicate = certificate(3);
     duplicate.signatures[1] = duplicate.signatures[0];
-    assert_eq!(
-        duplicate.verify(&set(), &chain()),
-        Err(CertificateError::Order)
-    );
+    assert_eq!(duplicate.verify(&set(), &chain()), Err(CertificateError::Order));
 
     let mut forged = certificate(3);
     forged.signatures[0].signature.0[5] ^= 1;
     let signer = forged.signatures[0].signer;
-    assert_eq!(
-        forged.verify(&set(), &chain()),
-        Err(CertificateError::BadSignature(signer))
-    );
+    assert_eq!(forged.verify(&set(), &chain()), Err(CertificateError::BadSignature(signer)));
 
     let fewer = ValidatorSet::new(set().members()[1..].to_vec());
     let result = certificate(4).verify(&fewer, &chain());
-    assert!(
-        matches!(result, Err(CertificateError::UnknownSigner(_))),
-        "{result:?}"
-    );
+    assert!(matches!(result, Err(CertificateError::UnknownSigner(_))), "{result:?}");
 }
 
 #[test]
@@ -127,10 +107,7 @@ fn certificates_of_the_largest_validator_set_round_trip() {
     });
     let parts = signers
         .iter()
-        .map(|signer| CertificateSignature {
-            signer: *signer,
-            signature,
-        })
+        .map(|signer| CertificateSignature { signer: *signer, signature })
         .collect::<Vec<_>>();
     let certificates = [
         Certificate::Round(RoundCertificate {
@@ -139,18 +116,8 @@ fn certificates_of_the_largest_validator_set_round_trip() {
             kind: RoundCertificateKind::Skip,
             signatures: votes.collect(),
         }),
-        Certificate::Polka(PolkaCertificate {
-            height,
-            round,
-            block,
-            signatures: parts.clone(),
-        }),
-        Certificate::Commit(CommitCertificate {
-            height,
-            round,
-            block,
-            signatures: parts,
-        }),
+        Certificate::Polka(PolkaCertificate { height, round, block, signatures: parts.clone() }),
+        Certificate::Commit(CommitCertificate { height, round, block, signatures: parts }),
     ];
     for certificate in certificates {
         let bytes = encode(&certificate);

@@ -144,17 +144,11 @@ impl VrfSecretKey {
         let expanded = Zeroizing::new(<[u8; 64]>::from(Sha512::digest(bytes)));
         let (mut low, mut prefix) = (Zeroizing::new([0; 32]), Zeroizing::new([0; 32]));
         let halves = low.iter_mut().chain(prefix.iter_mut());
-        halves
-            .zip(expanded.iter())
-            .for_each(|(to, from)| *to = *from);
+        halves.zip(expanded.iter()).for_each(|(to, from)| *to = *from);
         let clamped = Zeroizing::new(clamp_integer(*low));
         let scalar = Zeroizing::new(Scalar::from_bytes_mod_order(*clamped));
         let public = VrfPublicKey(EdwardsPoint::mul_base(&scalar).compress().0);
-        Self(Secret::Curve {
-            scalar,
-            prefix,
-            public,
-        })
+        Self(Secret::Curve { scalar, prefix, public })
     }
 
     /// The matching public key.
@@ -171,11 +165,7 @@ impl VrfSecretKey {
     #[must_use]
     pub fn prove(&self, alpha: &[u8]) -> VrfProof {
         let (scalar, prefix, public) = match &self.0 {
-            Secret::Curve {
-                scalar,
-                prefix,
-                public,
-            } => (scalar, prefix, public),
+            Secret::Curve { scalar, prefix, public } => (scalar, prefix, public),
             #[cfg(feature = "simulated")]
             Secret::Simulated(public) => return simulated::prove(public, alpha),
         };
@@ -199,10 +189,7 @@ impl VrfSecretKey {
         let gamma = gamma.compress();
         let (challenge, response) = (challenge.as_bytes().iter().take(16), response.as_bytes());
         let content = gamma.0.iter().chain(challenge).chain(response);
-        bytes
-            .iter_mut()
-            .zip(content)
-            .for_each(|(to, from)| *to = *from);
+        bytes.iter_mut().zip(content).for_each(|(to, from)| *to = *from);
         VrfProof(bytes)
     }
 }
@@ -237,11 +224,8 @@ fn encode_to_curve(key: &VrfPublicKey, alpha: &[u8]) -> Option<EdwardsPoint> {
     let hasher = Sha512::new().chain_update([SUITE, ENCODE_TO_CURVE]);
     let hasher = hasher.chain_update(key.0).chain_update(alpha);
     (0..=u8::MAX).find_map(|counter| {
-        let hash: [u8; 64] = hasher
-            .clone()
-            .chain_update([counter, SEPARATOR_BACK])
-            .finalize()
-            .into();
+        let hash: [u8; 64] =
+            hasher.clone().chain_update([counter, SEPARATOR_BACK]).finalize().into();
         let point = decode_point(hash.first_chunk::<32>()?)?.mul_by_cofactor();
         (!point.is_identity()).then_some(point)
     })

@@ -113,10 +113,7 @@ fn small_order_and_non_canonical_keys_are_rejected() {
         assert_eq!(VrfPublicKey::from_bytes(key), Err(BadVrfKey), "{key:?}");
     }
     let secret = VrfSecretKey::from_bytes(&[1; 32]);
-    assert_eq!(
-        VrfPublicKey::from_bytes(secret.public().0),
-        Ok(secret.public())
-    );
+    assert_eq!(VrfPublicKey::from_bytes(secret.public().0), Ok(secret.public()));
     assert_eq!(secret.public().to_string().parse(), Ok(secret.public()));
 }
 
@@ -132,11 +129,7 @@ fn only_canonical_point_encodings_decode() {
             let is_canonical = CompressedEdwardsY(encoding)
                 .decompress()
                 .is_some_and(|point| point.compress().0 == encoding);
-            assert_eq!(
-                decode_point(&encoding).is_some(),
-                is_canonical,
-                "{encoding:?}"
-            );
+            assert_eq!(decode_point(&encoding).is_some(), is_canonical, "{encoding:?}");
             found += u32::from(is_canonical);
         }
     }
@@ -145,8 +138,5 @@ fn only_canonical_point_encodings_decode() {
 
 #[test]
 fn secrets_do_not_print() {
-    assert_eq!(
-        format!("{:?}", VrfSecretKey::from_bytes(&[1; 32])),
-        "[redacted]"
-    );
+    assert_eq!(format!("{:?}", VrfSecretKey::from_bytes(&[1; 32])), "[redacted]");
 }

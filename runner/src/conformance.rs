@@ -80,11 +80,7 @@ pub(crate) fn check(engine: u16) -> RunnerReport {
 /// Names the outputs that differ from [`EXPECTED`].
 fn describe_differences(lines: &[String]) -> String {
     let expected: Vec<&str> = EXPECTED.lines().collect();
-    let differing = lines
-        .iter()
-        .filter(|line| !expected.contains(&line.as_str()));
-    let names: Vec<&str> = differing
-        .filter_map(|line| line.split(' ').next())
-        .collect();
+    let differing = lines.iter().filter(|line| !expected.contains(&line.as_str()));
+    let names: Vec<&str> = differing.filter_map(|line| line.split(' ').next()).collect();
     format!("unexpected results: {}", names.join(" "))
 }

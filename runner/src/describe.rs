@@ -52,10 +52,7 @@ pub fn create_manifest(
     if file.len() as u64 > MODEL_BYTES_MAX {
         return Err(DescribeError::TooLong { bytes: file.len() });
     }
-    let limits = Limits {
-        memory: JOB_MEM_BYTES_MAX,
-        ..Limits::default()
-    };
+    let limits = Limits { memory: JOB_MEM_BYTES_MAX, ..Limits::default() };
     let model = Model::load(file.to_vec(), &limits)?;
     let inputs = model.inputs().iter();
     let manifest = ModelManifest {
@@ -64,15 +61,8 @@ pub fn create_manifest(
         name: name.to_owned(),
         licence: licence.to_owned(),
         file: FileDigest::of(file),
-        inputs: inputs
-            .map(|input| input_spec(input, free_axis_max))
-            .collect::<Result<_, _>>()?,
-        outputs: model
-            .outputs()
-            .iter()
-            .take(OUTPUTS_MAX)
-            .map(output_spec)
-            .collect(),
+        inputs: inputs.map(|input| input_spec(input, free_axis_max)).collect::<Result<_, _>>()?,
+        outputs: model.outputs().iter().take(OUTPUTS_MAX).map(output_spec).collect(),
     };
     manifest.check()?;
     Ok(manifest)
@@ -98,8 +88,6 @@ fn output_spec(output: &ValueInfo) -> OutputSpec {
     OutputSpec {
         name: output.name.clone(),
         dtype: output.dtype.and_then(dtype_of),
-        rank: rank
-            .filter(|rank| *rank <= TENSOR_RANK_MAX)
-            .and_then(|rank| u8::try_from(rank).ok()),
+        rank: rank.filter(|rank| *rank <= TENSOR_RANK_MAX).and_then(|rank| u8::try_from(rank).ok()),
     }
 }

@@ -114,9 +114,7 @@ fn read(file: Option<File>, bytes_max: u64) -> Result<Vec<u8>, Declined> {
     let _at_start = file.rewind().is_ok();
     match file.take(bytes_max + 1).read_to_end(&mut bytes) {
         Ok(length) if length as u64 <= bytes_max => Ok(bytes),
-        Ok(_) => Err(unavailable(format!(
-            "a file is longer than {bytes_max} bytes"
-        ))),
+        Ok(_) => Err(unavailable(format!("a file is longer than {bytes_max} bytes"))),
         Err(error) => Err(unavailable(format!("cannot read a file: {error}"))),
     }
 }

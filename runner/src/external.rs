@@ -78,10 +78,7 @@ fn read_external(
     bytes_max: u64,
 ) -> Result<Vec<u8>, ExternalDataError> {
     let location = &external.location;
-    let unreadable = |error| ExternalDataError::Unreadable {
-        location: location.clone(),
-        error,
-    };
+    let unreadable = |error| ExternalDataError::Unreadable { location: location.clone(), error };
     let path = resolve_location(model, location).map_err(unreadable)?;
     let path = path.ok_or_else(|| ExternalDataError::OutsideFolder(location.clone()))?;
     let read = || {
@@ -90,8 +87,7 @@ fn read_external(
         let mut bytes = Vec::new();
         // One byte more than allowed, to detect that the data is too long.
         let limit = bytes_max.saturating_add(1);
-        file.take(external.length.unwrap_or(u64::MAX).min(limit))
-            .read_to_end(&mut bytes)?;
+        file.take(external.length.unwrap_or(u64::MAX).min(limit)).read_to_end(&mut bytes)?;
         Ok(bytes)
     };
     let bytes: Vec<u8> = read().map_err(unreadable)?;
@@ -129,11 +125,7 @@ mod tests {
         }
         let read = |location: &str, offset, length, bytes_max| {
             let location = location.to_owned();
-            let external = ExternalData {
-                location,
-                offset,
-                length,
-            };
+            let external = ExternalData { location, offset, length };
             read_external(&folder.join("model.onnx"), &external, bytes_max)
         };
         assert_eq!(read("data/weights", 2, Some(3), 9).unwrap(), b"234");
@@ -149,10 +141,7 @@ mod tests {
             "keys/id",
         ] {
             let refused = read(outside, 0, None, 9);
-            assert!(
-                matches!(refused, Err(ExternalDataError::OutsideFolder(_))),
-                "{outside}"
-            );
+            assert!(matches!(refused, Err(ExternalDataError::OutsideFolder(_))), "{outside}");
         }
         for (location, offset, length) in [("none", 0, None), ("data/weights", 8, Some(3))] {
             let refused = read(location, offset, length, 9);
@@ -186,20 +175,13 @@ mod tests {
             std::fs::write(blobs.join(blob), blob).unwrap();
         }
         let read = |location: &str| {
-            let external = ExternalData {
-                location: location.to_owned(),
-                offset: 0,
-                length: None,
-            };
+            let external = ExternalData { location: location.to_owned(), offset: 0, length: None };
             read_external(&snapshot.join("model.onnx"), &external, 9)
         };
         assert_eq!(read("model.onnx.data").unwrap(), b"2");
         for outside in ["other", "hidden", "below", "../blobs/2", "../secret"] {
             let refused = read(outside);
-            assert!(
-                matches!(refused, Err(ExternalDataError::OutsideFolder(_))),
-                "{outside}"
-            );
+            assert!(matches!(refused, Err(ExternalDataError::OutsideFolder(_))), "{outside}");
         }
     }
 }

@@ -84,9 +84,8 @@ pub fn read(file: &[u8]) -> Result<Array, NpyError> {
     };
     let length = usize::try_from(length).unwrap_or(usize::MAX);
     let header_and_data = rest.split_at_checked(length);
-    let (header, data) = header_and_data
-        .filter(|_| length <= HEADER_BYTES_MAX)
-        .ok_or(NpyError::MalformedHeader)?;
+    let (header, data) =
+        header_and_data.filter(|_| length <= HEADER_BYTES_MAX).ok_or(NpyError::MalformedHeader)?;
     let header = std::str::from_utf8(header).map_err(|_| NpyError::MalformedHeader)?;
     let element_type = parse_element_type(header)?;
     match header_value(header, "fortran_order") {
@@ -98,10 +97,7 @@ pub fn read(file: &[u8]) -> Result<Array, NpyError> {
     let count = dims.iter().try_fold(1_u64, |n, dim| n.checked_mul(*dim));
     let bytes = count.and_then(|count| count.checked_mul(element_type.width()));
     if bytes != Some(data.len() as u64) {
-        return Err(NpyError::Length {
-            bytes: data.len(),
-            dims,
-        });
+        return Err(NpyError::Length { bytes: data.len(), dims });
     }
     let (dtype, elements) = match element_type {
         NpyType::Number(dtype) => (dtype, data.to_vec()),
@@ -110,11 +106,7 @@ pub fn read(file: &[u8]) -> Result<Array, NpyError> {
             (Dtype::String, decode_texts(data, width)?)
         }
     };
-    Ok(Array {
-        dtype,
-        dims,
-        elements,
-    })
+    Ok(Array { dtype, dims, elements })
 }
 
 /// Element type of a `.npy` file.
@@ -179,9 +171,7 @@ fn encode_texts(elements: &[u8]) -> Result<(usize, Vec<u8>), NpyError> {
 /// Returns the rest of the header, starting at the value of `key`. The header is a Python dictionary.
 fn header_value<'a>(header: &'a str, key: &str) -> Option<&'a str> {
     let quoted = [format!("'{key}':"), format!("\"{key}\":")];
-    let start = quoted
-        .iter()
-        .find_map(|key| Some(header.find(key.as_str())? + key.len()))?;
+    let start = quoted.iter().find_map(|key| Some(header.find(key.as_str())? + key.len()))?;
     header.get(start..).map(str::trim_start)
 }
 
@@ -197,9 +187,7 @@ fn parse_element_type(header: &str) -> Result<NpyType, NpyError> {
         return Ok(NpyType::Text(characters));
     }
     let dtype = Dtype::ALL.iter().find(|dtype| type_code(**dtype) == code);
-    dtype
-        .map(|dtype| NpyType::Number(*dtype))
-        .ok_or_else(unsupported)
+    dtype.map(|dtype| NpyType::Number(*dtype)).ok_or_else(unsupported)
 }
 
 /// NumPy's code for an element type, without the byte order. NumPy has no bf16, so that type is
@@ -226,17 +214,10 @@ const fn type_code(dtype: Dtype) -> &'static str {
 fn parse_shape(header: &str) -> Result<Vec<u64>, NpyError> {
     let missing = || NpyError::Header("shape");
     let value = header_value(header, "shape").ok_or_else(missing)?;
-    let inside = value
-        .strip_prefix('(')
-        .and_then(|value| value.split_once(')'));
+    let inside = value.strip_prefix('(').and_then(|value| value.split_once(')'));
     let (inside, _) = inside.ok_or_else(missing)?;
-    let lengths = inside
-        .split(',')
-        .map(str::trim)
-        .filter(|length| !length.is_empty());
-    lengths
-        .map(|length| length.parse().map_err(|_| missing()))
-        .collect()
+    let lengths = inside.split(',').map(str::trim).filter(|length| !length.is_empty());
+    lengths.map(|length| length.parse().map_err(|_| missing())).collect()
 }
 
 /// Encodes an array as a `.npy` file of version 1.
@@ -249,11 +230,7 @@ pub fn write(array: &Array) -> Result<Vec<u8>, NpyError> {
         shape.push_str(&format!("{dim}, "));
     }
     // A Python tuple with one element keeps its trailing comma: `(3,)`.
-    let shape = if array.dims.len() > 1 {
-        shape.trim_end_matches(", ")
-    } else {
-        shape.trim_end()
-    };
+    let shape = if array.dims.len() > 1 { shape.trim_end_matches(", ") } else { shape.trim_end() };
     // `<` means little-endian, and `|` that byte order does not apply.
     let byte_order = if array.dtype.width() == 1 { '|' } else { '<' };
     // The type code of strings ends with their length in characters, as in `<U5`.
@@ -284,11 +261,7 @@ pub fn write(array: &Array) -> Result<Vec<u8>, NpyError> {
 
 impl From<&OutputTensor> for Array {
     fn from(output: &OutputTensor) -> Self {
-        Self {
-            dtype: output.dtype,
-            dims: output.dims.clone(),
-            elements: output.elements.clone(),
-        }
+        Self { dtype: output.dtype, dims: output.dims.clone(), elements: output.elements.clone() }
     }
 }
 
@@ -308,9 +281,7 @@ pub fn bundle(
     let mut inputs = Vec::new();
     let mut bytes = Vec::new();
     for spec in &model.inputs {
-        let index = arrays
-            .iter()
-            .position(|(name, _)| name.as_ref() == Some(&spec.name));
+        let index = arrays.iter().position(|(name, _)| name.as_ref() == Some(&spec.name));
         let index = index.ok_or_else(|| BundleError::MissingInput(spec.name.clone()))?;
         let (_, array) = arrays.swap_remove(index);
         inputs.push(InputTensor {
@@ -330,11 +301,8 @@ pub fn bundle(
     if bytes.len() as u64 > INPUT_BYTES_MAX {
         return Err(BundleError::TooLong { bytes: bytes.len() });
     }
-    let manifest = InputManifest {
-        version: MANIFEST_VERSION,
-        inputs,
-        bundle: FileDigest::of(&bytes),
-    };
+    let manifest =
+        InputManifest { version: MANIFEST_VERSION, inputs, bundle: FileDigest::of(&bytes) };
     manifest.check()?;
     model.accepts(&manifest)?;
     Ok((manifest, bytes))
@@ -358,11 +326,7 @@ mod tests {
         for dtype in numbers.copied() {
             for dims in [vec![], vec![3], vec![2, 3], vec![1, 1, 8, 8]] {
                 let length = usize::try_from(dtype.tensor_bytes(&dims).unwrap()).unwrap();
-                let array = Array {
-                    dtype,
-                    dims,
-                    elements: vec![1; length],
-                };
+                let array = Array { dtype, dims, elements: vec![1; length] };
                 let file = write(&array).unwrap();
                 assert_eq!((file.len() - length) % 64, 0, "data must be aligned");
                 assert_eq!(read(&file), Ok(array));
@@ -376,10 +340,7 @@ mod tests {
         let characters = ['ä', 'b', 'c', '\0'].map(|c| u32::from(c).to_le_bytes());
         file.extend_from_slice(characters.as_flattened());
         let array = read(&file).unwrap();
-        assert_eq!(
-            (array.dtype, array.dims.as_slice()),
-            (Dtype::String, &[2][..])
-        );
+        assert_eq!((array.dtype, array.dims.as_slice()), (Dtype::String, &[2][..]));
         let texts: Vec<_> = string_elements(&array.elements).collect();
         assert_eq!(texts, ["äb".as_bytes(), b"c"]);
         assert_eq!(read(&write(&array).unwrap()), Ok(array));
@@ -393,10 +354,7 @@ mod tests {
     fn files_are_compatible_with_numpy() {
         let digit = include_bytes!("../../examples/digits/samples/digit-00.npy");
         let array = read(digit).unwrap();
-        assert_eq!(
-            (array.dtype, array.dims.as_slice()),
-            (Dtype::F32, &[1, 1, 8, 8][..])
-        );
+        assert_eq!((array.dtype, array.dims.as_slice()), (Dtype::F32, &[1, 1, 8, 8][..]));
         assert_eq!(write(&array).unwrap(), digit);
     }
 
@@ -410,11 +368,7 @@ mod tests {
         let mut elements = Vec::new();
         push_text(&"a".repeat(1 << 16), &mut elements);
         (1..1 << 13).for_each(|_| push_text("", &mut elements));
-        let array = Array {
-            dtype: Dtype::String,
-            dims: vec![1 << 13],
-            elements,
-        };
+        let array = Array { dtype: Dtype::String, dims: vec![1 << 13], elements };
         assert_eq!(write(&array), Err(NpyError::Padding { bytes: 1 << 31 }));
     }
 
@@ -425,16 +379,10 @@ mod tests {
         };
         assert_eq!(read(b"PNG"), Err(NpyError::NotNpy));
         for descr in ["|O", ">f4"] {
-            assert_eq!(
-                refused(descr, "False", "(2,)", 16),
-                NpyError::Dtype(descr.to_owned())
-            );
+            assert_eq!(refused(descr, "False", "(2,)", 16), NpyError::Dtype(descr.to_owned()));
         }
         assert_eq!(refused("<f4", "True", "(2,)", 8), NpyError::FortranOrder);
-        let short = NpyError::Length {
-            bytes: 7,
-            dims: vec![2],
-        };
+        let short = NpyError::Length { bytes: 7, dims: vec![2] };
         assert_eq!(refused("<f4", "False", "(2,)", 7), short);
         let negative = refused("<f4", "False", "(-2,)", 8);
         assert_eq!(negative, NpyError::Header("shape"));

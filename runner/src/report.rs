@@ -112,11 +112,7 @@ impl RunnerReport {
         while !remark.is_char_boundary(end) {
             end -= 1;
         }
-        Self {
-            engine,
-            result,
-            remark: remark[..end].to_owned(),
-        }
+        Self { engine, result, remark: remark[..end].to_owned() }
     }
 
     pub(crate) fn declined(engine: u16, reason: DeclineReason, remark: &str) -> Self {
@@ -128,14 +124,12 @@ impl RunnerReport {
     #[must_use]
     pub fn signable(&self) -> Option<(Outcome, Digest, Fuel)> {
         match &self.result {
-            RunnerResult::Completed { fuel, blob } => root_of_blob(blob)
-                .ok()
-                .map(|root| (Outcome::Ok, root, *fuel)),
-            RunnerResult::Failed {
-                outcome,
-                code,
-                fuel,
-            } => outcome.root(*code).map(|root| (*outcome, root, *fuel)),
+            RunnerResult::Completed { fuel, blob } => {
+                root_of_blob(blob).ok().map(|root| (Outcome::Ok, root, *fuel))
+            }
+            RunnerResult::Failed { outcome, code, fuel } => {
+                outcome.root(*code).map(|root| (*outcome, root, *fuel))
+            }
             RunnerResult::Declined { .. } | RunnerResult::Conformed { .. } => None,
         }
     }
@@ -147,10 +141,7 @@ mod tests {
 
     #[test]
     fn refusal_codes_are_one_to_six() {
-        let codes: Vec<u32> = RefusalReason::ALL
-            .iter()
-            .map(|refusal| refusal.code())
-            .collect();
+        let codes: Vec<u32> = RefusalReason::ALL.iter().map(|refusal| refusal.code()).collect();
         assert_eq!(codes, [1, 2, 3, 4, 5, 6]);
     }
 
@@ -167,17 +158,10 @@ mod tests {
 
     #[test]
     fn malformed_outputs_are_not_signable() {
-        let malformed = RunnerResult::Completed {
-            fuel: Fuel(1),
-            blob: vec![1, 2, 3],
-        };
+        let malformed = RunnerResult::Completed { fuel: Fuel(1), blob: vec![1, 2, 3] };
         assert_eq!(RunnerReport::new(1, malformed, "").signable(), None);
         let code = RefusalReason::BadModel.code();
-        let failed = RunnerResult::Failed {
-            outcome: Outcome::EngineRefused,
-            code,
-            fuel: Fuel(9),
-        };
+        let failed = RunnerResult::Failed { outcome: Outcome::EngineRefused, code, fuel: Fuel(9) };
         let (outcome, root, fuel) = RunnerReport::new(1, failed, "").signable().unwrap();
         assert_eq!((outcome, fuel), (Outcome::EngineRefused, Fuel(9)));
         assert_eq!(Some(root), Outcome::EngineRefused.root(1));

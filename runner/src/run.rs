@@ -31,20 +31,12 @@ pub(crate) struct RunFailure {
 
 impl RunFailure {
     pub(crate) fn refused(reason: RefusalReason, remark: impl Into<String>) -> Self {
-        Self {
-            outcome: Outcome::EngineRefused,
-            code: reason.code(),
-            remark: remark.into(),
-        }
+        Self { outcome: Outcome::EngineRefused, code: reason.code(), remark: remark.into() }
     }
 
     /// A failure with an outcome that has no codes.
     fn without_code(outcome: Outcome, remark: String) -> Self {
-        Self {
-            outcome,
-            code: 0,
-            remark,
-        }
+        Self { outcome, code: 0, remark }
     }
 }
 
@@ -62,11 +54,7 @@ impl From<onnx::ModelError> for RunFailure {
             ErrorKind::MemoryExceeded => (Outcome::ModelTrap, MEMORY_EXCEEDED),
             ErrorKind::FuelExhausted => (Outcome::FuelExhausted, 0),
         };
-        Self {
-            outcome,
-            code,
-            remark,
-        }
+        Self { outcome, code, remark }
     }
 }
 
@@ -109,11 +97,8 @@ fn run_metered(request: &RunRequest, file: Vec<u8>, bundle: &[u8]) -> (RunnerRes
     match outputs {
         Ok(blob) => (RunnerResult::Completed { fuel, blob }, String::new()),
         Err(failure) => {
-            let result = RunnerResult::Failed {
-                outcome: failure.outcome,
-                code: failure.code,
-                fuel,
-            };
+            let result =
+                RunnerResult::Failed { outcome: failure.outcome, code: failure.code, fuel };
             (result, failure.remark)
         }
     }
@@ -126,20 +111,15 @@ fn compute_outputs(
     bundle: &[u8],
     budget: &mut Budget,
 ) -> Result<Vec<u8>, RunFailure> {
-    let limits = Limits {
-        memory: request.mem_bytes,
-        ..Limits::default()
-    };
+    let limits = Limits { memory: request.mem_bytes, ..Limits::default() };
     let model = Model::load(file, &limits)?;
     check_request(request, &model)?;
     let requested = requested_outputs(request, &model)?;
     check_memory(request, bundle)?;
     let inputs = tensor::decode_inputs(&request.input.inputs, bundle)?;
     let outputs = model.run(inputs, budget)?;
-    let outputs: Vec<(&str, &Tensor)> = requested
-        .iter()
-        .map(|(index, name)| (*name, &outputs[*index]))
-        .collect();
+    let outputs: Vec<(&str, &Tensor)> =
+        requested.iter().map(|(index, name)| (*name, &outputs[*index])).collect();
     let sizes = outputs.iter().map(|(name, output)| {
         let bytes = tensor::encoded_bytes(output);
         (*name, output.rank(), bytes)
@@ -168,9 +148,7 @@ fn compute_outputs(
 fn check_request(request: &RunRequest, model: &Model) -> Result<(), RunFailure> {
     let bad_model = |remark: String| RunFailure::refused(RefusalReason::BadModel, remark);
     if request.model.kind != ModelKind::Onnx {
-        return Err(bad_model(
-            "the manifest does not name an ONNX model".to_owned(),
-        ));
+        return Err(bad_model("the manifest does not name an ONNX model".to_owned()));
     }
     let manifest = request.model.check();
     manifest.map_err(|error| bad_model(error.to_string()))?;
@@ -215,10 +193,7 @@ fn requested_outputs<'r>(
     let refused = |remark: String| RunFailure::refused(RefusalReason::OutputMismatch, remark);
     let mut requested: Vec<(usize, &str)> = Vec::new();
     for name in names {
-        let index = model
-            .outputs()
-            .iter()
-            .position(|output| output.name == *name);
+        let index = model.outputs().iter().position(|output| output.name == *name);
         let index = index.ok_or_else(|| refused(format!("unknown output {name:?}")))?;
         if requested.iter().any(|(other, _)| *other == index) {
             return Err(refused(format!("output {name:?} is requested twice")));

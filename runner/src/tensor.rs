@@ -41,9 +41,8 @@ pub(crate) fn decode_inputs(
         let dtype = onnx::Dtype::from_code(spec.dtype.code().into());
         let dtype = dtype.ok_or_else(|| refused("unsupported element type"))?;
         let dims = spec.dims.iter().map(|dim| usize::try_from(*dim));
-        let dims = dims
-            .collect::<Result<Vec<_>, _>>()
-            .map_err(|_| refused("an axis is too long"))?;
+        let dims =
+            dims.collect::<Result<Vec<_>, _>>().map_err(|_| refused("an axis is too long"))?;
         let tensor = Tensor::read(dtype, dims, &mut rest);
         tensors.push(tensor.map_err(|error| refused(&error.why))?);
     }
@@ -103,11 +102,7 @@ mod tests {
         assert_eq!(texts[0].elements::<String>().unwrap(), ["a", ""]);
         for dims in [&[1][..], &[3], &[u64::MAX, 2]] {
             let refused = decode_inputs(&[spec(dims)], bundle).unwrap_err();
-            assert_eq!(
-                refused.code,
-                RefusalReason::ShapeMismatch.code(),
-                "{dims:?}"
-            );
+            assert_eq!(refused.code, RefusalReason::ShapeMismatch.code(), "{dims:?}");
         }
     }
 }

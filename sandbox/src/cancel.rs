@@ -22,9 +22,7 @@ impl CancelToken {
     pub fn new() -> io::Result<Self> {
         let event =
             EventFd::from_value_and_flags(0, EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK)?;
-        Ok(CancelToken {
-            event: Arc::new(event),
-        })
+        Ok(CancelToken { event: Arc::new(event) })
     }
 
     /// Cancels the run. Idempotent; safe from any thread.

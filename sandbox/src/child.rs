@@ -75,11 +75,7 @@ pub(crate) fn fail(status: RawFd, stage: SetupStage) -> ! {
 
 /// Returns the result of a system call, or ends the process if it is negative.
 pub(crate) fn require(status: RawFd, stage: SetupStage, result: c_long) -> c_long {
-    if result < 0 {
-        fail(status, stage)
-    } else {
-        result
-    }
+    if result < 0 { fail(status, stage) } else { result }
 }
 
 const NAMESPACES: i32 = libc::CLONE_NEWUSER
@@ -142,9 +138,7 @@ impl SharedStageTimes {
 
     /// Copies all completion times.
     pub(crate) fn read(&self) -> StageTimes {
-        self.page
-            .each_ref()
-            .map(|time| time.load(Ordering::Relaxed))
+        self.page.each_ref().map(|time| time.load(Ordering::Relaxed))
     }
 }
 
@@ -166,16 +160,10 @@ pub(crate) struct ChildContext<'a> {
 
 /// Records the completion time of a stage.
 pub(crate) fn record_stage(context: &ChildContext<'_>, stage: SetupStage) {
-    let mut time = libc::timespec {
-        tv_sec: 0,
-        tv_nsec: 0,
-    };
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: a live timespec.
     unsafe { libc::clock_gettime(libc::CLOCK_MONOTONIC, &raw mut time) };
-    let nanos = time
-        .tv_sec
-        .wrapping_mul(1_000_000_000)
-        .wrapping_add(time.tv_nsec);
+    let nanos = time.tv_sec.wrapping_mul(1_000_000_000).wrapping_add(time.tv_nsec);
     if let Some(entry) = context.stage_times.get(usize::from(stage.code()) - 1) {
         entry.store(nanos.cast_unsigned(), Ordering::Relaxed);
     }
@@ -188,11 +176,7 @@ pub(crate) fn spawn(
     cgroup: Option<BorrowedFd<'_>>,
     serve: impl FnOnce(&ChildContext<'_>),
 ) -> sys::SysResult<(libc::pid_t, OwnedFd)> {
-    let namespaces = if context.layers.namespaces {
-        NAMESPACES
-    } else {
-        0
-    };
+    let namespaces = if context.layers.namespaces { NAMESPACES } else { 0 };
     let mut pidfd: i32 = -1;
     let into_cgroup = if cgroup.is_some() { INTO_CGROUP } else { 0 };
     let mut arguments = libc::clone_args {
@@ -214,11 +198,7 @@ pub(crate) fn spawn(
     // the child runs on a copy of this frame, in a process of one thread, and never leaves this
     // function. std offers no clone.
     let mut pid = unsafe {
-        libc::syscall(
-            libc::SYS_clone3,
-            &raw mut arguments,
-            size_of::<libc::clone_args>(),
-        )
+        libc::syscall(libc::SYS_clone3, &raw mut arguments, size_of::<libc::clone_args>())
     };
     if pid < 0 && sys::errno() == libc::ENOSYS && cgroup.is_none() {
         let flags = namespaces | libc::CLONE_PIDFD | libc::SIGCHLD;
@@ -232,10 +212,7 @@ pub(crate) fn spawn(
         exit_now(EXIT_UNREPORTED);
     }
     let pid = sys::check_result(pid)?;
-    Ok((
-        libc::pid_t::try_from(pid).map_err(|_| libc::EOVERFLOW)?,
-        sys::own_fd(pidfd),
-    ))
+    Ok((libc::pid_t::try_from(pid).map_err(|_| libc::EOVERFLOW)?, sys::own_fd(pidfd)))
 }
 
 /// Ends the process when dropped: a panic in a cloned process must not unwind into the launcher.
@@ -322,11 +299,7 @@ fn set_identity(status: RawFd) {
 /// Makes the kernel kill this process when the launcher dies. If the launcher is already dead, the
 /// status socket shows a hang-up (`getppid` would return 0 in a new pid namespace).
 fn set_parent_death_signal(context: &ChildContext<'_>) {
-    let mut poll = libc::pollfd {
-        fd: context.status,
-        events: 0,
-        revents: 0,
-    };
+    let mut poll = libc::pollfd { fd: context.status, events: 0, revents: 0 };
     // SAFETY: integers, and one live pollfd.
     unsafe {
         let armed = libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL, 0, 0, 0);
@@ -390,25 +363,13 @@ fn arrange_descriptors(context: &ChildContext<'_>, plan: &ExecPlan<'_>) -> (RawF
     // SAFETY: the child owns its whole descriptor table and nothing here is used again by number.
     unsafe {
         for (from, to) in plan.moves {
-            require(
-                context.status,
-                SetupStage::Descriptors,
-                c_long::from(libc::dup2(*from, *to)),
-            );
+            require(context.status, SetupStage::Descriptors, c_long::from(libc::dup2(*from, *to)));
             next = *to + 1;
         }
         let program = libc::dup3(plan.program, next, libc::O_CLOEXEC);
-        require(
-            context.status,
-            SetupStage::Descriptors,
-            c_long::from(program),
-        );
+        require(context.status, SetupStage::Descriptors, c_long::from(program));
         let status = libc::dup3(context.status, next + 1, libc::O_CLOEXEC);
-        require(
-            context.status,
-            SetupStage::Descriptors,
-            c_long::from(status),
-        );
+        require(context.status, SetupStage::Descriptors, c_long::from(status));
         let closed = libc::syscall(libc::SYS_close_range, status + 1, c_int::MAX, 0);
         require(status, SetupStage::Descriptors, closed);
         (program, status)
@@ -423,12 +384,7 @@ pub(crate) fn install_filter(filter: &[sock_filter], status: RawFd) {
     };
     // SAFETY: the kernel copies `len` instructions from live memory of identical layout.
     let installed = unsafe {
-        libc::syscall(
-            libc::SYS_seccomp,
-            libc::SECCOMP_SET_MODE_FILTER,
-            0,
-            &raw const program,
-        )
+        libc::syscall(libc::SYS_seccomp, libc::SECCOMP_SET_MODE_FILTER, 0, &raw const program)
     };
     require(status, SetupStage::Seccomp, installed);
 }

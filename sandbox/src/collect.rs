@@ -29,19 +29,14 @@ pub(crate) fn collect(directory: Option<&OwnedFd>, scratch: &Scratch) -> Vec<Col
                 let length = u64::try_from(bytes.len()).unwrap_or(u64::MAX);
                 bytes_left = bytes_left.saturating_sub(length);
             }
-            CollectedFile {
-                name: name.clone(),
-                content,
-            }
+            CollectedFile { name: name.clone(), content }
         })
         .collect()
 }
 
 fn read_file(directory: &OwnedFd, name: &str, bytes_max: u64) -> Result<Vec<u8>, i32> {
     let file = File::from(sys::open_beneath(directory.as_fd(), name)?);
-    let metadata = file
-        .metadata()
-        .map_err(|e| e.raw_os_error().unwrap_or(libc::EIO))?;
+    let metadata = file.metadata().map_err(|e| e.raw_os_error().unwrap_or(libc::EIO))?;
     if !metadata.is_file() {
         return Err(libc::EINVAL);
     }

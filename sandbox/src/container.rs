@@ -26,28 +26,19 @@ pub(crate) struct Container {
 /// `container` names the engine. A seccomp filter or an AppArmor profile must be active as well,
 /// because a virtual machine that was built from a container image can contain the same files.
 pub(crate) fn detect() -> Option<Container> {
-    let by_file = ENGINE_FILES
-        .iter()
-        .find(|(path, _)| Path::new(path).exists());
+    let by_file = ENGINE_FILES.iter().find(|(path, _)| Path::new(path).exists());
     let by_variable = std::env::var("container").ok();
-    let engine = by_file
-        .map(|(_, engine)| (*engine).to_owned())
-        .or(by_variable)?;
+    let engine = by_file.map(|(_, engine)| (*engine).to_owned()).or(by_variable)?;
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let label = fs::read_to_string("/proc/self/attr/current").unwrap_or_default();
-    let container = Container {
-        engine,
-        filtered: is_filtered(&status),
-        profile: apparmor_profile(&label),
-    };
+    let container =
+        Container { engine, filtered: is_filtered(&status), profile: apparmor_profile(&label) };
     (container.filtered || container.profile.is_some()).then_some(container)
 }
 
 /// Whether `/proc/self/status` shows seccomp mode 2, which is `SECCOMP_MODE_FILTER`.
 fn is_filtered(status: &str) -> bool {
-    let mode = status
-        .lines()
-        .find_map(|line| line.strip_prefix("Seccomp:"));
+    let mode = status.lines().find_map(|line| line.strip_prefix("Seccomp:"));
     mode.is_some_and(|mode| mode.trim() == "2")
 }
 
@@ -77,9 +68,7 @@ mod tests {
 
     #[test]
     fn restrictions_of_an_engine_are_read_from_proc() {
-        assert!(is_filtered(
-            "NoNewPrivs:\t1\nSeccomp:\t2\nSeccomp_filters:\t1\n"
-        ));
+        assert!(is_filtered("NoNewPrivs:\t1\nSeccomp:\t2\nSeccomp_filters:\t1\n"));
         assert!(!is_filtered("Seccomp:\t0\n"));
         assert_eq!(apparmor_profile("unconfined\n"), None);
         assert_eq!(apparmor_profile(""), None);

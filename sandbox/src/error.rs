@@ -8,12 +8,7 @@ use std::io;
 pub enum RunSpecError {
     /// A limit is below the minimum or above the profile's ceiling.
     #[error("limit {limit} is {value}, must be {min}..={max}")]
-    Limit {
-        limit: &'static str,
-        value: u64,
-        min: u64,
-        max: u64,
-    },
+    Limit { limit: &'static str, value: u64, min: u64, max: u64 },
     /// The runner reserves much more address space than it uses, so that space cannot be limited.
     #[error("address_space_bytes cannot be set for the runner profile")]
     AddressSpaceInRunner,

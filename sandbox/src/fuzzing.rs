@@ -94,20 +94,9 @@ pub fn output_collector(bytes: &[u8]) {
         // `kind` selects the type of entry. The other bytes select its name, link target and size.
         // The link target also serves as a requested name, whether or not such an entry exists.
         names.push(path_from(b, c));
-        create_entry(
-            &scratch_dir,
-            kind,
-            &path_from(a, b),
-            &path_from(b, c),
-            usize::from(c),
-        );
+        create_entry(&scratch_dir, kind, &path_from(a, b), &path_from(b, c), usize::from(c));
     }
-    let scratch = Scratch {
-        bytes: 1 << 20,
-        inodes: 64,
-        collect: names,
-        collect_bytes: 64,
-    };
+    let scratch = Scratch { bytes: 1 << 20, inodes: 64, collect: names, collect_bytes: 64 };
     let Ok(directory) = File::open(&scratch_dir) else {
         return;
     };
@@ -126,18 +115,7 @@ const SECRET: &[u8] = b"a secret of the host";
 
 /// Maps two fuzzer bytes to a path of one to three parts, which may lead out of the directory.
 fn path_from(a: u8, b: u8) -> String {
-    let parts = [
-        "a",
-        "b",
-        "d",
-        "..",
-        ".",
-        "secret",
-        "d/a",
-        "../secret",
-        "/",
-        "",
-    ];
+    let parts = ["a", "b", "d", "..", ".", "secret", "d/a", "../secret", "/", ""];
     let part = |n: u8| parts[usize::from(n) % parts.len()];
     match a % 3 {
         0 => part(b).to_owned(),

@@ -59,11 +59,7 @@ fn errno(error: &(dyn std::error::Error + 'static)) -> Option<i32> {
 /// kernel. Rights of newer ABIs are restricted if the kernel knows them. Returns `None` if the
 /// kernel created no ruleset.
 fn build(program: BorrowedFd<'_>) -> Result<Option<OwnedFd>, RulesetError> {
-    let required = if sys::landlock_abi() >= ABI_FULL {
-        ABI::V6
-    } else {
-        ABI::V3
-    };
+    let required = if sys::landlock_abi() >= ABI_FULL { ABI::V6 } else { ABI::V3 };
     let ruleset = Ruleset::default()
         .set_compatibility(CompatLevel::HardRequirement)
         .handle_access(AccessFs::from_all(required))?;
@@ -79,9 +75,6 @@ fn build(program: BorrowedFd<'_>) -> Result<Option<OwnedFd>, RulesetError> {
         .handle_access(AccessNet::from_all(ABI::V9))?
         .create()?
         .set_compatibility(CompatLevel::HardRequirement)
-        .add_rule(PathBeneath::new(
-            program,
-            AccessFs::Execute | AccessFs::ReadFile,
-        ))?;
+        .add_rule(PathBeneath::new(program, AccessFs::Execute | AccessFs::ReadFile))?;
     Ok(ruleset.into())
 }

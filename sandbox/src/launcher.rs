@@ -97,10 +97,7 @@ fn set_up(socket: OwnedFd) -> Result<Launcher, WireError> {
     let move_up = |fd: OwnedFd| sys::duplicate_above(fd.as_fd(), FD_FLOOR).map_err(WireError::Os);
     let (empty_root, scratch_root) = (move_up(empty_root)?, move_up(scratch_root)?);
     if let Err(errno) = drop_privileges(&setup) {
-        let refused = Reply::Refused {
-            stage: SetupStage::Identity,
-            errno,
-        };
+        let refused = Reply::Refused { stage: SetupStage::Identity, errno };
         wire::send(socket.as_fd(), &refused, &[])?;
         return Err(WireError::Os(errno));
     }
@@ -159,11 +156,7 @@ impl Launcher {
         };
         // A killed spare may have read a `Start` without reporting it, so the slot must be told.
         // That cannot have happened before the spare had completed its setup.
-        let last_stage = if config.init {
-            SetupStage::Init
-        } else {
-            SetupStage::Capabilities
-        };
+        let last_stage = if config.init { SetupStage::Init } else { SetupStage::Capabilities };
         let was_ready = self.stage_times.passed(last_stage);
         if received_job {
             wire::send(self.socket.as_fd(), &Reply::Ended(Box::new(ended)), &[])
@@ -235,11 +228,7 @@ impl Launcher {
         let (launcher_end, child_end) =
             status_pair().map_err(|errno| (SetupStage::Clone, errno))?;
         // The child inherits the working directory, which `root::enter` makes its root.
-        let root = if config.scratch {
-            &self.scratch_root
-        } else {
-            &self.empty_root
-        };
+        let root = if config.scratch { &self.scratch_root } else { &self.empty_root };
         sys::change_directory(root.as_fd()).map_err(|e| (SetupStage::Root, e))?;
         let context = ChildContext {
             layers: self.layers,
@@ -307,8 +296,5 @@ fn status_pair() -> Result<(OwnedFd, OwnedFd), i32> {
 /// the job has been reported. Otherwise the job's last process would wait for their removal.
 fn open_namespaces(pid: libc::pid_t) -> Vec<OwnedFd> {
     let open = |kind: &str| File::open(Path::new("/proc").join(format!("{pid}/ns/{kind}")));
-    SLOW_TO_REMOVE
-        .iter()
-        .filter_map(|kind| open(kind).ok().map(OwnedFd::from))
-        .collect()
+    SLOW_TO_REMOVE.iter().filter_map(|kind| open(kind).ok().map(OwnedFd::from)).collect()
 }

@@ -12,27 +12,16 @@ pub struct Layers {
 }
 
 impl Layers {
-    pub const ALL: Layers = Layers {
-        namespaces: true,
-        landlock: true,
-        seccomp: true,
-    };
+    pub const ALL: Layers = Layers { namespaces: true, landlock: true, seccomp: true };
 
     /// For hosts without user namespaces, if `sandbox.allow_degraded` contains `namespaces`.
-    pub(crate) const WITHOUT_NAMESPACES: Layers = Layers {
-        namespaces: false,
-        landlock: true,
-        seccomp: true,
-    };
+    pub(crate) const WITHOUT_NAMESPACES: Layers =
+        Layers { namespaces: false, landlock: true, seccomp: true };
 
     /// Any combination of layers. Only for tests.
     #[cfg(feature = "attack-suite")]
     #[must_use]
     pub const fn only(namespaces: bool, landlock: bool, seccomp: bool) -> Layers {
-        Layers {
-            namespaces,
-            landlock,
-            seccomp,
-        }
+        Layers { namespaces, landlock, seccomp }
     }
 }

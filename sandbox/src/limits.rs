@@ -106,12 +106,7 @@ impl Limits {
             ("cpu_seconds", self.cpu_seconds, 1, max.cpu_seconds),
             ("memory_bytes", self.memory_bytes, 4 * MIB, max.memory_bytes),
             ("tasks", self.tasks, 1, max.tasks),
-            (
-                "open_files",
-                self.open_files,
-                INPUTS_MAX as u64 + FIXED_DESCRIPTORS,
-                max.open_files,
-            ),
+            ("open_files", self.open_files, INPUTS_MAX as u64 + FIXED_DESCRIPTORS, max.open_files),
             ("file_bytes", self.file_bytes, 0, max.file_bytes),
             ("stdin_bytes", self.stdin_bytes, 0, max.stdin_bytes),
             ("stdout_bytes", self.stdout_bytes, 0, max.stdout_bytes),
@@ -119,12 +114,7 @@ impl Limits {
         ];
         for (limit, value, min, max) in ranges {
             if value < min || value > max {
-                return Err(RunSpecError::Limit {
-                    limit,
-                    value,
-                    min,
-                    max,
-                });
+                return Err(RunSpecError::Limit { limit, value, min, max });
             }
         }
         match (self.address_space_bytes, max.address_space_bytes) {

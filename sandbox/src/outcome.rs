@@ -168,11 +168,7 @@ mod tests {
     use super::*;
 
     fn ended(exit: ProcessExit) -> RunFacts {
-        RunFacts {
-            exit: Some(exit),
-            cpu_limit_seconds: 20,
-            ..RunFacts::default()
-        }
+        RunFacts { exit: Some(exit), cpu_limit_seconds: 20, ..RunFacts::default() }
     }
 
     #[test]
@@ -184,18 +180,9 @@ mod tests {
 
     #[test]
     fn limit_signals_map_to_their_outcomes() {
-        assert_eq!(
-            ended(Signaled(libc::SIGSYS)).outcome(),
-            RunOutcome::SeccompViolation
-        );
-        assert_eq!(
-            ended(Signaled(libc::SIGXFSZ)).outcome(),
-            RunOutcome::FileSizeLimit
-        );
-        assert_eq!(
-            ended(Signaled(libc::SIGXCPU)).outcome(),
-            RunOutcome::CpuTimeout
-        );
+        assert_eq!(ended(Signaled(libc::SIGSYS)).outcome(), RunOutcome::SeccompViolation);
+        assert_eq!(ended(Signaled(libc::SIGXFSZ)).outcome(), RunOutcome::FileSizeLimit);
+        assert_eq!(ended(Signaled(libc::SIGXCPU)).outcome(), RunOutcome::CpuTimeout);
     }
 
     /// The exit status shows only a SIGKILL, so the cause recorded before the kill decides.
@@ -210,31 +197,16 @@ mod tests {
             ..ended(Signaled(libc::SIGKILL))
         };
         assert_eq!(facts.outcome(), RunOutcome::WallTimeout);
-        let facts = RunFacts {
-            stop_cause: None,
-            ..facts
-        };
-        let failed = RunOutcome::SetupFailed {
-            stage: SetupStage::Exec,
-            errno: 8,
-        };
+        let facts = RunFacts { stop_cause: None, ..facts };
+        let failed = RunOutcome::SetupFailed { stage: SetupStage::Exec, errno: 8 };
         assert_eq!(facts.outcome(), failed);
-        let facts = RunFacts {
-            setup_error: None,
-            ..facts
-        };
+        let facts = RunFacts { setup_error: None, ..facts };
         assert_eq!(facts.outcome(), RunOutcome::CpuTimeout);
         let facts = RunFacts { cpu_us: 0, ..facts };
         assert_eq!(facts.outcome(), RunOutcome::MemoryLimit);
-        let facts = RunFacts {
-            oom_kills: 0,
-            ..facts
-        };
+        let facts = RunFacts { oom_kills: 0, ..facts };
         assert_eq!(facts.outcome(), RunOutcome::PidsLimit);
-        let facts = RunFacts {
-            pids_refused: 0,
-            ..facts
-        };
+        let facts = RunFacts { pids_refused: 0, ..facts };
         assert_eq!(facts.outcome(), RunOutcome::Signaled(libc::SIGKILL));
     }
 
@@ -249,26 +221,16 @@ mod tests {
             ..ended(Signaled(libc::SIGKILL))
         };
         assert_eq!(facts.outcome(), RunOutcome::WallTimeout);
-        let cancelled = RunFacts {
-            stop_cause: Some(RunOutcome::Cancelled),
-            ..facts
-        };
+        let cancelled = RunFacts { stop_cause: Some(RunOutcome::Cancelled), ..facts };
         assert_eq!(cancelled.outcome(), RunOutcome::Cancelled, "it came first");
     }
 
     /// A job may lose a child to a limit and still finish its work.
     #[test]
     fn exit_code_zero_overrides_the_cgroup_counters() {
-        let facts = RunFacts {
-            oom_kills: 1,
-            pids_refused: 9,
-            ..ended(Exited(0))
-        };
+        let facts = RunFacts { oom_kills: 1, pids_refused: 9, ..ended(Exited(0)) };
         assert_eq!(facts.outcome(), RunOutcome::Exited(0));
-        let facts = RunFacts {
-            pids_refused: 9,
-            ..ended(Exited(1))
-        };
+        let facts = RunFacts { pids_refused: 9, ..ended(Exited(1)) };
         assert_eq!(facts.outcome(), RunOutcome::PidsLimit);
     }
 
@@ -291,17 +253,12 @@ mod tests {
             RunOutcome::WallTimeout,
             RunOutcome::CpuTimeout,
             RunOutcome::MemoryLimit,
-            RunOutcome::OutputLimit {
-                stream: Stream::Stdout,
-            },
+            RunOutcome::OutputLimit { stream: Stream::Stdout },
             RunOutcome::PidsLimit,
             RunOutcome::FileSizeLimit,
             RunOutcome::SeccompViolation,
             RunOutcome::Cancelled,
-            RunOutcome::SetupFailed {
-                stage: SetupStage::Exec,
-                errno: 0,
-            },
+            RunOutcome::SetupFailed { stage: SetupStage::Exec, errno: 0 },
             RunOutcome::LauncherLost,
         ];
         let labels: std::collections::BTreeSet<_> = all.iter().map(RunOutcome::label).collect();

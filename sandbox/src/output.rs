@@ -49,23 +49,12 @@ impl OutputCapture {
     pub(crate) fn new(limit: u64) -> io::Result<(Self, OwnedFd)> {
         let (read, write) = pipe()?;
         let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-        Ok((
-            OutputCapture {
-                pipe: Some(nonblocking(read)?),
-                bytes: Vec::new(),
-                limit,
-            },
-            write,
-        ))
+        Ok((OutputCapture { pipe: Some(nonblocking(read)?), bytes: Vec::new(), limit }, write))
     }
 
     /// An empty capture whose stream is already closed.
     pub(crate) fn closed() -> Self {
-        OutputCapture {
-            pipe: None,
-            bytes: Vec::new(),
-            limit: 0,
-        }
+        OutputCapture { pipe: None, bytes: Vec::new(), limit: 0 }
     }
 
     pub(crate) fn fd(&self) -> Option<BorrowedFd<'_>> {
@@ -82,8 +71,7 @@ impl OutputCapture {
         let status = match pipe.read(&mut chunk) {
             Ok(0) => ReadStatus::Closed,
             Ok(count) => {
-                self.bytes
-                    .extend_from_slice(chunk.get(..count).unwrap_or_default());
+                self.bytes.extend_from_slice(chunk.get(..count).unwrap_or_default());
                 if self.bytes.len() > self.limit {
                     ReadStatus::LimitExceeded
                 } else {
@@ -91,10 +79,7 @@ impl OutputCapture {
                 }
             }
             Err(e)
-                if matches!(
-                    e.kind(),
-                    io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted
-                ) =>
+                if matches!(e.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) =>
             {
                 return ReadStatus::Open;
             }
@@ -133,19 +118,8 @@ impl StdinFeed {
     /// file immediately.
     pub(crate) fn new(bytes: Vec<u8>) -> io::Result<(Self, OwnedFd)> {
         let (read, write) = pipe()?;
-        let pipe = if bytes.is_empty() {
-            None
-        } else {
-            Some(nonblocking(write)?)
-        };
-        Ok((
-            StdinFeed {
-                pipe,
-                bytes,
-                written: 0,
-            },
-            read,
-        ))
+        let pipe = if bytes.is_empty() { None } else { Some(nonblocking(write)?) };
+        Ok((StdinFeed { pipe, bytes, written: 0 }, read))
     }
 
     pub(crate) fn fd(&self) -> Option<BorrowedFd<'_>> {
@@ -163,10 +137,7 @@ impl StdinFeed {
         match pipe.write(rest) {
             Ok(count) => self.written += count,
             Err(e)
-                if matches!(
-                    e.kind(),
-                    io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted
-                ) => {}
+                if matches!(e.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => {}
             Err(_) => self.pipe = None,
         }
         if self.written == self.bytes.len() {
@@ -195,10 +166,7 @@ pub(crate) fn drain(
             return exceeded;
         }
         drop(fds);
-        for (capture, stream) in [
-            (&mut *stdout, Stream::Stdout),
-            (&mut *stderr, Stream::Stderr),
-        ] {
+        for (capture, stream) in [(&mut *stdout, Stream::Stdout), (&mut *stderr, Stream::Stderr)] {
             if capture.read() == ReadStatus::LimitExceeded {
                 exceeded.get_or_insert(stream);
             }

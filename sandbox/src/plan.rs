@@ -52,35 +52,22 @@ impl CStringArray {
             .iter()
             .map(|entry| CString::new(entry.clone()).map_err(|_| libc::EINVAL))
             .collect::<Result<_, _>>()?;
-        let pointers = memory
-            .iter()
-            .map(|entry| entry.as_ptr())
-            .chain(std::iter::once(ptr::null()))
-            .collect();
-        Ok(CStringArray {
-            _memory: memory,
-            pointers,
-        })
+        let pointers =
+            memory.iter().map(|entry| entry.as_ptr()).chain(std::iter::once(ptr::null())).collect();
+        Ok(CStringArray { _memory: memory, pointers })
     }
 }
 
 /// Assigns descriptors 0 to 2 to the streams and the following ones to the inputs.
 pub(crate) fn moves(streams_and_inputs: &[OwnedFd]) -> Vec<(RawFd, RawFd)> {
-    streams_and_inputs
-        .iter()
-        .zip(0..)
-        .map(|(fd, to)| (fd.as_raw_fd(), to))
-        .collect()
+    streams_and_inputs.iter().zip(0..).map(|(fd, to)| (fd.as_raw_fd(), to)).collect()
 }
 
 /// Mount options of a scratch directory with this size in bytes and number of inodes.
 pub(crate) fn scratch_options(scratch: (u64, u64)) -> Result<CString, i32> {
     let (bytes, inodes) = scratch;
     // The root directory itself counts as one inode.
-    let text = format!(
-        "mode=0700,size={bytes},nr_inodes={}",
-        inodes.saturating_add(1)
-    );
+    let text = format!("mode=0700,size={bytes},nr_inodes={}", inodes.saturating_add(1));
     CString::new(text).map_err(|_| libc::EINVAL)
 }
 
@@ -95,19 +82,14 @@ pub(crate) fn program_path(path: &[u8]) -> Result<Option<CString>, i32> {
 
 /// An rlimit whose soft and hard limits are equal.
 fn fixed(value: u64) -> libc::rlimit {
-    libc::rlimit {
-        rlim_cur: value,
-        rlim_max: value,
-    }
+    libc::rlimit { rlim_cur: value, rlim_max: value }
 }
 
 /// Resource limits of a job.
 pub(crate) fn rlimits(start: &StartJob) -> Vec<(libc::__rlimit_resource_t, libc::rlimit)> {
     let limits: &Limits = &start.limits;
     let native = start.profile == Profile::Native;
-    let own_tasks = limits
-        .tasks
-        .saturating_add(if native { INIT_TASKS } else { 0 });
+    let own_tasks = limits.tasks.saturating_add(if native { INIT_TASKS } else { 0 });
     let tasks = match start.limited_by {
         LimitedBy::Rlimits => own_tasks,
         LimitedBy::LauncherCgroup | LimitedBy::JobCgroup => own_tasks.saturating_add(TASK_MARGIN),
@@ -184,10 +166,7 @@ mod tests {
             assert_eq!(limit(&with_cgroup, libc::RLIMIT_DATA), None);
         }
         // Limiting address space would break a runner's reservations.
-        assert_eq!(
-            limit(&start(Profile::Runner, LimitedBy::Rlimits), libc::RLIMIT_AS),
-            None
-        );
+        assert_eq!(limit(&start(Profile::Runner, LimitedBy::Rlimits), libc::RLIMIT_AS), None);
         let native = |limited_by| start(Profile::Native, limited_by);
         assert!(limit(&native(LimitedBy::Rlimits), libc::RLIMIT_AS).is_some());
         let mut with_cgroup = native(LimitedBy::LauncherCgroup);
@@ -199,26 +178,17 @@ mod tests {
 
     #[test]
     fn the_group_refuses_tasks_before_the_process_limit_does() {
-        let without_cgroup = limit(
-            &start(Profile::Native, LimitedBy::Rlimits),
-            libc::RLIMIT_NPROC,
-        );
+        let without_cgroup = limit(&start(Profile::Native, LimitedBy::Rlimits), libc::RLIMIT_NPROC);
         assert_eq!(without_cgroup, Some((33, 33)));
-        let with_cgroup = limit(
-            &start(Profile::Native, LimitedBy::LauncherCgroup),
-            libc::RLIMIT_NPROC,
-        );
+        let with_cgroup =
+            limit(&start(Profile::Native, LimitedBy::LauncherCgroup), libc::RLIMIT_NPROC);
         assert!(with_cgroup > without_cgroup);
     }
 
     #[test]
     fn core_dumps_locked_memory_and_message_queues_are_disabled() {
         let start = start(Profile::Native, LimitedBy::LauncherCgroup);
-        for resource in [
-            libc::RLIMIT_CORE,
-            libc::RLIMIT_MEMLOCK,
-            libc::RLIMIT_MSGQUEUE,
-        ] {
+        for resource in [libc::RLIMIT_CORE, libc::RLIMIT_MEMLOCK, libc::RLIMIT_MSGQUEUE] {
             assert_eq!(limit(&start, resource), Some((0, 0)));
         }
     }

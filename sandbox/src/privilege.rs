@@ -26,11 +26,7 @@ pub(crate) fn forbid_privilege_gain(context: &ChildContext<'_>) {
     // SAFETY: only integers are passed, and no memory is accessed.
     unsafe {
         let no_new_privs = libc::prctl(libc::PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0);
-        require(
-            context.status,
-            SetupStage::NoNewPrivileges,
-            c_long::from(no_new_privs),
-        );
+        require(context.status, SetupStage::NoNewPrivileges, c_long::from(no_new_privs));
         let mdwe = libc::prctl(libc::PR_SET_MDWE, PR_MDWE_REFUSE_EXEC_GAIN, 0, 0, 0);
         require(context.status, SetupStage::Mdwe, c_long::from(mdwe));
     }
@@ -43,13 +39,7 @@ pub(crate) fn forbid_capability_gain(context: &ChildContext<'_>) {
     let status = context.status;
     // SAFETY: only integers are passed, and no memory is accessed.
     unsafe {
-        let ambient = libc::prctl(
-            libc::PR_CAP_AMBIENT,
-            libc::PR_CAP_AMBIENT_CLEAR_ALL,
-            0,
-            0,
-            0,
-        );
+        let ambient = libc::prctl(libc::PR_CAP_AMBIENT, libc::PR_CAP_AMBIENT_CLEAR_ALL, 0, 0, 0);
         require(status, SetupStage::Capabilities, c_long::from(ambient));
         if !context.layers.namespaces {
             return;

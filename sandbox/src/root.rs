@@ -77,11 +77,7 @@ pub(crate) fn enter(context: &ChildContext<'_>) {
             MOVE_MOUNT_F_EMPTY_PATH,
         );
         require(status, SetupStage::Root, moved);
-        require(
-            status,
-            SetupStage::Root,
-            libc::syscall(libc::SYS_fchdir, tree),
-        );
+        require(status, SetupStage::Root, libc::syscall(libc::SYS_fchdir, tree));
         record_stage(context, SetupStage::Root);
         let put_old = if context.has_scratch {
             mount_devices();
@@ -228,11 +224,7 @@ pub(crate) fn mount_scratch(context: &ChildContext<'_>, plan: &ExecPlan<'_>, opt
             }
         }
     }
-    require(
-        status,
-        SetupStage::Scratch,
-        send_directory(status, directory),
-    );
+    require(status, SetupStage::Scratch, send_directory(status, directory));
 }
 
 fn add_landlock_rule(status: RawFd, ruleset: RawFd, rights: u64, beneath: RawFd) {
@@ -242,10 +234,7 @@ fn add_landlock_rule(status: RawFd, ruleset: RawFd, rights: u64, beneath: RawFd)
         allowed_access: u64,
         parent: RawFd,
     }
-    let rule = PathBeneath {
-        allowed_access: rights,
-        parent: beneath,
-    };
+    let rule = PathBeneath { allowed_access: rights, parent: beneath };
     // SAFETY: `rule` is live and laid out as the kernel expects for this rule type.
     let added = unsafe {
         libc::syscall(
@@ -269,10 +258,7 @@ fn send_directory(status: RawFd, directory: RawFd) -> c_long {
     // SAFETY: all buffers live on this frame; `control` is aligned for cmsghdr and larger than
     // CMSG_SPACE(4), so the first header and its data lie within it.
     unsafe {
-        let mut slice = libc::iovec {
-            iov_base: body.as_mut_ptr().cast(),
-            iov_len: body.len(),
-        };
+        let mut slice = libc::iovec { iov_base: body.as_mut_ptr().cast(), iov_len: body.len() };
         let mut message: libc::msghdr = std::mem::zeroed();
         message.msg_iov = &raw mut slice;
         message.msg_iovlen = 1;
@@ -282,14 +268,7 @@ fn send_directory(status: RawFd, directory: RawFd) -> c_long {
         (*header).cmsg_level = libc::SOL_SOCKET;
         (*header).cmsg_type = libc::SCM_RIGHTS;
         (*header).cmsg_len = libc::CMSG_LEN(4) as usize;
-        libc::CMSG_DATA(header)
-            .cast::<RawFd>()
-            .write_unaligned(directory);
-        libc::syscall(
-            libc::SYS_sendmsg,
-            status,
-            &raw const message,
-            libc::MSG_NOSIGNAL,
-        )
+        libc::CMSG_DATA(header).cast::<RawFd>().write_unaligned(directory);
+        libc::syscall(libc::SYS_sendmsg, status, &raw const message, libc::MSG_NOSIGNAL)
     }
 }

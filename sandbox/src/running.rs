@@ -103,11 +103,7 @@ impl RunningProcess {
             let events = fds.get(index).and_then(PollFd::revents);
             events.is_some_and(|events| !events.is_empty())
         };
-        Ok(Events {
-            ended: has_event(0),
-            slot_gone: has_event(1),
-            status_message: has_event(2),
-        })
+        Ok(Events { ended: has_event(0), slot_gone: has_event(1), status_message: has_event(2) })
     }
 
     fn read_remaining_status(&mut self, slot: &OwnedFd) -> Result<(), WireError> {

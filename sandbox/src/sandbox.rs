@@ -79,12 +79,7 @@ impl Sandbox {
         check_requirements()?;
         let cgroups = Cgroups::detect();
         let tier = detect_tier(&cgroups);
-        let sandbox = Sandbox {
-            config,
-            tier,
-            cgroups: Arc::new(cgroups),
-            self_test_passed: false,
-        };
+        let sandbox = Sandbox { config, tier, cgroups: Arc::new(cgroups), self_test_passed: false };
         sandbox.check_tier()?;
         Ok(sandbox)
     }
@@ -105,10 +100,7 @@ impl Sandbox {
         }
         let mut result = selftest::run(&mut slot, &self.config.allow_degraded)?;
         if let Some(attack) = result.failures().next() {
-            return Err(SandboxError::SelfTest(format!(
-                "{}: {}",
-                attack.name, attack.found
-            )));
+            return Err(SandboxError::SelfTest(format!("{}: {}", attack.name, attack.found)));
         }
         result.setup = trial.setup;
         self.self_test_passed = true;
@@ -130,17 +122,12 @@ impl Sandbox {
     /// Checks that the configuration allows every degradation that affects the runner profile.
     /// The native profile needs more, which [`Slot::run`] checks for each job.
     fn check_tier(&self) -> Result<(), SandboxError> {
-        let missing = self
-            .tier
-            .missing(Profile::Runner, &self.config.allow_degraded);
+        let missing = self.tier.missing(Profile::Runner, &self.config.allow_degraded);
         if missing.is_empty() {
             return Ok(());
         }
         let missing = missing.into_iter().map(Degradation::allow_name).collect();
-        Err(SandboxError::Tier {
-            tier: self.tier.to_string(),
-            missing,
-        })
+        Err(SandboxError::Tier { tier: self.tier.to_string(), missing })
     }
 
     /// Checks the host and runs the self-test, as a node does at startup.
@@ -186,11 +173,7 @@ impl Sandbox {
             uid: launcher_uid(self.config.uid_base.saturating_add(index)),
             tier: self.tier.clone(),
             allow_degraded: self.config.allow_degraded.clone(),
-            layers: if no_namespaces {
-                Layers::WITHOUT_NAMESPACES
-            } else {
-                self.config.layers
-            },
+            layers: if no_namespaces { Layers::WITHOUT_NAMESPACES } else { self.config.layers },
             cgroups: Arc::clone(&self.cgroups),
         }
     }
@@ -207,14 +190,10 @@ fn launcher_uid(uid: u32) -> Option<u32> {
 /// first id outside, and the number of ids.
 fn is_mapped(maps: &str, uid: u32) -> bool {
     maps.lines().any(|line| {
-        let numbers: Vec<u32> = line
-            .split_whitespace()
-            .filter_map(|word| word.parse().ok())
-            .collect();
+        let numbers: Vec<u32> =
+            line.split_whitespace().filter_map(|word| word.parse().ok()).collect();
         match numbers.as_slice() {
-            [first, _, count] => uid
-                .checked_sub(*first)
-                .is_some_and(|offset| offset < *count),
+            [first, _, count] => uid.checked_sub(*first).is_some_and(|offset| offset < *count),
             _ => false,
         }
     })
@@ -244,34 +223,24 @@ fn detect_tier(cgroups: &Cgroups) -> Tier {
     let checks = [
         (matches!(cgroups, Cgroups::None), Degradation::Cgroup),
         (sys::landlock_abi() < ABI_FULL, Degradation::LandlockAbi),
-        (
-            userns_check::check_available().is_err(),
-            Degradation::Namespaces,
-        ),
+        (userns_check::check_available().is_err(), Degradation::Namespaces),
     ];
     Tier::from_degradations(
-        checks
-            .into_iter()
-            .filter(|(missing, _)| *missing)
-            .map(|(_, degradation)| degradation),
+        checks.into_iter().filter(|(missing, _)| *missing).map(|(_, degradation)| degradation),
     )
 }
 
 fn check_requirements() -> Result<(), SandboxError> {
     let abi = sys::landlock_abi();
     if abi < ABI_MIN {
-        return Err(SandboxError::Requirement(format!(
-            "Landlock ABI {abi}, need {ABI_MIN}"
-        )));
+        return Err(SandboxError::Requirement(format!("Landlock ABI {abi}, need {ABI_MIN}")));
     }
     if !sys::seccomp_kill_process_available() {
         return Err(SandboxError::Requirement(
             "seccomp action KILL_PROCESS is not supported".to_owned(),
         ));
     }
-    seccomp::compiled()
-        .map(|_| ())
-        .map_err(SandboxError::Requirement)
+    seccomp::compiled().map(|_| ()).map_err(SandboxError::Requirement)
 }
 
 #[cfg(test)]

@@ -79,15 +79,9 @@ fn run_native_suite(slot: &mut Slot, results: &mut SelfTest) -> Result<(), Sandb
     let to_error = |e: String| SandboxError::SelfTest(e);
     let spec = attacks::suite_spec(slot).map_err(|e| to_error(e.to_string()))?;
     let cancel = CancelToken::new().map_err(|e| to_error(e.to_string()))?;
-    let report = slot
-        .run(spec, &cancel)
-        .map_err(|e| to_error(e.to_string()))?;
+    let report = slot.run(spec, &cancel).map_err(|e| to_error(e.to_string()))?;
     for (name, found, ok) in attacks::parse_suite(&report) {
-        results.attacks.push(SelfTestAttack {
-            name: format!("native.{name}"),
-            ok,
-            found,
-        });
+        results.attacks.push(SelfTestAttack { name: format!("native.{name}"), ok, found });
     }
     Ok(())
 }

@@ -148,10 +148,7 @@ impl Slot {
         let tier = &self.config.tier;
         if !tier.allows(spec.profile, &self.config.allow_degraded) {
             let tier = tier.to_string();
-            return Err(RunSpecError::Tier {
-                profile: spec.profile.name(),
-                tier,
-            });
+            return Err(RunSpecError::Tier { profile: spec.profile.name(), tier });
         }
         let started = clock::now();
         if self.launcher.is_none() && !self.restart_launcher() {
@@ -181,13 +178,8 @@ impl Slot {
             }
             None => {}
         }
-        let report = run.run_to_end(
-            &launcher.socket,
-            &mut self.cgroup,
-            cancel,
-            &mut self.buffer,
-            tier,
-        );
+        let report =
+            run.run_to_end(&launcher.socket, &mut self.cgroup, cancel, &mut self.buffer, tier);
         if run.launcher_is_lost() {
             self.launcher = None;
         } else {
@@ -306,9 +298,7 @@ impl LauncherProcess {
                 source,
             })?;
         let launcher = LauncherProcess { child, socket };
-        cgroup
-            .add_process(launcher.child.id())
-            .map_err(|source| SpawnError::Cgroup { source })?;
+        cgroup.add_process(launcher.child.id()).map_err(|source| SpawnError::Cgroup { source })?;
         launcher.set_up(config, &roots)?;
         Ok(launcher)
     }
@@ -322,10 +312,7 @@ impl LauncherProcess {
 
     fn set_up(&self, config: &SlotConfig, roots: &[OwnedFd; 2]) -> Result<(), SpawnError> {
         let not_ready = |text: String| SpawnError::NotReady(text);
-        let setup = Request::Setup(LauncherSetup {
-            uid: config.uid,
-            layers: config.layers,
-        });
+        let setup = Request::Setup(LauncherSetup { uid: config.uid, layers: config.layers });
         let fds = roots.each_ref().map(AsFd::as_fd);
         wire::send(self.socket.as_fd(), &setup, &fds).map_err(|e| not_ready(e.to_string()))?;
         wait_readable(&self.socket, READY_TIMEOUT).map_err(|e| not_ready(e.to_string()))?;
@@ -374,10 +361,7 @@ fn wait_readable(socket: &OwnedFd, time_limit: Duration) -> io::Result<()> {
     loop {
         let left = deadline.saturating_duration_since(clock::now());
         let timeout = PollTimeout::try_from(left).unwrap_or(PollTimeout::MAX);
-        match poll(
-            &mut [PollFd::new(socket.as_fd(), PollFlags::POLLIN)],
-            timeout,
-        ) {
+        match poll(&mut [PollFd::new(socket.as_fd(), PollFlags::POLLIN)], timeout) {
             Ok(0) if left.is_zero() => return Err(io::ErrorKind::TimedOut.into()),
             Ok(0) | Err(nix::Error::EINTR) => continue,
             Ok(_) => return Ok(()),
@@ -389,10 +373,8 @@ fn wait_readable(socket: &OwnedFd, time_limit: Duration) -> io::Result<()> {
 /// Opens the two directories that become the roots of jobs, and creates them if they are missing: an
 /// empty one, and one with mount points for jobs with a scratch directory (see `root.rs`).
 pub(crate) fn open_roots(work_dir: &Path) -> Result<[OwnedFd; 2], SpawnError> {
-    let failed = |path: &Path, source| SpawnError::Directory {
-        path: path.display().to_string(),
-        source,
-    };
+    let failed =
+        |path: &Path, source| SpawnError::Directory { path: path.display().to_string(), source };
     let empty = work_dir.join("empty");
     let scratch_root = work_dir.join("root");
     let directories = ["scratch", "old", "dev", "proc/self"].map(|name| scratch_root.join(name));
@@ -426,9 +408,7 @@ pub(crate) fn open_roots(work_dir: &Path) -> Result<[OwnedFd; 2], SpawnError> {
         let readable = fs::Permissions::from_mode(0o555);
         // Ignore an error: another user may own the directory, and it only needs to be readable.
         fs::set_permissions(path, readable).ok();
-        fs::File::open(path)
-            .map(OwnedFd::from)
-            .map_err(|e| failed(path, e))
+        fs::File::open(path).map(OwnedFd::from).map_err(|e| failed(path, e))
     };
     // Open the subdirectories only to check their number of entries and make them readable.
     for (name, entries) in [("dev", devices.len()), ("proc/self", 1), ("proc", 1)] {

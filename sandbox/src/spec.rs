@@ -65,10 +65,7 @@ impl Program {
     pub fn open(path: &Path) -> io::Result<Self> {
         let file = File::open(path)?;
         let canonical = std::fs::canonicalize(path).unwrap_or_default();
-        Ok(Program {
-            file: Arc::new(file.into()),
-            path: canonical.as_os_str().as_bytes().into(),
-        })
+        Ok(Program { file: Arc::new(file.into()), path: canonical.as_os_str().as_bytes().into() })
     }
 
     pub(crate) fn path(&self) -> &[u8] {
@@ -121,10 +118,7 @@ impl RunSpec {
     pub fn new(program: Program, profile: Profile, args: &[&str]) -> Self {
         RunSpec {
             program,
-            args: args
-                .iter()
-                .map(|argument| argument.as_bytes().to_vec())
-                .collect(),
+            args: args.iter().map(|argument| argument.as_bytes().to_vec()).collect(),
             env: Vec::new(),
             inputs: Vec::new(),
             stdin: Vec::new(),
@@ -144,10 +138,7 @@ impl RunSpec {
         self.check_inputs()?;
         let bytes = u64::try_from(self.stdin.len()).unwrap_or(u64::MAX);
         if bytes > self.limits.stdin_bytes {
-            return Err(RunSpecError::Stdin {
-                bytes,
-                max: self.limits.stdin_bytes,
-            });
+            return Err(RunSpecError::Stdin { bytes, max: self.limits.stdin_bytes });
         }
         match &self.scratch {
             None => Ok(()),
@@ -168,17 +159,11 @@ impl RunSpec {
             bytes = bytes.saturating_add(entry.len() + ARGUMENT_OVERHEAD_BYTES);
         }
         if bytes > ARGUMENT_BYTES_MAX {
-            return Err(RunSpecError::ArgumentBytes {
-                bytes,
-                max: ARGUMENT_BYTES_MAX,
-            });
+            return Err(RunSpecError::ArgumentBytes { bytes, max: ARGUMENT_BYTES_MAX });
         }
         for (index, entry) in self.env.iter().enumerate() {
             let name = entry.split(|byte| *byte == b'=').next().unwrap_or_default();
-            if !ENVIRONMENT_ALLOWED
-                .iter()
-                .any(|allowed| allowed.as_bytes() == name)
-            {
+            if !ENVIRONMENT_ALLOWED.iter().any(|allowed| allowed.as_bytes() == name) {
                 return Err(RunSpecError::Environment { index });
             }
         }
@@ -187,10 +172,7 @@ impl RunSpec {
 
     fn check_inputs(&self) -> Result<(), RunSpecError> {
         if self.inputs.len() > INPUTS_MAX {
-            return Err(RunSpecError::TooManyInputs {
-                count: self.inputs.len(),
-                max: INPUTS_MAX,
-            });
+            return Err(RunSpecError::TooManyInputs { count: self.inputs.len(), max: INPUTS_MAX });
         }
         Ok(())
     }
@@ -211,10 +193,7 @@ impl Scratch {
             });
         }
         if self.collect_bytes > self.bytes {
-            return Err(RunSpecError::CollectBytes {
-                bytes: self.collect_bytes,
-                max: self.bytes,
-            });
+            return Err(RunSpecError::CollectBytes { bytes: self.collect_bytes, max: self.bytes });
         }
         let invalid = |name: &String| name.is_empty() || name.contains('\0') || name.len() > 255;
         if self.collect.iter().any(invalid) {

@@ -104,9 +104,7 @@ impl SetupStage {
     /// The stage with this code, if there is one.
     #[must_use]
     pub fn from_code(code: u8) -> Option<SetupStage> {
-        SetupStage::ALL
-            .into_iter()
-            .find(|stage| stage.code() == code)
+        SetupStage::ALL.into_iter().find(|stage| stage.code() == code)
     }
 }
 

@@ -138,8 +138,7 @@ impl SupervisedRun {
         }
         let wall = clock::now().saturating_duration_since(self.started);
         if let Some(stream) = drain(&mut self.stdout, &mut self.stderr, DRAIN_TIMEOUT) {
-            self.stop_cause
-                .get_or_insert(RunOutcome::OutputLimit { stream });
+            self.stop_cause.get_or_insert(RunOutcome::OutputLimit { stream });
         }
         let cgroup_usage = cgroup.finish_job();
         self.report(wall, cgroup_usage, tier)
@@ -171,11 +170,7 @@ impl SupervisedRun {
             limits: self.spec.limits.clone(),
             profile: self.spec.profile,
             program_path: self.spec.program.path().to_vec(),
-            scratch: self
-                .spec
-                .scratch
-                .as_ref()
-                .map(|scratch| (scratch.bytes, scratch.inodes)),
+            scratch: self.spec.scratch.as_ref().map(|scratch| (scratch.bytes, scratch.inodes)),
             limited_by,
         })
     }
@@ -250,15 +245,9 @@ impl SupervisedRun {
             (PollSource::Stdout, self.stdout.fd(), PollFlags::POLLIN),
             (PollSource::Stderr, self.stderr.fd(), PollFlags::POLLIN),
         ];
-        sources.extend(
-            streams
-                .into_iter()
-                .filter_map(|(s, fd, flags)| Some((s, fd?, flags))),
-        );
-        let mut fds: Vec<PollFd<'_>> = sources
-            .iter()
-            .map(|(_, fd, flags)| PollFd::new(*fd, *flags))
-            .collect();
+        sources.extend(streams.into_iter().filter_map(|(s, fd, flags)| Some((s, fd?, flags))));
+        let mut fds: Vec<PollFd<'_>> =
+            sources.iter().map(|(_, fd, flags)| PollFd::new(*fd, *flags)).collect();
         let timeout = PollTimeout::try_from(self.poll_timeout()).unwrap_or(PollTimeout::MAX);
         // After an interrupted or failed poll, no event is ready, and only the time limits are checked.
         poll(&mut fds, timeout).ok();
@@ -321,8 +310,7 @@ impl SupervisedRun {
     /// that the outcome does not depend on timing.
     fn check_output(&mut self, status: ReadStatus, stream: Stream) {
         if status == ReadStatus::LimitExceeded && self.job_end.is_some() {
-            self.stop_cause
-                .get_or_insert(RunOutcome::OutputLimit { stream });
+            self.stop_cause.get_or_insert(RunOutcome::OutputLimit { stream });
         } else if status == ReadStatus::LimitExceeded {
             self.stop(RunOutcome::OutputLimit { stream });
         }
@@ -404,9 +392,7 @@ fn program_exit(job_end: &JobEnd) -> Option<ProcessExit> {
     if let Some(status) = job_end.init_status {
         return Some(ProcessExit::from_wait_status(status));
     }
-    job_end
-        .siginfo
-        .map(|(code, status)| ProcessExit::from_siginfo(code, status))
+    job_end.siginfo.map(|(code, status)| ProcessExit::from_siginfo(code, status))
 }
 
 /// Completed setup stages, sorted by time.

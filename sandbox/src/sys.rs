@@ -16,9 +16,7 @@ use crate::wire::{Decode, Encode};
 pub(crate) type SysResult<T> = Result<T, i32>;
 
 pub(crate) fn errno() -> i32 {
-    io::Error::last_os_error()
-        .raw_os_error()
-        .unwrap_or(libc::EIO)
+    io::Error::last_os_error().raw_os_error().unwrap_or(libc::EIO)
 }
 
 /// Converts the return value of a libc function that sets errno to a `Result`.
@@ -83,9 +81,7 @@ fn non_negative(value: libc::c_long) -> u64 {
 }
 
 fn microseconds(time: libc::timeval) -> u64 {
-    non_negative(time.tv_sec)
-        .saturating_mul(1_000_000)
-        .saturating_add(non_negative(time.tv_usec))
+    non_negative(time.tv_sec).saturating_mul(1_000_000).saturating_add(non_negative(time.tv_usec))
 }
 
 impl RawUsage {
@@ -132,11 +128,7 @@ pub(crate) fn wait_pidfd(pidfd: BorrowedFd<'_>) -> SysResult<ChildExit> {
         let info = info.assume_init();
         (info, info.si_status(), usage.assume_init())
     };
-    Ok(ChildExit {
-        code: info.si_code,
-        status,
-        usage: RawUsage::from_rusage(&usage),
-    })
+    Ok(ChildExit { code: info.si_code, status, usage: RawUsage::from_rusage(&usage) })
 }
 
 /// Closes all descriptors whose number is `first` or higher.
@@ -166,12 +158,7 @@ pub(crate) fn seccomp_kill_process_available() -> bool {
     let action: u32 = libc::SECCOMP_RET_KILL_PROCESS;
     // SAFETY: the kernel reads one u32 behind a valid pointer.
     let result = unsafe {
-        libc::syscall(
-            libc::SYS_seccomp,
-            libc::SECCOMP_GET_ACTION_AVAIL,
-            0u32,
-            &raw const action,
-        )
+        libc::syscall(libc::SYS_seccomp, libc::SECCOMP_GET_ACTION_AVAIL, 0u32, &raw const action)
     };
     result == 0
 }
@@ -179,9 +166,7 @@ pub(crate) fn seccomp_kill_process_available() -> bool {
 /// `prctl` with integer arguments only.
 pub(crate) fn prctl(option: i32, value: libc::c_ulong) -> SysResult<i32> {
     // SAFETY: callers pass options whose arguments are integers; nothing is dereferenced.
-    to_i32(check_result(libc::c_long::from(unsafe {
-        libc::prctl(option, value, 0, 0, 0)
-    }))?)
+    to_i32(check_result(libc::c_long::from(unsafe { libc::prctl(option, value, 0, 0, 0) }))?)
 }
 
 /// Creates an anonymous memory file, which is not executable if the kernel supports that.
@@ -241,15 +226,9 @@ pub(crate) fn change_directory(fd: BorrowedFd<'_>) -> SysResult<()> {
 
 /// Replaces standard input, output or error with another descriptor.
 pub(crate) fn replace_stdio(source: BorrowedFd<'_>, number: i32) -> SysResult<()> {
-    assert!(
-        (0..=2).contains(&number),
-        "only standard streams are replaced"
-    );
+    assert!((0..=2).contains(&number), "only standard streams are replaced");
     // SAFETY: std never owns 0, 1 or 2 through an `OwnedFd`, so no owned descriptor is replaced.
-    check_result(libc::c_long::from(unsafe {
-        libc::dup2(source.as_raw_fd(), number)
-    }))
-    .map(|_| ())
+    check_result(libc::c_long::from(unsafe { libc::dup2(source.as_raw_fd(), number) })).map(|_| ())
 }
 
 /// Switches all user and group ids to `id`, and drops supplementary groups. Needs root.
@@ -337,11 +316,7 @@ pub(crate) fn try_int80_syscall(number: u32) -> SysResult<i64> {
         );
     }
     let result = result.cast_signed();
-    if result < 0 {
-        Err(i32::try_from(-result).unwrap_or(libc::EIO))
-    } else {
-        Ok(result)
-    }
+    if result < 0 { Err(i32::try_from(-result).unwrap_or(libc::EIO)) } else { Ok(result) }
 }
 
 /// Ignores all signals that can be ignored, for the attack suite.
@@ -355,10 +330,7 @@ pub(crate) fn ignore_signals() {
 
 /// CPU time that this process has used.
 pub(crate) fn process_cpu_time() -> std::time::Duration {
-    let mut time = libc::timespec {
-        tv_sec: 0,
-        tv_nsec: 0,
-    };
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: `time` is valid for writes.
     unsafe { libc::clock_gettime(libc::CLOCK_PROCESS_CPUTIME_ID, &raw mut time) };
     std::time::Duration::from_secs(non_negative(time.tv_sec))

@@ -21,11 +21,8 @@ pub enum Degradation {
 
 impl Degradation {
     /// All degradations, in the order in which the name of a tier lists them.
-    pub const ALL: [Degradation; 3] = [
-        Degradation::Cgroup,
-        Degradation::LandlockAbi,
-        Degradation::Namespaces,
-    ];
+    pub const ALL: [Degradation; 3] =
+        [Degradation::Cgroup, Degradation::LandlockAbi, Degradation::Namespaces];
 
     /// Name in the setting `sandbox.allow_degraded`.
     #[must_use]
@@ -50,9 +47,7 @@ impl Degradation {
     /// The degradation with this name in `sandbox.allow_degraded`.
     #[must_use]
     pub fn from_allow_name(name: &str) -> Option<Self> {
-        Degradation::ALL
-            .into_iter()
-            .find(|degradation| degradation.allow_name() == name)
+        Degradation::ALL.into_iter().find(|degradation| degradation.allow_name() == name)
     }
 }
 
@@ -72,9 +67,7 @@ impl Tier {
     /// The tier with these degradations.
     #[must_use]
     pub fn from_degradations(degraded: impl IntoIterator<Item = Degradation>) -> Self {
-        Tier {
-            degraded: degraded.into_iter().collect(),
-        }
+        Tier { degraded: degraded.into_iter().collect() }
     }
 
     /// This tier with one more degradation.

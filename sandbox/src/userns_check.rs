@@ -11,11 +11,7 @@ use crate::sys;
 const SYSCTLS: [(&str, &str, bool); 3] = [
     ("/proc/sys/user/max_user_namespaces", "0", false),
     ("/proc/sys/kernel/unprivileged_userns_clone", "0", true),
-    (
-        "/proc/sys/kernel/apparmor_restrict_unprivileged_userns",
-        "1",
-        true,
-    ),
+    ("/proc/sys/kernel/apparmor_restrict_unprivileged_userns", "1", true),
 ];
 
 /// Checks sysctls and kernel support; the error names the first obstacle.

@@ -65,10 +65,7 @@ pub(crate) struct SpareConfig {
 impl SpareConfig {
     /// The configuration for a job with these properties.
     pub(crate) fn of(profile: Profile, has_scratch: bool) -> Self {
-        SpareConfig {
-            scratch: has_scratch,
-            init: profile == Profile::Native,
-        }
+        SpareConfig { scratch: has_scratch, init: profile == Profile::Native }
     }
 }
 
@@ -211,13 +208,7 @@ pub(crate) fn send<M: Encode>(
     let control: &[ControlMessage<'_>] = if raw.is_empty() { &[] } else { &rights };
     let slices = [IoSlice::new(&bytes)];
     loop {
-        match sendmsg::<()>(
-            socket.as_raw_fd(),
-            &slices,
-            control,
-            MsgFlags::MSG_NOSIGNAL,
-            None,
-        ) {
+        match sendmsg::<()>(socket.as_raw_fd(), &slices, control, MsgFlags::MSG_NOSIGNAL, None) {
             Ok(_) => return Ok(()),
             Err(nix::Error::EINTR) => continue,
             Err(error) => return Err(error.into()),
@@ -233,9 +224,7 @@ pub(crate) fn receive<M: Decode<()>>(
 ) -> Result<(M, Vec<OwnedFd>), WireError> {
     buffer.resize(MESSAGE_BYTES_MAX, 0);
     let (length, fds) = receive_bytes(socket, buffer, flags)?;
-    let bytes = buffer
-        .get(..length)
-        .ok_or(WireError::Invalid("length beyond the buffer"))?;
+    let bytes = buffer.get(..length).ok_or(WireError::Invalid("length beyond the buffer"))?;
     Ok((decode(bytes)?, fds))
 }
 
@@ -257,10 +246,7 @@ pub(crate) fn receive_bytes(
                         fds.extend(raw.into_iter().map(sys::own_fd));
                     }
                 }
-                if message
-                    .flags
-                    .intersects(MsgFlags::MSG_TRUNC | MsgFlags::MSG_CTRUNC)
-                {
+                if message.flags.intersects(MsgFlags::MSG_TRUNC | MsgFlags::MSG_CTRUNC) {
                     return Err(WireError::Invalid("message too long"));
                 }
                 if message.bytes == 0 {
@@ -320,9 +306,6 @@ mod tests {
         // Variant 1 (Start), then a vector claiming 2^62 arguments. 253 is bincode's u64 marker.
         let mut bytes = vec![1u8, 253];
         bytes.extend_from_slice(&(1u64 << 62).to_le_bytes());
-        assert!(matches!(
-            decode::<Request>(&bytes),
-            Err(WireError::Invalid(_))
-        ));
+        assert!(matches!(decode::<Request>(&bytes), Err(WireError::Invalid(_))));
     }
 }

@@ -223,12 +223,7 @@ impl App for AgreementApp {
         }
         let id = header.id().0;
         let root = sha256(&[self.tip.root.as_bytes().as_slice(), id.as_bytes()].concat());
-        self.tip = Tip {
-            height: header.height,
-            id,
-            time_ms: header.time_ms.0,
-            root,
-        };
+        self.tip = Tip { height: header.height, id, time_ms: header.time_ms.0, root };
         Ok(shared.roster(cx, header.height.plus(2)).clone())
     }
 

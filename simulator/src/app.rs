@@ -82,26 +82,11 @@ impl Violation {
 /// An action that an app requests from the world. The methods of [`Context`] describe each variant.
 #[derive(Debug, Clone)]
 pub(crate) enum AppEffect {
-    Timer {
-        after: Micros,
-        token: u64,
-    },
-    Broadcast {
-        bytes: Arc<[u8]>,
-    },
-    Write {
-        file: u8,
-        bytes: Vec<u8>,
-        token: u64,
-    },
-    ClientTimer {
-        after: Micros,
-        token: u64,
-    },
-    Submit {
-        to: usize,
-        bytes: Arc<[u8]>,
-    },
+    Timer { after: Micros, token: u64 },
+    Broadcast { bytes: Arc<[u8]> },
+    Write { file: u8, bytes: Vec<u8>, token: u64 },
+    ClientTimer { after: Micros, token: u64 },
+    Submit { to: usize, bytes: Arc<[u8]> },
     Fail(Violation),
 }
 

@@ -142,9 +142,6 @@ mod tests {
             assert!(file.synced().len() >= 50 && written.starts_with(file.synced()));
             lost += usize::from(file.synced().len() < written.len());
         }
-        assert!(
-            (50..200).contains(&lost),
-            "{lost} of 200 power losses lose data"
-        );
+        assert!((50..200).contains(&lost), "{lost} of 200 power losses lose data");
     }
 }

@@ -70,9 +70,7 @@ impl AgreementChecks {
     pub(crate) fn new(plan: &Plan, keys: &Keyring, chain: ChainId) -> Self {
         Self {
             chain,
-            keys: (0..plan.members)
-                .map(|m| keys.public(Purpose::Consensus, m))
-                .collect(),
+            keys: (0..plan.members).map(|m| keys.public(Purpose::Consensus, m)).collect(),
             roles: plan.roles.clone(),
             is_calm: plan.profile == Profile::Calm,
             decided: BTreeMap::new(),
@@ -113,14 +111,12 @@ impl AgreementChecks {
             return Err(Violation::new("W", text));
         }
         let ((point, signer, _), digest) = match message {
-            Outgoing::Vote(vote) => (
-                vote_value(&vote.message),
-                vote.message.signing_digest(&self.chain),
-            ),
-            Outgoing::Proposal(proposal, _) => (
-                proposal_value(&proposal.message),
-                proposal.message.signing_digest(&self.chain),
-            ),
+            Outgoing::Vote(vote) => {
+                (vote_value(&vote.message), vote.message.signing_digest(&self.chain))
+            }
+            Outgoing::Proposal(proposal, _) => {
+                (proposal_value(&proposal.message), proposal.message.signing_digest(&self.chain))
+            }
             Outgoing::Certificate(_) => return Ok(()),
         };
         if self.is_byzantine(&signer) {
@@ -188,19 +184,13 @@ impl AgreementChecks {
     /// Checks A1 for evidence that a node has found: it is valid and accuses a byzantine validator.
     pub(crate) fn check_evidence(&self, node: usize, pair: &Equivocation) -> Result<(), Violation> {
         if let Err(error) = pair.verify(&self.chain) {
-            return Err(Violation::new(
-                "A1",
-                format!("n{node}: invalid evidence: {error}"),
-            ));
+            return Err(Violation::new("A1", format!("n{node}: invalid evidence: {error}")));
         }
         let key = pair.signer();
         if self.is_byzantine(&key) {
             return Ok(());
         }
-        Err(Violation::new(
-            "A1",
-            format!("n{node} accuses honest validator {key}"),
-        ))
+        Err(Violation::new("A1", format!("n{node} accuses honest validator {key}")))
     }
 }
 

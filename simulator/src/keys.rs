@@ -45,11 +45,7 @@ pub(crate) struct Keyring {
 impl Keyring {
     /// Creates the keyring. Simulated keys are valid on this thread until it is dropped.
     pub(crate) fn new(seed: u64, signatures: Signatures) -> Self {
-        Self {
-            scope: SimulatedKeyScope::enter(),
-            seed,
-            signatures,
-        }
+        Self { scope: SimulatedKeyScope::enter(), seed, signatures }
     }
 
     /// The key for `purpose` of the validator or client with this index.

@@ -122,12 +122,8 @@ impl LedgerApp {
             return Ok(());
         }
         shared.record_block_time(header.height, header.time_ms);
-        let view = BlockView {
-            facts: &shared.facts,
-            before: self.executor.state(),
-            block,
-            applied,
-        };
+        let view =
+            BlockView { facts: &shared.facts, before: self.executor.state(), block, applied };
         shared.checks.check_block(&view)?;
         shared.applied.insert(header.id(), applied.clone());
         shared.newest = applied.state.clone();
@@ -182,11 +178,7 @@ impl App for LedgerApp {
         let member = cx.member();
         let session = cx.keys.secret(Purpose::Session, member);
         let vrf = cx.keys.vrf(member);
-        let builder = BuilderKeys {
-            id: self.own,
-            session: &session,
-            vrf: &vrf,
-        };
+        let builder = BuilderKeys { id: self.own, session: &session, vrf: &vrf };
         let pool = self.admission.pool().candidates();
         let clock = TimeMs(cx.local_time_ms());
         let mut block = match self.executor.build((builder, round), clock, &pool) {
@@ -318,9 +310,7 @@ impl App for LedgerApp {
 
     fn accuses(&self, key: &PublicKey) -> bool {
         let state = self.executor.state();
-        let row = state
-            .key_holder(key)
-            .and_then(|id| state.validators.get(&id));
+        let row = state.key_holder(key).and_then(|id| state.validators.get(&id));
         // Evidence is removed from disk once it is on the chain, so `accused` may lack the key of a
         // tombstoned validator after a restart.
         let tombstoned = row.is_some_and(|row| matches!(row.exit, Some(Exit::Tombstoned(_))));

@@ -175,9 +175,7 @@ impl Plan {
     /// The nodes with `Role::Honest`, which must reach every height.
     pub(crate) fn honest(&self) -> impl Iterator<Item = usize> + '_ {
         let roles = self.roles.iter().enumerate();
-        roles
-            .filter(|(_, role)| **role == Role::Honest)
-            .map(|(node, _)| node)
+        roles.filter(|(_, role)| **role == Role::Honest).map(|(node, _)| node)
     }
 
     /// The validator set of a height in runs that simulate consensus without a ledger.

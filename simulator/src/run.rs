@@ -39,12 +39,7 @@ impl SimulationOutcome {
     /// The command that repeats this run. `layer` is the layer that it ran in, `"1"` or `"2"`.
     #[must_use]
     pub fn replay(&self, layer: &str) -> String {
-        let Setup {
-            nodes,
-            heights,
-            profile,
-            signatures,
-        } = self.setup;
+        let Setup { nodes, heights, profile, signatures } = self.setup;
         let real = match signatures {
             Signatures::Simulated => "",
             Signatures::Real => " --real-signatures",

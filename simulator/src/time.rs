@@ -70,10 +70,7 @@ pub(crate) struct EventQueue<E> {
 
 impl<E> Default for EventQueue<E> {
     fn default() -> Self {
-        Self {
-            heap: BinaryHeap::new(),
-            last_seq: 0,
-        }
+        Self { heap: BinaryHeap::new(), last_seq: 0 }
     }
 }
 
@@ -99,9 +96,7 @@ mod tests {
         for (at, event) in [(2, "c"), (1, "a"), (2, "d"), (1, "b")] {
             queue.put(Micros(at), event);
         }
-        let order: Vec<_> = std::iter::from_fn(|| queue.take())
-            .map(|(_, e)| e)
-            .collect();
+        let order: Vec<_> = std::iter::from_fn(|| queue.take()).map(|(_, e)| e).collect();
         assert_eq!(order, ["a", "b", "c", "d"]);
     }
 }

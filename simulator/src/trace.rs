@@ -30,10 +30,7 @@ pub(crate) struct Trace {
 
 impl Trace {
     pub(crate) fn new(seed: u64, tracing: Tracing) -> Self {
-        Self {
-            digest: mix(seed),
-            lines: (tracing == Tracing::On).then(VecDeque::new),
-        }
+        Self { digest: mix(seed), lines: (tracing == Tracing::On).then(VecDeque::new) }
     }
 
     /// Adds a number to the digest.

@@ -73,7 +73,10 @@ pub(crate) enum Event {
     /// A timer of the simulated clients, with its token.
     ClientTimer(u64),
     /// A client's message arrives at the node `to`.
-    Submit { to: usize, bytes: Arc<[u8]> },
+    Submit {
+        to: usize,
+        bytes: Arc<[u8]>,
+    },
 }
 
 /// Numbers of events, messages and bytes in a run.
@@ -126,9 +129,7 @@ impl<A: App> World<A> {
         let mut world = Self {
             nodes,
             shared,
-            byzantine: (0..plan.nodes())
-                .map(|_| ByzantineState::default())
-                .collect(),
+            byzantine: (0..plan.nodes()).map(|_| ByzantineState::default()).collect(),
             queue: EventQueue::default(),
             now: Micros(0),
             rng: Rng::new(plan.seed).fork(u32::from_be_bytes(*b"netw").into()),
@@ -160,8 +161,7 @@ impl<A: App> World<A> {
         }
         for (index, crash) in self.plan.crashes.iter().enumerate() {
             self.queue.put(crash.at, Event::Crash(index));
-            self.queue
-                .put(crash.at.plus(crash.downtime), Event::Start(crash.node));
+            self.queue.put(crash.at.plus(crash.downtime), Event::Start(crash.node));
         }
     }
 
@@ -195,16 +195,8 @@ impl<A: App> World<A> {
         self.trace.update_digest(self.now.0);
         match event {
             Event::Deliver { from, to, wire } => self.deliver(from, to, &wire),
-            Event::Process {
-                node,
-                incarnation,
-                event,
-            } => {
-                if self
-                    .nodes
-                    .get(node)
-                    .is_some_and(|node| node.incarnation == incarnation)
-                {
+            Event::Process { node, incarnation, event } => {
+                if self.nodes.get(node).is_some_and(|node| node.incarnation == incarnation) {
                     self.handle_process_event(node, event);
                 }
             }
@@ -229,11 +221,7 @@ impl<A: App> World<A> {
     /// Schedules an event of a node's current process.
     pub(crate) fn schedule(&mut self, node: usize, after: Micros, event: ProcessEvent) {
         if let Some(incarnation) = self.nodes.get(node).map(|node| node.incarnation) {
-            let event = Event::Process {
-                node,
-                incarnation,
-                event,
-            };
+            let event = Event::Process { node, incarnation, event };
             self.queue.put(self.now.plus(after), event);
         }
     }
@@ -243,11 +231,7 @@ impl<A: App> World<A> {
         self.counts.messages += 1;
         self.counts.bytes += wire.encoded_len();
         let is_stable = self.now >= self.plan.gst;
-        let links = if is_stable {
-            self.plan.after
-        } else {
-            self.plan.before
-        };
+        let links = if is_stable { self.plan.after } else { self.plan.before };
         let is_lost = !is_stable
             && (self.plan.is_cut(self.now, from, to)
                 || self.rng.chance_permille(links.loss_permille));
@@ -257,12 +241,10 @@ impl<A: App> World<A> {
         if links.duplicate_permille > 0 && self.rng.chance_permille(links.duplicate_permille) {
             let delay = Micros(self.rng.between(links.delay_min.0, links.delay_max.0));
             let wire = wire.clone();
-            self.queue
-                .put(self.now.plus(delay), Event::Deliver { from, to, wire });
+            self.queue.put(self.now.plus(delay), Event::Deliver { from, to, wire });
         }
         let delay = Micros(self.rng.between(links.delay_min.0, links.delay_max.0));
-        self.queue
-            .put(self.now.plus(delay), Event::Deliver { from, to, wire });
+        self.queue.put(self.now.plus(delay), Event::Deliver { from, to, wire });
     }
 
     pub(crate) fn send_all(&mut self, from: usize, wire: &WireMessage) {
@@ -288,20 +270,11 @@ impl<A: App> World<A> {
             return false;
         }
         let tips = |world: &Self| -> Vec<Height> {
-            world
-                .plan
-                .honest()
-                .filter_map(|n| world.nodes.get(n))
-                .map(Node::tip)
-                .collect()
+            world.plan.honest().filter_map(|n| world.nodes.get(n)).map(Node::tip).collect()
         };
         let Some(goal) = self.goal else {
             let highest = tips(self).into_iter().max().unwrap_or_default();
-            self.goal = Some(
-                highest
-                    .plus(BLOCKS_AFTER_GST)
-                    .max(Height(self.plan.setup.heights)),
-            );
+            self.goal = Some(highest.plus(BLOCKS_AFTER_GST).max(Height(self.plan.setup.heights)));
             return false;
         };
         tips(self).into_iter().all(|tip| tip >= goal)
@@ -346,11 +319,7 @@ impl<A: App> World<A> {
 
     /// The lowest tip of the honest nodes.
     pub(crate) fn lowest_honest_tip(&self) -> u64 {
-        let tips = self
-            .plan
-            .honest()
-            .filter_map(|n| self.nodes.get(n))
-            .map(Node::tip);
+        let tips = self.plan.honest().filter_map(|n| self.nodes.get(n)).map(Node::tip);
         tips.min().unwrap_or_default().0
     }
 }

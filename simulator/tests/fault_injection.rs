@@ -8,12 +8,8 @@ use simulator::{
 };
 
 const SEEDS: u64 = 2_000;
-const SETUP: Setup = Setup {
-    nodes: 4,
-    heights: 5,
-    profile: Profile::Mixed,
-    signatures: Signatures::Simulated,
-};
+const SETUP: Setup =
+    Setup { nodes: 4, heights: 5, profile: Profile::Mixed, signatures: Signatures::Simulated };
 
 /// Faults in consensus, in the order of the first table in `docs/simulator.md`.
 const CONSENSUS: [InjectedFault; 10] = [
@@ -49,10 +45,7 @@ fn documented_rows(heading: &str) -> Vec<(u64, String)> {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/simulator.md");
     let text = std::fs::read_to_string(path).unwrap();
     let (_, after) = text.split_once(heading).unwrap();
-    let rows = after
-        .lines()
-        .skip(2)
-        .take_while(|line| line.starts_with('|'));
+    let rows = after.lines().skip(2).take_while(|line| line.starts_with('|'));
     let row = |line: &str| {
         let mut cells = line.split('|').map(str::trim).skip(2);
         Some((cells.next()?.parse().ok()?, cells.next()?.to_owned()))
@@ -74,10 +67,7 @@ fn assert_detected_as_documented(faults: &[InjectedFault], heading: &str, layer:
         let detail: String = found.detail.chars().take(120).collect();
         println!("{fault:?}: seed {seed}, {}: {detail}", found.invariant);
         if row != (seed, found.invariant.to_owned()) {
-            mismatches.push(format!(
-                "{fault:?}: {seed}, {}, not {row:?}",
-                found.invariant
-            ));
+            mismatches.push(format!("{fault:?}: {seed}, {}, not {row:?}", found.invariant));
         }
     }
     assert!(mismatches.is_empty(), "docs/simulator.md: {mismatches:#?}");
@@ -98,12 +88,6 @@ fn faults_of_the_ledger_and_the_workflows_are_noticed() {
 #[test]
 fn without_a_fault_nothing_is_noticed() {
     let violation = |layer: Layer, seed| layer(seed, SETUP, Tracing::Off).violation;
-    assert_eq!(
-        (0..40).find_map(|seed| violation(run_consensus_layer, seed)),
-        None
-    );
-    assert_eq!(
-        (0..20).find_map(|seed| violation(run_ledger_layer, seed)),
-        None
-    );
+    assert_eq!((0..40).find_map(|seed| violation(run_consensus_layer, seed)), None);
+    assert_eq!((0..20).find_map(|seed| violation(run_ledger_layer, seed)), None);
 }

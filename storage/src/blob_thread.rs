@@ -17,51 +17,16 @@ type BlobReply<T> = Reply<T, BlobError>;
 /// A request from a `StorageHandle`. Each variant but `Stop` calls one method of [`BlobStore`],
 /// which documents its fields and its reply.
 pub(crate) enum BlobRequest {
-    Put {
-        key: Digest,
-        bytes: Vec<u8>,
-        reply: BlobReply<()>,
-    },
-    PutChunk {
-        key: Digest,
-        bytes: Vec<u8>,
-        reply: BlobReply<()>,
-    },
-    PutManifest {
-        root: Digest,
-        bytes: Vec<u8>,
-        reply: BlobReply<()>,
-    },
-    Get {
-        key: Digest,
-        limit: u64,
-        reply: BlobReply<Vec<u8>>,
-    },
-    HasFileOf {
-        root: Digest,
-        reply: BlobReply<bool>,
-    },
-    Chunk {
-        key: Digest,
-        offset: u64,
-        reply: BlobReply<Vec<u8>>,
-    },
-    Missing {
-        file: FileDigest,
-        requester: Requester,
-        reply: BlobReply<Vec<Digest>>,
-    },
-    Assemble {
-        file: FileDigest,
-        reply: BlobReply<Vec<Digest>>,
-    },
-    Length {
-        key: Digest,
-        reply: BlobReply<Option<u64>>,
-    },
-    Pin {
-        roots: BTreeSet<Digest>,
-    },
+    Put { key: Digest, bytes: Vec<u8>, reply: BlobReply<()> },
+    PutChunk { key: Digest, bytes: Vec<u8>, reply: BlobReply<()> },
+    PutManifest { root: Digest, bytes: Vec<u8>, reply: BlobReply<()> },
+    Get { key: Digest, limit: u64, reply: BlobReply<Vec<u8>> },
+    HasFileOf { root: Digest, reply: BlobReply<bool> },
+    Chunk { key: Digest, offset: u64, reply: BlobReply<Vec<u8>> },
+    Missing { file: FileDigest, requester: Requester, reply: BlobReply<Vec<Digest>> },
+    Assemble { file: FileDigest, reply: BlobReply<Vec<Digest>> },
+    Length { key: Digest, reply: BlobReply<Option<u64>> },
+    Pin { roots: BTreeSet<Digest> },
     Stop,
 }
 
@@ -95,11 +60,9 @@ pub(crate) fn run(mut store: BlobStore, requests: &Receiver<BlobRequest>) {
             BlobRequest::Get { key, limit, reply } => reply(store.get_within(&key, limit)),
             BlobRequest::HasFileOf { root, reply } => reply(Ok(store.has_file_of(&root))),
             BlobRequest::Chunk { key, offset, reply } => reply(store.chunk(&key, offset)),
-            BlobRequest::Missing {
-                file,
-                requester,
-                reply,
-            } => reply(store.missing(&file, requester)),
+            BlobRequest::Missing { file, requester, reply } => {
+                reply(store.missing(&file, requester))
+            }
             BlobRequest::Assemble { file, reply } => reply(store.assemble(&file)),
             BlobRequest::Length { key, reply } => reply(Ok(store.length_of(&key))),
             BlobRequest::Pin { roots } => store.pin(roots),

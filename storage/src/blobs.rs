@@ -62,10 +62,7 @@ pub enum BlobError {
     QuotaFull { needed: u64, used: u64, quota: u64 },
     /// Reading or writing a file failed.
     #[error("{action} blob: {source}")]
-    Io {
-        action: &'static str,
-        source: io::Error,
-    },
+    Io { action: &'static str, source: io::Error },
 }
 
 /// Whether `bytes` may be stored as a file under `key`, which must be their SHA-256. Bytes that

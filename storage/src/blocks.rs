@@ -84,11 +84,7 @@ pub struct Gap {
 pub enum BlockError {
     /// The log holds another block at this height.
     #[error("height {height} holds block {held}, not {offered}")]
-    OtherBlock {
-        height: Height,
-        held: BlockId,
-        offered: BlockId,
-    },
+    OtherBlock { height: Height, held: BlockId, offered: BlockId },
     /// The record at this height is damaged. The block is unreadable until the next start sets its
     /// segment aside and the block is fetched again.
     #[error("block record of height {height} is damaged")]
@@ -125,11 +121,7 @@ pub struct BlockLogReport {
 /// The file kind, chain and payload limit of the block log's segment files.
 #[must_use]
 pub const fn identity(chain: ChainId) -> Identity {
-    Identity {
-        kind: FileKind::Blocks,
-        genesis: chain.0,
-        payload_bytes_max: BLOCK_RECORD_BYTES_MAX,
-    }
+    Identity { kind: FileKind::Blocks, genesis: chain.0, payload_bytes_max: BLOCK_RECORD_BYTES_MAX }
 }
 
 pub(crate) fn log_config(dir: &Path, chain: ChainId, segment_bytes: u64) -> LogConfig {
@@ -174,11 +166,6 @@ impl CommittedBlock {
         let Tip { height, id } = take_tip(&mut payload)?;
         let length = u32::from_be_bytes(take_array(&mut payload)?);
         let (block, certificate) = payload.split_at_checked(usize::try_from(length).ok()?)?;
-        Some(Self {
-            height,
-            id,
-            block: block.to_vec(),
-            certificate: certificate.to_vec(),
-        })
+        Some(Self { height, id, block: block.to_vec(), certificate: certificate.to_vec() })
     }
 }

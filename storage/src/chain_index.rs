@@ -106,10 +106,7 @@ pub struct TxPosition {
 impl IndexedTx {
     #[must_use]
     pub const fn position(&self) -> TxPosition {
-        TxPosition {
-            height: self.height,
-            index: self.index,
-        }
+        TxPosition { height: self.height, index: self.index }
     }
 }
 
@@ -178,10 +175,7 @@ impl IndexHeader {
             // `runs.accounts` is the last field, so an empty value for it can be appended.
             let with_accounts = [bytes, encode(&Runs::default()).as_slice()].concat();
             let old: Self = decode_canonical(&with_accounts).unwrap_or_default();
-            Self {
-                coverage: Coverage::default(),
-                runs: old.runs,
-            }
+            Self { coverage: Coverage::default(), runs: old.runs }
         })
     }
 }
@@ -193,11 +187,7 @@ impl Coverage {
         let follows = height <= self.last.next();
         Self {
             last: height,
-            missing_through: if follows {
-                self.missing_through
-            } else {
-                height.previous()
-            },
+            missing_through: if follows { self.missing_through } else { height.previous() },
         }
     }
 }
@@ -216,11 +206,7 @@ mod tests {
     /// last field is cut off.
     #[test]
     fn headers_without_accounts_keep_their_transactions() {
-        let tx = IndexedTx {
-            height: Height(7),
-            index: 0,
-            failure: None,
-        };
+        let tx = IndexedTx { height: Height(7), index: 0, failure: None };
         let (id, mut header) = (TxId::ZERO, IndexHeader::default());
         header.coverage.last = Height(7);
         let txs = vec![TxEntry { id, tx }];

@@ -103,19 +103,11 @@ impl EvidenceLog {
     /// When the log fails.
     pub fn sync(&mut self) -> Result<(), LogError> {
         self.log.sync()?;
-        let oldest_needed = self
-            .open
-            .values()
-            .map(|(ordinal, _)| *ordinal)
-            .min()
-            .unwrap_or(u32::MAX);
+        let oldest_needed =
+            self.open.values().map(|(ordinal, _)| *ordinal).min().unwrap_or(u32::MAX);
         // Delete the oldest segment first: if a closing record were deleted before its pair, the
         // pair would be open again after a restart.
-        while self
-            .log
-            .oldest_sealed()
-            .is_some_and(|ordinal| ordinal < oldest_needed)
-        {
+        while self.log.oldest_sealed().is_some_and(|ordinal| ordinal < oldest_needed) {
             self.log.remove_oldest()?;
         }
         Ok(())
@@ -123,8 +115,6 @@ impl EvidenceLog {
 
     /// The open pairs by id.
     pub fn open_pairs(&self) -> impl Iterator<Item = (Digest, &[u8])> {
-        self.open
-            .iter()
-            .map(|(id, (_, bytes))| (*id, bytes.as_slice()))
+        self.open.iter().map(|(id, (_, bytes))| (*id, bytes.as_slice()))
     }
 }

@@ -125,12 +125,7 @@ impl Storage {
             builder(StorageThread::Snapshots)
                 .spawn(move || snapshot_thread.run(&snapshot_requests))?,
         ];
-        Ok(Self {
-            handle,
-            threads: Some(threads),
-            is_stopping,
-            lock: Some(lock),
-        })
+        Ok(Self { handle, threads: Some(threads), is_stopping, lock: Some(lock) })
     }
 
     /// A handle for sending requests.
@@ -150,9 +145,7 @@ impl Storage {
             return Err(io::Error::other("a store thread panicked"));
         }
         let signed = self.handle.status.has_signed();
-        self.lock
-            .take()
-            .map_or(Ok(()), |lock| lock.release(clock::wall(), signed))
+        self.lock.take().map_or(Ok(()), |lock| lock.release(clock::wall(), signed))
     }
 
     /// Stops all threads; false if one of them panicked.
@@ -197,11 +190,7 @@ impl StorageHandle {
         durability: Durability,
         reply: Reply<u64, JournalError>,
     ) -> Result<(), QueueError> {
-        let request = JournalRequest::Wal {
-            entries,
-            durability,
-            reply,
-        };
+        let request = JournalRequest::Wal { entries, durability, reply };
         self.enqueue_journal(request)
     }
 
@@ -215,11 +204,7 @@ impl StorageHandle {
         reply: Reply<(), JournalError>,
     ) -> Result<(), QueueError> {
         let (block, state) = (Box::new(block), Box::new(state));
-        self.enqueue_journal(JournalRequest::Commit {
-            block,
-            state,
-            reply,
-        })
+        self.enqueue_journal(JournalRequest::Commit { block, state, reply })
     }
 
     /// Appends a block to the block log without changing the state. This fills a gap in the log
@@ -229,10 +214,7 @@ impl StorageHandle {
         block: CommittedBlock,
         reply: Reply<(), JournalError>,
     ) -> Result<(), QueueError> {
-        let request = JournalRequest::RestoreBlock {
-            block: Box::new(block),
-            reply,
-        };
+        let request = JournalRequest::RestoreBlock { block: Box::new(block), reply };
         self.enqueue_journal(request)
     }
 
@@ -244,11 +226,7 @@ impl StorageHandle {
         commit: Digest,
         reply: Reply<(), JournalError>,
     ) -> Result<(), QueueError> {
-        self.enqueue_journal(JournalRequest::RecordSeatCommit {
-            seat,
-            commit,
-            reply,
-        })
+        self.enqueue_journal(JournalRequest::RecordSeatCommit { seat, commit, reply })
     }
 
     /// Assigns the sign-state to this node's new consensus key after a key rotation.

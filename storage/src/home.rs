@@ -38,28 +38,17 @@ pub enum HomeError {
     NewerLayout { path: PathBuf, found: u32 },
     /// The directory belongs to another chain.
     #[error("{path} belongs to chain {found}, not {expected}")]
-    OtherGenesis {
-        path: PathBuf,
-        expected: ChainId,
-        found: ChainId,
-    },
+    OtherGenesis { path: PathBuf, expected: ChainId, found: ChainId },
     /// The STORE file cannot be parsed.
     #[error("{path} is damaged")]
     Damaged { path: PathBuf },
     /// Reading or writing failed.
     #[error("{action} {path}: {source}")]
-    Io {
-        action: &'static str,
-        path: PathBuf,
-        source: io::Error,
-    },
+    Io { action: &'static str, path: PathBuf, source: io::Error },
 }
 
 fn holder_name(pid: &Option<u32>) -> String {
-    pid.map_or_else(
-        || "another process".to_owned(),
-        |pid| format!("process {pid}"),
-    )
+    pid.map_or_else(|| "another process".to_owned(), |pid| format!("process {pid}"))
 }
 
 impl HomeError {
@@ -77,11 +66,7 @@ impl HomeError {
 }
 
 fn io_error<'a>(action: &'static str, path: &'a Path) -> impl FnOnce(io::Error) -> HomeError + 'a {
-    move |source| HomeError::Io {
-        action,
-        path: path.to_path_buf(),
-        source,
-    }
+    move |source| HomeError::Io { action, path: path.to_path_buf(), source }
 }
 
 /// What the lock file says about the last process that used the directory.
@@ -118,12 +103,7 @@ impl HomeLock {
         fs::create_dir_all(&run).map_err(io_error("create", &run))?;
         let path = run.join("lock");
         let mut options = OpenOptions::new();
-        options
-            .read(true)
-            .write(true)
-            .create(true)
-            .truncate(false)
-            .mode(0o600);
+        options.read(true).write(true).create(true).truncate(false).mode(0o600);
         let mut file = options.open(&path).map_err(io_error("open", &path))?;
         let locked = file.try_lock();
         let text = read_text(&mut file).unwrap_or_default();
@@ -134,28 +114,18 @@ impl HomeLock {
                 return Err(HomeError::Locked { path, pid });
             }
             Err(TryLockError::Error(source)) => {
-                return Err(HomeError::Io {
-                    action: "lock",
-                    path,
-                    source,
-                });
+                return Err(HomeError::Io { action: "lock", path, source });
             }
         }
         let previous = field(&text, "boot").map(|boot| PreviousRun {
             boot_id: boot.to_owned(),
-            stopped: field(&text, "stopped")
-                .and_then(|time| time.parse().ok())
-                .map(TimeMs),
+            stopped: field(&text, "stopped").and_then(|time| time.parse().ok()).map(TimeMs),
             signed: field(&text, "signed") == Some("true"),
             file_id: field(&text, "file").unwrap_or_default().to_owned(),
         });
         let boot_id = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
         let boot_id = boot_id.trim().to_owned();
-        let mut lock = Self {
-            file,
-            boot_id,
-            previous,
-        };
+        let mut lock = Self { file, boot_id, previous };
         lock.write("").map_err(io_error("write", &path))?;
         Ok(lock)
     }
@@ -231,8 +201,7 @@ fn read_text(file: &mut File) -> io::Result<String> {
 
 /// The value of the line `name=value` in `text`.
 fn field<'a>(text: &'a str, name: &str) -> Option<&'a str> {
-    text.lines()
-        .find_map(|line| line.strip_prefix(name)?.strip_prefix('='))
+    text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='))
 }
 
 /// Checks the STORE file of the data directory, or creates it in a new directory. `release` is the
@@ -251,22 +220,16 @@ pub fn check_store(data: &Path, chain: ChainId, release: &str) -> Result<(), Hom
                 .map_err(io_error("write", &path));
         }
         Err(source) => {
-            return Err(HomeError::Io {
-                action: "open",
-                path,
-                source,
-            });
+            return Err(HomeError::Io { action: "open", path, source });
         }
     };
     let layout = field(&text, "layout").and_then(|layout| layout.parse().ok());
     let genesis = field(&text, "genesis").and_then(|hash| hash.parse::<Digest>().ok());
     match (layout, genesis.map(ChainId)) {
         (Some(found), _) if found > LAYOUT => Err(HomeError::NewerLayout { path, found }),
-        (Some(_), Some(found)) if found != chain => Err(HomeError::OtherGenesis {
-            path,
-            expected: chain,
-            found,
-        }),
+        (Some(_), Some(found)) if found != chain => {
+            Err(HomeError::OtherGenesis { path, expected: chain, found })
+        }
         (Some(LAYOUT), Some(_)) => Ok(()),
         _ => Err(HomeError::Damaged { path }),
     }

@@ -107,9 +107,7 @@ impl Journal {
                 self.checkpoint_audit_log();
                 checkpoint_due = clock::now() + CHECKPOINT_INTERVAL;
             }
-            let drained = first
-                .into_iter()
-                .chain(requests.try_iter().take(GROUP_REQUESTS_MAX - 1));
+            let drained = first.into_iter().chain(requests.try_iter().take(GROUP_REQUESTS_MAX - 1));
             if self.handle_group(drained.collect()).is_break() {
                 break;
             }
@@ -145,32 +143,18 @@ impl Journal {
     /// answered at once, and so is `ChangeKey`, which syncs by itself.
     fn append(&mut self, request: JournalRequest, group: &mut WriteGroup) {
         match request {
-            JournalRequest::Wal {
-                entries,
-                durability,
-                reply,
-            } => {
+            JournalRequest::Wal { entries, durability, reply } => {
                 self.append_wal(&entries, durability, reply, group);
             }
-            JournalRequest::Commit {
-                block,
-                state,
-                reply,
-            } => match self.blocks.append(&block) {
-                Ok(()) => group
-                    .blocks
-                    .push((block.height, QueuedCommit { state, reply })),
+            JournalRequest::Commit { block, state, reply } => match self.blocks.append(&block) {
+                Ok(()) => group.blocks.push((block.height, QueuedCommit { state, reply })),
                 Err(error) => self.reject(reply, error.into()),
             },
             JournalRequest::RestoreBlock { block, reply } => match self.blocks.append(&block) {
                 Ok(()) => group.restored.push(reply, ()),
                 Err(error) => self.reject(reply, error.into()),
             },
-            JournalRequest::RecordSeatCommit {
-                seat,
-                commit,
-                reply,
-            } => {
+            JournalRequest::RecordSeatCommit { seat, commit, reply } => {
                 let signer = self.signer.as_mut().ok_or(JournalError::NoSigner);
                 let recorded =
                     signer.and_then(|signer| Ok(signer.seat_commits.record(seat, commit)?));
@@ -287,9 +271,8 @@ impl Journal {
         }
         self.sync_seat_commits(seat_commits);
         if !evidence.is_empty() {
-            let outcome = self.sync_part(StorePart::Evidence, |journal| {
-                Ok(journal.evidence.sync()?)
-            });
+            let outcome =
+                self.sync_part(StorePart::Evidence, |journal| Ok(journal.evidence.sync()?));
             evidence.send(outcome);
         }
         if !audit.is_empty() {
@@ -304,16 +287,14 @@ impl Journal {
     fn sync_wal(&mut self, signed: bool) -> Result<(), JournalError> {
         let started = clock::now();
         let end = self.wal.sync()?;
-        self.observer
-            .flushed(StorePart::Wal, clock::now() - started);
+        self.observer.flushed(StorePart::Wal, clock::now() - started);
         if !signed {
             return Ok(());
         }
         let started = clock::now();
         let signer = self.signer.as_mut().ok_or(JournalError::NoSigner)?;
         signer.sign_state.store(end)?;
-        self.observer
-            .flushed(StorePart::SignState, clock::now() - started);
+        self.observer.flushed(StorePart::SignState, clock::now() - started);
         Ok(())
     }
 
@@ -324,9 +305,7 @@ impl Journal {
         let outcome = self.sync_part(StorePart::Blocks, |journal| Ok(journal.blocks.sync()?));
         if let Err(error) = outcome {
             let mut replies = PendingReplies::new();
-            blocks
-                .into_iter()
-                .for_each(|(_, queued)| replies.push(queued.reply, ()));
+            blocks.into_iter().for_each(|(_, queued)| replies.push(queued.reply, ()));
             replies.send(Err(error));
             return;
         }
@@ -335,10 +314,7 @@ impl Journal {
         self.forward_commits();
         // The WAL no longer needs the committed heights. They are deleted last, so that the replies
         // do not wait for the deletion.
-        let deleted = self
-            .wal
-            .delete_through(committed)
-            .map_err(JournalError::from);
+        let deleted = self.wal.delete_through(committed).map_err(JournalError::from);
         self.report_fatal(deleted.err().as_ref());
     }
 
@@ -357,22 +333,15 @@ impl Journal {
     fn forward_commits(&mut self) {
         while let Some(QueuedCommit { state, reply }) = self.queued_commits.pop_front() {
             if self.state_lag.load(Ordering::Acquire) >= STATE_LAG_MAX {
-                self.queued_commits
-                    .push_front(QueuedCommit { state, reply });
+                self.queued_commits.push_front(QueuedCommit { state, reply });
                 return;
             }
             self.state_lag.fetch_add(1, Ordering::AcqRel);
-            match self.state.try_send(StateRequest::Commit {
-                commit: state,
-                reply: None,
-            }) {
+            match self.state.try_send(StateRequest::Commit { commit: state, reply: None }) {
                 Ok(()) => reply(Ok(())),
                 Err(TrySendError::Full(StateRequest::Commit { commit, .. })) => {
                     self.state_lag.fetch_sub(1, Ordering::AcqRel);
-                    self.queued_commits.push_front(QueuedCommit {
-                        state: commit,
-                        reply,
-                    });
+                    self.queued_commits.push_front(QueuedCommit { state: commit, reply });
                     return;
                 }
                 Err(_) => {
@@ -421,10 +390,7 @@ impl Journal {
         self.checkpoint_audit_log();
         for QueuedCommit { state, reply } in self.queued_commits.drain(..) {
             self.state_lag.fetch_add(1, Ordering::AcqRel);
-            let sent = self.state.send(StateRequest::Commit {
-                commit: state,
-                reply: None,
-            });
+            let sent = self.state.send(StateRequest::Commit { commit: state, reply: None });
             reply(sent.map_err(|_| JournalError::StateEnded));
         }
     }

@@ -46,11 +46,7 @@ pub enum StoreError {
     },
     /// Reading, syncing or renaming files failed.
     #[error("{action} {}: {source}", .path.display())]
-    Io {
-        action: &'static str,
-        path: PathBuf,
-        source: io::Error,
-    },
+    Io { action: &'static str, path: PathBuf, source: io::Error },
     /// The database is being replaced or the store is shutting down.
     #[error("database is closed")]
     Closed,
@@ -125,18 +121,13 @@ impl Batch {
 
     /// The changes in key order. A value of `None` deletes the key.
     pub fn changes(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
-        self.changes
-            .iter()
-            .map(|(key, value)| (key.as_slice(), value.as_deref()))
+        self.changes.iter().map(|(key, value)| (key.as_slice(), value.as_deref()))
     }
 }
 
 const fn check_key(key: &[u8]) -> Result<(), StoreError> {
     if key.is_empty() || key.len() > KEY_BYTES_MAX {
-        return Err(StoreError::KeyLength {
-            found: key.len(),
-            limit: KEY_BYTES_MAX,
-        });
+        return Err(StoreError::KeyLength { found: key.len(), limit: KEY_BYTES_MAX });
     }
     Ok(())
 }
@@ -197,10 +188,7 @@ mod tests {
         for full in [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded] {
             assert_eq!(io_error(full).exit(), Some(ExitKind::Durability), "{full}");
         }
-        assert_eq!(
-            io_error(io::ErrorKind::Other).exit(),
-            Some(ExitKind::Rebuild)
-        );
+        assert_eq!(io_error(io::ErrorKind::Other).exit(), Some(ExitKind::Rebuild));
         let panicked = StoreError::Panicked("corrupt".into());
         assert_eq!(panicked.exit(), Some(ExitKind::Rebuild));
     }

@@ -155,13 +155,7 @@ struct RecoveredSigner {
 /// When acknowledged data is lost or damaged, or files cannot be used. Damaged blocks, state and
 /// audit records are no error: they are set aside, which [`Recovered`] reports.
 pub fn open(config: StorageConfig, lock: HomeLock) -> Result<(Storage, Recovered), OpenError> {
-    let StorageConfig {
-        data,
-        chain,
-        segments,
-        fs,
-        ..
-    } = &config;
+    let StorageConfig { data, chain, segments, fs, .. } = &config;
     check_store(data, *chain, &config.release)?;
     let (blocks, block_report) =
         BlockLog::open(Arc::clone(fs), &data.join(BLOCKS), *chain, segments.blocks)?;
@@ -169,28 +163,16 @@ pub fn open(config: StorageConfig, lock: HomeLock) -> Result<(Storage, Recovered
     let (wal, mut records, wal_tail_zeroed) =
         Wal::open(Arc::clone(fs), &data.join(WAL), *chain, segments.wal)?;
     let (state_store, state, rebuilt) = StateStore::open(&data.join(STATE), config.backend)?;
-    let committed = tip
-        .map(|tip| tip.height)
-        .max(state.meta.map(|meta| meta.height));
+    let committed = tip.map(|tip| tip.height).max(state.meta.map(|meta| meta.height));
     let logged = [last_signed(&records), committed.map(LastSigned::end_of)];
     let logged = logged.into_iter().flatten().reduce(LastSigned::max);
-    let RecoveredSigner {
-        signer,
-        last_signed,
-        seat_commits,
-    } = open_signer(&config, logged, wal.durable_seq())?;
+    let RecoveredSigner { signer, last_signed, seat_commits } =
+        open_signer(&config, logged, wal.durable_seq())?;
     records.retain(|record| tip.is_none_or(|tip| record.entry.height() > tip.height));
-    let evidence = EvidenceLog::open(
-        Arc::clone(fs),
-        &data.join(EVIDENCE),
-        *chain,
-        SMALL_SEGMENT_BYTES,
-    )?;
+    let evidence =
+        EvidenceLog::open(Arc::clone(fs), &data.join(EVIDENCE), *chain, SMALL_SEGMENT_BYTES)?;
     let quota_bytes = config.blob_quota_bytes;
-    let blobs = BlobStore::open(BlobConfig {
-        dir: data.join(BLOBS),
-        quota_bytes,
-    })?;
+    let blobs = BlobStore::open(BlobConfig { dir: data.join(BLOBS), quota_bytes })?;
     let snapshots = SnapshotStore::open(&data.join(SNAPSHOTS), *chain);
     let set_changes = SetChanges::open(&data.join(HEADERS));
     let (audit, audit_intact) = AuditLog::open(
@@ -206,10 +188,7 @@ pub fn open(config: StorageConfig, lock: HomeLock) -> Result<(Storage, Recovered
         wal: records,
         last_signed,
         seat_commits,
-        open_evidence: evidence
-            .open_pairs()
-            .map(|(id, bytes)| (id, bytes.to_vec()))
-            .collect(),
+        open_evidence: evidence.open_pairs().map(|(id, bytes)| (id, bytes.to_vec())).collect(),
         state,
         rebuilt,
         wal_tail_zeroed,
@@ -276,9 +255,6 @@ fn open_signer(
     Ok(RecoveredSigner {
         last_signed: Some(sign_state.last_signed()),
         seat_commits: seat_commits.by_seat().clone(),
-        signer: Some(Signer {
-            sign_state,
-            seat_commits,
-        }),
+        signer: Some(Signer { sign_state, seat_commits }),
     })
 }

@@ -25,11 +25,7 @@ pub struct SegmentSizes {
 
 impl Default for SegmentSizes {
     fn default() -> Self {
-        Self {
-            wal: 16 << 20,
-            blocks: 64 << 20,
-            audit: 16 << 20,
-        }
+        Self { wal: 16 << 20, blocks: 64 << 20, audit: 16 << 20 }
     }
 }
 
@@ -38,10 +34,6 @@ impl SegmentSizes {
     /// before use.
     #[must_use]
     pub const fn local() -> Self {
-        Self {
-            wal: 4 << 20,
-            blocks: 8 << 20,
-            audit: 1 << 20,
-        }
+        Self { wal: 4 << 20, blocks: 8 << 20, audit: 1 << 20 }
     }
 }

@@ -144,12 +144,9 @@ impl SetChanges {
             fs::remove_file(self.0.dir.join(height.to_string()))
                 .map_err(|source| SetChangeError::Io { height, source })?;
             let heights = self.0.heights.write();
-            heights
-                .unwrap_or_else(PoisonError::into_inner)
-                .remove(&height);
+            heights.unwrap_or_else(PoisonError::into_inner).remove(&height);
         }
-        path.iter()
-            .try_for_each(|link| self.store(link.header.height, link))
+        path.iter().try_for_each(|link| self.store(link.header.height, link))
     }
 
     fn store(&self, height: Height, change: &CertifiedSet) -> Result<(), SetChangeError> {
@@ -219,9 +216,7 @@ pub fn certified_set(
     }
     let stored = blocks.header(height)?;
     let set = index.validator_set(height.next())?;
-    let (stored, next_set) = stored
-        .zip(set)
-        .ok_or(SetChangeError::BlockMissing { height })?;
+    let (stored, next_set) = stored.zip(set).ok_or(SetChangeError::BlockMissing { height })?;
     let malformed = |error| SetChangeError::Codec { height, error };
     Ok(CertifiedSet {
         header: decode_canonical(&stored.header).map_err(malformed)?,

@@ -25,10 +25,7 @@ use crate::state::StateMeta;
 const PAUSE_FACTOR: u32 = 9;
 
 pub(crate) enum SnapshotRequest {
-    Write {
-        meta: StateMeta,
-        source: Box<dyn LeafSource>,
-    },
+    Write { meta: StateMeta, source: Box<dyn LeafSource> },
     Stop,
 }
 
@@ -79,8 +76,7 @@ impl SnapshotThread {
 
     fn write(&self, meta: &StateMeta, source: &dyn LeafSource) -> Result<(), SnapshotStoreError> {
         // Nothing is pruned if this fails: an index that is being rebuilt needs the old blocks.
-        self.set_changes
-            .record(meta.height, &self.blocks, &self.index)?;
+        self.set_changes.record(meta.height, &self.blocks, &self.index)?;
         let written = self.store.write(meta, source.leaves(), &self.is_stopping);
         if !matches!(written, Err(SnapshotStoreError::Stopping)) {
             self.delete_blocks(meta.height);

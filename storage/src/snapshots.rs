@@ -48,10 +48,7 @@ pub trait LeafSource: Send {
 #[non_exhaustive]
 pub enum SnapshotStoreError {
     #[error("{action} snapshot: {source}")]
-    Io {
-        action: &'static str,
-        source: io::Error,
-    },
+    Io { action: &'static str, source: io::Error },
     /// The stored files do not match their manifest.
     #[error(transparent)]
     Damaged(#[from] SnapshotError),
@@ -107,9 +104,7 @@ impl SnapshotStore {
             free_space,
         }));
         match fs::read_dir(dir) {
-            Ok(entries) => entries
-                .flatten()
-                .for_each(|entry| store.restore(&entry.path())),
+            Ok(entries) => entries.flatten().for_each(|entry| store.restore(&entry.path())),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => tracing::warn!(%error, "storage.snapshots_unreadable"),
         }
@@ -229,9 +224,7 @@ impl SnapshotStore {
     /// Removes a snapshot.
     pub fn remove(&self, height: Height) {
         let manifests = self.0.manifests.write();
-        let removed = manifests
-            .unwrap_or_else(PoisonError::into_inner)
-            .remove(&height);
+        let removed = manifests.unwrap_or_else(PoisonError::into_inner).remove(&height);
         if removed.is_some() {
             remove_dir(&self.dir_of(height));
         }

@@ -28,11 +28,7 @@ fn store_with(dir: &Path, free_space: fn(&Path) -> io::Result<ByteLen>) -> Snaps
 fn a_snapshot_that_fills_the_disk_is_removed() {
     let dir = tempfile::tempdir().unwrap();
     let store = store_with(dir.path(), shrinking_free_space);
-    let meta = StateMeta {
-        height: Height(1),
-        block: BlockId::ZERO,
-        root: Digest::ZERO,
-    };
+    let meta = StateMeta { height: Height(1), block: BlockId::ZERO, root: Digest::ZERO };
     let leaves = (0..100_u8).map(|key| (vec![key], vec![1; 30_000]));
     let written = store.write(&meta, leaves, &AtomicBool::new(false));
     let Err(SnapshotStoreError::DiskFull { free, needed }) = written else {

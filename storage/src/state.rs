@@ -115,9 +115,7 @@ pub struct StateStore {
 
 impl std::fmt::Debug for StateStore {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("StateStore")
-            .field("dir", &self.dir)
-            .finish_non_exhaustive()
+        f.debug_struct("StateStore").field("dir", &self.dir).finish_non_exhaustive()
     }
 }
 
@@ -164,10 +162,7 @@ impl StateStore {
         store.progress.set(if is_current {
             coverage
         } else {
-            Coverage {
-                last: height,
-                missing_through: height,
-            }
+            Coverage { last: height, missing_through: height }
         });
         Ok((store, image))
     }
@@ -208,10 +203,7 @@ impl StateStore {
             return self.kv.with(|kv| kv.commit(&batch));
         };
         batch.put(META.to_vec(), encode_meta(&meta))?;
-        let coverage = Coverage {
-            last: meta.height,
-            missing_through: meta.height,
-        };
+        let coverage = Coverage { last: meta.height, missing_through: meta.height };
         self.commit_indexed(batch, IndexRows::default(), coverage)
     }
 
@@ -225,10 +217,7 @@ impl StateStore {
         rows: IndexRows,
         missing_through: Height,
     ) -> Result<(), StoreError> {
-        let coverage = Coverage {
-            missing_through,
-            ..self.progress.get()
-        };
+        let coverage = Coverage { missing_through, ..self.progress.get() };
         self.commit_indexed(Batch::new(), rows, coverage)
     }
 
@@ -280,8 +269,7 @@ impl StateStore {
             events.get_or_insert_with(Vec::new).extend_from_slice(chunk);
             ControlFlow::Continue(())
         };
-        self.kv
-            .with(|kv| kv.scan(&event_prefix(height), &mut append))?;
+        self.kv.with(|kv| kv.scan(&event_prefix(height), &mut append))?;
         Ok(events)
     }
 
@@ -309,8 +297,7 @@ impl StateStore {
             keys.push(key.to_vec());
             ControlFlow::Continue(())
         };
-        self.kv
-            .with(|kv| kv.scan(&event_prefix(Height(old)), &mut collect))?;
+        self.kv.with(|kv| kv.scan(&event_prefix(Height(old)), &mut collect))?;
         keys.into_iter().try_for_each(|key| batch.delete(key))
     }
 }

@@ -137,11 +137,7 @@ impl StateThread {
         let mut keep_running = true;
         for request in requests {
             match request {
-                StateRequest::ProcessedHeight {
-                    actor,
-                    height,
-                    reply,
-                } => {
+                StateRequest::ProcessedHeight { actor, height, reply } => {
                     group.processed_heights.insert(actor, height);
                     group.replies.push(reply);
                 }
@@ -154,20 +150,12 @@ impl StateThread {
                     self.commit(std::mem::take(&mut group))?;
                     reply(self.store.events(height));
                 }
-                StateRequest::BackfillIndex {
-                    rows,
-                    missing_through,
-                    reply,
-                } => {
+                StateRequest::BackfillIndex { rows, missing_through, reply } => {
                     self.commit(std::mem::take(&mut group))?;
                     let outcome = self.store.backfill_index(rows, missing_through);
                     self.send_replies(outcome, vec![reply])?;
                 }
-                StateRequest::Load {
-                    leaves,
-                    meta,
-                    reply,
-                } => {
+                StateRequest::Load { leaves, meta, reply } => {
                     self.commit(std::mem::take(&mut group))?;
                     let outcome = self.store.load(leaves, meta);
                     self.send_replies(outcome, vec![reply])?;
@@ -185,12 +173,7 @@ impl StateThread {
     }
 
     fn commit(&mut self, group: CommitGroup) -> Result<(), DatabaseFailed> {
-        let CommitGroup {
-            commits,
-            from_journal,
-            processed_heights,
-            replies,
-        } = group;
+        let CommitGroup { commits, from_journal, processed_heights, replies } = group;
         if commits.is_empty() && processed_heights.is_empty() {
             return Ok(());
         }
@@ -258,9 +241,7 @@ fn is_urgent(group: &[StateRequest]) -> bool {
             StateRequest::ProcessedHeight { .. } | StateRequest::Commit { reply: None, .. }
         )
     };
-    let blocks = group
-        .iter()
-        .filter(|request| matches!(request, StateRequest::Commit { .. }));
+    let blocks = group.iter().filter(|request| matches!(request, StateRequest::Commit { .. }));
     blocks.count() >= GROUP_BLOCKS || !group.iter().all(|request| can_wait(&request))
 }
 
@@ -285,10 +266,7 @@ mod tests {
         let (store, _, _) = StateStore::open(&dir.path().join("state"), Backend::Memory).unwrap();
         let (sender, requests) = state_queue();
         for _ in 0..STATE_QUEUE {
-            let request = StateRequest::Events {
-                height: Height(1),
-                reply: Box::new(|_| {}),
-            };
+            let request = StateRequest::Events { height: Height(1), reply: Box::new(|_| {}) };
             sender.try_send(request).unwrap();
         }
         drop(sender);

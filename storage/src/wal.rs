@@ -82,11 +82,7 @@ impl WalEntry {
             Self::Body { bytes, .. } => (bytes.len(), BODY_BYTES_MAX),
             Self::Input { bytes, .. } | Self::Own { bytes, .. } => (bytes.len(), ENTRY_BYTES_MAX),
         };
-        if found > limit {
-            Err(LogError::PayloadTooLong { found, limit })
-        } else {
-            Ok(())
-        }
+        if found > limit { Err(LogError::PayloadTooLong { found, limit }) } else { Ok(()) }
     }
 
     /// The kind byte of the record that stores this entry.
@@ -126,28 +122,18 @@ impl WalEntry {
         let mut rest = payload;
         let height = Height(u64::from_be_bytes(take_array(&mut rest)?));
         match kind {
-            RECORD_INPUT => Some(Self::Input {
-                height,
-                bytes: rest.to_vec(),
-            }),
+            RECORD_INPUT => Some(Self::Input { height, bytes: rest.to_vec() }),
             RECORD_OWN => {
                 let round = Round(u32::from_be_bytes(take_array(&mut rest)?));
                 let [step] = take_array(&mut rest)?;
                 let step = Step::from_byte(step)?;
                 let digest = Digest(take_array(&mut rest)?);
                 let point = SignPoint::new(height, round, step);
-                Some(Self::Own {
-                    mark: SignMark { point, digest },
-                    bytes: rest.to_vec(),
-                })
+                Some(Self::Own { mark: SignMark { point, digest }, bytes: rest.to_vec() })
             }
             RECORD_BODY => {
                 let id = BlockId(Digest(take_array(&mut rest)?));
-                Some(Self::Body {
-                    height,
-                    id,
-                    bytes: rest.to_vec(),
-                })
+                Some(Self::Body { height, id, bytes: rest.to_vec() })
             }
             _ => None,
         }
@@ -201,10 +187,7 @@ pub(crate) fn last_signed(records: &[WalRecord]) -> Option<LastSigned> {
 pub(crate) fn decode_all(found: &[FoundRecord]) -> Vec<WalRecord> {
     let decode = |found: &FoundRecord| {
         let entry = WalEntry::decode(found.kind, &found.payload)?;
-        Some(WalRecord {
-            seq: found.seq,
-            entry,
-        })
+        Some(WalRecord { seq: found.seq, entry })
     };
     found.iter().filter_map(decode).collect()
 }
@@ -222,11 +205,7 @@ impl Wal {
     ) -> Result<(Self, Vec<WalRecord>, bool), LogError> {
         let config = log_config(dir, chain, segment_bytes);
         let (log, report) = RecordLog::open(fs, config, |_, payload| payload.to_vec())?;
-        let LogReport {
-            records: found,
-            tail_zeroed,
-            ..
-        } = report;
+        let LogReport { records: found, tail_zeroed, .. } = report;
         let mut height_max: BTreeMap<u32, Height> = BTreeMap::new();
         for record in &found {
             // Every payload begins with the height of its entry.
@@ -278,11 +257,7 @@ impl Wal {
     /// When a deletion fails.
     pub(crate) fn delete_through(&mut self, committed: Height) -> Result<(), LogError> {
         while let Some(ordinal) = self.log.oldest_sealed() {
-            if self
-                .height_max
-                .get(&ordinal)
-                .is_some_and(|&max| max > committed)
-            {
+            if self.height_max.get(&ordinal).is_some_and(|&max| max > committed) {
                 break;
             }
             self.log.remove_oldest()?;

@@ -83,13 +83,11 @@ fn event_streams_are_limited_per_address() {
         assert_eq!(greedy.iter().filter(|(_, open)| *open).count(), 4);
         // Sixteen addresses with four streams each use up all 64 event streams of the node. A new
         // address still gets a stream.
-        let many: Vec<_> = (0..64)
-            .map(|number| open(&format!("127.4.2.{}", 1 + number / 4)))
-            .collect();
+        let many: Vec<_> =
+            (0..64).map(|number| open(&format!("127.4.2.{}", 1 + number / 4))).collect();
         assert!(many.iter().filter(|(_, open)| *open).count() >= 60);
-        let newcomers: Vec<_> = (0..8)
-            .map(|number| open(&format!("127.4.1.{}", 10 + number)))
-            .collect();
+        let newcomers: Vec<_> =
+            (0..8).map(|number| open(&format!("127.4.1.{}", 10 + number))).collect();
         assert!(newcomers.iter().all(|(_, open)| *open));
         (greedy, many, newcomers)
     });
@@ -107,10 +105,7 @@ pub(crate) fn upload_public_file(net: &HonestNet, account: &str, file: &[u8]) ->
 fn clients_that_never_read_cost_bounded_memory() {
     let net = honest_net();
     let api = net.api("alice");
-    let path = format!(
-        "/v1/blobs/{}",
-        upload_public_file(&net, "faucet", &[7; CHUNK_BYTES])
-    );
+    let path = format!("/v1/blobs/{}", upload_public_file(&net, "faucet", &[7; CHUNK_BYTES]));
     run_attack(&net, "127.4.4.1", || {
         let requests = format!("GET {path} HTTP/1.1\r\nHost: {api}\r\n\r\n").repeat(16);
         let mut unread = Vec::new();

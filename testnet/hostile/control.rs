@@ -75,18 +75,11 @@ fn send_gossip(net: &HonestNet, from: &str, streams: Vec<Vec<u8>>) {
 #[test]
 fn malformed_and_oversized_rpcs_do_no_harm() {
     let net = honest_net();
-    let ids: Vec<u8> = (0..100_000u32)
-        .flat_map(|id| field(IHAVE_IDS, &id.to_be_bytes()))
-        .collect();
+    let ids: Vec<u8> = (0..100_000u32).flat_map(|id| field(IHAVE_IDS, &id.to_be_bytes())).collect();
     let ihave = [field(IHAVE_TOPIC, &consensus_topic()), ids].concat();
     let huge_ihave = control_rpc(IHAVE, &ihave);
     let huge_graft = control_rpc(GRAFT, &field(GRAFT_TOPIC, &[b'x'; 17 << 10]));
-    let streams = vec![
-        vec![0xff; 4_096],
-        varint(usize::MAX >> 1),
-        huge_ihave,
-        huge_graft,
-    ];
+    let streams = vec![vec![0xff; 4_096], varint(usize::MAX >> 1), huge_ihave, huge_graft];
     send_gossip(&net, "127.85.1.1", streams);
     net.check_unharmed();
 }
@@ -97,8 +90,7 @@ fn ihave_and_iwant_floods_do_no_harm() {
     let net = honest_net();
     let ids = |from: u32| -> Vec<u8> {
         let ids = from..from + 1_000;
-        ids.flat_map(|id| field(IHAVE_IDS, &[&id.to_be_bytes()[..], &[7; 16]].concat()))
-            .collect()
+        ids.flat_map(|id| field(IHAVE_IDS, &[&id.to_be_bytes()[..], &[7; 16]].concat())).collect()
     };
     let ihaves: Vec<u8> = (0..10)
         .flat_map(|batch| {
@@ -109,9 +101,7 @@ fn ihave_and_iwant_floods_do_no_harm() {
     let unknown_ids: Vec<u8> = (0..1_000u32)
         .flat_map(|id| field(IWANT_IDS, &[&id.to_be_bytes()[..], &[7; 16]].concat()))
         .collect();
-    let iwants: Vec<u8> = (0..50)
-        .flat_map(|_| control_rpc(IWANT, &unknown_ids))
-        .collect();
+    let iwants: Vec<u8> = (0..50).flat_map(|_| control_rpc(IWANT, &unknown_ids)).collect();
     send_gossip(&net, "127.85.2.1", vec![ihaves, iwants]);
     net.check_unharmed();
 }

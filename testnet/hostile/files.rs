@@ -79,10 +79,7 @@ fn a_forged_job_causes_no_file_lookup() {
         max_price: Amount(1),
         expiry: Height(client.height() + 100),
     };
-    let job = client.tx(TxBody::SubmitJob(SubmitJob {
-        spec,
-        sponsor: None,
-    }));
+    let job = client.tx(TxBody::SubmitJob(SubmitJob { spec, sponsor: None }));
     let mut forged = client.sign(job);
     *forged.last_mut().unwrap() ^= 1;
     run_attack(&net, "127.4.9.1", || {
@@ -102,16 +99,12 @@ fn a_forged_job_causes_no_file_lookup() {
 fn a_client_cannot_use_the_input_of_another_client() {
     let net = honest_net();
     let digits = Digits::put(&net.cluster);
-    let (owner, thief) = (
-        Client::new(&net.cluster, "client-0"),
-        Client::new(&net.cluster, "client-1"),
-    );
+    let (owner, thief) =
+        (Client::new(&net.cluster, "client-0"), Client::new(&net.cluster, "client-1"));
     assert_job_settles(&net, &owner, &digits);
     let owners_proof = input_proof(&owner.key.public().address(), &digits.bundle);
     let files = (digits.model.reference(), digits.input.reference());
-    let job = thief
-        .submit_job(files, owners_proof, Fuel(100_000_000))
-        .unwrap();
+    let job = thief.submit_job(files, owners_proof, Fuel(100_000_000)).unwrap();
     let ended = net.cluster.wait_for_job(&job.to_string());
     assert_eq!(ended["outcome"], "input_not_shown", "{ended}");
     assert!(number(&ended["paid"]) > 0, "validators are paid: {ended}");
@@ -137,10 +130,7 @@ fn a_manifest_with_false_chunk_hashes_penalizes_no_peer() {
 fn assembling_a_file_does_not_delete_another_file() {
     let net = honest_net();
     let victim_file = vec![9; 100];
-    let path = format!(
-        "/v1/blobs/{}",
-        upload_public_file(&net, "client-2", &victim_file)
-    );
+    let path = format!("/v1/blobs/{}", upload_public_file(&net, "client-2", &victim_file));
     let longer = [vec![8; CHUNK_BYTES], victim_file].concat();
     upload_public_file(&net, "client-3", &longer);
     let api = net.api("alice");

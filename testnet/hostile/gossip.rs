@@ -30,11 +30,7 @@ fn vote(signer: PublicKey, key: &SecretKey, height: u64, block: u32) -> Vec<u8> 
 
 /// Publishes a vote. Waits while the queue of the attacker's node is full.
 fn publish_vote(attacker: &Node, message: &[u8]) {
-    while attacker
-        .handle
-        .publish(Topic::Consensus, message.to_vec())
-        .is_err()
-    {
+    while attacker.handle.publish(Topic::Consensus, message.to_vec()).is_err() {
         std::thread::yield_now();
     }
 }
@@ -60,11 +56,7 @@ fn invalid_vote_signatures_get_the_sender_banned() {
     }
     net.wait_metric("p2p_bans_total", &labels, |count| count > bans);
     net.check_unharmed();
-    assert_eq!(
-        forwarded_invalid(&net),
-        forwarded_before,
-        "alice forwarded an invalid message"
-    );
+    assert_eq!(forwarded_invalid(&net), forwarded_before, "alice forwarded an invalid message");
 }
 
 /// One peer sends two valid transactions and a forged one. A second peer sends forged copies of the
@@ -86,11 +78,7 @@ fn forged_copies_of_transactions_are_not_forwarded() {
         second.handle.publish_raw(Topic::Tx, bundle(&txs)).unwrap();
     }
     net.check_unharmed();
-    assert_eq!(
-        forwarded_invalid(&net),
-        forwarded_before,
-        "alice forwarded an invalid message"
-    );
+    assert_eq!(forwarded_invalid(&net), forwarded_before, "alice forwarded an invalid message");
 }
 
 /// Sends old votes of honest validators again and again, which does not lead to a ban.
@@ -148,14 +136,9 @@ fn flood_keeps_finality() {
         let seed = u8::try_from(nonce % 250).unwrap();
         let txs = [transfer_until(expiry, seed, nonce)];
         // Messages dropped by the attacker's own queue do not matter.
-        let _dropped = attacker
-            .handle
-            .publish_raw(Topic::Tx, bundle(&txs))
-            .is_err();
+        let _dropped = attacker.handle.publish_raw(Topic::Tx, bundle(&txs)).is_err();
     }
     net.wait_metric("p2p_messages_total", &labels, |count| count > 0.0);
-    net.wait_metric("p2p_rate_limited_total", &[], |count| {
-        count > limited_before
-    });
+    net.wait_metric("p2p_rate_limited_total", &[], |count| count > limited_before);
     net.check_unharmed();
 }

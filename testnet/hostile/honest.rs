@@ -52,9 +52,7 @@ impl Deref for NetGuard {
     type Target = HonestNet;
 
     fn deref(&self) -> &HonestNet {
-        self.0
-            .as_ref()
-            .expect("`honest_net` has started the testnet")
+        self.0.as_ref().expect("`honest_net` has started the testnet")
     }
 }
 
@@ -101,20 +99,14 @@ impl HonestNet {
         let file = cluster.file(&format!("nodes/{}/node.toml", NAMES[0]));
         let settings = std::fs::read_to_string(&file).unwrap();
         let listen_line = settings.lines().find(|line| line.starts_with("listen = ["));
-        let quic = listen_line
-            .unwrap()
-            .trim_start_matches("listen = [")
-            .trim_end_matches(']');
+        let quic = listen_line.unwrap().trim_start_matches("listen = [").trim_end_matches(']');
         let both = format!("{quic}, {}", quic.replace(QUIC, TCP));
         let settings = settings.replace(quic, &both);
         std::fs::write(&file, settings).unwrap();
         cluster.start_again(&[]);
         let chain = text(&cluster.endpoints["chain_id"]).parse();
         *CHAIN.lock().unwrap_or_else(PoisonError::into_inner) = Some(chain.unwrap());
-        let net = Self {
-            cluster,
-            memory_kib: Vec::new(),
-        };
+        let net = Self { cluster, memory_kib: Vec::new() };
         net.check_unharmed();
         net
     }
@@ -122,9 +114,7 @@ impl HonestNet {
     /// QUIC address of the first validator. QUIC dials from its listening socket, so an attacker
     /// chooses its source IP by listening on it.
     pub(crate) fn quic_address(&self) -> Multiaddr {
-        text(&self.cluster.endpoint(NAMES[0])["p2p"])
-            .parse()
-            .unwrap()
+        text(&self.cluster.endpoint(NAMES[0])["p2p"]).parse().unwrap()
     }
 
     /// TCP address of the first validator.
@@ -226,10 +216,7 @@ impl HonestNet {
             let rows = list(&document["peers"]).iter();
             let open = rows.filter(|row| row["state"] == "open");
             let open: BTreeSet<&str> = open.map(|row| text(&row["peer_id"])).collect();
-            others
-                .iter()
-                .all(|other| open.contains(other.as_str()))
-                .then_some(())
+            others.iter().all(|other| open.contains(other.as_str())).then_some(())
         });
         assert!(connected.is_some(), "{name}: {}", peers());
     }

@@ -60,13 +60,9 @@ fn silent_and_slow_sockets_are_closed() {
         net.connect_peer(seed, from)
     });
     net.check_unharmed();
-    poll("all closed", || {
-        sockets.iter().all(|socket| socket.is_finished())
-    });
+    poll("all closed", || sockets.iter().all(|socket| socket.is_finished()));
     // `gave_way` counts the connections that were evicted in favour of new ones.
-    net.wait_metric(REFUSED_METRIC, &[("reason", "gave_way")], |count| {
-        count >= 1.0
-    });
+    net.wait_metric(REFUSED_METRIC, &[("reason", "gave_way")], |count| count >= 1.0);
     drop(newcomers);
 }
 
@@ -78,15 +74,10 @@ fn connections_from_one_subnet_are_limited() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let mut connections = Vec::new();
     for host in [1, 1, 1, 1, 1, 1, 2, 2, 2, 2, 2, 2, 3, 3, 4, 4] {
-        let from = format!("/ip4/127.82.1.{host}/udp/0/quic-v1")
-            .parse()
-            .unwrap();
+        let from = format!("/ip4/127.82.1.{host}/udp/0/quic-v1").parse().unwrap();
         runtime.block_on(async {
-            let connected = Raw::dial(
-                net.quic_address(),
-                Some(from),
-                StreamProtocol::new("/nothing"),
-            );
+            let connected =
+                Raw::dial(net.quic_address(), Some(from), StreamProtocol::new("/nothing"));
             let Some(mut raw) = connected.await else {
                 return;
             };

@@ -23,12 +23,9 @@ fn a_request_flood_gets_the_peer_disconnected() {
     let net = honest_net();
     block_on(async {
         let address = net.quic_address();
-        let connected = Raw::dial(
-            address,
-            source_address("127.86.1.1"),
-            protocol(RequestProtocol::Status),
-        )
-        .await;
+        let connected =
+            Raw::dial(address, source_address("127.86.1.1"), protocol(RequestProtocol::Status))
+                .await;
         let mut raw = connected.expect("connects");
         raw.send_hello(frame(&hello())).await;
         raw.send_requests(10_000, &frame(&[0; 40]));
@@ -71,11 +68,7 @@ fn a_peer_that_never_reads_does_no_harm() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let meshsub = StreamProtocol::new("/meshsub/1.1.0");
     let mut raw = runtime
-        .block_on(Raw::dial(
-            net.quic_address(),
-            source_address("127.86.3.1"),
-            meshsub,
-        ))
+        .block_on(Raw::dial(net.quic_address(), source_address("127.86.3.1"), meshsub))
         .expect("connects");
     runtime.block_on(raw.send_hello(frame(&hello())));
     for _ in 0..3 {
@@ -93,12 +86,8 @@ fn a_false_height_claim_does_no_harm() {
     claim[2 + 32 + 8 + 1..][..8].copy_from_slice(&(1u64 << 63).to_be_bytes());
     block_on(async {
         let address = net.quic_address();
-        let connected = Raw::dial(
-            address,
-            source_address("127.86.4.1"),
-            protocol(RequestProtocol::Sync),
-        )
-        .await;
+        let connected =
+            Raw::dial(address, source_address("127.86.4.1"), protocol(RequestProtocol::Sync)).await;
         let mut raw = connected.expect("connects");
         let answered = raw.send_hello(frame(&claim)).await;
         assert!(matches!(answered, Reply::Answered(_)), "{answered:?}");
@@ -107,9 +96,6 @@ fn a_false_height_claim_does_no_harm() {
     // A vote for a far-future height also claims that its sender is ahead.
     let attacker = net.connect_peer(73, "127.86.5.1");
     let future_vote = protocol::envelope::seal_vote(&vote(6, 1 << 63, 0, b"block"));
-    attacker
-        .handle
-        .publish(Topic::Consensus, future_vote)
-        .unwrap();
+    attacker.handle.publish(Topic::Consensus, future_vote).unwrap();
     net.check_unharmed();
 }

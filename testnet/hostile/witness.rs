@@ -48,10 +48,7 @@ pub(crate) fn run_attack<T>(net: &HonestNet, witness_ip: &str, attack: impl FnOn
         println!("{witness_ip}: p95 {attacked:?}, {unattacked:?} of the node that is not attacked");
         // On a busy machine all nodes are slow, so the limit grows with the time of the other node.
         let allowed = RESPONSE_TIME_MAX.max(3 * unattacked);
-        assert!(
-            attacked < allowed,
-            "p95 {attacked:?}, not attacked {unattacked:?}"
-        );
+        assert!(attacked < allowed, "p95 {attacked:?}, not attacked {unattacked:?}");
     });
 }
 

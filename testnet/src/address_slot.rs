@@ -82,10 +82,7 @@ impl AddressSlot {
         let line = format!("{} {}", std::process::id(), folder.display());
         // `taken_error` reads this line to name the holder. On a full disk, the file stays empty.
         drop(lock::write_holder(&mut lock, &line));
-        Self {
-            number,
-            _lock: lock,
-        }
+        Self { number, _lock: lock }
     }
 
     /// Number of the slot, which is the second byte of all addresses.
@@ -129,17 +126,13 @@ fn taken_error(number: u8) -> CommandError {
         let detail = format!("address slot {number} is taken: {}", path.display());
         return CommandError::unavailable(detail, "stop the testnet that uses it");
     };
-    let detail = format!(
-        "address slot {number} is taken by the testnet in {}, pid {pid}",
-        folder.display()
-    );
+    let detail =
+        format!("address slot {number} is taken by the testnet in {}, pid {pid}", folder.display());
     let name = folder.file_name().unwrap_or_default().to_string_lossy();
     // The folder is `palisade-testnet/NAME` in the working directory.
     let working_dir = folder.ancestors().nth(2).unwrap_or(folder);
-    let hint = format!(
-        "`palisade testnet down --name {name}` in {} stops it",
-        working_dir.display()
-    );
+    let hint =
+        format!("`palisade testnet down --name {name}` in {} stops it", working_dir.display());
     CommandError::unavailable(detail, hint)
 }
 
@@ -159,10 +152,7 @@ mod tests {
         let (one, other) = (folder.path().join("one"), folder.path().join("other"));
         let (one, other) = (NetDir::at(one), NetDir::at(other));
         let taken = AddressSlot::allocate(&one).unwrap();
-        assert_ne!(
-            taken.number(),
-            AddressSlot::allocate(&other).unwrap().number()
-        );
+        assert_ne!(taken.number(), AddressSlot::allocate(&other).unwrap().number());
         let error = AddressSlot::acquire(taken.number(), &other).unwrap_err();
         let error = error.downcast_ref::<CommandError>().unwrap();
         assert_eq!(error.exit, 4);

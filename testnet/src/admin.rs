@@ -38,9 +38,7 @@ fn post(home: &Path, path: &str, body: &str) -> Result<()> {
         body.len()
     )?;
     let mut response = String::new();
-    stream
-        .take(RESPONSE_BYTES_MAX)
-        .read_to_string(&mut response)?;
+    stream.take(RESPONSE_BYTES_MAX).read_to_string(&mut response)?;
     let status = response.split_whitespace().nth(1).unwrap_or("no answer");
     if status.starts_with('2') {
         return Ok(());

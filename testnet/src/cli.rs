@@ -316,24 +316,17 @@ impl TestnetCommand {
             Self::Endpoints { net_args } => cmd::files::endpoints(&net_args, context),
             Self::Accounts { net_args } => cmd::files::accounts(&net_args, context),
             Self::Logs(args) => cmd::logs::run(&args, context),
-            Self::Wait {
-                net_args,
-                expression,
-                timeout,
-            } => cmd::assert::wait(&net_args, &expression, &timeout, context),
-            Self::Assert {
-                net_args,
-                expressions,
-                timeout,
-            } => cmd::assert::assert(&net_args, &expressions, &timeout, context),
+            Self::Wait { net_args, expression, timeout } => {
+                cmd::assert::wait(&net_args, &expression, &timeout, context)
+            }
+            Self::Assert { net_args, expressions, timeout } => {
+                cmd::assert::assert(&net_args, &expressions, &timeout, context)
+            }
             Self::Submit(args) => cmd::submit::run(&args, context),
             Self::Run { file, keep, name } => cmd::run::run(&file, keep, &name, context),
-            Self::Byzantine {
-                net_args,
-                node,
-                profile,
-                from_height,
-            } => cmd::fault::byzantine(&net_args, &node, &profile, from_height, context),
+            Self::Byzantine { net_args, node, profile, from_height } => {
+                cmd::fault::byzantine(&net_args, &node, &profile, from_height, context)
+            }
             Self::Fault(args) => cmd::fault::fault(&args, context),
         }
     }

@@ -24,10 +24,7 @@ impl ApiClient {
             .timeout_connect(Some(Duration::from_secs(1)))
             .http_status_as_error(false)
             .build();
-        Self {
-            base: base.into(),
-            agent: config.into(),
-        }
+        Self { base: base.into(), agent: config.into() }
     }
 
     #[must_use]
@@ -51,11 +48,7 @@ impl ApiClient {
     pub fn text(&self, path: &str) -> Result<String> {
         let url = format!("{}{path}", self.base);
         let mut response = self.agent.get(&url).call().with_context(|| url.clone())?;
-        let text = response
-            .body_mut()
-            .with_config()
-            .limit(RESPONSE_BYTES_MAX)
-            .read_to_string()?;
+        let text = response.body_mut().with_config().limit(RESPONSE_BYTES_MAX).read_to_string()?;
         if response.status().is_success() {
             return Ok(text);
         }
@@ -95,9 +88,7 @@ pub fn number(value: &Value, key: &str) -> Result<u64> {
 /// # Errors
 /// If the member is missing or has another type.
 pub fn text<'a>(value: &'a Value, key: &str) -> Result<&'a str> {
-    value[key]
-        .as_str()
-        .with_context(|| format!("`{key}` is not a string in {value}"))
+    value[key].as_str().with_context(|| format!("`{key}` is not a string in {value}"))
 }
 
 /// Returns the member `key` as a list.
@@ -105,8 +96,6 @@ pub fn text<'a>(value: &'a Value, key: &str) -> Result<&'a str> {
 /// # Errors
 /// If the member is missing or has another type.
 pub fn list<'a>(value: &'a Value, key: &str) -> Result<&'a [Value]> {
-    let items = value[key]
-        .as_array()
-        .with_context(|| format!("`{key}` is not a list"))?;
+    let items = value[key].as_array().with_context(|| format!("`{key}` is not a list"))?;
     Ok(items)
 }

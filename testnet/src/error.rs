@@ -36,22 +36,15 @@ impl CommandError {
     /// The testnet cannot be reached, or is not ready in time.
     pub(crate) fn unavailable(detail: impl Into<String>, hint: impl Into<String>) -> Self {
         let (detail, hint) = (detail.into(), hint.into());
-        Self {
-            exit: EXIT_UNAVAILABLE,
-            code: "testnet.unavailable".into(),
-            detail,
-            hint,
-        }
+        Self { exit: EXIT_UNAVAILABLE, code: "testnet.unavailable".into(), detail, hint }
     }
 
     /// Converts an error with an I/O cause as [`Self::io_failure`] does, keeping its context in the
     /// message. Other errors stay unchanged.
     #[must_use]
     pub fn from_io(error: anyhow::Error) -> anyhow::Error {
-        let kind = error
-            .chain()
-            .find_map(|cause| cause.downcast_ref::<io::Error>())
-            .map(io::Error::kind);
+        let kind =
+            error.chain().find_map(|cause| cause.downcast_ref::<io::Error>()).map(io::Error::kind);
         match kind {
             Some(kind) if !error.is::<Self>() => {
                 Self::io_failure(kind, format!("{error:#}")).into()
@@ -115,34 +108,19 @@ impl CommandError {
     /// The user has named something that does not exist.
     pub(crate) fn not_found(detail: impl Into<String>, hint: impl Into<String>) -> Self {
         let (detail, hint) = (detail.into(), hint.into());
-        Self {
-            exit: EXIT_NOT_FOUND,
-            code: "testnet.not_found".into(),
-            detail,
-            hint,
-        }
+        Self { exit: EXIT_NOT_FOUND, code: "testnet.not_found".into(), detail, hint }
     }
 
     /// An assertion is not true.
     pub(crate) fn assertion(detail: impl Into<String>) -> Self {
         let hint = "see `palisade testnet status` and `palisade testnet logs`".into();
-        Self {
-            exit: EXIT_FALSE,
-            code: "testnet.false".into(),
-            detail: detail.into(),
-            hint,
-        }
+        Self { exit: EXIT_FALSE, code: "testnet.false".into(), detail: detail.into(), hint }
     }
 
     /// The manifest or an argument is invalid.
     pub(crate) fn config(detail: impl Into<String>, hint: impl Into<String>) -> Self {
         let (detail, hint) = (detail.into(), hint.into());
-        Self {
-            exit: EXIT_CONFIG,
-            code: "testnet.config".into(),
-            detail,
-            hint,
-        }
+        Self { exit: EXIT_CONFIG, code: "testnet.config".into(), detail, hint }
     }
 }
 

@@ -83,9 +83,7 @@ impl NetDir {
             Err(error) => return Err(CommandError::unreadable_file(&path, &error).into()),
         };
         let value = serde_json::from_slice(&text);
-        Ok(Some(value.map_err(|error| {
-            CommandError::unreadable_file(&path, &error)
-        })?))
+        Ok(Some(value.map_err(|error| CommandError::unreadable_file(&path, &error))?))
     }
 
     /// Removes a file of the folder. Ignores all errors.
@@ -126,9 +124,7 @@ pub fn check_name(flag: &str, name: &str) -> Result<(), CommandError> {
 /// Suggests a valid name: the last run of allowed characters in `name`, or `default`.
 fn suggest_name(name: &str) -> String {
     let is_forbidden = |c: char| !(c.is_ascii_alphanumeric() || matches!(c, '-' | '_'));
-    let mut parts = name
-        .split(is_forbidden)
-        .map(|part| part.trim_start_matches('-'));
+    let mut parts = name.split(is_forbidden).map(|part| part.trim_start_matches('-'));
     let last = parts.rfind(|part| !part.is_empty());
     let kept = last.map(|part| part.chars().take(NET_NAME_BYTES_MAX).collect());
     kept.unwrap_or_else(|| "default".to_owned())
@@ -220,13 +216,7 @@ mod tests {
 
     #[test]
     fn only_plain_folder_names_are_accepted() {
-        for good in [
-            "default",
-            "a",
-            "Net_2-b",
-            "9",
-            &"x".repeat(NET_NAME_BYTES_MAX),
-        ] {
+        for good in ["default", "a", "Net_2-b", "9", &"x".repeat(NET_NAME_BYTES_MAX)] {
             let dir = NetDir::of(good).unwrap();
             assert_eq!(dir.path().parent(), Some(Path::new(NETS)), "{good}");
         }
@@ -247,26 +237,13 @@ mod tests {
             &long,
         ] {
             let error = NetDir::of(bad).unwrap_err();
-            assert_eq!(
-                (error.exit, &*error.code),
-                (78, "testnet.config"),
-                "{bad:?}"
-            );
+            assert_eq!((error.exit, &*error.code), (78, "testnet.config"), "{bad:?}");
             assert!(error.detail.contains("--name"), "{bad:?}: {error}");
             assert!(!error.detail.contains('\n'), "{bad:?}: {error}");
-            assert!(
-                error.hint.contains("1 to 64 characters of a-z"),
-                "{bad:?}: {}",
-                error.hint
-            );
+            assert!(error.hint.contains("1 to 64 characters of a-z"), "{bad:?}: {}", error.hint);
         }
         assert!(NetDir::of("../x").unwrap_err().hint.ends_with("`--name x`"));
-        assert!(
-            NetDir::of("..")
-                .unwrap_err()
-                .hint
-                .ends_with("`--name default`")
-        );
+        assert!(NetDir::of("..").unwrap_err().hint.ends_with("`--name default`"));
     }
 
     #[test]
@@ -280,10 +257,7 @@ mod tests {
         fs::write(net.file("x.json"), b"{").unwrap();
         let error = net.read::<Vec<u8>>("x.json").unwrap_err();
         let command_error = error.downcast_ref::<CommandError>().unwrap();
-        assert_eq!(
-            (command_error.exit, &*command_error.code),
-            (4, "testnet.unavailable")
-        );
+        assert_eq!((command_error.exit, &*command_error.code), (4, "testnet.unavailable"));
         assert!(command_error.detail.contains("x.json"), "{command_error}");
     }
 }

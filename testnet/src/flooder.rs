@@ -49,27 +49,16 @@ impl Flooder {
         config.listen =
             vec![format!("/ip4/127.{}.{HOST}.1/udp/{P2P_PORT}/quic-v1", net.plan.slot).parse()?];
         // Remove the limits that an honest peer applies to its own messages.
-        let unlimited = Rate {
-            count: u32::MAX,
-            per: Duration::from_secs(1),
-            burst: u32::MAX,
-        };
+        let unlimited = Rate { count: u32::MAX, per: Duration::from_secs(1), burst: u32::MAX };
         config.limits.tx.peer_messages = unlimited;
         config.limits.tx.peer_bytes = unlimited;
         for node in &net.plan.nodes {
-            config
-                .static_peers
-                .push(node.p2p.parse().context("a node's address")?);
+            config.static_peers.push(node.p2p.parse().context("a node's address")?);
         }
         let node = NodeInterface::without_chain(Arc::new(NullPeerStore));
         let metrics = Metrics::new(&prometheus::Registry::new())?;
         let (handle, queues) = ::net::start(config, node, metrics)?;
-        Ok(Self {
-            handle,
-            key,
-            chain,
-            _queues: queues,
-        })
+        Ok(Self { handle, key, chain, _queues: queues })
     }
 
     #[must_use]

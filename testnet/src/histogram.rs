@@ -37,9 +37,7 @@ struct Bucket {
 /// Parses lines like `NAME_bucket{le="0.5"} 12`, sorted by bound. Returns `None` if a line is invalid.
 fn buckets(page: &str, name: &str) -> Option<Vec<Bucket>> {
     let lines = page.lines().filter_map(|line| {
-        line.strip_prefix(name)?
-            .strip_prefix("_bucket{le=\"")?
-            .split_once("\"} ")
+        line.strip_prefix(name)?.strip_prefix("_bucket{le=\"")?.split_once("\"} ")
     });
     let read = |(bound, count): (&str, &str)| {
         Some(Bucket {
@@ -55,11 +53,7 @@ fn buckets(page: &str, name: &str) -> Option<Vec<Bucket>> {
 
 /// Truncates a sample, because the expressions of [`crate::expect`] compare only integers.
 #[must_use]
-#[expect(
-    clippy::cast_possible_truncation,
-    clippy::cast_sign_loss,
-    reason = "saturates"
-)]
+#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "saturates")]
 pub(crate) const fn integer_part(sample: f64) -> u64 {
     sample as u64
 }
@@ -85,27 +79,15 @@ mod tests {
     #[test]
     fn percentiles_are_interpolated_within_their_bucket() {
         // All observations are in the first bucket, so the result is 95 % of its bound.
-        assert_eq!(
-            percentile_ms(&page([100, 100, 100, 100]), NAME, 95),
-            Some(475)
-        );
-        assert_eq!(
-            percentile_ms(&page([90, 100, 100, 100]), NAME, 95),
-            Some(750)
-        );
-        assert_eq!(
-            percentile_ms(&page([90, 100, 100, 100]), NAME, 90),
-            Some(500)
-        );
+        assert_eq!(percentile_ms(&page([100, 100, 100, 100]), NAME, 95), Some(475));
+        assert_eq!(percentile_ms(&page([90, 100, 100, 100]), NAME, 95), Some(750));
+        assert_eq!(percentile_ms(&page([90, 100, 100, 100]), NAME, 90), Some(500));
         assert_eq!(percentile_ms(&page([0, 0, 1, 1]), NAME, 95), Some(1950));
     }
 
     #[test]
     fn percentile_in_the_infinite_bucket_is_u64_max() {
-        assert_eq!(
-            percentile_ms(&page([90, 90, 90, 100]), NAME, 95),
-            Some(u64::MAX)
-        );
+        assert_eq!(percentile_ms(&page([90, 90, 90, 100]), NAME, 95), Some(u64::MAX));
     }
 
     #[test]

@@ -44,10 +44,7 @@ fn parse_time(text: &str) -> Option<TimeMs> {
 }
 
 fn three_numbers(text: &str, separator: char) -> Option<[u64; 3]> {
-    let parts: Option<Vec<u64>> = text
-        .split(separator)
-        .map(|part| part.parse().ok())
-        .collect();
+    let parts: Option<Vec<u64>> = text.split(separator).map(|part| part.parse().ok()).collect();
     parts?.try_into().ok()
 }
 
@@ -56,11 +53,7 @@ const DAYS_TO_1970: u64 = 719_468;
 
 /// Days since 1970-01-01. Years are shifted to begin in March, so that a leap day is the last day of a year.
 const fn days_since_epoch(year: u64, month: u64, day: u64) -> u64 {
-    let (year, month) = if month > 2 {
-        (year, month - 3)
-    } else {
-        (year - 1, month + 9)
-    };
+    let (year, month) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
     let leap_days = year / 4 - year / 100 + year / 400;
     // Every five months from March on have 153 days.
     let days_before_month = (153 * month + 2) / 5;

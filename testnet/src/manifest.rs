@@ -47,10 +47,7 @@ pub enum ManifestError {
 }
 
 fn invalid_value(key: impl Into<String>, reason: impl Into<String>) -> ManifestError {
-    ManifestError::Value {
-        key: key.into(),
-        reason: reason.into(),
-    }
+    ManifestError::Value { key: key.into(), reason: reason.into() }
 }
 
 /// The content of a manifest file.
@@ -179,10 +176,7 @@ impl Manifest {
             genesis: GenesisSection::default(),
             load: None,
             zones: BTreeMap::new(),
-            node: names
-                .iter()
-                .map(|name| (name.clone(), NodeSection::default()))
-                .collect(),
+            node: names.iter().map(|name| (name.clone(), NodeSection::default())).collect(),
             order: names.to_vec(),
             expect: Vec::new(),
         }
@@ -194,9 +188,7 @@ impl Manifest {
     /// [`ManifestError`] with the position, and a suggestion for misspelt names.
     pub fn parse(text: &str) -> Result<Self, ManifestError> {
         if text.len() > MANIFEST_BYTES_MAX {
-            return Err(ManifestError::Syntax(format!(
-                "longer than {MANIFEST_BYTES_MAX} bytes"
-            )));
+            return Err(ManifestError::Syntax(format!("longer than {MANIFEST_BYTES_MAX} bytes")));
         }
         let manifest: Self =
             toml::from_str(text).map_err(|error| ManifestError::Syntax(error.to_string()))?;
@@ -212,10 +204,7 @@ impl Manifest {
         }
         let known = NODE_NAMES.iter().map(|name| (*name).to_owned());
         let mut names: Vec<String> = known.filter(|name| self.node.contains_key(name)).collect();
-        let others = self
-            .node
-            .keys()
-            .filter(|name| !NODE_NAMES.contains(&name.as_str()));
+        let others = self.node.keys().filter(|name| !NODE_NAMES.contains(&name.as_str()));
         names.extend(others.cloned());
         names
     }
@@ -241,15 +230,11 @@ impl Manifest {
     /// # Errors
     /// [`ManifestError`] with the column of the first mistake.
     pub(crate) fn expectations(&self) -> Result<Vec<(ExpectSection, Expr)>, ManifestError> {
-        let names = KnownNames {
-            nodes: self.names(),
-        };
+        let names = KnownNames { nodes: self.names() };
         let parsed = self.expect.iter().map(|expect| {
-            parse(&expect.that, &names)
-                .map(|expression| (expect.clone(), expression))
-                .map_err(|error| {
-                    invalid_value(format!("expect `{}`", expect.that), error.to_string())
-                })
+            parse(&expect.that, &names).map(|expression| (expect.clone(), expression)).map_err(
+                |error| invalid_value(format!("expect `{}`", expect.that), error.to_string()),
+            )
         });
         parsed.collect()
     }
@@ -265,11 +250,7 @@ impl Manifest {
         for name in self.names() {
             self.check_node(&name, &params)?;
         }
-        if self
-            .names()
-            .iter()
-            .all(|name| self.node[name].start_at.is_some())
-        {
+        if self.names().iter().all(|name| self.node[name].start_at.is_some()) {
             return Err(invalid_value(
                 "start_at",
                 "at least one node must start without `start_at`",
@@ -280,10 +261,7 @@ impl Manifest {
         if let Some(load) = &self.load
             && Model::by_name(&load.model).is_none()
         {
-            let reason = format!(
-                "no model `{}`: demo/echo, demo/spin or demo/digits",
-                load.model
-            );
+            let reason = format!("no model `{}`: demo/echo, demo/spin or demo/digits", load.model);
             return Err(invalid_value("load.model", reason));
         }
         for expect in &self.expect {
@@ -373,11 +351,7 @@ impl Manifest {
         for (name, node) in &self.node {
             let stake = u128::from(self.stake(name)?.0);
             let is_unavailable = node.start_at.is_some() || perturbed.contains(name);
-            faulty += if is_unavailable || !node.byzantine.is_empty() {
-                stake
-            } else {
-                0
-            };
+            faulty += if is_unavailable || !node.byzantine.is_empty() { stake } else { 0 };
             total += stake;
         }
         if self.allow_unsafe || faulty * 3 < total {

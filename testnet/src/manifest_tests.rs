@@ -34,11 +34,8 @@ fn the_example_parses_and_round_trips() {
 #[test]
 fn errors_name_the_mistake() {
     // The error message for `EXAMPLE` with `from` replaced by `to`.
-    let error_for = |from: &str, to: &str| {
-        Manifest::parse(&EXAMPLE.replace(from, to))
-            .unwrap_err()
-            .to_string()
-    };
+    let error_for =
+        |from: &str, to: &str| Manifest::parse(&EXAMPLE.replace(from, to)).unwrap_err().to_string();
     assert!(error_for("wrong-result", "wrong-resul").contains("did you mean `wrong-result`"));
     assert!(error_for("palisade-local-1", "mainnet").contains("palisade-local-"));
     assert!(error_for("stake = \"1000 PAL\"", "stake = \"0 PAL\"").contains("minimum bond"));
@@ -88,18 +85,10 @@ fn zones_delay_their_links_in_both_directions() {
 #[test]
 fn errors_name_the_invalid_link_setting() {
     for (from, to, reason) in [
-        (
-            "\"netns\"",
-            "\"process\"",
-            "link faults need `mode = \"netns\"`",
-        ),
+        ("\"netns\"", "\"process\"", "link faults need `mode = \"netns\"`"),
         ("\"us\"", "\"asia\"", "node.bob.zone: no zone `asia`"),
         ("\"80ms\"", "\"soon\"", "zones: `soon` is not a delay"),
-        (
-            "\"200ms\"",
-            "\"1m\"",
-            "node.bob.perturb: `1m` is not a delay",
-        ),
+        ("\"200ms\"", "\"1m\"", "node.bob.perturb: `1m` is not a delay"),
         ("\"5%\"", "\"5\"", "node.bob.perturb: `5` is not a rate"),
         ("[]", "[\"carl\"]", "node.bob.perturb: no node `carl`"),
         ("[]", "[\"carol\"]", "a third of the stake"),

@@ -43,8 +43,7 @@ pub(crate) fn write_targets(dir: &NetDir, endpoints: &Endpoints) -> Result<()> {
         return Ok(());
     }
     let targets: Vec<Value> = endpoints.nodes.iter().map(target).collect();
-    dir.write("monitoring/targets.json", &targets)
-        .map_err(CommandError::from_io)
+    dir.write("monitoring/targets.json", &targets).map_err(CommandError::from_io)
 }
 
 /// Returns the target group for a node. Its name is the label `instance`, which dashboards show.

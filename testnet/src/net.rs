@@ -59,7 +59,7 @@ impl Net {
         let plan: Plan = dir.read("plan.json")?.ok_or_else(|| no_net_error(&dir))?;
         if plan.nodes.is_empty() {
             return Err(
-                CommandError::unreadable_file(&dir.file("plan.json"), &"it has no nodes").into(),
+                CommandError::unreadable_file(&dir.file("plan.json"), &"it has no nodes").into()
             );
         }
         Ok(Self { dir, plan })
@@ -81,16 +81,9 @@ impl Net {
     pub fn start(&self, lifetime: Lifetime) -> Result<Endpoints> {
         self.require_down()?;
         self.dir.remove("endpoints.json");
-        let mut child = self
-            .spawn_supervisor(lifetime)
-            .map_err(CommandError::from_io)?;
+        let mut child = self.spawn_supervisor(lifetime).map_err(CommandError::from_io)?;
         let endpoints = poll(UP_TIMEOUT, || match child.try_wait() {
-            Ok(None) => self
-                .dir
-                .read::<Endpoints>("endpoints.json")
-                .ok()
-                .flatten()
-                .map(Some),
+            Ok(None) => self.dir.read::<Endpoints>("endpoints.json").ok().flatten().map(Some),
             // The supervisor has exited. `Some(None)` ends the polling without endpoints.
             Ok(Some(_)) | Err(_) => Some(None),
         });
@@ -117,10 +110,7 @@ impl Net {
         let log = self.dir.file("supervisor.log");
         let log = File::create(&log).with_context(|| format!("cannot write {}", log.display()))?;
         let mut command = Command::new(crate::palisade::OWN_BINARY);
-        command
-            .arg0("palisade")
-            .arg(SUPERVISOR_MODE)
-            .arg(self.dir.path());
+        command.arg0("palisade").arg(SUPERVISOR_MODE).arg(self.dir.path());
         if lifetime == Lifetime::WithParent {
             command.arg("--tied").arg(std::process::id().to_string());
         }
@@ -169,9 +159,7 @@ impl Net {
     /// [`CommandError`] if no node becomes ready, or the testnet does not run.
     pub(crate) fn ready_api(&self) -> Result<ApiClient> {
         let reports = self.nodes()?;
-        let running = reports
-            .into_iter()
-            .filter(|report| report.state == NodeState::Running);
+        let running = reports.into_iter().filter(|report| report.state == NodeState::Running);
         let apis: Vec<ApiClient> = running.map(|report| ApiClient::new(report.api)).collect();
         let ready = || apis.iter().find(|api| api.is_success("/readyz")).cloned();
         poll(READY_TIMEOUT, ready).ok_or_else(|| {
@@ -187,12 +175,7 @@ impl Net {
     /// # Errors
     /// If the testnet does not run.
     pub fn view(&self) -> Result<LiveView<'_>> {
-        Ok(LiveView::new(
-            &self.dir,
-            &self.plan,
-            self.nodes()?,
-            &self.byzantine_nodes()?,
-        ))
+        Ok(LiveView::new(&self.dir, &self.plan, self.nodes()?, &self.byzantine_nodes()?))
     }
 
     /// Nodes that `testnet byzantine` has ever switched to a profile. Profiles from the manifest
@@ -250,13 +233,9 @@ pub(crate) fn stop_net(dir: &NetDir) -> Result<bool> {
     }
     // The supervisor can exit before it responds, so check only its lock.
     let response = send_request(dir, &Request::Down);
-    let ended = poll(DOWN_TIMEOUT, || {
-        running_pid(dir).ok().filter(Option::is_none)
-    });
+    let ended = poll(DOWN_TIMEOUT, || running_pid(dir).ok().filter(Option::is_none));
     ended.ok_or_else(|| {
-        let cause = response
-            .err()
-            .map_or_else(String::new, |error| format!(": {error}"));
+        let cause = response.err().map_or_else(String::new, |error| format!(": {error}"));
         let detail = format!("the testnet did not stop{cause}");
         CommandError::unavailable(detail, "kill its supervisor process")
     })?;
@@ -270,10 +249,7 @@ fn startup_error(child: &mut Child) -> CommandError {
     match (child.try_wait(), child.stdout.take()) {
         (Ok(Some(_)), Some(out)) => {
             // Best effort: without this output, the message is just shorter.
-            drop(
-                out.take(SupervisorFailure::BYTES_MAX)
-                    .read_to_string(&mut output),
-            );
+            drop(out.take(SupervisorFailure::BYTES_MAX).read_to_string(&mut output));
         }
         _ => output.push_str("the supervisor was not ready in time"),
     }

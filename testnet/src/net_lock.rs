@@ -64,14 +64,8 @@ impl NetLock {
             return Err(CommandError::unavailable(detail, hint).into());
         };
         // The pid is only for error messages, so a failed write is ignored.
-        drop(lock::write_holder(
-            &mut lock,
-            &std::process::id().to_string(),
-        ));
-        Ok(Self {
-            dir: dir.clone(),
-            _lock: lock,
-        })
+        drop(lock::write_holder(&mut lock, &std::process::id().to_string()));
+        Ok(Self { dir: dir.clone(), _lock: lock })
     }
 
     /// Checks that the folder is empty or missing.
@@ -132,9 +126,7 @@ impl NetLock {
             listed => listed.and_then(Iterator::collect::<std::io::Result<Vec<_>>>),
         };
         let context = || format!("cannot read {}", self.dir.path().display());
-        let listed = listed
-            .with_context(context)
-            .map_err(CommandError::from_io)?;
+        let listed = listed.with_context(context).map_err(CommandError::from_io)?;
         let name = |entry: fs::DirEntry| entry.file_name().to_string_lossy().into_owned();
         let mut names: Vec<String> = listed.into_iter().map(name).collect();
         names.sort();
@@ -223,16 +215,8 @@ mod tests {
             &["plan.json", "important.txt"],
         ] {
             let (_folder, net_lock) = locked_folder(entries);
-            assert!(
-                command_error(net_lock.require_empty())
-                    .detail
-                    .contains("/n is not a testnet")
-            );
-            assert!(
-                command_error(net_lock.remove_net())
-                    .detail
-                    .contains("important.txt")
-            );
+            assert!(command_error(net_lock.require_empty()).detail.contains("/n is not a testnet"));
+            assert!(command_error(net_lock.remove_net()).detail.contains("important.txt"));
             assert!(net_lock.dir.file("important.txt").exists());
         }
     }
@@ -240,11 +224,7 @@ mod tests {
     #[test]
     fn a_net_without_a_plan_is_removed_only_on_request() {
         let (_folder, net_lock) = locked_folder(&["nodes", "genesis.toml", "plan.tmp"]);
-        assert!(
-            command_error(net_lock.require_empty())
-                .hint
-                .contains("--fresh")
-        );
+        assert!(command_error(net_lock.require_empty()).hint.contains("--fresh"));
         net_lock.remove_net().unwrap();
         assert!(!net_lock.dir.path().exists());
         net_lock.require_empty().unwrap();
@@ -278,10 +258,7 @@ mod tests {
     fn the_lock_is_exclusive() {
         let (_folder, net_lock) = locked_folder(&[]);
         let busy = command_error(NetLock::acquire(&net_lock.dir).map(drop));
-        assert!(
-            busy.detail.contains(&std::process::id().to_string()),
-            "{busy}"
-        );
+        assert!(busy.detail.contains(&std::process::id().to_string()), "{busy}");
         let dir = net_lock.dir.clone();
         drop(net_lock);
         NetLock::acquire(&dir).unwrap();

@@ -53,11 +53,7 @@ impl PalisadeCli {
     /// Creates a client for the API at this URL. It signs with the development account `client-0`.
     #[must_use]
     pub fn new(api: &str, dir: &NetDir) -> Self {
-        Self {
-            api: api.to_owned(),
-            genesis: dir.file("genesis.toml"),
-            home: dir.file("client"),
-        }
+        Self { api: api.to_owned(), genesis: dir.file("genesis.toml"), home: dir.file("client") }
     }
 
     /// Path of the genesis file of the testnet.
@@ -89,18 +85,13 @@ impl PalisadeCli {
     /// # Errors
     /// If it cannot be started.
     pub fn run(&self, arguments: &[&str]) -> Result<Output> {
-        self.command(arguments)?
-            .output()
-            .context("cannot run the client")
+        self.command(arguments)?.output().context("cannot run the client")
     }
 
     /// Returns the same client with another home directory, such as that of a node.
     #[must_use]
     pub fn with_home(&self, home: PathBuf) -> Self {
-        Self {
-            home,
-            ..self.clone()
-        }
+        Self { home, ..self.clone() }
     }
 
     /// Runs a command and returns the JSON document that it prints, whatever its exit code.
@@ -135,10 +126,7 @@ impl PalisadeCli {
         flags: &[&str],
     ) -> Result<Value> {
         let model = model.display().to_string();
-        let inputs: Vec<String> = inputs
-            .iter()
-            .map(|path| path.display().to_string())
-            .collect();
+        let inputs: Vec<String> = inputs.iter().map(|path| path.display().to_string()).collect();
         let mut arguments = vec!["job", "submit", "--model", &model];
         for input in &inputs {
             arguments.extend(["--input", input]);

@@ -36,17 +36,13 @@ pub(crate) fn update_addresses(net: &mut Net) -> Result<()> {
             write_atomically(&path, new.as_bytes()).map_err(CommandError::from_io)?;
         }
     }
-    net.dir
-        .write("plan.json", &net.plan)
-        .map_err(CommandError::from_io)
+    net.dir.write("plan.json", &net.plan).map_err(CommandError::from_io)
 }
 
 /// Replaces the address slot in all multiaddresses of a text.
 fn with_slot(text: &str, slot: u8) -> String {
     let prefix = |slot: u8| format!("/ip4/127.{slot}.");
-    SLOTS.fold(text.to_owned(), |text, old| {
-        text.replace(&prefix(old), &prefix(slot))
-    })
+    SLOTS.fold(text.to_owned(), |text, old| text.replace(&prefix(old), &prefix(slot)))
 }
 
 #[cfg(test)]

@@ -114,13 +114,8 @@ impl<'a> Setup<'a> {
             let hint = "`testnet up --fresh` replaces it, `testnet init --if-missing` leaves it";
             return Err(CommandError::config(detail, hint).into());
         }
-        let NetFiles {
-            nodes,
-            accounts,
-            client,
-            genesis,
-            chain_id,
-        } = self.prepare_files(services)?;
+        let NetFiles { nodes, accounts, client, genesis, chain_id } =
+            self.prepare_files(services)?;
         let plan = self.plan(&chain_id, &nodes)?;
         let write = || -> Result<()> {
             self.write_homes(services, &nodes, genesis.as_bytes())?;
@@ -162,13 +157,7 @@ impl<'a> Setup<'a> {
                         manifest";
             CommandError::config(format!("invalid genesis: {error}"), hint)
         })?;
-        Ok(NetFiles {
-            nodes,
-            accounts,
-            client,
-            genesis: text,
-            chain_id: parsed.chain_id,
-        })
+        Ok(NetFiles { nodes, accounts, client, genesis: text, chain_id: parsed.chain_id })
     }
 
     fn nodes(&self, services: &dyn NodeServices) -> Result<Vec<NodeSetup>> {
@@ -192,13 +181,7 @@ impl<'a> Setup<'a> {
             };
             let p2p = format!("/ip4/{address}/udp/{P2P_PORT}/quic-v1");
             let stake = self.manifest.stake(&name)?;
-            nodes.push(NodeSetup {
-                name,
-                keys,
-                peer_id,
-                p2p,
-                stake,
-            });
+            nodes.push(NodeSetup { name, keys, peer_id, p2p, stake });
         }
         Ok(nodes)
     }
@@ -220,38 +203,20 @@ impl<'a> Setup<'a> {
                 } else {
                     (format!("client-{index}"), CLIENT_BALANCE)
                 };
-                let balance = self
-                    .manifest
-                    .funded_balance(&name)?
-                    .unwrap_or(default_balance);
-                accounts.push(account(
-                    name,
-                    format!("m/44'/1'/0'/0/{index}"),
-                    &key,
-                    balance,
-                ));
+                let balance = self.manifest.funded_balance(&name)?.unwrap_or(default_balance);
+                accounts.push(account(name, format!("m/44'/1'/0'/0/{index}"), &key, balance));
             }
         }
         if matches!(self.keys, KeySource::Dev(_)) {
             for (index, node) in nodes.iter().enumerate() {
-                let (name, path) = (
-                    format!("operator-{}", node.name),
-                    format!("m/44'/1'/1'/0/{index}"),
-                );
-                let balance = self
-                    .manifest
-                    .funded_balance(&name)?
-                    .unwrap_or(OPERATOR_BALANCE);
+                let (name, path) =
+                    (format!("operator-{}", node.name), format!("m/44'/1'/1'/0/{index}"));
+                let balance = self.manifest.funded_balance(&name)?.unwrap_or(OPERATOR_BALANCE);
                 accounts.push(account(name, path, &node.keys.operator, balance));
             }
         }
         let mnemonic = services.dev_mnemonic().to_owned();
-        Ok(Accounts {
-            schema: "palisade.accounts/1".into(),
-            dev: true,
-            mnemonic,
-            accounts,
-        })
+        Ok(Accounts { schema: "palisade.accounts/1".into(), dev: true, mnemonic, accounts })
     }
 
     fn genesis(
@@ -263,10 +228,7 @@ impl<'a> Setup<'a> {
         let mut funded = Vec::new();
         for account in &accounts.accounts {
             let balance = Amount(account.balance.parse()?);
-            funded.push(GenesisAccount {
-                address: account.address.parse()?,
-                balance,
-            });
+            funded.push(GenesisAccount { address: account.address.parse()?, balance });
         }
         // Operators with random keys are not in `accounts`, because their keys are secret.
         if self.keys == KeySource::Random {
@@ -322,9 +284,7 @@ impl<'a> Setup<'a> {
                 keys: &node.keys,
                 source: self.keys,
                 listen: vec![node.p2p.clone()],
-                peers: others
-                    .map(|other| format!("{}/p2p/{}", other.p2p, other.peer_id))
-                    .collect(),
+                peers: others.map(|other| format!("{}/p2p/{}", other.p2p, other.peer_id)).collect(),
                 allow_degraded: self.allow_degraded.to_vec(),
                 // The supervisor passes listening sockets, which replace these two addresses.
                 api: ([127, 0, 0, 1], 0).into(),

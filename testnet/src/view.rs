@@ -52,17 +52,8 @@ impl<'a> LiveView<'a> {
         let planned = plan.nodes.iter().filter(|node| node.byzantine.is_some());
         let mut byzantine_nodes = byzantine_nodes.to_vec();
         byzantine_nodes.extend(planned.map(|node| node.name.clone()));
-        let nodes = nodes
-            .into_iter()
-            .map(|node| (node.name.clone(), node))
-            .collect();
-        Self {
-            dir,
-            plan,
-            nodes,
-            byzantine_nodes,
-            responses: RefCell::default(),
-        }
+        let nodes = nodes.into_iter().map(|node| (node.name.clone(), node)).collect();
+        Self { dir, plan, nodes, byzantine_nodes, responses: RefCell::default() }
     }
 
     /// Nodes whose processes run and that never had a byzantine profile.
@@ -86,9 +77,7 @@ impl<'a> LiveView<'a> {
     }
 
     fn api(&self, node: &str) -> Option<ApiClient> {
-        self.nodes
-            .get(node)
-            .map(|report| ApiClient::new(report.api.clone()))
+        self.nodes.get(node).map(|report| ApiClient::new(report.api.clone()))
     }
 
     /// GET request to a node's API; `None` if it did not answer.
@@ -98,9 +87,7 @@ impl<'a> LiveView<'a> {
             return cached.clone();
         }
         let running = self.state(node) == Some(NodeState::Running);
-        let answer = running
-            .then(|| self.api(node)?.get(path).ok().map(Rc::new))
-            .flatten();
+        let answer = running.then(|| self.api(node)?.get(path).ok().map(Rc::new)).flatten();
         self.responses.borrow_mut().insert(key, answer.clone());
         answer
     }
@@ -108,9 +95,7 @@ impl<'a> LiveView<'a> {
     /// GET request for chain state, which is the same on every node, to the first honest node that
     /// answers.
     fn get_replicated(&self, path: &str) -> Option<Rc<Value>> {
-        self.running_honest()
-            .iter()
-            .find_map(|node| self.get(node, path))
+        self.running_honest().iter().find_map(|node| self.get(node, path))
     }
 
     fn height_of(&self, node: &str) -> Option<u64> {
@@ -119,11 +104,8 @@ impl<'a> LiveView<'a> {
 
     /// The lowest height among the running honest nodes.
     fn height(&self) -> Option<u64> {
-        let heights: Option<Vec<u64>> = self
-            .running_honest()
-            .iter()
-            .map(|node| self.height_of(node))
-            .collect();
+        let heights: Option<Vec<u64>> =
+            self.running_honest().iter().map(|node| self.height_of(node)).collect();
         heights?.into_iter().min()
     }
 
@@ -149,10 +131,7 @@ impl<'a> LiveView<'a> {
     fn validator(&self, node: &str) -> Option<Value> {
         let id = &self.plan.node(node)?.validator;
         let validators = self.get_replicated("/v1/validators")?;
-        let found = list(&validators, "validators")
-            .ok()?
-            .iter()
-            .find(|v| v["id"] == **id);
+        let found = list(&validators, "validators").ok()?.iter().find(|v| v["id"] == **id);
         found.cloned()
     }
 
@@ -175,24 +154,13 @@ impl<'a> LiveView<'a> {
         let of_node = |slash: &&Value| {
             slash["validator"] == **id && offence.is_none_or(|o| slash["offence"] == **o)
         };
-        Some(
-            list(&slashes, "slashes")
-                .ok()?
-                .iter()
-                .filter(of_node)
-                .cloned()
-                .collect(),
-        )
+        Some(list(&slashes, "slashes").ok()?.iter().filter(of_node).cloned().collect())
     }
 
     /// Counts the items that `keep` accepts in the list `key` of the response for `path`.
     fn count(&self, path: &str, key: &str, keep: impl Fn(&Value) -> bool) -> Option<u64> {
         let found = self.get_replicated(path)?;
-        let kept = list(&found, key)
-            .ok()?
-            .iter()
-            .filter(|item| keep(item))
-            .count();
+        let kept = list(&found, key).ok()?.iter().filter(|item| keep(item)).count();
         u64::try_from(kept).ok()
     }
 
@@ -230,10 +198,7 @@ impl<'a> LiveView<'a> {
         let mut is_banned = false;
         for node in self.nodes_to_check()? {
             let peers = self.get(&node, "/v1/peers")?;
-            is_banned |= list(&peers, "bans")
-                .ok()?
-                .iter()
-                .any(|ban| ban["peer_id"] == *id);
+            is_banned |= list(&peers, "bans").ok()?.iter().any(|ban| ban["peer_id"] == *id);
         }
         Some(is_banned)
     }
@@ -242,12 +207,7 @@ impl<'a> LiveView<'a> {
         let accounts: crate::files::Accounts = self.dir.read("accounts.json").ok()??;
         let named = accounts.accounts.iter().find(|known| known.name == account);
         let address = named.map_or(account, |known| &known.address);
-        number(
-            self.get_replicated(&format!("/v1/accounts/{address}"))?
-                .as_ref(),
-            "balance",
-        )
-        .ok()
+        number(self.get_replicated(&format!("/v1/accounts/{address}"))?.as_ref(), "balance").ok()
     }
 
     /// Whether the ledger's compartments, such as balances, bonds and escrow, add up to the genesis
@@ -256,10 +216,8 @@ impl<'a> LiveView<'a> {
         for node in self.nodes_to_check()? {
             let chain = self.get(&node, "/v1/chain")?;
             let parts = chain["compartments"].as_object()?;
-            let amounts: Option<Vec<u64>> = parts
-                .keys()
-                .map(|name| number(&chain["compartments"], name).ok())
-                .collect();
+            let amounts: Option<Vec<u64>> =
+                parts.keys().map(|name| number(&chain["compartments"], name).ok()).collect();
             let supply = number(&chain, "genesis_supply").ok()?;
             if amounts?.into_iter().sum::<u64>() != supply {
                 return Some(false);
@@ -292,22 +250,13 @@ impl<'a> LiveView<'a> {
         let top = self.height_of(&node)?;
         let from = top.saturating_sub(INTERVAL_BLOCKS).max(1);
         let times: Option<Vec<u64>> = (from..=top)
-            .map(|h| {
-                number(
-                    self.get(&node, &format!("/v1/blocks/{h}"))?.as_ref(),
-                    "time_ms",
-                )
-                .ok()
-            })
+            .map(|h| number(self.get(&node, &format!("/v1/blocks/{h}"))?.as_ref(), "time_ms").ok())
             .collect();
         let times = times?;
-        let mut gaps: Vec<u64> = times
-            .windows(2)
-            .map(|pair| pair[1].saturating_sub(pair[0]))
-            .collect();
+        let mut gaps: Vec<u64> =
+            times.windows(2).map(|pair| pair[1].saturating_sub(pair[0])).collect();
         gaps.sort_unstable();
-        gaps.get((gaps.len() * 95 / 100).min(gaps.len().checked_sub(1)?))
-            .copied()
+        gaps.get((gaps.len() * 95 / 100).min(gaps.len().checked_sub(1)?)).copied()
     }
 
     /// 95th percentile of the time to finality at the slowest node since its start, in
@@ -319,10 +268,7 @@ impl<'a> LiveView<'a> {
     }
 
     fn metrics_page(&self, node: &str) -> Option<String> {
-        let report = self
-            .nodes
-            .get(node)
-            .filter(|r| r.state == NodeState::Running)?;
+        let report = self.nodes.get(node).filter(|r| r.state == NodeState::Running)?;
         let (base, path) = report.metrics.rsplit_once('/')?;
         ApiClient::new(base).text(&format!("/{path}")).ok()
     }
@@ -331,9 +277,8 @@ impl<'a> LiveView<'a> {
     fn metric(&self, node: &str, name: &str) -> Option<u64> {
         let page = self.metrics_page(node)?;
         let metric = format!("palisade_{name}");
-        let line = page
-            .lines()
-            .find_map(|line| line.strip_prefix(metric.as_str())?.strip_prefix(' '));
+        let line =
+            page.lines().find_map(|line| line.strip_prefix(metric.as_str())?.strip_prefix(' '));
         let value: f64 = line?.trim().parse().ok()?;
         Some(integer_part(value))
     }
@@ -354,50 +299,30 @@ impl NetView for LiveView<'_> {
             "height" if arguments.is_empty() => self.height().into(),
             "height" => self.height_of(first).into(),
             "agree" => self.agree().into(),
-            "up" => self
-                .state(first)
-                .map(|state| state == NodeState::Running)
-                .into(),
+            "up" => self.state(first).map(|state| state == NodeState::Running).into(),
             "synced" => self
                 .get(first, "/v1/status")
                 .map(|status| status["sync"]["state"] == "synced")
                 .into(),
-            "signing" => self
-                .get(first, "/v1/status")
-                .and_then(|s| s["signing"].as_bool())
-                .into(),
+            "signing" => self.get(first, "/v1/status").and_then(|s| s["signing"].as_bool()).into(),
             "active" | "jailed" | "tombstoned" => self.has_state(first, name).into(),
-            "slashed" => self
-                .slashes(first, second)
-                .map(|found| !found.is_empty())
-                .into(),
+            "slashed" => self.slashes(first, second).map(|found| !found.is_empty()).into(),
             "slashed_amount" => self
                 .slashes(first, None)
                 .and_then(|all| {
-                    all.iter()
-                        .map(|slash| number(slash, "amount").ok())
-                        .sum::<Option<u64>>()
+                    all.iter().map(|slash| number(slash, "amount").ok()).sum::<Option<u64>>()
                 })
                 .into(),
             "slashes" => self.count("/v1/slashes", "slashes", |_| true).into(),
-            "stake" => self
-                .validator(first)
-                .and_then(|v| number(&v, "stake").ok())
-                .into(),
-            "restarts" => self
-                .nodes
-                .get(first)
-                .map(|node| u64::from(node.restarts))
-                .into(),
+            "stake" => self.validator(first).and_then(|v| number(&v, "stake").ok()).into(),
+            "restarts" => self.nodes.get(first).map(|node| u64::from(node.restarts)).into(),
             "balance" => self.balance(first).into(),
             "jobs" => self.jobs(first).into(),
             // The optional argument `accepted` is ignored: all evidence on the chain is accepted.
             // Only double signing has evidence, so the count is 0 for other offences.
             "evidence" => self
                 .count("/v1/evidence", "evidence", |item| {
-                    item["kind"]
-                        .as_str()
-                        .is_some_and(|kind| to_snake_case(kind) == first)
+                    item["kind"].as_str().is_some_and(|kind| to_snake_case(kind) == first)
                 })
                 .into(),
             "banned" => self.banned(first).into(),
@@ -415,11 +340,7 @@ impl NetView for LiveView<'_> {
         match name {
             "honest" => {
                 let names = self.plan.names().into_iter();
-                Some(
-                    names
-                        .filter(|node| !self.byzantine_nodes.contains(node))
-                        .collect(),
-                )
+                Some(names.filter(|node| !self.byzantine_nodes.contains(node)).collect())
             }
             "validators" => Some(self.plan.names()),
             _ => None,
@@ -434,11 +355,7 @@ fn to_snake_case(name: &str) -> String {
         if character.is_ascii_uppercase() && !text.is_empty() {
             text.push('_');
         }
-        text.push(if character == '-' {
-            '_'
-        } else {
-            character.to_ascii_lowercase()
-        });
+        text.push(if character == '-' { '_' } else { character.to_ascii_lowercase() });
     }
     text
 }

@@ -89,14 +89,7 @@ impl ConsensusActor {
         executor: BlockExecutor,
         boot_effects: Vec<Effect>,
     ) -> Self {
-        Self {
-            parts,
-            machine,
-            executor,
-            pending_commit: None,
-            boot_effects,
-            last_exchange: None,
-        }
+        Self { parts, machine, executor, pending_commit: None, boot_effects, last_exchange: None }
     }
 
     /// Passes inputs to the machine and performs its effects, until no further inputs result from
@@ -108,12 +101,8 @@ impl ConsensusActor {
             self.perform(effects, &mut queue);
         }
         self.last_exchange = None;
-        self.parts
-            .window
-            .send_replace(Arc::new(self.machine.window()));
-        self.parts
-            .metrics
-            .set_round(self.machine.height(), self.machine.round());
+        self.parts.window.send_replace(Arc::new(self.machine.window()));
+        self.parts.metrics.set_round(self.machine.height(), self.machine.round());
     }
 
     fn perform(&mut self, effects: Vec<Effect>, queue: &mut VecDeque<Input>) {
@@ -121,9 +110,7 @@ impl ConsensusActor {
             match effect {
                 Effect::FetchBlock { id, peer } => self.fetch_block(id, &peer),
                 Effect::Build { height, round } => {
-                    self.parts
-                        .mempool
-                        .tell(MempoolMessage::GetPendingTxs { height, round });
+                    self.parts.mempool.tell(MempoolMessage::GetPendingTxs { height, round });
                 }
                 Effect::Validate { height, id, block } => {
                     queue.push_back(self.validate(height, id, &block));
@@ -135,12 +122,8 @@ impl ConsensusActor {
                 // `sign_mark` is not needed: storage takes the last-signed watermark from the
                 // records, here and when it opens the log.
                 Effect::Wal { records, seq, .. } => self.append(records, seq),
-                Effect::Commit {
-                    block, certificate, ..
-                } => self.commit(&block, certificate),
-                Effect::Broadcast {
-                    message, delivery, ..
-                } => self.broadcast(message, delivery),
+                Effect::Commit { block, certificate, .. } => self.commit(&block, certificate),
+                Effect::Broadcast { message, delivery, .. } => self.broadcast(message, delivery),
                 Effect::RequestBlocks { peer, from } => self.fetch_decided_blocks(&peer, from),
                 Effect::Equivocation(pair) => self.parts.publisher.report_equivocation(&pair),
                 Effect::Fork(commits) => self.halt_for_fork(&commits),
@@ -161,9 +144,7 @@ impl ConsensusActor {
         let Ok(peer) = PeerId::from_bytes(peer.as_bytes()) else {
             return;
         };
-        self.parts
-            .network
-            .send(|net| net.fetch_decided_blocks(peer, from));
+        self.parts.network.send(|net| net.fetch_decided_blocks(peer, from));
     }
 
     fn validate(&mut self, height: Height, id: BlockId, block: &[u8]) -> Input {
@@ -182,11 +163,7 @@ impl ConsensusActor {
                 BlockValidity::Invalid
             }
         };
-        Input::Verdict {
-            height,
-            id,
-            verdict,
-        }
+        Input::Verdict { height, id, verdict }
     }
 
     fn append(&self, records: Vec<consensus::Record>, seq: WalSeq) {
@@ -207,16 +184,9 @@ impl ConsensusActor {
         };
         let commit = database_rows::from_block(&executed.applied);
         let encoded_certificate = encode(&certificate);
-        let stored = CommittedBlock {
-            height,
-            id,
-            block: block.to_vec(),
-            certificate: encoded_certificate,
-        };
-        self.pending_commit = Some(PendingCommit {
-            executed,
-            certificate: Arc::new(certificate),
-        });
+        let stored =
+            CommittedBlock { height, id, block: block.to_vec(), certificate: encoded_certificate };
+        self.pending_commit = Some(PendingCommit { executed, certificate: Arc::new(certificate) });
         if let Err(error) = self.parts.journal.commit(stored, commit) {
             self.raise(HaltReason::Stuck, error.to_string());
         }
@@ -229,9 +199,7 @@ impl ConsensusActor {
             let (height, round) = outbound::round_of(&message);
             if self.last_exchange != Some((height, round)) {
                 self.last_exchange = Some((height, round));
-                self.parts
-                    .network
-                    .send(|net| net.exchange_votes(height, round));
+                self.parts.network.send(|net| net.exchange_votes(height, round));
             }
             return;
         }
@@ -270,10 +238,7 @@ impl ConsensusActor {
     /// Stops the node with a fatal error at the current height.
     fn raise(&self, reason: HaltReason, detail: String) {
         let height = Some(self.machine.height().0);
-        self.parts.supervisor.raise(Fatal {
-            height,
-            ..Fatal::new(reason, detail)
-        });
+        self.parts.supervisor.raise(Fatal { height, ..Fatal::new(reason, detail) });
     }
 
     /// Builds a block from the mempool's transactions and passes it to the machine. Does nothing if
@@ -290,21 +255,14 @@ impl ConsensusActor {
             Err(error) => return self.raise(HaltReason::InvariantBroken, error.to_string()),
         };
         if !built.dropped.is_empty() {
-            self.parts
-                .mempool
-                .tell(MempoolMessage::Refused(built.dropped));
+            self.parts.mempool.tell(MempoolMessage::Refused(built.dropped));
         }
         let block = match self.parts.byzantine.at(height) {
             Some((byzantine, context)) => byzantine.block(built.block, context),
             None => built.block,
         };
         let (id, block) = (block.id(), block.to_bytes().into());
-        self.drive([Input::Built {
-            height,
-            round,
-            id,
-            block,
-        }]);
+        self.drive([Input::Built { height, round, id, block }]);
     }
 
     fn wal_durable(&mut self, seq: WalSeq, outcome: Result<(), String>, exit: Option<u8>) {
@@ -322,11 +280,7 @@ impl ConsensusActor {
 
     /// Called when a decided block is durable: publishes its effects and starts the next height.
     fn block_durable(&mut self, height: Height) {
-        let Some(PendingCommit {
-            executed,
-            certificate,
-        }) = self.pending_commit.take()
-        else {
+        let Some(PendingCommit { executed, certificate }) = self.pending_commit.take() else {
             return self.raise(HaltReason::Stuck, format!("block {height} is not pending"));
         };
         let applied = &executed.applied;
@@ -334,24 +288,15 @@ impl ConsensusActor {
         self.parts.refetch.request_next();
         let own = self.parts.keys.validator(&applied.state);
         let ids: Vec<TxId> = applied.outcomes.iter().map(|outcome| outcome.id).collect();
-        self.parts
-            .metrics
-            .committed(&executed.block.header, &certificate, applied, own);
+        self.parts.metrics.committed(&executed.block.header, &certificate, applied, own);
         let snapshot = self.parts.publisher.publish(&executed, certificate);
         self.parts.snapshot_schedule.committed(&snapshot);
         // The mempool gets the new state first: the domain actors respond to the events with transactions, which
         // it must check on this state.
-        self.parts.mempool.tell(MempoolMessage::Included {
-            ids,
-            snapshot: snapshot.clone(),
-        });
+        self.parts.mempool.tell(MempoolMessage::Included { ids, snapshot: snapshot.clone() });
         self.parts.publisher.send_events(&snapshot, &applied.events);
-        self.parts
-            .publisher
-            .notify_byzantine_profile(&self.parts.byzantine, &snapshot, own);
-        self.parts
-            .keys
-            .update_signer(&mut self.machine, &applied.state);
+        self.parts.publisher.notify_byzantine_profile(&self.parts.byzantine, &snapshot, own);
+        self.parts.keys.update_signer(&mut self.machine, &applied.state);
         // The state after height h determines the roster (validators and proposer order) of h + 2.
         match applied.state.roster(height.plus(2)) {
             Some(roster) => self.drive([Input::Committed { height, roster }]),
@@ -378,9 +323,7 @@ impl ConsensusActor {
         }
         let InboundMessage { inputs, faulty } = inbound::to_inputs(event);
         if let Some(peer) = faulty {
-            self.parts
-                .network
-                .send(|net| net.report_offence(peer, Offence::InvalidBlock));
+            self.parts.network.send(|net| net.report_offence(peer, Offence::InvalidBlock));
         }
         if !inputs.is_empty() {
             self.drive(inputs);
@@ -419,18 +362,10 @@ impl Receive for ConsensusActor {
             ConsensusMessage::WalDurable { seq, outcome, exit } => {
                 self.wal_durable(seq, outcome, exit);
             }
-            ConsensusMessage::BlockDurable {
-                height,
-                outcome: Ok(()),
-                ..
-            } => {
+            ConsensusMessage::BlockDurable { height, outcome: Ok(()), .. } => {
                 self.block_durable(height);
             }
-            ConsensusMessage::BlockDurable {
-                outcome: Err(detail),
-                exit,
-                ..
-            } => {
+            ConsensusMessage::BlockDurable { outcome: Err(detail), exit, .. } => {
                 self.storage_failed(detail, exit);
             }
         }

@@ -56,11 +56,7 @@ impl BlockExecutor {
     /// Creates an executor on this state. `verified` caches verified transactions.
     #[must_use]
     pub fn new(state: State, verified: VerifiedTxs) -> Self {
-        Self {
-            state,
-            verified,
-            executed: BTreeMap::new(),
-        }
+        Self { state, verified, executed: BTreeMap::new() }
     }
 
     /// The state after the last committed block.
@@ -86,21 +82,11 @@ impl BlockExecutor {
         let selection = select(&self.state, builder.id, time, &offered, bytes_max)?;
         let chain = self.state.chain_id();
         let id_at = |index: usize| offered.get(index).map(|tx| tx.tx_id(&chain));
-        let txs = selection
-            .taken
-            .iter()
-            .filter_map(|index| offered.get(*index));
+        let txs = selection.taken.iter().filter_map(|index| offered.get(*index));
         let body = Body(txs.map(|tx| tx.to_bytes()).collect());
         let header = self.state.header_for(&body, (builder, round), clock);
-        let dropped = selection
-            .dropped
-            .iter()
-            .filter_map(|(index, _)| id_at(*index))
-            .collect();
-        Ok(BuiltBlock {
-            block: Block { header, body },
-            dropped,
-        })
+        let dropped = selection.dropped.iter().filter_map(|(index, _)| id_at(*index)).collect();
+        Ok(BuiltBlock { block: Block { header, body }, dropped })
     }
 
     /// Validates and executes a block of the next height, or returns the cached result. `id` is
@@ -117,10 +103,7 @@ impl BlockExecutor {
         let context = self.state.check_header(&block.header)?;
         let txs = self.verify(&block)?;
         let applied = self.state.apply_checked(context, &txs)?;
-        let executed = ExecutedBlock {
-            block: Arc::new(block),
-            applied: Arc::new(applied),
-        };
+        let executed = ExecutedBlock { block: Arc::new(block), applied: Arc::new(applied) };
         // It does not matter which result is evicted: if its block is decided, it is executed again.
         while self.executed.len() >= EXECUTED_MAX {
             self.executed.pop_first();
@@ -142,9 +125,7 @@ impl BlockExecutor {
         }
         let chain = self.state.chain_id();
         let verify = |(index, bytes): (usize, &Vec<u8>)| {
-            self.verified
-                .verify(bytes, &chain)
-                .ok_or(BlockInvalid::Signature { index })
+            self.verified.verify(bytes, &chain).ok_or(BlockInvalid::Signature { index })
         };
         block.body.0.iter().enumerate().map(verify).collect()
     }

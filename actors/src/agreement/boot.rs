@@ -79,9 +79,7 @@ fn send_request<T: Send + 'static>(
 }
 
 fn wait_for_reply<T>(reply: &PendingReply<T>) -> Result<T, Fatal> {
-    let outcome = reply
-        .recv()
-        .map_err(|_| storage_error("the state thread has ended"))?;
+    let outcome = reply.recv().map_err(|_| storage_error("the state thread has ended"))?;
     outcome.map_err(storage_error)
 }
 
@@ -125,10 +123,7 @@ pub(crate) fn restore(
     if state.height() > Height::ZERO
         && header.is_some_and(|header| header.id() != state.head().block)
     {
-        return Err(diverged(format!(
-            "block log and state differ at height {}",
-            state.height()
-        )));
+        return Err(diverged(format!("block log and state differ at height {}", state.height())));
     }
     let head = state.head();
     let (height, id) = (head.height, head.block);
@@ -185,13 +180,9 @@ fn replay_blocks(storage: &StorageHandle, mut state: State) -> Result<State, Fat
     let mut commits = VecDeque::new();
     while state.height() < tip {
         let height = state.height().next();
-        let stored = storage
-            .blocks()
-            .block(height)
-            .map_err(storage_error)?
-            .ok_or_else(|| {
-                storage_error(format!("block {height} is missing from the block log"))
-            })?;
+        let stored = storage.blocks().block(height).map_err(storage_error)?.ok_or_else(|| {
+            storage_error(format!("block {height} is missing from the block log"))
+        })?;
         let block = Block::from_bytes(&stored.block).map_err(storage_error)?;
         let txs = ledger::verify_body(&state, &block.body).map_err(diverged)?;
         let applied = state.apply(&block.header, &txs).map_err(diverged)?;
@@ -208,10 +199,7 @@ fn replay_blocks(storage: &StorageHandle, mut state: State) -> Result<State, Fat
     Ok(state)
 }
 
-type Head = (
-    Option<protocol::block::Header>,
-    Option<Arc<CommitCertificate>>,
-);
+type Head = (Option<protocol::block::Header>, Option<Arc<CommitCertificate>>);
 
 /// Loads header and certificate of the last block; `None` if it is missing from the block log.
 fn load_head(storage: &StorageHandle, tip: Height) -> Result<Head, Fatal> {
@@ -233,9 +221,7 @@ fn recent_events(storage: &StorageHandle, tip: Height) -> Vec<HeightEvents> {
     let mut capacity = EVENTS_MAX;
     let first = tip.minus(EVENT_HEIGHTS.saturating_sub(1)).0.max(1);
     for height in (first..=tip.0).rev().map(Height) {
-        let bytes = request_state(|reply| storage.events(height, reply))
-            .ok()
-            .flatten();
+        let bytes = request_state(|reply| storage.events(height, reply)).ok().flatten();
         let events = bytes.and_then(|bytes| decode_canonical::<Events>(&bytes).ok());
         let Some(Events(events)) = events else {
             continue;
@@ -244,10 +230,7 @@ fn recent_events(storage: &StorageHandle, tip: Height) -> Vec<HeightEvents> {
             break;
         };
         capacity = left;
-        recent.push_front(HeightEvents {
-            height,
-            events: Arc::new(events),
-        });
+        recent.push_front(HeightEvents { height, events: Arc::new(events) });
     }
     recent.into()
 }
@@ -270,11 +253,9 @@ pub(crate) fn wal_records(recovered: &mut Recovered) -> Vec<Record> {
         .map(|record| match record.entry {
             WalEntry::Input { height, bytes } => Record::Input { height, bytes },
             WalEntry::Own { mark, bytes } => Record::Own { mark, bytes },
-            WalEntry::Body { height, id, bytes } => Record::Block {
-                height,
-                id,
-                block: bytes.into(),
-            },
+            WalEntry::Body { height, id, bytes } => {
+                Record::Block { height, id, block: bytes.into() }
+            }
         })
         .collect()
 }
@@ -284,10 +265,6 @@ pub(crate) fn wal_entry(record: Record) -> WalEntry {
     match record {
         Record::Input { height, bytes } => WalEntry::Input { height, bytes },
         Record::Own { mark, bytes } => WalEntry::Own { mark, bytes },
-        Record::Block { height, id, block } => WalEntry::Body {
-            height,
-            id,
-            bytes: block.to_vec(),
-        },
+        Record::Block { height, id, block } => WalEntry::Body { height, id, bytes: block.to_vec() },
     }
 }

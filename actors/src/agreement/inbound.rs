@@ -26,11 +26,7 @@ pub(super) fn to_inputs(event: ConsensusEvent) -> InboundMessage {
         ConsensusEvent::Vote { peer, vote } => {
             vec![Input::Message(to_peer(&peer), ReceivedMessage::Vote(vote))]
         }
-        ConsensusEvent::Proposal {
-            peer,
-            proposal,
-            block,
-        } => {
+        ConsensusEvent::Proposal { peer, proposal, block } => {
             let (from, id) = (to_peer(&peer), proposal.message().block);
             let message = Input::Message(from.clone(), ReceivedMessage::Proposal(proposal));
             // The block is absent if it is too large to inline, or if the proposal was requested
@@ -40,23 +36,14 @@ pub(super) fn to_inputs(event: ConsensusEvent) -> InboundMessage {
             [Some(message), body].into_iter().flatten().collect()
         }
         ConsensusEvent::Certificate { peer, certificate } => {
-            vec![Input::Message(
-                to_peer(&peer),
-                ReceivedMessage::Certificate(certificate),
-            )]
+            vec![Input::Message(to_peer(&peer), ReceivedMessage::Certificate(certificate))]
         }
         ConsensusEvent::PeerUp { peer, tip, .. } | ConsensusEvent::PeerStatus { peer, tip } => {
-            vec![Input::Status {
-                peer: to_peer(&peer),
-                tip: tip.height,
-            }]
+            vec![Input::Status { peer: to_peer(&peer), tip: tip.height }]
         }
         ConsensusEvent::PeerAhead { peer, height } => {
             // The peer sent a message of `height`, so it has committed the previous height.
-            vec![Input::Status {
-                peer: to_peer(&peer),
-                tip: height.previous(),
-            }]
+            vec![Input::Status { peer: to_peer(&peer), tip: height.previous() }]
         }
         ConsensusEvent::PeerDown { peer } => vec![Input::PeerDisconnected(to_peer(&peer))],
         ConsensusEvent::Block { peer, block, bytes } => return block_received(peer, block, bytes),
@@ -64,10 +51,7 @@ pub(super) fn to_inputs(event: ConsensusEvent) -> InboundMessage {
             return blocks_received(peer, from, blocks);
         }
     };
-    InboundMessage {
-        inputs,
-        faulty: None,
-    }
+    InboundMessage { inputs, faulty: None }
 }
 
 /// Converts the response to a block request; `bytes` is `None` if the peer sent no block.
@@ -77,15 +61,9 @@ fn block_received(peer: PeerId, id: BlockId, bytes: Option<Vec<u8>>) -> InboundM
     };
     if is_block_with_id(&bytes, &id) {
         let inputs = vec![Input::Block(to_peer(&peer), id, bytes.into())];
-        return InboundMessage {
-            inputs,
-            faulty: None,
-        };
+        return InboundMessage { inputs, faulty: None };
     }
-    InboundMessage {
-        inputs: Vec::new(),
-        faulty: Some(peer),
-    }
+    InboundMessage { inputs: Vec::new(), faulty: Some(peer) }
 }
 
 /// Converts synced blocks up to the first one whose certificate does not decode.
@@ -100,10 +78,6 @@ fn blocks_received(peer: PeerId, from: Height, response: Vec<DecidedBlock>) -> I
         let block = decided.block.into();
         blocks.push(CertifiedBlock { block, certificate });
     }
-    let inputs = vec![Input::BlocksResponse {
-        peer: to_peer(&peer),
-        from,
-        blocks,
-    }];
+    let inputs = vec![Input::BlocksResponse { peer: to_peer(&peer), from, blocks }];
     InboundMessage { inputs, faulty }
 }

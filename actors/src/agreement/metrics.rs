@@ -40,10 +40,7 @@ fn to_i64(value: u64) -> i64 {
 }
 
 /// Metrics are floats, so values above 2^53 are rounded.
-#[expect(
-    clippy::cast_precision_loss,
-    reason = "graphs do not need the last bits"
-)]
+#[expect(clippy::cast_precision_loss, reason = "graphs do not need the last bits")]
 const fn to_f64(value: u64) -> f64 {
     value as f64
 }
@@ -126,9 +123,7 @@ impl ConsensusMetrics {
         let signers = signers.map(|member| member.id);
         self.update_online_stake(set, header.height, header.builder, signers);
         // A precommit that arrives after the decision also counts as missed.
-        let own_key = own
-            .and_then(|id| set.get(&id))
-            .map(|member| member.consensus_key);
+        let own_key = own.and_then(|id| set.get(&id)).map(|member| member.consensus_key);
         if own_key.is_some_and(|key| certificate.signatures.iter().all(|s| s.signer != key)) {
             self.missed_signatures.inc();
         }
@@ -144,12 +139,10 @@ impl ConsensusMetrics {
     ) {
         self.last_seen.insert(builder, height);
         self.last_seen.extend(signers.map(|id| (id, height)));
-        self.last_seen
-            .retain(|_, seen| height.0.saturating_sub(seen.0) < ONLINE_WINDOW_BLOCKS);
+        self.last_seen.retain(|_, seen| height.0.saturating_sub(seen.0) < ONLINE_WINDOW_BLOCKS);
         let online = self.last_seen.keys().filter_map(|id| set.get(id));
         let power = online.fold(0_u64, |sum, member| sum.saturating_add(member.power));
-        self.online_stake
-            .set(to_f64(power) / to_f64(set.total_power().max(1)));
+        self.online_stake.set(to_f64(power) / to_f64(set.total_power().max(1)));
     }
 }
 

@@ -31,17 +31,13 @@ pub(super) fn to_network(
 ) -> Option<Outgoing> {
     Some(match message {
         consensus::Outgoing::Vote(vote) => Outgoing::Vote(vote),
-        consensus::Outgoing::Proposal(proposal, block) => Outgoing::Proposal {
-            proposal,
-            block: block.unwrap_or_default(),
-        },
+        consensus::Outgoing::Proposal(proposal, block) => {
+            Outgoing::Proposal { proposal, block: block.unwrap_or_default() }
+        }
         consensus::Outgoing::Certificate(certificate) => {
             let session = session?;
             let signer = session.public();
-            let relayed = RelayedCertificate {
-                certificate,
-                signer,
-            };
+            let relayed = RelayedCertificate { certificate, signer };
             Outgoing::Certificate(Signed::sign(relayed, session, chain))
         }
     })

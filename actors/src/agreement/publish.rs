@@ -51,32 +51,20 @@ impl Publisher {
     pub(crate) fn send_events(&self, snapshot: &Arc<ChainSnapshot>, events: &[Event]) {
         let events_of = |domain: Domain| DomainEvents {
             height: snapshot.height,
-            events: events
-                .iter()
-                .filter(|event| event.domain() == domain)
-                .cloned()
-                .collect(),
+            events: events.iter().filter(|event| event.domain() == domain).cloned().collect(),
             snapshot: snapshot.clone(),
         };
-        self.staking
-            .tell(StakingMessage::Committed(events_of(Domain::Staking)));
-        self.escrow
-            .tell(EscrowMessage::Committed(events_of(Domain::Escrow)));
-        self.jobs
-            .tell(JobsMessage::Committed(events_of(Domain::Jobs)));
-        self.evidence
-            .tell(EvidenceMessage::Committed(events_of(Domain::Evidence)));
+        self.staking.tell(StakingMessage::Committed(events_of(Domain::Staking)));
+        self.escrow.tell(EscrowMessage::Committed(events_of(Domain::Escrow)));
+        self.jobs.tell(JobsMessage::Committed(events_of(Domain::Jobs)));
+        self.evidence.tell(EvidenceMessage::Committed(events_of(Domain::Evidence)));
     }
 
     /// Sends an equivocation to the evidence actor, as two signed envelopes.
     pub(crate) fn report_equivocation(&self, pair: &Equivocation) {
         let (first, second) = pairs::envelopes(pair);
         let kind = pair.kind();
-        self.evidence.tell(EvidenceMessage::Equivocation {
-            kind,
-            first,
-            second,
-        });
+        self.evidence.tell(EvidenceMessage::Equivocation { kind, first, second });
     }
 
     /// Passes the commit to the byzantine test profile, if one is selected.
@@ -90,10 +78,7 @@ impl Publisher {
             return;
         }
         let others = snapshot.next_validator_set().members().to_vec();
-        let others = others
-            .into_iter()
-            .filter(|member| Some(member.id) != own)
-            .collect();
+        let others = others.into_iter().filter(|member| Some(member.id) != own).collect();
         byzantine.committed(&CommitEvent {
             height: snapshot.height,
             block: snapshot.block,

@@ -31,11 +31,7 @@ impl Refetch {
         storage: StorageHandle,
         network: NetworkSender,
     ) -> Self {
-        Self {
-            missing,
-            storage,
-            network,
-        }
+        Self { missing, storage, network }
     }
 
     /// Handles an event of the network: tracks peers, and consumes responses to its own requests.
@@ -65,8 +61,7 @@ impl Refetch {
     pub(super) fn request_next(&mut self) {
         if let Some((peer, height)) = self.missing.next_request() {
             // If the queue is full, the request is repeated after the next commit.
-            self.network
-                .send(|net| net.fetch_decided_blocks(peer, height));
+            self.network.send(|net| net.fetch_decided_blocks(peer, height));
         }
     }
 
@@ -87,8 +82,7 @@ impl Refetch {
                 Ok(None) => break,
                 Err(InvalidResponse) => {
                     self.missing.remove_peer(&peer);
-                    self.network
-                        .send(|net| net.report_offence(peer, Offence::InvalidBlock));
+                    self.network.send(|net| net.report_offence(peer, Offence::InvalidBlock));
                     break;
                 }
             };

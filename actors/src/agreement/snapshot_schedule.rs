@@ -41,9 +41,7 @@ impl SnapshotSchedule {
             return;
         }
         let (meta, source) = (database_rows::meta_of(&chain.state), chain.clone());
-        let sent = self
-            .storage
-            .write_snapshot(meta, Box::new(CommittedState(source)));
+        let sent = self.storage.write_snapshot(meta, Box::new(CommittedState(source)));
         if let Err(error) = sent {
             tracing::info!(height = %chain.height, %error, "snapshot_left_out");
         }

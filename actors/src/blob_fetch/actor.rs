@@ -22,11 +22,7 @@ pub(crate) struct BlobFetchActor {
 
 impl BlobFetchActor {
     pub(crate) fn new(effects: BlobFetchEffects) -> Self {
-        Self {
-            workflow: Fetcher::default(),
-            effects,
-            started: monotonic(),
-        }
+        Self { workflow: Fetcher::default(), effects, started: monotonic() }
     }
 
     /// Handles a peer's response to a chunk request, or the failure of the request.

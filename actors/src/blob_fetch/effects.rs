@@ -76,8 +76,7 @@ impl BlobFetchEffects {
 
     /// Drops the deferred requests for this artifact.
     pub(crate) fn forget(&mut self, artifact: Artifact) {
-        self.deferred
-            .retain(|intent| intent.artifact() != Some(artifact));
+        self.deferred.retain(|intent| intent.artifact() != Some(artifact));
     }
 
     /// Performs an intent. Requests that storage cannot accept are deferred to the next tick.
@@ -96,8 +95,7 @@ impl BlobFetchEffects {
             Intent::PutManifest(artifact, bytes) => self.put_manifest(artifact, bytes),
             Intent::Assemble(artifact, file) => self.assemble(artifact, file),
             Intent::Report(peer) => {
-                self.network
-                    .send(|net| net.report_offence(peer, Offence::InvalidChunk));
+                self.network.send(|net| net.report_offence(peer, Offence::InvalidChunk));
             }
             Intent::Finished(artifact, held) => {
                 if held && let Artifact::Model(root) = artifact {

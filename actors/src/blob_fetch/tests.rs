@@ -38,18 +38,13 @@ fn input_of(bytes: &[u8]) -> (Artifact, InputManifest) {
 
 /// An input of three chunks: its artifact, its manifest and its bytes.
 fn input() -> (Artifact, InputManifest, Vec<u8>) {
-    let bytes: Vec<u8> = (0..CHUNK_BYTES * 2 + 4)
-        .map(|n| u8::try_from(n % 251).unwrap())
-        .collect();
+    let bytes: Vec<u8> = (0..CHUNK_BYTES * 2 + 4).map(|n| u8::try_from(n % 251).unwrap()).collect();
     let (artifact, manifest) = input_of(&bytes);
     (artifact, manifest, bytes)
 }
 
 fn request(key: Digest, chunk: usize) -> BlobRequest {
-    BlobRequest {
-        key,
-        offset: u64::try_from(chunk * CHUNK_BYTES).unwrap(),
-    }
+    BlobRequest { key, offset: u64::try_from(chunk * CHUNK_BYTES).unwrap() }
 }
 
 /// Index of the requested chunk in its file.
@@ -67,10 +62,7 @@ fn chunk(bytes: &[u8], index: usize) -> Vec<u8> {
 
 /// An honest peer's response to the request for chunk `index` of this file.
 fn answer(bytes: &[u8], index: usize) -> Result<Chunk, FetchFailure> {
-    Ok(Chunk {
-        size: u64::try_from(bytes.len()).unwrap(),
-        bytes: chunk(bytes, index),
-    })
+    Ok(Chunk { size: u64::try_from(bytes.len()).unwrap(), bytes: chunk(bytes, index) })
 }
 
 fn fetcher(peers: &[PeerId]) -> Fetcher {
@@ -161,19 +153,13 @@ fn pieces_are_fetched_and_verified() {
     );
     assert_eq!(fetcher.piece_stored(artifact, true), []);
     fetcher.received(other, request(file.sha256, 0), answer(&bytes, 0));
-    assert_eq!(
-        fetcher.piece_stored(artifact, true),
-        [Intent::Assemble(artifact, file)]
-    );
+    assert_eq!(fetcher.piece_stored(artifact, true), [Intent::Assemble(artifact, file)]);
     assert_eq!(
         fetcher.assembled(artifact, true),
         [Intent::PutManifest(artifact, encoded)],
         "the manifest is stored after its file"
     );
-    assert_eq!(
-        fetcher.piece_stored(artifact, true),
-        [Intent::Finished(artifact, true)]
-    );
+    assert_eq!(fetcher.piece_stored(artifact, true), [Intent::Finished(artifact, true)]);
 }
 
 #[test]
@@ -257,9 +243,8 @@ fn no_peer_is_reported_for_a_false_manifest() {
 #[test]
 fn a_large_file_is_fetched_from_its_only_holder() {
     let pieces = 264;
-    let bytes: Vec<u8> = (0..pieces * CHUNK_BYTES)
-        .map(|n| u8::try_from(n / CHUNK_BYTES % 251).unwrap())
-        .collect();
+    let bytes: Vec<u8> =
+        (0..pieces * CHUNK_BYTES).map(|n| u8::try_from(n / CHUNK_BYTES % 251).unwrap()).collect();
     let (artifact, manifest) = input_of(&bytes);
     let holder = peer();
     let mut fetcher = fetcher(&[peer(), peer(), holder]);
@@ -391,9 +376,7 @@ fn count_requests(intents: &[Intent], key: Digest) -> usize {
 
 /// An input with this number of distinct chunks, and the digest of its file.
 fn long_input(chunks: u8) -> (Artifact, FileDigest) {
-    let bytes: Vec<u8> = (0..chunks)
-        .flat_map(|n| vec![n + chunks; CHUNK_BYTES])
-        .collect();
+    let bytes: Vec<u8> = (0..chunks).flat_map(|n| vec![n + chunks; CHUNK_BYTES]).collect();
     let (artifact, manifest) = input_of(&bytes);
     (artifact, manifest.bundle)
 }
@@ -414,9 +397,7 @@ fn seats_have_priority_over_prefetches() {
     let remaining = IN_FLIGHT_MAX - PREFETCH_IN_FLIGHT_MAX;
     assert_eq!(count_requests(&second, needed_file.sha256), remaining);
     // When a request of the prefetch ends, the next request is for the seat's file.
-    let Some(Intent::Request(peer, request)) = first.first() else {
-        panic!("{first:?}")
-    };
+    let Some(Intent::Request(peer, request)) = first.first() else { panic!("{first:?}") };
     let next = fetcher.received(*peer, *request, Err(NotHeld));
     assert_eq!(count_requests(&next, needed_file.sha256), 1);
     assert_eq!(count_requests(&next, prefetched_file.sha256), 0);
@@ -431,9 +412,7 @@ fn a_prefetch_can_be_cancelled() {
     let mut fetcher = fetcher(&[only]);
     fetcher.prefetch(artifact);
     let intents = request_chunks(&mut fetcher, artifact, &file);
-    let Some(Intent::Request(_, request)) = intents.first() else {
-        panic!("{intents:?}")
-    };
+    let Some(Intent::Request(_, request)) = intents.first() else { panic!("{intents:?}") };
     fetcher.forget(&artifact);
     let late = answer(&[5; CHUNK_BYTES], 0);
     assert_eq!(fetcher.received(only, *request, late), []);

@@ -231,14 +231,12 @@ impl Fetcher {
         let mut unstored: usize = 0;
         for chunk in &file.chunks {
             if missing.contains(chunk) {
-                self.pieces
-                    .insert((artifact, file.sha256, offset), Some(*chunk));
+                self.pieces.insert((artifact, file.sha256, offset), Some(*chunk));
                 unstored = unstored.saturating_add(1);
             }
             offset = offset.saturating_add(CHUNK_LEN);
         }
-        self.transfers
-            .insert(artifact, Stage::FetchingChunks { file, unstored });
+        self.transfers.insert(artifact, Stage::FetchingChunks { file, unstored });
         self.schedule_requests()
     }
 
@@ -290,8 +288,7 @@ impl Fetcher {
             // Outputs have a longer timeout, because another peer would have to send them from the
             // start.
             if !matches!(artifact, Artifact::Output { .. }) {
-                self.backoff
-                    .record_failure(artifact, peer, Failure::NoResponse);
+                self.backoff.record_failure(artifact, peer, Failure::NoResponse);
             }
         }
         self.abandon_slow_sources();
@@ -300,8 +297,7 @@ impl Fetcher {
     }
 
     fn list_missing(&mut self, artifact: Artifact, file: FileDigest) -> Vec<Intent> {
-        self.transfers
-            .insert(artifact, Stage::CheckingFile(file.clone()));
+        self.transfers.insert(artifact, Stage::CheckingFile(file.clone()));
         vec![Intent::ListMissing(artifact, file)]
     }
 

@@ -24,12 +24,8 @@ pub(super) fn sandbox_limits(spec: &JobSpec) -> Limits {
     let model = spec.model.file_bytes.saturating_mul(MODEL_COPIES);
     let memory = spec.params.mem_bytes.saturating_add(model);
     Limits {
-        cpu_seconds: seconds
-            .saturating_add(START_SECONDS)
-            .min(ceiling.cpu_seconds),
-        memory_bytes: memory
-            .saturating_add(RUNNER_MEMORY_BYTES)
-            .min(ceiling.memory_bytes),
+        cpu_seconds: seconds.saturating_add(START_SECONDS).min(ceiling.cpu_seconds),
+        memory_bytes: memory.saturating_add(RUNNER_MEMORY_BYTES).min(ceiling.memory_bytes),
         ..ceiling
     }
 }

@@ -53,30 +53,17 @@ impl SandboxEngine {
         codec: Arc<dyn RunnerCodec>,
         slots: usize,
     ) -> Self {
-        Self {
-            sandbox,
-            program,
-            mode: mode.into(),
-            codec,
-            slots,
-        }
+        Self { sandbox, program, mode: mode.into(), codec, slots }
     }
 }
 
 impl Engine for SandboxEngine {
     fn slots(&self) -> usize {
-        if self.sandbox.allows(Profile::Runner) {
-            self.slots
-        } else {
-            0
-        }
+        if self.sandbox.allows(Profile::Runner) { self.slots } else { 0 }
     }
 
     fn slot(&self, index: u32) -> Result<Box<dyn RunSlot>, String> {
-        let config = self
-            .sandbox
-            .slot(index)
-            .map_err(|error| error.to_string())?;
+        let config = self.sandbox.slot(index).map_err(|error| error.to_string())?;
         let slot = Slot::spawn(config).map_err(|error| error.to_string())?;
         Ok(Box::new(SandboxSlot {
             slot,
@@ -179,39 +166,22 @@ mod tests {
         let rows = [
             (RunOutcome::Exited(0), None),
             (RunOutcome::Exited(1), Some(DeclineReason::EnginePanic)),
-            (
-                RunOutcome::Signaled(SIGSEGV),
-                Some(DeclineReason::EnginePanic),
-            ),
-            (
-                RunOutcome::Signaled(SIGABRT),
-                Some(DeclineReason::EnginePanic),
-            ),
+            (RunOutcome::Signaled(SIGSEGV), Some(DeclineReason::EnginePanic)),
+            (RunOutcome::Signaled(SIGABRT), Some(DeclineReason::EnginePanic)),
             (RunOutcome::Signaled(9), Some(DeclineReason::SandboxKilled)),
             (RunOutcome::WallTimeout, Some(DeclineReason::HostTimeout)),
             (RunOutcome::CpuTimeout, Some(DeclineReason::HostTimeout)),
             (RunOutcome::Cancelled, Some(DeclineReason::HostTimeout)),
             (RunOutcome::MemoryLimit, Some(DeclineReason::OutOfMemory)),
             (
-                RunOutcome::OutputLimit {
-                    stream: Stream::Stdout,
-                },
+                RunOutcome::OutputLimit { stream: Stream::Stdout },
                 Some(DeclineReason::SandboxKilled),
             ),
             (RunOutcome::PidsLimit, Some(DeclineReason::SandboxKilled)),
+            (RunOutcome::FileSizeLimit, Some(DeclineReason::SandboxKilled)),
+            (RunOutcome::SeccompViolation, Some(DeclineReason::SandboxKilled)),
             (
-                RunOutcome::FileSizeLimit,
-                Some(DeclineReason::SandboxKilled),
-            ),
-            (
-                RunOutcome::SeccompViolation,
-                Some(DeclineReason::SandboxKilled),
-            ),
-            (
-                RunOutcome::SetupFailed {
-                    stage: SetupStage::Exec,
-                    errno: 8,
-                },
+                RunOutcome::SetupFailed { stage: SetupStage::Exec, errno: 8 },
                 Some(DeclineReason::Unavailable),
             ),
             (RunOutcome::LauncherLost, Some(DeclineReason::Unavailable)),

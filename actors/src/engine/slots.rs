@@ -66,25 +66,15 @@ impl Slots {
                 index,
                 _alive: alive.clone(),
             };
-            Builder::new()
-                .name(format!("slot-{index}"))
-                .spawn(move || thread.run())?;
+            Builder::new().name(format!("slot-{index}")).spawn(move || thread.run())?;
         }
-        Ok(Self {
-            orders: Some(orders),
-            ended,
-            running: HashMap::new(),
-            on_end,
-        })
+        Ok(Self { orders: Some(orders), ended, running: HashMap::new(), on_end })
     }
 
     pub(crate) fn start_run(&mut self, order: RunOrder) {
         let seat = order.seat;
         let Ok(cancel) = CancelToken::new() else {
-            (self.on_end)(
-                seat,
-                RunEnd::declined(DeclineReason::Unavailable, "setup_failed"),
-            );
+            (self.on_end)(seat, RunEnd::declined(DeclineReason::Unavailable, "setup_failed"));
             return;
         };
         self.running.insert(seat, cancel.clone());
@@ -92,10 +82,7 @@ impl Slots {
         let queue = self.orders.as_ref();
         if queue.is_none_or(|queue| queue.try_send(run).is_err()) {
             self.running.remove(&seat);
-            (self.on_end)(
-                seat,
-                RunEnd::declined(DeclineReason::Unavailable, "setup_failed"),
-            );
+            (self.on_end)(seat, RunEnd::declined(DeclineReason::Unavailable, "setup_failed"));
         }
     }
 
@@ -142,11 +129,7 @@ impl SlotThread {
     fn run(self) {
         let mut slot: Option<Box<dyn RunSlot>> = None;
         loop {
-            let next = self
-                .queue
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .recv();
+            let next = self.queue.lock().unwrap_or_else(PoisonError::into_inner).recv();
             let Ok(QueuedRun { order, cancel }) = next else {
                 return;
             };
@@ -176,12 +159,7 @@ impl SlotThread {
             return RunEnd::declined(DeclineReason::Unavailable, "setup_failed");
         };
         match self.load(order) {
-            Ok(work)
-                if work
-                    .order
-                    .spec
-                    .proves_input(&work.order.client, &work.bundle) =>
-            {
+            Ok(work) if work.order.spec.proves_input(&work.order.client, &work.bundle) => {
                 slot.run(&work, cancel)
             }
             Ok(_) => RunEnd::job_failed(Outcome::InputNotShown),
@@ -216,13 +194,7 @@ impl SlotThread {
         }
         let model_file = self.blob(model.file.sha256).ok_or("model file")?;
         let bundle = self.blob(input.bundle.sha256).ok_or("input bundle")?;
-        Ok(SeatWork {
-            order,
-            model,
-            input,
-            model_file,
-            bundle,
-        })
+        Ok(SeatWork { order, model, input, model_file, bundle })
     }
 
     fn manifest<T: Canonical>(&self, root: Digest) -> Option<T> {

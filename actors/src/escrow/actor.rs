@@ -18,13 +18,9 @@ pub(crate) struct EscrowActor {
 
 impl EscrowActor {
     fn committed(&mut self, committed: DomainEvents) {
-        self.workflow
-            .set_operator(self.effects.operator(&committed.snapshot));
+        self.workflow.set_operator(self.effects.operator(&committed.snapshot));
         self.effects.measure(&committed);
-        let input = Committed {
-            height: committed.height,
-            events: committed.events,
-        };
+        let input = Committed { height: committed.height, events: committed.events };
         for intent in self.workflow.step(&input) {
             self.effects.perform(intent);
         }

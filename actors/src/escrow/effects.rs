@@ -71,12 +71,7 @@ impl EscrowEffects {
 
     pub(crate) fn perform(&self, intent: Intent) {
         match intent {
-            Intent::Audit {
-                action,
-                job,
-                amount,
-                body,
-            } => {
+            Intent::Audit { action, job, amount, body } => {
                 self.audit.record("escrow", action, job.to_string(), body);
                 // The metric's `kind` label is the action without its prefix.
                 let kind = action.trim_start_matches("escrow_");
@@ -97,11 +92,7 @@ fn escrow_flow(event: &Event) -> Option<(&'static str, Amount)> {
         Event::Locked { amount, .. } => Some(("locked", *amount)),
         Event::Released { amount, .. } => Some(("released", *amount)),
         Event::Refunded { amount, .. } => Some(("refunded", *amount)),
-        Event::Burned {
-            amount,
-            job: Some(_),
-            ..
-        } => Some(("burned", *amount)),
+        Event::Burned { amount, job: Some(_), .. } => Some(("burned", *amount)),
         _ => None,
     }
 }
@@ -115,11 +106,7 @@ mod tests {
     #[test]
     fn burned_fees_do_not_count_as_escrowed_money() {
         let amount = Amount(5);
-        let burned = |job| Event::Burned {
-            amount,
-            job,
-            tx: None,
-        };
+        let burned = |job| Event::Burned { amount, job, tx: None };
         let of_job = burned(Some(JobId(sha256(b"job"))));
         assert_eq!(escrow_flow(&of_job), Some(("burned", amount)));
         assert_eq!(escrow_flow(&burned(None)), None);

@@ -17,12 +17,7 @@ fn job() -> JobId {
 /// Returns the actions of the audit records, and checks that each has the test's job and amount.
 fn audit_actions(intents: &[Intent]) -> Vec<&'static str> {
     let action = |intent: &Intent| match intent {
-        Intent::Audit {
-            action,
-            job: audited_job,
-            amount,
-            body,
-        } => {
+        Intent::Audit { action, job: audited_job, amount, body } => {
             assert_eq!((*audited_job, *amount), (job(), Amount(5)));
             assert_ne!(*body, protocol::digest::Digest::ZERO);
             Some(*action)
@@ -37,46 +32,23 @@ fn only_payments_of_the_own_operator_get_a_record() {
     let (job, amount, seat) = (job(), Amount(5), 0);
     let (to, payer, tx) = (OPERATOR, OPERATOR, None);
     let locked = Event::Locked { job, payer, amount };
-    let released = Event::Released {
-        job,
-        to,
-        amount,
-        seat,
-    };
+    let released = Event::Released { job, to, amount, seat };
     let refunded = Event::Refunded { job, to, amount };
     let (to, payer) = (OTHER_ACCOUNT, OTHER_ACCOUNT);
     let cases = [
         (locked, vec!["escrow_locked"]),
         (Event::Locked { job, payer, amount }, vec![]),
         (released, vec!["escrow_released"]),
-        (
-            Event::Released {
-                job,
-                to,
-                amount,
-                seat,
-            },
-            vec![],
-        ),
+        (Event::Released { job, to, amount, seat }, vec![]),
         (refunded, vec!["escrow_refunded"]),
         (Event::Refunded { job, to, amount }, vec![]),
-        (
-            Event::Burned {
-                amount,
-                job: Some(job),
-                tx,
-            },
-            vec![],
-        ),
+        (Event::Burned { amount, job: Some(job), tx }, vec![]),
     ];
     let mut escrow = Escrow::new(Height(0));
     escrow.set_operator(Some(OPERATOR));
     for (height, (event, expected)) in (1..).zip(cases) {
         let height = Height(height);
-        let intents = escrow.step(&Committed {
-            height,
-            events: vec![event.clone()],
-        });
+        let intents = escrow.step(&Committed { height, events: vec![event.clone()] });
         assert_eq!(audit_actions(&intents), expected, "{event:?}");
         assert_eq!(intents.last(), Some(&Intent::SaveHeight(height)));
     }
@@ -84,15 +56,8 @@ fn only_payments_of_the_own_operator_get_a_record() {
 
 #[test]
 fn a_replayed_height_gets_no_second_record() {
-    let event = Event::Refunded {
-        job: job(),
-        to: OPERATOR,
-        amount: Amount(5),
-    };
-    let input = |height| Committed {
-        height: Height(height),
-        events: vec![event.clone()],
-    };
+    let event = Event::Refunded { job: job(), to: OPERATOR, amount: Amount(5) };
+    let input = |height| Committed { height: Height(height), events: vec![event.clone()] };
     let mut escrow = Escrow::new(Height(7));
     escrow.set_operator(Some(OPERATOR));
     assert_eq!(escrow.step(&input(7)), []);
@@ -103,14 +68,7 @@ fn a_replayed_height_gets_no_second_record() {
 #[test]
 fn a_node_without_a_validator_writes_no_records() {
     let mut escrow = Escrow::new(Height(0));
-    let event = Event::Locked {
-        job: job(),
-        payer: OPERATOR,
-        amount: Amount(5),
-    };
-    let intents = escrow.step(&Committed {
-        height: Height(1),
-        events: vec![event],
-    });
+    let event = Event::Locked { job: job(), payer: OPERATOR, amount: Amount(5) };
+    let intents = escrow.step(&Committed { height: Height(1), events: vec![event] });
     assert_eq!(intents, [Intent::SaveHeight(Height(1))]);
 }

@@ -51,10 +51,7 @@ impl Escrow {
     /// Creates a reducer that has processed all heights up to and including `height`.
     #[must_use]
     pub const fn new(height: Height) -> Self {
-        Self {
-            operator: None,
-            height,
-        }
+        Self { operator: None, height }
     }
 
     /// Sets the operator of this node's validator. With `None`, no payment is recorded.
@@ -69,11 +66,8 @@ impl Escrow {
             return Vec::new();
         }
         self.height = input.height;
-        let mut intents: Vec<Intent> = input
-            .events
-            .iter()
-            .filter_map(|event| self.audit(event))
-            .collect();
+        let mut intents: Vec<Intent> =
+            input.events.iter().filter_map(|event| self.audit(event)).collect();
         intents.push(Intent::SaveHeight(input.height));
         intents
     }
@@ -81,9 +75,7 @@ impl Escrow {
     fn audit(&self, event: &Event) -> Option<Intent> {
         let (action, party, job, amount) = match event {
             Event::Locked { job, payer, amount } => ("escrow_locked", payer, job, amount),
-            Event::Released {
-                job, to, amount, ..
-            } => ("escrow_released", to, job, amount),
+            Event::Released { job, to, amount, .. } => ("escrow_released", to, job, amount),
             Event::Refunded { job, to, amount } => ("escrow_refunded", to, job, amount),
             _ => return None,
         };

@@ -95,11 +95,7 @@ impl Receive for EvidenceActor {
     fn receive(&mut self, message: EvidenceMessage) {
         match message {
             EvidenceMessage::Committed(committed) => self.committed(committed),
-            EvidenceMessage::Equivocation {
-                kind,
-                first,
-                second,
-            } => {
+            EvidenceMessage::Equivocation { kind, first, second } => {
                 self.process_pair(kind, &first, &second, EvidenceSource::Consensus);
             }
             EvidenceMessage::PairStored(id) => self.step(Input::PairStored(id)),

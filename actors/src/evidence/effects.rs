@@ -36,15 +36,10 @@ impl EvidenceMetrics {
                 ),
                 &["offence", "outcome"],
             )?,
-            open: IntGauge::new(
-                "palisade_evidence_open",
-                "Evidence not yet included in a block",
-            )?,
+            open: IntGauge::new("palisade_evidence_open", "Evidence not yet included in a block")?,
         };
-        let all: [Box<dyn Collector>; 2] = [
-            Box::new(metrics.evidence.clone()),
-            Box::new(metrics.open.clone()),
-        ];
+        let all: [Box<dyn Collector>; 2] =
+            [Box::new(metrics.evidence.clone()), Box::new(metrics.open.clone())];
         for collector in all {
             registry.register(collector)?;
         }
@@ -77,9 +72,7 @@ impl EvidenceEffects {
     }
 
     pub(crate) fn set_pending(&self, count: usize) {
-        self.metrics
-            .open
-            .set(i64::try_from(count).unwrap_or(i64::MAX));
+        self.metrics.open.set(i64::try_from(count).unwrap_or(i64::MAX));
     }
 
     /// Stores a pair. If the queue of storage is full, the workflow repeats the intent at the next height.
@@ -103,10 +96,7 @@ impl EvidenceEffects {
             return;
         }
         self.stored.insert(id);
-        self.metrics
-            .evidence
-            .with_label_values(&[kind.name(), "kept"])
-            .inc();
+        self.metrics.evidence.with_label_values(&[kind.name(), "kept"]).inc();
     }
 
     /// Relays a pair, signed with the session key. A node without one gossips no evidence.
@@ -116,13 +106,7 @@ impl EvidenceEffects {
         };
         let (first, second) = pairs::envelopes(&proof.pair);
         let (height, round) = (proof.pair.height(), proof.pair.round());
-        let pair = RelayedPair {
-            height,
-            round,
-            first,
-            second,
-            signer: session.public(),
-        };
+        let pair = RelayedPair { height, round, first, second, signer: session.public() };
         let signed = Signed::sign(pair, &session, &self.submitter.chain);
         self.network.send(|net| net.broadcast_evidence(&signed));
     }
@@ -130,10 +114,7 @@ impl EvidenceEffects {
     fn submit(&self, proof: &EquivocationProof) {
         // `deadline` is the last height at which the transaction is broadcast, not its expiry.
         let (body, deadline) = pairs::report(&proof.pair, self.height);
-        self.metrics
-            .evidence
-            .with_label_values(&[proof.pair.kind().name(), "submitted"])
-            .inc();
+        self.metrics.evidence.with_label_values(&[proof.pair.kind().name(), "submitted"]).inc();
         self.submitter.submit(body, deadline, self.height);
     }
 
@@ -145,14 +126,11 @@ impl EvidenceEffects {
             Intent::RemovePair(id) => {
                 self.stored.remove(&id);
                 // A failure is harmless: the pair stays on disk and is processed after a restart.
-                let _processed_again = self
-                    .submitter
-                    .storage
-                    .close_evidence(id.0, Box::new(|_| ()));
+                let _processed_again =
+                    self.submitter.storage.close_evidence(id.0, Box::new(|_| ()));
             }
             Intent::Audit(action, id) => {
-                self.audit
-                    .record("evidence", action, id.to_string(), Digest::ZERO);
+                self.audit.record("evidence", action, id.to_string(), Digest::ZERO);
             }
             Intent::OwnKey(proof) => {
                 let (first, second) = pairs::envelopes(&proof.pair);

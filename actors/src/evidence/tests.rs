@@ -29,10 +29,7 @@ fn proof(seed: u8, height: u64) -> EquivocationProof {
         Signed::sign(vote, &key, &chain)
     };
     let pair = Equivocation::votes(vote(b"one"), vote(b"other")).unwrap();
-    EquivocationProof {
-        validator: ValidatorId(sha256(&[seed])),
-        pair,
-    }
+    EquivocationProof { validator: ValidatorId(sha256(&[seed])), pair }
 }
 
 /// The node's own validator signs the proofs with seed 1.
@@ -90,20 +87,14 @@ fn a_pair_is_durable_before_it_is_gossiped() {
     let id = proof.id();
     let store = Intent::StorePair(id, proof.clone());
     let on_found = add_proof(&mut evidence, &proof, Consensus);
-    assert_eq!(
-        on_found,
-        [Intent::Audit("evidence_seen", id), store.clone()]
-    );
+    assert_eq!(on_found, [Intent::Audit("evidence_seen", id), store.clone()]);
     assert_eq!(
         commit_block(&mut evidence, 10, vec![]),
         [store, Intent::SaveHeight(Height(10))],
         "the write is retried until the pair is stored"
     );
     let on_stored = evidence.step(Input::PairStored(id));
-    assert_eq!(
-        on_stored,
-        [Intent::Gossip(proof.clone()), Intent::Submit(proof)]
-    );
+    assert_eq!(on_stored, [Intent::Gossip(proof.clone()), Intent::Submit(proof)]);
     assert_eq!(evidence.step(Input::PairStored(id)), []);
 }
 
@@ -127,10 +118,7 @@ fn a_pair_is_reported_until_the_chain_has_it() {
         [submit.clone(), Intent::SaveHeight(Height(10))]
     );
     let again = commit_block(&mut evidence, 9 + GOSSIP_BLOCKS, vec![]);
-    assert!(
-        again.contains(&Intent::Gossip(proof.clone())),
-        "the pair is gossiped again"
-    );
+    assert!(again.contains(&Intent::Gossip(proof.clone())), "the pair is gossiped again");
     let done = commit_block(&mut evidence, 20, vec![accepted(proof.id())]);
     assert_eq!(
         done,
@@ -149,42 +137,23 @@ fn expired_evidence_is_removed() {
     add_proof(&mut evidence, &proof, Consensus);
     evidence.step(Input::PairStored(proof.id()));
     commit_block_with_min(&mut evidence, 900, 9, vec![]);
-    assert_eq!(
-        evidence.pending(),
-        1,
-        "a pair expires by `height_min`, not by its age in blocks"
-    );
+    assert_eq!(evidence.pending(), 1, "a pair expires by `height_min`, not by its age in blocks");
     let done = commit_block_with_min(&mut evidence, 901, 10, vec![]);
-    assert_eq!(
-        done,
-        [
-            Intent::RemovePair(proof.id()),
-            Intent::SaveHeight(Height(901))
-        ]
-    );
+    assert_eq!(done, [Intent::RemovePair(proof.id()), Intent::SaveHeight(Height(901))]);
 }
 
 #[test]
 fn a_pair_from_disk_is_reported_at_once() {
     let (mut evidence, proof) = (evidence(), proof(2, 9));
-    assert_eq!(
-        add_proof(&mut evidence, &proof, Disk),
-        [Intent::Submit(proof.clone())]
-    );
+    assert_eq!(add_proof(&mut evidence, &proof, Disk), [Intent::Submit(proof.clone())]);
     let next = commit_block(&mut evidence, 10, vec![]);
-    assert_eq!(
-        next[..2],
-        [Intent::Submit(proof.clone()), Intent::Gossip(proof)]
-    );
+    assert_eq!(next[..2], [Intent::Submit(proof.clone()), Intent::Gossip(proof)]);
 }
 
 #[test]
 fn evidence_against_the_own_key_means_a_doppelganger() {
     let (mut evidence, proof) = (evidence(), proof(1, 9));
-    assert_eq!(
-        add_proof(&mut evidence, &proof, Gossip),
-        [Intent::OwnKey(proof)]
-    );
+    assert_eq!(add_proof(&mut evidence, &proof, Gossip), [Intent::OwnKey(proof)]);
     assert_eq!(evidence.pending(), 0);
 }
 
@@ -204,10 +173,7 @@ fn a_flood_of_pairs_is_bounded() {
     let mut evidence = evidence();
     for number in 0..u64::try_from(PAIRS_MAX).unwrap() + 5 {
         let validator = ValidatorId(sha256(&number.to_be_bytes()));
-        let proof = EquivocationProof {
-            validator,
-            ..proof(2, 100)
-        };
+        let proof = EquivocationProof { validator, ..proof(2, 100) };
         add_proof(&mut evidence, &proof, Gossip);
     }
     assert_eq!(evidence.pending(), PAIRS_MAX);
@@ -234,10 +200,7 @@ fn evidence_against_one_validator_does_not_displace_others() {
 fn a_redundant_pair_on_disk_is_removed() {
     let (mut evidence, proof) = (evidence(), proof(2, 9));
     let redundant = |source| Input::Redundant(proof.id(), source);
-    assert_eq!(
-        evidence.step(redundant(Disk)),
-        [Intent::RemovePair(proof.id())]
-    );
+    assert_eq!(evidence.step(redundant(Disk)), [Intent::RemovePair(proof.id())]);
     assert_eq!(evidence.step(redundant(Gossip)), []);
     assert_eq!(evidence.step(redundant(Consensus)), []);
     assert_eq!(evidence.pending(), 0);

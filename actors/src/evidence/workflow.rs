@@ -120,11 +120,7 @@ impl Evidence {
     /// Creates the state without pending pairs. `height` is the last height that was processed.
     #[must_use]
     pub const fn new(own: Option<ValidatorId>, height: Height) -> Self {
-        Self {
-            own,
-            pending: BTreeMap::new(),
-            height,
-        }
+        Self { own, pending: BTreeMap::new(), height }
     }
 
     /// Returns the number of pairs that are not on the chain yet.
@@ -156,12 +152,9 @@ impl Evidence {
             Input::Redundant(id, EvidenceSource::Disk) => vec![Intent::RemovePair(id)],
             Input::Redundant(..) => Vec::new(),
             Input::PairStored(id) => self.pair_stored(id),
-            Input::Committed {
-                height,
-                height_min,
-                own,
-                events,
-            } => self.committed(height, height_min, own, &events),
+            Input::Committed { height, height_min, own, events } => {
+                self.committed(height, height_min, own, &events)
+            }
         }
     }
 
@@ -177,23 +170,14 @@ impl Evidence {
             return Vec::new();
         }
         let is_stored = source == EvidenceSource::Disk;
-        self.pending.insert(
-            id,
-            PendingPair {
-                proof: proof.clone(),
-                is_stored,
-                last_gossip: None,
-            },
-        );
+        self.pending.insert(id, PendingPair { proof: proof.clone(), is_stored, last_gossip: None });
         match source {
-            EvidenceSource::Consensus => vec![
-                Intent::Audit("evidence_seen", id),
-                Intent::StorePair(id, proof),
-            ],
-            EvidenceSource::Gossip => vec![
-                Intent::Audit("evidence_received", id),
-                Intent::StorePair(id, proof),
-            ],
+            EvidenceSource::Consensus => {
+                vec![Intent::Audit("evidence_seen", id), Intent::StorePair(id, proof)]
+            }
+            EvidenceSource::Gossip => {
+                vec![Intent::Audit("evidence_received", id), Intent::StorePair(id, proof)]
+            }
             EvidenceSource::Disk => vec![Intent::Submit(proof)],
         }
     }
@@ -207,10 +191,7 @@ impl Evidence {
             return Vec::new();
         }
         pair.last_gossip = Some(height);
-        vec![
-            Intent::Gossip(pair.proof.clone()),
-            Intent::Submit(pair.proof.clone()),
-        ]
+        vec![Intent::Gossip(pair.proof.clone()), Intent::Submit(pair.proof.clone())]
     }
 
     fn committed(
@@ -227,12 +208,7 @@ impl Evidence {
         self.height = height;
         let mut intents = Vec::new();
         for event in events {
-            if let Event::EvidenceAccepted {
-                evidence,
-                validator,
-                ..
-            } = event
-            {
+            if let Event::EvidenceAccepted { evidence, validator, .. } = event {
                 if own == Some(*validator) {
                     intents.push(Intent::OwnKeyPunished(*evidence));
                 }
@@ -256,10 +232,7 @@ impl Evidence {
                 continue;
             }
             intents.push(Intent::Submit(pair.proof.clone()));
-            if pair
-                .last_gossip
-                .is_none_or(|last| last.plus(GOSSIP_BLOCKS) <= height)
-            {
+            if pair.last_gossip.is_none_or(|last| last.plus(GOSSIP_BLOCKS) <= height) {
                 pair.last_gossip = Some(height);
                 intents.push(Intent::Gossip(pair.proof.clone()));
             }
@@ -271,12 +244,8 @@ impl Evidence {
     /// Removes all evidence against a tombstoned validator, which the chain would reject.
     fn remove_redundant(&mut self, validator: &ValidatorId) -> Vec<Intent> {
         let is_against = |pair: &PendingPair| pair.proof.validator == *validator;
-        let redundant: Vec<EvidenceId> = self
-            .pending
-            .iter()
-            .filter(|(_, pair)| is_against(pair))
-            .map(|(id, _)| *id)
-            .collect();
+        let redundant: Vec<EvidenceId> =
+            self.pending.iter().filter(|(_, pair)| is_against(pair)).map(|(id, _)| *id).collect();
         self.pending.retain(|_, pair| !is_against(pair));
         redundant.into_iter().map(Intent::RemovePair).collect()
     }

@@ -24,10 +24,7 @@ impl Receive for ExecutionActor {
             ExecutionMessage::Stop(seat) => Input::Stop(seat),
             ExecutionMessage::RunEnded { seat, end } => {
                 self.effects.ended(&seat, &end);
-                Input::RunEnded {
-                    seat,
-                    end: end.result,
-                }
+                Input::RunEnded { seat, end: end.result }
             }
         };
         if let Some(intent) = self.workflow.step(input) {

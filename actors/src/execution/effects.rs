@@ -65,14 +65,7 @@ impl ExecutionMetrics {
             memory: histogram(
                 "palisade_sandbox_peak_memory_bytes",
                 "Peak memory usage of a run",
-                &[
-                    16.0 * mib,
-                    64.0 * mib,
-                    128.0 * mib,
-                    256.0 * mib,
-                    512.0 * mib,
-                    2_048.0 * mib,
-                ],
+                &[16.0 * mib, 64.0 * mib, 128.0 * mib, 256.0 * mib, 512.0 * mib, 2_048.0 * mib],
             )?,
             running: IntGauge::new("palisade_sandbox_running", "Runs queued or in progress")?,
             slots: IntGauge::new("palisade_sandbox_slots", "Maximum concurrent runs")?,
@@ -141,14 +134,11 @@ impl ExecutionEffects {
         let root = result.map_or(Digest::ZERO, |result| result.result_root);
         let subject = format!("{} seat {} {}", seat.job, seat.seat, run.outcome);
         let body = sha256(format!("{} {}", root, run.tier).as_bytes());
-        self.audit
-            .record("execution", "sandbox_outcome", subject, body);
+        self.audit.record("execution", "sandbox_outcome", subject, body);
     }
 
     fn update_running(&self) {
-        self.metrics
-            .running
-            .set(i64::try_from(self.slots.running()).unwrap_or(i64::MAX));
+        self.metrics.running.set(i64::try_from(self.slots.running()).unwrap_or(i64::MAX));
     }
 
     pub(crate) fn perform(&mut self, intent: Intent) {

@@ -21,11 +21,7 @@ fn order() -> Box<RunOrder> {
         max_price: Amount(1),
         expiry: Height(99),
     };
-    let seat = SeatRef {
-        job: JobId(sha256(b"job")),
-        attempt: 0,
-        seat: 1,
-    };
+    let seat = SeatRef { job: JobId(sha256(b"job")), attempt: 0, seat: 1 };
     Box::new(RunOrder {
         seat,
         client: Address([1; 20]),
@@ -68,16 +64,9 @@ fn a_new_run_waits_for_the_end_of_the_killed_one() {
     execution.step(Input::Run(order.clone()));
     let killed = execution.step(Input::Stop(seat));
     assert_eq!(killed, Some(Intent::Kill(seat)));
-    assert_eq!(
-        execution.step(Input::Stop(seat)),
-        None,
-        "a run is killed only once"
-    );
+    assert_eq!(execution.step(Input::Stop(seat)), None, "a run is killed only once");
     assert_eq!(execution.step(Input::Run(order.clone())), None);
-    assert_eq!(
-        execution.step(ended(DeclineReason::SandboxKilled)),
-        Some(Intent::Start(order))
-    );
+    assert_eq!(execution.step(ended(DeclineReason::SandboxKilled)), Some(Intent::Start(order)));
     let end = Err(DeclineReason::OutOfMemory);
     assert_eq!(
         execution.step(ended(DeclineReason::OutOfMemory)),

@@ -48,11 +48,7 @@ impl JobsActor {
         for output in outputs {
             self.effects.perform(Intent::Fetch(output));
         }
-        self.step(Input::Committed {
-            height: committed.height,
-            events: committed.events,
-            open,
-        });
+        self.step(Input::Committed { height: committed.height, events: committed.events, open });
     }
 
     /// Passes the end of a run to the workflow; a result is first turned into the opening (the

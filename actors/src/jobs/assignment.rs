@@ -232,9 +232,5 @@ impl Assignment {
 
 /// Returns the model and the input that a seat needs.
 pub(super) fn files(order: &RunOrder) -> BTreeSet<Artifact> {
-    [
-        Artifact::Model(order.spec.model_root()),
-        Artifact::Input(order.spec.input_root()),
-    ]
-    .into()
+    [Artifact::Model(order.spec.model_root()), Artifact::Input(order.spec.input_root())].into()
 }

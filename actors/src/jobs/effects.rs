@@ -130,14 +130,9 @@ impl JobsEffects {
     }
 
     pub(crate) fn update_metrics(&self, committed: &DomainEvents) {
-        committed
-            .events
-            .iter()
-            .for_each(|event| self.metrics.count_event(event));
+        committed.events.iter().for_each(|event| self.metrics.count_event(event));
         let late = committed.snapshot.state.jobs_past_deadline();
-        self.metrics
-            .past_deadline
-            .set(i64::try_from(late).unwrap_or(i64::MAX));
+        self.metrics.past_deadline.set(i64::try_from(late).unwrap_or(i64::MAX));
     }
 
     /// Publishes the files of the jobs that the committed block has escalated.
@@ -185,9 +180,7 @@ impl JobsEffects {
         };
         let jobs = committed.events.iter().filter_map(ended);
         jobs.filter(|job| {
-            state
-                .submission_tx(job)
-                .is_some_and(|tx| self.submitted_jobs.contains(&tx))
+            state.submission_tx(job).is_some_and(|tx| self.submitted_jobs.contains(&tx))
         })
         .filter_map(|job| orders::output_of(state, job))
         .collect()
@@ -199,9 +192,8 @@ impl JobsEffects {
         let state = &snapshot.state;
         let jobs = state.live_jobs().into_iter();
         let specs = jobs.filter_map(|job| Some(&state.requests.get(&job)?.spec));
-        let roots: BTreeSet<Digest> = specs
-            .flat_map(|spec| [spec.model_root(), spec.input_root()])
-            .collect();
+        let roots: BTreeSet<Digest> =
+            specs.flat_map(|spec| [spec.model_root(), spec.input_root()]).collect();
         if self.pinned.as_ref() != Some(&roots)
             && self.submitter.storage.pin_blobs(roots.clone()).is_ok()
         {
@@ -210,9 +202,7 @@ impl JobsEffects {
     }
 
     pub(crate) fn open_seats(&self, snapshot: &ChainSnapshot) -> Vec<RunOrder> {
-        self.validator
-            .map(|own| orders::open_seats(&snapshot.state, own))
-            .unwrap_or_default()
+        self.validator.map(|own| orders::open_seats(&snapshot.state, own)).unwrap_or_default()
     }
 
     /// Creates the opening of a commit from the result of a run. `own` is this node's validator.
@@ -254,22 +244,14 @@ impl JobsEffects {
 
     /// Stores a commit before it is sent. Storage refuses a different commit for the same seat.
     fn save_commit(&self, seat: SeatRef, commit: Digest) {
-        let key = SeatKey {
-            job: seat.job,
-            attempt: seat.attempt,
-            seat: seat.seat,
-        };
+        let key = SeatKey { job: seat.job, attempt: seat.attempt, seat: seat.seat };
         let own = self.own.clone();
         // If the write fails or cannot be queued, the workflow retries at the next height.
         let reply = Box::new(move |outcome| match is_commit_allowed(outcome) {
             Ok(allowed) => own.tell(JobsMessage::CommitSaved { seat, allowed }),
             Err(error) => tracing::warn!(%error, "commit_not_marked"),
         });
-        if let Err(error) = self
-            .submitter
-            .storage
-            .record_seat_commit(key, commit, reply)
-        {
+        if let Err(error) = self.submitter.storage.record_seat_commit(key, commit, reply) {
             tracing::warn!(%error, "commit_not_marked");
         }
     }

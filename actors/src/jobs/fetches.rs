@@ -18,10 +18,7 @@ pub(crate) struct FetchRequests {
 
 impl FetchRequests {
     pub(crate) const fn new(blob_fetch: Outbox<BlobFetchMessage>) -> Self {
-        Self {
-            blob_fetch,
-            deferred: BTreeSet::new(),
-        }
+        Self { blob_fetch, deferred: BTreeSet::new() }
     }
 
     /// Requests an artifact. If the mailbox is full, the request is deferred, or dropped if
@@ -61,9 +58,7 @@ impl FetchRequests {
     }
 
     fn try_send(&self, artifact: Artifact) -> bool {
-        self.blob_fetch
-            .try_tell(BlobFetchMessage::FetchBlob(artifact))
-            .is_ok()
+        self.blob_fetch.try_tell(BlobFetchMessage::FetchBlob(artifact)).is_ok()
     }
 }
 
@@ -79,17 +74,11 @@ mod tests {
     #[test]
     fn requests_to_a_full_mailbox_are_repeated_unless_cancelled() {
         let metrics = MailboxMetrics::new(&Registry::new()).unwrap();
-        let capacity = MailboxCapacity {
-            vital_messages: 1,
-            other_messages: 1,
-        };
+        let capacity = MailboxCapacity { vital_messages: 1, other_messages: 1 };
         let factory = MailboxFactory::new(metrics, Supervisor::new());
         let (outbox, mut queue) = factory.queue("blob_fetch", capacity);
         let mut fetches = FetchRequests::new(outbox);
-        let (first, second) = (
-            Artifact::Model(Digest([1; 32])),
-            Artifact::Input(Digest([2; 32])),
-        );
+        let (first, second) = (Artifact::Model(Digest([1; 32])), Artifact::Input(Digest([2; 32])));
         let mut next = || match queue.take() {
             Some(BlobFetchMessage::FetchBlob(artifact)) => Some(artifact),
             _ => None,

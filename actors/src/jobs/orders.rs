@@ -46,11 +46,7 @@ pub fn upcoming_jobs(state: &State, own: ValidatorId, events: &[Event]) -> Vec<U
         .filter(|job| state.may_be_drawn(job, &own))
         .filter_map(|job| {
             let spec = &state.requests.get(&job)?.spec;
-            Some(UpcomingJob {
-                id: job,
-                model: spec.model_root(),
-                input: spec.input_root(),
-            })
+            Some(UpcomingJob { id: job, model: spec.model_root(), input: spec.input_root() })
         })
         .collect()
 }
@@ -59,9 +55,7 @@ pub fn upcoming_jobs(state: &State, own: ValidatorId, events: &[Event]) -> Vec<U
 #[must_use]
 pub fn open_seats(state: &State, own: ValidatorId) -> Vec<RunOrder> {
     let live = state.live_jobs();
-    live.into_iter()
-        .flat_map(|job| orders_of(state, own, job))
-        .collect()
+    live.into_iter().flat_map(|job| orders_of(state, own, job)).collect()
 }
 
 /// Returns the escalated jobs in the state: those that all validators run, because the committee
@@ -72,9 +66,7 @@ pub fn escalated_jobs(state: &State) -> Vec<JobId> {
     // `k` is the size of the committee; only an escalation adds further seats.
     let is_escalated = |head: &JobHead| head.seats.len() > usize::from(head.k);
     let jobs = state.jobs.iter().filter(|(_, head)| is_escalated(head));
-    let mut jobs: Vec<_> = jobs
-        .map(|(job, head)| (head.phase.is_end(), *job))
-        .collect();
+    let mut jobs: Vec<_> = jobs.map(|(job, head)| (head.phase.is_end(), *job)).collect();
     jobs.sort_unstable();
     jobs.into_iter().map(|(_, job)| job).collect()
 }
@@ -86,21 +78,15 @@ pub fn output_of(state: &State, job: JobId) -> Option<Artifact> {
     let head = state.jobs.get(&job)?;
     let result_root = head.answer?.result_root;
     let revealed_output = |seat| {
-        let seat_ref = SeatRef {
-            job,
-            attempt: head.attempt,
-            seat,
-        };
+        let seat_ref = SeatRef { job, attempt: head.attempt, seat };
         match state.seats.get(&seat_ref)?.state {
             SeatState::Revealed(Reveal {
                 result_root: root,
                 output: Output::Blob { sha256, size },
                 ..
-            }) if root == result_root && !is_inline(size) => Some(Artifact::Output {
-                sha256,
-                size,
-                result_root,
-            }),
+            }) if root == result_root && !is_inline(size) => {
+                Some(Artifact::Output { sha256, size, result_root })
+            }
             _ => None,
         }
     };
@@ -126,17 +112,10 @@ fn orders_of(state: &State, own: ValidatorId, job: JobId) -> Vec<RunOrder> {
         Phase::Reveal(level) => (level, Some(head.deadline)),
         _ => return Vec::new(),
     };
-    let seat_ref = |number: u16| SeatRef {
-        job,
-        attempt: head.attempt,
-        seat: number,
-    };
+    let seat_ref = |number: u16| SeatRef { job, attempt: head.attempt, seat: number };
     own_seats(head, own)
         .filter_map(|number| {
-            let seat = state
-                .seats
-                .get(&seat_ref(number))
-                .filter(|seat| seat.level == level)?;
+            let seat = state.seats.get(&seat_ref(number)).filter(|seat| seat.level == level)?;
             let committed = match (seat.state, reveal_closes) {
                 (SeatState::Open, None) => None,
                 (SeatState::Committed(commit), _) => Some(commit.hash),
@@ -155,8 +134,5 @@ fn orders_of(state: &State, own: ValidatorId, job: JobId) -> Vec<RunOrder> {
 }
 
 fn own_seats(head: &JobHead, own: ValidatorId) -> impl Iterator<Item = u16> {
-    (0_u16..)
-        .zip(&head.seats)
-        .filter(move |(_, holder)| holder.validator == own)
-        .map(|(n, _)| n)
+    (0_u16..).zip(&head.seats).filter(move |(_, holder)| holder.validator == own).map(|(n, _)| n)
 }

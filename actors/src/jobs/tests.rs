@@ -27,10 +27,7 @@ struct Host {
 impl Host {
     /// Creates a host that can run `slots` models at a time and has processed height 9.
     fn new(slots: usize) -> Self {
-        Self {
-            jobs: Jobs::new(slots, Height(9)),
-            open: Vec::new(),
-        }
+        Self { jobs: Jobs::new(slots, Height(9)), open: Vec::new() }
     }
 
     /// Adds or updates a seat. The workflow learns of it at the next height.
@@ -63,11 +60,7 @@ impl Host {
 
     /// Passes a committed block with these events to the workflow.
     fn new_block(&mut self, height: u64, events: Vec<Event>) -> Vec<Intent> {
-        self.jobs.step(Input::Committed {
-            height: Height(height),
-            events,
-            open: self.open.clone(),
-        })
+        self.jobs.step(Input::Committed { height: Height(height), events, open: self.open.clone() })
     }
 }
 
@@ -85,11 +78,7 @@ fn order(seat: u16, commit_closes: u64) -> RunOrder {
         max_price: Amount(1),
         expiry: Height(99),
     };
-    let seat = SeatRef {
-        job: JobId(sha256(&seat.to_be_bytes())),
-        attempt: 0,
-        seat,
-    };
+    let seat = SeatRef { job: JobId(sha256(&seat.to_be_bytes())), attempt: 0, seat };
     RunOrder {
         seat,
         client: Address([1; 20]),

@@ -130,11 +130,7 @@ impl Jobs {
                 self.capacity = capacity;
                 Vec::new()
             }
-            Input::Committed {
-                height,
-                events,
-                open,
-            } => self.committed(height, &events, open),
+            Input::Committed { height, events, open } => self.committed(height, &events, open),
         }
     }
 
@@ -198,9 +194,7 @@ impl Jobs {
             self.assignments.insert(seat, assignment);
         }
         let ended: Vec<Assignment> = previous.into_values().collect();
-        let running = ended
-            .iter()
-            .filter(|assignment| assignment.stage == Stage::Running);
+        let running = ended.iter().filter(|assignment| assignment.stage == Stage::Running);
         intents.extend(running.map(|assignment| Intent::Stop(assignment.order.seat)));
         (intents, ended)
     }

@@ -18,10 +18,7 @@ impl MailboxMetrics {
         let actor = &["actor"];
         let seconds = vec![0.0001, 0.001, 0.01, 0.1, 1.0, 10.0];
         let histogram = |name, help| {
-            HistogramVec::new(
-                HistogramOpts::new(name, help).buckets(seconds.clone()),
-                actor,
-            )
+            HistogramVec::new(HistogramOpts::new(name, help).buckets(seconds.clone()), actor)
         };
         let metrics = Self {
             depth: IntGaugeVec::new(
@@ -33,16 +30,10 @@ impl MailboxMetrics {
                 actor,
             )?,
             shed: IntCounterVec::new(
-                Opts::new(
-                    "palisade_actor_shed_total",
-                    "Messages dropped by a full mailbox",
-                ),
+                Opts::new("palisade_actor_shed_total", "Messages dropped by a full mailbox"),
                 &["actor", "message"],
             )?,
-            wait: histogram(
-                "palisade_actor_wait_seconds",
-                "Time from sending to handling",
-            )?,
+            wait: histogram("palisade_actor_wait_seconds", "Time from sending to handling")?,
             handle: histogram("palisade_actor_handle_seconds", "Time in the handler")?,
         };
         let all: [Box<dyn Collector>; 5] = [

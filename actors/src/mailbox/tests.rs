@@ -94,10 +94,7 @@ struct Fixture {
     mailbox: Option<(Mailbox<Recorder>, std_mpsc::Sender<u32>)>,
 }
 
-const CAPACITY: MailboxCapacity = MailboxCapacity {
-    vital_messages: 4,
-    other_messages: 3,
-};
+const CAPACITY: MailboxCapacity = MailboxCapacity { vital_messages: 4, other_messages: 3 };
 
 impl Fixture {
     fn new() -> Self {
@@ -107,14 +104,7 @@ impl Fixture {
         let (outbox, mailbox) = factory.mailbox::<Recorder>("scribe", CAPACITY);
         let (sender, handled) = std_mpsc::channel();
         let mailbox = Some((mailbox, sender));
-        Self {
-            outbox,
-            handled,
-            supervisor,
-            metrics,
-            arbiter: Arbiter::new(),
-            mailbox,
-        }
+        Self { outbox, handled, supervisor, metrics, arbiter: Arbiter::new(), mailbox }
     }
 
     fn start(&mut self) {
@@ -127,10 +117,7 @@ impl Fixture {
     }
 
     fn shed(&self) -> u64 {
-        self.metrics
-            .shed
-            .with_label_values(&["scribe", "Shed"])
-            .get()
+        self.metrics.shed.with_label_values(&["scribe", "Shed"]).get()
     }
 
     fn depth(&self) -> i64 {
@@ -192,10 +179,7 @@ fn a_full_mailbox_returns_flow_messages() {
         for n in 0..3 {
             assert!(fixture.outbox.try_tell(Probe::Flow(n)).is_ok());
         }
-        assert!(matches!(
-            fixture.outbox.try_tell(Probe::Flow(3)),
-            Err(Probe::Flow(3))
-        ));
+        assert!(matches!(fixture.outbox.try_tell(Probe::Flow(3)), Err(Probe::Flow(3))));
         assert_eq!(fixture.shed(), 0);
     });
 }
@@ -269,10 +253,7 @@ fn a_dropped_ask_is_still_handled() {
         fixture.start();
         fixture.outbox.flush().await.unwrap();
         assert_eq!(fixture.handled.try_recv(), Ok(5));
-        assert_eq!(
-            fixture.outbox.ask(|reply| Probe::Ask(6, reply)).await,
-            Ok(7)
-        );
+        assert_eq!(fixture.outbox.ask(|reply| Probe::Ask(6, reply)).await, Ok(7));
     });
 }
 
@@ -333,15 +314,10 @@ fn a_panicking_actor_stops_the_node() {
 fn no_message_is_handled_after_a_fatal_error() {
     run(async |mut fixture| {
         fixture.outbox.tell(Probe::Vital(1));
-        fixture
-            .supervisor
-            .raise(Fatal::new(HaltReason::Fork, "seen elsewhere"));
+        fixture.supervisor.raise(Fatal::new(HaltReason::Fork, "seen elsewhere"));
         fixture.start();
         assert_eq!(fixture.outbox.flush().await, Err(AskError::Gone));
-        assert_eq!(
-            fixture.outbox.tell_or_wait(Probe::Flow(2)).await,
-            Err(AskError::Gone)
-        );
+        assert_eq!(fixture.outbox.tell_or_wait(Probe::Flow(2)).await, Err(AskError::Gone));
         assert!(fixture.handled.try_recv().is_err());
     });
 }

@@ -48,18 +48,14 @@ impl MempoolMetrics {
                 &["source", "outcome"],
             )?,
         };
-        let all: [Box<dyn Collector>; 2] = [
-            Box::new(metrics.waiting.clone()),
-            Box::new(metrics.admissions.clone()),
-        ];
+        let all: [Box<dyn Collector>; 2] =
+            [Box::new(metrics.waiting.clone()), Box::new(metrics.admissions.clone())];
         for collector in all {
             registry.register(collector)?;
         }
         for source in [TxSource::Api, TxSource::Actor, TxSource::Peer] {
             for outcome in ["admitted", "known", "refused"] {
-                metrics
-                    .admissions
-                    .with_label_values(&[source.name(), outcome]);
+                metrics.admissions.with_label_values(&[source.name(), outcome]);
             }
         }
         Ok(metrics)
@@ -71,9 +67,7 @@ impl MempoolMetrics {
             AdmissionResult::Known(_) => "known",
             AdmissionResult::Refused { .. } => "refused",
         };
-        self.admissions
-            .with_label_values(&[source.name(), outcome])
-            .inc();
+        self.admissions.with_label_values(&[source.name(), outcome]).inc();
     }
 }
 
@@ -187,8 +181,7 @@ impl MempoolActor {
         self.snapshot = snapshot;
         reoffered.iter().for_each(|offered| self.perform(offered));
         let state = &self.snapshot.state;
-        self.rebroadcast
-            .retain(state.height(), |tx| TxAdmission::validity(state, tx));
+        self.rebroadcast.retain(state.height(), |tx| TxAdmission::validity(state, tx));
         self.broadcast_own_txs();
         self.update_load();
     }
@@ -196,9 +189,7 @@ impl MempoolActor {
     /// Updates the metric, and tells consensus when the node becomes idle or busy.
     fn update_load(&mut self) {
         let waiting = self.admission.pool().len();
-        self.metrics
-            .waiting
-            .set(i64::try_from(waiting).unwrap_or(i64::MAX));
+        self.metrics.waiting.set(i64::try_from(waiting).unwrap_or(i64::MAX));
         let is_busy = waiting > 0 || self.snapshot.state.has_live_jobs();
         let load = if is_busy { Load::Busy } else { Load::Idle };
         if std::mem::replace(&mut self.load, load) != load {
@@ -221,8 +212,7 @@ impl Receive for MempoolActor {
             MempoolMessage::BroadcastOwnTxs => self.broadcast_own_txs(),
             MempoolMessage::GetPendingTxs { height, round } => {
                 let txs = self.admission.pool().candidates();
-                self.consensus
-                    .tell(ConsensusMessage::PendingTxs { height, round, txs });
+                self.consensus.tell(ConsensusMessage::PendingTxs { height, round, txs });
             }
             MempoolMessage::Included { ids, snapshot } => self.included(&ids, snapshot),
             MempoolMessage::Refused(ids) => {

@@ -71,11 +71,7 @@ pub struct TxAdmission {
 impl TxAdmission {
     #[must_use]
     pub fn new(chain: ChainId) -> Self {
-        Self {
-            pool: Pool::default(),
-            deferred: Deferred::new(),
-            chain,
-        }
+        Self { pool: Pool::default(), deferred: Deferred::new(), chain }
     }
 
     /// The transactions that wait for a block.
@@ -96,8 +92,7 @@ impl TxAdmission {
     pub fn included(&mut self, ids: &[TxId], state: &State) -> Vec<Offered> {
         // Advance the nonces first. Otherwise, removing an included transaction would leave a nonce
         // gap before the account's later transactions.
-        self.pool
-            .advance(state.height().next(), |address| view_of(state, address));
+        self.pool.advance(state.height().next(), |address| view_of(state, address));
         self.forget(ids);
         // Validator transactions pay no fee and have no nonce, so the ledger checks them again.
         self.pool.retain_free(|tx| state.admit(tx).is_ok());
@@ -147,11 +142,7 @@ impl TxAdmission {
                 None
             }
         };
-        Offered {
-            admission,
-            source,
-            admitted_tx,
-        }
+        Offered { admission, source, admitted_tx }
     }
 
     fn admit(&mut self, state: &State, tx: &Arc<Verified<Tx>>) -> AdmissionResult {
@@ -162,18 +153,14 @@ impl TxAdmission {
         let admitted = match state.admit(tx) {
             Ok(admitted) => admitted,
             Err(error) => {
-                return AdmissionResult::Refused {
-                    code: error.code(),
-                    detail: error.to_string(),
-                };
+                return AdmissionResult::Refused { code: error.code(), detail: error.to_string() };
             }
         };
         match self.pool.insert(tx.clone(), &admitted) {
             Ok(()) => AdmissionResult::Admitted(id),
-            Err(error) => AdmissionResult::Refused {
-                code: error.code(),
-                detail: error.to_string(),
-            },
+            Err(error) => {
+                AdmissionResult::Refused { code: error.code(), detail: error.to_string() }
+            }
         }
     }
 }
@@ -182,8 +169,5 @@ impl TxAdmission {
 #[must_use]
 pub(crate) fn view_of(state: &State, address: &Address) -> AccountView {
     let account = state.account(address);
-    AccountView {
-        nonce: account.nonce,
-        balance: account.balance,
-    }
+    AccountView { nonce: account.nonce, balance: account.balance }
 }

@@ -19,12 +19,8 @@ const DEFERRED_BLOCKS: u64 = 2;
 
 /// Codes of errors that the next block may resolve. A heartbeat is also called stale if it names a
 /// block that this node does not have yet.
-const RETRYABLE_CODES: [&str; 4] = [
-    "seat.wrong_phase",
-    "seat.unknown",
-    "job.unknown",
-    "staking.stale_heartbeat",
-];
+const RETRYABLE_CODES: [&str; 4] =
+    ["seat.wrong_phase", "seat.unknown", "job.unknown", "staking.stale_heartbeat"];
 
 /// Deferred transactions in order of arrival, each with the height at which it arrived, and its source.
 #[derive(Debug, Default)]
@@ -34,9 +30,7 @@ pub(crate) struct Deferred<S> {
 
 impl<S> Deferred<S> {
     pub(crate) const fn new() -> Self {
-        Self {
-            waiting: VecDeque::new(),
-        }
+        Self { waiting: VecDeque::new() }
     }
 
     /// Whether a refused transaction may become valid with the next blocks.
@@ -68,10 +62,7 @@ impl<S> Deferred<S> {
     pub(crate) fn take(&mut self, now: Height) -> Vec<(Height, Verified<Tx>, S)> {
         let is_recent =
             |(arrived, _, _): &(Height, Verified<Tx>, S)| arrived.plus(DEFERRED_BLOCKS) >= now;
-        std::mem::take(&mut self.waiting)
-            .into_iter()
-            .filter(is_recent)
-            .collect()
+        std::mem::take(&mut self.waiting).into_iter().filter(is_recent).collect()
     }
 }
 
@@ -92,11 +83,7 @@ mod tests {
     fn decline_by(seed: u8, seat: u16) -> Verified<Tx> {
         let key = SecretKey::from_bytes(&[seed; 32]).unwrap();
         let chain = ChainId::of_genesis(b"early");
-        let seat = SeatRef {
-            job: JobId(Digest([1; 32])),
-            attempt: 0,
-            seat,
-        };
+        let seat = SeatRef { job: JobId(Digest([1; 32])), attempt: 0, seat };
         let reason = DeclineReason::HostTimeout;
         let body = TxBody::Decline(Decline { seat, reason });
         let signed = sign_validator_tx(&key, &chain, body, Height(100), None);
@@ -141,13 +128,7 @@ mod tests {
     #[test]
     fn only_errors_that_the_next_block_may_resolve_are_deferred() {
         let tx = decline(0);
-        assert!(Deferred::<()>::may_apply_later(
-            tx.message(),
-            "seat.wrong_phase"
-        ));
-        assert!(!Deferred::<()>::may_apply_later(
-            tx.message(),
-            "seat.not_yours"
-        ));
+        assert!(Deferred::<()>::may_apply_later(tx.message(), "seat.wrong_phase"));
+        assert!(!Deferred::<()>::may_apply_later(tx.message(), "seat.not_yours"));
     }
 }

@@ -281,18 +281,13 @@ impl Pool {
         let message = tx.message();
         let signer = message.signer;
         let key = match (message.key_kind, &message.body) {
-            (KeyKind::Session, TxBody::SubmitEvidence(_)) => PoolKey::Report {
-                body: sha256(&encode(&message.body)),
-                signer,
-            },
-            (KeyKind::Session, body) => PoolKey::Seat {
-                seat: body.seat(),
-                signer,
-            },
-            (KeyKind::Wallet, _) => PoolKey::Wallet {
-                account: signer.address(),
-                nonce: message.nonce,
-            },
+            (KeyKind::Session, TxBody::SubmitEvidence(_)) => {
+                PoolKey::Report { body: sha256(&encode(&message.body)), signer }
+            }
+            (KeyKind::Session, body) => PoolKey::Seat { seat: body.seat(), signer },
+            (KeyKind::Wallet, _) => {
+                PoolKey::Wallet { account: signer.address(), nonce: message.nonce }
+            }
         };
         PoolEntry {
             bytes: tx.byte_len(),
@@ -314,18 +309,13 @@ impl Pool {
         balance: Amount,
     ) -> Result<Option<TxId>, PoolError> {
         let wallet = self.wallets.get(account);
-        let replaced = wallet
-            .and_then(|wallet| wallet.waiting.get(&nonce))
-            .copied();
+        let replaced = wallet.and_then(|wallet| wallet.waiting.get(&nonce)).copied();
         let old = replaced.and_then(|id| self.entries.get(&id));
         if let Some(old) = old {
             let needed = old.fee.saturating_add(old.fee.share(REPLACE_PERCENT, 100));
             // An equal fee is not enough, even if the percentage of a small one is rounded down to zero.
             if entry.fee < needed || entry.fee == old.fee {
-                return Err(PoolError::ReplaceFee {
-                    needed,
-                    offered: entry.fee,
-                });
+                return Err(PoolError::ReplaceFee { needed, offered: entry.fee });
             }
         }
         let waiting = wallet.map_or(Amount::ZERO, |wallet| wallet.spends);
@@ -346,9 +336,7 @@ impl Pool {
         match key {
             PoolKey::Report { signer, .. } => {
                 let reports = self.sessions.get(signer).map_or(0, SessionTxs::reports);
-                (reports < SIGNER_REPORTS_MAX)
-                    .then_some(())
-                    .ok_or(PoolError::SignerFull)
+                (reports < SIGNER_REPORTS_MAX).then_some(()).ok_or(PoolError::SignerFull)
             }
             PoolKey::Seat { .. } | PoolKey::Wallet { .. } => Ok(()),
         }

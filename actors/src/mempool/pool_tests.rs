@@ -16,10 +16,7 @@ use crate::seat::sign_validator_tx;
 mod eviction;
 
 /// A new account that can pay for every transaction of these tests.
-const RICH: AccountView = AccountView {
-    nonce: 0,
-    balance: Amount(1_000_000),
-};
+const RICH: AccountView = AccountView { nonce: 0, balance: Amount(1_000_000) };
 const NEXT_HEIGHT: Height = Height(10);
 
 impl Pool {
@@ -57,10 +54,7 @@ fn sign(tx: Tx, key: &SecretKey) -> Arc<Verified<Tx>> {
 /// A transfer of 100 upal from the account with this key seed, valid until height 20.
 fn transfer(seed: u8, nonce: u64, fee: u64) -> Arc<Verified<Tx>> {
     let key = key(seed);
-    let body = TxBody::Transfer(Transfer {
-        to: Address([9; 20]),
-        amount: Amount(100),
-    });
+    let body = TxBody::Transfer(Transfer { to: Address([9; 20]), amount: Amount(100) });
     let mut tx = Tx::of_account(key.public(), nonce, Height(20), body);
     tx.fee = Amount(fee);
     sign(tx, &key)
@@ -74,18 +68,8 @@ fn validator_tx(seed: u8, body: TxBody) -> Arc<Verified<Tx>> {
 
 /// A validator transaction that declines this seat in a job's committee.
 fn decline(seed: u8, seat: u16) -> Arc<Verified<Tx>> {
-    let seat = SeatRef {
-        job: protocol::digest::JobId(sha256(b"job")),
-        attempt: 0,
-        seat,
-    };
-    validator_tx(
-        seed,
-        TxBody::Decline(Decline {
-            seat,
-            reason: DeclineReason::Unavailable,
-        }),
-    )
+    let seat = SeatRef { job: protocol::digest::JobId(sha256(b"job")), attempt: 0, seat };
+    validator_tx(seed, TxBody::Decline(Decline { seat, reason: DeclineReason::Unavailable }))
 }
 
 /// An evidence report with `bytes` bytes of dummy content.
@@ -93,11 +77,7 @@ fn evidence(seed: u8, bytes: usize) -> Arc<Verified<Tx>> {
     let (a, b) = (vec![seed; bytes], Vec::new());
     validator_tx(
         seed,
-        TxBody::SubmitEvidence(SubmitEvidence {
-            kind: EvidenceKind::DoubleVote,
-            a,
-            b,
-        }),
+        TxBody::SubmitEvidence(SubmitEvidence { kind: EvidenceKind::DoubleVote, a, b }),
     )
 }
 
@@ -123,13 +103,7 @@ fn a_replacement_needs_a_ten_percent_higher_fee() {
     pool.offer(transfer(1, 0, 1_000), RICH).unwrap();
     let cheap = pool.offer(transfer(1, 0, 1_099), RICH);
     let needed = Amount(1_100);
-    assert_eq!(
-        cheap,
-        Err(PoolError::ReplaceFee {
-            needed,
-            offered: Amount(1_099)
-        })
-    );
+    assert_eq!(cheap, Err(PoolError::ReplaceFee { needed, offered: Amount(1_099) }));
     pool.offer(transfer(1, 0, 1_100), RICH).unwrap();
     assert_eq!(fees(&pool), [1_100]);
 }
@@ -137,20 +111,11 @@ fn a_replacement_needs_a_ten_percent_higher_fee() {
 #[test]
 fn waiting_transactions_count_against_the_balance() {
     let mut pool = Pool::default();
-    let poor = AccountView {
-        nonce: 0,
-        balance: Amount(1_700),
-    };
+    let poor = AccountView { nonce: 0, balance: Amount(1_700) };
     pool.offer(transfer(1, 0, 700), poor).unwrap();
     let spent = Amount(1_701);
     let refused = pool.offer(transfer(1, 1, 801), poor);
-    assert_eq!(
-        refused,
-        Err(PoolError::Overspent {
-            spent,
-            balance: poor.balance
-        })
-    );
+    assert_eq!(refused, Err(PoolError::Overspent { spent, balance: poor.balance }));
     pool.offer(transfer(1, 1, 800), poor).unwrap();
     pool.remove(&transfer(1, 1, 800).tx_id(&chain()));
     pool.offer(transfer(1, 1, 750), poor).unwrap();
@@ -201,10 +166,7 @@ fn transactions_that_the_account_cannot_pay_are_removed() {
         let fee = 700 + nonce;
         pool.offer(transfer(1, nonce, fee), RICH).unwrap();
     }
-    let left = AccountView {
-        nonce: 1,
-        balance: Amount(1_700),
-    };
+    let left = AccountView { nonce: 1, balance: Amount(1_700) };
     pool.advance(Height(11), |_| left);
     assert_eq!(fees(&pool), [701, 702]);
 }

@@ -106,11 +106,7 @@ impl Rebroadcast {
     /// one signer.
     #[must_use]
     pub fn new(peer_limit: Rate) -> Self {
-        Self {
-            rate: TokenBucket::new(peer_limit.sending()),
-            waiting: BTreeMap::new(),
-            arrivals: 0,
-        }
+        Self { rate: TokenBucket::new(peer_limit.sending()), waiting: BTreeMap::new(), arrivals: 0 }
     }
 
     /// Adds a transaction, or replaces the copy that waits. `deadline` is the last block for which it is broadcast.

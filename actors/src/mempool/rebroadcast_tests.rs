@@ -17,11 +17,7 @@ const NONE: [u16; 0] = [];
 fn own_tx(seat: u16, height: u64) -> Arc<Verified<Tx>> {
     let key = SecretKey::from_bytes(&[9; 32]).unwrap();
     let chain = ChainId::of_genesis(b"own");
-    let seat = SeatRef {
-        job: JobId(sha256(b"job")),
-        attempt: 0,
-        seat,
-    };
+    let seat = SeatRef { job: JobId(sha256(b"job")), attempt: 0, seat };
     let reason = DeclineReason::Unavailable;
     let body = TxBody::Decline(Decline { seat, reason });
     let signed = crate::seat::sign_validator_tx(&key, &chain, body, Height(height + 16), None);
@@ -78,17 +74,9 @@ fn missing_transactions_are_rebroadcast_with_new_bytes() {
         sent(&mut schedule, height, NOW)
     };
     assert_eq!(after_block(1, &[1, 2], &[]), [1, 2]);
-    assert_eq!(
-        after_block(2, &[1, 2], &[1, 2]),
-        NONE,
-        "not sent again after only one block"
-    );
+    assert_eq!(after_block(2, &[1, 2], &[1, 2]), NONE, "not sent again after only one block");
     assert_eq!(after_block(3, &[2], &[2]), [2]);
-    assert_eq!(
-        after_block(6, &[], &[2]),
-        NONE,
-        "the same signed bytes are sent only once"
-    );
+    assert_eq!(after_block(6, &[], &[2]), NONE, "the same signed bytes are sent only once");
     assert_eq!(after_block(7, &[2], &[2]), [2]);
     assert_eq!(after_block(9, &[], &[]), NONE);
 }
@@ -102,9 +90,8 @@ fn the_rate_limit_of_peers_is_never_exceeded() {
     // `below` draws a number below its bound from a linear congruential generator.
     let mut random = 3_u64;
     let mut below = |bound: u64| {
-        random = random
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1_442_695_040_888_963_407);
+        random =
+            random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (random >> 33) % bound
     };
     let (mut now, mut received) = (NOW, 0);
@@ -115,10 +102,7 @@ fn the_rate_limit_of_peers_is_never_exceeded() {
         }
         now += Duration::from_millis(below(900));
         for _ in sent(&mut schedule, height, now) {
-            assert!(
-                peer_bucket.take(now).is_ok(),
-                "message {received} at height {height}"
-            );
+            assert!(peer_bucket.take(now).is_ok(), "message {received} at height {height}");
             received += 1;
         }
         // Every second block includes all waiting transactions.
@@ -152,16 +136,8 @@ fn included_and_expired_transactions_are_removed() {
         schedule.retain(Height(height), |_| validity);
         schedule.waiting.len()
     };
-    assert_eq!(
-        waiting_after(1, Validity::Later),
-        2,
-        "both may become valid"
-    );
+    assert_eq!(waiting_after(1, Validity::Later), 2, "both may become valid");
     assert_eq!(waiting_after(2, Validity::Now), 2);
     assert_eq!(waiting_after(4, Validity::Now), 1, "the second has expired");
-    assert_eq!(
-        waiting_after(5, Validity::Later),
-        0,
-        "the first was included"
-    );
+    assert_eq!(waiting_after(5, Validity::Later), 0, "the first was included");
 }

@@ -39,10 +39,7 @@ impl ProofSigner {
     /// current keys.
     fn signer(&self, snapshot: &ChainSnapshot) -> Option<(ValidatorId, Arc<SecretKey>)> {
         let state = &snapshot.state;
-        Some((
-            self.keys.serving_validator(state)?,
-            self.keys.session(state)?,
-        ))
+        Some((self.keys.serving_validator(state)?, self.keys.session(state)?))
     }
 
     /// Signs the proof of this node, and those of its sentries. `None` without a [`Self::signer`].

@@ -47,28 +47,20 @@ impl PublicBlobs {
     /// Whether a blob is public.
     #[must_use]
     pub fn contains(&self, key: &Digest) -> bool {
-        self.inner
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .keys
-            .contains(key)
+        self.inner.read().unwrap_or_else(PoisonError::into_inner).keys.contains(key)
     }
 
     /// Makes manifest and file of a model public, if the manifest is stored.
     pub(crate) fn add_model(&self, storage: &StorageHandle, root: Digest) {
         self.add_with_file(storage, root, |bytes| {
-            decode_canonical::<ModelManifest>(bytes)
-                .ok()
-                .map(|model| model.file.sha256)
+            decode_canonical::<ModelManifest>(bytes).ok().map(|model| model.file.sha256)
         });
     }
 
     /// Makes manifest and bundle of an input public, if the manifest is stored.
     pub(crate) fn add_input(&self, storage: &StorageHandle, root: Digest) {
         self.add_with_file(storage, root, |bytes| {
-            decode_canonical::<InputManifest>(bytes)
-                .ok()
-                .map(|input| input.bundle.sha256)
+            decode_canonical::<InputManifest>(bytes).ok().map(|input| input.bundle.sha256)
         });
     }
 

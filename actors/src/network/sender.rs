@@ -29,8 +29,7 @@ impl NetworkSender {
         match command(&self.net) {
             Ok(()) | Err(CommandError::Ended) => {}
             Err(error @ CommandError::Stuck) => {
-                self.supervisor
-                    .raise(Fatal::new(HaltReason::Stuck, error.to_string()));
+                self.supervisor.raise(Fatal::new(HaltReason::Stuck, error.to_string()));
             }
             Err(error) => tracing::debug!(%error, "network_busy"),
         }

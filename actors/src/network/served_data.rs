@@ -71,10 +71,7 @@ impl ServedData {
 impl net::Chain for ServedData {
     fn tip(&self) -> Tip {
         let snapshot = self.views.snapshots.borrow();
-        Tip {
-            height: snapshot.height,
-            block: snapshot.block,
-        }
+        Tip { height: snapshot.height, block: snapshot.block }
     }
 
     fn round_messages(&self, height: Height, round: Round) -> Vec<Vec<u8>> {
@@ -100,13 +97,9 @@ impl net::Chain for ServedData {
             let Ok(Some(stored)) = self.storage.blocks().block(height) else {
                 break;
             };
-            bytes = bytes
-                .saturating_add(stored.block.len())
-                .saturating_add(stored.certificate.len());
-            blocks.push(DecidedBlock {
-                block: stored.block,
-                certificate: stored.certificate,
-            });
+            bytes =
+                bytes.saturating_add(stored.block.len()).saturating_add(stored.certificate.len());
+            blocks.push(DecidedBlock { block: stored.block, certificate: stored.certificate });
             height = height.next();
         }
         match self.byzantine() {

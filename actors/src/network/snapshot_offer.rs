@@ -24,9 +24,7 @@ pub(crate) fn make(
     from: Height,
 ) -> Option<SnapshotOffer> {
     let manifests = storage.snapshots().manifests();
-    let snapshot = manifests
-        .iter()
-        .find_map(|manifest| certify(storage, manifest))?;
+    let snapshot = manifests.iter().find_map(|manifest| certify(storage, manifest))?;
     let snapshot_height = snapshot.manifest.height;
     if snapshot_height < from {
         return None;
@@ -38,16 +36,10 @@ pub(crate) fn make(
         _ => vec![requested],
     };
     let changes_max = OFFER_PATH_MAX.saturating_sub(path.len());
-    let changes = storage
-        .set_changes()
-        .between(from, snapshot_height, changes_max)
-        .ok()?;
+    let changes = storage.set_changes().between(from, snapshot_height, changes_max).ok()?;
     let reaches_snapshot = changes.len() < changes_max;
     path.extend(changes);
-    Some(SnapshotOffer {
-        path,
-        snapshot: reaches_snapshot.then_some(snapshot),
-    })
+    Some(SnapshotOffer { path, snapshot: reaches_snapshot.then_some(snapshot) })
 }
 
 /// Adds the header of the next block, which contains the snapshot's state root; `None` if that block is not

@@ -76,9 +76,7 @@ pub struct NodeParts {
 
 impl std::fmt::Debug for NodeParts {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("NodeParts")
-            .field("chain", &self.genesis.chain_id)
-            .finish_non_exhaustive()
+        f.debug_struct("NodeParts").field("chain", &self.genesis.chain_id).finish_non_exhaustive()
     }
 }
 
@@ -123,10 +121,8 @@ pub fn start(mut parts: NodeParts) -> Result<NodeHandle, StartError> {
     let (registry, supervisor) = (&parts.registry, parts.supervisor);
     let metrics = Metrics::new(registry)?;
     let (actors, mailboxes) = mailboxes::create(registry, &supervisor)?;
-    let (status_sender, validator_status) = watch::channel(ValidatorStatus::of(
-        &snapshot.state,
-        keys.validator(&snapshot.state),
-    ));
+    let (status_sender, validator_status) =
+        watch::channel(ValidatorStatus::of(&snapshot.state, keys.validator(&snapshot.state)));
     let public_blobs = PublicBlobs::default();
 
     let proofs = ProofSigner::new(keys.clone(), &parts.net);
@@ -137,15 +133,10 @@ pub fn start(mut parts: NodeParts) -> Result<NodeHandle, StartError> {
     let interface = served.node_interface(parts.peer_store);
     let (net, queues) = net::start(parts.net, interface, metrics.net.clone())?;
     let network = NetworkSender::new(net.clone(), supervisor.clone());
-    let sender = UnlimitedSender {
-        net: net.clone(),
-        network: network.clone(),
-    };
+    let sender = UnlimitedSender { net: net.clone(), network: network.clone() };
     let context = keys.byzantine_context(&snapshot.state, Arc::new(sender));
     // Set late: byzantine profiles need the network, which in turn needs `served` to start.
-    let byzantine = served
-        .byzantine
-        .get_or_init(|| ByzantineSwitch::new(parts.profiles, context));
+    let byzantine = served.byzantine.get_or_init(|| ByzantineSwitch::new(parts.profiles, context));
 
     let startup = Startup {
         timers: threads::start_clock(&actors, &supervisor)?,
@@ -198,8 +189,7 @@ fn start_actors(
     queues: EventQueues,
     status_sender: watch::Sender<ValidatorStatus>,
 ) -> Result<ActorSystem, StartError> {
-    node.audit
-        .record("node", "start", node.chain.to_string(), node.chain.0);
+    node.audit.record("node", "start", node.chain.to_string(), node.chain.0);
     publish_models(node, &startup.snapshot);
     let staking = domain_actors::staking(node, startup, status_sender);
     let escrow = domain_actors::escrow(node, startup);
@@ -219,19 +209,13 @@ fn start_actors(
     let gossiped = inbound_queue(queues.evidence, EvidenceActor::gossiped);
     mailboxes.evidence.start(domains, evidence, vec![gossiped]);
     let answers = inbound_queue(queues.bulk, BlobFetchActor::received);
-    mailboxes
-        .blob_fetch
-        .start(domains, blob_fetch, vec![answers]);
+    mailboxes.blob_fetch.start(domains, blob_fetch, vec![answers]);
     // Validator transactions have a separate queue, so that user transactions cannot delay them.
     let relayed =
         [queues.validator_tx, queues.tx].map(|queue| inbound_queue(queue, MempoolActor::relayed));
-    mailboxes
-        .mempool
-        .start(&arbiters.mempool, mempool, relayed.into());
+    mailboxes.mempool.start(&arbiters.mempool, mempool, relayed.into());
     let messages = inbound_queue(queues.consensus, ConsensusActor::inbound);
-    mailboxes
-        .consensus
-        .start(&arbiters.consensus, consensus, vec![messages]);
+    mailboxes.consensus.start(&arbiters.consensus, consensus, vec![messages]);
     Ok(system)
 }
 
@@ -240,7 +224,6 @@ fn publish_models(node: &Node, snapshot: &ChainSnapshot) {
     let requests = &snapshot.state.requests;
     let jobs = snapshot.state.live_jobs().into_iter();
     for request in jobs.filter_map(|job| requests.get(&job)) {
-        node.public_blobs
-            .add_model(&node.storage, request.spec.model_root());
+        node.public_blobs.add_model(&node.storage, request.spec.model_root());
     }
 }

@@ -120,10 +120,7 @@ pub(super) fn consensus(node: &Node, startup: &Startup, start: ConsensusStart) -
     let parts = ConsensusParts {
         chain: node.chain,
         keys: node.keys.clone(),
-        journal: Journal {
-            storage: node.storage.clone(),
-            own: actors.consensus.clone(),
-        },
+        journal: Journal { storage: node.storage.clone(), own: actors.consensus.clone() },
         mempool: actors.mempool.clone(),
         network: node.network.clone(),
         publisher: Publisher {

@@ -108,10 +108,7 @@ pub(super) fn execution(node: &Node, startup: &Startup) -> io::Result<ExecutionA
     metrics.set_host(engine.slots(), &engine.tier());
     let outbox = node.actors.execution.clone();
     let report = Arc::new(move |seat, end| {
-        outbox.tell(ExecutionMessage::RunEnded {
-            seat,
-            end: Box::new(end),
-        });
+        outbox.tell(ExecutionMessage::RunEnded { seat, end: Box::new(end) });
     });
     Ok(ExecutionActor {
         workflow: Execution::default(),

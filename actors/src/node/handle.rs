@@ -67,10 +67,7 @@ impl SubmitError {
 
 impl NodeHandle {
     pub(super) fn new(node: Node, storage: Storage, system: ActorSystem) -> Self {
-        Self {
-            node: Arc::new(node),
-            running: Arc::new(Mutex::new(Some((storage, system)))),
-        }
+        Self { node: Arc::new(node), running: Arc::new(Mutex::new(Some((storage, system)))) }
     }
 
     #[must_use]
@@ -86,9 +83,7 @@ impl NodeHandle {
         let verified = signed.verify(&self.node.chain);
         let tx = Box::new(verified.map_err(|_| SubmitError::Signature)?);
         let mempool = &self.node.actors.mempool;
-        Ok(mempool
-            .ask(|reply| MempoolMessage::Submit { tx, reply })
-            .await?)
+        Ok(mempool.ask(|reply| MempoolMessage::Submit { tx, reply }).await?)
     }
 
     /// Returns a transaction if it waits in the mempool.
@@ -96,11 +91,7 @@ impl NodeHandle {
     /// # Errors
     /// [`AskError`] if the node is stopping.
     pub async fn pending_tx(&self, id: TxId) -> Result<Option<Arc<Verified<Tx>>>, AskError> {
-        self.node
-            .actors
-            .mempool
-            .ask(|reply| MempoolMessage::Lookup { id, reply })
-            .await
+        self.node.actors.mempool.ask(|reply| MempoolMessage::Lookup { id, reply }).await
     }
 
     /// Returns the nonce for the next transaction of an account, after those in the mempool.
@@ -108,11 +99,7 @@ impl NodeHandle {
     /// # Errors
     /// [`AskError`] if the node is stopping.
     pub async fn next_nonce(&self, account: Address) -> Result<u64, AskError> {
-        self.node
-            .actors
-            .mempool
-            .ask(|reply| MempoolMessage::NextNonce { account, reply })
-            .await
+        self.node.actors.mempool.ask(|reply| MempoolMessage::NextNonce { account, reply }).await
     }
 
     #[must_use]
@@ -230,11 +217,7 @@ impl NodeHandle {
         let (keys, state) = (&self.node.keys, &snapshot.state);
         let (consensus, session) = (keys.consensus(state)?, keys.session(state)?);
         let vrf = keys.vrf(state)?;
-        let keys = HostKeys {
-            consensus: &consensus,
-            session: &session,
-            vrf: &vrf,
-        };
+        let keys = HostKeys { consensus: &consensus, session: &session, vrf: &vrf };
         let peer_id = self.node.net.peer_id().to_string();
         Some(registrant.register(moniker, peer_id, Amount::ZERO, keys))
     }
@@ -293,8 +276,7 @@ impl NodeHandle {
             return Ok(());
         };
         let node = &self.node;
-        node.audit
-            .record("node", "stop", node.chain.to_string(), Digest::ZERO);
+        node.audit.record("node", "stop", node.chain.to_string(), Digest::ZERO);
         node.supervisor.close();
         node.net.shutdown();
         system.stop();

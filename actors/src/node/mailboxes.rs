@@ -20,23 +20,12 @@ use crate::mempool::actor::MempoolActor;
 use crate::staking::actor::StakingActor;
 use crate::supervisor::Supervisor;
 
-const CONSENSUS: MailboxCapacity = MailboxCapacity {
-    vital_messages: 4_096,
-    other_messages: 1_024,
-};
-const MEMPOOL: MailboxCapacity = MailboxCapacity {
-    vital_messages: 256,
-    other_messages: 4_096,
-};
-const BLOB_FETCH: MailboxCapacity = MailboxCapacity {
-    vital_messages: 4_096,
-    other_messages: 1_024,
-};
+const CONSENSUS: MailboxCapacity = MailboxCapacity { vital_messages: 4_096, other_messages: 1_024 };
+const MEMPOOL: MailboxCapacity = MailboxCapacity { vital_messages: 256, other_messages: 4_096 };
+const BLOB_FETCH: MailboxCapacity =
+    MailboxCapacity { vital_messages: 4_096, other_messages: 1_024 };
 /// Capacity for each of the staking, escrow, jobs, execution and evidence actors.
-const DOMAIN: MailboxCapacity = MailboxCapacity {
-    vital_messages: 4_096,
-    other_messages: 256,
-};
+const DOMAIN: MailboxCapacity = MailboxCapacity { vital_messages: 4_096, other_messages: 256 };
 
 /// Metrics label of the blob fetch actor. It differs from the actor's name because labels are a
 /// stable interface.
@@ -63,10 +52,7 @@ impl ActorHandles {
     pub(super) async fn flush(&self) -> Result<(), &'static str> {
         self.consensus.flush().await.map_err(|_| "consensus")?;
         self.mempool.flush().await.map_err(|_| "mempool")?;
-        self.blob_fetch
-            .flush()
-            .await
-            .map_err(|_| BLOB_FETCH_LABEL)?;
+        self.blob_fetch.flush().await.map_err(|_| BLOB_FETCH_LABEL)?;
         self.staking.flush().await.map_err(|_| "staking")?;
         self.escrow.flush().await.map_err(|_| "escrow")?;
         self.jobs.flush().await.map_err(|_| "jobs")?;
@@ -103,16 +89,8 @@ pub(super) fn create(
     let (jobs, jobs_mailbox) = factory.mailbox("jobs", DOMAIN);
     let (execution, execution_mailbox) = factory.mailbox("execution", DOMAIN);
     let (evidence, evidence_mailbox) = factory.mailbox("evidence", DOMAIN);
-    let handles = ActorHandles {
-        consensus,
-        mempool,
-        blob_fetch,
-        staking,
-        escrow,
-        jobs,
-        execution,
-        evidence,
-    };
+    let handles =
+        ActorHandles { consensus, mempool, blob_fetch, staking, escrow, jobs, execution, evidence };
     let mailboxes = Mailboxes {
         consensus: consensus_mailbox,
         mempool: mempool_mailbox,

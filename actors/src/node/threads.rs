@@ -49,11 +49,7 @@ impl ActorSystem {
         let thread = Builder::new().name("actors".into()).spawn(system)?;
         let ended = |_| io::Error::other("the actor system has ended");
         let [consensus, mempool, domains] = receiver.recv().map_err(ended)?;
-        let arbiters = Arbiters {
-            consensus,
-            mempool,
-            domains,
-        };
+        let arbiters = Arbiters { consensus, mempool, domains };
         Ok((Self { stop, thread }, arbiters))
     }
 

@@ -56,8 +56,7 @@ impl NodeHandle {
         if found != claimed {
             return Err(BlobAccessError::WrongHash { found, claimed });
         }
-        self.request_blobs(|storage, reply| storage.put_chunk(claimed, bytes, reply))
-            .await
+        self.request_blobs(|storage, reply| storage.put_chunk(claimed, bytes, reply)).await
     }
 
     /// Returns the missing chunks of a manifest's file.
@@ -67,8 +66,7 @@ impl NodeHandle {
     /// not reply.
     pub async fn missing_chunks(&self, manifest: &[u8]) -> Result<Vec<Digest>, BlobAccessError> {
         let (_, file) = read_manifest(manifest)?;
-        self.request_blobs(|storage, reply| storage.chunks_to_upload(file, reply))
-            .await
+        self.request_blobs(|storage, reply| storage.chunks_to_upload(file, reply)).await
     }
 
     /// Assembles a manifest's file from the stored chunks and, if it is complete, stores the manifest
@@ -81,12 +79,9 @@ impl NodeHandle {
     pub async fn put_manifest(&self, bytes: Vec<u8>) -> Result<ManifestPut, BlobAccessError> {
         let (artifact, file) = read_manifest(&bytes)?;
         let root = artifact.root();
-        let missing = self
-            .request_blobs(|storage, reply| storage.assemble(file, reply))
-            .await?;
+        let missing = self.request_blobs(|storage, reply| storage.assemble(file, reply)).await?;
         if missing.is_empty() {
-            self.request_blobs(|storage, reply| storage.put_manifest(root, bytes, reply))
-                .await?;
+            self.request_blobs(|storage, reply| storage.put_manifest(root, bytes, reply)).await?;
             if let Artifact::Model(_) = artifact {
                 self.node.public_blobs.add_model(&self.node.storage, root);
             }
@@ -99,8 +94,7 @@ impl NodeHandle {
     /// # Errors
     /// [`BlobAccessError`] if storage does not reply.
     pub async fn blob_length(&self, key: Digest) -> Result<Option<u64>, BlobAccessError> {
-        self.request_blobs(|storage, reply| storage.blob_length(key, reply))
-            .await
+        self.request_blobs(|storage, reply| storage.blob_length(key, reply)).await
     }
 
     /// Whether a manifest is stored together with its file. Storage reads only a bounded number of
@@ -109,8 +103,7 @@ impl NodeHandle {
     /// # Errors
     /// [`BlobAccessError`] if storage does not reply.
     pub async fn has_manifest(&self, root: Digest) -> Result<bool, BlobAccessError> {
-        self.request_blobs(|storage, reply| storage.has_file_of(root, reply))
-            .await
+        self.request_blobs(|storage, reply| storage.has_file_of(root, reply)).await
     }
 
     /// Reads an output blob and checks it against `result_root`, on which the committee agreed.

@@ -76,12 +76,7 @@ impl StakingMetrics {
         for cause in JAIL_CAUSES {
             metrics.last_jail.with_label_values(&[cause.name()]);
         }
-        for offence in [
-            "double_vote",
-            "double_proposal",
-            "wrong_result",
-            "wrong_juror",
-        ] {
+        for offence in ["double_vote", "double_proposal", "wrong_result", "wrong_juror"] {
             metrics.slashed.with_label_values(&[offence]);
             for own in ["true", "false"] {
                 metrics.slashes.with_label_values(&[offence, own]);
@@ -112,26 +107,14 @@ impl StakingEffects {
             Intent::Publish(status) => self.publish(status),
             Intent::Activate { deadline } => self.activate(snapshot, deadline),
             Intent::Audit { action, body } => {
-                let subject = self
-                    .own_validator(snapshot)
-                    .map(|own| own.to_text())
-                    .unwrap_or_default();
+                let subject =
+                    self.own_validator(snapshot).map(|own| own.to_text()).unwrap_or_default();
                 self.audit.record("staking", action, subject, body);
             }
-            Intent::Slashed {
-                offence,
-                amount,
-                own,
-            } => {
+            Intent::Slashed { offence, amount, own } => {
                 let own = if own { "true" } else { "false" };
-                self.metrics
-                    .slashes
-                    .with_label_values(&[offence.name(), own])
-                    .inc();
-                self.metrics
-                    .slashed
-                    .with_label_values(&[offence.name()])
-                    .inc_by(amount.0);
+                self.metrics.slashes.with_label_values(&[offence.name(), own]).inc();
+                self.metrics.slashed.with_label_values(&[offence.name()]).inc_by(amount.0);
             }
             Intent::SaveHeight(height) => {
                 self.audit.save_processed_height(actor_id::STAKING, height)
@@ -174,13 +157,8 @@ impl StakingEffects {
             }
         }
         self.metrics.state.reset();
-        self.metrics
-            .state
-            .with_label_values(&[status.state.name()])
-            .set(1);
-        self.metrics
-            .stake
-            .set(i64::try_from(status.bonded.0).unwrap_or(i64::MAX));
+        self.metrics.state.with_label_values(&[status.state.name()]).set(1);
+        self.metrics.stake.set(i64::try_from(status.bonded.0).unwrap_or(i64::MAX));
         self.status_sender.send_replace(status);
     }
 }

@@ -13,21 +13,12 @@ fn id(seed: &[u8]) -> ValidatorId {
 }
 
 fn active() -> ValidatorStatus {
-    ValidatorStatus {
-        state: ValidatorState::Active,
-        bonded: Amount(10),
-        awaits_heartbeat: false,
-    }
+    ValidatorStatus { state: ValidatorState::Active, bonded: Amount(10), awaits_heartbeat: false }
 }
 
 /// The input for a committed block. The hash of `set` stands for the digest of the validator set.
 fn committed(height: u64, events: Vec<Event>, status: ValidatorStatus, set: &[u8]) -> Committed {
-    Committed {
-        height: Height(height),
-        events,
-        status,
-        set: sha256(set),
-    }
+    Committed { height: Height(height), events, status, set: sha256(set) }
 }
 
 fn slashed(validator: ValidatorId) -> Event {
@@ -46,14 +37,7 @@ fn changes_are_published_once() {
     let mut staking = Staking::new(Height(0));
     staking.set_validator(Some(id(b"me")));
     let first = staking.step(&committed(1, vec![], active(), b"set"));
-    assert_eq!(
-        first,
-        [
-            Intent::Admit,
-            Intent::Publish(active()),
-            Intent::SaveHeight(Height(1))
-        ]
-    );
+    assert_eq!(first, [Intent::Admit, Intent::Publish(active()), Intent::SaveHeight(Height(1))]);
     assert_eq!(
         staking.step(&committed(2, vec![], active(), b"set")),
         [Intent::SaveHeight(Height(2))]
@@ -74,10 +58,7 @@ fn registered_and_rotated_keys_update_the_admitted_validators() {
         self_bond: Amount(10),
         active_from: Height(9),
     };
-    let rotated = Event::KeysRotated {
-        validator: id(b"other"),
-        serial: 1,
-    };
+    let rotated = Event::KeysRotated { validator: id(b"other"), serial: 1 };
     for (height, event) in (2..).zip([registered, rotated]) {
         assert_eq!(
             staking.step(&committed(height, vec![event], active(), b"set")),
@@ -90,11 +71,7 @@ fn registered_and_rotated_keys_update_the_admitted_validators() {
 fn a_restart_publishes_the_status_of_a_processed_height() {
     let mut staking = Staking::new(Height(9));
     let intents = staking.step(&committed(9, vec![slashed(id(b"me"))], active(), b"set"));
-    assert_eq!(
-        intents,
-        [Intent::Admit, Intent::Publish(active())],
-        "no event is audited again"
-    );
+    assert_eq!(intents, [Intent::Admit, Intent::Publish(active())], "no event is audited again");
 }
 
 /// Goal: the node activates new stake with a heartbeat transaction, and sends another one if the
@@ -103,10 +80,7 @@ fn a_restart_publishes_the_status_of_a_processed_height() {
 #[test]
 fn the_node_activates_pending_stake_with_a_heartbeat() {
     let mut staking = Staking::new(Height(0));
-    let awaiting = ValidatorStatus {
-        awaits_heartbeat: true,
-        ..active()
-    };
+    let awaiting = ValidatorStatus { awaits_heartbeat: true, ..active() };
     // Returns the height and the last valid height of the heartbeat, if one is sent.
     let mut sent = |height: u64, status: &ValidatorStatus| {
         let intents = staking.step(&committed(height, vec![], status.clone(), b"set"));
@@ -117,9 +91,7 @@ fn the_node_activates_pending_stake_with_a_heartbeat() {
         until.map(|until| (height, until))
     };
     assert_eq!(sent(1, &active()), None);
-    let found: Vec<_> = (2..14)
-        .filter_map(|height| sent(height, &awaiting))
-        .collect();
+    let found: Vec<_> = (2..14).filter_map(|height| sent(height, &awaiting)).collect();
     assert_eq!(found, [(2, 7), (8, 13)]);
     assert_eq!(sent(14, &active()), None);
     assert_eq!(sent(15, &awaiting), Some((15, 20)));
@@ -129,32 +101,14 @@ fn the_node_activates_pending_stake_with_a_heartbeat() {
 fn only_events_of_the_own_validator_are_audited() {
     let me = id(b"me");
     let evidence = EvidenceId(Digest::ZERO);
-    let jailed = |validator| Event::Jailed {
-        validator,
-        cause: JailCause::Absence,
-        until: Height(9),
-    };
+    let jailed =
+        |validator| Event::Jailed { validator, cause: JailCause::Absence, until: Height(9) };
     let cases = [
         (jailed(me), Some("validator_jailed")),
         (jailed(id(b"other")), None),
-        (
-            Event::Unjailed { validator: me },
-            Some("validator_unjailed"),
-        ),
-        (
-            Event::Tombstoned {
-                validator: me,
-                evidence,
-            },
-            Some("validator_tombstoned"),
-        ),
-        (
-            Event::Tombstoned {
-                validator: id(b"other"),
-                evidence,
-            },
-            None,
-        ),
+        (Event::Unjailed { validator: me }, Some("validator_unjailed")),
+        (Event::Tombstoned { validator: me, evidence }, Some("validator_tombstoned")),
+        (Event::Tombstoned { validator: id(b"other"), evidence }, None),
     ];
     let mut staking = Staking::new(Height(0));
     staking.set_validator(Some(me));
@@ -174,25 +128,11 @@ fn slashes_of_all_validators_are_counted() {
     let mut staking = Staking::new(Height(0));
     staking.set_validator(Some(me));
     staking.step(&committed(1, vec![], active(), b"set"));
-    let intents = staking.step(&committed(
-        2,
-        vec![slashed(id(b"other")), slashed(me)],
-        active(),
-        b"set",
-    ));
+    let intents =
+        staking.step(&committed(2, vec![slashed(id(b"other")), slashed(me)], active(), b"set"));
     let offence = Offence::DoubleVote;
-    let slash = |own| Intent::Slashed {
-        offence,
-        amount: Amount(3),
-        own,
-    };
+    let slash = |own| Intent::Slashed { offence, amount: Amount(3), own };
     assert_eq!(intents[0], slash(false));
     assert_eq!(intents[1], slash(true));
-    assert!(matches!(
-        intents[2],
-        Intent::Audit {
-            action: "validator_slashed",
-            ..
-        }
-    ));
+    assert!(matches!(intents[2], Intent::Audit { action: "validator_slashed", .. }));
 }

@@ -96,14 +96,11 @@ impl ValidatorStatus {
         let validator_state = match (row.exit, row.jail) {
             (Some(Exit::Tombstoned(evidence)), _) => ValidatorState::Tombstoned { evidence },
             (Some(Exit::Gone), _) => ValidatorState::Gone,
-            (None, Some(jail)) => ValidatorState::Jailed {
-                cause: jail.cause,
-                until: jail.until,
-            },
+            (None, Some(jail)) => ValidatorState::Jailed { cause: jail.cause, until: jail.until },
             (None, None) if row.bonded < needed => ValidatorState::BelowMinBond { needed },
-            (None, None) if !row.is_active(needed) => ValidatorState::Waiting {
-                active_from: row.active_from,
-            },
+            (None, None) if !row.is_active(needed) => {
+                ValidatorState::Waiting { active_from: row.active_from }
+            }
             (None, None) => ValidatorState::Active,
         };
         Self {
@@ -171,13 +168,7 @@ impl Staking {
     /// Creates the reducer. `height` is the last height that was processed before this start.
     #[must_use]
     pub const fn new(height: Height) -> Self {
-        Self {
-            validator: None,
-            status: None,
-            set: None,
-            height,
-            activation_sent_at: None,
-        }
+        Self { validator: None, status: None, set: None, height, activation_sent_at: None }
     }
 
     /// Sets the node's own validator, which may be registered while the node runs.
@@ -219,9 +210,7 @@ impl Staking {
             return None;
         }
         self.activation_sent_at = Some(input.height);
-        Some(Intent::Activate {
-            deadline: deadline(input.height),
-        })
+        Some(Intent::Activate { deadline: deadline(input.height) })
     }
 
     fn is_own(&self, event: &Event) -> bool {
@@ -244,15 +233,8 @@ impl Staking {
     fn event_intents(&self, event: &Event) -> Vec<Intent> {
         let own = self.is_own(event);
         let mut intents = Vec::new();
-        if let Event::Slashed {
-            offence, amount, ..
-        } = event
-        {
-            intents.push(Intent::Slashed {
-                offence: *offence,
-                amount: *amount,
-                own,
-            });
+        if let Event::Slashed { offence, amount, .. } = event {
+            intents.push(Intent::Slashed { offence: *offence, amount: *amount, own });
         }
         let action = match event {
             Event::Jailed { .. } => "validator_jailed",
@@ -264,10 +246,7 @@ impl Staking {
             _ => return intents,
         };
         if own {
-            intents.push(Intent::Audit {
-                action,
-                body: sha256(&encode(event)),
-            });
+            intents.push(Intent::Audit { action, body: sha256(&encode(event)) });
         }
         intents
     }

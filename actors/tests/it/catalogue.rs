@@ -18,14 +18,8 @@ fn parse_source(source: &str) -> Vec<Row> {
             continue;
         };
         let variant = lines.peek().unwrap_or(&"");
-        let mut words = variant
-            .split(|c: char| !c.is_alphanumeric())
-            .filter(|w| !w.is_empty());
-        assert_eq!(
-            words.next(),
-            Some(class),
-            "class of {variant:?} and its comment"
-        );
+        let mut words = variant.split(|c: char| !c.is_alphanumeric()).filter(|w| !w.is_empty());
+        assert_eq!(words.next(), Some(class), "class of {variant:?} and its comment");
         let name = words.next().unwrap().to_owned();
         rows.push((from.to_owned(), to.to_owned(), name, class.to_owned()));
     }
@@ -34,10 +28,7 @@ fn parse_source(source: &str) -> Vec<Row> {
 
 /// Parses the Markdown table of messages.
 fn parse_page(page: &str) -> Vec<Row> {
-    let table = page
-        .split_once("| from | to |")
-        .expect("the table of messages")
-        .1;
+    let table = page.split_once("| from | to |").expect("the table of messages").1;
     table
         .lines()
         .skip(2)

@@ -50,9 +50,8 @@ pub(crate) fn genesis(validators: u8) -> Genesis {
         address: key.public().address(),
         balance: Amount::pal(pal),
     };
-    let mut accounts: Vec<GenesisAccount> = (1..=WALLETS)
-        .map(|seed| account(wallet(seed), 1_000))
-        .collect();
+    let mut accounts: Vec<GenesisAccount> =
+        (1..=WALLETS).map(|seed| account(wallet(seed), 1_000)).collect();
     accounts.extend((1..=validators).map(|seed| account(operator(seed), 100)));
     accounts.push(account(operator(JOINER_SEED), 2_000));
     let validator = |seed| GenesisValidator {
@@ -196,10 +195,7 @@ impl Cluster {
         let mut views = node.handle.net().watch_view();
         let listens = views.wait_for(|view| !view.listening.is_empty());
         self.runtime.block_on(async {
-            tokio::time::timeout(TIMEOUT, listens)
-                .await
-                .unwrap()
-                .unwrap();
+            tokio::time::timeout(TIMEOUT, listens).await.unwrap().unwrap();
         });
         self.nodes[index] = Some(node);
     }
@@ -215,10 +211,7 @@ impl Cluster {
         node.handle.shutdown().unwrap();
         let mut ended = node.handle.net().ended();
         self.runtime.block_on(async {
-            tokio::time::timeout(TIMEOUT, ended.wait_for(|ended| *ended))
-                .await
-                .unwrap()
-                .unwrap();
+            tokio::time::timeout(TIMEOUT, ended.wait_for(|ended| *ended)).await.unwrap().unwrap();
         });
     }
 
@@ -241,9 +234,7 @@ impl Cluster {
         let mut snapshots = self.node(index).watch_snapshot();
         let wait = snapshots.wait_for(|snapshot| condition(snapshot));
         let waited = self.runtime.block_on(async {
-            tokio::time::timeout(TIMEOUT, wait)
-                .await
-                .map(|s| s.unwrap().clone())
+            tokio::time::timeout(TIMEOUT, wait).await.map(|s| s.unwrap().clone())
         });
         waited.unwrap_or_else(|_| {
             let node = self.node(index);
@@ -259,9 +250,7 @@ impl Cluster {
     /// Waits until all running nodes have committed this height.
     pub(crate) fn wait_height(&self, height: u64) {
         for index in (0..self.nodes.len()).filter(|index| self.nodes[*index].is_some()) {
-            self.wait(index, &format!("height {height}"), |s| {
-                s.height >= Height(height)
-            });
+            self.wait(index, &format!("height {height}"), |s| s.height >= Height(height));
         }
     }
 
@@ -289,10 +278,7 @@ impl Cluster {
         let signed = Signed::sign(tx, key, &self.genesis.chain_id);
         let result = self.runtime.block_on(self.node(index).submit(signed));
         let result = result.unwrap();
-        assert!(
-            matches!(result, AdmissionResult::Admitted(_)),
-            "{nonce}: {result:?}"
-        );
+        assert!(matches!(result, AdmissionResult::Admitted(_)), "{nonce}: {result:?}");
     }
 
     /// Waits until an account has this balance on these nodes.
@@ -303,9 +289,7 @@ impl Cluster {
         balance: Amount,
     ) {
         for index in nodes {
-            self.wait(index, "the balance", |s| {
-                s.state.balance(&account) == balance
-            });
+            self.wait(index, "the balance", |s| s.state.balance(&account) == balance);
         }
     }
 
@@ -365,16 +349,10 @@ impl Cluster {
 
     /// Asserts that all running nodes have the same block at each height up to the lowest tip.
     pub(crate) fn assert_agreement(&self) {
-        let lowest = self
-            .running()
-            .map(|node| node.snapshot().height)
-            .min()
-            .unwrap();
+        let lowest = self.running().map(|node| node.snapshot().height).min().unwrap();
         for height in (1..=lowest.0).map(Height) {
-            let ids: HashSet<_> = self
-                .running()
-                .filter_map(|node| node.storage().blocks().id(height))
-                .collect();
+            let ids: HashSet<_> =
+                self.running().filter_map(|node| node.storage().blocks().id(height)).collect();
             assert_eq!(ids.len(), 1, "one block at height {height}: {ids:?}");
         }
     }

@@ -44,10 +44,7 @@ fn a_running_node_exports_its_metrics() {
         "palisade_validator_state",
         "palisade_audit_records_total",
     ] {
-        assert!(
-            names.iter().any(|found| found == name),
-            "{name} is missing from {names:?}"
-        );
+        assert!(names.iter().any(|found| found == name), "{name} is missing from {names:?}");
     }
 }
 

@@ -31,10 +31,9 @@ const TXS_PER_CLIENT: u64 = 17;
 fn sponsored_genesis() -> (Genesis, SecretKey) {
     let mut genesis = genesis(1);
     let sponsor = SecretKey::from_bytes(&[7; 32]).unwrap();
-    genesis.accounts.push(GenesisAccount {
-        address: sponsor.public().address(),
-        balance: price(&genesis),
-    });
+    genesis
+        .accounts
+        .push(GenesisAccount { address: sponsor.public().address(), balance: price(&genesis) });
     let genesis = Genesis::parse(genesis.to_toml().as_bytes()).unwrap();
     (genesis, sponsor)
 }
@@ -44,10 +43,7 @@ fn price(genesis: &Genesis) -> Amount {
 }
 
 fn sign(key: &SecretKey, nonce: u64, fee: u64, body: TxBody, chain: &ChainId) -> Verified<Tx> {
-    let tx = Tx {
-        fee: Amount(fee),
-        ..Tx::of_account(key.public(), nonce, Height(50), body)
-    };
+    let tx = Tx { fee: Amount(fee), ..Tx::of_account(key.public(), nonce, Height(50), body) };
     Signed::sign(tx, key, chain).verify(chain).unwrap()
 }
 
@@ -60,9 +56,7 @@ fn job(genesis: &Genesis, client: &SecretKey, nonce: u64, sponsor: Option<&Secre
         input: ManifestRef::new(1, sha256(b"input")),
         input_proof: Digest::ZERO,
         params: JobParams {
-            outputs: (0..8)
-                .map(|output| name(output).repeat(OUTPUT_NAME_BYTES_MAX))
-                .collect(),
+            outputs: (0..8).map(|output| name(output).repeat(OUTPUT_NAME_BYTES_MAX)).collect(),
             ..JobParams::default()
         },
         fuel_limit: Fuel(1),
@@ -98,10 +92,7 @@ fn conflicting_transactions_do_not_fill_a_block() {
     }
     let honest = job(&genesis, &wallet(1), 0, None);
     insert(sign(&wallet(1), 0, 10_000, honest, &genesis.chain_id));
-    assert!(
-        offered_bytes > BLOCK_BYTES_MAX,
-        "{offered_bytes} bytes do not fill a block"
-    );
+    assert!(offered_bytes > BLOCK_BYTES_MAX, "{offered_bytes} bytes do not fill a block");
 
     let executor = BlockExecutor::new(state.clone(), VerifiedTxs::default());
     let (session, vrf) = (key(1, "session"), vrf_key(1));

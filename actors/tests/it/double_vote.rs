@@ -54,9 +54,7 @@ fn a_double_vote_is_tombstoned() {
     let events = cluster.events(0).into_iter();
     let slashed: Amount = events
         .filter_map(|(_, event)| match event {
-            Event::Slashed {
-                validator, amount, ..
-            } => {
+            Event::Slashed { validator, amount, .. } => {
                 assert_eq!(validator, faulty, "only the faulty validator is slashed");
                 Some(amount)
             }
@@ -67,14 +65,7 @@ fn a_double_vote_is_tombstoned() {
     assert_eq!(state.evidence.len(), 1);
     for index in 0..3 {
         assert_eq!(*cluster.node(index).fatal().borrow(), None);
-        assert!(
-            state
-                .validators
-                .get(&cluster.validator(index))
-                .unwrap()
-                .exit
-                .is_none()
-        );
+        assert!(state.validators.get(&cluster.validator(index)).unwrap().exit.is_none());
     }
     cluster.assert_agreement();
 }
@@ -98,10 +89,8 @@ fn included_evidence_is_redundant_except_against_the_own_key() {
     };
     let pair = Equivocation::votes(vote(b"one"), vote(b"other")).unwrap();
     let (body, valid_until) = pairs::report(&pair, Height(0));
-    let report = Tx {
-        fee: Amount(100_000),
-        ..Tx::of_account(wallet(1).public(), 0, valid_until, body)
-    };
+    let report =
+        Tx { fee: Amount(100_000), ..Tx::of_account(wallet(1).public(), 0, valid_until, body) };
     let report = Signed::sign(report, &wallet(1), &chain);
     let block = BlockContext {
         height: Height(1),

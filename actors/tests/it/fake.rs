@@ -58,20 +58,9 @@ impl Engine for FakeEngine {
 impl RunSlot for FakeSlot {
     fn run(&mut self, work: &SeatWork, _: &CancelToken) -> RunEnd {
         self.0.wait_until_open();
-        assert_ne!(
-            work.bundle.first(),
-            Some(&PANIC_BYTE),
-            "the input requests a panic"
-        );
-        let sum = work
-            .bundle
-            .iter()
-            .fold(0, |sum: u8, byte| sum.wrapping_add(*byte));
-        let count: u32 = if work.bundle.first() == Some(&LONG_OUTPUT_BYTE) {
-            300_000
-        } else {
-            1
-        };
+        assert_ne!(work.bundle.first(), Some(&PANIC_BYTE), "the input requests a panic");
+        let sum = work.bundle.iter().fold(0, |sum: u8, byte| sum.wrapping_add(*byte));
+        let count: u32 = if work.bundle.first() == Some(&LONG_OUTPUT_BYTE) { 300_000 } else { 1 };
         let outputs = [OutputTensor {
             name: "sum".to_owned(),
             dtype: Dtype::U8,

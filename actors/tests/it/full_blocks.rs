@@ -34,8 +34,5 @@ fn large_blocks_are_fetched_separately() {
         .filter_map(|height| blocks.block(Height(height)).unwrap())
         .map(|stored| stored.block.len())
         .max();
-    assert!(
-        longest > Some(GOSSIP_MESSAGE_BYTES_MAX),
-        "the longest block has {longest:?} bytes"
-    );
+    assert!(longest > Some(GOSSIP_MESSAGE_BYTES_MAX), "the longest block has {longest:?} bytes");
 }

@@ -18,14 +18,8 @@ fn an_observer_follows_the_chain_and_accepts_transactions() {
     let to = Address([8; 20]);
     cluster.submit(OBSERVER, &wallet(1), transfer(to, Amount::pal(1)));
     cluster.wait_balance([0, OBSERVER], to, Amount::pal(1));
-    assert_eq!(
-        cluster.node(OBSERVER).validator_status().state,
-        ValidatorState::Unregistered
-    );
-    assert!(
-        cluster.node(OBSERVER).heartbeat().is_none(),
-        "an observer cannot sign a heartbeat"
-    );
+    assert_eq!(cluster.node(OBSERVER).validator_status().state, ValidatorState::Unregistered);
+    assert!(cluster.node(OBSERVER).heartbeat().is_none(), "an observer cannot sign a heartbeat");
     cluster.assert_agreement();
 }
 
@@ -41,11 +35,7 @@ fn a_registered_node_votes_after_its_activation() {
         operator: operator.public().address(),
         nonce: 0,
     };
-    let keys = HostKeys {
-        consensus: &consensus,
-        session: &session,
-        vrf: &vrf_key(JOINER_SEED),
-    };
+    let keys = HostKeys { consensus: &consensus, session: &session, vrf: &vrf_key(JOINER_SEED) };
     let peer_id = node_key(JOINER_SEED).peer_id().to_string();
     let body = registrant.register("joiner".to_owned(), peer_id, Amount::pal(1_000), keys);
     cluster.submit(0, &operator, TxBody::RegisterValidator(body));
@@ -55,10 +45,8 @@ fn a_registered_node_votes_after_its_activation() {
     cluster.wait(JOINER, "its own activation", |_| {
         cluster.node(JOINER).validator_status().state == ValidatorState::Active
     });
-    let heartbeat = cluster
-        .node(JOINER)
-        .heartbeat()
-        .expect("a registered validator can sign a heartbeat");
+    let heartbeat =
+        cluster.node(JOINER).heartbeat().expect("a registered validator can sign a heartbeat");
     assert!(cluster.node(0).storage().blocks().id(heartbeat.height) == Some(heartbeat.block));
     cluster.assert_agreement();
 }

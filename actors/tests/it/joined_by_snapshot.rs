@@ -44,11 +44,7 @@ fn a_node_joins_by_a_snapshot() {
 
     cluster.stop_node(OBSERVER);
     cluster.start_node(OBSERVER);
-    assert_eq!(
-        first_height(&cluster),
-        first,
-        "a restart fetches no new snapshot"
-    );
+    assert_eq!(first_height(&cluster), first, "a restart fetches no new snapshot");
 
     cluster.stop_node(OBSERVER);
     let data = cluster.home(OBSERVER).join("data");

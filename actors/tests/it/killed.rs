@@ -29,30 +29,16 @@ fn the_fourth_node() {
     };
     let peers: Vec<Multiaddr> = peers.split(',').map(|text| text.parse().unwrap()).collect();
     let profiles: Arc<dyn Profiles> = Arc::new(NoProfiles);
-    let _node = start_node(
-        &genesis(4),
-        Path::new(&home),
-        FOURTH,
-        peers,
-        None,
-        &profiles,
-        &Gate::default(),
-    )
-    .unwrap();
+    let _node =
+        start_node(&genesis(4), Path::new(&home), FOURTH, peers, None, &profiles, &Gate::default())
+            .unwrap();
     let mut buffer = [0];
-    while std::io::stdin()
-        .read(&mut buffer)
-        .is_ok_and(|count| count > 0)
-    {}
+    while std::io::stdin().read(&mut buffer).is_ok_and(|count| count > 0) {}
 }
 
 /// Starts the fourth node in a child process, by running this test binary again.
 fn spawn(cluster: &Cluster) -> Child {
-    let peers: Vec<String> = cluster
-        .addresses()
-        .iter()
-        .map(Multiaddr::to_string)
-        .collect();
+    let peers: Vec<String> = cluster.addresses().iter().map(Multiaddr::to_string).collect();
     Command::new(std::env::current_exe().unwrap())
         .args(["--exact", "killed::the_fourth_node", "--nocapture"])
         .env(HOME_VAR, cluster.home(FOURTH))
@@ -83,15 +69,11 @@ fn a_killed_node_comes_back_and_signs() {
     let mut height = wait_signature(&cluster, key, Height(0));
     for round in 0..5 {
         // Vary the number of blocks between the node's first signature and the kill.
-        cluster.wait(0, "the height of the kill", |s| {
-            s.height >= height.plus(round % 3)
-        });
+        cluster.wait(0, "the height of the kill", |s| s.height >= height.plus(round % 3));
         child.kill().unwrap();
         child.wait().unwrap();
         let killed_at = cluster.node(0).snapshot().height;
-        cluster.wait(0, "two blocks without the killed node", |s| {
-            s.height >= killed_at.plus(2)
-        });
+        cluster.wait(0, "two blocks without the killed node", |s| s.height >= killed_at.plus(2));
         let restarted_at = cluster.node(0).snapshot().height;
         child = spawn(&cluster);
         height = wait_signature(&cluster, key, restarted_at);

@@ -42,10 +42,9 @@ fn revealed_outputs(cluster: &Cluster) -> Vec<(Digest, Vec<Digest>)> {
         let hashes = (0_u16..).zip(&head.seats).filter_map(|(seat, _)| {
             let (job, attempt) = (*job, head.attempt);
             match state.seats.get(&SeatRef { job, attempt, seat })?.state {
-                SeatState::Revealed(Reveal {
-                    output: Output::Blob { sha256, .. },
-                    ..
-                }) => Some(sha256),
+                SeatState::Revealed(Reveal { output: Output::Blob { sha256, .. }, .. }) => {
+                    Some(sha256)
+                }
                 _ => None,
             }
         });

@@ -20,9 +20,7 @@ use crate::fake::LONG_OUTPUT_BYTE;
 
 /// A dummy model file. It is larger than one chunk, so that it has to be assembled.
 fn model_file() -> Vec<u8> {
-    (0..300_000_u32)
-        .map(|n| u8::try_from(n % 251).unwrap())
-        .collect()
+    (0..300_000_u32).map(|n| u8::try_from(n % 251).unwrap()).collect()
 }
 
 fn model(file: &[u8]) -> ModelManifest {
@@ -33,16 +31,8 @@ fn model(file: &[u8]) -> ModelManifest {
         name: "sum".to_owned(),
         licence: "Apache-2.0".to_owned(),
         file: FileDigest::of(file),
-        inputs: vec![InputSpec {
-            name: "x".to_owned(),
-            dtype: Dtype::U8,
-            dims,
-        }],
-        outputs: vec![OutputSpec {
-            name: "sum".to_owned(),
-            dtype: Some(Dtype::U8),
-            rank: Some(1),
-        }],
+        inputs: vec![InputSpec { name: "x".to_owned(), dtype: Dtype::U8, dims }],
+        outputs: vec![OutputSpec { name: "sum".to_owned(), dtype: Some(Dtype::U8), rank: Some(1) }],
     }
 }
 
@@ -105,20 +95,14 @@ pub(crate) fn submit_with_terms(
         max_price,
         expiry: cluster.node(0).snapshot().height.plus(100),
     };
-    let body = TxBody::SubmitJob(SubmitJob {
-        spec,
-        sponsor: None,
-    });
+    let body = TxBody::SubmitJob(SubmitJob { spec, sponsor: None });
     cluster.submit(0, &wallet(client), body);
     max_price
 }
 
 /// Whether the event ends a job whose result is not disputed.
 pub(crate) fn is_job_end(event: &Event) -> bool {
-    matches!(
-        event,
-        Event::Settled { .. } | Event::Failed { .. } | Event::Expired { .. }
-    )
+    matches!(event, Event::Settled { .. } | Event::Failed { .. } | Event::Expired { .. })
 }
 
 #[test]
@@ -127,9 +111,7 @@ fn a_job_is_run_revealed_and_paid() {
     cluster.wait_height(2);
     let locked = submit(&cluster);
     let (_, settled) = cluster.wait_event(1, "the end of the job", is_job_end);
-    let Event::Settled { job, outcome, .. } = settled else {
-        panic!("{settled:?}")
-    };
+    let Event::Settled { job, outcome, .. } = settled else { panic!("{settled:?}") };
     assert_eq!(outcome, Outcome::Ok);
     let snapshot = cluster.node(1).snapshot();
     let head = snapshot.state.jobs.get(&job).unwrap();
@@ -160,15 +142,9 @@ fn the_node_that_accepted_a_job_fetches_its_output() {
     let (job, head) = heads
         .find(|(_, head)| head.seats.iter().all(|holder| holder.validator != own))
         .expect("a committee without the first node");
-    let seat = protocol::job::SeatRef {
-        job: *job,
-        attempt: head.attempt,
-        seat: 0,
-    };
-    let SeatState::Revealed(Reveal {
-        output: Output::Blob { sha256, size },
-        ..
-    }) = snapshot.state.seats.get(&seat).unwrap().state
+    let seat = protocol::job::SeatRef { job: *job, attempt: head.attempt, seat: 0 };
+    let SeatState::Revealed(Reveal { output: Output::Blob { sha256, size }, .. }) =
+        snapshot.state.seats.get(&seat).unwrap().state
     else {
         panic!("a long output is a blob");
     };

@@ -22,12 +22,7 @@ fn a_seat_that_waits_while_its_window_opens_is_revealed() {
     }
     cluster.wait_height(2);
     for client in [1, 2] {
-        submit_with_terms(
-            &cluster,
-            client,
-            [1, 2, 3, client],
-            (4, Fuel(2_000_000_000)),
-        );
+        submit_with_terms(&cluster, client, [1, 2, 3, client], (4, Fuel(2_000_000_000)));
     }
     let own = cluster.validator(RESTARTED);
     let committed =

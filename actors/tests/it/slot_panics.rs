@@ -16,13 +16,7 @@ fn a_slot_that_panics_declines_its_seat_and_serves_the_next() {
     let terms = (4, Fuel(2_000_000_000));
     submit_with_terms(&cluster, 1, [PANIC_BYTE, 2, 3, 4], terms);
     let (_, end) = cluster.wait_event(1, "the end of the first job", is_job_end);
-    let declined = matches!(
-        end,
-        Event::Failed {
-            code: FailCode::Declined,
-            ..
-        }
-    );
+    let declined = matches!(end, Event::Failed { code: FailCode::Declined, .. });
     assert!(declined, "{end:?}");
     submit_with_terms(&cluster, 2, [1, 2, 3, 4], terms);
     cluster.wait_settled(1, 1);

@@ -77,20 +77,14 @@ fn a_wrong_result_is_slashed_after_escalation() {
             )
     });
     let events = cluster.events(1);
-    let job_events: Vec<_> = events
-        .iter()
-        .filter(|(_, event)| event.job() == Some(job))
-        .collect();
+    let job_events: Vec<_> = events.iter().filter(|(_, event)| event.job() == Some(job)).collect();
     assert!(matches!(end, Event::Resolved { .. }), "{job_events:#?}");
     let slashes: Vec<_> = events
         .iter()
         .filter_map(|(_, event)| match event {
-            Event::Slashed {
-                validator,
-                offence,
-                amount,
-                ..
-            } => Some((*validator, *offence, *amount)),
+            Event::Slashed { validator, offence, amount, .. } => {
+                Some((*validator, *offence, *amount))
+            }
             _ => None,
         })
         .collect();

@@ -142,19 +142,8 @@ pub(crate) struct CoreProposal {
 /// equal the proposal in the write-ahead log.
 impl PartialEq for CoreProposal {
     fn eq(&self, other: &Self) -> bool {
-        (
-            self.height,
-            self.round,
-            self.value,
-            self.pol_round,
-            self.address,
-        ) == (
-            other.height,
-            other.round,
-            other.value,
-            other.pol_round,
-            other.address,
-        )
+        (self.height, self.round, self.value, self.pol_round, self.address)
+            == (other.height, other.round, other.value, other.pol_round, other.address)
     }
 }
 
@@ -168,14 +157,7 @@ impl CoreProposal {
         pol_round: Round,
         address: CoreAddress,
     ) -> Self {
-        Self {
-            height,
-            round,
-            value,
-            pol_round,
-            address,
-            place: BodyPlace::Separate,
-        }
+        Self { height, round, value, pol_round, address, place: BodyPlace::Separate }
     }
 
     pub(crate) fn to_ours(self) -> Option<Proposal> {

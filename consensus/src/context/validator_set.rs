@@ -24,11 +24,7 @@ pub(crate) struct Member {
 impl From<&ValidatorEntry> for Member {
     fn from(entry: &ValidatorEntry) -> Self {
         let key = entry.consensus_key;
-        Self {
-            address: CoreAddress(Some(key)),
-            key,
-            power: entry.power,
-        }
+        Self { address: CoreAddress(Some(key)), key, power: entry.power }
     }
 }
 
@@ -64,12 +60,7 @@ impl Members {
         let first = *all.first()?;
         let total_power = set.total_power();
         let is_usable = by_key.len() == all.len() && total_power > 0 && total_power <= SUPPLY_MAX;
-        is_usable.then_some(Self {
-            first,
-            all,
-            by_key,
-            total_power,
-        })
+        is_usable.then_some(Self { first, all, by_key, total_power })
     }
 }
 

@@ -97,19 +97,9 @@ impl Machine {
             return;
         };
         if !is_block_with_id(&block, &id) {
-            return self
-                .host
-                .halt(Halt::Invariant("the built block does not match its id"));
+            return self.host.halt(Halt::Invariant("the built block does not match its id"));
         }
-        self.record_proposal(
-            height,
-            id,
-            ProposalInfo {
-                round,
-                pol_round: None,
-                proposer,
-            },
-        );
+        self.record_proposal(height, id, ProposalInfo { round, pol_round: None, proposer });
         self.host.blocks.store_bytes(height, id, block);
         let Some(pending) = self.host.blocks.get_mut(height, id) else {
             return;
@@ -117,11 +107,7 @@ impl Machine {
         pending.status = BlockStatus::Validated(Validity::Valid);
         self.log_block(height, id);
         let (height, round) = (CoreHeight(height), core_round(Some(round)));
-        self.feed(CoreInput::Propose(LocallyProposedValue::new(
-            height,
-            round,
-            CoreValue(id),
-        )));
+        self.feed(CoreInput::Propose(LocallyProposedValue::new(height, round, CoreValue(id))));
     }
 
     /// Requests validation of the new blocks of this height.
@@ -205,11 +191,7 @@ impl Machine {
         };
         // A certified block is reported as synced, which exempts it from the core's limit of values
         // per round.
-        let origin = match self
-            .host
-            .blocks
-            .get(height, id)
-            .and_then(|pending| pending.commit_round)
+        let origin = match self.host.blocks.get(height, id).and_then(|pending| pending.commit_round)
         {
             Some(_) => ValueOrigin::Sync,
             None => ValueOrigin::Consensus,

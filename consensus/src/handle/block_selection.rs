@@ -32,11 +32,7 @@ impl Machine {
 
     /// The current round of `height`; zero for a height that has not started.
     fn round_at(&self, height: Height) -> Round {
-        if height == self.host.height {
-            self.round()
-        } else {
-            Round::ZERO
-        }
+        if height == self.host.height { self.round() } else { Round::ZERO }
     }
 
     /// Whether the block is proposed in this round, by a proposer without an invalid block at this height.
@@ -95,10 +91,8 @@ impl Machine {
         let Some(set) = self.host.schedule.get(height) else {
             return;
         };
-        let power = signers
-            .iter()
-            .filter_map(|key| set.power_of(key))
-            .fold(0_u64, u64::saturating_add);
+        let power =
+            signers.iter().filter_map(|key| set.power_of(key)).fold(0_u64, u64::saturating_add);
         if set.is_above_third(power)
             && let Some(pending) = self.host.blocks.entry(height, id)
         {

@@ -45,11 +45,7 @@ impl Machine {
         let current = self.host.height;
         let mut height = from;
         for CertifiedBlock { block, certificate } in blocks {
-            let synced = SyncedBlock {
-                peer: peer.clone(),
-                block,
-                certificate,
-            };
+            let synced = SyncedBlock { peer: peer.clone(), block, certificate };
             if synced.certificate.height != height {
                 return self.distrust_peer(peer);
             }
@@ -72,11 +68,7 @@ impl Machine {
     /// Handles a peer's decided block of the current height. Returns false, and distrusts the peer,
     /// if the certificate is invalid or does not match the block.
     fn apply_synced_block(&mut self, synced: SyncedBlock) -> bool {
-        let SyncedBlock {
-            peer,
-            block,
-            certificate,
-        } = synced;
+        let SyncedBlock { peer, block, certificate } = synced;
         let is_valid = self.on_commit_certificate(&peer, &certificate, Some(block.clone()));
         if is_valid {
             self.host.sync.record_delivery(certificate.height, &block);
@@ -169,9 +161,7 @@ impl Machine {
             0
         } else {
             let free_requests = SYNC_PENDING_REQUESTS_MAX.saturating_sub(pending);
-            pending
-                .clamp(SYNC_INITIAL_REQUESTS, SYNC_FURTHER_REQUESTS_MAX)
-                .min(free_requests)
+            pending.clamp(SYNC_INITIAL_REQUESTS, SYNC_FURTHER_REQUESTS_MAX).min(free_requests)
         };
         self.send_requests(height, count);
     }

@@ -21,10 +21,7 @@ impl Machine {
     /// certificates signed by that relay are ignored at this height. `peer` only forwarded the
     /// message and is not penalized.
     pub(crate) fn on_certificate(&mut self, peer: &Peer, relayed: RelayedCertificate) {
-        let RelayedCertificate {
-            certificate,
-            signer,
-        } = relayed;
+        let RelayedCertificate { certificate, signer } = relayed;
         let height = certificate.height();
         if self.host.refused_signers.contains(&signer) {
             return;
@@ -129,13 +126,7 @@ impl Machine {
 fn votes_of(certificate: &Certificate) -> Vec<Signed<Vote>> {
     let (height, round) = (certificate.height(), certificate.round());
     let vote = |kind, block, signer, signature| {
-        let message = Vote {
-            kind,
-            height,
-            round,
-            block,
-            signer,
-        };
+        let message = Vote { kind, height, round, block, signer };
         Signed { message, signature }
     };
     let votes_for = |kind, block, parts: &[CertificateSignature]| {

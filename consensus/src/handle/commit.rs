@@ -40,9 +40,7 @@ impl Machine {
             self.host.schedule.insert(height.next(), roster.clone());
         }
         if self.host.schedule.insert(height.plus(2), roster).is_none() {
-            return self
-                .host
-                .halt(Halt::Invariant("the next validator set is unusable"));
+            return self.host.halt(Halt::Invariant("the next validator set is unusable"));
         }
         self.host.committed = height;
         // Peers may have decided the next height already, so it is requested before it starts here.
@@ -68,9 +66,7 @@ impl Machine {
         }
         let (height, id) = (certificate.height, certificate.block);
         let is_valid = self.host.is_valid_commit(certificate)
-            && block
-                .as_deref()
-                .is_none_or(|block| is_block_with_id(block, &id));
+            && block.as_deref().is_none_or(|block| is_block_with_id(block, &id));
         if !is_valid {
             return false;
         }
@@ -94,9 +90,7 @@ impl Machine {
                 let response = ValueResponse::new(peer, Default::default(), core_certificate);
                 self.feed(CoreInput::SyncValueResponse(response));
             }
-            Err(_) => self
-                .host
-                .halt(Halt::Invariant("a constant peer id does not parse")),
+            Err(_) => self.host.halt(Halt::Invariant("a constant peer id does not parse")),
         }
         true
     }

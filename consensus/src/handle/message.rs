@@ -53,13 +53,7 @@ impl Machine {
 
     fn on_proposal(&mut self, peer: &Peer, proposal: Verified<Proposal>) {
         let signed = proposal.into_signed();
-        let Proposal {
-            height,
-            round,
-            pol_round,
-            signer,
-            ..
-        } = signed.message;
+        let Proposal { height, round, pol_round, signer, .. } = signed.message;
         let set = self.host.schedule.get(height);
         let is_proposer = set.is_some_and(|set| set.proposer_key(round) == signer);
         if !is_proposer || pol_round.is_some_and(|pol| pol >= round) {
@@ -108,11 +102,7 @@ impl Machine {
         if point.height < current {
             return Some(MessageUse::Evidence);
         }
-        let current_round = if point.height == current {
-            self.round()
-        } else {
-            Round::ZERO
-        };
+        let current_round = if point.height == current { self.round() } else { Round::ZERO };
         if InjectedFault::NoAdmissionFilter.is_active() {
             return Some(MessageUse::Consensus);
         }
@@ -132,30 +122,13 @@ impl Machine {
     /// Caches a signature that the network has verified, so that the core's check is a cache hit.
     fn cache_signature(&self, message: &impl Message, signature: Signature) {
         let digest = message.signing_digest(&self.host.chain);
-        self.host
-            .verifier
-            .cache_valid(digest, message.signer(), signature);
+        self.host.verifier.cache_valid(digest, message.signer(), signature);
     }
 
     /// Records the block of a verified proposal, and requests it unless it is inlined.
     fn fetch_proposed_block(&mut self, peer: &Peer, signed: &Signed<Proposal>) {
-        let Proposal {
-            height,
-            round,
-            pol_round,
-            block,
-            body,
-            signer,
-        } = signed.message;
-        self.record_proposal(
-            height,
-            block,
-            ProposalInfo {
-                round,
-                pol_round,
-                proposer: signer,
-            },
-        );
+        let Proposal { height, round, pol_round, block, body, signer } = signed.message;
+        self.record_proposal(height, block, ProposalInfo { round, pol_round, proposer: signer });
         self.host.blocks.add_peer(height, block, peer);
         match body {
             // The inlined block is the next input. If it is missing, the timer requests it.

@@ -26,11 +26,7 @@ fn blocks_of_later_rounds_wait_for_their_round() {
         for (round, _) in driver.turns(HEIGHT.next(), 1..8) {
             driver.propose((HEIGHT.next(), round), body);
         }
-        assert_eq!(
-            (&driver.fetched, &driver.checked),
-            (&vec![], &vec![]),
-            "{body:?}"
-        );
+        assert_eq!((&driver.fetched, &driver.checked), (&vec![], &vec![]), "{body:?}");
         for (round, _) in driver.turns(HEIGHT, 1..11) {
             driver.enter(round);
             let (id, bytes) = block((HEIGHT, round));
@@ -38,11 +34,7 @@ fn blocks_of_later_rounds_wait_for_their_round() {
                 assert_eq!(driver.fetched.last(), Some(&id));
                 driver.step(Input::Block(peer(0), id, bytes));
             }
-            assert_eq!(
-                driver.checked.last(),
-                Some(&id),
-                "{body:?} in round {round}"
-            );
+            assert_eq!(driver.checked.last(), Some(&id), "{body:?} in round {round}");
         }
     }
 }
@@ -61,11 +53,7 @@ fn further_blocks_of_a_refused_proposer_are_ignored() {
     let id = driver.propose((HEIGHT, first), BodyPlace::Inline);
     assert_eq!(driver.checked, [id]);
     let verdict = BlockValidity::Invalid;
-    driver.step(Input::Verdict {
-        height: HEIGHT,
-        id,
-        verdict,
-    });
+    driver.step(Input::Verdict { height: HEIGHT, id, verdict });
     let mut last_of_signer = None;
     for (round, node) in turns.into_iter().skip(1) {
         driver.enter(round);
@@ -76,10 +64,7 @@ fn further_blocks_of_a_refused_proposer_are_ignored() {
     }
     let (round, id) = last_of_signer.expect("the signer has a second turn in ten rounds");
     (0..2).for_each(|node| driver.vote(node, VoteKind::Precommit, round, Some(id)));
-    assert!(
-        driver.fetched.contains(&id),
-        "of two precommits, at least one is honest"
-    );
+    assert!(driver.fetched.contains(&id), "of two precommits, at least one is honest");
 }
 
 /// Goal: if the received bytes are not the proposed block, the machine requests the block again.
@@ -100,10 +85,7 @@ fn proposed_block_is_requested_again_after_wrong_bytes() {
     for _ in 0..20 {
         driver.step(Input::Block(peer(node), id, other.clone()));
     }
-    assert!(
-        driver.fetched.len() < 5,
-        "wrong answers cause no flood of requests"
-    );
+    assert!(driver.fetched.len() < 5, "wrong answers cause no flood of requests");
     driver.step(Input::Block(peer(node), id, bytes));
     assert_eq!(driver.checked, [id]);
 }

@@ -49,10 +49,7 @@ fn chain_continues_after_a_power_cut_of_all_nodes() {
             (0..4).for_each(|n| world.boot(n));
         }
         let goal = world.tip(0).plus(3);
-        assert!(
-            world.run_until(60_000, |w| (0..4).all(|n| w.tip(n) >= goal)),
-            "seed {seed}"
-        );
+        assert!(world.run_until(60_000, |w| (0..4).all(|n| w.tip(n) >= goal)), "seed {seed}");
     }
 }
 
@@ -111,10 +108,7 @@ pub(crate) fn last_signed(log: &[Record]) -> Option<LastSigned> {
 /// A node whose log has several rounds of an undecided height. All blocks of that height are
 /// invalid.
 fn node_with_log() -> Node {
-    let faults = Faults {
-        is_invalid: |height, _| height == Height(3),
-        ..Faults::default()
-    };
+    let faults = Faults { is_invalid: |height, _| height == Height(3), ..Faults::default() };
     let mut world = World::new(4, 11, faults);
     world.boot_all();
     world.run_for(6_000);
@@ -128,11 +122,7 @@ fn log_cut_after_every_record_replays() {
     let mut node = node_with_log();
     let log = node.log.clone();
     let height = node.tip().next();
-    assert!(
-        log.iter().filter(|r| r.height() == height).count() > 20,
-        "{} records",
-        log.len()
-    );
+    assert!(log.iter().filter(|r| r.height() == height).count() > 20, "{} records", log.len());
     for cut in 0..=log.len() {
         node.log = log[..cut].to_vec();
         node.last_signed = last_signed(&node.log);
@@ -161,13 +151,7 @@ fn log_cut_after_every_record_replays() {
 #[test]
 fn malformed_record_halts() {
     let mut node = node_with_log();
-    node.log.insert(
-        0,
-        Record::Input {
-            height: node.tip().next(),
-            bytes: vec![1, 99],
-        },
-    );
+    node.log.insert(0, Record::Input { height: node.tip().next(), bytes: vec![1, 99] });
     let (_, effects) = Machine::boot(node.start_values(|_| crate::world::members(4))).unwrap();
     assert!(effects.contains(&Effect::Halt(Halt::Record)));
 }

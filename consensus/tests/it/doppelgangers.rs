@@ -24,11 +24,8 @@ fn node_is_silent_for_ten_heights() {
     let (from, before) = (world.tip(3), world.signed_by(key));
     world.boot(3);
     assert!(world.run_until(60_000, |w| w.tip(3) >= from.plus(30)));
-    let after: Vec<SignPoint> = world
-        .signed_by(key)
-        .into_iter()
-        .filter(|point| !before.contains(point))
-        .collect();
+    let after: Vec<SignPoint> =
+        world.signed_by(key).into_iter().filter(|point| !before.contains(point)).collect();
     let first = after.iter().map(|point| point.height).min().unwrap();
     assert!(first > from.plus(10), "signed at {first}, back at {from}");
     assert!(first < from.plus(16), "signed at {first}, back at {from}");
@@ -108,24 +105,13 @@ fn certificate_does_not_hide_the_vote_of_a_second_host() {
     assert!(world.run_until(60_000, |w| w.tip(0) >= Height(3)));
     let (height, block) = (Height(2), BlockId(sha256(b"another block")));
     let vote = vote(0, VoteKind::Prevote, (height, 0), Some(block));
-    let signature = CertificateSignature {
-        signer: secret(0).public(),
-        signature: vote.signature,
-    };
-    let polka = PolkaCertificate {
-        height,
-        round: Round(0),
-        block,
-        signatures: vec![signature],
-    };
+    let signature = CertificateSignature { signer: secret(0).public(), signature: vote.signature };
+    let polka = PolkaCertificate { height, round: Round(0), block, signatures: vec![signature] };
     world.relay(peer(1), 0, Certificate::Polka(polka));
     assert_eq!(world.nodes[0].halted, None);
     world.gossip(peer(1), 0, Outgoing::Vote(vote));
     let halted = world.nodes[0].halted.clone();
-    assert!(
-        matches!(halted, Some(Halt::OwnKeyElsewhere { .. })),
-        "{halted:?}"
-    );
+    assert!(matches!(halted, Some(Halt::OwnKeyElsewhere { .. })), "{halted:?}");
 }
 
 /// Goal: a node whose check is over halts if a commit certificate has a precommit of its key that
@@ -158,10 +144,7 @@ fn signing_node_halts_at_a_foreign_precommit_in_a_certificate() {
 /// Goal: the only validator of a chain starts to sign after a minute, although it has no peers.
 #[test]
 fn lone_validator_starts_after_a_minute() {
-    let faults = Faults {
-        set: |_| members(1),
-        ..Faults::default()
-    };
+    let faults = Faults { set: |_| members(1), ..Faults::default() };
     let mut world = World::new(1, 83, faults);
     world.nodes[0].doppelganger_check = true;
     world.boot_all();

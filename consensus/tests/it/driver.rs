@@ -23,10 +23,7 @@ impl World {
     /// Performs a node's effects, and hashes them into `trace`, by which tests compare two runs.
     pub(crate) fn perform(&mut self, node: usize, effects: Vec<Effect>) {
         for effect in effects {
-            let line = format!(
-                "{:?}{:?}{} {node} {effect:?}",
-                self.trace, self.random, self.now
-            );
+            let line = format!("{:?}{:?}{} {node} {effect:?}", self.trace, self.random, self.now);
             self.trace = sha256(line.as_bytes());
             self.perform_one(node, effect);
         }
@@ -40,28 +37,16 @@ impl World {
             }
             // Timers are never cancelled here, which tests that the machine ignores stale ones.
             Effect::CancelTimer(_) => {}
-            Effect::Wal {
-                records,
-                sign_mark,
-                seq,
-            } => {
+            Effect::Wal { records, sign_mark, seq } => {
                 self.nodes[node].unsynced.push((seq, records, sign_mark));
                 let delay = 1 + self.draw(self.faults.disk_ms);
                 self.local(node, delay, Local::Durable(seq));
             }
-            Effect::Broadcast {
-                after,
-                message,
-                delivery,
-            } => {
+            Effect::Broadcast { after, message, delivery } => {
                 self.check_broadcast(node, after, &message, delivery);
                 self.send_all(node, &message);
             }
-            Effect::Commit {
-                after,
-                block,
-                certificate,
-            } => {
+            Effect::Commit { after, block, certificate } => {
                 assert!(
                     self.nodes[node].durable >= after,
                     "W: committed before the log was durable"
@@ -83,15 +68,9 @@ impl World {
             Effect::Build { height, round } => self.build(node, height, round),
             Effect::Validate { height, id, block } => self.validate(node, height, id, &block),
             Effect::Equivocation(pair) => {
-                assert_eq!(
-                    pair.verify(&chain()),
-                    Ok(()),
-                    "A1: the equivocation proof is invalid"
-                );
+                assert_eq!(pair.verify(&chain()), Ok(()), "A1: the equivocation proof is invalid");
                 let honest = (0..self.nodes.len()).filter(|n| !self.byzantine.contains(n));
-                let accused = honest
-                    .map(|n| secret(n).public())
-                    .find(|key| *key == pair.signer());
+                let accused = honest.map(|n| secret(n).public()).find(|key| *key == pair.signer());
                 assert_eq!(accused, None, "A1: an honest validator is accused");
                 self.nodes[node].equivocations.push(pair);
             }
@@ -109,10 +88,7 @@ impl World {
         message: &Outgoing,
         delivery: Delivery,
     ) {
-        assert!(
-            self.nodes[node].durable >= after,
-            "W: sent before the log was durable"
-        );
+        assert!(self.nodes[node].durable >= after, "W: sent before the log was durable");
         let (point, digest, signer) = match message {
             Outgoing::Vote(vote) => {
                 let vote = &vote.message;
@@ -141,18 +117,10 @@ impl World {
         let height = certificate.height;
         assert_eq!(Block::from_bytes(&block).unwrap().id(), certificate.block);
         let set = (self.faults.set)(height);
-        assert_eq!(
-            certificate.verify(&set, &chain()),
-            Ok(()),
-            "O2: certificate of {height}"
-        );
+        assert_eq!(certificate.verify(&set, &chain()), Ok(()), "O2: certificate of {height}");
         let first = *self.ids.entry(height).or_insert(certificate.block);
         assert_eq!(first, certificate.block, "O1: two blocks at {height}");
-        assert_eq!(
-            self.tip(node).next(),
-            height,
-            "heights are committed in order"
-        );
+        assert_eq!(self.tip(node).next(), height, "heights are committed in order");
         self.nodes[node].blocks.insert(height, (block, certificate));
         let delay = 1 + self.draw(5);
         self.local(node, delay, Local::Committed(height));
@@ -162,12 +130,7 @@ impl World {
     fn build(&mut self, node: usize, height: Height, round: Round) {
         let block = self.make_block(node, height, round);
         let (id, block) = (block.id(), Arc::from(block.to_bytes()));
-        let input = Input::Built {
-            height,
-            round,
-            id,
-            block,
-        };
+        let input = Input::Built { height, round, id, block };
         self.local(node, 2, Local::Input(Box::new(input)));
     }
 
@@ -177,11 +140,7 @@ impl World {
         let mut tag = vec![node as u8];
         tag.extend_from_slice(&round.0.to_be_bytes());
         // At every third height, the block is too large to be inlined in its proposal.
-        let padding = if height.0.is_multiple_of(3) {
-            60_000
-        } else {
-            10
-        };
+        let padding = if height.0.is_multiple_of(3) { 60_000 } else { 10 };
         let body = Body(vec![tag, vec![7; padding]]);
         let parent = self.nodes[node].blocks.get(&height.previous());
         let header = Header {
@@ -208,17 +167,11 @@ impl World {
             && block.header.parent == expected
             && !(self.faults.is_invalid)(height, round);
         let verdict = if is_valid {
-            BlockValidity::Valid {
-                early_by_ms: (self.faults.early_by_ms)(self.now, height, round),
-            }
+            BlockValidity::Valid { early_by_ms: (self.faults.early_by_ms)(self.now, height, round) }
         } else {
             BlockValidity::Invalid
         };
-        let input = Input::Verdict {
-            height,
-            id,
-            verdict,
-        };
+        let input = Input::Verdict { height, id, verdict };
         self.local(node, 1, Local::Input(Box::new(input)));
     }
 }

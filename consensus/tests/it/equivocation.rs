@@ -45,19 +45,11 @@ fn late_second_vote_is_evidence() {
     let second = vote(Height(2), 0, VoteKind::Prevote, None);
     assert!(world.run_until(20_000, |w| w.tip(0) == Height(1)));
     world.run_until(2_000, |w| w.machine(0).height() == Height(2));
-    send(
-        &mut world,
-        0,
-        &vote(Height(2), 0, VoteKind::Prevote, Some(b"x")),
-    );
+    send(&mut world, 0, &vote(Height(2), 0, VoteKind::Prevote, Some(b"x")));
     assert!(world.run_until(20_000, |w| w.tip(0) == Height(6)));
     assert!(world.nodes[0].equivocations.is_empty());
     send(&mut world, 0, &second);
-    send(
-        &mut world,
-        0,
-        &vote(Height(2), 0, VoteKind::Prevote, Some(b"third")),
-    );
+    send(&mut world, 0, &vote(Height(2), 0, VoteKind::Prevote, Some(b"third")));
     assert_eq!(
         world.nodes[0].equivocations.len(),
         1,
@@ -87,19 +79,12 @@ fn double_vote_in_a_round_before_the_lock_is_evidence() {
         machine.height() == Height(2) && machine.round() >= Round(round)
     };
     assert!(world.run_until(20_000, |w| at(w, 0)));
-    send(
-        &mut world,
-        0,
-        &vote(Height(2), 0, VoteKind::Prevote, Some(b"x")),
-    );
+    send(&mut world, 0, &vote(Height(2), 0, VoteKind::Prevote, Some(b"x")));
     let locked = |w: &World| {
         w.nodes[0].log.iter().any(|r| matches!(r, consensus::Record::Own { mark, .. }
             if mark.point.height == Height(2) && mark.point.round >= Round(1) && mark.point.step == Step::Precommit))
     };
-    assert!(
-        world.run_until(20_000, |w| at(w, 1) && locked(w)),
-        "locked in a later round"
-    );
+    assert!(world.run_until(20_000, |w| at(w, 1) && locked(w)), "locked in a later round");
     send(&mut world, 0, &vote(Height(2), 0, VoteKind::Prevote, None));
     assert_eq!(world.nodes[0].equivocations.len(), 1);
 }
@@ -117,10 +102,7 @@ fn double_proposal_is_evidence() {
         let signed = messages::proposal(3, (height, round), block, BodyPlace::Separate);
         world.gossip(peer(3), 0, Outgoing::Proposal(signed, None));
     }
-    assert!(matches!(
-        world.nodes[0].equivocations[..],
-        [Equivocation::Proposals(..)]
-    ));
+    assert!(matches!(world.nodes[0].equivocations[..], [Equivocation::Proposals(..)]));
 }
 
 /// Goal: a conflicting vote is detected even if the node sees it only inside a certificate.
@@ -130,10 +112,7 @@ fn vote_inside_a_certificate_is_evidence() {
     let height = Height(1);
     send(&mut world, 0, &vote(height, 0, VoteKind::Prevote, None));
     let hidden = vote(height, 0, VoteKind::Prevote, Some(b"x"));
-    let part = CertificateSignature {
-        signer: hidden.message.signer,
-        signature: hidden.signature,
-    };
+    let part = CertificateSignature { signer: hidden.message.signer, signature: hidden.signature };
     let polka = |signature| PolkaCertificate {
         height,
         round: Round(0),
@@ -141,10 +120,7 @@ fn vote_inside_a_certificate_is_evidence() {
         signatures: vec![CertificateSignature { signature, ..part }],
     };
     world.relay(peer(1), 0, Certificate::Polka(polka(Signature([5; 64]))));
-    assert!(
-        world.nodes[0].equivocations.is_empty(),
-        "a forged signature is not evidence"
-    );
+    assert!(world.nodes[0].equivocations.is_empty(), "a forged signature is not evidence");
     world.relay(peer(1), 0, Certificate::Polka(polka(part.signature)));
     assert!(
         world.nodes[0].equivocations.is_empty(),
@@ -158,10 +134,7 @@ fn vote_inside_a_certificate_is_evidence() {
 /// both.
 #[test]
 fn two_equivocators_of_seven_are_detected() {
-    let faults = Faults {
-        set: |_| crate::world::members(7),
-        ..Faults::default()
-    };
+    let faults = Faults { set: |_| crate::world::members(7), ..Faults::default() };
     let mut world = World::new(7, 45, faults);
     world.byzantine.extend([5, 6]);
     world.boot_all();
@@ -175,11 +148,7 @@ fn two_equivocators_of_seven_are_detected() {
                     Outgoing::Vote(messages::vote(faulty, kind, turn, block))
                 });
                 for to in 0..5 {
-                    let (first, second) = if to % 2 == 0 {
-                        (&nil, &block)
-                    } else {
-                        (&block, &nil)
-                    };
+                    let (first, second) = if to % 2 == 0 { (&nil, &block) } else { (&block, &nil) };
                     world.gossip(peer(faulty), to, first.clone());
                     world.send(faulty, to, crate::world::Wire::Gossip(second.clone()));
                 }
@@ -188,11 +157,8 @@ fn two_equivocators_of_seven_are_detected() {
     }
     assert!(world.run_until(30_000, |w| (0..5).all(|n| w.tip(n) >= Height(14))));
     for node in 0..5 {
-        let found: std::collections::BTreeSet<_> = world.nodes[node]
-            .equivocations
-            .iter()
-            .map(|p| p.signer())
-            .collect();
+        let found: std::collections::BTreeSet<_> =
+            world.nodes[node].equivocations.iter().map(|p| p.signer()).collect();
         assert_eq!(found.len(), 2, "node {node} found {found:?}");
     }
 }
@@ -218,10 +184,7 @@ fn malleate(signature: &Signature) -> Signature {
 #[test]
 fn high_s_signature_is_rejected() {
     let good = vote(Height(1), 0, VoteKind::Prevote, None);
-    let malleated = Signed {
-        signature: malleate(&good.signature),
-        ..good.clone()
-    };
+    let malleated = Signed { signature: malleate(&good.signature), ..good.clone() };
     assert_ne!(malleated.signature, good.signature);
     assert_eq!(malleate(&malleated.signature), good.signature);
     assert!(malleated.verify(&chain()).is_err());
@@ -236,11 +199,7 @@ fn high_s_signature_is_rejected() {
     forged.signatures[0].signature = malleate(&forged.signatures[0].signature);
     world.step(0, blocks_response(peer(1), block.clone(), forged));
     world.run_for(100);
-    assert_eq!(
-        world.tip(0),
-        Height(0),
-        "the high-S certificate is rejected"
-    );
+    assert_eq!(world.tip(0), Height(0), "the high-S certificate is rejected");
     world.step(0, blocks_response(peer(2), block, certificate));
     assert!(
         world.run_until(1_000, |w| w.tip(0) == Height(1)),
@@ -253,14 +212,9 @@ fn high_s_signature_is_rejected() {
 #[test]
 fn verified_messages_are_not_verified_again() {
     let mut world = three_honest(47);
-    let message = vote(Height(1), 0, VoteKind::Prevote, None)
-        .verify(&chain())
-        .unwrap();
+    let message = vote(Height(1), 0, VoteKind::Prevote, None).verify(&chain()).unwrap();
     for _ in 0..100 {
-        world.step(
-            0,
-            Input::Message(peer(3), ReceivedMessage::Vote(message.clone())),
-        );
+        world.step(0, Input::Message(peer(3), ReceivedMessage::Vote(message.clone())));
     }
     assert!(world.run_until(30_000, |w| (0..3).all(|n| w.tip(n) >= Height(10))));
     for node in 0..3 {

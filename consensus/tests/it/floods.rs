@@ -29,10 +29,7 @@ fn flood_of_future_votes_displaces_no_honest_vote() {
                     VoteKind::Prevote,
                     Some(&[n as u8]),
                 );
-                let forged = Signed {
-                    signature: Signature([n as u8; 64]),
-                    ..signed.clone()
-                };
+                let forged = Signed { signature: Signature([n as u8; 64]), ..signed.clone() };
                 world.gossip(peer(3), to, Outgoing::Vote(forged));
                 world.gossip(peer(3), to, Outgoing::Vote(signed));
             }
@@ -42,11 +39,7 @@ fn flood_of_future_votes_displaces_no_honest_vote() {
             "height {target}"
         );
     }
-    let late = world.nodes[0]
-        .blocks
-        .values()
-        .filter(|(_, c)| c.round > Round(1))
-        .count();
+    let late = world.nodes[0].blocks.values().filter(|(_, c)| c.round > Round(1)).count();
     assert_eq!(late, 0, "at most the flooder's own round is lost");
 }
 
@@ -124,11 +117,7 @@ fn stale_timers_are_ignored() {
         consensus::TimerKind::Precommit,
         consensus::TimerKind::BlockInterval,
     ] {
-        let id = consensus::TimerId {
-            epoch: 1,
-            kind,
-            round: Round(0),
-        };
+        let id = consensus::TimerId { epoch: 1, kind, round: Round(0) };
         let effects: Vec<Effect> = machine.step(Input::Timeout(id));
         assert_eq!(effects, vec![]);
     }

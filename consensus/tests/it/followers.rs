@@ -60,11 +60,7 @@ fn far_behind_catches_up_without_intervals() {
     let before = world.now;
     // The 78 missed heights must take less than a quarter of the 500 ms block interval each.
     assert!(world.run_until(60_000, |w| w.tip(3) >= Height(80)));
-    assert!(
-        world.now - before < 78 * 500 / 4,
-        "{} ms for 78 heights",
-        world.now - before
-    );
+    assert!(world.now - before < 78 * 500 / 4, "{} ms for 78 heights", world.now - before);
 }
 
 /// Goal: a node without a consensus key follows the chain and writes nothing to its log.
@@ -92,10 +88,7 @@ type Forgery = fn(&mut Arc<[u8]>, &mut CommitCertificate);
 /// Returns the milliseconds that node 6 of seven needs to catch up on sixty heights. Node 0 does
 /// not vote, and answers block sync requests with blocks changed by `forge`.
 fn catch_up_ms_with_forging_peer(seed: u64, forge: Forgery) -> u64 {
-    let faults = Faults {
-        set: |_| members(7),
-        ..Faults::default()
-    };
+    let faults = Faults { set: |_| members(7), ..Faults::default() };
     let mut world = World::new(7, seed, faults);
     world.byzantine.insert(0);
     world.boot_all();
@@ -112,10 +105,7 @@ fn catch_up_ms_with_forging_peer(seed: u64, forge: Forgery) -> u64 {
     let faulty = peer(0);
     world.step(6, Input::Status { peer: faulty, tip });
     let before = world.now;
-    assert!(
-        world.run_until(60_000, |w| w.tip(6) >= Height(62)),
-        "seed {seed}"
-    );
+    assert!(world.run_until(60_000, |w| w.tip(6) >= Height(62)), "seed {seed}");
     world.now - before
 }
 

@@ -14,19 +14,12 @@ use crate::world::{Faults, World, blocks_response, chain, peer, secret};
 
 /// A commit certificate of round 0, signed by all four validators.
 fn certificate(height: Height, block: protocol::digest::BlockId) -> CommitCertificate {
-    let mut certificate = CommitCertificate {
-        height,
-        round: Round(0),
-        block,
-        signatures: vec![],
-    };
+    let mut certificate = CommitCertificate { height, round: Round(0), block, signatures: vec![] };
     for index in 0..4 {
         let signer = secret(index).public();
         let vote = certificate.vote(signer);
         let signature = Signed::sign(vote, &secret(index), &chain()).signature;
-        certificate
-            .signatures
-            .push(CertificateSignature { signer, signature });
+        certificate.signatures.push(CertificateSignature { signer, signature });
     }
     certificate.signatures.sort_by_key(|part| part.signer);
     certificate
@@ -38,30 +31,17 @@ fn own_key_elsewhere_halts() {
     let mut world = three_honest(61);
     let own = vote(0, VoteKind::Precommit, (Height(1), 7), None);
     world.gossip(peer(1), 0, Outgoing::Vote(own));
-    assert!(matches!(
-        world.nodes[0].halted,
-        Some(Halt::OwnKeyElsewhere { .. })
-    ));
-    let input = Input::Status {
-        peer: peer(1),
-        tip: Height(9),
-    };
+    assert!(matches!(world.nodes[0].halted, Some(Halt::OwnKeyElsewhere { .. })));
+    let input = Input::Status { peer: peer(1), tip: Height(9) };
     let machine: &mut Machine = world.nodes[0].machine.as_mut().unwrap();
-    assert_eq!(
-        machine.step(input),
-        vec![],
-        "a halted machine has no effects"
-    );
+    assert_eq!(machine.step(input), vec![], "a halted machine has no effects");
 }
 
 /// Goal: if a quorum commits a block that this node finds invalid, the node halts with exit code
 /// 73.
 #[test]
 fn certified_invalid_block_halts() {
-    let faults = Faults {
-        is_invalid: |_, round| round == Round(9),
-        ..Faults::default()
-    };
+    let faults = Faults { is_invalid: |_, round| round == Round(9), ..Faults::default() };
     let mut world = World::new(4, 62, faults);
     world.boot(0);
     let block = world.make_block(1, Height(1), Round(9));
@@ -70,10 +50,7 @@ fn certified_invalid_block_halts() {
     world.step(0, blocks_response(peer(1), block, certificate));
     world.run_for(100);
     let halted = world.nodes[0].halted.clone();
-    assert!(
-        matches!(halted, Some(Halt::CertifiedInvalid { .. })),
-        "{halted:?}"
-    );
+    assert!(matches!(halted, Some(Halt::CertifiedInvalid { .. })), "{halted:?}");
     assert_eq!(halted.map(|h| h.exit_code()), Some(73));
 }
 

@@ -7,10 +7,7 @@ use crate::world::{Faults, World, members};
 
 fn run_fifty_heights(seed: u64) -> World {
     let mut world = World::started(seed);
-    assert!(
-        world.run_until(120_000, |w| (0..4).all(|n| w.tip(n) >= Height(50))),
-        "seed {seed}"
-    );
+    assert!(world.run_until(120_000, |w| (0..4).all(|n| w.tip(n) >= Height(50))), "seed {seed}");
     world
 }
 
@@ -19,31 +16,11 @@ fn run_fifty_heights(seed: u64) -> World {
 #[test]
 fn four_machines_commit_fifty_heights() {
     let world = run_fifty_heights(1);
-    let rounds: Vec<Round> = world.nodes[0]
-        .blocks
-        .values()
-        .map(|(_, c)| c.round)
-        .collect();
-    assert!(
-        rounds.iter().filter(|round| **round == Round(0)).count() >= 48,
-        "{rounds:?}"
-    );
-    assert!(
-        world.now >= 49 * 500,
-        "faster than the block interval: {} ms",
-        world.now
-    );
-    assert!(
-        world.now < 60 * 500,
-        "much slower than the block interval: {} ms",
-        world.now
-    );
-    assert!(
-        world
-            .nodes
-            .iter()
-            .all(|node| node.halted.is_none() && node.equivocations.is_empty())
-    );
+    let rounds: Vec<Round> = world.nodes[0].blocks.values().map(|(_, c)| c.round).collect();
+    assert!(rounds.iter().filter(|round| **round == Round(0)).count() >= 48, "{rounds:?}");
+    assert!(world.now >= 49 * 500, "faster than the block interval: {} ms", world.now);
+    assert!(world.now < 60 * 500, "much slower than the block interval: {} ms", world.now);
+    assert!(world.nodes.iter().all(|node| node.halted.is_none() && node.equivocations.is_empty()));
 }
 
 /// Goal: the machine is deterministic, so runs with the same seed produce the same effects.
@@ -52,29 +29,19 @@ fn same_seed_gives_the_same_effects() {
     let first = run_fifty_heights(7).trace;
     assert_eq!(first, run_fifty_heights(7).trace);
     assert_eq!(first, run_fifty_heights(7).trace);
-    assert_ne!(
-        first,
-        run_fifty_heights(8).trace,
-        "another seed gives another trace"
-    );
+    assert_ne!(first, run_fifty_heights(8).trace, "another seed gives another trace");
 }
 
 /// Goal: with a single validator, Malachite's core decides as soon as the node signs its precommit.
 /// The commit must still wait until that precommit is durable (invariant W in `world.rs`).
 #[test]
 fn single_validator_commits_after_its_precommit_is_durable() {
-    let faults = Faults {
-        set: |_| members(1),
-        ..Faults::default()
-    };
+    let faults = Faults { set: |_| members(1), ..Faults::default() };
     let mut world = World::new(1, 3, faults);
     world.boot_all();
     assert!(world.run_until(20_000, |w| w.tip(0) >= Height(10)));
-    let own = world.nodes[0]
-        .log
-        .iter()
-        .filter(|r| matches!(r, consensus::Record::Own { .. }))
-        .count();
+    let own =
+        world.nodes[0].log.iter().filter(|r| matches!(r, consensus::Record::Own { .. })).count();
     assert_eq!(own, 30, "a proposal and two votes a height are in the log");
 }
 
@@ -116,11 +83,7 @@ fn invalid_block_gets_nil_prevotes() {
 fn future_timestamp_delays_the_vote() {
     let faults = Faults {
         early_by_ms: |_, height, round| {
-            if height == Height(2) && round == Round(0) {
-                1_150
-            } else {
-                0
-            }
+            if height == Height(2) && round == Round(0) { 1_150 } else { 0 }
         },
         ..Faults::default()
     };
@@ -132,11 +95,7 @@ fn future_timestamp_delays_the_vote() {
 
     let faults = Faults {
         early_by_ms: |_, height, round| {
-            if height == Height(2) && round == Round(0) {
-                9_000
-            } else {
-                0
-            }
+            if height == Height(2) && round == Round(0) { 9_000 } else { 0 }
         },
         ..Faults::default()
     };

@@ -39,10 +39,7 @@ fn the_interval_is_short_only_while_there_is_work() {
     assert!(idle >= 9 * IDLE_MS, "{idle} ms without work");
     (0..4).for_each(|node| world.step(node, Input::Load(Load::Busy)));
     let busy = commit_heights(&mut world, 10);
-    assert!(
-        (9 * INTERVAL_MS..10 * IDLE_MS / 2).contains(&busy),
-        "{busy} ms with work"
-    );
+    assert!((9 * INTERVAL_MS..10 * IDLE_MS / 2).contains(&busy), "{busy} ms with work");
     (0..4).for_each(|node| world.step(node, Input::Load(Load::Idle)));
     commit_heights(&mut world, 1);
     let idle = commit_heights(&mut world, 10);

@@ -20,9 +20,8 @@ fn requested_peer(effects: &[Effect]) -> Option<Peer> {
 
 /// The timer that these effects set after a block sync request.
 fn request_timer(effects: &[Effect]) -> Option<TimerId> {
-    let from_request = effects
-        .iter()
-        .skip_while(|effect| !matches!(effect, Effect::RequestBlocks { .. }));
+    let from_request =
+        effects.iter().skip_while(|effect| !matches!(effect, Effect::RequestBlocks { .. }));
     from_request.into_iter().find_map(|effect| match effect {
         Effect::SetTimer(id, _) => Some(*id),
         _ => None,
@@ -32,12 +31,8 @@ fn request_timer(effects: &[Effect]) -> Option<TimerId> {
 /// An answer of peer 1 whose certificate has no signatures.
 fn forged_response() -> Input {
     let (id, bytes) = block((Height(1), 0));
-    let certificate = CommitCertificate {
-        height: Height(1),
-        round: Round(0),
-        block: id,
-        signatures: Vec::new(),
-    };
+    let certificate =
+        CommitCertificate { height: Height(1), round: Round(0), block: id, signatures: Vec::new() };
     blocks_response(peer(1), bytes, certificate)
 }
 
@@ -45,9 +40,7 @@ fn forged_response() -> Input {
 fn tick_until_late(machine: &mut Machine, timer: TimerId) -> Vec<Effect> {
     let next = machine.step(Input::Timeout(timer));
     assert_eq!(requested_peer(&next), None, "not late yet");
-    let [Effect::SetTimer(timer, _)] = next[..] else {
-        panic!("{next:?}")
-    };
+    let [Effect::SetTimer(timer, _)] = next[..] else { panic!("{next:?}") };
     machine.step(Input::Timeout(timer))
 }
 
@@ -56,42 +49,19 @@ fn tick_until_late(machine: &mut Machine, timer: TimerId) -> Vec<Effect> {
 fn late_forged_answer_keeps_the_timer_of_another_request() {
     let boot = Node::validator(0).start_values(|_| members(4));
     let (mut machine, _) = Machine::boot(boot).unwrap();
-    let status = |index| Input::Status {
-        peer: peer(index),
-        tip: Height(9),
-    };
+    let status = |index| Input::Status { peer: peer(index), tip: Height(9) };
     let first = machine.step(status(1));
-    assert_eq!(
-        requested_peer(&first),
-        Some(peer(1)),
-        "a peer far ahead is asked"
-    );
+    assert_eq!(requested_peer(&first), Some(peer(1)), "a peer far ahead is asked");
     for index in [2, 3] {
         let next = machine.step(status(index));
-        assert_eq!(
-            requested_peer(&next),
-            Some(peer(index)),
-            "three peers are asked at once"
-        );
+        assert_eq!(requested_peer(&next), Some(peer(index)), "three peers are asked at once");
     }
-    assert_eq!(
-        requested_peer(&machine.step(status(4))),
-        None,
-        "a fourth peer is not asked"
-    );
+    assert_eq!(requested_peer(&machine.step(status(4))), None, "a fourth peer is not asked");
     let instead = machine.step(forged_response());
-    assert_eq!(
-        requested_peer(&instead),
-        Some(peer(4)),
-        "another peer replaces the faulty one"
-    );
+    assert_eq!(requested_peer(&instead), Some(peer(4)), "another peer replaces the faulty one");
     machine.step(status(5));
     let late = tick_until_late(&mut machine, request_timer(&first).unwrap());
-    assert_eq!(
-        requested_peer(&late),
-        Some(peer(5)),
-        "late answers cause a further request"
-    );
+    assert_eq!(requested_peer(&late), Some(peer(5)), "late answers cause a further request");
 }
 
 /// Goal: for a decided height, only the decided block counts as delivered by a peer. Method: the
@@ -104,28 +74,14 @@ fn forged_block_of_a_decided_height_does_not_count() {
     let machine = world.nodes[0].machine.as_mut().unwrap();
     assert!(machine.decided(Height(2)).is_some() && machine.height() == Height(2));
     let (peer_ahead, tip) = (peer(1), Height(3));
-    let claimed = machine.step(Input::Status {
-        peer: peer_ahead.clone(),
-        tip,
-    });
-    assert_eq!(
-        requested_peer(&claimed),
-        None,
-        "a claim of one height ahead causes no request"
-    );
+    let claimed = machine.step(Input::Status { peer: peer_ahead.clone(), tip });
+    assert_eq!(requested_peer(&claimed), None, "a claim of one height ahead causes no request");
 
-    let other = CommitCertificate {
-        block: BlockId::ZERO,
-        ..certificate.clone()
-    };
+    let other = CommitCertificate { block: BlockId::ZERO, ..certificate.clone() };
     let noise = vec![7_u8; 1 << 20].into();
     for (block, certificate) in [(noise, certificate.clone()), (block.clone(), other)] {
         let forged = machine.step(blocks_response(peer(2), block, certificate));
-        assert_eq!(
-            requested_peer(&forged),
-            None,
-            "a forged block does not count"
-        );
+        assert_eq!(requested_peer(&forged), None, "a forged block does not count");
     }
     let late = machine.step(blocks_response(peer_ahead.clone(), block, certificate));
     assert_eq!(

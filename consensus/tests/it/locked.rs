@@ -42,15 +42,9 @@ fn locked_block_survives_the_replay_of_many_others() {
         }
         assert!(round < 100);
     }
-    assert!(
-        driver.machine.window().block(&locked).is_some(),
-        "before the restart"
-    );
+    assert!(driver.machine.window().block(&locked).is_some(), "before the restart");
     let restarted = boot(driver.disk);
-    assert!(
-        restarted.machine.window().block(&locked).is_some(),
-        "after the restart"
-    );
+    assert!(restarted.machine.window().block(&locked).is_some(), "after the restart");
     assert_eq!(restarted.machine.round(), Round(round));
 }
 
@@ -61,10 +55,7 @@ fn locked_block_survives_the_replay_of_many_others() {
 fn a_block_waits_for_the_round_it_was_built_for() {
     let mut driver = boot(Node::validator(OWN));
     let mut round = 0;
-    while [round, round + 2]
-        .iter()
-        .any(|round| driver.proposer((HEIGHT, *round)) == OWN)
-    {
+    while [round, round + 2].iter().any(|round| driver.proposer((HEIGHT, *round)) == OWN) {
         round += 1;
         driver.enter(round);
     }

@@ -1,11 +1,7 @@
 //! Integration tests of the consensus `Machine`. Most run several machines on a simulated network
 //! (`world`), with one thread, a virtual clock and seeded randomness. The others feed the inputs to
 //! a single machine (`manual_driver`).
-#![allow(
-    missing_docs,
-    clippy::cast_possible_truncation,
-    reason = "a test harness"
-)]
+#![allow(missing_docs, clippy::cast_possible_truncation, reason = "a test harness")]
 
 mod block_selection;
 mod claims;

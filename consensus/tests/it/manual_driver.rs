@@ -32,13 +32,7 @@ pub(crate) struct ManualDriver {
 impl ManualDriver {
     pub(crate) fn boot(disk: Node, verdict: Option<BlockValidity>) -> Self {
         let (machine, effects) = Machine::boot(disk.start_values(|_| members(4))).unwrap();
-        let mut driver = Self {
-            machine,
-            disk,
-            fetched: Vec::new(),
-            checked: Vec::new(),
-            verdict,
-        };
+        let mut driver = Self { machine, disk, fetched: Vec::new(), checked: Vec::new(), verdict };
         driver.perform(effects);
         driver
     }
@@ -51,11 +45,7 @@ impl ManualDriver {
     fn perform(&mut self, effects: Vec<Effect>) {
         for effect in effects {
             match effect {
-                Effect::Wal {
-                    records,
-                    sign_mark,
-                    seq,
-                } => {
+                Effect::Wal { records, sign_mark, seq } => {
                     let last_signed = sign_mark.map(LastSigned::from);
                     self.disk.log.extend(records);
                     self.disk.last_signed = last_signed.or(self.disk.last_signed);
@@ -65,11 +55,7 @@ impl ManualDriver {
                 Effect::Validate { height, id, .. } => {
                     self.checked.push(id);
                     if let Some(verdict) = self.verdict {
-                        self.step(Input::Verdict {
-                            height,
-                            id,
-                            verdict,
-                        });
+                        self.step(Input::Verdict { height, id, verdict });
                     }
                 }
                 Effect::Halt(halt) => panic!("{halt}"),

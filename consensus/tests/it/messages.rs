@@ -19,13 +19,7 @@ pub(crate) fn vote(
     (height, round): Turn,
     block: Option<BlockId>,
 ) -> Signed<Vote> {
-    let message = Vote {
-        kind,
-        height,
-        round: Round(round),
-        block,
-        signer: secret(node).public(),
-    };
+    let message = Vote { kind, height, round: Round(round), block, signer: secret(node).public() };
     Signed::sign(message, &secret(node), &chain())
 }
 

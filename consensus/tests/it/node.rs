@@ -74,9 +74,7 @@ impl Node {
         Boot {
             chain: chain(),
             committed,
-            rosters: heights
-                .map(|h| (Height(h), roster(set, Height(h))))
-                .collect(),
+            rosters: heights.map(|h| (Height(h), roster(set, Height(h)))).collect(),
             timing: self.timing,
             signer: (self.role == Role::Validator).then(|| Signer::new(secret(self.index))),
             last_signed: self.last_signed,
@@ -105,19 +103,13 @@ impl Node {
         self.machine = None;
         self.incarnation += 1;
         let pending = std::mem::take(&mut self.unsynced);
-        self.log.extend(
-            pending
-                .into_iter()
-                .flat_map(|(_, records, _)| records)
-                .take(kept_records),
-        );
+        self.log.extend(pending.into_iter().flat_map(|(_, records, _)| records).take(kept_records));
     }
 
     /// Makes the log batches up to `seq` durable.
     pub(crate) fn sync_disk(&mut self, seq: WalSeq) {
-        let (synced, pending) = std::mem::take(&mut self.unsynced)
-            .into_iter()
-            .partition(|(s, _, _)| *s <= seq);
+        let (synced, pending) =
+            std::mem::take(&mut self.unsynced).into_iter().partition(|(s, _, _)| *s <= seq);
         self.unsynced = pending;
         let synced: Vec<(WalSeq, Vec<Record>, Option<SignMark>)> = synced;
         for (_, records, mark) in synced {
@@ -128,10 +120,7 @@ impl Node {
     }
 
     pub(crate) fn block_of(&self, id: BlockId) -> Option<Arc<[u8]>> {
-        self.blocks
-            .values()
-            .find(|(_, c)| c.block == id)
-            .map(|(block, _)| Arc::clone(block))
+        self.blocks.values().find(|(_, c)| c.block == id).map(|(block, _)| Arc::clone(block))
     }
 
     /// The answer to a block sync request: up to 64 committed blocks from `height` on.

@@ -29,14 +29,8 @@ struct Crash {
 }
 
 fn crash() -> impl Strategy<Value = Crash> {
-    (0..4_usize, 0..700_u64, 0..6_usize, 0..400_u64).prop_map(
-        |(victim, after_ms, kept, down_ms)| Crash {
-            victim,
-            after_ms,
-            kept,
-            down_ms,
-        },
-    )
+    (0..4_usize, 0..700_u64, 0..6_usize, 0..400_u64)
+        .prop_map(|(victim, after_ms, kept, down_ms)| Crash { victim, after_ms, kept, down_ms })
 }
 
 proptest! {
@@ -77,19 +71,10 @@ struct TestMessage {
 }
 
 fn test_message() -> impl Strategy<Value = TestMessage> {
-    let kind = prop_oneof![
-        Just(None),
-        Just(Some(VoteKind::Prevote)),
-        Just(Some(VoteKind::Precommit)),
-    ];
-    (0..4_usize, 0..16_u32, kind, any::<Option<u8>>()).prop_map(|(signer, round, kind, block)| {
-        TestMessage {
-            signer,
-            round,
-            kind,
-            block,
-        }
-    })
+    let kind =
+        prop_oneof![Just(None), Just(Some(VoteKind::Prevote)), Just(Some(VoteKind::Precommit)),];
+    (0..4_usize, 0..16_u32, kind, any::<Option<u8>>())
+        .prop_map(|(signer, round, kind, block)| TestMessage { signer, round, kind, block })
 }
 
 fn envelope(height: Height, round: Round, message: TestMessage, signer: usize) -> Vec<u8> {

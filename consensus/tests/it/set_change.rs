@@ -21,31 +21,18 @@ fn set_with_replaced_member(height: Height) -> ValidatorSet {
 /// the chain without signing. The driver announces the set of height h+2 when it commits height h.
 #[test]
 fn set_change_at_h_plus_two() {
-    let mut world = World::new(
-        5,
-        31,
-        Faults {
-            set: set_with_replaced_member,
-            ..Faults::default()
-        },
-    );
+    let mut world =
+        World::new(5, 31, Faults { set: set_with_replaced_member, ..Faults::default() });
     world.boot_all();
     assert!(world.run_until(60_000, |w| (0..5).all(|n| w.tip(n) >= Height(12))));
     let signers = |height: u64| {
         let (_, certificate) = &world.nodes[1].blocks[&Height(height)];
-        certificate
-            .signatures
-            .iter()
-            .map(|part| part.signer)
-            .collect::<Vec<_>>()
+        certificate.signatures.iter().map(|part| part.signer).collect::<Vec<_>>()
     };
     let key = |index| crate::world::secret(index).public();
     assert!((1..6).all(|h| !signers(h).contains(&key(4))));
     assert!((6..=12).all(|h| !signers(h).contains(&key(0))));
-    assert!(
-        (6..=12).any(|h| signers(h).contains(&key(4))),
-        "the newcomer signs"
-    );
+    assert!((6..=12).any(|h| signers(h).contains(&key(4))), "the newcomer signs");
 }
 
 /// The index of the secret key that node 0 uses from `ROTATED_AT` on.
@@ -69,10 +56,7 @@ fn set_with_rotated_key(height: Height) -> ValidatorSet {
 /// the new key after the last height of the old key is committed.
 #[test]
 fn a_key_is_replaced_between_two_heights() {
-    let faults = Faults {
-        set: set_with_rotated_key,
-        ..Faults::default()
-    };
+    let faults = Faults { set: set_with_rotated_key, ..Faults::default() };
     let mut world = World::new(4, 33, faults);
     world.boot_all();
     assert!(world.run_until(60_000, |w| w.tip(0) == ROTATED_AT.previous()));
@@ -85,10 +69,7 @@ fn a_key_is_replaced_between_two_heights() {
         let signed = world.signed_by(key).into_iter();
         signed.map(|point| point.height).collect()
     };
-    let (old, new) = (
-        heights(secret(0).public()),
-        heights(secret(NEW_KEY).public()),
-    );
+    let (old, new) = (heights(secret(0).public()), heights(secret(NEW_KEY).public()));
     assert_eq!(old.last(), Some(&ROTATED_AT.previous()));
     assert_eq!(new.first(), Some(&ROTATED_AT));
     assert!(world.nodes.iter().all(|node| node.equivocations.is_empty()));
@@ -100,20 +81,10 @@ fn set_changes_each_height() {
     let set = |height: Height| {
         let excluded = height.0 % 5;
         ValidatorSet::new(
-            (0..5)
-                .filter(|i| *i as u64 != excluded)
-                .map(|i| member(i, 5 + height.0))
-                .collect(),
+            (0..5).filter(|i| *i as u64 != excluded).map(|i| member(i, 5 + height.0)).collect(),
         )
     };
-    let mut world = World::new(
-        5,
-        32,
-        Faults {
-            set,
-            ..Faults::default()
-        },
-    );
+    let mut world = World::new(5, 32, Faults { set, ..Faults::default() });
     world.boot_all();
     assert!(world.run_until(60_000, |w| (0..5).all(|n| w.tip(n) >= Height(25))));
 }

@@ -15,10 +15,7 @@ use crate::world::{World, chain, peer, secret};
 
 /// A watermark without the digest of the signed message.
 fn last_signed(height: Height, round: u32, step: Step) -> LastSigned {
-    LastSigned {
-        point: SignPoint::new(height, Round(round), step),
-        digest: None,
-    }
+    LastSigned { point: SignPoint::new(height, Round(round), step), digest: None }
 }
 
 /// Runs a network to height 8, then restarts node 3 with no blocks, no log and only the watermark
@@ -63,15 +60,8 @@ fn imported_sign_state_on_a_fresh_directory_catches_up_and_signs_above() {
             .into_iter()
             .filter(|point| !before.contains(point))
             .partition(|point| point.height <= last.point.height);
-        assert_eq!(
-            signed_below,
-            [],
-            "seed {seed}: signed at or below the watermark"
-        );
-        assert!(
-            signed_above.len() > 10,
-            "seed {seed}: too few signatures: {signed_above:?}"
-        );
+        assert_eq!(signed_below, [], "seed {seed}: signed at or below the watermark");
+        assert!(signed_above.len() > 10, "seed {seed}: too few signatures: {signed_above:?}");
         assert!(world.nodes.iter().all(|node| node.halted.is_none()));
     }
 }
@@ -140,8 +130,5 @@ fn own_vote_at_the_imported_watermark_is_no_doppelganger() {
     assert_eq!(world.nodes[3].halted, None);
     world.step(3, own_vote(height, 1));
     let halted = world.nodes[3].halted.clone();
-    assert!(
-        matches!(halted, Some(Halt::OwnKeyElsewhere { .. })),
-        "{halted:?}"
-    );
+    assert!(matches!(halted, Some(Halt::OwnKeyElsewhere { .. })), "{halted:?}");
 }

@@ -19,10 +19,7 @@ const NODES: usize = 12;
 type Chain = BTreeMap<Height, (Arc<[u8]>, CommitCertificate)>;
 
 fn faults() -> Faults {
-    Faults {
-        disk_ms: 1,
-        ..Faults::default()
-    }
+    Faults { disk_ms: 1, ..Faults::default() }
 }
 
 /// Returns the milliseconds that node `AWAY` needs to fetch `chain` if the `slow` peers answer

@@ -146,11 +146,7 @@ pub(crate) fn blocks_response(
 
 pub(crate) fn member(index: usize, power: u64) -> ValidatorEntry {
     let id = ValidatorId(sha256(&[index as u8]));
-    ValidatorEntry {
-        id,
-        consensus_key: secret(index).public(),
-        power,
-    }
+    ValidatorEntry { id, consensus_key: secret(index).public(), power }
 }
 
 pub(crate) fn members(count: usize) -> ValidatorSet {
@@ -240,21 +236,13 @@ impl World {
 
     fn schedule(&mut self, delay: u64, event: Event) {
         self.last_event_seq += 1;
-        self.events
-            .insert((self.now + delay, self.last_event_seq), event);
+        self.events.insert((self.now + delay, self.last_event_seq), event);
     }
 
     /// Schedules an event within a node, `delay` milliseconds from now.
     pub(crate) fn local(&mut self, node: usize, delay: u64, event: Local) {
         let incarnation = self.nodes[node].incarnation;
-        self.schedule(
-            delay,
-            Event::Local {
-                node,
-                incarnation,
-                event,
-            },
-        );
+        self.schedule(delay, Event::Local { node, incarnation, event });
     }
 
     pub(crate) fn send(&mut self, from: usize, to: usize, wire: Wire) {
@@ -305,22 +293,22 @@ impl World {
     fn handle(&mut self, event: Event) {
         match event {
             Event::Deliver { from, to, wire } => self.deliver(from, to, wire),
-            Event::Local {
-                node,
-                incarnation,
-                event,
-            } if self.nodes[node].incarnation == incarnation => match event {
-                Local::Timer(id) => self.step(node, Input::Timeout(id)),
-                Local::Durable(seq) => {
-                    self.nodes[node].sync_disk(seq);
-                    self.step(node, Input::Durable(seq));
+            Event::Local { node, incarnation, event }
+                if self.nodes[node].incarnation == incarnation =>
+            {
+                match event {
+                    Local::Timer(id) => self.step(node, Input::Timeout(id)),
+                    Local::Durable(seq) => {
+                        self.nodes[node].sync_disk(seq);
+                        self.step(node, Input::Durable(seq));
+                    }
+                    Local::Input(input) => self.step(node, *input),
+                    Local::Committed(height) => {
+                        let roster = roster(self.faults.set, height.plus(2));
+                        self.step(node, Input::Committed { height, roster });
+                    }
                 }
-                Local::Input(input) => self.step(node, *input),
-                Local::Committed(height) => {
-                    let roster = roster(self.faults.set, height.plus(2));
-                    self.step(node, Input::Committed { height, roster });
-                }
-            },
+            }
             Event::Local { .. } => {}
         }
     }
@@ -338,10 +326,7 @@ impl World {
         match wire {
             Wire::Gossip(message) => self.gossip(sender, to, message),
             Wire::BodyRequest(id) => {
-                let block = self.nodes[to]
-                    .machine
-                    .as_ref()
-                    .and_then(|m| m.window().block(&id));
+                let block = self.nodes[to].machine.as_ref().and_then(|m| m.window().block(&id));
                 if let Some(block) = block.or_else(|| self.nodes[to].block_of(id)) {
                     self.send(to, from, Wire::Body(id, block));
                 }
@@ -417,16 +402,8 @@ impl World {
     /// Delivers a certificate in an envelope that is signed with a key specific to `sender`.
     pub(crate) fn relay(&mut self, sender: Peer, to: usize, certificate: Certificate) {
         let relay = secret(100 + usize::from(sender.as_bytes()[0]));
-        let message = RelayedCertificate {
-            certificate,
-            signer: relay.public(),
-        };
-        let verified = Signed::sign(message, &relay, &chain())
-            .verify(&chain())
-            .unwrap();
-        self.step(
-            to,
-            Input::Message(sender, ReceivedMessage::Certificate(verified)),
-        );
+        let message = RelayedCertificate { certificate, signer: relay.public() };
+        let verified = Signed::sign(message, &relay, &chain()).verify(&chain()).unwrap();
+        self.step(to, Input::Message(sender, ReceivedMessage::Certificate(verified)));
     }
 }

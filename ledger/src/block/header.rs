@@ -40,10 +40,7 @@ impl State {
             return Err(BlockInvalid::Version(header.version));
         }
         if header.height != expected {
-            return Err(BlockInvalid::Height {
-                found: header.height,
-                expected,
-            });
+            return Err(BlockInvalid::Height { found: header.height, expected });
         }
         if header.parent != head.block.0 {
             let (found, expected) = (header.parent, head.block.0);
@@ -57,17 +54,11 @@ impl State {
         }
         let root = self.root();
         if header.state_root != root {
-            return Err(BlockInvalid::StateRoot {
-                found: header.state_root,
-                expected: root,
-            });
+            return Err(BlockInvalid::StateRoot { found: header.state_root, expected: root });
         }
         let next_set = self.validator_set_digest(header.height.next());
         if header.next_set != next_set {
-            return Err(BlockInvalid::NextSet {
-                found: header.next_set,
-                expected: next_set,
-            });
+            return Err(BlockInvalid::NextSet { found: header.next_set, expected: next_set });
         }
         Ok(BlockContext {
             height: header.height,
@@ -107,9 +98,7 @@ impl State {
     /// The digest of the validator set of a height. The callers ask for the height after the next
     /// block, whose set is already fixed, so the zero digest for an unknown set does not occur.
     fn validator_set_digest(&self, height: Height) -> Digest {
-        self.validator_set(height)
-            .map(ValidatorSet::digest)
-            .unwrap_or_default()
+        self.validator_set(height).map(ValidatorSet::digest).unwrap_or_default()
     }
 
     /// Creates and signs the header of a new block on this state. The time is clamped to what the

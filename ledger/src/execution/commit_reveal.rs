@@ -37,9 +37,7 @@ fn find_seat(
         return Err(TxError::NotSeatHolder);
     }
     if level_of(head.phase) != Some(seat.level) {
-        return Err(TxError::WrongPhase {
-            phase: head.phase.name(),
-        });
+        return Err(TxError::WrongPhase { phase: head.phase.name() });
     }
     Ok(seat.clone())
 }
@@ -61,11 +59,7 @@ fn reveal_level(phase: Phase) -> Option<Level> {
 
 fn find_open_seat(ctx: &Context, sender: ValidatorId, seat_ref: &SeatRef) -> Result<Seat, TxError> {
     let seat = find_seat(ctx, sender, seat_ref, commit_level)?;
-    if seat.state == SeatState::Open {
-        Ok(seat)
-    } else {
-        Err(TxError::SeatNotOpen)
-    }
+    if seat.state == SeatState::Open { Ok(seat) } else { Err(TxError::SeatNotOpen) }
 }
 
 /// Stores the new state of a seat. If this was the last seat that the phase was waiting for, the
@@ -89,16 +83,8 @@ pub(crate) fn commit(
     tx: TxId,
 ) -> Result<(), TxError> {
     let seat = find_open_seat(ctx, sender, &body.seat)?;
-    let SeatRef {
-        job,
-        attempt,
-        seat: number,
-    } = body.seat;
-    let commit = Commit {
-        hash: body.commit,
-        tx,
-        at: ctx.block.height,
-    };
+    let SeatRef { job, attempt, seat: number } = body.seat;
+    let commit = Commit { hash: body.commit, tx, at: ctx.block.height };
     ctx.emit(Event::Committed {
         job,
         attempt,
@@ -116,13 +102,7 @@ pub(crate) fn decline(
     sender: ValidatorId,
     body: &Decline,
 ) -> Result<(), TxError> {
-    decline_seat(
-        ctx,
-        sender,
-        body.seat,
-        Some(body.reason),
-        SeatState::Declined(body.reason),
-    )
+    decline_seat(ctx, sender, body.seat, Some(body.reason), SeatState::Declined(body.reason))
 }
 
 /// Declines a seat because model or input cannot be fetched.
@@ -143,18 +123,8 @@ fn decline_seat(
     state: SeatState,
 ) -> Result<(), TxError> {
     let seat = find_open_seat(ctx, sender, &seat_ref)?;
-    let SeatRef {
-        job,
-        attempt,
-        seat: number,
-    } = seat_ref;
-    ctx.emit(Event::Declined {
-        job,
-        attempt,
-        seat: number,
-        validator: sender,
-        reason,
-    });
+    let SeatRef { job, attempt, seat: number } = seat_ref;
+    ctx.emit(Event::Declined { job, attempt, seat: number, validator: sender, reason });
     set_seat_state(ctx, seat_ref, seat, state)
 }
 
@@ -173,33 +143,13 @@ pub(crate) fn reveal(
     };
     let found = preimage(ctx, sender, body).hash();
     if found != commit.hash {
-        return Err(TxError::CommitMismatch {
-            found,
-            committed: commit.hash,
-        });
+        return Err(TxError::CommitMismatch { found, committed: commit.hash });
     }
     let output = check_output(ctx, body.seat.job, body)?;
-    let SeatRef {
-        job,
-        attempt,
-        seat: number,
-    } = body.seat;
-    let RevealResult {
-        outcome,
-        result_root,
-        fuel,
-        ..
-    } = *body;
+    let SeatRef { job, attempt, seat: number } = body.seat;
+    let RevealResult { outcome, result_root, fuel, .. } = *body;
     let at = ctx.block.height;
-    let reveal = Reveal {
-        commit,
-        outcome,
-        result_root,
-        fuel,
-        output,
-        tx,
-        at,
-    };
+    let reveal = Reveal { commit, outcome, result_root, fuel, output, tx, at };
     ctx.emit(Event::Revealed {
         job,
         attempt,
@@ -237,9 +187,7 @@ fn check_output(ctx: &Context, job: JobId, body: &RevealResult) -> Result<Output
     match (&body.output, body.outcome) {
         (RevealedOutput::Code(code), failure) if failure != Outcome::Ok => {
             if failure.root(*code) != Some(body.result_root) {
-                return Err(bad(
-                    "the result root does not match the outcome and its code",
-                ));
+                return Err(bad("the result root does not match the outcome and its code"));
             }
             Ok(Output::Code(*code))
         }
@@ -251,10 +199,7 @@ fn check_output(ctx: &Context, job: JobId, body: &RevealResult) -> Result<Output
             if root_of_blob(blob).ok() != Some(body.result_root) {
                 return Err(bad("the inline output does not match the result root"));
             }
-            Ok(Output::Blob {
-                sha256: sha256(blob),
-                size,
-            })
+            Ok(Output::Blob { sha256: sha256(blob), size })
         }
         (RevealedOutput::Blob { sha256, size }, Outcome::Ok) => {
             let inline_max = u64::try_from(INLINE_OUTPUT_BYTES_MAX).unwrap_or(u64::MAX);
@@ -264,14 +209,9 @@ fn check_output(ctx: &Context, job: JobId, body: &RevealResult) -> Result<Output
                 ));
             }
             if root_of_reference(sha256, *size) != body.result_root {
-                return Err(bad(
-                    "the output's hash and length do not match the result root",
-                ));
+                return Err(bad("the output's hash and length do not match the result root"));
             }
-            Ok(Output::Blob {
-                sha256: *sha256,
-                size: *size,
-            })
+            Ok(Output::Blob { sha256: *sha256, size: *size })
         }
         _ => Err(bad("the output does not fit the outcome")),
     }

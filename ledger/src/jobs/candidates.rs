@@ -55,17 +55,13 @@ impl CandidateList {
     /// The stake of all members together.
     #[must_use]
     pub fn total(&self) -> Amount {
-        self.members
-            .iter()
-            .fold(Amount::ZERO, |sum, member| sum.saturating_add(member.stake))
+        self.members.iter().fold(Amount::ZERO, |sum, member| sum.saturating_add(member.stake))
     }
 
     /// The stake of one validator; zero if it is not in the list.
     #[must_use]
     pub fn stake(&self, validator: &ValidatorId) -> Amount {
-        let index = self
-            .members
-            .binary_search_by_key(validator, |member| member.validator);
+        let index = self.members.binary_search_by_key(validator, |member| member.validator);
         index
             .ok()
             .and_then(|index| self.members.get(index))
@@ -99,13 +95,7 @@ pub(super) fn freeze_candidates(
     let can_draw = has_enough_eligible(&ctx.state, request, &members)
         && free_stake_suffices(ctx, request, &members);
     if can_draw && draw_at <= expiry {
-        ctx.state.candidate_lists.put(
-            job,
-            CandidateList {
-                version: 1,
-                members,
-            },
-        );
+        ctx.state.candidate_lists.put(job, CandidateList { version: 1, members });
         ctx.move_job(job, Phase::Frozen, draw_at)?;
         return Ok(Capacity::Free);
     }
@@ -132,11 +122,7 @@ pub(super) fn candidates(state: &State, head: &JobHead, request: &JobRequest) ->
     state
         .active_validators()
         .into_iter()
-        .map(|(validator, stake)| Candidate {
-            validator,
-            stake,
-            eligible: eligible(&validator),
-        })
+        .map(|(validator, stake)| Candidate { validator, stake, eligible: eligible(&validator) })
         .collect()
 }
 
@@ -165,9 +151,7 @@ fn free_stake_suffices(ctx: &Context, request: &JobRequest, members: &[Candidate
         .iter()
         .filter(|member| member.eligible)
         .filter_map(|member| ctx.state.validators.get(&member.validator))
-        .fold(0_u128, |sum, row| {
-            sum.saturating_add(u128::from(row.free_seat_bond().0))
-        });
+        .fold(0_u128, |sum, row| sum.saturating_add(u128::from(row.free_seat_bond().0)));
     let reserved = ctx.state.reserved_bonds().saturating_mul(2);
     free >= request.total_seat_bonds().saturating_add(reserved)
 }

@@ -37,11 +37,7 @@ pub(super) fn draw_committee(ctx: &mut Context, job: JobId) -> Result<(), Invari
         .collect();
     let winners = draw(&seed, &eligible, k);
     assign_seats(ctx, job, &winners, Level::Committee, bond)?;
-    ctx.emit(Event::Assigned {
-        job,
-        attempt: head.attempt,
-        seats: winners,
-    });
+    ctx.emit(Event::Assigned { job, attempt: head.attempt, seats: winners });
     open_commits(ctx, job, Level::Committee)
 }
 
@@ -68,35 +64,16 @@ pub(super) fn assign_seats(
         let is_no_show = is_full || lacks_stake || row.jail.is_some() || row.exit.is_some();
         let session_pk = row.session_pk;
         let number = u16::try_from(head.seats.len()).unwrap_or(u16::MAX);
-        let seat_ref = SeatRef {
-            job,
-            attempt: head.attempt,
-            seat: number,
-        };
-        let (state, bond) = if is_no_show {
-            (SeatState::NoShow, Amount::ZERO)
-        } else {
-            (SeatState::Open, bond)
-        };
+        let seat_ref = SeatRef { job, attempt: head.attempt, seat: number };
+        let (state, bond) =
+            if is_no_show { (SeatState::NoShow, Amount::ZERO) } else { (SeatState::Open, bond) };
         ctx.update_validator(*id, |row| {
             row.seat_locked = row.seat_locked.saturating_add(bond);
         })?;
         let stake = list.stake(id);
-        let record = Seat {
-            version: 1,
-            validator: *id,
-            level,
-            stake,
-            bond,
-            state,
-        };
+        let record = Seat { version: 1, validator: *id, level, stake, bond, state };
         ctx.state.put_seat(seat_ref, record);
-        ctx.update_job(job, |head| {
-            head.seats.push(SeatHolder {
-                validator: *id,
-                session_pk,
-            })
-        })?;
+        ctx.update_job(job, |head| head.seats.push(SeatHolder { validator: *id, session_pk }))?;
     }
     Ok(())
 }
@@ -107,9 +84,7 @@ fn max_other_work(ctx: &Context, job: JobId, level: Level) -> Result<Fuel, Invar
     let job_work = ctx.state.seat_work(&job);
     let head = ctx.job(job)?;
     let seats = ctx.state.seats_of(job, &head, level);
-    let open = seats
-        .iter()
-        .filter(|(_, seat)| seat.state == SeatState::Open);
+    let open = seats.iter().filter(|(_, seat)| seat.state == SeatState::Open);
     let pending = open.map(|(_, seat)| ctx.state.open_work(&seat.validator));
     Ok(pending.max().unwrap_or(job_work).saturating_sub(job_work))
 }
@@ -127,11 +102,6 @@ pub(super) fn open_commits(
     let closes = ctx.block.height.plus(blocks);
     let attempt = ctx.job(job)?.attempt;
     ctx.move_job(job, Phase::Commit(level), closes)?;
-    ctx.emit(Event::CommitWindow {
-        job,
-        attempt,
-        level,
-        closes,
-    });
+    ctx.emit(Event::CommitWindow { job, attempt, level, closes });
     Ok(())
 }

@@ -25,10 +25,7 @@ pub(super) fn escalate_or_queue(ctx: &mut Context, job: JobId) -> Result<(), Inv
     if ctx.state.first_dispute().is_none() && ctx.state.has_escalation_capacity(&job) {
         return escalate(ctx, job);
     }
-    let until = ctx
-        .block
-        .height
-        .plus(ctx.state.params().evidence_age_blocks);
+    let until = ctx.block.height.plus(ctx.state.params().evidence_age_blocks);
     ctx.move_job(job, Phase::Disputed, until)
 }
 
@@ -99,13 +96,9 @@ pub(super) fn decide_by_whole_set(ctx: &mut Context, job: JobId) -> Result<(), I
             SeatState::is_revealed,
         );
     };
-    let reveals = committee
-        .iter()
-        .filter(|(_, seat)| seat.answer().is_some())
-        .count();
-    let wrong: Vec<ValidatorId> = wrong_seats(&committee, answer)
-        .map(|seat| seat.validator)
-        .collect();
+    let reveals = committee.iter().filter(|(_, seat)| seat.answer().is_some()).count();
+    let wrong: Vec<ValidatorId> =
+        wrong_seats(&committee, answer).map(|seat| seat.validator).collect();
     // If most of the committee's reveals are wrong, the engine is the likely cause, so nobody is
     // slashed.
     if wrong.len().saturating_mul(2) > reveals {

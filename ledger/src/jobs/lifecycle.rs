@@ -22,9 +22,7 @@ pub(crate) fn end_block(ctx: &mut Context) -> Result<(), InvariantBroken> {
     // is a job that enters `Disputed`: `escalate_queued` may escalate it in the same block.
     let mut expired = ctx.state.expired_jobs(height, TRANSITIONS_PER_BLOCK);
     let reserved = expired.len().min(EXPIRIES_PER_BLOCK);
-    let due = ctx
-        .state
-        .due_jobs(height, TRANSITIONS_PER_BLOCK.saturating_sub(reserved));
+    let due = ctx.state.due_jobs(height, TRANSITIONS_PER_BLOCK.saturating_sub(reserved));
     let budget = TRANSITIONS_PER_BLOCK.saturating_sub(due.len());
     expired.truncate(budget);
     let budget = budget.saturating_sub(expired.len());
@@ -104,12 +102,7 @@ fn open_reveals(ctx: &mut Context, job: JobId, level: Level) -> Result<(), Invar
     let closes = ctx.block.height.plus(ctx.state.params().reveal_blocks);
     let attempt = ctx.job(job)?.attempt;
     ctx.move_job(job, Phase::Reveal(level), closes)?;
-    ctx.emit(Event::RevealWindow {
-        job,
-        attempt,
-        level,
-        closes,
-    });
+    ctx.emit(Event::RevealWindow { job, attempt, level, closes });
     Ok(())
 }
 

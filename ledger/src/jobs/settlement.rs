@@ -43,17 +43,8 @@ pub(super) fn settle(
 ) -> Result<(), InvariantBroken> {
     let reward = seat_reward(ctx, job, answer.fuel)?;
     pay_correct_seats(ctx, job, seats, answer, reward)?;
-    let JobAnswer {
-        outcome,
-        result_root,
-        fuel,
-    } = answer;
-    ctx.emit(Event::Settled {
-        job,
-        outcome,
-        result_root,
-        fuel,
-    });
+    let JobAnswer { outcome, result_root, fuel } = answer;
+    ctx.emit(Event::Settled { job, outcome, result_root, fuel });
     finish::end_job(ctx, job, Phase::Settled, Some(answer))
 }
 
@@ -76,9 +67,7 @@ fn pay_correct_seats(
 }
 
 fn correct_seats(seats: &Seats, answer: JobAnswer) -> impl Iterator<Item = &(u16, Seat)> {
-    seats
-        .iter()
-        .filter(move |(_, seat)| seat.answer() == Some(answer))
+    seats.iter().filter(move |(_, seat)| seat.answer() == Some(answer))
 }
 
 /// Seats that revealed another answer.
@@ -129,17 +118,8 @@ pub(super) fn resolve(
     for seat in wrong_seats(committee, answer) {
         jail_for_wrong_result(ctx, seat.validator)?;
     }
-    let JobAnswer {
-        outcome,
-        result_root,
-        fuel,
-    } = answer;
-    ctx.emit(Event::Resolved {
-        job,
-        outcome,
-        result_root,
-        fuel,
-    });
+    let JobAnswer { outcome, result_root, fuel } = answer;
+    ctx.emit(Event::Resolved { job, outcome, result_root, fuel });
     finish::end_job(ctx, job, Phase::Resolved, Some(answer))
 }
 
@@ -177,15 +157,10 @@ fn pay_from_penalties(
 ) -> Result<Amount, InvariantBroken> {
     let mut paid = Amount::ZERO;
     for penalty in penalties {
-        let available = penalty
-            .left
-            .total()
-            .saturating_sub(penalty.compensation_max);
+        let available = penalty.left.total().saturating_sub(penalty.compensation_max);
         let part = available.min(amount.saturating_sub(paid));
         let to = Compartment::Balance(operator);
-        let part = penalty
-            .left
-            .pay(ctx, to, part, Reason::SlashEscalationVoter)?;
+        let part = penalty.left.pay(ctx, to, part, Reason::SlashEscalationVoter)?;
         paid = paid.saturating_add(part);
     }
     Ok(paid)

@@ -79,9 +79,7 @@ fn payer(client: Address, body: &SubmitJob, job: JobId) -> Result<Address, TxErr
     match &body.sponsor {
         None => Ok(client),
         Some(sponsor) => {
-            let consent = sponsor
-                .key
-                .verify(&sponsor_digest(&job), &sponsor.signature);
+            let consent = sponsor.key.verify(&sponsor_digest(&job), &sponsor.signature);
             consent.map_err(|_| TxError::BadSponsor)?;
             Ok(sponsor.key.address())
         }
@@ -96,9 +94,7 @@ fn check_spec(ctx: &Context, spec: &JobSpec) -> Result<(), TxError> {
         engine => engine == ENGINE_ONNX,
     };
     if !engine_known {
-        return Err(TxError::UnknownEngine {
-            engine: spec.engine,
-        });
+        return Err(TxError::UnknownEngine { engine: spec.engine });
     }
     let (k, min, max) = (spec.k, params.k, params.committee_size_max());
     if k < min || u64::from(k) > max {
@@ -110,10 +106,7 @@ fn check_spec(ctx: &Context, spec: &JobSpec) -> Result<(), TxError> {
     }
     let needed = params.price_min(spec.k, spec.fuel_limit);
     if spec.max_price < needed {
-        return Err(TxError::PriceTooLow {
-            price: spec.max_price,
-            needed,
-        });
+        return Err(TxError::PriceTooLow { price: spec.max_price, needed });
     }
     check_sizes(params, spec)?;
     check_outputs(&spec.params.outputs)
@@ -133,20 +126,10 @@ fn check_sizes(params: &Params, spec: &JobSpec) -> Result<(), TxError> {
             params.input_bytes_max,
             "an input must have 1 to input_bytes_max bytes",
         ),
-        (
-            requested.out_bytes,
-            params.output_bytes_max,
-            "out_bytes must be 1 to output_bytes_max",
-        ),
-        (
-            requested.mem_bytes,
-            params.job_mem_bytes_max,
-            "mem_bytes must be 1 to job_mem_bytes_max",
-        ),
+        (requested.out_bytes, params.output_bytes_max, "out_bytes must be 1 to output_bytes_max"),
+        (requested.mem_bytes, params.job_mem_bytes_max, "mem_bytes must be 1 to job_mem_bytes_max"),
     ];
-    let violated = limits
-        .iter()
-        .find(|(value, max, _)| *value == 0 || value > max);
+    let violated = limits.iter().find(|(value, max, _)| *value == 0 || value > max);
     violated.map_or(Ok(()), |(_, _, what)| Err(TxError::BadParams { what }))
 }
 
@@ -155,10 +138,7 @@ fn check_outputs(names: &[String]) -> Result<(), TxError> {
     if names.len() > OUTPUTS_MAX {
         return refuse("at most 64 outputs can be requested");
     }
-    if names
-        .iter()
-        .any(|name| name.is_empty() || name.len() > OUTPUT_NAME_BYTES_MAX)
-    {
+    if names.iter().any(|name| name.is_empty() || name.len() > OUTPUT_NAME_BYTES_MAX) {
         return refuse("output names must have 1 to 255 bytes");
     }
     if names
@@ -178,16 +158,12 @@ fn check_expiry_and_cohort(ctx: &Context, spec: &JobSpec) -> Result<(), TxError>
     let first = height.plus(ctx.state.params().job_expiry_blocks_min());
     let last = height.plus(JOB_EXPIRY_BLOCKS_MAX);
     if spec.expiry < first || spec.expiry > last {
-        return Err(TxError::BadExpiry {
-            expiry: spec.expiry,
-            first,
-            last,
-        });
+        return Err(TxError::BadExpiry { expiry: spec.expiry, first, last });
     }
     match ctx.state.cohorts.get(&(spec.model_root(), spec.engine)) {
-        Some(cohort) if cohort.frozen_until > height => Err(TxError::CohortFrozen {
-            until: cohort.frozen_until,
-        }),
+        Some(cohort) if cohort.frozen_until > height => {
+            Err(TxError::CohortFrozen { until: cohort.frozen_until })
+        }
         _ => Ok(()),
     }
 }
@@ -196,11 +172,7 @@ fn check_expiry_and_cohort(ctx: &Context, spec: &JobSpec) -> Result<(), TxError>
 /// costs `seat_base` for each seat.
 pub(crate) fn cancel(ctx: &mut Context, client: Address, body: &CancelJob) -> Result<(), TxError> {
     let job = body.job;
-    let head = ctx
-        .state
-        .jobs
-        .get(&job)
-        .ok_or(TxError::UnknownJob { job })?;
+    let head = ctx.state.jobs.get(&job).ok_or(TxError::UnknownJob { job })?;
     if head.client != client {
         return Err(TxError::NotClient);
     }

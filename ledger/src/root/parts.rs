@@ -75,9 +75,7 @@ mod tests {
             let leaves: Vec<Leaf> = (0..count)
                 .map(|number| (number.to_be_bytes().to_vec(), vec![1; usize::from(number)]))
                 .collect();
-            let pairs = leaves
-                .iter()
-                .map(|(key, value)| (&key[..], Some(&value[..])));
+            let pairs = leaves.iter().map(|(key, value)| (&key[..], Some(&value[..])));
             let expected = Tree::default().update(pairs).root();
             let read = || leaves.iter().cloned().map(Ok::<_, ()>);
             assert_eq!(root_by_parts(read), Ok(expected));

@@ -60,29 +60,16 @@ impl Proof {
         if !leaf_matches {
             return Err(ProofError::Leaf);
         }
-        let bottom = self
-            .leaf
-            .map_or(EMPTY, |(leaf_pos, hash)| leaf_hash(&leaf_pos, &hash));
+        let bottom = self.leaf.map_or(EMPTY, |(leaf_pos, hash)| leaf_hash(&leaf_pos, &hash));
         let found =
-            self.siblings
-                .iter()
-                .enumerate()
-                .rev()
-                .fold(bottom, |below, (depth, sibling)| {
-                    if is_right(&key_pos, depth) {
-                        inner_hash(sibling, &below)
-                    } else {
-                        inner_hash(&below, sibling)
-                    }
-                });
-        if found == *root {
-            Ok(())
-        } else {
-            Err(ProofError::Root {
-                found,
-                expected: *root,
-            })
-        }
+            self.siblings.iter().enumerate().rev().fold(bottom, |below, (depth, sibling)| {
+                if is_right(&key_pos, depth) {
+                    inner_hash(sibling, &below)
+                } else {
+                    inner_hash(&below, sibling)
+                }
+            });
+        if found == *root { Ok(()) } else { Err(ProofError::Root { found, expected: *root }) }
     }
 
     /// Whether two positions take the same branches down to the end of this proof.

@@ -10,16 +10,8 @@ use super::{DEPTH_MAX, EMPTY, Proof, inner_hash, is_right, leaf_hash, position};
 
 #[derive(Debug)]
 enum Node {
-    Leaf {
-        position: Digest,
-        value_hash: Digest,
-        hash: Digest,
-    },
-    Inner {
-        hash: Digest,
-        left: Link,
-        right: Link,
-    },
+    Leaf { position: Digest, value_hash: Digest, hash: Digest },
+    Inner { hash: Digest, left: Link, right: Link },
 }
 
 /// A subtree; `None` if it is empty.
@@ -42,11 +34,7 @@ fn hash_of(link: &Link) -> Digest {
 
 fn leaf(position: Digest, value_hash: Digest) -> Link {
     let hash = leaf_hash(&position, &value_hash);
-    Some(Arc::new(Node::Leaf {
-        position,
-        value_hash,
-        hash,
-    }))
+    Some(Arc::new(Node::Leaf { position, value_hash, hash }))
 }
 
 /// Joins two subtrees. A single leaf takes the place of its parent.
@@ -65,9 +53,7 @@ fn join(left: Link, right: Link) -> Link {
 
 /// Builds a new subtree from sorted changes.
 fn build(depth: usize, changes: &[Change]) -> Link {
-    let mut kept = changes
-        .iter()
-        .filter_map(|(pos, value)| value.map(|value| (*pos, value)));
+    let mut kept = changes.iter().filter_map(|(pos, value)| value.map(|value| (*pos, value)));
     let (pos, value) = kept.next()?;
     if kept.next().is_none() || depth >= DEPTH_MAX {
         return leaf(pos, value);
@@ -89,19 +75,17 @@ fn update(link: &Link, depth: usize, changes: &[Change]) -> Link {
     }
     match link.as_deref() {
         None => build(depth, changes),
-        Some(Node::Leaf {
-            position,
-            value_hash,
-            ..
-        }) => match changes.binary_search_by(|(pos, _)| pos.cmp(position)) {
-            // The subtree is rebuilt with the old leaf, unless a change replaces or removes it.
-            Ok(_) => build(depth, changes),
-            Err(index) => {
-                let mut with_old = changes.to_vec();
-                with_old.insert(index, (*position, Some(*value_hash)));
-                build(depth, &with_old)
+        Some(Node::Leaf { position, value_hash, .. }) => {
+            match changes.binary_search_by(|(pos, _)| pos.cmp(position)) {
+                // The subtree is rebuilt with the old leaf, unless a change replaces or removes it.
+                Ok(_) => build(depth, changes),
+                Err(index) => {
+                    let mut with_old = changes.to_vec();
+                    with_old.insert(index, (*position, Some(*value_hash)));
+                    build(depth, &with_old)
+                }
             }
-        },
+        }
         Some(Node::Inner { left, right, .. }) => {
             let (to_left, to_right) = split(depth, changes);
             let below = depth.saturating_add(1);
@@ -123,9 +107,7 @@ impl Tree {
         &self,
         changes: impl IntoIterator<Item = (&'a [u8], Option<&'a [u8]>)>,
     ) -> Self {
-        let changes = changes
-            .into_iter()
-            .map(|(key, value)| (position(key), value.map(sha256)));
+        let changes = changes.into_iter().map(|(key, value)| (position(key), value.map(sha256)));
         self.update_hashed(changes.collect())
     }
 
@@ -136,9 +118,7 @@ impl Tree {
         changes.reverse();
         changes.sort_by_key(|(pos, _)| *pos);
         changes.dedup_by_key(|(pos, _)| *pos);
-        Self {
-            root: update(&self.root, 0, &changes),
-        }
+        Self { root: update(&self.root, 0, &changes) }
     }
 
     /// Proves the value of a key, or its absence.
@@ -151,27 +131,14 @@ impl Tree {
         loop {
             match link.as_deref() {
                 None => {
-                    return Proof {
-                        siblings,
-                        leaf: None,
-                    };
+                    return Proof { siblings, leaf: None };
                 }
-                Some(Node::Leaf {
-                    position,
-                    value_hash,
-                    ..
-                }) => {
-                    return Proof {
-                        siblings,
-                        leaf: Some((*position, *value_hash)),
-                    };
+                Some(Node::Leaf { position, value_hash, .. }) => {
+                    return Proof { siblings, leaf: Some((*position, *value_hash)) };
                 }
                 Some(Node::Inner { left, right, .. }) => {
-                    let (next, sibling) = if is_right(&pos, depth) {
-                        (right, left)
-                    } else {
-                        (left, right)
-                    };
+                    let (next, sibling) =
+                        if is_right(&pos, depth) { (right, left) } else { (left, right) };
                     siblings.push(hash_of(sibling));
                     link = next;
                     depth = depth.saturating_add(1);

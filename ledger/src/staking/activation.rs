@@ -46,10 +46,7 @@ pub(super) fn check_heartbeat(
 ) -> Result<(), TxError> {
     let needed = ctx.state.params().self_bond_min;
     if row.bonded < needed {
-        return Err(TxError::BelowMinBond {
-            bonded: row.bonded,
-            needed,
-        });
+        return Err(TxError::BelowMinBond { bonded: row.bonded, needed });
     }
     let height = heartbeat.height;
     let oldest = ctx.block.height.minus(HEARTBEAT_BLOCKS_MAX);

@@ -63,24 +63,14 @@ pub(crate) fn bond(ctx: &mut Context, operator: Address, body: &Bond) -> Result<
     let (validator, row) = operated_validator(ctx, &operator)?;
     check_bond_change(ctx, body.amount)?;
     check_balance(ctx, operator, body.amount)?;
-    let bonded = row
-        .bonded
-        .checked_add(body.amount)
-        .ok_or(TxError::Overflow)?;
-    let (from, to) = (
-        Compartment::Balance(operator),
-        Compartment::Bonded(validator),
-    );
+    let bonded = row.bonded.checked_add(body.amount).ok_or(TxError::Overflow)?;
+    let (from, to) = (Compartment::Balance(operator), Compartment::Bonded(validator));
     ctx.move_money(from, to, body.amount, Reason::Bond)?;
     let height = ctx.block.height;
     ctx.update_validator(validator, |row| {
         row.active_from = row.active_from.max(height);
     })?;
-    ctx.emit(Event::Bonded {
-        validator,
-        amount: body.amount,
-        bonded,
-    });
+    ctx.emit(Event::Bonded { validator, amount: body.amount, bonded });
     Ok(())
 }
 
@@ -95,21 +85,13 @@ pub(crate) fn unbond(ctx: &mut Context, operator: Address, body: &Unbond) -> Res
     let remaining = row
         .bonded
         .checked_sub(body.amount)
-        .ok_or(TxError::NotBonded {
-            bonded: row.bonded,
-            asked: body.amount,
-        })?;
+        .ok_or(TxError::NotBonded { bonded: row.bonded, asked: body.amount })?;
     // Committee seats may lock at most half of the stake that stays bonded.
     if remaining.share(1, 2) < row.seat_locked {
-        return Err(TxError::SeatBondsLocked {
-            bonded: remaining,
-            locked: row.seat_locked,
-        });
+        return Err(TxError::SeatBondsLocked { bonded: remaining, locked: row.seat_locked });
     }
     if row.unbonding_entries >= UNBONDING_ENTRIES_MAX {
-        return Err(TxError::TooManyUnbonding {
-            entries: row.unbonding_entries,
-        });
+        return Err(TxError::TooManyUnbonding { entries: row.unbonding_entries });
     }
     start_unbonding(ctx, id, body.amount)?;
     if remaining == Amount::ZERO {
@@ -137,24 +119,15 @@ pub(crate) fn start_unbonding(
     let matures = ctx.block.height.plus(period);
     let matures_ms = ctx.block.time_ms.saturating_add(params.unbonding_ms);
     // The row starts empty, and `move_money` below moves the stake into it.
-    let row = Unbonding {
-        version: 1,
-        amount: Amount::ZERO,
-        started_with: amount,
-        matures,
-        matures_ms,
-    };
+    let row =
+        Unbonding { version: 1, amount: Amount::ZERO, started_with: amount, matures, matures_ms };
     ctx.state.add_unbonding((id, number), row);
     ctx.update_validator(id, |row| {
         row.unbonding_entries = row.unbonding_entries.saturating_add(1);
     })?;
     let (from, to) = (Compartment::Bonded(id), Compartment::Unbonding(id, number));
     ctx.move_money(from, to, amount, Reason::Unbond)?;
-    ctx.emit(Event::Unbonding {
-        validator: id,
-        amount,
-        matures,
-    });
+    ctx.emit(Event::Unbonding { validator: id, amount, matures });
     Ok(())
 }
 
@@ -165,9 +138,7 @@ pub(crate) fn pay_matured(ctx: &mut Context, limit: usize) -> Result<(), Invaria
             return Ok(());
         };
         let Some(row) = ctx.state.unbonding.get(&(id, number)).cloned() else {
-            return Err(InvariantBroken(format!(
-                "unbonding {number} of {id} is missing"
-            )));
+            return Err(InvariantBroken(format!("unbonding {number} of {id} is missing")));
         };
         // Withdrawn stake still votes at the height after its withdrawal, so it must stay slashable
         // until evidence of that height has expired.
@@ -178,19 +149,13 @@ pub(crate) fn pay_matured(ctx: &mut Context, limit: usize) -> Result<(), Invaria
             return Ok(());
         }
         let operator = ctx.operator_of(&id)?;
-        let (from, to) = (
-            Compartment::Unbonding(id, number),
-            Compartment::Balance(operator),
-        );
+        let (from, to) = (Compartment::Unbonding(id, number), Compartment::Balance(operator));
         ctx.move_money(from, to, row.amount, Reason::Matured)?;
         ctx.state.remove_unbonding((id, number));
         ctx.update_validator(id, |row| {
             row.unbonding_entries = row.unbonding_entries.saturating_sub(1);
         })?;
-        ctx.emit(Event::Unbonded {
-            validator: id,
-            amount: row.amount,
-        });
+        ctx.emit(Event::Unbonded { validator: id, amount: row.amount });
     }
     Ok(())
 }

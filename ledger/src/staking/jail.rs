@@ -55,9 +55,8 @@ pub(crate) fn record_attendance(
     id: ValidatorId,
     attendance: Attendance,
 ) -> Result<(), InvariantBroken> {
-    let window_mask = 1_u32
-        .checked_shl(MISS_WINDOW_SEATS)
-        .map_or(u32::MAX, |bit| bit.saturating_sub(1));
+    let window_mask =
+        1_u32.checked_shl(MISS_WINDOW_SEATS).map_or(u32::MAX, |bit| bit.saturating_sub(1));
     let mut missed_too_many = false;
     ctx.update_validator(id, |row| {
         if row.jail.is_some() || row.exit.is_some() {
@@ -97,11 +96,8 @@ fn jail_for_absence(ctx: &mut Context, id: ValidatorId) -> Result<(), InvariantB
 /// leaves does not lower the limit at once. If the chain is not that old, its oldest block is used.
 fn reference_stake(ctx: &Context, height: Height) -> Amount {
     let past_height = height.minus(ABSENCE_REFERENCE_BLOCKS);
-    let past_block = ctx
-        .state
-        .blocks
-        .get(&past_height)
-        .or_else(|| ctx.state.blocks.first().map(|(_, b)| b));
+    let past_block =
+        ctx.state.blocks.get(&past_height).or_else(|| ctx.state.blocks.first().map(|(_, b)| b));
     let past_stake = past_block.map_or(Amount::ZERO, |block| block.bonded_stake);
     past_stake.max(ctx.state.bonded_stake())
 }
@@ -136,17 +132,8 @@ pub(crate) fn jail_for_wrong_result(
         u32::try_from(count.saturating_sub(1)).unwrap_or(u32::MAX)
     };
     let factor = 1_u64.checked_shl(doublings).unwrap_or(u64::MAX);
-    put_in_jail(
-        ctx,
-        id,
-        JailCause::WrongResult,
-        height.plus(term.saturating_mul(factor)),
-    )?;
-    let has_exited = ctx
-        .state
-        .validators
-        .get(&id)
-        .is_none_or(|row| row.exit.is_some());
+    put_in_jail(ctx, id, JailCause::WrongResult, height.plus(term.saturating_mul(factor)))?;
+    let has_exited = ctx.state.validators.get(&id).is_none_or(|row| row.exit.is_some());
     if count >= WRONG_RESULTS_TO_EXPEL && !has_exited {
         expel(ctx, id, Exit::Gone)?;
     }
@@ -163,16 +150,9 @@ fn put_in_jail(
     let mut longest = until;
     ctx.update_validator(id, |row| {
         longest = row.jail.map_or(until, |jail| jail.until.max(until));
-        row.jail = Some(Jail {
-            until: longest,
-            cause,
-        });
+        row.jail = Some(Jail { until: longest, cause });
     })?;
-    ctx.emit(Event::Jailed {
-        validator: id,
-        cause,
-        until: longest,
-    });
+    ctx.emit(Event::Jailed { validator: id, cause, until: longest });
     Ok(())
 }
 

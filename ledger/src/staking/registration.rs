@@ -54,12 +54,7 @@ pub(crate) fn register(
     let (from, to) = (Compartment::Balance(operator), Compartment::Bonded(id));
     ctx.move_money(from, to, body.self_bond, Reason::Bond)?;
     let self_bond = body.self_bond;
-    ctx.emit(Event::Registered {
-        validator: id,
-        operator,
-        self_bond,
-        active_from,
-    });
+    ctx.emit(Event::Registered { validator: id, operator, self_bond, active_from });
     Ok(())
 }
 
@@ -73,10 +68,7 @@ fn check_registration(
 ) -> Result<(), TxError> {
     let needed = ctx.state.params().self_bond_min;
     if body.self_bond < needed {
-        return Err(TxError::BelowMinBond {
-            bonded: body.self_bond,
-            needed,
-        });
+        return Err(TxError::BelowMinBond { bonded: body.self_bond, needed });
     }
     check_balance(ctx, operator, body.self_bond)?;
     if !moniker_is_valid(&body.moniker) {
@@ -92,14 +84,8 @@ fn check_registration(
     if keys_are_equal || vrf_key_taken || taken(&body.consensus_pk) || taken(&body.session_pk) {
         return Err(TxError::KeyTaken);
     }
-    let registrant = Registrant {
-        chain: state.chain_id(),
-        operator,
-        nonce,
-    };
-    registrant
-        .check_possession(body)
-        .map_err(|_| TxError::BadPossession)
+    let registrant = Registrant { chain: state.chain_id(), operator, nonce };
+    registrant.check_possession(body).map_err(|_| TxError::BadPossession)
 }
 
 /// The validator that an account operates, unless it has exited. If the account has had several and
@@ -109,10 +95,7 @@ pub(super) fn operated_validator(
     ctx: &Context,
     operator: &Address,
 ) -> Result<(ValidatorId, Validator), TxError> {
-    let (id, row) = ctx
-        .state
-        .validator_of_operator(operator)
-        .ok_or(TxError::NotOperator)?;
+    let (id, row) = ctx.state.validator_of_operator(operator).ok_or(TxError::NotOperator)?;
     check_not_exited(row)?;
     Ok((id, row.clone()))
 }

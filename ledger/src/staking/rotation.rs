@@ -60,9 +60,7 @@ impl Record for SigningKeys {
 /// keys and are fixed that far ahead.
 #[must_use]
 pub const fn new_keys_valid_from(included: Height, params: &Params) -> Height {
-    included
-        .plus(SET_DELAY_BLOCKS)
-        .plus(params.activation_blocks)
+    included.plus(SET_DELAY_BLOCKS).plus(params.activation_blocks)
 }
 
 /// Schedules new keys for the sender's validator. Jailed validators may do this too, because a
@@ -85,10 +83,7 @@ pub(crate) fn rotate(
     });
     let serial = current.serial.checked_add(1).ok_or(TxError::Overflow)?;
     if body.serial != serial {
-        return Err(TxError::KeySerial {
-            found: body.serial,
-            expected: serial,
-        });
+        return Err(TxError::KeySerial { found: body.serial, expected: serial });
     }
     check_new_keys(ctx, operator, nonce, body)?;
     fees::burn_storage_fee(ctx, operator, VALIDATOR_FEE, tx)?;
@@ -118,9 +113,7 @@ fn check_new_keys(
 ) -> Result<(), TxError> {
     let new_keys: Vec<NewKey> = body.consensus.into_iter().chain(body.session).collect();
     let is_taken = |new: &NewKey| ctx.state.key_holder(&new.key).is_some();
-    let is_vrf_taken = body
-        .vrf
-        .is_some_and(|new| ctx.state.is_vrf_key_taken(&new.key));
+    let is_vrf_taken = body.vrf.is_some_and(|new| ctx.state.is_vrf_key_taken(&new.key));
     let are_equal = matches!(new_keys.as_slice(), [first, second] if first.key == second.key);
     if new_keys.is_empty() && body.vrf.is_none() {
         return Err(TxError::NoNewKey);
@@ -128,27 +121,16 @@ fn check_new_keys(
     if are_equal || is_vrf_taken || new_keys.iter().any(is_taken) {
         return Err(TxError::KeyTaken);
     }
-    let registrant = Registrant {
-        chain: ctx.state.chain_id(),
-        operator,
-        nonce,
-    };
+    let registrant = Registrant { chain: ctx.state.chain_id(), operator, nonce };
     let key_checks = new_keys.iter().map(|new| registrant.check_key(new));
     let vrf_check = body.vrf.iter().map(|new| registrant.check_vrf_key(new));
-    key_checks
-        .chain(vrf_check)
-        .try_for_each(|result| result)
-        .map_err(|_| TxError::BadPossession)
+    key_checks.chain(vrf_check).try_for_each(|result| result).map_err(|_| TxError::BadPossession)
 }
 
 /// Copies the keys that become valid at the next height to the records of their validators.
 pub(crate) fn apply_rotations(ctx: &mut Context) -> Result<(), InvariantBroken> {
     let next = ctx.block.height.next();
-    while let Some((from, id)) = ctx
-        .state
-        .first_scheduled_keys()
-        .filter(|(at, _)| *at <= next)
-    {
+    while let Some((from, id)) = ctx.state.first_scheduled_keys().filter(|(at, _)| *at <= next) {
         let keys = ctx.state.keys_at(&id, from);
         let keys = keys.ok_or_else(|| InvariantBroken(format!("keys of {id} are missing")))?;
         ctx.state.unschedule_keys((from, id));
@@ -157,10 +139,7 @@ pub(crate) fn apply_rotations(ctx: &mut Context) -> Result<(), InvariantBroken> 
             row.session_pk = keys.session_pk;
             row.vrf_pk = keys.vrf_pk;
         })?;
-        ctx.emit(Event::KeysRotated {
-            validator: id,
-            serial: keys.serial,
-        });
+        ctx.emit(Event::KeysRotated { validator: id, serial: keys.serial });
     }
     Ok(())
 }
@@ -181,8 +160,7 @@ impl State {
     ) -> impl Iterator<Item = (Height, &SigningKeys)> {
         // The row of height 0 has the keys of the registration.
         let rows = self.signing_keys.range_from((id, height.max(Height(1))));
-        rows.take_while(move |((owner, _), _)| *owner == id)
-            .map(|((_, from), keys)| (*from, keys))
+        rows.take_while(move |((owner, _), _)| *owner == id).map(|((_, from), keys)| (*from, keys))
     }
 
     /// Checks that a validator may rotate its keys at this height: its previous rotation has taken
@@ -198,9 +176,9 @@ impl State {
             return Err(TxError::RotationPending { from });
         }
         match recent.first() {
-            Some(first) if recent.len() >= KEY_ROTATIONS_MAX => Err(TxError::TooManyRotations {
-                until: first.plus(unbonding),
-            }),
+            Some(first) if recent.len() >= KEY_ROTATIONS_MAX => {
+                Err(TxError::TooManyRotations { until: first.plus(unbonding) })
+            }
             _ => Ok(()),
         }
     }
@@ -234,9 +212,8 @@ impl State {
     /// seat that was assigned to it.
     #[must_use]
     pub fn is_retired_key(&self, key: &PublicKey) -> bool {
-        let Some((id, row)) = self
-            .key_holder(key)
-            .and_then(|id| Some((id, self.validators.get(&id)?)))
+        let Some((id, row)) =
+            self.key_holder(key).and_then(|id| Some((id, self.validators.get(&id)?)))
         else {
             return false;
         };
@@ -245,9 +222,7 @@ impl State {
             || row.session_pk == *key
             || scheduled.any(|(_, keys)| keys.consensus_pk == *key || keys.session_pk == *key);
         let jobs = self.live_jobs().into_iter();
-        let mut seats = jobs
-            .filter_map(|job| self.jobs.get(&job))
-            .flat_map(|job| &job.seats);
+        let mut seats = jobs.filter_map(|job| self.jobs.get(&job)).flat_map(|job| &job.seats);
         !is_in_use && !seats.any(|seat| seat.session_pk == *key)
     }
 }

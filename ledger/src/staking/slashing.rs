@@ -54,9 +54,7 @@ pub(crate) struct SlashedStake {
 impl SlashedStake {
     /// The amount that has not been paid out yet.
     pub(crate) fn total(&self) -> Amount {
-        self.sources
-            .iter()
-            .fold(Amount::ZERO, |sum, (_, amount)| sum.saturating_add(*amount))
+        self.sources.iter().fold(Amount::ZERO, |sum, (_, amount)| sum.saturating_add(*amount))
     }
 
     /// Pays out at most `amount`, and returns the amount paid.
@@ -96,15 +94,9 @@ pub(crate) fn slash(
     for ((_, number), row) in ctx.state.unbonding_of(&id) {
         sources.push((Compartment::Unbonding(id, *number), row.amount));
     }
-    let total = SlashedStake {
-        sources: sources.clone(),
-    }
-    .total();
-    let amount = if InjectedFault::DoubleSlash.is_active() {
-        amount.saturating_add(amount)
-    } else {
-        amount
-    };
+    let total = SlashedStake { sources: sources.clone() }.total();
+    let amount =
+        if InjectedFault::DoubleSlash.is_active() { amount.saturating_add(amount) } else { amount };
     let amount = amount.min(total);
     let mut left = amount;
     let mut shares = Vec::new();
@@ -121,10 +113,7 @@ pub(crate) fn slash(
         slashed.sources.push((from, share.saturating_add(extra)));
     }
     // The first source is the bonded stake.
-    let from_bonded = slashed
-        .sources
-        .first()
-        .map_or(Amount::ZERO, |(_, amount)| *amount);
+    let from_bonded = slashed.sources.first().map_or(Amount::ZERO, |(_, amount)| *amount);
     // Committee seats may lock at most half of the bonded stake (I7 in `invariants.rs`). Lower the
     // locked amount so that this still holds after the slash; the validator keeps its seats.
     ctx.update_validator(id, |row| {

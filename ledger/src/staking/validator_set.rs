@@ -154,11 +154,7 @@ impl State {
         }
         let consensus_key = self.consensus_key_at(&id, height)?;
         let power = row.power.0;
-        Some(ValidatorEntry {
-            id,
-            consensus_key,
-            power,
-        })
+        Some(ValidatorEntry { id, consensus_key, power })
     }
 
     /// The set of a height that is not fixed yet: the active validators with their keys of that height. If

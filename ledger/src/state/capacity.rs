@@ -57,15 +57,8 @@ impl Load {
     /// drawn for more seats than were reserved.
     fn with_margin(self) -> Self {
         let whole = self.milliseats.next_multiple_of(SEAT_IN_MILLISEATS);
-        let margin = if whole == self.milliseats {
-            0
-        } else {
-            SEAT_IN_MILLISEATS
-        };
-        Self {
-            milliseats: whole.saturating_add(margin),
-            ..self
-        }
+        let margin = if whole == self.milliseats { 0 } else { SEAT_IN_MILLISEATS };
+        Self { milliseats: whole.saturating_add(margin), ..self }
     }
 
     const fn fits(self, seats_max: u64, work_max: Fuel) -> bool {
@@ -94,10 +87,7 @@ pub(super) struct LoadIndex {
 
 impl Default for LoadIndex {
     fn default() -> Self {
-        Self {
-            validators: RedBlackTreeMapSync::new_sync(),
-            escalated_jobs: Load::default(),
-        }
+        Self { validators: RedBlackTreeMapSync::new_sync(), escalated_jobs: Load::default() }
     }
 }
 
@@ -135,26 +125,14 @@ impl LoadUpdate {
 /// The load of one seat. The work counts until the holder commits, the seat until it reveals.
 const fn seat_load(seat: &Seat, work: Fuel) -> Load {
     match seat.state {
-        SeatState::Open => Load {
-            milliseats: SEAT_IN_MILLISEATS,
-            work,
-        },
-        SeatState::Committed(_) => Load {
-            milliseats: SEAT_IN_MILLISEATS,
-            work: Fuel::ZERO,
-        },
-        _ => Load {
-            milliseats: 0,
-            work: Fuel::ZERO,
-        },
+        SeatState::Open => Load { milliseats: SEAT_IN_MILLISEATS, work },
+        SeatState::Committed(_) => Load { milliseats: SEAT_IN_MILLISEATS, work: Fuel::ZERO },
+        _ => Load { milliseats: 0, work: Fuel::ZERO },
     }
 }
 
 const fn is_escalated(phase: Phase) -> bool {
-    matches!(
-        phase,
-        Phase::Commit(Level::WholeSet) | Phase::Reveal(Level::WholeSet)
-    )
+    matches!(phase, Phase::Commit(Level::WholeSet) | Phase::Reveal(Level::WholeSet))
 }
 
 /// The milliseats that a frozen list reserves for each eligible candidate for a committee of `k`:
@@ -166,19 +144,14 @@ fn reservations(members: &[Candidate], k: u16) -> Vec<(ValidatorId, u64)> {
     let total = eligible().fold(0_u64, |sum, member| sum.saturating_add(member.stake.0));
     let weight = |member: &Candidate| u128::from(capped_weight(member.stake.0, total, k));
     let weight_sum = eligible().fold(0_u128, |sum, member| sum.saturating_add(weight(member)));
-    let total_reserved = u128::from(k)
-        .saturating_mul(3)
-        .saturating_mul(u128::from(SEAT_IN_MILLISEATS));
+    let total_reserved =
+        u128::from(k).saturating_mul(3).saturating_mul(u128::from(SEAT_IN_MILLISEATS));
     let milliseats_of = |member: &Candidate| {
-        let share = weight(member)
-            .saturating_mul(total_reserved)
-            .checked_div(weight_sum);
+        let share = weight(member).saturating_mul(total_reserved).checked_div(weight_sum);
         let share = u64::try_from(share.unwrap_or(0)).unwrap_or(u64::MAX);
         share.min(SEAT_IN_MILLISEATS)
     };
-    eligible()
-        .map(|member| (member.validator, milliseats_of(member)))
-        .collect()
+    eligible().map(|member| (member.validator, milliseats_of(member))).collect()
 }
 
 impl State {
@@ -203,20 +176,11 @@ impl State {
     }
 
     fn update_reservations(&mut self, job: &JobId, k: u16, update: LoadUpdate) {
-        let members = self
-            .candidate_lists
-            .get(job)
-            .map(|list| list.members.clone());
+        let members = self.candidate_lists.get(job).map(|list| list.members.clone());
         let work = self.seat_work(job);
         for (id, milliseats) in reservations(&members.unwrap_or_default(), k) {
-            let work = work
-                .0
-                .saturating_mul(milliseats)
-                .checked_div(SEAT_IN_MILLISEATS);
-            let reserved = Load {
-                milliseats,
-                work: Fuel(work.unwrap_or(0)),
-            };
+            let work = work.0.saturating_mul(milliseats).checked_div(SEAT_IN_MILLISEATS);
+            let reserved = Load { milliseats, work: Fuel(work.unwrap_or(0)) };
             self.index.loads.change(id, |loads| {
                 update.apply(&mut loads.reserved, reserved);
             });
@@ -241,10 +205,7 @@ impl State {
             _ => {}
         }
         let work = self.seat_work(job);
-        let one_job = Load {
-            milliseats: SEAT_IN_MILLISEATS,
-            work,
-        };
+        let one_job = Load { milliseats: SEAT_IN_MILLISEATS, work };
         let escalated_jobs = &mut self.index.loads.escalated_jobs;
         match (is_escalated(head.phase), is_escalated(phase)) {
             (false, true) => LoadUpdate::Add.apply(escalated_jobs, one_job),
@@ -262,9 +223,7 @@ impl State {
         let attempt = head.attempt;
         let numbers = (0_u16..).zip(&head.seats).map(|(seat, _)| seat);
         let seat_refs = numbers.map(|seat| SeatRef { job, attempt, seat });
-        seat_refs
-            .filter_map(|seat_ref| self.seats.get(&seat_ref).cloned())
-            .collect()
+        seat_refs.filter_map(|seat_ref| self.seats.get(&seat_ref).cloned()).collect()
     }
 
     /// Rebuilds the load index from the jobs that have not ended.
@@ -275,10 +234,7 @@ impl State {
                 continue;
             };
             // A queued job has no load, so a change from `Queued` adds the full load of the phase.
-            let queued = JobHead {
-                phase: Phase::Queued,
-                ..head.clone()
-            };
+            let queued = JobHead { phase: Phase::Queued, ..head.clone() };
             self.update_loads(&job, &queued, head.phase);
             for seat in self.all_seats(job, &head) {
                 self.update_seat_load(&job, &seat, LoadUpdate::Add);
@@ -291,9 +247,7 @@ impl State {
         let mut recounted = self.clone();
         recounted.recount_loads();
         if recounted.index.loads != self.index.loads {
-            return Err(InvariantBroken(
-                "the load index differs from the seats".to_owned(),
-            ));
+            return Err(InvariantBroken("the load index differs from the seats".to_owned()));
         }
         let seats_max = self.params().seats_max;
         for (id, _) in &self.index.loads.validators {
@@ -324,10 +278,7 @@ impl State {
     /// Whether `load` plus one seat with this `work` stays within the limits for committee seats.
     fn fits_committee(&self, load: Load, work: Fuel) -> bool {
         let params = self.params();
-        let seat = Load {
-            milliseats: SEAT_IN_MILLISEATS,
-            work: params.open_work(work),
-        };
+        let seat = Load { milliseats: SEAT_IN_MILLISEATS, work: params.open_work(work) };
         let (seats_max, work_max) = (params.committee_seats_max(), params.committee_work_max());
         load.plus(seat).fits(seats_max, work_max)
     }
@@ -358,10 +309,7 @@ impl State {
 
     /// Whether the validator set has capacity for one more escalated job.
     pub(crate) fn has_escalation_capacity(&self, job: &JobId) -> bool {
-        let one_job = Load {
-            milliseats: SEAT_IN_MILLISEATS,
-            work: self.seat_work(job),
-        };
+        let one_job = Load { milliseats: SEAT_IN_MILLISEATS, work: self.seat_work(job) };
         let params = self.params();
         let load = self.index.loads.escalated_jobs.plus(one_job);
         load.fits(params.whole_sets_max(), params.whole_set_work_max())

@@ -190,10 +190,7 @@ impl State {
     }
 
     pub(crate) fn oldest_unbonding(&self) -> Option<UnbondingKey> {
-        self.index
-            .maturing
-            .first()
-            .map(|(number, id)| (*id, *number))
+        self.index.maturing.first().map(|(number, id)| (*id, *number))
     }
 
     pub(super) fn rebuild_index(&mut self) {

@@ -61,27 +61,16 @@ struct QueueHeights {
 impl QueueHeights {
     /// The heights of a request. If it is missing, which is a bug, the job ranks last and never expires.
     fn of(request: Option<&JobRequest>) -> Self {
-        request.map_or(
-            Self {
-                rank: Height::MAX,
-                expiry: Height::MAX,
-            },
-            |request| Self {
-                rank: request.queue_rank,
-                expiry: request.spec.expiry,
-            },
-        )
+        request.map_or(Self { rank: Height::MAX, expiry: Height::MAX }, |request| Self {
+            rank: request.queue_rank,
+            expiry: request.spec.expiry,
+        })
     }
 }
 
 /// At most `limit` jobs that are due at this height or before, the earliest first.
 fn due_by(queue: &Queue, height: Height, limit: usize) -> Vec<JobId> {
-    queue
-        .iter()
-        .take_while(|(at, _)| *at <= height)
-        .take(limit)
-        .map(|(_, job)| *job)
-        .collect()
+    queue.iter().take_while(|(at, _)| *at <= height).take(limit).map(|(_, job)| *job).collect()
 }
 
 impl JobQueues {
@@ -197,8 +186,7 @@ impl State {
         self.requests.remove(&job);
         for (seat, _) in (0_u16..).zip(&head.seats) {
             let attempt = head.attempt;
-            self.seats
-                .remove(&protocol::job::SeatRef { job, attempt, seat });
+            self.seats.remove(&protocol::job::SeatRef { job, attempt, seat });
         }
     }
 
@@ -244,10 +232,7 @@ impl State {
     fn waiting_in(&self, queue: &Queue, last: Height, height: Height, limit: usize) -> Vec<JobId> {
         let expiry = |job: &JobId| QueueHeights::of(self.requests.get(job)).expiry;
         let due = queue.iter().take_while(|(at, _)| *at <= last);
-        due.map(|(_, job)| *job)
-            .filter(|job| expiry(job) > height)
-            .take(limit)
-            .collect()
+        due.map(|(_, job)| *job).filter(|job| expiry(job) > height).take(limit).collect()
     }
 
     /// Bonds that the draws of all frozen candidate lists may lock, in upal.
@@ -298,11 +283,7 @@ impl Context {
         let request = self.state.requests.get(&job);
         let queues = &mut self.state.index.jobs;
         queues.remove(job, &head, request, kept_for);
-        let moved = JobHead {
-            phase,
-            deadline,
-            ..head
-        };
+        let moved = JobHead { phase, deadline, ..head };
         queues.insert(job, &moved, request, kept_for);
         self.state.jobs.put(job, moved);
         Ok(())

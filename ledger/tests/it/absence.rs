@@ -18,15 +18,7 @@ fn nine_validators() -> World {
 }
 
 fn absence_jailings(world: &World) -> usize {
-    let absent = |event: &&Event| {
-        matches!(
-            event,
-            Event::Jailed {
-                cause: JailCause::Absence,
-                ..
-            }
-        )
-    };
+    let absent = |event: &&Event| matches!(event, Event::Jailed { cause: JailCause::Absence, .. });
     world.events.iter().filter(absent).count()
 }
 
@@ -61,11 +53,7 @@ fn jobs_that_no_host_can_run_jail_nobody() {
             let (job, _) = draw_job(&mut world, index);
             ends.push(world.run(job));
         }
-        let end_with_both_faulty = if second_code == 7 {
-            Phase::Settled
-        } else {
-            Phase::Ambiguous
-        };
+        let end_with_both_faulty = if second_code == 7 { Phase::Settled } else { Phase::Ambiguous };
         assert!(
             ends.contains(&end_with_both_faulty),
             "no committee had both faulty validators: {ends:?}"
@@ -125,16 +113,8 @@ fn a_served_seat_never_jails() {
         let (job, _) = draw_job(&mut world, index);
         world.run(job);
     }
-    assert_eq!(
-        absence_jailings(&world),
-        1,
-        "jailing the other would leave too little stake"
-    );
-    let jailed = if world.row("carol").jail.is_some() {
-        "carol"
-    } else {
-        "mallory"
-    };
+    assert_eq!(absence_jailings(&world), 1, "jailing the other would leave too little stake");
+    let jailed = if world.row("carol").jail.is_some() { "carol" } else { "mallory" };
     assert_eq!(world.row(jailed).misses, 0);
     world.conduct.clear();
     world.blocks(20);
@@ -163,20 +143,12 @@ fn windows_that_close_in_jail_are_no_misses() {
         let head = world.head(*job);
         head.seats.iter().any(|seat| seat.validator == id)
     };
-    let seated: Vec<JobId> = jobs
-        .iter()
-        .copied()
-        .filter(|job| has_seat(&world, job))
-        .collect();
+    let seated: Vec<JobId> = jobs.iter().copied().filter(|job| has_seat(&world, job)).collect();
     assert!(seated.len() > 3, "{}", seated.len());
     while !jobs.iter().all(|job| world.phase(*job).is_end()) {
         let mut messages = Vec::new();
         for job in &jobs {
-            let conduct = if *job == seated[0] {
-                Conduct::Bad(9)
-            } else {
-                Conduct::Silent
-            };
+            let conduct = if *job == seated[0] { Conduct::Bad(9) } else { Conduct::Silent };
             world.tell(["mallory"], conduct);
             messages.extend(world.seat_messages(*job));
         }

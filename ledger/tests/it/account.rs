@@ -19,14 +19,8 @@ fn a_transfer_moves_money_and_splits_its_fee() {
     assert_eq!(fee, Amount(100 + 2 * 156 + 500));
     world.block(&[tx]);
     assert_eq!(world.balance("newcomer"), Amount(77));
-    assert_eq!(
-        world.balance("client-0"),
-        Amount(5_000_000_000 - 77 - 10_000 - fee.0)
-    );
-    assert_eq!(
-        world.balance(&builder_operator),
-        Amount(5_000_000_000 + fee.0 / 2)
-    );
+    assert_eq!(world.balance("client-0"), Amount(5_000_000_000 - 77 - 10_000 - fee.0));
+    assert_eq!(world.balance(&builder_operator), Amount(5_000_000_000 + fee.0 / 2));
     assert_eq!(world.state.pools().burned, Amount(10_000 + fee.0 / 2));
     assert_eq!(world.state.pools().fee_pool, Amount(fee.0 % 2));
     assert_eq!(world.state.account(&address("client-0")).nonce, 1);
@@ -43,26 +37,16 @@ fn new_accounts_cost_more_than_a_transaction_fee() {
     let burned = |world: &World| world.state.pools().burned.0;
     let first = world.transfer("client-0", "newcomer", Amount(1));
     let half_fee = first.message().fee.0 / 2;
-    assert_eq!(
-        world.state.admit(&first).unwrap().spends.0,
-        1 + 10_000 + first.message().fee.0
-    );
+    assert_eq!(world.state.admit(&first).unwrap().spends.0, 1 + 10_000 + first.message().fee.0);
     world.block(&[first]);
     assert_eq!(burned(&world), 10_000 + half_fee);
     let second = world.transfer("client-0", "newcomer", Amount(1));
     world.block(&[second]);
-    assert_eq!(
-        burned(&world),
-        10_000 + 2 * half_fee,
-        "once for each account"
-    );
+    assert_eq!(burned(&world), 10_000 + 2 * half_fee, "once for each account");
     let balance = world.balance("rich").0;
     let one_upal_short = world.transfer("rich", "nobody", Amount(balance - 2 * half_fee - 9_999));
     let error = world.refused(one_upal_short);
-    assert!(
-        matches!(error, TxError::InsufficientBalance { .. }),
-        "{error:?}"
-    );
+    assert!(matches!(error, TxError::InsufficientBalance { .. }), "{error:?}");
     assert!(!world.state.accounts.contains(&address("nobody")));
     let to_existing = world.transfer("client-1", "rich", Amount(1));
     world.block(&[to_existing]);
@@ -142,11 +126,7 @@ fn session_keys_carry_no_nonce_and_no_fee_and_move_no_money() {
     let body = transfer_to("x", Amount(1));
     let money = world.session("alice", body);
     assert_eq!(world.refused(money).code(), "tx.wrong_key");
-    let seat = protocol::job::SeatRef {
-        job: protocol::digest::JobId::ZERO,
-        attempt: 0,
-        seat: 0,
-    };
+    let seat = protocol::job::SeatRef { job: protocol::digest::JobId::ZERO, attempt: 0, seat: 0 };
     let body = TxBody::InputUnavailable(protocol::tx::InputUnavailable { seat });
     let by_wallet = world.wallet("client-0", body.clone());
     assert_eq!(world.refused(by_wallet).code(), "tx.wrong_key");

@@ -45,15 +45,8 @@ fn a_newcomer_whose_node_never_ran_has_no_power() {
     assert_eq!(power(&world, "late"), Amount::pal(3_000));
     let validator = world.validator("late");
     let stake = Amount::pal(3_000);
-    assert!(
-        world
-            .events
-            .contains(&Event::Activated { validator, stake })
-    );
-    assert_eq!(
-        world.refused(activate(&world, "late")),
-        TxError::AlreadyActive
-    );
+    assert!(world.events.contains(&Event::Activated { validator, stake }));
+    assert_eq!(world.refused(activate(&world, "late")), TxError::AlreadyActive);
 }
 
 #[test]
@@ -70,10 +63,7 @@ fn heartbeats_must_be_recent_complete_and_of_the_same_validator() {
     let activation_tx =
         |world: &World, name: &str, body: Heartbeat| world.session(name, TxBody::Activate(body));
     let old = heartbeat(&world, "late", world.height().minus(20));
-    let unknown = Heartbeat {
-        block: BlockId(sha256(b"fork")),
-        ..good
-    };
+    let unknown = Heartbeat { block: BlockId(sha256(b"fork")), ..good };
     for body in [old, unknown] {
         let error = world.refused(activation_tx(&world, "late", body));
         assert!(matches!(error, TxError::StaleHeartbeat { .. }), "{error}");
@@ -84,16 +74,10 @@ fn heartbeats_must_be_recent_complete_and_of_the_same_validator() {
     bad_vrf.vrf = vrf("alice").prove(b"late");
     let other = heartbeat(&world, "alice", world.height());
     for body in [bad_consensus, bad_session, bad_vrf, other] {
-        assert_eq!(
-            world.refused(activation_tx(&world, "late", body)),
-            TxError::BadHeartbeat
-        );
+        assert_eq!(world.refused(activation_tx(&world, "late", body)), TxError::BadHeartbeat);
     }
     // The transaction applies to its sender, and all of bob's stake is already active.
-    assert_eq!(
-        world.refused(activation_tx(&world, "bob", good)),
-        TxError::AlreadyActive
-    );
+    assert_eq!(world.refused(activation_tx(&world, "bob", good)), TxError::AlreadyActive);
     let wallet = world.wallet("rich", TxBody::Activate(good));
     assert_eq!(world.refused(wallet).code(), "tx.wrong_key");
 }
@@ -121,10 +105,8 @@ fn every_bond_waits_for_a_later_heartbeat() {
 fn newcomers_of_one_height_are_activated_one_by_one() {
     let mut world = World::new();
     world.names.extend(["x", "y"].map(str::to_owned));
-    let txs = [
-        registration(&world, "x", "rich", 2_000),
-        registration(&world, "y", "client-1", 2_000),
-    ];
+    let txs =
+        [registration(&world, "x", "rich", 2_000), registration(&world, "y", "client-1", 2_000)];
     world.block(&txs);
     world.blocks(5);
     world.block(&[activate(&world, "x")]);

@@ -22,10 +22,7 @@ fn admission_names_sender_class_and_what_is_spent() {
     assert_eq!(admission.class, TxClass::Paid);
     assert_eq!(admission.id, tx.tx_id(&world.chain()));
     assert_eq!(admission.spends, Amount(100 + 10_000 + tx.message().fee.0));
-    assert_eq!(
-        (admission.next_nonce, admission.balance),
-        (0, Amount::pal(5_000))
-    );
+    assert_eq!((admission.next_nonce, admission.balance), (0, Amount::pal(5_000)));
     assert_eq!(world.state.root(), root);
     let events = world.state.simulate(&tx).unwrap();
     assert_eq!(
@@ -40,34 +37,13 @@ fn nonces_may_be_sixteen_ahead() {
     world.block(&[world.transfer("client-0", "x", Amount(1))]);
     for ahead in [0, 1, 16] {
         assert!(
-            world
-                .state
-                .admit(&world.wallet_at("client-0", 1 + ahead, transfer_body(1)))
-                .is_ok()
+            world.state.admit(&world.wallet_at("client-0", 1 + ahead, transfer_body(1))).is_ok()
         );
     }
-    let gap = world
-        .state
-        .admit(&world.wallet_at("client-0", 18, transfer_body(1)))
-        .unwrap_err();
-    assert_eq!(
-        gap,
-        TxError::NonceGap {
-            nonce: 18,
-            expected: 1
-        }
-    );
-    let stale = world
-        .state
-        .admit(&world.wallet_at("client-0", 0, transfer_body(1)))
-        .unwrap_err();
-    assert_eq!(
-        stale,
-        TxError::StaleNonce {
-            nonce: 0,
-            expected: 1
-        }
-    );
+    let gap = world.state.admit(&world.wallet_at("client-0", 18, transfer_body(1))).unwrap_err();
+    assert_eq!(gap, TxError::NonceGap { nonce: 18, expected: 1 });
+    let stale = world.state.admit(&world.wallet_at("client-0", 0, transfer_body(1))).unwrap_err();
+    assert_eq!(stale, TxError::StaleNonce { nonce: 0, expected: 1 });
 }
 
 #[test]
@@ -81,10 +57,7 @@ fn error_codes_are_unique_and_well_formed() {
         let (domain, name) = code.split_once('.').unwrap();
         let domains = ["tx", "staking", "job", "seat", "evidence", "ledger"];
         assert!(domains.contains(&domain), "{code}");
-        assert!(
-            name.bytes().all(|b| b.is_ascii_lowercase() || b == b'_'),
-            "{code}"
-        );
+        assert!(name.bytes().all(|b| b.is_ascii_lowercase() || b == b'_'), "{code}");
     }
 }
 
@@ -100,10 +73,6 @@ fn admission_reserves_what_each_kind_takes() {
         let before = world.state.balance(&sender);
         world.block(&[tx]);
         let taken = before.saturating_sub(world.state.balance(&sender));
-        assert!(
-            admitted.spends >= taken,
-            "{kind:?} takes {taken}, {} reserved",
-            admitted.spends
-        );
+        assert!(admitted.spends >= taken, "{kind:?} takes {taken}, {} reserved", admitted.spends);
     }
 }

@@ -71,10 +71,7 @@ fn proposers_are_known_two_heights_in_advance() {
     assert_eq!(set, two.validator_set(known.next()));
     assert_ne!(one.beacon(), two.beacon());
     let orders = [one, two].map(|state| state.roster(known.next()).unwrap());
-    assert_ne!(
-        orders[0], orders[1],
-        "the proposer order must depend on the beacon"
-    );
+    assert_ne!(orders[0], orders[1], "the proposer order must depend on the beacon");
 }
 
 /// Changes the header of an empty block without signing it again, and returns the resulting error.
@@ -125,10 +122,7 @@ fn only_the_proposer_of_the_build_round_can_build() {
         let mut header = world.header_of_round(Round(round), &[]);
         assert!(world.state.apply(&header, &[]).is_ok());
         header.build_round = Round::ZERO;
-        let expected = BlockInvalid::BuildRound {
-            builder: proposer(round),
-            round: Round::ZERO,
-        };
+        let expected = BlockInvalid::BuildRound { builder: proposer(round), round: Round::ZERO };
         let refused = world.state.apply(&world.signed(header), &[]);
         assert_eq!(refused.unwrap_err(), expected);
     }

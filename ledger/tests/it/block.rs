@@ -18,51 +18,15 @@ fn every_header_field_is_checked() {
     assert!(world.state.apply(&header, &[]).is_ok());
     // The valid header is 500 ms after its parent; the allowed range is 1 ms to 60 s.
     let rows: [(&str, HeaderChange, IsExpectedError); 10] = [
-        (
-            "version",
-            |h| h.version = 2,
-            |e| matches!(e, BlockInvalid::Version(2)),
-        ),
-        (
-            "height",
-            |h| h.height = Height(9),
-            |e| matches!(e, BlockInvalid::Height { .. }),
-        ),
-        (
-            "repeated height",
-            |h| h.height = Height(3),
-            |e| matches!(e, BlockInvalid::Height { .. }),
-        ),
-        (
-            "parent",
-            |h| h.parent = Digest::ZERO,
-            |e| matches!(e, BlockInvalid::Parent { .. }),
-        ),
-        (
-            "same time",
-            |h| h.time_ms.0 -= 500,
-            |e| matches!(e, BlockInvalid::Time { .. }),
-        ),
-        (
-            "past",
-            |h| h.time_ms = TimeMs(0),
-            |e| matches!(e, BlockInvalid::Time { .. }),
-        ),
-        (
-            "future",
-            |h| h.time_ms.0 += 59_501,
-            |e| matches!(e, BlockInvalid::Time { .. }),
-        ),
-        (
-            "root",
-            |h| h.state_root = sha256(b""),
-            |e| matches!(e, BlockInvalid::StateRoot { .. }),
-        ),
-        (
-            "set",
-            |h| h.next_set = sha256(b""),
-            |e| matches!(e, BlockInvalid::NextSet { .. }),
-        ),
+        ("version", |h| h.version = 2, |e| matches!(e, BlockInvalid::Version(2))),
+        ("height", |h| h.height = Height(9), |e| matches!(e, BlockInvalid::Height { .. })),
+        ("repeated height", |h| h.height = Height(3), |e| matches!(e, BlockInvalid::Height { .. })),
+        ("parent", |h| h.parent = Digest::ZERO, |e| matches!(e, BlockInvalid::Parent { .. })),
+        ("same time", |h| h.time_ms.0 -= 500, |e| matches!(e, BlockInvalid::Time { .. })),
+        ("past", |h| h.time_ms = TimeMs(0), |e| matches!(e, BlockInvalid::Time { .. })),
+        ("future", |h| h.time_ms.0 += 59_501, |e| matches!(e, BlockInvalid::Time { .. })),
+        ("root", |h| h.state_root = sha256(b""), |e| matches!(e, BlockInvalid::StateRoot { .. })),
+        ("set", |h| h.next_set = sha256(b""), |e| matches!(e, BlockInvalid::NextSet { .. })),
         (
             "builder",
             |h| h.builder = ValidatorId::ZERO,
@@ -90,15 +54,9 @@ fn headers_link_to_their_parent_and_carry_its_state_root() {
     world.block(&[]);
     let second = world.header(&[]);
     assert_eq!(second.parent, first.id().0);
-    assert_ne!(
-        second.state_root, first.state_root,
-        "the head is part of the state"
-    );
+    assert_ne!(second.state_root, first.state_root, "the head is part of the state");
     assert_eq!(world.state.clamp_time(TimeMs(0)).0, second.time_ms.0 - 499);
-    assert_eq!(
-        world.state.clamp_time(TimeMs::MAX).0,
-        second.time_ms.0 - 500 + 60_000
-    );
+    assert_eq!(world.state.clamp_time(TimeMs::MAX).0, second.time_ms.0 - 500 + 60_000);
 }
 
 #[test]

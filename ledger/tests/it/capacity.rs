@@ -110,27 +110,16 @@ fn a_burst_of_five_hundred_jobs_settles_and_nobody_misses() {
 #[test]
 fn a_burst_on_sixteen_validators_causes_few_no_shows() {
     let names: Vec<String> = (0..16).map(|n| format!("v{n}")).collect();
-    let stakes: Vec<_> = (500..)
-        .zip(&names)
-        .map(|(pal, name)| (name.as_str(), pal))
-        .collect();
+    let stakes: Vec<_> = (500..).zip(&names).map(|(pal, name)| (name.as_str(), pal)).collect();
     let mut world = World::with(Params::local(), &stakes);
     let jobs = burst(&mut world, 4, 100);
     run_until_jobs_end(&mut world);
-    let settled = jobs
-        .iter()
-        .filter(|job| world.phase(**job) == Phase::Settled);
+    let settled = jobs.iter().filter(|job| world.phase(**job) == Phase::Settled);
     assert_eq!(settled.count(), 400);
     let no_shows = jobs.iter().flat_map(|job| world.seats(*job));
     let no_shows = no_shows.filter(|(_, seat)| seat.state == SeatState::NoShow);
-    assert!(
-        no_shows.count() < 12,
-        "no-shows must stay below 1 % of the seats"
-    );
-    assert_no_misses(
-        &world,
-        &names.iter().map(String::as_str).collect::<Vec<_>>(),
-    );
+    assert!(no_shows.count() < 12, "no-shows must stay below 1 % of the seats");
+    assert_no_misses(&world, &names.iter().map(String::as_str).collect::<Vec<_>>());
 }
 
 /// A silent validator occupies its seats until each commit window closes. It is jailed, and no
@@ -171,10 +160,7 @@ fn many_conflicts_cost_only_faulty_validators() {
         );
     }
     assert!(waiting_max > 0, "no escalation had to wait");
-    let resolved = world
-        .events
-        .iter()
-        .filter(|event| matches!(event, Event::Resolved { .. }));
+    let resolved = world.events.iter().filter(|event| matches!(event, Event::Resolved { .. }));
     assert!(resolved.count() > 2);
     assert_no_misses(&world, &honest);
     for faulty in ["a", "b"] {
@@ -216,10 +202,7 @@ fn clients_with_few_jobs_overtake_a_client_with_many() {
     }
     let served = bulk_jobs.iter().filter(|job| world.phase(**job).is_end());
     assert_eq!(world.phase(single_job), Phase::Settled);
-    assert!(
-        served.count() < 20,
-        "the single job waited behind the bulk jobs"
-    );
+    assert!(served.count() < 20, "the single job waited behind the bulk jobs");
 }
 
 /// Jobs stay queued while the validators with a free seat hold less than two thirds of the stake.
@@ -265,10 +248,7 @@ fn windows_follow_the_length_of_files() {
 
 #[test]
 fn queue_blocks_estimates_the_wait_for_live_jobs() {
-    let params = Params {
-        validators_max: 4,
-        ..Params::local()
-    };
+    let params = Params { validators_max: 4, ..Params::local() };
     let stakes = ["a", "b", "c", "d"].map(|name| (name, 1_000));
     let mut world = World::with(params, &stakes);
     // The fifth validator has the smallest stake: it is active, but never drawn.

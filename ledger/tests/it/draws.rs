@@ -52,11 +52,7 @@ fn frozen_lists_lock_no_stake() {
     let add_half_fee = |sum: u64, tx: &Verified<Tx>| sum + tx.message().fee.0 / 2;
     let burned_fees = cancels.iter().fold(0, add_half_fee);
     let cost = world.state.pools().burned.0 - burned.0 - burned_fees;
-    assert_eq!(
-        cost,
-        40 * 3 * 10_000,
-        "`seat_base` for each of the three seats of 40 jobs"
-    );
+    assert_eq!(cost, 40 * 3 * 10_000, "`seat_base` for each of the three seats of 40 jobs");
     assert_eq!(world.state.reserved_bonds(), 0);
 }
 
@@ -69,12 +65,8 @@ fn operators_can_unbond_while_jobs_are_submitted() {
     let mut unbonded_at = None;
     for round in 0..60 + longest {
         let _jobs = flood(&mut world, 3);
-        let messages: Vec<_> = world
-            .state
-            .live_jobs()
-            .into_iter()
-            .flat_map(|job| world.seat_messages(job))
-            .collect();
+        let messages: Vec<_> =
+            world.state.live_jobs().into_iter().flat_map(|job| world.seat_messages(job)).collect();
         world.block(&messages);
         let locked = world.row("a").seat_locked;
         match unbonded_at {
@@ -105,9 +97,7 @@ fn a_burst_beyond_all_stake_waits_its_turn() {
     let stakes = [("a", 1_000), ("b", 1_000), ("c", 1_000), ("d", 1_000)];
     let mut world = World::with(params, &stakes);
     let jobs = flood(&mut world, 60);
-    let frozen = jobs
-        .iter()
-        .filter(|job| world.phase(**job) == Phase::Frozen);
+    let frozen = jobs.iter().filter(|job| world.phase(**job) == Phase::Frozen);
     let frozen = frozen.count();
     // 2,000 PAL are free for bonds, and a committee needs 150. With m lists frozen, another one
     // needs 150 + 2 * 150 * m PAL, which fits up to m = 6.
@@ -124,20 +114,12 @@ fn a_burst_beyond_all_stake_waits_its_turn() {
         if live.is_empty() {
             break;
         }
-        let messages: Vec<_> = live
-            .iter()
-            .flat_map(|job| world.seat_messages(*job))
-            .collect();
+        let messages: Vec<_> = live.iter().flat_map(|job| world.seat_messages(*job)).collect();
         world.block(&messages);
     }
-    let settled = jobs
-        .iter()
-        .filter(|job| world.phase(**job) == Phase::Settled);
+    let settled = jobs.iter().filter(|job| world.phase(**job) == Phase::Settled);
     assert_eq!(settled.count(), 60);
-    assert!(
-        drawn.is_sorted(),
-        "jobs leave the queue in order of submission: {drawn:?}"
-    );
+    assert!(drawn.is_sorted(), "jobs leave the queue in order of submission: {drawn:?}");
     for name in ["a", "b", "c", "d"] {
         assert_eq!(world.row(name).misses, 0);
     }
@@ -150,13 +132,7 @@ fn a_burst_beyond_all_stake_waits_its_turn() {
 fn drawn_validators_without_free_stake_are_no_shows() {
     let mut world = World::new();
     let job = world.submit(world.spec("m"));
-    let members = world
-        .state
-        .candidate_lists
-        .get(&job)
-        .unwrap()
-        .members
-        .clone();
+    let members = world.state.candidate_lists.get(&job).unwrap().members.clone();
     for name in ["alice", "bob"] {
         let amount = Amount::pal(995);
         let body = TxBody::Unbond(Unbond { amount });
@@ -164,22 +140,12 @@ fn drawn_validators_without_free_stake_are_no_shows() {
     }
     let head = world.head(job).clone();
     assert_eq!(head.seats.len(), 3);
-    assert_eq!(
-        world.state.candidate_lists.get(&job).unwrap().members,
-        members
-    );
+    assert_eq!(world.state.candidate_lists.get(&job).unwrap().members, members);
     for (_, seat) in world.seats(job) {
         let name = world.name_of(&seat.validator);
         let unbonded = name == "alice" || name == "bob";
         assert_eq!(seat.state == SeatState::NoShow, unbonded, "{name}");
-        assert_eq!(
-            seat.bond,
-            if unbonded {
-                Amount::ZERO
-            } else {
-                Amount::pal(5)
-            }
-        );
+        assert_eq!(seat.bond, if unbonded { Amount::ZERO } else { Amount::pal(5) });
         assert_eq!(world.row(&name).seat_locked, seat.bond);
     }
     world.run(job);
@@ -215,11 +181,7 @@ fn waiting_jobs_delay_no_deadline() {
     for round in 0..4 {
         let submitted = world.height().next();
         let job = world.submit(world.spec(&format!("m{round}")));
-        assert_eq!(
-            world.phase(job),
-            Phase::Frozen,
-            "a fresh job is not crowded out"
-        );
+        assert_eq!(world.phase(job), Phase::Frozen, "a fresh job is not crowded out");
         world.blocks(2);
         assert_eq!(world.phase(job), Phase::Commit(Level::Committee));
         let closes = world.head(job).deadline;
@@ -263,11 +225,7 @@ fn deadlines_come_before_lists() {
     world.block(&[tx]);
     assert_eq!(world.height(), closes);
     assert_eq!(world.state.jobs_past_deadline(), 1);
-    assert_eq!(
-        world.phase(fresh),
-        Phase::Queued,
-        "no budget was left for it"
-    );
+    assert_eq!(world.phase(fresh), Phase::Queued, "no budget was left for it");
     world.block(&[]);
     assert_eq!(world.state.jobs_past_deadline(), 0);
     assert_eq!(world.phase(fresh), Phase::Frozen);
@@ -288,10 +246,7 @@ fn refuted_validators_get_no_seats() {
         world.blocks(2);
         let seats = |world: &World, job| {
             let seats = &world.head(job).seats;
-            seats
-                .iter()
-                .map(|seat| seat.validator)
-                .collect::<Vec<ValidatorId>>()
+            seats.iter().map(|seat| seat.validator).collect::<Vec<ValidatorId>>()
         };
         let (first_seats, second_seats) = (seats(&world, first), seats(&world, second));
         let faulty = [first_seats[0], first_seats[1]];
@@ -314,20 +269,14 @@ fn refuted_validators_get_no_seats() {
                 if *job == second && voters.len() == 3)
         });
         assert!(escalated);
-        assert_eq!(
-            world.row(&world.name_of(&second_seats[0])).bonded,
-            Amount::pal(950)
-        );
+        assert_eq!(world.row(&world.name_of(&second_seats[0])).bonded, Amount::pal(950));
         let spec = world.spec("m");
         let cohort = (spec.model_root(), spec.engine);
         let cohort = world.state.cohorts.get(&cohort).unwrap();
         assert_eq!(cohort.refuted.len(), 2);
         break;
     }
-    assert_eq!(
-        suitable_draws, 1,
-        "no start height gave suitable committees"
-    );
+    assert_eq!(suitable_draws, 1, "no start height gave suitable committees");
 }
 
 /// Goal: a client cannot get a validator jailed by withholding the input from it. Method: one
@@ -341,31 +290,20 @@ fn an_unavailable_input_is_not_a_miss() {
         let job = world.submit(world.spec(&format!("m{round}")));
         assert_eq!(world.run(job), Phase::Settled, "two of three are enough");
         let amounts = world.head(job).amounts;
-        let was_unavailable = world
-            .seats(job)
-            .iter()
-            .any(|(_, s)| s.state == SeatState::Unavailable);
+        let was_unavailable =
+            world.seats(job).iter().any(|(_, s)| s.state == SeatState::Unavailable);
         times_unavailable += u32::from(was_unavailable);
         let served = if was_unavailable { 2 } else { 3 };
         assert_eq!(amounts.paid, Amount(served * 15_000), "no pay without work");
     }
-    assert!(
-        times_unavailable >= 3,
-        "mallory had only {times_unavailable} seats"
-    );
-    assert_eq!(
-        (world.row("mallory").misses, world.row("mallory").jail),
-        (0, None)
-    );
+    assert!(times_unavailable >= 3, "mallory had only {times_unavailable} seats");
+    assert_eq!((world.row("mallory").misses, world.row("mallory").jail), (0, None));
     // If a quorum lacks the input, `seat_base` is burned for each such seat, and none is a miss.
     world.tell(["alice", "bob", "carol"], Conduct::Unavailable);
     let job = world.submit(world.spec("hidden"));
     assert_eq!(world.run(job), Phase::Failed(FailCode::InputUnavailable));
     let amounts = world.head(job).amounts;
-    assert_eq!(
-        (amounts.burned, amounts.refunded),
-        (Amount(30_000), Amount(15_900))
-    );
+    assert_eq!((amounts.burned, amounts.refunded), (Amount(30_000), Amount(15_900)));
     for name in ["alice", "bob", "carol", "mallory"] {
         assert_eq!(world.row(name).misses, 0, "{name}");
     }
@@ -375,11 +313,7 @@ fn an_unavailable_input_is_not_a_miss() {
 pub(crate) fn spec_for_three(world: &World) -> JobSpec {
     let spec = world.spec("m");
     let max_price = world.state.params().price_min(3, spec.fuel_limit);
-    JobSpec {
-        k: 3,
-        max_price,
-        ..spec
-    }
+    JobSpec { k: 3, max_price, ..spec }
 }
 
 #[test]

@@ -37,19 +37,12 @@ fn conflicting_votes_with(world: &World, signer: &str, height: Height) -> Submit
         signed_precommit(world, signer, height, b"a"),
         signed_precommit(world, signer, height, b"b"),
     );
-    SubmitEvidence {
-        kind: EvidenceKind::DoubleVote,
-        a,
-        b,
-    }
+    SubmitEvidence { kind: EvidenceKind::DoubleVote, a, b }
 }
 
 /// A transaction in which the account `rich` reports a double vote of this validator.
 pub(crate) fn double_vote(world: &World, name: &str, height: Height) -> Verified<Tx> {
-    world.wallet(
-        "rich",
-        TxBody::SubmitEvidence(conflicting_votes(world, name, height)),
-    )
+    world.wallet("rich", TxBody::SubmitEvidence(conflicting_votes(world, name, height)))
 }
 
 /// Like [`double_vote`], but `signer` names the key that signs the two votes.
@@ -71,11 +64,7 @@ fn double_proposal(world: &World, name: &str, height: Height) -> SubmitEvidence 
         };
         seal_proposal(&Signed::sign(proposal, &consensus, &world.chain()), &[])
     };
-    SubmitEvidence {
-        kind: EvidenceKind::DoubleProposal,
-        a: seal(b"a"),
-        b: seal(b"b"),
-    }
+    SubmitEvidence { kind: EvidenceKind::DoubleProposal, a: seal(b"a"), b: seal(b"b") }
 }
 
 /// Of 1,000 PAL, 5 % (50 PAL) are slashed. The reporter gets 5 % of that (2.5 PAL), and the rest is
@@ -145,10 +134,8 @@ fn nothing_is_punished_twice() {
     assert_eq!(world.refused(again), TxError::EvidenceKnown);
     let other = double_vote(&world, "mallory", Height(1));
     assert_eq!(world.refused(other), TxError::AlreadyTombstoned);
-    let other = world.wallet(
-        "rich",
-        TxBody::SubmitEvidence(double_proposal(&world, "mallory", Height(1))),
-    );
+    let other =
+        world.wallet("rich", TxBody::SubmitEvidence(double_proposal(&world, "mallory", Height(1))));
     assert_eq!(world.refused(other), TxError::AlreadyTombstoned);
 }
 
@@ -216,10 +203,7 @@ fn evidence_expires_past_both_limits_only() {
 
     let mut params = Params::local();
     params.evidence_age_ms.0 = 30_000;
-    let mut world = World::with(
-        params,
-        &[("alice", 1_000), ("bob", 1_000), ("mallory", 1_000)],
-    );
+    let mut world = World::with(params, &[("alice", 1_000), ("bob", 1_000), ("mallory", 1_000)]);
     world.blocks(50);
     let tx = double_vote(&world, "mallory", Height(1));
     world.block(&[tx]);
@@ -235,10 +219,7 @@ fn stake_unbonded_after_the_offence_is_slashed() {
     let tx = double_vote(&world, "mallory", Height(2));
     world.block(&[tx]);
     assert_eq!(world.unbonding("mallory"), [Amount::pal(950)]);
-    assert!(matches!(
-        world.row("mallory").exit,
-        Some(Exit::Tombstoned(_))
-    ));
+    assert!(matches!(world.row("mallory").exit, Some(Exit::Tombstoned(_))));
 }
 
 #[test]
@@ -250,23 +231,10 @@ fn records_and_old_sets_are_dropped_when_nothing_can_refer_to_them() {
     assert_eq!(world.state.evidence.len(), 1);
     world.blocks(41);
     assert_eq!(world.state.evidence.len(), 0);
-    assert!(
-        world
-            .events
-            .iter()
-            .any(|event| matches!(event, Event::EvidenceExpired { .. }))
-    );
-    assert_eq!(
-        world.state.powers.len(),
-        5,
-        "power rows: four from genesis and one for the exit"
-    );
+    assert!(world.events.iter().any(|event| matches!(event, Event::EvidenceExpired { .. })));
+    assert_eq!(world.state.powers.len(), 5, "power rows: four from genesis and one for the exit");
     world.blocks(1_010);
-    assert_eq!(
-        world.state.powers.len(),
-        3,
-        "only the current power rows remain"
-    );
+    assert_eq!(world.state.powers.len(), 3, "only the current power rows remain");
     assert_eq!(world.state.blocks.len(), 1_001);
 }
 
@@ -299,17 +267,12 @@ fn nonces_of_reporting_wallets_advance() {
 fn the_block_limit_is_inclusive() {
     let mut params = Params::local();
     params.evidence_age_ms.0 = 5_000;
-    let mut world = World::with(
-        params,
-        &[("alice", 1_000), ("bob", 1_000), ("mallory", 1_000)],
-    );
+    let mut world = World::with(params, &[("alice", 1_000), ("bob", 1_000), ("mallory", 1_000)]);
     world.blocks(40);
     let tx = double_vote(&world, "mallory", Height(1));
     assert_eq!(world.state.admit(&tx).err(), None);
-    let older = world.wallet(
-        "rich",
-        TxBody::SubmitEvidence(conflicting_votes(&world, "mallory", Height(0))),
-    );
+    let older = world
+        .wallet("rich", TxBody::SubmitEvidence(conflicting_votes(&world, "mallory", Height(0))));
     assert!(world.state.admit(&older).is_err(), "height 0 has no votes");
     world.blocks(1);
     let tx = double_vote(&world, "mallory", Height(1));

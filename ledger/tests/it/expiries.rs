@@ -30,8 +30,7 @@ fn world() -> World {
 
 fn phases_and_deadlines(world: &World) -> BTreeMap<JobId, (Phase, Height)> {
     let rows = world.state.jobs.iter();
-    rows.map(|(job, head)| (*job, (head.phase, head.deadline)))
-        .collect()
+    rows.map(|(job, head)| (*job, (head.phase, head.deadline))).collect()
 }
 
 /// Submits one oversized job for each of `lifetimes` (blocks until its expiry), and the flood in
@@ -68,9 +67,7 @@ fn run_blocks(world: &mut World) {
         world.block(&[]);
         let after = phases_and_deadlines(world);
         let height = world.height();
-        let moved = after
-            .iter()
-            .filter(|(job, now)| before.get(*job) != Some(now));
+        let moved = after.iter().filter(|(job, now)| before.get(*job) != Some(now));
         let moved: Vec<_> = moved.collect();
         assert!(moved.len() <= TRANSITIONS_PER_BLOCK, "{}", moved.len());
         let froze = moved.iter().any(|(_, (phase, _))| *phase == Phase::Frozen);
@@ -97,10 +94,7 @@ fn a_refund_is_on_time_in_the_block_of_a_flood_of_deadlines() {
     for job in &jobs {
         assert_eq!(expired_at(&world, job), submitted_at.plus(3));
     }
-    assert!(
-        world.state.jobs_past_deadline() > 0,
-        "the expiries postponed some deadlines"
-    );
+    assert!(world.state.jobs_past_deadline() > 0, "the expiries postponed some deadlines");
 }
 
 proptest! {

@@ -43,10 +43,7 @@ pub(crate) fn genesis_of(mut params: Params, stakes: &[(&str, u64)]) -> Genesis 
         .into_iter()
         .map(str::to_owned)
         .chain(operators)
-        .map(|name| GenesisAccount {
-            address: address(&name),
-            balance: Amount::pal(5_000),
-        });
+        .map(|name| GenesisAccount { address: address(&name), balance: Amount::pal(5_000) });
     let text = Genesis {
         chain_id: ChainId::ZERO,
         chain_name: "palisade-local-test".to_owned(),

@@ -54,11 +54,7 @@ impl BalanceModel {
 
     fn replay(&mut self, moves: &[Move]) {
         for movement in moves {
-            assert_ne!(
-                movement.from,
-                Compartment::Burned,
-                "I8: burned money came back"
-            );
+            assert_ne!(movement.from, Compartment::Burned, "I8: burned money came back");
             assert_ne!(movement.amount, Amount::ZERO);
             let from = self.0.entry(movement.from).or_default();
             *from = from.checked_sub(movement.amount.0).expect("I2: negative");
@@ -72,10 +68,9 @@ impl BalanceModel {
             let found = match compartment {
                 Compartment::Balance(address) => state.balance(address).0,
                 Compartment::Bonded(id) => state.validators.get(id).unwrap().bonded.0,
-                Compartment::Unbonding(id, number) => state
-                    .unbonding
-                    .get(&(*id, *number))
-                    .map_or(0, |row| row.amount.0),
+                Compartment::Unbonding(id, number) => {
+                    state.unbonding.get(&(*id, *number)).map_or(0, |row| row.amount.0)
+                }
                 Compartment::Escrow(job) => state.jobs.get(job).map_or(0, |row| row.amounts.held.0),
                 Compartment::FeePool => state.pools().fee_pool.0,
                 Compartment::Burned => state.pools().burned.0,
@@ -109,15 +104,7 @@ impl Run {
         let world = World::with(params, &stakes);
         let model = BalanceModel::of(&world);
         let (jobs, successes) = (Vec::new(), BTreeMap::new());
-        Self {
-            world,
-            rng: Rng(seed),
-            model,
-            jobs,
-            operations: 0,
-            successes,
-            registered: 0,
-        }
+        Self { world, rng: Rng(seed), model, jobs, operations: 0, successes, registered: 0 }
     }
 
     /// Runs `operations` transactions and the final checks. Returns the successes by kind.
@@ -147,18 +134,10 @@ impl Run {
         let mut spec = self.world.spec(&format!("m{}", self.rng.below(30)));
         spec.fuel_limit = Fuel(1 + self.rng.below(4_000_000_000));
         spec.k = 3 + u16::try_from(self.rng.below(3)).unwrap();
-        let price_min = self
-            .world
-            .state
-            .params()
-            .price_min(spec.k, spec.fuel_limit)
-            .0;
+        let price_min = self.world.state.params().price_min(spec.k, spec.fuel_limit).0;
         spec.max_price = Amount(price_min - 1 + self.rng.below(100_000));
         spec.expiry = self.world.height().plus(3 + self.rng.below(40));
-        TxBody::SubmitJob(SubmitJob {
-            spec,
-            sponsor: None,
-        })
+        TxBody::SubmitJob(SubmitJob { spec, sponsor: None })
     }
 
     fn operation(&mut self) -> Option<(String, TxBody)> {
@@ -169,9 +148,7 @@ impl Run {
             0..=39 => (wallet, transfer_to(self.rng.pick::<&str>(&WALLETS), amount)),
             40..=54 => (wallet, self.job_body()),
             55..=59 => {
-                let job = *self
-                    .jobs
-                    .get(usize::try_from(self.rng.below(400)).unwrap())?;
+                let job = *self.jobs.get(usize::try_from(self.rng.below(400)).unwrap())?;
                 (wallet, TxBody::CancelJob(CancelJob { job }))
             }
             60..=74 => (operator, TxBody::Bond(Bond { amount })),
@@ -226,10 +203,7 @@ impl Run {
                 self.registered += 1;
                 let fresh = format!("fresh-{}", self.registered);
                 let body = crate::staking::registration_body(&self.world, &fresh, &operator, 300);
-                txs.push(
-                    self.world
-                        .wallet(&operator, TxBody::RegisterValidator(body)),
-                );
+                txs.push(self.world.wallet(&operator, TxBody::RegisterValidator(body)));
             }
         }
         txs
@@ -283,8 +257,7 @@ impl Run {
             .unjails_and_rotations()
             .into_iter()
             .filter(|tx| !registering.contains(&tx.message().signer));
-        txs.filter_map(|tx| Some((names.get(&tx.message().signer)?.clone(), tx)))
-            .collect()
+        txs.filter_map(|tx| Some((names.get(&tx.message().signer)?.clone(), tx))).collect()
     }
 
     fn apply(&mut self, txs: &[Verified<Tx>]) {
@@ -292,14 +265,9 @@ impl Run {
         // Selects as a proposer does, which drops the transactions that would fail.
         let refs: Vec<_> = txs.iter().collect();
         let header = self.world.header(txs);
-        let chosen = ledger::select(
-            &self.world.state,
-            header.builder,
-            header.time_ms,
-            &refs,
-            1 << 20,
-        )
-        .unwrap();
+        let chosen =
+            ledger::select(&self.world.state, header.builder, header.time_ms, &refs, 1 << 20)
+                .unwrap();
         let dropped: Vec<_> = chosen
             .dropped
             .iter()
@@ -311,12 +279,7 @@ impl Run {
         for at in dropped {
             let mut with = block.clone();
             with.push(txs[at].clone());
-            if self
-                .world
-                .state
-                .apply(&self.world.header(&with), &with)
-                .is_ok()
-            {
+            if self.world.state.apply(&self.world.header(&with), &with).is_ok() {
                 block = with;
             }
             if self.rng.below(4) != 0 {
@@ -326,19 +289,11 @@ impl Run {
         self.world.try_block(&block).unwrap();
         let last = self.world.last.as_ref().unwrap();
         self.model.replay(&last.moves);
-        self.world.names = self
-            .world
-            .state
-            .validators
-            .iter()
-            .map(|(_, row)| row.moniker.clone())
-            .collect();
+        self.world.names =
+            self.world.state.validators.iter().map(|(_, row)| row.moniker.clone()).collect();
         for (tx, outcome) in block.iter().zip(&last.outcomes) {
             if outcome.refused.is_none() {
-                *self
-                    .successes
-                    .entry(tx.message().body.kind().name())
-                    .or_default() += 1;
+                *self.successes.entry(tx.message().body.kind().name()).or_default() += 1;
             }
         }
         self.operations += txs.len() as u64;
@@ -358,10 +313,7 @@ impl Run {
             }
             self.apply(&[]);
         }
-        panic!(
-            "jobs outlive every deadline: {:?}",
-            self.world.state.live_jobs()
-        );
+        panic!("jobs outlive every deadline: {:?}", self.world.state.live_jobs());
     }
 
     fn check_end(&self) {
@@ -412,10 +364,7 @@ fn fuzz_invariants() {
         "submit_evidence",
         "rotate_key",
     ] {
-        assert!(
-            successes.get(kind).is_some_and(|count| *count > 5),
-            "{kind}: {successes:?}"
-        );
+        assert!(successes.get(kind).is_some_and(|count| *count > 5), "{kind}: {successes:?}");
     }
 }
 
@@ -440,9 +389,7 @@ fn every_job_terminates() {
         let mut trial = world.fork();
         let mut rest = combination;
         for name in &names {
-            trial
-                .conduct
-                .insert(name.clone(), conducts[rest % conducts.len()]);
+            trial.conduct.insert(name.clone(), conducts[rest % conducts.len()]);
             rest /= conducts.len();
         }
         let phase: Phase = trial.run(job);

@@ -39,11 +39,7 @@ pub(crate) enum Payer {
 }
 
 fn world() -> World {
-    let params = Params {
-        job_record_blocks: 20,
-        jail_absence_blocks: 5,
-        ..Params::local()
-    };
+    let params = Params { job_record_blocks: 20, jail_absence_blocks: 5, ..Params::local() };
     World::with_params(params)
 }
 
@@ -91,10 +87,7 @@ pub(crate) fn example(kind: TxKind) -> (Payer, (World, Verified<Tx>)) {
             let tx = registration(&world, "new", "rich", 100);
             (Payer::Sender, (world, tx))
         }
-        TxKind::Bond => (
-            Payer::Sender,
-            wallet_tx("alice/operator", TxBody::Bond(Bond { amount })),
-        ),
+        TxKind::Bond => (Payer::Sender, wallet_tx("alice/operator", TxBody::Bond(Bond { amount }))),
         TxKind::Unbond => {
             let body = TxBody::Unbond(Unbond { amount });
             (Payer::Sender, wallet_tx("alice/operator", body))
@@ -193,10 +186,7 @@ fn every_transaction_pays_for_the_rows_it_leaves() {
             Payer::Registration => VALIDATOR_FEE.0,
         };
         let added = state_bytes(&with).saturating_sub(state_bytes(&without));
-        assert!(
-            added * FEE_PER_BYTE <= paid,
-            "{kind:?} leaves {added} bytes for {paid} upal"
-        );
+        assert!(added * FEE_PER_BYTE <= paid, "{kind:?} leaves {added} bytes for {paid} upal");
         // Bytes that stay for ever must cost at least as much as the bytes of a new account.
         let mut kept = added;
         for _ in 0..ALL_WINDOWS / 50 {
@@ -243,10 +233,7 @@ fn jobs_cancelled_at_once_leave_no_rows() {
         assert_eq!(world.phase(*job), Phase::Cancelled);
     }
     let added = state_bytes(&world) - state_bytes(&before);
-    assert!(
-        added * FEE_PER_BYTE <= fees,
-        "{added} bytes for {fees} upal"
-    );
+    assert!(added * FEE_PER_BYTE <= fees, "{added} bytes for {fees} upal");
     world.blocks(99);
     assert_eq!(world.state.jobs.len(), 800);
     world.blocks(1);

@@ -34,10 +34,7 @@ fn unanimous_jobs_settle_and_pay_to_the_unit() {
     assert_eq!(world.phase(job), Phase::Commit(Level::Committee));
     assert_eq!(world.run(job), Phase::Settled);
     let amounts = world.head(job).amounts;
-    assert_eq!(
-        (amounts.locked, amounts.paid),
-        (Amount(PRICE), Amount(3 * SEAT_REWARD))
-    );
+    assert_eq!((amounts.locked, amounts.paid), (Amount(PRICE), Amount(3 * SEAT_REWARD)));
     assert_eq!((amounts.fee, amounts.refunded), (Amount(900), Amount::ZERO));
     for name in names {
         assert!(world.balance(&format!("{name}/operator")).0 >= 5_000_000_000 + SEAT_REWARD);
@@ -82,28 +79,15 @@ fn the_rest_of_the_price_is_refunded() {
 fn the_draw_comes_two_blocks_after_inclusion() {
     let mut world = World::new();
     let job = world.submit(world.spec("m"));
-    assert_eq!(
-        (world.phase(job), world.height()),
-        (Phase::Frozen, Height(1))
-    );
+    assert_eq!((world.phase(job), world.height()), (Phase::Frozen, Height(1)));
     world.block(&[]);
     assert_eq!(world.phase(job), Phase::Frozen);
     world.block(&[]);
     assert_eq!(world.phase(job), Phase::Commit(Level::Committee));
     let beacon = world.state.beacon();
     let seed = protocol::committee_draw::committee_seed(&world.chain(), &beacon, &job, 0);
-    let list: Vec<_> = world
-        .state
-        .active_validators()
-        .iter()
-        .map(|(i, s)| (*i, s.0))
-        .collect();
-    let drawn: Vec<_> = world
-        .head(job)
-        .seats
-        .iter()
-        .map(|seat| seat.validator)
-        .collect();
+    let list: Vec<_> = world.state.active_validators().iter().map(|(i, s)| (*i, s.0)).collect();
+    let drawn: Vec<_> = world.head(job).seats.iter().map(|seat| seat.validator).collect();
     assert_eq!(drawn, protocol::committee_draw::draw(&seed, &list, 3));
 }
 
@@ -130,10 +114,7 @@ fn a_quorum_of_declines_fails_the_job_and_is_no_miss() {
     world.tell(&names[..2], Conduct::Decline);
     assert_eq!(world.run(job), Phase::Failed(FailCode::Declined));
     assert_eq!(price_split(&world, job), [0, 20_000, PRICE - 20_000]);
-    assert_eq!(
-        (world.row(&names[0]).misses, world.row(&names[1]).misses),
-        (0, 0)
-    );
+    assert_eq!((world.row(&names[0]).misses, world.row(&names[1]).misses), (0, 0));
 }
 
 #[test]
@@ -274,14 +255,8 @@ fn only_the_client_cancels_and_only_while_queued() {
     let job = world.submit(world.spec("m"));
     let by_other_client = world.wallet("client-1", TxBody::CancelJob(CancelJob { job }));
     assert_eq!(world.refused(by_other_client), TxError::NotClient);
-    let unknown = world.wallet(
-        "client-0",
-        TxBody::CancelJob(CancelJob { job: JobId::ZERO }),
-    );
-    assert_eq!(
-        world.refused(unknown),
-        TxError::UnknownJob { job: JobId::ZERO }
-    );
+    let unknown = world.wallet("client-0", TxBody::CancelJob(CancelJob { job: JobId::ZERO }));
+    assert_eq!(world.refused(unknown), TxError::UnknownJob { job: JobId::ZERO });
     let job = world.submit(world.spec("m"));
     let cancel = world.wallet("client-0", TxBody::CancelJob(CancelJob { job }));
     world.block(&[cancel]);
@@ -290,10 +265,7 @@ fn only_the_client_cancels_and_only_while_queued() {
     assert_eq!(price_split(&world, job), [0, 30_000, PRICE - 30_000]);
     let again = world.wallet("client-0", TxBody::CancelJob(CancelJob { job }));
     assert_eq!(world.refused(again), TxError::NotQueued);
-    assert!(
-        world.balance("client-0") < before,
-        "transaction fees are not refunded"
-    );
+    assert!(world.balance("client-0") < before, "transaction fees are not refunded");
 }
 
 #[test]
@@ -306,16 +278,9 @@ fn sponsors_lock_and_get_the_rest_back() {
         key: key("sponsor").public(),
         signature: key("sponsor").sign(&sponsor_digest(&job)),
     };
-    let forged = Sponsor {
-        key: key("rich").public(),
-        ..sponsor.clone()
-    };
-    let body = |sponsor| {
-        TxBody::SubmitJob(SubmitJob {
-            spec: spec.clone(),
-            sponsor: Some(sponsor),
-        })
-    };
+    let forged = Sponsor { key: key("rich").public(), ..sponsor.clone() };
+    let body =
+        |sponsor| TxBody::SubmitJob(SubmitJob { spec: spec.clone(), sponsor: Some(sponsor) });
     let tx = world.wallet("client-0", body(forged));
     assert_eq!(world.state.admit(&tx).unwrap_err(), TxError::BadSponsor);
     let tx = world.wallet("client-0", body(sponsor));
@@ -359,19 +324,11 @@ fn every_field_of_the_spec_is_checked_at_submission() {
         ("job.bad_params", |s| s.model.file_bytes = (512 << 20) + 1),
         ("job.bad_params", |s| s.input.file_bytes = 0),
         ("job.bad_params", |s| s.params.mem_bytes += 1),
-        ("job.bad_params", |s| {
-            s.params.outputs = vec!["a".to_owned(); 65]
-        }),
-        ("job.bad_params", |s| {
-            s.params.outputs = vec!["a".to_owned(); 2]
-        }),
+        ("job.bad_params", |s| s.params.outputs = vec!["a".to_owned(); 65]),
+        ("job.bad_params", |s| s.params.outputs = vec!["a".to_owned(); 2]),
         ("job.bad_params", |s| s.params.outputs = vec![String::new()]),
-        ("job.bad_params", |s| {
-            s.params.outputs = vec!["a".repeat(256)]
-        }),
-        ("tx.insufficient_balance", |s| {
-            s.max_price = Amount::pal(9_000)
-        }),
+        ("job.bad_params", |s| s.params.outputs = vec!["a".repeat(256)]),
+        ("tx.insufficient_balance", |s| s.max_price = Amount::pal(9_000)),
     ];
     for (code, change) in rows {
         let mut spec = world.spec("m");
@@ -387,9 +344,8 @@ fn every_field_of_the_spec_is_checked_at_submission() {
 #[test]
 fn a_client_has_a_hundred_live_jobs_at_most() {
     let mut world = World::new();
-    let txs: Vec<_> = (0..100)
-        .map(|n| world.submission("client-0", n, world.spec("m")).1)
-        .collect();
+    let txs: Vec<_> =
+        (0..100).map(|n| world.submission("client-0", n, world.spec("m")).1).collect();
     world.block(&txs);
     let (_, more) = world.job_of("client-0", world.spec("m"));
     assert_eq!(world.refused(more), TxError::TooManyJobs { live: 100 });
@@ -451,12 +407,11 @@ fn escalations_emit_their_events_in_order() {
     let at = |name| names.iter().position(|n| *n == name).unwrap();
     assert!(at("Escalated") < at("Resolved") && at("Slashed") < at("Resolved"));
     let escalated = world.events.iter().find_map(|event| match event {
-        Event::Escalated {
-            job: escalated_job,
-            first_seat,
-            voters,
-            ..
-        } if *escalated_job == job => Some((*first_seat, voters.len())),
+        Event::Escalated { job: escalated_job, first_seat, voters, .. }
+            if *escalated_job == job =>
+        {
+            Some((*first_seat, voters.len()))
+        }
         _ => None,
     });
     assert_eq!(escalated, Some((3, 1)));
@@ -503,10 +458,7 @@ fn validators_of_client_and_sponsor_get_no_seat() {
     let nonce = world.state.account(&address(client)).nonce;
     let job = spec.job_id(&world.chain(), &address(client), nonce);
     let signature = key(payer).sign(&sponsor_digest(&job));
-    let sponsor = Some(Sponsor {
-        key: key(payer).public(),
-        signature,
-    });
+    let sponsor = Some(Sponsor { key: key(payer).public(), signature });
     let tx = world.wallet(client, TxBody::SubmitJob(SubmitJob { spec, sponsor }));
     world.block(&[tx]);
     world.blocks(2);

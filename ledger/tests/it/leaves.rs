@@ -26,28 +26,14 @@ fn a_state_loaded_from_leaves_has_the_same_root_now_and_later() {
     assert!(loaded.leaves().eq(world.state.leaves()));
     let mut backwards: Vec<_> = world.state.leaves().collect();
     let mut pairs = backwards.windows(2);
-    assert!(
-        pairs.all(|pair| pair[0].0 < pair[1].0),
-        "leaves are sorted by key, as in snapshots"
-    );
+    assert!(pairs.all(|pair| pair[0].0 < pair[1].0), "leaves are sorted by key, as in snapshots");
     backwards.reverse();
-    assert_eq!(
-        State::from_leaves(&world.genesis, backwards)
-            .unwrap()
-            .root(),
-        world.state.root()
-    );
-    let mut other = World {
-        state: loaded,
-        ..busy_world()
-    };
+    assert_eq!(State::from_leaves(&world.genesis, backwards).unwrap().root(), world.state.root());
+    let mut other = World { state: loaded, ..busy_world() };
     for _ in 0..60 {
         let live = world.state.live_jobs();
         assert_eq!(live, other.state.live_jobs());
-        let messages: Vec<_> = live
-            .iter()
-            .flat_map(|job| world.seat_messages(*job))
-            .collect();
+        let messages: Vec<_> = live.iter().flat_map(|job| world.seat_messages(*job)).collect();
         world.block(&messages);
         other.block(&messages);
         assert_eq!(world.state.root(), other.state.root());
@@ -87,20 +73,11 @@ fn invalid_leaves_are_refused() {
         let leaves = world.state.leaves().chain([extra]);
         State::from_leaves(&world.genesis, leaves).unwrap_err()
     };
-    assert_eq!(
-        load((vec![9, 0], vec![])),
-        LoadError::UnknownLeaf(vec![9, 0])
-    );
+    assert_eq!(load((vec![9, 0], vec![])), LoadError::UnknownLeaf(vec![9, 0]));
     assert_eq!(load((vec![1, 0], vec![])), LoadError::Malformed(vec![1, 0]));
-    assert_eq!(
-        load((vec![1, 0], vec![0; 40_000])),
-        LoadError::TooLong { len: 40_000 }
-    );
+    assert_eq!(load((vec![1, 0], vec![0; 40_000])), LoadError::TooLong { len: 40_000 });
     let no_leaves: [(Vec<u8>, Vec<u8>); 0] = [];
-    assert_eq!(
-        State::from_leaves(&world.genesis, no_leaves).unwrap_err(),
-        LoadError::Incomplete
-    );
+    assert_eq!(State::from_leaves(&world.genesis, no_leaves).unwrap_err(), LoadError::Incomplete);
 }
 
 #[test]

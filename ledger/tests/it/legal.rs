@@ -20,11 +20,7 @@ const NAMES: [&str; 8] = ["a", "b", "c", "d", "e", "f", "g", "h"];
 /// A chain whose validators each have the minimum bond, rounded up to whole PAL.
 fn world_with_min_bonds(params: Params, validators: usize) -> World {
     let pal = params.self_bond_min.0.div_ceil(1_000_000);
-    let stakes: Vec<_> = NAMES
-        .iter()
-        .take(validators)
-        .map(|name| (*name, pal))
-        .collect();
+    let stakes: Vec<_> = NAMES.iter().take(validators).map(|name| (*name, pal)).collect();
     World::with(params, &stakes)
 }
 
@@ -40,11 +36,7 @@ fn assert_largest_job_settles(world: &mut World) {
         if world.phase(job).is_end() {
             break;
         }
-        let now = if delayed.is_empty() {
-            world.seat_messages(job)
-        } else {
-            Vec::new()
-        };
+        let now = if delayed.is_empty() { world.seat_messages(job) } else { Vec::new() };
         world.block(&delayed);
         delayed = now;
     }
@@ -53,10 +45,7 @@ fn assert_largest_job_settles(world: &mut World) {
 
 fn unbond_all(world: &World, name: &str) -> protocol::signed::Verified<protocol::tx::Tx> {
     let amount = world.row(name).bonded;
-    world.wallet(
-        &format!("{name}/operator"),
-        TxBody::Unbond(Unbond { amount }),
-    )
+    world.wallet(&format!("{name}/operator"), TxBody::Unbond(Unbond { amount }))
 }
 
 /// Validators a and b unbond in one block. Validator a votes twice at its last height in the set
@@ -74,10 +63,7 @@ fn assert_unbonding_outlasts_evidence(world: &mut World) {
     loop {
         let (height, time) = (world.height(), world.state.head().time_ms.0);
         let after_next = (height.plus(2), TimeMs(time + 2 * interval));
-        if world
-            .state
-            .evidence_expired(offence, after_next.0, after_next.1)
-        {
+        if world.state.evidence_expired(offence, after_next.0, after_next.1) {
             break;
         }
         world.blocks(1);
@@ -85,19 +71,10 @@ fn assert_unbonding_outlasts_evidence(world: &mut World) {
     let report = double_vote(world, "a", offence);
     world.block(&[report]);
     let moves = &world.last.as_ref().unwrap().moves;
-    let burned = moves
-        .iter()
-        .any(|movement| movement.reason == Reason::SlashBurn);
+    let burned = moves.iter().any(|movement| movement.reason == Reason::SlashBurn);
     assert!(burned, "the offender's stake was gone: {params:?}");
-    world.blocks(
-        params
-            .unbonding_blocks
-            .max(params.unbonding_ms.0 / interval),
-    );
-    assert!(
-        world.state.unbonding.is_empty(),
-        "stake never comes back: {params:?}"
-    );
+    world.blocks(params.unbonding_blocks.max(params.unbonding_ms.0 / interval));
+    assert!(world.state.unbonding.is_empty(), "stake never comes back: {params:?}");
     assert!(world.balance("b/operator") >= balance_before.saturating_add(honest_stake));
 }
 

@@ -34,9 +34,8 @@ impl ReferenceTree {
         changes: impl Iterator<Item = (&'a Vec<u8>, Option<&'a Vec<u8>>)>,
     ) -> Digest {
         let changes = changes.map(|(key, value)| (KeyHash(position(key).0), value.cloned()));
-        let (root, batch) = Sha256Jmt::new(&self.store)
-            .put_value_set(changes, self.version)
-            .unwrap();
+        let (root, batch) =
+            Sha256Jmt::new(&self.store).put_value_set(changes, self.version).unwrap();
         self.store.write_tree_update_batch(batch).unwrap();
         self.version += 1;
         Digest(root.0)
@@ -56,22 +55,13 @@ fn state_roots_equal_those_of_the_reference_tree() {
     for _ in 0..120 {
         run.block();
         let changes = &run.world.last.as_ref().unwrap().changes;
-        added += changes
-            .iter()
-            .filter(|change| change.value.is_some())
-            .count();
-        removed += changes
-            .iter()
-            .filter(|change| change.value.is_none())
-            .count();
+        added += changes.iter().filter(|change| change.value.is_some()).count();
+        removed += changes.iter().filter(|change| change.value.is_none()).count();
         let root = reference.update(changes.iter().map(|c| (&c.key, c.value.as_ref())));
         let height = run.world.height();
         assert_eq!(root, run.world.state.root(), "height {height}");
     }
-    assert!(
-        added > 3_000 && removed > 100,
-        "{added} put, {removed} removed"
-    );
+    assert!(added > 3_000 && removed > 100, "{added} put, {removed} removed");
 }
 
 fn public(byte: u8) -> protocol::keys::PublicKey {
@@ -114,10 +104,7 @@ fn the_published_leaves_are_the_real_ones() {
         expected.push_str(&format!("{key} {value}\n"));
     }
     expected.push_str(&format!("root {}\n", state.root()));
-    assert!(
-        page.contains(&expected),
-        "docs/protocol/state.md must hold\n{expected}"
-    );
+    assert!(page.contains(&expected), "docs/protocol/state.md must hold\n{expected}");
     let listed: BTreeMap<Vec<u8>, Vec<u8>> = expected
         .lines()
         .filter_map(|line| line.split_once(' '))

@@ -18,27 +18,15 @@ fn naive_subtree_root(leaves: &[(Digest, Digest)], depth: usize) -> Digest {
         }
         many => {
             let (right, left): (Vec<_>, Vec<_>) = many.iter().partition(|(at, _)| bit(at));
-            let (left, right) = (
-                naive_subtree_root(&left, depth + 1),
-                naive_subtree_root(&right, depth + 1),
-            );
-            sha256(
-                &[
-                    b"JMT::IntrnalNode".as_slice(),
-                    left.as_ref(),
-                    right.as_ref(),
-                ]
-                .concat(),
-            )
+            let (left, right) =
+                (naive_subtree_root(&left, depth + 1), naive_subtree_root(&right, depth + 1));
+            sha256(&[b"JMT::IntrnalNode".as_slice(), left.as_ref(), right.as_ref()].concat())
         }
     }
 }
 
 fn naive_root(model: &BTreeMap<Vec<u8>, Vec<u8>>) -> Digest {
-    let leaves: Vec<_> = model
-        .iter()
-        .map(|(key, value)| (position(key), sha256(value)))
-        .collect();
+    let leaves: Vec<_> = model.iter().map(|(key, value)| (position(key), sha256(value))).collect();
     naive_subtree_root(&leaves, 0)
 }
 
@@ -67,19 +55,10 @@ fn forged_proofs_are_rejected() {
     let root = tree.root();
     let proof = tree.prove(&[7]);
     assert_eq!(proof.verify(&root, &[7], Some(&[7, 7])), Ok(()));
-    assert_eq!(
-        proof.verify(&root, &[7], Some(&[7, 8])),
-        Err(ProofError::Leaf)
-    );
+    assert_eq!(proof.verify(&root, &[7], Some(&[7, 8])), Err(ProofError::Leaf));
     assert_eq!(proof.verify(&root, &[7], None), Err(ProofError::Leaf));
-    assert_eq!(
-        proof.verify(&root, &[8], Some(&[8, 8])),
-        Err(ProofError::Leaf)
-    );
-    assert!(matches!(
-        proof.verify(&EMPTY, &[7], Some(&[7, 7])),
-        Err(ProofError::Root { .. })
-    ));
+    assert_eq!(proof.verify(&root, &[8], Some(&[8, 8])), Err(ProofError::Leaf));
+    assert!(matches!(proof.verify(&EMPTY, &[7], Some(&[7, 7])), Err(ProofError::Root { .. })));
     for index in 0..proof.siblings.len() {
         let mut forged = proof.clone();
         forged.siblings[index].0[0] ^= 1;
@@ -88,14 +67,8 @@ fn forged_proofs_are_rejected() {
         shorter.siblings.remove(index);
         assert!(shorter.verify(&root, &[7], Some(&[7, 7])).is_err());
     }
-    let deep = Proof {
-        siblings: vec![EMPTY; 257],
-        leaf: None,
-    };
-    assert_eq!(
-        deep.verify(&root, &[7], None),
-        Err(ProofError::TooDeep(257))
-    );
+    let deep = Proof { siblings: vec![EMPTY; 257], leaf: None };
+    assert_eq!(deep.verify(&root, &[7], None), Err(ProofError::TooDeep(257)));
     let absence_proof = tree.prove(&[200]);
     assert_eq!(absence_proof.verify(&root, &[200], None), Ok(()));
     assert!(

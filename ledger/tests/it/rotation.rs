@@ -61,18 +61,13 @@ fn current_serial(world: &World, name: &str) -> u32 {
 
 fn rotation_body(world: &World, name: &str, serial: u32, roles: &[&str]) -> RotateKey {
     let operator = address(&format!("{name}/operator"));
-    let registrant = Registrant {
-        chain: world.chain(),
-        operator,
-        nonce: world.state.account(&operator).nonce,
-    };
+    let registrant =
+        Registrant { chain: world.chain(), operator, nonce: world.state.account(&operator).nonce };
     let new_key = |role: &str| {
         let is_rotated = roles.contains(&role);
         is_rotated.then(|| registrant.prove(&key(&format!("{name}/{role} {serial}"))))
     };
-    let new_vrf = roles
-        .contains(&"vrf")
-        .then(|| vrf(&format!("{name}/vrf {serial}")));
+    let new_vrf = roles.contains(&"vrf").then(|| vrf(&format!("{name}/vrf {serial}")));
     RotateKey {
         serial,
         consensus: new_key("consensus"),
@@ -121,12 +116,7 @@ fn new_keys_are_valid_from_one_height_on() {
             ["alice/consensus 1", "alice/session 1"]
         };
         let [consensus, session] = names.map(|name| key(name).public());
-        let member = *world
-            .state
-            .validator_set(next)
-            .unwrap()
-            .get(&alice)
-            .unwrap();
+        let member = *world.state.validator_set(next).unwrap().get(&alice).unwrap();
         assert_eq!(member.consensus_key, consensus, "height {next}");
         let row = world.row("alice");
         assert_eq!((row.consensus_pk, row.session_pk), (consensus, session));
@@ -142,10 +132,7 @@ fn new_keys_are_valid_from_one_height_on() {
         }
         world.state = loaded;
         world.blocks(1);
-        let rotated = Event::KeysRotated {
-            validator: alice,
-            serial: 1,
-        };
+        let rotated = Event::KeysRotated { validator: alice, serial: 1 };
         let events = &world.last.as_ref().unwrap().events;
         assert_eq!(events.contains(&rotated), next.next() == from);
     }
@@ -155,10 +142,8 @@ fn new_keys_are_valid_from_one_height_on() {
 #[test]
 fn a_rotation_replaces_only_the_keys_that_it_contains() {
     let mut world = World::new();
-    world.block(&[
-        rotation(&world, "alice", &["consensus"]),
-        rotation(&world, "bob", &["session"]),
-    ]);
+    world
+        .block(&[rotation(&world, "alice", &["consensus"]), rotation(&world, "bob", &["session"])]);
     world.blocks(DELAY);
     let [alice, bob] = ["alice", "bob"].map(|name| world.row(name));
     assert_eq!(alice.consensus_pk, key("alice/consensus 1").public());
@@ -211,10 +196,7 @@ fn rotations_are_refused_for_each_reason() {
     world.block(&[world.transfer("alice/operator", "x", Amount(1))]);
     let tx = world.wallet("alice/operator", TxBody::RotateKey(replayed));
     assert_eq!(world.refused(tx), TxError::BadPossession);
-    let tx = world.session(
-        "alice",
-        TxBody::RotateKey(rotation_body(&world, "alice", 1, ALL)),
-    );
+    let tx = world.session("alice", TxBody::RotateKey(rotation_body(&world, "alice", 1, ALL)));
     assert!(matches!(world.refused(tx), TxError::WrongKey { .. }));
     world.block(&[unbond(&world, "alice/operator", 1_000)]);
     let tx = rotation(&world, "alice", ALL);
@@ -242,15 +224,10 @@ fn one_rotation_may_be_pending_and_four_fit_in_an_unbonding_period() {
         if serial < 4 {
             let expected = serial + 1;
             let found = serial;
-            assert_eq!(
-                world.refused(repeated),
-                TxError::KeySerial { found, expected }
-            );
+            assert_eq!(world.refused(repeated), TxError::KeySerial { found, expected });
         }
     }
-    let until = first
-        .plus(DELAY)
-        .plus(world.state.params().unbonding_blocks);
+    let until = first.plus(DELAY).plus(world.state.params().unbonding_blocks);
     let fifth = rotation(&world, "alice", ALL);
     assert_eq!(world.refused(fifth), TxError::TooManyRotations { until });
     world.blocks(until.0 - world.height().0 - 1);
@@ -269,21 +246,14 @@ fn double_votes_with_the_old_key_are_slashed_after_the_rotation() {
     let (old, new) = ("mallory/consensus", "mallory/consensus 1");
     for (signer, height) in [(old, from), (new, from.previous())] {
         let tx = double_vote_with(&world, signer, height);
-        assert_eq!(
-            world.refused(tx),
-            TxError::NotMember,
-            "{signer} at {height}"
-        );
+        assert_eq!(world.refused(tx), TxError::NotMember, "{signer} at {height}");
     }
     for (signer, height) in [(old, from.previous()), (new, from)] {
         let mut trial = world.fork();
         let tx = double_vote_with(&trial, signer, height);
         trial.block(&[tx]);
         let mut moves = trial.last.as_ref().unwrap().moves.iter();
-        assert!(
-            moves.any(|moved| moved.reason == Reason::SlashBurn),
-            "{signer} at {height}"
-        );
+        assert!(moves.any(|moved| moved.reason == Reason::SlashBurn), "{signer} at {height}");
         assert_eq!(trial.row("mallory").state_name(Amount::ZERO), "tombstoned");
     }
     let age = world.state.params().evidence_age_blocks;
@@ -318,9 +288,8 @@ fn exactly_one_vrf_key_is_valid_at_each_height() {
 #[test]
 fn seats_are_served_with_the_key_that_they_were_assigned_to() {
     let mut world = World::new();
-    let txs: Vec<_> = ["alice", "bob", "carol", "mallory"]
-        .map(|name| rotation(&world, name, ALL))
-        .into();
+    let txs: Vec<_> =
+        ["alice", "bob", "carol", "mallory"].map(|name| rotation(&world, name, ALL)).into();
     world.block(&txs);
     world.blocks(DELAY - 5);
     let job = world.submit(world.spec("m"));
@@ -354,10 +323,7 @@ fn seats_are_served_with_the_key_that_they_were_assigned_to() {
 fn rotations_take_effect_when_no_validator_is_active() {
     let mut world = World::with(Params::local(), &[("a", 100), ("b", 100)]);
     world.block(&[rotation(&world, "a", ALL)]);
-    let txs = [
-        unbond(&world, "a/operator", 100),
-        unbond(&world, "b/operator", 100),
-    ];
+    let txs = [unbond(&world, "a/operator", 100), unbond(&world, "b/operator", 100)];
     world.block(&txs);
     for _ in 0..2 * DELAY {
         let loaded = State::from_leaves(&world.genesis, world.state.leaves()).unwrap();

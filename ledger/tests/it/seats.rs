@@ -33,17 +33,12 @@ impl Setup {
     }
 
     fn seat_ref(&self, seat: u16) -> SeatRef {
-        SeatRef {
-            job: self.job,
-            attempt: 0,
-            seat,
-        }
+        SeatRef { job: self.job, attempt: 0, seat }
     }
 
     fn reveal(&self, seat: u16) -> RevealResult {
         let holder = self.world.validator(&self.names[usize::from(seat)]);
-        self.world
-            .reveal_body(self.seat_ref(seat), holder, Conduct::Honest)
+        self.world.reveal_body(self.seat_ref(seat), holder, Conduct::Honest)
     }
 
     fn commit(&self, seat: u16) -> TxBody {
@@ -53,25 +48,18 @@ impl Setup {
     fn commit_for(&self, seat: u16, reveal: &RevealResult) -> TxBody {
         let holder = self.world.validator(&self.names[usize::from(seat)]);
         let commit = self.world.commit_to(holder, reveal);
-        TxBody::CommitResult(CommitResult {
-            seat: self.seat_ref(seat),
-            commit,
-        })
+        TxBody::CommitResult(CommitResult { seat: self.seat_ref(seat), commit })
     }
 
     /// Applies a block with a transaction of validator `names[seat]`, which must succeed.
     fn send(&mut self, seat: u16, body: TxBody) {
-        let tx = self
-            .world
-            .session(&self.names[usize::from(seat)].clone(), body);
+        let tx = self.world.session(&self.names[usize::from(seat)].clone(), body);
         self.world.block(&[tx]);
     }
 
     /// Returns the error for a transaction of validator `names[seat]`.
     fn refused(&mut self, seat: u16, body: TxBody) -> TxError {
-        let tx = self
-            .world
-            .session(&self.names[usize::from(seat)].clone(), body);
+        let tx = self.world.session(&self.names[usize::from(seat)].clone(), body);
         self.world.refused(tx)
     }
 
@@ -82,10 +70,7 @@ impl Setup {
             let body = setup.commit_for(seat, &reveals(&setup, seat));
             setup.send(seat, body);
         }
-        assert_eq!(
-            setup.world.phase(setup.job),
-            Phase::Reveal(Level::Committee)
-        );
+        assert_eq!(setup.world.phase(setup.job), Phase::Reveal(Level::Committee));
         setup
     }
 }
@@ -97,37 +82,21 @@ fn only_the_holder_of_a_seat_may_commit_and_only_once() {
     assert_eq!(setup.refused(1, foreign.clone()), TxError::NotSeatHolder);
     assert_eq!(setup.refused(3, foreign), TxError::NotSeatHolder);
     let mut seat_ref = setup.seat_ref(9);
-    let commit = |seat| {
-        TxBody::CommitResult(CommitResult {
-            seat,
-            commit: Digest::ZERO,
-        })
-    };
+    let commit = |seat| TxBody::CommitResult(CommitResult { seat, commit: Digest::ZERO });
     assert_eq!(setup.refused(0, commit(seat_ref)), TxError::UnknownSeat);
-    seat_ref = SeatRef {
-        attempt: 1,
-        ..setup.seat_ref(0)
-    };
+    seat_ref = SeatRef { attempt: 1, ..setup.seat_ref(0) };
     assert_eq!(setup.refused(0, commit(seat_ref)), TxError::UnknownSeat);
     seat_ref.job = JobId::ZERO;
-    assert_eq!(
-        setup.refused(0, commit(seat_ref)),
-        TxError::UnknownJob { job: JobId::ZERO }
-    );
+    assert_eq!(setup.refused(0, commit(seat_ref)), TxError::UnknownJob { job: JobId::ZERO });
     let body = setup.commit(0);
     setup.send(0, body.clone());
     assert_eq!(setup.refused(0, body), TxError::SeatNotOpen);
     let seat_ref = setup.seat_ref(0);
-    let decline = TxBody::Decline(Decline {
-        seat: seat_ref,
-        reason: DeclineReason::UnsupportedCpu,
-    });
+    let decline =
+        TxBody::Decline(Decline { seat: seat_ref, reason: DeclineReason::UnsupportedCpu });
     assert_eq!(setup.refused(0, decline), TxError::SeatNotOpen);
     let seat_ref = setup.seat_ref(1);
-    setup.send(
-        1,
-        TxBody::InputUnavailable(InputUnavailable { seat: seat_ref }),
-    );
+    setup.send(1, TxBody::InputUnavailable(InputUnavailable { seat: seat_ref }));
     let body = setup.commit(1);
     assert_eq!(setup.refused(1, body), TxError::SeatNotOpen);
 }
@@ -136,11 +105,7 @@ fn only_the_holder_of_a_seat_may_commit_and_only_once() {
 fn seats_cannot_commit_before_the_draw_or_after_the_end() {
     let mut world = World::new();
     let job = world.submit(world.spec("m"));
-    let seat = SeatRef {
-        job,
-        attempt: 0,
-        seat: 0,
-    };
+    let seat = SeatRef { job, attempt: 0, seat: 0 };
     let tx = world.session("alice", TxBody::InputUnavailable(InputUnavailable { seat }));
     assert_eq!(world.refused(tx), TxError::UnknownSeat);
     world.run(job);
@@ -158,25 +123,17 @@ fn reveals_are_refused_until_all_seats_have_committed() {
         setup.send(seat, body);
     }
     let early = TxBody::RevealResult(setup.reveal(0));
-    assert_eq!(
-        setup.refused(0, early.clone()),
-        TxError::WrongPhase { phase: "commit" }
-    );
+    assert_eq!(setup.refused(0, early.clone()), TxError::WrongPhase { phase: "commit" });
     // The commit window closes at the end of a block, so a reveal cannot follow the last commit in
     // the same block.
-    let last = setup
-        .world
-        .session(&setup.names[2].clone(), setup.commit(2));
+    let last = setup.world.session(&setup.names[2].clone(), setup.commit(2));
     let reveal = setup.world.session(&setup.names[0].clone(), early.clone());
     assert!(setup.world.try_block(&[last.clone(), reveal]).is_err());
     setup.world.block(&[last]);
     setup.send(0, early.clone());
     assert_eq!(setup.refused(0, early), TxError::AlreadyRevealed);
     let late = setup.commit(1);
-    assert_eq!(
-        setup.refused(1, late),
-        TxError::WrongPhase { phase: "reveal" }
-    );
+    assert_eq!(setup.refused(1, late), TxError::WrongPhase { phase: "reveal" });
 }
 
 #[test]
@@ -200,24 +157,14 @@ fn a_reveal_must_match_the_commit_of_its_own_seat() {
     setup.send(0, right);
     // A seat cannot reveal a commit that it has copied, because the hash covers the validator.
     let mut copied = Setup::new();
-    let TxBody::CommitResult(original) = copied.commit(0) else {
-        unreachable!()
-    };
-    let copy = CommitResult {
-        seat: copied.seat_ref(1),
-        commit: original.commit,
-    };
-    for (seat, body) in [
-        (0, copied.commit(0)),
-        (1, TxBody::CommitResult(copy)),
-        (2, copied.commit(2)),
-    ] {
+    let TxBody::CommitResult(original) = copied.commit(0) else { unreachable!() };
+    let copy = CommitResult { seat: copied.seat_ref(1), commit: original.commit };
+    for (seat, body) in
+        [(0, copied.commit(0)), (1, TxBody::CommitResult(copy)), (2, copied.commit(2))]
+    {
         copied.send(seat, body);
     }
-    let reveal = RevealResult {
-        seat: copied.seat_ref(1),
-        ..copied.reveal(0)
-    };
+    let reveal = RevealResult { seat: copied.seat_ref(1), ..copied.reveal(0) };
     let error = copied.refused(1, TxBody::RevealResult(reveal));
     assert!(matches!(error, TxError::CommitMismatch { .. }));
 }
@@ -230,19 +177,11 @@ fn tensor_output(len: usize) -> (Vec<u8>, Digest) {
         dims: vec![u64::try_from(len).unwrap()],
         elements: vec![7; len],
     }];
-    (
-        encode_blob(&tensors).unwrap(),
-        result_root(&tensors).unwrap(),
-    )
+    (encode_blob(&tensors).unwrap(), result_root(&tensors).unwrap())
 }
 
 fn ok_reveal(setup: &Setup, seat: u16, root: Digest, output: RevealedOutput) -> RevealResult {
-    RevealResult {
-        outcome: Outcome::Ok,
-        result_root: root,
-        output,
-        ..setup.reveal(seat)
-    }
+    RevealResult { outcome: Outcome::Ok, result_root: root, output, ..setup.reveal(seat) }
 }
 
 #[test]
@@ -261,14 +200,8 @@ fn inline_outputs_must_match_the_result_root() {
     assert_bad_output(RevealedOutput::Inline(tensor_output(101).0));
     assert_bad_output(RevealedOutput::Inline(tensor_output(4_096).0));
     assert_bad_output(RevealedOutput::Code(0));
-    assert_bad_output(RevealedOutput::Blob {
-        sha256: sha256(&blob),
-        size: 4_096,
-    });
-    assert_bad_output(RevealedOutput::Blob {
-        sha256: sha256(&blob),
-        size: (1 << 20) + 1,
-    });
+    assert_bad_output(RevealedOutput::Blob { sha256: sha256(&blob), size: 4_096 });
+    assert_bad_output(RevealedOutput::Blob { sha256: sha256(&blob), size: (1 << 20) + 1 });
     for seat in 0..3 {
         let reveal = ok_reveal(&setup, seat, root, inline.clone());
         setup.send(seat, TxBody::RevealResult(reveal));
@@ -306,26 +239,12 @@ fn outputs_that_are_not_inline_must_match_the_result_root() {
 #[test]
 fn failures_must_reveal_their_code_and_work_digests_must_be_zero() {
     let mut setup = Setup::committed(Setup::reveal);
-    let wrong_code = RevealResult {
-        output: RevealedOutput::Code(2),
-        ..setup.reveal(0)
-    };
-    assert_eq!(
-        setup.refused(0, TxBody::RevealResult(wrong_code)).code(),
-        "seat.bad_output"
-    );
-    let with_blob = RevealResult {
-        output: RevealedOutput::Inline(vec![]),
-        ..setup.reveal(0)
-    };
-    assert_eq!(
-        setup.refused(0, TxBody::RevealResult(with_blob)).code(),
-        "seat.bad_output"
-    );
-    let with_work_digest = |setup: &Setup, seat| RevealResult {
-        work_digest: sha256(b"w"),
-        ..setup.reveal(seat)
-    };
+    let wrong_code = RevealResult { output: RevealedOutput::Code(2), ..setup.reveal(0) };
+    assert_eq!(setup.refused(0, TxBody::RevealResult(wrong_code)).code(), "seat.bad_output");
+    let with_blob = RevealResult { output: RevealedOutput::Inline(vec![]), ..setup.reveal(0) };
+    assert_eq!(setup.refused(0, TxBody::RevealResult(with_blob)).code(), "seat.bad_output");
+    let with_work_digest =
+        |setup: &Setup, seat| RevealResult { work_digest: sha256(b"w"), ..setup.reveal(seat) };
     let mut setup = Setup::committed(with_work_digest);
     let body = TxBody::RevealResult(with_work_digest(&setup, 0));
     assert_eq!(setup.refused(0, body).code(), "seat.bad_output");
@@ -347,12 +266,7 @@ fn results_that_differ_only_in_fuel_are_escalated() {
     assert_eq!(setup.world.phase(setup.job), Phase::Commit(Level::WholeSet));
     // The committee's seats can no longer commit. Seat 3, the only whole-set seat, can.
     let closed = setup.commit(0);
-    assert_eq!(
-        setup.refused(0, closed),
-        TxError::WrongPhase {
-            phase: "whole_set_commit"
-        }
-    );
+    assert_eq!(setup.refused(0, closed), TxError::WrongPhase { phase: "whole_set_commit" });
     let voter = setup.commit(3);
     setup.send(3, voter);
     assert_eq!(setup.world.phase(setup.job), Phase::Reveal(Level::WholeSet));

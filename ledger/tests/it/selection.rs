@@ -21,12 +21,7 @@ fn with_fee(world: &World, from: &str, nonce: u64, fee: u64) -> Verified<Tx> {
 /// Selects transactions from `pool` for the next block, whose body may have `bytes_max` bytes.
 fn choose(world: &World, pool: &[Verified<Tx>], bytes_max: usize) -> ledger::Selection {
     let refs: Vec<_> = pool.iter().collect();
-    let builder = world
-        .state
-        .validator_set(world.height().next())
-        .unwrap()
-        .members()[0]
-        .id;
+    let builder = world.state.validator_set(world.height().next()).unwrap().members()[0].id;
     let time = TimeMs(world.state.head().time_ms.0 + 500);
     select(&world.state, builder, time, &refs, bytes_max).unwrap()
 }
@@ -40,9 +35,7 @@ fn a_broken_invariant_fails_the_selection() {
     let job = world.submit(world.spec("m"));
     // The keys of job requests start with `[4, 1]` (docs/protocol/state.md).
     let leaves = world.state.leaves();
-    let without_requests: Vec<_> = leaves
-        .filter(|(key, _)| !key.starts_with(&[4, 1]))
-        .collect();
+    let without_requests: Vec<_> = leaves.filter(|(key, _)| !key.starts_with(&[4, 1])).collect();
     world.state = State::from_leaves(&world.genesis, without_requests).unwrap();
     let cancel = world.wallet("client-0", TxBody::CancelJob(CancelJob { job }));
     let builder = world.validator("alice");
@@ -80,35 +73,20 @@ fn transactions_are_ordered_by_class_fee_and_nonce() {
 #[test]
 fn blocks_have_at_most_the_given_length() {
     let mut world = World::new();
-    let pool: Vec<_> = (0..10)
-        .map(|nonce| with_fee(&world, "client-0", nonce, 2_000))
-        .collect();
+    let pool: Vec<_> = (0..10).map(|nonce| with_fee(&world, "client-0", nonce, 2_000)).collect();
     // The body and each transaction in it have a length prefix of 8 bytes.
     let bytes_per_tx = pool[0].to_bytes().len() + 8;
     let selection = choose(&world, &pool, 8 + 4 * bytes_per_tx);
     assert_eq!(selection.taken, [0, 1, 2, 3]);
-    let body = protocol::block::Body(
-        selection
-            .taken
-            .iter()
-            .map(|at| pool[*at].to_bytes())
-            .collect(),
-    );
-    assert_eq!(
-        protocol::codec::encode(&body).len(),
-        8 + 4 * bytes_per_tx,
-        "the bound is exact"
-    );
+    let body =
+        protocol::block::Body(selection.taken.iter().map(|at| pool[*at].to_bytes()).collect());
+    assert_eq!(protocol::codec::encode(&body).len(), 8 + 4 * bytes_per_tx, "the bound is exact");
     let txs: Vec<_> = selection.taken.iter().map(|at| pool[*at].clone()).collect();
     world.block(&txs);
     let later = choose(&world, &pool, 1 << 20);
     assert_eq!(later.taken, [4, 5, 6, 7, 8, 9]);
     assert_eq!(
-        later
-            .dropped
-            .iter()
-            .map(|(at, error)| (*at, error.code()))
-            .collect::<Vec<_>>(),
+        later.dropped.iter().map(|(at, error)| (*at, error.code())).collect::<Vec<_>>(),
         [0, 1, 2, 3].map(|at| (at, "tx.stale_nonce"))
     );
 }
@@ -145,10 +123,7 @@ fn a_failing_transaction_is_dropped_with_the_later_ones_of_its_sender() {
     let dropped = selection.dropped.iter();
     let dropped: Vec<_> = dropped.map(|(at, error)| (*at, error.code())).collect();
     let gap = "tx.nonce_gap";
-    assert_eq!(
-        dropped,
-        [(0, "tx.insufficient_balance"), (1, gap), (2, gap)]
-    );
+    assert_eq!(dropped, [(0, "tx.insufficient_balance"), (1, gap), (2, gap)]);
     world.block(&[pool[3].clone()]);
 }
 
@@ -159,14 +134,8 @@ fn sponsored(world: &World, client: &str, fee: u64) -> Verified<Tx> {
     spec.max_price = world.balance("sponsor");
     let job = spec.job_id(&world.chain(), &address(client), 0);
     let sponsor = key("sponsor");
-    let consent = Sponsor {
-        key: sponsor.public(),
-        signature: sponsor.sign(&sponsor_digest(&job)),
-    };
-    let body = TxBody::SubmitJob(SubmitJob {
-        spec,
-        sponsor: Some(consent),
-    });
+    let consent = Sponsor { key: sponsor.public(), signature: sponsor.sign(&sponsor_digest(&job)) };
+    let body = TxBody::SubmitJob(SubmitJob { spec, sponsor: Some(consent) });
     let mut tx = world.draft(client, KeyKind::Wallet, 0, body);
     tx.fee = Amount(fee);
     world.sign(client, tx)
@@ -180,9 +149,7 @@ fn sponsored(world: &World, client: &str, fee: u64) -> Verified<Tx> {
 fn many_failing_transactions_pay_their_fees_at_the_end_of_the_block() {
     const ATTACKERS: usize = 80;
     let mut world = World::new();
-    let names: Vec<String> = (0..ATTACKERS)
-        .map(|number| format!("crowd-{number}"))
-        .collect();
+    let names: Vec<String> = (0..ATTACKERS).map(|number| format!("crowd-{number}")).collect();
     let fund = |(nonce, name): (u64, &String)| {
         let (to, amount) = (address(name), Amount::pal(1));
         world.wallet_at("rich", nonce, TxBody::Transfer(Transfer { to, amount }))
@@ -205,10 +172,6 @@ fn many_failing_transactions_pay_their_fees_at_the_end_of_the_block() {
     let outcomes = &world.last.as_ref().unwrap().outcomes;
     let without_effect = outcomes.iter().filter(|tx| tx.refused.is_some());
     assert_eq!(without_effect.count(), ATTACKERS - 65);
-    assert_eq!(
-        world.balance("crowd-79"),
-        Amount(980_000),
-        "it paid its fee"
-    );
+    assert_eq!(world.balance("crowd-79"), Amount(980_000), "it paid its fee");
     assert_eq!(world.balance("crowd-1"), Amount::pal(1));
 }

@@ -25,10 +25,7 @@ fn bond(world: &World, name: &str, amount: Amount) -> Verified<Tx> {
 }
 
 fn unbond(world: &World, name: &str, amount: Amount) -> Verified<Tx> {
-    world.wallet(
-        &format!("{name}/operator"),
-        TxBody::Unbond(Unbond { amount }),
-    )
+    world.wallet(&format!("{name}/operator"), TxBody::Unbond(Unbond { amount }))
 }
 
 /// The size of the state in bytes, without the records that every block adds (key prefix `[0, 1]`).
@@ -54,10 +51,7 @@ fn a_changed_bond_does_not_store_a_whole_set() {
         let heartbeat = (round > 0).then(|| crate::staking::activate(&world, "a"));
         world.block(&heartbeat.into_iter().chain([tx]).collect::<Vec<_>>());
         let grown = state_bytes(&world) - before;
-        assert!(
-            grown < tx_bytes,
-            "{grown} bytes of state for a transaction of {tx_bytes}"
-        );
+        assert!(grown < tx_bytes, "{grown} bytes of state for a transaction of {tx_bytes}");
         before = state_bytes(&world);
     }
     // Twelve rows come from genesis. The last of the forty bonds has not been activated.
@@ -70,19 +64,13 @@ fn changes_below_a_hundredth_of_the_minimum_bond_are_refused() {
     let mut world = world();
     let min_change = Amount::pal(1);
     for amount in [Amount(1), Amount(999_999)] {
-        let error = TxError::BondChangeTooSmall {
-            amount,
-            min: min_change,
-        };
+        let error = TxError::BondChangeTooSmall { amount, min: min_change };
         let tx = bond(&world, "a", amount);
         assert_eq!(world.refused(tx), error);
         let tx = unbond(&world, "a", amount);
         assert_eq!(world.refused(tx), error);
     }
-    world.block(&[
-        bond(&world, "a", min_change),
-        unbond(&world, "b", min_change),
-    ]);
+    world.block(&[bond(&world, "a", min_change), unbond(&world, "b", min_change)]);
     // A validator may always unbond its whole stake, even if that is less than the minimum change.
     let nearly_all = Amount(Amount::pal(999).0 - 5);
     world.block(&[unbond(&world, "b", nearly_all)]);
@@ -132,10 +120,7 @@ fn old_sets_are_rebuilt_from_powers_and_then_forgotten() {
         }
         for ahead in 0..3 {
             let height = world.height().plus(ahead);
-            assert_eq!(
-                state.validator_set(height),
-                world.state.validator_set(height)
-            );
+            assert_eq!(state.validator_set(height), world.state.validator_set(height));
             assert!(state.validator_set(height).is_some());
         }
         assert_eq!(state.validator_set(world.height().plus(3)), None);
@@ -152,11 +137,7 @@ fn old_sets_are_rebuilt_from_powers_and_then_forgotten() {
     // Once the old rows have expired, one row remains for each validator except `k` and `l`.
     world.blocks(1_060);
     assert_eq!(world.state.powers.len(), 10);
-    assert_eq!(
-        world.state.set_at(Height(3)),
-        None,
-        "the set is too old to be rebuilt"
-    );
+    assert_eq!(world.state.set_at(Height(3)), None, "the set is too old to be rebuilt");
     assert_eq!(world.state.member_at(Height(3), &exited_key), None);
 }
 
@@ -168,10 +149,7 @@ fn genesis_fixes_the_first_two_sets() {
     assert_eq!(state.validator_set(Height(0)), None);
     assert_eq!(state.set_at(Height(0)), None);
     assert_eq!(state.validator_set(Height(1)).unwrap().len(), 1);
-    assert_eq!(
-        state.set_at(Height(2)),
-        state.validator_set(Height(2)).cloned()
-    );
+    assert_eq!(state.set_at(Height(2)), state.validator_set(Height(2)).cloned());
     assert_eq!(state.validator_set(Height(3)), None);
 }
 
@@ -181,11 +159,9 @@ fn the_set_has_the_largest_stakes_and_the_lower_id_wins_a_tie() {
     params.validators_max = 3;
     let mut world = World::with(params, &[("a", 500), ("b", 500)]);
     world.names.extend(["x", "y", "z"].map(str::to_owned));
-    for (name, operator, pal) in [
-        ("x", "rich", 300),
-        ("y", "client-0", 300),
-        ("z", "client-1", 200),
-    ] {
+    for (name, operator, pal) in
+        [("x", "rich", 300), ("y", "client-0", 300), ("z", "client-1", 200)]
+    {
         world.block(&[registration(&world, name, operator, pal)]);
     }
     world.blocks(5);
@@ -206,10 +182,8 @@ fn the_set_has_the_largest_stakes_and_the_lower_id_wins_a_tie() {
 #[test]
 fn the_last_set_stays_in_force_when_no_validator_is_active() {
     let mut world = World::with(Params::local(), &[("a", 100), ("b", 100)]);
-    let txs = [
-        staking::unbond(&world, "a/operator", 100),
-        staking::unbond(&world, "b/operator", 100),
-    ];
+    let txs =
+        [staking::unbond(&world, "a/operator", 100), staking::unbond(&world, "b/operator", 100)];
     world.block(&txs);
     world.blocks(5);
     assert_eq!(world.state.validator_set(world.height()).unwrap().len(), 2);

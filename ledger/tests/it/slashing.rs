@@ -20,13 +20,9 @@ const SEAT_REWARD: u64 = 15_000;
 /// All slashes so far, as `(validator, offence, slashed amount, burned part)`.
 fn slashed(world: &World) -> Vec<(ValidatorId, Offence, Amount, Amount)> {
     let slashes = world.events.iter().filter_map(|event| match event {
-        Event::Slashed {
-            validator,
-            offence,
-            amount,
-            burned,
-            ..
-        } => Some((*validator, *offence, *amount, *burned)),
+        Event::Slashed { validator, offence, amount, burned, .. } => {
+            Some((*validator, *offence, *amount, *burned))
+        }
         _ => None,
     });
     slashes.collect()
@@ -45,19 +41,11 @@ fn a_wrong_result_costs_five_percent_and_the_client_is_compensated() {
     let burned = 50_000_000 - SEAT_REWARD - cost;
     assert_eq!(
         slashed(&world),
-        [(
-            mallory,
-            Offence::WrongResult,
-            Amount(50_000_000),
-            Amount(burned)
-        )]
+        [(mallory, Offence::WrongResult, Amount(50_000_000), Amount(burned))]
     );
     assert_eq!(world.row("mallory").bonded, Amount::pal(950));
     let amounts = world.head(job).amounts;
-    assert_eq!(
-        (amounts.paid, amounts.fee),
-        (Amount(2 * SEAT_REWARD), Amount(600))
-    );
+    assert_eq!((amounts.paid, amounts.fee), (Amount(2 * SEAT_REWARD), Amount(600)));
     assert_eq!(amounts.compensated, Amount(cost));
     assert_eq!(
         amounts.refunded.0 + amounts.compensated.0,
@@ -115,16 +103,11 @@ fn wrong_whole_set_members_lose_half_a_percent_and_are_not_jailed() {
     assert_eq!(world.row(&names[0]).bonded, Amount::pal(950));
     assert_eq!(world.row(&voter).bonded, Amount::pal(995));
     assert_eq!(world.row(&voter).jail, None);
-    let slashes: Vec<_> = slashed(&world)
-        .iter()
-        .map(|(_, offence, amount, _)| (*offence, *amount))
-        .collect();
+    let slashes: Vec<_> =
+        slashed(&world).iter().map(|(_, offence, amount, _)| (*offence, *amount)).collect();
     assert_eq!(
         slashes,
-        [
-            (Offence::WrongResult, Amount::pal(50)),
-            (Offence::WrongEscalationVote, Amount::pal(5))
-        ]
+        [(Offence::WrongResult, Amount::pal(50)), (Offence::WrongEscalationVote, Amount::pal(5))]
     );
 }
 
@@ -199,19 +182,8 @@ fn absence_jails_but_never_below_two_thirds() {
         "exactly one of the two absent validators is jailed"
     );
     assert!(!jailed("alice") && !jailed("bob"));
-    assert!(
-        world
-            .state
-            .validator_set(world.height().plus(2))
-            .unwrap()
-            .len()
-            >= 3
-    );
-    assert_eq!(
-        world.row("carol").bonded,
-        Amount::pal(1_000),
-        "absence costs no stake"
-    );
+    assert!(world.state.validator_set(world.height().plus(2)).unwrap().len() >= 3);
+    assert_eq!(world.row("carol").bonded, Amount::pal(1_000), "absence costs no stake");
 }
 
 #[test]
@@ -221,9 +193,5 @@ fn jail_takes_effect_two_blocks_later() {
     let at = world.height();
     let is_member = |height| world.is_member("mallory", height);
     assert!(is_member(at) && is_member(at.plus(1)) && !is_member(at.plus(2)));
-    assert_eq!(
-        world.state.validator_set(at.plus(3)),
-        None,
-        "this set is not decided yet"
-    );
+    assert_eq!(world.state.validator_set(at.plus(3)), None, "this set is not decided yet");
 }

@@ -28,12 +28,7 @@ pub(crate) fn registration_body(
         session: &key(&format!("{name}/session")),
         vrf: &vrf(name),
     };
-    registrant.register(
-        name.to_owned(),
-        "16Uiu2HAm".to_owned(),
-        Amount::pal(pal),
-        keys,
-    )
+    registrant.register(name.to_owned(), "16Uiu2HAm".to_owned(), Amount::pal(pal), keys)
 }
 
 pub(crate) fn registration(world: &World, name: &str, operator: &str, pal: u64) -> Verified<Tx> {
@@ -63,28 +58,15 @@ pub(crate) fn unjail(world: &World, name: &str, height: Height) -> Verified<Tx> 
 
 /// The heartbeat with which a node activates its validator's stake after the activation delay.
 pub(crate) fn activate(world: &World, name: &str) -> Verified<Tx> {
-    world.session(
-        name,
-        TxBody::Activate(heartbeat(world, name, world.height())),
-    )
+    world.session(name, TxBody::Activate(heartbeat(world, name, world.height())))
 }
 
 pub(crate) fn bond(world: &World, operator: &str, pal: u64) -> Verified<Tx> {
-    world.wallet(
-        operator,
-        TxBody::Bond(Bond {
-            amount: Amount::pal(pal),
-        }),
-    )
+    world.wallet(operator, TxBody::Bond(Bond { amount: Amount::pal(pal) }))
 }
 
 pub(crate) fn unbond(world: &World, operator: &str, pal: u64) -> Verified<Tx> {
-    world.wallet(
-        operator,
-        TxBody::Unbond(Unbond {
-            amount: Amount::pal(pal),
-        }),
-    )
+    world.wallet(operator, TxBody::Unbond(Unbond { amount: Amount::pal(pal) }))
 }
 
 #[test]
@@ -100,19 +82,10 @@ fn a_new_validator_joins_the_set_two_blocks_after_its_activation() {
     world.blocks(5);
     world.block(&[activate(&world, "late")]);
     let power_at = |world: &World, height: u64| {
-        world
-            .state
-            .validator_set(Height(height))
-            .unwrap()
-            .get(&id)
-            .map(|entry| entry.power)
+        world.state.validator_set(Height(height)).unwrap().get(&id).map(|entry| entry.power)
     };
     assert_eq!(power_at(&world, 8), None);
-    assert_eq!(
-        power_at(&world, 9),
-        Some(300_000_000),
-        "activated at 7, in force from 9"
-    );
+    assert_eq!(power_at(&world, 9), Some(300_000_000), "activated at 7, in force from 9");
 }
 
 #[test]
@@ -130,20 +103,12 @@ fn registrations_are_refused_for_each_reason() {
     let cases: [(&str, Change); 8] = [
         ("staking.key_taken", |b| b.session_pk = b.consensus_pk),
         ("staking.key_taken", |b| b.vrf_pk = vrf("alice").public()),
-        ("staking.bad_possession", |b| {
-            b.consensus_proof = b.session_proof
-        }),
-        ("staking.bad_possession", |b| {
-            b.session_pk = key("stranger").public()
-        }),
-        ("staking.bad_possession", |b| {
-            b.vrf_pk = vrf("stranger").public()
-        }),
+        ("staking.bad_possession", |b| b.consensus_proof = b.session_proof),
+        ("staking.bad_possession", |b| b.session_pk = key("stranger").public()),
+        ("staking.bad_possession", |b| b.vrf_pk = vrf("stranger").public()),
         ("staking.bad_moniker", |b| b.moniker = "m".repeat(33)),
         ("staking.bad_moniker", |b| b.moniker = "\u{7}".to_owned()),
-        ("staking.bad_peer_id", |b| {
-            b.peer_id = "not base58!".to_owned()
-        }),
+        ("staking.bad_peer_id", |b| b.peer_id = "not base58!".to_owned()),
     ];
     for (code, change) in cases {
         let mut body = registration_body(&world, "late", "rich", 200);
@@ -172,12 +137,7 @@ fn non_proposer(world: &World) -> String {
         builder
     });
     let mut members = set.members().iter();
-    world.name_of(
-        &members
-            .find(|member| !builders.contains(&member.id))
-            .unwrap()
-            .id,
-    )
+    world.name_of(&members.find(|member| !builders.contains(&member.id)).unwrap().id)
 }
 
 #[test]
@@ -218,11 +178,7 @@ fn unbonding_waits_for_both_the_block_limit_and_the_time_limit() {
     let mut world = World::with(params, &[("alice", 1_000), ("bob", 1_000)]);
     world.block(&[unbond(&world, "alice/operator", 100)]);
     world.blocks(899);
-    assert_eq!(
-        world.row("alice").unbonding_entries,
-        1,
-        "the time limit has not been reached"
-    );
+    assert_eq!(world.row("alice").unbonding_entries, 1, "the time limit has not been reached");
     world.blocks(1);
     assert_eq!(world.row("alice").unbonding_entries, 0);
 }
@@ -247,10 +203,7 @@ fn an_operator_that_unbonds_everything_exits_and_can_register_again() {
     assert_eq!(world.row("second").bonded, Amount::pal(205));
     let loaded = ledger::State::from_leaves(&world.genesis, world.state.leaves()).unwrap();
     assert_eq!(
-        loaded
-            .validator_of_operator(&address("alice/operator"))
-            .unwrap()
-            .0,
+        loaded.validator_of_operator(&address("alice/operator")).unwrap().0,
         world.validator("second")
     );
 }
@@ -273,18 +226,12 @@ fn anchors_of_exited_validators_are_not_stored() {
     let loaded = ledger::State::from_leaves(&world.genesis, running.leaves()).unwrap();
     assert_eq!(loaded.root(), running.root());
     let anchored = |world: &World, operator: &str| {
-        let mut tx = world
-            .transfer(operator, "client-0", Amount(1))
-            .message()
-            .clone();
+        let mut tx = world.transfer(operator, "client-0", Amount(1)).message().clone();
         tx.anchor = Some(sha256(b"checkpoint"));
         tx.fee = Amount(100_000);
         world.sign(operator, tx)
     };
-    let txs = [
-        anchored(&world, "alice/operator"),
-        anchored(&world, "bob/operator"),
-    ];
+    let txs = [anchored(&world, "alice/operator"), anchored(&world, "bob/operator")];
     world.block(&txs);
     let root = world.state.root();
     world.state = loaded;
@@ -310,14 +257,9 @@ fn unbonding_must_leave_twice_the_locked_seat_bonds() {
 #[test]
 fn at_most_32_amounts_unbond_at_once() {
     let mut world = World::new();
-    let body = || {
-        TxBody::Unbond(Unbond {
-            amount: Amount::pal(1),
-        })
-    };
-    let txs: Vec<_> = (1..33)
-        .map(|nonce| world.wallet_at("alice/operator", nonce, body()))
-        .collect();
+    let body = || TxBody::Unbond(Unbond { amount: Amount::pal(1) });
+    let txs: Vec<_> =
+        (1..33).map(|nonce| world.wallet_at("alice/operator", nonce, body())).collect();
     world.block(&txs);
     let tx = world.wallet("alice/operator", body());
     assert_eq!(world.refused(tx), TxError::TooManyUnbonding { entries: 32 });
@@ -327,13 +269,7 @@ fn at_most_32_amounts_unbond_at_once() {
 /// has unbonded or was slashed.
 #[test]
 fn below_min_bond_never_in_set() {
-    let stakes = [
-        ("a", 1_000),
-        ("b", 1_000),
-        ("c", 1_000),
-        ("poor", 100),
-        ("faulty", 101),
-    ];
+    let stakes = [("a", 1_000), ("b", 1_000), ("c", 1_000), ("poor", 100), ("faulty", 101)];
     let mut world = World::with(Params::local(), &stakes);
     let tx = unbond(&world, "poor/operator", 1);
     world.block(&[tx]);

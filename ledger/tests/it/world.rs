@@ -116,14 +116,7 @@ impl World {
         let state = State::genesis(&genesis).unwrap();
         let names = stakes.iter().map(|(name, _)| (*name).to_owned()).collect();
         let (conduct, events, last) = (BTreeMap::new(), Vec::new(), None);
-        Self {
-            genesis,
-            state,
-            conduct,
-            names,
-            events,
-            last,
-        }
+        Self { genesis, state, conduct, names, events, last }
     }
 
     pub(crate) fn chain(&self) -> ChainId {
@@ -135,23 +128,13 @@ impl World {
     }
 
     pub(crate) fn validator(&self, name: &str) -> ValidatorId {
-        let found = self
-            .state
-            .validators
-            .iter()
-            .find(|(_, row)| row.moniker == name);
-        *found
-            .unwrap_or_else(|| panic!("no validator is called {name}"))
-            .0
+        let found = self.state.validators.iter().find(|(_, row)| row.moniker == name);
+        *found.unwrap_or_else(|| panic!("no validator is called {name}")).0
     }
 
     /// The record of a validator in the state.
     pub(crate) fn row(&self, name: &str) -> ledger::staking::Validator {
-        self.state
-            .validators
-            .get(&self.validator(name))
-            .unwrap()
-            .clone()
+        self.state.validators.get(&self.validator(name)).unwrap().clone()
     }
 
     pub(crate) fn name_of(&self, id: &ValidatorId) -> String {
@@ -163,9 +146,7 @@ impl World {
     }
 
     pub(crate) fn sign(&self, name: &str, tx: Tx) -> Verified<Tx> {
-        Signed::sign(tx, &key(name), &self.chain())
-            .verify(&self.chain())
-            .unwrap()
+        Signed::sign(tx, &key(name), &self.chain()).verify(&self.chain()).unwrap()
     }
 
     /// A transaction signed by an account, with its next nonce and the minimum fee.
@@ -325,10 +306,7 @@ impl World {
         spec: JobSpec,
     ) -> (JobId, Verified<Tx>) {
         let job = spec.job_id(&self.chain(), &address(name), nonce);
-        let body = TxBody::SubmitJob(SubmitJob {
-            spec,
-            sponsor: None,
-        });
+        let body = TxBody::SubmitJob(SubmitJob { spec, sponsor: None });
         (job, self.wallet_at(name, nonce, body))
     }
 
@@ -378,30 +356,22 @@ impl World {
         for (number, seat) in self.seats(job) {
             let name = self.name_of(&seat.validator);
             let conduct = self.conduct.get(&name).copied().unwrap_or(Conduct::Honest);
-            let seat_ref = SeatRef {
-                job,
-                attempt: head.attempt,
-                seat: number,
-            };
+            let seat_ref = SeatRef { job, attempt: head.attempt, seat: number };
             let reveal = self.reveal_body(seat_ref, seat.validator, conduct);
             let open = head.phase == Phase::Commit(seat.level) && seat.state == SeatState::Open;
             let committed = head.phase == Phase::Reveal(seat.level)
                 && matches!(seat.state, SeatState::Committed(_));
             let body = match conduct {
                 Conduct::Silent => continue,
-                Conduct::Decline if open => TxBody::Decline(Decline {
-                    seat: seat_ref,
-                    reason: DeclineReason::HostTimeout,
-                }),
+                Conduct::Decline if open => {
+                    TxBody::Decline(Decline { seat: seat_ref, reason: DeclineReason::HostTimeout })
+                }
                 Conduct::Unavailable if open => {
                     TxBody::InputUnavailable(InputUnavailable { seat: seat_ref })
                 }
                 Conduct::Honest | Conduct::Bad(_) | Conduct::Withhold if open => {
                     let commit = self.commit_to(seat.validator, &reveal);
-                    TxBody::CommitResult(CommitResult {
-                        seat: seat_ref,
-                        commit,
-                    })
+                    TxBody::CommitResult(CommitResult { seat: seat_ref, commit })
                 }
                 Conduct::Honest | Conduct::Bad(_) if committed => TxBody::RevealResult(reveal),
                 _ => continue,
@@ -438,10 +408,6 @@ impl World {
     }
 
     pub(crate) fn names_of_events(&self, job: JobId) -> Vec<&'static str> {
-        self.events
-            .iter()
-            .filter(|event| event.job() == Some(job))
-            .map(Event::name)
-            .collect()
+        self.events.iter().filter(|event| event.job() == Some(job)).map(Event::name).collect()
     }
 }

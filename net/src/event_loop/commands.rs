@@ -39,11 +39,7 @@ impl EventLoop {
     pub(super) fn on_bulk_command(&mut self, command: BulkCommand) {
         match command {
             BulkCommand::FetchBlock { peer, block } => {
-                self.request(
-                    peer,
-                    encode_block_request(&block),
-                    RequestKind::Block { block },
-                );
+                self.request(peer, encode_block_request(&block), RequestKind::Block { block });
             }
             BulkCommand::FetchDecidedBlocks { peer, from } => {
                 let bytes = encode_height_request(from);

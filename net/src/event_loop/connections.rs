@@ -25,28 +25,14 @@ impl EventLoop {
     pub(super) fn on_swarm_event(&mut self, event: SwarmEvent<BehaviourEvent>) {
         match event {
             SwarmEvent::Behaviour(event) => self.on_behaviour_event(event),
-            SwarmEvent::ConnectionEstablished {
-                peer_id,
-                connection_id,
-                endpoint,
-                ..
-            } => {
+            SwarmEvent::ConnectionEstablished { peer_id, connection_id, endpoint, .. } => {
                 self.on_connected(peer_id, connection_id, &endpoint);
             }
-            SwarmEvent::ConnectionClosed {
-                peer_id,
-                connection_id,
-                cause,
-                ..
-            } => {
+            SwarmEvent::ConnectionClosed { peer_id, connection_id, cause, .. } => {
                 tracing::debug!(event = "connection_closed", peer = %peer_id, ?cause);
                 self.on_closed(peer_id, connection_id);
             }
-            SwarmEvent::IncomingConnectionError {
-                send_back_addr,
-                error,
-                ..
-            } => {
+            SwarmEvent::IncomingConnectionError { send_back_addr, error, .. } => {
                 self.on_inbound_error(transport_label(&send_back_addr), error);
             }
             SwarmEvent::OutgoingConnectionError { peer_id, error, .. } => {
@@ -61,9 +47,7 @@ impl EventLoop {
                 self.listening.retain(|known| *known != address);
                 self.disconnect_from_lost_ip(&address);
             }
-            SwarmEvent::ListenerClosed {
-                addresses, reason, ..
-            } => {
+            SwarmEvent::ListenerClosed { addresses, reason, .. } => {
                 tracing::error!(event = "listener_closed", ?addresses, ?reason);
             }
             _ => {}
@@ -73,12 +57,7 @@ impl EventLoop {
     fn on_behaviour_event(&mut self, event: BehaviourEvent) {
         match event {
             BehaviourEvent::GossipFilter(FilterEvent::Gossip(event)) => self.on_gossip_event(event),
-            BehaviourEvent::GossipFilter(FilterEvent::Dropped {
-                peer,
-                topic,
-                reason,
-                count,
-            }) => {
+            BehaviourEvent::GossipFilter(FilterEvent::Dropped { peer, topic, reason, count }) => {
                 self.on_filter_drop(peer, topic, reason, count);
             }
             BehaviourEvent::Hello(event) => self.on_request_event(RequestProtocol::Hello, event),
@@ -105,11 +84,9 @@ impl EventLoop {
 
     fn on_gossip_event(&mut self, event: gossipsub::Event) {
         match event {
-            gossipsub::Event::Message {
-                propagation_source,
-                message_id,
-                message,
-            } => self.on_message(propagation_source, message_id, message),
+            gossipsub::Event::Message { propagation_source, message_id, message } => {
+                self.on_message(propagation_source, message_id, message)
+            }
             gossipsub::Event::Subscribed { peer_id, topic } => {
                 if let (Some(topic), Some(entry)) =
                     (self.topics.find(&topic), self.peers.get_mut(&peer_id))
@@ -137,16 +114,7 @@ impl EventLoop {
         };
         let address = endpoint.get_remote_address().clone();
         let now = self.now();
-        self.peers.add_connection(
-            peer,
-            Connection {
-                id,
-                address,
-                direction,
-                since: now,
-            },
-            now,
-        );
+        self.peers.add_connection(peer, Connection { id, address, direction, since: now }, now);
         self.close_stale_connections(peer);
         let hello_sent = self.peers.get(&peer).is_none_or(|peer| peer.hello_sent);
         if direction == Direction::Outbound && !hello_sent {
@@ -167,9 +135,7 @@ impl EventLoop {
         let now = self.now();
         let connections = &entry.connections;
         let is_old = |open: &Connection| now.saturating_sub(open.since) > SIMULTANEOUS_DIAL_WINDOW;
-        let inbound = connections
-            .iter()
-            .filter(|open| open.direction == Direction::Inbound);
+        let inbound = connections.iter().filter(|open| open.direction == Direction::Inbound);
         let reconnected = inbound.count() > 1 || connections.iter().any(is_old);
         if connections.len() > 1 && reconnected {
             tracing::info!(event = "peer_came_back", %peer);
@@ -200,8 +166,7 @@ impl EventLoop {
             return self.dial_targets.on_closed_before_handshake(peer, now);
         };
         let book = &mut self.address_book;
-        self.dial_targets
-            .on_disconnected(peer, handshake.role(), now, book);
+        self.dial_targets.on_disconnected(peer, handshake.role(), now, book);
         self.discovery.request_soon(now);
         tracing::info!(event = "peer_down", %peer);
         self.send_to_consensus(ConsensusEvent::PeerDown { peer });
@@ -221,23 +186,14 @@ impl EventLoop {
                     .is_some()
                 {
                     "memory"
-                } else if cause
-                    .downcast_ref::<libp2p::allow_block_list::Blocked>()
-                    .is_some()
-                {
+                } else if cause.downcast_ref::<libp2p::allow_block_list::Blocked>().is_some() {
                     "banned"
-                } else if cause
-                    .downcast_ref::<libp2p::allow_block_list::NotAllowed>()
-                    .is_some()
-                {
+                } else if cause.downcast_ref::<libp2p::allow_block_list::NotAllowed>().is_some() {
                     "no_sentry"
                 } else {
                     "other"
                 };
-                self.metrics
-                    .connections_refused
-                    .with_label_values(&[reason])
-                    .inc();
+                self.metrics.connections_refused.with_label_values(&[reason]).inc();
                 "denied"
             }
             ListenError::WrongPeerId { .. } => "wrong_peer",
@@ -260,9 +216,8 @@ impl EventLoop {
         let (transport, reason) = match error {
             DialError::WrongPeerId { address, .. } => (transport_label(address), "wrong_peer"),
             DialError::Transport(errors) => {
-                let transport = errors
-                    .first()
-                    .map_or("tcp", |(address, _)| transport_label(address));
+                let transport =
+                    errors.first().map_or("tcp", |(address, _)| transport_label(address));
                 (transport, "transport")
             }
             DialError::Denied { .. } => ("tcp", "denied"),

@@ -30,10 +30,7 @@ impl EventLoop {
             if dial.addresses.iter().any(dns::has_name) {
                 let server = self.config.name_server;
                 let resolved = async move {
-                    Dial {
-                        peer: dial.peer,
-                        addresses: dns::resolve(dial.addresses, server).await,
-                    }
+                    Dial { peer: dial.peer, addresses: dns::resolve(dial.addresses, server).await }
                 };
                 self.resolving.push(resolved.boxed());
             } else {

@@ -135,13 +135,9 @@ impl EventLoop {
         start_ids.extend(validators.filter(|peer| !is_found(peer)));
         start_ids.push(self.discovery.cursor);
         let random = RandomState::new();
-        let first = start_ids
-            .into_iter()
-            .min_by_key(|peer| random.hash_one(peer));
-        let request = PeersRequest {
-            first: first.unwrap_or(local),
-            own: self.discovery.own_record.clone(),
-        };
+        let first = start_ids.into_iter().min_by_key(|peer| random.hash_one(peer));
+        let request =
+            PeersRequest { first: first.unwrap_or(local), own: self.discovery.own_record.clone() };
         self.request(peer, request.encode(), RequestKind::Peers);
     }
 
@@ -169,9 +165,7 @@ impl EventLoop {
         if let Some(last) = records.last() {
             self.discovery.cursor = last.peer();
         }
-        records
-            .into_iter()
-            .try_for_each(|record| self.add_record(record))
+        records.into_iter().try_for_each(|record| self.add_record(record))
     }
 
     /// Stores a record if it is new, unless it describes this node or a validator behind this
@@ -204,11 +198,7 @@ impl EventLoop {
         let mut anchors: Vec<(Duration, PeerId)> =
             dialled.map(|(id, peer)| (peer.since, *id)).collect();
         anchors.sort_unstable();
-        anchors
-            .into_iter()
-            .map(|(_, id)| id)
-            .take(ANCHORS_MAX)
-            .collect()
+        anchors.into_iter().map(|(_, id)| id).take(ANCHORS_MAX).collect()
     }
 
     /// For seeds: disconnects the peers that have been connected for `SEED_CONNECTION_TIME`.

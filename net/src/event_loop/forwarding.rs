@@ -37,8 +37,7 @@ pub(super) struct DelayedForwards {
 impl DelayedForwards {
     fn push(&mut self, peer: PeerId, id: MessageId, validated: ValidatedMessage) {
         self.waiting.push((peer, id, validated));
-        self.timer
-            .get_or_insert_with(|| Box::pin(tokio::time::sleep(FORWARD_DELAY)));
+        self.timer.get_or_insert_with(|| Box::pin(tokio::time::sleep(FORWARD_DELAY)));
     }
 
     /// Whether the messages have waited long enough.
@@ -102,11 +101,7 @@ impl EventLoop {
         let queue = &self.publish_queues[topic.index()];
         // Less than a full bundle of our own transactions may just be waiting for the bundle timer,
         // so it does not stop forwarding.
-        let bundle_size = if topic == Topic::Tx {
-            tx_bundle::TXS_MAX
-        } else {
-            1
-        };
+        let bundle_size = if topic == Topic::Tx { tx_bundle::TXS_MAX } else { 1 };
         let is_allowed = |part: &&Vec<u8>| {
             let is_vote_or_proposal =
                 EnvelopeHeader::parse(part).is_ok_and(|header| has_slot(header.kind));

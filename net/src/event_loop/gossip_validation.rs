@@ -49,18 +49,12 @@ impl PartResult {
     const ACCEPTED: Self = Self::without_offence("accepted");
 
     const fn without_offence(outcome: &'static str) -> Self {
-        Self {
-            outcome,
-            offence: None,
-        }
+        Self { outcome, offence: None }
     }
 
     const fn rejected(offence: Offence) -> Self {
         let outcome = "rejected";
-        Self {
-            outcome,
-            offence: Some(offence),
-        }
+        Self { outcome, offence: Some(offence) }
     }
 }
 
@@ -108,16 +102,13 @@ impl EventLoop {
         result: &PartResult,
         forwardable: Option<Vec<u8>>,
     ) {
-        self.metrics
-            .count_messages(topic, INBOUND, result.outcome, 1);
+        self.metrics.count_messages(topic, INBOUND, result.outcome, 1);
         if let EnvelopeSource::Gossip(id) = source
             && let Some(validated) = self.history.pending.finish_part(id, forwardable)
         {
             let duration = self.now().saturating_sub(validated.received_at);
             let histogram = &self.metrics.validation_seconds;
-            histogram
-                .with_label_values(&[topic.name()])
-                .observe(duration.as_secs_f64());
+            histogram.with_label_values(&[topic.name()]).observe(duration.as_secs_f64());
             self.forward(topic, peer, id.clone(), validated);
         }
         if let Some(offence) = result.offence {
@@ -129,10 +120,8 @@ impl EventLoop {
     /// has offered them. Valid ones are delivered to the node, but not forwarded.
     pub(super) fn validate_requested(&mut self, peer: PeerId, envelopes: Vec<Vec<u8>>) {
         for bytes in envelopes {
-            if let Err(PartResult {
-                offence: Some(offence),
-                ..
-            }) = self.validate(Topic::Consensus, peer, EnvelopeSource::Request, bytes)
+            if let Err(PartResult { offence: Some(offence), .. }) =
+                self.validate(Topic::Consensus, peer, EnvelopeSource::Request, bytes)
             {
                 self.penalize(peer, offence, 1);
             }
@@ -224,11 +213,7 @@ impl EventLoop {
         // Remember the message so that a repetition is not charged again. Votes need no entry,
         // because `history.slots` records them. Proposals do, because `history.slots` omits those
         // that arrive without their block.
-        if is_allowed
-            && !matches!(
-                job.header.kind,
-                EnvelopeKind::Prevote | EnvelopeKind::Precommit
-            )
+        if is_allowed && !matches!(job.header.kind, EnvelopeKind::Prevote | EnvelopeKind::Precommit)
         {
             self.history.charged[topic_index].insert(&job.digest, now);
         }
@@ -237,15 +222,9 @@ impl EventLoop {
 
     /// Handles a result of [`crate::verify`].
     pub(super) fn on_verify_result(&mut self, result: VerifyResult) {
-        let VerifyResult {
-            mut job,
-            outcome,
-            duration,
-        } = result;
+        let VerifyResult { mut job, outcome, duration } = result;
         let histogram = &self.metrics.verify_wait_seconds;
-        histogram
-            .with_label_values(&[job.topic.name()])
-            .observe(duration.as_secs_f64());
+        histogram.with_label_values(&[job.topic.name()]).observe(duration.as_secs_f64());
         let result = match outcome {
             VerifyOutcome::Verified(message) => self.on_verified(&job, *message),
             VerifyOutcome::Invalid(offence) => PartResult::rejected(offence),
@@ -285,10 +264,7 @@ impl EventLoop {
         // Useful peers are evicted last. Wallet transactions do not make a peer useful, because
         // anybody can create them.
         if is_new && job.topic != Topic::Tx {
-            self.swarm
-                .behaviour_mut()
-                .connection_limiter
-                .mark_useful(&job.peer);
+            self.swarm.behaviour_mut().connection_limiter.mark_useful(&job.peer);
         }
         // A later copy with the block must not count as a duplicate.
         if !lacks_block {
@@ -310,15 +286,11 @@ impl EventLoop {
                 self.events.consensus(ConsensusEvent::Vote { peer, vote })
             }
             VerifiedMessage::Proposal(proposal, block) => {
-                self.events.consensus(ConsensusEvent::Proposal {
-                    peer,
-                    proposal,
-                    block,
-                })
+                self.events.consensus(ConsensusEvent::Proposal { peer, proposal, block })
             }
-            VerifiedMessage::Certificate(certificate) => self
-                .events
-                .consensus(ConsensusEvent::Certificate { peer, certificate }),
+            VerifiedMessage::Certificate(certificate) => {
+                self.events.consensus(ConsensusEvent::Certificate { peer, certificate })
+            }
             VerifiedMessage::Pair(pair) => self.events.evidence(EvidenceEvent { peer, pair }),
             VerifiedMessage::Tx(tx) if topic == Topic::ValidatorTx => {
                 self.events.validator_tx(TxEvent { peer, tx: *tx })

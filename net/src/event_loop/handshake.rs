@@ -48,10 +48,7 @@ impl EventLoop {
         if !self.peers.is_connected(&peer) || !self.check_hello(peer, &hello) {
             return;
         }
-        let validator = hello
-            .proof
-            .as_ref()
-            .and_then(|proof| self.verify_proof(peer, proof));
+        let validator = hello.proof.as_ref().and_then(|proof| self.verify_proof(peer, proof));
         let handshake = Handshake {
             instance: hello.instance,
             claimed_role: hello.role,
@@ -117,10 +114,7 @@ impl EventLoop {
     /// Whether the peer has restarted since its last handshake. It must reconnect then, because
     /// gossipsub sends our subscriptions only once.
     fn has_restarted(&self, peer: PeerId, instance: InstanceId) -> bool {
-        let previous = self
-            .peers
-            .get(&peer)
-            .and_then(|peer| peer.handshake.as_ref());
+        let previous = self.peers.get(&peer).and_then(|peer| peer.handshake.as_ref());
         previous.is_some_and(|previous| previous.instance != instance)
     }
 
@@ -128,15 +122,12 @@ impl EventLoop {
     /// one peer that has sent a valid proof, which is remembered after it disconnects. Passes them
     /// on to the dial targets, address book, bans and connection limits.
     fn update_validator_peers(&mut self) {
-        for (peer, validator) in self
-            .peers
-            .iter()
-            .filter_map(|(id, peer)| Some((*id, peer.validator()?)))
+        for (peer, validator) in
+            self.peers.iter().filter_map(|(id, peer)| Some((*id, peer.validator()?)))
         {
             self.validator_peers.insert(validator, peer);
         }
-        self.validator_peers
-            .retain(|validator, _| self.session_keys.contains_key(validator));
+        self.validator_peers.retain(|validator, _| self.session_keys.contains_key(validator));
         let mut validators: BTreeSet<PeerId> = self.validator_peers.values().copied().collect();
         validators.extend(&self.registered_peers);
         if self.config.dials_validators() {
@@ -172,35 +163,22 @@ impl EventLoop {
     /// Verifies all proofs again, after a change of the validator set or because they may have expired.
     pub(super) fn recheck_proofs(&mut self) {
         for peer in self.peers.handshaked() {
-            let Some(handshake) = self
-                .peers
-                .get(&peer)
-                .and_then(|peer| peer.handshake.clone())
+            let Some(handshake) = self.peers.get(&peer).and_then(|peer| peer.handshake.clone())
             else {
                 continue;
             };
-            let validator = handshake
-                .proof
-                .as_ref()
-                .and_then(|proof| self.verify_proof(peer, proof));
+            let validator =
+                handshake.proof.as_ref().and_then(|proof| self.verify_proof(peer, proof));
             if validator == handshake.validator {
                 continue;
             }
-            let handshake = Handshake {
-                validator,
-                ..handshake
-            };
+            let handshake = Handshake { validator, ..handshake };
             let (role, tip) = (handshake.role(), handshake.tip);
             if let Some(entry) = self.peers.get_mut(&peer) {
                 entry.handshake = Some(handshake);
             }
             self.update_standing(peer);
-            self.send_to_consensus(ConsensusEvent::PeerUp {
-                peer,
-                role,
-                validator,
-                tip,
-            });
+            self.send_to_consensus(ConsensusEvent::PeerUp { peer, role, validator, tip });
         }
         self.update_validator_peers();
     }
@@ -222,24 +200,16 @@ impl EventLoop {
     /// Updates the peers and IP addresses that connection limits do not apply to.
     pub(super) fn update_protected_peers(&mut self) {
         let mut protected = self.dial_targets.static_peers();
-        protected.extend(
-            self.registered_peers
-                .iter()
-                .chain(self.validator_peers.values()),
-        );
+        protected.extend(self.registered_peers.iter().chain(self.validator_peers.values()));
         protected.extend(self.peers.validators());
         protected.extend(&self.config.private_peers);
         for peer in &protected {
-            let connection = self
-                .peers
-                .get(peer)
-                .and_then(|peer| peer.connections.first());
+            let connection = self.peers.get(peer).and_then(|peer| peer.connections.first());
             if let Some(ip) = connection.and_then(|connection| ip_address(&connection.address)) {
                 self.protected_ips.insert(*peer, host_prefix(ip));
             }
         }
-        self.protected_ips
-            .retain(|peer, _| protected.contains(peer));
+        self.protected_ips.retain(|peer, _| protected.contains(peer));
         let mut ips: HashSet<IpAddr> = self.protected_ips.values().copied().collect();
         ips.extend(self.dial_targets.static_ips());
         ips.extend(self.address_book.reached_ips(&protected));
@@ -253,10 +223,7 @@ impl EventLoop {
 
     /// Records the last block that a peer claims to have, and reports it to consensus.
     pub(super) fn update_tip(&mut self, peer: PeerId, tip: Tip) {
-        if let Some(handshake) = self
-            .peers
-            .get_mut(&peer)
-            .and_then(|peer| peer.handshake.as_mut())
+        if let Some(handshake) = self.peers.get_mut(&peer).and_then(|peer| peer.handshake.as_mut())
         {
             handshake.tip = tip;
             self.send_to_consensus(ConsensusEvent::PeerStatus { peer, tip });
@@ -285,8 +252,7 @@ impl EventLoop {
     fn on_wrong_chain(&mut self, peer: PeerId) {
         let transport = self.peers.get(&peer).map_or("tcp", peer_transport_label);
         tracing::info!(event = "wrong_chain", %peer);
-        self.metrics
-            .count_handshake_failure(transport, "wrong_chain");
+        self.metrics.count_handshake_failure(transport, "wrong_chain");
         let checked_by_noise = self.config.tcp_security == TcpSecurity::Noise
             && self.config.noise_prologue == NoisePrologue::BoundToChain;
         if checked_by_noise && transport == "tcp" {

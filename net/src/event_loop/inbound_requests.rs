@@ -173,14 +173,9 @@ impl EventLoop {
         if !request.offered.iter().all(is_of_round) {
             return Err(WireError::Value("kind or round of an offered message"));
         }
-        let held = self
-            .node
-            .chain
-            .round_messages(request.height, request.round);
-        let mut known: HashSet<&[u8]> = held
-            .iter()
-            .filter_map(|bytes| parse_signed(bytes))
-            .collect();
+        let held = self.node.chain.round_messages(request.height, request.round);
+        let mut known: HashSet<&[u8]> =
+            held.iter().filter_map(|bytes| parse_signed(bytes)).collect();
         let new = request.offered.iter().filter_map(|bytes| {
             let is_new = parse_signed(bytes).is_none_or(|signed| known.insert(signed));
             is_new.then(|| bytes.clone())
@@ -190,10 +185,7 @@ impl EventLoop {
         let mut missing = held;
         missing.retain(|bytes| {
             EnvelopeHeader::parse(bytes).is_ok_and(|header| {
-                let key = VoteKey {
-                    kind: header.kind,
-                    signer: header.signer,
-                };
+                let key = VoteKey { kind: header.kind, signer: header.signer };
                 !request.have.contains(&key)
             })
         });
@@ -221,12 +213,7 @@ impl EventLoop {
         drop(tokio::task::spawn_blocking(move || {
             let response = read();
             if prepared
-                .blocking_send(PreparedResponse {
-                    protocol,
-                    peer,
-                    response,
-                    channel,
-                })
+                .blocking_send(PreparedResponse { protocol, peer, response, channel })
                 .is_err()
             {
                 tracing::debug!(event = "answer_after_the_end");
@@ -235,12 +222,7 @@ impl EventLoop {
     }
 
     pub(super) fn on_prepared_response(&mut self, prepared: PreparedResponse) {
-        let PreparedResponse {
-            protocol,
-            peer,
-            response,
-            channel,
-        } = prepared;
+        let PreparedResponse { protocol, peer, response, channel } = prepared;
         self.disk_reads = self.disk_reads.saturating_sub(1);
         if let Some(entry) = self.peers.get_mut(&peer) {
             entry.disk_reads = entry.disk_reads.saturating_sub(1);

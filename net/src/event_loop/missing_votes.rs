@@ -36,8 +36,7 @@ impl EventLoop {
             }
         }
         if self.peers.handshaked().is_empty() {
-            self.metrics
-                .count_request(RequestProtocol::Voteset, "failed");
+            self.metrics.count_request(RequestProtocol::Voteset, "failed");
         }
     }
 

@@ -91,10 +91,7 @@ fn vote_keys(envelopes: &[Vec<u8>]) -> Vec<VoteKey> {
     envelopes
         .iter()
         .filter_map(|bytes| EnvelopeHeader::parse(bytes).ok())
-        .map(|header| VoteKey {
-            kind: header.kind,
-            signer: header.signer,
-        })
+        .map(|header| VoteKey { kind: header.kind, signer: header.signer })
         .collect()
 }
 
@@ -155,9 +152,8 @@ impl EventLoop {
     /// The queues of unpaced protocols advance only when a request ends and frees its stream.
     pub(super) fn send_queued_requests(&mut self) {
         let queues = self.queued_requests.keys().copied();
-        let paced: Vec<_> = queues
-            .filter(|(_, protocol)| PACED_PROTOCOLS.contains(protocol))
-            .collect();
+        let paced: Vec<_> =
+            queues.filter(|(_, protocol)| PACED_PROTOCOLS.contains(protocol)).collect();
         for (peer, protocol) in paced {
             self.send_next_request(peer, protocol);
         }
@@ -183,11 +179,7 @@ impl EventLoop {
         let requests = self.swarm.behaviour_mut().requests(protocol);
         let id = requests.send_request(&peer, Request::Bytes(bytes));
         let sent_at = self.now();
-        let in_flight = InFlight {
-            peer,
-            kind,
-            sent_at,
-        };
+        let in_flight = InFlight { peer, kind, sent_at };
         self.in_flight.insert((protocol, id), in_flight);
     }
 
@@ -241,47 +233,35 @@ impl EventLoop {
         held: &[Vec<u8>],
         offered: Vec<Vec<u8>>,
     ) {
-        let request = VotesetRequest {
-            height,
-            round,
-            have: vote_keys(held),
-            offered,
-        };
+        let request = VotesetRequest { height, round, have: vote_keys(held), offered };
         self.request(peer, request.encode(), RequestKind::Voteset);
     }
 
     /// Reports a failed request to the component that waits for its response, if there is one.
     pub(super) fn fail_request(&mut self, peer: PeerId, kind: RequestKind, failure: FetchFailure) {
-        let sent = match kind {
-            // No component waits for these responses, so there is no event to queue.
-            RequestKind::Hello
-            | RequestKind::Status
-            | RequestKind::Voteset
-            | RequestKind::Peers => SendResult::Queued,
-            RequestKind::Block { block } => self.events.consensus(ConsensusEvent::Block {
-                peer,
-                block,
-                bytes: None,
-            }),
-            RequestKind::Sync { from } => self.events.consensus(ConsensusEvent::DecidedBlocks {
-                peer,
-                from,
-                blocks: Vec::new(),
-            }),
-            RequestKind::Blob { request } => self.events.bulk(ChunkEvent {
-                peer,
-                request,
-                outcome: Err(failure),
-            }),
-            RequestKind::RelayedBlob { relay_id } => {
-                return self.on_relayed_blob_failure(relay_id, failure);
-            }
-            RequestKind::Snapshot { from } => self.events.snapshot(SnapshotEvent {
-                peer,
-                from,
-                offer: None,
-            }),
-        };
+        let sent =
+            match kind {
+                // No component waits for these responses, so there is no event to queue.
+                RequestKind::Hello
+                | RequestKind::Status
+                | RequestKind::Voteset
+                | RequestKind::Peers => SendResult::Queued,
+                RequestKind::Block { block } => {
+                    self.events.consensus(ConsensusEvent::Block { peer, block, bytes: None })
+                }
+                RequestKind::Sync { from } => self
+                    .events
+                    .consensus(ConsensusEvent::DecidedBlocks { peer, from, blocks: Vec::new() }),
+                RequestKind::Blob { request } => {
+                    self.events.bulk(ChunkEvent { peer, request, outcome: Err(failure) })
+                }
+                RequestKind::RelayedBlob { relay_id } => {
+                    return self.on_relayed_blob_failure(relay_id, failure);
+                }
+                RequestKind::Snapshot { from } => {
+                    self.events.snapshot(SnapshotEvent { peer, from, offer: None })
+                }
+            };
         if sent == SendResult::Dropped {
             tracing::debug!(event = "failure_not_told", %peer);
         }

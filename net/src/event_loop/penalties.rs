@@ -80,10 +80,7 @@ impl EventLoop {
     /// Whether a peer belongs to a validator: it has shown a valid [`crate::PeerProof`], a
     /// validator has registered it on the chain, or it is a validator behind this sentry.
     pub(super) fn belongs_to_validator(&self, peer: &PeerId) -> bool {
-        let has_proof = self
-            .peers
-            .get(peer)
-            .is_some_and(|peer| peer.validator().is_some());
+        let has_proof = self.peers.get(peer).is_some_and(|peer| peer.validator().is_some());
         has_proof
             || self.validator_peers.values().any(|proved| proved == peer)
             || self.registered_peers.contains(peer)
@@ -162,9 +159,8 @@ impl EventLoop {
 
     /// Lifts the automatic bans of peers that turn out to belong to validators.
     pub(super) fn unban_validators(&mut self) {
-        let banned = self
-            .bans
-            .automatically_banned(self.now_ms(), |peer| self.belongs_to_validator(peer));
+        let banned =
+            self.bans.automatically_banned(self.now_ms(), |peer| self.belongs_to_validator(peer));
         for peer in banned {
             tracing::info!(event = "validator_unbanned", %peer);
             self.unban(&peer);
@@ -230,9 +226,7 @@ impl EventLoop {
         self.bans.prune(now_ms);
         self.refresh_ip_bans();
         let banned = self.bans.active(now_ms).count();
-        self.metrics
-            .banned_peers
-            .set(i64::try_from(banned).unwrap_or(i64::MAX));
+        self.metrics.banned_peers.set(i64::try_from(banned).unwrap_or(i64::MAX));
     }
 
     /// Passes the current set of banned IP addresses to [`crate::ip_guard`].

@@ -75,9 +75,7 @@ impl EventLoop {
             return;
         }
         if queue.waiting.len() >= PUBLISH_QUEUE_MAX {
-            return self
-                .metrics
-                .count_messages(topic, OUTBOUND, "send_failed", 1);
+            return self.metrics.count_messages(topic, OUTBOUND, "send_failed", 1);
         }
         queue.waiting.push_back(bytes);
         match topic {
@@ -121,8 +119,7 @@ impl EventLoop {
             .filter(|(digest, _)| digest.is_none_or(|digest| !seen.contains(&digest)));
         let (digests, unseen): (Vec<Option<Digest>>, Vec<Vec<u8>>) = unseen.unzip();
         let duplicates = u32::try_from(total - unseen.len()).unwrap_or(u32::MAX);
-        self.metrics
-            .count_messages(Topic::Tx, OUTBOUND, "duplicate", duplicates);
+        self.metrics.count_messages(Topic::Tx, OUTBOUND, "duplicate", duplicates);
         if !unseen.is_empty() && self.publish_now(Topic::Tx, tx_bundle::encode(&unseen)) {
             let seen = &mut self.history.seen;
             let digests = digests.iter().flatten();
@@ -155,12 +152,7 @@ impl EventLoop {
             _ => 1,
         };
         let hash = self.topics.hash(topic).clone();
-        let published = self
-            .swarm
-            .behaviour_mut()
-            .gossip_filter
-            .gossip
-            .publish(hash, bytes);
+        let published = self.swarm.behaviour_mut().gossip_filter.gossip.publish(hash, bytes);
         let sent = published.is_ok();
         let outcome = match published {
             Ok(_) => {
@@ -173,8 +165,7 @@ impl EventLoop {
                 "send_failed"
             }
         };
-        self.metrics
-            .count_messages(topic, OUTBOUND, outcome, message_count);
+        self.metrics.count_messages(topic, OUTBOUND, outcome, message_count);
         sent
     }
 }
@@ -189,11 +180,7 @@ mod tests {
     /// A queue that allows a burst of four messages, and 800 bytes per second. That is four fifths
     /// of the peer limits below.
     fn queue(clock: &Clock) -> PublishQueue {
-        let messages = Rate {
-            count: 1,
-            per: Duration::from_secs(3_600),
-            burst: 5,
-        };
+        let messages = Rate { count: 1, per: Duration::from_secs(3_600), burst: 5 };
         let limits = TopicLimits {
             peer_messages: messages,
             peer_bytes: Rate::per_second(1_000, 1_000),

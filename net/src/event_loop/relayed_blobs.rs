@@ -114,10 +114,8 @@ impl EventLoop {
     fn blob_sources(&self, peer: &PeerId, request: BlobRequest) -> Vec<PeerId> {
         let private = &self.config.private_peers;
         let is_private = private.contains(peer);
-        let belongs_to_validator = self
-            .peers
-            .get(peer)
-            .is_some_and(|entry| entry.validator().is_some());
+        let belongs_to_validator =
+            self.peers.get(peer).is_some_and(|entry| entry.validator().is_some());
         if !is_private && !belongs_to_validator {
             return Vec::new();
         }
@@ -170,8 +168,7 @@ impl EventLoop {
             if self.config.private_peers.contains(&peer)
                 && !self.relayed_requests.take_share(peer, source)
             {
-                self.metrics
-                    .count_request(RequestProtocol::Blob, "held_back");
+                self.metrics.count_request(RequestProtocol::Blob, "held_back");
                 return self.on_relayed_blob_failure(relay_id, FetchFailure::NoAnswer);
             }
             let kind = RequestKind::RelayedBlob { relay_id };
@@ -183,12 +180,7 @@ impl EventLoop {
             && relayed.is_missing
         {
             let missing = encode_blob_response(None);
-            self.respond(
-                RequestProtocol::Blob,
-                relayed.peer,
-                missing,
-                relayed.channel,
-            );
+            self.respond(RequestProtocol::Blob, relayed.peer, missing, relayed.channel);
         }
     }
 
@@ -197,12 +189,7 @@ impl EventLoop {
         if let Some(relayed) = self.relayed_requests.waiting.remove(&relay_id) {
             let requester = self.relayed_requests.requesters.entry(relayed.peer);
             requester.or_default().last_source = Some(source);
-            self.respond(
-                RequestProtocol::Blob,
-                relayed.peer,
-                response,
-                relayed.channel,
-            );
+            self.respond(RequestProtocol::Blob, relayed.peer, response, relayed.channel);
         }
     }
 
@@ -227,10 +214,7 @@ mod tests {
     #[test]
     fn repeated_requests_go_to_another_peer() {
         let [faulty, honest, third] = [(); 3].map(|()| PeerId::random());
-        let request = |offset| BlobRequest {
-            key: sha256(b"model"),
-            offset,
-        };
+        let request = |offset| BlobRequest { key: sha256(b"model"), offset };
         let mut requester = Requester::default();
         let first = |requester: &Requester, offset| {
             let mut sources = vec![faulty, third, honest];
@@ -240,11 +224,7 @@ mod tests {
         assert_eq!(first(&requester, 0), Some(honest));
         requester.record_asked(request(0), faulty);
         requester.last_source = Some(faulty);
-        assert_eq!(
-            first(&requester, 1),
-            Some(faulty),
-            "it may have the whole file"
-        );
+        assert_eq!(first(&requester, 1), Some(faulty), "it may have the whole file");
         assert_eq!(first(&requester, 0), Some(honest), "its data were invalid");
     }
 

@@ -28,21 +28,14 @@ impl EventLoop {
     ) {
         match event {
             request_response::Event::Message { peer, message, .. } => match message {
-                Message::Request {
-                    request, channel, ..
-                } => {
+                Message::Request { request, channel, .. } => {
                     self.on_request(protocol, peer, &request, channel);
                 }
-                Message::Response {
-                    request_id,
-                    response,
-                } => {
+                Message::Response { request_id, response } => {
                     self.on_response(protocol, request_id, &response);
                 }
             },
-            request_response::Event::OutboundFailure {
-                request_id, error, ..
-            } => {
+            request_response::Event::OutboundFailure { request_id, error, .. } => {
                 self.on_outbound_failure(protocol, request_id, &error);
             }
             request_response::Event::InboundFailure { error, .. } => {
@@ -62,10 +55,7 @@ impl EventLoop {
     ) -> Option<InFlight> {
         let in_flight = self.in_flight.remove(&(protocol, id))?;
         let seconds = self.now().saturating_sub(in_flight.sent_at).as_secs_f64();
-        self.metrics
-            .request_seconds
-            .with_label_values(&[protocol.name()])
-            .observe(seconds);
+        self.metrics.request_seconds.with_label_values(&[protocol.name()]).observe(seconds);
         Some(in_flight)
     }
 
@@ -121,21 +111,15 @@ impl EventLoop {
             }
             RequestKind::Block { block } => {
                 let bytes = decode_block_response(bytes)?;
-                self.events
-                    .consensus(ConsensusEvent::Block { peer, block, bytes })
+                self.events.consensus(ConsensusEvent::Block { peer, block, bytes })
             }
             RequestKind::Sync { from } => {
                 let blocks = decode_sync_response(bytes)?;
-                self.events
-                    .consensus(ConsensusEvent::DecidedBlocks { peer, from, blocks })
+                self.events.consensus(ConsensusEvent::DecidedBlocks { peer, from, blocks })
             }
             RequestKind::Blob { request } => {
                 let outcome = decode_blob_response(bytes)?.ok_or(FetchFailure::NotHeld);
-                self.events.bulk(ChunkEvent {
-                    peer,
-                    request,
-                    outcome,
-                })
+                self.events.bulk(ChunkEvent { peer, request, outcome })
             }
             RequestKind::RelayedBlob { relay_id } => {
                 match decode_blob_response(bytes)? {
@@ -144,11 +128,9 @@ impl EventLoop {
                 }
                 SendResult::Queued
             }
-            RequestKind::Snapshot { from } => self.events.snapshot(SnapshotEvent {
-                peer,
-                from,
-                offer: Some(bytes.to_vec()),
-            }),
+            RequestKind::Snapshot { from } => {
+                self.events.snapshot(SnapshotEvent { peer, from, offer: Some(bytes.to_vec()) })
+            }
         };
         if sent == SendResult::Dropped {
             tracing::debug!(event = "answer_dropped", %peer);

@@ -88,8 +88,7 @@ impl EventLoop {
             .map(|(id, peer)| (*id, peer_transport_label(peer)))
             .collect();
         for (peer, transport) in timed_out {
-            self.metrics
-                .count_handshake_failure(transport, "hello_timeout");
+            self.metrics.count_handshake_failure(transport, "hello_timeout");
             self.disconnect(&peer);
         }
     }
@@ -99,9 +98,7 @@ impl EventLoop {
     fn prune(&mut self, now: Duration) {
         self.swarm.behaviour().gossip_filter.prune();
         self.swarm.behaviour().ip_guard.prune();
-        self.signer_limits
-            .iter_mut()
-            .for_each(|buckets| buckets.prune(now));
+        self.signer_limits.iter_mut().for_each(|buckets| buckets.prune(now));
         for buckets in &self.request_limits {
             buckets.inbound.prune();
             buckets.outbound.prune();
@@ -138,11 +135,7 @@ impl EventLoop {
 
     fn update_metrics(&mut self) {
         self.events.update_depth_gauges();
-        let bytes = self
-            .swarm
-            .behaviour_mut()
-            .gossip_filter
-            .take_dropped_bytes();
+        let bytes = self.swarm.behaviour_mut().gossip_filter.take_dropped_bytes();
         self.metrics.count_bytes(INBOUND, bytes);
         let behaviour = self.swarm.behaviour_mut();
         let evicted =
@@ -156,10 +149,7 @@ impl EventLoop {
             let gauge = self.metrics.mesh_peers.with_label_values(&[topic.name()]);
             gauge.set(i64::try_from(count).unwrap_or(i64::MAX));
         }
-        for (label, direction) in [
-            (INBOUND, Direction::Inbound),
-            (OUTBOUND, Direction::Outbound),
-        ] {
+        for (label, direction) in [(INBOUND, Direction::Inbound), (OUTBOUND, Direction::Outbound)] {
             let handshaked = self.peers.iter().map(|(_, peer)| peer);
             let handshaked = handshaked.filter(|peer| peer.handshake.is_some());
             let count = handshaked

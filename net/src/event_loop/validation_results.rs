@@ -36,11 +36,8 @@ pub(super) struct PendingMessages(HashMap<MessageId, PendingMessage>);
 
 impl PendingMessages {
     pub(super) fn add(&mut self, id: &MessageId, part_count: usize, received_at: Duration) {
-        let message = PendingMessage {
-            received_at,
-            parts_left: part_count,
-            ..PendingMessage::default()
-        };
+        let message =
+            PendingMessage { received_at, parts_left: part_count, ..PendingMessage::default() };
         self.0.insert(id.clone(), message);
     }
 

@@ -15,17 +15,11 @@ impl EventLoop {
     /// Publishes a new [`NetworkView`], and updates the gauges of muted and quarantined peers.
     pub(super) fn refresh_view(&mut self) {
         let (now, now_ms) = (self.now(), self.now_ms());
-        let mut peers: Vec<PeerInfo> = self
-            .peers
-            .iter()
-            .filter_map(|(id, peer)| self.peer_info(*id, peer, now))
-            .collect();
+        let mut peers: Vec<PeerInfo> =
+            self.peers.iter().filter_map(|(id, peer)| self.peer_info(*id, peer, now)).collect();
         peers.sort_by_key(|info| info.peer);
         for standing in FLOODING_STANDINGS {
-            let count = peers
-                .iter()
-                .filter(|info| info.standing == standing)
-                .count();
+            let count = peers.iter().filter(|info| info.standing == standing).count();
             let gauge = self.metrics.flooding_peers.with_label_values(&[standing]);
             gauge.set(i64::try_from(count).unwrap_or(i64::MAX));
         }

@@ -124,9 +124,7 @@ impl GossipFilter {
     /// Number of events from a peer's connections since the last call. Every RPC counts, even if it
     /// has only control messages or duplicates.
     pub(crate) fn take_event_count(&mut self, peer: &PeerId) -> u64 {
-        self.peers
-            .get_mut(peer)
-            .map_or(0, |entry| std::mem::take(&mut entry.event_count))
+        self.peers.get_mut(peer).map_or(0, |entry| std::mem::take(&mut entry.event_count))
     }
 
     /// Payload bytes dropped since the last call.
@@ -146,14 +144,9 @@ impl GossipFilter {
         peer: &PeerId,
         message: &RawMessage,
     ) -> Result<(), (Option<Topic>, DropReason)> {
-        let standing = self
-            .peers
-            .get(peer)
-            .map_or(PeerStanding::NoHandshake, |entry| entry.standing);
-        let topic = self
-            .topics
-            .find(&message.topic)
-            .ok_or((None, DropReason::Malformed))?;
+        let standing =
+            self.peers.get(peer).map_or(PeerStanding::NoHandshake, |entry| entry.standing);
+        let topic = self.topics.find(&message.topic).ok_or((None, DropReason::Malformed))?;
         let refuse = |reason| Err((Some(topic), reason));
         match standing {
             PeerStanding::NoHandshake => return refuse(DropReason::NoHandshake),
@@ -197,12 +190,7 @@ impl GossipFilter {
             }
         }
         if self.drop_events.len() < DROP_EVENTS_MAX {
-            self.drop_events.push_back(FilterEvent::Dropped {
-                peer,
-                topic,
-                reason,
-                count,
-            });
+            self.drop_events.push_back(FilterEvent::Dropped { peer, topic, reason, count });
         }
     }
 }
@@ -218,9 +206,7 @@ fn message_count(topic: Option<Topic>, message: &RawMessage) -> u32 {
 
 impl std::fmt::Debug for GossipFilter {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("GossipFilter")
-            .field("peers", &self.peers.len())
-            .finish_non_exhaustive()
+        f.debug_struct("GossipFilter").field("peers", &self.peers.len()).finish_non_exhaustive()
     }
 }
 
@@ -235,8 +221,7 @@ impl NetworkBehaviour for GossipFilter {
         local: &Multiaddr,
         remote: &Multiaddr,
     ) -> Result<THandler<Self>, ConnectionDenied> {
-        self.gossip
-            .handle_established_inbound_connection(connection, peer, local, remote)
+        self.gossip.handle_established_inbound_connection(connection, peer, local, remote)
     }
 
     fn handle_established_outbound_connection(
@@ -247,8 +232,7 @@ impl NetworkBehaviour for GossipFilter {
         role: Endpoint,
         port: PortUse,
     ) -> Result<THandler<Self>, ConnectionDenied> {
-        self.gossip
-            .handle_established_outbound_connection(connection, peer, address, role, port)
+        self.gossip.handle_established_outbound_connection(connection, peer, address, role, port)
     }
 
     fn on_swarm_event(&mut self, event: FromSwarm<'_>) {
@@ -281,10 +265,7 @@ impl NetworkBehaviour for GossipFilter {
             entry.event_count = entry.event_count.saturating_add(1);
         }
         let event = match event {
-            HandlerEvent::Message {
-                mut rpc,
-                invalid_messages,
-            } => {
+            HandlerEvent::Message { mut rpc, invalid_messages } => {
                 for (message, _) in &invalid_messages {
                     let topic = self.topics.find(&message.topic);
                     self.queue_drop_event(peer, topic, DropReason::Malformed, 1);
@@ -301,15 +282,11 @@ impl NetworkBehaviour for GossipFilter {
                         }
                     }
                 }
-                HandlerEvent::Message {
-                    rpc,
-                    invalid_messages,
-                }
+                HandlerEvent::Message { rpc, invalid_messages }
             }
             other => other,
         };
-        self.gossip
-            .on_connection_handler_event(peer, connection, event);
+        self.gossip.on_connection_handler_event(peer, connection, event);
     }
 
     fn poll(
@@ -319,8 +296,6 @@ impl NetworkBehaviour for GossipFilter {
         if let Some(event) = self.drop_events.pop_front() {
             return Poll::Ready(ToSwarm::GenerateEvent(event));
         }
-        self.gossip
-            .poll(cx)
-            .map(|event| event.map_out(FilterEvent::Gossip))
+        self.gossip.poll(cx).map(|event| event.map_out(FilterEvent::Gossip))
     }
 }

@@ -46,12 +46,7 @@ impl Default for SeenCache {
 impl SeenCache {
     /// Creates a cache that starts a new generation after each `lifetime`.
     pub(crate) fn with_lifetime(lifetime: Duration) -> Self {
-        Self {
-            current: HashSet::new(),
-            previous: HashSet::new(),
-            since: Duration::ZERO,
-            lifetime,
-        }
+        Self { current: HashSet::new(), previous: HashSet::new(), since: Duration::ZERO, lifetime }
     }
 
     pub(crate) fn contains(&self, digest: &Digest) -> bool {

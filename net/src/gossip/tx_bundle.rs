@@ -31,9 +31,7 @@ pub(crate) fn count_fitting<'a>(envelopes: impl Iterator<Item = &'a Vec<u8>>) ->
 
 /// Encodes 1 to [`TXS_MAX`] envelopes as a bundle.
 pub(crate) fn encode(envelopes: &[Vec<u8>]) -> Vec<u8> {
-    let lengths = envelopes
-        .iter()
-        .map(|envelope| LENGTH_BYTES + envelope.len());
+    let lengths = envelopes.iter().map(|envelope| LENGTH_BYTES + envelope.len());
     let mut out = Vec::with_capacity(COUNT_BYTES + lengths.sum::<usize>());
     put_count(&mut out, envelopes.len());
     for envelope in envelopes {
@@ -71,10 +69,7 @@ mod tests {
     use super::*;
 
     fn envelopes(count: usize, length: usize) -> Vec<Vec<u8>> {
-        (0..=u8::MAX)
-            .take(count)
-            .map(|byte| vec![byte; length])
-            .collect()
+        (0..=u8::MAX).take(count).map(|byte| vec![byte; length]).collect()
     }
 
     #[test]
@@ -96,10 +91,7 @@ mod tests {
         for cut in 0..good.len() {
             assert!(decode(&good[..cut]).is_err(), "cut at {cut}");
         }
-        assert_eq!(
-            decode(&[&good[..], &[0]].concat()),
-            Err(WireError::Trailing(1))
-        );
+        assert_eq!(decode(&[&good[..], &[0]].concat()), Err(WireError::Trailing(1)));
         assert_eq!(decode(&[0, 0]), Err(WireError::Value("count")));
         let many = encode(&envelopes(TXS_MAX + 1, 1));
         let (found, max) = (TXS_MAX + 1, TXS_MAX);
@@ -107,10 +99,7 @@ mod tests {
         // A bundle that claims one transaction and contains two counts as one, and is refused.
         let mut fewer = good;
         fewer[1] = 1;
-        assert_eq!(
-            (claimed_count(&fewer), decode(&fewer)),
-            (1, Err(WireError::Trailing(9)))
-        );
+        assert_eq!((claimed_count(&fewer), decode(&fewer)), (1, Err(WireError::Trailing(9))));
     }
 
     #[test]

@@ -39,10 +39,7 @@ pub(crate) struct VoteSlots {
 
 /// Whether a signer may send only one message of this kind for each round.
 pub(crate) const fn has_slot(kind: EnvelopeKind) -> bool {
-    matches!(
-        kind,
-        EnvelopeKind::Prevote | EnvelopeKind::Precommit | EnvelopeKind::Proposal
-    )
+    matches!(kind, EnvelopeKind::Prevote | EnvelopeKind::Precommit | EnvelopeKind::Proposal)
 }
 
 const fn slot(header: &EnvelopeHeader) -> VoteSlot {

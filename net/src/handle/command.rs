@@ -44,11 +44,7 @@ pub enum CommandError {
 /// # Errors
 /// [`CommandError::Busy`] if at most [`URGENT_COMMANDS_RESERVED`] slots are free.
 pub(super) fn check_room_for_tx(urgent: &mpsc::Sender<UrgentCommand>) -> Result<(), CommandError> {
-    if urgent.capacity() > URGENT_COMMANDS_RESERVED {
-        Ok(())
-    } else {
-        Err(CommandError::Busy)
-    }
+    if urgent.capacity() > URGENT_COMMANDS_RESERVED { Ok(()) } else { Err(CommandError::Busy) }
 }
 
 /// Commands that must not be delayed by requests to peers.

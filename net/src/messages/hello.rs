@@ -78,24 +78,13 @@ impl Hello {
         let tip = get_tip(&mut reader)?;
         let length = usize::from(reader.u8()?);
         if length > AGENT_BYTES_MAX {
-            return Err(WireError::TooLong {
-                found: length,
-                max: AGENT_BYTES_MAX,
-            });
+            return Err(WireError::TooLong { found: length, max: AGENT_BYTES_MAX });
         }
         let agent = parse_agent(reader.bytes(length)?)?;
         let proof = get_proof(&mut reader)?;
         let sentry_proof = get_proof(&mut reader)?;
         reader.end()?;
-        Ok(Self {
-            chain,
-            instance,
-            role,
-            tip,
-            agent,
-            proof,
-            sentry_proof,
-        })
+        Ok(Self { chain, instance, role, tip, agent, proof, sentry_proof })
     }
 }
 

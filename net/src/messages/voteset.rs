@@ -58,9 +58,8 @@ impl VotesetRequest {
             out.push(key.kind.code());
             out.extend_from_slice(&key.signer);
         }
-        let bytes_max = RequestProtocol::Voteset
-            .request_bytes_max()
-            .saturating_sub(out.len() + COUNT_BYTES);
+        let bytes_max =
+            RequestProtocol::Voteset.request_bytes_max().saturating_sub(out.len() + COUNT_BYTES);
         put_envelopes(&mut out, &self.offered, OFFERED_MAX, bytes_max);
         out
     }
@@ -73,20 +72,12 @@ impl VotesetRequest {
         let have = (0..count)
             .map(|_| {
                 let kind = EnvelopeKind::from_code(reader.u8()?).ok_or(WireError::Value("kind"))?;
-                Ok(VoteKey {
-                    kind,
-                    signer: reader.array()?,
-                })
+                Ok(VoteKey { kind, signer: reader.array()? })
             })
             .collect::<Result<_, WireError>>()?;
         let offered = get_envelopes(&mut reader, OFFERED_MAX)?;
         reader.end()?;
-        Ok(Self {
-            height,
-            round,
-            have,
-            offered,
-        })
+        Ok(Self { height, round, have, offered })
     }
 }
 
@@ -127,7 +118,5 @@ fn put_envelopes(out: &mut Vec<u8>, envelopes: &[Vec<u8>], count_max: usize, byt
 
 fn get_envelopes(reader: &mut Reader<'_>, count_max: usize) -> Result<Vec<Vec<u8>>, WireError> {
     let count = reader.count(count_max)?;
-    (0..count)
-        .map(|_| reader.var_bytes(crate::gossip::PAYLOAD_BYTES_MAX))
-        .collect()
+    (0..count).map(|_| reader.var_bytes(crate::gossip::PAYLOAD_BYTES_MAX)).collect()
 }

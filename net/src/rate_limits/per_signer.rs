@@ -24,10 +24,7 @@ pub(crate) struct SignerBuckets {
 
 impl SignerBuckets {
     pub(crate) fn new(rate: Rate, clock: &Clock) -> Self {
-        Self {
-            buckets: TokenBuckets::new(rate, clock),
-            limited_until: HashMap::new(),
-        }
+        Self { buckets: TokenBuckets::new(rate, clock), limited_until: HashMap::new() }
     }
 
     /// `false` from a failed [`Self::charge`] until the signer gets its next token. Takes no token,

@@ -97,41 +97,25 @@ mod tests {
     fn burst_then_rate() {
         let clock = Clock::manual();
         let buckets = TokenBuckets::new(Rate::per_second(10, 30), &clock);
-        let burst = (0..100)
-            .filter(|_| buckets.take(&1, 1) == Taken::Yes)
-            .count();
+        let burst = (0..100).filter(|_| buckets.take(&1, 1) == Taken::Yes).count();
         assert_eq!(burst, 30, "the burst and no more");
         clock.advance(Duration::from_secs(1));
-        let refilled = (0..100)
-            .filter(|_| buckets.take(&1, 1) == Taken::Yes)
-            .count();
+        let refilled = (0..100).filter(|_| buckets.take(&1, 1) == Taken::Yes).count();
         assert_eq!(refilled, 10, "then the rate");
-        assert_eq!(
-            buckets.take(&2, 1),
-            Taken::Yes,
-            "another key has its own bucket"
-        );
+        assert_eq!(buckets.take(&2, 1), Taken::Yes, "another key has its own bucket");
     }
 
     #[test]
     fn more_than_the_burst_is_oversize() {
         let buckets = TokenBuckets::new(Rate::per_second(10, 30), &Clock::manual());
         assert_eq!(buckets.take(&1, 31), Taken::Oversize);
-        assert_eq!(
-            buckets.take(&1, 30),
-            Taken::Yes,
-            "an oversize take costs nothing"
-        );
+        assert_eq!(buckets.take(&1, 30), Taken::Yes, "an oversize take costs nothing");
     }
 
     #[test]
     fn rates_below_one_token_a_second_are_enforced() {
         let clock = Clock::manual();
-        let rate = Rate {
-            count: 1,
-            per: Duration::from_secs(10),
-            burst: 2,
-        };
+        let rate = Rate { count: 1, per: Duration::from_secs(10), burst: 2 };
         let buckets = TokenBuckets::new(rate, &clock);
         assert_eq!(buckets.take(&1, 2), Taken::Yes);
         clock.advance(Duration::from_secs(9));
@@ -146,11 +130,7 @@ mod tests {
         let buckets = TokenBuckets::new(Rate::per_second(1 << 20, 4 << 20), &clock);
         assert_eq!(buckets.take(&1, 4 << 20), Taken::Yes);
         clock.advance(Duration::from_secs(1));
-        assert_eq!(
-            buckets.take(&1, 1 << 20),
-            Taken::Yes,
-            "a full second's worth came back"
-        );
+        assert_eq!(buckets.take(&1, 1 << 20), Taken::Yes, "a full second's worth came back");
         assert_eq!(buckets.take(&1, 1 << 20), Taken::Empty);
     }
 

@@ -18,19 +18,14 @@ fn start_host(world: Arc<World>) -> Node {
 /// address.
 fn assert_refused(host: &Node, newcomer: &Node) {
     newcomer.handle.dial(host.address()).unwrap();
-    host.wait_metric(
-        "p2p_connections_refused_total",
-        &[("reason", "ip_guard")],
-        |n| n >= 1.0,
-    );
+    host.wait_metric("p2p_connections_refused_total", &[("reason", "ip_guard")], |n| n >= 1.0);
 }
 
 #[test]
 fn an_address_is_open_again_once_its_bans_are_lifted() {
     let host = start_host(Arc::new(World::default()));
-    let peers_to_ban: Vec<Node> = (50..53)
-        .map(|seed| Node::join(stranger(seed, Transport::Quic), &host))
-        .collect();
+    let peers_to_ban: Vec<Node> =
+        (50..53).map(|seed| Node::join(stranger(seed, Transport::Quic), &host)).collect();
     host.wait_for_peers(3);
     for peer in &peers_to_ban {
         host.handle.ban(peer.handle.peer_id()).unwrap();

@@ -18,11 +18,7 @@ fn banned_peer_is_refused_after_a_restart() {
     let host = Node::start_in(config(1, Transport::Quic), host.stop());
     host.wait("the ban is loaded", |view| view.bans.len() == 1);
     guest.handle.dial(host.address()).unwrap();
-    host.wait_metric(
-        "p2p_connections_refused_total",
-        &[("reason", "banned")],
-        |n| n >= 1.0,
-    );
+    host.wait_metric("p2p_connections_refused_total", &[("reason", "banned")], |n| n >= 1.0);
     assert!(host.handle.view().peers.is_empty());
 
     host.handle.unban(guest.handle.peer_id()).unwrap();

@@ -32,15 +32,9 @@ fn forged_copies_of_known_transactions_are_not_forwarded() {
     let mut host = Node::start(without_proof(1));
     let mut neighbour = Node::connect(without_proof(2), &host);
     let first = Node::connect(stranger(50, Transport::Quic), &host);
-    publish_bundle(
-        &first,
-        bundle(&[transfer(100, 0), transfer(101, 0), forged(102, 0)]),
-    );
+    publish_bundle(&first, bundle(&[transfer(100, 0), transfer(101, 0), forged(102, 0)]));
     let second = Node::connect(stranger(51, Transport::Quic), &host);
-    publish_bundle(
-        &second,
-        bundle(&[forged(100, 0), forged(101, 0), transfer(103, 0)]),
-    );
+    publish_bundle(&second, bundle(&[forged(100, 0), forged(101, 0), transfer(103, 0)]));
     for node in [&mut host, &mut neighbour] {
         let mut received: Vec<u8> = (0..3).map(|_| next_tx(node).0).collect();
         received.sort_unstable();
@@ -48,11 +42,7 @@ fn forged_copies_of_known_transactions_are_not_forwarded() {
     }
     wait_tx_count(&host, "rejected", 3.0);
     assert_eq!(tx_count(&neighbour, "rejected"), 0.0);
-    assert_eq!(
-        neighbour.handle.view().bans,
-        [],
-        "the neighbour does not ban the host"
-    );
+    assert_eq!(neighbour.handle.view().bans, [], "the neighbour does not ban the host");
 }
 
 /// A bundle of 64 forged transactions and 63 more forged bundles right after it lead to one
@@ -69,22 +59,15 @@ fn a_burst_is_one_offence() {
     // Waits for a refusal of more than `longer_than` milliseconds, and returns its duration.
     let wait_for_refusal = |longer_than: u64| {
         let view = host.wait("refused", |view| {
-            view.bans
-                .iter()
-                .any(|ban| ban.until_ms - ban.since_ms > longer_than)
+            view.bans.iter().any(|ban| ban.until_ms - ban.since_ms > longer_than)
         });
         let ban = view.bans[0].clone();
         assert_eq!((ban.peer, ban.level), (guest.handle.peer_id(), 0));
         ban.until_ms - ban.since_ms
     };
     let first = wait_for_refusal(0);
-    host.wait("the peer is connected again", |view| {
-        view.bans.is_empty() && view.peers.len() == 1
-    });
-    assert_eq!(
-        host.metric("p2p_bans_total", &[("reason", "bad_signature")]),
-        1.0
-    );
+    host.wait("the peer is connected again", |view| view.bans.is_empty() && view.peers.len() == 1);
+    assert_eq!(host.metric("p2p_bans_total", &[("reason", "bad_signature")]), 1.0);
     guest.wait_for_peers(1);
     host.wait_for_peers(1);
     publish_bundle(&guest, bundle(&[forged(200, 0)]));
@@ -99,9 +82,7 @@ fn a_validator_that_relays_invalid_messages_is_not_banned() {
     for nonce in 0..20 {
         publish_bundle(&guest, bundle(&[forged(100, nonce)]));
     }
-    host.wait("quarantined", |view| {
-        view.peers.iter().any(|row| row.standing == "quarantined")
-    });
+    host.wait("quarantined", |view| view.peers.iter().any(|row| row.standing == "quarantined"));
     for height in 1..=20 {
         let mut bad = seal_vote(&vote(3, height, 0, b"block"));
         bad[100] ^= 1;
@@ -153,18 +134,11 @@ fn an_automatic_ban_is_lifted_when_the_peer_becomes_a_validator() {
     };
     *lock(&world.bans) = vec![ban(2, "malformed"), ban(3, "operator")];
     let host = Node::start_in(config(1, Transport::Quic), world);
-    let registered = |seed| net::ValidatorIdentity {
-        peer: Some(node_key(seed).peer_id()),
-        ..member(seed)
-    };
-    host.handle
-        .set_validators(vec![registered(2), registered(3)])
-        .unwrap();
+    let registered =
+        |seed| net::ValidatorIdentity { peer: Some(node_key(seed).peer_id()), ..member(seed) };
+    host.handle.set_validators(vec![registered(2), registered(3)]).unwrap();
     let view = host.wait("one ban is lifted", |view| view.bans.len() == 1);
-    assert_eq!(
-        view.bans[0].reason, "operator",
-        "the operator's ban remains"
-    );
+    assert_eq!(view.bans[0].reason, "operator", "the operator's ban remains");
     Node::connect(config(2, Transport::Quic), &host);
 }
 
@@ -173,10 +147,7 @@ fn an_automatic_ban_is_lifted_when_the_peer_becomes_a_validator() {
 fn without_refill(mut config: Config) -> Config {
     let tx = &mut config.limits.tx;
     for rate in [&mut tx.peer_messages, &mut tx.peer_bytes] {
-        *rate = Rate {
-            per: rate.per * 10_000,
-            ..*rate
-        };
+        *rate = Rate { per: rate.per * 10_000, ..*rate };
     }
     config
 }
@@ -202,9 +173,7 @@ fn forwarding_stays_within_the_rate_limit_of_the_neighbour() {
             }
         }
     }
-    host.wait_metric("p2p_rate_limited_total", &[("scope", "forward")], |count| {
-        count > 0.0
-    });
+    host.wait_metric("p2p_rate_limited_total", &[("scope", "forward")], |count| count > 0.0);
     // Messages of a connection stay in order, so all forwarded ones arrive before this vote.
     let last = vote(3, 9, 0, b"last");
     host.broadcast_vote(&last);
@@ -221,19 +190,13 @@ fn replays_do_not_use_up_the_rate_limit_of_their_signer() {
     let clock = Clock::manual();
     let mut host_config = config(1, Transport::Quic);
     host_config.clock = clock.clone();
-    host_config.limits.tx.signer_messages = Rate {
-        count: 1,
-        per: Duration::from_secs(1_000_000),
-        burst: 2,
-    };
+    host_config.limits.tx.signer_messages =
+        Rate { count: 1, per: Duration::from_secs(1_000_000), burst: 2 };
     let mut host = Node::start(host_config);
     let guest = Node::connect(stranger(50, Transport::Quic), &host);
     let mut repeated = 0;
     for filler in 0..20 {
-        publish_bundle(
-            &guest,
-            bundle(&[transfer(100, 0), transfer(101 + filler, 0)]),
-        );
+        publish_bundle(&guest, bundle(&[transfer(100, 0), transfer(101 + filler, 0)]));
         while next_tx(&mut host) != (101 + filler, 0) {
             repeated += 1;
         }

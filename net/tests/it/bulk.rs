@@ -42,26 +42,17 @@ fn the_largest_block_is_fetched_and_an_unknown_one_is_not() {
     let peer = nodes[0].handle.peer_id();
     nodes[1].handle.fetch_block(peer, block_id).unwrap();
     assert_eq!(next_block(&mut nodes[1]), Some(bytes));
-    nodes[1]
-        .handle
-        .fetch_block(peer, BlockId(sha256(b"other")))
-        .unwrap();
+    nodes[1].handle.fetch_block(peer, BlockId(sha256(b"other"))).unwrap();
     assert_eq!(next_block(&mut nodes[1]), None);
 }
 
 #[test]
 fn a_sync_response_has_at_most_64_blocks() {
     let mut nodes = cluster(2, Transport::Quic);
-    let block = |height: u8| DecidedBlock {
-        block: vec![height; 900],
-        certificate: vec![1; 300],
-    };
+    let block = |height: u8| DecidedBlock { block: vec![height; 900], certificate: vec![1; 300] };
     *lock(&nodes[0].world.decided) = (0..100).map(block).collect();
     let peer = nodes[0].handle.peer_id();
-    nodes[1]
-        .handle
-        .fetch_decided_blocks(peer, Height(10))
-        .unwrap();
+    nodes[1].handle.fetch_decided_blocks(peer, Height(10)).unwrap();
     let blocks = next_decided_blocks(&mut nodes[1]);
     assert_eq!(blocks, (10..74).map(block).collect::<Vec<_>>());
 }
@@ -102,9 +93,7 @@ fn snapshot_offers_are_served_up_to_the_largest() {
     }
     let unknown_peer = PeerId::random();
     let node = &mut nodes[1];
-    node.handle
-        .fetch_snapshot_offer(unknown_peer, Height(3))
-        .unwrap();
+    node.handle.fetch_snapshot_offer(unknown_peer, Height(3)).unwrap();
     let event = next(&mut node.events.snapshot, "a failure", Some);
     assert_eq!((event.peer, event.offer), (unknown_peer, None));
 }
@@ -113,9 +102,8 @@ fn snapshot_offers_are_served_up_to_the_largest() {
 #[test]
 fn blobs_are_fetched_in_chunks_with_the_access_of_the_requester() {
     let host = Node::start(config(1, Transport::Quic));
-    let blob: Vec<u8> = (0..CHUNK_BYTES + 1_000)
-        .map(|at| u8::try_from(at % 251).unwrap())
-        .collect();
+    let blob: Vec<u8> =
+        (0..CHUNK_BYTES + 1_000).map(|at| u8::try_from(at % 251).unwrap()).collect();
     let key = sha256(&blob);
     *lock(&host.world.blob) = blob.clone();
     let mut fetched = Vec::new();
@@ -135,21 +123,11 @@ fn blobs_are_fetched_in_chunks_with_the_access_of_the_requester() {
     let mut other = Node::join(stranger(50, Transport::Quic), &host);
     other.wait_for_peers(1);
     host.wait_for_peers(2);
-    let request = BlobRequest {
-        key: sha256(b"unknown"),
-        offset: 0,
-    };
+    let request = BlobRequest { key: sha256(b"unknown"), offset: 0 };
     other.fetch_chunk(&host, request);
     assert_eq!(next_chunk(&mut other).outcome, Err(FetchFailure::NotHeld));
     let accesses = lock(&host.world.accesses).clone();
-    assert_eq!(
-        accesses,
-        [
-            BlobAccess::Validator,
-            BlobAccess::Validator,
-            BlobAccess::Public
-        ]
-    );
+    assert_eq!(accesses, [BlobAccess::Validator, BlobAccess::Validator, BlobAccess::Public]);
 }
 
 /// A large file takes more requests than a peer accepts at once. The node fails the excess requests
@@ -193,19 +171,12 @@ fn requests_wait_for_a_free_stream() {
     let peer = nodes[0].handle.peer_id();
     // The block protocol allows two streams to a peer, so ten of these requests must wait.
     for _ in 0..12 {
-        nodes[1]
-            .handle
-            .fetch_block(peer, BlockId(sha256(b"missing")))
-            .unwrap();
+        nodes[1].handle.fetch_block(peer, BlockId(sha256(b"missing"))).unwrap();
     }
     for _ in 0..12 {
         assert_eq!(next_block(&mut nodes[1]), None);
     }
-    nodes[0].wait_count(
-        "p2p_requests_total",
-        &[("protocol", "body"), ("outcome", "served")],
-        12.0,
-    );
+    nodes[0].wait_count("p2p_requests_total", &[("protocol", "body"), ("outcome", "served")], 12.0);
 }
 
 #[test]
@@ -214,10 +185,7 @@ fn requests_to_a_disconnected_peer_fail() {
     let mut requester = nodes.pop().unwrap();
     let leaving = nodes.pop().unwrap();
     for _ in 0..12 {
-        requester
-            .handle
-            .fetch_block(leaving.handle.peer_id(), BlockId(sha256(b"x")))
-            .unwrap();
+        requester.handle.fetch_block(leaving.handle.peer_id(), BlockId(sha256(b"x"))).unwrap();
     }
     drop(leaving);
     for _ in 0..12 {
@@ -229,18 +197,11 @@ fn requests_to_a_disconnected_peer_fail() {
 fn requests_to_an_unknown_peer_fail() {
     let mut node = Node::start(config(1, Transport::Quic));
     let unknown_peer = PeerId::random();
-    node.handle
-        .fetch_block(unknown_peer, BlockId(sha256(b"x")))
-        .unwrap();
+    node.handle.fetch_block(unknown_peer, BlockId(sha256(b"x"))).unwrap();
     assert_eq!(next_block(&mut node), None);
-    node.handle
-        .fetch_decided_blocks(unknown_peer, Height(1))
-        .unwrap();
+    node.handle.fetch_decided_blocks(unknown_peer, Height(1)).unwrap();
     assert!(next_decided_blocks(&mut node).is_empty());
-    let request = BlobRequest {
-        key: sha256(b"x"),
-        offset: 0,
-    };
+    let request = BlobRequest { key: sha256(b"x"), offset: 0 };
     node.handle.fetch_chunk(unknown_peer, request).unwrap();
     assert_eq!(next_chunk(&mut node).outcome, Err(FetchFailure::NoAnswer));
 }

@@ -77,16 +77,8 @@ fn forged_transactions_of_a_bundle_are_not_forwarded() {
     let (mut host, guest) = host_and_stranger();
     let mut neighbour = neighbour_of(&host);
     publish_bundle(&guest, bundle(&[transfer(100, 0), forged(101, 0)]));
-    assert_eq!(
-        next_tx(&mut host),
-        (100, 0),
-        "the valid transaction is delivered"
-    );
-    assert_eq!(
-        next_tx(&mut neighbour),
-        (100, 0),
-        "the valid transaction is forwarded"
-    );
+    assert_eq!(next_tx(&mut host), (100, 0), "the valid transaction is delivered");
+    assert_eq!(next_tx(&mut neighbour), (100, 0), "the valid transaction is forwarded");
     let view = host.wait("the relayer is refused", |view| !view.bans.is_empty());
     assert_eq!(view.bans[0].peer, guest.handle.peer_id());
     assert_eq!(tx_count(&host, "rejected"), 1.0);
@@ -113,10 +105,7 @@ fn malformed_bundles_are_rejected() {
 fn a_repeated_transaction_counts_once_against_its_signer() {
     let (mut host, guest) = host_and_stranger();
     for filler in 0..40 {
-        publish_bundle(
-            &guest,
-            bundle(&[transfer(100, 0), transfer(101 + filler, 0)]),
-        );
+        publish_bundle(&guest, bundle(&[transfer(100, 0), transfer(101 + filler, 0)]));
         while next_tx(&mut host) != (101 + filler, 0) {}
     }
     wait_tx_count(&host, "duplicate", 39.0);

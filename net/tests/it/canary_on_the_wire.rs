@@ -21,13 +21,8 @@ fn send_canary(transport: Transport) -> Relay {
         _ => format!("/ip4/127.0.0.1/tcp/{}", relay.tcp(target).port()),
     };
     let mut guest = config(2, transport);
-    guest.static_peers = vec![
-        relay_address
-            .parse::<Multiaddr>()
-            .unwrap()
-            .with_p2p(host.handle.peer_id())
-            .unwrap(),
-    ];
+    guest.static_peers =
+        vec![relay_address.parse::<Multiaddr>().unwrap().with_p2p(host.handle.peer_id()).unwrap()];
     let mut guest = Node::start(guest);
     host.wait_for_peers(1);
     guest.wait_for_peers(1);
@@ -41,14 +36,9 @@ fn send_canary(transport: Transport) -> Relay {
     });
     assert!(arrived.ends_with(CANARY), "the canary arrived by gossip");
     *lock(&host.world.blob) = CANARY.to_vec();
-    let request = BlobRequest {
-        key: sha256(CANARY),
-        offset: 0,
-    };
+    let request = BlobRequest { key: sha256(CANARY), offset: 0 };
     guest.fetch_chunk(&host, request);
-    let chunk = next(&mut guest.events.bulk, "the chunk", |event| {
-        event.outcome.ok()
-    });
+    let chunk = next(&mut guest.events.bulk, "the chunk", |event| event.outcome.ok());
     assert_eq!(chunk.bytes, CANARY, "the canary arrived as a blob");
     relay
 }
@@ -77,15 +67,9 @@ fn wire_shows_no_plaintext() {
                 "{transport:?}: {security} was negotiated"
             );
         }
-        assert!(
-            !relay.has_recorded(CANARY),
-            "{transport:?}: canary in the clear"
-        );
+        assert!(!relay.has_recorded(CANARY), "{transport:?}: canary in the clear");
         for secret in ["/palisade/", "/meshsub/", "PLS1", "palisade/0"] {
-            assert!(
-                !relay.has_recorded(secret.as_bytes()),
-                "{transport:?}: {secret} in the clear"
-            );
+            assert!(!relay.has_recorded(secret.as_bytes()), "{transport:?}: {secret} in the clear");
         }
     }
 }

@@ -22,25 +22,15 @@ pub(crate) fn certificate(seed: u8, height: u64) -> Signed<RelayedCertificate> {
         signatures: Vec::new(),
     });
     let signer = key.public();
-    Signed::sign(
-        RelayedCertificate {
-            certificate,
-            signer,
-        },
-        &key,
-        &chain(),
-    )
+    Signed::sign(RelayedCertificate { certificate, signer }, &key, &chain())
 }
 
 /// The configuration of a node that accepts ten consensus messages from each peer, and then one an
 /// hour.
 fn with_low_limit(seed: u8) -> Config {
     let mut config = config(seed, Transport::Quic);
-    config.limits.consensus.peer_messages = Rate {
-        count: 1,
-        per: Duration::from_secs(3_600),
-        burst: 10,
-    };
+    config.limits.consensus.peer_messages =
+        Rate { count: 1, per: Duration::from_secs(3_600), burst: 10 };
     config
 }
 

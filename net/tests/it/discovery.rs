@@ -60,10 +60,8 @@ fn nodes_restart_without_their_bootnode() {
     let mut nodes = start_all(2, 4);
     let bootnode = nodes[0].address();
     nodes.remove(0).stop();
-    let stopped: Vec<(Multiaddr, Arc<World>)> = nodes
-        .into_iter()
-        .map(|node| (listen_address(&node), node.stop()))
-        .collect();
+    let stopped: Vec<(Multiaddr, Arc<World>)> =
+        nodes.into_iter().map(|node| (listen_address(&node), node.stop())).collect();
     let mut restarted = Vec::new();
     for (seed, (address, world)) in (2..).zip(stopped) {
         let mut config = node_config(seed, 2, seed, vec![bootnode.clone()]);

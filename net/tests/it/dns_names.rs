@@ -25,9 +25,8 @@ fn names_are_resolved_anew_for_each_dial() {
     };
     let host = start_host(OLD_IP);
     let mut guest = config(2, Transport::Quic);
-    let name: Multiaddr = format!("/dns4/boot.palisade.example/udp/{port}/quic-v1")
-        .parse()
-        .unwrap();
+    let name: Multiaddr =
+        format!("/dns4/boot.palisade.example/udp/{port}/quic-v1").parse().unwrap();
     guest.static_peers = vec![name.with_p2p(host.handle.peer_id()).unwrap()];
     let server = UdpSocket::bind("127.0.0.1:0").unwrap();
     guest.name_server = Some(server.local_addr().unwrap());

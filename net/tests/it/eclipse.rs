@@ -53,16 +53,10 @@ fn serve(runtime: &Runtime, number: u8, peer: Raw) -> KnownPeer {
     let mut answer = (FAKE_RECORDS + 1).to_be_bytes().to_vec();
     answer.extend_from_slice(&own);
     for port in 1..=FAKE_RECORDS {
-        answer.extend(fake_record(
-            &chain(),
-            u16::from(number) * FAKE_RECORDS + port,
-        ));
+        answer.extend(fake_record(&chain(), u16::from(number) * FAKE_RECORDS + port));
     }
     drop(runtime.spawn(peer.serve(frame(&answer))));
-    KnownPeer {
-        addresses: vec![address],
-        ..known_peer(&own)
-    }
+    KnownPeer { addresses: vec![address], ..known_peer(&own) }
 }
 
 /// Connects a hostile peer; `None` if it is refused.
@@ -80,12 +74,7 @@ fn count(view: &NetworkView, direction: Direction) -> usize {
 
 /// The configuration of a node that does not belong to a validator.
 fn without_proof(seed: u8, role: Role) -> Config {
-    Config {
-        role,
-        proof: None,
-        allow_private: true,
-        ..config(seed, Transport::Quic)
-    }
+    Config { role, proof: None, allow_private: true, ..config(seed, Transport::Quic) }
 }
 
 /// The victim starts with only hostile peers in its address book, and dials eight of them. Its
@@ -110,15 +99,10 @@ fn a_node_among_hostile_peers_reaches_a_validator() {
     let mut victim = without_proof(1, Role::Full);
     victim.static_peers = vec![bootnode.address()];
     let mut victim = Node::start_in(victim, address_book);
-    victim.wait("hostile peers are dialled", |view| {
-        count(view, Direction::Outbound) == DIALLED
-    });
+    victim.wait("hostile peers are dialled", |view| count(view, Direction::Outbound) == DIALLED);
 
     let peer = honest.handle.peer_id();
-    let validator = ValidatorIdentity {
-        peer: Some(peer),
-        ..member(HONEST)
-    };
+    let validator = ValidatorIdentity { peer: Some(peer), ..member(HONEST) };
     victim.handle.set_validators(vec![validator]).unwrap();
     let has_dialled_validator = |view: &NetworkView| {
         let mut peers = view.peers.iter();
@@ -131,10 +115,9 @@ fn a_node_among_hostile_peers_reaches_a_validator() {
             serve(&runtime, number, peer);
         }
     }
-    victim.wait(
-        "hostile peers have reached the limits of their IP addresses",
-        |view| count(view, Direction::Inbound) == ACCEPTED,
-    );
+    victim.wait("hostile peers have reached the limits of their IP addresses", |view| {
+        count(view, Direction::Inbound) == ACCEPTED
+    });
     honest.wait_for_peers(1);
     honest.broadcast_vote(&vote(HONEST, 5, 0, b"block"));
     assert_eq!(victim.next_vote().height, Height(5));

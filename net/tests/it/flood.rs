@@ -44,10 +44,7 @@ fn flooder_is_rate_limited_then_banned() {
     let limited = host.metric("p2p_rate_limited_total", &[("scope", "relayer")]);
     // The first 49 messages above the limit are not penalized. Each further one costs one point of
     // score, and a score of -20 leads to a short ban.
-    assert!(
-        limited >= 69.0,
-        "only {limited} messages were rate-limited before the ban"
-    );
+    assert!(limited >= 69.0, "only {limited} messages were rate-limited before the ban");
     host.wait_count("p2p_bans_total", &[("reason", "overflow")], 1.0);
     host.wait_count("p2p_banned_peers", &[], 1.0);
 }
@@ -57,21 +54,13 @@ fn flooder_is_rate_limited_then_banned() {
 fn validator_is_quarantined_not_banned() {
     let mut host = Node::start(config(1, Transport::Quic));
     let flooder = Node::join(with_raised_limits(config(2, Transport::Quic)), &host);
-    host.wait("the handshake", |view| {
-        view.peers.iter().any(|row| row.validator.is_some())
-    });
+    host.wait("the handshake", |view| view.peers.iter().any(|row| row.validator.is_some()));
     flooder.wait_for_peers(1);
     flood(&flooder, || {
-        host.handle
-            .view()
-            .peers
-            .first()
-            .is_some_and(|row| row.rate_limited > 1_000)
+        host.handle.view().peers.first().is_some_and(|row| row.rate_limited > 1_000)
     });
     let view = host.wait("quarantined", |view| {
-        view.peers
-            .first()
-            .is_some_and(|row| row.standing == "quarantined")
+        view.peers.first().is_some_and(|row| row.standing == "quarantined")
     });
     assert!(view.bans.is_empty(), "the validator is not banned");
     assert_eq!(view.peers[0].score, 0.0, "the validator keeps its score");

@@ -30,10 +30,7 @@ pub(crate) fn connect_stranger(host: &Node, seed: u8) -> Node {
 
 /// The number of received gossip messages with this outcome, from the node's metrics.
 fn message_count(node: &Node, outcome: &str) -> f64 {
-    node.metric(
-        "p2p_messages_total",
-        &[("direction", "in"), ("outcome", outcome)],
-    )
+    node.metric("p2p_messages_total", &[("direction", "in"), ("outcome", outcome)])
 }
 
 fn wait_message_count(node: &Node, outcome: &str, count: f64) {
@@ -58,11 +55,8 @@ fn a_forged_copy_does_not_suppress_the_valid_vote() {
 /// The configuration of a host that accepts one consensus message an hour from each signer.
 fn with_low_limit() -> Config {
     let mut config = config(1, Transport::Quic);
-    config.limits.consensus.signer_messages = Rate {
-        count: 1,
-        per: Duration::from_secs(3_600),
-        burst: 1,
-    };
+    config.limits.consensus.signer_messages =
+        Rate { count: 1, per: Duration::from_secs(3_600), burst: 1 };
     config
 }
 
@@ -87,11 +81,7 @@ fn forged_messages_do_not_spend_the_quota_of_the_signer_they_name() {
     assert_eq!(message_count(&host, "accepted"), 1.0);
     let other = seal_vote(&vote(3, 7, 0, b"block"));
     guest.publish(Topic::Consensus, other);
-    assert_eq!(
-        host.next_vote().height,
-        Height(7),
-        "another signer has its own limit"
-    );
+    assert_eq!(host.next_vote().height, Height(7), "another signer has its own limit");
 }
 
 #[test]
@@ -129,22 +119,14 @@ fn two_conflicting_votes_are_delivered_and_further_ones_ignored() {
         "both conflicting votes are delivered as evidence"
     );
     assert!(!host.has(|event| matches!(event, ConsensusEvent::Vote { .. })));
-    assert_eq!(
-        host.handle.view().peers[0].score,
-        0.0,
-        "the relayer is not penalized"
-    );
+    assert_eq!(host.handle.view().peers[0].score, 0.0, "the relayer is not penalized");
 }
 
 #[test]
 fn the_admission_policy_is_applied_before_signature_checks() {
     let (mut host, guest) = host_and_stranger();
-    let admissions = [
-        Admission::Late,
-        Admission::FutureHeight,
-        Admission::Ignore,
-        Admission::Duplicate,
-    ];
+    let admissions =
+        [Admission::Late, Admission::FutureHeight, Admission::Ignore, Admission::Duplicate];
     for (height, admission) in (1..).zip(admissions) {
         lock(&host.world.admissions).insert(height, admission);
         guest.publish(Topic::Consensus, seal_vote(&vote(2, height, 0, b"x")));
@@ -222,16 +204,10 @@ fn only_two_conflicting_votes_are_accepted() {
     let (host, guest) = host_and_stranger();
     for block in 0..1_000_u32 {
         let vote = seal_vote(&vote(8, 5, 0, &block.to_be_bytes()));
-        while guest
-            .handle
-            .publish(Topic::Consensus, vote.clone())
-            .is_err()
-        {
+        while guest.handle.publish(Topic::Consensus, vote.clone()).is_err() {
             std::thread::yield_now();
         }
     }
-    poll("most are ignored", || {
-        message_count(&host, "ignored") > 100.0
-    });
+    poll("most are ignored", || message_count(&host, "ignored") > 100.0);
     assert_eq!(message_count(&host, "accepted"), 2.0);
 }

@@ -53,11 +53,7 @@ fn two_hundred_full_frames_all_arrive() {
             }));
         }
         rounds.sort_unstable();
-        assert_eq!(
-            rounds,
-            (0..FRAMES).collect::<Vec<_>>(),
-            "over {transport:?}"
-        );
+        assert_eq!(rounds, (0..FRAMES).collect::<Vec<_>>(), "over {transport:?}");
     }
 }
 
@@ -69,9 +65,6 @@ fn the_sender_refuses_an_oversize_proposal() {
     let len = PAYLOAD_BYTES_MAX + 1;
     assert_eq!(
         host.handle.broadcast_proposal(&proposal, &block),
-        Err(net::CommandError::TooLarge {
-            len,
-            max: PAYLOAD_BYTES_MAX
-        })
+        Err(net::CommandError::TooLarge { len, max: PAYLOAD_BYTES_MAX })
     );
 }

@@ -22,10 +22,7 @@ fn chain_with_our_prefix() -> ChainId {
 /// Starts a host on our chain, and a peer on the chain `other` that dials it.
 fn dial_from(other: ChainId, transport: Transport) -> (Node, Node) {
     let host = Node::start(config(1, transport));
-    let guest = Config {
-        chain: other,
-        ..stranger(2, transport)
-    };
+    let guest = Config { chain: other, ..stranger(2, transport) };
     let guest = Node::join(guest, &host);
     (host, guest)
 }
@@ -40,9 +37,7 @@ fn wrong_chain_stops_at_hello() {
             let failures = |node: &Node| node.metric("p2p_handshake_failures_total", &labels);
             // The first node to read the other's handshake closes the connection; the other may not
             // learn why.
-            poll("one node counts the failure", || {
-                failures(&host) + failures(&guest) >= 1.0
-            });
+            poll("one node counts the failure", || failures(&host) + failures(&guest) >= 1.0);
             assert!(host.handle.view().peers.is_empty());
             assert!(guest.handle.view().peers.is_empty());
             assert!(
@@ -59,23 +54,12 @@ fn wrong_chain_fails_in_the_noise_handshake() {
     let (host, guest) = dial_from(chain_with_our_prefix(), Transport::Noise);
     // Restart the peer with Noise only, so that it cannot fall back to TLS.
     drop(guest);
-    let mut noise_only = Config {
-        chain: chain_with_our_prefix(),
-        ..stranger(3, Transport::Noise)
-    };
+    let mut noise_only = Config { chain: chain_with_our_prefix(), ..stranger(3, Transport::Noise) };
     noise_only.tcp_security = net::TcpSecurity::Noise;
     let guest = Node::join(noise_only, &host);
     let labels = [("transport", "tcp"), ("reason", "transport")];
-    guest.wait_metric("p2p_handshake_failures_total", &labels, |count| {
-        count >= 1.0
-    });
-    assert_eq!(
-        host.metric(
-            "p2p_requests_total",
-            &[("protocol", "hello"), ("outcome", "ok")]
-        ),
-        0.0
-    );
+    guest.wait_metric("p2p_handshake_failures_total", &labels, |count| count >= 1.0);
+    assert_eq!(host.metric("p2p_requests_total", &[("protocol", "hello"), ("outcome", "ok")]), 0.0);
     assert!(host.handle.view().peers.is_empty());
 }
 
@@ -121,12 +105,7 @@ fn expired_forged_and_missing_proofs_give_no_role() {
     }
     let view = host.wait("three handshakes", |view| view.peers.len() == 3);
     for row in &view.peers {
-        assert_eq!(
-            (row.role, row.validator),
-            (Role::Full, None),
-            "{}",
-            row.peer
-        );
+        assert_eq!((row.role, row.validator), (Role::Full, None), "{}", row.peer);
     }
 }
 
@@ -135,19 +114,11 @@ fn expired_forged_and_missing_proofs_give_no_role() {
 fn proof_counts_once_its_validator_is_admitted() {
     let host = Node::start(config(1, Transport::Quic));
     let guest = Node::join(config(20, Transport::Quic), &host);
-    host.wait("the handshake", |view| {
-        view.peers.len() == 1 && view.peers[0].validator.is_none()
-    });
-    host.handle
-        .set_validators(vec![crate::support::member(20)])
-        .unwrap();
-    host.wait("the peer has its validator", |view| {
-        view.peers[0].validator == Some(validator(20))
-    });
+    host.wait("the handshake", |view| view.peers.len() == 1 && view.peers[0].validator.is_none());
+    host.handle.set_validators(vec![crate::support::member(20)]).unwrap();
+    host.wait("the peer has its validator", |view| view.peers[0].validator == Some(validator(20)));
     host.handle.set_validators(Vec::new()).unwrap();
-    host.wait("the peer has lost its validator", |view| {
-        view.peers[0].validator.is_none()
-    });
+    host.wait("the peer has lost its validator", |view| view.peers[0].validator.is_none());
     drop(guest);
 }
 

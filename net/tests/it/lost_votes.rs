@@ -17,16 +17,8 @@ fn one_request_exchanges_votes_in_both_directions() {
     lock(&nodes[0].world.rounds).insert((5, 3), vec![seal_vote(&requester_vote)]);
     lock(&nodes[1].world.rounds).insert((5, 3), vec![seal_vote(&responder_vote)]);
     nodes[0].handle.exchange_votes(Height(5), Round(3)).unwrap();
-    assert_eq!(
-        nodes[1].next_vote(),
-        requester_vote.message,
-        "the request carries a vote"
-    );
-    assert_eq!(
-        nodes[0].next_vote(),
-        responder_vote.message,
-        "the response carries a vote"
-    );
+    assert_eq!(nodes[1].next_vote(), requester_vote.message, "the request carries a vote");
+    assert_eq!(nodes[0].next_vote(), responder_vote.message, "the response carries a vote");
     nodes[0].wait_count("p2p_pull_repairs_total", &[], 1.0);
 }
 
@@ -46,9 +38,7 @@ fn votes_above_the_rate_limit_of_their_signer_are_requested_later() {
         lock(&host.world.rounds).insert((5, round), vec![seal_vote(&vote)]);
         host.broadcast_vote(&vote);
     }
-    guest.wait_metric("p2p_rate_limited_total", &[("scope", "signer")], |count| {
-        count >= 2.0
-    });
+    guest.wait_metric("p2p_rate_limited_total", &[("scope", "signer")], |count| count >= 2.0);
     // Requested votes count against the signer's limit, too: one per second is accepted.
     let mut rounds = vec![guest.next_vote().round.0];
     for _ in 0..2 {

@@ -50,11 +50,7 @@ fn known_proposals_are_not_verified_again() {
     let whole = seal_proposal(&proposal, &block);
     let new_vote = seal_vote(&vote(3, 5, 0, b"block"));
     let replies = send_offers(&host, &[whole.clone(), whole.clone(), whole, new_vote]);
-    assert!(
-        replies
-            .iter()
-            .all(|reply| matches!(reply, Reply::Answered(_)))
-    );
+    assert!(replies.iter().all(|reply| matches!(reply, Reply::Answered(_))));
     let is_vote = host.next("the first delivered message", |event| match event {
         ConsensusEvent::Proposal { .. } => Some(false),
         ConsensusEvent::Vote { .. } => Some(true),
@@ -86,9 +82,5 @@ fn a_proposal_without_its_block_does_not_hide_the_whole_one() {
     assert_eq!(next_block(&mut host), None);
     honest.handle.broadcast_proposal(&proposal, &block).unwrap();
     assert_eq!(next_block(&mut host), Some(block.clone()));
-    assert_eq!(
-        next_block(&mut neighbour),
-        Some(block),
-        "the complete proposal is forwarded"
-    );
+    assert_eq!(next_block(&mut neighbour), Some(block), "the complete proposal is forwarded");
 }

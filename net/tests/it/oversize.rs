@@ -20,10 +20,7 @@ fn oversize_length_prefix_closes_the_stream() {
         let host = Node::start(config(1, Transport::Noise));
         // The runtime keeps the connection open until the end, because the score is read from the
         // host's list of connected peers.
-        let runtime = tokio::runtime::Builder::new_multi_thread()
-            .enable_all()
-            .build()
-            .unwrap();
+        let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
         let mut raw = runtime.block_on(Raw::handshaked(host.address(), protocol));
         let too_long = u32::try_from(protocol.request_bytes_max() + 1).unwrap();
         for prefix in [too_long, 1 << 31] {
@@ -33,13 +30,9 @@ fn oversize_length_prefix_closes_the_stream() {
         let labels = [("protocol", protocol.name()), ("outcome", "broken")];
         host.wait_count("p2p_requests_total", &labels, 2.0);
         // Each malformed request costs five points, and the score recovers slowly.
-        let view = host.wait("the score is lowered", |view| {
-            view.peers.iter().any(|row| row.score < -9.0)
-        });
-        assert!(
-            view.bans.is_empty(),
-            "two malformed requests do not lead to a ban"
-        );
+        let view =
+            host.wait("the score is lowered", |view| view.peers.iter().any(|row| row.score < -9.0));
+        assert!(view.bans.is_empty(), "two malformed requests do not lead to a ban");
     }
 }
 
@@ -56,10 +49,7 @@ fn repeated_malformed_requests_lead_to_a_ban_of_one_minute() {
         raw.peer_id()
     });
     let view = host.wait("the peer is banned", |view| view.bans.len() == 1);
-    assert_eq!(
-        (view.bans[0].peer, view.bans[0].reason.as_str()),
-        (peer, "broken_request")
-    );
+    assert_eq!((view.bans[0].peer, view.bans[0].reason.as_str()), (peer, "broken_request"));
     assert_eq!(view.bans[0].until_ms - view.bans[0].since_ms, 60_000);
 }
 

@@ -43,12 +43,7 @@ pub(crate) fn fake_record(chain: &ChainId, port: u16) -> Vec<u8> {
 /// The address book entry of a peer that is known only from this record.
 pub(crate) fn known_peer(record: &[u8]) -> KnownPeer {
     let record = PeerRecord::from_bytes(record).unwrap();
-    KnownPeer {
-        peer: record.peer(),
-        addresses: Vec::new(),
-        record: Some(record),
-        is_anchor: false,
-    }
+    KnownPeer { peer: record.peer(), addresses: Vec::new(), record: Some(record), is_anchor: false }
 }
 
 /// A `peers` request for the records that start at the peer with key `first`. `own` is the record
@@ -98,10 +93,7 @@ fn only_the_latest_valid_record_is_passed_on() {
             };
             let is_known = contains(&answer, key.public().as_bytes());
             assert_eq!(is_known, expected.is_some(), "{name}");
-            assert!(
-                expected.is_none_or(|record| contains(&answer, record)),
-                "{name}"
-            );
+            assert!(expected.is_none_or(|record| contains(&answer, record)), "{name}");
         }
         let other_chain = ChainId::of_genesis(b"elsewhere");
         let address = (Ipv4Addr::LOCALHOST, 6);

@@ -39,10 +39,7 @@ fn every_topic_and_protocol_has_a_rate_limit() {
             assert!(is_real_limit(row.signer_messages), "{topic:?}");
             assert!(limits.verify_share(topic) > 0, "{topic:?}");
             let largest = u32::try_from(net::PAYLOAD_BYTES_MAX).unwrap();
-            assert!(
-                row.peer_bytes.burst >= largest,
-                "{topic:?}: a full frame must fit"
-            );
+            assert!(row.peer_bytes.burst >= largest, "{topic:?}: a full frame must fit");
         }
         // One gossip message can bundle 64 transactions. They must fit into our sending limit,
         // which is lower than the limit of our peers.
@@ -52,10 +49,7 @@ fn every_topic_and_protocol_has_a_rate_limit() {
             assert!(is_real_limit(row.requests), "{protocol:?}");
             assert!(is_real_limit(row.response_bytes), "{protocol:?}");
             let largest = u32::try_from(protocol.response_bytes_max()).unwrap();
-            assert!(
-                row.response_bytes.burst >= largest,
-                "{protocol:?}: an answer must fit"
-            );
+            assert!(row.response_bytes.burst >= largest, "{protocol:?}: an answer must fit");
         }
     }
     for protocol in RequestProtocol::ALL {
@@ -77,10 +71,7 @@ fn requests_above_the_burst_are_refused(protocol: RequestProtocol) {
         &mut config.limits.peers,
         &mut config.limits.snapshot,
     ] {
-        row.requests = Rate {
-            per: row.requests.per * 100_000,
-            ..row.requests
-        };
+        row.requests = Rate { per: row.requests.per * 100_000, ..row.requests };
     }
     let burst = config.limits.protocol(protocol).requests.burst;
     let host = Node::start(config);
@@ -90,16 +81,9 @@ fn requests_above_the_burst_are_refused(protocol: RequestProtocol) {
         let spent = u32::from(protocol == RequestProtocol::Hello);
         for nth in spent..burst {
             let reply = raw.request(request(protocol)).await;
-            assert!(
-                matches!(reply, Reply::Answered(_)),
-                "{protocol:?}: {nth} of {burst}"
-            );
+            assert!(matches!(reply, Reply::Answered(_)), "{protocol:?}: {nth} of {burst}");
         }
-        assert_eq!(
-            raw.request(request(protocol)).await,
-            Reply::Failed,
-            "{protocol:?}"
-        );
+        assert_eq!(raw.request(request(protocol)).await, Reply::Failed, "{protocol:?}");
     });
     let labels = [("protocol", protocol.name()), ("outcome", "refused")];
     host.wait_count("p2p_requests_total", &labels, 1.0);
@@ -110,11 +94,7 @@ fn requests_above_the_burst_are_refused(protocol: RequestProtocol) {
 /// hour.
 fn with_low_limit(seed: u8) -> Config {
     let mut config = config(seed, Transport::Quic);
-    config.limits.voteset.requests = Rate {
-        count: 1,
-        per: Duration::from_secs(3_600),
-        burst: 5,
-    };
+    config.limits.voteset.requests = Rate { count: 1, per: Duration::from_secs(3_600), burst: 5 };
     config
 }
 
@@ -123,18 +103,13 @@ fn start_host_and_guest(guest: Config) -> (Node, Node) {
     let host = Node::start(with_low_limit(1));
     let guest = Node::join(guest, &host);
     guest.wait_for_peers(1);
-    host.wait("a validator", |view| {
-        view.peers.iter().any(|row| row.validator.is_some())
-    });
+    host.wait("a validator", |view| view.peers.iter().any(|row| row.validator.is_some()));
     (host, guest)
 }
 
 /// Requests a round and waits until at least `count` requests have ended with this outcome.
 fn request_round(guest: &Node, round: u32, outcome: &str, count: f64) {
-    guest
-        .handle
-        .exchange_votes(Height(5), Round(round))
-        .unwrap();
+    guest.handle.exchange_votes(Height(5), Round(round)).unwrap();
     let labels = [("protocol", "voteset"), ("outcome", outcome)];
     guest.wait_metric("p2p_requests_total", &labels, |found| found >= count);
 }
@@ -163,10 +138,7 @@ fn vote_requests_stay_within_the_limit_of_the_peer() {
         request_round(&guest, round, "ok", f64::from(round + 1));
     }
     for round in 4..20 {
-        guest
-            .handle
-            .exchange_votes(Height(5), Round(round))
-            .unwrap();
+        guest.handle.exchange_votes(Height(5), Round(round)).unwrap();
     }
     request_round(&guest, 20, "failed", 1.0);
     let refused = host.metric("p2p_rate_limited_total", &[("scope", "request")]);

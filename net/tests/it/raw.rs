@@ -38,11 +38,7 @@ impl Codec for Bytes {
     {
         let mut bytes = Vec::new();
         io.read_to_end(&mut bytes).await?;
-        if bytes.is_empty() {
-            Err(io::ErrorKind::UnexpectedEof.into())
-        } else {
-            Ok(bytes)
-        }
+        if bytes.is_empty() { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(bytes) }
     }
 
     async fn write_request<T>(
@@ -159,11 +155,7 @@ impl Raw {
         };
         let mut swarm = SwarmBuilder::with_existing_identity(key.clone())
             .with_tokio()
-            .with_tcp(
-                Default::default(),
-                (noise, tls::Config::new),
-                yamux::Config::default,
-            )
+            .with_tcp(Default::default(), (noise, tls::Config::new), yamux::Config::default)
             .unwrap()
             .with_quic()
             .with_behaviour(move |_| behaviour)
@@ -172,10 +164,7 @@ impl Raw {
             .build();
         if let Some(from) = from {
             swarm.listen_on(from).unwrap();
-            while !matches!(
-                swarm.select_next_some().await,
-                SwarmEvent::NewListenAddr { .. }
-            ) {}
+            while !matches!(swarm.select_next_some().await, SwarmEvent::NewListenAddr { .. }) {}
         }
         let target = *swarm.local_peer_id();
         Self { key, swarm, target }
@@ -199,9 +188,7 @@ impl Raw {
                 }
             }
         });
-        raw.target = connected
-            .await
-            .expect("the dial succeeds or fails in time")?;
+        raw.target = connected.await.expect("the dial succeeds or fails in time")?;
         Some(raw)
     }
 
@@ -254,10 +241,7 @@ impl Raw {
     }
 
     pub(crate) async fn send_hello(&mut self, bytes: Vec<u8>) -> Reply {
-        self.swarm
-            .behaviour_mut()
-            .hello
-            .send_request(&self.target, bytes);
+        self.swarm.behaviour_mut().hello.send_request(&self.target, bytes);
         self.next_reply().await
     }
 

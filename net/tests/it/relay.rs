@@ -26,18 +26,12 @@ impl Relay {
             .enable_all()
             .build()
             .unwrap();
-        Self {
-            runtime,
-            recording: Recording::default(),
-        }
+        Self { runtime, recording: Recording::default() }
     }
 
     /// Relays TCP connections to `target`, and returns the address to connect to.
     pub(crate) fn tcp(&self, target: SocketAddr) -> SocketAddr {
-        let listener = self
-            .runtime
-            .block_on(TcpListener::bind("127.0.0.1:0"))
-            .unwrap();
+        let listener = self.runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
         let address = listener.local_addr().unwrap();
         let recording = Arc::clone(&self.recording);
         self.runtime.spawn(async move {
@@ -54,14 +48,8 @@ impl Relay {
 
     /// Relays datagrams between `target` and the latest client, and returns the address to send to.
     pub(crate) fn udp(&self, target: SocketAddr) -> SocketAddr {
-        let client_side = self
-            .runtime
-            .block_on(UdpSocket::bind("127.0.0.1:0"))
-            .unwrap();
-        let target_side = self
-            .runtime
-            .block_on(UdpSocket::bind("127.0.0.1:0"))
-            .unwrap();
+        let client_side = self.runtime.block_on(UdpSocket::bind("127.0.0.1:0")).unwrap();
+        let target_side = self.runtime.block_on(UdpSocket::bind("127.0.0.1:0")).unwrap();
         let address = client_side.local_addr().unwrap();
         let recording = Arc::clone(&self.recording);
         self.runtime.spawn(async move {
@@ -87,9 +75,7 @@ impl Relay {
     }
 
     pub(crate) fn has_recorded(&self, needle: &[u8]) -> bool {
-        lock(&self.recording)
-            .windows(needle.len())
-            .any(|window| window == needle)
+        lock(&self.recording).windows(needle.len()).any(|window| window == needle)
     }
 }
 

@@ -26,9 +26,7 @@ fn without_silence_check(mut config: Config) -> Config {
 /// The address of a node through a relay that can be cut.
 fn relayed_address(relay: &Relay, node: &Node) -> Multiaddr {
     let port = relay.udp(socket_address(&node.address())).port();
-    let address: Multiaddr = format!("/ip4/127.0.0.1/udp/{port}/quic-v1")
-        .parse()
-        .unwrap();
+    let address: Multiaddr = format!("/ip4/127.0.0.1/udp/{port}/quic-v1").parse().unwrap();
     address.with_p2p(node.handle.peer_id()).unwrap()
 }
 
@@ -47,20 +45,14 @@ fn gossip_works_after_a_restart_within_a_second() {
     let relay = Relay::new();
     let guest = guest_via_relay(&relay, &host);
     let first = Node::start(guest.clone());
-    host.wait("the handshake", |view| {
-        view.peers.iter().any(|row| row.topics == TOPIC_COUNT)
-    });
+    host.wait("the handshake", |view| view.peers.iter().any(|row| row.topics == TOPIC_COUNT));
     drop(relay);
     drop(first);
 
     let mut second = Node::join(guest, &host);
     let subscribed =
         |view: &net::NetworkView| view.peers.iter().any(|row| row.topics == TOPIC_COUNT);
-    second.wait_within(
-        BEFORE_CONNECTION_TIMES_OUT,
-        "the host's subscriptions",
-        subscribed,
-    );
+    second.wait_within(BEFORE_CONNECTION_TIMES_OUT, "the host's subscriptions", subscribed);
     let has_one_subscribed_peer =
         |view: &net::NetworkView| view.peers.len() == 1 && view.peers[0].topics == TOPIC_COUNT;
     host.wait_within(
@@ -93,11 +85,9 @@ fn restart_dialled_peer_after(seconds: u64) {
     drop(first);
 
     let second = Node::join(guest, &host);
-    second.wait_within(
-        BEFORE_CONNECTION_TIMES_OUT,
-        "the host's subscriptions",
-        |view| view.peers.iter().any(|row| row.topics == TOPIC_COUNT),
-    );
+    second.wait_within(BEFORE_CONNECTION_TIMES_OUT, "the host's subscriptions", |view| {
+        view.peers.iter().any(|row| row.topics == TOPIC_COUNT)
+    });
 }
 
 /// The peer dials back after two seconds, which is too late to be taken for a simultaneous dial.
@@ -118,9 +108,8 @@ fn second_instance_connects_before_the_first_times_out() {
     let relay = Relay::new();
     let guest = guest_via_relay(&relay, &host);
     let first = Node::start(guest.clone());
-    let handshake = host.wait("the handshake", |view| {
-        view.peers.iter().any(|row| row.connected_seconds > 2)
-    });
+    let handshake =
+        host.wait("the handshake", |view| view.peers.iter().any(|row| row.connected_seconds > 2));
     let old_address = handshake.peers[0].address.clone();
     drop(relay);
     drop(first);
@@ -128,11 +117,7 @@ fn second_instance_connects_before_the_first_times_out() {
     let mut second = Node::join(guest, &host);
     let replaced =
         |view: &net::NetworkView| view.peers.len() == 1 && view.peers[0].address != old_address;
-    host.wait_within(
-        BEFORE_CONNECTION_TIMES_OUT,
-        "the old connection is gone",
-        replaced,
-    );
+    host.wait_within(BEFORE_CONNECTION_TIMES_OUT, "the old connection is gone", replaced);
     second.wait_for_peers(1);
     second.broadcast_vote(&vote(2, 7, 0, b"back"));
     assert_eq!(host.next_vote().height.0, 7);

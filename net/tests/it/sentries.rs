@@ -28,10 +28,7 @@ fn start() -> (Node, Node, Node) {
 }
 
 fn start_with(limits: &RateLimits) -> (Node, Node, Node) {
-    let config = |seed| Config {
-        limits: limits.clone(),
-        ..config(seed, Transport::Quic)
-    };
+    let config = |seed| Config { limits: limits.clone(), ..config(seed, Transport::Quic) };
     let mut sentry = config(SENTRY);
     sentry.role = Role::Sentry;
     sentry.proof = None;
@@ -72,28 +69,16 @@ fn start_with(limits: &RateLimits) -> (Node, Node, Node) {
 fn votes_and_files_pass_a_sentry() {
     let (mut hidden, sentry, mut public) = start();
     hidden.broadcast_vote(&vote(HIDDEN, 5, 0, b"block"));
-    assert_eq!(
-        public.next_vote().signer,
-        vote(HIDDEN, 5, 0, b"").message.signer
-    );
+    assert_eq!(public.next_vote().signer, vote(HIDDEN, 5, 0, b"").message.signer);
     public.broadcast_vote(&vote(PUBLIC, 5, 0, b"block"));
-    assert_eq!(
-        hidden.next_vote().signer,
-        vote(PUBLIC, 5, 0, b"").message.signer
-    );
+    assert_eq!(hidden.next_vote().signer, vote(PUBLIC, 5, 0, b"").message.signer);
 
     // Each validator fetches a blob from the other through the sentry. The blob is the peer id of
     // the requester, so that the two blobs differ.
     let sentry = sentry.handle.peer_id();
-    for (holder, requester) in [
-        (&public.world, &hidden.handle),
-        (&hidden.world, &public.handle),
-    ] {
+    for (holder, requester) in [(&public.world, &hidden.handle), (&hidden.world, &public.handle)] {
         let blob = requester.peer_id().to_bytes();
-        let request = BlobRequest {
-            key: sha256(&blob),
-            offset: 0,
-        };
+        let request = BlobRequest { key: sha256(&blob), offset: 0 };
         *lock(&holder.blob) = blob;
         requester.fetch_chunk(sentry, request).unwrap();
     }
@@ -110,26 +95,16 @@ fn votes_and_files_pass_a_sentry() {
 #[test]
 fn each_requester_has_its_own_limit_at_a_sentry() {
     let blob = vec![7; 1_000];
-    let without_refill = |burst| Rate {
-        count: 1,
-        per: Duration::from_secs(3_600),
-        burst,
-    };
+    let without_refill = |burst| Rate { count: 1, per: Duration::from_secs(3_600), burst };
     let limits = RateLimits {
-        blob: RequestLimits {
-            requests: without_refill(5),
-            response_bytes: without_refill(5_000),
-        },
+        blob: RequestLimits { requests: without_refill(5), response_bytes: without_refill(5_000) },
         ..RateLimits::default()
     };
     let (hidden, sentry, public) = start_with(&limits);
     let other = Node::join(config(PUBLIC + 1, Transport::Quic), &sentry);
     other.wait_for_peers(1);
     sentry.wait_for_peers(3);
-    let request = BlobRequest {
-        key: sha256(&blob),
-        offset: 0,
-    };
+    let request = BlobRequest { key: sha256(&blob), offset: 0 };
     *lock(&hidden.world.blob) = blob;
     for mut requester in [public, other] {
         for _ in 0..4 {
@@ -151,14 +126,7 @@ fn only_its_sentry_reaches_a_hidden_validator() {
     hidden.wait_metric("p2p_connections_refused_total", &refused, |n| n >= 2.0);
     assert_eq!(hidden.handle.view().peers.len(), 1);
     let hidden = hidden.handle.peer_id();
-    assert!(
-        public
-            .handle
-            .view()
-            .peers
-            .iter()
-            .all(|row| row.peer != hidden)
-    );
+    assert!(public.handle.view().peers.iter().all(|row| row.peer != hidden));
 }
 
 #[test]

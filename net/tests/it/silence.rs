@@ -11,15 +11,10 @@ fn silent_validator_is_redialled_while_others_publish() {
     let mut host = config(1, Transport::Quic);
     host.silence_window = Duration::from_millis(300);
     let host = Node::start(host);
-    let validators: Vec<Node> = [2, 3]
-        .map(|seed| Node::join(config(seed, Transport::Quic), &host))
-        .into();
+    let validators: Vec<Node> =
+        [2, 3].map(|seed| Node::join(config(seed, Transport::Quic), &host)).into();
     host.wait("two validators", |view| {
-        view.peers
-            .iter()
-            .filter(|row| row.validator.is_some())
-            .count()
-            == 2
+        view.peers.iter().filter(|row| row.validator.is_some()).count() == 2
     });
     let redials_before = host.metric("p2p_gossip_redials_total", &[]);
     let mut height = 0;
@@ -28,7 +23,5 @@ fn silent_validator_is_redialled_while_others_publish() {
         validators[0].broadcast_vote(&vote(2, height, 0, b"block"));
         host.metric("p2p_gossip_redials_total", &[]) > redials_before
     });
-    host.wait("both validators are connected again", |view| {
-        view.peers.len() == 2
-    });
+    host.wait("both validators are connected again", |view| view.peers.len() == 2);
 }

@@ -74,14 +74,7 @@ pub(crate) fn member(seed: u8) -> ValidatorIdentity {
 pub(crate) fn proof(seed: u8) -> PeerProof {
     let now_ms = net::Clock::system().unix_ms();
     let peer = node_key(seed).peer_id();
-    PeerProof::sign(
-        &session_key(seed),
-        &chain(),
-        Role::Validator,
-        validator(seed),
-        peer,
-        now_ms,
-    )
+    PeerProof::sign(&session_key(seed), &chain(), Role::Validator, validator(seed), peer, now_ms)
 }
 
 /// A prevote of validator `seed` for the block whose id is the hash of `block`.
@@ -191,15 +184,8 @@ impl Node {
         };
         let metrics = Metrics::new(&registry).unwrap();
         let (handle, events) = start(config, node, metrics).unwrap();
-        let node = Self {
-            handle,
-            events,
-            registry,
-            world,
-        };
-        node.handle
-            .set_validators((1..=8).map(member).collect())
-            .unwrap();
+        let node = Self { handle, events, registry, world };
+        node.handle.set_validators((1..=8).map(member).collect()).unwrap();
         node.wait("listening", |view| !view.listening.is_empty());
         node
     }
@@ -248,10 +234,7 @@ impl Node {
     /// The address of the node, with its peer id.
     pub(crate) fn address(&self) -> Multiaddr {
         let view = self.handle.view();
-        view.listening[0]
-            .clone()
-            .with_p2p(self.handle.peer_id())
-            .unwrap()
+        view.listening[0].clone().with_p2p(self.handle.peer_id()).unwrap()
     }
 
     /// Waits until the node's [`NetworkView`] satisfies the condition. On a timeout, it panics with
@@ -277,11 +260,9 @@ impl Node {
             let waited = tokio::time::timeout(limit, views.wait_for(|view| condition(view)));
             match waited.await {
                 Ok(Ok(view)) => Arc::clone(&view),
-                other => panic!(
-                    "{description}: {:?}; view {:?}",
-                    other.is_ok(),
-                    self.handle.view()
-                ),
+                other => {
+                    panic!("{description}: {:?}; view {:?}", other.is_ok(), self.handle.view())
+                }
             }
         })
     }
@@ -289,11 +270,7 @@ impl Node {
     /// Waits until exactly `count` peers have subscribed to all topics.
     pub(crate) fn wait_for_peers(&self, count: usize) {
         self.wait("subscribed peers", |view| {
-            view.peers
-                .iter()
-                .filter(|row| row.topics == TOPIC_COUNT)
-                .count()
-                == count
+            view.peers.iter().filter(|row| row.topics == TOPIC_COUNT).count() == count
         });
     }
 
@@ -328,9 +305,7 @@ impl Node {
     /// number of observations.
     pub(crate) fn metric(&self, name: &str, labels: &[(&str, &str)]) -> f64 {
         let families = self.registry.gather();
-        let family = families
-            .iter()
-            .find(|family| family.name() == format!("palisade_{name}"));
+        let family = families.iter().find(|family| family.name() == format!("palisade_{name}"));
         family
             .unwrap_or_else(|| panic!("no metric {name}"))
             .get_metric()
@@ -361,9 +336,7 @@ impl Node {
         labels: &[(&str, &str)],
         condition: impl Fn(f64) -> bool,
     ) {
-        poll(&format!("{name} {labels:?}"), || {
-            condition(self.metric(name, labels))
-        });
+        poll(&format!("{name} {labels:?}"), || condition(self.metric(name, labels)));
     }
 }
 
@@ -375,10 +348,7 @@ pub(crate) fn poll(description: &str, mut condition: impl FnMut() -> bool) {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         });
-        assert!(
-            waited.await.is_ok(),
-            "{description}: not within {WAIT_TIMEOUT:?}"
-        );
+        assert!(waited.await.is_ok(), "{description}: not within {WAIT_TIMEOUT:?}");
     });
 }
 
@@ -407,11 +377,7 @@ pub(crate) fn next<E, T>(
 }
 
 pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
-    tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .unwrap()
-        .block_on(future)
+    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(future)
 }
 
 /// Starts validators `1..=count` and waits until all of them are connected to each other.

@@ -41,10 +41,7 @@ pub(crate) fn forge(mut envelope: Vec<u8>) -> Vec<u8> {
 /// Encodes several envelopes as one gossip message: a `u16` count, then a `u32` length and the
 /// bytes of each envelope.
 pub(crate) fn bundle(envelopes: &[Vec<u8>]) -> Vec<u8> {
-    let mut out = u16::try_from(envelopes.len())
-        .unwrap()
-        .to_be_bytes()
-        .to_vec();
+    let mut out = u16::try_from(envelopes.len()).unwrap().to_be_bytes().to_vec();
     for envelope in envelopes {
         let length = u32::try_from(envelope.len()).unwrap();
         out.extend_from_slice(&length.to_be_bytes());

@@ -50,10 +50,7 @@ fn proposal_is_delivered_with_its_block() {
     let mut nodes = cluster(2, Transport::Quic);
     let (id, block) = block(&[7; 40_000]);
     let proposal = proposal(1, 0, id);
-    nodes[0]
-        .handle
-        .broadcast_proposal(&proposal, &block)
-        .unwrap();
+    nodes[0].handle.broadcast_proposal(&proposal, &block).unwrap();
     let (peer, received) = nodes[1].next("the proposal", |event| match event {
         ConsensusEvent::Proposal { peer, block, .. } => Some((peer, block)),
         _ => None,

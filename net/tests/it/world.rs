@@ -52,10 +52,7 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl AdmissionPolicy for World {
     fn admit(&self, header: &EnvelopeHeader) -> Admission {
-        lock(&self.admissions)
-            .get(&header.height.0)
-            .copied()
-            .unwrap_or(Admission::Admit)
+        lock(&self.admissions).get(&header.height.0).copied().unwrap_or(Admission::Admit)
     }
 }
 
@@ -65,10 +62,7 @@ impl Chain for World {
     }
 
     fn round_messages(&self, height: Height, round: Round) -> Vec<Vec<u8>> {
-        lock(&self.rounds)
-            .get(&(height.0, round.0))
-            .cloned()
-            .unwrap_or_default()
+        lock(&self.rounds).get(&(height.0, round.0)).cloned().unwrap_or_default()
     }
 
     fn block(&self, block: &BlockId) -> Option<Vec<u8>> {
@@ -77,12 +71,7 @@ impl Chain for World {
 
     fn decided_blocks(&self, from: Height, count_max: usize) -> Vec<DecidedBlock> {
         let skip = usize::try_from(from.0).unwrap();
-        lock(&self.decided)
-            .iter()
-            .skip(skip)
-            .take(count_max)
-            .cloned()
-            .collect()
+        lock(&self.decided).iter().skip(skip).take(count_max).cloned().collect()
     }
 
     fn snapshot_offer(&self, _: Height) -> SnapshotOffer {
@@ -100,10 +89,7 @@ impl Blobs for World {
         let from = usize::try_from(request.offset).unwrap();
         let end = blob.len().min(from + net::CHUNK_BYTES);
         let bytes = blob.get(from..end)?.to_vec();
-        Some(Chunk {
-            size: blob.len() as u64,
-            bytes,
-        })
+        Some(Chunk { size: blob.len() as u64, bytes })
     }
 }
 

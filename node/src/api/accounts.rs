@@ -104,9 +104,7 @@ fn tx_json(shared: &ApiState, position: TxPosition, bytes: &[u8]) -> Result<Valu
     let signed = decode_tx(bytes)?;
     let (id, tx) = (signed.tx_id(&shared.chain.id), &signed.message);
     let included = shared.history.index().tx(&id)?;
-    let error = included
-        .and_then(|tx| tx.failure)
-        .map(|failure| failure.code);
+    let error = included.and_then(|tx| tx.failure).map(|failure| failure.code);
     let is_wallet = tx.key_kind == KeyKind::Wallet;
     let transfer = match &tx.body {
         TxBody::Transfer(transfer) => Some(transfer),

@@ -144,11 +144,7 @@ fn prepare_rotation(shared: &ApiState, body: &RotationRequest) -> Result<Value, 
         let (code, detail) = sync.describe();
         return Err(Problem::new(code, detail));
     }
-    let registrant = Registrant {
-        chain: shared.chain.id,
-        operator,
-        nonce: body.nonce,
-    };
+    let registrant = Registrant { chain: shared.chain.id, operator, nonce: body.nonce };
     let current = state.keys_at(&validator_id, next_height);
     // `serial` is the number of this rotation; the first one of a validator has number 1.
     let serial = current.map_or(1, |keys| keys.serial.saturating_add(1));
@@ -193,16 +189,12 @@ struct DrainRequest {
 pub(crate) fn drain(shared: &Arc<ApiState>, request: &ApiRequest) -> ApiResult {
     let body: DrainRequest = request.json()?;
     shared.set_draining(body.on);
-    Ok(ApiResponse::Json(
-        json!({"schema": "palisade.quiesce/1", "quiet": body.on}),
-    ))
+    Ok(ApiResponse::Json(json!({"schema": "palisade.quiesce/1", "quiet": body.on})))
 }
 
 /// `GET /v1/admin/bans`: the banned peers, with the reason and the end of each ban.
 pub(crate) fn bans(shared: &Arc<ApiState>, _: &ApiRequest) -> ApiResult {
-    Ok(ApiResponse::Json(
-        json!({"schema": "palisade.bans/1", "bans": network::bans(shared)}),
-    ))
+    Ok(ApiResponse::Json(json!({"schema": "palisade.bans/1", "bans": network::bans(shared)})))
 }
 
 #[derive(Deserialize)]
@@ -212,42 +204,27 @@ struct BanRequest {
 }
 
 fn parse_peer_id(text: &str) -> Result<PeerId, Problem> {
-    text.parse()
-        .map_err(|_| Problem::new("api.bad_request", format!("{text:?} is not a peer id")))
+    text.parse().map_err(|_| Problem::new("api.bad_request", format!("{text:?} is not a peer id")))
 }
 
 /// `POST /v1/admin/bans`: bans a peer for 15 minutes; repeated bans last longer, up to a day.
 pub(crate) fn ban(shared: &Arc<ApiState>, request: &ApiRequest) -> ApiResult {
     let body: BanRequest = request.json()?;
     let peer = parse_peer_id(&body.peer_id)?;
-    shared
-        .node
-        .net()
-        .ban(peer)
-        .map_err(|error| Problem::new("api.overloaded", error))?;
-    Ok(ApiResponse::Accepted(
-        json!({"schema": "palisade.ban/1", "peer_id": body.peer_id}),
-    ))
+    shared.node.net().ban(peer).map_err(|error| Problem::new("api.overloaded", error))?;
+    Ok(ApiResponse::Accepted(json!({"schema": "palisade.ban/1", "peer_id": body.peer_id})))
 }
 
 /// `DELETE /v1/admin/bans/{id}`: lifts the ban of a peer.
 pub(crate) fn unban(shared: &Arc<ApiState>, request: &ApiRequest) -> ApiResult {
     let peer = parse_peer_id(request.path_param(0))?;
-    shared
-        .node
-        .net()
-        .unban(peer)
-        .map_err(|error| Problem::new("api.overloaded", error))?;
-    Ok(ApiResponse::Accepted(
-        json!({"schema": "palisade.ban/1", "peer_id": peer.to_string()}),
-    ))
+    shared.node.net().unban(peer).map_err(|error| Problem::new("api.overloaded", error))?;
+    Ok(ApiResponse::Accepted(json!({"schema": "palisade.ban/1", "peer_id": peer.to_string()})))
 }
 
 /// `GET /v1/admin/config`: the settings with which the node was started.
 pub(crate) fn config(shared: &Arc<ApiState>, _: &ApiRequest) -> ApiResult {
-    Ok(ApiResponse::Json(
-        json!({"schema": "palisade.node-config/1", "config": shared.config}),
-    ))
+    Ok(ApiResponse::Json(json!({"schema": "palisade.node-config/1", "config": shared.config})))
 }
 
 /// `GET /v1/admin/keys`: the public keys in the node's key directory, with their roles.
@@ -260,9 +237,7 @@ pub(crate) async fn keys(shared: Arc<ApiState>, _: ApiRequest) -> ApiResult {
         })
     };
     let rows: Vec<Value> = key_files.iter().map(row).collect();
-    Ok(ApiResponse::Json(
-        json!({"schema": "palisade.node-keys/1", "keys": rows}),
-    ))
+    Ok(ApiResponse::Json(json!({"schema": "palisade.node-keys/1", "keys": rows})))
 }
 
 #[derive(Deserialize)]
@@ -278,9 +253,7 @@ pub(crate) fn log_level(shared: &Arc<ApiState>, request: &ApiRequest) -> ApiResu
     let filter =
         set.map_err(|error| Problem::new("api.bad_request", format!("filter: {error}")))?;
     tracing::info!(%filter, "log_filter_changed");
-    Ok(ApiResponse::Json(
-        json!({"schema": "palisade.log-level/1", "filter": filter}),
-    ))
+    Ok(ApiResponse::Json(json!({"schema": "palisade.log-level/1", "filter": filter})))
 }
 
 /// `POST /v1/admin/reload`: loads the certificate of the API again, as SIGHUP does.
@@ -291,7 +264,5 @@ pub(crate) async fn reload(shared: Arc<ApiState>, _: ApiRequest) -> ApiResult {
     };
     run_blocking(move || certificate.reload()).await?;
     tracing::info!("certificate_reloaded");
-    Ok(ApiResponse::Json(
-        json!({"schema": "palisade.reload/1", "reloaded": ["certificate"]}),
-    ))
+    Ok(ApiResponse::Json(json!({"schema": "palisade.reload/1", "reloaded": ["certificate"]})))
 }

@@ -87,11 +87,8 @@ pub(crate) async fn proof(shared: Arc<ApiState>, request: ApiRequest) -> ApiResu
     let (dir, chain) = (log_dir(&shared), shared.chain.id);
     let found = run_blocking(move || read::prove(&dir, chain, index)).await;
     let unknown = || Problem::new("audit.unknown", format!("?record={index}"));
-    let RecordProof {
-        record,
-        checkpoint,
-        path,
-    } = found.map_err(unreadable)?.ok_or_else(unknown)?;
+    let RecordProof { record, checkpoint, path } =
+        found.map_err(unreadable)?.ok_or_else(unknown)?;
     let path: Vec<String> = path.iter().map(ToString::to_string).collect();
     Ok(ApiResponse::Json(json!({
         "schema": "palisade.audit-proof/1", "record": record_json(&record),
@@ -116,12 +113,9 @@ mod tests {
 
     #[test]
     fn the_last_records_before_an_index_are_requested() {
-        for (index, expected) in [
-            (47, "after=26&limit=20"),
-            (21, "after=0&limit=20"),
-            (20, "limit=20"),
-            (7, "limit=7"),
-        ] {
+        for (index, expected) in
+            [(47, "after=26&limit=20"), (21, "after=0&limit=20"), (20, "limit=20"), (7, "limit=7")]
+        {
             assert_eq!(query_before(index, 20), expected, "{index}");
         }
     }

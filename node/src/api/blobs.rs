@@ -86,9 +86,7 @@ fn with_uploads<T>(
         let roots = || -> BTreeSet<Digest> {
             let specs = snapshot.state.requests.iter();
             let specs = specs.map(|(_, request)| &request.spec);
-            specs
-                .flat_map(|spec| [spec.model_root(), spec.input_root()])
-                .collect()
+            specs.flat_map(|spec| [spec.model_root(), spec.input_root()]).collect()
         };
         used.get_or_init(roots).contains(root)
     };
@@ -96,11 +94,7 @@ fn with_uploads<T>(
 }
 
 fn lock_uploads(shared: &ApiState) -> MutexGuard<'_, UploadQuotas> {
-    shared
-        .budgets
-        .uploads
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
+    shared.budgets.uploads.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// `PUT /v1/blobs/{sha256}`: stores one chunk.
@@ -165,18 +159,10 @@ struct DecodedManifest {
 impl DecodedManifest {
     fn parse(manifest: &[u8]) -> Option<Self> {
         if let Ok(model) = decode_canonical::<ModelManifest>(manifest) {
-            return Some(Self {
-                root: model.root(),
-                file: model.file,
-                model: Some(model.kind),
-            });
+            return Some(Self { root: model.root(), file: model.file, model: Some(model.kind) });
         }
         let input = decode_canonical::<InputManifest>(manifest).ok()?;
-        Some(Self {
-            root: input.root(),
-            file: input.bundle,
-            model: None,
-        })
+        Some(Self { root: input.root(), file: input.bundle, model: None })
     }
 
     /// Whether the stored file begins like a model. A client can upload any file with a model's
@@ -241,11 +227,7 @@ async fn assemble_file(
     if !missing.is_empty() {
         return Ok(missing);
     }
-    let stored_length = shared
-        .node
-        .blob_length(file.sha256)
-        .await
-        .map_err(access_problem)?;
+    let stored_length = shared.node.blob_length(file.sha256).await.map_err(access_problem)?;
     with_uploads(shared, |uploads, is_used| {
         // A file that is stored already needs no new space, so only its uploaded chunks count.
         if stored_length.is_some() {

@@ -50,9 +50,7 @@ pub(crate) async fn list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResul
             break;
         }
     }
-    Ok(ApiResponse::Json(
-        json!({"schema": "palisade.blocks/1", "blocks": rows}),
-    ))
+    Ok(ApiResponse::Json(json!({"schema": "palisade.blocks/1", "blocks": rows})))
 }
 
 /// Resolves the path parameter to a height. It can be a height, a block id or a unique id prefix.
@@ -88,9 +86,7 @@ pub(crate) async fn certificate(shared: Arc<ApiState>, request: ApiRequest) -> A
     let height = find_height(&shared, &request)?;
     let stored = read_block(&shared, height).await?;
     if request.wants_bytes {
-        return Ok(ApiResponse::Bytes(protocol::codec::encode(
-            &stored.certificate,
-        )));
+        return Ok(ApiResponse::Bytes(protocol::codec::encode(&stored.certificate)));
     }
     let signatures: Vec<Value> = stored
         .certificate
@@ -153,9 +149,7 @@ fn signers(shared: &ApiState, height: Height, certificate: &CommitCertificate) -
     let snapshot = shared.snapshot();
     let set = shared.history.index().validator_set(height).ok().flatten();
     let id_of = |key: &protocol::keys::PublicKey| {
-        let in_set = set
-            .as_ref()
-            .and_then(|set| set.get_by_key(key).map(|member| member.id));
+        let in_set = set.as_ref().and_then(|set| set.get_by_key(key).map(|member| member.id));
         in_set.or_else(|| snapshot.state.key_holder(key))
     };
     certificate

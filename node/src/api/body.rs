@@ -82,11 +82,7 @@ impl BodyBudget {
         if length == 0 {
             return Ok(None);
         }
-        let budget = if has_credentials {
-            &self.signed_kib
-        } else {
-            &self.unsigned_kib
-        };
+        let budget = if has_credentials { &self.signed_kib } else { &self.unsigned_kib };
         let kib = u32::try_from(length.div_ceil(KIB)).unwrap_or(u32::MAX);
         let take = || budget.try_acquire_many(kib).ok();
         let permit = match connection {
@@ -158,16 +154,8 @@ mod tests {
         type Headers<'a> = &'a [(HeaderName, &'a str)];
         let refused: [(&Route, Headers<'_>, &str); 8] = [
             (get, &[(CONTENT_LENGTH, "1")], "api.body_too_large"),
-            (
-                get,
-                &[(TRANSFER_ENCODING, "chunked")],
-                "api.length_required",
-            ),
-            (
-                post,
-                &[(TRANSFER_ENCODING, "chunked")],
-                "api.length_required",
-            ),
+            (get, &[(TRANSFER_ENCODING, "chunked")], "api.length_required"),
+            (post, &[(TRANSFER_ENCODING, "chunked")], "api.length_required"),
             (post, &[], "api.length_required"),
             (post, &[(CONTENT_LENGTH, "99999999")], "api.body_too_large"),
             (post, &[(CONTENT_LENGTH, "x")], "api.bad_request"),
@@ -175,11 +163,7 @@ mod tests {
             (post, &[(CONTENT_LENGTH, "0")], "api.content_type"),
         ];
         for (route, pairs, code) in refused {
-            assert_eq!(
-                check(route, pairs).unwrap_err(),
-                code,
-                "{route:?} {pairs:?}"
-            );
+            assert_eq!(check(route, pairs).unwrap_err(), code, "{route:?} {pairs:?}");
         }
     }
 }

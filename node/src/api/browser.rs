@@ -23,9 +23,8 @@ pub(crate) fn check_origin(route: &Route, headers: &HeaderMap, host: &str) -> Re
     }
     let header = |name: &HeaderName| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
     if let Some(origin) = header(&ORIGIN) {
-        let authority = ["http://", "https://"]
-            .iter()
-            .find_map(|scheme| origin.strip_prefix(scheme));
+        let authority =
+            ["http://", "https://"].iter().find_map(|scheme| origin.strip_prefix(scheme));
         // This also rejects `Origin: null`, which browsers send for sandboxed frames.
         if !authority.is_some_and(|authority| authority.eq_ignore_ascii_case(host)) {
             return Err(Problem::new("api.cross_site", format!("Origin {origin:?}")));
@@ -47,9 +46,7 @@ pub(crate) fn check_content_type(headers: &HeaderMap) -> Result<(), Problem> {
     let (first, second) = (values.next(), values.next());
     let text = first.map_or("", |value| value.to_str().unwrap_or("?"));
     let media_type = text.split(';').next().unwrap_or_default().trim();
-    let is_preflighted = PREFLIGHTED_TYPES
-        .iter()
-        .any(|name| name.eq_ignore_ascii_case(media_type));
+    let is_preflighted = PREFLIGHTED_TYPES.iter().any(|name| name.eq_ignore_ascii_case(media_type));
     if is_preflighted && second.is_none() {
         return Ok(());
     }
@@ -88,10 +85,7 @@ mod tests {
         let same_origin: [&[(&HeaderName, &str)]; 4] = [
             &[],
             &[(&ORIGIN, "http://localhost:8645")],
-            &[
-                (&ORIGIN, "https://LocalHost:8645"),
-                (&FETCH_SITE, "same-origin"),
-            ],
+            &[(&ORIGIN, "https://LocalHost:8645"), (&FETCH_SITE, "same-origin")],
             &[(&FETCH_SITE, "none")],
         ];
         for pairs in same_origin {
@@ -117,11 +111,9 @@ mod tests {
 
     #[test]
     fn simple_content_types_are_rejected() {
-        for content_type in [
-            "application/json",
-            "Application/JSON; charset=utf-8",
-            "application/octet-stream",
-        ] {
+        for content_type in
+            ["application/json", "Application/JSON; charset=utf-8", "application/octet-stream"]
+        {
             assert!(check_content_type(&headers(&[(&CONTENT_TYPE, content_type)])).is_ok());
         }
         for simple in [
@@ -136,10 +128,7 @@ mod tests {
             assert_eq!(refused.code, "api.content_type", "{simple}");
         }
         assert!(check_content_type(&HeaderMap::new()).is_err());
-        let two = [
-            (&CONTENT_TYPE, "application/json"),
-            (&CONTENT_TYPE, "text/plain"),
-        ];
+        let two = [(&CONTENT_TYPE, "application/json"), (&CONTENT_TYPE, "text/plain")];
         assert!(check_content_type(&headers(&two)).is_err());
     }
 }

@@ -62,22 +62,10 @@ pub(crate) fn chain(shared: &Arc<ApiState>, _: &ApiRequest) -> ApiResult {
         amounts.fold(Amount::ZERO, Amount::saturating_add)
     };
     let compartments_by_name = [
-        (
-            "balance",
-            sum(&mut state.accounts.iter().map(|(_, row)| row.balance)),
-        ),
-        (
-            "bonded",
-            sum(&mut state.validators.iter().map(|(_, row)| row.bonded)),
-        ),
-        (
-            "unbonding",
-            sum(&mut state.unbonding.iter().map(|(_, row)| row.amount)),
-        ),
-        (
-            "escrow",
-            sum(&mut state.jobs.iter().map(|(_, row)| row.amounts.held)),
-        ),
+        ("balance", sum(&mut state.accounts.iter().map(|(_, row)| row.balance))),
+        ("bonded", sum(&mut state.validators.iter().map(|(_, row)| row.bonded))),
+        ("unbonding", sum(&mut state.unbonding.iter().map(|(_, row)| row.amount))),
+        ("escrow", sum(&mut state.jobs.iter().map(|(_, row)| row.amounts.held))),
         ("fee_pool", pools.fee_pool),
         ("burned", pools.burned),
     ];
@@ -109,9 +97,7 @@ pub(crate) fn params(shared: &Arc<ApiState>, _: &ApiRequest) -> ApiResult {
         .into_iter()
         .map(|(name, value)| (name.to_owned(), json!(value)))
         .collect();
-    Ok(ApiResponse::Json(
-        json!({"schema": "palisade.params/1", "params": params}),
-    ))
+    Ok(ApiResponse::Json(json!({"schema": "palisade.params/1", "params": params})))
 }
 
 /// `GET /v1/genesis`: the genesis file, byte for byte.

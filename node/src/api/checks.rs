@@ -110,44 +110,24 @@ impl HealthReport {
         ok: bool,
         detail: impl Into<String>,
     ) {
-        self.checks.push(Check {
-            name,
-            scope,
-            ok,
-            code,
-            detail: detail.into(),
-        });
+        self.checks.push(Check { name, scope, ok, code, detail: detail.into() });
     }
 
     fn add_voting_checks(&mut self, shared: &ApiState, snapshot: &ChainSnapshot) {
         use CheckScope::Votes;
         let state = &snapshot.state;
         let has_keys = shared.node.consensus_key().is_some() && shared.node.session_key().is_some();
-        self.add(
-            Votes,
-            "keys",
-            "check.keys",
-            has_keys,
-            "consensus and session key",
-        );
+        self.add(Votes, "keys", "check.keys", has_keys, "consensus and session key");
         let (is_synced, (code, detail)) = (self.sync.is_synced(), self.sync.describe());
         self.add(Votes, "sync", code, is_synced, detail);
         let peers = shared.node.network().peers.len();
-        self.add(
-            Votes,
-            "peers",
-            "check.peers",
-            self.peers_ok,
-            format!("{peers} peers"),
-        );
+        self.add(Votes, "peers", "check.peers", self.peers_ok, format!("{peers} peers"));
         let offset = shared.history.clock_offset_ms();
         let (ok, detail) = peer_checks::check_clock(offset, self.sync.block_ms, is_synced);
         self.add(Votes, "clock", "check.clock", ok, detail);
         let (ok, detail) = peer_checks::check_version(&shared.node.network().peers);
         self.add(Votes, "version", "check.version", ok, detail);
-        let own = shared
-            .validator(snapshot)
-            .and_then(|id| state.validators.get(&id));
+        let own = shared.validator(snapshot).and_then(|id| state.validators.get(&id));
         self.add(
             Votes,
             "registered",
@@ -195,19 +175,13 @@ impl HealthReport {
     fn add_seat_checks(&mut self, shared: &ApiState, snapshot: &ChainSnapshot) {
         use CheckScope::Seats;
         let error = shared.host.sandbox_error.clone();
-        let detail = error
-            .clone()
-            .unwrap_or_else(|| format!("tier {}", shared.host.tier));
+        let detail = error.clone().unwrap_or_else(|| format!("tier {}", shared.host.tier));
         self.add(Seats, "sandbox", "check.sandbox", error.is_none(), detail);
         let error = shared.host.cpu_error.clone();
-        let detail = error
-            .clone()
-            .unwrap_or_else(|| "this processor can run models".to_owned());
+        let detail = error.clone().unwrap_or_else(|| "this processor can run models".to_owned());
         self.add(Seats, "models", "check.models", error.is_none(), detail);
         // Each seat locks a part of the validator's stake until its job ends.
-        let own = shared
-            .validator(snapshot)
-            .and_then(|id| snapshot.state.validators.get(&id));
+        let own = shared.validator(snapshot).and_then(|id| snapshot.state.validators.get(&id));
         let free = own.map(|row| row.free_seat_bond()).unwrap_or_default();
         let seat_bond_min = snapshot.state.params().seat_bond_min;
         self.add(
@@ -221,13 +195,7 @@ impl HealthReport {
         // If the free space cannot be determined, the check passes and shows 0 MiB.
         let has_space = space.is_none_or(|space| space.free >= disk::FREE_SPACE_MIN);
         let free_bytes = space.map_or(0, |space| space.free.0);
-        self.add(
-            Seats,
-            "disk",
-            "check.disk",
-            has_space,
-            format!("{} MiB free", free_bytes >> 20),
-        );
+        self.add(Seats, "disk", "check.disk", has_space, format!("{} MiB free", free_bytes >> 20));
         let draining = shared.draining.load(Ordering::SeqCst);
         self.add(
             Seats,
@@ -240,18 +208,12 @@ impl HealthReport {
 
     /// Whether all checks for voting pass.
     pub(crate) fn can_vote(&self) -> bool {
-        self.checks
-            .iter()
-            .filter(|check| check.scope == CheckScope::Votes)
-            .all(|check| check.ok)
+        self.checks.iter().filter(|check| check.scope == CheckScope::Votes).all(|check| check.ok)
     }
 
     /// Whether all checks for taking seats pass.
     pub(crate) fn can_take_seats(&self) -> bool {
-        self.checks
-            .iter()
-            .filter(|check| check.scope == CheckScope::Seats)
-            .all(|check| check.ok)
+        self.checks.iter().filter(|check| check.scope == CheckScope::Seats).all(|check| check.ok)
     }
 
     /// Whether this node can earn money: it votes and can take seats.
@@ -261,10 +223,7 @@ impl HealthReport {
 
     /// The error code of the first check that failed.
     pub(crate) fn first_failure(&self) -> Option<&'static str> {
-        self.checks
-            .iter()
-            .find(|check| !check.ok)
-            .map(|check| check.code)
+        self.checks.iter().find(|check| !check.ok).map(|check| check.code)
     }
 
     /// All checks as JSON rows.
@@ -281,9 +240,7 @@ impl HealthReport {
 
     /// Scope, name and result of each check, for the metrics.
     pub(crate) fn results(&self) -> impl Iterator<Item = (&'static str, &'static str, bool)> {
-        self.checks
-            .iter()
-            .map(|check| (check.scope.name(), check.name, check.ok))
+        self.checks.iter().map(|check| (check.scope.name(), check.name, check.ok))
     }
 
     /// Names of the checks that keep `/readyz` from returning 200.
@@ -293,10 +250,7 @@ impl HealthReport {
             ("commit_age", self.sync.is_commit_fresh()),
             ("peers", self.peers_ok),
         ];
-        all.into_iter()
-            .filter(|(_, ok)| !ok)
-            .map(|(name, _)| name)
-            .collect()
+        all.into_iter().filter(|(_, ok)| !ok).map(|(name, _)| name).collect()
     }
 }
 
@@ -331,11 +285,8 @@ mod tests {
     /// Goal: for each cause of too little stake, the hint names a remedy that works.
     #[test]
     fn too_little_stake_has_a_remedy_for_each_cause() {
-        let remedy = |state_name| {
-            find_error_code(stake_error_code(state_name, "check.stake"))
-                .unwrap()
-                .hint
-        };
+        let remedy =
+            |state_name| find_error_code(stake_error_code(state_name, "check.stake")).unwrap().hint;
         assert!(remedy("below_min_bond").contains("palisade validator bond"));
         assert!(remedy("gone").contains("palisade --home NEW"));
         assert!(remedy("tombstoned").contains("palisade validator status"));

@@ -15,10 +15,8 @@ pub(crate) fn client(peer: IpAddr, headers: &HeaderMap, trusted: &[IpAddr]) -> I
     if !is_trusted(&peer) {
         return peer;
     }
-    let lines: Vec<&str> = headers
-        .get_all(FORWARDED_FOR)
-        .map(|value| value.to_str().unwrap_or_default())
-        .collect();
+    let lines: Vec<&str> =
+        headers.get_all(FORWARDED_FOR).map(|value| value.to_str().unwrap_or_default()).collect();
     // Each proxy appends the address of its own peer, so the list is read from the right. The first
     // untrusted address is the client, which could have forged all entries further to the left.
     let mut client = peer;

@@ -51,10 +51,7 @@ impl OpenConnections {
         let Some(socket) = self.sockets.get(&id) else {
             return;
         };
-        let no_linger = nix::libc::linger {
-            l_onoff: 1,
-            l_linger: 0,
-        };
+        let no_linger = nix::libc::linger { l_onoff: 1, l_linger: 0 };
         let set = setsockopt(socket, sockopt::Linger, &no_linger);
         let shut = shutdown(socket.as_raw_fd(), Shutdown::Both);
         // Both calls fail if the peer has closed the connection already.
@@ -95,10 +92,7 @@ impl Connections {
         }
         open.sockets.insert(id, duplicate);
         drop(open);
-        Some(Connection {
-            connections: self.clone(),
-            id,
-        })
+        Some(Connection { connections: self.clone(), id })
     }
 
     /// Number of open event streams.
@@ -121,10 +115,7 @@ impl Connections {
 impl Connection {
     /// Returns a cloneable handle, which a streaming response can keep after its handler returns.
     pub(crate) fn handle(&self) -> ConnectionHandle {
-        ConnectionHandle {
-            connections: self.connections.clone(),
-            id: self.id,
-        }
+        ConnectionHandle { connections: self.connections.clone(), id: self.id }
     }
 }
 

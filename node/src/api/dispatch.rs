@@ -61,21 +61,14 @@ struct Rejection {
 
 impl From<Problem> for Rejection {
     fn from(problem: Problem) -> Self {
-        Self {
-            retry_after: (problem.status == 429).then_some(1),
-            problem,
-            allow: None,
-        }
+        Self { retry_after: (problem.status == 429).then_some(1), problem, allow: None }
     }
 }
 
 impl Rejection {
     fn rate_limited(seconds: u64) -> Self {
         let problem = Problem::new("api.rate", format!("wait {seconds} s"));
-        Self {
-            retry_after: Some(seconds),
-            ..problem.into()
-        }
+        Self { retry_after: Some(seconds), ..problem.into() }
     }
 }
 
@@ -98,14 +91,7 @@ pub(crate) async fn dispatch(
     }
     let id = format!("{:016x}", NEXT_REQUEST.fetch_add(1, Ordering::Relaxed));
     let mut route = None;
-    let work = handle(
-        &request,
-        payload,
-        &shared,
-        data.listener,
-        connection.as_ref(),
-        &mut route,
-    );
+    let work = handle(&request, payload, &shared, data.listener, connection.as_ref(), &mut route);
     let result = std::panic::AssertUnwindSafe(work).catch_unwind().await;
     // A panic in a handler becomes a response with status 500.
     let result = result.unwrap_or_else(|_| {
@@ -158,9 +144,7 @@ fn error_response(rejection: Rejection, id: &str, format: ErrorFormat) -> HttpRe
 
 fn with_request_id(mut response: HttpResponse, id: &str) -> HttpResponse {
     if let Ok(value) = id.parse() {
-        response
-            .headers_mut()
-            .insert(HeaderName::from_static("x-request-id"), value);
+        response.headers_mut().insert(HeaderName::from_static("x-request-id"), value);
     }
     response
 }
@@ -195,9 +179,8 @@ async fn handle(
     let bodies = &shared.budgets.bodies;
     let has_credentials = admin_role.is_some() || signature.is_some();
     let _reserved = bodies.reserve(length, has_credentials, connection).await?;
-    let signer = signature
-        .as_ref()
-        .map(|signature| authenticate(signature, route, request, &host, shared));
+    let signer =
+        signature.as_ref().map(|signature| authenticate(signature, route, request, &host, shared));
     let caller = authorize(route, admin_role, signer.transpose()?, &shared.metrics)?;
     let body = body::read(length, payload, connection).await?;
     if let Some(signature) = &signature {
@@ -248,10 +231,8 @@ fn check_target(uri: &Uri, headers: &HeaderMap) -> Result<(), Problem> {
     {
         return bad("the path has an invalid character or segment");
     }
-    let header_bytes: usize = headers
-        .iter()
-        .map(|(name, value)| name.as_str().len() + value.len())
-        .sum();
+    let header_bytes: usize =
+        headers.iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
     if headers.len() > HEADERS_MAX || uri.to_string().len() + header_bytes > HEAD_BYTES_MAX {
         let text = format!("at most {HEADERS_MAX} headers, {HEAD_BYTES_MAX} bytes with the target");
         return Err(Problem::new("api.head_too_large", text));
@@ -291,10 +272,7 @@ fn check_host(
     if names.contains(&host) || authorities.any(|name| name.eq_ignore_ascii_case(&host)) {
         return Ok(host);
     }
-    Err(Problem::new(
-        "api.host",
-        format!("Host {host:?} is not this server"),
-    ))
+    Err(Problem::new("api.host", format!("Host {host:?} is not this server")))
 }
 
 /// The route of a request, and the values of the `{}` segments of its path.
@@ -309,10 +287,7 @@ fn match_route(
         RouteMatch::OtherMethod(methods) => {
             let allow = methods.join(", ");
             let problem = Problem::new("api.method", format!("{path} takes {allow}"));
-            Err(Rejection {
-                allow: Some(allow),
-                ..problem.into()
-            })
+            Err(Rejection { allow: Some(allow), ..problem.into() })
         }
     }
 }

@@ -107,28 +107,16 @@ mod tests {
             state: *state,
         };
         for (phase, state, expected) in [
-            (
-                Phase::Commit(Level::Committee),
-                SeatState::Open,
-                Some("commit"),
-            ),
+            (Phase::Commit(Level::Committee), SeatState::Open, Some("commit")),
             (Phase::Commit(Level::Committee), committed, None),
             (Phase::Reveal(Level::Committee), committed, Some("reveal")),
             (Phase::Reveal(Level::Committee), SeatState::Open, None),
-            (
-                Phase::Reveal(Level::Committee),
-                SeatState::Unavailable,
-                None,
-            ),
+            (Phase::Reveal(Level::Committee), SeatState::Unavailable, None),
             (Phase::Commit(Level::WholeSet), SeatState::Open, None),
             (Phase::Reveal(Level::WholeSet), committed, None),
             (Phase::Settled, committed, None),
         ] {
-            assert_eq!(
-                due_message(phase, &seat(&state)),
-                expected,
-                "{phase:?} {state:?}"
-            );
+            assert_eq!(due_message(phase, &seat(&state)), expected, "{phase:?} {state:?}");
         }
     }
 }

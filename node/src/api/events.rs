@@ -48,10 +48,7 @@ fn field_json(name: &str, field: Field) -> Value {
         Field::Number(number) => json!(number),
         Field::Text(text) => json!(text),
         Field::Null => Value::Null,
-        Field::List(items) => items
-            .into_iter()
-            .map(|item| field_json(name, item))
-            .collect(),
+        Field::List(items) => items.into_iter().map(|item| field_json(name, item)).collect(),
     }
 }
 
@@ -90,10 +87,7 @@ pub(crate) fn stream(shared: &Arc<ApiState>, request: &ApiRequest) -> ApiResult 
         Some(Some(id)) if id.height == Height::ZERO => (Height::ZERO, 0),
         Some(Some(id)) => (id.height.previous(), id.index.saturating_add(1)),
         Some(None) => {
-            return Err(Problem::new(
-                "api.bad_request",
-                "Last-Event-ID must be <height>-<index>",
-            ));
+            return Err(Problem::new("api.bad_request", "Last-Event-ID must be <height>-<index>"));
         }
         None => (newest, 0),
     };
@@ -134,25 +128,15 @@ fn requested_domains(request: &ApiRequest) -> Result<Option<BTreeSet<&'static st
         return Ok(None);
     };
     let domain = |name: &str| {
-        let known = Domain::ALL
-            .iter()
-            .map(|domain| domain.name())
-            .find(|known| *known == name);
+        let known = Domain::ALL.iter().map(|domain| domain.name()).find(|known| *known == name);
         known.ok_or_else(|| Problem::new("api.bad_request", format!("unknown topic {name}")))
     };
-    topics
-        .split(',')
-        .map(domain)
-        .collect::<Result<_, _>>()
-        .map(Some)
+    topics.split(',').map(domain).collect::<Result<_, _>>().map(Some)
 }
 
 fn parse_event_id(text: &str) -> Option<EventId> {
     let (height, index) = text.split_once('-')?;
-    Some(EventId {
-        height: Height(height.parse().ok()?),
-        index: index.parse().ok()?,
-    })
+    Some(EventId { height: Height(height.parse().ok()?), index: index.parse().ok()? })
 }
 
 impl EventStream {
@@ -163,8 +147,7 @@ impl EventStream {
         };
         if self.queued_height.next() < oldest {
             let data = json!({"from": self.queued_height.next().0, "to": oldest.previous().0});
-            self.queue
-                .push_back(Bytes::from(format!("event: gap\ndata: {data}\n\n")));
+            self.queue.push_back(Bytes::from(format!("event: gap\ndata: {data}\n\n")));
             self.queued_height = oldest.previous();
             self.skip = 0;
         }
@@ -175,8 +158,7 @@ impl EventStream {
     /// followed another chain.
     fn report_behind(&mut self, newest: Height) {
         let data = json!({"newest": newest.0});
-        self.queue
-            .push_back(Bytes::from(format!("event: behind\ndata: {data}\n\n")));
+        self.queue.push_back(Bytes::from(format!("event: behind\ndata: {data}\n\n")));
     }
 
     /// The next part of the response; `None` if the node stops.
@@ -210,20 +192,12 @@ impl EventStream {
             }
             for (index, event) in (0_u32..).zip(entry.events.iter()) {
                 let domain = event.domain().name();
-                let wanted = self
-                    .domains
-                    .as_ref()
-                    .is_none_or(|wanted| wanted.contains(domain));
+                let wanted = self.domains.as_ref().is_none_or(|wanted| wanted.contains(domain));
                 if wanted && index >= self.skip {
-                    let id = EventId {
-                        height: entry.height,
-                        index,
-                    };
+                    let id = EventId { height: entry.height, index };
                     let data = event_json(id, event);
-                    let text = format!(
-                        "id: {}-{index}\nevent: {domain}\ndata: {data}\n\n",
-                        entry.height
-                    );
+                    let text =
+                        format!("id: {}-{index}\nevent: {domain}\ndata: {data}\n\n", entry.height);
                     self.queue.push_back(Bytes::from(text));
                 }
             }
@@ -239,13 +213,7 @@ mod tests {
 
     #[test]
     fn event_ids_are_parsed() {
-        assert_eq!(
-            parse_event_id("12-3"),
-            Some(EventId {
-                height: Height(12),
-                index: 3
-            })
-        );
+        assert_eq!(parse_event_id("12-3"), Some(EventId { height: Height(12), index: 3 }));
         for bad in ["", "12", "-1-2", "a-b", "1-2-3", "1-"] {
             assert_eq!(parse_event_id(bad), None, "{bad}");
         }

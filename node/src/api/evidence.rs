@@ -18,9 +18,7 @@ use crate::problem::Problem;
 pub(crate) fn list(shared: &Arc<ApiState>, _: &ApiRequest) -> ApiResult {
     let all = shared.history.index().evidence()?;
     let rows: Vec<Value> = all.iter().map(evidence_json).collect();
-    Ok(ApiResponse::Json(
-        json!({"schema": "palisade.evidence/1", "evidence": rows}),
-    ))
+    Ok(ApiResponse::Json(json!({"schema": "palisade.evidence/1", "evidence": rows})))
 }
 
 fn evidence_json(row: &IndexedEvidence) -> Value {
@@ -66,22 +64,12 @@ pub(crate) async fn raw(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult
 pub(crate) fn slashes(shared: &Arc<ApiState>, _: &ApiRequest) -> ApiResult {
     let all = shared.history.index().slashes()?;
     let rows: Vec<Value> = all.iter().filter_map(slash_json).collect();
-    Ok(ApiResponse::Json(
-        json!({"schema": "palisade.slashes/1", "slashes": rows}),
-    ))
+    Ok(ApiResponse::Json(json!({"schema": "palisade.slashes/1", "slashes": rows})))
 }
 
 /// A `Slashed` event as JSON; `None` for any other event.
 fn slash_json(slash: &IndexedEvent) -> Option<Value> {
-    let Event::Slashed {
-        validator,
-        offence,
-        amount,
-        burned,
-        job,
-        ..
-    } = &slash.event
-    else {
+    let Event::Slashed { validator, offence, amount, burned, job, .. } = &slash.event else {
         return None;
     };
     Some(json!({

@@ -39,9 +39,7 @@ pub(crate) async fn pay(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult
     let from = key.public().address();
     let snapshot = shared.snapshot();
     // The fallback applies only while the node is stopping and its mempool no longer responds.
-    let nonce = next_nonce(&shared, from)
-        .await
-        .unwrap_or(snapshot.state.account(&from).nonce);
+    let nonce = next_nonce(&shared, from).await.unwrap_or(snapshot.state.account(&from).nonce);
     let mut tx = Tx {
         version: TX_VERSION,
         key_kind: KeyKind::Wallet,
@@ -57,12 +55,12 @@ pub(crate) async fn pay(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult
     tx.fee = Signed::sign(tx.clone(), &key, &shared.chain.id).fee_min();
     let signed = Signed::sign(tx, &key, &shared.chain.id);
     let id = signed.tx_id(&shared.chain.id);
-    txs::submit_to_mempool(&shared, signed)
-        .await
-        .map_err(|problem| match problem.code.as_str() {
+    txs::submit_to_mempool(&shared, signed).await.map_err(|problem| {
+        match problem.code.as_str() {
             "tx.insufficient_balance" => Problem::new("faucet.empty", problem.detail),
             _ => problem,
-        })?;
+        }
+    })?;
     Ok(ApiResponse::Accepted(json!({
         "schema": "palisade.faucet/1", "id": id.to_string(), "amount": AMOUNT.to_string(),
         "to": to.to_string(),

@@ -31,10 +31,7 @@ impl IdRange {
             let rest = digit.repeat(ID_DIGITS - text.len());
             format!("{text}{rest}").parse().ok()
         };
-        Some(Self {
-            first: padded("0")?,
-            last: padded("f")?,
-        })
+        Some(Self { first: padded("0")?, last: padded("f")? })
     }
 
     /// Parses a prefix. A malformed prefix is reported with `error_code`, such as `job.unknown`.
@@ -78,11 +75,7 @@ pub(crate) fn unique_match<T: Copy + ToString>(
 /// The error for a prefix that several ids share.
 fn ambiguous(text: &str, ids: &[String]) -> Problem {
     let listed = ids.get(..LISTED_MAX).unwrap_or(ids).join(", ");
-    let more = if ids.len() > LISTED_MAX {
-        " and more"
-    } else {
-        ""
-    };
+    let more = if ids.len() > LISTED_MAX { " and more" } else { "" };
     Problem::new("id.ambiguous", format!("{text} matches {listed}{more}"))
 }
 

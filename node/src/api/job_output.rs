@@ -46,9 +46,7 @@ pub(crate) async fn output(shared: Arc<ApiState>, request: ApiRequest) -> ApiRes
         .events
         .iter()
         .filter_map(|entry| match &entry.event {
-            Event::Revealed {
-                result_root, tx, ..
-            } if *result_root == agreed_root => Some(*tx),
+            Event::Revealed { result_root, tx, .. } if *result_root == agreed_root => Some(*tx),
             _ => None,
         })
         .collect();
@@ -145,10 +143,7 @@ mod tests {
             submitted: Height(1),
             deadline: Height(9),
             amounts: Default::default(),
-            seats: vec![SeatHolder {
-                validator: ValidatorId::ZERO,
-                session_pk: holder,
-            }],
+            seats: vec![SeatHolder { validator: ValidatorId::ZERO, session_pk: holder }],
         };
         let mut indexed = IndexedJob::default();
         let id = JobId::ZERO;
@@ -160,19 +155,12 @@ mod tests {
             assert_eq!(code(Role::Client, Some(party), &indexed), None);
         }
         assert_eq!(code(Role::Auditor, Some(other), &indexed), None);
-        let refused = [
-            (Role::Client, Some(other), "auth.role"),
-            (Role::Anyone, None, "auth.required"),
-        ];
+        let refused =
+            [(Role::Client, Some(other), "auth.role"), (Role::Anyone, None, "auth.required")];
         for (role, key, expected) in refused {
             assert_eq!(code(role, key, &indexed).as_deref(), Some(expected));
         }
-        let event = Event::Escalated {
-            job: id,
-            attempt: 0,
-            first_seat: 1,
-            voters: Vec::new(),
-        };
+        let event = Event::Escalated { job: id, attempt: 0, first_seat: 1, voters: Vec::new() };
         let height = Height(5);
         let id = EventId { height, index: 0 };
         indexed.events.push(IndexedEvent { id, event });

@@ -41,9 +41,7 @@ pub(crate) fn estimate(shared: &Arc<ApiState>, request: &ApiRequest) -> ApiResul
         let text = format!("fuel_limit {fuel}, 1 to {} allowed", params.job_fuel_max);
         return Err(Problem::new("api.bad_request", text));
     }
-    let bytes_max = params
-        .model_bytes_max
-        .saturating_add(params.input_bytes_max);
+    let bytes_max = params.model_bytes_max.saturating_add(params.input_bytes_max);
     if body.file_bytes > bytes_max {
         let text = format!("file_bytes {}, 0 to {bytes_max} allowed", body.file_bytes);
         return Err(Problem::new("api.bad_request", text));
@@ -56,9 +54,8 @@ pub(crate) fn estimate(shared: &Arc<ApiState>, request: &ApiRequest) -> ApiResul
         return Err(Problem::new("job.too_few_validators", text));
     }
     let commit_blocks = params.commit_window_blocks(params.work(fuel, body.file_bytes));
-    let job_blocks = commit_blocks
-        .saturating_add(params.draw_delay_blocks)
-        .saturating_add(params.reveal_blocks);
+    let job_blocks =
+        commit_blocks.saturating_add(params.draw_delay_blocks).saturating_add(params.reveal_blocks);
     Ok(ApiResponse::Json(json!({
         "schema": "palisade.job-price/1", "fuel_limit": fuel.0, "k": k,
         "seat_reward": params.seat_reward(fuel).to_string(),

@@ -30,22 +30,16 @@ use crate::receipt::Receipt;
 /// next one.
 pub(crate) fn list(shared: &Arc<ApiState>, request: &ApiRequest) -> ApiResult {
     let after = request.query.get("after").map(|text| text.parse());
-    let after = after
-        .transpose()
-        .map_err(|_| Problem::new("api.bad_request", "?after is not a job id"))?;
+    let after =
+        after.transpose().map_err(|_| Problem::new("api.bad_request", "?after is not a job id"))?;
     let limit = request.page_limit()?;
     let index = shared.history.index();
     let mut ids = index.jobs(after.as_ref(), limit.saturating_add(1))?;
     let has_more = ids.len() > limit;
     ids.truncate(limit);
-    let rows: Vec<Value> = ids
-        .iter()
-        .filter_map(|id| job_json(shared, id).ok())
-        .collect();
+    let rows: Vec<Value> = ids.iter().filter_map(|id| job_json(shared, id).ok()).collect();
     let next = ids.last().filter(|_| has_more).map(ToString::to_string);
-    Ok(ApiResponse::Json(
-        json!({"schema": "palisade.jobs/1", "jobs": rows, "after": next}),
-    ))
+    Ok(ApiResponse::Json(json!({"schema": "palisade.jobs/1", "jobs": rows, "after": next})))
 }
 
 /// Parses the id of a job, or finds the job whose id has this unique prefix.
@@ -56,10 +50,7 @@ pub(super) fn find_job_id(shared: &ApiState, text: &str) -> Result<JobId, Proble
     }
     let (first, last) = (JobId(range.first), JobId(range.last));
     // The extra match lets the error for an ambiguous prefix say that its list is incomplete.
-    let matches = shared
-        .history
-        .index()
-        .jobs_between(&first, &last, LISTED_MAX + 1)?;
+    let matches = shared.history.index().jobs_between(&first, &last, LISTED_MAX + 1)?;
     unique_match(text, matches)?.ok_or_else(|| Problem::new("job.unknown", text))
 }
 
@@ -116,11 +107,7 @@ fn head_json(
 ) -> Value {
     let spec = request.map(|request| &request.spec);
     let seats = (0_u16..).zip(&head.seats).filter_map(|(number, _)| {
-        let seat_ref = SeatRef {
-            job: *id,
-            attempt: head.attempt,
-            seat: number,
-        };
+        let seat_ref = SeatRef { job: *id, attempt: head.attempt, seat: number };
         Some((number, state.seats.get(&seat_ref)?))
     });
     let seats: Vec<(u16, &Seat)> = seats.collect();
@@ -205,14 +192,9 @@ fn seat_json(number: u16, seat: &Seat, moniker: Option<String>, paid: Amount) ->
 pub(crate) fn events(shared: &Arc<ApiState>, request: &ApiRequest) -> ApiResult {
     let id = find_job_id(shared, request.path_param(0))?;
     let history = shared.history.job(&id)?;
-    let events: Vec<Value> = history
-        .events
-        .iter()
-        .map(|entry| event_json(entry.id, &entry.event))
-        .collect();
-    Ok(ApiResponse::Json(
-        json!({"schema": "palisade.job-events/1", "events": events}),
-    ))
+    let events: Vec<Value> =
+        history.events.iter().map(|entry| event_json(entry.id, &entry.event)).collect();
+    Ok(ApiResponse::Json(json!({"schema": "palisade.job-events/1", "events": events})))
 }
 
 /// `GET /v1/jobs/{id}/receipt`: the receipt file, as `palisade verify receipt` reads it.

@@ -47,14 +47,8 @@ pub(crate) struct ApiMetrics {
 const SIGNATURE_FAILURES: [&str; 4] = ["bad_signature", "expired", "form", "replay"];
 const SYNC_STATES: [&str; 3] = ["synced", "syncing", "stalled"];
 /// The values of `Validator::state_name`.
-const VALIDATOR_STATES: [&str; 6] = [
-    "active",
-    "jailed",
-    "tombstoned",
-    "gone",
-    "activating",
-    "below_min_bond",
-];
+const VALIDATOR_STATES: [&str; 6] =
+    ["active", "jailed", "tombstoned", "gone", "activating", "below_min_bond"];
 
 fn gauge_vec(
     registry: &Registry,
@@ -143,11 +137,7 @@ impl ApiMetrics {
                 "1 for the current sync state of this node",
                 &["state"],
             )?,
-            lag: int_gauge(
-                registry,
-                "palisade_consensus_height_lag",
-                "Blocks behind the peers",
-            )?,
+            lag: int_gauge(registry, "palisade_consensus_height_lag", "Blocks behind the peers")?,
             halted: gauge_vec(
                 registry,
                 "palisade_halted",
@@ -175,11 +165,7 @@ impl ApiMetrics {
                 Opts::new("palisade_staking_stake_upal", "Bonded stake by state"),
                 &["state"],
             )?,
-            escrow: gauge(
-                registry,
-                "palisade_escrow_locked_upal",
-                "Money held in escrow",
-            )?,
+            escrow: gauge(registry, "palisade_escrow_locked_upal", "Money held in escrow")?,
             supply_ok: int_gauge(
                 registry,
                 "palisade_economy_supply_invariant_ok",
@@ -221,30 +207,21 @@ impl ApiMetrics {
     /// Counts an answered request. Unknown methods share one label, which bounds the cardinality.
     pub(crate) fn count_request(&self, method: &str, route: &str, status: u16, duration: Duration) {
         const METHODS: [&str; 4] = ["GET", "POST", "PUT", "DELETE"];
-        let method = METHODS
-            .into_iter()
-            .find(|known| *known == method)
-            .unwrap_or("other");
+        let method = METHODS.into_iter().find(|known| *known == method).unwrap_or("other");
         let class = match status {
             200..300 => "2xx",
             300..400 => "3xx",
             400..500 => "4xx",
             _ => "5xx",
         };
-        self.requests
-            .with_label_values(&[method, route, class])
-            .inc();
-        self.request_seconds
-            .with_label_values(&[route])
-            .observe(duration.as_secs_f64());
+        self.requests.with_label_values(&[method, route, class]).inc();
+        self.request_seconds.with_label_values(&[route]).observe(duration.as_secs_f64());
     }
 
     /// Counts an authorization decision, by the highest role of the caller.
     pub(crate) fn count_caller(&self, role: Role, is_allowed: bool) {
         let outcome = if is_allowed { "allowed" } else { "forbidden" };
-        self.auth_requests
-            .with_label_values(&[role.name(), outcome])
-            .inc();
+        self.auth_requests.with_label_values(&[role.name(), outcome]).inc();
     }
 
     /// Counts an error code that reports a rejected signature, and ignores all other codes.
@@ -268,15 +245,11 @@ impl ApiMetrics {
         report: &HealthReport,
     ) {
         for (scope, check, ok) in report.results() {
-            self.checks
-                .with_label_values(&[scope, check])
-                .set(i64::from(ok));
+            self.checks.with_label_values(&[scope, check]).set(i64::from(ok));
         }
         let sync = report.sync.to_json();
         for state in SYNC_STATES {
-            self.sync
-                .with_label_values(&[state])
-                .set(i64::from(sync["state"] == state));
+            self.sync.with_label_values(&[state]).set(i64::from(sync["state"] == state));
         }
         self.lag.set(sync["lag"].as_i64().unwrap_or(i64::MAX));
         let role = format!("{:?}", shared.config.node.role).to_lowercase();
@@ -286,8 +259,7 @@ impl ApiMetrics {
             .set(1);
         self.block_time
             .set(to_float(shared.chain.genesis.params.idle_block_interval_ms.0) / 1000.0);
-        self.streams
-            .set(i64::try_from(shared.budgets.connections.streams()).unwrap_or(i64::MAX));
+        self.streams.set(i64::try_from(shared.budgets.connections.streams()).unwrap_or(i64::MAX));
         self.update_ledger_gauges(snapshot);
         if let Ok(space) = disk::space(&shared.host.data) {
             self.disk_free.set(to_float(space.free.0));
@@ -297,8 +269,7 @@ impl ApiMetrics {
             let own = shared.validator(snapshot);
             let is_own = |key: &PublicKey| own.is_some() && snapshot.state.key_holder(key) == own;
             let missed = shared.history.missed_recently(is_own);
-            self.missed_blocks
-                .set(i64::try_from(missed).unwrap_or(i64::MAX));
+            self.missed_blocks.set(i64::try_from(missed).unwrap_or(i64::MAX));
         }
     }
 
@@ -314,13 +285,10 @@ impl ApiMetrics {
             self.validators.with_label_values(&[name]).set(count);
             self.stake.with_label_values(&[name]).set(to_float(stake));
         }
-        let held = state.jobs.iter().fold(0_u64, |sum, (_, job)| {
-            sum.saturating_add(job.amounts.held.0)
-        });
+        let held =
+            state.jobs.iter().fold(0_u64, |sum, (_, job)| sum.saturating_add(job.amounts.held.0));
         self.escrow.set(to_float(held));
-        let is_conserved = state
-            .total_money()
-            .is_ok_and(|total| total == state.pools().supply);
+        let is_conserved = state.total_money().is_ok_and(|total| total == state.pools().supply);
         self.supply_ok.set(i64::from(is_conserved));
     }
 }

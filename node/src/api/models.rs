@@ -78,11 +78,7 @@ impl ModelList {
                 tracing::warn!(%problem, "models_list_not_shortened");
             }
         }
-        Self {
-            file,
-            roots: Mutex::new(roots),
-            summaries: Mutex::default(),
-        }
+        Self { file, roots: Mutex::new(roots), summaries: Mutex::default() }
     }
 
     fn roots(&self) -> MutexGuard<'_, BTreeSet<Digest>> {
@@ -93,10 +89,7 @@ impl ModelList {
     pub(crate) fn add(&self, root: Digest) -> io::Result<()> {
         let mut roots = self.roots();
         if !roots.contains(&root) {
-            let mut file = OpenOptions::new()
-                .create(true)
-                .append(true)
-                .open(&self.file)?;
+            let mut file = OpenOptions::new().create(true).append(true).open(&self.file)?;
             writeln!(file, "{root}")?;
             file.sync_data()?;
             roots.insert(root);
@@ -137,12 +130,7 @@ impl ModelList {
     /// are considered, and evicted ones among them are left out.
     pub(super) fn stored_in(&self, range: &IdRange, storage: &StorageHandle) -> Vec<Digest> {
         let range = range.first..=range.last;
-        let roots: BTreeSet<Digest> = self
-            .roots()
-            .range(range)
-            .take(LISTED_MAX)
-            .copied()
-            .collect();
+        let roots: BTreeSet<Digest> = self.roots().range(range).take(LISTED_MAX).copied().collect();
         let stored = roots.into_iter().filter(|root| !is_evicted(storage, *root));
         stored.collect()
     }
@@ -199,9 +187,7 @@ pub(crate) async fn list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResul
     let listed = run_blocking(move || {
         let (model_list, storage) = (&shared.model_list, shared.node.storage());
         let (roots, more) = model_list.page(after, limit, |root| is_evicted(storage, root));
-        let rows = roots
-            .iter()
-            .filter_map(|root| model_list.cached_summary(*root, storage));
+        let rows = roots.iter().filter_map(|root| model_list.cached_summary(*root, storage));
         let rows: Vec<Value> = rows.collect();
         let next = roots.last().filter(|_| more).map(ToString::to_string);
         json!({"schema": "palisade.models/1", "models": rows, "after": next})
@@ -295,10 +281,7 @@ mod tests {
         assert!(paged.iter().eq(all.iter().skip(1)));
 
         let last = paged.pop().unwrap();
-        assert_eq!(
-            model_list.page(None, 1, |root| root != last),
-            (vec![last], false)
-        );
+        assert_eq!(model_list.page(None, 1, |root| root != last), (vec![last], false));
         assert_eq!(model_list.roots().len(), 1);
         model_list.add(evicted).unwrap();
         assert_eq!(model_list.page(None, 1, |_| false), (vec![evicted], true));

@@ -113,13 +113,8 @@ fn validator_connections(set: &ValidatorSet, ids: impl Iterator<Item = Validator
     let ids: Vec<ValidatorId> = ids.collect();
     let (direct, not_reached): (Vec<&ValidatorEntry>, Vec<&ValidatorEntry>) =
         set.members().iter().partition(|m| ids.contains(&m.id));
-    let power = direct
-        .iter()
-        .fold(0_u64, |sum, m| sum.saturating_add(m.power));
-    let not_reached: Vec<String> = not_reached
-        .iter()
-        .map(|member| member.id.to_text())
-        .collect();
+    let power = direct.iter().fold(0_u64, |sum, m| sum.saturating_add(m.power));
+    let not_reached: Vec<String> = not_reached.iter().map(|member| member.id.to_text()).collect();
     json!({
         "total": set.len(), "reached": direct.len(), "not_reached": not_reached,
         "reached_power": power.to_string(), "total_power": set.total_power().to_string(),
@@ -159,15 +154,9 @@ mod tests {
         let found = validator_connections(&set, [id(1), id(9), id(3), id(3)].into_iter());
         assert_eq!((&found["total"], &found["reached"]), (&json!(3), &json!(2)));
         assert_eq!(found["not_reached"], json!([id(2).to_text()]));
-        assert_eq!(
-            (&found["reached_power"], &found["total_power"]),
-            (&json!("40"), &json!("60"))
-        );
+        assert_eq!((&found["reached_power"], &found["total_power"]), (&json!("40"), &json!("60")));
         let alone = validator_connections(&ValidatorSet::default(), std::iter::empty());
-        assert_eq!(
-            (&alone["total"], &alone["not_reached"]),
-            (&json!(0), &json!([]))
-        );
+        assert_eq!((&alone["total"], &alone["not_reached"]), (&json!(0), &json!([])));
     }
 
     #[test]

@@ -33,11 +33,7 @@ impl ApiState {
 
     fn update_capacity(&self) {
         let is_closed = self.draining.load(Ordering::SeqCst) || self.is_disk_nearly_full();
-        let capacity = if is_closed {
-            Capacity::Closed
-        } else {
-            Capacity::Open
-        };
+        let capacity = if is_closed { Capacity::Closed } else { Capacity::Open };
         self.node.set_capacity(capacity);
     }
 

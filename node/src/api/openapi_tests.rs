@@ -38,13 +38,9 @@ fn parameter_name(segment: &str) -> Option<&str> {
 
 /// Converts a path to the notation of the route table, which has `{}` for each parameter.
 fn path_pattern(path: &str) -> String {
-    let segments = path.split('/').map(|segment| {
-        if parameter_name(segment).is_some() {
-            "{}"
-        } else {
-            segment
-        }
-    });
+    let segments = path
+        .split('/')
+        .map(|segment| if parameter_name(segment).is_some() { "{}" } else { segment });
     segments.collect::<Vec<&str>>().join("/")
 }
 

@@ -87,10 +87,7 @@ pub(crate) async fn block_list(shared: Arc<ApiState>, request: ApiRequest) -> Ap
 
 pub(crate) async fn block(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     // The page needs the block as JSON, whatever the `Accept` header asks for.
-    let request = ApiRequest {
-        wants_bytes: false,
-        ..request
-    };
+    let request = ApiRequest { wants_bytes: false, ..request };
     let block = document(blocks::show(shared.clone(), request.clone()).await)?;
     let height = number(&block, "height");
     let set = shared.history.index().validator_set(Height(height))?;

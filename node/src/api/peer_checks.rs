@@ -46,10 +46,7 @@ pub(super) fn check_version(peers: &[PeerInfo]) -> (bool, String) {
 }
 
 fn compare_releases(own_release: u64, peer_releases: &[u64]) -> (bool, String) {
-    let newer = peer_releases
-        .iter()
-        .filter(|release| **release > own_release)
-        .count();
+    let newer = peer_releases.iter().filter(|release| **release > own_release).count();
     let detail = format!(
         "{newer} of {} validators among the peers run a newer release",
         peer_releases.len()
@@ -70,10 +67,7 @@ mod tests {
     #[test]
     fn clock_lag_and_lead_are_distinguished() {
         assert!(check_clock(0, 500, true).0);
-        assert!(
-            check_clock(-900, 500, true).0,
-            "a block takes a while to be decided"
-        );
+        assert!(check_clock(-900, 500, true).0, "a block takes a while to be decided");
         let (ok, detail) = check_clock(400, 500, true);
         assert!(!ok && detail.contains("behind"), "{detail}");
         let (ok, detail) = check_clock(-60_000, 500, true);

@@ -23,9 +23,7 @@ pub(super) fn credible_tip(peers: &[PeerInfo], set: &ValidatorSet) -> Height {
             *claimed = peer.tip.height.max(*claimed);
         }
     }
-    let claims = claims
-        .into_iter()
-        .filter_map(|(id, tip)| Some((tip, set.get(&id)?.power)));
+    let claims = claims.into_iter().filter_map(|(id, tip)| Some((tip, set.get(&id)?.power)));
     tip_by_power(claims.collect(), set.total_power()).unwrap_or_else(|| {
         // Seeds do not follow the chain.
         let peers = peers.iter().filter(|peer| peer.role != Role::Seed);
@@ -63,9 +61,7 @@ pub(super) fn percent_below_quorum(
 fn reachable_power(peers: &[PeerInfo], set: &ValidatorSet, own: Option<ValidatorId>) -> u64 {
     let peers = peers.iter().filter_map(|peer| peer.validator);
     let ids: BTreeSet<ValidatorId> = peers.chain(own).collect();
-    ids.iter()
-        .filter_map(|id| Some(set.get(id)?.power))
-        .fold(0, u64::saturating_add)
+    ids.iter().filter_map(|id| Some(set.get(id)?.power)).fold(0, u64::saturating_add)
 }
 
 /// Whether a peer has proved that it belongs to this node's validator, and so is its sentry.

@@ -75,9 +75,7 @@ fn take<K: Clone + Eq + Hash, C: Clock>(limiter: &Limiter<K, C>, key: &K) -> Res
     limiter.check_key(key).map_err(|not_until| {
         let wait = not_until.wait_time_from(limiter.clock().now());
         // Round up to whole seconds, the unit of `Retry-After`.
-        wait.saturating_add(Duration::from_millis(999))
-            .as_secs()
-            .max(1)
+        wait.saturating_add(Duration::from_millis(999)).as_secs().max(1)
     })
 }
 

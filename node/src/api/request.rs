@@ -47,9 +47,7 @@ impl ApiRequest {
         index: usize,
         error_code: &str,
     ) -> Result<T, Problem> {
-        self.path_param(index)
-            .parse()
-            .map_err(|_| Problem::new(error_code, self.path_param(index)))
+        self.path_param(index).parse().map_err(|_| Problem::new(error_code, self.path_param(index)))
     }
 
     /// Parses a number in the query, from 0 to 2^63 - 1. Returns `default` if `key` is missing.
@@ -110,9 +108,7 @@ mod tests {
     #[test]
     fn queries_are_percent_decoded() {
         let query = parse_query("topics=jobs%2cchain&&%61=%C3%A4+1&b").unwrap();
-        let pairs = query
-            .iter()
-            .map(|(key, value)| (key.as_str(), value.as_str()));
+        let pairs = query.iter().map(|(key, value)| (key.as_str(), value.as_str()));
         let expected = [("a", "ä+1"), ("b", ""), ("topics", "jobs,chain")];
         assert!(pairs.eq(expected), "{query:?}");
         for bad in ["a=%", "a=1%2", "a=%zz", "%%41=1", "a=%ff"] {

@@ -52,14 +52,13 @@ impl ApiResponse {
         let mut response = match self {
             Self::Json(value) => json(StatusCode::OK, &value),
             Self::Accepted(value) => json(StatusCode::ACCEPTED, &value),
-            Self::Status(status, value) => json(
-                StatusCode::from_u16(status).unwrap_or(StatusCode::OK),
-                &value,
-            ),
+            Self::Status(status, value) => {
+                json(StatusCode::from_u16(status).unwrap_or(StatusCode::OK), &value)
+            }
             Self::Created => HttpResponse::Created().finish(),
-            Self::Bytes(bytes) => HttpResponse::Ok()
-                .content_type("application/octet-stream")
-                .body(bytes),
+            Self::Bytes(bytes) => {
+                HttpResponse::Ok().content_type("application/octet-stream").body(bytes)
+            }
             Self::Text(content_type, text) => {
                 HttpResponse::Ok().content_type(content_type).body(text)
             }
@@ -68,9 +67,9 @@ impl ApiResponse {
                 .content_type(asset.content_type)
                 .insert_header((CACHE_CONTROL, "public, max-age=31536000, immutable"))
                 .body(asset.text),
-            Self::SeeOther(path) => HttpResponse::SeeOther()
-                .insert_header((LOCATION, path))
-                .finish(),
+            Self::SeeOther(path) => {
+                HttpResponse::SeeOther().insert_header((LOCATION, path)).finish()
+            }
             Self::Stream(response) => response,
         };
         add_common_headers(&mut response);
@@ -79,9 +78,7 @@ impl ApiResponse {
 }
 
 fn json(status: StatusCode, value: &Value) -> HttpResponse {
-    HttpResponse::build(status)
-        .content_type("application/json")
-        .body(value.to_string())
+    HttpResponse::build(status).content_type("application/json").body(value.to_string())
 }
 
 fn page(status: StatusCode, html: String) -> HttpResponse {
@@ -125,10 +122,7 @@ pub(crate) fn error(
     if problem.status == 401 {
         let headers = response.headers_mut();
         let accept = HeaderName::from_static("accept-signature");
-        headers.insert(
-            accept,
-            HeaderValue::from_static(crate::auth::ACCEPT_SIGNATURE),
-        );
+        headers.insert(accept, HeaderValue::from_static(crate::auth::ACCEPT_SIGNATURE));
         headers.insert(WWW_AUTHENTICATE, HeaderValue::from_static("Signature"));
     }
     add_common_headers(&mut response);
@@ -144,8 +138,6 @@ fn add_common_headers(response: &mut HttpResponse) {
     set("x-content-type-options", "nosniff");
     set("referrer-policy", "no-referrer");
     if !response.headers().contains_key(CACHE_CONTROL) {
-        response
-            .headers_mut()
-            .insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+        response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     }
 }

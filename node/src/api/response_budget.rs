@@ -33,9 +33,7 @@ pub(crate) struct ResponseBudget {
 
 impl Default for ResponseBudget {
     fn default() -> Self {
-        Self {
-            unsent_kib: Arc::new(Semaphore::new(UNSENT_BYTES_MAX / KIB)),
-        }
+        Self { unsent_kib: Arc::new(Semaphore::new(UNSENT_BYTES_MAX / KIB)) }
     }
 }
 
@@ -74,23 +72,17 @@ impl ResponseBudget {
         };
         let permit = self.reserve(length, connection).await?;
         let connection = connection.cloned();
-        Ok(
-            response.map_body(move |_, body| match body.try_into_bytes() {
-                Ok(remaining) => {
-                    if let Some(connection) = &connection {
-                        connection.sending();
-                    }
-                    BoxBody::new(ChunkedBody {
-                        remaining,
-                        connection,
-                        _permit: permit,
-                    })
+        Ok(response.map_body(move |_, body| match body.try_into_bytes() {
+            Ok(remaining) => {
+                if let Some(connection) = &connection {
+                    connection.sending();
                 }
-                // The conversion fails only for a streamed body, which needs no budget, so the
-                // permit is dropped.
-                Err(body) => body,
-            }),
-        )
+                BoxBody::new(ChunkedBody { remaining, connection, _permit: permit })
+            }
+            // The conversion fails only for a streamed body, which needs no budget, so the
+            // permit is dropped.
+            Err(body) => body,
+        }))
     }
 }
 
@@ -139,10 +131,7 @@ mod tests {
     /// Goal: unread responses are bounded, and reading or dropping them releases their budget.
     #[test]
     fn unread_responses_are_bounded() {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_time()
-            .build()
-            .unwrap();
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
         runtime.block_on(async {
             let budget = ResponseBudget::default();
             let long = || HttpResponse::Ok().body(vec![7_u8; 1 << 20]);

@@ -292,10 +292,7 @@ mod tests {
             for other in &ROUTES[index + 1..] {
                 let is_same_method =
                     (route.listener, route.method) == (other.listener, other.method);
-                assert!(
-                    !is_same_method || !overlap(route, other),
-                    "{route:?}, {other:?}"
-                );
+                assert!(!is_same_method || !overlap(route, other), "{route:?}, {other:?}");
             }
         }
     }
@@ -309,20 +306,11 @@ mod tests {
                 other => panic!("{route:?}: {other:?}"),
             }
         }
-        for path in [
-            "",
-            "//",
-            "/v1",
-            "/v1/status/",
-            "/v1/jobs//events",
-            "/v2/status",
-            "/v1/jobs/a/b",
-        ] {
+        for path in
+            ["", "//", "/v1", "/v1/status/", "/v1/jobs//events", "/v2/status", "/v1/jobs/a/b"]
+        {
             assert!(
-                matches!(
-                    find_route(ListenerKind::Public, "GET", path),
-                    RouteMatch::NotFound
-                ),
+                matches!(find_route(ListenerKind::Public, "GET", path), RouteMatch::NotFound),
                 "{path}"
             );
         }
@@ -335,11 +323,9 @@ mod tests {
             RouteMatch::NotFound
         ));
         // The patterns of blobs and jobs match the last two paths as well, with other methods.
-        for (path, allowed) in [
-            ("/v1/status", "GET"),
-            ("/v1/blobs/manifests", "POST"),
-            ("/v1/jobs/estimate", "POST"),
-        ] {
+        for (path, allowed) in
+            [("/v1/status", "GET"), ("/v1/blobs/manifests", "POST"), ("/v1/jobs/estimate", "POST")]
+        {
             match find_route(ListenerKind::Public, "DELETE", path) {
                 RouteMatch::OtherMethod(methods) => assert_eq!(methods, [allowed]),
                 other => panic!("{path}: {other:?}"),

@@ -12,13 +12,7 @@ use super::response::{ApiResponse, ApiResult};
 
 /// Outcomes of runs that do not count as kills. Any other outcome means that the run hit a limit of
 /// the sandbox or made a forbidden system call.
-const NOT_KILLS: [&str; 5] = [
-    "exited",
-    "signaled",
-    "cancelled",
-    "setup_failed",
-    "launcher_lost",
-];
+const NOT_KILLS: [&str; 5] = ["exited", "signaled", "cancelled", "setup_failed", "launcher_lost"];
 
 /// `GET /v1/sandbox`: the isolation tier (`full`, or what the host lacks), the isolation layers
 /// that the operator has waived, the slots for concurrent runs, and the outcomes of the runs since
@@ -98,10 +92,7 @@ mod tests {
         running.set(3);
         let metrics = registry.gather();
         let (ended, kills) = outcomes(&metrics);
-        assert_eq!(
-            ended,
-            json!({"exited": 7, "memory_limit": 2, "cancelled": 1})
-        );
+        assert_eq!(ended, json!({"exited": 7, "memory_limit": 2, "cancelled": 1}));
         assert_eq!(kills, json!({"memory_limit": 2}));
         assert_eq!(gauge(&metrics, "palisade_sandbox_running"), 3);
         assert_eq!(gauge(&metrics, "no_such_metric"), 0);

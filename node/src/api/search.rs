@@ -37,9 +37,7 @@ pub(crate) async fn search(shared: Arc<ApiState>, request: ApiRequest) -> ApiRes
         json!({"kind": kind, "id": id, "path": path})
     };
     let rows: Vec<Value> = found.await?.into_iter().map(row).collect();
-    Ok(ApiResponse::Json(
-        json!({"schema": "palisade.search/1", "results": rows}),
-    ))
+    Ok(ApiResponse::Json(json!({"schema": "palisade.search/1", "results": rows})))
 }
 
 /// Finds a block by height, an account by address, and validators by id, peer id or moniker.

@@ -52,21 +52,14 @@ impl SeatPay {
             let is_correct_voter =
                 |seat: &Seat| seat.level == Level::WholeSet && seat.answer() == Some(answer);
             let voters = seats.iter().filter(|(_, seat)| is_correct_voter(seat));
-            payments.extend(split(
-                from_slashes,
-                reward,
-                voters.map(|(number, _)| *number),
-            ));
+            payments.extend(split(from_slashes, reward, voters.map(|(number, _)| *number)));
         }
         let mut by_seat = BTreeMap::<u16, Amount>::new();
         for (seat, amount) in payments {
             let paid = by_seat.entry(seat).or_default();
             *paid = paid.saturating_add(amount);
         }
-        Self {
-            by_seat,
-            from_slashes,
-        }
+        Self { by_seat, from_slashes }
     }
 
     /// The payment to a seat, from the price of the job and from slashes.

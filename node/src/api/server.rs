@@ -119,17 +119,9 @@ fn start_servers(shared: Arc<ApiState>, listeners: Listeners) -> Result<StartedS
     let certificate = listeners.certificate.as_ref();
     let tls = certificate.map(|certificate| certificate.server_config());
     let tls = tls.transpose()?;
-    let metrics_use_tls = shared
-        .config
-        .metrics_use_tls(listeners.metrics.local_addr()?);
+    let metrics_use_tls = shared.config.metrics_use_tls(listeners.metrics.local_addr()?);
     let metrics_tls = tls.clone().filter(|_| metrics_use_tls);
-    let public = start_tcp(
-        shared.clone(),
-        ListenerKind::Public,
-        listeners.api,
-        connections,
-        tls,
-    )?;
+    let public = start_tcp(shared.clone(), ListenerKind::Public, listeners.api, connections, tls)?;
     let metrics = start_tcp(
         shared.clone(),
         ListenerKind::Metrics,
@@ -148,10 +140,7 @@ fn start_servers(shared: Arc<ApiState>, listeners: Listeners) -> Result<StartedS
         )?);
     }
     servers.push(start_unix(shared, listeners.admin)?);
-    Ok((
-        servers.iter().map(actix_web::dev::Server::handle).collect(),
-        servers,
-    ))
+    Ok((servers.iter().map(actix_web::dev::Server::handle).collect(), servers))
 }
 
 // Configures a plain HTTP server. It is a macro because the type of the server contains closures,
@@ -159,9 +148,7 @@ fn start_servers(shared: Arc<ApiState>, listeners: Listeners) -> Result<StartedS
 macro_rules! server {
     ($shared:expr, $listener:expr, $on_connect:expr) => {{
         let shared = web::Data::from($shared);
-        let listener = web::Data::new(ListenerData {
-            listener: $listener,
-        });
+        let listener = web::Data::new(ListenerData { listener: $listener });
         HttpServer::new(move || {
             // This closure runs on each worker's own thread, where panics become error responses.
             panic::catch_on_this_thread();
@@ -215,8 +202,7 @@ impl ConnectionGuard {
         let mut proxies = self.trusted_proxies.iter();
         let is_proxy = proxies.any(|proxy| proxy.to_canonical() == peer.to_canonical());
         let limit = (!is_proxy).then_some(self.per_network_max);
-        self.connections
-            .register(stream, peer, limit, &self.overloaded_response)
+        self.connections.register(stream, peer, limit, &self.overloaded_response)
     }
 }
 
@@ -238,9 +224,7 @@ fn start_tcp(
         connections,
         trusted_proxies,
         per_network_max,
-        overloaded_response: tls
-            .as_ref()
-            .map_or_else(overloaded_response, |_| Vec::new()),
+        overloaded_response: tls.as_ref().map_or_else(overloaded_response, |_| Vec::new()),
     };
     if let Some(config) = tls {
         let listener = ListenerData { listener };
@@ -265,9 +249,7 @@ fn start_unix(shared: Arc<ApiState>, socket: UnixListener) -> Result<actix_web::
             data.insert(PeerUid(credentials.uid()));
         }
     };
-    Ok(server!(shared, ListenerKind::Admin, on_connect)
-        .listen_uds(socket)?
-        .run())
+    Ok(server!(shared, ListenerKind::Admin, on_connect).listen_uds(socket)?.run())
 }
 
 impl RunningServers {

@@ -29,9 +29,9 @@ pub(super) struct RequestSignature<'a> {
 pub(super) fn header<'a>(headers: &'a HeaderMap, name: &str) -> Result<&'a str, Problem> {
     let mut values = headers.get_all(name);
     match (values.next(), values.next()) {
-        (Some(value), None) => value
-            .to_str()
-            .map_err(|_| Problem::new("auth.form", format!("{name} is not text"))),
+        (Some(value), None) => {
+            value.to_str().map_err(|_| Problem::new("auth.form", format!("{name} is not text")))
+        }
         (None, _) => Err(Problem::new("auth.required", format!("no {name}"))),
         _ => Err(Problem::new("auth.form", format!("{name} appears twice"))),
     }
@@ -96,9 +96,6 @@ impl RequestSignature<'_> {
         if self.digest == auth::content_digest(body) {
             return Ok(());
         }
-        Err(Problem::new(
-            "auth.form",
-            "Content-Digest does not match the body",
-        ))
+        Err(Problem::new("auth.form", "Content-Digest does not match the body"))
     }
 }

@@ -92,8 +92,7 @@ impl SyncReport {
 
     /// Whether there is a last block, and it is no older than [`stall_time_ms`].
     pub(super) fn is_commit_fresh(&self) -> bool {
-        self.commit_age_ms
-            .is_some_and(|age| age <= stall_time_ms(self.block_ms))
+        self.commit_age_ms.is_some_and(|age| age <= stall_time_ms(self.block_ms))
     }
 
     fn lag(&self) -> u64 {
@@ -198,11 +197,7 @@ const fn late_time_ms(block_ms: u64) -> u64 {
 /// Time without a block after which the chain counts as stalled even with a reachable quorum.
 const fn stall_time_ms(block_ms: u64) -> u64 {
     let limit = block_ms.saturating_mul(STALL_BLOCKS);
-    if limit < STALL_MS_MIN {
-        STALL_MS_MIN
-    } else {
-        limit
-    }
+    if limit < STALL_MS_MIN { STALL_MS_MIN } else { limit }
 }
 
 #[cfg(test)]
@@ -218,10 +213,7 @@ mod tests {
         assert_eq!(state(2_164, false), SyncState::Behind);
         let stalled = classify(Height(240), Height(240), false, Some("x".to_owned()));
         assert_eq!(stalled, SyncState::Stalled("x".to_owned()));
-        assert_eq!(
-            classify(Height(0), Height(0), true, None),
-            SyncState::Unknown
-        );
+        assert_eq!(classify(Height(0), Height(0), true, None), SyncState::Unknown);
     }
 
     #[test]

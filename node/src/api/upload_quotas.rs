@@ -45,13 +45,8 @@ pub(crate) struct UploadQuotas {
 impl UploadQuotas {
     /// Quotas with which an account can upload the largest model and input that the chain allows.
     pub(crate) fn new(params: &Params) -> Self {
-        let files = params
-            .model_bytes_max
-            .saturating_add(params.input_bytes_max);
-        Self {
-            account_quota: files.saturating_add(EXTRA_BYTES),
-            accounts: BTreeMap::new(),
-        }
+        let files = params.model_bytes_max.saturating_add(params.input_bytes_max);
+        Self { account_quota: files.saturating_add(EXTRA_BYTES), accounts: BTreeMap::new() }
     }
 
     fn total(uploads: &BTreeMap<Digest, Upload>) -> u64 {
@@ -70,10 +65,7 @@ impl UploadQuotas {
         now: Instant,
         is_used: impl Fn(&Digest) -> bool,
     ) -> Result<(), Problem> {
-        let before = self
-            .accounts
-            .get(&account)
-            .and_then(|uploads| uploads.get(&key));
+        let before = self.accounts.get(&account).and_then(|uploads| uploads.get(&key));
         let before = before.map_or(0, |upload| upload.bytes);
         let added_bytes = bytes.max(UPLOAD_BYTES_MIN).saturating_sub(before);
         self.increase(account, key, added_bytes, now, is_used)
@@ -120,10 +112,7 @@ impl UploadQuotas {
             }
         }
         let uploads = self.accounts.entry(account).or_default();
-        let upload = uploads.entry(key).or_insert(Upload {
-            bytes: 0,
-            since: now,
-        });
+        let upload = uploads.entry(key).or_insert(Upload { bytes: 0, since: now });
         upload.bytes = upload.bytes.saturating_add(added_bytes);
         Ok(())
     }
@@ -157,10 +146,7 @@ impl UploadQuotas {
     /// manifest. Unlike with [`Self::count`], repeated attempts add up.
     pub(crate) fn add_failed(&mut self, account: Address, root: Digest, bytes: u64, now: Instant) {
         let uploads = self.accounts.entry(account).or_default();
-        let upload = uploads.entry(root).or_insert(Upload {
-            bytes: 0,
-            since: now,
-        });
+        let upload = uploads.entry(root).or_insert(Upload { bytes: 0, since: now });
         upload.bytes = upload.bytes.saturating_add(bytes.max(UPLOAD_BYTES_MIN));
     }
 
@@ -193,10 +179,7 @@ mod tests {
     const ACCOUNT_BYTES: u64 = 600 * MIB;
 
     fn uploads() -> UploadQuotas {
-        UploadQuotas::new(&Params {
-            input_bytes_max: 84 * MIB,
-            ..Params::local()
-        })
+        UploadQuotas::new(&Params { input_bytes_max: 84 * MIB, ..Params::local() })
     }
 
     fn key(number: u64) -> Digest {
@@ -243,9 +226,7 @@ mod tests {
     #[test]
     fn repeated_chunks_count_each_time() {
         let (mut uploads, now) = (uploads(), clock::instant());
-        uploads
-            .count(account(1), key(1), 256 << 10, now, |_| false)
-            .unwrap();
+        uploads.count(account(1), key(1), 256 << 10, now, |_| false).unwrap();
         let mut make = |root, mib: u64| {
             let file = FileDigest {
                 sha256: key(root + 1_000),

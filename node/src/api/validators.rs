@@ -31,17 +31,13 @@ pub(crate) fn list(shared: &Arc<ApiState>, _: &ApiRequest) -> ApiResult {
         .iter()
         .map(|(id, validator)| validator_json(id, validator, &snapshot.state))
         .collect();
-    Ok(ApiResponse::Json(
-        json!({"schema": "palisade.validators/1", "validators": rows}),
-    ))
+    Ok(ApiResponse::Json(json!({"schema": "palisade.validators/1", "validators": rows})))
 }
 
 /// Parses the validator id in the path, given as `palval1…` or in hexadecimal.
 pub(crate) fn validator_id(request: &ApiRequest) -> Result<ValidatorId, Problem> {
     let text = request.path_param(0);
-    let id = ValidatorId::from_text(text)
-        .ok()
-        .or_else(|| text.parse().ok());
+    let id = ValidatorId::from_text(text).ok().or_else(|| text.parse().ok());
     id.ok_or_else(|| Problem::new("validator.unknown", text))
 }
 

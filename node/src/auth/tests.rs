@@ -72,26 +72,11 @@ fn auth_any_altered_component_fails() {
     let original = request();
     let other_body = content_digest(b"{\"limit\":11}");
     for changed in [
-        CoveredComponents {
-            method: "PUT",
-            ..original
-        },
-        CoveredComponents {
-            authority: "node.example:8646",
-            ..original
-        },
-        CoveredComponents {
-            path: "/v1/jobs/estimatf",
-            ..original
-        },
-        CoveredComponents {
-            query: "a=1",
-            ..original
-        },
-        CoveredComponents {
-            digest: &other_body,
-            ..original
-        },
+        CoveredComponents { method: "PUT", ..original },
+        CoveredComponents { authority: "node.example:8646", ..original },
+        CoveredComponents { path: "/v1/jobs/estimatf", ..original },
+        CoveredComponents { query: "a=1", ..original },
+        CoveredComponents { digest: &other_body, ..original },
     ] {
         assert!(is_rejected(&changed, &signed_headers()), "{changed:?}");
     }
@@ -107,10 +92,7 @@ fn auth_any_altered_component_fails() {
             };
             let mut changed = headers.clone();
             *[&mut changed.input, &mut changed.signature][header] = text;
-            assert!(
-                is_rejected(&original, &changed),
-                "header {header}, byte {index}"
-            );
+            assert!(is_rejected(&original, &changed), "header {header}, byte {index}");
         }
     }
     let other = ChainId::of_genesis(b"another");
@@ -160,19 +142,13 @@ fn nonces_are_bounded_per_key_and_expire() {
     let mut nonces = UsedNonces::new(NOW);
     let signer = key().public();
     for number in 0..NONCES_PER_KEY_MAX {
-        nonces
-            .remember((signer, number.to_string()), NOW + 10, NOW)
-            .unwrap();
+        nonces.remember((signer, number.to_string()), NOW + 10, NOW).unwrap();
     }
     let error = nonces.remember((signer, "x".into()), NOW + 10, NOW);
     assert_eq!(error.unwrap_err().code, "api.rate");
     let other = SecretKey::from_bytes(&[2; 32]).unwrap().public();
     assert!(nonces.remember((other, "x".into()), NOW + 10, NOW).is_ok());
-    assert!(
-        nonces
-            .remember((signer, "x".into()), NOW + 30, NOW + 11)
-            .is_ok()
-    );
+    assert!(nonces.remember((signer, "x".into()), NOW + 30, NOW + 11).is_ok());
 }
 
 /// Goal: a signature has only one valid base64 encoding, so it cannot be replayed in another one.
@@ -180,9 +156,8 @@ fn nonces_are_bounded_per_key_and_expire() {
 fn only_canonical_base64_is_accepted() {
     let headers = signed_headers();
     assert!(headers.signature.ends_with("98g==:"));
-    for ending in [
-        "98g:", "98g=:", "98g===:", "98h==:", "98g==\n:", "98 g==:", "98-g==:", "98==:",
-    ] {
+    for ending in ["98g:", "98g=:", "98g===:", "98h==:", "98g==\n:", "98 g==:", "98-g==:", "98==:"]
+    {
         let signature = headers.signature.replace("98g==:", ending);
         let input = headers.input.clone();
         let error =

@@ -105,11 +105,7 @@ pub(super) fn is_refusal(problem: &Problem) -> bool {
 /// because the transaction that holds the nonce has to be identified first.
 pub(super) fn after_send_error(problem: &Problem) -> SendError {
     let is_conflict = ["tx.stale_nonce", "mempool.replace_fee"].contains(&problem.code.as_str());
-    if is_refusal(problem) && !is_conflict {
-        SendError::Refused
-    } else {
-        SendError::InDoubt
-    }
+    if is_refusal(problem) && !is_conflict { SendError::Refused } else { SendError::InDoubt }
 }
 
 /// Whether the same request may succeed later, or at another node. `is_ready` says whether the node
@@ -133,19 +129,12 @@ mod tests {
     /// A transfer that is valid up to height 207.
     fn payment(nonce: u64) -> SignedTx {
         let key = SecretKey::from_bytes(&[1; 32]).unwrap();
-        let body = TxBody::Transfer(Transfer {
-            to: key.public().address(),
-            amount: Amount(1),
-        });
+        let body = TxBody::Transfer(Transfer { to: key.public().address(), amount: Amount(1) });
         SignedTx::sign(&ChainId::of_genesis(b"one"), &key, nonce, Height(7), body)
     }
 
     fn view(height: u64, nonce: u64, next_nonce: u64) -> AccountView {
-        AccountView {
-            height: Height(height),
-            nonce,
-            next_nonce,
-        }
+        AccountView { height: Height(height), nonce, next_nonce }
     }
 
     #[test]

@@ -41,16 +41,9 @@ pub(super) fn known_nodes(global: &Global, home: &Home) -> Result<Vec<String>> {
 /// Reads the chain from the home's genesis file, or else from the testnet's.
 pub(crate) fn local_chain(global: &Global, home: &Home) -> Result<Chain> {
     let testnet_genesis = testnet_dir(global)?.join("genesis.toml");
-    match [home.genesis_file(), testnet_genesis]
-        .into_iter()
-        .find(|path| path.exists())
-    {
+    match [home.genesis_file(), testnet_genesis].into_iter().find(|path| path.exists()) {
         Some(path) => Ok(Chain::read(&path)?),
-        None => refuse!(
-            "home.missing",
-            "no genesis in {} or ./{NETS}",
-            home.root().display()
-        ),
+        None => refuse!("home.missing", "no genesis in {} or ./{NETS}", home.root().display()),
     }
 }
 
@@ -59,9 +52,7 @@ pub(crate) fn local_chain(global: &Global, home: &Home) -> Result<Chain> {
 fn testnet_dir(global: &Global) -> Result<PathBuf> {
     match check_name("--net", &global.net) {
         Ok(()) => Ok(Path::new(NETS).join(&global.net)),
-        Err(error) => Err(Problem::new(&error.code, &error.detail)
-            .hint(error.hint)
-            .into()),
+        Err(error) => Err(Problem::new(&error.code, &error.detail).hint(error.hint).into()),
     }
 }
 
@@ -73,11 +64,7 @@ fn read_endpoints(path: &Path) -> Result<Vec<u8>, Problem> {
 fn testnet_nodes(dir: &Path) -> Result<Vec<String>> {
     let path = dir.join("endpoints.json");
     if !path.exists() {
-        refuse!(
-            "api.unreachable",
-            "no --api, no home and no {}",
-            path.display()
-        );
+        refuse!("api.unreachable", "no --api, no home and no {}", path.display());
     }
     let value: Value = serde_json::from_slice(&read_endpoints(&path)?).unwrap_or_default();
     let nodes = value["nodes"].as_array().into_iter().flatten();

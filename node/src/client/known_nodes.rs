@@ -23,10 +23,7 @@ impl KnownNodes {
         if urls.is_empty() || !urls.iter().all(is_url) {
             return Err(Problem::new("api.address", urls.join(",")));
         }
-        Ok(Self {
-            urls,
-            current: AtomicUsize::new(0),
-        })
+        Ok(Self { urls, current: AtomicUsize::new(0) })
     }
 
     pub(super) fn count(&self) -> usize {

@@ -77,19 +77,12 @@ impl ApiClient {
             .max_redirects(0)
             .proxy(None)
             .build();
-        Ok(Self {
-            nodes: Arc::new(nodes),
-            agent: config.new_agent(),
-            signer: None,
-        })
+        Ok(Self { nodes: Arc::new(nodes), agent: config.new_agent(), signer: None })
     }
 
     /// Returns a clone of this client that signs its requests with `key`.
     pub(crate) fn with_signer(&self, key: Arc<SecretKey>, chain: ChainId) -> Self {
-        Self {
-            signer: Some((key, chain)),
-            ..self.clone()
-        }
+        Self { signer: Some((key, chain)), ..self.clone() }
     }
 
     /// Host and port of the URL, which signatures cover.
@@ -106,13 +99,8 @@ impl ApiClient {
         let (path, query) = path.split_once('?').unwrap_or((path, ""));
         let authority = self.authority().to_ascii_lowercase();
         let digest = auth::content_digest(body);
-        let request = auth::CoveredComponents {
-            method,
-            authority: &authority,
-            path,
-            query,
-            digest: &digest,
-        };
+        let request =
+            auth::CoveredComponents { method, authority: &authority, path, query, digest: &digest };
         let now = clock::unix_seconds();
         let headers = auth::sign(&request, key, chain, now, random()?);
         Ok(vec![
@@ -223,10 +211,8 @@ impl ApiClient {
     /// Sends a `PUT` request with a binary body; retries when rate-limited.
     pub(crate) fn put(&self, path: &str, body: &[u8]) -> Result<()> {
         retry_while_rate_limited(|| {
-            let mut request = self
-                .agent
-                .put(self.url(path))
-                .header("content-type", "application/octet-stream");
+            let mut request =
+                self.agent.put(self.url(path)).header("content-type", "application/octet-stream");
             for (name, value) in self.signature_headers("PUT", path, body)? {
                 request = request.header(name, value);
             }
@@ -274,9 +260,7 @@ fn retry_while_rate_limited<T>(request: impl Fn() -> Result<T>) -> Result<T> {
 }
 
 fn is_rate_limited(error: &anyhow::Error) -> bool {
-    error
-        .downcast_ref::<Problem>()
-        .is_some_and(|problem| problem.code == "api.rate")
+    error.downcast_ref::<Problem>().is_some_and(|problem| problem.code == "api.rate")
 }
 
 /// Whether an error means that something does not exist or is not accessible to this client.

@@ -73,10 +73,7 @@ impl NodeClient {
 
     /// The output on which the progress of slow requests is printed.
     pub(super) fn output(&self) -> Output {
-        Output {
-            format: self.global.output,
-            quiet: self.global.quiet,
-        }
+        Output { format: self.global.output, quiet: self.global.quiet }
     }
 
     /// Fetches the status of the node. If the URL came from a home, the node's peer id and chain
@@ -163,11 +160,9 @@ impl NodeClient {
         };
         match is_local.then(find_dev_wallet).flatten() {
             Some(key) => Ok(Signer { key: Arc::new(key) }),
-            None => refuse!(
-                "key.unknown",
-                "no key of the client or sponsor of job {}",
-                text(job, "id")
-            ),
+            None => {
+                refuse!("key.unknown", "no key of the client or sponsor of job {}", text(job, "id"))
+            }
         }
     }
 
@@ -250,9 +245,7 @@ impl NodeClient {
         if let Some(signer) = cache().get(&key_file.path) {
             return Ok(signer.clone());
         }
-        let signer = Signer {
-            key: Arc::new(decrypt(key_file, &self.global, &self.home)?),
-        };
+        let signer = Signer { key: Arc::new(decrypt(key_file, &self.global, &self.home)?) };
         cache().insert(key_file.path.clone(), signer.clone());
         Ok(signer)
     }

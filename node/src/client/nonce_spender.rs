@@ -62,10 +62,7 @@ impl NodeClient {
             .verify(&chain.genesis)
             .map_err(|error| Problem::new("receipt.false", format!("block {height}: {error}")))?;
         if header.id() != block.id() {
-            refuse!(
-                "receipt.false",
-                "block {height}: the proof is for another block"
-            );
+            refuse!("receipt.false", "block {height}: the proof is for another block");
         }
         Ok(())
     }

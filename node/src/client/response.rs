@@ -21,18 +21,12 @@ pub(super) type Response = http::Response<Body>;
 
 pub(super) fn read_body(response: Response) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    let mut reader = response
-        .into_body()
-        .into_reader()
-        .take(RESPONSE_BYTES_MAX + 1);
+    let mut reader = response.into_body().into_reader().take(RESPONSE_BYTES_MAX + 1);
     reader
         .read_to_end(&mut bytes)
         .map_err(|error| Problem::new("api.unreachable", format!("response cut off: {error}")))?;
     if u64::try_from(bytes.len()).unwrap_or(u64::MAX) > RESPONSE_BYTES_MAX {
-        refuse!(
-            "api.bad_request",
-            "the response has more than {RESPONSE_BYTES_MAX} bytes"
-        );
+        refuse!("api.bad_request", "the response has more than {RESPONSE_BYTES_MAX} bytes");
     }
     Ok(bytes)
 }
@@ -81,9 +75,6 @@ mod tests {
         let found = parse_problem(404, sent.to_json_line().as_bytes(), "a");
         let texts = [found.title, found.detail, found.hint];
         assert_eq!(texts, ["\\u{1b}[2J", "\\u{1b}[1A", "\\u{9b}2K"]);
-        assert_eq!(
-            (found.code, found.status, found.exit_code),
-            (sent.code, 404, 3)
-        );
+        assert_eq!((found.code, found.status, found.exit_code), (sent.code, 404, 3));
     }
 }

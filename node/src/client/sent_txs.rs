@@ -64,11 +64,7 @@ impl SentDir {
         lock.lock().map_err(|error| self.problem(&error))?;
         let file = self.0.join(format!("{account}-{}", file_suffix(chain)));
         self.remove_old_files(account, &file);
-        Ok(SentTxs {
-            txs: read_txs(&file, chain)?,
-            file,
-            _lock: lock,
-        })
+        Ok(SentTxs { txs: read_txs(&file, chain)?, file, _lock: lock })
     }
 
     /// Removes a transaction that, according to a node, has expired or failed. If the node was
@@ -188,10 +184,7 @@ mod tests {
     use super::*;
 
     fn payment(chain: &ChainId, key: &SecretKey, nonce: u64) -> SignedTx {
-        let body = TxBody::Transfer(Transfer {
-            to: key.public().address(),
-            amount: Amount(1),
-        });
+        let body = TxBody::Transfer(Transfer { to: key.public().address(), amount: Amount(1) });
         SignedTx::sign(chain, key, nonce, Height(7), body)
     }
 

@@ -22,11 +22,7 @@ pub(super) fn tls_config(global: &Global, home: &Home) -> Result<TlsConfig, Prob
     }
     if ca_option.is_none() {
         let system = load_native_certs().certs;
-        roots.extend(
-            system
-                .iter()
-                .map(|der| Certificate::from_der(der).to_owned()),
-        );
+        roots.extend(system.iter().map(|der| Certificate::from_der(der).to_owned()));
     }
     let client = global.cert.as_deref().map(read_client_certificate);
     Ok(TlsConfig::builder()

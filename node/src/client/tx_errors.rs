@@ -13,9 +13,8 @@ use crate::problem::{Problem, from_error};
 /// The error for a sent transaction whose outcome is unknown: it may be in a block already, or be
 /// included later. `until` is the last height at which it is valid, if known.
 pub(super) fn in_doubt(id: &TxId, until: Option<Height>, cause: &anyhow::Error) -> anyhow::Error {
-    let until = until.map_or_else(String::new, |height| {
-        format!(", or may be included until height {height}")
-    });
+    let until = until
+        .map_or_else(String::new, |height| format!(", or may be included until height {height}"));
     let cause = from_error(cause).detail;
     let detail = format!("{cause}; transaction {id} may be in a block{until}");
     let hint = format!("Do not pay again before checking it: palisade tx show {id} --wait");
@@ -73,17 +72,9 @@ mod tests {
             let cause = Problem::new("api.unreachable", "gone").into();
             let problem = from_error(&in_doubt(&id, until, &cause));
             assert_eq!(problem.exit_code, Exit::InDoubt.code());
-            assert!(
-                problem
-                    .detail
-                    .starts_with(&format!("gone; transaction {id} may be"))
-            );
+            assert!(problem.detail.starts_with(&format!("gone; transaction {id} may be")));
             assert!(problem.detail.ends_with(expected), "{}", problem.detail);
-            assert!(
-                problem
-                    .hint
-                    .ends_with(&format!("palisade tx show {id} --wait"))
-            );
+            assert!(problem.hint.ends_with(&format!("palisade tx show {id} --wait")));
         }
     }
 
@@ -97,10 +88,7 @@ mod tests {
         let refused = json!({"applied": false, "code": "tx.stale_nonce", "detail": "too late"});
         let error = check(refused).unwrap_err();
         let problem = error.downcast_ref::<Problem>().unwrap();
-        assert_eq!(
-            (problem.code.as_str(), problem.exit_code),
-            ("tx.stale_nonce", 5)
-        );
+        assert_eq!((problem.code.as_str(), problem.exit_code), ("tx.stale_nonce", 5));
         assert!(problem.detail.contains("too late; ") && problem.detail.contains("block 7"));
         assert!(problem.detail.contains("ask another"), "{}", problem.detail);
     }

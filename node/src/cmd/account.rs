@@ -55,11 +55,7 @@ pub(crate) fn run(context: &Context, command: &AccountCommand) -> Result<Exit> {
     let node = context.node_client()?;
     match command {
         AccountCommand::Show { account } => show(context, &node, account.as_deref()),
-        AccountCommand::Txs {
-            account,
-            limit,
-            after,
-        } => {
+        AccountCommand::Txs { account, limit, after } => {
             let address = address_of(&node, account.as_deref())?;
             list_txs(context, &node, &address, *limit, *after)
         }
@@ -142,10 +138,7 @@ fn transfer(context: &Context, node: &NodeClient, to: &str, amount: u64) -> Resu
     let chain = node.chain()?;
     let to = address_of(node, Some(to))?;
     let signer = node.account_key(&chain)?;
-    let body = TxBody::Transfer(Transfer {
-        to,
-        amount: Amount(amount),
-    });
+    let body = TxBody::Transfer(Transfer { to, amount: Amount(amount) });
     let (tx, included) = node.transact(&chain, &signer, |_| Ok(body.clone()))?;
     let document = included_tx_document("palisade.transfer/1", &tx, &included);
     context.output.document(&document, || {
@@ -170,14 +163,10 @@ pub(crate) fn included_tx_document(schema: &str, tx: &SignedTx, included: &Value
 pub(crate) fn faucet(context: &Context, args: &FaucetArgs) -> Result<Exit> {
     let node = context.node_client()?;
     let address = address_of(&node, args.account.as_deref())?;
-    let mut response = node
-        .api
-        .post_json("/v1/faucet", &json!({"address": address.to_string()}))?;
+    let mut response =
+        node.api.post_json("/v1/faucet", &json!({"address": address.to_string()}))?;
     let id = text(&response, "id").parse().map_err(|_| {
-        Problem::new(
-            "api.bad_request",
-            "the response of the faucet names no transaction",
-        )
+        Problem::new("api.bad_request", "the response of the faucet names no transaction")
     })?;
     let included = node.wait_for_inclusion(&id)?;
     response["schema"] = json!("palisade.faucet/1");

@@ -51,13 +51,7 @@ pub(crate) fn run(context: &Context, command: &AuditCommand) -> Result<Exit> {
     let default_dir = context.home.data_dir().join(storage::paths::AUDIT);
     let dir = dir.clone().unwrap_or(default_dir);
     let signer = find_signer(context, &dir, chain.id, *signer)?;
-    let verdict = verify_with_retries(
-        &dir,
-        &LogIdentity {
-            chain: chain.id,
-            signer: signer.key,
-        },
-    )?;
+    let verdict = verify_with_retries(&dir, &LogIdentity { chain: chain.id, signer: signer.key })?;
     let (first_bad, cause) = match verdict.fault {
         Some((index, cause)) => (Some(index), Some(cause.name())),
         None => (None, None),
@@ -68,23 +62,19 @@ pub(crate) fn run(context: &Context, command: &AuditCommand) -> Result<Exit> {
         "signer_from": signer.from,
         "anchors": {"checked": verdict.anchors_checked, "missing": verdict.anchors_missing},
     });
-    context
-        .output
-        .document(&document, || match (first_bad, cause) {
-            (Some(index), Some(cause)) => format!("BROKEN at record {index}: {cause}"),
-            _ => format!(
-                "ok: {} records, {} checkpoints, signer from the {}",
-                verdict.records,
-                verdict.checkpoints.len(),
-                signer.from
-            ),
-        });
+    context.output.document(&document, || match (first_bad, cause) {
+        (Some(index), Some(cause)) => format!("BROKEN at record {index}: {cause}"),
+        _ => format!(
+            "ok: {} records, {} checkpoints, signer from the {}",
+            verdict.records,
+            verdict.checkpoints.len(),
+            signer.from
+        ),
+    });
     Ok(match (first_bad, cause) {
         (Some(index), Some(cause)) => {
             let detail = format!("{}: record {index}: {cause}", dir.display());
-            context
-                .output
-                .problem(&Problem::new("audit.broken", detail))
+            context.output.problem(&Problem::new("audit.broken", detail))
         }
         _ => Exit::Ok,
     })
@@ -118,36 +108,21 @@ fn find_signer(
     signer_option: Option<PublicKey>,
 ) -> Result<ExpectedSigner> {
     if let Some(key) = signer_option {
-        return Ok(ExpectedSigner {
-            key,
-            from: "argument",
-        });
+        return Ok(ExpectedSigner { key, from: "argument" });
     }
     // The log of a node is in `HOME/data/audit`, and its keys are in `HOME/keys`.
-    let log_home_keys = dir
-        .parent()
-        .and_then(Path::parent)
-        .map(|home| home.join("keys"));
-    for (keys, from) in [
-        (log_home_keys, "log's home"),
-        (Some(context.home.keys_dir()), "home"),
-    ] {
+    let log_home_keys = dir.parent().and_then(Path::parent).map(|home| home.join("keys"));
+    for (keys, from) in [(log_home_keys, "log's home"), (Some(context.home.keys_dir()), "home")] {
         let Some(keys) = keys.filter(|keys| keys.is_dir()) else {
             continue;
         };
         let files = file::list(&keys)?;
         if let Some(peer) = files.iter().find(|key| key.label.role == KeyRole::Peer) {
-            return Ok(ExpectedSigner {
-                key: peer.public()?,
-                from,
-            });
+            return Ok(ExpectedSigner { key: peer.public()?, from });
         }
     }
     match signer_in_log(dir, chain)? {
-        Some(key) => Ok(ExpectedSigner {
-            key,
-            from: "log itself",
-        }),
+        Some(key) => Ok(ExpectedSigner { key, from: "log itself" }),
         None => refuse!(
             "audit.missing",
             "{}: no checkpoint names its signer; pass --signer if the log has no checkpoint yet",

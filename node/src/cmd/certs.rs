@@ -74,10 +74,8 @@ pub(crate) fn run(context: &Context, command: &CertsCommand) -> Result<Exit> {
         true => create_authority(&home.tls_dir(), &authority)?,
         false => load_authority(&authority)?,
     };
-    let (certificate, private_key) = (
-        home.tls_dir().join("server.pem"),
-        home.tls_dir().join("server.key"),
-    );
+    let (certificate, private_key) =
+        (home.tls_dir().join("server.pem"), home.tls_dir().join("server.key"));
     let server_key = KeyPair::generate()?;
     let issuer = authority_certificate(&authority_key)?;
     let listen = api_listener(context);
@@ -200,10 +198,8 @@ fn host_header(host: &str, port: u16) -> String {
 /// The line of `node.toml` that lets the API accept requests to these hosts on its port.
 /// `api.authorities` are hosts with ports, not certificate authorities.
 fn authorities_setting(names: &[String], port: u16) -> String {
-    let authorities: Vec<String> = names
-        .iter()
-        .map(|name| format!("\"{}\"", host_header(name, port)))
-        .collect();
+    let authorities: Vec<String> =
+        names.iter().map(|name| format!("\"{}\"", host_header(name, port))).collect();
     match authorities.is_empty() {
         true => String::new(),
         false => format!(
@@ -253,11 +249,7 @@ fn params_valid_for(days: u64, names: Vec<String>) -> Result<CertificateParams> 
     let today = clock::unix_seconds() / 86_400;
     let date = |day: u64| -> Result<_> {
         let (year, month, day) = clock::civil_from_days(day);
-        Ok(date_time_ymd(
-            year.try_into()?,
-            month.try_into()?,
-            day.try_into()?,
-        ))
+        Ok(date_time_ymd(year.try_into()?, month.try_into()?, day.try_into()?))
     };
     // Valid from yesterday on, for clients whose clocks are behind.
     (params.not_before, params.not_after) = (date(today.saturating_sub(1))?, date(today + days)?);
@@ -296,9 +288,7 @@ mod tests {
         for (listen, expected) in [("127.70.1.1", 1), ("127.0.0.1", 1), ("0.0.0.0", 0)] {
             let listen: IpAddr = listen.parse().unwrap();
             let names = server_params(&[], listen).unwrap().subject_alt_names;
-            let found = names
-                .iter()
-                .filter(|name| **name == SanType::IpAddress(listen));
+            let found = names.iter().filter(|name| **name == SanType::IpAddress(listen));
             assert_eq!(found.count(), expected, "{names:?}");
         }
     }

@@ -54,11 +54,7 @@ pub(crate) fn run(context: &Context, command: &ChainCommand) -> Result<Exit> {
 
 /// Formats a JSON object as lines of `key value`.
 pub(crate) fn key_value_lines(value: &Value) -> String {
-    let members = value
-        .as_object()
-        .into_iter()
-        .flatten()
-        .filter(|(key, _)| *key != "schema");
+    let members = value.as_object().into_iter().flatten().filter(|(key, _)| *key != "schema");
     let lines = members.map(|(key, value)| match value {
         Value::String(text) => format!("{key:<16} {}", printable(text)),
         Value::Object(_) => {
@@ -75,11 +71,7 @@ pub(crate) fn key_value_lines(value: &Value) -> String {
 pub(crate) fn list_lines(value: &Value, key: &str, line: impl Fn(&Value) -> String) -> String {
     let items = value[key].as_array().into_iter().flatten();
     let lines: Vec<String> = items.map(line).collect();
-    if lines.is_empty() {
-        "none".to_owned()
-    } else {
-        lines.join("\n")
-    }
+    if lines.is_empty() { "none".to_owned() } else { lines.join("\n") }
 }
 
 fn format_validators(value: &Value) -> String {

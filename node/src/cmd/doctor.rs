@@ -47,19 +47,14 @@ pub(crate) enum CheckProfile {
 /// Runs the checks of the chosen profile on this host and home.
 pub(crate) fn run(context: &Context, args: &DoctorArgs) -> Result<Exit> {
     let (sandbox_config, _dir) = sandbox_config(context)?;
-    let sandbox_rows: Vec<CheckRow> = sandbox::doctor(&sandbox_config)
-        .into_iter()
-        .map(CheckRow::from)
-        .collect();
+    let sandbox_rows: Vec<CheckRow> =
+        sandbox::doctor(&sandbox_config).into_iter().map(CheckRow::from).collect();
     // The tier is `full`, or names the isolation layers that the sandbox lacks on this host.
     let tier = sandbox_rows.iter().find(|row| row.check == "tier");
     let tier = tier.map_or_else(String::new, |row| row.found.clone());
     let mut rows = sandbox_rows.clone();
     if !args.sandbox {
-        let config = context
-            .home
-            .load_config(context.global.config.as_deref())?
-            .config;
+        let config = context.home.load_config(context.global.config.as_deref())?.config;
         rows.extend(host::rows(&context.home, &config));
         if args.profile >= CheckProfile::Deploy {
             let expected = args.genesis_hash.as_ref();
@@ -78,12 +73,9 @@ pub(crate) fn run(context: &Context, args: &DoctorArgs) -> Result<Exit> {
     let document = json!({
         "schema": "palisade.doctor/1", "ok": failed.is_empty(), "tier": tier, "checks": checks,
     });
-    context.output.document(&document, || {
-        rows.iter()
-            .map(CheckRow::to_text)
-            .collect::<Vec<_>>()
-            .join("\n")
-    });
+    context
+        .output
+        .document(&document, || rows.iter().map(CheckRow::to_text).collect::<Vec<_>>().join("\n"));
     if failed.is_empty() {
         return Ok(Exit::Ok);
     }

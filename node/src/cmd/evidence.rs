@@ -48,9 +48,7 @@ pub(crate) fn run(context: &Context, command: &EvidenceCommand) -> Result<Exit> 
     match command {
         EvidenceCommand::List => {
             let value = node.api.get("/v1/evidence")?;
-            context
-                .output
-                .document(&value, || list_lines(&value, "evidence", evidence_line));
+            context.output.document(&value, || list_lines(&value, "evidence", evidence_line));
         }
         EvidenceCommand::Show { id } => {
             let id = check_id(id, "evidence.unknown")?;
@@ -70,11 +68,7 @@ pub(crate) fn run(context: &Context, command: &EvidenceCommand) -> Result<Exit> 
             let (tx, included) = node.transact(&chain, &signer, |_| Ok(body.clone()))?;
             let document = included_tx_document("palisade.evidence-submit/1", &tx, &included);
             context.output.document(&document, || {
-                format!(
-                    "{} included at height {}",
-                    kind.name(),
-                    number(&included, "height")
-                )
+                format!("{} included at height {}", kind.name(), number(&included, "height"))
             });
         }
     }

@@ -115,17 +115,11 @@ pub(crate) fn run(context: &Context, args: &ExplainArgs) -> Result<Exit> {
     let wanted_exit = args.code.parse::<u8>().ok().and_then(Exit::from_code);
     let errors: Vec<_> = match (args.code.as_str(), wanted_exit) {
         ("all", _) => ERROR_CODES.to_vec(),
-        (_, Some(exit)) => ERROR_CODES
-            .iter()
-            .filter(|entry| entry.exit == exit)
-            .copied()
-            .collect(),
+        (_, Some(exit)) => ERROR_CODES.iter().filter(|entry| entry.exit == exit).copied().collect(),
         (code, None) => find_error_code(code).into_iter().collect(),
     };
-    let job_ends: Vec<_> = JOB_ENDS
-        .iter()
-        .filter(|(name, ..)| args.code == "all" || args.code == *name)
-        .collect();
+    let job_ends: Vec<_> =
+        JOB_ENDS.iter().filter(|(name, ..)| args.code == "all" || args.code == *name).collect();
     if errors.is_empty() && job_ends.is_empty() && wanted_exit.is_none() {
         refuse!("code.unknown", "{}", args.code);
     }

@@ -124,15 +124,12 @@ fn write_rules(context: &Context, name: &str, preset: Preset, to: &Path) -> Resu
 
 fn build(context: &Context, rules: &Path, entries: &[PathBuf], to: &Path) -> Result<Exit> {
     let text = read_rules_file(rules)?;
-    let name = founding::read_rules(&text)
-        .map_err(|error| invalid_rules(rules, &error))?
-        .chain_name;
+    let name =
+        founding::read_rules(&text).map_err(|error| invalid_rules(rules, &error))?.chain_name;
     let mut founders: Vec<GenesisValidator> = Vec::new();
     for path in entries {
         let founder = Founder::read(path, &name)?.validator;
-        let duplicate = founders
-            .iter()
-            .position(|other| other.operator == founder.operator);
+        let duplicate = founders.iter().position(|other| other.operator == founder.operator);
         if let Some(index) = duplicate {
             refuse!(
                 "genesis.entry",
@@ -170,11 +167,7 @@ fn invalid_rules(path: &Path, error: &dyn std::fmt::Display) -> Problem {
 }
 
 fn read_rules_file(path: &Path) -> Result<Vec<u8>, Problem> {
-    read_user_file(
-        path,
-        u64::try_from(GENESIS_BYTES_MAX).unwrap_or(u64::MAX),
-        "config.invalid",
-    )
+    read_user_file(path, u64::try_from(GENESIS_BYTES_MAX).unwrap_or(u64::MAX), "config.invalid")
 }
 
 /// Creates a file with default permissions. Fails if the file exists.
@@ -185,10 +178,6 @@ fn write_new(path: &Path, bytes: &[u8]) -> Result<()> {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => {
             refuse!("file.exists", "{}", path.display())
         }
-        Err(error) => refuse!(
-            "file.unreadable",
-            "cannot write {}: {error}",
-            path.display()
-        ),
+        Err(error) => refuse!("file.unreadable", "cannot write {}: {error}", path.display()),
     }
 }

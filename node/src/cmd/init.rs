@@ -51,10 +51,7 @@ pub(crate) fn run(context: &Context, args: &InitArgs) -> Result<Exit> {
     if chain.id != args.genesis_hash {
         return Err(Problem::new(
             "config.chain",
-            format!(
-                "--genesis-hash {} but the file has {}",
-                args.genesis_hash, chain.id
-            ),
+            format!("--genesis-hash {} but the file has {}", args.genesis_hash, chain.id),
         )
         .into());
     }

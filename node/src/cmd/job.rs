@@ -99,19 +99,16 @@ impl JobCommand {
 
 pub(crate) fn run(context: &Context, command: &JobCommand) -> Result<Exit> {
     // Fail before a job is paid for if its outputs could not be stored.
-    command
-        .output_dir()
-        .map(outputs::create_writable_dir)
-        .transpose()?;
+    command.output_dir().map(outputs::create_writable_dir).transpose()?;
     let node = context.node_client()?;
     match command {
         JobCommand::Estimate(args) => submit::estimate(context, &node, args),
         JobCommand::Submit { args, watch, save } => {
             let (job, document) = submit::submit(context, &node, args)?;
             if !watch && save.output_dir.is_none() {
-                context.output.document(&document, || {
-                    format!("{job}\nnext: palisade job watch {job}")
-                });
+                context
+                    .output
+                    .document(&document, || format!("{job}\nnext: palisade job watch {job}"));
                 return Ok(Exit::Ok);
             }
             context.output.event(&document, &format!("submitted {job}"));
@@ -145,10 +142,7 @@ impl JobArg {
         let found = node.api.get(&format!("/v1/jobs/{prefix}"))?;
         match matching_id(prefix, text(&found, "id")) {
             Some(id) => Ok(id),
-            None => refuse!(
-                "api.bad_request",
-                "the node returned a different job for {prefix}"
-            ),
+            None => refuse!("api.bad_request", "the node returned a different job for {prefix}"),
         }
     }
 }
@@ -182,15 +176,9 @@ pub(crate) fn format_job(job: &Value) -> String {
     if let Some(map) = shown.as_object_mut() {
         map.remove("seats");
     }
-    for amount in [
-        "locked",
-        "paid",
-        "paid_from_slashes",
-        "refunded",
-        "fee",
-        "burned",
-        "compensated",
-    ] {
+    for amount in
+        ["locked", "paid", "paid_from_slashes", "refunded", "fee", "burned", "compensated"]
+    {
         shown[amount] = json!(format_pal(number(job, amount)));
     }
     let mut lines = vec![key_value_lines(&shown)];
@@ -256,11 +244,9 @@ mod tests {
     fn a_node_cannot_choose_another_job() {
         let id = format!("ab12cd34{}", "0".repeat(56));
         assert_eq!(matching_id("AB12CD34", &id).as_deref(), Some(&*id));
-        for (prefix, found) in [
-            ("ab12cd35", id.as_str()),
-            ("ab12cd34", "ab12cd34"),
-            ("ab12cd34", ""),
-        ] {
+        for (prefix, found) in
+            [("ab12cd35", id.as_str()), ("ab12cd34", "ab12cd34"), ("ab12cd34", "")]
+        {
             assert_eq!(matching_id(prefix, found), None, "{prefix} {found}");
         }
     }
@@ -270,10 +256,7 @@ mod tests {
         let root = "0123456789abcdef";
         for (seat, shown) in [
             (json!({}), "nothing yet"),
-            (
-                json!({"commit_height": null, "result_root": null, "declined": null}),
-                "nothing yet",
-            ),
+            (json!({"commit_height": null, "result_root": null, "declined": null}), "nothing yet"),
             (
                 json!({"commit_height": 7, "result_root": null, "declined": null}),
                 "committed at height 7, nothing revealed",
@@ -282,10 +265,7 @@ mod tests {
                 json!({"commit_height": 7, "result_root": root, "declined": null}),
                 "result 0123456789ab…",
             ),
-            (
-                json!({"commit_height": null, "declined": "no_show"}),
-                "declined: no_show",
-            ),
+            (json!({"commit_height": null, "declined": "no_show"}), "declined: no_show"),
         ] {
             assert_eq!(seat_status(&seat), shown);
             let job = format_job(&json!({"seats": [seat]}));

@@ -137,11 +137,7 @@ pub(crate) fn run(context: &Context, command: &KeysCommand) -> Result<Exit> {
             context.output.document(&document, || line);
             Ok(Exit::Ok)
         }
-        KeysCommand::Passwd {
-            name,
-            role,
-            new_password_file,
-        } => {
+        KeysCommand::Passwd { name, role, new_password_file } => {
             let key_file = find(context, name, *role)?;
             change_password(context, &key_file, new_password_file.as_deref())
         }
@@ -170,13 +166,7 @@ fn save_key(
 ) -> Result<Exit> {
     let password_file = context.global.password_file.as_deref();
     let password = password::read_new(password_file)?;
-    let path = file::create(
-        &context.home.keys_dir(),
-        name,
-        key,
-        &password,
-        new_label(role, key),
-    )?;
+    let path = file::create(&context.home.keys_dir(), name, key, &password, new_label(role, key))?;
     let key_file = file::load(&path)?;
     let mut document = with_schema(to_json(&key_file)?, "palisade.key/1");
     if let Some(words) = &words {
@@ -214,24 +204,17 @@ fn find(context: &Context, name: &str, role: Option<KeyRole>) -> Result<KeyFile>
         .filter(|key| key.name == name && role.is_none_or(|role| role == key.label.role));
     match (matches.next(), matches.next()) {
         (Some(only), None) => Ok(only),
-        (Some(_), Some(_)) => refuse!(
-            "key.ambiguous",
-            "several roles have a key {name}: add --role"
-        ),
-        (None, _) => refuse!(
-            "key.unknown",
-            "{name} in {}",
-            context.home.keys_dir().display()
-        ),
+        (Some(_), Some(_)) => {
+            refuse!("key.ambiguous", "several roles have a key {name}: add --role")
+        }
+        (None, _) => refuse!("key.unknown", "{name} in {}", context.home.keys_dir().display()),
     }
 }
 
 fn to_json(key_file: &KeyFile) -> Result<Value> {
     let role = key_file.label.role;
     // A VRF key has its own public key format, and no account address.
-    let public = (role != KeyRole::Vrf)
-        .then(|| key_file.public())
-        .transpose()?;
+    let public = (role != KeyRole::Vrf).then(|| key_file.public()).transpose()?;
     let peer = public.filter(|_| role == KeyRole::Peer);
     let peer = peer.map(|public| crate::peer_id::of(&public));
     Ok(json!({
@@ -255,11 +238,7 @@ fn to_line(key_file: &KeyFile) -> Result<String> {
         KeyRole::Consensus | KeyRole::Session | KeyRole::Vrf => key_file.label.public_key.clone(),
     };
     let dev = if key_file.label.dev { dev::WARNING } else { "" };
-    Ok(format!(
-        "{:<10} {:<12} {id} {dev}",
-        key_file.label.role.as_str(),
-        key_file.name
-    ))
+    Ok(format!("{:<10} {:<12} {id} {dev}", key_file.label.role.as_str(), key_file.name))
 }
 
 fn list(context: &Context) -> Result<Exit> {
@@ -267,12 +246,10 @@ fn list(context: &Context) -> Result<Exit> {
     let keys = files.iter().map(to_json).collect::<Result<Vec<_>>>()?;
     let lines = files.iter().map(to_line).collect::<Result<Vec<_>>>()?;
     let document = json!({"schema": "palisade.keys/1", "keys": keys});
-    context
-        .output
-        .document(&document, || match lines.is_empty() {
-            true => format!("no keys in {}", context.home.keys_dir().display()),
-            false => lines.join("\n"),
-        });
+    context.output.document(&document, || match lines.is_empty() {
+        true => format!("no keys in {}", context.home.keys_dir().display()),
+        false => lines.join("\n"),
+    });
     Ok(Exit::Ok)
 }
 
@@ -304,9 +281,7 @@ fn change_password(
     file::write_private(&key_file.path, store.to_text().as_bytes())?;
     let document =
         json!({"schema": "palisade.key-passwd/1", "file": key_file.path.display().to_string()});
-    context
-        .output
-        .document(&document, || "password changed".to_owned());
+    context.output.document(&document, || "password changed".to_owned());
     Ok(Exit::Ok)
 }
 
@@ -329,8 +304,6 @@ fn export(context: &Context, name: &str, role: KeyRole, to: &Path) -> Result<Exi
     }
     file::write_private(to, key_file.store.to_text().as_bytes())?;
     let document = json!({"schema": "palisade.key-export/1", "file": to.display().to_string()});
-    context
-        .output
-        .document(&document, || format!("written to {}", to.display()));
+    context.output.document(&document, || format!("written to {}", to.display()));
     Ok(Exit::Ok)
 }

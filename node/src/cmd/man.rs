@@ -48,18 +48,11 @@ fn write_problem(dir: &Path, error: &std::io::Error) -> Problem {
 /// Writes the page of a command and those of its subcommands, and adds their file names to `pages`.
 /// `clap_mangen::generate_to` is not used, because it does not return the file names.
 fn write_pages(dir: &Path, command: Command, pages: &mut Vec<String>) -> Result<()> {
-    let subcommands: Vec<Command> = command
-        .get_subcommands()
-        .filter(|sub| !sub.is_hide_set())
-        .cloned()
-        .collect();
+    let subcommands: Vec<Command> =
+        command.get_subcommands().filter(|sub| !sub.is_hide_set()).cloned().collect();
     let page = clap_mangen::Man::new(command);
-    let path = page
-        .generate_to(dir)
-        .map_err(|error| write_problem(dir, &error))?;
+    let path = page.generate_to(dir).map_err(|error| write_problem(dir, &error))?;
     let name = path.file_name().unwrap_or_default();
     pages.push(name.to_string_lossy().into_owned());
-    subcommands
-        .into_iter()
-        .try_for_each(|sub| write_pages(dir, sub, pages))
+    subcommands.into_iter().try_for_each(|sub| write_pages(dir, sub, pages))
 }

@@ -47,15 +47,8 @@ pub(crate) struct Context {
 
 impl Context {
     pub(crate) fn new(global: Global) -> Self {
-        let output = Output {
-            format: global.output,
-            quiet: global.quiet,
-        };
-        Self {
-            home: Home::find(global.home.as_deref()),
-            output,
-            global,
-        }
+        let output = Output { format: global.output, quiet: global.quiet };
+        Self { home: Home::find(global.home.as_deref()), output, global }
     }
 
     /// Loads the configuration and checks it, also against the home's chain if there is one.

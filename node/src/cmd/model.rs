@@ -64,11 +64,7 @@ pub(crate) enum ModelCommand {
 pub(crate) fn run(context: &Context, command: &ModelCommand) -> Result<Exit> {
     match command {
         ModelCommand::Run(args) => return run::run(context, args),
-        ModelCommand::Put {
-            file,
-            name,
-            licence,
-        } => {
+        ModelCommand::Put { file, name, licence } => {
             let (manifest, bytes) = read_model(file, name.as_deref(), licence)?;
             let node = context.node_client()?;
             check_size(&node.chain()?.genesis.params, &manifest)?;
@@ -141,11 +137,7 @@ pub(crate) fn read_model(
     let bytes = read_user_file(path, MODEL_BYTES_MAX, "model.refused")?;
     let bytes = external::inline_external_data(path, bytes)
         .map_err(|error| Problem::new("model.refused", printable(&error.to_string())))?;
-    let stem = path
-        .file_stem()
-        .unwrap_or_default()
-        .to_string_lossy()
-        .into_owned();
+    let stem = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
     let name = name.map_or(stem, str::to_owned);
     let manifest = describe::create_manifest(&bytes, &name, licence, describe::FREE_AXIS_MAX)
         .map_err(|error| Problem::new("model.refused", printable(&error.to_string())))?;
@@ -156,10 +148,7 @@ pub(crate) fn read_model(
 pub(crate) fn check_size(params: &Params, model: &ModelManifest) -> Result<()> {
     let (bytes, max) = (model.file.size, params.model_bytes_max);
     if bytes > max {
-        refuse!(
-            "model.refused",
-            "a file of {bytes} bytes, this chain allows {max}"
-        );
+        refuse!("model.refused", "a file of {bytes} bytes, this chain allows {max}");
     }
     Ok(())
 }
@@ -171,10 +160,7 @@ pub(crate) fn attack_model(name: &str) -> (ModelManifest, Vec<u8>) {
     let manifest = ModelManifest {
         version: MANIFEST_VERSION,
         kind: ModelKind::Probe,
-        name: format!("probe/{name}")
-            .chars()
-            .take(LABEL_BYTES_MAX)
-            .collect(),
+        name: format!("probe/{name}").chars().take(LABEL_BYTES_MAX).collect(),
         licence: "Apache-2.0".to_owned(),
         file: FileDigest::of(&bytes),
         inputs: Vec::new(),
@@ -231,15 +217,10 @@ fn upload(context: &Context, api: &ApiClient, manifest: &[u8], bytes: &[u8]) -> 
             context.output.progress(&text);
         }
     }
-    context
-        .output
-        .progress(&format!("{} chunks sent to {}", missing.len(), api.base()));
+    context.output.progress(&format!("{} chunks sent to {}", missing.len(), api.base()));
     match missing_chunks(&api.post(path, manifest)?)?.len() {
         0 => Ok(()),
-        left => refuse!(
-            "blob.missing",
-            "{left} chunks are still missing after sending them"
-        ),
+        left => refuse!("blob.missing", "{left} chunks are still missing after sending them"),
     }
 }
 
@@ -269,10 +250,9 @@ pub(crate) fn find_root(node: &NodeClient, model: &str) -> Result<Digest> {
         .filter_map(|row| text(row, "root").parse::<Digest>().ok());
     match (matches.next(), matches.next()) {
         (Some(root), None) => Ok(root),
-        (Some(_), Some(_)) => refuse!(
-            "model.unknown",
-            "{model} matches several models; give the root"
-        ),
+        (Some(_), Some(_)) => {
+            refuse!("model.unknown", "{model} matches several models; give the root")
+        }
         (None, _) => refuse!("model.unknown", "{model}"),
     }
 }
@@ -290,10 +270,7 @@ pub(crate) fn fetch_manifest(node: &NodeClient, root: &Digest) -> Result<ModelMa
     let manifest: ModelManifest = decode_canonical(&bytes)
         .map_err(|error| Problem::new("api.bad_request", format!("manifest: {error}")))?;
     if manifest.root() != *root {
-        refuse!(
-            "api.bad_request",
-            "the node sent the wrong manifest for {root}"
-        );
+        refuse!("api.bad_request", "the node sent the wrong manifest for {root}");
     }
     Ok(manifest)
 }
@@ -317,11 +294,7 @@ pub(crate) fn fetch_file(node: &NodeClient, file: &FileDigest) -> Result<Vec<u8>
         bytes.extend(part);
     }
     if !file.matches(&bytes) {
-        refuse!(
-            "blob.digest",
-            "the node sent the wrong file for {}",
-            file.sha256
-        );
+        refuse!("blob.digest", "the node sent the wrong file for {}", file.sha256);
     }
     Ok(bytes)
 }

@@ -100,9 +100,7 @@ fn list(context: &Context, key: &str, line: fn(&Value) -> String) -> Result<Exit
             node.api.get("/v1/peers")?
         }
     };
-    context
-        .output
-        .document(&value, || list_lines(&value, key, line));
+    context.output.document(&value, || list_lines(&value, key, line));
     Ok(Exit::Ok)
 }
 
@@ -150,14 +148,10 @@ fn print_banned_addresses(context: &Context) -> Result<Exit> {
     let bans = bans.map_err(|error| Problem::from_storage_error(&error))?;
     let now_ms = unix_millis();
     let banned = net::banned_addresses(&bans, now_ms);
-    let rows: Vec<Value> = banned
-        .iter()
-        .map(|(ip, until_ms)| json!({"address": ip, "until": until_ms}))
-        .collect();
+    let rows: Vec<Value> =
+        banned.iter().map(|(ip, until_ms)| json!({"address": ip, "until": until_ms})).collect();
     let document = json!({"schema": "palisade.banned-addresses/1", "banned": rows});
-    context
-        .output
-        .document(&document, || firewall::bans::to_text(&banned, now_ms));
+    context.output.document(&document, || firewall::bans::to_text(&banned, now_ms));
     Ok(Exit::Ok)
 }
 

@@ -35,16 +35,7 @@ pub(crate) fn run(context: &Context, command: &NodeCommand) -> Result<Exit> {
     let NodeCommand::Run { die_with } = command;
     // Limit the freed memory that the allocator retains. A failure only costs memory.
     let _succeeded = crate::heap::keep_small();
-    let sockets = INHERITED_SOCKETS
-        .lock()
-        .ok()
-        .and_then(|mut sockets| sockets.take())
-        .unwrap_or_default();
-    run::run(
-        context,
-        RunOptions {
-            inherited_sockets: sockets,
-            die_with: *die_with,
-        },
-    )
+    let sockets =
+        INHERITED_SOCKETS.lock().ok().and_then(|mut sockets| sockets.take()).unwrap_or_default();
+    run::run(context, RunOptions { inherited_sockets: sockets, die_with: *die_with })
 }

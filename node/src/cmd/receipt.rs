@@ -30,12 +30,7 @@ pub(crate) enum ReceiptCommand {
         #[command(flatten)]
         job: JobArg,
         /// File to write the receipt to.
-        #[arg(
-            long,
-            visible_alias = "out",
-            default_value = "receipt.json",
-            value_name = "FILE"
-        )]
+        #[arg(long, visible_alias = "out", default_value = "receipt.json", value_name = "FILE")]
         to: PathBuf,
         /// File to write the result to; next to the receipt by default.
         #[arg(long, value_name = "FILE")]
@@ -67,19 +62,15 @@ pub(crate) fn run(context: &Context, command: &ReceiptCommand) -> Result<Exit> {
         "schema": "palisade.receipt-fetch/1", "job": job, "file": to.display().to_string(),
         "result": saved.result.as_ref().map(|path| path.display().to_string()),
     });
-    context.output.document(&document, || {
-        format!("{}\nnext: {}", to.display(), saved.verify_command())
-    });
+    context
+        .output
+        .document(&document, || format!("{}\nnext: {}", to.display(), saved.verify_command()));
     Ok(Exit::Ok)
 }
 
 /// Runs `palisade verify receipt`. A verdict is printed even for an invalid or malformed receipt.
 pub(crate) fn verify(context: &Context, command: &VerifyCommand) -> Result<Exit> {
-    let VerifyCommand::Receipt {
-        file,
-        genesis,
-        result,
-    } = command;
+    let VerifyCommand::Receipt { file, genesis, result } = command;
     let chain = load_chain(context, genesis.as_deref())?;
     let bytes = match read_file(file) {
         Ok(bytes) => bytes,
@@ -121,9 +112,7 @@ fn report_malformed(context: &Context, problem: &Problem) -> Result<Exit> {
         "schema": "palisade.verify-receipt/1", "ok": false, "cause": "malformed",
         "detail": problem.detail,
     });
-    context.output.document(&document, || {
-        format!("false: malformed: {}", problem.detail)
-    });
+    context.output.document(&document, || format!("false: malformed: {}", problem.detail));
     Ok(context.output.problem(problem))
 }
 

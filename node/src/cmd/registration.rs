@@ -54,11 +54,7 @@ impl ValidatorKeys {
         moniker: &str,
         self_bond: u64,
     ) -> RegisterValidator {
-        let keys = HostKeys {
-            consensus: &self.consensus,
-            session: &self.session,
-            vrf: &self.vrf,
-        };
+        let keys = HostKeys { consensus: &self.consensus, session: &self.session, vrf: &self.vrf };
         let peer_id = self.peer_id.clone();
         registrant.register(moniker.to_owned(), peer_id, Amount(self_bond), keys)
     }
@@ -119,10 +115,7 @@ pub(super) fn open_key(context: &Context, role: KeyRole) -> Result<SecretKey> {
         return Err(Problem::new("key.unknown", text).hint(hint).into());
     };
     if role == KeyRole::Operator && matches.next().is_some() {
-        refuse!(
-            "key.ambiguous",
-            "several operator keys here: add --key NAME"
-        );
+        refuse!("key.ambiguous", "several operator keys here: add --key NAME");
     }
     decrypt(key, &context.global, &context.home)
 }

@@ -65,11 +65,7 @@ impl ProfileName {
 /// Builds the sandbox configuration from `node.toml`, with a temporary directory for the sandbox's
 /// files. The [`TempDir`] must outlive the sandbox, because dropping it removes the directory.
 pub(crate) fn sandbox_config(context: &Context) -> Result<(SandboxConfig, TempDir)> {
-    let config = context
-        .home
-        .load_config(context.global.config.as_deref())?
-        .config
-        .sandbox;
+    let config = context.home.load_config(context.global.config.as_deref())?.config.sandbox;
     let dir = TempDir::new()?;
     let mut sandbox = SandboxConfig::new(dir.path());
     sandbox.uid_base = config.uid_base;
@@ -100,16 +96,12 @@ pub(crate) fn run(context: &Context, command: &SandboxCommand) -> Result<Exit> {
             let source = sandbox::profile_source(profile.profile());
             let value: serde_json::Value = serde_json::from_str(source)?;
             let limits = sandbox::Limits::ceiling(profile.profile());
-            context
-                .output
-                .document(&value, || format_profile(&value, &limits));
+            context.output.document(&value, || format_profile(&value, &limits));
             Ok(Exit::Ok)
         }
         SandboxCommand::ContainerProfile => {
             let value: serde_json::Value = serde_json::from_str(CONTAINER_PROFILE)?;
-            context
-                .output
-                .document(&value, || CONTAINER_PROFILE.to_owned());
+            context.output.document(&value, || CONTAINER_PROFILE.to_owned());
             Ok(Exit::Ok)
         }
         SandboxCommand::Attack { name, .. } if name == "list" => {
@@ -124,18 +116,9 @@ pub(crate) fn run(context: &Context, command: &SandboxCommand) -> Result<Exit> {
 fn format_profile(profile: &serde_json::Value, limits: &sandbox::Limits) -> String {
     // The key of each list of system calls in the profile, and the heading printed for it.
     let lists = [
-        (
-            "allow",
-            "allowed; calls in no list are refused (native) or end the job (runner)",
-        ),
-        (
-            "processes",
-            "also allowed if the job may have more than one task",
-        ),
-        (
-            "absent",
-            "fails with ENOSYS, as if the kernel did not have it",
-        ),
+        ("allow", "allowed; calls in no list are refused (native) or end the job (runner)"),
+        ("processes", "also allowed if the job may have more than one task"),
+        ("absent", "fails with ENOSYS, as if the kernel did not have it"),
         ("noop", "returns 0 without doing anything"),
         ("kill", "ends the job"),
         ("seal", "ends a runner once it has started to read a model"),

@@ -46,26 +46,17 @@ pub(crate) fn run(context: &Context, command: &SignStateCommand) -> Result<Exit>
     let chain = context.home.chain()?;
     let keys = file::list(&context.home.keys_dir())?;
     let Some(key) = keys.iter().find(|key| key.label.role == KeyRole::Consensus) else {
-        refuse!(
-            "key.unknown",
-            "no consensus key in {}",
-            context.home.keys_dir().display()
-        );
+        refuse!("key.unknown", "no consensus key in {}", context.home.keys_dir().display());
     };
     let lock = context.home.lock()?;
-    let identity = SignerIdentity {
-        chain: chain.id,
-        public_key: key.public()?,
-    };
+    let identity = SignerIdentity { chain: chain.id, public_key: key.public()? };
     let data = context.home.data_dir();
     let state = StoppedSignState::new(Arc::new(OsFileSystem), &data, identity, &lock);
     if let SignStateCommand::Init { floor } = command {
         state.init(Height(*floor)).map_err(to_problem)?;
     }
     let export = state.export().map_err(to_problem)?;
-    context
-        .output
-        .document(&json!(SignStateFile::of(&export)), || describe(&export));
+    context.output.document(&json!(SignStateFile::of(&export)), || describe(&export));
     Ok(Exit::Ok)
 }
 

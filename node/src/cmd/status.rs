@@ -48,9 +48,7 @@ pub(crate) fn run(context: &Context, args: &StatusArgs) -> Result<Exit> {
         return watch(context, &node, args);
     }
     let status = node.status()?;
-    context
-        .output
-        .document(&status, || format_status(&status, args.why));
+    context.output.document(&status, || format_status(&status, args.why));
     let can_earn = status["can_earn"].as_bool() == Some(true);
     Ok(match args.check && !can_earn {
         true => context.output.problem(&first_failing_check(&status)),
@@ -62,10 +60,8 @@ pub(crate) fn run(context: &Context, args: &StatusArgs) -> Result<Exit> {
 fn first_failing_check(status: &Value) -> Problem {
     let code = text(status, "reason");
     let checks = status["checks"].as_array();
-    let failing = checks
-        .into_iter()
-        .flatten()
-        .find(|row| row["code"] == code && row["ok"] == false);
+    let failing =
+        checks.into_iter().flatten().find(|row| row["code"] == code && row["ok"] == false);
     let detail = failing.map_or_else(String::new, |row| text(row, "detail").to_owned());
     Problem::new(code, detail).exit(Exit::CheckFailed)
 }
@@ -113,11 +109,7 @@ fn format_status(status: &Value, with_checks: bool) -> String {
     ];
     let checks = status["checks"].as_array().into_iter().flatten();
     for check in checks.filter(|check| with_checks && check["ok"].as_bool() != Some(true)) {
-        lines.push(format!(
-            "- {}: {}",
-            text(check, "check"),
-            text(check, "detail")
-        ));
+        lines.push(format!("- {}: {}", text(check, "check"), text(check, "detail")));
         lines.push(format!("  fix: {}", text(check, "fix")));
     }
     lines.join("\n")
@@ -132,9 +124,7 @@ fn watch(context: &Context, node: &NodeClient, args: &StatusArgs) -> Result<Exit
         let status = node.status()?;
         let height = number(&status, "height");
         if last_height != Some(height) {
-            context
-                .output
-                .event(&status, &format_status(&status, args.why));
+            context.output.event(&status, &format_status(&status, args.why));
             last_height = Some(height);
         }
         std::thread::sleep(WATCH_INTERVAL);
@@ -181,10 +171,7 @@ mod tests {
             ],
         });
         let problem = first_failing_check(&status);
-        assert_eq!(
-            (problem.code.as_str(), problem.exit_code),
-            ("check.quiesce", 8)
-        );
+        assert_eq!((problem.code.as_str(), problem.exit_code), ("check.quiesce", 8));
         assert_eq!(
             (problem.detail.as_str(), problem.hint.as_str()),
             ("drained", "palisade drain --off")

@@ -51,11 +51,7 @@ fn testnet_context(context: &Context) -> testnet::cli::Context<'static> {
         Format::Json => testnet::cli::Output::Json,
         Format::Jsonl => testnet::cli::Output::JsonLines,
     };
-    testnet::cli::Context {
-        services: &TestnetHost,
-        output,
-        quiet: context.output.quiet,
-    }
+    testnet::cli::Context { services: &TestnetHost, output, quiet: context.output.quiet }
 }
 
 /// Converts errors of the `testnet` crate to problems.
@@ -178,13 +174,7 @@ fn write_home(spec: &HomeSpec<'_>) -> Result<()> {
     for (role, key) in keys {
         let mut label = new_label(role, key);
         label.dev = !has_random_keys;
-        file::create(
-            &home.keys_dir(),
-            &spec.name,
-            key,
-            password.as_bytes(),
-            label,
-        )?;
+        file::create(&home.keys_dir(), &spec.name, key, password.as_bytes(), label)?;
     }
     let config = toml::to_string(&node_config(spec))?;
     file::write_private(&home.config_file(), config.as_bytes())?;

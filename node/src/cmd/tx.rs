@@ -85,10 +85,7 @@ pub(crate) fn wait_for(node: &NodeClient, chain: &Chain, prefix: &str) -> Result
     let found = node.api.get(&format!("/v1/tx/{prefix}"))?;
     match text(&found, "id").parse::<TxId>() {
         Ok(id) if range.contains(&id.0) => node.resume(chain, &id),
-        _ => refuse!(
-            "tx.unknown",
-            "the node returned a different transaction for {prefix}"
-        ),
+        _ => refuse!("tx.unknown", "the node returned a different transaction for {prefix}"),
     }
 }
 
@@ -114,11 +111,7 @@ pub(crate) fn check_id<'a>(id: &'a str, error_code: &str) -> Result<&'a str> {
 /// Reads a transaction from a file. Its length is checked here so that every oversized file gets
 /// the same error; the node's error would depend on the size.
 fn read_tx(path: &Path) -> Result<Vec<u8>> {
-    Ok(read_signed_message(
-        path,
-        SIGNED_TX_BYTES_MAX,
-        "tx.too_long",
-    )?)
+    Ok(read_signed_message(path, SIGNED_TX_BYTES_MAX, "tx.too_long")?)
 }
 
 /// Reads an encoded signed message from a binary or hexadecimal file. Fails with `too_long_code` if
@@ -136,15 +129,9 @@ pub(super) fn read_signed_message(
     // Two hexadecimal digits for each byte, and a line break.
     let file_bytes_max = u64::try_from(2 * max + 2).unwrap_or(u64::MAX);
     let bytes = read_user_file(path, file_bytes_max, too_long_code).map_err(|problem| {
-        if problem.code == too_long_code {
-            too_long_problem()
-        } else {
-            problem
-        }
+        if problem.code == too_long_code { too_long_problem() } else { problem }
     })?;
-    let decoded = std::str::from_utf8(&bytes)
-        .ok()
-        .and_then(|text| hex::decode(text.trim()).ok());
+    let decoded = std::str::from_utf8(&bytes).ok().and_then(|text| hex::decode(text.trim()).ok());
     let bytes = decoded.unwrap_or(bytes);
     if bytes.len() > max {
         return Err(too_long_problem());

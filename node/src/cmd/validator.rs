@@ -72,11 +72,7 @@ pub(crate) fn run(context: &Context, command: &ValidatorCommand) -> Result<Exit>
     let node = context.node_client()?;
     match command {
         ValidatorCommand::Status { id } => return status(context, &node, id.as_deref()),
-        ValidatorCommand::Join {
-            self_bond,
-            moniker,
-            yes,
-        } => {
+        ValidatorCommand::Join { self_bond, moniker, yes } => {
             return join(context, &node, *self_bond, moniker.as_deref(), *yes);
         }
         ValidatorCommand::Rotate { role } => return rotate::run(context, &node, role.as_deref()),
@@ -93,12 +89,8 @@ pub(crate) fn run(context: &Context, command: &ValidatorCommand) -> Result<Exit>
         context.output.progress(&share);
     }
     let body = match command {
-        ValidatorCommand::Bond { amount } => TxBody::Bond(Bond {
-            amount: Amount(*amount),
-        }),
-        ValidatorCommand::Unbond { amount } => TxBody::Unbond(Unbond {
-            amount: Amount(*amount),
-        }),
+        ValidatorCommand::Bond { amount } => TxBody::Bond(Bond { amount: Amount(*amount) }),
+        ValidatorCommand::Unbond { amount } => TxBody::Unbond(Unbond { amount: Amount(*amount) }),
         _ => unjail_body(context, &operator)?,
     };
     let kind = body.kind().name();
@@ -137,20 +129,12 @@ fn join(
     let chain = node.chain()?;
     let status = node.status()?;
     if text(&status["sync"], "state") != "synced" {
-        refuse!(
-            "check.sync",
-            "the node is {}",
-            text(&status["sync"], "state")
-        );
+        refuse!("check.sync", "the node is {}", text(&status["sync"], "state"));
     }
     check_self_bond(self_bond, &chain.genesis.params, "palisade validator join")?;
     let operator = node.signer(&chain, KeyRole::Operator)?;
-    let configured_moniker = context
-        .home
-        .load_config(context.global.config.as_deref())?
-        .config
-        .node
-        .moniker;
+    let configured_moniker =
+        context.home.load_config(context.global.config.as_deref())?.config.node.moniker;
     let address = operator.key.public().address().to_string();
     let share = describe_share(&fetch_validators(node)?, &address, self_bond);
     context.output.progress(&share);
@@ -159,11 +143,8 @@ fn join(
     // The validator's id and the proofs of possession depend on the nonce, which `transact` picks.
     let mut id = None;
     let (tx, included) = node.transact(&chain, &operator, |nonce| {
-        let registrant = Registrant {
-            chain: chain.id,
-            operator: operator.key.public().address(),
-            nonce,
-        };
+        let registrant =
+            Registrant { chain: chain.id, operator: operator.key.public().address(), nonce };
         id = Some(ValidatorId::derive(&chain.id, &registrant.operator, nonce));
         let mut body = match &keys {
             Some(keys) => keys.register(&registrant, &configured_moniker, self_bond),
@@ -247,9 +228,7 @@ fn status(context: &Context, node: &NodeClient, id: Option<&str>) -> Result<Exit
     };
     let Some(id) = id else {
         let text = "this node's keys belong to no validator";
-        return Err(Problem::new("check.registered", text)
-            .exit(Exit::NotFound)
-            .into());
+        return Err(Problem::new("check.registered", text).exit(Exit::NotFound).into());
     };
     let mut value = node.api.get(&format!("/v1/validators/{id}"))?;
     value["schema"] = json!("palisade.validator-status/1");
@@ -273,10 +252,7 @@ fn own_id(context: &Context, node: &NodeClient, status: &Value) -> Result<Option
         let mut keys = std::iter::once(current).chain(&next);
         keys.any(|key| text(row, "consensus_pk") == key.label.public_key)
     };
-    Ok(rows
-        .iter()
-        .find(is_own)
-        .map(|row| text(row, "id").to_owned()))
+    Ok(rows.iter().find(is_own).map(|row| text(row, "id").to_owned()))
 }
 
 /// Tells the operator which command to run next, or which event the validator is waiting for.

@@ -37,11 +37,7 @@ pub(crate) struct InvalidValue {
 
 impl InvalidValue {
     pub(super) fn new(key: impl Into<String>, text: String) -> Self {
-        Self {
-            code: "config.invalid",
-            key: key.into(),
-            text,
-        }
+        Self { code: "config.invalid", key: key.into(), text }
     }
 }
 
@@ -64,30 +60,19 @@ impl Config {
         let metrics = &self.metrics;
         // Off loopback, the metrics use the API's TLS certificate unless `allow_plain` is set.
         let may_leave_loopback = metrics.allow_plain || self.api.certificate.is_some();
-        check_listener(
-            "metrics.listen",
-            metrics.listen,
-            may_leave_loopback,
-            is_local_chain,
-        )?;
-        check_each("net.listen", &self.net.listen, |text| {
-            listen_address(text).map(drop)
-        })?;
+        check_listener("metrics.listen", metrics.listen, may_leave_loopback, is_local_chain)?;
+        check_each("net.listen", &self.net.listen, |text| listen_address(text).map(drop))?;
         check_each("net.persistent", &self.net.persistent, check_static_peer)?;
         let announce = self.net.announce.as_deref().unwrap_or_default();
         check_each("net.announce", announce, check_announced)?;
         if announce.len() > NODE_ADDRESSES_MAX {
-            let text = format!(
-                "{} addresses, at most {NODE_ADDRESSES_MAX} allowed",
-                announce.len()
-            );
+            let text =
+                format!("{} addresses, at most {NODE_ADDRESSES_MAX} allowed", announce.len());
             return Err(InvalidValue::new("net.announce", text));
         }
         check_each("net.exempt", &self.net.exempt, |text| {
             let parsed: Result<IpAddr, _> = text.parse();
-            parsed
-                .map(drop)
-                .map_err(|error| format!("{text:?}: {error}"))
+            parsed.map(drop).map_err(|error| format!("{text:?}: {error}"))
         })?;
         if is_local_chain {
             check_listeners_on_loopback(&self.net.listen)?;
@@ -95,12 +80,10 @@ impl Config {
         check_ports_differ(&self.api, metrics, &self.net.listen)?;
         check_factors(&self.limits)?;
         self.check_sandbox()?;
-        EnvFilter::try_new(&self.log.filter)
-            .map(drop)
-            .map_err(|error| {
-                let text = format!("{:?}: {error}; as in \"info,net=debug\"", self.log.filter);
-                InvalidValue::new("log.filter", text)
-            })
+        EnvFilter::try_new(&self.log.filter).map(drop).map_err(|error| {
+            let text = format!("{:?}: {error}; as in \"info,net=debug\"", self.log.filter);
+            InvalidValue::new("log.filter", text)
+        })
     }
 
     fn check_sandbox(&self) -> CheckResult {
@@ -109,26 +92,19 @@ impl Config {
             let text = format!("{slots}, 1 to {SLOTS_MAX} allowed");
             return Err(InvalidValue::new("sandbox.slots", text));
         }
-        check_each(
-            "sandbox.allow_degraded",
-            &self.sandbox.allow_degraded,
-            |name| {
-                let layers = sandbox::Degradation::ALL.map(sandbox::Degradation::allow_name);
-                match layers.contains(&name) {
-                    true => Ok(()),
-                    false => Err(format!("{name:?} is not one of: {}", layers.join(", "))),
-                }
-            },
-        )?;
+        check_each("sandbox.allow_degraded", &self.sandbox.allow_degraded, |name| {
+            let layers = sandbox::Degradation::ALL.map(sandbox::Degradation::allow_name);
+            match layers.contains(&name) {
+                true => Ok(()),
+                false => Err(format!("{name:?} is not one of: {}", layers.join(", "))),
+            }
+        })?;
         let first = self.sandbox.uid_base;
         if UID_BASE_RANGE.contains(&first) {
             return Ok(());
         }
-        let text = format!(
-            "{first}, {} to {} allowed",
-            UID_BASE_RANGE.start(),
-            UID_BASE_RANGE.end()
-        );
+        let text =
+            format!("{first}, {} to {} allowed", UID_BASE_RANGE.start(), UID_BASE_RANGE.end());
         Err(InvalidValue::new("sandbox.uid_base", text))
     }
 }
@@ -238,10 +214,7 @@ fn check_ports_differ(api: &ApiSection, metrics: &MetricsSection, peers: &[Strin
         return Err(InvalidValue::new(key, text));
     }
     for (index, text) in peers.iter().enumerate() {
-        let Some(address) = text
-            .contains("/tcp/")
-            .then(|| listen_address(text).ok())
-            .flatten()
+        let Some(address) = text.contains("/tcp/").then(|| listen_address(text).ok()).flatten()
         else {
             continue;
         };
@@ -318,10 +291,7 @@ mod tests {
         assert_eq!(config.check(None).unwrap_err().code, "config.plain");
         config.api.allow_plain = true;
         assert!(config.check(Some("palisade-1")).is_ok());
-        assert_eq!(
-            config.check(Some("palisade-local-1")).unwrap_err().code,
-            "config.chain"
-        );
+        assert_eq!(config.check(Some("palisade-local-1")).unwrap_err().code, "config.chain");
         config = Config::default();
         config.metrics.listen = "[::]:9464".parse().unwrap();
         let problem = Problem::from(config.check(None).unwrap_err());
@@ -346,10 +316,7 @@ mod tests {
             assert_eq!(error_in(&text, not_local), None, "{address}");
             for chain in ["palisade-local-1", "palisade-dev-x"] {
                 let invalid = error_in(&text, Some(chain)).unwrap();
-                assert_eq!(
-                    (invalid.code, invalid.key.as_str()),
-                    ("config.chain", "net.listen[1]")
-                );
+                assert_eq!((invalid.code, invalid.key.as_str()), ("config.chain", "net.listen[1]"));
             }
         }
     }
@@ -366,42 +333,26 @@ mod tests {
             ("[node]\nmoniker = \"\"", "node.moniker"),
             ("[node]\nmoniker = \"a\\u0007b\"", "node.moniker"),
             ("[node]\ncheckpoint = \"9:ab\"", "node.checkpoint"),
-            (
-                "[api]\nauthorities = [\"a:1\", \"http://x y\"]",
-                "api.authorities[1]",
-            ),
+            ("[api]\nauthorities = [\"a:1\", \"http://x y\"]", "api.authorities[1]"),
             ("[api]\nauthorities = [\"http://x\"]", "api.authorities[0]"),
             ("[api]\nauthorities = [\"u@x:1\"]", "api.authorities[0]"),
             ("[api]\nauthorities = [\"\"]", "api.authorities[0]"),
             ("[api]\nauditors = [\"02ab\"]", "api.auditors[0]"),
             ("[api]\noperators = [\"client-0\"]", "api.operators[0]"),
-            (
-                "[api]\nadmin_listen = \"127.0.0.1:8646\"",
-                "api.admin_listen",
-            ),
+            ("[api]\nadmin_listen = \"127.0.0.1:8646\"", "api.admin_listen"),
             ("[api]\nlisten = \"127.0.0.1:9464\"", "api.listen"),
             ("[metrics]\nlisten = \"127.0.0.1:8645\"", "metrics.listen"),
             ("[limits]\ntx_factor = 0", "limits.tx_factor"),
-            (
-                "[limits]\nconsensus_factor = 1001",
-                "limits.consensus_factor",
-            ),
+            ("[limits]\nconsensus_factor = 1001", "limits.consensus_factor"),
             ("[sandbox]\nslots = 17", "sandbox.slots"),
-            (
-                "[sandbox]\nallow_degraded = [\"nope\"]",
-                "sandbox.allow_degraded[0]",
-            ),
+            ("[sandbox]\nallow_degraded = [\"nope\"]", "sandbox.allow_degraded[0]"),
             ("[sandbox]\nuid_base = 0", "sandbox.uid_base"),
             ("[sandbox]\nuid_base = 4294967295", "sandbox.uid_base"),
             ("[log]\nfilter = \"x=zzz\"", "log.filter"),
         ];
         for (text, key) in rows {
             let invalid = error_in(text, None).unwrap_or_else(|| panic!("accepted: {text}"));
-            assert_eq!(
-                (invalid.code, invalid.key.as_str()),
-                ("config.invalid", key),
-                "{text}"
-            );
+            assert_eq!((invalid.code, invalid.key.as_str()), ("config.invalid", key), "{text}");
         }
     }
 

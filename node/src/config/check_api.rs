@@ -54,11 +54,7 @@ pub(super) fn check_listener(
     may_leave_loopback: bool,
     is_local_chain: bool,
 ) -> CheckResult {
-    let invalid = |code, text| InvalidValue {
-        code,
-        key: key.to_owned(),
-        text,
-    };
+    let invalid = |code, text| InvalidValue { code, key: key.to_owned(), text };
     if listen.ip().is_loopback() {
         return Ok(());
     }

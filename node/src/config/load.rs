@@ -95,10 +95,7 @@ pub(crate) fn load(
 /// get entries of their own, as `section.key[index]`.
 fn value_positions(text: &str, name: &str) -> BTreeMap<String, String> {
     let mut positions = BTreeMap::new();
-    for (section, values) in DeTable::parse(text)
-        .iter()
-        .flat_map(|table| table.get_ref())
-    {
+    for (section, values) in DeTable::parse(text).iter().flat_map(|table| table.get_ref()) {
         for (key, value) in values.get_ref().as_table().into_iter().flatten() {
             let key = format!("{}.{}", section.get_ref(), key.get_ref());
             let mut add_position = |key: String, value: &Spanned<DeValue<'_>>| {
@@ -142,10 +139,7 @@ pub(crate) fn merge(
     let mut origins = Vec::new();
     for (section, value) in &table {
         for (key, _) in value.as_table().into_iter().flatten() {
-            origins.push(Origin {
-                key: format!("{section}.{key}"),
-                from: name.to_owned(),
-            });
+            origins.push(Origin { key: format!("{section}.{key}"), from: name.to_owned() });
         }
     }
     for (variable, value) in environment {
@@ -154,19 +148,13 @@ pub(crate) fn merge(
             .map_err(|text| Problem::new("config.invalid", format!("{variable}: {text}")))?;
         let key = format!("{section}.{key}");
         origins.retain(|origin| origin.key != key);
-        origins.push(Origin {
-            key,
-            from: variable.clone(),
-        });
+        origins.push(Origin { key, from: variable.clone() });
     }
     Ok((config, origins))
 }
 
 fn parse_variable_name(variable: &str) -> Result<(String, String), Problem> {
-    let rest = variable
-        .strip_prefix(ENV_PREFIX)
-        .unwrap_or_default()
-        .to_ascii_lowercase();
+    let rest = variable.strip_prefix(ENV_PREFIX).unwrap_or_default().to_ascii_lowercase();
     match rest.split_once("__") {
         Some((section, key)) if !section.is_empty() && !key.is_empty() => {
             Ok((section.to_owned(), key.to_owned()))
@@ -188,9 +176,8 @@ fn override_value(table: &mut Table, key: (&str, &str), value: &str) -> Result<C
     let mut first_error = None;
     for candidate in typed.into_iter().chain([Value::String(value.to_owned())]) {
         let mut changed = table.clone();
-        let section = changed
-            .entry(section_name.to_owned())
-            .or_insert_with(|| Value::Table(Table::new()));
+        let section =
+            changed.entry(section_name.to_owned()).or_insert_with(|| Value::Table(Table::new()));
         let Some(section) = section.as_table_mut() else {
             return Err(format!("{section_name} is not a section"));
         };
@@ -212,10 +199,7 @@ fn toml_problem(text: &str, name: &str, error: &toml::de::Error) -> Problem {
         Some(span) => position_at(text, name, span.start),
         None => name.to_owned(),
     };
-    Problem::new(
-        "config.invalid",
-        format!("{position}: {}", error.message().replace('\n', " ")),
-    )
+    Problem::new("config.invalid", format!("{position}: {}", error.message().replace('\n', " ")))
 }
 
 /// The commented file that `config default` prints. Parsing it gives the defaults.
@@ -302,10 +286,7 @@ mod tests {
     use super::*;
 
     fn env(pairs: &[(&str, &str)]) -> Vec<(String, String)> {
-        pairs
-            .iter()
-            .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()))
-            .collect()
+        pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
     }
 
     #[test]
@@ -318,25 +299,13 @@ mod tests {
     fn config_errors_name_key_file_and_line() {
         let text = "[api]\nlisten = \"127.0.0.1:1\"\nlissten = 3\n";
         let problem = merge(text, "node.toml", &[]).unwrap_err();
-        assert!(
-            problem.detail.starts_with("node.toml:3:1"),
-            "{}",
-            problem.detail
-        );
+        assert!(problem.detail.starts_with("node.toml:3:1"), "{}", problem.detail);
         assert!(problem.detail.contains("lissten"), "{}", problem.detail);
         assert_eq!(problem.exit_code, 78);
         let problem = merge("[api]\nlisten = 7\n", "node.toml", &[]).unwrap_err();
-        assert!(
-            problem.detail.starts_with("node.toml:2:10"),
-            "{}",
-            problem.detail
-        );
+        assert!(problem.detail.starts_with("node.toml:2:10"), "{}", problem.detail);
         let problem = merge("[api\n", "node.toml", &[]).unwrap_err();
-        assert!(
-            problem.detail.starts_with("node.toml:1"),
-            "{}",
-            problem.detail
-        );
+        assert!(problem.detail.starts_with("node.toml:1"), "{}", problem.detail);
     }
 
     #[test]
@@ -362,18 +331,12 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("node.toml");
         let text = "[net]\npersistent = [\n  \"x\",\n]\n[sandbox]\nuid_base = 0\n";
-        let scalar = (
-            "[sandbox]\nuid_base = 0\n",
-            "node.toml:2:12: sandbox.uid_base: 0",
-        );
+        let scalar = ("[sandbox]\nuid_base = 0\n", "node.toml:2:12: sandbox.uid_base: 0");
         for (text, expected) in [(text, "node.toml:3:3: net.persistent[0]: \"x\""), scalar] {
             std::fs::write(&file, text).unwrap();
             let problem = load(Some(&file), &[]).unwrap().check(None).unwrap_err();
             assert!(problem.detail.contains(expected), "{}", problem.detail);
-            assert_eq!(
-                (problem.code.as_str(), problem.exit_code),
-                ("config.invalid", 78)
-            );
+            assert_eq!((problem.code.as_str(), problem.exit_code), ("config.invalid", 78));
         }
         let variable = "PALISADE__SANDBOX__UID_BASE";
         let loaded = load(Some(&file), &env(&[(variable, "7")])).unwrap();
@@ -394,10 +357,6 @@ mod tests {
         }
         let large = env(&[("PALISADE__SANDBOX__SLOTS", "99999999")]);
         let problem = merge("", "f", &large).unwrap_err();
-        assert!(
-            problem.detail.contains("integer `99999999`"),
-            "{}",
-            problem.detail
-        );
+        assert!(problem.detail.contains("integer `99999999`"), "{}", problem.detail);
     }
 }

@@ -179,9 +179,7 @@ impl StorageSection {
     /// least the maximum age of evidence plus the unbonding period.
     pub(crate) fn blocks_kept(&self, params: &Params) -> Option<u64> {
         let recent = BLOCKS_KEPT_MS / params.block_interval_ms.0.max(1);
-        let needed = params
-            .evidence_age_blocks
-            .saturating_add(params.unbonding_blocks);
+        let needed = params.evidence_age_blocks.saturating_add(params.unbonding_blocks);
         (!self.archive).then_some(recent.max(needed))
     }
 }
@@ -223,20 +221,14 @@ const NOISY_LIBRARIES: [&str; 10] = [
 
 /// Builds a log filter for `level` that limits [`NOISY_LIBRARIES`] to warnings.
 pub(crate) fn default_filter(level: &str) -> String {
-    let directives: Vec<String> = NOISY_LIBRARIES
-        .iter()
-        .map(|name| format!("{name}=warn"))
-        .collect();
+    let directives: Vec<String> =
+        NOISY_LIBRARIES.iter().map(|name| format!("{name}=warn")).collect();
     format!("{level},{}", directives.join(","))
 }
 
 impl Default for NodeSection {
     fn default() -> Self {
-        Self {
-            moniker: "palisade".to_owned(),
-            role: NodeRole::Validator,
-            checkpoint: None,
-        }
+        Self { moniker: "palisade".to_owned(), role: NodeRole::Validator, checkpoint: None }
     }
 }
 
@@ -280,10 +272,7 @@ impl Default for ApiSection {
 
 impl Default for MetricsSection {
     fn default() -> Self {
-        Self {
-            listen: loopback(9464),
-            allow_plain: false,
-        }
+        Self { listen: loopback(9464), allow_plain: false }
     }
 }
 
@@ -306,38 +295,25 @@ impl Default for NetSection {
 
 impl Default for LimitsSection {
     fn default() -> Self {
-        Self {
-            tx_factor: 1,
-            consensus_factor: 1,
-        }
+        Self { tx_factor: 1, consensus_factor: 1 }
     }
 }
 
 impl Default for SandboxSection {
     fn default() -> Self {
-        Self {
-            slots: 2,
-            allow_degraded: Vec::new(),
-            uid_base: 700_000,
-        }
+        Self { slots: 2, allow_degraded: Vec::new(), uid_base: 700_000 }
     }
 }
 
 impl Default for StorageSection {
     fn default() -> Self {
-        Self {
-            blobs: Size(20 * GIB),
-            archive: false,
-        }
+        Self { blobs: Size(20 * GIB), archive: false }
     }
 }
 
 impl Default for LogSection {
     fn default() -> Self {
-        Self {
-            format: LogFormat::Auto,
-            filter: default_filter("info"),
-        }
+        Self { format: LogFormat::Auto, filter: default_filter("info") }
     }
 }
 

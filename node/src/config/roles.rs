@@ -88,11 +88,7 @@ fn contradiction(role: NodeRole, net: &NetSection) -> Option<(&'static str, &'st
             "net.persistent",
             "a validator with sentries connects to nobody else: move these peers to its sentries",
         ),
-        (
-            net.sentries.len() > SENTRIES_MAX,
-            "net.sentries",
-            "a validator has 4 sentries at most",
-        ),
+        (net.sentries.len() > SENTRIES_MAX, "net.sentries", "a validator has 4 sentries at most"),
         (
             role == NodeRole::Sentry && net.private_peer_ids.is_empty(),
             "net.private_peer_ids",
@@ -165,9 +161,7 @@ mod tests {
 
     fn parse(role: &str, net: &str) -> Config {
         let peer = format!("\"/ip4/10.0.0.9/tcp/1/p2p/{PEER_ID}\"");
-        let net = net
-            .replace("PEER", &peer)
-            .replace("ID", &format!("\"{PEER_ID}\""));
+        let net = net.replace("PEER", &peer).replace("ID", &format!("\"{PEER_ID}\""));
         let text = format!("[node]\nrole = \"{role}\"\n[net]\n{net}");
         merge(&text, "f", &[]).unwrap().0
     }
@@ -177,33 +171,13 @@ mod tests {
     fn contradicting_roles_are_refused() {
         for (role, net, key) in [
             ("full", "sentries = [PEER]", "net.sentries"),
-            (
-                "validator",
-                "sentries = [PEER]\npersistent = [PEER]",
-                "net.persistent",
-            ),
-            (
-                "validator",
-                "sentries = [PEER, PEER, PEER, PEER, PEER]",
-                "net.sentries",
-            ),
+            ("validator", "sentries = [PEER]\npersistent = [PEER]", "net.persistent"),
+            ("validator", "sentries = [PEER, PEER, PEER, PEER, PEER]", "net.sentries"),
             ("validator", "sentries = [\"me\"]", "net.sentries[0]"),
-            (
-                "validator",
-                "private_peer_ids = [ID]",
-                "net.private_peer_ids",
-            ),
+            ("validator", "private_peer_ids = [ID]", "net.private_peer_ids"),
             ("sentry", "", "net.private_peer_ids"),
-            (
-                "sentry",
-                "private_peer_ids = [\"me\"]",
-                "net.private_peer_ids[0]",
-            ),
-            (
-                "sentry",
-                "private_peer_ids = [ID]\nlisten = []",
-                "net.listen",
-            ),
+            ("sentry", "private_peer_ids = [\"me\"]", "net.private_peer_ids[0]"),
+            ("sentry", "private_peer_ids = [ID]\nlisten = []", "net.listen"),
             ("seed", "persistent = [PEER]", "net.persistent"),
             ("client", "listen = [\"/ip4/0.0.0.0/tcp/1\"]", "net.listen"),
         ] {

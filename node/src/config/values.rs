@@ -25,10 +25,7 @@ impl FromStr for Size {
         for (unit, bytes) in UNITS {
             if let Some(number) = text.strip_suffix(unit) {
                 let number: u64 = number.trim().parse().map_err(|_| invalid_size(text))?;
-                return number
-                    .checked_mul(bytes)
-                    .map(Self)
-                    .ok_or_else(|| invalid_size(text));
+                return number.checked_mul(bytes).map(Self).ok_or_else(|| invalid_size(text));
             }
         }
         Err(invalid_size(text))
@@ -91,13 +88,7 @@ mod tests {
         assert_eq!(quic, ("127.0.0.1:8640".parse().unwrap(), Transport::Udp));
         let tcp = parse_multiaddr("/ip6/::1/tcp/1").unwrap();
         assert_eq!(tcp, ("[::1]:1".parse().unwrap(), Transport::Tcp));
-        for bad in [
-            "",
-            "/dns4/x/tcp/1",
-            "/ip4/127.0.0.1",
-            "/ip4/x/tcp/1",
-            "/ip4/1.2.3.4/sctp/1",
-        ] {
+        for bad in ["", "/dns4/x/tcp/1", "/ip4/127.0.0.1", "/ip4/x/tcp/1", "/ip4/1.2.3.4/sctp/1"] {
             assert!(parse_multiaddr(bad).is_none(), "{bad}");
         }
     }

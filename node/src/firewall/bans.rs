@@ -36,11 +36,7 @@ mod tests {
 
     #[test]
     fn new_bans_replace_the_previous_ones() {
-        let banned = [
-            ("192.0.2.1", 61_000),
-            ("192.0.2.9", 1_001),
-            ("2001:db8::", 2_000),
-        ];
+        let banned = [("192.0.2.1", 61_000), ("192.0.2.9", 1_001), ("2001:db8::", 2_000)];
         let banned = banned.map(|(ip, until_ms)| (ip.parse().unwrap(), until_ms));
         assert_eq!(
             to_text(&BTreeMap::from(banned), 1_000),

@@ -21,9 +21,7 @@ impl FromStr for ServicePort {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let parsed = text.split_once('/').and_then(|(protocol, port)| {
-            let protocol = ["tcp", "udp"]
-                .into_iter()
-                .find(|known| *known == protocol)?;
+            let protocol = ["tcp", "udp"].into_iter().find(|known| *known == protocol)?;
             let port = port.parse::<u16>().ok().filter(|port| *port > 0)?;
             Some(Self { protocol, port })
         });
@@ -91,18 +89,12 @@ pub(super) struct Part {
 
 impl Part {
     fn new(text: impl Into<String>, json: Value) -> Self {
-        Self {
-            text: text.into(),
-            json,
-        }
+        Self { text: text.into(), json }
     }
 
     fn equals(left: &Self, right: &Self) -> Self {
         let (text, json) = (format!("{} {}", left.text, right.text), &right.json);
-        Self::new(
-            text,
-            json!({"match": {"op": "==", "left": left.json, "right": json}}),
-        )
+        Self::new(text, json!({"match": {"op": "==", "left": left.json, "right": json}}))
     }
 
     fn concat(first: &Self, second: &Self) -> Self {
@@ -124,10 +116,9 @@ impl Part {
         let address = Self::field(family.header, "saddr");
         match mask {
             None => address,
-            Some(mask) => Self::new(
-                format!("{} & {mask}", address.text),
-                json!({"&": [address.json, mask]}),
-            ),
+            Some(mask) => {
+                Self::new(format!("{} & {mask}", address.text), json!({"&": [address.json, mask]}))
+            }
         }
     }
 
@@ -138,12 +129,8 @@ impl Part {
 
     /// Matches packets whose destination is one of `ports`.
     pub(super) fn for_ports(ports: &BTreeSet<ServicePort>) -> Self {
-        let texts = ports
-            .iter()
-            .map(|port| format!("{} . {}", port.protocol, port.port));
-        let values = ports
-            .iter()
-            .map(|port| json!({"concat": [port.protocol, port.port]}));
+        let texts = ports.iter().map(|port| format!("{} . {}", port.protocol, port.port));
+        let values = ports.iter().map(|port| json!({"concat": [port.protocol, port.port]}));
         let set = Self::new(
             format!("{{ {} }}", texts.collect::<Vec<_>>().join(", ")),
             json!({"set": values.collect::<Vec<_>>()}),
@@ -236,10 +223,7 @@ impl Part {
 
     /// Rejects the packet with a TCP reset, so that honest clients do not wait.
     pub(super) fn reset() -> Self {
-        Self::new(
-            "reject with tcp reset",
-            json!({"reject": {"type": "tcp reset"}}),
-        )
+        Self::new("reject with tcp reset", json!({"reject": {"type": "tcp reset"}}))
     }
 
     pub(super) fn reject() -> Self {
@@ -256,10 +240,7 @@ pub(super) struct Rule {
 
 impl Rule {
     pub(super) fn new(comment: &'static str, parts: impl Into<Vec<Part>>) -> Self {
-        Self {
-            parts: parts.into(),
-            comment,
-        }
+        Self { parts: parts.into(), comment }
     }
 
     pub(super) fn to_json(&self) -> Value {
@@ -283,10 +264,7 @@ mod tests {
 
     #[test]
     fn service_ports_need_a_protocol_and_a_valid_number() {
-        let ssh = ServicePort {
-            protocol: "tcp",
-            port: 22,
-        };
+        let ssh = ServicePort { protocol: "tcp", port: 22 };
         assert_eq!("tcp/22".parse(), Ok(ssh));
         for bad in ["22", "tcp/0", "tcp/65536", "icmp/1", "tcp/", ""] {
             assert!(bad.parse::<ServicePort>().is_err(), "{bad}");

@@ -91,11 +91,8 @@ impl Firewall {
     /// Like [`Self::to_text`], but as JSON for `nft -j -f`.
     pub(crate) fn to_json(&self) -> Value {
         let table = json!({"table": {"family": "inet", "name": TABLE}});
-        let mut commands = vec![
-            json!({"add": table}),
-            json!({"delete": table}),
-            json!({"add": table}),
-        ];
+        let mut commands =
+            vec![json!({"add": table}), json!({"delete": table}), json!({"add": table})];
         commands.extend(self.sets.iter().map(AddressSet::to_json));
         // All chains are declared before any rule, because rules jump to them.
         commands.extend(self.chains.iter().map(Chain::to_json));
@@ -144,10 +141,9 @@ impl AddressSet {
                 lines.extend((!texts.is_empty()).then_some(elements));
                 lines
             }
-            Content::Banned => vec![
-                format!("type {address}"),
-                "flags interval, timeout".to_owned(),
-            ],
+            Content::Banned => {
+                vec![format!("type {address}"), "flags interval, timeout".to_owned()]
+            }
             Content::Rates => vec![
                 format!("type inet_proto . {address}"),
                 size,

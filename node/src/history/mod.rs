@@ -108,9 +108,7 @@ impl History {
         is_signer: impl Fn(&PublicKey) -> bool,
         heights: usize,
     ) -> bool {
-        self.recent()
-            .last_signers(heights)
-            .any(|keys| keys.iter().any(&is_signer))
+        self.recent().last_signers(heights).any(|keys| keys.iter().any(&is_signer))
     }
 
     /// For each of the last [`SIGNERS_KEPT`] blocks, oldest first, whether a key that matches

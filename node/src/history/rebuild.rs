@@ -85,9 +85,7 @@ fn write_rows(history: &History, rows: IndexRows, missing_through: Height) -> Re
         // Sending fails only if the receiving thread has ended.
         let _gone = sender.send(outcome);
     });
-    history
-        .storage
-        .backfill_index(rows, missing_through, reply)?;
+    history.storage.backfill_index(rows, missing_through, reply)?;
     receiver.recv().context("the state thread has ended")??;
     Ok(())
 }

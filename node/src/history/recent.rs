@@ -101,9 +101,6 @@ mod tests {
         let first = paused_at + BLOCK_TIME_STEP_MS_MAX;
         assert_eq!(header_offset_ms(paused_at, first, resumed_at), 0);
         assert_eq!(header_offset_ms(paused_at, first, first - 700), 700);
-        assert_eq!(
-            header_offset_ms(paused_at, paused_at + 500, resumed_at),
-            -3_599_500
-        );
+        assert_eq!(header_offset_ms(paused_at, paused_at + 500, resumed_at), -3_599_500);
     }
 }

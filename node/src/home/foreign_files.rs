@@ -28,15 +28,8 @@ fn explain(home: &Path, user: Uid, problem: Problem) -> Problem {
     let Some((path, owner)) = foreign_file(home, user) else {
         return problem;
     };
-    let detail = format!(
-        "{}; {} belongs to user {owner}",
-        problem.detail,
-        path.display()
-    );
-    let hint = format!(
-        "As root: chown -R {user} {}; then palisade node run.",
-        home.display()
-    );
+    let detail = format!("{}; {} belongs to user {owner}", problem.detail, path.display());
+    let hint = format!("As root: chown -R {user} {}; then palisade node run.", home.display());
     Problem { detail, ..problem }.hint(hint)
 }
 

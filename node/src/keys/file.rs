@@ -99,10 +99,7 @@ pub(crate) fn check_mode(path: &Path) -> Result<(), Problem> {
     let meta = fs::metadata(path).map_err(|error| io_problem("read", path, &error))?;
     let mode = meta.permissions().mode() & 0o777;
     if meta.is_file() && mode & 0o077 != 0 {
-        return Err(Problem::new(
-            "key.mode",
-            format!("{} has mode {mode:03o}", path.display()),
-        ));
+        return Err(Problem::new("key.mode", format!("{} has mode {mode:03o}", path.display())));
     }
     Ok(())
 }
@@ -152,11 +149,7 @@ pub(crate) fn write_private(path: &Path, bytes: &[u8]) -> Result<(), Problem> {
     // created and that root must not follow.
     drop(fs::remove_file(&temp));
     let write = || -> io::Result<()> {
-        let mut file = OpenOptions::new()
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(&temp)?;
+        let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temp)?;
         if let Some((user, group)) = foreign_owner(dir) {
             drop(fchown(&file, Some(user), Some(group)));
         }
@@ -187,10 +180,7 @@ fn new_key_path(keys: &Path, role: KeyRole, name: &str) -> Result<PathBuf, Probl
     private_dir(keys)?;
     let path = keys.join(format!("{role}-{name}.json"));
     match path.exists() {
-        true => Err(Problem::new(
-            "key.exists",
-            format!("{} exists", path.display()),
-        )),
+        true => Err(Problem::new("key.exists", format!("{} exists", path.display()))),
         false => Ok(path),
     }
 }
@@ -227,21 +217,13 @@ pub(crate) fn load(path: &Path) -> Result<KeyFile, Problem> {
     check_mode(path)?;
     let store = read_keystore(path)?;
     let Some(label) = store.palisade.clone() else {
-        let text = format!(
-            "{} has no label; use `palisade keys import`",
-            path.display()
-        );
+        let text = format!("{} has no label; use `palisade keys import`", path.display());
         return Err(Problem::new("key.malformed", text));
     };
     let stem = path.file_stem().unwrap_or_default().to_string_lossy();
     let prefix = format!("{}-", label.role);
     let name = stem.strip_prefix(&prefix).unwrap_or(&stem).to_owned();
-    Ok(KeyFile {
-        name,
-        path: path.to_owned(),
-        store,
-        label,
-    })
+    Ok(KeyFile { name, path: path.to_owned(), store, label })
 }
 
 /// Loads all key files of a directory, sorted by file name. Fails if [`load`] rejects any of its
@@ -327,11 +309,7 @@ mod tests {
                 .and_then(|file| file.public().and_then(|_| file.decrypt(b"")))
                 .unwrap_err();
             assert_eq!(problem.code, "key.malformed");
-            assert!(
-                problem.detail.contains("wallet-a.json"),
-                "{}",
-                problem.detail
-            );
+            assert!(problem.detail.contains("wallet-a.json"), "{}", problem.detail);
         };
         assert_malformed("{");
         assert_malformed(&valid.replace("\"version\": 3", "\"version\": 4"));
@@ -378,11 +356,7 @@ mod tests {
         assert_eq!(fs::read(&path).unwrap(), before);
         for name in ["", "a/b", "..", "a b", &"x".repeat(65)] {
             let refused = create(home.path(), name, &key, b"", label(&key)).unwrap_err();
-            assert_eq!(
-                (refused.code.as_str(), refused.exit_code),
-                ("usage", 2),
-                "{name}"
-            );
+            assert_eq!((refused.code.as_str(), refused.exit_code), ("usage", 2), "{name}");
         }
     }
 }

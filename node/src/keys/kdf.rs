@@ -54,25 +54,13 @@ pub(crate) enum Kdf {
 impl Kdf {
     /// Returns the scrypt parameters for a new key file, with a cost of `2^log_n`.
     pub(crate) fn scrypt(log_n: u8, salt: &[u8; 32]) -> Self {
-        Self::Scrypt {
-            dklen: DERIVED_BYTES,
-            n: 1 << log_n,
-            r: 8,
-            p: 1,
-            salt: hex::encode(salt),
-        }
+        Self::Scrypt { dklen: DERIVED_BYTES, n: 1 << log_n, r: 8, p: 1, salt: hex::encode(salt) }
     }
 
     /// Derives the key after checking that the parameters are within the limits.
     pub(crate) fn derive(&self, password: &[u8]) -> Result<Zeroizing<[u8; 32]>, Problem> {
         match self {
-            Self::Scrypt {
-                dklen,
-                n,
-                r,
-                p,
-                salt,
-            } => {
+            Self::Scrypt { dklen, n, r, p, salt } => {
                 check_scrypt(*dklen, *n, *r, *p)?;
                 let log_n = u8::try_from(n.trailing_zeros()).unwrap_or(u8::MAX);
                 let params = scrypt::Params::new(log_n, *r, *p)
@@ -82,12 +70,7 @@ impl Kdf {
                     .map_err(|_| Problem::new("key.malformed", "impossible scrypt parameters"))?;
                 Ok(key)
             }
-            Self::Pbkdf2 {
-                dklen,
-                c,
-                prf,
-                salt,
-            } => {
+            Self::Pbkdf2 { dklen, c, prf, salt } => {
                 check_pbkdf2(*dklen, *c, prf)?;
                 Ok(pbkdf2(password, &decode_salt(salt)?, *c))
             }
@@ -97,37 +80,23 @@ impl Kdf {
 
 fn check_scrypt(dklen: u32, n: u64, r: u32, p: u32) -> Result<(), Problem> {
     // The table has 128 * n * r bytes and the buffer 128 * p * r (RFC 7914); the limit is for each.
-    let memory = n
-        .max(u64::from(p))
-        .checked_mul(u64::from(r))
-        .and_then(|size| size.checked_mul(128));
+    let memory =
+        n.max(u64::from(p)).checked_mul(u64::from(r)).and_then(|size| size.checked_mul(128));
     if memory.is_none_or(|bytes| bytes > SCRYPT_BYTES_MAX) || p > SCRYPT_P_MAX {
-        return Err(Problem::new(
-            "key.bomb",
-            format!("scrypt with n {n}, r {r}, p {p}"),
-        ));
+        return Err(Problem::new("key.bomb", format!("scrypt with n {n}, r {r}, p {p}")));
     }
     if dklen != DERIVED_BYTES || !n.is_power_of_two() || n < 2 || r == 0 || p == 0 {
-        return Err(Problem::new(
-            "key.malformed",
-            format!("scrypt with n {n}, dklen {dklen}"),
-        ));
+        return Err(Problem::new("key.malformed", format!("scrypt with n {n}, dklen {dklen}")));
     }
     Ok(())
 }
 
 fn check_pbkdf2(dklen: u32, c: u32, prf: &str) -> Result<(), Problem> {
     if c > PBKDF2_ITERATIONS_MAX {
-        return Err(Problem::new(
-            "key.bomb",
-            format!("pbkdf2 with {c} iterations"),
-        ));
+        return Err(Problem::new("key.bomb", format!("pbkdf2 with {c} iterations")));
     }
     if dklen != DERIVED_BYTES || prf != "hmac-sha256" || c == 0 {
-        return Err(Problem::new(
-            "key.malformed",
-            format!("pbkdf2 with {prf}, dklen {dklen}"),
-        ));
+        return Err(Problem::new("key.malformed", format!("pbkdf2 with {prf}, dklen {dklen}")));
     }
     Ok(())
 }
@@ -136,10 +105,7 @@ fn decode_salt(text: &str) -> Result<Vec<u8>, Problem> {
     match hex::decode(text) {
         Ok(salt) if salt.len() <= SALT_BYTES_MAX => Ok(salt),
         Ok(salt) => {
-            let text = format!(
-                "a salt of {} bytes, at most {SALT_BYTES_MAX} allowed",
-                salt.len()
-            );
+            let text = format!("a salt of {} bytes, at most {SALT_BYTES_MAX} allowed", salt.len());
             Err(Problem::new("key.malformed", text))
         }
         Err(_) => Err(Problem::new("key.malformed", "the salt is not hexadecimal")),
@@ -173,13 +139,7 @@ mod tests {
     use super::*;
 
     fn scrypt_of(n: u64, r: u32, p: u32) -> Kdf {
-        Kdf::Scrypt {
-            dklen: 32,
-            n,
-            r,
-            p,
-            salt: "ab".into(),
-        }
+        Kdf::Scrypt { dklen: 32, n, r, p, salt: "ab".into() }
     }
 
     /// Goal: hostile parameters are rejected without computing anything. They would take gigabytes
@@ -192,12 +152,7 @@ mod tests {
             scrypt_of(u64::MAX, u32::MAX, 1),
             scrypt_of(1 << 12, 8, 17),
             scrypt_of(2, 1 << 21, 16),
-            Kdf::Pbkdf2 {
-                dklen: 32,
-                c: 10_000_001,
-                prf: "hmac-sha256".into(),
-                salt: "".into(),
-            },
+            Kdf::Pbkdf2 { dklen: 32, c: 10_000_001, prf: "hmac-sha256".into(), salt: "".into() },
         ];
         for bomb in bombs {
             assert_eq!(bomb.derive(b"x").unwrap_err().code, "key.bomb", "{bomb:?}");
@@ -211,33 +166,12 @@ mod tests {
             scrypt_of(1, 8, 1),
             scrypt_of(1 << 12, 0, 1),
             scrypt_of(1 << 12, 8, 0),
-            Kdf::Scrypt {
-                dklen: 31,
-                n: 4096,
-                r: 8,
-                p: 1,
-                salt: "ab".into(),
-            },
-            Kdf::Scrypt {
-                dklen: 32,
-                n: 4096,
-                r: 8,
-                p: 1,
-                salt: "zz".into(),
-            },
-            Kdf::Pbkdf2 {
-                dklen: 32,
-                c: 1,
-                prf: "hmac-sha1".into(),
-                salt: "ab".into(),
-            },
+            Kdf::Scrypt { dklen: 31, n: 4096, r: 8, p: 1, salt: "ab".into() },
+            Kdf::Scrypt { dklen: 32, n: 4096, r: 8, p: 1, salt: "zz".into() },
+            Kdf::Pbkdf2 { dklen: 32, c: 1, prf: "hmac-sha1".into(), salt: "ab".into() },
         ];
         for kdf in invalid {
-            assert_eq!(
-                kdf.derive(b"x").unwrap_err().code,
-                "key.malformed",
-                "{kdf:?}"
-            );
+            assert_eq!(kdf.derive(b"x").unwrap_err().code, "key.malformed", "{kdf:?}");
         }
     }
 }

@@ -99,9 +99,7 @@ impl Keystore {
         Ok(Self {
             crypto: Crypto {
                 cipher: "aes-128-ctr".to_owned(),
-                cipherparams: CipherParams {
-                    iv: hex::encode(iv),
-                },
+                cipherparams: CipherParams { iv: hex::encode(iv) },
                 ciphertext: hex::encode(ciphertext),
                 kdf,
                 mac: hex::encode(mac),
@@ -114,10 +112,7 @@ impl Keystore {
 
     /// The same key with another label.
     pub(crate) fn labelled(&self, label: KeyLabel) -> Self {
-        Self {
-            palisade: Some(label),
-            ..self.clone()
-        }
+        Self { palisade: Some(label), ..self.clone() }
     }
 
     /// Parses a key file and checks its version and cipher, without decrypting it.
@@ -188,11 +183,7 @@ fn mac(derived: &[u8; 32], ciphertext: &[u8]) -> [u8; 32] {
 
 /// Compares without an early exit, so that the time does not reveal how many bytes are equal.
 fn constant_time_eq(a: &[u8], b: &[u8]) -> bool {
-    a.len() == b.len()
-        && a.iter()
-            .zip(b)
-            .fold(0, |difference, (x, y)| difference | (x ^ y))
-            == 0
+    a.len() == b.len() && a.iter().zip(b).fold(0, |difference, (x, y)| difference | (x ^ y)) == 0
 }
 
 /// A random UUID (version 4) in its text form.
@@ -201,14 +192,7 @@ fn uuid(mut bytes: [u8; 16]) -> String {
     bytes[6] = (bytes[6] & 0x0f) | 0x40;
     bytes[8] = (bytes[8] & 0x3f) | 0x80;
     let text = hex::encode(bytes);
-    [
-        &text[..8],
-        &text[8..12],
-        &text[12..16],
-        &text[16..20],
-        &text[20..],
-    ]
-    .join("-")
+    [&text[..8], &text[8..12], &text[12..16], &text[16..20], &text[20..]].join("-")
 }
 
 #[cfg(test)]
@@ -238,10 +222,7 @@ mod tests {
             assert_eq!(hex::encode(*key.expose()), SECRET);
         }
         let store = Keystore::parse(PBKDF2.as_bytes()).unwrap();
-        assert_eq!(
-            store.decrypt(b"testpasswore").unwrap_err().code,
-            "key.password"
-        );
+        assert_eq!(store.decrypt(b"testpasswore").unwrap_err().code, "key.password");
     }
 
     /// Goal: key files of ethers.js are accepted. They spell `Crypto` with a capital letter and
@@ -281,10 +262,7 @@ mod tests {
         let version = SCRYPT.replace("\"version\":3", "\"version\":4");
         let long = format!("{SCRYPT}{}", " ".repeat(20_000));
         for text in [cut, &other, &version, &long, "", "[]", "{}"] {
-            assert_eq!(
-                Keystore::parse(text.as_bytes()).unwrap_err().code,
-                "key.malformed"
-            );
+            assert_eq!(Keystore::parse(text.as_bytes()).unwrap_err().code, "key.malformed");
         }
     }
 }

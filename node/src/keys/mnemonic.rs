@@ -31,9 +31,8 @@ pub(crate) fn derive(phrase: &str, role: KeyRole, index: u32) -> Result<SecretKe
     let seed = Zeroizing::new(words.to_seed(""));
     let mut key = XPrv::new(&seed[..]).map_err(|_| no_key())?;
     for step in path.split('/').skip(1) {
-        let step: ChildNumber = step
-            .parse()
-            .map_err(|_| invalid(format!("index {index} is too large")))?;
+        let step: ChildNumber =
+            step.parse().map_err(|_| invalid(format!("index {index} is too large")))?;
         key = key.derive_child(step).map_err(|_| no_key())?;
     }
     SecretKey::from_bytes(&Zeroizing::new(key.to_bytes())).map_err(|_| no_key())
@@ -121,10 +120,7 @@ mod tests {
             "2e8905819b8723fe2c1d161860e5ee1830318dbf49a83bd451cfb8440c28bd6fa457fe1296106559a3c80937a1c1069be3a3a5bd381ee6260e8d9739fce1f607"
         );
         let wrong = phrase.replace("yellow", "year");
-        assert_eq!(
-            derive(&wrong, KeyRole::Wallet, 0).unwrap_err().code,
-            "key.mnemonic"
-        );
+        assert_eq!(derive(&wrong, KeyRole::Wallet, 0).unwrap_err().code, "key.mnemonic");
     }
 
     #[test]
@@ -135,10 +131,7 @@ mod tests {
         let wallet = derive(phrase, KeyRole::Wallet, 0).unwrap();
         let operator = derive(phrase, KeyRole::Operator, 0).unwrap();
         assert_ne!(wallet.public(), operator.public());
-        assert_eq!(
-            derivation_path(KeyRole::Operator, 3).as_deref(),
-            Some("m/44'/1'/1'/0/3")
-        );
+        assert_eq!(derivation_path(KeyRole::Operator, 3).as_deref(), Some("m/44'/1'/1'/0/3"));
     }
 
     #[test]

@@ -39,10 +39,7 @@ pub(crate) enum KeyRole {
 impl KeyRole {
     /// Whether the node itself signs with the key. Hot keys are never derived from a mnemonic.
     pub(crate) const fn is_hot(self) -> bool {
-        matches!(
-            self,
-            Self::Consensus | Self::Session | Self::Vrf | Self::Peer
-        )
+        matches!(self, Self::Consensus | Self::Session | Self::Vrf | Self::Peer)
     }
 
     /// The name in file names and JSON.

@@ -58,10 +58,7 @@ fn read_password_file(path: &Path) -> Result<Zeroizing<Vec<u8>>, Problem> {
 }
 
 fn terminal_problem(error: impl std::fmt::Display) -> Problem {
-    Problem::new(
-        "key.password_missing",
-        format!("the terminal does not work: {error}"),
-    )
+    Problem::new("key.password_missing", format!("the terminal does not work: {error}"))
 }
 
 /// Prints `text` on stderr and reads one line from the terminal with echo turned off.
@@ -82,7 +79,5 @@ fn prompt(text: &str) -> Result<Zeroizing<Vec<u8>>, Problem> {
     drop(writeln!(stderr));
     termios::tcsetattr(&stdin, termios::SetArg::TCSANOW, &original).map_err(terminal_problem)?;
     read.map_err(terminal_problem)?;
-    Ok(Zeroizing::new(
-        line.trim_end_matches(['\r', '\n']).as_bytes().to_vec(),
-    ))
+    Ok(Zeroizing::new(line.trim_end_matches(['\r', '\n']).as_bytes().to_vec()))
 }

@@ -149,11 +149,7 @@ pub(crate) fn resume(keys: &Path) -> Result<(), Problem> {
 /// Renames a file durably.
 fn move_file(from: &Path, to: &Path) -> Result<(), Problem> {
     fs::rename(from, to).map_err(|error| {
-        let text = format!(
-            "cannot move {} to {}: {error}",
-            from.display(),
-            to.display()
-        );
+        let text = format!("cannot move {} to {}: {error}", from.display(), to.display());
         Problem::new("storage.failed", text)
     })?;
     // Sync the destination first, so that a crash cannot lose the file from both folders.
@@ -281,10 +277,8 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         let key = SecretKey::from_bytes(&[3; 32]).unwrap();
         file::create(home.path(), "main", &key, b"new", label(&key, false)).unwrap();
-        let folder = KeyFolder {
-            path: home.path().to_owned(),
-            password: Zeroizing::new(b"old".to_vec()),
-        };
+        let folder =
+            KeyFolder { path: home.path().to_owned(), password: Zeroizing::new(b"old".to_vec()) };
         let refused = folder.next_key(ROLE, UNTIL).unwrap_err();
         assert_eq!(refused.code, "key.password");
         assert!(!is_unfinished(home.path()));
@@ -339,10 +333,7 @@ mod tests {
         assert!(give_up(keys, ROLE, UNTIL.next()).unwrap());
         assert!(!is_unfinished(keys));
         check_finished(keys).unwrap();
-        assert_eq!(
-            find(keys, ROLE).unwrap().unwrap().public().unwrap(),
-            old.public()
-        );
+        assert_eq!(find(keys, ROLE).unwrap().unwrap().public().unwrap(), old.public());
         let retired = file::list(&keys.join("retired")).unwrap();
         assert_eq!(retired[0].public().unwrap(), next);
     }

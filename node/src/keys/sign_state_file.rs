@@ -113,11 +113,7 @@ impl SignStateFile {
         }
         Ok(SignStateExport {
             identity,
-            point: SignPoint {
-                height: Height(parsed.height),
-                round: Round(parsed.round),
-                step,
-            },
+            point: SignPoint { height: Height(parsed.height), round: Round(parsed.round), step },
             commits,
         })
     }
@@ -144,10 +140,7 @@ pub(crate) struct ExportedKey {
 /// Encodes a key and its sign-state as one line of JSON. The `moved` mark is cleared, so that the
 /// new host can use the key.
 pub(crate) fn exported_text(key: &KeyFile, export: &SignStateExport) -> String {
-    let label = KeyLabel {
-        moved: false,
-        ..key.label.clone()
-    };
+    let label = KeyLabel { moved: false, ..key.label.clone() };
     let mut value = json!(key.store.labelled(label));
     value["sign_state"] = json!(SignStateFile::of(export));
     format!("{value}\n")
@@ -190,18 +183,10 @@ mod tests {
             chain: ChainId::of_genesis(b"palisade-local"),
             public_key: SecretKey::from_bytes(&[1; 32]).unwrap().public(),
         };
-        let key = SeatKey {
-            job: JobId(sha256(b"job")),
-            attempt: 1,
-            seat: 2,
-        };
+        let key = SeatKey { job: JobId(sha256(b"job")), attempt: 1, seat: 2 };
         SignStateExport {
             identity,
-            point: SignPoint {
-                height: Height(9),
-                round: Round(1),
-                step: Step::Prevote,
-            },
+            point: SignPoint { height: Height(9), round: Round(1), step: Step::Prevote },
             commits: [(key, sha256(b"commit"))].into(),
         }
     }
@@ -214,10 +199,7 @@ mod tests {
     #[test]
     fn sign_state_round_trip() {
         let export = export();
-        assert_eq!(
-            SignStateFile::parse(json!(SignStateFile::of(&export))),
-            Ok(export)
-        );
+        assert_eq!(SignStateFile::parse(json!(SignStateFile::of(&export))), Ok(export));
     }
 
     /// Goal: an invalid file is rejected, and the error names the JSON member at fault.

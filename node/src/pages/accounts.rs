@@ -40,13 +40,7 @@ mod tests {
         });
         let page = |txs| account(&document, &txs).into_string();
         let listed = page(json!({"txs": [row], "after": "12ab"}));
-        for part in [
-            "/tx/12ab",
-            "/blocks/7",
-            "/accounts/pal1b",
-            "1.5 PAL",
-            "?after=12ab",
-        ] {
+        for part in ["/tx/12ab", "/blocks/7", "/accounts/pal1b", "1.5 PAL", "?after=12ab"] {
             assert!(listed.contains(part), "{part}: {listed}");
         }
         let empty = page(json!({"txs": [], "after": null}));

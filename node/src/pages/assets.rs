@@ -16,28 +16,17 @@ pub(crate) struct Asset {
 
 pub(super) static STYLE: LazyLock<Asset> =
     LazyLock::new(|| Asset::new("css", "text/css; charset=utf-8", include_str!("style.css")));
-pub(super) static SCRIPT: LazyLock<Asset> = LazyLock::new(|| {
-    Asset::new(
-        "js",
-        "text/javascript; charset=utf-8",
-        include_str!("live.js"),
-    )
-});
+pub(super) static SCRIPT: LazyLock<Asset> =
+    LazyLock::new(|| Asset::new("js", "text/javascript; charset=utf-8", include_str!("live.js")));
 
 impl Asset {
     fn new(extension: &str, content_type: &'static str, text: &'static str) -> Self {
         let hash = sha256(text.as_bytes()).to_string();
-        Self {
-            name: format!("{}.{extension}", &hash[..16]),
-            content_type,
-            text,
-        }
+        Self { name: format!("{}.{extension}", &hash[..16]), content_type, text }
     }
 
     /// Returns the asset with this file name.
     pub(crate) fn find(name: &str) -> Option<&'static Self> {
-        [&*STYLE, &*SCRIPT]
-            .into_iter()
-            .find(|asset| asset.name == name)
+        [&*STYLE, &*SCRIPT].into_iter().find(|asset| asset.name == name)
     }
 }

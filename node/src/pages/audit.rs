@@ -17,10 +17,9 @@ use crate::client::number;
 pub(crate) fn show(document: &Value) -> Html {
     let mut records = rows(document, "records");
     let verdict = match first_unlinked(&records) {
-        Some(index) => html!(
-            "<strong>Record {} is missing or breaks the hash chain.</strong>",
-            index
-        ),
+        Some(index) => {
+            html!("<strong>Record {} is missing or breaks the hash chain.</strong>", index)
+        }
         None => html!("The hash chain of the records on this page is intact."),
     };
     // The link to older records is omitted on the page that contains record 0.

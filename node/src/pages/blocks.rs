@@ -17,11 +17,7 @@ pub(crate) fn list(document: &Value) -> Html {
     let after = if last > 1 { json!(last) } else { Value::Null };
     let empty =
         html!("No block yet: <code>palisade status --why</code> says what the chain waits for.");
-    html!(
-        "{}{}",
-        table("block-rows", columns, &rows, &empty),
-        next_page_link(&after)
-    )
+    html!("{}{}", table("block-rows", columns, &rows, &empty), next_page_link(&after))
 }
 
 /// Renders one block. `validators` are the ids of the validator set at its height, or empty if
@@ -61,14 +57,8 @@ mod tests {
         let block = json!({"height": 7, "signers": ["a", "c"], "txs": ["12ab"]});
         let validators = ["a", "b", "c"].map(str::to_owned);
         let page = show(&block, &validators).into_string();
-        assert!(
-            page.contains("2 of 3 validators") && page.contains("/validators/b"),
-            "{page}"
-        );
-        assert!(
-            !page.contains("/validators/a") && page.contains("/tx/12ab"),
-            "{page}"
-        );
+        assert!(page.contains("2 of 3 validators") && page.contains("/validators/b"), "{page}");
+        assert!(!page.contains("/validators/a") && page.contains("/tx/12ab"), "{page}");
         let list = |height: u64| list(&json!({"blocks": [{"height": height}]})).into_string();
         assert!(list(7).contains("?after=7") && !list(1).contains("?after"));
     }

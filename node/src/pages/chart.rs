@@ -9,12 +9,7 @@ pub(super) fn bars(label: &str, values: &[u64]) -> Html {
     let bar = |(x, value): (usize, &u64)| {
         let height = value.saturating_mul(100) / largest;
         let top = 100 - height;
-        html!(
-            r#"<rect x="{}" y="{}" width="0.8" height="{}"/>"#,
-            x,
-            top,
-            height
-        )
+        html!(r#"<rect x="{}" y="{}" width="0.8" height="{}"/>"#, x, top, height)
     };
     let bars: Vec<Html> = values.iter().enumerate().map(bar).collect();
     html!(
@@ -29,11 +24,7 @@ pub(super) fn bars(label: &str, values: &[u64]) -> Html {
 pub(super) fn signatures(is_signed: &[bool]) -> Html {
     let mark = |(x, is_signed): (usize, &bool)| {
         let class = if *is_signed { "signed" } else { "missing" };
-        html!(
-            r#"<rect class="{}" x="{}" width="0.8" height="1"/>"#,
-            class,
-            x
-        )
+        html!(r#"<rect class="{}" x="{}" width="0.8" height="1"/>"#, class, x)
     };
     let marks: Vec<Html> = is_signed.iter().enumerate().map(mark).collect();
     html!(

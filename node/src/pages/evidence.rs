@@ -12,11 +12,7 @@ pub(crate) fn list(evidence: &Value, slashes: &Value) -> Html {
     let (mut evidence, mut slashes) = (rows(evidence, "evidence"), rows(slashes, "slashes"));
     evidence.reverse();
     slashes.reverse();
-    html!(
-        "{}<h2>Slashes</h2>{}",
-        evidence_table(&evidence),
-        slash_table(&slashes)
-    )
+    html!("{}<h2>Slashes</h2>{}", evidence_table(&evidence), slash_table(&slashes))
 }
 
 pub(super) fn evidence_table(rows: &[&Value]) -> Html {
@@ -60,11 +56,7 @@ fn describe_messages(first: &str, second: &str) -> Option<[String; 2]> {
     Some(match pair.ok()? {
         Equivocation::Votes(a, b) => [a.message, b.message].map(|vote| {
             let block = vote.block.map(|id| format!("block {id}"));
-            format!(
-                "{:?} for {}",
-                vote.kind,
-                block.as_deref().unwrap_or("no block")
-            )
+            format!("{:?} for {}", vote.kind, block.as_deref().unwrap_or("no block"))
         }),
         Equivocation::Proposals(a, b) => {
             [a.message, b.message].map(|proposal| format!("Proposal of block {}", proposal.block))

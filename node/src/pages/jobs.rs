@@ -46,11 +46,7 @@ fn agreement(job: &Value) -> Html {
         return html!("The job has no accepted result.");
     }
     let agree = seats.iter().filter(|seat| seat["result_root"] == *result);
-    html!(
-        "{} of {} seats agree on the result.",
-        agree.count(),
-        seats.len()
-    )
+    html!("{} of {} seats agree on the result.", agree.count(), seats.len())
 }
 
 /// Renders a table with one row per seat. Each row has a bar (`lane`) that spans the blocks from
@@ -68,11 +64,7 @@ fn timeline(job: &Value) -> Html {
             height => height.saturating_sub(begin).min(blocks),
         };
         let (commit, reveal) = (blocks_until("commit_height"), blocks_until("reveal_height"));
-        let answer = if seat["declined"].is_null() {
-            "result_root"
-        } else {
-            "declined"
-        };
+        let answer = if seat["declined"].is_null() { "result_root" } else { "declined" };
         html!(
             r#"<tr><td>{}<td>{}<td class="lane">{}<td class="n">{}<td class="n">{}<td>{}<td class="n">{}"#,
             member(seat, "moniker"),

@@ -117,13 +117,7 @@ mod tests {
     fn parts_fill_a_template_in_order() {
         let bold = html!("<b>{}</b>", "a & b");
         let list = [bold.clone(), bold];
-        let filled = html!(
-            "{} {} {}{}",
-            7_u64,
-            json!({"<": null}),
-            "'",
-            list.as_slice()
-        );
+        let filled = html!("{} {} {}{}", 7_u64, json!({"<": null}), "'", list.as_slice());
         let expected = "7 {&quot;&lt;&quot;:null} &#39;<b>a &amp; b</b><b>a &amp; b</b>";
         assert_eq!(filled.into_string(), expected);
         // An unescaped right-to-left override would reverse the text after it.

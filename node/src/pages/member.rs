@@ -67,11 +67,7 @@ pub(super) fn heading(column: &str) -> String {
 pub(super) fn class(document: &Value, column: &str) -> &'static str {
     let (name, key) = split(column);
     let is_number = matches!(form_of(name), Form::Amount | Form::Time | Form::Count);
-    if is_number || document[key].is_number() {
-        "n"
-    } else {
-        ""
-    }
+    if is_number || document[key].is_number() { "n" } else { "" }
 }
 
 /// Formats the member of `document` that `column` selects. A missing or null member is a dash.

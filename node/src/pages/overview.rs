@@ -81,9 +81,7 @@ impl Overview<'_> {
 fn intervals_ms(blocks: &[&Value]) -> Vec<u64> {
     let time = |block: &Value| number(block, "time_ms");
     let pairs = blocks.windows(2);
-    pairs
-        .map(|pair| time(pair[1]).saturating_sub(time(pair[0])))
-        .collect()
+    pairs.map(|pair| time(pair[1]).saturating_sub(time(pair[0]))).collect()
 }
 
 fn median(values: &[u64]) -> Option<u64> {
@@ -96,9 +94,7 @@ fn median(values: &[u64]) -> Option<u64> {
 fn lengths(blocks: &[&Value], key: &str) -> Vec<u64> {
     let length = |block: &&Value| block[key].as_array().map_or(0, Vec::len);
     let lengths = blocks.iter().map(length);
-    lengths
-        .map(|length| u64::try_from(length).unwrap_or(u64::MAX))
-        .collect()
+    lengths.map(|length| u64::try_from(length).unwrap_or(u64::MAX)).collect()
 }
 
 /// The number of rows in each state, such as `3 active, 1 jailed`.
@@ -107,9 +103,7 @@ fn count_states(rows: &[&Value]) -> String {
     for row in rows {
         *counts.entry(text(row, "state")).or_default() += 1;
     }
-    let counts = counts
-        .iter()
-        .map(|(state, count)| format!("{count} {state}"));
+    let counts = counts.iter().map(|(state, count)| format!("{count} {state}"));
     counts.collect::<Vec<String>>().join(", ")
 }
 

@@ -8,9 +8,8 @@ use super::table::{fields, table};
 /// Renders the sandbox's status and the number of runs that it has killed, by cause.
 pub(crate) fn show(document: &Value) -> Html {
     let kills_by_cause = document["kills"].as_object().into_iter().flatten();
-    let kills: Vec<Value> = kills_by_cause
-        .map(|(cause, runs)| json!({"cause": cause, "runs": runs}))
-        .collect();
+    let kills: Vec<Value> =
+        kills_by_cause.map(|(cause, runs)| json!({"cause": cause, "runs": runs})).collect();
     let kills: Vec<&Value> = kills.iter().collect();
     // `open` says whether the sandbox is usable, and `runs_models` whether the processor is
     // supported. The member after each holds the error if not.
@@ -18,11 +17,6 @@ pub(crate) fn show(document: &Value) -> Html {
     html!(
         "{}<h2>Runs that the sandbox ended</h2>{}",
         fields(document, names),
-        table(
-            "kill-rows",
-            "cause runs",
-            &kills,
-            &html!("None since the node started.")
-        )
+        table("kill-rows", "cause runs", &kills, &html!("None since the node started."))
     )
 }

@@ -20,12 +20,7 @@ pub(crate) fn results(query: &str, document: &Value) -> Html {
     }
     let row = |result: &Value| {
         let (kind, id) = (&result["kind"], &result["id"]);
-        html!(
-            r#"<tr><td>{}<td><a href="{}">{}</a>"#,
-            kind,
-            page_of(result),
-            id
-        )
+        html!(r#"<tr><td>{}<td><a href="{}">{}</a>"#, kind, page_of(result), id)
     };
     let found = rows(document, "results");
     let nothing = html!("No matching id or name.");

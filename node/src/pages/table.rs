@@ -18,22 +18,10 @@ pub(super) fn rows<'a>(document: &'a Value, key: &str) -> Vec<&'a Value> {
 /// member `id` with the heading and format of `job`.
 pub(super) fn table(id: &'static str, columns: &str, rows: &[&Value], empty: &Html) -> Html {
     let first = rows.first().copied().unwrap_or(&Value::Null);
-    let head = |column| {
-        html!(
-            r#"<th class="{}">{}"#,
-            class(first, column),
-            heading(column)
-        )
-    };
+    let head = |column| html!(r#"<th class="{}">{}"#, class(first, column), heading(column));
     let head: Vec<Html> = columns.split(' ').map(head).collect();
     let row = |row: &Value| {
-        let cell = |column| {
-            html!(
-                r#"<td class="{}">{}"#,
-                class(row, column),
-                member(row, column)
-            )
-        };
+        let cell = |column| html!(r#"<td class="{}">{}"#, class(row, column), member(row, column));
         let cells: Vec<Html> = columns.split(' ').map(cell).collect();
         html!("<tr>{}", cells.as_slice())
     };

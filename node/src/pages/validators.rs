@@ -48,12 +48,7 @@ pub(crate) fn show(
         signed,
         is_signed.len(),
         fields(validator, names),
-        table(
-            "unbonding",
-            "amount matures",
-            &unbonding,
-            &html!("Nothing.")
-        ),
+        table("unbonding", "amount matures", &unbonding, &html!("Nothing.")),
         slash_table(&slashes),
         evidence_table(&evidence)
     )
@@ -72,25 +67,13 @@ mod tests {
         let row = |id: &str, stake: &str| json!({"id": id, "moniker": moniker, "stake": stake});
         let page = list(&json!({"validators": [row("a", "5"), row("b", "30")]})).into_string();
         let escaped = "&lt;img src=x onerror=alert(1)&gt;";
-        assert_eq!(
-            (page.matches(escaped).count(), page.contains("<img")),
-            (2, false)
-        );
-        assert!(
-            page.find("/validators/b") < page.find("/validators/a"),
-            "{page}"
-        );
+        assert_eq!((page.matches(escaped).count(), page.contains("<img")), (2, false));
+        assert!(page.find("/validators/b") < page.find("/validators/a"), "{page}");
 
         let evidence = json!({"evidence": [{"validator": "a"}, {"validator": "b"}]});
         let validator = row("a", "5");
         let page = show(&validator, &[true, false, true], &evidence, &Value::Null).into_string();
-        assert!(
-            page.contains("Signed 2 of the last 3") && page.contains(escaped),
-            "{page}"
-        );
-        assert!(
-            page.contains("/validators/a") && !page.contains("/validators/b"),
-            "{page}"
-        );
+        assert!(page.contains("Signed 2 of the last 3") && page.contains(escaped), "{page}");
+        assert!(page.contains("/validators/a") && !page.contains("/validators/b"), "{page}");
     }
 }

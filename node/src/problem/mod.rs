@@ -138,21 +138,8 @@ mod tests {
     fn json_line_has_all_members() {
         let line = Problem::new("job.unknown", "ab12").to_json_line();
         let value: serde_json::Value = serde_json::from_str(&line).unwrap();
-        let members: Vec<&str> = value
-            .as_object()
-            .unwrap()
-            .keys()
-            .map(String::as_str)
-            .collect();
-        let mut expected = vec![
-            "type",
-            "title",
-            "status",
-            "code",
-            "detail",
-            "hint",
-            "exit_code",
-        ];
+        let members: Vec<&str> = value.as_object().unwrap().keys().map(String::as_str).collect();
+        let mut expected = vec!["type", "title", "status", "code", "detail", "hint", "exit_code"];
         expected.sort_unstable();
         assert_eq!(members, expected);
         assert_eq!(value["exit_code"], 3);
@@ -168,20 +155,15 @@ mod tests {
             };
             Problem::from_storage_error(&error).code
         };
-        assert_eq!(
-            failed(std::io::ErrorKind::PermissionDenied),
-            "storage.denied"
-        );
+        assert_eq!(failed(std::io::ErrorKind::PermissionDenied), "storage.denied");
         assert_eq!(failed(std::io::ErrorKind::StorageFull), "storage.failed");
     }
 
     #[test]
     fn missing_isolation_layer_has_its_own_code() {
         let code = |error| Problem::from_sandbox_error(&error).code;
-        let missing = SandboxError::Tier {
-            tier: "no-namespaces".to_owned(),
-            missing: vec!["namespaces"],
-        };
+        let missing =
+            SandboxError::Tier { tier: "no-namespaces".to_owned(), missing: vec!["namespaces"] };
         assert_eq!(code(missing), "sandbox.tier_too_low");
         assert_eq!(code(SandboxError::Untested), "check.sandbox");
     }

@@ -198,10 +198,7 @@ pub(crate) fn find_error_code(code: &str) -> Option<ErrorCode> {
     let registered = ERROR_CODES.iter().find(|entry| entry.code == code);
     registered.copied().or_else(|| {
         let rule = ledger::TxError::CODES.iter().find(|rule| **rule == code)?;
-        Some(ErrorCode {
-            code: rule,
-            ..LEDGER_RULE
-        })
+        Some(ErrorCode { code: rule, ..LEDGER_RULE })
     })
 }
 
@@ -212,10 +209,7 @@ mod tests {
     #[test]
     fn every_code_of_the_ledger_is_explained() {
         for code in ledger::TxError::CODES {
-            assert!(
-                find_error_code(code).is_some_and(|found| found.code == *code),
-                "{code}"
-            );
+            assert!(find_error_code(code).is_some_and(|found| found.code == *code), "{code}");
         }
         assert!(find_error_code("no.such_code").is_none());
     }
@@ -257,12 +251,7 @@ mod tests {
         root.build();
         for entry in ERROR_CODES {
             let named: Vec<&str> = entry.hint.split("palisade ").skip(1).collect();
-            assert_eq!(
-                named.is_empty(),
-                NO_COMMAND.contains(&entry.code),
-                "{}",
-                entry.code
-            );
+            assert_eq!(named.is_empty(), NO_COMMAND.contains(&entry.code), "{}", entry.code);
             for text in named {
                 let plain = |word: &'static str| word.trim_matches(|c| ".,;:`)".contains(c));
                 let mut words = text.split(' ').map(plain);
@@ -282,21 +271,12 @@ mod tests {
 
     #[test]
     fn registry_is_ordered_and_complete() {
-        assert!(
-            ERROR_CODES
-                .windows(2)
-                .all(|pair| pair[0].code < pair[1].code)
-        );
+        assert!(ERROR_CODES.windows(2).all(|pair| pair[0].code < pair[1].code));
         for entry in ERROR_CODES {
             assert!((400..600).contains(&entry.status), "{}", entry.code);
             assert_ne!(entry.exit, Exit::Ok, "{}", entry.code);
             assert!(!entry.title.is_empty() && !entry.hint.is_empty());
-            assert!(
-                entry
-                    .code
-                    .chars()
-                    .all(|c| c.is_ascii_lowercase() || "._".contains(c))
-            );
+            assert!(entry.code.chars().all(|c| c.is_ascii_lowercase() || "._".contains(c)));
         }
     }
 }

@@ -138,7 +138,5 @@ pub(super) fn verify_certificate(
     trusted: &TrustedSet,
 ) -> Result<(), String> {
     let certificate = decode_hex::<CommitCertificate>(certificate, "certificate")?;
-    trusted
-        .verify(header, &certificate)
-        .map_err(|error| error.to_string())
+    trusted.verify(header, &certificate).map_err(|error| error.to_string())
 }

@@ -114,10 +114,7 @@ impl Receipt {
         let receipt: Self =
             serde_json::from_slice(bytes).map_err(|error| malformed(error.to_string()))?;
         if receipt.schema != SCHEMA {
-            return Err(malformed(format!(
-                "schema {:?}, expected {SCHEMA}",
-                receipt.schema
-            )));
+            return Err(malformed(format!("schema {:?}, expected {SCHEMA}", receipt.schema)));
         }
         // Receipts contain no upper-case letters, but the hex decoder would accept them.
         if receipt.to_bytes() != bytes || bytes.iter().any(u8::is_ascii_uppercase) {

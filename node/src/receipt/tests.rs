@@ -56,11 +56,7 @@ pub(crate) fn certify(genesis: &Genesis, mut header: Header, voters: &[&str]) ->
         });
     }
     certificate.signatures.sort_by_key(|part| part.signer);
-    CertifiedSet {
-        header,
-        certificate,
-        next_set,
-    }
+    CertifiedSet { header, certificate, next_set }
 }
 
 #[test]
@@ -94,29 +90,18 @@ fn every_changed_byte_invalidates_a_result() {
         changed[index] ^= 0x10;
         assert!(!is_valid(SETTLED, &genesis, Some(&changed)), "byte {index}");
     }
-    assert!(!is_valid(
-        SETTLED,
-        &genesis,
-        Some(&RESULT[..RESULT.len() - 1])
-    ));
+    assert!(!is_valid(SETTLED, &genesis, Some(&RESULT[..RESULT.len() - 1])));
     assert!(!is_valid(SETTLED, &genesis, Some(b"")));
 }
 
 #[test]
 fn another_genesis_is_rejected() {
     let text = String::from_utf8(GENESIS.to_vec()).unwrap();
-    let other = Genesis::parse(
-        text.replace("palisade-local-demo", "palisade-local-other")
-            .as_bytes(),
-    );
+    let other =
+        Genesis::parse(text.replace("palisade-local-demo", "palisade-local-other").as_bytes());
     let other = other.unwrap();
     let receipt = Receipt::parse(SETTLED).unwrap();
-    assert_eq!(
-        verify(&receipt, &other, None)
-            .first_failed()
-            .map(|(name, _)| name),
-        Some("trust")
-    );
+    assert_eq!(verify(&receipt, &other, None).first_failed().map(|(name, _)| name), Some("trust"));
 }
 
 /// Goal: the parts are verified independently, so the verdict names the broken one.
@@ -124,11 +109,8 @@ fn another_genesis_is_rejected() {
 fn failed_check_is_named() {
     let genesis = genesis();
     let valid = Receipt::parse(SETTLED).unwrap();
-    let first_failed = |receipt: &Receipt| {
-        verify(receipt, &genesis, None)
-            .first_failed()
-            .map(|(name, _)| name)
-    };
+    let first_failed =
+        |receipt: &Receipt| verify(receipt, &genesis, None).first_failed().map(|(name, _)| name);
 
     let mut receipt = valid.clone();
     receipt.reveals.pop();
@@ -140,30 +122,20 @@ fn failed_check_is_named() {
     assert_eq!(first_failed(&receipt), Some("signatures"));
 
     let mut receipt = valid.clone();
-    receipt.trust_path[0]
-        .certificate
-        .clone_from(&receipt.certificate);
+    receipt.trust_path[0].certificate.clone_from(&receipt.certificate);
     assert_eq!(first_failed(&receipt), Some("trust"));
 
     let mut receipt = valid.clone();
     let link = receipt.trust_path[0].clone();
     receipt.trust_path.push(link);
-    assert_eq!(
-        first_failed(&receipt),
-        Some("trust"),
-        "heights in the trust path must increase"
-    );
+    assert_eq!(first_failed(&receipt), Some("trust"), "heights in the trust path must increase");
 
     let mut receipt = valid.clone();
-    receipt
-        .certificate
-        .clone_from(&receipt.trust_path[0].certificate);
+    receipt.certificate.clone_from(&receipt.trust_path[0].certificate);
     assert_eq!(first_failed(&receipt), Some("certificate"));
 
     let mut receipt = valid.clone();
-    receipt
-        .record
-        .clone_from(&Receipt::parse(RESOLVED).unwrap().record);
+    receipt.record.clone_from(&Receipt::parse(RESOLVED).unwrap().record);
     assert_eq!(first_failed(&receipt), Some("inclusion"));
 }
 
@@ -225,10 +197,7 @@ fn upper_case_hex_is_malformed() {
         let mut changed = SETTLED.to_vec();
         changed[index] = changed[index].to_ascii_uppercase();
         if changed != SETTLED {
-            assert!(
-                !is_valid(&changed, &genesis(), None),
-                "upper case at {index}"
-            );
+            assert!(!is_valid(&changed, &genesis(), None), "upper case at {index}");
         }
     }
 }

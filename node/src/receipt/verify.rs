@@ -60,20 +60,14 @@ impl ReceiptChecks {
             ("signatures", &self.signatures),
         ];
         checks.extend(self.result.as_ref().map(|check| ("result", check)));
-        checks
-            .into_iter()
-            .find_map(|(name, check)| Some((name, check.as_ref().err()?.as_str())))
+        checks.into_iter().find_map(|(name, check)| Some((name, check.as_ref().err()?.as_str())))
     }
 }
 
 /// Verifies a receipt against a genesis, and a result against the receipt.
 pub(crate) fn verify(receipt: &Receipt, genesis: &Genesis, result: Option<&[u8]>) -> ReceiptChecks {
-    let trusted = follow_trust_path(
-        &receipt.chain_id,
-        &receipt.trust_path,
-        &receipt.header,
-        genesis,
-    );
+    let trusted =
+        follow_trust_path(&receipt.chain_id, &receipt.trust_path, &receipt.header, genesis);
     let header = decode_hex::<Header>(&receipt.header, "header");
     let record = verify_record(receipt, header.as_ref());
     let certificate = match (&header, &trusted) {
@@ -102,10 +96,7 @@ pub(crate) fn verify(receipt: &Receipt, genesis: &Genesis, result: Option<&[u8]>
 /// Verifies the Merkle proof of the job's record, and that the job has ended.
 fn verify_record(receipt: &Receipt, header: Result<&Header, &String>) -> Result<JobHead, String> {
     let header = header.map_err(String::clone)?;
-    let job: JobId = receipt
-        .job_id
-        .parse()
-        .map_err(|_| "the job's id is malformed".to_owned())?;
+    let job: JobId = receipt.job_id.parse().map_err(|_| "the job's id is malformed".to_owned())?;
     let bytes = hex::decode(&receipt.record).map_err(|error| error.to_string())?;
     let proof = decode_hex::<Proof>(&receipt.proof, "proof")?;
     let record = verify_job_record(&header.state_root, &job, &bytes, &proof);
@@ -161,9 +152,7 @@ fn verify_message(
 ) -> Result<(u16, TxBody), String> {
     let bytes = hex::decode(text).map_err(|error| error.to_string())?;
     let signed = Signed::<Tx>::from_bytes(&bytes).map_err(|error| error.to_string())?;
-    let tx = signed
-        .verify(chain)
-        .map_err(|_| "a seat's signature does not verify".to_owned())?;
+    let tx = signed.verify(chain).map_err(|_| "a seat's signature does not verify".to_owned())?;
     let tx = tx.message();
     let Some(SeatRef { job, attempt, seat }) = tx.body.seat() else {
         return Err("a message is not from a seat".to_owned());
@@ -172,14 +161,10 @@ fn verify_message(
         return Err(format!("there is no seat {seat}"));
     };
     if job.to_string() != receipt.job_id || attempt != record.attempt {
-        return Err(format!(
-            "the message of seat {seat} is for another job or attempt"
-        ));
+        return Err(format!("the message of seat {seat} is for another job or attempt"));
     }
     if tx.key_kind != KeyKind::Session || tx.signer != holder.session_pk {
-        return Err(format!(
-            "the message of seat {seat} is not signed by its session key"
-        ));
+        return Err(format!("the message of seat {seat} is not signed by its session key"));
     }
     Ok((seat, tx.body.clone()))
 }
@@ -207,10 +192,7 @@ fn verify_reveal(
         fuel: reveal.fuel,
     };
     if commit != Some(&preimage.hash()) {
-        return Err(format!(
-            "the reveal of seat {} does not match its commit",
-            seat.seat
-        ));
+        return Err(format!("the reveal of seat {} does not match its commit", seat.seat));
     }
     let root = match &reveal.output {
         RevealedOutput::Inline(blob) => root_of_blob(blob).ok(),
@@ -218,10 +200,7 @@ fn verify_reveal(
         RevealedOutput::Blob { sha256, size } => Some(root_of_reference(sha256, *size)),
     };
     if root != Some(reveal.result_root) {
-        return Err(format!(
-            "the output of seat {} does not match its result root",
-            seat.seat
-        ));
+        return Err(format!("the output of seat {} does not match its result root", seat.seat));
     }
     Ok(())
 }
@@ -243,9 +222,7 @@ fn check_agreement(record: &JobHead, reveals: &BTreeMap<u16, RevealResult>) -> R
         _ => 1,
     };
     if agreeing < needed {
-        return Err(format!(
-            "{agreeing} reveals match the result in the record, {needed} needed"
-        ));
+        return Err(format!("{agreeing} reveals match the result in the record, {needed} needed"));
     }
     Ok(())
 }
@@ -258,10 +235,7 @@ fn verify_result(record: &JobHead, blob: &[u8]) -> Result<(), String> {
     };
     match root_of_blob(blob) {
         Ok(root) if root == answer.result_root => Ok(()),
-        Ok(root) => Err(format!(
-            "the result has root {root}, the record {}",
-            answer.result_root
-        )),
+        Ok(root) => Err(format!("the result has root {root}, the record {}", answer.result_root)),
         Err(error) => Err(error.to_string()),
     }
 }

@@ -49,13 +49,7 @@ impl RunnerCodec for CanonicalCodec {
             }
         };
         debug_assert!(outcome == Outcome::Ok || output.is_empty());
-        Ok(SeatResult {
-            outcome,
-            result_root,
-            fuel,
-            output,
-            code,
-        })
+        Ok(SeatResult { outcome, result_root, fuel, output, code })
     }
 }
 
@@ -67,38 +61,19 @@ mod tests {
     #[test]
     fn invalid_reports_are_declined() {
         let codec = CanonicalCodec;
-        assert_eq!(
-            codec.report(1, b"").unwrap_err(),
-            DeclineReason::SandboxKilled
-        );
-        assert_eq!(
-            codec.report(1, &[7; 300]).unwrap_err(),
-            DeclineReason::SandboxKilled
-        );
-        let declined = RunnerResult::Declined {
-            reason: DeclineReason::OutOfMemory,
-        };
+        assert_eq!(codec.report(1, b"").unwrap_err(), DeclineReason::SandboxKilled);
+        assert_eq!(codec.report(1, &[7; 300]).unwrap_err(), DeclineReason::SandboxKilled);
+        let declined = RunnerResult::Declined { reason: DeclineReason::OutOfMemory };
         let bytes = encode(&RunnerReport::new(1, declined, ""));
-        assert_eq!(
-            codec.report(1, &bytes).unwrap_err(),
-            DeclineReason::OutOfMemory
-        );
-        assert_eq!(
-            codec.report(2, &bytes).unwrap_err(),
-            DeclineReason::SandboxKilled
-        );
+        assert_eq!(codec.report(1, &bytes).unwrap_err(), DeclineReason::OutOfMemory);
+        assert_eq!(codec.report(2, &bytes).unwrap_err(), DeclineReason::SandboxKilled);
     }
 
     #[test]
     fn failures_carry_their_code() {
-        let failed = RunnerResult::Failed {
-            outcome: Outcome::EngineRefused,
-            code: 2,
-            fuel: Fuel(9),
-        };
-        let result = CanonicalCodec
-            .report(1, &encode(&RunnerReport::new(1, failed, "")))
-            .unwrap();
+        let failed =
+            RunnerResult::Failed { outcome: Outcome::EngineRefused, code: 2, fuel: Fuel(9) };
+        let result = CanonicalCodec.report(1, &encode(&RunnerReport::new(1, failed, ""))).unwrap();
         assert_eq!(
             (result.outcome, result.code, result.fuel),
             (Outcome::EngineRefused, 2, Fuel(9))

@@ -82,15 +82,8 @@ pub(crate) fn run(context: &Context, options: RunOptions) -> Result<Exit> {
     let supervisor = Supervisor::new();
     let (storage, recovered) =
         open_store(home, &config, &chain, &keys, lock, &supervisor, &registry)?;
-    let started = start(
-        home,
-        &config,
-        &chain,
-        keys,
-        (storage, recovered),
-        engine,
-        (&registry, &supervisor),
-    );
+    let started =
+        start(home, &config, &chain, keys, (storage, recovered), engine, (&registry, &supervisor));
     let (node, peer_id) = started.map_err(|error| start_problem(home, error))?;
     let parts = ApiParts {
         node: node.clone(),
@@ -148,9 +141,7 @@ fn byzantine_profiles(chain: &Chain, keys: &HotKeys) -> Arc<dyn Profiles> {
         .iter()
         .find(|validator| Some(validator.consensus_pk) == own_key)
         .and_then(|validator| crate::keys::dev::operator(&validator.operator));
-    Arc::new(testnet::byzantine::ByzantineProfiles {
-        operator: operator.map(Arc::new),
-    })
+    Arc::new(testnet::byzantine::ByzantineProfiles { operator: operator.map(Arc::new) })
 }
 
 /// Starts the actors and the peer-to-peer network. Returns the node's handle and its peer id.
@@ -176,10 +167,7 @@ fn start(
             consensus: keys.consensus,
             session: keys.session,
             vrf: keys.vrf,
-            next: [keys.next_consensus, keys.next_session]
-                .into_iter()
-                .flatten()
-                .collect(),
+            next: [keys.next_consensus, keys.next_session].into_iter().flatten().collect(),
             next_vrf: keys.next_vrf,
         },
         storage,

@@ -32,10 +32,7 @@ pub(super) fn net_config(
         StartError::Fatal(Fatal::new(HaltReason::Configuration, detail))
     };
     let addresses = |texts: &[String]| -> Result<Vec<net::Multiaddr>, StartError> {
-        texts
-            .iter()
-            .map(|text| text.parse().map_err(|error| invalid(text, &error)))
-            .collect()
+        texts.iter().map(|text| text.parse().map_err(|error| invalid(text, &error))).collect()
     };
     let mut settings = net::Config::new(chain.id, node_key, role);
     settings.listen = addresses(&config.net.listen)?;
@@ -43,15 +40,12 @@ pub(super) fn net_config(
     let announce = config.net.announce.as_deref().map(addresses);
     settings.announce = announce.transpose()?;
     settings.allow_private = config.net.allow_private || chain.genesis.is_local();
-    settings
-        .static_peers
-        .extend(addresses(&config.net.sentries)?);
+    settings.static_peers.extend(addresses(&config.net.sentries)?);
     // The last component of a sentry's address (`…/p2p/PEER_ID`) is its peer id. The check of the
     // configuration has already rejected addresses without one.
     let sentry_addresses = config.net.sentries.iter();
-    settings.sentries = sentry_addresses
-        .filter_map(|text| text.rsplit('/').next()?.parse().ok())
-        .collect();
+    settings.sentries =
+        sentry_addresses.filter_map(|text| text.rsplit('/').next()?.parse().ok()).collect();
     let private: Result<HashSet<net::PeerId>, _> = config
         .net
         .private_peer_ids
@@ -77,20 +71,12 @@ pub(super) fn net_config(
 /// factor. It does not depend on the interval, because it protects the CPU of this host.
 fn net_limits(factors: &LimitsSection, is_local: bool, interval: TimeMs) -> net::RateLimits {
     const DEFAULT_INTERVAL_MS: u64 = 500;
-    let mut limits = if is_local {
-        net::RateLimits::local()
-    } else {
-        net::RateLimits::default()
-    };
+    let mut limits = if is_local { net::RateLimits::local() } else { net::RateLimits::default() };
     let (tx, consensus) = (factors.tx_factor, factors.consensus_factor);
     let scale = DEFAULT_INTERVAL_MS.div_ceil(interval.0.max(1));
     let scaled = consensus.saturating_mul(u32::try_from(scale).unwrap_or(u32::MAX));
     for (topic, factor) in [(&mut limits.tx, tx), (&mut limits.consensus, scaled)] {
-        for rate in [
-            &mut topic.peer_messages,
-            &mut topic.peer_bytes,
-            &mut topic.signer_messages,
-        ] {
+        for rate in [&mut topic.peer_messages, &mut topic.peer_bytes, &mut topic.signer_messages] {
             *rate = rate.times(factor);
         }
     }
@@ -113,10 +99,7 @@ mod tests {
             assert_eq!(signer.per, std::time::Duration::from_secs(1));
             // Allow for two votes and a proposal of one signer per height, with a margin.
             let heights_per_second = 1_000 / interval;
-            assert!(
-                u64::from(signer.count) >= 4 * heights_per_second,
-                "{interval} ms: {signer:?}"
-            );
+            assert!(u64::from(signer.count) >= 4 * heights_per_second, "{interval} ms: {signer:?}");
         }
         let usual = net_limits(&factors, true, TimeMs(500));
         assert_eq!(usual.consensus, net::RateLimits::local().consensus);

@@ -57,10 +57,7 @@ pub(super) fn decrypt_keys(
     let path = context.home.keys_dir();
     rotation::resume(&path)?;
     let key_files = file::list(&path)?;
-    let mut folder = KeyFolder {
-        path,
-        password: Zeroizing::default(),
-    };
+    let mut folder = KeyFolder { path, password: Zeroizing::default() };
     let mut has_password = false;
     let mut decrypt = |key: Option<&KeyFile>| -> Result<Option<SecretKey>> {
         let Some(key) = key else {
@@ -72,11 +69,8 @@ pub(super) fn decrypt_keys(
         }
         // Ask for the password once, and only if a key needs it.
         if !key.label.dev && !has_password {
-            let configured = config
-                .keys
-                .password_file
-                .as_ref()
-                .map(|path| context.home.root().join(path));
+            let configured =
+                config.keys.password_file.as_ref().map(|path| context.home.root().join(path));
             let password_file = context.global.password_file.clone().or(configured);
             folder.password = password::read(password_file.as_deref())?;
             has_password = true;
@@ -129,9 +123,7 @@ pub(super) fn open_sandbox(home: &Home, config: &Config) -> Result<(Arc<dyn Engi
     settings.allow_degraded = parse_degradations(&config.sandbox.allow_degraded)?;
     let tier = sandbox::probe_tier().to_string();
     let data = home.data_dir();
-    let cpu_error = runner::check_cpu_features()
-        .err()
-        .map(|error| error.to_string());
+    let cpu_error = runner::check_cpu_features().err().map(|error| error.to_string());
     match Sandbox::open(settings) {
         Ok((sandbox, _)) => {
             let slots = usize::from(config.sandbox.slots);
@@ -139,31 +131,13 @@ pub(super) fn open_sandbox(home: &Home, config: &Config) -> Result<(Arc<dyn Engi
             let program = Program::current()?;
             let codec = Arc::new(CanonicalCodec);
             let engine = SandboxEngine::new(Arc::new(sandbox), program, mode, codec, slots);
-            Ok((
-                Arc::new(engine),
-                HostInfo {
-                    tier,
-                    sandbox_error: None,
-                    cpu_error,
-                    data,
-                },
-            ))
+            Ok((Arc::new(engine), HostInfo { tier, sandbox_error: None, cpu_error, data }))
         }
         Err(error) => {
             let reason = error.to_string();
             tracing::warn!(%reason, "sandbox_closed");
-            let engine = ClosedEngine {
-                reason: reason.clone(),
-            };
-            Ok((
-                Arc::new(engine),
-                HostInfo {
-                    tier,
-                    sandbox_error: Some(reason),
-                    cpu_error,
-                    data,
-                },
-            ))
+            let engine = ClosedEngine { reason: reason.clone() };
+            Ok((Arc::new(engine), HostInfo { tier, sandbox_error: Some(reason), cpu_error, data }))
         }
     }
 }
@@ -188,11 +162,7 @@ pub(super) fn open_store(
         signer: keys.consensus.as_ref().map(SecretKey::public),
         next_signer: keys.next_consensus.as_ref().map(SecretKey::public),
         checkpoint_signer: Some(Box::new(checkpoint_key)),
-        segments: if is_local {
-            SegmentSizes::local()
-        } else {
-            SegmentSizes::default()
-        },
+        segments: if is_local { SegmentSizes::local() } else { SegmentSizes::default() },
         blob_quota_bytes: config.storage.blobs.0,
         blocks_kept: config.storage.blocks_kept(&chain.genesis.params),
         backend: Backend::Sled,

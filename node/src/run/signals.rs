@@ -21,9 +21,7 @@ pub(super) struct Signals {
 
 impl Signals {
     pub(super) fn register() -> Result<Self> {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()?;
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let runtime_context = runtime.enter();
         let (term, interrupt, hangup) = (
             signal(SignalKind::terminate())?,
@@ -31,12 +29,7 @@ impl Signals {
             signal(SignalKind::hangup())?,
         );
         drop(runtime_context);
-        Ok(Self {
-            runtime,
-            term,
-            interrupt,
-            hangup,
-        })
+        Ok(Self { runtime, term, interrupt, hangup })
     }
 
     /// Blocks until the node must stop. Returns the fatal error if there is one, and `None` after
@@ -84,10 +77,7 @@ fn reload_certificate(certificate: Option<&Certificate>) {
     match certificate.map(Certificate::reload) {
         Some(Ok(())) => tracing::info!("certificate_reloaded"),
         Some(Err(problem)) => tracing::error!(detail = %problem.detail, "certificate_kept"),
-        None => tracing::warn!(
-            next = "restart the node to apply node.toml",
-            "nothing_to_reload"
-        ),
+        None => tracing::warn!(next = "restart the node to apply node.toml", "nothing_to_reload"),
     }
 }
 

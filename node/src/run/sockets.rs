@@ -24,9 +24,7 @@ pub(crate) struct InheritedSockets {
 /// which is also the default order. A socket with another name is closed. Must be called before
 /// this process opens any file.
 pub(crate) fn inherited_sockets() -> InheritedSockets {
-    let count = std::env::var("LISTEN_FDS")
-        .ok()
-        .and_then(|text| text.parse::<usize>().ok());
+    let count = std::env::var("LISTEN_FDS").ok().and_then(|text| text.parse::<usize>().ok());
     let for_other_process =
         std::env::var("LISTEN_PID").is_ok_and(|pid| pid != std::process::id().to_string());
     let Some(count) = count.filter(|count| *count > 0 && !for_other_process) else {
@@ -69,23 +67,16 @@ pub(crate) struct Sockets {
 impl Sockets {
     /// Uses the inherited sockets, whatever addresses `config` names, and binds the others.
     pub(crate) fn open(inherited: InheritedSockets, config: &Config) -> Result<Self> {
-        let api = inherited
-            .api
-            .map_or_else(|| bind("api.listen", config.api.listen), Ok)?;
-        let metrics = inherited
-            .metrics
-            .map_or_else(|| bind("metrics.listen", config.metrics.listen), Ok)?;
+        let api = inherited.api.map_or_else(|| bind("api.listen", config.api.listen), Ok)?;
+        let metrics =
+            inherited.metrics.map_or_else(|| bind("metrics.listen", config.metrics.listen), Ok)?;
         let admin = config.api.admin_listen;
         let admin = admin.map(|address| bind("api.admin_listen", address));
         let admin = admin.transpose()?;
         for socket in [&api, &metrics].into_iter().chain(&admin) {
             socket.set_nonblocking(true)?;
         }
-        Ok(Self {
-            api,
-            metrics,
-            admin,
-        })
+        Ok(Self { api, metrics, admin })
     }
 
     /// Whether other hosts can connect to a listener without TLS.
@@ -127,10 +118,7 @@ pub(crate) fn describe_port_owner(address: &str, error: &io::Error) -> Option<St
         Ok(address) => (address, Transport::Tcp),
         Err(_) => parse_multiaddr(address)?,
     };
-    Some(testnet::port_holder::describe_taken(
-        transport,
-        address.port(),
-    ))
+    Some(testnet::port_holder::describe_taken(transport, address.port()))
 }
 
 #[cfg(test)]
@@ -142,14 +130,7 @@ mod tests {
         let taken = TcpListener::bind("127.0.0.1:0").unwrap();
         let error = bind("api.listen", taken.local_addr().unwrap()).unwrap_err();
         let problem = error.downcast_ref::<Problem>().unwrap();
-        assert_eq!(
-            (problem.code.as_str(), problem.exit_code),
-            ("port.taken", 4)
-        );
-        assert!(
-            problem
-                .detail
-                .contains(&taken.local_addr().unwrap().to_string())
-        );
+        assert_eq!((problem.code.as_str(), problem.exit_code), ("port.taken", 4));
+        assert!(problem.detail.contains(&taken.local_addr().unwrap().to_string()));
     }
 }

@@ -26,14 +26,8 @@ struct Balances {
 }
 
 fn read_balances(net: &Cluster) -> Balances {
-    let operators = NAMES
-        .iter()
-        .map(|node| (*node, operator_balance(net, node)))
-        .collect();
-    Balances {
-        operators,
-        burned: net.compartment("alice", "burned"),
-    }
+    let operators = NAMES.iter().map(|node| (*node, operator_balance(net, node))).collect();
+    Balances { operators, burned: net.compartment("alice", "burned") }
 }
 
 fn operator_balance(net: &Cluster, node: &str) -> u64 {
@@ -74,11 +68,7 @@ fn assert_honest_keep_stake(net: &Cluster) {
     for node in HONEST {
         let rows = net.validators(node);
         for name in HONEST {
-            assert_eq!(
-                number(&rows[name]["stake"]),
-                STAKE,
-                "{name} as {node} sees it"
-            );
+            assert_eq!(number(&rows[name]["stake"]), STAKE, "{name} as {node} sees it");
             assert_eq!(rows[name]["state"], "active", "{name} as {node} sees it");
         }
         let faulty = net.validator_id(FAULTY);
@@ -125,34 +115,19 @@ fn check_equivocation(net: &Cluster, profile: &str, offence: &str) {
         // The remaining stake is unbonding and has no voting power.
         assert_eq!(number(&net.validators(node)[FAULTY]["stake"]), 0, "{node}");
         assert_eq!(net.compartment(node, "unbonding"), STAKE - amount, "{node}");
-        assert_eq!(
-            net.compartment(node, "burned"),
-            before.burned + amount - reward,
-            "{node}"
-        );
+        assert_eq!(net.compartment(node, "burned"), before.burned + amount - reward, "{node}");
     }
-    let gains: Vec<u64> = NAMES
-        .iter()
-        .map(|name| operator_balance(net, name) - before.operators[name])
-        .collect();
+    let gains: Vec<u64> =
+        NAMES.iter().map(|name| operator_balance(net, name) - before.operators[name]).collect();
     let rewarded: Vec<&u64> = gains.iter().filter(|gain| **gain > 0).collect();
-    assert_eq!(
-        rewarded,
-        [&reward],
-        "one reporter gets the reward, gains {gains:?}"
-    );
+    assert_eq!(rewarded, [&reward], "one reporter gets the reward, gains {gains:?}");
     assert_honest_keep_stake(net);
     // Three equal validators remain. Blocks need the signatures of all of them.
     let last = wait_for_blocks(net, 3);
     assert_honest_nodes_agree(net);
     let block = net.block("bob", last);
     let faulty = net.validator_id(FAULTY);
-    assert!(
-        !list(&block["signers"])
-            .iter()
-            .any(|signer| *signer == *faulty),
-        "{block}"
-    );
+    assert!(!list(&block["signers"]).iter().any(|signer| *signer == *faulty), "{block}");
 }
 
 #[test]
@@ -179,18 +154,13 @@ fn wrong_result_is_slashed_and_jailed() {
     let (job, before, client) = job_with_faulty_seat(&net);
     disable_profile(&net);
     assert_eq!(job["state"], "resolved", "{job}");
-    assert_eq!(
-        job["result_root"], root,
-        "the client holds the honest result"
-    );
+    assert_eq!(job["result_root"], root, "the client holds the honest result");
     let params = net.genesis().params;
     let seat_bond = params.seat_bond(Fuel(number(&job["fuel_limit"])));
     let amount = seat_bond.max(Amount(STAKE).share(5, 100)).0;
     let fuel = Fuel(number(&job["fuel"]));
     let reward = params.seat_reward(fuel).0;
-    let honest_seats = list(&job["seats"])
-        .iter()
-        .filter(|seat| seat["moniker"] != FAULTY);
+    let honest_seats = list(&job["seats"]).iter().filter(|seat| seat["moniker"] != FAULTY);
     let (voters, seats): (Vec<&Value>, Vec<&Value>) =
         honest_seats.partition(|seat| seat["level"] == "whole_set");
     assert_eq!((seats.len(), voters.len()), (2, 1), "{job}");
@@ -202,11 +172,7 @@ fn wrong_result_is_slashed_and_jailed() {
     let paid = reward * 2;
     let fee = Amount(paid).share(2, 100).0;
     let (locked, refunded) = (number(&job["locked"]), number(&job["refunded"]));
-    assert_eq!(
-        (number(&job["paid"]), number(&job["fee"])),
-        (paid, fee),
-        "{job}"
-    );
+    assert_eq!((number(&job["paid"]), number(&job["fee"])), (paid, fee), "{job}");
     assert_eq!(refunded, locked - paid - fee, "{job}");
     // Compensation is capped at 25 % of the slash. The job cost less, so it is fully repaid.
     let cost = paid + fee;
@@ -219,11 +185,7 @@ fn wrong_result_is_slashed_and_jailed() {
         assert_eq!(slashes[0]["offence"], "wrong_result", "{node}");
         assert_eq!(slashes[0]["job"], job["id"], "{node}");
         assert_eq!(number(&slashes[0]["amount"]), amount, "{node}");
-        assert_eq!(
-            number(&slashes[0]["burned"]),
-            amount - reward - cost,
-            "{node}"
-        );
+        assert_eq!(number(&slashes[0]["burned"]), amount - reward - cost, "{node}");
         let faulty = &net.validators(node)[FAULTY];
         assert_eq!(number(&faulty["stake"]), STAKE - amount, "{node}");
         assert_eq!(faulty["jail_cause"], "wrong_result", "{node}: {faulty}");
@@ -231,10 +193,8 @@ fn wrong_result_is_slashed_and_jailed() {
         assert_eq!(number(&faulty["jailed_until"]), until, "{node}");
     }
     for name in HONEST {
-        let seat_count = list(&job["seats"])
-            .iter()
-            .filter(|seat| seat["moniker"] == name)
-            .count() as u64;
+        let seat_count =
+            list(&job["seats"]).iter().filter(|seat| seat["moniker"] == name).count() as u64;
         let gained = operator_balance(&net, name) - before.operators[name];
         // The validator whose block includes the client's transaction also earns half of its fee.
         let fees = client.tx_fee / 2;
@@ -244,11 +204,7 @@ fn wrong_result_is_slashed_and_jailed() {
         );
     }
     let balance = net.balance("alice", "client-0");
-    assert_eq!(
-        balance,
-        client.balance - client.tx_fee,
-        "the client paid only for its transaction"
-    );
+    assert_eq!(balance, client.balance - client.tx_fee, "the client paid only for its transaction");
     assert_honest_keep_stake(&net);
 }
 
@@ -277,19 +233,9 @@ fn job_with_faulty_seat(net: &Cluster) -> (Value, Balances, ClientFunds) {
             .iter()
             .any(|seat| seat["moniker"] == FAULTY && seat["level"] == "committee");
         if drawn {
-            return (
-                job,
-                before,
-                ClientFunds {
-                    balance,
-                    tx_fee: submitted.fee,
-                },
-            );
+            return (job, before, ClientFunds { balance, tx_fee: submitted.fee });
         }
-        assert_eq!(
-            job["state"], "settled",
-            "without the faulty validator: {job}"
-        );
+        assert_eq!(job["state"], "settled", "without the faulty validator: {job}");
     }
     panic!("{FAULTY} was not drawn in {JOBS_MAX} jobs");
 }
@@ -329,25 +275,18 @@ fn check_absence(net: &Cluster, profile: &str) {
             net.validators("alice")[FAULTY]
         );
         // Submit three at a time, so that their windows overlap.
-        let submitted: Vec<_> = (0..3)
-            .map(|i| net.submit_digits(&format!("digit-{i:02}.npy"), &[]))
-            .collect();
+        let submitted: Vec<_> =
+            (0..3).map(|i| net.submit_digits(&format!("digit-{i:02}.npy"), &[])).collect();
         jobs.extend(submitted.iter().map(|job| net.wait_for_job(&job.id)));
     }
     let params = net.genesis().params;
     let mut missed = 0;
     for job in &jobs {
         let reward = params.seat_reward(Fuel(number(&job["fuel"]))).0;
-        assert_eq!(
-            job["state"], "settled",
-            "two of three seats are a quorum: {job}"
-        );
+        assert_eq!(job["state"], "settled", "two of three seats are a quorum: {job}");
         let seats = list(&job["seats"]);
         // This is zero for committees that were drawn after the validator was jailed.
-        let absent = seats
-            .iter()
-            .filter(|seat| seat["moniker"] == FAULTY)
-            .count() as u64;
+        let absent = seats.iter().filter(|seat| seat["moniker"] == FAULTY).count() as u64;
         missed += absent;
         for seat in seats {
             let expected = if seat["moniker"] == FAULTY { 0 } else { reward };
@@ -366,11 +305,7 @@ fn check_absence(net: &Cluster, profile: &str) {
         wait_for_state(net, node, "jailed");
         let faulty = &net.validators(node)[FAULTY];
         assert_eq!(faulty["jail_cause"], "absence", "{node}: {faulty}");
-        assert_eq!(
-            number(&faulty["stake"]),
-            STAKE,
-            "{node}: absence costs no stake"
-        );
+        assert_eq!(number(&faulty["stake"]), STAKE, "{node}: absence costs no stake");
         assert!(net.slashes(node).is_empty(), "{node}");
         let evidence = net.ask(node, &["evidence", "list"]);
         assert!(list(&evidence["evidence"]).is_empty(), "{node}: {evidence}");
@@ -399,10 +334,7 @@ fn flooding_validator_is_quarantined() {
     assert_honest_nodes_agree(&net);
     for node in HONEST {
         let peers = net.ask(node, &["net", "peers"]);
-        assert!(
-            list(&peers["bans"]).is_empty(),
-            "{node} banned a validator: {peers}"
-        );
+        assert!(list(&peers["bans"]).is_empty(), "{node} banned a validator: {peers}");
     }
     net.assert_no_penalties(&HONEST);
     // All nodes, including the flooding one, agree again.

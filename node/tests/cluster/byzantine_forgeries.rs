@@ -26,10 +26,7 @@ fn txs_in_faulty_blocks(net: &Cluster, heights: std::ops::Range<u64>) -> Vec<Str
     let blocks = heights
         .map(|height| net.block("alice", height))
         .filter(|block| block["builder"] == *faulty);
-    blocks
-        .flat_map(|block| list(&block["txs"]).to_vec())
-        .map(|id| text(&id).to_owned())
-        .collect()
+    blocks.flat_map(|block| list(&block["txs"]).to_vec()).map(|id| text(&id).to_owned()).collect()
 }
 
 /// Forged evidence in the faulty validator's own blocks is rejected, its fee is paid, and no
@@ -60,12 +57,7 @@ fn forged_evidence_only_costs_its_fee() {
     // The builder of a block earns half of its fees, so the faulty validator gets half back.
     let fee = FORGED_EVIDENCE_FEE.0;
     let lost = before - net.balance("alice", &operator);
-    assert_eq!(
-        lost,
-        (fee - fee / 2) * forged.len() as u64,
-        "{} false reports",
-        forged.len()
-    );
+    assert_eq!(lost, (fee - fee / 2) * forged.len() as u64, "{} false reports", forged.len());
     net.assert_no_penalties(&NAMES);
     net.assert_holds(&["agree"]);
 }
@@ -138,16 +130,8 @@ fn wrong_vote_in_an_escalated_job_is_slashed() {
             })
             .collect();
         let mut expected = vec![
-            (
-                net.validator_id(FAULTY),
-                "wrong_result".to_owned(),
-                faulty_slash,
-            ),
-            (
-                net.validator_id(WRONG_VOTER),
-                "wrong_juror".to_owned(),
-                voter_slash,
-            ),
+            (net.validator_id(FAULTY), "wrong_result".to_owned(), faulty_slash),
+            (net.validator_id(WRONG_VOTER), "wrong_juror".to_owned(), voter_slash),
         ];
         found.sort();
         expected.sort();
@@ -158,11 +142,7 @@ fn wrong_vote_in_an_escalated_job_is_slashed() {
                 WRONG_VOTER => (voter_slash, "active"),
                 _ => (0, "active"),
             };
-            assert_eq!(
-                number(&row["stake"]),
-                STAKE - lost,
-                "{name} as {node} sees it"
-            );
+            assert_eq!(number(&row["stake"]), STAKE - lost, "{name} as {node} sees it");
             assert_eq!(row["state"], state, "{name} as {node} sees it");
         }
     }

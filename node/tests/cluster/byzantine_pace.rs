@@ -29,9 +29,7 @@ fn restart_node_during(profile: &'static str) -> (Cluster, u64, u64) {
     let last = net.height("alice");
     // The node has fetched all missed blocks and caught up with the others.
     let target = last + 20;
-    net.wait(&format!(
-        "height({RESTARTED}) >= {target} && synced({RESTARTED})"
-    ));
+    net.wait(&format!("height({RESTARTED}) >= {target} && synced({RESTARTED})"));
     for node in HONEST {
         let peers = net.ask(node, &["net", "peers"]);
         assert!(list(&peers["bans"]).is_empty(), "{node}: {peers}");
@@ -52,10 +50,7 @@ fn blocks_for_future_rounds_are_not_fetched() {
     let heights = (last - first) as f64;
     // Allow half a full block for each height, and a full block for each failed round.
     let bytes_max = (heights / 2.0 + rounds) * BLOCK_BYTES_MAX as f64;
-    assert!(
-        received < bytes_max,
-        "{received} bytes in {heights} heights, {rounds} rounds"
-    );
+    assert!(received < bytes_max, "{received} bytes in {heights} heights, {rounds} rounds");
 }
 
 /// The faulty validator answers each sync request late and with only one block.
@@ -74,9 +69,5 @@ fn early_certificates_do_not_shorten_the_block_interval() {
     let elapsed_ms = time_ms(last) - time_ms(first);
     // Allow 10 %, because a failed round shifts the time of the first or last header.
     let min_ms = (last - first) * interval * 9 / 10;
-    assert!(
-        elapsed_ms >= min_ms,
-        "{elapsed_ms} ms for {} heights",
-        last - first
-    );
+    assert!(elapsed_ms >= min_ms, "{elapsed_ms} ms for {} heights", last - first);
 }

@@ -17,10 +17,7 @@ fn jobs_settle_despite_a_peer_that_delays_files() {
     let samples: Vec<String> = (0..JOBS).map(|n| format!("digit-{n:02}.npy")).collect();
     for batch in samples.chunks(3) {
         // Submit three jobs at a time, so that they run concurrently.
-        let submitted: Vec<_> = batch
-            .iter()
-            .map(|sample| net.submit_digits(sample, &[]))
-            .collect();
+        let submitted: Vec<_> = batch.iter().map(|sample| net.submit_digits(sample, &[])).collect();
         for job in &submitted {
             let job = net.wait_for_job(&job.id);
             assert_eq!(job["state"], "settled", "{job}");

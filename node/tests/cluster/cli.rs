@@ -25,22 +25,13 @@ pub(crate) struct CommandOutput {
 
 impl Cli {
     pub(crate) fn new() -> Self {
-        let dir = tempfile::Builder::new()
-            .prefix("palisade-cluster-")
-            .tempdir()
-            .unwrap();
+        let dir = tempfile::Builder::new().prefix("palisade-cluster-").tempdir().unwrap();
         // A testnet starts its nodes from this binary, so a concurrent build must not replace it. A
         // hard link keeps the file. If linking fails, e.g. across file systems, the binary is used
         // in place.
-        let (built, link) = (
-            PathBuf::from(env!("CARGO_BIN_EXE_palisade")),
-            dir.path().join("palisade"),
-        );
-        let binary = if std::fs::hard_link(&built, &link).is_ok() {
-            link
-        } else {
-            built
-        };
+        let (built, link) =
+            (PathBuf::from(env!("CARGO_BIN_EXE_palisade")), dir.path().join("palisade"));
+        let binary = if std::fs::hard_link(&built, &link).is_ok() { link } else { built };
         Self { dir, binary }
     }
 
@@ -61,9 +52,7 @@ impl Cli {
         let binary_dir = self.binary.parent().unwrap().display().to_string();
         let path = std::env::var("PATH").unwrap_or_default();
         let mut command = self.program(Path::new("bash"));
-        command
-            .env("PATH", format!("{binary_dir}:{path}"))
-            .args(["-c", text]);
+        command.env("PATH", format!("{binary_dir}:{path}")).args(["-c", text]);
         command
     }
 
@@ -77,10 +66,7 @@ impl Cli {
                 command.env_remove(name);
             }
         }
-        command
-            .current_dir(self.dir.path())
-            .env("HOME", self.dir.path())
-            .stdin(Stdio::null());
+        command.current_dir(self.dir.path()).env("HOME", self.dir.path()).stdin(Stdio::null());
         command
     }
 
@@ -92,18 +78,8 @@ impl Cli {
     /// Runs a command, asserts success and returns its JSON output.
     pub(crate) fn json(&self, args: &[&str]) -> Value {
         let output = self.run(args);
-        assert_eq!(
-            output.code,
-            0,
-            "palisade {}: {}",
-            args.join(" "),
-            output.stderr
-        );
-        assert!(
-            !output.document.is_null(),
-            "palisade {}: no document",
-            args.join(" ")
-        );
+        assert_eq!(output.code, 0, "palisade {}: {}", args.join(" "), output.stderr);
+        assert!(!output.document.is_null(), "palisade {}: no document", args.join(" "));
         output.document
     }
 }
@@ -139,9 +115,7 @@ impl CommandOutput {
 
 /// The path of a file in the repository's `examples` directory.
 pub(crate) fn example(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../examples")
-        .join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples").join(name)
 }
 
 /// Converts a path to a command line argument.
@@ -151,20 +125,14 @@ pub(crate) fn arg(path: &Path) -> &str {
 
 /// An amount or count, written as a number or as a decimal string.
 pub(crate) fn number(value: &Value) -> u64 {
-    let parsed = value
-        .as_u64()
-        .or_else(|| value.as_str().and_then(|text| text.parse().ok()));
+    let parsed = value.as_u64().or_else(|| value.as_str().and_then(|text| text.parse().ok()));
     parsed.unwrap_or_else(|| panic!("not a number: {value}"))
 }
 
 pub(crate) fn text(value: &Value) -> &str {
-    value
-        .as_str()
-        .unwrap_or_else(|| panic!("not a text: {value}"))
+    value.as_str().unwrap_or_else(|| panic!("not a text: {value}"))
 }
 
 pub(crate) fn list(value: &Value) -> &[Value] {
-    value
-        .as_array()
-        .unwrap_or_else(|| panic!("not a list: {value}"))
+    value.as_array().unwrap_or_else(|| panic!("not a list: {value}"))
 }

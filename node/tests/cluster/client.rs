@@ -61,12 +61,7 @@ impl Digits {
             bundle: FileDigest::of(&bundle),
         };
         let file = std::fs::read(path).unwrap();
-        Self {
-            model,
-            file,
-            input,
-            bundle,
-        }
+        Self { model, file, input, bundle }
     }
 }
 
@@ -81,9 +76,7 @@ impl Client {
     /// Creates a client for the development account `account` that uses alice's API.
     pub(crate) fn new(net: &Cluster, account: &str) -> Self {
         let genesis = net.genesis();
-        let agent = ureq::Agent::config_builder()
-            .http_status_as_error(false)
-            .build();
+        let agent = ureq::Agent::config_builder().http_status_as_error(false).build();
         Self {
             key: key(text(&net.account(account)["private_key"])),
             chain: genesis.chain_id,
@@ -114,12 +107,7 @@ impl Client {
     }
 
     pub(crate) fn get(&self, path: &str) -> ApiResponse {
-        read_response(
-            self.agent
-                .get(format!("{}{path}", self.api))
-                .call()
-                .unwrap(),
-        )
+        read_response(self.agent.get(format!("{}{path}", self.api)).call().unwrap())
     }
 
     pub(crate) fn height(&self) -> u64 {
@@ -135,10 +123,7 @@ impl Client {
     /// it.
     pub(crate) fn transfer(&self) -> Tx {
         let to = self.key.public().address();
-        self.tx(TxBody::Transfer(Transfer {
-            to,
-            amount: Amount(1),
-        }))
+        self.tx(TxBody::Transfer(Transfer { to, amount: Amount(1) }))
     }
 
     /// An unsigned transaction with the account's next nonce, valid for 100 blocks.
@@ -198,10 +183,9 @@ impl Client {
         (input, bundle): (&InputManifest, &[u8]),
         fuel_limit: Fuel,
     ) -> Result<JobId, ApiResponse> {
-        for (kind, manifest, bytes) in [
-            ("model", encode(model), file),
-            ("input", encode(input), bundle),
-        ] {
+        for (kind, manifest, bytes) in
+            [("model", encode(model), file), ("input", encode(input), bundle)]
+        {
             let put = self.put(kind, &manifest, bytes);
             if put.status != 200 {
                 return Err(put);
@@ -239,25 +223,15 @@ impl Client {
             max_price: self.genesis.params.price_min(k, fuel_limit),
             expiry: Height(self.height() + 100),
         };
-        let tx = self.tx(TxBody::SubmitJob(SubmitJob {
-            spec: spec.clone(),
-            sponsor: None,
-        }));
+        let tx = self.tx(TxBody::SubmitJob(SubmitJob { spec: spec.clone(), sponsor: None }));
         let job = spec.job_id(&self.chain, &self.key.public().address(), tx.nonce);
         let sent = self.send(&self.sign(tx));
-        if sent.status == 202 {
-            Ok(job)
-        } else {
-            Err(sent)
-        }
+        if sent.status == 202 { Ok(job) } else { Err(sent) }
     }
 }
 
 fn read_response(mut response: ureq::http::Response<ureq::Body>) -> ApiResponse {
     let status = response.status().as_u16();
     let text = response.body_mut().read_to_string().unwrap();
-    ApiResponse {
-        status,
-        body: serde_json::from_str(&text).unwrap_or_default(),
-    }
+    ApiResponse { status, body: serde_json::from_str(&text).unwrap_or_default() }
 }

@@ -24,10 +24,7 @@ static MACHINE: RwLock<()> = RwLock::const_new(());
 static START: Mutex<()> = Mutex::new(());
 
 /// A guard of the lock `MACHINE`, either shared or exclusive.
-type MachineGuard = (
-    Option<RwLockReadGuard<'static, ()>>,
-    Option<RwLockWriteGuard<'static, ()>>,
-);
+type MachineGuard = (Option<RwLockReadGuard<'static, ()>>, Option<RwLockWriteGuard<'static, ()>>);
 
 /// The stake of every validator at genesis, in upal (1000 PAL).
 pub(crate) const STAKE: u64 = 1_000_000_000;
@@ -179,13 +176,7 @@ impl Cluster {
     /// Runs `palisade testnet VERB --name NAME …`, asserts success and returns its JSON output.
     pub(crate) fn testnet(&self, verb: &str, args: &[&str]) -> Value {
         let output = self.try_testnet(verb, args);
-        assert_eq!(
-            output.code,
-            0,
-            "testnet {verb} {args:?}: {}\n{}",
-            output.stderr,
-            self.logs()
-        );
+        assert_eq!(output.code, 0, "testnet {verb} {args:?}: {}\n{}", output.stderr, self.logs());
         output.document
     }
 
@@ -265,13 +256,7 @@ impl Cluster {
     /// output.
     pub(crate) fn ask(&self, node: &str, args: &[&str]) -> Value {
         let output = self.try_ask(node, args);
-        assert_eq!(
-            output.code,
-            0,
-            "{args:?} of {node}: {}\n{}",
-            output.stderr,
-            self.logs()
-        );
+        assert_eq!(output.code, 0, "{args:?} of {node}: {}\n{}", output.stderr, self.logs());
         output.document
     }
 
@@ -295,9 +280,7 @@ impl Cluster {
     /// The state of a node's process.
     pub(crate) fn process(&self, node: &str) -> Value {
         let status = self.testnet("status", &[]);
-        let found = list(&status["nodes"])
-            .iter()
-            .find(|row| row["name"] == node);
+        let found = list(&status["nodes"]).iter().find(|row| row["name"] == node);
         found.unwrap_or_else(|| panic!("no node {node}")).clone()
     }
 
@@ -305,8 +288,7 @@ impl Cluster {
     pub(crate) fn validators(&self, node: &str) -> BTreeMap<String, Value> {
         let document = self.ask(node, &["chain", "validators"]);
         let rows = list(&document["validators"]).iter();
-        rows.map(|row| (text(&row["moniker"]).to_owned(), row.clone()))
-            .collect()
+        rows.map(|row| (text(&row["moniker"]).to_owned(), row.clone())).collect()
     }
 
     /// All slashes, as one node sees them.
@@ -317,9 +299,8 @@ impl Cluster {
     /// Waits until `node` lists a slash, and returns the list, which is empty after a timeout. The
     /// API updates the list shortly after the chain state.
     pub(crate) fn wait_for_slashes(&self, node: &str) -> Vec<Value> {
-        let found = poll(WAIT_TIMEOUT, || {
-            Some(self.slashes(node)).filter(|slashes| !slashes.is_empty())
-        });
+        let found =
+            poll(WAIT_TIMEOUT, || Some(self.slashes(node)).filter(|slashes| !slashes.is_empty()));
         found.unwrap_or_default()
     }
 
@@ -343,10 +324,7 @@ impl Cluster {
     /// Runs `job submit` against alice's node. The account `client-0` pays.
     pub(crate) fn submit(&self, flags: &[&str]) -> Submitted {
         let document = self.ask("alice", &[&["job", "submit"], flags].concat());
-        Submitted {
-            id: text(&document["job"]).to_owned(),
-            fee: number(&document["fee"]),
-        }
+        Submitted { id: text(&document["job"]).to_owned(), fee: number(&document["fee"]) }
     }
 
     /// A job, as one node sees it.
@@ -369,12 +347,7 @@ impl Cluster {
         });
         ended.unwrap_or_else(|| {
             let now = self.try_ask("alice", &["job", "show", id]);
-            panic!(
-                "job {id} has not ended: {} {}\n{}",
-                now.document,
-                now.stderr,
-                self.logs()
-            )
+            panic!("job {id} has not ended: {} {}\n{}", now.document, now.stderr, self.logs())
         })
     }
 }
@@ -382,10 +355,6 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         // Best effort: a panic here would hide the original one.
-        drop(
-            self.cli
-                .command(&["testnet", "down", "--name", self.name])
-                .output(),
-        );
+        drop(self.cli.command(&["testnet", "down", "--name", self.name]).output());
     }
 }

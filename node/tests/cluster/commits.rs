@@ -18,12 +18,7 @@ fn four_validators_commit_the_same_blocks() {
     assert_eq!(endpoints["schema"], "palisade.endpoints/1");
     assert_eq!(endpoints["name"], "commits");
     let nodes = list(&endpoints["nodes"]);
-    let distinct = |key: &str| {
-        nodes
-            .iter()
-            .map(|node| text(&node[key]))
-            .collect::<BTreeSet<_>>()
-    };
+    let distinct = |key: &str| nodes.iter().map(|node| text(&node[key])).collect::<BTreeSet<_>>();
     for key in ["api", "metrics", "p2p", "validator", "peer_id"] {
         assert_eq!(distinct(key).len(), 4, "{key}: {endpoints}");
     }
@@ -36,33 +31,21 @@ fn four_validators_commit_the_same_blocks() {
         for block in &blocks {
             assert_eq!(number(&block["height"]), height);
             assert_eq!(block["id"], blocks[0]["id"], "height {height}");
-            assert_eq!(
-                block["state_root"], blocks[0]["state_root"],
-                "height {height}"
-            );
+            assert_eq!(block["state_root"], blocks[0]["state_root"], "height {height}");
         }
         if height > 1 {
             let parent = net.block("bob", height - 1);
-            assert_eq!(
-                blocks[0]["parent"], parent["id"],
-                "height {height} has another parent"
-            );
+            assert_eq!(blocks[0]["parent"], parent["id"], "height {height} has another parent");
         }
     }
-    net.assert_holds(&[
-        "supply_conserved",
-        "none(slashed, validators)",
-        "all(synced, validators)",
-    ]);
+    net.assert_holds(&["supply_conserved", "none(slashed, validators)", "all(synced, validators)"]);
 }
 
 #[test]
 fn transfer_is_exact_on_every_node() {
     let net = Cluster::up("transfer");
-    let (sender_before, receiver_before) = (
-        net.balance("alice", "client-0"),
-        net.balance("alice", "client-1"),
-    );
+    let (sender_before, receiver_before) =
+        (net.balance("alice", "client-0"), net.balance("alice", "client-1"));
     let burned = net.compartment("alice", "burned");
     let receiver = net.account("client-1");
     let address = text(&receiver["address"]);
@@ -71,16 +54,8 @@ fn transfer_is_exact_on_every_node() {
     assert_eq!(sent["result"]["applied"], true, "{sent}");
     net.wait(&format!("height >= {height}"));
     for node in NAMES {
-        assert_eq!(
-            net.balance(node, "client-0"),
-            sender_before - 1_500_000 - fee,
-            "{node}"
-        );
-        assert_eq!(
-            net.balance(node, "client-1"),
-            receiver_before + 1_500_000,
-            "{node}"
-        );
+        assert_eq!(net.balance(node, "client-0"), sender_before - 1_500_000 - fee, "{node}");
+        assert_eq!(net.balance(node, "client-1"), receiver_before + 1_500_000, "{node}");
         let shown = net.ask(node, &["tx", "show", text(&sent["tx"])]);
         assert_eq!(shown["status"], "included", "{node}");
         assert_eq!(number(&shown["height"]), height, "{node}");
@@ -97,11 +72,7 @@ fn stopped_testnet_resumes() {
     net.wait("height >= 3");
     let (block, last_height) = (net.block("carol", 2), net.height("carol"));
     assert_eq!(net.testnet("down", &[])["was_up"], true);
-    assert_eq!(
-        net.testnet("down", &[])["was_up"],
-        false,
-        "down is idempotent"
-    );
+    assert_eq!(net.testnet("down", &[])["was_up"], false, "down is idempotent");
 
     let chain = net.endpoints["chain_id"].clone();
     net.start_again(&[]);
@@ -124,9 +95,6 @@ fn stopped_testnet_resumes() {
     if cfg!(debug_assertions) {
         eprintln!("first commit after {startup_time:?}: checked in release builds only");
     } else {
-        assert!(
-            startup_time <= FIRST_COMMIT_MAX,
-            "first commit after {startup_time:?}"
-        );
+        assert!(startup_time <= FIRST_COMMIT_MAX, "first commit after {startup_time:?}");
     }
 }

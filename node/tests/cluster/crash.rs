@@ -42,10 +42,8 @@ fn killed_nodes_lose_nothing_and_sign_nothing_twice() {
             kill_in_turn(&net, &victim, &paid);
         }));
         stop.store(true, Ordering::Relaxed);
-        let reported: Vec<ReportedTransfer> = clients
-            .into_iter()
-            .flat_map(|thread| thread.join().unwrap())
-            .collect();
+        let reported: Vec<ReportedTransfer> =
+            clients.into_iter().flat_map(|thread| thread.join().unwrap()).collect();
         if let Err(panic) = kill_result {
             std::panic::resume_unwind(panic);
         }
@@ -57,14 +55,8 @@ fn killed_nodes_lose_nothing_and_sign_nothing_twice() {
         "only {} transfers under {KILLS} kills: no load",
         reported.len()
     );
-    let max_height = reported
-        .iter()
-        .map(|transfer| transfer.height)
-        .max()
-        .unwrap_or_default();
-    net.wait(&format!(
-        "height > {max_height} && agree && all(synced, validators)"
-    ));
+    let max_height = reported.iter().map(|transfer| transfer.height).max().unwrap_or_default();
+    net.wait(&format!("height > {max_height} && agree && all(synced, validators)"));
     assert_transfers_are_included(&net, &reported);
     net.assert_no_penalties(&NAMES);
     net.assert_holds(&["agree", "audit_ok"]);
@@ -86,15 +78,8 @@ fn kill_in_turn(net: &Cluster, victim: &Mutex<&'static str>, paid: &AtomicUsize)
         net.testnet("fault", &["resume", node]);
         net.wait(&format!("height({node}) > {height} && height > {height}"));
         let after = net.process(node);
-        assert_eq!(
-            after["state"], "running",
-            "{node} after round {round}: {after}"
-        );
-        assert_eq!(
-            number(&after["restarts"]),
-            1 + (round / NAMES.len()) as u64,
-            "{after}"
-        );
+        assert_eq!(after["state"], "running", "{node} after round {round}: {after}");
+        assert_eq!(number(&after["restarts"]), 1 + (round / NAMES.len()) as u64, "{after}");
         *victim.lock().unwrap() = "";
         net.wait_until("another payment", || paid.load(Ordering::Relaxed) > round);
     }
@@ -123,23 +108,15 @@ fn pay(
             continue;
         }
         let home = home.to_str().unwrap();
-        let args = [
-            "--home", home, "--api", api, "--key", client, "account", "transfer", to, "1upal",
-        ];
+        let args =
+            ["--home", home, "--api", api, "--key", client, "account", "transfer", to, "1upal"];
         let output = cli.run(&args);
         // If a node is killed during a request, the command fails and the outcome is unknown.
         if output.code == 0 {
-            assert_eq!(
-                output.document["result"]["applied"], true,
-                "{}",
-                output.document
-            );
+            assert_eq!(output.document["result"]["applied"], true, "{}", output.document);
             let tx = text(&output.document["tx"]).to_owned();
             paid.fetch_add(1, Ordering::Relaxed);
-            reported.push(ReportedTransfer {
-                tx,
-                height: number(&output.document["height"]),
-            });
+            reported.push(ReportedTransfer { tx, height: number(&output.document["height"]) });
         }
     }
     reported
@@ -153,19 +130,9 @@ fn assert_transfers_are_included(net: &Cluster, reported: &[ReportedTransfer]) {
     for node in NAMES {
         for height in &heights {
             let block = net.block(node, *height);
-            for transfer in reported
-                .iter()
-                .filter(|transfer| transfer.height == *height)
-            {
-                let found = list(&block["txs"])
-                    .iter()
-                    .filter(|tx| **tx == *transfer.tx)
-                    .count();
-                assert_eq!(
-                    found, 1,
-                    "{node}: {} at height {height}: {block}",
-                    transfer.tx
-                );
+            for transfer in reported.iter().filter(|transfer| transfer.height == *height) {
+                let found = list(&block["txs"]).iter().filter(|tx| **tx == *transfer.tx).count();
+                assert_eq!(found, 1, "{node}: {} at height {height}: {block}", transfer.tx);
             }
         }
     }

@@ -17,9 +17,7 @@ fn damaged_testnet_can_be_used_and_stopped() {
     let contents = std::fs::read(&plan).unwrap();
     std::fs::write(&plan, &contents[..contents.len() / 2]).unwrap();
     for args in [&["status"][..], &["submit"], &["fault", "kill", "bob"]] {
-        let message = net
-            .try_testnet(args[0], &args[1..])
-            .assert_error(4, "testnet.unavailable");
+        let message = net.try_testnet(args[0], &args[1..]).assert_error(4, "testnet.unavailable");
         assert!(message.contains("plan.json"), "{message}");
     }
     assert_eq!(net.testnet("down", &[])["was_up"], true);
@@ -31,20 +29,14 @@ fn damaged_testnet_can_be_used_and_stopped() {
 fn create_twice_concurrently() -> Cluster {
     let mut net = Cluster::planned("damage", alone());
     let up = || {
-        let mut command = net
-            .cli
-            .command(&["testnet", "up", "--detach", "--name", "damage"]);
+        let mut command = net.cli.command(&["testnet", "up", "--detach", "--name", "damage"]);
         let command = command.stdout(Stdio::piped()).stderr(Stdio::piped());
         command.spawn().unwrap()
     };
     let both = [up(), up()].map(|child| CommandOutput::from(child.wait_with_output().unwrap()));
     let (succeeded, failed): (Vec<CommandOutput>, Vec<CommandOutput>) =
         both.into_iter().partition(|output| output.code == 0);
-    assert_eq!(
-        (succeeded.len(), failed.len()),
-        (1, 1),
-        "{succeeded:?} {failed:?}"
-    );
+    assert_eq!((succeeded.len(), failed.len()), (1, 1), "{succeeded:?} {failed:?}");
     failed[0].assert_error(4, "testnet.unavailable");
     net.endpoints = succeeded[0].document.clone();
     net.wait("height >= 2 && agree");
@@ -61,8 +53,7 @@ fn jobs_go_to_a_node_that_is_ready(net: &Cluster) {
     let unknown = net.try_testnet("submit", &["--model", "demo/nope"]);
     assert!(unknown.code != 0 && unknown.code != 1, "{}", unknown.stderr);
     assert_ne!(unknown.problem["code"], "internal", "{}", unknown.stderr);
-    net.try_testnet("fault", &["pause", "alice"])
-        .assert_error(4, "testnet.unavailable");
+    net.try_testnet("fault", &["pause", "alice"]).assert_error(4, "testnet.unavailable");
 }
 
 /// A node renames peer files that it cannot parse, and starts without them.
@@ -82,9 +73,7 @@ fn damaged_peer_files_are_set_aside(net: &mut Cluster) {
 fn a_damaged_state_is_rebuilt(net: &mut Cluster) {
     net.testnet("fault", &["kill", "alice"]);
     let state = net.file("nodes/alice/data/state");
-    let files = std::fs::read_dir(&state)
-        .unwrap()
-        .map(|entry| entry.unwrap().path());
+    let files = std::fs::read_dir(&state).unwrap().map(|entry| entry.unwrap().path());
     for file in files.filter(|path| path.is_file()) {
         let length = std::fs::metadata(&file).unwrap().len();
         let noise: Vec<u8> = (0..length).map(|at| (at * at % 251) as u8).collect();

@@ -38,10 +38,7 @@ pub(crate) fn submit(net: &Cluster, first: &str, second: &str) -> CommandOutput 
     for (file, message) in files.iter().zip([first, second]) {
         std::fs::write(file, message).unwrap();
     }
-    net.try_ask(
-        "alice",
-        &["evidence", "submit", arg(&files[0]), arg(&files[1])],
-    )
+    net.try_ask("alice", &["evidence", "submit", arg(&files[0]), arg(&files[1])])
 }
 
 /// Description, two messages, and the expected error code.
@@ -55,30 +52,10 @@ fn invalid_pairs(mallory: &SecretKey, unregistered: &SecretKey, chain: &ChainId)
     let future = 1_000_000;
     vec![
         ("not hex", "zz".to_owned(), one.clone(), "evidence.rejected"),
-        (
-            "one vote twice",
-            one.clone(),
-            one.clone(),
-            "evidence.rejected",
-        ),
-        (
-            "two heights",
-            one.clone(),
-            vote_for(mallory, 3, "other"),
-            "evidence.rejected",
-        ),
-        (
-            "two signers",
-            one.clone(),
-            vote_for(unregistered, 2, "other"),
-            "evidence.rejected",
-        ),
-        (
-            "another chain",
-            one.clone(),
-            foreign,
-            "evidence.not_contradicting",
-        ),
+        ("one vote twice", one.clone(), one.clone(), "evidence.rejected"),
+        ("two heights", one.clone(), vote_for(mallory, 3, "other"), "evidence.rejected"),
+        ("two signers", one.clone(), vote_for(unregistered, 2, "other"), "evidence.rejected"),
+        ("another chain", one.clone(), foreign, "evidence.not_contradicting"),
         (
             "unregistered key",
             vote_for(unregistered, 2, "one"),
@@ -122,11 +99,7 @@ fn valid_evidence_is_slashed_once() {
     let duplicate = submit(&net, &other, &one);
     assert_eq!(duplicate.code, 5, "{}", duplicate.stderr);
     let code = text(&duplicate.problem["code"]);
-    assert!(
-        ["evidence.known", "evidence.offender_out"].contains(&code),
-        "{}",
-        duplicate.stderr
-    );
+    assert!(["evidence.known", "evidence.offender_out"].contains(&code), "{}", duplicate.stderr);
 
     let listed = net.ask("alice", &["evidence", "list"]);
     let id = text(&list(&listed["evidence"])[0]["id"]).to_owned();

@@ -28,26 +28,17 @@ fn tutorial_commands_start_a_chain() {
     let _guard = shared();
     let cli = Cli::new();
     let blocks = TUTORIAL.split("```sh\n").skip(1);
-    let commands: String = blocks
-        .map(|block| block.split("```").next().unwrap())
-        .collect();
+    let commands: String = blocks.map(|block| block.split("```").next().unwrap()).collect();
     let script = format!("set -eu\n{commands}");
     let log = std::fs::File::create(cli.path("out")).unwrap();
     let mut shell = cli.script(&script);
-    shell
-        .stdout(log.try_clone().unwrap())
-        .stderr(log)
-        .process_group(0);
+    shell.stdout(log.try_clone().unwrap()).stderr(log).process_group(0);
     let mut shell = shell.spawn().unwrap();
     let _group = ProcessGroup(Pid::from_raw(i32::try_from(shell.id()).unwrap()));
     let exit_status = poll(Duration::from_secs(300), || shell.try_wait().unwrap());
     let read = |name: &str| std::fs::read_to_string(cli.path(name)).unwrap_or_default();
     let logs = || format!("{}\n{}", read("out"), read("ada.log"));
-    assert!(
-        exit_status.is_some_and(|status| status.success()),
-        "{exit_status:?}: {}",
-        logs()
-    );
+    assert!(exit_status.is_some_and(|status| status.success()), "{exit_status:?}: {}", logs());
     let out = read("out");
     for founder in ["ada", "bob", "cyd"] {
         let is_active = |line: &str| line.starts_with(founder) && line.contains("active");

@@ -18,9 +18,8 @@ use crate::name_server;
 const FOUNDERS: [&str; 5] = ["ada", "bob", "cyd", "dan", "eve"];
 /// IP addresses of the founders' hosts, in the order of `FOUNDERS`, and then of the bootnode's
 /// host.
-const ADDRESSES: [&str; 6] = [
-    "11.1.0.1", "11.2.0.1", "11.3.0.1", "11.4.0.1", "11.5.0.1", "11.6.0.1",
-];
+const ADDRESSES: [&str; 6] =
+    ["11.1.0.1", "11.2.0.1", "11.3.0.1", "11.4.0.1", "11.5.0.1", "11.6.0.1"];
 const BOOTNODE: Ipv4Addr = Ipv4Addr::new(11, 6, 0, 1);
 
 /// Script that creates the genesis file and a home for each founder named in its arguments. It uses
@@ -85,11 +84,7 @@ impl Network {
         assert!(output.status.success(), "{errors}");
         let resolver = format!("nameserver {NAME_SERVER}\n");
         std::fs::write(cli.path("resolv.conf"), resolver).unwrap();
-        let mut network = Self {
-            cli,
-            hosts,
-            nodes: Vec::new(),
-        };
+        let mut network = Self { cli, hosts, nodes: Vec::new() };
         for (host, name) in FOUNDERS.iter().chain(&["boot"]).enumerate() {
             network.start(host, name);
         }
@@ -134,9 +129,7 @@ impl Network {
     /// The greatest height of a founder's node.
     fn height(&self) -> u64 {
         let statuses = self.ask(&["status"]);
-        let heights = statuses
-            .iter()
-            .filter_map(|status| status["height"].as_u64());
+        let heights = statuses.iter().filter_map(|status| status["height"].as_u64());
         heights.max().unwrap()
     }
 

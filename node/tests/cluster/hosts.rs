@@ -41,10 +41,7 @@ impl Hosts {
              ip link add far type bridge; ip link set far up"
         );
         run(&bridges, &commands);
-        let mut network = Self {
-            bridges,
-            hosts: Vec::new(),
-        };
+        let mut network = Self { bridges, hosts: Vec::new() };
         for (host, address) in addresses.iter().enumerate() {
             let (namespace, ()) = NetNamespace::create(|| Ok(())).unwrap();
             let path = namespace.path();
@@ -74,11 +71,7 @@ impl Hosts {
     /// Partitions the network into the hosts in `isolated` and all others.
     pub(crate) fn split(&self, isolated: &[usize]) {
         let attach = |host: usize| {
-            let bridge = if isolated.contains(&host) {
-                "far"
-            } else {
-                "near"
-            };
+            let bridge = if isolated.contains(&host) { "far" } else { "near" };
             format!("ip link set port{host} master {bridge};")
         };
         let commands: String = (0..self.hosts.len()).map(attach).collect();

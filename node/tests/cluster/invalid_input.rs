@@ -44,10 +44,7 @@ fn invalid_transactions_change_nothing() {
             "{case}: {response:?}"
         );
         for field in ["type", "title", "detail", "hint", "request_id"] {
-            assert!(
-                response.body[field].is_string(),
-                "{case}: no {field} in {response:?}"
-            );
+            assert!(response.body[field].is_string(), "{case}: no {field} in {response:?}");
         }
     }
     // New blocks contain none of the invalid transactions.
@@ -61,10 +58,7 @@ fn invalid_transactions_change_nothing() {
 /// The distribution of the money supply, and the sender's nonce. Empty blocks change neither.
 fn funds(net: &Cluster) -> (Value, Value) {
     let chain = net.ask("alice", &["chain", "show"]);
-    (
-        chain["compartments"].clone(),
-        net.ask("alice", &["account", "show", "client-0"]),
-    )
+    (chain["compartments"].clone(), net.ask("alice", &["account", "show", "client-0"]))
 }
 
 /// A new transaction with the nonce of an included one.
@@ -94,52 +88,21 @@ fn invalid_txs(client: &Client) -> Vec<Case> {
     let stranger = SecretKey::from_bytes(&[7; 32]).unwrap();
     let foreign = Signed::sign(valid.clone(), &stranger, &client.chain).to_bytes();
     let to = Address([1; 20]);
-    let overdraft = TxBody::Transfer(Transfer {
-        to,
-        amount: Amount(u64::MAX / 2),
-    });
-    let zero = TxBody::Transfer(Transfer {
-        to,
-        amount: Amount(0),
-    });
+    let overdraft = TxBody::Transfer(Transfer { to, amount: Amount(u64::MAX / 2) });
+    let zero = TxBody::Transfer(Transfer { to, amount: Amount(0) });
     let too_late = valid.valid_until.0 + VALID_UNTIL_BLOCKS_MAX + 1_000;
     vec![
         ("empty", Vec::new(), 400, "tx.malformed"),
         ("noise", vec![1; 200], 400, "tx.malformed"),
-        (
-            "truncated",
-            signed[..signed.len() / 2].to_vec(),
-            400,
-            "tx.malformed",
-        ),
+        ("truncated", signed[..signed.len() / 2].to_vec(), 400, "tx.malformed"),
         ("a byte too many", longer, 400, "tx.malformed"),
-        (
-            "another version",
-            with(&|tx| tx.version = 9),
-            422,
-            "tx.version",
-        ),
-        (
-            "too long",
-            vec![1; SIGNED_TX_BYTES_MAX + 1],
-            422,
-            "tx.too_long",
-        ),
-        (
-            "above the body limit of the route",
-            vec![1; 40 << 10],
-            413,
-            "api.body_too_large",
-        ),
+        ("another version", with(&|tx| tx.version = 9), 422, "tx.version"),
+        ("too long", vec![1; SIGNED_TX_BYTES_MAX + 1], 422, "tx.too_long"),
+        ("above the body limit of the route", vec![1; 40 << 10], 413, "api.body_too_large"),
         ("one bit flipped", flipped, 422, "tx.bad_signature"),
         ("no signature", unsigned, 422, "tx.bad_signature"),
         ("a high S", high_s(&signed), 422, "tx.bad_signature"),
-        (
-            "somebody else's signature",
-            foreign,
-            422,
-            "tx.bad_signature",
-        ),
+        ("somebody else's signature", foreign, 422, "tx.bad_signature"),
         (
             "signed for another chain",
             Signed::sign(valid.clone(), &client.key, &other_chain).to_bytes(),
@@ -147,36 +110,16 @@ fn invalid_txs(client: &Client) -> Vec<Case> {
             "tx.bad_signature",
         ),
         ("a used nonce", stale_tx(client), 422, "tx.stale_nonce"),
-        (
-            "a nonce far ahead",
-            with(&|tx| tx.nonce += 100),
-            422,
-            "tx.nonce_gap",
-        ),
-        (
-            "too small a fee",
-            with(&|tx| tx.fee = Amount(1)),
-            422,
-            "tx.fee_too_low",
-        ),
+        ("a nonce far ahead", with(&|tx| tx.nonce += 100), 422, "tx.nonce_gap"),
+        ("too small a fee", with(&|tx| tx.fee = Amount(1)), 422, "tx.fee_too_low"),
         (
             "amount above the balance",
             with(&|tx| tx.body = overdraft.clone()),
             422,
             "tx.insufficient_balance",
         ),
-        (
-            "zero amount",
-            with(&|tx| tx.body = zero.clone()),
-            422,
-            "tx.zero_amount",
-        ),
-        (
-            "expired",
-            with(&|tx| tx.valid_until = Height(1)),
-            422,
-            "tx.expired",
-        ),
+        ("zero amount", with(&|tx| tx.body = zero.clone()), 422, "tx.zero_amount"),
+        ("expired", with(&|tx| tx.valid_until = Height(1)), 422, "tx.expired"),
         (
             "valid for too long",
             with(&|tx| tx.valid_until = Height(too_late)),
@@ -206,27 +149,16 @@ fn high_s(bytes: &[u8]) -> Vec<u8> {
 fn cli_reports_the_same_errors(net: &Cluster, client: &Client) {
     let file = net.cli.path("tx.bin");
     std::fs::write(&file, stale_tx(client)).unwrap();
-    net.try_ask("alice", &["tx", "send", arg(&file)])
-        .assert_error(5, "tx.stale_nonce");
+    net.try_ask("alice", &["tx", "send", arg(&file)]).assert_error(5, "tx.stale_nonce");
     std::fs::write(&file, b"noise").unwrap();
-    net.try_ask("alice", &["tx", "send", arg(&file)])
-        .assert_error(5, "tx.malformed");
+    net.try_ask("alice", &["tx", "send", arg(&file)]).assert_error(5, "tx.malformed");
     let unknown = "0".repeat(64);
-    net.try_ask("alice", &["tx", "show", &unknown])
-        .assert_error(3, "tx.unknown");
-    net.try_ask("alice", &["job", "show", &unknown])
-        .assert_error(3, "job.unknown");
+    net.try_ask("alice", &["tx", "show", &unknown]).assert_error(3, "tx.unknown");
+    net.try_ask("alice", &["job", "show", &unknown]).assert_error(3, "job.unknown");
     let too_much = ["account", "transfer", "client-1", "100000000PAL"];
-    net.try_ask("alice", &too_much)
-        .assert_error(5, "tx.insufficient_balance");
-    assert_eq!(
-        net.try_ask("alice", &["account", "transfer", "client-1", "1e3"])
-            .code,
-        2
-    );
-    let unreachable = net
-        .cli
-        .run(&["--api", "http://127.0.0.1:1", "chain", "show"]);
+    net.try_ask("alice", &too_much).assert_error(5, "tx.insufficient_balance");
+    assert_eq!(net.try_ask("alice", &["account", "transfer", "client-1", "1e3"]).code, 2);
+    let unreachable = net.cli.run(&["--api", "http://127.0.0.1:1", "chain", "show"]);
     unreachable.assert_error(4, "api.unreachable");
     assert!(number(&net.ask("alice", &["account", "show", "client-0"])["nonce"]) <= client.nonce());
 }
@@ -244,56 +176,25 @@ fn invalid_manifests_are_reported_with_line() {
     // Text to replace, its replacement, and words that the error must contain.
     let cases: [(&str, &str, &[&str]); 8] = [
         ("[genesis]", "[genesys]", &["genesys", "2"]),
-        (
-            "wrong-result",
-            "wrong-resul",
-            &["wrong-resul", "did you mean `wrong-result`"],
-        ),
+        ("wrong-result", "wrong-resul", &["wrong-resul", "did you mean `wrong-result`"]),
         ("palisade-local-1", "mainnet", &["palisade-local-"]),
         ("\"1000 PAL\"", "\"0 PAL\"", &["alice", "bond"]),
         ("k = 3", "kk = 3", &["kk"]),
-        (
-            "slashed(mallory",
-            "slashed(malory",
-            &["malory", "did you mean `mallory`"],
-        ),
-        (
-            "wrong_result)",
-            "wrong_reslt)",
-            &["wrong_reslt", "wrong_result"],
-        ),
-        (
-            "[node.bob]",
-            "[node.bob]\nstart_at = 9",
-            &["third of the stake"],
-        ),
+        ("slashed(mallory", "slashed(malory", &["malory", "did you mean `mallory`"]),
+        ("wrong_result)", "wrong_reslt)", &["wrong_reslt", "wrong_result"]),
+        ("[node.bob]", "[node.bob]\nstart_at = 9", &["third of the stake"]),
     ];
     for (from, to, expected_words) in cases {
         let file = cli.path("net.toml");
         std::fs::write(&file, valid.replace(from, to)).unwrap();
-        let output = cli.run(&[
-            "testnet",
-            "up",
-            "--detach",
-            "--name",
-            "wrong",
-            "-f",
-            arg(&file),
-        ]);
+        let output = cli.run(&["testnet", "up", "--detach", "--name", "wrong", "-f", arg(&file)]);
         let message = output.assert_error(78, "testnet.config");
         for word in expected_words {
             assert!(message.contains(word), "{to}: {word} is not in {message:?}");
         }
         let run = cli.run(&["testnet", "run", arg(&file), "--name", "wrong"]);
-        assert_eq!(
-            run.assert_error(78, "testnet.config"),
-            message,
-            "{to}: `run` says the same"
-        );
-        assert!(
-            !cli.path("palisade-testnet/wrong").exists(),
-            "{to}: something was written"
-        );
+        assert_eq!(run.assert_error(78, "testnet.config"), message, "{to}: `run` says the same");
+        assert!(!cli.path("palisade-testnet/wrong").exists(), "{to}: something was written");
     }
     let missing = cli.run(&["testnet", "up", "--detach", "-f", "nowhere.toml"]);
     missing.assert_error(3, "testnet.not_found");
@@ -317,14 +218,8 @@ fn invalid_configuration_is_reported_with_line() {
 
     let line = valid.lines().count() + 2;
     let message = check(&format!("{valid}\n[lgo]\nlevel = 3\n")).assert_error(78, "config.invalid");
-    assert!(
-        message.contains("lgo") && message.contains("node.toml"),
-        "{message}"
-    );
-    assert!(
-        message.contains(&format!(":{line}:")),
-        "line {line} is not in {message:?}"
-    );
+    assert!(message.contains("lgo") && message.contains("node.toml"), "{message}");
+    assert!(message.contains(&format!(":{line}:")), "line {line} is not in {message:?}");
     let message = check(&valid.replace("moniker", "monicker")).assert_error(78, "config.invalid");
     assert!(message.contains("monicker"), "{message}");
     let public = valid.replacen("listen = \"127.0.0.1:0\"", "listen = \"0.0.0.0:8645\"", 1);
@@ -349,21 +244,13 @@ fn occupied_port_is_reported_with_its_process() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port().to_string();
     for flag in ["--api-port", "--metrics-port"] {
-        let output = cli.run(&[
-            "testnet", "up", "--detach", "--name", "taken", "--fresh", flag, &port,
-        ]);
+        let output =
+            cli.run(&["testnet", "up", "--detach", "--name", "taken", "--fresh", flag, &port]);
         let message = output.assert_error(4, "testnet.unavailable");
         assert!(message.contains(&port), "{flag}: {message}");
-        assert!(
-            message.contains(&format!("pid {}", std::process::id())),
-            "{flag}: {message}"
-        );
+        assert!(message.contains(&format!("pid {}", std::process::id())), "{flag}: {message}");
         let status = cli.run(&["testnet", "status", "--name", "taken"]);
-        assert_eq!(
-            status.code, 4,
-            "{flag}: something runs: {}",
-            status.document
-        );
+        assert_eq!(status.code, 4, "{flag}: something runs: {}", status.document);
     }
 }
 
@@ -381,28 +268,13 @@ fn invalid_names_and_a_second_up_are_rejected() {
     // contain.
     let cases: [(&str, &[&str], _, &str); 11] = [
         ("up", &["--detach"], unavailable, &pid),
-        (
-            "byzantine",
-            &["mallory", "double-vot"],
-            config,
-            "`double-vote`",
-        ),
+        ("byzantine", &["mallory", "double-vot"], config, "`double-vote`"),
         ("byzantine", &["malory", "flood"], not_found, "mallory"),
         ("fault", &["kill", "dave"], not_found, node_list),
         ("fault", &["kill"], config, node_list),
         ("fault", &["delay", "bob"], config, "--by 80ms"),
-        (
-            "fault",
-            &["delay", "bob", "--by", "5%"],
-            config,
-            "like 80ms",
-        ),
-        (
-            "fault",
-            &["restart", "bob", "--for", "1s"],
-            config,
-            "cannot be undone",
-        ),
+        ("fault", &["delay", "bob", "--by", "5%"], config, "like 80ms"),
+        ("fault", &["restart", "bob", "--for", "1s"], config, "cannot be undone"),
         ("fault", &["disconnect", "bob"], unavailable, "up --netns"),
         ("assert", &["jaild(bob)"], config, "jailed"),
         ("wait", &["height >"], config, "height >"),
@@ -413,8 +285,7 @@ fn invalid_names_and_a_second_up_are_rejected() {
     }
     net.try_testnet("wait", &["height > 1000000", "--timeout", "1s"])
         .assert_error(4, "testnet.timeout");
-    net.try_testnet("assert", &["height > 1000000"])
-        .assert_error(8, "testnet.false");
+    net.try_testnet("assert", &["height > 1000000"]).assert_error(8, "testnet.false");
     let unknown = net.cli.run(&["testnet", "status", "--name", "nobody"]);
     unknown.assert_error(3, "testnet.not_found");
     let model = net.try_ask("alice", &["model", "show", "no-such-model"]);

@@ -20,11 +20,7 @@ fn job_burst_ends_without_jailing() {
         jobs.push(client.submit_digits(&digits).to_string());
     }
     for _ in 1..JOBS_PER_CLIENT {
-        jobs.extend(
-            clients
-                .iter()
-                .map(|client| client.resubmit_digits(&digits).to_string()),
-        );
+        jobs.extend(clients.iter().map(|client| client.resubmit_digits(&digits).to_string()));
     }
     let has_ended = |job: &String| {
         let response = clients[0].get(&format!("/v1/jobs/{job}"));

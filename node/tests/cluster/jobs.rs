@@ -19,18 +19,13 @@ use crate::cluster::{Cluster, NAMES, WAIT_TIMEOUT};
 /// The true label of a sample, from the list that comes with the samples.
 fn label_of(sample: &str) -> u64 {
     let labels = std::fs::read_to_string(example("digits/samples/labels.txt")).unwrap();
-    let line = labels
-        .lines()
-        .find_map(|line| line.strip_prefix(sample))
-        .unwrap();
+    let line = labels.lines().find_map(|line| line.strip_prefix(sample)).unwrap();
     line.trim().parse().unwrap()
 }
 
 /// The values of the output tensor `name` in the JSON output of `job submit --watch`.
 fn tensor<'a>(job: &'a Value, name: &str) -> &'a [Value] {
-    let found = list(&job["outputs"])
-        .iter()
-        .find(|output| output["name"] == name);
+    let found = list(&job["outputs"]).iter().find(|output| output["name"] == name);
     list(&found.unwrap_or_else(|| panic!("no output {name}: {job}"))["values"])
 }
 
@@ -53,10 +48,7 @@ fn run_job(net: &Cluster, model: &str, input: &str, folder: &Path) -> Value {
         arg(folder),
     ];
     let job = net.ask("alice", &args);
-    assert_eq!(
-        (job["state"].as_str(), job["outcome"].as_str()),
-        (Some("settled"), Some("ok"))
-    );
+    assert_eq!((job["state"].as_str(), job["outcome"].as_str()), (Some("settled"), Some("ok")));
     assert_payments(net, &job, before);
     job
 }
@@ -127,23 +119,13 @@ fn assert_payments(net: &Cluster, job: &Value, before: u64) {
     assert_eq!(amount("locked"), 5_000_000);
     assert_eq!(amount("paid"), 3 * reward);
     assert_eq!(amount("fee"), 3 * reward * 2 / 100);
-    assert_eq!(
-        amount("refunded"),
-        amount("locked") - amount("paid") - amount("fee")
-    );
+    assert_eq!(amount("refunded"), amount("locked") - amount("paid") - amount("fee"));
     let spent = before - net.balance("alice", "client-0");
     let tx_fee = spent - amount("paid") - amount("fee");
     // A transaction costs 100 upal, 2 per byte and 500 per signature, and has at least 100 bytes.
-    assert!(
-        (800..5_000).contains(&tx_fee),
-        "{spent} spent, {tx_fee} of it for the transaction"
-    );
+    assert!((800..5_000).contains(&tx_fee), "{spent} spent, {tx_fee} of it for the transaction");
     for node in NAMES {
-        assert_eq!(
-            net.job(node, text(&job["id"]))["state"],
-            "settled",
-            "{node}"
-        );
+        assert_eq!(net.job(node, text(&job["id"]))["state"], "settled", "{node}");
         assert_eq!(net.compartment(node, "escrow"), 0, "{node}");
     }
 }
@@ -156,15 +138,7 @@ fn receipt_verifies_offline() {
     let job = net.submit_digits("digit-02.npy", &[]);
     net.wait_for_job(&job.id);
     let (receipt, result) = (net.cli.path("receipt.json"), net.cli.path("result.bin"));
-    let fetch = [
-        "receipt",
-        "fetch",
-        &job.id,
-        "--to",
-        arg(&receipt),
-        "--result",
-        arg(&result),
-    ];
+    let fetch = ["receipt", "fetch", &job.id, "--to", arg(&receipt), "--result", arg(&result)];
     // The receipt needs the block after the job's end.
     net.wait_until("a receipt", || net.try_ask("bob", &fetch).code == 0);
     let genesis = net.cli.path("genesis-of-the-chain.toml");
@@ -200,11 +174,7 @@ fn receipt_verifies_offline() {
                 "receipt" => verify(&changed, &result),
                 _ => verify(&receipt, &changed),
             };
-            assert_eq!(
-                output.code, 8,
-                "byte {offset} of the {name}: {}",
-                output.document
-            );
+            assert_eq!(output.code, 8, "byte {offset} of the {name}: {}", output.document);
             assert_eq!(output.document["ok"], false, "byte {offset} of the {name}");
             assert!(
                 output.document["cause"].is_string(),
@@ -230,9 +200,7 @@ fn another_genesis_is_not_trusted(
     let text = std::fs::read_to_string(genesis).unwrap();
     let other = net.cli.path("other.toml");
     std::fs::write(&other, text.replace("palisade-local-1", "palisade-local-2")).unwrap();
-    let output = net
-        .cli
-        .run(&["verify", "receipt", arg(receipt), "--genesis", arg(&other)]);
+    let output = net.cli.run(&["verify", "receipt", arg(receipt), "--genesis", arg(&other)]);
     assert_eq!(
         (output.code, output.document["cause"].as_str()),
         (8, Some("trust")),
@@ -254,11 +222,7 @@ const ATTACKS: [(&str, &str, &[&str]); 7] = [
     ("fork_bomb", LOW_FUEL, &["sandbox_killed"]),
     ("output_flood", LOW_FUEL, &["sandbox_killed"]),
     // Without a memory cgroup, the limit on the address space ends the job instead.
-    (
-        "memory_bomb",
-        HIGH_FUEL,
-        &["out_of_memory", "sandbox_killed"],
-    ),
+    ("memory_bomb", HIGH_FUEL, &["out_of_memory", "sandbox_killed"]),
     ("spin", LOW_FUEL, &["host_timeout"]),
     ("abort", LOW_FUEL, &["engine_panic"]),
 ];
@@ -270,28 +234,18 @@ fn hostile_models_are_contained() {
     net.wait("height >= 6 && agree");
     let seat_base = net.genesis().params.seat_base.0;
     for (attack, fuel, reasons) in ATTACKS {
-        let (before, burned) = (
-            net.balance("alice", "client-0"),
-            net.compartment("alice", "burned"),
-        );
-        let submitted = net.submit(&[
-            "--engine",
-            "probe",
-            "--probe-attack",
-            attack,
-            "--fuel-limit",
-            fuel,
-        ]);
+        let (before, burned) =
+            (net.balance("alice", "client-0"), net.compartment("alice", "burned"));
+        let submitted =
+            net.submit(&["--engine", "probe", "--probe-attack", attack, "--fuel-limit", fuel]);
         let job = net.wait_for_job(&submitted.id);
         assert_eq!(
             (job["state"].as_str(), job["reason"].as_str()),
             (Some("failed"), Some("declined")),
             "{attack}: {job}"
         );
-        let declined: Vec<&str> = list(&job["seats"])
-            .iter()
-            .filter_map(|seat| seat["declined"].as_str())
-            .collect();
+        let declined: Vec<&str> =
+            list(&job["seats"]).iter().filter_map(|seat| seat["declined"].as_str()).collect();
         assert!(declined.len() >= 2, "{attack}: {job}");
         for reason in &declined {
             assert!(reasons.contains(reason), "{attack}: {declined:?}");
@@ -300,16 +254,8 @@ fn hostile_models_are_contained() {
         let cost = seat_base * declined.len() as u64;
         assert_eq!(number(&job["paid"]), 0, "{attack}");
         assert_eq!(number(&job["burned"]), cost, "{attack}: {job}");
-        assert_eq!(
-            number(&job["refunded"]),
-            number(&job["locked"]) - cost,
-            "{attack}"
-        );
-        assert_eq!(
-            net.balance("alice", "client-0"),
-            before - submitted.fee - cost,
-            "{attack}"
-        );
+        assert_eq!(number(&job["refunded"]), number(&job["locked"]) - cost, "{attack}");
+        assert_eq!(net.balance("alice", "client-0"), before - submitted.fee - cost, "{attack}");
         assert_eq!(
             net.compartment("alice", "burned"),
             burned + cost + submitted.fee / 2,
@@ -326,12 +272,7 @@ fn broken_models_end_in_a_signed_outcome() {
     let net = Cluster::with_jobs("broken");
     net.wait("height >= 6 && agree");
     let client = Client::new(&net, "client-1");
-    let Digits {
-        model: manifest,
-        file: original,
-        input,
-        bundle,
-    } = Digits::put(&net);
+    let Digits { model: manifest, file: original, input, bundle } = Digits::put(&net);
     let forbidden = replace_all(&original, b"Softmax", b"Loop\x00\x00\x00");
     let unknown = replace_all(&original, b"Softmax", b"Softmix");
     let truncated = original[..original.len() / 2].to_vec();
@@ -343,18 +284,9 @@ fn broken_models_end_in_a_signed_outcome() {
         ("no model", noise, "engine_refused"),
         ("too little fuel", original, "fuel_exhausted"),
     ];
-    let fuel = |outcome| {
-        Fuel(if outcome == "fuel_exhausted" {
-            10
-        } else {
-            100_000_000
-        })
-    };
+    let fuel = |outcome| Fuel(if outcome == "fuel_exhausted" { 10 } else { 100_000_000 });
     for (name, file, outcome) in cases {
-        let model = ModelManifest {
-            file: FileDigest::of(&file),
-            ..manifest.clone()
-        };
+        let model = ModelManifest { file: FileDigest::of(&file), ..manifest.clone() };
         let sent = client.upload_and_submit((&model, &file), (&input, &bundle), fuel(outcome));
         let id = sent.unwrap_or_else(|answer| panic!("{name}: {answer:?}"));
         let job = net.wait_for_job(&id.to_string());
@@ -363,11 +295,7 @@ fn broken_models_end_in_a_signed_outcome() {
             (Some("settled"), Some(outcome)),
             "{name}: {job}"
         );
-        let reward = client
-            .genesis
-            .params
-            .seat_reward(Fuel(number(&job["fuel"])))
-            .0;
+        let reward = client.genesis.params.seat_reward(Fuel(number(&job["fuel"]))).0;
         for seat in list(&job["seats"]) {
             assert_eq!(seat["result_root"], job["result_root"], "{name}");
             assert_eq!(number(&seat["paid"]), reward, "{name}: {seat}");
@@ -377,17 +305,8 @@ fn broken_models_end_in_a_signed_outcome() {
     let bad = net.cli.path("bad.onnx");
     std::fs::write(&bad, b"this is no model at all").unwrap();
     let image = example("digits/samples/digit-00.npy");
-    let output = net.try_ask(
-        "alice",
-        &[
-            "job",
-            "submit",
-            "--model",
-            arg(&bad),
-            "--input",
-            arg(&image),
-        ],
-    );
+    let output =
+        net.try_ask("alice", &["job", "submit", "--model", arg(&bad), "--input", arg(&image)]);
     output.assert_error(5, "model.refused");
     let output = net.try_ask("alice", &["model", "put", arg(&bad)]);
     output.assert_error(5, "model.refused");
@@ -397,14 +316,9 @@ fn broken_models_end_in_a_signed_outcome() {
 
 /// Replaces every occurrence of `from` with `to`, which must have the same length.
 fn replace_all(file: &[u8], from: &[u8], to: &[u8]) -> Vec<u8> {
-    let offsets: Vec<usize> = (0..=file.len() - from.len())
-        .filter(|i| file[*i..].starts_with(from))
-        .collect();
-    assert!(
-        !offsets.is_empty(),
-        "the model has no {}",
-        String::from_utf8_lossy(from)
-    );
+    let offsets: Vec<usize> =
+        (0..=file.len() - from.len()).filter(|i| file[*i..].starts_with(from)).collect();
+    assert!(!offsets.is_empty(), "the model has no {}", String::from_utf8_lossy(from));
     let mut bytes = file.to_vec();
     for offset in offsets {
         bytes[offset..offset + from.len()].copy_from_slice(to);

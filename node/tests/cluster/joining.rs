@@ -34,9 +34,7 @@ impl Node {
     fn start(net: &Cluster) -> Self {
         let log = File::create(net.cli.path("host.log")).unwrap();
         let home_args = ["--home", "host", "--password-file", "password"];
-        let mut command = net
-            .cli
-            .command(&[&home_args[..], &["node", "run"]].concat());
+        let mut command = net.cli.command(&[&home_args[..], &["node", "run"]].concat());
         for listener in ["PALISADE__API__LISTEN", "PALISADE__METRICS__LISTEN"] {
             command.env(listener, "127.0.0.1:0");
         }
@@ -84,10 +82,7 @@ fn an_operator_joins_and_leaves_from_another_host() {
     let shown = run_as_operator(&["validator", "status"]).document;
     assert_eq!(shown["id"], joined.document["validator"]);
     assert_eq!(shown["operator"], address);
-    assert_eq!(
-        shown["moniker"], "eve",
-        "the moniker comes from the node's config"
-    );
+    assert_eq!(shown["moniker"], "eve", "the moniker comes from the node's config");
 
     let left = run_as_operator(&["validator", "unbond", "100PAL"]);
     assert_eq!(left.code, 0, "{}", left.stderr);

@@ -18,13 +18,7 @@ fn status_suggests_the_next_command_after_unbonding() {
         |args: &[&str]| -> CommandOutput { net.cli.run(&[&["--home", arg(&home)], args].concat()) };
     let transact = |args: &[&str]| {
         let output = run(args);
-        assert_eq!(
-            output.code,
-            0,
-            "{args:?}: {}\n{}",
-            output.stderr,
-            net.logs()
-        );
+        assert_eq!(output.code, 0, "{args:?}: {}\n{}", output.stderr, net.logs());
     };
     let wait_for_hint = |code: &str| {
         let found = poll(WAIT_TIMEOUT, || {

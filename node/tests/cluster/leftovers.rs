@@ -35,39 +35,23 @@ fn down_leaves_nothing() {
         TcpStream::connect(address).unwrap();
     }
     let processes = process_tree(number(&net.endpoints["supervisor_pid"]));
-    assert!(
-        processes.len() > 4,
-        "a supervisor and four nodes at least: {:?}",
-        running(&processes)
-    );
+    assert!(processes.len() > 4, "a supervisor and four nodes at least: {:?}", running(&processes));
 
     // Note whether the jobs have cgroups here. Otherwise the check below proves nothing.
     let had_cgroups = !cgroups_of(&processes).is_empty();
     let down = net.testnet("down", &[]);
     assert_eq!(down["was_up"], true);
-    assert_eq!(
-        running(&processes),
-        Vec::<String>::new(),
-        "processes of the net"
-    );
+    assert_eq!(running(&processes), Vec::<String>::new(), "processes of the net");
     for address in &addresses {
         let error = TcpStream::connect(address).unwrap_err().kind();
         assert_eq!(error, std::io::ErrorKind::ConnectionRefused, "{address}");
     }
-    assert_eq!(
-        udp_sockets(number(&plan(&net)["slot"])),
-        0,
-        "peer-to-peer sockets"
-    );
+    assert_eq!(udp_sockets(number(&plan(&net)["slot"])), 0, "peer-to-peer sockets");
     for name in ["supervisor.sock", "endpoints.json"] {
         assert!(!net.file(name).exists(), "{name} is still there");
     }
     assert_eq!(mounts_of(&net), Vec::<String>::new());
-    assert_eq!(
-        cgroups_of(&processes),
-        Vec::<String>::new(),
-        "control groups"
-    );
+    assert_eq!(cgroups_of(&processes), Vec::<String>::new(), "control groups");
     if !had_cgroups {
         eprintln!("this user's jobs have no control groups here: none were looked for");
     }
@@ -85,21 +69,11 @@ fn killed_supervisor_stops_all_nodes() {
 fn kill_the_supervisor(net: &mut Cluster) -> Duration {
     let supervisor = number(&net.endpoints["supervisor_pid"]);
     let processes = process_tree(supervisor);
-    assert!(
-        processes.len() > 4,
-        "a supervisor and four nodes at least: {:?}",
-        running(&processes)
-    );
-    kill(
-        Pid::from_raw(supervisor.try_into().unwrap()),
-        Signal::SIGKILL,
-    )
-    .unwrap();
+    assert!(processes.len() > 4, "a supervisor and four nodes at least: {:?}", running(&processes));
+    kill(Pid::from_raw(supervisor.try_into().unwrap()), Signal::SIGKILL).unwrap();
     let killed = Stopwatch::start();
-    poll(ORPHAN_EXIT_TIMEOUT, || {
-        running(&processes).is_empty().then_some(())
-    })
-    .unwrap_or_else(|| panic!("still there: {:?}", running(&processes)));
+    poll(ORPHAN_EXIT_TIMEOUT, || running(&processes).is_empty().then_some(()))
+        .unwrap_or_else(|| panic!("still there: {:?}", running(&processes)));
     // A process looks dead once its main thread has exited, but holds its sockets until all have.
     for address in addresses(net) {
         poll(ORPHAN_EXIT_TIMEOUT, || TcpStream::connect(address).err())
@@ -124,11 +98,7 @@ fn start_on_random_ports(name: &'static str) -> Cluster {
         socket.local_addr().unwrap().port().to_string()
     };
     let (api, metrics) = (free_port(), free_port());
-    Cluster::start(
-        name,
-        alone(),
-        &["--api-port", &api, "--metrics-port", &metrics],
-    )
+    Cluster::start(name, alone(), &["--api-port", &api, "--metrics-port", &metrics])
 }
 
 fn plan(net: &Cluster) -> serde_json::Value {
@@ -157,11 +127,8 @@ fn process_tree(supervisor: u64) -> BTreeSet<Process> {
         .flatten()
         .filter_map(|entry| stat(entry.file_name().to_str()?.parse().ok()?))
         .collect();
-    let mut found: BTreeSet<Process> = all
-        .iter()
-        .map(|(process, _)| *process)
-        .filter(|(pid, _)| *pid == supervisor)
-        .collect();
+    let mut found: BTreeSet<Process> =
+        all.iter().map(|(process, _)| *process).filter(|(pid, _)| *pid == supervisor).collect();
     loop {
         let known: BTreeSet<u64> = found.iter().map(|(pid, _)| *pid).collect();
         let children = all.iter().filter(|(_, parent)| known.contains(parent));
@@ -179,16 +146,9 @@ fn running(processes: &BTreeSet<Process>) -> Vec<String> {
         |(pid, start_time): &Process| stat(*pid).is_some_and(|((_, time), _)| time == *start_time);
     let describe = |(pid, _): &Process| {
         let command = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-        format!(
-            "{pid} {}",
-            String::from_utf8_lossy(&command).replace('\0', " ")
-        )
+        format!("{pid} {}", String::from_utf8_lossy(&command).replace('\0', " "))
     };
-    processes
-        .iter()
-        .filter(|process| is_running(process))
-        .map(describe)
-        .collect()
+    processes.iter().filter(|process| is_running(process)).map(describe).collect()
 }
 
 /// Returns a process and the pid of its parent, or `None` if it is gone or a zombie. In
@@ -205,13 +165,8 @@ fn stat(pid: u64) -> Option<(Process, u64)> {
 /// prints an address in hex with its bytes reversed, so these addresses end in `<slot>7F`.
 fn udp_sockets(slot: u64) -> usize {
     let table = fs::read_to_string("/proc/net/udp").unwrap();
-    let local = table
-        .lines()
-        .skip(1)
-        .filter_map(|line| line.split_whitespace().nth(1));
-    local
-        .filter(|address| address[4..].starts_with(&format!("{slot:02X}7F")))
-        .count()
+    let local = table.lines().skip(1).filter_map(|line| line.split_whitespace().nth(1));
+    local.filter(|address| address[4..].starts_with(&format!("{slot:02X}7F"))).count()
 }
 
 /// Mounts in the net's folder.

@@ -44,8 +44,7 @@ fn a_split_network_halts_and_recovers() {
         // A node can be one block ahead, and have received the votes for the next one.
         let last = height(&net) + 2;
         let advances = format!("height(alice) > {last} || height(carol) > {last}");
-        net.try_testnet("wait", &[&advances, "--timeout", "5s"])
-            .assert_error(4, "testnet.timeout");
+        net.try_testnet("wait", &[&advances, "--timeout", "5s"]).assert_error(4, "testnet.timeout");
         net.testnet("fault", &["heal"]);
         let healed = Stopwatch::start();
         net.wait(&format!("height > {last}"));
@@ -65,10 +64,7 @@ fn a_disconnected_validator_catches_up() {
     net.wait(&format!("height(alice) > {}", last + 5));
     net.assert_holds(&[&format!("height(mallory) <= {last}")]);
     net.testnet("fault", &["heal", "mallory"]);
-    net.wait(&format!(
-        "height(mallory) > {} && agree && none(slashed, validators)",
-        last + 5
-    ));
+    net.wait(&format!("height(mallory) > {} && agree && none(slashed, validators)", last + 5));
 }
 
 #[test]

@@ -52,10 +52,7 @@ fn parallel_payments_are_made_once_each() {
 
 /// Submits a job or makes a transfer, and repeats the command until the payment is made.
 fn pay(cli: &Cli, is_job: bool) {
-    let (model, input) = (
-        example("digits/digits.onnx"),
-        example("digits/samples/digit-00.npy"),
-    );
+    let (model, input) = (example("digits/digits.onnx"), example("digits/samples/digit-00.npy"));
     let job = [
         "job",
         "submit",

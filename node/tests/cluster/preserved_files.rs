@@ -13,14 +13,7 @@ fn testnet(cli: &Cli, args: &[&str]) -> CommandOutput {
 /// Creates a working directory with the files of a testnet named `here`, without starting it.
 fn init_testnet() -> Cli {
     let cli = Cli::new();
-    let init = [
-        "testnet",
-        "init",
-        "-d",
-        "palisade-testnet/here",
-        "--nodes",
-        "1",
-    ];
+    let init = ["testnet", "init", "-d", "palisade-testnet/here", "--nodes", "1"];
     assert_eq!(cli.json(&init)["schema"], "palisade.testnet-init/1");
     cli
 }
@@ -34,10 +27,7 @@ fn unrecognized_directories_are_not_replaced() {
     for flags in [&["up", "--detach"][..], &["up", "--detach", "--fresh"]] {
         let args = [flags, &["--name", "foo"]].concat();
         let detail = testnet(&cli, &args).assert_error(4, "testnet.unavailable");
-        assert!(
-            detail.contains("palisade-testnet/foo is not a testnet"),
-            "{detail}"
-        );
+        assert!(detail.contains("palisade-testnet/foo is not a testnet"), "{detail}");
         assert_eq!(std::fs::read_to_string(&foreign).unwrap(), "kept");
     }
     let net = cli.path("palisade-testnet/here");
@@ -66,10 +56,7 @@ fn invalid_arguments_keep_the_existing_testnet() {
     ] {
         let up = ["up", "--detach", "--fresh", "--name", "here"];
         let message = testnet(&cli, &[&up, invalid_args].concat()).assert_error(exit, code);
-        assert!(
-            !invalid_args.contains(&"fund.toml") || message.contains("client-0"),
-            "{message}"
-        );
+        assert!(!invalid_args.contains(&"fund.toml") || message.contains("client-0"), "{message}");
         assert_eq!(std::fs::read(&plan).unwrap(), before, "{invalid_args:?}");
     }
 }

@@ -38,10 +38,7 @@ fn status_reports_missing_voting_power(net: &Cluster) {
     let message = failed_check
         .expect("alice never reports check.commit_age")
         .assert_error(8, "check.commit_age");
-    assert!(
-        message.contains("50 % of the voting power is reachable"),
-        "{message}"
-    );
+    assert!(message.contains("50 % of the voting power is reachable"), "{message}");
 }
 
 fn transfer(net: &Cluster) -> Value {
@@ -51,26 +48,17 @@ fn transfer(net: &Cluster) -> Value {
 fn transactions_are_found_by_id_prefix(net: &Cluster, id: &str) {
     for digits in [8, 12, 64] {
         let found = net.ask("alice", &["tx", "show", &id[..digits]]);
-        assert_eq!(
-            (found["id"].as_str(), found["status"].as_str()),
-            (Some(id), Some("included"))
-        );
+        assert_eq!((found["id"].as_str(), found["status"].as_str()), (Some(id), Some("included")));
     }
     let upper_case = net.ask("alice", &["tx", "show", &id[..10].to_uppercase()]);
     assert_eq!(upper_case["id"], id);
-    for (invalid, word) in [
-        (&id[..7], "first 8"),
-        ("not-an-id", "first 8"),
-        ("00000000", "begins"),
-    ] {
-        let message = net
-            .try_ask("alice", &["tx", "show", invalid])
-            .assert_error(3, "tx.unknown");
+    for (invalid, word) in [(&id[..7], "first 8"), ("not-an-id", "first 8"), ("00000000", "begins")]
+    {
+        let message = net.try_ask("alice", &["tx", "show", invalid]).assert_error(3, "tx.unknown");
         assert!(message.contains(word), "{invalid}: {message}");
     }
     for invalid in ["0000000", "../../v1/status", "00000000"] {
-        net.try_ask("alice", &["evidence", "show", invalid])
-            .assert_error(3, "evidence.unknown");
+        net.try_ask("alice", &["evidence", "show", invalid]).assert_error(3, "evidence.unknown");
     }
 }
 
@@ -78,11 +66,7 @@ fn transactions_are_found_by_id_prefix(net: &Cluster, id: &str) {
 fn logs(net: &Cluster, args: &[&str]) -> Vec<Value> {
     let all = [&["testnet", "logs", "--name", "questions"], args].concat();
     let output = net.cli.command(&all).output().unwrap();
-    assert!(
-        output.status.success(),
-        "{args:?}: {}",
-        CommandOutput::from(output).stderr
-    );
+    assert!(output.status.success(), "{args:?}: {}", CommandOutput::from(output).stderr);
     let text = String::from_utf8(output.stdout).unwrap();
     let lines = text.lines().map(serde_json::from_str);
     lines.collect::<Result<_, _>>().unwrap()
@@ -94,31 +78,15 @@ fn logs_are_filtered_by_time_and_event(net: &Cluster) {
     assert!(since("60m") >= all.len(), "nothing is older than an hour");
     let started = logs(net, &["--event", "node_started"]);
     let recent = logs(net, &["--event", "node_started", "--since", "500ms"]);
-    assert_eq!(
-        recent,
-        Vec::<Value>::new(),
-        "the nodes started more than 500 ms ago"
-    );
+    assert_eq!(recent, Vec::<Value>::new(), "the nodes started more than 500 ms ago");
     assert_eq!(started.len(), NAMES.len(), "{started:?}");
     let alice = logs(net, &["alice", "--event", "node_started", "--since", "60m"]);
     assert!(alice.len() == 1 && alice[0]["node"] == "alice", "{alice:?}");
-    assert_eq!(
-        logs(net, &["--event", "timestamp"]).len(),
-        0,
-        "field names must not match"
-    );
-    net.assert_holds(&[
-        "log(alice, \"node_started\") == 1",
-        "log(alice, \"timestamp\") == 0",
-    ]);
+    assert_eq!(logs(net, &["--event", "timestamp"]).len(), 0, "field names must not match");
+    net.assert_holds(&["log(alice, \"node_started\") == 1", "log(alice, \"timestamp\") == 0"]);
     for bad in ["soon", "30", "1.5s", "99999999999999999999s"] {
-        let message = net
-            .try_testnet("logs", &["--since", bad])
-            .assert_error(78, "testnet.config");
-        assert!(
-            message.contains("--since") && message.contains("10s"),
-            "{message}"
-        );
+        let message = net.try_testnet("logs", &["--since", bad]).assert_error(78, "testnet.config");
+        assert!(message.contains("--since") && message.contains("10s"), "{message}");
     }
 }
 
@@ -129,15 +97,9 @@ fn get(net: &Cluster, path: &str) -> Value {
 fn api_reports_network_state(net: &Cluster) {
     let network = get(net, "/v1/network");
     assert_eq!(network["schema"], "palisade.network/1");
-    assert_eq!(
-        (&network["peers"]["total"], &network["bans"]),
-        (&3.into(), &0.into())
-    );
+    assert_eq!((&network["peers"]["total"], &network["bans"]), (&3.into(), &0.into()));
     let validators = &network["validators"];
-    assert_eq!(
-        (&validators["total"], &validators["reached"]),
-        (&4.into(), &4.into())
-    );
+    assert_eq!((&validators["total"], &validators["reached"]), (&4.into(), &4.into()));
     assert_eq!(validators["reached_power"], validators["total_power"]);
 
     let sandbox = get(net, "/v1/sandbox");
@@ -155,10 +117,7 @@ fn api_reports_network_state(net: &Cluster) {
     for name in NAMES {
         let id = net.validator_id(name);
         let duties = get(net, &format!("/v1/validators/{id}/duties"));
-        assert_eq!(
-            (&duties["validator"], &duties["votes"]),
-            (&id.into(), &true.into())
-        );
+        assert_eq!((&duties["validator"], &duties["votes"]), (&id.into(), &true.into()));
         assert_eq!(list(&duties["seats"]).len(), 0, "nobody submitted a job");
         proposers += list(&duties["proposes"]).len();
     }
@@ -173,17 +132,9 @@ fn event_ids(net: &Cluster, after: Option<&str>, count: usize) -> Vec<String> {
     let api = net.api("alice");
     let address = api.trim_start_matches("http://");
     let mut socket = TcpStream::connect(address).unwrap();
-    socket
-        .set_read_timeout(Some(Duration::from_secs(60)))
-        .unwrap();
-    let resume = after
-        .map(|id| format!("Last-Event-ID: {id}\r\n"))
-        .unwrap_or_default();
-    write!(
-        socket,
-        "GET /v1/events HTTP/1.1\r\nHost: {address}\r\n{resume}\r\n"
-    )
-    .unwrap();
+    socket.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+    let resume = after.map(|id| format!("Last-Event-ID: {id}\r\n")).unwrap_or_default();
+    write!(socket, "GET /v1/events HTTP/1.1\r\nHost: {address}\r\n{resume}\r\n").unwrap();
     let lines = BufReader::new(socket).lines().map(Result::unwrap);
     let ids = lines.filter_map(|line| line.strip_prefix("id: ").map(str::to_owned));
     ids.take(count).collect()
@@ -213,30 +164,14 @@ fn event_streams_resume_after_an_id(net: &Cluster) {
 fn port_conflict_names_the_testnet(net: &Cluster) {
     let api = net.api("alice");
     let port = api.rsplit(':').next().unwrap();
-    let output = net.cli.run(&[
-        "testnet",
-        "up",
-        "--detach",
-        "--name",
-        "second",
-        "--api-port",
-        port,
-    ]);
+    let output =
+        net.cli.run(&["testnet", "up", "--detach", "--name", "second", "--api-port", port]);
     let message = output.assert_error(4, "testnet.unavailable");
-    assert!(
-        message.contains("palisade") && !message.contains("(exe)"),
-        "{message}"
-    );
-    assert!(
-        message.contains("questions"),
-        "the testnet is not named: {message}"
-    );
+    assert!(message.contains("palisade") && !message.contains("(exe)"), "{message}");
+    assert!(message.contains("questions"), "the testnet is not named: {message}");
     assert!(message.contains("--api-port"), "{message}");
     // Tools such as `ps` show the same process name as the error.
-    for pid in list(&net.endpoints["nodes"])
-        .iter()
-        .map(|node| number(&node["pid"]))
-    {
+    for pid in list(&net.endpoints["nodes"]).iter().map(|node| number(&node["pid"])) {
         let comm = std::fs::read_to_string(format!("/proc/{pid}/comm")).unwrap();
         assert_eq!(comm.trim(), "palisade");
     }

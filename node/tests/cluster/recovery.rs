@@ -62,10 +62,7 @@ fn node_waits_until_its_last_signed_height() {
     assert_eq!(number(&sign_state["height"]), watermark);
     net.testnet("fault", &["resume", VICTIM]);
     let first = next_signed_height(&net, watermark.saturating_sub(5));
-    assert!(
-        first > watermark,
-        "signed {first}, but the watermark is {watermark}"
-    );
+    assert!(first > watermark, "signed {first}, but the watermark is {watermark}");
     net.wait(&format!("height({VICTIM}) > {first}"));
     assert_eq!(text(&net.process(VICTIM)["state"]), "running");
     assert_no_evidence_or_slash(&net);

@@ -44,25 +44,13 @@ fn assert_invalid_limits_are_rejected(net: &Cluster) {
     let estimate = run_job_command(net, "estimate", arg(&image), &[]).document;
     let fuel = number(&estimate["fuel_limit"]);
     let too_little_fuel = (fuel - 1).to_string();
-    let ran = run_job_command(
-        net,
-        "submit",
-        arg(&image),
-        &["--fuel-limit", &too_little_fuel],
-    );
+    let ran = run_job_command(net, "submit", arg(&image), &["--fuel-limit", &too_little_fuel]);
     let message = ran.assert_error(7, "job.hopeless");
     for word in [&too_little_fuel, &fuel.to_string()] {
-        assert!(
-            message.contains(word.as_str()),
-            "{word} is not in {message:?}"
-        );
+        assert!(message.contains(word.as_str()), "{word} is not in {message:?}");
     }
-    let estimate = run_job_command(
-        net,
-        "estimate",
-        arg(&image),
-        &["--fuel-limit", &too_little_fuel],
-    );
+    let estimate =
+        run_job_command(net, "estimate", arg(&image), &["--fuel-limit", &too_little_fuel]);
     assert_eq!(estimate.code, 0, "{}", estimate.stderr);
     assert_eq!(estimate.document["outcome"], "fuel_exhausted");
 }
@@ -86,16 +74,10 @@ fn assert_invalid_inputs_are_rejected(net: &Cluster) {
         std::fs::write(&path, bytes).unwrap();
         run_job_command(net, "submit", arg(&path), &[]).assert_error(5, "input.refused");
     }
-    let unknown_input = format!(
-        "nobody={}",
-        example("digits/samples/digit-00.npy").display()
-    );
+    let unknown_input = format!("nobody={}", example("digits/samples/digit-00.npy").display());
     let message =
         run_job_command(net, "submit", &unknown_input, &[]).assert_error(5, "input.refused");
-    assert!(
-        message.contains("f32[0..") && message.contains("8, 8]"),
-        "{message}"
-    );
+    assert!(message.contains("f32[0..") && message.contains("8, 8]"), "{message}");
     run_job_command(net, "submit", "nowhere.npy", &[]).assert_error(3, "file.unreadable");
 }
 

@@ -47,8 +47,7 @@ fn keys(net: &Cluster) -> BTreeMap<String, String> {
     let listed = net.cli.json(&["--home", arg(&home(net)), "keys", "list"]);
     let field = |key: &serde_json::Value, name: &str| text(&key[name]).to_owned();
     let rows = list(&listed["keys"]).iter();
-    rows.map(|key| (field(key, "role"), field(key, "public_key")))
-        .collect()
+    rows.map(|key| (field(key, "role"), field(key, "public_key"))).collect()
 }
 
 /// Kills the node and starts it again, and waits until another block has its signature.
@@ -156,9 +155,7 @@ fn rotation_misses_no_block_and_old_key_stays_slashable() {
     let vote_for = |block: &str| vote(&old.consensus, &chain, from - 1, block);
     let sent = submit(&net, &vote_for("one"), &vote_for("other"));
     assert_eq!(sent.code, 0, "{}", sent.stderr);
-    net.wait(&format!(
-        "slashed({ROTATING}, double_vote) && tombstoned({ROTATING})"
-    ));
+    net.wait(&format!("slashed({ROTATING}, double_vote) && tombstoned({ROTATING})"));
     net.assert_holds(&["none(slashed, alice, bob, carol)", "supply_conserved"]);
 }
 
@@ -168,12 +165,6 @@ fn assert_receipt_verifies(net: &Cluster, job: &str) {
     let (receipt, genesis) = (net.cli.path("receipt.json"), net.file("genesis.toml"));
     let fetch = ["receipt", "fetch", job, "--to", arg(&receipt)];
     net.wait_until("a receipt", || net.try_ask("alice", &fetch).code == 0);
-    let verify = [
-        "verify",
-        "receipt",
-        arg(&receipt),
-        "--genesis",
-        arg(&genesis),
-    ];
+    let verify = ["verify", "receipt", arg(&receipt), "--genesis", arg(&genesis)];
     assert_eq!(net.cli.json(&verify)["trust"], true);
 }

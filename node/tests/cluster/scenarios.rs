@@ -54,10 +54,7 @@ fn scenario_reports_each_expectation() {
     let status = cli.run(&["testnet", "status", "--name", "run"]);
     let down = cli.run(&["testnet", "down", "--name", "run"]);
     let message = ran.assert_error(8, "testnet.false");
-    assert!(
-        message.contains("3 of 5") && message.contains("height > 1000000"),
-        "{message}"
-    );
+    assert!(message.contains("3 of 5") && message.contains("height > 1000000"), "{message}");
 
     let document = &ran.document;
     assert_eq!(
@@ -69,39 +66,20 @@ fn scenario_reports_each_expectation() {
     assert_eq!(verdicts, [true, true, false, false, false], "{document:#}");
     let detail = |index: usize| text(&rows[index]["detail"]).to_owned();
     assert!(detail(0).contains("checks"), "{}", detail(0));
-    assert!(
-        detail(2).contains("still false after 0.5 s"),
-        "{}",
-        detail(2)
-    );
-    assert!(
-        detail(3).contains("height 1000000 was not reached"),
-        "{}",
-        detail(3)
-    );
+    assert!(detail(2).contains("still false after 0.5 s"), "{}", detail(2));
+    assert!(detail(3).contains("height 1000000 was not reached"), "{}", detail(3));
     // Mallory was tombstoned during the run, which one of the checks noticed.
     assert!(detail(4).contains("false at check"), "{}", detail(4));
     assert!(number(&rows[4]["at_height"]) >= 6, "{}", rows[4]);
     let faults = list(&document["faults"]);
     assert_eq!(faults.len(), 1, "{document:#}");
-    assert_eq!(
-        (&faults[0]["kind"], &faults[0]["node"]),
-        (&"restart".into(), &"bob".into())
-    );
+    assert_eq!((&faults[0]["kind"], &faults[0]["node"]), (&"restart".into(), &"bob".into()));
     assert_eq!(text(&document["manifest_digest"]).len(), 64);
     assert_eq!(list(&document["halted"]).len(), 0, "{document:#}");
     let saved_report = std::fs::read(cli.path("palisade-testnet/run/run.json")).unwrap();
-    assert_eq!(
-        serde_json::from_slice::<Value>(&saved_report).unwrap(),
-        *document
-    );
+    assert_eq!(serde_json::from_slice::<Value>(&saved_report).unwrap(), *document);
 
     // With --keep, the net stays up even if expectations failed. Without it, the net is stopped.
     assert_eq!(status.code, 0, "{}", status.stderr);
-    assert_eq!(
-        (down.code, &down.document["was_up"]),
-        (0, &true.into()),
-        "{}",
-        down.stderr
-    );
+    assert_eq!((down.code, &down.document["was_up"]), (0, &true.into()), "{}", down.stderr);
 }

@@ -33,15 +33,8 @@ fn running_node_is_administered_over_its_socket() {
     let reloaded = send("POST", "/v1/admin/reload", "{}");
     assert_eq!(reloaded.1["reloaded"], json!(["certificate"]));
     let rejected = send("POST", "/v1/admin/log-level", r#"{"filter": "net=zzz"}"#);
-    assert_eq!(
-        (rejected.0, &rejected.1["code"]),
-        (400, &json!("api.bad_request"))
-    );
-    let set = send(
-        "POST",
-        "/v1/admin/log-level",
-        r#"{"filter": "info,net=debug"}"#,
-    );
+    assert_eq!((rejected.0, &rejected.1["code"]), (400, &json!("api.bad_request")));
+    let set = send("POST", "/v1/admin/log-level", r#"{"filter": "info,net=debug"}"#);
     assert_eq!(set.1["filter"], "info,net=debug");
 
     // The node refuses to rotate its keys for an account that is not its validator's operator.
@@ -80,9 +73,7 @@ fn expired_rotation_is_abandoned() {
     assert!(prepared.is_some());
     let keys = home(node.node.dir.path()).join("keys");
     std::fs::write(keys.join("next/until"), "0").unwrap();
-    let abandoned = poll(Duration::from_secs(60), || {
-        (!keys.join("next").exists()).then_some(())
-    });
+    let abandoned = poll(Duration::from_secs(60), || (!keys.join("next").exists()).then_some(()));
     assert!(abandoned.is_some());
     assert_eq!(std::fs::read_dir(keys.join("retired")).unwrap().count(), 2);
 }
@@ -101,10 +92,7 @@ fn admin_listener_refuses_other_certificates() {
         format!("GET /v1/admin/config HTTP/1.1\r\nHost: {admin}\r\nConnection: close\r\n\r\n");
     let send = |certificate| {
         let stream = connect_from("127.6.0.2", admin);
-        http_exchange(
-            wrap_in_tls(stream, &node.tls, certificate),
-            request.as_bytes(),
-        )
+        http_exchange(wrap_in_tls(stream, &node.tls, certificate), request.as_bytes())
     };
     assert_eq!(send(Some("operator")).0, 200);
     for certificate in [None, Some("server"), Some("stranger")] {

@@ -11,9 +11,7 @@ const RULES: &str = "deploy/prometheus/alerts.yml";
 
 /// The metrics that the expressions of the rules name.
 fn metric_names(rules: &str) -> BTreeSet<String> {
-    let expressions = rules
-        .lines()
-        .filter_map(|line| line.trim_start().strip_prefix("expr: "));
+    let expressions = rules.lines().filter_map(|line| line.trim_start().strip_prefix("expr: "));
     let words = expressions.flat_map(|text| {
         text.split(|c: char| !(c.is_ascii_alphanumeric() || c == '_'))
             .filter(|word| word.starts_with("palisade_"))
@@ -30,11 +28,8 @@ fn alerts_use_existing_metrics() {
     let mut missing = referenced.clone();
     for _ in 0..300 {
         let text = node.scrape();
-        missing.retain(|name| {
-            !text
-                .lines()
-                .any(|line| line.starts_with(&format!("# TYPE {name} ")))
-        });
+        missing
+            .retain(|name| !text.lines().any(|line| line.starts_with(&format!("# TYPE {name} "))));
         if missing.is_empty() {
             break;
         }
@@ -49,9 +44,7 @@ fn every_alert_has_a_runbook() {
     let rules = read_repo_file(RULES);
     let runbooks = read_repo_file("docs/operations/runbooks.md");
     let field = |name: &str| -> Vec<String> {
-        let fields = rules
-            .lines()
-            .map(|line| line.trim_start().trim_start_matches("- "));
+        let fields = rules.lines().map(|line| line.trim_start().trim_start_matches("- "));
         let found = fields.filter_map(|line| line.strip_prefix(name));
         found.map(|text| text.trim().to_owned()).collect()
     };
@@ -67,14 +60,7 @@ fn every_alert_has_a_runbook() {
         let anchor = url.strip_prefix("docs/operations/runbooks.md#").unwrap();
         assert_eq!(anchor.replace('-', ""), alert.to_lowercase(), "{url}");
         let heading = format!("\n## {anchor}\n");
-        assert!(
-            runbooks.contains(&heading),
-            "{alert} has no section {anchor}"
-        );
+        assert!(runbooks.contains(&heading), "{alert} has no section {anchor}");
     }
-    assert_eq!(
-        runbooks.matches("\n## ").count(),
-        alerts.len(),
-        "a runbook without an alert"
-    );
+    assert_eq!(runbooks.matches("\n## ").count(), alerts.len(), "a runbook without an alert");
 }

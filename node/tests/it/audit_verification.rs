@@ -32,9 +32,7 @@ fn changed_record_is_reported() {
         .filter(|path| path.metadata().unwrap().len() > 64)
         .collect();
     segments.sort();
-    let first = segments
-        .first()
-        .expect("the start of the node is in the audit log");
+    let first = segments.first().expect("the start of the node is in the audit log");
     let mut bytes = std::fs::read(first).unwrap();
     // Offset 40 lies in the segment header, in the sequence number of its first record.
     bytes[40] ^= 1;
@@ -42,15 +40,9 @@ fn changed_record_is_reported() {
 
     let output = run_line(dir, verify);
     let document: serde_json::Value = serde_json::from_str(&stdout(&output)).unwrap();
-    assert_eq!(
-        (output.status.code(), &document["ok"]),
-        (Some(8), &false.into())
-    );
+    assert_eq!((output.status.code(), &document["ok"]), (Some(8), &false.into()));
     let problem = problem(&output);
-    assert_eq!(
-        (&problem["code"], &problem["exit_code"]),
-        (&"audit.broken".into(), &8.into())
-    );
+    assert_eq!((&problem["code"], &problem["exit_code"]), (&"audit.broken".into(), &8.into()));
     let detail = problem["detail"].as_str().unwrap();
     let record = format!("record {}", document["first_bad"]);
     assert!(detail.contains(&record), "{problem}");
@@ -63,13 +55,8 @@ fn records_are_proved_by_a_signed_checkpoint() {
     // Derive the peer key, which signs the checkpoints, from the default seed of testnets.
     let unused_operator = SecretKey::from_bytes(&[1; 32]).unwrap();
     let keys = NodeKeys::make(KeySource::Dev(42), "alice", unused_operator).unwrap();
-    let log = LogIdentity {
-        chain: node.account("client-0").1,
-        signer: keys.peer.public(),
-    };
-    let covered = poll(Duration::from_secs(60), || {
-        (node.get(path).0 == 200).then_some(())
-    });
+    let log = LogIdentity { chain: node.account("client-0").1, signer: keys.peer.public() };
+    let covered = poll(Duration::from_secs(60), || (node.get(path).0 == 200).then_some(()));
     covered.expect("a checkpoint covers the first record");
     let proof = node.json(path);
     let checkpoint = proof["checkpoint"].as_str().unwrap();

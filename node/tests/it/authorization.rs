@@ -16,20 +16,15 @@ pub(crate) fn assert_error(
     context: &str,
 ) {
     assert_eq!(status, expected_status, "{context}: {text}");
-    assert!(
-        text.contains(&format!("\"code\":\"{code}\"")),
-        "{context}: {text}"
-    );
+    assert!(text.contains(&format!("\"code\":\"{code}\"")), "{context}: {text}");
 }
 
 #[test]
 fn unauthenticated_requests_are_bounded() {
     let node = Node::shared();
     let rows = rows();
-    let is_public = |path: &str| {
-        rows.iter()
-            .any(|row| row.listener == "Public" && row.path == path)
-    };
+    let is_public =
+        |path: &str| rows.iter().any(|row| row.listener == "Public" && row.path == path);
     for row in &rows {
         let (method, path) = (row.method, &row.path_to(&"0".repeat(64)));
         let context = format!("{method} {path}");
@@ -62,11 +57,7 @@ fn unauthenticated_requests_are_bounded() {
 }
 
 fn assert_cross_site_requests_are_rejected(node: &Node, row: &Row, context: &str) {
-    for header in [
-        "Origin: http://evil.example",
-        "Origin: null",
-        "Sec-Fetch-Site: cross-site",
-    ] {
+    for header in ["Origin: http://evil.example", "Origin: null", "Sec-Fetch-Site: cross-site"] {
         let headers = format!("{header}\r\nContent-Length: 2\r\n{OCTET_STREAM_HEADER}");
         let path = row.path_to(&"0".repeat(64));
         let response = node.request_from(CLIENT_IP, row.method, &path, &headers, b"{}");
@@ -80,11 +71,7 @@ fn assert_invalid_bodies_are_rejected(node: &Node, row: &Row, context: &str) {
         ("Transfer-Encoding: chunked\r\n", 411, "api.length_required"),
         ("Content-Length: 10000000\r\n", 413, "api.body_too_large"),
         ("Content-Length: 2\r\n", 415, "api.content_type"),
-        (
-            "Content-Type: text/plain\r\nContent-Length: 2\r\n",
-            415,
-            "api.content_type",
-        ),
+        ("Content-Type: text/plain\r\nContent-Length: 2\r\n", 415, "api.content_type"),
     ];
     for (headers, status, code) in cases {
         let response = node.request_from(CLIENT_IP, row.method, &row.path, headers, b"");

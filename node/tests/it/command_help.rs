@@ -25,9 +25,7 @@ fn every_subcommand_has_help() {
         let help = stdout(&output);
         assert_eq!(output.status.code(), Some(0), "{path:?}");
         assert!(
-            help.lines()
-                .next()
-                .is_some_and(|line| !line.is_empty() && !line.starts_with("Usage")),
+            help.lines().next().is_some_and(|line| !line.is_empty() && !line.starts_with("Usage")),
             "{path:?}: {help}"
         );
         command_count += 1;
@@ -47,14 +45,8 @@ fn invalid_arguments_hint_at_the_help() {
         (&["job"], "palisade job --help"),
         (&["job", "submit"], "palisade job submit --help"),
         (&["--output", "json", "job", "fly"], "palisade job --help"),
-        (
-            &["account", "transfer", "x"],
-            "palisade account transfer --help",
-        ),
-        (
-            &["testnet", "fault", "murder", "bob"],
-            "palisade testnet fault --help",
-        ),
+        (&["account", "transfer", "x"], "palisade account transfer --help"),
+        (&["testnet", "fault", "murder", "bob"], "palisade testnet fault --help"),
     ] {
         let problem = crate::assert_fails(&run(dir.path(), args), "usage", 2);
         assert_eq!(problem["hint"], help, "{args:?}");

@@ -20,16 +20,9 @@ fn every_shell_has_completions() {
     }
     let unknown = run(dir.path(), &["completions", "abacus"]);
     assert_eq!(unknown.status.code(), Some(2));
-    let document = stdout(&run(
-        dir.path(),
-        &["--output", "json", "completions", "bash"],
-    ));
+    let document = stdout(&run(dir.path(), &["--output", "json", "completions", "bash"]));
     let document: serde_json::Value = serde_json::from_str(&document).unwrap();
-    let mut bash = Command::new("bash")
-        .arg("-n")
-        .stdin(Stdio::piped())
-        .spawn()
-        .unwrap();
+    let mut bash = Command::new("bash").arg("-n").stdin(Stdio::piped()).spawn().unwrap();
     let script = document["script"].as_str().unwrap();
     let mut stdin = bash.stdin.take().unwrap();
     stdin.write_all(script.as_bytes()).unwrap();
@@ -45,17 +38,10 @@ fn every_command_has_a_manual_page() {
     let pages: serde_json::Value = serde_json::from_str(&stdout(&output)).unwrap();
     let pages = pages["pages"].as_array().unwrap();
     assert!(pages.len() > 60, "{} pages", pages.len());
-    for name in [
-        "palisade.1",
-        "palisade-job-submit.1",
-        "palisade-testnet-up.1",
-    ] {
+    for name in ["palisade.1", "palisade-job-submit.1", "palisade-testnet-up.1"] {
         let path = dir.path().join("pages/man1").join(name);
         let page = std::fs::read_to_string(&path).unwrap();
-        assert!(
-            page.starts_with(".ie") || page.contains(".TH "),
-            "{name}: {page}"
-        );
+        assert!(page.starts_with(".ie") || page.contains(".TH "), "{name}: {page}");
     }
     let page =
         std::fs::read_to_string(dir.path().join("pages/man1/palisade-job-submit.1")).unwrap();

@@ -17,11 +17,7 @@ fn misspelt_key_is_reported_with_line() {
     let output = run(dir.path(), &["--config", "node.toml", "config", "check"]);
     let problem = assert_fails(&output, "config.invalid", 78);
     let detail = problem["detail"].as_str().unwrap();
-    let line = text
-        .lines()
-        .position(|line| line.starts_with("moniker ="))
-        .unwrap()
-        + 1;
+    let line = text.lines().position(|line| line.starts_with("moniker =")).unwrap() + 1;
     assert!(
         detail.contains(&format!("node.toml:{line}:")) && detail.contains("moniker_"),
         "{detail}"
@@ -32,24 +28,13 @@ fn misspelt_key_is_reported_with_line() {
 fn invalid_environment_variables_are_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let mut command = palisade(dir.path());
-    let output = command
-        .args(["config", "check"])
-        .env("PALISADE__API__PORT", "1")
-        .output()
-        .unwrap();
+    let output =
+        command.args(["config", "check"]).env("PALISADE__API__PORT", "1").output().unwrap();
     let problem = assert_fails(&output, "config.invalid", 78);
-    assert!(
-        problem["detail"]
-            .as_str()
-            .unwrap()
-            .starts_with("PALISADE__API__PORT"),
-        "{problem}"
-    );
+    assert!(problem["detail"].as_str().unwrap().starts_with("PALISADE__API__PORT"), "{problem}");
 
     let mut command = palisade(dir.path());
-    command
-        .args(["--output", "json", "config", "show"])
-        .env("PALISADE__NODE__MONIKER", "zoe");
+    command.args(["--output", "json", "config", "show"]).env("PALISADE__NODE__MONIKER", "zoe");
     let shown: serde_json::Value =
         serde_json::from_slice(&command.output().unwrap().stdout).unwrap();
     assert_eq!(shown["config"]["node"]["moniker"], "zoe");
@@ -61,11 +46,7 @@ fn plaintext_off_loopback_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     for variable in ["PALISADE__API__LISTEN", "PALISADE__METRICS__LISTEN"] {
         let mut command = palisade(dir.path());
-        let output = command
-            .args(["config", "check"])
-            .env(variable, "0.0.0.0:9")
-            .output()
-            .unwrap();
+        let output = command.args(["config", "check"]).env(variable, "0.0.0.0:9").output().unwrap();
         assert_fails(&output, "config.plain", 78);
     }
 }
@@ -86,26 +67,14 @@ fn replace_config_line(dir: &Path, from: &str, to: &str) -> usize {
 fn check_and_start_report_the_same_errors() {
     // The valid line, its invalid replacement, and the expected error code.
     let cases = [
-        (
-            "listen = [\"/ip4/127.0.0.1/tcp/0\"]",
-            "listen = [\"garbage\"]",
-            "config.invalid",
-        ),
+        ("listen = [\"/ip4/127.0.0.1/tcp/0\"]", "listen = [\"garbage\"]", "config.invalid"),
         (
             "listen = [\"/ip4/127.0.0.1/tcp/0\"]",
             "listen = [\"/ip4/0.0.0.0/tcp/0\"]",
             "config.chain",
         ),
-        (
-            "persistent = []",
-            "persistent = [\"/ip4/127.0.0.1/tcp/1\"]",
-            "config.invalid",
-        ),
-        (
-            "allow_degraded = [\"landlock-abi\"]",
-            "allow_degraded = [\"nope\"]",
-            "config.invalid",
-        ),
+        ("persistent = []", "persistent = [\"/ip4/127.0.0.1/tcp/1\"]", "config.invalid"),
+        ("allow_degraded = [\"landlock-abi\"]", "allow_degraded = [\"nope\"]", "config.invalid"),
         ("uid_base = 700000", "uid_base = 0", "config.invalid"),
     ];
     for (from, to, code) in cases {

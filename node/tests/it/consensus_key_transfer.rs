@@ -70,14 +70,8 @@ fn old_and_new_host() -> [tempfile::TempDir; 2] {
     make_home(old.path());
     std::fs::remove_dir_all(home(old.path()).join("data")).unwrap();
     copy_dir(old.path(), new.path());
-    let made = expect_json(&run_in_home(
-        old.path(),
-        &["sign-state", "init", "--floor", "7"],
-    ));
-    assert_eq!(
-        (&made["height"], &made["step"]),
-        (&7.into(), &"precommit".into())
-    );
+    let made = expect_json(&run_in_home(old.path(), &["sign-state", "init", "--floor", "7"]));
+    assert_eq!((&made["height"], &made["step"]), (&7.into(), &"precommit".into()));
     [old, new]
 }
 
@@ -86,11 +80,7 @@ fn exported_consensus_key_signs_on_the_new_host_only() {
     let [old, new] = old_and_new_host();
     let key_file = home(new.path()).join("keys/consensus-alice.json");
     std::fs::remove_file(&key_file).unwrap();
-    assert_fails(
-        &run_in_home(new.path(), &["sign-state", "show"]),
-        "key.unknown",
-        3,
-    );
+    assert_fails(&run_in_home(new.path(), &["sign-state", "show"]), "key.unknown", 3);
     let file = new.path().join("moved.json");
     let to = file.to_str().unwrap();
     let exported = expect_json(&export(old.path(), to));
@@ -111,10 +101,7 @@ fn exported_consensus_key_signs_on_the_new_host_only() {
     assert_eq!(imported["raised"], true);
     assert_eq!(imported["sign_state"], exported["sign_state"]);
     let key = consensus_key(new.path());
-    assert_eq!(
-        (&key["moved"], &key["public_key"]),
-        (&false.into(), &imported["public_key"])
-    );
+    assert_eq!((&key["moved"], &key["public_key"]), (&false.into(), &imported["public_key"]));
     assert_fails(
         &run_in_home(new.path(), &["sign-state", "init", "--floor", "9"]),
         "sign_state.exists",
@@ -144,19 +131,13 @@ fn copied_key_file_stays_marked_as_moved_until_the_import() {
     assert_fails(&run(new.path(), &NODE_RUN), "key.moved", 75);
     expect_json(&import(new.path(), to));
     let key = consensus_key(new.path());
-    assert_eq!(
-        (&key["name"], &key["moved"]),
-        (&"alice".into(), &false.into())
-    );
+    assert_eq!((&key["name"], &key["moved"]), (&"alice".into(), &false.into()));
 }
 
 #[test]
 fn last_signed_watermark_never_decreases() {
     let [old, new] = old_and_new_host();
-    expect_json(&run_in_home(
-        new.path(),
-        &["sign-state", "init", "--floor", "12"],
-    ));
+    expect_json(&run_in_home(new.path(), &["sign-state", "init", "--floor", "12"]));
     let file = new.path().join("lower.json");
     let to = file.to_str().unwrap();
     expect_json(&export(old.path(), to));
@@ -172,10 +153,7 @@ fn last_signed_watermark_never_decreases() {
 #[test]
 fn invalid_exports_change_nothing() {
     let [old, new] = old_and_new_host();
-    expect_json(&run_in_home(
-        new.path(),
-        &["sign-state", "init", "--floor", "3"],
-    ));
+    expect_json(&run_in_home(new.path(), &["sign-state", "init", "--floor", "3"]));
     let show = || expect_json(&run_in_home(new.path(), &["sign-state", "show"]));
     let before = show();
     let file = new.path().join("wrong.json");
@@ -257,10 +235,7 @@ fn a_rotated_key_returns_to_a_host_that_it_left() {
     assert_eq!(consensus_key(old.path())["public_key"], old_key);
     assert_eq!(expect_json(&move_back("9"))["sign_state"]["height"], 9);
     let found = consensus_key(old.path());
-    assert_eq!(
-        (&found["public_key"], &found["moved"]),
-        (&key, &false.into())
-    );
+    assert_eq!((&found["public_key"], &found["moved"]), (&key, &false.into()));
     let archived = format!("keys/retired/consensus-{}.json", old_key.as_str().unwrap());
     assert!(home(old.path()).join(archived).exists());
     let shown = expect_json(&run_in_home(old.path(), &["sign-state", "show"]));

@@ -72,47 +72,30 @@ fn allowed_syscalls() -> BTreeMap<String, Vec<Value>> {
 fn seccomp_profile_allows_only_what_the_sandbox_needs() {
     let calls = allowed_syscalls();
     for name in REQUIRED_SYSCALLS {
-        assert!(
-            calls.contains_key(name),
-            "{name} is forbidden, but the sandbox needs it"
-        );
+        assert!(calls.contains_key(name), "{name} is forbidden, but the sandbox needs it");
     }
     for name in FORBIDDEN_SYSCALLS {
         assert!(!calls.contains_key(name), "{name} is allowed");
     }
     for (name, conditions) in &calls {
         let is_unconditional = conditions.iter().any(Value::is_null);
-        assert!(
-            !is_unconditional || conditions.len() == 1,
-            "{name} is named twice"
-        );
+        assert!(!is_unconditional || conditions.len() == 1, "{name} is named twice");
     }
     let families = &calls["socket"];
-    assert!(
-        families.iter().all(|args| !args.is_null()),
-        "any socket family is allowed"
-    );
+    assert!(families.iter().all(|args| !args.is_null()), "any socket family is allowed");
 }
 
 #[test]
 fn every_container_is_hardened() {
     let text = read_repo_file("docker-compose.yml");
-    for word in [
-        "privileged",
-        "cap_add",
-        "network_mode: host",
-        "pid: host",
-        "docker.sock",
-    ] {
+    for word in ["privileged", "cap_add", "network_mode: host", "pid: host", "docker.sock"] {
         assert!(!text.contains(word), "docker-compose.yml contains {word}");
     }
     let services = text.split_once("\nservices:\n").unwrap().1;
     let services = services.split_once("\nnetworks:\n").unwrap().0;
     let mut service_count = 0;
     for (number, line) in services.lines().enumerate() {
-        let top_level = line
-            .strip_prefix("  ")
-            .filter(|rest| !rest.starts_with([' ', '#']));
+        let top_level = line.strip_prefix("  ").filter(|rest| !rest.starts_with([' ', '#']));
         let Some(name) = top_level.and_then(|rest| rest.strip_suffix(':')) else {
             continue;
         };

@@ -58,12 +58,8 @@ impl MountShell {
             .spawn()
             .ok()?;
         let (input, output) = (shell.stdin.take()?, shell.stdout.take()?);
-        let mut disk = Self {
-            shell,
-            input,
-            output: BufReader::new(output),
-            dir: dir.to_path_buf(),
-        };
+        let mut disk =
+            Self { shell, input, output: BufReader::new(output), dir: dir.to_path_buf() };
         disk.exec("cd net/nodes/alice")?;
         for (name, mib) in disks {
             let mounted = disk.exec(&format!(
@@ -80,9 +76,7 @@ impl MountShell {
 
     /// Fills one of the file systems completely.
     fn fill(&mut self, name: &str) {
-        self.exec(&format!(
-            "dd if=/dev/zero of={name}/filler bs=4k 2>/dev/null; sync"
-        ));
+        self.exec(&format!("dd if=/dev/zero of={name}/filler bs=4k 2>/dev/null; sync"));
     }
 
     /// Runs a command line in the shell and returns its output, or `None` if the shell has exited.
@@ -144,14 +138,8 @@ impl MountShell {
     /// and the log. A halted node keeps serving metrics for a while, so it is stopped with SIGTERM.
     fn wait_for_exit(&mut self) -> (String, String) {
         let halt = self.run_file("halt.json");
-        let stopped = poll(TIMEOUT, || {
-            (halt.exists() || !self.is_running()).then_some(())
-        });
-        assert!(
-            stopped.is_some(),
-            "the node is still running: {}",
-            self.log()
-        );
+        let stopped = poll(TIMEOUT, || (halt.exists() || !self.is_running()).then_some(()));
+        assert!(stopped.is_some(), "the node is still running: {}", self.log());
         let halt_report = std::fs::read_to_string(&halt).unwrap_or_default();
         let code = self.exec("kill -TERM $pid 2>/dev/null; wait $pid; echo $?");
         (code.unwrap(), format!("{halt_report}\n{}", self.log()))
@@ -241,10 +229,7 @@ fn halt_on_a_full_disk_is_reported_on_stderr() {
     let code = disk.exec("kill -TERM $pid; wait $pid; echo $?").unwrap();
     assert_disk_full_error(&(code, disk.log()));
     let log = disk.log();
-    assert!(
-        log.contains("run/halt.json: No space left on device"),
-        "{log}"
-    );
+    assert!(log.contains("run/halt.json: No space left on device"), "{log}");
     let problem = last_problem(&log);
     assert_eq!(problem["code"], "storage.failed", "{log}");
     assert_eq!(problem["exit_code"], 76, "{log}");

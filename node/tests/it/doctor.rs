@@ -36,9 +36,7 @@ fn run_doctor(dir: &Path, extra_args: &[&str]) -> (Value, Option<i32>) {
 fn row(document: &Value, check: &str) -> Value {
     let rows = document["checks"].as_array().unwrap();
     let found = rows.iter().find(|row| row["check"] == check);
-    found
-        .unwrap_or_else(|| panic!("no {check}: {document}"))
-        .clone()
+    found.unwrap_or_else(|| panic!("no {check}: {document}")).clone()
 }
 
 /// Whether a check has a number in the checklists, such as `D1 genesis`.
@@ -58,10 +56,7 @@ fn every_check_has_a_requirement_and_a_remedy() {
     assert_eq!(document["ok"], !fails);
     for row in rows {
         for field in ["check", "found", "needed", "remedy", "verdict"] {
-            assert!(
-                row[field].as_str().is_some_and(|text| !text.is_empty()),
-                "{row}"
-            );
+            assert!(row[field].as_str().is_some_and(|text| !text.is_empty()), "{row}");
         }
     }
     let checklists = read_repo_file("docs/security/checklists.md");
@@ -70,11 +65,8 @@ fn every_check_has_a_requirement_and_a_remedy() {
         .filter_map(|line| line.strip_prefix("| ")?.split(" | ").next())
         .filter(is_numbered)
         .collect();
-    let printed: Vec<&str> = rows
-        .iter()
-        .filter_map(|row| row["check"].as_str())
-        .filter(is_numbered)
-        .collect();
+    let printed: Vec<&str> =
+        rows.iter().filter_map(|row| row["check"].as_str()).filter(is_numbered).collect();
     assert_eq!(printed, listed);
     assert_eq!(listed.len(), 19, "D1 to D11 and P1 to P8");
     // No node runs, so the checks that need one fail.
@@ -94,16 +86,9 @@ fn faults_of_a_home_are_found() {
     node::make_home(dir.path());
     let home = node::home(dir.path());
     let (document, _) = run_doctor(dir.path(), &["--profile", "deploy"]);
-    let genesis_hash = row(&document, "D1 genesis")["found"]
-        .as_str()
-        .unwrap()
-        .to_owned();
+    let genesis_hash = row(&document, "D1 genesis")["found"].as_str().unwrap().to_owned();
     assert_eq!(row(&document, "D1 genesis")["verdict"], "by hand");
-    assert_eq!(
-        row(&document, "D3 sign-state")["verdict"],
-        "pass",
-        "{document}"
-    );
+    assert_eq!(row(&document, "D3 sign-state")["verdict"], "pass", "{document}");
     // A development home stores the operator key beside the node's keys, which is a warning.
     assert_eq!(row(&document, "D2 keys")["verdict"], "degraded");
 
@@ -133,11 +118,7 @@ fn faults_of_a_home_are_found() {
     let port = taken.local_addr().unwrap();
     let file = home.join("node.toml");
     let text = std::fs::read_to_string(&file).unwrap();
-    let text = text.replacen(
-        "listen = \"127.0.0.1:0\"",
-        &format!("listen = \"{port}\""),
-        1,
-    );
+    let text = text.replacen("listen = \"127.0.0.1:0\"", &format!("listen = \"{port}\""), 1);
     std::fs::write(&file, text).unwrap();
     let (document, _) = run_doctor(dir.path(), &[]);
     assert_eq!(row(&document, "port api")["verdict"], "fail", "{document}");

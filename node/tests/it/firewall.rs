@@ -74,10 +74,7 @@ fn load_rules(nft_args: &str, rules: &str) -> Option<String> {
 }
 
 fn print_rules(dir: &Path, args: &[&str]) -> String {
-    let output = run(
-        dir,
-        &[&["--home", "home", "net", "firewall"], args].concat(),
-    );
+    let output = run(dir, &[&["--home", "home", "net", "firewall"], args].concat());
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(0), "{args:?}: {stderr}");
     stdout(&output)
@@ -172,17 +169,9 @@ fn connect_through_firewall(dir: &Path) -> Option<()> {
 
     let held: Vec<TcpStream> = (0..8).map(|_| connect(8640).unwrap()).collect();
     let reset = Some(ErrorKind::ConnectionRefused);
-    assert_eq!(
-        connect(8640).err(),
-        reset,
-        "one address may open only 8 connections"
-    );
+    assert_eq!(connect(8640).err(), reset, "one address may open only 8 connections");
     for port in [8645, 9464] {
-        assert_eq!(
-            connect(port).err(),
-            reset,
-            "port {port} accepts only local clients"
-        );
+        assert_eq!(connect(port).err(), reset, "port {port} accepts only local clients");
     }
     assert!(connect(22).is_ok(), "SSH stays open");
     assert_eq!(connect(23).err(), Some(ErrorKind::TimedOut));
@@ -192,11 +181,7 @@ fn connect_through_firewall(dir: &Path) -> Option<()> {
     start_bans_unit(dir);
     setns(&client, CloneFlags::CLONE_NEWNET).unwrap();
     drop(held);
-    assert_eq!(
-        connect(8640).err(),
-        Some(ErrorKind::TimedOut),
-        "a banned address gets no reply"
-    );
+    assert_eq!(connect(8640).err(), Some(ErrorKind::TimedOut), "a banned address gets no reply");
     assert!(connect(22).is_ok(), "bans apply only to the node's ports");
     Some(())
 }

@@ -68,43 +68,25 @@ fn all_founders_build_the_same_genesis() {
     assert_fails(&run(dir, &new), "file.exists", 5);
     let entries: Vec<String> = (1..=5).map(|seed| write_entry(dir, seed)).collect();
 
-    let too_few_founders = assert_fails(
-        &build(dir, &entries, "genesis.toml"),
-        "genesis.founders",
-        78,
-    );
-    assert_contains(
-        &too_few_founders,
-        "detail",
-        "set k = 3 and eligible_per_seat = 1",
-    );
+    let too_few_founders =
+        assert_fails(&build(dir, &entries, "genesis.toml"), "genesis.founders", 78);
+    assert_contains(&too_few_founders, "detail", "set k = 3 and eligible_per_seat = 1");
     assert!(!dir.join("genesis.toml").exists());
     replace_in_rules(dir, "\nk = 5\n", "\nk = 3\n");
-    replace_in_rules(
-        dir,
-        "\neligible_per_seat = 2\n",
-        "\neligible_per_seat = 1\n",
-    );
+    replace_in_rules(dir, "\neligible_per_seat = 2\n", "\neligible_per_seat = 1\n");
     let built = build(dir, &entries, "genesis.toml");
     assert_eq!(built.status.code(), Some(0), "{built:?}");
     assert!(stdout(&built).contains("founder-5"));
 
     // The summary also lists the balances of accounts that the rules fund.
-    let treasury = SecretKey::from_bytes(&[1; 32])
-        .unwrap()
-        .public()
-        .address()
-        .to_string();
+    let treasury = SecretKey::from_bytes(&[1; 32]).unwrap().public().address().to_string();
     let account_section =
         format!("[[account]]\naddress = \"{treasury}\"\nbalance = 700000000\n# [[account]]");
     let original_rules = std::fs::read_to_string(dir.join("rules.toml")).unwrap();
     replace_in_rules(dir, "# [[account]]", &account_section);
     let summary_with_treasury = stdout(&build(dir, &entries, "rich.toml"));
     let is_shown = |line: &str| line.contains("700 PAL") && line.contains(&treasury);
-    assert!(
-        summary_with_treasury.lines().any(is_shown),
-        "{summary_with_treasury}"
-    );
+    assert!(summary_with_treasury.lines().any(is_shown), "{summary_with_treasury}");
     std::fs::write(dir.join("rules.toml"), original_rules).unwrap();
 
     // Every founder builds the same file, and `check` shows the same summary.
@@ -124,12 +106,7 @@ fn invalid_entries_and_rules_are_rejected() {
     let wrong = run(dir, &["genesis", "new", "--name", "Aurora 1"]);
     assert_fails(&wrong, "config.invalid", 78);
     assert!(!dir.join("rules.toml").exists());
-    assert_eq!(
-        run(dir, &["genesis", "new", "--name", CHAIN_NAME])
-            .status
-            .code(),
-        Some(0)
-    );
+    assert_eq!(run(dir, &["genesis", "new", "--name", CHAIN_NAME]).status.code(), Some(0));
     let low_bond = run_line(dir, "genesis entry rules.toml --self-bond 1000PAL");
     let problem = assert_fails(&low_bond, "tx.inapplicable", 5);
     assert_contains(&problem, "hint", "rules.toml --self-bond 10000PAL");
@@ -140,45 +117,25 @@ fn invalid_entries_and_rules_are_rejected() {
 
     let text = std::fs::read_to_string(dir.join(&good)).unwrap();
     for (name, invalid) in [
-        (
-            "changed.json",
-            text.replacen("registration\":\"01", "registration\":\"02", 1),
-        ),
-        (
-            "odd.json",
-            text.replacen("registration\":\"", "registration\":\"0", 1),
-        ),
+        ("changed.json", text.replacen("registration\":\"01", "registration\":\"02", 1)),
+        ("odd.json", text.replacen("registration\":\"", "registration\":\"0", 1)),
         ("peers.json", text.replacen("[]", "[\"nowhere\"]", 1)),
         ("schema.json", text.replacen("entry/1", "entry/2", 1)),
-        (
-            "elsewhere.json",
-            text.replacen("[]", &format!("[\"{PEER}\"]"), 1),
-        ),
+        ("elsewhere.json", text.replacen("[]", &format!("[\"{PEER}\"]"), 1)),
         ("none.json", "nonsense".to_owned()),
         ("long.json", "x".repeat(100_000)),
     ] {
         assert_ne!(text, invalid, "{name}");
         std::fs::write(dir.join(name), invalid).unwrap();
-        let problem = assert_fails(
-            &build(dir, [&good, &name.to_owned()], "g.toml"),
-            "genesis.entry",
-            78,
-        );
+        let problem =
+            assert_fails(&build(dir, [&good, &name.to_owned()], "g.toml"), "genesis.entry", 78);
         assert_contains(&problem, "detail", name);
     }
-    assert_fails(
-        &build(dir, [&"nofile".to_owned()], "g.toml"),
-        "file.unreadable",
-        3,
-    );
+    assert_fails(&build(dir, [&"nofile".to_owned()], "g.toml"), "file.unreadable", 3);
     let twice = assert_fails(&build(dir, [&good, &good], "g.toml"), "genesis.entry", 78);
     assert_contains(&twice, "detail", "leave one out");
 
-    replace_in_rules(
-        dir,
-        "chain_name = \"aurora-1\"",
-        "chain_name = \"aurora-2\"",
-    );
+    replace_in_rules(dir, "chain_name = \"aurora-1\"", "chain_name = \"aurora-2\"");
     assert_fails(&build(dir, [&good], "g.toml"), "genesis.entry", 78);
     replace_in_rules(dir, "\nreveal_blocks = 10\n", "\nreveal_blocks = 1\n");
     let rules = assert_fails(&build(dir, [&good], "g.toml"), "config.invalid", 78);

@@ -21,18 +21,10 @@ fn home_is_locked_by_one_process() {
     assert_contains(&problem, "detail", "process");
 
     let transfer = node.client(&["account", "transfer", "client-1", "5PAL"]);
-    assert_eq!(
-        transfer.status.code(),
-        Some(0),
-        "{}",
-        String::from_utf8_lossy(&transfer.stderr)
-    );
+    assert_eq!(transfer.status.code(), Some(0), "{}", String::from_utf8_lossy(&transfer.stderr));
     let shown = node.client(&["account", "show", "client-1"]);
     let account: serde_json::Value = serde_json::from_slice(&shown.stdout).unwrap();
-    assert!(
-        account["balance"].as_str().unwrap().parse::<u64>().unwrap() >= 5_000_000,
-        "{account}"
-    );
+    assert!(account["balance"].as_str().unwrap().parse::<u64>().unwrap() >= 5_000_000, "{account}");
 
     // SIGHUP must not stop the node.
     node.signal(Signal::SIGHUP);
@@ -59,29 +51,16 @@ fn commands_do_not_use_a_foreign_node() {
     // All development homes have the same peer key. Generate a new one, so that the two nodes have
     // different peer ids, as on a real network.
     let keys = home(dir.path()).join("keys");
-    let peer = std::fs::read_dir(&keys)
-        .unwrap()
-        .map(|entry| entry.unwrap().path());
+    let peer = std::fs::read_dir(&keys).unwrap().map(|entry| entry.unwrap().path());
     let is_peer = |path: &std::path::PathBuf| path.display().to_string().contains("peer-");
     std::fs::remove_file(peer.filter(is_peer).last().unwrap()).unwrap();
     std::fs::write(dir.path().join("password"), "twelve plain words").unwrap();
     let only_owner = std::os::unix::fs::PermissionsExt::from_mode(0o600);
     std::fs::set_permissions(dir.path().join("password"), only_owner).unwrap();
-    let new = [
-        "--password-file",
-        "password",
-        "keys",
-        "new",
-        "--role",
-        "peer",
-    ];
+    let new = ["--password-file", "password", "keys", "new", "--role", "peer"];
     assert_eq!(run("net/nodes/alice", &new).status.code(), Some(0));
 
-    for args in [
-        &["status", "--check"][..],
-        &["validator", "status"],
-        &["net", "peers"],
-    ] {
+    for args in [&["status", "--check"][..], &["validator", "status"], &["net", "peers"]] {
         let problem = assert_fails(&run("net/nodes/alice", args), "api.unreachable", 4);
         assert_contains(&problem, "detail", "is not running");
     }
@@ -90,11 +69,7 @@ fn commands_do_not_use_a_foreign_node() {
     assert!(listed.contains("is not running"), "{listed}");
     let other_url = format!("http://{}", other.api);
     let status_output = run("net/nodes/alice", &["--api", &other_url, "status"]);
-    assert_eq!(
-        status_output.status.code(),
-        Some(0),
-        "an explicit --api is used as given"
-    );
+    assert_eq!(status_output.status.code(), Some(0), "an explicit --api is used as given");
 }
 
 #[test]
@@ -110,11 +85,7 @@ fn occupied_port_is_reported() {
         for section in ["API", "METRICS"] {
             let variable = format!("PALISADE__{section}__LISTEN");
             let free = "127.0.0.1:0".to_owned();
-            let address = if section == occupied {
-                address.to_string()
-            } else {
-                free
-            };
+            let address = if section == occupied { address.to_string() } else { free };
             command.env(variable, address);
         }
         command.output().unwrap()
@@ -170,20 +141,14 @@ fn node_needs_a_sign_state() {
     make_home(dir.path());
     std::fs::remove_dir_all(home(dir.path()).join("data/sign-state")).unwrap();
     let run = || {
-        palisade(dir.path())
-            .args(["--home", "net/nodes/alice", "node", "run"])
-            .output()
-            .unwrap()
+        palisade(dir.path()).args(["--home", "net/nodes/alice", "node", "run"]).output().unwrap()
     };
     assert_fails(&run(), "sign_state.missing", 75);
 
     // The sign-state of another key has its own error code, because the hint for a missing
     // sign-state (create one) would be wrong here.
     let (key, chain) = account(&dir.path().join("net"), "client-0");
-    let identity = SignerIdentity {
-        chain,
-        public_key: key.public(),
-    };
+    let identity = SignerIdentity { chain, public_key: key.public() };
     let sign_state_dir = home(dir.path()).join("data/sign-state");
     state::init(&OsFileSystem, &sign_state_dir, identity, Height(0)).unwrap();
     assert_fails(&run(), "sign_state.other_key", 75);

@@ -62,16 +62,9 @@ fn command_line_verifies_receipts() {
         // The problem line on stderr also has the code and a hint.
         if output.status.code() == Some(8) {
             let malformed = document["cause"] == "malformed";
-            let code = if malformed {
-                "receipt.malformed"
-            } else {
-                "receipt.false"
-            };
+            let code = if malformed { "receipt.malformed" } else { "receipt.false" };
             let problem = problem(&output);
-            assert_eq!(
-                (&problem["code"], &problem["exit_code"]),
-                (&code.into(), &8.into())
-            );
+            assert_eq!((&problem["code"], &problem["exit_code"]), (&code.into(), &8.into()));
             assert_contains(&problem, "hint", "palisade receipt fetch");
             let detail = document["detail"].as_str().unwrap();
             assert_contains(&problem, "detail", detail);
@@ -83,21 +76,13 @@ fn command_line_verifies_receipts() {
     for part in ["signatures", "certificate", "inclusion", "trust"] {
         assert_eq!(document[part], true, "{part}");
     }
-    let text = std::fs::read_to_string(RECEIPT)
-        .unwrap()
-        .replace("\"spec\":\"0", "\"spec\":\"1");
+    let text = std::fs::read_to_string(RECEIPT).unwrap().replace("\"spec\":\"0", "\"spec\":\"1");
     std::fs::write(dir.path().join("changed.json"), text).unwrap();
     let (exit, document) = verify("changed.json");
-    assert_eq!(
-        (exit, &document["ok"]),
-        (Some(8), &serde_json::json!(false))
-    );
+    assert_eq!((exit, &document["ok"]), (Some(8), &serde_json::json!(false)));
     std::fs::write(dir.path().join("none.json"), "nonsense").unwrap();
     let (exit, document) = verify("none.json");
-    assert_eq!(
-        (exit, &document["cause"]),
-        (Some(8), &serde_json::json!("malformed"))
-    );
+    assert_eq!((exit, &document["cause"]), (Some(8), &serde_json::json!("malformed")));
 }
 
 /// Goal: a missing genesis file is not reported as a missing home.
@@ -122,16 +107,10 @@ fn isolated_nodes_are_warned() {
     let made = init(dir.path(), &genesis_hash(), &["--peer", peer]);
     assert_eq!(made.status.code(), Some(0));
     let printed = String::from_utf8_lossy(&made.stderr);
-    assert!(
-        printed.contains("warning") && printed.contains("net.listen"),
-        "{printed}"
-    );
+    assert!(printed.contains("warning") && printed.contains("net.listen"), "{printed}");
     let checked = run(dir.path(), &["--home", "h", "net", "check"]);
     let printed = crate::stdout(&checked);
-    assert!(
-        printed.contains("net.listen") && printed.contains("ok: "),
-        "{printed}"
-    );
+    assert!(printed.contains("net.listen") && printed.contains("ok: "), "{printed}");
 }
 
 /// Goal: a command that falls back to a development account, because the user has no wallet, names
@@ -148,15 +127,9 @@ fn development_account_is_named() {
         String::from_utf8_lossy(&output.stderr).into_owned()
     };
     let default_key = stderr_with("");
-    assert!(
-        default_key.contains("development account client-0"),
-        "{default_key}"
-    );
+    assert!(default_key.contains("development account client-0"), "{default_key}");
     let explicit_key = stderr_with("--key client-1 ");
-    assert!(
-        !explicit_key.contains("development account"),
-        "{explicit_key}"
-    );
+    assert!(!explicit_key.contains("development account"), "{explicit_key}");
 }
 
 #[test]
@@ -164,11 +137,9 @@ fn invalid_settings_create_no_home() {
     let dir = tempfile::tempdir().unwrap();
     let without_peer_id = "/ip4/127.0.0.1/tcp/1";
     let long_moniker = "m".repeat(500);
-    for extra_args in [
-        ["--peer", "garbage"],
-        ["--peer", without_peer_id],
-        ["--moniker", &long_moniker],
-    ] {
+    for extra_args in
+        [["--peer", "garbage"], ["--peer", without_peer_id], ["--moniker", &long_moniker]]
+    {
         let problem = assert_fails(&init(dir.path(), &genesis_hash(), &extra_args), "usage", 2);
         assert_contains(&problem, "detail", extra_args[0]);
         assert!(!dir.path().join("h").exists(), "something was written");

@@ -82,11 +82,7 @@ fn new_key_needs_a_password() {
     let dir = tempfile::tempdir().unwrap();
     let mut command = palisade(dir.path());
     command.args(["--home", "h", "keys", "new", "--role", "wallet"]);
-    let output = command
-        .stdin(std::process::Stdio::null())
-        .env("PASSWORD", "x")
-        .output()
-        .unwrap();
+    let output = command.stdin(std::process::Stdio::null()).env("PASSWORD", "x").output().unwrap();
     assert_fails(&output, "key.password_missing", 6);
 }
 
@@ -110,10 +106,7 @@ fn mnemonic_restores_a_wallet() {
     // The public development mnemonic is refused, however its words are separated.
     std::fs::write(&words, "test\n".repeat(11) + "junk").unwrap();
     let line = "--home c --password-file pw keys import --role wallet --mnemonic-file words";
-    assert_eq!(
-        crate::problem(&run_line(dir.path(), line))["code"],
-        "key.dev"
-    );
+    assert_eq!(crate::problem(&run_line(dir.path(), line))["code"], "key.dev");
 }
 
 #[test]

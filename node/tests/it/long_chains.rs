@@ -212,16 +212,10 @@ fn make_joining_home(dir: &Path, server: &Node, height: u64) -> String {
     let peers = run(server.dir.path(), &[&json[..], &["net", "peers"]].concat());
     let peers: Value = serde_json::from_slice(&peers.stdout).unwrap();
     let text = |value: &Value| value.as_str().unwrap().to_owned();
-    let (address, id) = (
-        text(&peers["listening"][0]),
-        text(&server.started["peer_id"]),
-    );
+    let (address, id) = (text(&peers["listening"][0]), text(&server.started["peer_id"]));
     let block = server.json(&format!("/v1/blocks/{height}"));
     let (_, chain) = server.account("faucet");
-    let (genesis, hash) = (
-        server.dir.path().join("net/genesis.toml"),
-        chain.to_string(),
-    );
+    let (genesis, hash) = (server.dir.path().join("net/genesis.toml"), chain.to_string());
     let peer = format!("{address}/p2p/{id}");
     let checkpoint = format!("{height}:{}", text(&block["id"]));
     let init = [
@@ -232,11 +226,7 @@ fn make_joining_home(dir: &Path, server: &Node, height: u64) -> String {
         &["--checkpoint", &checkpoint],
     ];
     let password = password.to_str().unwrap();
-    let keys = [
-        &json[..],
-        &["--password-file", password],
-        &["keys", "new", "--role", "peer"],
-    ];
+    let keys = [&json[..], &["--password-file", password], &["keys", "new", "--role", "peer"]];
     for args in [init.concat(), keys.concat()] {
         let output = run(dir, &args);
         assert!(output.status.success(), "{output:?}");
@@ -253,10 +243,7 @@ fn longest_delay_ms(server: &Node, snapshot: u64) -> u64 {
     };
     let interval = |height: u64| time(height) - time(height - 1);
     let last = server.json("/v1/status")["height"].as_u64().unwrap();
-    let longest = (snapshot + 1..=last)
-        .map(interval)
-        .max()
-        .unwrap_or_default();
+    let longest = (snapshot + 1..=last).map(interval).max().unwrap_or_default();
     longest.saturating_sub(interval(snapshot))
 }
 

@@ -54,10 +54,7 @@ use std::process::{Command, Output};
 /// A `palisade` command that runs in `dir`, isolated from the home and credentials of the user.
 fn palisade(dir: &Path) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_palisade"));
-    command
-        .current_dir(dir)
-        .env_remove("PALISADE_HOME")
-        .env_remove("STATE_DIRECTORY");
+    command.current_dir(dir).env_remove("PALISADE_HOME").env_remove("STATE_DIRECTORY");
     command
         .env("XDG_DATA_HOME", dir.join("xdg"))
         .env("XDG_STATE_HOME", dir.join("state"))
@@ -107,10 +104,6 @@ fn assert_fails(output: &Output, code: &str, exit: i32) -> serde_json::Value {
     assert_eq!(problem["code"], code, "{problem}");
     assert_eq!(problem["exit_code"], exit, "{problem}");
     assert_eq!(output.status.code(), Some(exit));
-    assert!(
-        output.stdout.is_empty(),
-        "stdout carries data only: {}",
-        stdout(output)
-    );
+    assert!(output.stdout.is_empty(), "stdout carries data only: {}", stdout(output));
     problem
 }

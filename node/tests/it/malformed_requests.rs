@@ -21,11 +21,7 @@ fn assert_error(response: (u16, String), status: u16, code: &str) {
     let (actual_status, text) = response;
     assert_eq!(actual_status, status, "{text}");
     assert!(text.contains(&format!("\"code\":\"{code}\"")), "{text}");
-    assert!(
-        text.to_ascii_lowercase()
-            .contains("application/problem+json"),
-        "{text}"
-    );
+    assert!(text.to_ascii_lowercase().contains("application/problem+json"), "{text}");
 }
 
 fn assert_oversized_headers_are_rejected(node: &Node) {
@@ -39,12 +35,9 @@ fn assert_oversized_headers_are_rejected(node: &Node) {
 
 fn assert_malformed_parameters_are_rejected(node: &Node) {
     assert_eq!(node.get("/v1/models?limit=%31").0, 200);
-    for query in [
-        "jobs?after=zz",
-        "models?after=zz",
-        "models?limit=%3",
-        "models?limit=9223372036854775808",
-    ] {
+    for query in
+        ["jobs?after=zz", "models?after=zz", "models?limit=%3", "models?limit=9223372036854775808"]
+    {
         assert_error(node.get(&format!("/v1/{query}")), 400, "api.bad_request");
     }
     assert_error(node.get("/v1/blocks/99999"), 404, "block.unknown");
@@ -91,13 +84,7 @@ fn malformed_requests_get_the_documented_errors() {
     assert_error(model, 404, "model.unknown");
     let validator = node.get("/v1/validators/palval1x");
     assert_error(validator, 404, "validator.unknown");
-    let put = send(
-        &node,
-        "PUT",
-        &format!("/v1/blobs/{zero}"),
-        content_type,
-        b"abc",
-    );
+    let put = send(&node, "PUT", &format!("/v1/blobs/{zero}"), content_type, b"abc");
     assert_error(put, 401, "auth.required");
     assert_eq!(node.stop(), Some(0));
 }

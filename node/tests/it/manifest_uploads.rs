@@ -72,11 +72,7 @@ fn quota_counts_the_file_size_despite_repeated_chunks() {
     let client = client("client-2");
     let chunk = vec![5; CHUNK_BYTES];
     upload_chunk(&client, &chunk);
-    post_manifest(
-        &client,
-        &model_manifest(FileDigest::of(&chunk.repeat(290))),
-        &[],
-    );
+    post_manifest(&client, &model_manifest(FileDigest::of(&chunk.repeat(290))), &[]);
     // The quota is checked before the file is assembled; otherwise the error would be about the
     // wrong hash.
     let large = FileDigest {

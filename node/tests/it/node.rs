@@ -63,23 +63,17 @@ pub(crate) fn make_home_with_validators(dir: &Path, validators: u8, genesis_ms: 
         .args(["--genesis-time-ms", &genesis_ms.to_string()])
         .output()
         .unwrap();
-    assert!(
-        output.status.success(),
-        "{}",
-        String::from_utf8_lossy(&output.stderr)
-    );
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let file = home(dir).join("node.toml");
     let text = std::fs::read_to_string(&file).unwrap();
     let is_peer_listener = |line: &str| line.starts_with("listen = [");
     let text: Vec<&str> = text
         .lines()
-        .map(|line| {
-            if is_peer_listener(line) {
-                "listen = [\"/ip4/127.0.0.1/tcp/0\"]"
-            } else {
-                line
-            }
-        })
+        .map(
+            |line| {
+                if is_peer_listener(line) { "listen = [\"/ip4/127.0.0.1/tcp/0\"]" } else { line }
+            },
+        )
         .collect();
     std::fs::write(&file, text.join("\n")).unwrap();
 }
@@ -141,10 +135,8 @@ impl Node {
         let mut lines = BufReader::new(child.stderr.take().unwrap()).lines();
         let mut log_so_far = String::new();
         let (api, metrics, started) = loop {
-            let line = lines
-                .next()
-                .unwrap_or_else(|| panic!("the node ended: {log_so_far}"))
-                .unwrap();
+            let line =
+                lines.next().unwrap_or_else(|| panic!("the node ended: {log_so_far}")).unwrap();
             let value: serde_json::Value = serde_json::from_str(&line).unwrap_or_default();
             if let (Some(api), Some(metrics)) = (value["api"].as_str(), value["metrics"].as_str()) {
                 break (api.to_owned(), metrics.to_owned(), value);
@@ -153,13 +145,7 @@ impl Node {
         };
         // Keep reading the log, so that the pipe does not fill up.
         std::thread::spawn(move || lines.for_each(drop));
-        Self {
-            dir,
-            child,
-            api,
-            metrics,
-            started,
-        }
+        Self { dir, child, api, metrics, started }
     }
 
     /// Runs a client command against the node.

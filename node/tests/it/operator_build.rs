@@ -32,11 +32,7 @@ fn only_the_byzantine_feature_includes_profiles() {
         overlap = end.min(64);
         buffer.copy_within(end - overlap..end, 0);
     }
-    assert_eq!(
-        found,
-        [HAS_BYZANTINE_FEATURE; PROFILE_NAMES.len()],
-        "{PROFILE_NAMES:?}"
-    );
+    assert_eq!(found, [HAS_BYZANTINE_FEATURE; PROFILE_NAMES.len()], "{PROFILE_NAMES:?}");
 }
 
 #[test]
@@ -45,10 +41,7 @@ fn version_lists_the_byzantine_feature() {
     let output = run(dir.path(), &["--version", "--output", "json"]);
     let document: Value = serde_json::from_str(&stdout(&output)).unwrap();
     let features = document["features"].as_array().unwrap();
-    assert_eq!(
-        features.iter().any(|name| name == "byzantine"),
-        HAS_BYZANTINE_FEATURE
-    );
+    assert_eq!(features.iter().any(|name| name == "byzantine"), HAS_BYZANTINE_FEATURE);
 }
 
 #[test]

@@ -89,10 +89,7 @@ fn checked_page(node: &Node, path: &str, status: u16, ids: &str) -> String {
 pub(crate) fn assert_all_pages_are_complete(node: &Node) {
     for row in rows() {
         let is_listed = ELEMENT_IDS.iter().any(|(path, _)| *path == row.path);
-        assert!(
-            !row.is_page || row.path.contains("{}") || is_listed,
-            "{row:?}"
-        );
+        assert!(!row.is_page || row.path.contains("{}") || is_listed, "{row:?}");
     }
     for (path, ids) in ELEMENT_IDS {
         checked_page(node, path, 200, ids);
@@ -100,12 +97,7 @@ pub(crate) fn assert_all_pages_are_complete(node: &Node) {
     for (kind, ids) in [("validators", "state uptime"), ("jobs", "timeline escrow")] {
         let list = node.json(&format!("/v1/{kind}"));
         for row in list[kind].as_array().unwrap().iter().take(1) {
-            checked_page(
-                node,
-                &format!("/{kind}/{}", row["id"].as_str().unwrap()),
-                200,
-                ids,
-            );
+            checked_page(node, &format!("/{kind}/{}", row["id"].as_str().unwrap()), 200, ids);
         }
     }
 }
@@ -118,10 +110,8 @@ fn upload_model(signer: &Signer) -> String {
         ..manifests::model(HOSTILE, ModelKind::Probe, FileDigest::of(file))
     };
     let chunk = format!("/v1/blobs/{}", sha256(file));
-    let uploads = [
-        ("PUT", chunk.as_str(), file.to_vec()),
-        ("POST", "/v1/blobs/manifests", encode(&model)),
-    ];
+    let uploads =
+        [("PUT", chunk.as_str(), file.to_vec()), ("POST", "/v1/blobs/manifests", encode(&model))];
     for (method, target, body) in uploads {
         let (status, text) = signer.request(method, target, &body);
         assert!([200, 201].contains(&status), "{text}");
@@ -135,16 +125,8 @@ fn register_validator(node: &Node) {
     let (operator, chain) = node.account("client-1");
     let keys = NodeKeys::make(KeySource::Dev(7), "hostile", operator).unwrap();
     let (vrf, signer) = (keys.vrf(), keys.operator.public());
-    let host = HostKeys {
-        consensus: &keys.consensus,
-        session: &keys.session,
-        vrf: &vrf,
-    };
-    let registrant = Registrant {
-        chain,
-        operator: signer.address(),
-        nonce: 0,
-    };
+    let host = HostKeys { consensus: &keys.consensus, session: &keys.session, vrf: &vrf };
+    let registrant = Registrant { chain, operator: signer.address(), nonce: 0 };
     let peer_id = PEER_ID.to_owned();
     let body = registrant.register(HOSTILE.to_owned(), peer_id, Amount::pal(200), host);
     let height = node.json("/v1/status")["height"].as_u64().unwrap();
@@ -183,9 +165,7 @@ fn untrusted_names_are_escaped() {
     for query in ["%3CIMG+src", PEER_ID] {
         let (status, text) = browser_get(node, &format!("/search?q={query}"));
         assert_eq!(status, 303, "{text}");
-        let target = text
-            .lines()
-            .find_map(|line| line.strip_prefix("location: "));
+        let target = text.lines().find_map(|line| line.strip_prefix("location: "));
         assert!(checked_page(node, target.unwrap(), 200, "uptime").contains(ESCAPED));
     }
 }
@@ -217,10 +197,7 @@ fn browsers_get_errors_as_html() {
 #[test]
 fn pages_are_complete_and_assets_are_cacheable() {
     let node = Node::shared();
-    poll(TIMEOUT, || {
-        (node.get("/v1/blocks/1").0 == 200).then_some(())
-    })
-    .expect("a block");
+    poll(TIMEOUT, || (node.get("/v1/blocks/1").0 == 200).then_some(())).expect("a block");
     assert_all_pages_are_complete(&node);
     let text = checked_page(&node, "/", 200, "");
     let files = text.split("\"/assets/").skip(1);
@@ -228,9 +205,6 @@ fn pages_are_complete_and_assets_are_cacheable() {
     assert_eq!(files.len(), 2);
     for file in files {
         let (status, text) = browser_get(&node, &format!("/assets/{file}"));
-        assert!(
-            status == 200 && text.contains("immutable"),
-            "{file}: {text}"
-        );
+        assert!(status == 200 && text.contains("immutable"), "{file}: {text}");
     }
 }

@@ -37,9 +37,7 @@ impl Objects {
             _ => return vec![("0".repeat(64), false)],
         };
         let objects = objects.iter();
-        objects
-            .map(|(owner, id)| (id.clone(), *owner == caller))
-            .collect()
+        objects.map(|(owner, id)| (id.clone(), *owner == caller)).collect()
     }
 }
 
@@ -63,9 +61,7 @@ pub(crate) fn create_objects(
     let jobs = [(client.name, client_key), ("another client", other)];
     Objects {
         blobs: blobs.to_vec(),
-        jobs: jobs
-            .map(|(owner, key)| (owner, submit_job(node, key, &model, &input)))
-            .to_vec(),
+        jobs: jobs.map(|(owner, key)| (owner, submit_job(node, key, &model, &input))).to_vec(),
     }
 }
 

@@ -33,12 +33,7 @@ impl Signer {
     /// As [`Self::at`], for any node.
     pub(crate) fn of(node: Arc<Node>, source: &'static str, account: &str) -> Self {
         let (key, chain) = node.account(account);
-        Self {
-            node,
-            key,
-            chain,
-            source,
-        }
+        Self { node, key, chain, source }
     }
 
     /// Signs and sends a request.
@@ -56,8 +51,7 @@ impl Signer {
         tamper: impl Fn(String) -> String,
     ) -> (u16, String) {
         let request = self.head(signing, body) + std::str::from_utf8(body).unwrap();
-        self.node
-            .send_raw_from(self.source, tamper(request).as_bytes())
+        self.node.send_raw_from(self.source, tamper(request).as_bytes())
     }
 
     /// The request line and the headers of a signed request.
@@ -79,11 +73,7 @@ impl Signer {
 
     /// The signature parameters for uploading `body` as a blob.
     fn signing(&self, body: &[u8]) -> Signing {
-        Signing::new(
-            "PUT",
-            &self.node.api,
-            &format!("/v1/blobs/{}", sha256(body)),
-        )
+        Signing::new("PUT", &self.node.api, &format!("/v1/blobs/{}", sha256(body)))
     }
 }
 
@@ -107,21 +97,9 @@ fn changed_and_repeated_requests_are_rejected() {
         ("created=1", "created=2", "auth.expired"),
         (";expires", "; expires", "auth.form"),
         ("keyid=", "alg=\"x\";keyid=", "auth.form"),
-        (
-            "\"@method\" \"@authority\"",
-            "\"@authority\" \"@method\"",
-            "auth.form",
-        ),
-        (
-            "signature-input: pal=",
-            "signature-input: pal=(), pal=",
-            "auth.form",
-        ),
-        (
-            "signature: ",
-            "signature: pal=:AA==:\r\nsignature: ",
-            "auth.form",
-        ),
+        ("\"@method\" \"@authority\"", "\"@authority\" \"@method\"", "auth.form"),
+        ("signature-input: pal=", "signature-input: pal=(), pal=", "auth.form"),
+        ("signature: ", "signature: pal=:AA==:\r\nsignature: ", "auth.form"),
     ];
     for (from, to, code) in changes {
         let response = signer.send_with(&signer.signing(b"chunk"), b"chunk", |text| {
@@ -136,34 +114,14 @@ fn changed_and_repeated_requests_are_rejected() {
 fn signature_times_and_keys_are_checked() {
     let signer = Signer::new("client-0");
     let now = clock::wall().0 / 1_000;
-    for (created, expires) in [
-        (now - 3_600, now + 30),
-        (now, now + 61),
-        (now + 60, now + 90),
-    ] {
-        let wrong = Signing {
-            created,
-            expires,
-            ..signer.signing(b"chunk")
-        };
-        assert_error(
-            signer.send_with(&wrong, b"chunk", |text| text),
-            401,
-            "auth.expired",
-            "times",
-        );
+    for (created, expires) in [(now - 3_600, now + 30), (now, now + 61), (now + 60, now + 90)] {
+        let wrong = Signing { created, expires, ..signer.signing(b"chunk") };
+        assert_error(signer.send_with(&wrong, b"chunk", |text| text), 401, "auth.expired", "times");
     }
-    let stranger = Signer {
-        key: SecretKey::from_bytes(&[77; 32]).unwrap(),
-        ..Signer::new("client-0")
-    };
+    let stranger =
+        Signer { key: SecretKey::from_bytes(&[77; 32]).unwrap(), ..Signer::new("client-0") };
     let response = stranger.send_with(&stranger.signing(b"chunk"), b"chunk", |text| text);
-    assert_error(
-        response,
-        403,
-        "auth.role",
-        "a key that the chain does not know",
-    );
+    assert_error(response, 403, "auth.role", "a key that the chain does not know");
 }
 
 #[test]
@@ -185,10 +143,7 @@ fn only_one_concurrent_copy_is_accepted() {
 fn private_blobs_are_reported_missing() {
     let (owner, other) = (Signer::new("client-2"), Signer::new("client-3"));
     let body = b"a private input";
-    assert_eq!(
-        owner.send_with(&owner.signing(body), body, |text| text).0,
-        201
-    );
+    assert_eq!(owner.send_with(&owner.signing(body), body, |text| text).0, 201);
     let stored = format!("/v1/blobs/{}", sha256(body));
     let absent = format!("/v1/blobs/{}", sha256(b"absent"));
     assert_eq!(owner.request("GET", &stored, b"").0, 200);
@@ -231,11 +186,7 @@ fn repeated_failures_keep_their_error() {
     let signer = Signer::at("127.3.0.3", "client-1");
     let late = clock::wall().0 / 1_000 - 3_600;
     for _ in 0..100 {
-        let wrong = Signing {
-            created: late,
-            expires: late + 30,
-            ..signer.signing(b"late")
-        };
+        let wrong = Signing { created: late, expires: late + 30, ..signer.signing(b"late") };
         let response = signer.send_with(&wrong, b"late", |text| text);
         assert_error(response, 401, "auth.expired", "repeated request");
     }

@@ -58,9 +58,7 @@ fn expected_outcome(table: &[Row], observed: &Observation) -> Outcome {
         return Outcome::NoRoute;
     };
     let has_role = row.is_for("Anyone") || observed.roles.iter().any(|role| row.is_for(role));
-    let sees_all = ["Auditor", "Operator"]
-        .iter()
-        .any(|role| observed.roles.contains(role));
+    let sees_all = ["Auditor", "Operator"].iter().any(|role| observed.roles.contains(role));
     if has_role && (row.scope != "Own" || observed.is_own || sees_all) {
         Outcome::Allowed
     } else {
@@ -72,9 +70,7 @@ fn mismatches(table: &[Row], observations: &[Observation]) -> Vec<String> {
     let wrong = observations
         .iter()
         .filter(|observed| expected_outcome(table, observed) != observed.outcome);
-    wrong
-        .map(|observed| format!("{}: {:?}", observed.description, observed.outcome))
-        .collect()
+    wrong.map(|observed| format!("{}: {:?}", observed.description, observed.outcome)).collect()
 }
 
 /// Sends a request for each route and each object.
@@ -101,11 +97,7 @@ fn request_every_route(
                 method: row.method,
                 path: row.path.clone(),
                 listener,
-                roles: if row.method == "GET" {
-                    caller.read_roles
-                } else {
-                    caller.write_roles
-                },
+                roles: if row.method == "GET" { caller.read_roles } else { caller.write_roles },
                 is_own,
             });
         }
@@ -139,13 +131,7 @@ fn mutated_tables(table: &[Row]) -> Vec<(String, Vec<Row>)> {
         }
         if row.scope == "Own" {
             let scope = "All".to_owned();
-            add(
-                "for all objects",
-                Some(Row {
-                    scope,
-                    ..row.clone()
-                }),
-            );
+            add("for all objects", Some(Row { scope, ..row.clone() }));
         }
     }
     wrong
@@ -168,13 +154,7 @@ fn administrators<'a>(auditor: &'a SecretKey, operator: &'a SecretKey) -> [Calle
     let (auditor_cert, operator_cert) = (Some("auditor"), Some("operator"));
     [
         Caller::OPERATOR,
-        caller(
-            "auditor's certificate",
-            auditor_cert,
-            None,
-            auditor_role,
-            no_roles,
-        ),
+        caller("auditor's certificate", auditor_cert, None, auditor_role, no_roles),
         caller(
             "auditor's certificate, operator's key",
             auditor_cert,
@@ -182,13 +162,7 @@ fn administrators<'a>(auditor: &'a SecretKey, operator: &'a SecretKey) -> [Calle
             auditor_role,
             no_roles,
         ),
-        caller(
-            "operator's certificate",
-            operator_cert,
-            None,
-            operator_role,
-            no_roles,
-        ),
+        caller("operator's certificate", operator_cert, None, operator_role, no_roles),
         caller(
             "operator's certificate, auditor's key",
             operator_cert,
@@ -211,10 +185,7 @@ fn every_route_is_for_the_roles_in_its_row() {
     let new_key = |byte: u8| SecretKey::from_bytes(&[byte; 32]).unwrap();
     let (auditor, operator) = (new_key(88), new_key(99));
     let node = SecureNode::start(&auditor, &operator);
-    let (client, other) = (
-        node.node.account("client-0").0,
-        node.node.account("client-1").0,
-    );
+    let (client, other) = (node.node.account("client-0").0, node.node.account("client-1").0);
     let keys = NodeKeys::make(KeySource::Dev(SEED), "alice", new_key(1)).unwrap();
     let public = [
         Caller::public("anonymous", None, &[]),
@@ -223,10 +194,7 @@ fn every_route_is_for_the_roles_in_its_row() {
         Caller::public("the auditor", Some(&auditor), &["Auditor"]),
     ];
     let objects = create_objects(&node, &public[1], &public[2], &other);
-    let metrics = public.map(|caller| Caller {
-        listener: "Metrics",
-        ..caller
-    });
+    let metrics = public.map(|caller| Caller { listener: "Metrics", ..caller });
     let admin = administrators(&auditor, &operator);
 
     let table = rows();
@@ -235,12 +203,7 @@ fn every_route_is_for_the_roles_in_its_row() {
         callers.flat_map(|caller| request_every_route(&node, &table, caller, &objects));
     let observations: Vec<Observation> = observations.collect();
     let found = mismatches(&table, &observations);
-    assert!(
-        found.is_empty(),
-        "{} mismatches:\n{}",
-        found.len(),
-        found.join("\n")
-    );
+    assert!(found.is_empty(), "{} mismatches:\n{}", found.len(), found.join("\n"));
     for (description, wrong) in mutated_tables(&table) {
         assert!(
             !mismatches(&wrong, &observations).is_empty(),

@@ -27,11 +27,7 @@ fn exit_code_of_the_program_is_returned() {
     let output = sandboxed(dir.path(), &["--", PALISADE_BIN, "explain", "no.such.code"]);
     let unsandboxed = run(dir.path(), &["explain", "no.such.code"]);
     assert_ne!(unsandboxed.status.code(), Some(0));
-    assert_eq!(
-        output.status.code(),
-        unsandboxed.status.code(),
-        "{output:?}"
-    );
+    assert_eq!(output.status.code(), unsandboxed.status.code(), "{output:?}");
     assert_eq!(output.stderr, unsandboxed.stderr);
 }
 
@@ -75,23 +71,11 @@ fn unusable_programs_are_rejected_with_a_reason() {
         ("/etc/hostname", "not an ELF"),
         ("/tmp", "not a regular file"),
     ] {
-        let problem = assert_fails(
-            &sandboxed(dir.path(), &["--", program]),
-            "sandbox.program",
-            2,
-        );
+        let problem = assert_fails(&sandboxed(dir.path(), &["--", program]), "sandbox.program", 2);
         assert_contains(&problem, "detail", expected_detail);
     }
-    assert_fails(
-        &sandboxed(dir.path(), &["--", "/no/such"]),
-        "sandbox.missing",
-        3,
-    );
-    assert_fails(
-        &sandboxed(dir.path(), &["--", "no-such-tool"]),
-        "sandbox.missing",
-        3,
-    );
+    assert_fails(&sandboxed(dir.path(), &["--", "/no/such"]), "sandbox.missing", 3);
+    assert_fails(&sandboxed(dir.path(), &["--", "no-such-tool"]), "sandbox.missing", 3);
 }
 
 #[test]
@@ -103,17 +87,11 @@ fn invalid_options_are_rejected() {
         ("--limit", "memory=9GiB", "memory_bytes is"),
         ("--env", "LD_PRELOAD=x", "allow-list"),
     ] {
-        let output = sandboxed(
-            dir.path(),
-            &[option, value, "--", PALISADE_BIN, "--version"],
-        );
+        let output = sandboxed(dir.path(), &[option, value, "--", PALISADE_BIN, "--version"]);
         let problem = assert_fails(&output, "sandbox.spec", 2);
         assert_contains(&problem, "detail", expected_detail);
     }
-    let output = sandboxed(
-        dir.path(),
-        &["--input", "/no/such", "--", PALISADE_BIN, "--version"],
-    );
+    let output = sandboxed(dir.path(), &["--input", "/no/such", "--", PALISADE_BIN, "--version"]);
     assert_fails(&output, "sandbox.file", 2);
 }
 

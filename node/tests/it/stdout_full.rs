@@ -7,11 +7,7 @@ use crate::{assert_contains, palisade, problem};
 
 /// `/dev/full`, on which every write fails with "No space left on device".
 fn full_device() -> Stdio {
-    OpenOptions::new()
-        .write(true)
-        .open("/dev/full")
-        .unwrap()
-        .into()
+    OpenOptions::new().write(true).open("/dev/full").unwrap().into()
 }
 
 /// A pipe whose reader is gone.
@@ -41,10 +37,7 @@ fn full_stdout_is_an_error() {
         assert_eq!(problem["code"], "storage.failed", "{args}: {problem}");
         assert_eq!(output.status.code(), Some(76), "{args}: {problem}");
         let detail = problem["detail"].as_str().unwrap();
-        assert!(
-            detail.contains("stdout: No space left on device"),
-            "{args}: {problem}"
-        );
+        assert!(detail.contains("stdout: No space left on device"), "{args}: {problem}");
         drop(std::fs::remove_dir_all(dir.path().join("net")));
         let output = run(args, closed_pipe());
         assert_eq!(output.status.code(), Some(0), "{args}: {output:?}");

@@ -63,33 +63,17 @@ fn full_disk_is_reported_and_recoverable() {
         return;
     };
     let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
-    let lines: Vec<(&str, &str)> = stdout
-        .lines()
-        .filter_map(|line| line.split_once(' '))
-        .collect();
+    let lines: Vec<(&str, &str)> = stdout.lines().filter_map(|line| line.split_once(' ')).collect();
     let [no_space_for_home, no_space_for_node, fresh, assertion, down] = lines.as_slice() else {
         panic!("{stdout} {}", String::from_utf8_lossy(&output.stderr));
     };
     for (size, (exit, line)) in SIZES.iter().zip([no_space_for_home, no_space_for_node]) {
         let problem: Value = serde_json::from_str(line).unwrap_or_default();
-        assert_eq!(
-            (*exit, problem["code"].as_str()),
-            ("4", Some("testnet.unavailable")),
-            "{line}"
-        );
+        assert_eq!((*exit, problem["code"].as_str()), ("4", Some("testnet.unavailable")), "{line}");
         let detail = problem["detail"].as_str().unwrap_or_default();
-        assert!(
-            detail.contains("palisade-testnet/small"),
-            "{size}: {detail}"
-        );
-        assert!(
-            detail.to_lowercase().contains("no space"),
-            "{size}: {detail}"
-        );
-        assert!(
-            problem["hint"].as_str().unwrap().contains("--fresh"),
-            "{size}: {problem}"
-        );
+        assert!(detail.contains("palisade-testnet/small"), "{size}: {detail}");
+        assert!(detail.to_lowercase().contains("no space"), "{size}: {detail}");
+        assert!(problem["hint"].as_str().unwrap().contains("--fresh"), "{size}: {problem}");
     }
     for (exit, line) in [fresh, assertion, down] {
         assert_eq!(*exit, "0", "{line}");

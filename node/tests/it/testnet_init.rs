@@ -23,11 +23,7 @@ fn testnet_with_a_client_is_created_once() {
     assert!(is_owner_only(&client.join("password")));
     let accounts = std::fs::read_to_string(dir.path().join("net/accounts.json")).unwrap();
     let accounts: serde_json::Value = serde_json::from_str(&accounts).unwrap();
-    assert_eq!(
-        accounts["accounts"],
-        serde_json::json!([]),
-        "a random key was published"
-    );
+    assert_eq!(accounts["accounts"], serde_json::json!([]), "a random key was published");
     // The client is funded in the genesis that every home has.
     let key = run_line(&client, "--home . --output json keys list");
     let key: serde_json::Value = serde_json::from_str(&stdout(&key)).unwrap();
@@ -40,10 +36,7 @@ fn testnet_with_a_client_is_created_once() {
     let again = run_line(dir.path(), &line);
     assert_eq!(again.status.code(), Some(0));
     assert!(stdout(&again).contains("already"), "{}", stdout(&again));
-    assert_eq!(
-        std::fs::read_to_string(client.join("genesis.toml")).unwrap(),
-        genesis
-    );
+    assert_eq!(std::fs::read_to_string(client.join("genesis.toml")).unwrap(), genesis);
 }
 
 #[test]
@@ -84,12 +77,7 @@ fn invalid_addresses_are_rejected() {
             r#"["10.77.3.11:8645", "127.0.0.1:8645", "localhost:8645"]"#,
         );
     let output = command.output().unwrap();
-    assert_eq!(
-        output.status.code(),
-        Some(0),
-        "{}",
-        String::from_utf8_lossy(&output.stderr)
-    );
+    assert_eq!(output.status.code(), Some(0), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
 /// Goal: invalid manifests and amounts are reported as configuration errors, with the line at
@@ -99,10 +87,7 @@ fn invalid_manifests_and_funds_are_rejected() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("net.toml"), [0xff, 0xfe, 0x00]).unwrap();
     let up = |extra_args: [&str; 2]| {
-        let args: Vec<&str> = ["testnet", "up", "--detach"]
-            .into_iter()
-            .chain(extra_args)
-            .collect();
+        let args: Vec<&str> = ["testnet", "up", "--detach"].into_iter().chain(extra_args).collect();
         assert_fails(&run(dir.path(), &args), "testnet.config", 78)
     };
     let problem = up(["-f", "net.toml"]);

@@ -30,11 +30,8 @@ fn make_work_dir(dir: &Path) -> PathBuf {
         std::fs::create_dir_all(dir).unwrap();
     }
     std::fs::write(victim.join("precious"), "kept").unwrap();
-    std::fs::write(
-        work.join("net.toml"),
-        "chain_name = \"palisade-local-1\"\n[node.alice]\n",
-    )
-    .unwrap();
+    std::fs::write(work.join("net.toml"), "chain_name = \"palisade-local-1\"\n[node.alice]\n")
+        .unwrap();
     work
 }
 
@@ -64,10 +61,7 @@ fn testnet_commands_reject_paths_as_names() {
             let args = [&["testnet"], command, &["--name", name]].concat();
             let problem = assert_fails(&run(&work, &args), "testnet.config", 78);
             let (detail, hint) = (&problem["detail"], problem["hint"].as_str().unwrap());
-            assert!(
-                detail.as_str().unwrap().contains("--name"),
-                "{args:?}: {detail}"
-            );
+            assert!(detail.as_str().unwrap().contains("--name"), "{args:?}: {detail}");
             let rule = "1 to 64 characters of a-z, A-Z, 0-9, - and _";
             assert!(hint.contains(rule), "{hint}");
         }

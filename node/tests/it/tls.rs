@@ -108,9 +108,8 @@ fn invalid_certificate_stops_the_node_gracefully() {
     command.args(["--home", "net/nodes/alice", "node", "run"]);
     assert!(!command.envs(TLS_ENV).output().unwrap().status.success());
     let segments = std::fs::read_dir(home.join("data/audit")).unwrap();
-    let log: Vec<u8> = segments
-        .flat_map(|segment| std::fs::read(segment.unwrap().path()).unwrap())
-        .collect();
+    let log: Vec<u8> =
+        segments.flat_map(|segment| std::fs::read(segment.unwrap().path()).unwrap()).collect();
     assert!(String::from_utf8_lossy(&log).contains("stop"));
 }
 
@@ -118,10 +117,7 @@ fn invalid_certificate_stops_the_node_gracefully() {
 fn api_accepts_only_tls_1_3() {
     let node = start_with_tls();
     let ca_args = ["--ca", "net/nodes/alice/tls/ca.pem"];
-    let model = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/../examples/digits/digits.onnx"
-    );
+    let model = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/digits/digits.onnx");
     // An upload also tests request signatures over TLS, which cover the host name.
     let put = client(&node, &[&ca_args[..], &["model", "put", model]].concat());
     assert_eq!(put.status.code(), Some(0), "{put:?}");
@@ -135,11 +131,7 @@ fn api_accepts_only_tls_1_3() {
     let mut response = [0; 7];
     stream.read_exact(&mut response).unwrap();
     // RFC 8446, section 6: an alert record (21) of level fatal (2) with protocol_version (70).
-    assert_eq!(
-        (response[0], response[5], response[6]),
-        (21, 2, 70),
-        "{response:?}"
-    );
+    assert_eq!((response[0], response[5], response[6]), (21, 2, 70), "{response:?}");
 }
 
 /// The `ClientHello` record of a client that supports only TLS 1.2 (RFC 5246, section 7.4.1.2).
@@ -150,9 +142,7 @@ fn tls_1_2_client_hello() -> Vec<u8> {
     // No session, ECDHE with AES-128-GCM, no compression.
     hello.extend([0, 0, 4, 0xc0, 0x2b, 0xc0, 0x2f, 1, 0]);
     // P-256, uncompressed points, ECDSA with SHA-256.
-    let extensions = [
-        0, 10, 0, 4, 0, 2, 0, 23, 0, 11, 0, 2, 1, 0, 0, 13, 0, 4, 0, 2, 4, 3,
-    ];
+    let extensions = [0, 10, 0, 4, 0, 2, 0, 23, 0, 11, 0, 2, 1, 0, 0, 13, 0, 4, 0, 2, 4, 3];
     hello.extend([0, extensions.len().try_into().unwrap()]);
     hello.extend(extensions);
     let length: u8 = hello.len().try_into().unwrap();
@@ -166,34 +156,17 @@ fn tls_1_2_client_hello() -> Vec<u8> {
 fn certificate_is_reloaded_without_restart() {
     let node = start_with_tls();
     let dir = node.dir.path();
-    let status = || {
-        run(dir, &["--home", "net/nodes/alice", "status"])
-            .status
-            .code()
-    };
-    assert_eq!(
-        status(),
-        Some(0),
-        "commands trust the certificate authority of their home"
-    );
+    let status = || run(dir, &["--home", "net/nodes/alice", "status"]).status.code();
+    assert_eq!(status(), Some(0), "commands trust the certificate authority of their home");
     assert_eq!(certs(dir, "rotate").status.code(), Some(0));
 
     // After changing the authority, clients trust only the new certificate.
     std::fs::remove_dir_all(home(dir).join("tls")).unwrap();
     assert_eq!(certs(dir, "init").status.code(), Some(0));
-    assert_eq!(
-        status(),
-        Some(4),
-        "the node still serves the old certificate"
-    );
+    assert_eq!(status(), Some(4), "the node still serves the old certificate");
     node.signal(Signal::SIGHUP);
-    let reloaded = poll(Duration::from_secs(60), || {
-        (status() == Some(0)).then_some(())
-    });
-    assert!(
-        reloaded.is_some(),
-        "the node never served the new certificate"
-    );
+    let reloaded = poll(Duration::from_secs(60), || (status() == Some(0)).then_some(()));
+    assert!(reloaded.is_some(), "the node never served the new certificate");
     assert_eq!(node.stop(), Some(0));
 }
 
@@ -206,12 +179,7 @@ fn silent_connections_do_not_block_others() {
     for address in ["127.0.0.9", "127.0.0.10", "127.0.0.11", "127.0.0.12"] {
         silent.extend((0..150).map(|_| node.connect(address)));
         let output = client(&node, &ca_args);
-        assert_eq!(
-            output.status.code(),
-            Some(0),
-            "{} silent: {output:?}",
-            silent.len()
-        );
+        assert_eq!(output.status.code(), Some(0), "{} silent: {output:?}", silent.len());
     }
 }
 

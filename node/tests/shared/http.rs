@@ -12,13 +12,8 @@ const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Connects from the local IP address `source` to `target`, which is `ip:port`.
 pub(crate) fn connect_from(source: &str, target: &str) -> TcpStream {
-    let socket = socket(
-        AddressFamily::Inet,
-        SockType::Stream,
-        SockFlag::SOCK_CLOEXEC,
-        None,
-    )
-    .unwrap();
+    let socket =
+        socket(AddressFamily::Inet, SockType::Stream, SockFlag::SOCK_CLOEXEC, None).unwrap();
     let socket_address = |text: &str| SockaddrIn::from(text.parse::<SocketAddrV4>().unwrap());
     bind(socket.as_raw_fd(), &socket_address(&format!("{source}:0"))).unwrap();
     connect(socket.as_raw_fd(), &socket_address(target)).unwrap();
@@ -42,11 +37,7 @@ pub(crate) fn http_exchange(mut stream: impl Read + Write, request: &[u8]) -> (u
         }
     }
     let text = String::from_utf8_lossy(&response).into_owned();
-    let status = text
-        .split(' ')
-        .nth(1)
-        .and_then(|code| code.parse().ok())
-        .unwrap_or(0);
+    let status = text.split(' ').nth(1).and_then(|code| code.parse().ok()).unwrap_or(0);
     (status, text)
 }
 
@@ -60,9 +51,7 @@ fn is_complete(response: &[u8]) -> bool {
     if text.contains("content-type: text/event-stream") {
         return true;
     }
-    let mut lengths = text
-        .lines()
-        .filter_map(|line| line.strip_prefix("content-length:"));
+    let mut lengths = text.lines().filter_map(|line| line.strip_prefix("content-length:"));
     let length = lengths.next().and_then(|text| text.trim().parse().ok());
     length.is_some_and(|length: usize| response.len() >= head + 4 + length)
 }

@@ -14,11 +14,7 @@ pub(crate) fn model(name: &str, kind: ModelKind, file: FileDigest) -> ModelManif
         name: name.to_owned(),
         licence: "Apache-2.0".to_owned(),
         file,
-        inputs: vec![InputSpec {
-            name: "x".to_owned(),
-            dtype: Dtype::U8,
-            dims: Vec::new(),
-        }],
+        inputs: vec![InputSpec { name: "x".to_owned(), dtype: Dtype::U8, dims: Vec::new() }],
         outputs: vec![OutputSpec {
             name: "none".to_owned(),
             dtype: Some(Dtype::U8),

@@ -4,10 +4,8 @@
 pub(crate) fn metric(url: &str, name: &str, labels: &[(&str, &str)]) -> f64 {
     let mut response = ureq::get(url).call().unwrap();
     let page = response.body_mut().read_to_string().unwrap();
-    let labels: Vec<String> = labels
-        .iter()
-        .map(|(label, value)| format!("{label}=\"{value}\""))
-        .collect();
+    let labels: Vec<String> =
+        labels.iter().map(|(label, value)| format!("{label}=\"{value}\"")).collect();
     let values = page.lines().filter_map(|line| {
         let (series, value) = line.rsplit_once(' ')?;
         let rest = series.strip_prefix("palisade_")?.strip_prefix(name)?;

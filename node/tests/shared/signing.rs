@@ -55,10 +55,7 @@ impl Signing {
         chain: &ChainId,
         body: &[u8],
     ) -> [(&'static str, String); 3] {
-        let digest = format!(
-            "sha-256=:{}:",
-            BASE64_STANDARD.encode(sha256(body).as_bytes())
-        );
+        let digest = format!("sha-256=:{}:", BASE64_STANDARD.encode(sha256(body).as_bytes()));
         let (path, query) = self.target.split_once('?').unwrap_or((&self.target, ""));
         let params = format!(
             "(\"@method\" \"@authority\" \"@path\" \"@query\" \"content-digest\");created={};expires={};\
@@ -78,10 +75,7 @@ impl Signing {
         [
             ("content-digest", digest),
             ("signature-input", format!("pal={params}")),
-            (
-                "signature",
-                format!("pal=:{}:", BASE64_STANDARD.encode(signature.0)),
-            ),
+            ("signature", format!("pal=:{}:", BASE64_STANDARD.encode(signature.0))),
         ]
     }
 }

@@ -5,14 +5,8 @@ use std::collections::BTreeSet;
 use crate::tree::{Tree, Violation, is_comment, lines, violation};
 
 /// Actors that have their own folder in `actors/src`.
-const ACTOR_FOLDERS: [&str; 6] = [
-    "staking",
-    "escrow",
-    "jobs",
-    "execution",
-    "evidence",
-    "blob_fetch",
-];
+const ACTOR_FOLDERS: [&str; 6] =
+    ["staking", "escrow", "jobs", "execution", "evidence", "blob_fetch"];
 /// Files that each of these folders must contain.
 const REQUIRED_FILES: [&str; 4] = ["actor.rs", "workflow.rs", "effects.rs", "tests.rs"];
 
@@ -36,11 +30,7 @@ pub(crate) fn actix_only_in_actors_and_node(tree: &Tree) -> Vec<Violation> {
                 line.starts_with("actix")
             };
             if uses_actix {
-                found.push(violation(
-                    path,
-                    number,
-                    "only actors/ and node/ may use actix",
-                ));
+                found.push(violation(path, number, "only actors/ and node/ may use actix"));
             }
         }
     }
@@ -59,11 +49,7 @@ pub(crate) fn sends_only_in_mailbox(tree: &Tree) -> Vec<Violation> {
         for (number, line) in lines(text) {
             if !is_comment(line) && (line.contains(".do_send(") || line.contains(".notify_later("))
             {
-                found.push(violation(
-                    path,
-                    number,
-                    "use mailbox::Outbox: this ignores capacity",
-                ));
+                found.push(violation(path, number, "use mailbox::Outbox: this ignores capacity"));
             }
         }
     }
@@ -72,21 +58,10 @@ pub(crate) fn sends_only_in_mailbox(tree: &Tree) -> Vec<Violation> {
 
 /// A `workflow.rs` holds an actor's decision logic, which must be deterministic and free of I/O.
 pub(crate) fn workflows_are_pure(tree: &Tree) -> Vec<Violation> {
-    let banned = [
-        "actix",
-        "tokio",
-        "std::time",
-        "HashMap",
-        "HashSet",
-        ".sum(",
-        "async fn",
-        "std::fs",
-    ];
+    let banned =
+        ["actix", "tokio", "std::time", "HashMap", "HashSet", ".sum(", "async fn", "std::fs"];
     let mut found = Vec::new();
-    for (path, text) in tree
-        .rust()
-        .filter(|(path, _)| path.ends_with("/workflow.rs"))
-    {
+    for (path, text) in tree.rust().filter(|(path, _)| path.ends_with("/workflow.rs")) {
         for (number, line) in lines(text) {
             for word in banned {
                 if !is_comment(line) && line.contains(word) {
@@ -107,11 +82,7 @@ pub(crate) fn folders_have_required_files(tree: &Tree) -> Vec<Violation> {
         for file in REQUIRED_FILES {
             let path = format!("actors/src/{folder}/{file}");
             if !paths.contains(path.as_str()) {
-                found.push(violation(
-                    &path,
-                    0,
-                    "this file is missing from the actor's folder",
-                ));
+                found.push(violation(&path, 0, "this file is missing from the actor's folder"));
             }
         }
     }

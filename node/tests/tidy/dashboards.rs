@@ -86,9 +86,7 @@ fn violations(tree: &Tree) -> Vec<Violation> {
 #[test]
 fn dashboards_use_existing_metrics() {
     let tree = Tree::of_repository();
-    let dashboards = tree
-        .files()
-        .filter(|(path, _)| path.starts_with(DASHBOARDS));
+    let dashboards = tree.files().filter(|(path, _)| path.starts_with(DASHBOARDS));
     assert!(dashboards.count() >= 4);
     let found: Vec<String> = violations(&tree).iter().map(ToString::to_string).collect();
     assert!(found.is_empty(), "{}", found.join("\n"));
@@ -100,10 +98,7 @@ fn each_mistake_in_a_dashboard_is_found() {
         {"title": "t", "targets": [{"expr": "rate(palisade_known_seconds_bucket[5m])"}]},
         {"title": "t", "targets": [{"expr": "palisade_unknown"}]}]}"#;
     let tree = Tree::of_files([
-        (
-            "net/src/metrics.rs",
-            "fn f() { g(\"palisade_known_seconds\") }\n",
-        ),
+        ("net/src/metrics.rs", "fn f() { g(\"palisade_known_seconds\") }\n"),
         ("deploy/grafana/dashboards/a.json", dashboard),
         ("deploy/grafana/dashboards/b.json", dashboard),
     ]);

@@ -16,22 +16,9 @@ const ALLOWED: [(&str, &[&str]); 12] = [
     ("sandbox", &[]),
     ("onnx", &[]),
     ("runner", &["protocol", "onnx"]),
-    (
-        "actors",
-        &[
-            "protocol",
-            "ledger",
-            "consensus",
-            "net",
-            "storage",
-            "sandbox",
-        ],
-    ),
+    ("actors", &["protocol", "ledger", "consensus", "net", "storage", "sandbox"]),
     ("testnet", &["protocol", "net", "storage", "actors"]),
-    (
-        "simulator",
-        &["protocol", "ledger", "consensus", "storage", "actors"],
-    ),
+    ("simulator", &["protocol", "ledger", "consensus", "storage", "actors"]),
     (
         "node",
         &[
@@ -86,21 +73,11 @@ fn simulator_features(package: &str) -> Vec<Violation> {
 /// Dependencies between workspace members, without dev and build dependencies.
 fn edges() -> BTreeMap<String, BTreeSet<String>> {
     let output = Command::new(env!("CARGO"))
-        .args([
-            "metadata",
-            "--format-version",
-            "1",
-            "--no-deps",
-            "--offline",
-        ])
+        .args(["metadata", "--format-version", "1", "--no-deps", "--offline"])
         .current_dir(root())
         .output()
         .expect("cargo runs");
-    assert!(
-        output.status.success(),
-        "{}",
-        String::from_utf8_lossy(&output.stderr)
-    );
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let metadata: serde_json::Value = serde_json::from_slice(&output.stdout).expect("JSON");
     let packages = metadata["packages"].as_array().expect("packages");
     let members: BTreeSet<&str> = packages.iter().filter_map(|p| p["name"].as_str()).collect();
@@ -110,13 +87,7 @@ fn edges() -> BTreeMap<String, BTreeSet<String>> {
         let dependencies = package["dependencies"].as_array().expect("dependencies");
         let normal = dependencies.iter().filter(|d| d["kind"].is_null());
         let names = normal.filter_map(|d| d["name"].as_str());
-        edges.insert(
-            name,
-            names
-                .filter(|n| members.contains(n))
-                .map(str::to_owned)
-                .collect(),
-        );
+        edges.insert(name, names.filter(|n| members.contains(n)).map(str::to_owned).collect());
     }
     edges
 }
@@ -140,17 +111,9 @@ fn forbidden_edges(edges: &BTreeMap<String, BTreeSet<String>>) -> Vec<Violation>
 #[test]
 fn forbidden_dependency_is_reported() {
     let mut edges = edges();
-    edges
-        .entry("consensus".into())
-        .or_default()
-        .insert("ledger".into());
+    edges.entry("consensus".into()).or_default().insert("ledger".into());
     let found = forbidden_edges(&edges);
-    assert!(
-        found
-            .iter()
-            .any(|v| v.reason.contains("consensus -> ledger")),
-        "{found:?}"
-    );
+    assert!(found.iter().any(|v| v.reason.contains("consensus -> ledger")), "{found:?}");
 }
 
 #[test]

@@ -3,13 +3,7 @@
 use crate::tree::{Tree, Violation, lines, violation};
 
 /// Module names that are too general.
-const BANNED: [&str; 5] = [
-    "utils.rs",
-    "util.rs",
-    "helpers.rs",
-    "common.rs",
-    "manager.rs",
-];
+const BANNED: [&str; 5] = ["utils.rs", "util.rs", "helpers.rs", "common.rs", "manager.rs"];
 
 pub(crate) fn names_and_unfinished_work(tree: &Tree) -> Vec<Violation> {
     let markers = ["TODO", "FIXME", "XXX"];

@@ -20,9 +20,7 @@ pub(crate) fn between_folders(tree: &Tree) -> Vec<Violation> {
         .filter(|(name, _)| *name != "lib" && !name.ends_with("tests"))
         .collect();
     let names = modules.keys().copied();
-    let imports: Imports<'_> = names
-        .map(|name| (name, imported_modules(name, &modules)))
-        .collect();
+    let imports: Imports<'_> = names.map(|name| (name, imported_modules(name, &modules))).collect();
     let folder = |name: &str| name.split('/').next().map(str::to_owned);
     let mut found = Vec::new();
     for (from, targets) in &imports {
@@ -40,10 +38,8 @@ pub(crate) fn between_folders(tree: &Tree) -> Vec<Violation> {
 fn imported_modules<'a>(name: &str, modules: &Modules<'a>) -> BTreeSet<&'a str> {
     let text = modules[name].split("#[cfg(test)]\nmod ").next();
     let code = text.unwrap_or_default().lines();
-    let code: String = code
-        .filter(|line| !is_comment(line))
-        .flat_map(|line| [line, "\n"])
-        .collect();
+    let code: String =
+        code.filter(|line| !is_comment(line)).flat_map(|line| [line, "\n"]).collect();
     let mut found = BTreeSet::new();
     for statement in code.split(';') {
         let is_path_char = |c: char| c.is_alphanumeric() || c == '_' || c == ':';
@@ -99,10 +95,7 @@ fn reaches(imports: &Imports<'_>, from: &str, to: &str) -> bool {
 fn circular_imports_between_folders_are_reported() {
     let files = [
         ("actors/src/node.rs", "mod build;\nuse build::start;\n"),
-        (
-            "actors/src/node/build.rs",
-            "use crate::jobs::{actor::Jobs, x};\nuse super::Key;\n",
-        ),
+        ("actors/src/node/build.rs", "use crate::jobs::{actor::Jobs, x};\nuse super::Key;\n"),
         ("actors/src/jobs.rs", "mod actor;\nmod x;\nmod y;\n"),
         ("actors/src/jobs/actor.rs", "fn f(_: crate::node::Key) {}\n"),
         ("actors/src/jobs/x.rs", "use super::y::Y;\n"),
@@ -110,9 +103,5 @@ fn circular_imports_between_folders_are_reported() {
     ];
     let found = between_folders(&Tree::of_files(files));
     let paths: Vec<&str> = found.iter().map(|found| found.path.as_str()).collect();
-    assert_eq!(
-        paths,
-        ["actors/src/jobs/actor.rs", "actors/src/node/build.rs"],
-        "{found:?}"
-    );
+    assert_eq!(paths, ["actors/src/jobs/actor.rs", "actors/src/node/build.rs"], "{found:?}");
 }

@@ -34,11 +34,7 @@ pub(crate) fn pure_crates_deny_lints(tree: &Tree) -> Vec<Violation> {
             continue;
         };
         for lint in DENIED_LINTS.iter().filter(|lint| !text.contains(**lint)) {
-            found.push(violation(
-                &root,
-                1,
-                format!("a pure crate must deny {lint}"),
-            ));
+            found.push(violation(&root, 1, format!("a pure crate must deny {lint}")));
         }
     }
     found
@@ -48,9 +44,7 @@ pub(crate) fn pure_crates_deny_lints(tree: &Tree) -> Vec<Violation> {
 pub(crate) fn clippy_files_match(tree: &Tree) -> Vec<Violation> {
     let text = |name: &str| tree.text(&format!("{name}/clippy.toml"));
     let first = text(PURE_CRATES[0]);
-    let differing = PURE_CRATES
-        .iter()
-        .filter(|name| text(name).is_none() || text(name) != first);
+    let differing = PURE_CRATES.iter().filter(|name| text(name).is_none() || text(name) != first);
     differing
         .map(|name| {
             let reason = "the pure crates must have identical clippy.toml files";
@@ -65,9 +59,7 @@ pub(crate) fn unsafe_code(tree: &Tree) -> Vec<Violation> {
     for (path, text) in tree.rust() {
         let is_crate_root = path.ends_with("/src/lib.rs") || path.ends_with("/src/main.rs");
         let package = path.split('/').next();
-        let may_use_unsafe = UNSAFE_FILES
-            .iter()
-            .any(|file| file.split('/').next() == package);
+        let may_use_unsafe = UNSAFE_FILES.iter().any(|file| file.split('/').next() == package);
         if is_crate_root && !may_use_unsafe && !text.contains("#![forbid(unsafe_code)]") {
             found.push(violation(
                 path,
@@ -96,19 +88,11 @@ fn unsafe_block_violations(path: &str, text: &str) -> Vec<Violation> {
             continue;
         }
         if !UNSAFE_FILES.contains(&path) {
-            found.push(violation(
-                path,
-                number,
-                "unsafe code is allowed only in `UNSAFE_FILES`",
-            ));
+            found.push(violation(path, number, "unsafe code is allowed only in `UNSAFE_FILES`"));
         }
         let above = &all_lines[number.saturating_sub(8)..number];
         if !above.iter().any(|line| line.contains("SAFETY:")) {
-            found.push(violation(
-                path,
-                number,
-                "an unsafe block needs a SAFETY comment",
-            ));
+            found.push(violation(path, number, "an unsafe block needs a SAFETY comment"));
         }
     }
     found

@@ -24,46 +24,19 @@ type Check = fn(&Tree) -> Vec<Violation>;
 /// The rules by name. `edges` and `ratchet` are checked separately, because they need the real
 /// repository, and `dashboards` has its own test.
 const RULES: [(&str, Check); 13] = [
-    (
-        "actix stays in actors and node",
-        actors::actix_only_in_actors_and_node,
-    ),
-    (
-        "actix's send family stays in the mailbox",
-        actors::sends_only_in_mailbox,
-    ),
+    ("actix stays in actors and node", actors::actix_only_in_actors_and_node),
+    ("actix's send family stays in the mailbox", actors::sends_only_in_mailbox),
     ("workflows are pure", actors::workflows_are_pure),
-    (
-        "actor folders have their four files",
-        actors::folders_have_required_files,
-    ),
-    (
-        "folders of actors import no circles",
-        import_cycles::between_folders,
-    ),
-    (
-        "pure crates carry the lint block",
-        lints::pure_crates_deny_lints,
-    ),
-    (
-        "clippy files of pure crates are equal",
-        lints::clippy_files_match,
-    ),
+    ("actor folders have their four files", actors::folders_have_required_files),
+    ("folders of actors import no circles", import_cycles::between_folders),
+    ("pure crates carry the lint block", lints::pure_crates_deny_lints),
+    ("clippy files of pure crates are equal", lints::clippy_files_match),
     ("unsafe code is forbidden or explained", lints::unsafe_code),
-    (
-        "files have telling names and nothing is left for later",
-        files::names_and_unfinished_work,
-    ),
+    ("files have telling names and nothing is left for later", files::names_and_unfinished_work),
     ("every promise has its test", promises::controls_name_tests),
     ("links lead somewhere", links::link_targets_exist),
-    (
-        "the README lists every source file",
-        source_map::readme_lists_sources,
-    ),
-    (
-        "every seccomp entry has its reason",
-        promises::syscalls_have_comments,
-    ),
+    ("the README lists every source file", source_map::readme_lists_sources),
+    ("every seccomp entry has its reason", promises::syscalls_have_comments),
 ];
 
 #[test]
@@ -71,28 +44,11 @@ fn the_tree_is_tidy() {
     let tree = Tree::of_repository();
     let mut violations: Vec<String> = Vec::new();
     for (rule, check) in RULES {
-        violations.extend(
-            check(&tree)
-                .iter()
-                .map(|found| format!("{found}   [{rule}]")),
-        );
+        violations.extend(check(&tree).iter().map(|found| format!("{found}   [{rule}]")));
     }
-    violations.extend(
-        edges::check()
-            .iter()
-            .map(|found| format!("{found}   [dependency edges]")),
-    );
-    violations.extend(
-        ratchet::check(&tree)
-            .iter()
-            .map(|found| format!("{found}   [ratchets]")),
-    );
-    assert!(
-        violations.is_empty(),
-        "{} violations:\n{}",
-        violations.len(),
-        violations.join("\n")
-    );
+    violations.extend(edges::check().iter().map(|found| format!("{found}   [dependency edges]")));
+    violations.extend(ratchet::check(&tree).iter().map(|found| format!("{found}   [ratchets]")));
+    assert!(violations.is_empty(), "{} violations:\n{}", violations.len(), violations.join("\n"));
 }
 
 /// Each fixture is the name of a rule, and the path and text of a file that violates only that
@@ -100,31 +56,15 @@ fn the_tree_is_tidy() {
 #[test]
 fn each_fixture_violates_exactly_one_rule() {
     let fixtures: [(&str, &str, &str); 10] = [
-        (
-            "actix stays in actors and node",
-            "net/src/x.rs",
-            "use actix::prelude::*;\n",
-        ),
+        ("actix stays in actors and node", "net/src/x.rs", "use actix::prelude::*;\n"),
         (
             "actix's send family stays in the mailbox",
             "actors/src/jobs/effects.rs",
             "fn f() { addr.do_send(1); }\n",
         ),
-        (
-            "workflows are pure",
-            "actors/src/jobs/workflow.rs",
-            "use std::time::Instant;\n",
-        ),
-        (
-            "pure crates carry the lint block",
-            "ledger/src/lib.rs",
-            "#![forbid(unsafe_code)]\n",
-        ),
-        (
-            "unsafe code is forbidden or explained",
-            "net/src/lib.rs",
-            "//! No attribute.\n",
-        ),
+        ("workflows are pure", "actors/src/jobs/workflow.rs", "use std::time::Instant;\n"),
+        ("pure crates carry the lint block", "ledger/src/lib.rs", "#![forbid(unsafe_code)]\n"),
+        ("unsafe code is forbidden or explained", "net/src/lib.rs", "//! No attribute.\n"),
         (
             "unsafe code is forbidden or explained",
             "sandbox/src/sys.rs",
@@ -160,11 +100,7 @@ fn each_fixture_violates_exactly_one_rule() {
                 continue;
             }
             let found = check(&tree);
-            assert_eq!(
-                !found.is_empty(),
-                rule == expected,
-                "{path} under `{rule}`: {found:?}"
-            );
+            assert_eq!(!found.is_empty(), rule == expected, "{path} under `{rule}`: {found:?}");
         }
     }
 }

@@ -15,12 +15,7 @@ pub(crate) fn controls_name_tests(tree: &Tree) -> Vec<Violation> {
     let mut found = Vec::new();
     for (number, line) in lines(text).filter(|(_, line)| line.starts_with('|')) {
         // Every second piece between backticks is a code span.
-        for name in line
-            .split('`')
-            .skip(1)
-            .step_by(2)
-            .filter(|name| name.contains("::"))
-        {
+        for name in line.split('`').skip(1).step_by(2).filter(|name| name.contains("::")) {
             let (crate_name, test) = name.rsplit_once("::").unwrap_or_default();
             let crate_name = crate_name.split("::").next().unwrap_or_default();
             let defined = tree.rust().any(|(path, text)| {
@@ -38,10 +33,7 @@ pub(crate) fn controls_name_tests(tree: &Tree) -> Vec<Violation> {
 
 pub(crate) fn syscalls_have_comments(tree: &Tree) -> Vec<Violation> {
     let mut found = Vec::new();
-    for (path, text) in tree
-        .files()
-        .filter(|(path, _)| path.starts_with("sandbox/profiles/"))
-    {
+    for (path, text) in tree.files().filter(|(path, _)| path.starts_with("sandbox/profiles/")) {
         match serde_json::from_str::<Value>(text) {
             Ok(profile) => check_comments(path, text, &profile, &mut found),
             Err(error) => found.push(violation(path, error.line(), error.to_string())),
@@ -53,9 +45,9 @@ pub(crate) fn syscalls_have_comments(tree: &Tree) -> Vec<Violation> {
 /// Searches `value` recursively for objects that have a `syscall` but no `comment`.
 fn check_comments(path: &str, text: &str, value: &Value, found: &mut Vec<Violation>) {
     match value {
-        Value::Array(items) => items
-            .iter()
-            .for_each(|item| check_comments(path, text, item, found)),
+        Value::Array(items) => {
+            items.iter().for_each(|item| check_comments(path, text, item, found))
+        }
         Value::Object(entries) => {
             if let Some(name) = entries.get("syscall").and_then(Value::as_str) {
                 let explained = entries
@@ -69,9 +61,7 @@ fn check_comments(path: &str, text: &str, value: &Value, found: &mut Vec<Violati
                     found.push(violation(path, line, format!("`{name}` has no comment")));
                 }
             }
-            entries
-                .values()
-                .for_each(|entry| check_comments(path, text, entry, found));
+            entries.values().for_each(|entry| check_comments(path, text, entry, found));
         }
         _ => {}
     }

@@ -20,9 +20,7 @@ pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
     ];
     let mut found = Vec::new();
     for (name, actual) in counts {
-        let line = committed
-            .lines()
-            .find_map(|line| line.strip_prefix(name)?.strip_prefix(" = "));
+        let line = committed.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(" = "));
         let allowed = line.and_then(|number| number.trim().parse::<usize>().ok());
         if allowed != Some(actual) {
             let reason = format!("{name} is {actual}, committed is {allowed:?}: it may only fall");
@@ -34,22 +32,14 @@ pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
 
 fn expect_attributes(tree: &Tree) -> usize {
     let mut count = 0;
-    for (_, text) in tree
-        .rust()
-        .filter(|(path, _)| !path.starts_with("node/tests/tidy/"))
-    {
-        count += text
-            .lines()
-            .filter(|line| line.trim_start().starts_with("#[expect("))
-            .count();
+    for (_, text) in tree.rust().filter(|(path, _)| !path.starts_with("node/tests/tidy/")) {
+        count += text.lines().filter(|line| line.trim_start().starts_with("#[expect(")).count();
     }
     count
 }
 
 fn long_files(tree: &Tree) -> usize {
-    tree.rust()
-        .filter(|(_, text)| text.lines().count() > FILE_LINES)
-        .count()
+    tree.rust().filter(|(_, text)| text.lines().count() > FILE_LINES).count()
 }
 
 /// Relies on rustfmt's layout: a function runs from a line with `fn ` to the next closing brace

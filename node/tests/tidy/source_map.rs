@@ -88,10 +88,6 @@ fn missing_and_outdated_lists_are_reported() {
         readme_lists_sources(&Tree::of_files(files.chain([(README, readme)])))
     };
     assert!(found(line).is_empty());
-    assert!(
-        found("- `net/src/`: a")[0]
-            .reason
-            .ends_with(&format!("{line}\n"))
-    );
+    assert!(found("- `net/src/`: a")[0].reason.ends_with(&format!("{line}\n")));
     assert_eq!(found(&format!("{line}\n- `net/src/`: a")).len(), 1);
 }

@@ -6,13 +6,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 /// Folders with generated or third-party files.
-const SKIPPED_FOLDERS: [&str; 5] = [
-    "target",
-    ".git",
-    ".venv",
-    "palisade-testnet",
-    "node_modules",
-];
+const SKIPPED_FOLDERS: [&str; 5] = ["target", ".git", ".venv", "palisade-testnet", "node_modules"];
 const EXTENSIONS: [&str; 5] = ["rs", "toml", "md", "json", "yml"];
 
 /// A violation of a rule. `line` starts at 1, and is 0 for a missing file.
@@ -30,11 +24,7 @@ impl fmt::Display for Violation {
 }
 
 pub(crate) fn violation(path: &str, line: usize, reason: impl Into<String>) -> Violation {
-    Violation {
-        path: path.to_owned(),
-        line,
-        reason: reason.into(),
-    }
+    Violation { path: path.to_owned(), line, reason: reason.into() }
 }
 
 /// File contents by path. Paths are relative to the repository root and use forward slashes.
@@ -52,16 +42,12 @@ impl Tree {
 
     pub(crate) fn of_files<'a>(files: impl IntoIterator<Item = (&'a str, &'a str)>) -> Self {
         let owned = |(path, text): (&str, &str)| (path.to_owned(), text.to_owned());
-        Self {
-            files: files.into_iter().map(owned).collect(),
-        }
+        Self { files: files.into_iter().map(owned).collect() }
     }
 
     /// All files, by path.
     pub(crate) fn files(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.files
-            .iter()
-            .map(|(path, text)| (path.as_str(), text.as_str()))
+        self.files.iter().map(|(path, text)| (path.as_str(), text.as_str()))
     }
 
     pub(crate) fn rust(&self) -> impl Iterator<Item = (&str, &str)> {
@@ -75,9 +61,7 @@ impl Tree {
 
 /// The lines of `text` with their numbers, starting at 1.
 pub(crate) fn lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    text.lines()
-        .enumerate()
-        .map(|(index, line)| (index + 1, line))
+    text.lines().enumerate().map(|(index, line)| (index + 1, line))
 }
 
 /// Whether a line is a comment.
@@ -87,10 +71,7 @@ pub(crate) fn is_comment(line: &str) -> bool {
 
 /// The root folder of the repository.
 pub(crate) fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .parent()
-        .expect("a workspace")
-        .to_path_buf()
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("a workspace").to_path_buf()
 }
 
 fn collect(root: &Path, dir: &Path, files: &mut BTreeMap<String, String>) {
@@ -101,10 +82,7 @@ fn collect(root: &Path, dir: &Path, files: &mut BTreeMap<String, String>) {
             if !SKIPPED_FOLDERS.contains(&name.as_ref()) {
                 collect(root, &path, files);
             }
-        } else if path
-            .extension()
-            .is_some_and(|e| EXTENSIONS.iter().any(|known| e == *known))
-        {
+        } else if path.extension().is_some_and(|e| EXTENSIONS.iter().any(|known| e == *known)) {
             let relative = path.strip_prefix(root).expect("below the root");
             let text = std::fs::read_to_string(&path)
                 .unwrap_or_else(|error| panic!("{}: {error}", path.display()));

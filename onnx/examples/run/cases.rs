@@ -47,9 +47,7 @@ pub(crate) fn order_inputs(
     mut named_inputs: Vec<(String, Tensor)>,
 ) -> io::Result<Vec<Tensor>> {
     let input = |declared: &ValueInfo| {
-        let index = named_inputs
-            .iter()
-            .position(|(name, _)| *name == declared.name);
+        let index = named_inputs.iter().position(|(name, _)| *name == declared.name);
         let index = index.ok_or_else(|| io::Error::other(format!("no input {}", declared.name)))?;
         Ok(named_inputs.swap_remove(index).1)
     };
@@ -63,10 +61,7 @@ pub(crate) fn run_case(file: Vec<u8>, mut inputs: &[u8], threads: usize) -> io::
     let model = match Model::load(file, &Limits::default()) {
         Ok(model) => model,
         Err(error) => {
-            return Ok(CaseResult {
-                outcome: Outcome::Failed(error),
-                fuel: 0,
-            });
+            return Ok(CaseResult { outcome: Outcome::Failed(error), fuel: 0 });
         }
     };
     let outcome = match model.run(order_inputs(&model, named_inputs)?, &mut budget) {
@@ -101,11 +96,9 @@ pub(crate) fn serve(threads: usize) -> io::Result<()> {
                     let CaseResult { outcome, fuel } = result?;
                     match outcome {
                         Outcome::Completed(packed) => (COMPLETED, fuel, packed),
-                        Outcome::Failed(error) => (
-                            FAILED,
-                            fuel,
-                            format!("{:?}: {error}", error.kind).into_bytes(),
-                        ),
+                        Outcome::Failed(error) => {
+                            (FAILED, fuel, format!("{:?}: {error}", error.kind).into_bytes())
+                        }
                     }
                 }
                 Err(_) => {

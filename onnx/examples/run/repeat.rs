@@ -22,10 +22,7 @@ pub(crate) fn serve(file: &str, inputs: &str, threads: usize) -> Result<(), Box<
     writeln!(out, "{}", peak_memory()?)?;
     let file = std::fs::read(file)?;
     let started = now();
-    let limits = Limits {
-        folding_fuel: FOLDING_FUEL,
-        ..Limits::default()
-    };
+    let limits = Limits { folding_fuel: FOLDING_FUEL, ..Limits::default() };
     let model = Model::load(file, &limits)?;
     writeln!(out, "{}", started.elapsed().as_nanos())?;
     let inputs = order_inputs(&model, unpack(&mut std::fs::read(inputs)?.as_slice())?)?;
@@ -47,15 +44,10 @@ fn peak_memory() -> io::Result<u64> {
     let status = std::fs::read_to_string("/proc/self/status")?;
     let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
     let kilobytes = peak.and_then(|peak| peak.trim_end_matches("kB").trim().parse::<u64>().ok());
-    kilobytes
-        .map(|peak| peak * 1024)
-        .ok_or_else(|| io::Error::other("no VmHWM"))
+    kilobytes.map(|peak| peak * 1024).ok_or_else(|| io::Error::other("no VmHWM"))
 }
 
-#[expect(
-    clippy::disallowed_methods,
-    reason = "a measurement looks at the clock"
-)]
+#[expect(clippy::disallowed_methods, reason = "a measurement looks at the clock")]
 fn now() -> Instant {
     Instant::now()
 }

@@ -62,10 +62,7 @@ impl<'a> BytePanels<'a> {
     /// `steps` is the number of rows of the matrix before packing.
     pub(crate) fn new(rows: &'a [ByteRow], steps: usize) -> Self {
         let rows_per_panel = steps.div_ceil(2);
-        Self {
-            rows,
-            rows_per_panel,
-        }
+        Self { rows, rows_per_panel }
     }
 }
 

@@ -75,11 +75,7 @@ impl<C: ByteColumns> ByteProduct<'_, C> {
         out: &mut [T],
         convert_sums: &impl ConvertSums<T>,
     ) {
-        let scratch_len = if C::IS_PACKED {
-            0
-        } else {
-            scratch_rows(2 * self.left.pairs)
-        };
+        let scratch_len = if C::IS_PACKED { 0 } else { scratch_rows(2 * self.left.pairs) };
         let mut scratch = vec![[0; PANEL_WIDTH]; scratch_len];
         let mut sums = [[0; BYTE_PANELS * PANEL_WIDTH]; BYTE_STRIP];
         let panels = columns.div_ceil(PANEL_WIDTH);
@@ -227,11 +223,7 @@ mod tests {
                 *to = factor(row, step);
             }
         });
-        let product = ByteProduct {
-            left: &left,
-            right,
-            zeros,
-        };
+        let product = ByteProduct { left: &left, right, zeros };
         for instructions in Instructions::available() {
             for threads in [1, 2, 7] {
                 let mut out = vec![(0, [0; 2]); rows * columns];
@@ -255,13 +247,7 @@ mod tests {
 
     #[test]
     fn products_follow_their_definition() {
-        for sizes in [
-            [1, 1, 1],
-            [1, 40, 130],
-            [2, 17, 64],
-            [7, 300, 33],
-            [9, 0, 5],
-        ] {
+        for sizes in [[1, 1, 1], [1, 40, 130], [2, 17, 64], [7, 300, 33], [9, 0, 5]] {
             let [_, steps, columns] = sizes;
             let zeros = (0..).step_by(7).take(columns).collect::<Vec<i32>>();
             let unsigned = numbers(steps * columns, 5);
@@ -287,17 +273,10 @@ mod tests {
     fn convolutions_follow_their_definition() {
         let input = numbers(900, 11);
         for taps in [&[0, 3, 17, 40, 41, 300, 301][..], &[5, 9]] {
-            for (lines, width) in [
-                (vec![0], 130),
-                (vec![0, 50, 60, 70, 99], 7),
-                (vec![5, 90, 560], 33),
-            ] {
-                let windows = Windows {
-                    input: &input,
-                    taps,
-                    lines: &lines,
-                    width,
-                };
+            for (lines, width) in
+                [(vec![0], 130), (vec![0, 50, 60, 70, 99], 7), (vec![5, 90, 560], 33)]
+            {
+                let windows = Windows { input: &input, taps, lines: &lines, width };
                 let sizes = [6, taps.len(), lines.len() * width];
                 check(sizes, &windows, &[9], |step, column| {
                     input[taps[step] + lines[column / width] + column % width].into()

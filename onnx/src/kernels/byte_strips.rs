@@ -41,12 +41,7 @@ impl ByteStrips {
             }
             row_sums.push(total);
         }
-        Self {
-            rows,
-            pairs,
-            data,
-            row_sums,
-        }
+        Self { rows, pairs, data, row_sums }
     }
 
     /// The number of i32 in the packed form of a `[rows, steps]` matrix, including padding.

@@ -2,10 +2,7 @@
 //!
 //! [`vectorised`] and its variants call a closure inside a `#[target_feature]` function, so the
 //! compiler vectorises the inlined loops. [`PairSums`] wraps the intrinsics of 8-bit products.
-#![expect(
-    unsafe_code,
-    reason = "no safe way to call code for a processor found at run time"
-)]
+#![expect(unsafe_code, reason = "no safe way to call code for a processor found at run time")]
 
 /// A set of vector instructions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -94,10 +91,7 @@ mod vectors {
     impl PairSums for Sums256 {
         #[inline(always)]
         fn zeros() -> Self {
-            assert!(
-                Instructions::Avx2.is_available(),
-                "the engine needs a processor with avx2"
-            );
+            assert!(Instructions::Avx2.is_available(), "the engine needs a processor with avx2");
             // SAFETY: the assertion above checked for AVX2.
             Self([unsafe { _mm256_setzero_si256() }; 2])
         }
@@ -107,10 +101,7 @@ mod vectors {
             // SAFETY: `zeros` has checked for AVX2. Both arrays have 256 bits, and every bit pattern is valid.
             unsafe {
                 let halves = transmute::<[u16; 16], [__m128i; 2]>(*bytes);
-                Self([
-                    _mm256_cvtepu8_epi16(halves[0]),
-                    _mm256_cvtepu8_epi16(halves[1]),
-                ])
+                Self([_mm256_cvtepu8_epi16(halves[0]), _mm256_cvtepu8_epi16(halves[1])])
             }
         }
 

@@ -15,13 +15,7 @@ impl<'a, T: Copy> Matrix<'a, T> {
     /// A matrix in row-major order.
     pub(crate) fn new(data: &'a [T], rows: usize, columns: usize) -> Self {
         let (row_stride, column_stride) = (columns, 1);
-        Self {
-            data,
-            rows,
-            columns,
-            row_stride,
-            column_stride,
-        }
+        Self { data, rows, columns, row_stride, column_stride }
     }
 
     /// The transposed view of the same elements.

@@ -118,11 +118,7 @@ fn padded_rows(rows: usize) -> usize {
 /// Multiplications per index of the inner dimension for a `[rows, columns]` output, including those for padding.
 pub(crate) fn padded_multiplications(rows: usize, columns: usize) -> usize {
     // `multiply_f32` computes a product with one column as its transpose, which has one row.
-    let (rows, columns) = if columns == 1 {
-        (1, rows)
-    } else {
-        (rows, columns)
-    };
+    let (rows, columns) = if columns == 1 { (1, rows) } else { (rows, columns) };
     padded_rows(rows).saturating_mul(columns.div_ceil(PANEL_WIDTH).saturating_mul(PANEL_WIDTH))
 }
 
@@ -186,11 +182,7 @@ impl Panels {
             // `Matrix::panels` packs into its scratch argument, which here is the final storage.
             matrix.panels(at..at + 1, 0..steps, panel);
         }
-        Self {
-            steps,
-            columns,
-            data,
-        }
+        Self { steps, columns, data }
     }
 
     pub(crate) fn rows(&self) -> usize {
@@ -234,10 +226,7 @@ impl Columns for Matrix<'_, f32> {
         if steps == 0 {
             return [&[]; PACKED_PANELS_MAX];
         }
-        let (first, end) = (
-            panels.start * PANEL_WIDTH,
-            self.columns.min(panels.end * PANEL_WIDTH),
-        );
+        let (first, end) = (panels.start * PANEL_WIDTH, self.columns.min(panels.end * PANEL_WIDTH));
         let data = &self.data[rows.start * self.row_stride + first * self.column_stride..];
         if self.column_stride == 1 {
             // Matrix rows are contiguous, so each panel row is one copy of 16 elements.
@@ -253,11 +242,7 @@ impl Columns for Matrix<'_, f32> {
                 }
             }
         } else {
-            for (at, panel) in scratch
-                .chunks_exact_mut(steps + 1)
-                .take(panels.len())
-                .enumerate()
-            {
+            for (at, panel) in scratch.chunks_exact_mut(steps + 1).take(panels.len()).enumerate() {
                 let columns = PANEL_WIDTH.min(end - first - at * PANEL_WIDTH);
                 let data = &data[at * PANEL_WIDTH * self.column_stride..];
                 pack_strided_panel(

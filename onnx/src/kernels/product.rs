@@ -101,10 +101,7 @@ impl<C: Columns> Product<'_, C> {
     /// Computes one thread's part. The loops run over blocks of steps, then blocks of strips, then
     /// groups of panels.
     fn write_part(&self, mut part: Part<'_>, instructions: Instructions) {
-        let panels = part
-            .rows
-            .first()
-            .map_or(0, |row| row.len().div_ceil(PANEL_WIDTH));
+        let panels = part.rows.first().map_or(0, |row| row.len().div_ceil(PANEL_WIDTH));
         let strips = part.rows.len().div_ceil(STRIP_HEIGHT);
         let block_steps = self.left.steps.min(STEPS_PER_BLOCK);
         let group_size = panels.clamp(1, PACKED_PANELS_MAX);
@@ -113,9 +110,7 @@ impl<C: Columns> Product<'_, C> {
         let mut scratch = AlignedRows::new(if C::IS_PACKED { 0 } else { scratch_rows });
         // The panels are packed again for every block of strips, so use the fewest such blocks, of
         // nearly equal size.
-        let block_strips = strips
-            .div_ceil(strips.div_ceil(STRIPS_PER_BLOCK).max(1))
-            .max(1);
+        let block_strips = strips.div_ceil(strips.div_ceil(STRIPS_PER_BLOCK).max(1)).max(1);
         // Without steps, one empty block still has to write the zeros and the bias.
         for start in (0..self.left.steps.max(1)).step_by(STEPS_PER_BLOCK) {
             let steps = start..self.left.steps.min(start + STEPS_PER_BLOCK);
@@ -127,20 +122,10 @@ impl<C: Columns> Product<'_, C> {
                     let group = from..from + group_size.min(panels - first);
                     let right = vectorised(
                         #[inline(always)]
-                        || {
-                            self.right
-                                .panels(group.clone(), steps.clone(), scratch.get_mut())
-                        },
+                        || self.right.panels(group.clone(), steps.clone(), scratch.get_mut()),
                     );
                     let right = &right[..group.len()];
-                    self.add(
-                        &steps,
-                        strip,
-                        right,
-                        rows,
-                        first * PANEL_WIDTH,
-                        instructions,
-                    );
+                    self.add(&steps, strip, right, rows, first * PANEL_WIDTH, instructions);
                 }
             }
         }

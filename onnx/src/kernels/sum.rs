@@ -150,18 +150,13 @@ mod tests {
     #[test]
     fn lines_are_summed_in_the_same_order_along_every_axis() {
         for (outer, length, inner) in [(2, 1, 3), (1, 7, 5), (3, 8, 1), (2, 29, 2), (2, 45, 600)] {
-            let lines = Lines {
-                outer,
-                length,
-                inner,
-            };
+            let lines = Lines { outer, length, inner };
             let elements = numbers(outer * length * inner);
             let sums = fold_lines(&elements, lines, 0.0, |x| x, f32::plus);
             for (at, found) in sums.iter().enumerate() {
                 let first = at / inner * length * inner + at % inner;
-                let line: Vec<f32> = (0..length)
-                    .map(|index| elements[first + index * inner])
-                    .collect();
+                let line: Vec<f32> =
+                    (0..length).map(|index| elements[first + index * inner]).collect();
                 let mut lanes = [0.0_f32; 8];
                 for (index, element) in line.iter().enumerate() {
                     lanes[index % 8] += element;

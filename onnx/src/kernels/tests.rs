@@ -37,22 +37,8 @@ fn products(left: Matrix<'_, f32>, right: Matrix<'_, f32>, bias: Option<&[f32]>)
                 products.push(out);
             };
             let left = &strips;
-            record(&|out| {
-                Product {
-                    left,
-                    right: &right,
-                    bias,
-                }
-                .write(instructions, out, threads)
-            });
-            record(&|out| {
-                Product {
-                    left,
-                    right: &panels,
-                    bias,
-                }
-                .write(instructions, out, threads)
-            });
+            record(&|out| Product { left, right: &right, bias }.write(instructions, out, threads));
+            record(&|out| Product { left, right: &panels, bias }.write(instructions, out, threads));
         }
     }
     products
@@ -85,10 +71,7 @@ fn products_match_the_reference() {
                 let (row, column) = (at / columns, at % columns);
                 let factors = |step: usize| {
                     let left = left.data[row * left.row_stride + step * left.column_stride];
-                    [
-                        left,
-                        right.data[step * right.row_stride + column * right.column_stride],
-                    ]
+                    [left, right.data[step * right.row_stride + column * right.column_stride]]
                 };
                 dot(steps, factors)
             };
@@ -99,10 +82,7 @@ fn products_match_the_reference() {
             for out in products(left, right, None) {
                 assert_eq!(out, expected, "{rows} x {steps} x {columns}");
             }
-            let biased = expected
-                .iter()
-                .enumerate()
-                .map(|(at, sum)| sum + bias[at / columns]);
+            let biased = expected.iter().enumerate().map(|(at, sum)| sum + bias[at / columns]);
             let biased: Vec<f32> = biased.collect();
             for out in products(left, right, Some(&bias)) {
                 assert_eq!(out, biased, "{rows} x {steps} x {columns}");
@@ -116,27 +96,15 @@ fn convolutions_match_the_reference() {
     let input = numbers(900);
     // Tap k of window w in line l reads `input[taps[k] + lines[l] + w]`.
     let taps = [0, 3, 17, 40, 41, 300, 301];
-    for (lines, width) in [
-        (vec![0], 100),
-        (vec![0, 50, 60, 70, 99], 7),
-        (vec![5, 90], 33),
-    ] {
-        let windows = Windows {
-            input: &input,
-            taps: &taps,
-            lines: &lines,
-            width,
-        };
+    for (lines, width) in [(vec![0], 100), (vec![0, 50, 60, 70, 99], 7), (vec![5, 90], 33)] {
+        let windows = Windows { input: &input, taps: &taps, lines: &lines, width };
         for filters in [1, 3, 8] {
             let (weights, bias) = (numbers(filters * taps.len()), numbers(filters));
             let count = lines.len() * width;
             let output = |at: usize| {
                 let (filter, line, window) = (at / count, at % count / width, at % width);
                 let factors = |step: usize| {
-                    [
-                        weights[filter * taps.len() + step],
-                        input[taps[step] + lines[line] + window],
-                    ]
+                    [weights[filter * taps.len() + step], input[taps[step] + lines[line] + window]]
                 };
                 dot(taps.len(), factors) + bias[filter]
             };
@@ -145,11 +113,7 @@ fn convolutions_match_the_reference() {
             for instructions in Instructions::available() {
                 for threads in THREADS {
                     let mut out = vec![f32::NAN; filters * count];
-                    let product = Product {
-                        left: &strips,
-                        right: &windows,
-                        bias: Some(&bias),
-                    };
+                    let product = Product { left: &strips, right: &windows, bias: Some(&bias) };
                     product.write(instructions, &mut out, threads);
                     assert_eq!(out, expected);
                 }

@@ -22,10 +22,7 @@ impl Part<'_> {
     /// panels, else by columns.
     fn split(self, parts: usize) -> Vec<Self> {
         let strips = self.rows.len().div_ceil(STRIP_HEIGHT);
-        let panels = self
-            .rows
-            .first()
-            .map_or(0, |row| row.len().div_ceil(PANEL_WIDTH));
+        let panels = self.rows.first().map_or(0, |row| row.len().div_ceil(PANEL_WIDTH));
         let mut split = Vec::new();
         if strips > panels {
             let per_part = strips.div_ceil(parts);
@@ -42,18 +39,11 @@ impl Part<'_> {
         let per_part = panels.div_ceil(parts).max(1);
         for first_panel in (0..panels).step_by(per_part) {
             let (first_strip, rows) = (0, Vec::with_capacity(self.rows.len()));
-            split.push(Part {
-                first_strip,
-                first_panel,
-                rows,
-            });
+            split.push(Part { first_strip, first_panel, rows });
         }
         for row in self.rows {
             let pieces = row.chunks_mut(per_part * PANEL_WIDTH);
-            split
-                .iter_mut()
-                .zip(pieces)
-                .for_each(|(part, piece)| part.rows.push(piece));
+            split.iter_mut().zip(pieces).for_each(|(part, piece)| part.rows.push(piece));
         }
         split
     }

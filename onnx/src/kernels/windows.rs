@@ -102,10 +102,7 @@ impl Columns for Windows<'_, f32> {
             #[inline(always)]
             |row, start, to| {
                 let from = &self.input[taps[row] + start..];
-                match (
-                    from.first_chunk::<PANEL_WIDTH>(),
-                    to.first_chunk_mut::<PANEL_WIDTH>(),
-                ) {
+                match (from.first_chunk::<PANEL_WIDTH>(), to.first_chunk_mut::<PANEL_WIDTH>()) {
                     (Some(from), Some(to)) => *to = *from,
                     _ => to.iter_mut().zip(from).for_each(|(to, from)| *to = *from),
                 }
@@ -132,11 +129,7 @@ pub(crate) fn slide<T: MatrixElement>(
         [first, second, ..] => second - first,
         _ => width,
     };
-    let lines_at_once = if step < 2 * width {
-        SUMS_AT_ONCE / step
-    } else {
-        1
-    };
+    let lines_at_once = if step < 2 * width { SUMS_AT_ONCE / step } else { 1 };
     let evenly_spaced = lines.chunk_by(|line, next| next - line == step);
     let mut sums = Vec::with_capacity(SUMS_AT_ONCE + LANES);
     for lines in evenly_spaced.flat_map(|lines| lines.chunks(lines_at_once.max(1))) {

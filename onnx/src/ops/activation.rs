@@ -19,9 +19,8 @@ const ALPHA: AttributeSpec = attribute("alpha", Kind::Float);
 const BETA: AttributeSpec = attribute("beta", Kind::Float);
 const GAMMA: AttributeSpec = attribute("gamma", Kind::Float);
 const PRELU_INTEGERS: Types = Types::of(&[Dtype::I32, Dtype::I64, Dtype::U32, Dtype::U64]);
-const SHRINK_TYPES: Types = Types::of(&[Dtype::F32, Dtype::F64, Dtype::F16])
-    .union(SIGNED)
-    .union(UNSIGNED);
+const SHRINK_TYPES: Types =
+    Types::of(&[Dtype::F32, Dtype::F64, Dtype::F16]).union(SIGNED).union(UNSIGNED);
 
 pub(super) const OPERATORS: &[Operator] = &[
     operator("Relu", relu).types(FLOATS.union(SIGNED)),
@@ -33,70 +32,41 @@ pub(super) const OPERATORS: &[Operator] = &[
     })
     .attributes(&[ALPHA]),
     operator("ThresholdedRelu", |call| {
-        map_with_attributes(
-            call,
-            [("alpha", 1.0), NONE],
-            thresholded_relu,
-            thresholded_relu,
-        )
+        map_with_attributes(call, [("alpha", 1.0), NONE], thresholded_relu, thresholded_relu)
     })
     .since(10)
     .attributes(&[ALPHA]),
-    operator("Elu", |call| {
-        map_with_attributes(call, [("alpha", 1.0), NONE], elu, elu)
-    })
-    .attributes(&[ALPHA])
-    .millifuel_per_write(800),
-    operator("Celu", |call| {
-        map_with_attributes(call, [("alpha", 1.0), NONE], celu, celu)
-    })
-    .since(12)
-    .attributes(&[ALPHA])
-    .millifuel_per_write(900),
+    operator("Elu", |call| map_with_attributes(call, [("alpha", 1.0), NONE], elu, elu))
+        .attributes(&[ALPHA])
+        .millifuel_per_write(800),
+    operator("Celu", |call| map_with_attributes(call, [("alpha", 1.0), NONE], celu, celu))
+        .since(12)
+        .attributes(&[ALPHA])
+        .millifuel_per_write(900),
     operator("Selu", |call| {
-        map_with_attributes(
-            call,
-            [("alpha", 1.673_263_2), ("gamma", 1.050_701)],
-            selu,
-            selu,
-        )
+        map_with_attributes(call, [("alpha", 1.673_263_2), ("gamma", 1.050_701)], selu, selu)
     })
     .attributes(&[ALPHA, GAMMA])
     .millifuel_per_write(800),
-    operator("Sigmoid", |call| {
-        map_floats(call, Real::sigmoid, Real::sigmoid)
-    })
-    .millifuel_per_write(900),
+    operator("Sigmoid", |call| map_floats(call, Real::sigmoid, Real::sigmoid))
+        .millifuel_per_write(900),
     operator("HardSigmoid", |call| {
-        map_with_attributes(
-            call,
-            [("alpha", 0.2), ("beta", 0.5)],
-            hard_sigmoid,
-            hard_sigmoid,
-        )
+        map_with_attributes(call, [("alpha", 0.2), ("beta", 0.5)], hard_sigmoid, hard_sigmoid)
     })
     .attributes(&[ALPHA, BETA]),
     operator("HardSwish", |call| map_floats(call, hard_swish, hard_swish)).since(14),
-    operator("Swish", run_swish)
-        .since(24)
-        .attributes(&[ALPHA])
-        .millifuel_per_write(1_000),
+    operator("Swish", run_swish).since(24).attributes(&[ALPHA]).millifuel_per_write(1_000),
     operator("Gelu", run_gelu)
         .since(20)
         .attributes(&[attribute("approximate", Kind::String)])
         .millifuel_per_write(1_300),
-    operator("Mish", |call| map_floats(call, mish, mish))
-        .since(18)
-        .millifuel_per_write(1_000),
+    operator("Mish", |call| map_floats(call, mish, mish)).since(18).millifuel_per_write(1_000),
     operator("Softplus", |call| map_floats(call, softplus, softplus)).millifuel_per_write(2_500),
     operator("Softsign", |call| map_floats(call, softsign, softsign)).millifuel_per_write(400),
     operator("Shrink", shrink)
         .since(9)
         .types(SHRINK_TYPES)
-        .attributes(&[
-            attribute("bias", Kind::Float),
-            attribute("lambd", Kind::Float),
-        ]),
+        .attributes(&[attribute("bias", Kind::Float), attribute("lambd", Kind::Float)]),
 ];
 
 /// Placeholder for the second parameter of a function that has only one.
@@ -222,9 +192,7 @@ fn relu(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 fn prelu(pair: Pair) -> Result<Tensor> {
     if pair.dims != pair.left.dims() {
         let (slopes, dims) = (pair.right.dims(), pair.left.dims());
-        return Err(trap(format!(
-            "slope shape {slopes:?} does not broadcast to {dims:?}"
-        )));
+        return Err(trap(format!("slope shape {slopes:?} does not broadcast to {dims:?}")));
     }
     // Only f32 gets the vectorised loop; the result is the same as with `map_each`.
     if let Data::F32(_) = pair.left.data() {
@@ -291,10 +259,7 @@ mod tests {
         for operator in ["Softplus", "Mish", "Gelu", "HardSwish", "Swish"] {
             let output = node(operator).output(std::slice::from_ref(&input));
             let output = output.elements::<f32>().unwrap();
-            assert!(
-                output[..2].iter().all(|x| x.abs() < 1e-11),
-                "{operator} {output:?}"
-            );
+            assert!(output[..2].iter().all(|x| x.abs() < 1e-11), "{operator} {output:?}");
             assert_eq!(output[2..], [30.0, 200.0], "{operator}");
         }
     }

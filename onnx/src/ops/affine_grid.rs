@@ -23,12 +23,7 @@ fn affine_grid(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let size = call.short_list(1)?.elements::<i64>()?.iter();
     let size = size.map(|length| to_usize(*length));
     let size = size.collect::<Result<Vec<_>>>()?;
-    let misfit = || {
-        trap(format!(
-            "theta shape {:?} does not match size {size:?}",
-            theta.dims()
-        ))
-    };
+    let misfit = || trap(format!("theta shape {:?} does not match size {size:?}", theta.dims()));
     let [batch, _, lengths @ ..] = size.as_slice() else {
         return Err(misfit());
     };
@@ -56,9 +51,7 @@ fn transform_pixels<T: Number>(matrix: &[T], lengths: &[usize], aligned: bool, o
         let coordinate_on =
             |at: usize| coordinate(pixel / steps[at] % lengths[at], lengths[at], aligned);
         out.extend(matrix.chunks_exact(axes + 1).map(|row| {
-            let products = row
-                .iter()
-                .zip((0..axes).rev().map(coordinate_on).chain([1.0]));
+            let products = row.iter().zip((0..axes).rev().map(coordinate_on).chain([1.0]));
             let products = products.map(|(factor, value)| factor.to_f64() * value);
             T::from_f64(products.fold(0.0, |sum, product| sum + product))
         }));
@@ -85,34 +78,20 @@ mod tests {
         let identity = tensor(&[1, 2, 3], [1.0_f32, 0.0, 0.0, 0.0, 1.0, 0.0]);
         let case = node("AffineGrid").int("align_corners", 1);
         let outputs = case.run(vec![Some(identity), Some(tensor(&[size.len()], size))]);
-        outputs
-            .map(|mut outputs| outputs.swap_remove(0))
-            .map_err(|error| error.kind)
+        outputs.map(|mut outputs| outputs.swap_remove(0)).map_err(|error| error.kind)
     }
 
     #[test]
     fn one_pixel_lies_in_the_middle() {
-        assert_eq!(
-            run(&[1, 7, 1, 2]),
-            Ok(tensor(&[1, 1, 2, 2], [-1.0_f32, 0.0, 1.0, 0.0]))
-        );
+        assert_eq!(run(&[1, 7, 1, 2]), Ok(tensor(&[1, 1, 2, 2], [-1.0_f32, 0.0, 1.0, 0.0])));
     }
 
     #[test]
     fn sizes_are_checked() {
-        for size in [
-            &[1, 1][..],
-            &[2, 1, 1, 1],
-            &[1, 1, 1, 1, 1],
-            &[1, 1, -1, 1],
-            &[],
-        ] {
+        for size in [&[1, 1][..], &[2, 1, 1, 1], &[1, 1, 1, 1, 1], &[1, 1, -1, 1], &[]] {
             assert_eq!(run(size), Err(ErrorKind::Trap), "{size:?}");
         }
-        assert_eq!(
-            run(&[1, 1, 1 << 30, 1 << 30]),
-            Err(ErrorKind::MemoryExceeded)
-        );
+        assert_eq!(run(&[1, 1, 1 << 30, 1 << 30]), Err(ErrorKind::MemoryExceeded));
         assert_eq!(run(&[1, 1, 1 << 40, 0]).unwrap().len(), 0);
     }
 }

@@ -109,11 +109,7 @@ fn remainder<T: Number>(x: T, y: T) -> T {
         // The result is exact, so computing it in f64 does not change it.
         return T::from_f64(libm::fmod(x.to_f64(), y.to_f64()));
     }
-    if y == T::default() {
-        y
-    } else {
-        x.minus(x.over(y).times(y))
-    }
+    if y == T::default() { y } else { x.minus(x.over(y).times(y)) }
 }
 
 /// The remainder of floored division. It has the sign of `y`, even if it is 0.
@@ -122,11 +118,7 @@ fn floored_remainder<T: Number>(x: T, y: T) -> T {
     if truncated == zero {
         return T::from_f64(0.0_f64.copysign(y.to_f64()));
     }
-    if (truncated < zero) == (y < zero) {
-        truncated
-    } else {
-        truncated.plus(y)
-    }
+    if (truncated < zero) == (y < zero) { truncated } else { truncated.plus(y) }
 }
 
 #[cfg(test)]
@@ -145,16 +137,8 @@ mod tests {
     /// The i64 result is the reference for the vectorised f32 and i32 loops.
     #[test]
     fn differences_are_right_for_all_shapes() {
-        let shapes: [&[usize]; 8] = [
-            &[],
-            &[4],
-            &[3, 1],
-            &[3, 4],
-            &[2, 1, 1],
-            &[2, 1, 4],
-            &[2, 3, 1],
-            &[2, 3, 4],
-        ];
+        let shapes: [&[usize]; 8] =
+            [&[], &[4], &[3, 1], &[3, 4], &[2, 1, 1], &[2, 1, 4], &[2, 3, 1], &[2, 3, 4]];
         let numbers = |dims: &[usize], factor: i64| {
             let count = i64::try_from(dims.iter().product::<usize>()).unwrap();
             (1..=count).map(|x| x * factor).collect::<Vec<_>>()
@@ -180,11 +164,7 @@ mod tests {
                     to_i32(exact.elements().unwrap())
                 );
                 let exact = to_f32(exact.elements().unwrap());
-                assert_eq!(
-                    difference.elements::<f32>().unwrap(),
-                    exact,
-                    "{left:?} {right:?}"
-                );
+                assert_eq!(difference.elements::<f32>().unwrap(), exact, "{left:?} {right:?}");
             }
         }
     }
@@ -217,33 +197,21 @@ mod tests {
         let column = tensor(&[2, 1], [0.0_f32, 3.0]);
         let largest = node("Max").output(&[tensor(&[], [2.0_f32]), row, column]);
         let elements = largest.elements::<f32>().unwrap();
-        assert_eq!(
-            (largest.dims(), elements[0], elements[2]),
-            (&[2, 2][..], 2.0, 3.0)
-        );
+        assert_eq!((largest.dims(), elements[0], elements[2]), (&[2, 2][..], 2.0, 3.0));
         assert!(elements[1].is_nan() && elements[3].is_nan());
     }
 
     #[test]
     fn mismatched_or_oversized_operands_are_rejected() {
         let run = |operator, left, right| {
-            node(operator)
-                .run(vec![Some(left), Some(right)])
-                .unwrap_err()
-                .kind
+            node(operator).run(vec![Some(left), Some(right)]).unwrap_err().kind
         };
         let (two, three) = (tensor(&[2], [0.0_f32; 2]), tensor(&[3], [0.0_f32; 3]));
         assert_eq!(run("Add", two.clone(), three), ErrorKind::Trap);
-        assert_eq!(
-            run("Add", two.clone(), tensor(&[2], [0_i64; 2])),
-            ErrorKind::UnsupportedType
-        );
+        assert_eq!(run("Add", two.clone(), tensor(&[2], [0_i64; 2])), ErrorKind::UnsupportedType);
         let halves = tensor(&[2], [crate::f16::ONE; 2]);
         for other in [two.clone(), tensor(&[2], [crate::bf16::ONE; 2])] {
-            assert_eq!(
-                run("Add", halves.clone(), other),
-                ErrorKind::UnsupportedType
-            );
+            assert_eq!(run("Add", halves.clone(), other), ErrorKind::UnsupportedType);
         }
         let (row, column) = (
             tensor(&[1, 1 << 20], vec![0_u8; 1 << 20]),

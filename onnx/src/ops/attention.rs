@@ -164,9 +164,7 @@ pub(super) fn attend(
         let output = output.in_order(call, &['b', 's', 'h', 'g', 'e'])?.tensor;
         output.reshaped([batch, queries, heads.saturating_mul(value_size)])?
     } else {
-        output
-            .tensor
-            .reshaped([batch, heads, queries, value_size])?
+        output.tensor.reshaped([batch, heads, queries, value_size])?
     };
     Ok((output, saved_scores))
 }
@@ -266,9 +264,7 @@ fn additive_mask<'a, T: Real>(
 ) -> Result<Mask<'a, T>> {
     if broadcast(mask.dims(), &dims)? != dims {
         let mask_dims = mask.dims();
-        return Err(trap(format!(
-            "mask shape {mask_dims:?} does not broadcast to {dims:?}"
-        )));
+        return Err(trap(format!("mask shape {mask_dims:?} does not broadcast to {dims:?}")));
     }
     let steps = broadcast_strides(mask.dims(), &dims);
     let Data::Bool(flags) = mask.data() else {
@@ -319,16 +315,12 @@ mod tests {
                 .map(|dims| Some(tensor(dims, vec![1.0_f32; dims.iter().product()])));
             let case = node("Attention").int("q_num_heads", heads[0]);
             let case = case.int("kv_num_heads", heads[1]);
-            case.run(vec![query, key.clone(), key])
-                .map_err(|error| error.kind)
+            case.run(vec![query, key.clone(), key]).map_err(|error| error.kind)
         };
         assert!(run([6, 2], &[1, 3, 2]).is_ok());
-        for (heads, keys) in [
-            ([6, 4], [1, 3, 4]),
-            ([4, 2], [1, 3, 2]),
-            ([3, 1], [1, 3, 1]),
-            ([0, 0], [1, 3, 1]),
-        ] {
+        for (heads, keys) in
+            [([6, 4], [1, 3, 4]), ([4, 2], [1, 3, 2]), ([3, 1], [1, 3, 1]), ([0, 0], [1, 3, 1])]
+        {
             assert_eq!(run(heads, &keys).unwrap_err(), ErrorKind::Trap, "{heads:?}");
         }
     }

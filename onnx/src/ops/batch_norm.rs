@@ -115,9 +115,7 @@ fn channel_parameters<T: Number>(call: &Call<'_>, at: usize, channels: usize) ->
     let input = call.input(at)?;
     if input.len() != channels {
         let length = input.len();
-        return Err(trap(format!(
-            "input {at} has {length} elements for {channels} channels"
-        )));
+        return Err(trap(format!("input {at} has {length} elements for {channels} channels")));
     }
     call.charge(channels, PARAMETER_MILLIFUEL)?;
     call.reserve_scratch(channels, T::DTYPE)?;
@@ -131,10 +129,8 @@ fn channel_parameters<T: Number>(call: &Call<'_>, at: usize, channels: usize) ->
 fn local_response_normalization(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let input = call.input(0)?;
     let dims = input.dims();
-    let size = to_usize(
-        call.int("size")
-            .ok_or_else(|| bad_model("the attribute size is missing"))?,
-    )?;
+    let size =
+        to_usize(call.int("size").ok_or_else(|| bad_model("the attribute size is missing"))?)?;
     if size == 0 {
         return Err(trap("size must be positive"));
     }
@@ -142,10 +138,7 @@ fn local_response_normalization(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         return Err(trap("the input has no channel axis"));
     };
     let elements = call.reserve_output(dims, input.dtype())?;
-    call.charge(
-        elements.saturating_mul(size.min(channels)),
-        SQUARE_MILLIFUEL,
-    )?;
+    call.charge(elements.saturating_mul(size.min(channels)), SQUARE_MILLIFUEL)?;
     let inner = Lines::along(dims, 1).inner;
     // Reserve the sums of squares for one channel.
     call.reserve_scratch(inner.min(elements), input.dtype())?;
@@ -175,11 +168,7 @@ fn divide_by_neighbours<T: Number>(
         for (at, channel) in sample.chunks_exact(inner).enumerate() {
             let end = channels.min(at.saturating_add(after).saturating_add(1));
             let first = at.saturating_sub(before);
-            let lines = Lines {
-                outer: 1,
-                length: end - first,
-                inner,
-            };
+            let lines = Lines { outer: 1, length: end - first, inner };
             let window = &sample[first * inner..end * inner];
             let squares = fold_lines(window, lines, T::default(), |x| x.times(x), T::plus);
             let pairs = channel.iter().zip(&squares);
@@ -217,9 +206,7 @@ mod tests {
         let (one_two, ones) = (half([1.0, 2.0]), half([1.0, 1.0]));
         let input = tensor(&[1, 2, 2], [1.0_f32, 2.0, 3.0, 4.0]);
         let inputs = [input, ones.clone(), one_two.clone(), one_two, ones];
-        let output = node("BatchNormalization")
-            .float("epsilon", 0.0)
-            .output(&inputs);
+        let output = node("BatchNormalization").float("epsilon", 0.0).output(&inputs);
         assert_eq!(output, tensor(&[1, 2, 2], [1.0_f32, 2.0, 3.0, 4.0]));
     }
 
@@ -237,21 +224,11 @@ mod tests {
     #[test]
     fn a_size_beyond_the_channels_covers_them_all() {
         let input = tensor(&[1, 2], [1.0_f32, 2.0]);
-        let node = || {
-            node("LRN")
-                .float("bias", 0.0)
-                .float("beta", 1.0)
-                .float("alpha", 1.0)
-        };
-        let output = node()
-            .int("size", i64::MAX)
-            .output(std::slice::from_ref(&input));
+        let node = || node("LRN").float("bias", 0.0).float("beta", 1.0).float("alpha", 1.0);
+        let output = node().int("size", i64::MAX).output(std::slice::from_ref(&input));
         let elements = output.elements::<f32>().unwrap();
         // The expected value is 1 / ((1² + 2²) / size), with a size of about 2⁶³.
-        assert!(
-            (elements[0] / 1.844_674_4e18 - 1.0).abs() < 1e-6,
-            "{elements:?}"
-        );
+        assert!((elements[0] / 1.844_674_4e18 - 1.0).abs() < 1e-6, "{elements:?}");
         for size in [0, -1] {
             let result = node().int("size", size).run(vec![Some(input.clone())]);
             assert_eq!(result.unwrap_err().kind, ErrorKind::Trap);

@@ -17,10 +17,11 @@ const ROUND_MODE: AttributeSpec = attribute("round_mode", Kind::String).since(24
 const SATURATE: AttributeSpec = attribute("saturate", Kind::Int).since(19);
 
 pub(super) const OPERATORS: &[Operator] = &[
-    operator("Cast", run_cast)
-        .types(ANY)
-        .millifuel_per_write(600)
-        .attributes(&[attribute("to", Kind::Int), ROUND_MODE, SATURATE]),
+    operator("Cast", run_cast).types(ANY).millifuel_per_write(600).attributes(&[
+        attribute("to", Kind::Int),
+        ROUND_MODE,
+        SATURATE,
+    ]),
     operator("CastLike", run_cast_like)
         .since(15)
         .types(ANY)
@@ -46,8 +47,7 @@ fn run_cast(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 }
 
 fn target_type(call: &Call<'_>) -> Result<Dtype> {
-    call.dtype("to")?
-        .ok_or_else(|| bad_model("attribute 'to' is missing"))
+    call.dtype("to")?.ok_or_else(|| bad_model("attribute 'to' is missing"))
 }
 
 fn run_cast_like(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
@@ -61,10 +61,7 @@ fn convert_input(call: &mut Call<'_>, to: Dtype) -> Result<Vec<Tensor>> {
     let output = match input.data() {
         _ if input.dtype() == to => input,
         Data::String(texts) => {
-            let bytes = texts
-                .iter()
-                .map(String::len)
-                .fold(elements, usize::saturating_add);
+            let bytes = texts.iter().map(String::len).fold(elements, usize::saturating_add);
             call.charge(bytes, PARSE_MILLIFUEL)?;
             call.reserve_scratch(elements, Dtype::F64)?;
             cast(parse_numbers(input.dims(), texts, to)?, to)?
@@ -103,11 +100,8 @@ fn bit_cast(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 /// keeps its bits, so that the following cast to u64 restores it. Text such as `2.5` or `1e3` is
 /// accepted for an integer type too: it is truncated, and saturates at the limits of i64.
 fn parse_numbers(dims: &[usize], texts: &[String], to: Dtype) -> Result<Tensor> {
-    let number = |text: &String| {
-        text.trim()
-            .parse::<f64>()
-            .map_err(|_| trap("a string is not a number"))
-    };
+    let number =
+        |text: &String| text.trim().parse::<f64>().map_err(|_| trap("a string is not a number"));
     if !SIGNED.union(UNSIGNED).contains(to) {
         return Tensor::new(dims, collect_exact(texts.iter().map(number))?);
     }
@@ -122,14 +116,8 @@ fn parse_numbers(dims: &[usize], texts: &[String], to: Dtype) -> Result<Tensor> 
 /// Formats numbers as Python does.
 fn format_numbers(data: &Data) -> Result<Vec<String>> {
     Ok(match data {
-        Data::F32(numbers) => numbers
-            .iter()
-            .map(|x| python_notation(&format!("{x:?}")))
-            .collect(),
-        Data::F64(numbers) => numbers
-            .iter()
-            .map(|x| python_notation(&format!("{x:?}")))
-            .collect(),
+        Data::F32(numbers) => numbers.iter().map(|x| python_notation(&format!("{x:?}"))).collect(),
+        Data::F64(numbers) => numbers.iter().map(|x| python_notation(&format!("{x:?}"))).collect(),
         Data::F16(numbers) => numbers
             .iter()
             .map(|x| python_notation(&format!("{:?}", shortest_decimal(*x))))
@@ -138,10 +126,9 @@ fn format_numbers(data: &Data) -> Result<Vec<String>> {
             .iter()
             .map(|x| python_notation(&format!("{:?}", shortest_decimal(*x))))
             .collect(),
-        Data::Bool(bools) => bools
-            .iter()
-            .map(|x| if *x { "True" } else { "False" }.to_owned())
-            .collect(),
+        Data::Bool(bools) => {
+            bools.iter().map(|x| if *x { "True" } else { "False" }.to_owned()).collect()
+        }
         other => {
             by_type!(other, [I8 I16 I32 I64 U8 U16 U32 U64], numbers => numbers.iter().map(ToString::to_string).collect())
         }
@@ -151,10 +138,7 @@ fn format_numbers(data: &Data) -> Result<Vec<String>> {
 /// The decimal number with the fewest significant digits that converts back to `x`, a 16-bit float.
 fn shortest_decimal<T: Number>(x: T) -> f64 {
     let rounded = (0..8).filter_map(|digits| format!("{:.digits$e}", x.to_f64()).parse().ok());
-    rounded
-        .into_iter()
-        .find(|short| T::from_f64(*short) == x)
-        .unwrap_or(x.to_f64())
+    rounded.into_iter().find(|short| T::from_f64(*short) == x).unwrap_or(x.to_f64())
 }
 
 /// Converts Rust's number format to Python's: exponents get a sign and at least two digits, `NaN` becomes `nan`.
@@ -180,12 +164,7 @@ mod tests {
 
     #[test]
     fn numbers_are_formatted_as_in_python() {
-        let written = |input| {
-            cast(input, Dtype::String)
-                .elements::<String>()
-                .unwrap()
-                .to_vec()
-        };
+        let written = |input| cast(input, Dtype::String).elements::<String>().unwrap().to_vec();
         let numbers = [1.0_f32, 1e-5, -2.5e20, f32::NAN, f32::NEG_INFINITY, 0.1];
         let texts = ["1.0", "1e-05", "-2.5e+20", "nan", "-inf", "0.1"];
         assert_eq!(written(tensor(&[6], numbers)), texts);
@@ -197,21 +176,13 @@ mod tests {
     #[test]
     fn strings_are_parsed_exactly() {
         let texts = |texts: &[&str]| {
-            tensor(
-                &[texts.len()],
-                texts
-                    .iter()
-                    .map(|text| (*text).to_owned())
-                    .collect::<Vec<_>>(),
-            )
+            tensor(&[texts.len()], texts.iter().map(|text| (*text).to_owned()).collect::<Vec<_>>())
         };
         let read = cast(texts(&["18446744073709551615", "1e3"]), Dtype::U64);
         assert_eq!(read, tensor(&[2], [u64::MAX, 1_000]));
         let read = cast(texts(&["+INF", "-inf", " 2.5"]), Dtype::F32);
         assert_eq!(read, tensor(&[3], [f32::INFINITY, f32::NEG_INFINITY, 2.5]));
-        let result = node("Cast")
-            .int("to", Dtype::F32.code())
-            .run(vec![Some(texts(&["one"]))]);
+        let result = node("Cast").int("to", Dtype::F32.code()).run(vec![Some(texts(&["one"]))]);
         assert_eq!(result.unwrap_err().kind, ErrorKind::Trap);
     }
 
@@ -234,8 +205,7 @@ mod tests {
         let (one, one_bf16) = (tensor(&[1], [1.0_f32]), tensor(&[1], [crate::bf16::ONE]));
         let run = |opset, input: &Tensor, to: Dtype| {
             let cast = node("Cast").opset(opset).int("to", to.code());
-            cast.run(vec![Some(input.clone())])
-                .map_err(|error| error.kind)
+            cast.run(vec![Some(input.clone())]).map_err(|error| error.kind)
         };
         for (from, to) in [(&one, &one_bf16), (&one_bf16, &one)] {
             assert_eq!(run(13, from, to.dtype()), Ok(vec![to.clone()]));
@@ -246,11 +216,7 @@ mod tests {
 
     #[test]
     fn unknown_types_are_refused() {
-        let refused = |to| {
-            node("Cast")
-                .int("to", to)
-                .run(vec![Some(tensor(&[1], [1_u8]))])
-        };
+        let refused = |to| node("Cast").int("to", to).run(vec![Some(tensor(&[1], [1_u8]))]);
         // 17 is the ONNX code of FLOAT8E4M3FN.
         assert_eq!(refused(17).unwrap_err().kind, ErrorKind::UnsupportedType);
         let missing = node("Cast").run(vec![Some(tensor(&[1], [1_u8]))]);

@@ -51,11 +51,7 @@ impl Sizes {
     fn new(call: &Call<'_>) -> Result<Self> {
         let dilation = to_usize(call.int("dilation").unwrap_or(1))?;
         let (input, weights) = (call.input(0)?.dims(), call.input(1)?.dims());
-        let misfit = || {
-            trap(format!(
-                "invalid shapes: input {input:?}, weights {weights:?}"
-            ))
-        };
+        let misfit = || trap(format!("invalid shapes: input {input:?}, weights {weights:?}"));
         let (&[batch, channels, length], &[filters, 1, taps]) = (input, weights) else {
             return Err(misfit());
         };
@@ -67,14 +63,7 @@ impl Sizes {
         if !fits || filters != channels || taps == 0 || dilation == 0 {
             return Err(misfit());
         }
-        Ok(Self {
-            batch,
-            channels,
-            length,
-            taps,
-            dilation,
-            history,
-        })
+        Ok(Self { batch, channels, length, taps, dilation, history })
     }
 }
 
@@ -134,10 +123,7 @@ fn convolve(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
             },
         );
     }
-    Ok(vec![
-        Tensor::new(dims, out)?,
-        Tensor::new(state_dims, state)?,
-    ])
+    Ok(vec![Tensor::new(dims, out)?, Tensor::new(state_dims, state)?])
 }
 
 /// `sums[i] += factor · elements[i]`, as a fused multiply-add.

@@ -107,10 +107,7 @@ fn parse_expression(expression: &str) -> Option<CharSet> {
         }
         '\\' => {
             let ranges = parse_escape(&mut chars)?;
-            chars
-                .as_str()
-                .is_empty()
-                .then(|| CharSet::from_ranges(&ranges))
+            chars.as_str().is_empty().then(|| CharSet::from_ranges(&ranges))
         }
         '*' | '+' | '?' | '(' | ')' | '|' | '{' | '}' | ']' | '^' | '$' | '.' => None,
         ch => rest.is_empty().then(|| CharSet::from_ranges(&[ch..=ch])),
@@ -179,11 +176,7 @@ mod tests {
             ("é", "é"),
         ];
         for (expression, expected) in cases {
-            assert_eq!(
-                matching(expression, "aZ5_-é ").as_deref(),
-                Some(expected),
-                "{expression}"
-            );
+            assert_eq!(matching(expression, "aZ5_-é ").as_deref(), Some(expected), "{expression}");
         }
     }
 
@@ -206,18 +199,7 @@ mod tests {
 
     #[test]
     fn other_expressions_are_refused() {
-        for expression in [
-            "",
-            "ab",
-            "a|b",
-            "[a",
-            "[]",
-            "[z-a]",
-            "\\b",
-            "[[:alpha:]]",
-            "(a)",
-            "$",
-        ] {
+        for expression in ["", "ab", "a|b", "[a", "[]", "[z-a]", "\\b", "[[:alpha:]]", "(a)", "$"] {
             assert_eq!(matching(expression, "a"), None, "{expression}");
         }
     }

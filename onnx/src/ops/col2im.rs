@@ -38,10 +38,7 @@ fn col2im(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let (taps, windows) = (volume(&kernel)?, window.output());
     let input = call.input(0)?;
     let &[batch, rows, columns] = input.dims() else {
-        return Err(trap(format!(
-            "the input must have rank 3, got shape {:?}",
-            input.dims()
-        )));
+        return Err(trap(format!("the input must have rank 3, got shape {:?}", input.dims())));
     };
     if !rows.is_multiple_of(taps) || columns != volume(&windows)? {
         let why = format!(
@@ -51,10 +48,7 @@ fn col2im(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     }
     let dims = [&[batch, rows / taps], image.as_slice()].concat();
     let elements = call.reserve_output(&dims, input.dtype())?;
-    call.charge(
-        if input.is_empty() { 0 } else { batch * rows },
-        TAP_MILLIFUEL,
-    )?;
+    call.charge(if input.is_empty() { 0 } else { batch * rows }, TAP_MILLIFUEL)?;
     by_type!(input.data(), numbers, data => {
         let mut out = vec![Default::default(); elements];
         if !data.is_empty() && elements > 0 {
@@ -97,17 +91,13 @@ fn add_tap<'a, T: Number>(
         target_strides[at] *= axis.stride;
     }
     for (source, target) in images {
-        walk(
-            &dims,
-            [&source_strides, &target_strides],
-            |Run { at, step, len }| {
-                let (from, to) = (source_start + at[0], target_start + at[1]);
-                for nth in 0..len {
-                    let sum = &mut target[to + nth * step[1]];
-                    *sum = sum.plus(source[from + nth * step[0]]);
-                }
-            },
-        );
+        walk(&dims, [&source_strides, &target_strides], |Run { at, step, len }| {
+            let (from, to) = (source_start + at[0], target_start + at[1]);
+            for nth in 0..len {
+                let sum = &mut target[to + nth * step[1]];
+                *sum = sum.plus(source[from + nth * step[0]]);
+            }
+        });
     }
 }
 
@@ -119,39 +109,22 @@ mod tests {
     fn run(input: Tensor, image: &[i64], kernel: &[i64]) -> Result<Tensor, ErrorKind> {
         let [image, kernel] = [image, kernel].map(|lengths| tensor(&[lengths.len()], lengths));
         let outputs = node("Col2Im").run(vec![Some(input), Some(image), Some(kernel)]);
-        outputs
-            .map(|mut outputs| outputs.swap_remove(0))
-            .map_err(|error| error.kind)
+        outputs.map(|mut outputs| outputs.swap_remove(0)).map_err(|error| error.kind)
     }
 
     #[test]
     fn windows_overlap_on_one_axis() {
         let input = tensor(&[1, 2, 2], [1_u8, 2, 10, 250]);
-        assert_eq!(
-            run(input, &[3], &[2]),
-            Ok(tensor(&[1, 1, 3], [1_u8, 12, 250]))
-        );
+        assert_eq!(run(input, &[3], &[2]), Ok(tensor(&[1, 1, 3], [1_u8, 12, 250])));
     }
 
     #[test]
     fn windows_must_fill_the_image() {
         let input = || tensor(&[1, 2, 2], [0_u8; 4]);
-        for (image, kernel) in [
-            (&[4][..], &[2][..]),
-            (&[3], &[3]),
-            (&[1], &[2]),
-            (&[3, 1], &[2]),
-        ] {
-            assert_eq!(
-                run(input(), image, kernel),
-                Err(ErrorKind::Trap),
-                "{image:?} {kernel:?}"
-            );
+        for (image, kernel) in [(&[4][..], &[2][..]), (&[3], &[3]), (&[1], &[2]), (&[3, 1], &[2])] {
+            assert_eq!(run(input(), image, kernel), Err(ErrorKind::Trap), "{image:?} {kernel:?}");
         }
         assert_eq!(run(input(), &[-1], &[2]), Err(ErrorKind::Trap));
-        assert_eq!(
-            run(input(), &[1 << 40], &[2]),
-            Err(ErrorKind::LimitExceeded)
-        );
+        assert_eq!(run(input(), &[1 << 40], &[2]), Err(ErrorKind::LimitExceeded));
     }
 }

@@ -15,10 +15,7 @@ pub(super) const OPERATORS: &[Operator] = &[
     comparison("Less", NUMBERS, less),
     comparison("Greater", NUMBERS, |call| less(swap_inputs(call))),
     comparison("LessOrEqual", NUMBERS, less_or_equal).since(12),
-    comparison("GreaterOrEqual", NUMBERS, |call| {
-        less_or_equal(swap_inputs(call))
-    })
-    .since(12),
+    comparison("GreaterOrEqual", NUMBERS, |call| less_or_equal(swap_inputs(call))).since(12),
     operator("IsNaN", |call| apply_predicate(call, f64::is_nan)).since(9),
     operator("IsInf", is_inf).since(10).attributes(&[
         attribute("detect_negative", Kind::Int),
@@ -75,15 +72,11 @@ fn equal(pair: Pair) -> Result<Tensor> {
 }
 
 fn less(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    combine(call, Some(Dtype::Bool), |pair| {
-        compared!(pair, |left, right| left < right)
-    })
+    combine(call, Some(Dtype::Bool), |pair| compared!(pair, |left, right| left < right))
 }
 
 fn less_or_equal(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    combine(call, Some(Dtype::Bool), |pair| {
-        compared!(pair, |left, right| left <= right)
-    })
+    combine(call, Some(Dtype::Bool), |pair| compared!(pair, |left, right| left <= right))
 }
 
 /// Swaps the two inputs, so that `a > b` can be computed as `b < a`.
@@ -105,13 +98,9 @@ fn apply_predicate(call: &mut Call<'_>, predicate: impl Fn(f64) -> bool) -> Resu
 }
 
 fn is_inf(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let (negative, positive) = (
-        call.flag("detect_negative", true),
-        call.flag("detect_positive", true),
-    );
-    apply_predicate(call, |x| {
-        positive && x == f64::INFINITY || negative && x == f64::NEG_INFINITY
-    })
+    let (negative, positive) =
+        (call.flag("detect_negative", true), call.flag("detect_positive", true));
+    apply_predicate(call, |x| positive && x == f64::INFINITY || negative && x == f64::NEG_INFINITY)
 }
 
 #[cfg(test)]
@@ -130,13 +119,8 @@ mod tests {
 
     #[test]
     fn a_prefix_does_not_equal_the_whole_string() {
-        let (left, right) = (
-            tensor(&[2], ["a", "ab"].map(String::from)),
-            tensor(&[], ["ab".to_owned()]),
-        );
-        assert_eq!(
-            node("Equal").output(&[left, right]),
-            tensor(&[2], [false, true])
-        );
+        let (left, right) =
+            (tensor(&[2], ["a", "ab"].map(String::from)), tensor(&[], ["ab".to_owned()]));
+        assert_eq!(node("Equal").output(&[left, right]), tensor(&[2], [false, true]));
     }
 }

@@ -26,10 +26,7 @@ pub(super) const OPERATORS: &[Operator] = &[
         .since(10)
         .types(ANY)
         .inputs(2, 2)
-        .attributes(&[
-            attribute("batch_axis", Kind::Int),
-            attribute("time_axis", Kind::Int),
-        ]),
+        .attributes(&[attribute("batch_axis", Kind::Int), attribute("time_axis", Kind::Int)]),
 ];
 
 /// Price of reading a condition or a length, which is done even if the output is empty.
@@ -51,21 +48,13 @@ fn compress(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         check_bounds(input.len())?;
         let dims = [indices.len()];
         // Each index is the offset of a block of one element.
-        return Ok(vec![offset_tables::copy_blocks(
-            call,
-            input,
-            &dims,
-            &[indices],
-            1,
-        )?]);
+        return Ok(vec![offset_tables::copy_blocks(call, input, &dims, &[indices], 1)?]);
     };
     let axis = normalize_axis(axis, input.rank())?;
     check_bounds(input.dims()[axis])?;
     let mut dims = input.dims().to_vec();
     dims[axis] = indices.len();
-    Ok(vec![offset_tables::copy_slices(
-        call, input, axis, indices, &dims,
-    )?])
+    Ok(vec![offset_tables::copy_slices(call, input, axis, indices, &dims)?])
 }
 
 /// Returns the coordinates of the non-zero elements as `[rank, count]`.
@@ -100,9 +89,7 @@ fn reverse_sequence(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let batch_axis = call.int("batch_axis").unwrap_or(1);
     let time_axis = call.int("time_axis").unwrap_or(0);
     if !matches!((batch_axis, time_axis), (0, 1) | (1, 0)) {
-        return Err(unsupported(format!(
-            "batch_axis {batch_axis} with time_axis {time_axis}"
-        )));
+        return Err(unsupported(format!("batch_axis {batch_axis} with time_axis {time_axis}")));
     }
     let &[rows, columns, ..] = input.dims() else {
         return Err(trap(format!(
@@ -110,31 +97,20 @@ fn reverse_sequence(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
             input.dims()
         )));
     };
-    let (batches, steps) = if batch_axis == 0 {
-        (rows, columns)
-    } else {
-        (columns, rows)
-    };
+    let (batches, steps) = if batch_axis == 0 { (rows, columns) } else { (columns, rows) };
     call.charge(lengths.len(), SCAN_MILLIFUEL)?;
     call.reserve_scratch(lengths.len(), Dtype::I64)?;
     let lengths = lengths.iter().map(|length| to_usize(*length));
     let lengths = collect_exact(lengths)?;
     if lengths.len() != batches || lengths.iter().any(|length| *length > steps) {
-        return Err(trap(format!(
-            "sequence_lens is invalid for input shape {:?}",
-            input.dims()
-        )));
+        return Err(trap(format!("sequence_lens is invalid for input shape {:?}", input.dims())));
     }
     if input.is_empty() {
         return Ok(vec![view::empty(call, input, input.dims())?]);
     }
     let block = volume(&input.dims()[2..])?;
     let reversed = |step: usize, length: usize| {
-        if step < length {
-            length - 1 - step
-        } else {
-            step
-        }
+        if step < length { length - 1 - step } else { step }
     };
     // A block is one time step of one batch entry. The table has the input offset of each block.
     let table = offset_tables::build_table(call, rows * columns, |index| {
@@ -145,13 +121,7 @@ fn reverse_sequence(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         };
         (row * columns + column) * block
     })?;
-    Ok(vec![offset_tables::copy_blocks(
-        call,
-        input,
-        input.dims(),
-        &[table],
-        block,
-    )?])
+    Ok(vec![offset_tables::copy_blocks(call, input, input.dims(), &[table], block)?])
 }
 
 #[cfg(test)]
@@ -162,16 +132,9 @@ mod tests {
     #[test]
     fn condition_may_have_any_length_if_true_entries_are_in_range() {
         let run = |chosen: &[bool]| {
-            let inputs = [
-                tensor(&[2, 2], [1_u8, 2, 3, 4]),
-                tensor(&[chosen.len()], chosen),
-            ];
-            let outputs = node("Compress")
-                .int("axis", -1)
-                .run(inputs.map(Some).to_vec());
-            outputs
-                .map(|mut outputs| outputs.swap_remove(0))
-                .map_err(|error| error.kind)
+            let inputs = [tensor(&[2, 2], [1_u8, 2, 3, 4]), tensor(&[chosen.len()], chosen)];
+            let outputs = node("Compress").int("axis", -1).run(inputs.map(Some).to_vec());
+            outputs.map(|mut outputs| outputs.swap_remove(0)).map_err(|error| error.kind)
         };
         assert_eq!(run(&[true]), Ok(tensor(&[2, 1], [1_u8, 3])));
         assert_eq!(run(&[false, true, false]), Ok(tensor(&[2, 1], [2_u8, 4])));
@@ -190,13 +153,8 @@ mod tests {
     #[test]
     fn sequence_lengths_must_fit_the_input() {
         for lengths in [&[1_i64][..], &[1, 4], &[-1, 0]] {
-            let inputs = [
-                tensor(&[3, 2], [0_u8; 6]),
-                tensor(&[lengths.len()], lengths),
-            ];
-            let error = node("ReverseSequence")
-                .run(inputs.map(Some).to_vec())
-                .unwrap_err();
+            let inputs = [tensor(&[3, 2], [0_u8; 6]), tensor(&[lengths.len()], lengths)];
+            let error = node("ReverseSequence").run(inputs.map(Some).to_vec()).unwrap_err();
             assert_eq!(error.kind, ErrorKind::Trap, "{lengths:?}");
         }
     }

@@ -41,11 +41,7 @@ pub(super) fn concat(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     }
     let elements = call.reserve_output(&dims, first.dtype())?;
     // Each input contributes one contiguous block per index of the axes before `axis`.
-    let blocks = if elements == 0 {
-        0
-    } else {
-        volume(&dims[..axis])?
-    };
+    let blocks = if elements == 0 { 0 } else { volume(&dims[..axis])? };
     call.charge(blocks.saturating_mul(call.inputs.len()), BLOCK_MILLIFUEL)?;
     by_type!(first.data(), any, first_elements => {
         let mut parts = vec![first_elements.as_slice()];
@@ -74,18 +70,12 @@ mod tests {
             let other = tensor(dims, vec![1_u8; dims.iter().product()]);
             let inputs = vec![Some(tensor(&[2, 2], [0_u8; 4])), Some(other)];
             let outputs = node("Concat").int("axis", axis).run(inputs);
-            outputs
-                .map(|outputs| outputs[0].dims().to_vec())
-                .map_err(|error| error.kind)
+            outputs.map(|outputs| outputs[0].dims().to_vec()).map_err(|error| error.kind)
         };
         assert_eq!(run(&[2, 0], -1), Ok(vec![2, 2]));
         assert_eq!(run(&[1, 2], 0), Ok(vec![3, 2]));
         for (dims, axis) in [(&[1, 2][..], 1), (&[2], 0), (&[2, 2, 1], 0), (&[2, 2], 2)] {
-            assert_eq!(
-                run(dims, axis),
-                Err(ErrorKind::Trap),
-                "{dims:?} along {axis}"
-            );
+            assert_eq!(run(dims, axis), Err(ErrorKind::Trap), "{dims:?} along {axis}");
         }
     }
 

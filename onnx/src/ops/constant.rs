@@ -9,18 +9,15 @@ use crate::operator::{Kind, Operator, attribute, operator};
 
 pub(super) const OPERATORS: &[Operator] = &[
     // The loader turns the node into a constant of its graph, so this function never runs.
-    operator("Constant", unreachable)
-        .types(ANY)
-        .inputs(0, 0)
-        .attributes(&[
-            attribute("value", Kind::Tensor),
-            attribute("value_float", Kind::Float).since(12),
-            attribute("value_floats", Kind::Floats).since(12),
-            attribute("value_int", Kind::Int).since(12),
-            attribute("value_ints", Kind::Ints).since(12),
-            attribute("value_string", Kind::String).since(12),
-            attribute("value_strings", Kind::Strings).since(12),
-        ]),
+    operator("Constant", unreachable).types(ANY).inputs(0, 0).attributes(&[
+        attribute("value", Kind::Tensor),
+        attribute("value_float", Kind::Float).since(12),
+        attribute("value_floats", Kind::Floats).since(12),
+        attribute("value_int", Kind::Int).since(12),
+        attribute("value_ints", Kind::Ints).since(12),
+        attribute("value_string", Kind::String).since(12),
+        attribute("value_strings", Kind::Strings).since(12),
+    ]),
 ];
 
 fn unreachable(_: &mut Call<'_>) -> Result<Vec<Tensor>> {

@@ -40,11 +40,8 @@ impl<L: Copy + PartialEq> View<L> {
     /// Labels the axes of a row-major tensor, in order.
     pub(super) fn new(tensor: Tensor, labels: impl Iterator<Item = L>) -> Self {
         let lengths = tensor.dims().iter().zip(strides(tensor.dims()));
-        let axis = |(label, (length, step)): (L, (&usize, usize))| Axis {
-            label,
-            length: *length,
-            step,
-        };
+        let axis =
+            |(label, (length, step)): (L, (&usize, usize))| Axis { label, length: *length, step };
         let axes = labels.zip(lengths).map(axis).collect();
         Self { tensor, axes }
     }
@@ -137,13 +134,7 @@ impl Operand {
     /// The matrix of the batch whose first element is at offset `from`.
     fn matrix<'e, T>(&self, elements: &'e [T], from: usize) -> Matrix<'e, T> {
         let ((rows, row_stride), (columns, column_stride)) = (self.rows, self.columns);
-        Matrix {
-            data: &elements[from..],
-            rows,
-            columns,
-            row_stride,
-            column_stride,
-        }
+        Matrix { data: &elements[from..], rows, columns, row_stride, column_stride }
     }
 }
 
@@ -178,16 +169,8 @@ pub(super) fn product<L: Copy + PartialEq>(
     let (batch, summed): (Vec<L>, Vec<L>) = shared.into_iter().partition(|label| keep(*label));
     let (_, columns) = right.partition_labels(|label| left.has(label));
     let order = [&batch[..], &rows, &columns].concat();
-    let find = |label: &L| {
-        left.pick(&[*label])
-            .pop()
-            .or_else(|| right.pick(&[*label]).pop())
-    };
-    let dims: Vec<usize> = order
-        .iter()
-        .filter_map(find)
-        .map(|axis| axis.length)
-        .collect();
+    let find = |label: &L| left.pick(&[*label]).pop().or_else(|| right.pick(&[*label]).pop());
+    let dims: Vec<usize> = order.iter().filter_map(find).map(|axis| axis.length).collect();
     let terms_per_sum = volume(&lengths(&left.pick(&summed)))?;
     let elements = call.reserve_output(&dims, left.tensor.dtype())?;
     let product = if elements == 0 || terms_per_sum == 0 {

@@ -14,10 +14,7 @@ pub(super) const OPERATORS: &[Operator] = &[
     operator("If", run_if)
         .types(BOOL)
         .outputs(VARIADIC)
-        .attributes(&[
-            attribute("then_branch", Kind::Graph),
-            attribute("else_branch", Kind::Graph),
-        ])
+        .attributes(&[attribute("then_branch", Kind::Graph), attribute("else_branch", Kind::Graph)])
         .prepare(check_branches),
     LOOP.until(10).inputs(3, VARIADIC),
     LOOP.since(11).inputs(2, VARIADIC),
@@ -44,11 +41,7 @@ fn check_branches(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
 }
 
 fn run_if(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let branch = if call.scalar(0)? {
-        "then_branch"
-    } else {
-        "else_branch"
-    };
+    let branch = if call.scalar(0)? { "then_branch" } else { "else_branch" };
     call.run_subgraph(call.node.attributes.graph(branch)?, Vec::new())
 }
 
@@ -98,9 +91,7 @@ fn run_loop(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         condition = match next_condition.elements()? {
             [condition] => *condition,
             _ => {
-                return Err(bad_model(
-                    "the condition output of the body must be a single bool",
-                ));
+                return Err(bad_model("the condition output of the body must be a single bool"));
             }
         };
         iteration += 1;
@@ -128,11 +119,7 @@ mod tests {
         let mut body = graph("i cond x", vec![add], "cond next x");
         body.output[2] = typed("x", Dtype::F32, &[0, 3]);
         let repeat = node("Loop").graph("body", body);
-        graph(
-            "n cond x",
-            vec![repeat.wired("n cond x", "last all")],
-            "last all",
-        )
+        graph("n cond x", vec![repeat.wired("n cond x", "last all")], "last all")
     }
 
     fn run(trip_count: i64, x: Tensor, budget: &mut Budget) -> Result<Vec<Tensor>> {
@@ -168,11 +155,7 @@ mod tests {
         let collected = 200 * slice_bytes;
         // The margin allows for ten states, and for 200 bytes of overhead per slice.
         let expected = 2 * collected..2 * collected + 10 * slice_bytes + 200 * 200;
-        assert!(
-            expected.contains(&budget.peak_bytes()),
-            "{}",
-            budget.peak_bytes()
-        );
+        assert!(expected.contains(&budget.peak_bytes()), "{}", budget.peak_bytes());
     }
 
     #[test]
@@ -181,9 +164,7 @@ mod tests {
         let repeat = node("Loop").graph("body", empty).wired("_ cond", "");
         let endless = graph("cond", vec![repeat], "cond");
         let budget = &mut Budget::new(1_000_000, 1 << 30);
-        let result = model(endless, Vec::new())
-            .unwrap()
-            .run(vec![Tensor::scalar(true)], budget);
+        let result = model(endless, Vec::new()).unwrap().run(vec![Tensor::scalar(true)], budget);
         assert_eq!(result.unwrap_err().kind, ErrorKind::FuelExhausted);
     }
 

@@ -19,18 +19,16 @@ use crate::shape::volume;
 use crate::tensor::by_type;
 
 pub(super) const OPERATORS: &[Operator] =
-    &[operator("ConvTranspose", |call| call.run_widened(run))
-        .inputs(2, 3)
-        .attributes(&[
-            attribute("auto_pad", Kind::String),
-            attribute("dilations", Kind::Ints),
-            attribute("group", Kind::Int),
-            attribute("kernel_shape", Kind::Ints),
-            attribute("output_padding", Kind::Ints),
-            attribute("output_shape", Kind::Ints),
-            attribute("pads", Kind::Ints),
-            attribute("strides", Kind::Ints),
-        ])];
+    &[operator("ConvTranspose", |call| call.run_widened(run)).inputs(2, 3).attributes(&[
+        attribute("auto_pad", Kind::String),
+        attribute("dilations", Kind::Ints),
+        attribute("group", Kind::Int),
+        attribute("kernel_shape", Kind::Ints),
+        attribute("output_padding", Kind::Ints),
+        attribute("output_shape", Kind::Ints),
+        attribute("pads", Kind::Ints),
+        attribute("strides", Kind::Ints),
+    ])];
 
 /// Price of adding a product to the output.
 const ADD_MILLIFUEL: u64 = 500;
@@ -78,9 +76,8 @@ fn transposed<T: MatrixElement>(call: &Call<'_>, elements: &[T]) -> Result<Vec<T
         rows: window.rows(call)?,
         window,
     };
-    let multiplications = elements
-        .len()
-        .saturating_mul(shape.out_channels.saturating_mul(shape.kernel));
+    let multiplications =
+        elements.len().saturating_mul(shape.out_channels.saturating_mul(shape.kernel));
     call.charge(multiplications / shape.in_channels.max(1), ADD_MILLIFUEL)?;
     if multiplications > 0 {
         shape.charge(call, elements.len())?;
@@ -115,10 +112,7 @@ fn sizes(call: &Call<'_>) -> Result<(Vec<usize>, Window)> {
 pub(super) fn add_bias<T: Number>(bias: &[T], dims: &[usize], out: &mut [T]) -> Result<()> {
     let channels = dims[1];
     if bias.len() != channels {
-        return Err(trap(format!(
-            "the bias has {} elements, expected {channels}",
-            bias.len()
-        )));
+        return Err(trap(format!("the bias has {} elements, expected {channels}", bias.len())));
     }
     let plane = dims[2..].iter().product::<usize>().max(1);
     for (plane, bias) in out.chunks_exact_mut(plane).zip(bias.iter().cycle()) {
@@ -136,10 +130,7 @@ impl Shape {
         let first = &self.window.axes[0];
         let slice_length = self.input / first.output;
         let products_per_position = self.out_channels * self.kernel;
-        [
-            (BLOCK / (products_per_position * slice_length)).clamp(1, first.output),
-            slice_length,
-        ]
+        [(BLOCK / (products_per_position * slice_length)).clamp(1, first.output), slice_length]
     }
 
     /// Charges for the matrix products and for the rows that `scatter` visits, and reserves their
@@ -181,10 +172,7 @@ impl Shape {
             let weights = Matrix::new(weights, channels, products).transposed();
             for from in (0..self.input).step_by(slices * slice_length) {
                 let columns = (slices * slice_length).min(self.input - from);
-                let input = Matrix {
-                    columns,
-                    ..Matrix::new(&input[from..], channels, self.input)
-                };
+                let input = Matrix { columns, ..Matrix::new(&input[from..], channels, self.input) };
                 let block = &mut block[..products * columns];
                 multiply(weights, input, block, call.budget().threads());
                 self.scatter(block, from..from + columns, out);
@@ -198,10 +186,8 @@ impl Shape {
         let last = self.window.axes[self.window.axes.len() - 1];
         let rows = self.rows_of(&positions, last.output);
         // Descending taps make each output element receive its terms in ascending input order.
-        let last_axis_taps: Vec<_> = (0..last.kernel)
-            .rev()
-            .map(|tap| (tap, last.windows(tap)))
-            .collect();
+        let last_axis_taps: Vec<_> =
+            (0..last.kernel).rev().map(|tap| (tap, last.windows(tap))).collect();
         vectorised(
             #[inline(always)]
             || {
@@ -235,12 +221,8 @@ impl Shape {
     /// is the length of the input's last axis. `rows` is sorted only along the first spatial axis,
     /// which suffices for the binary search because a block consists of whole slices of that axis.
     fn rows_of(&self, positions: &Range<usize>, length: usize) -> &[Row] {
-        let from = self
-            .rows
-            .partition_point(|row| (row.window + 1) * length <= positions.start);
-        let end = self
-            .rows
-            .partition_point(|row| row.window * length < positions.end);
+        let from = self.rows.partition_point(|row| (row.window + 1) * length <= positions.start);
+        let end = self.rows.partition_point(|row| row.window * length < positions.end);
         &self.rows[from..end]
     }
 }
@@ -283,29 +265,14 @@ fn window(call: &Call<'_>, input: &[usize], kernel: &[usize]) -> Result<Window> 
                 let padding = full_length.saturating_sub(length);
                 // If the padding is odd, the standard puts the extra element at the start, except for SAME_UPPER.
                 let half = padding / 2;
-                (
-                    if auto_pad == "SAME_UPPER" {
-                        half
-                    } else {
-                        padding - half
-                    },
-                    length,
-                )
+                (if auto_pad == "SAME_UPPER" { half } else { padding - half }, length)
             }
             None => {
                 let length = full_length.checked_sub(pads[at] + pads[at + rank]);
-                (
-                    pads[at],
-                    length.ok_or_else(|| trap("pads are larger than the output"))?,
-                )
+                (pads[at], length.ok_or_else(|| trap("pads are larger than the output"))?)
             }
         };
-        *axis = Axis {
-            input: length,
-            output: axis.input,
-            before,
-            ..*axis
-        };
+        *axis = Axis { input: length, output: axis.input, before, ..*axis };
     }
     Ok(window)
 }

@@ -48,11 +48,8 @@ pub(super) struct Group {
 impl Group {
     /// Divides weights of shape `weights` into `groups` groups. Returns their number and size.
     pub(super) fn new(groups: i64, weights: &[usize]) -> Result<(usize, Self)> {
-        let misfit = || {
-            trap(format!(
-                "weights of shape {weights:?} cannot be split into {groups} groups"
-            ))
-        };
+        let misfit =
+            || trap(format!("weights of shape {weights:?} cannot be split into {groups} groups"));
         let groups = to_usize(groups).ok().filter(|groups| *groups > 0);
         let (Some(groups), &[filters, channels, ..]) = (groups, weights) else {
             return Err(misfit());
@@ -139,13 +136,7 @@ impl Sizes {
         let window = Window::new(call, spatial, kernel_of(call, weights)?)?;
         let dims = [vec![images, weights[0]], window.output()].concat();
         let steps = volume(&weights[1..])?;
-        Ok(Self {
-            groups,
-            group,
-            window,
-            dims,
-            steps,
-        })
+        Ok(Self { groups, group, window, dims, steps })
     }
 }
 
@@ -157,19 +148,11 @@ fn conv(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         Some(packed) => &packed.dims[..],
         None => call.input(1)?.dims(),
     };
-    let Sizes {
-        groups,
-        group,
-        window,
-        dims,
-        steps,
-    } = Sizes::new(call, input.dims(), weights)?;
+    let Sizes { groups, group, window, dims, steps } = Sizes::new(call, input.dims(), weights)?;
     let elements = call.reserve_output(&dims, input.dtype())?;
     if let Some(bias) = call.optional(2).filter(|bias| bias.dims() != &weights[..1]) {
         let bias = bias.dims();
-        return Err(trap(format!(
-            "bias shape {bias:?} does not match weight shape {weights:?}"
-        )));
+        return Err(trap(format!("bias shape {bias:?} does not match weight shape {weights:?}")));
     }
     if elements == 0 {
         return by_type!(input.data(), [F32 F64], elements => {
@@ -188,13 +171,7 @@ fn conv(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     } else {
         charge_slides(call, input.dtype(), count * group.filters, steps, &layout)?;
     }
-    let convolution = Convolution {
-        call,
-        groups,
-        group,
-        steps,
-        layout,
-    };
+    let convolution = Convolution { call, groups, group, steps, layout };
     if as_product {
         let out = convolution.multiply(elements)?;
         return Ok(vec![Tensor::new(dims, out)?]);
@@ -224,22 +201,14 @@ impl Convolution<'_> {
         &'i self,
         input: &'i [T],
     ) -> Result<impl Iterator<Item = GroupInput<'i, T>>> {
-        let bias = self
-            .call
-            .optional(2)
-            .map(Tensor::elements::<T>)
-            .transpose()?;
+        let bias = self.call.optional(2).map(Tensor::elements::<T>).transpose()?;
         let images = self.call.input(0)?.dims()[0];
         let group_elements = input.len() / images / self.groups;
         Ok((0..images * self.groups).map(move |at| {
             let group_at = at % self.groups;
             let bias =
                 bias.map(|bias| &bias[group_at * self.group.filters..][..self.group.filters]);
-            (
-                group_at,
-                &input[at * group_elements..][..group_elements],
-                bias,
-            )
+            (group_at, &input[at * group_elements..][..group_elements], bias)
         }))
     }
 
@@ -275,8 +244,7 @@ impl Convolution<'_> {
         let mut out = vec![T::default(); elements];
         let windows = self.layout.count();
         let outs = out.chunks_exact_mut(self.group.filters * windows);
-        self.call
-            .reserve_list::<(GroupInput<'_, T>, &[T])>(outs.len())?;
+        self.call.reserve_list::<(GroupInput<'_, T>, &[T])>(outs.len())?;
         let groups: Vec<_> = self.inputs(input)?.zip(outs).collect();
         let (layout, filters, steps) = (&self.layout, self.group.filters, self.steps);
         share_pieces(groups, self.call.budget().threads(), |groups| {

@@ -14,32 +14,22 @@ use crate::{Dtype, Tensor};
 const TYPES: Types = FLOATS.union(Types::of(&[Dtype::I32, Dtype::I64, Dtype::U32, Dtype::U64]));
 
 pub(super) const OPERATORS: &[Operator] = &[
-    cumulative("CumSum", |call| {
-        call.run_widened(|call| accumulate_lines(call, Operation::Sum))
-    })
-    .since(11),
+    cumulative("CumSum", |call| call.run_widened(|call| accumulate_lines(call, Operation::Sum)))
+        .since(11),
     cumulative("CumProd", |call| {
         call.run_widened(|call| accumulate_lines(call, Operation::Product))
     })
     .since(26),
-    operator("LogCumSumExp", |call| {
-        call.run_widened_to(Dtype::F64, log_cum_sum_exp)
-    })
-    .since(29)
-    .attributes(&[attribute("axis", Kind::Int)])
-    .millifuel_per_write(40_000),
+    operator("LogCumSumExp", |call| call.run_widened_to(Dtype::F64, log_cum_sum_exp))
+        .since(29)
+        .attributes(&[attribute("axis", Kind::Int)])
+        .millifuel_per_write(40_000),
 ];
 
 const fn cumulative(name: &'static str, run: OperatorFn) -> Operator {
-    const ATTRIBUTES: &[AttributeSpec] = &[
-        attribute("exclusive", Kind::Int),
-        attribute("reverse", Kind::Int),
-    ];
-    operator(name, run)
-        .types(TYPES)
-        .inputs(2, 2)
-        .attributes(ATTRIBUTES)
-        .millifuel_per_write(1_500)
+    const ATTRIBUTES: &[AttributeSpec] =
+        &[attribute("exclusive", Kind::Int), attribute("reverse", Kind::Int)];
+    operator(name, run).types(TYPES).inputs(2, 2).attributes(ATTRIBUTES).millifuel_per_write(1_500)
 }
 
 /// The operation that is accumulated.
@@ -130,12 +120,9 @@ mod tests {
     #[test]
     fn cum_prod_honours_exclusive_and_reverse() {
         let inputs = [tensor(&[3], [2_i32, 3, 4]), tensor(&[], [-1_i64])];
-        for (exclusive, reverse, expected) in [
-            (0, 0, [2, 6, 24]),
-            (1, 0, [1, 2, 6]),
-            (0, 1, [24, 12, 4]),
-            (1, 1, [12, 4, 1]),
-        ] {
+        for (exclusive, reverse, expected) in
+            [(0, 0, [2, 6, 24]), (1, 0, [1, 2, 6]), (0, 1, [24, 12, 4]), (1, 1, [12, 4, 1])]
+        {
             let case = node("CumProd").int("exclusive", exclusive);
             let output = case.int("reverse", reverse).output(&inputs);
             assert_eq!(output, tensor(&[3], expected));

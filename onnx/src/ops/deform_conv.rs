@@ -21,10 +21,8 @@ use crate::shape::volume;
 use crate::tensor::by_type;
 use crate::{Dtype, Tensor};
 
-pub(super) const OPERATORS: &[Operator] = &[operator("DeformConv", |call| call.run_widened(run))
-    .since(19)
-    .inputs(3, 5)
-    .attributes(&[
+pub(super) const OPERATORS: &[Operator] =
+    &[operator("DeformConv", |call| call.run_widened(run)).since(19).inputs(3, 5).attributes(&[
         attribute("dilations", Kind::Ints),
         attribute("group", Kind::Int),
         attribute("kernel_shape", Kind::Ints),
@@ -119,25 +117,12 @@ impl<'a, T: Real + MatrixElement> Taps<'a, T> {
         };
         let windows = volume(&sizes.dims[2..])?;
         let offsets = checked_input(OFFSET, total_taps.saturating_mul(axes))?;
-        let mask = if call.optional(MASK).is_some() {
-            checked_input(MASK, total_taps)?
-        } else {
-            &[]
-        };
+        let mask =
+            if call.optional(MASK).is_some() { checked_input(MASK, total_taps)? } else { &[] };
         let corners = (offsets.len() / axes).saturating_mul(1 << axes);
         call.charge(corners.saturating_mul(sizes.groups), FIND_MILLIFUEL)?;
-        call.charge(
-            corners.saturating_mul(channels / offset_groups),
-            READ_MILLIFUEL,
-        )?;
-        Ok(Self {
-            sizes,
-            offsets,
-            mask,
-            offset_groups,
-            kernel,
-            windows,
-        })
+        call.charge(corners.saturating_mul(channels / offset_groups), READ_MILLIFUEL)?;
+        Ok(Self { sizes, offsets, mask, offset_groups, kernel, windows })
     }
 
     /// The number of corners around all taps of this many windows.
@@ -156,21 +141,13 @@ impl<'a, T: Real + MatrixElement> Taps<'a, T> {
         out: &mut [T],
         block_windows: usize,
     ) {
-        let Sizes {
-            group,
-            groups,
-            steps,
-            ..
-        } = *self.sizes;
+        let Sizes { group, groups, steps, .. } = *self.sizes;
         let plane = self.sizes.window.input_elements();
         let channels_per_offset_group = groups * group.channels / self.offset_groups;
         let mut samples = vec![T::default(); steps * block_windows];
         let mut products = vec![T::default(); group.filters * block_windows];
         let mut corners = Vec::with_capacity(self.corners(block_windows));
-        for (at, out) in out
-            .chunks_exact_mut(group.filters * self.windows)
-            .enumerate()
-        {
+        for (at, out) in out.chunks_exact_mut(group.filters * self.windows).enumerate() {
             let (image, first_channel) = (at / groups, at % groups * group.channels);
             let weights = &weights[at % groups * group.filters * steps..];
             let weights = Matrix::new(weights, group.filters, steps);
@@ -271,10 +248,7 @@ impl<T: Real> Neighbours<T> {
 /// Interpolates the value of each tap from its corners.
 fn interpolate<T: Real>(channel: &[T], corners: &[Corner<T>], samples: &mut [T]) {
     let corners_per_tap = corners.len() / samples.len().max(1);
-    for (sample, corners) in samples
-        .iter_mut()
-        .zip(corners.chunks_exact(corners_per_tap.max(1)))
-    {
+    for (sample, corners) in samples.iter_mut().zip(corners.chunks_exact(corners_per_tap.max(1))) {
         let values = corners.iter().map(|(at, weight)| match channel.get(*at) {
             Some(element) => *element * *weight,
             None => T::default(),

@@ -92,12 +92,7 @@ mod tests {
     fn k_may_lie_outside_the_matrix() {
         let (all, none) = ([1, 2, 3, 4, 5, 6], [0; 6]);
         let cases = [
-            (
-                0,
-                [1, 0, 0, 0, 1, 0],
-                [1, 2, 3, 0, 5, 6],
-                [1, 0, 0, 4, 5, 0],
-            ),
+            (0, [1, 0, 0, 0, 1, 0], [1, 2, 3, 0, 5, 6], [1, 0, 0, 4, 5, 0]),
             (-1, [0, 0, 0, 1, 0, 0], all, [0, 0, 0, 4, 0, 0]),
             (2, [0, 0, 1, 0, 0, 0], [0, 0, 3, 0, 0, 0], all),
             (-2, none, all, none),
@@ -107,15 +102,9 @@ mod tests {
         for (k, eye, upper, lower) in cases {
             let input = || tensor(&[2, 3], all);
             let triangle = |is_upper: i64| {
-                node("Trilu")
-                    .int("upper", is_upper)
-                    .output(&[input(), Tensor::scalar(k)])
+                node("Trilu").int("upper", is_upper).output(&[input(), Tensor::scalar(k)])
             };
-            assert_eq!(
-                node("EyeLike").int("k", k).output(&[input()]),
-                tensor(&[2, 3], eye),
-                "{k}"
-            );
+            assert_eq!(node("EyeLike").int("k", k).output(&[input()]), tensor(&[2, 3], eye), "{k}");
             assert_eq!(triangle(1), tensor(&[2, 3], upper), "{k}");
             assert_eq!(triangle(0), tensor(&[2, 3], lower), "{k}");
         }
@@ -124,17 +113,12 @@ mod tests {
     #[test]
     fn only_matrices_have_diagonals() {
         for operator in ["EyeLike", "Trilu"] {
-            let error = node(operator)
-                .run(vec![Some(tensor(&[3], [0_u8; 3]))])
-                .unwrap_err();
+            let error = node(operator).run(vec![Some(tensor(&[3], [0_u8; 3]))]).unwrap_err();
             assert_eq!(error.kind, ErrorKind::Trap);
             let empty = tensor::<u8>(&[1 << 40, 0], []);
             assert!(node(operator).output(&[empty]).is_empty());
         }
         let input = tensor(&[1, 1], [0_u8]);
-        assert_eq!(
-            node("EyeLike").int("dtype", 9).output(&[input]),
-            tensor(&[1, 1], [true])
-        );
+        assert_eq!(node("EyeLike").int("dtype", 9).output(&[input]), tensor(&[1, 1], [true]));
     }
 }

@@ -6,9 +6,8 @@ use crate::error::{Result, unsupported};
 use crate::operator::{Kind, Operator, attribute, expanded};
 use crate::proto;
 
-pub(super) const OPERATORS: &[Operator] = &[expanded("CDist", distances)
-    .inputs(2, 2)
-    .attributes(&[attribute("metric", Kind::String)])];
+pub(super) const OPERATORS: &[Operator] =
+    &[expanded("CDist", distances).inputs(2, 2).attributes(&[attribute("metric", Kind::String)])];
 
 /// Expands to the distance of each row of `a`, `[m, d]`, from each row of `b`, `[n, d]`: the
 /// broadcast differences `[m, n, d]` are reduced over the last axis.

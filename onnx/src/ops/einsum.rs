@@ -46,9 +46,7 @@ fn labels_of(term: &str, unnamed: usize) -> Result<Vec<Label>> {
     let (before, after) = term.split_once("...").unwrap_or((term, ""));
     let letter = |letter: char| match letter.is_ascii_alphabetic() {
         true => Ok(Label::Letter(letter)),
-        false => Err(bad_model(format!(
-            "invalid character {letter:?} in equation"
-        ))),
+        false => Err(bad_model(format!("invalid character {letter:?} in equation"))),
     };
     let ellipsis = (UNNAMED_END - unnamed..UNNAMED_END).map(|at| Ok(Label::Unnamed(at)));
     let labels = before.chars().map(letter).chain(ellipsis);
@@ -65,9 +63,7 @@ fn terms_of(equation: &str) -> (Vec<&str>, Option<&str>) {
 }
 
 fn einsum(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let equation = call
-        .text("equation")
-        .ok_or_else(|| bad_model("equation is missing"))?;
+    let equation = call.text("equation").ok_or_else(|| bad_model("equation is missing"))?;
     call.charge(equation.len(), CHARACTER_MILLIFUEL)?;
     call.reserve_scratch(equation.len().saturating_mul(CHARACTER_BYTES), Dtype::U8)?;
     call.reserve_scratch(call.inputs.len().saturating_mul(INPUT_BYTES), Dtype::U8)?;
@@ -75,9 +71,7 @@ fn einsum(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let (terms, output) = terms_of(&equation);
     if terms.len() != call.inputs.len() {
         let (terms, inputs) = (terms.len(), call.inputs.len());
-        return Err(trap(format!(
-            "the equation has {terms} terms for {inputs} inputs"
-        )));
+        return Err(trap(format!("the equation has {terms} terms for {inputs} inputs")));
     }
     let (mut labels, mut max_unnamed) = (Vec::new(), 0);
     for (at, term) in terms.iter().enumerate() {
@@ -88,9 +82,7 @@ fn einsum(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
             false => Some(0).filter(|_| rank == named),
         };
         let unnamed = unnamed.ok_or_else(|| {
-            trap(format!(
-                "the term {term:?} does not match an input of rank {rank}"
-            ))
+            trap(format!("the term {term:?} does not match an input of rank {rank}"))
         })?;
         max_unnamed = max_unnamed.max(unnamed);
         labels.push(labels_of(term, unnamed)?);
@@ -102,9 +94,7 @@ fn einsum(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     };
     call.charge(terms.len(), TERM_MILLIFUEL)?;
     let mut views = views(call, &labels)?.into_iter();
-    let mut result = views
-        .next()
-        .ok_or_else(|| bad_model("the inputs are missing"))?;
+    let mut result = views.next().ok_or_else(|| bad_model("the inputs are missing"))?;
     // The index of the last term that uses each label. The output counts as the final term.
     let mut last_terms = BTreeMap::new();
     for (at, term) in labels.iter().chain([&output]).enumerate() {
@@ -117,9 +107,7 @@ fn einsum(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let result = result.summed(call, |label| output.contains(&label))?;
     let repeated = (1..output.len()).any(|at| output[..at].contains(&output[at]));
     if repeated || result.axes.len() != output.len() {
-        return Err(trap(format!(
-            "the output of {equation:?} has a repeated or unknown label"
-        )));
+        return Err(trap(format!("the output of {equation:?} has a repeated or unknown label")));
     }
     let result = result.in_order(call, &output)?.tensor;
     if labels == [output] {
@@ -137,11 +125,7 @@ fn implicit_output(terms: &[Vec<Label>]) -> Vec<Label> {
         *counts.entry(*label).or_insert(0) += 1;
     }
     let kept = |(label, count): &(Label, i32)| *count == 1 || matches!(label, Label::Unnamed(_));
-    counts
-        .into_iter()
-        .filter(kept)
-        .map(|(label, _)| label)
-        .collect()
+    counts.into_iter().filter(kept).map(|(label, _)| label).collect()
 }
 
 /// The inputs as views with their labels. Axes of length 1 are broadcast; a tensor with a repeated label is
@@ -169,11 +153,7 @@ fn views(call: &Call<'_>, labels: &[Vec<Label>]) -> Result<Vec<View<Label>>> {
             match axes.iter_mut().find(|axis| axis.label == *label) {
                 // The sum can overflow only for an empty tensor, whose strides are never used.
                 Some(axis) => axis.step = axis.step.wrapping_add(step),
-                None => axes.push(Axis {
-                    label: *label,
-                    length: lengths[label],
-                    step,
-                }),
+                None => axes.push(Axis { label: *label, length: lengths[label], step }),
             }
         }
         Ok(View { tensor, axes })
@@ -199,41 +179,13 @@ mod tests {
             ("->", vec![iota(&[])], tensor(&[], [1_i64])),
             ("ii", vec![square.clone()], tensor(&[], [5_i64])),
             ("i i -> i", vec![square.clone()], tensor(&[2], [1_i64, 4])),
-            (
-                "ba",
-                vec![long.clone()],
-                tensor(&[3, 2], [1_i64, 4, 2, 5, 3, 6]),
-            ),
-            (
-                "ij,i->",
-                vec![long.clone(), iota(&[2])],
-                tensor(&[], [36_i64]),
-            ),
-            (
-                "...i,...i->...",
-                vec![long.clone(), iota(&[1, 3])],
-                tensor(&[2], [14_i64, 32]),
-            ),
-            (
-                "ij,jk,kl",
-                vec![square.clone(); 3],
-                tensor(&[2, 2], [37_i64, 54, 81, 118]),
-            ),
-            (
-                "bij,bj->ib",
-                vec![iota(&[2, 2, 2]), square],
-                tensor(&[2, 2], [5_i64, 39, 11, 53]),
-            ),
-            (
-                "aB,cB->ac",
-                vec![long.clone(), long],
-                tensor(&[2, 2], [14_i64, 32, 32, 77]),
-            ),
-            (
-                "i,j->ji",
-                vec![iota(&[2]), iota(&[2])],
-                tensor(&[2, 2], [1_i64, 2, 2, 4]),
-            ),
+            ("ba", vec![long.clone()], tensor(&[3, 2], [1_i64, 4, 2, 5, 3, 6])),
+            ("ij,i->", vec![long.clone(), iota(&[2])], tensor(&[], [36_i64])),
+            ("...i,...i->...", vec![long.clone(), iota(&[1, 3])], tensor(&[2], [14_i64, 32])),
+            ("ij,jk,kl", vec![square.clone(); 3], tensor(&[2, 2], [37_i64, 54, 81, 118])),
+            ("bij,bj->ib", vec![iota(&[2, 2, 2]), square], tensor(&[2, 2], [5_i64, 39, 11, 53])),
+            ("aB,cB->ac", vec![long.clone(), long], tensor(&[2, 2], [14_i64, 32, 32, 77])),
+            ("i,j->ji", vec![iota(&[2]), iota(&[2])], tensor(&[2, 2], [1_i64, 2, 2, 4])),
         ];
         for (equation, inputs, expected) in cases {
             let output = node("Einsum").text("equation", equation).output(&inputs);
@@ -243,23 +195,12 @@ mod tests {
 
     #[test]
     fn invalid_equations_are_rejected() {
-        for equation in [
-            "ij,jk",
-            "i",
-            "ijk",
-            "ij->iji",
-            "ij->k",
-            "ij->ii",
-            "i?->i",
-            "i...j...->i",
-            "",
-        ] {
+        for equation in
+            ["ij,jk", "i", "ijk", "ij->iji", "ij->k", "ij->ii", "i?->i", "i...j...->i", ""]
+        {
             let node = node("Einsum").text("equation", equation);
             let kind = node.run(vec![Some(iota(&[2, 2]))]).unwrap_err().kind;
-            assert!(
-                matches!(kind, ErrorKind::Trap | ErrorKind::BadModel),
-                "{equation}"
-            );
+            assert!(matches!(kind, ErrorKind::Trap | ErrorKind::BadModel), "{equation}");
         }
     }
 }

@@ -101,11 +101,7 @@ pub(super) fn map_floats(
             *x = f(*x);
         }
     }
-    map_float_pieces(
-        call,
-        &|piece| vectorised_with(apply, (piece, single)),
-        &double,
-    )
+    map_float_pieces(call, &|piece| vectorised_with(apply, (piece, single)), &double)
 }
 
 /// Maps the first input: `single` processes pieces of f32, and `double` individual f64 elements.

@@ -50,9 +50,7 @@ fn tile(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         call.reserve_output(&dims, input.dtype())?;
         return Ok(vec![call.take(0)?]);
     }
-    Ok(vec![
-        view::copy_strided(call, input, &split_dims, 0, &steps)?.reshaped(dims)?,
-    ])
+    Ok(vec![view::copy_strided(call, input, &split_dims, 0, &steps)?.reshaped(dims)?])
 }
 
 #[cfg(test)]
@@ -64,9 +62,7 @@ mod tests {
     fn run(operator: &str, input: Tensor, lengths: &[i64]) -> Result<Vec<usize>, ErrorKind> {
         let lengths = tensor(&[lengths.len()], lengths);
         let outputs = node(operator).run(vec![Some(input), Some(lengths)]);
-        outputs
-            .map(|outputs| outputs[0].dims().to_vec())
-            .map_err(|error| error.kind)
+        outputs.map(|outputs| outputs[0].dims().to_vec()).map_err(|error| error.kind)
     }
 
     #[test]
@@ -74,42 +70,20 @@ mod tests {
         let huge = 1 << 40;
         let one = || tensor(&[1, 1], [0_u8]);
         for operator in ["Expand", "Tile"] {
-            assert_eq!(
-                run(operator, one(), &[huge, 1]),
-                Err(ErrorKind::MemoryExceeded)
-            );
-            assert_eq!(
-                run(operator, one(), &[huge, huge]),
-                Err(ErrorKind::MemoryExceeded)
-            );
+            assert_eq!(run(operator, one(), &[huge, 1]), Err(ErrorKind::MemoryExceeded));
+            assert_eq!(run(operator, one(), &[huge, huge]), Err(ErrorKind::MemoryExceeded));
             assert_eq!(run(operator, one(), &[-1, 1]), Err(ErrorKind::Trap));
             let empty = [usize::try_from(huge).unwrap(), 0];
-            assert_eq!(
-                run(operator, one(), &[huge, 0]),
-                Ok(empty.to_vec()),
-                "{operator}"
-            );
+            assert_eq!(run(operator, one(), &[huge, 0]), Ok(empty.to_vec()), "{operator}");
         }
         let text = tensor(&[1], ["x".repeat(1 << 20)]);
-        assert_eq!(
-            run("Tile", text, &[1 << 20]),
-            Err(ErrorKind::MemoryExceeded)
-        );
+        assert_eq!(run("Tile", text, &[1 << 20]), Err(ErrorKind::MemoryExceeded));
     }
 
     #[test]
     fn a_shape_may_be_shorter_than_the_input() {
-        assert_eq!(
-            run("Expand", tensor(&[2, 1], [0_u8; 2]), &[3]),
-            Ok(vec![2, 3])
-        );
-        assert_eq!(
-            run("Expand", tensor(&[2, 1], [0_u8; 2]), &[3, 1]),
-            Err(ErrorKind::Trap)
-        );
-        assert_eq!(
-            run("Tile", tensor(&[2, 1], [0_u8; 2]), &[3]),
-            Err(ErrorKind::Trap)
-        );
+        assert_eq!(run("Expand", tensor(&[2, 1], [0_u8; 2]), &[3]), Ok(vec![2, 3]));
+        assert_eq!(run("Expand", tensor(&[2, 1], [0_u8; 2]), &[3, 1]), Err(ErrorKind::Trap));
+        assert_eq!(run("Tile", tensor(&[2, 1], [0_u8; 2]), &[3]), Err(ErrorKind::Trap));
     }
 }

@@ -67,10 +67,8 @@ impl Expansion {
         // Inlining rejects a node with an attribute that the function does not declare.
         let attributes = node.attribute.iter();
         let imports = [("", OPSETS.1), ("com.microsoft", MICROSOFT_OPSETS.1)];
-        let imports = imports.map(|(domain, version)| proto::OperatorSet {
-            domain: domain.to_owned(),
-            version,
-        });
+        let imports = imports
+            .map(|(domain, version)| proto::OperatorSet { domain: domain.to_owned(), version });
         proto::Function {
             input: names(inputs),
             output: names(outputs),
@@ -100,27 +98,15 @@ pub(super) fn has_output(node: &proto::Node, at: usize) -> bool {
 }
 
 pub(super) fn int(name: &str, i: i64) -> proto::Attribute {
-    proto::Attribute {
-        name: name.to_owned(),
-        i,
-        ..Default::default()
-    }
+    proto::Attribute { name: name.to_owned(), i, ..Default::default() }
 }
 
 fn ints(name: &str, ints: &[i64]) -> proto::Attribute {
-    proto::Attribute {
-        name: name.to_owned(),
-        ints: ints.to_vec(),
-        ..Default::default()
-    }
+    proto::Attribute { name: name.to_owned(), ints: ints.to_vec(), ..Default::default() }
 }
 
 pub(super) fn float(name: &str, f: f32) -> proto::Attribute {
-    proto::Attribute {
-        name: name.to_owned(),
-        f,
-        ..Default::default()
-    }
+    proto::Attribute { name: name.to_owned(), f, ..Default::default() }
 }
 
 pub(super) fn text(name: &str, text: &str) -> proto::Attribute {

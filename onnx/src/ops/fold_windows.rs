@@ -56,11 +56,7 @@ pub(super) fn fold_windows<T: Number>(
         };
         call.charge(row_pairs.saturating_add(axis.output), ROW_MILLIFUEL)?;
         // An entry of `read_indices` or `taps` takes up to four 64-bit words.
-        let entries = if at == last {
-            axis.kernel.min(axis.reads())
-        } else {
-            axis.output
-        };
+        let entries = if at == last { axis.kernel.min(axis.reads()) } else { axis.output };
         call.reserve_scratch(entries.saturating_mul(4), Dtype::I64)?;
         dims[at + 1] = axis.output;
         if at < last {
@@ -99,11 +95,7 @@ fn read_indices(axis: &Axis) -> Vec<StepBy<Range<usize>>> {
         let taps = axis.taps(window);
         let index =
             |tap: usize| (window * axis.stride + tap * axis.dilation).saturating_sub(axis.before);
-        let end = if taps.is_empty() {
-            index(taps.start)
-        } else {
-            index(taps.end - 1) + 1
-        };
+        let end = if taps.is_empty() { index(taps.start) } else { index(taps.end - 1) + 1 };
         (index(taps.start)..end).step_by(axis.dilation)
     });
     indices.collect()

@@ -35,61 +35,49 @@ pub(super) const OPERATORS: &[Operator] = &[
         .inputs(18, 18)
         .outputs(2)
         .attributes(&[EPSILON]),
-    expanded("FusedMatMul", fused_matmul)
-        .inputs(2, 2)
-        .attributes(&[
-            attribute("alpha", Kind::Float),
-            attribute("transA", Kind::Int),
-            attribute("transB", Kind::Int),
-            attribute("transBatchA", Kind::Int),
-            attribute("transBatchB", Kind::Int),
-        ]),
-    expanded("FusedGemm", |node, attributes| {
-        with_activation(node, attributes, "Gemm", "a b c")
-    })
-    .inputs(2, 3)
-    .attributes(&[
-        ACTIVATION,
-        attribute("activation_alpha", Kind::Float),
-        attribute("activation_beta", Kind::Float),
+    expanded("FusedMatMul", fused_matmul).inputs(2, 2).attributes(&[
         attribute("alpha", Kind::Float),
-        attribute("beta", Kind::Float),
         attribute("transA", Kind::Int),
         attribute("transB", Kind::Int),
+        attribute("transBatchA", Kind::Int),
+        attribute("transBatchB", Kind::Int),
     ]),
-    expanded("FusedConv", |node, attributes| {
-        with_activation(node, attributes, "Conv", "x w b z")
-    })
-    .inputs(2, 4)
-    .attributes(&[
-        ACTIVATION,
-        attribute("activation_params", Kind::Floats),
-        attribute("auto_pad", Kind::String),
-        attribute("dilations", Kind::Ints),
-        attribute("group", Kind::Int),
-        attribute("kernel_shape", Kind::Ints),
-        attribute("pads", Kind::Ints),
-        attribute("strides", Kind::Ints),
+    expanded("FusedGemm", |node, attributes| with_activation(node, attributes, "Gemm", "a b c"))
+        .inputs(2, 3)
+        .attributes(&[
+            ACTIVATION,
+            attribute("activation_alpha", Kind::Float),
+            attribute("activation_beta", Kind::Float),
+            attribute("alpha", Kind::Float),
+            attribute("beta", Kind::Float),
+            attribute("transA", Kind::Int),
+            attribute("transB", Kind::Int),
+        ]),
+    expanded("FusedConv", |node, attributes| with_activation(node, attributes, "Conv", "x w b z"))
+        .inputs(2, 4)
+        .attributes(&[
+            ACTIVATION,
+            attribute("activation_params", Kind::Floats),
+            attribute("auto_pad", Kind::String),
+            attribute("dilations", Kind::Ints),
+            attribute("group", Kind::Int),
+            attribute("kernel_shape", Kind::Ints),
+            attribute("pads", Kind::Ints),
+            attribute("strides", Kind::Ints),
+        ]),
+    expanded("Attention", attention).inputs(2, 6).outputs(2).attributes(&[
+        attribute("mask_filter_value", Kind::Float),
+        attribute("num_heads", Kind::Int),
+        attribute("qkv_hidden_sizes", Kind::Ints),
+        attribute("scale", Kind::Float),
+        attribute("unidirectional", Kind::Int),
     ]),
-    expanded("Attention", attention)
-        .inputs(2, 6)
-        .outputs(2)
-        .attributes(&[
-            attribute("mask_filter_value", Kind::Float),
-            attribute("num_heads", Kind::Int),
-            attribute("qkv_hidden_sizes", Kind::Ints),
-            attribute("scale", Kind::Float),
-            attribute("unidirectional", Kind::Int),
-        ]),
-    expanded("QAttention", attention)
-        .inputs(5, 9)
-        .outputs(2)
-        .attributes(&[
-            attribute("mask_filter_value", Kind::Float),
-            attribute("num_heads", Kind::Int),
-            attribute("scale", Kind::Float),
-            attribute("unidirectional", Kind::Int),
-        ]),
+    expanded("QAttention", attention).inputs(5, 9).outputs(2).attributes(&[
+        attribute("mask_filter_value", Kind::Float),
+        attribute("num_heads", Kind::Int),
+        attribute("scale", Kind::Float),
+        attribute("unidirectional", Kind::Int),
+    ]),
 ];
 
 const ACTIVATION: AttributeSpec = attribute("activation", Kind::String);
@@ -132,11 +120,7 @@ fn skip_normalization(node: &proto::Node, attributes: &Attributes) -> Result<pro
     } else {
         body.add("Add", "x skip", "sum", &[]);
     }
-    let parameters = if simplified {
-        "sum scale"
-    } else {
-        "sum scale shift"
-    };
+    let parameters = if simplified { "sum scale" } else { "sum scale shift" };
     body.add(normalization, parameters, "y", &[epsilon(attributes)]);
     Ok(body.replacing(node, inputs, "y mean deviation sum"))
 }
@@ -188,12 +172,7 @@ fn embedding(node: &proto::Node, attributes: &Attributes) -> Result<proto::Funct
     } else {
         body.add("Add", "of_words of_positions", "sum", &[]);
     }
-    body.add(
-        "LayerNormalization",
-        "sum scale shift",
-        "y",
-        &[epsilon(attributes)],
-    );
+    body.add("LayerNormalization", "sum scale shift", "y", &[epsilon(attributes)]);
     if has_output(node, 1) {
         let mut mask = "mask";
         if !has_input(node, 7) {
@@ -248,10 +227,8 @@ fn with_activation(
 ) -> Result<proto::Function> {
     let mut body = Expansion::default();
     let forwarded = node.attribute.iter();
-    let forwarded: Vec<_> = forwarded
-        .filter(|attribute| !attribute.name.starts_with("activation"))
-        .cloned()
-        .collect();
+    let forwarded: Vec<_> =
+        forwarded.filter(|attribute| !attribute.name.starts_with("activation")).cloned().collect();
     // `z` is added afterwards, so it is not an input of `operator`.
     let (operands, _) = inputs.split_once(" z").unwrap_or((inputs, ""));
     body.add(operator, operands, "result", &forwarded);
@@ -275,10 +252,8 @@ fn with_activation(
             body.add("LeakyRelu", last_value, "y", &[alpha]);
         }
         "HardSigmoid" => {
-            let parameters = [
-                float("alpha", parameter(0, alpha)?),
-                float("beta", parameter(1, beta)?),
-            ];
+            let parameters =
+                [float("alpha", parameter(0, alpha)?), float("beta", parameter(1, beta)?)];
             body.add("HardSigmoid", last_value, "y", &parameters);
         }
         "Clip" => {
@@ -333,16 +308,10 @@ fn attention(node: &proto::Node, attributes: &Attributes) -> Result<proto::Funct
         inputs += " past_key past_value";
     }
     let forwarded = node.attribute.iter();
-    let forwarded: Vec<_> = forwarded
-        .filter(|attribute| attribute.name != "qkv_hidden_sizes")
-        .cloned()
-        .collect();
+    let forwarded: Vec<_> =
+        forwarded.filter(|attribute| attribute.name != "qkv_hidden_sizes").cloned().collect();
     let has_present = has_output(node, 1);
-    let outputs = if has_present {
-        "y present_key present_value"
-    } else {
-        "y"
-    };
+    let outputs = if has_present { "y present_key present_value" } else { "y" };
     body.add_microsoft("MultiHeadAttention", &inputs, outputs, &forwarded);
     if has_present {
         body.add_ints(&[0], "front");

@@ -105,9 +105,7 @@ fn add_biases(call: &mut Call<'_>) -> Result<()> {
     for at in 0..3 {
         let input = call.take(at)?;
         let &[_, _, width] = input.dims() else {
-            return Err(unsupported(
-                "a bias with a query, key or value not of rank 3",
-            ));
+            return Err(unsupported("a bias with a query, key or value not of rank 3"));
         };
         call.charge(input.len(), BIAS_MILLIFUEL)?;
         call.reserve_scratch(input.len(), input.dtype())?;
@@ -159,10 +157,7 @@ fn padding_mask(call: &Call<'_>, keys: usize) -> Result<Tensor> {
 /// length, 7 cosines, 8 sines, 9 `position_ids` (unsupported), 10 attention bias. If the key is
 /// omitted, input 0 holds the query, key and value heads one after another.
 fn group_query(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let [heads, kv_heads] = [
-        heads_of(call, "num_heads")?,
-        heads_of(call, "kv_num_heads")?,
-    ];
+    let [heads, kv_heads] = [heads_of(call, "num_heads")?, heads_of(call, "kv_num_heads")?];
     if call.optional(9).is_some() {
         return Err(unsupported("position_ids"));
     }
@@ -192,9 +187,7 @@ fn group_query(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         query = angles.rotated(call, query, None, position)?;
         key = angles.rotated(call, key, None, position)?;
     }
-    let past_capacity = call
-        .optional(3)
-        .map_or(0, |past| past.dims().get(2).copied().unwrap_or(0));
+    let past_capacity = call.optional(3).map_or(0, |past| past.dims().get(2).copied().unwrap_or(0));
     // `past` may be a preallocated buffer that is only partly used; `present` then keeps its size.
     let length = to_usize(total_length.into())?.max(past_capacity);
     let [present_key, present_value] = [(3, key), (4, value)].map(|(past, new)| {
@@ -253,9 +246,7 @@ fn cached_lengths(call: &Call<'_>, new: [&Tensor; 3]) -> Result<Vec<usize>> {
     call.charge(call.input(5)?.len(), LENGTH_MILLIFUEL)?;
     let (seqlens, total) = (call.ints(5)?, call.scalar::<i32>(6)?);
     if new.iter().any(|new| new.dims()[0] != seqlens.len()) {
-        return Err(trap(
-            "query, key, value and seqlens_k must have the same batch size",
-        ));
+        return Err(trap("query, key, value and seqlens_k must have the same batch size"));
     }
     let added = to_i64(new[0].dims()[2])?;
     // If all tokens are new (the prompt), the cache is empty. `seqlens_k` may then be smaller because of padding.
@@ -282,15 +273,7 @@ mod tests {
         let total = tensor(&[1], [2_i32]);
         let case = node("GroupQueryAttention").domain("com.microsoft");
         let case = case.int("num_heads", 1).int("kv_num_heads", 1);
-        let inputs = vec![
-            query,
-            key.clone(),
-            key,
-            None,
-            None,
-            Some(lengths),
-            Some(total),
-        ];
+        let inputs = vec![query, key.clone(), key, None, None, Some(lengths), Some(total)];
         case.run(inputs)
     }
 

@@ -9,20 +9,17 @@ use crate::ops::{index_offsets, offset_tables, view};
 use crate::shape::{normalize_axis, strides, volume};
 
 pub(super) const OPERATORS: &[Operator] = &[
-    operator("Gather", gather)
-        .types(ANY)
-        .inputs(2, 2)
-        .attributes(&[attribute("axis", Kind::Int)]),
+    operator("Gather", gather).types(ANY).inputs(2, 2).attributes(&[attribute("axis", Kind::Int)]),
     operator("GatherElements", gather_elements)
         .since(11)
         .types(ANY)
         .inputs(2, 2)
         .attributes(&[attribute("axis", Kind::Int)]),
-    operator("GatherND", gather_nd)
-        .since(11)
-        .types(ANY)
-        .inputs(2, 2)
-        .attributes(&[attribute("batch_dims", Kind::Int).since(12)]),
+    operator("GatherND", gather_nd).since(11).types(ANY).inputs(2, 2).attributes(&[attribute(
+        "batch_dims",
+        Kind::Int,
+    )
+    .since(12)]),
 ];
 
 fn gather(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
@@ -99,13 +96,7 @@ fn gather_nd(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         }
     }
     let block_len = volume(&dims[indices.rank() - 1..])?;
-    Ok(vec![offset_tables::copy_blocks(
-        call,
-        data,
-        &dims,
-        &[offsets],
-        block_len,
-    )?])
+    Ok(vec![offset_tables::copy_blocks(call, data, &dims, &[offsets], block_len)?])
 }
 
 #[cfg(test)]
@@ -148,16 +139,11 @@ mod tests {
         let empty = || Some(tensor::<f32>(&[5, 0], []));
         let indices = || Some(tensor(&[2, 1], [4_i64, -5]));
         let dims = |operator: &str| {
-            node(operator).run(vec![empty(), indices()]).unwrap()[0]
-                .dims()
-                .to_vec()
+            node(operator).run(vec![empty(), indices()]).unwrap()[0].dims().to_vec()
         };
         assert_eq!(dims("Gather"), [2, 1, 0]);
         assert_eq!(dims("GatherND"), [2, 0]);
         let wide = vec![empty(), Some(tensor::<i64>(&[1 << 40, 0], []))];
-        assert_eq!(
-            node("GatherND").run(wide).unwrap_err().kind,
-            ErrorKind::Trap
-        );
+        assert_eq!(node("GatherND").run(wide).unwrap_err().kind, ErrorKind::Trap);
     }
 }

@@ -134,9 +134,7 @@ mod tests {
     fn range<T: Element + Copy>(numbers: [T; 3]) -> Result<Tensor, ErrorKind> {
         let inputs = numbers.map(|number| Some(Tensor::scalar(number)));
         let outputs = node("Range").run(inputs.to_vec());
-        outputs
-            .map(|mut outputs| outputs.swap_remove(0))
-            .map_err(|error| error.kind)
+        outputs.map(|mut outputs| outputs.swap_remove(0)).map_err(|error| error.kind)
     }
 
     #[test]
@@ -145,21 +143,12 @@ mod tests {
         assert_eq!(range([min, max, max]), Ok(tensor(&[3], [min, -1, max - 1])));
         assert_eq!(range([5, 0, -2]), Ok(tensor(&[3], [5, 3, 1])));
         assert_eq!(range([0_i16, 5, -2]), Ok(tensor::<i16>(&[0], [])));
-        assert_eq!(
-            range([0.0_f32, f32::INFINITY, -1.0]),
-            Ok(tensor::<f32>(&[0], []))
-        );
+        assert_eq!(range([0.0_f32, f32::INFINITY, -1.0]), Ok(tensor::<f32>(&[0], [])));
         assert_eq!(range([0, 1, 0]), Err(ErrorKind::Trap));
         assert_eq!(range([0.0, 1.0, -0.0]), Err(ErrorKind::Trap));
         assert_eq!(range([0.0, f32::NAN, 1.0]), Err(ErrorKind::Trap));
-        assert_eq!(
-            range([0.0, f32::INFINITY, f32::INFINITY]),
-            Err(ErrorKind::Trap)
-        );
-        assert_eq!(
-            range([0.0, 1.0, f64::MIN_POSITIVE]),
-            Err(ErrorKind::MemoryExceeded)
-        );
+        assert_eq!(range([0.0, f32::INFINITY, f32::INFINITY]), Err(ErrorKind::Trap));
+        assert_eq!(range([0.0, 1.0, f64::MIN_POSITIVE]), Err(ErrorKind::MemoryExceeded));
         assert_eq!(range([min, max, 1]), Err(ErrorKind::MemoryExceeded));
         // Each element is rounded to f16 separately, so rounding errors do not accumulate.
         let halves = range([2048.0, 2052.0, 1.0].map(f16::from_f32));
@@ -174,21 +163,11 @@ mod tests {
             let values = tensor(&[2], ["-".to_owned(), "x".to_owned()]);
             vec![Some(classes), Some(Tensor::scalar(depth)), Some(values)]
         };
-        let output = node("OneHot")
-            .int("axis", 0)
-            .run(inputs(2.0))
-            .unwrap()
-            .swap_remove(0);
+        let output = node("OneHot").int("axis", 0).run(inputs(2.0)).unwrap().swap_remove(0);
         assert_eq!(output.elements::<String>().unwrap().concat(), "x---x-x---");
         assert_eq!(node("OneHot").run(inputs(0.0)).unwrap()[0].dims(), [5, 0]);
-        assert_eq!(
-            node("OneHot").run(inputs(-1.0)).unwrap_err().kind,
-            ErrorKind::Trap
-        );
-        assert_eq!(
-            node("OneHot").run(inputs(1e12)).unwrap_err().kind,
-            ErrorKind::MemoryExceeded
-        );
+        assert_eq!(node("OneHot").run(inputs(-1.0)).unwrap_err().kind, ErrorKind::Trap);
+        assert_eq!(node("OneHot").run(inputs(1e12)).unwrap_err().kind, ErrorKind::MemoryExceeded);
     }
 
     #[test]
@@ -196,9 +175,7 @@ mod tests {
         let run = |lengths: &[i64]| {
             let outputs =
                 node("ConstantOfShape").run(vec![Some(tensor(&[lengths.len()], lengths))]);
-            outputs
-                .map(|mut outputs| outputs.swap_remove(0))
-                .map_err(|error| error.kind)
+            outputs.map(|mut outputs| outputs.swap_remove(0)).map_err(|error| error.kind)
         };
         assert_eq!(run(&[]), Ok(Tensor::scalar(0_f32)));
         assert_eq!(run(&[1 << 40, 1 << 40, 0]).unwrap().len(), 0);

@@ -12,11 +12,8 @@ use crate::shape::volume;
 use crate::tensor::{Element, by_type};
 use crate::{Dtype, Tensor};
 
-pub(super) const OPERATORS: &[Operator] = &[operator("GridSample", grid_sample)
-    .since(16)
-    .types(ANY)
-    .inputs(2, 2)
-    .attributes(&[
+pub(super) const OPERATORS: &[Operator] =
+    &[operator("GridSample", grid_sample).since(16).types(ANY).inputs(2, 2).attributes(&[
         attribute("align_corners", Kind::Int),
         attribute("mode", Kind::String),
         attribute("padding_mode", Kind::String),
@@ -111,11 +108,7 @@ fn grid_sample(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 /// Reads `mode`. Operator set 20 renamed `bilinear` and `bicubic` to `linear` and `cubic`.
 fn filter(call: &Call<'_>) -> Result<Option<Filter>> {
     let renamed = call.opset() >= 20;
-    let (linear, cubic) = if renamed {
-        ("linear", "cubic")
-    } else {
-        ("bilinear", "bicubic")
-    };
+    let (linear, cubic) = if renamed { ("linear", "cubic") } else { ("bilinear", "bicubic") };
     match call.text("mode").unwrap_or(linear) {
         "nearest" => Ok(None),
         mode if mode == linear => Ok(Some(Filter::Linear)),
@@ -139,11 +132,7 @@ impl Sampler<'_> {
             false => ((coordinate + 1.0) * pixels - 1.0) / 2.0,
         };
         let nearest = self.filter.is_none();
-        let coordinate = if nearest {
-            coordinate.round_ties_even()
-        } else {
-            coordinate
-        };
+        let coordinate = if nearest { coordinate.round_ties_even() } else { coordinate };
         self.apply_padding(coordinate.into(), length)
     }
 
@@ -174,14 +163,10 @@ impl Sampler<'_> {
     fn nearest<T: Element>(&self, elements: &[T]) -> Result<Vec<T>> {
         let plane = volume(self.lengths)?;
         // An `Option<usize>` per sample takes two 64-bit words.
-        self.call
-            .reserve_scratch(self.samples.saturating_mul(2), Dtype::I64)?;
+        self.call.reserve_scratch(self.samples.saturating_mul(2), Dtype::I64)?;
         self.call.charge(self.grid.len(), LOCATE_MILLIFUEL)?;
         let mut out = Vec::with_capacity(self.grid.len() / self.lengths.len() * self.channels);
-        for (image, grid) in elements
-            .chunks_exact(self.channels * plane)
-            .zip(self.image_grids())
-        {
+        for (image, grid) in elements.chunks_exact(self.channels * plane).zip(self.image_grids()) {
             let indices = grid.chunks_exact(self.lengths.len()).map(|sample| {
                 let mut axes = self.lengths.iter().zip(sample.iter().rev());
                 axes.try_fold(0, |sum, (length, coordinate)| {
@@ -231,25 +216,19 @@ impl Interpolation for Sampler<'_> {
         // `grid_sample` interpolates only if there is a filter, so the default is never used.
         let filter = self.filter.unwrap_or(Filter::Linear);
         let samples = self.grid.len() / axes;
-        let tap_count = (0..axes).fold(samples, |count, _| {
-            count.saturating_mul(2 * usize::from(filter.reach()))
-        });
+        let tap_count = (0..axes)
+            .fold(samples, |count, _| count.saturating_mul(2 * usize::from(filter.reach())));
         self.call.charge(tap_count, LOCATE_MILLIFUEL)?;
-        self.call
-            .charge(tap_count.saturating_mul(self.channels), TAP_MILLIFUEL)?;
+        self.call.charge(tap_count.saturating_mul(self.channels), TAP_MILLIFUEL)?;
         let mut out = vec![T::default(); samples * self.channels];
-        let images = elements
-            .chunks_exact(self.channels * plane)
-            .zip(self.image_grids());
+        let images = elements.chunks_exact(self.channels * plane).zip(self.image_grids());
         let mut taps = Vec::new();
         for ((image, grid), out) in images.zip(out.chunks_exact_mut(self.channels * self.samples)) {
             for (at, sample) in grid.chunks_exact(axes).enumerate() {
                 taps.clear();
                 self.add_taps((filter, self.lengths, sample), 0, 1.0, &mut taps);
                 for (channel, plane) in image.chunks_exact(plane).enumerate() {
-                    let products = taps
-                        .iter()
-                        .map(|(index, weight)| plane[*index].times(*weight));
+                    let products = taps.iter().map(|(index, weight)| plane[*index].times(*weight));
                     out[channel * self.samples + at] = products.fold(T::default(), Number::plus);
                 }
             }
@@ -269,11 +248,7 @@ fn reflected(pixel: f64, start: f64, end: f64) -> f64 {
     let remainder = overshoot % length;
     // Each full traversal of the range reverses the direction.
     let even = ((overshoot - remainder) / length).round() % 2.0 == 0.0;
-    if before == even {
-        start + remainder
-    } else {
-        end - remainder
-    }
+    if before == even { start + remainder } else { end - remainder }
 }
 
 #[cfg(test)]
@@ -284,9 +259,7 @@ mod tests {
     fn run(case: Case, coordinates: &[f32]) -> Result<Vec<f32>, ErrorKind> {
         let input = tensor(&[1, 1, 4], [1.0_f32, 2.0, 4.0, 8.0]);
         let grid = tensor(&[1, coordinates.len(), 1], coordinates);
-        let outputs = case
-            .run(vec![Some(input), Some(grid)])
-            .map_err(|error| error.kind)?;
+        let outputs = case.run(vec![Some(input), Some(grid)]).map_err(|error| error.kind)?;
         Ok(outputs[0].elements().unwrap().to_vec())
     }
 
@@ -294,12 +267,7 @@ mod tests {
     fn coordinates_outside_the_image_are_padded() {
         let far = [-1.0, 1.25, 4.25, f32::MAX];
         let padded = |padding: &str| {
-            run(
-                node("GridSample")
-                    .text("mode", "nearest")
-                    .text("padding_mode", padding),
-                &far,
-            )
+            run(node("GridSample").text("mode", "nearest").text("padding_mode", padding), &far)
         };
         assert_eq!(padded("zeros"), Ok(vec![1.0, 0.0, 0.0, 0.0]));
         assert_eq!(padded("border"), Ok(vec![1.0, 8.0, 8.0, 8.0]));
@@ -311,9 +279,7 @@ mod tests {
     fn non_finite_coordinates_terminate() {
         for mode in ["nearest", "linear", "cubic"] {
             for padding in ["zeros", "border", "reflection"] {
-                let case = node("GridSample")
-                    .text("mode", mode)
-                    .text("padding_mode", padding);
+                let case = node("GridSample").text("mode", mode).text("padding_mode", padding);
                 let coordinates = [f32::NAN, f32::INFINITY, f32::NEG_INFINITY];
                 assert_eq!(run(case, &coordinates).unwrap().len(), 3);
             }
@@ -323,23 +289,16 @@ mod tests {
     #[test]
     fn mode_names_and_ranks_depend_on_the_operator_set() {
         let image = |opset: i64, mode: &str| {
-            let (input, grid) = (
-                tensor(&[1, 1, 1, 1], [3_u8]),
-                tensor(&[1, 1, 1, 2], [0.0_f32; 2]),
-            );
+            let (input, grid) =
+                (tensor(&[1, 1, 1, 1], [3_u8]), tensor(&[1, 1, 1, 2], [0.0_f32; 2]));
             let case = node("GridSample").opset(opset).text("mode", mode);
             let outputs = case.run(vec![Some(input), Some(grid)]);
-            outputs
-                .map(|mut outputs| outputs.swap_remove(0))
-                .map_err(|error| error.kind)
+            outputs.map(|mut outputs| outputs.swap_remove(0)).map_err(|error| error.kind)
         };
         let three: Tensor = tensor(&[1, 1, 1, 1], [3_u8]);
         assert_eq!(image(16, "bicubic"), Ok(three.clone()));
         assert_eq!(image(20, "cubic"), Ok(three));
         assert_eq!(image(20, "bicubic"), Err(ErrorKind::UnsupportedOperator));
-        assert_eq!(
-            run(node("GridSample").opset(16), &[0.0]),
-            Err(ErrorKind::Trap)
-        );
+        assert_eq!(run(node("GridSample").opset(16), &[0.0]), Err(ErrorKind::Trap));
     }
 }

@@ -110,9 +110,7 @@ mod tests {
             let matrices = tensor(&[1, 2, 1], [1.0_f32; 2]);
             let inputs = [tensor(&[1, 2], [1.0_f32; 2]), matrices, choices];
             let outputs = node("GroupedMatMul").run(inputs.map(Some).into());
-            outputs
-                .map(|outputs| outputs[0].dims().to_vec())
-                .map_err(|error| error.kind)
+            outputs.map(|outputs| outputs[0].dims().to_vec()).map_err(|error| error.kind)
         };
         assert_eq!(run(tensor::<i64>(&[1, 0], [])), Ok(vec![1, 0, 1]));
         assert_eq!(run(tensor(&[1, 1], [1_i64])), Err(ErrorKind::Trap));

@@ -48,11 +48,7 @@ impl Heads {
             }
         };
         let tensor = tensor.clone();
-        Ok(Self {
-            tensor,
-            dims,
-            steps,
-        })
+        Ok(Self { tensor, dims, steps })
     }
 
     /// Returns a view with the axis labels `b` (batch), `h` (head), `length` and `size`. If
@@ -61,25 +57,14 @@ impl Heads {
     pub(super) fn view(&self, group_size: Option<usize>, [length, size]: [char; 2]) -> View<char> {
         let ([batch, heads, rows, columns], steps) = (self.dims, self.steps);
         let heads_per_group = group_size.unwrap_or(1);
-        let axis = |label, length, step| Axis {
-            label,
-            length,
-            step,
-        };
+        let axis = |label, length, step| Axis { label, length, step };
         let mut axes = vec![
             axis('b', batch, steps[0]),
-            axis(
-                'h',
-                heads / heads_per_group,
-                steps[1].wrapping_mul(heads_per_group),
-            ),
+            axis('h', heads / heads_per_group, steps[1].wrapping_mul(heads_per_group)),
         ];
         axes.extend(group_size.map(|group_size| axis('g', group_size, steps[1])));
         axes.extend([axis(length, rows, steps[2]), axis(size, columns, steps[3])]);
-        View {
-            tensor: self.tensor.clone(),
-            axes,
-        }
+        View { tensor: self.tensor.clone(), axes }
     }
 }
 

@@ -8,9 +8,7 @@ use crate::operator::{Kind, Operator, attribute, operator};
 use crate::{Dtype, Tensor};
 
 pub(super) const OPERATORS: &[Operator] = &[
-    operator("Identity", identity)
-        .types(ANY.union(SEQUENCE))
-        .millifuel_per_write(0),
+    operator("Identity", identity).types(ANY.union(SEQUENCE)).millifuel_per_write(0),
     operator("Dropout", dropout)
         .until(11)
         .outputs(2)
@@ -42,11 +40,7 @@ fn dropout(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     if wants_mask {
         let dims = outputs[0].dims();
         // Up to operator set 9 the mask has the type of the input.
-        let dtype = if call.opset() < 10 {
-            outputs[0].dtype()
-        } else {
-            Dtype::Bool
-        };
+        let dtype = if call.opset() < 10 { outputs[0].dtype() } else { Dtype::Bool };
         let elements = call.reserve_output(dims, dtype)?;
         call.reserve_scratch(elements, Dtype::Bool)?;
         call.charge(elements, MASK_MILLIFUEL)?;

@@ -17,16 +17,13 @@ const INDEX_MILLIFUEL: u64 = 2_000;
 fn normalize_index(index: i64, length: usize) -> Result<usize> {
     let from_start = match usize::try_from(index) {
         Ok(at) => Some(at),
-        Err(_) => usize::try_from(index.unsigned_abs())
-            .ok()
-            .and_then(|back| length.checked_sub(back)),
+        Err(_) => {
+            usize::try_from(index.unsigned_abs()).ok().and_then(|back| length.checked_sub(back))
+        }
     };
     let within = from_start.filter(|at| *at < length);
-    within.ok_or_else(|| {
-        trap(format!(
-            "index {index} is out of range for an axis of size {length}"
-        ))
-    })
+    within
+        .ok_or_else(|| trap(format!("index {index} is out of range for an axis of size {length}")))
 }
 
 /// Applies [`normalize_index`] to every element of `indices`.
@@ -64,20 +61,12 @@ pub(super) fn offsets_along_axis(
     // contribute.
     let stride = std::mem::take(&mut strides[axis]);
     let mut remaining = offsets.iter_mut();
-    walk(
-        index_dims,
-        [&strides],
-        |Run {
-             at: [at],
-             step: [step],
-             len,
-         }| {
-            for (position, offset) in remaining.by_ref().take(len).enumerate() {
-                // Before this assignment, `offset` holds the index along `axis`.
-                *offset = *offset * stride + at + position * step;
-            }
-        },
-    );
+    walk(index_dims, [&strides], |Run { at: [at], step: [step], len }| {
+        for (position, offset) in remaining.by_ref().take(len).enumerate() {
+            // Before this assignment, `offset` holds the index along `axis`.
+            *offset = *offset * stride + at + position * step;
+        }
+    });
     Ok(offsets)
 }
 

@@ -90,36 +90,18 @@ struct Operands {
 }
 
 /// The inputs of `MatMulInteger` and `ConvInteger`.
-const UNSCALED: Operands = Operands {
-    left: 0,
-    right: 1,
-    left_zero_point: 2,
-    right_zero_point: 3,
-};
+const UNSCALED: Operands = Operands { left: 0, right: 1, left_zero_point: 2, right_zero_point: 3 };
 /// The inputs of `QLinearMatMul`, `QLinearConv` and `QGemm`, in which a scale follows each operand.
-const SCALED: Operands = Operands {
-    left: 0,
-    left_zero_point: 2,
-    right: 3,
-    right_zero_point: 5,
-};
+const SCALED: Operands = Operands { left: 0, left_zero_point: 2, right: 3, right_zero_point: 5 };
 
 /// Positions of the scales and the output zero point of `QLinearMatMul`.
-const MATMUL_SCALES: ScaleInputs = ScaleInputs {
-    rows: 1,
-    columns: 4,
-    output: 6,
-    output_zero_point: 7,
-};
+const MATMUL_SCALES: ScaleInputs =
+    ScaleInputs { rows: 1, columns: 4, output: 6, output_zero_point: 7 };
 /// Position of the addend (the input `C`) of `QGemm`.
 const GEMM_ADDEND: usize = 6;
 /// Positions of the scales and the output zero point of `QGemm`.
-const GEMM_SCALES: ScaleInputs = ScaleInputs {
-    rows: 1,
-    columns: 4,
-    output: 7,
-    output_zero_point: 8,
-};
+const GEMM_SCALES: ScaleInputs =
+    ScaleInputs { rows: 1, columns: 4, output: 7, output_zero_point: 8 };
 
 /// Fuel price per element of subtracting a zero point and packing the result.
 pub(super) const PACK_MILLIFUEL: u64 = 1_000;
@@ -149,12 +131,7 @@ impl PackedRight {
             _ => (tensor.len(), 1, tensor.dims().to_vec()),
         };
         if tensor.is_empty() {
-            return Ok(Self {
-                dims,
-                rows: Vec::new(),
-                rows_per_matrix: 0,
-                zeros: vec![0],
-            });
+            return Ok(Self { dims, rows: Vec::new(), rows_per_matrix: 0, zeros: vec![0] });
         }
         let (matrix_len, rows_per_matrix) = (steps * columns, byte_rows(steps, columns));
         let row_count = (tensor.len() / matrix_len).saturating_mul(rows_per_matrix);
@@ -171,12 +148,7 @@ impl PackedRight {
             }
             stored_zeros(&elements[..], zeros)
         });
-        Ok(Self {
-            dims,
-            rows,
-            rows_per_matrix,
-            zeros,
-        })
+        Ok(Self { dims, rows, rows_per_matrix, zeros })
     }
 
     /// The matrix with index `at` in the batch. `steps` is its number of rows before packing.
@@ -364,10 +336,7 @@ fn multiply<T: Number, F: ConvertSums<T>>(
 /// Yields, for each product of a batch, the index of its first row in the left operand and the
 /// index of its matrix in the right operand.
 fn batch_positions(batch: &Batch<'_>) -> impl Iterator<Item = [usize; 2]> {
-    let strides = [
-        batch.left.batch_strides(&batch.outer),
-        batch.right.batch_strides(&batch.outer),
-    ];
+    let strides = [batch.left.batch_strides(&batch.outer), batch.right.batch_strides(&batch.outer)];
     let matrix_len = batch.right.rows * batch.right.columns;
     let columns = batch.left.columns;
     let runs = Runs::new(&batch.outer, [&strides[0][..], &strides[1][..]]);
@@ -424,10 +393,7 @@ mod tests {
             let outputs = node("MatMulInteger").run(vec![Some(left), Some(right), Some(zeros)]);
             outputs.map_err(|error| error.kind)
         };
-        assert_eq!(
-            run(tensor(&[1], [7_u8])),
-            Ok(vec![tensor(&[2, 3], [0_i32; 6])])
-        );
+        assert_eq!(run(tensor(&[1], [7_u8])), Ok(vec![tensor(&[2, 3], [0_i32; 6])]));
         assert_eq!(run(tensor::<u8>(&[0], [])), Err(ErrorKind::Trap));
     }
 }

@@ -73,7 +73,5 @@ fn interpolate_integers<T: Number>(
 ) -> Result<Vec<T>> {
     let wide: Vec<f64> = elements.iter().map(|element| element.to_f64()).collect();
     let wide = interpolation.apply(&wide)?.into_iter();
-    Ok(wide
-        .map(|element| T::from_f64(element.round_ties_even()))
-        .collect())
+    Ok(wide.map(|element| T::from_f64(element.round_ties_even())).collect())
 }

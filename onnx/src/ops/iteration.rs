@@ -177,9 +177,7 @@ fn empty_scan_output(declared: &ValueInfo, axis: i64) -> Result<Tensor> {
     dims.insert(axis, 0);
     let dtype = declared.dtype.ok_or_else(|| {
         let name = &declared.name;
-        trap(format!(
-            "{name:?} needs a declared type if the loop runs zero times"
-        ))
+        trap(format!("{name:?} needs a declared type if the loop runs zero times"))
     })?;
     Tensor::from_data(dims, Data::zeros(dtype, 0))
 }

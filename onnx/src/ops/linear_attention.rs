@@ -71,9 +71,7 @@ impl<'a> HeadVectors<'a> {
     fn new(call: &'a Call<'_>, at: usize, heads: usize) -> Result<Self> {
         let (dims, query) = (call.input(at)?.dims(), call.input(0)?.dims());
         let mismatch = || {
-            trap(format!(
-                "shape {dims:?} is invalid for {heads} heads and query shape {query:?}"
-            ))
+            trap(format!("shape {dims:?} is invalid for {heads} heads and query shape {query:?}"))
         };
         let (&[batch, length, width], &[query_batch, query_length, _]) = (dims, query) else {
             return Err(mismatch());
@@ -84,12 +82,7 @@ impl<'a> HeadVectors<'a> {
         {
             return Err(mismatch());
         }
-        Ok(Self {
-            elements: call.elements(at)?,
-            length,
-            heads,
-            size: width / heads,
-        })
+        Ok(Self { elements: call.elements(at)?, length, heads, size: width / heads })
     }
 
     /// Returns the vector of a token for `head` in `0..total_heads`. If this input has fewer heads,
@@ -127,21 +120,13 @@ impl<'a> Tokens<'a> {
         };
         // A single rate may be shared by all heads.
         let rate_heads = call.optional(RATE).and_then(|rate| rate.dims().last());
-        let rate_heads = if rate_heads == Some(&1) {
-            1
-        } else {
-            value_heads
-        };
+        let rate_heads = if rate_heads == Some(&1) { 1 } else { value_heads };
         let tokens = Self {
             query: HeadVectors::new(call, 0, query_heads)?,
             key: HeadVectors::new(call, 1, key_heads)?,
             value: HeadVectors::new(call, 2, value_heads)?,
-            decay: uses_decay
-                .then(|| HeadVectors::new(call, DECAY, value_heads))
-                .transpose()?,
-            rate: uses_delta_rule
-                .then(|| HeadVectors::new(call, RATE, rate_heads))
-                .transpose()?,
+            decay: uses_decay.then(|| HeadVectors::new(call, DECAY, value_heads)).transpose()?,
+            rate: uses_delta_rule.then(|| HeadVectors::new(call, RATE, rate_heads)).transpose()?,
         };
         let size = tokens.key.size;
         let vector_size =

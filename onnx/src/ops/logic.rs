@@ -26,20 +26,13 @@ pub(super) const OPERATORS: &[Operator] = &[
     operator("Not", not).types(BOOL),
     binary("BitwiseAnd", INTEGERS, |call| combine(call, None, and)).since(18),
     binary("BitwiseOr", INTEGERS, |call| combine(call, None, or)).since(18),
-    binary("BitwiseXor", INTEGERS, |call| {
-        combine(call, None, exclusive_or)
-    })
-    .since(18),
+    binary("BitwiseXor", INTEGERS, |call| combine(call, None, exclusive_or)).since(18),
     operator("BitwiseNot", not).since(18).types(INTEGERS),
     // Only recent operator sets allow signed integers; the engine accepts them in every set.
     binary("BitShift", INTEGERS, shift)
         .since(11)
         .attributes(&[attribute("direction", Kind::String)]),
-    operator("Where", select)
-        .since(9)
-        .types(BOOL)
-        .inputs(3, 3)
-        .millifuel_per_write(700),
+    operator("Where", select).since(9).types(BOOL).inputs(3, 3).millifuel_per_write(700),
 ];
 
 const fn binary(name: &'static str, types: Types, run: OperatorFn) -> Operator {
@@ -84,9 +77,7 @@ fn shift(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         }),
         other => {
             let other = other.unwrap_or_default();
-            Err(bad_model(format!(
-                "direction is {other:?}, not LEFT or RIGHT"
-            )))
+            Err(bad_model(format!("direction is {other:?}, not LEFT or RIGHT")))
         }
     }
 }
@@ -203,10 +194,7 @@ mod tests {
         let condition = tensor(&[2, 1], [true, false]);
         let (if_true, if_false) = (tensor(&[3], [1_i32, 2, 3]), tensor(&[2, 1, 1], [0_i32, 9]));
         let output = node("Where").output(&[condition, if_true, if_false]);
-        assert_eq!(
-            output,
-            tensor(&[2, 2, 3], [1_i32, 2, 3, 0, 0, 0, 1, 2, 3, 9, 9, 9])
-        );
+        assert_eq!(output, tensor(&[2, 2, 3], [1_i32, 2, 3, 0, 0, 0, 1, 2, 3, 9, 9, 9]));
     }
 
     #[test]

@@ -28,11 +28,7 @@ impl Lookup {
             });
         }
         let dtype = list.dtype();
-        Ok(Self {
-            dtype,
-            numbers,
-            texts,
-        })
+        Ok(Self { dtype, numbers, texts })
     }
 
     pub(super) fn dtype(&self) -> Dtype {
@@ -62,10 +58,6 @@ fn key<T: Number>(element: T) -> i64 {
         return element.to_i64();
     }
     // Adding 0.0 turns -0.0 into 0.0.
-    let number = if element.is_nan() {
-        f64::NAN
-    } else {
-        element.to_f64() + 0.0
-    };
+    let number = if element.is_nan() { f64::NAN } else { element.to_f64() + 0.0 };
     number.to_bits().cast_signed()
 }

@@ -18,10 +18,7 @@ use super::product_cost::reserve_products;
 const TYPES: Types = FLOATS.union(Types::of(&[Dtype::I32, Dtype::I64, Dtype::U32, Dtype::U64]));
 
 pub(super) const OPERATORS: &[Operator] = &[
-    operator("MatMul", |call| call.run_widened(matmul))
-        .types(TYPES)
-        .inputs(2, 2)
-        .pack(pack_right),
+    operator("MatMul", |call| call.run_widened(matmul)).types(TYPES).inputs(2, 2).pack(pack_right),
     operator("Gemm", |call| call.run_widened(gemm))
         .types(TYPES)
         .inputs(2, 3)
@@ -70,11 +67,7 @@ impl<'a> Operand<'a> {
             [len] => (&[][..], vector_shape(*len)),
             [outer @ .., rows, columns] => (outer, (*rows, *columns)),
         };
-        Ok(Self {
-            outer,
-            rows,
-            columns,
-        })
+        Ok(Self { outer, rows, columns })
     }
 
     /// The matrix whose first element is at `from`.
@@ -106,20 +99,13 @@ impl<'a> Batch<'a> {
         let left = Operand::new(left_dims, |len| (1, len))?;
         let right = Operand::new(right_dims, |len| (len, 1))?;
         if left.columns != right.rows {
-            return Err(trap(format!(
-                "cannot multiply shapes {left_dims:?} and {right_dims:?}"
-            )));
+            return Err(trap(format!("cannot multiply shapes {left_dims:?} and {right_dims:?}")));
         }
         let outer = broadcast(left.outer, right.outer)?;
         let mut dims = outer.clone();
         dims.extend((left_dims.len() > 1).then_some(left.rows));
         dims.extend((right_dims.len() > 1).then_some(right.columns));
-        Ok(Self {
-            left,
-            right,
-            outer,
-            dims,
-        })
+        Ok(Self { left, right, outer, dims })
     }
 
     /// If all products share one right matrix, merges them into a single product with more rows.
@@ -148,22 +134,12 @@ fn matmul(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         let sizes = [batch.left.rows, batch.right.rows, batch.right.columns];
         reserve_products(call, left.dtype(), volume(&batch.outer)?, sizes)?;
     }
-    let Batch {
-        left: left_operand,
-        right: right_operand,
-        outer,
-        dims,
-    } = batch;
+    let Batch { left: left_operand, right: right_operand, outer, dims } = batch;
     let threads = call.budget().threads();
     if let Some(packed) = packed {
         let mut out = vec![0.0; elements];
         if elements > 0 {
-            multiply_packed(
-                left_operand.matrix(left.elements()?, 0),
-                packed,
-                &mut out,
-                threads,
-            );
+            multiply_packed(left_operand.matrix(left.elements()?, 0), packed, &mut out, threads);
         }
         return Ok(vec![Tensor::new(dims, out)?]);
     }
@@ -223,9 +199,7 @@ fn gemm(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         None => matrix_dims(call.input(1)?.dims(), right_transposed)?,
     };
     if inner != right_rows {
-        return Err(trap(format!(
-            "inner dimensions differ: {inner} in A, {right_rows} in B"
-        )));
+        return Err(trap(format!("inner dimensions differ: {inner} in A, {right_rows} in B")));
     }
     let mut dims = left.dims().to_vec();
     dims.remove(inner_axis);
@@ -289,9 +263,7 @@ fn scale_and_add<T: MatrixElement>(
     if let Some(addend) = call.optional(2).filter(|_| beta != T::default()) {
         if broadcast(addend.dims(), &dims)? != dims {
             let addend = addend.dims();
-            return Err(trap(format!(
-                "C of shape {addend:?} does not broadcast to {dims:?}"
-            )));
+            return Err(trap(format!("C of shape {addend:?} does not broadcast to {dims:?}")));
         }
         let steps = broadcast_strides(addend.dims(), &dims);
         add_scaled(&mut product, &dims, addend.elements()?, beta, &steps);
@@ -316,11 +288,7 @@ fn matrix<'a, T: Copy>(
 ) -> Result<Matrix<'a, T>> {
     let [rows, columns] = matrix_dims(tensor.dims(), false)?;
     let matrix = Matrix::new(elements, rows, columns);
-    Ok(if transposed {
-        matrix.transposed()
-    } else {
-        matrix
-    })
+    Ok(if transposed { matrix.transposed() } else { matrix })
 }
 
 /// Reads `alpha` or `beta` as a `T`. Fails if `T` is an integer type that cannot hold it exactly.

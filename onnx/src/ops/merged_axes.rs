@@ -34,11 +34,8 @@ pub(super) fn merge_axes(
     let steps: Vec<usize> = order.iter().map(|axis| steps[*axis]).collect();
     let dims: Vec<usize> = order.iter().map(|axis| dims[*axis]).collect();
     let unmarked = marked.iter().filter(|marked| !**marked).count();
-    let lines = Lines {
-        outer: volume(&dims[..unmarked])?,
-        length: volume(&dims[unmarked..])?,
-        inner: 1,
-    };
+    let lines =
+        Lines { outer: volume(&dims[..unmarked])?, length: volume(&dims[unmarked..])?, inner: 1 };
     Ok((copy_strided(call, input, &dims, 0, &steps)?, lines))
 }
 

@@ -50,29 +50,21 @@ pub(super) const OPERATORS: &[Operator] = &[
         attribute("pads", Kind::Ints),
         attribute("strides", Kind::Ints),
     ]),
-    quantized("QLinearGlobalAveragePool", |call| {
-        run_dequantized(call, global_average)
-    })
-    .inputs(5, 5)
-    .attributes(&[attribute("channels_last", Kind::Int)]),
+    quantized("QLinearGlobalAveragePool", |call| run_dequantized(call, global_average))
+        .inputs(5, 5)
+        .attributes(&[attribute("channels_last", Kind::Int)]),
     quantized("QLinearConcat", concat_quantized)
         // The first input is the output's scale.
         .types(F32)
         .inputs(5, VARIADIC)
         .attributes(&[attribute("axis", Kind::Int)]),
-    quantized("QLinearWhere", select_quantized)
-        .types(BOOL)
-        .inputs(9, 9),
+    quantized("QLinearWhere", select_quantized).types(BOOL).inputs(9, 9),
 ];
 
 /// A row of the operator table. By default the inputs are a tensor (0), its scale (1) and zero
 /// point (2), and the output's scale (3) and zero point (4).
 const fn quantized(name: &'static str, run: OperatorFn) -> Operator {
-    operator(name, run)
-        .microsoft()
-        .types(BYTES)
-        .inputs(4, 5)
-        .millifuel_per_write(1_000)
+    operator(name, run).microsoft().types(BYTES).inputs(4, 5).millifuel_per_write(1_000)
 }
 
 /// Fuel price of computing a lookup table for all 256 values of an 8-bit type.
@@ -130,11 +122,8 @@ fn combine_typed<T: Number>(
     let out_dims = broadcast(dims[0], dims[1])?;
     let elements = call.reserve_output(&out_dims, T::DTYPE)?;
     let rows = charged_rows(call, &out_dims, dims)?;
-    let [from_left, from_right, to] = [
-        Quantization::new(call, 1)?,
-        Quantization::new(call, 4)?,
-        Quantization::new(call, 6)?,
-    ];
+    let [from_left, from_right, to] =
+        [Quantization::new(call, 1)?, Quantization::new(call, 4)?, Quantization::new(call, 6)?];
     let element = move |left: T, right: T| {
         to.quantize::<T>(f(from_left.dequantize(left), from_right.dequantize(right)))
     };
@@ -171,10 +160,7 @@ fn map_by_table(
 fn by_table<T: Number>(elements: &[T], f: impl Fn(T) -> T) -> Vec<T> {
     let table: Vec<T> = (0..256).map(|bits| f(T::from_i64(bits))).collect();
     let bits = |element: &T| usize::from(u8::from_i64(element.to_i64()));
-    elements
-        .iter()
-        .map(|element| table[bits(element)])
-        .collect()
+    elements.iter().map(|element| table[bits(element)]).collect()
 }
 
 /// Runs a standard operator on the dequantised first input, and quantises its output.
@@ -194,20 +180,12 @@ fn run_dequantized(
     });
     call.inputs[0] = Some(Tensor::new(input.dims(), values)?);
     let outputs = run(call)?;
-    let output = outputs
-        .first()
-        .ok_or_else(|| trap("the operator returned no output"))?;
+    let output = outputs.first().ok_or_else(|| trap("the operator returned no output"))?;
     call.reserve_scratch(output.len(), input.dtype())?;
     let (dims, values) = (output.dims(), output.elements::<f32>()?.iter());
     Ok(vec![match input.dtype() {
-        Dtype::I8 => Tensor::new(
-            dims,
-            values.map(|value| to.quantize::<i8>(*value)).collect(),
-        ),
-        _ => Tensor::new(
-            dims,
-            values.map(|value| to.quantize::<u8>(*value)).collect(),
-        ),
+        Dtype::I8 => Tensor::new(dims, values.map(|value| to.quantize::<i8>(*value)).collect()),
+        _ => Tensor::new(dims, values.map(|value| to.quantize::<u8>(*value)).collect()),
     }?])
 }
 

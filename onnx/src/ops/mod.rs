@@ -180,16 +180,12 @@ pub(crate) fn operator_of(domain: Domain, name: &str, opset: i64) -> Option<&'st
     static ROWS: LazyLock<HashMap<(Domain, &str), Vec<&Operator>>> = LazyLock::new(|| {
         let mut rows: HashMap<_, Vec<_>> = HashMap::new();
         for operator in FAMILIES.iter().copied().flatten() {
-            rows.entry((operator.domain, operator.name))
-                .or_default()
-                .push(operator);
+            rows.entry((operator.domain, operator.name)).or_default().push(operator);
         }
         rows
     });
     let rows = ROWS.get(&(domain, name))?;
-    rows.iter()
-        .copied()
-        .find(|row| (row.opsets.0..=row.opsets.1).contains(&opset))
+    rows.iter().copied().find(|row| (row.opsets.0..=row.opsets.1).contains(&opset))
 }
 
 #[cfg(test)]

@@ -21,10 +21,7 @@ pub(super) const OPERATORS: &[Operator] = &[operator("MurmurHash3", hash)
         Dtype::U64,
     ])))
     .millifuel_per_write(10_000)
-    .attributes(&[
-        attribute("positive", Kind::Int),
-        attribute("seed", Kind::Int),
-    ])];
+    .attributes(&[attribute("positive", Kind::Int), attribute("seed", Kind::Int)])];
 
 /// Hashes the UTF-8 bytes of each string, or the little-endian bytes of each number. The hashes are
 /// u32, or the same bits as i32 if the attribute `positive` is 0.

@@ -58,26 +58,17 @@ fn prepare_vocabulary(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
     let attributes = &node.attributes;
     let pool = pool_of(attributes)?;
     let items = Lookup::new(&pool)?;
-    let item_indices = items
-        .indices_of(&pool)?
-        .into_iter()
-        .flatten()
-        .collect::<Vec<_>>();
+    let item_indices = items.indices_of(&pool)?.into_iter().flatten().collect::<Vec<_>>();
     let size_attribute = |name: &str| to_usize(attributes.int(name).unwrap_or(0));
     let wanted_lengths =
         size_attribute("min_gram_length")?.max(1)..=size_attribute("max_gram_length")?;
     let starts = attributes.int_list("ngram_counts").unwrap_or_default();
-    let starts = starts
-        .iter()
-        .map(|start| to_usize(*start))
-        .collect::<Result<Vec<_>>>()?;
+    let starts = starts.iter().map(|start| to_usize(*start)).collect::<Result<Vec<_>>>()?;
     // Despite its name, `ngram_counts[i - 1]` is the pool offset at which n-grams of i items begin.
     let ends = starts.iter().skip(1).copied().chain([item_indices.len()]);
     let (mut ngrams, mut lengths, mut count) = (HashMap::new(), Vec::new(), 0);
     for (length, (start, end)) in (1..).zip(starts.iter().zip(ends)) {
-        let part = item_indices
-            .get(*start..end)
-            .filter(|part| part.len().is_multiple_of(length));
+        let part = item_indices.get(*start..end).filter(|part| part.len().is_multiple_of(length));
         let part = part.ok_or_else(|| {
             let why = format!("ngram_counts: invalid range {start} to {end} for {length}-grams");
             bad_model(why)
@@ -129,11 +120,7 @@ fn columns_of(attributes: &Attributes) -> Result<(Vec<(usize, f32)>, bool)> {
         other => return Err(unsupported(format!("the mode {other:?}"))),
     };
     if ![0, columns.len()].contains(&weights.len()) {
-        let why = format!(
-            "{} weights given for {} n-grams",
-            weights.len(),
-            columns.len()
-        );
+        let why = format!("{} weights given for {} n-grams", weights.len(), columns.len());
         return Err(bad_model(why));
     }
     let weights = weights.iter().copied().filter(|_| weighted);
@@ -170,25 +157,16 @@ fn vectorize(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         .max(1)
         .saturating_mul(vocabulary.max_distance.min(len));
     call.charge(input.len().saturating_mul(steps), ITEM_MILLIFUEL)?;
-    call.charge(
-        rows.saturating_mul(vocabulary.columns.len()),
-        ITEM_MILLIFUEL,
-    )?;
+    call.charge(rows.saturating_mul(vocabulary.columns.len()), ITEM_MILLIFUEL)?;
     let item_indices = match input.dtype() {
-        Dtype::I32 => vocabulary
-            .items
-            .indices_of(&Tensor::new(input.dims(), call.ints(0)?)?)?,
+        Dtype::I32 => vocabulary.items.indices_of(&Tensor::new(input.dims(), call.ints(0)?)?)?,
         _ => vocabulary.items.indices_of(input)?,
     };
     let mut out = vec![0.0; total];
     for (row, out) in (0..rows).zip(out.chunks_mut(vocabulary.width)) {
         let counts = vocabulary.counts(&item_indices[row * len..][..len]);
         for (count, (column, weight)) in counts.into_iter().zip(&vocabulary.columns) {
-            let count = if vocabulary.ignores_repeats {
-                count.min(1)
-            } else {
-                count
-            };
+            let count = if vocabulary.ignores_repeats { count.min(1) } else { count };
             out[*column] += (count as f32) * weight;
         }
     }
@@ -211,11 +189,7 @@ impl Vocabulary {
                 ngram.clear();
                 let mut following = items[start..].iter().step_by(distance);
                 // Unigrams do not depend on the distance, so only the first pass counts them.
-                for length in self
-                    .lengths
-                    .iter()
-                    .filter(|length| distance == 1 || **length > 1)
-                {
+                for length in self.lengths.iter().filter(|length| distance == 1 || **length > 1) {
                     let missing = length - ngram.len();
                     ngram.extend(following.by_ref().take(missing).map_while(|item| *item));
                     if ngram.len() < *length {

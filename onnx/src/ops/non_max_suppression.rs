@@ -42,11 +42,8 @@ const BOX_WORDS: usize = 13;
 /// Boxes are `[batch, box, 4]`, scores `[batch, class, box]`. An output row holds a batch, class and box index.
 fn non_max_suppression(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let (boxes, scores) = (call.input(BOXES)?.dims(), call.input(SCORES)?.dims());
-    let shape_error = || {
-        trap(format!(
-            "boxes shape {boxes:?} is incompatible with scores shape {scores:?}"
-        ))
-    };
+    let shape_error =
+        || trap(format!("boxes shape {boxes:?} is incompatible with scores shape {scores:?}"));
     let (&[batches, count, 4], &[score_batches, classes, score_count]) = (boxes, scores) else {
         return Err(shape_error());
     };
@@ -63,10 +60,8 @@ fn non_max_suppression(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     for batch in 0..batches {
         let boxes = &boxes[batch * count * 4..][..count * 4];
         let (boxes, _) = boxes.as_chunks();
-        let boxes: Vec<BoxEdges> = boxes
-            .iter()
-            .map(|coordinates| settings.edges_of(*coordinates))
-            .collect();
+        let boxes: Vec<BoxEdges> =
+            boxes.iter().map(|coordinates| settings.edges_of(*coordinates)).collect();
         for class in 0..classes {
             let scores = &scores[(batch * classes + class) * count..][..count];
             let class_selection = settings.select(call, &boxes, scores)?;
@@ -105,11 +100,7 @@ impl NmsSettings {
             Some(1) => true,
             Some(other) => return Err(unsupported(format!("center_point_box {other}"))),
         };
-        let threshold = |at: usize| {
-            call.optional(at)
-                .map(|_| call.scalar::<f32>(at))
-                .transpose()
-        };
+        let threshold = |at: usize| call.optional(at).map(|_| call.scalar::<f32>(at)).transpose();
         let boxes_max = call
             .optional(MAX_OUTPUT_BOXES_PER_CLASS)
             .map(|_| call.scalar::<i64>(MAX_OUTPUT_BOXES_PER_CLASS))
@@ -144,10 +135,7 @@ impl NmsSettings {
 
     /// Indices of the selected boxes of one class, best first.
     fn select(&self, call: &Call<'_>, boxes: &[BoxEdges], scores: &[f32]) -> Result<Vec<u32>> {
-        let above = |score: f32| {
-            self.score_threshold
-                .is_none_or(|threshold| score > threshold)
-        };
+        let above = |score: f32| self.score_threshold.is_none_or(|threshold| score > threshold);
         let candidates = (0..).zip(scores).filter(|(_, score)| above(**score));
         let candidates = candidates.map(|(index, score)| (sort_key(*score), Reverse(index)));
         let mut keys: Vec<(u32, Reverse<u32>)> = Vec::with_capacity(scores.len());
@@ -189,17 +177,14 @@ impl NmsSettings {
         let [left, right, top, bottom, area] = candidate;
         let [lefts, rights, tops, bottoms, areas] = selected;
         let others = lefts.iter().zip(rights).zip(tops).zip(bottoms).zip(areas);
-        others.fold(
-            false,
-            |any, ((((left_2, right_2), top_2), bottom_2), area_2)| {
-                let width = smaller(right, *right_2) - larger(left, *left_2);
-                let height = smaller(bottom, *bottom_2) - larger(top, *top_2);
-                let intersection = width * height;
-                let union = area + area_2 - intersection;
-                let intersects = (width > 0.0) & (height > 0.0) & (area > 0.0) & (*area_2 > 0.0);
-                any | (intersects & (union > 0.0) & (intersection / union > self.iou_threshold))
-            },
-        )
+        others.fold(false, |any, ((((left_2, right_2), top_2), bottom_2), area_2)| {
+            let width = smaller(right, *right_2) - larger(left, *left_2);
+            let height = smaller(bottom, *bottom_2) - larger(top, *top_2);
+            let intersection = width * height;
+            let union = area + area_2 - intersection;
+            let intersects = (width > 0.0) & (height > 0.0) & (area > 0.0) & (*area_2 > 0.0);
+            any | (intersects & (union > 0.0) & (intersection / union > self.iou_threshold))
+        })
     }
 }
 
@@ -242,10 +227,7 @@ mod tests {
     #[test]
     fn boxes_are_selected_by_score_and_ties_by_index() {
         assert_eq!(select([0.5, 0.5, 0.5, 0.9], i64::MAX), [3, 0, 2]);
-        assert_eq!(
-            select([-0.0, 0.0, f32::NAN, f32::NEG_INFINITY], 3),
-            [0, 3, 2]
-        );
+        assert_eq!(select([-0.0, 0.0, f32::NAN, f32::NEG_INFINITY], 3), [0, 3, 2]);
         assert_eq!(select([0.5, 0.6, 0.5, 0.9], 2), [3, 1]);
         assert!(select([0.5; 4], -1).is_empty());
     }
@@ -256,15 +238,9 @@ mod tests {
             let boxes = tensor(boxes, vec![0.0_f32; boxes.iter().product()]);
             let scores = tensor(&[1, 1, 2], [0.5_f32, 0.5]);
             let max_selected = Some(Tensor::scalar(1_i64));
-            let inputs = vec![
-                Some(boxes),
-                Some(scores),
-                max_selected,
-                Some(Tensor::scalar(iou_threshold)),
-            ];
-            node("NonMaxSuppression")
-                .run(inputs)
-                .map_err(|error| error.kind)
+            let inputs =
+                vec![Some(boxes), Some(scores), max_selected, Some(Tensor::scalar(iou_threshold))];
+            node("NonMaxSuppression").run(inputs).map_err(|error| error.kind)
         };
         assert!(run(&[1, 2, 4], 0.5).is_ok());
         assert_eq!(run(&[1, 3, 4], 0.5), Err(ErrorKind::Trap));

@@ -30,18 +30,14 @@ pub(super) const OPERATORS: &[Operator] = &[
         .attributes(ROW_ATTRIBUTES)
         .millifuel_per_write(700),
     // onnxruntime's name for `RMSNormalization`, also in the default domain.
-    operator("SimplifiedLayerNormalization", |call| {
-        in_f32(call, SCALE, rms_norm)
-    })
-    .inputs(2, 2)
-    .attributes(ROW_ATTRIBUTES)
-    .millifuel_per_write(700),
-    operator("InstanceNormalization", |call| {
-        call.run_widened(instance_norm)
-    })
-    .inputs(3, 3)
-    .attributes(&[attribute("epsilon", Kind::Float)])
-    .millifuel_per_write(900),
+    operator("SimplifiedLayerNormalization", |call| in_f32(call, SCALE, rms_norm))
+        .inputs(2, 2)
+        .attributes(ROW_ATTRIBUTES)
+        .millifuel_per_write(700),
+    operator("InstanceNormalization", |call| call.run_widened(instance_norm))
+        .inputs(3, 3)
+        .attributes(&[attribute("epsilon", Kind::Float)])
+        .millifuel_per_write(900),
     operator("GroupNormalization", |call| in_f32(call, X, group_norm))
         .since(18)
         .inputs(3, 3)
@@ -51,15 +47,10 @@ pub(super) const OPERATORS: &[Operator] = &[
             attribute("stash_type", Kind::Int).since(21),
         ])
         .millifuel_per_write(900),
-    operator("MeanVarianceNormalization", |call| {
-        call.run_widened(mean_variance_norm)
-    })
-    .since(9)
-    .attributes(&[
-        attribute("axes", Kind::Ints),
-        attribute("epsilon", Kind::Float).since(29),
-    ])
-    .millifuel_per_write(1_500),
+    operator("MeanVarianceNormalization", |call| call.run_widened(mean_variance_norm))
+        .since(9)
+        .attributes(&[attribute("axes", Kind::Ints), attribute("epsilon", Kind::Float).since(29)])
+        .millifuel_per_write(1_500),
     operator("LpNormalization", |call| call.run_widened(lp_norm))
         .attributes(&[attribute("axis", Kind::Int), attribute("p", Kind::Int)])
         .millifuel_per_write(1_000),
@@ -108,10 +99,7 @@ pub(super) fn in_f32(call: &mut Call<'_>, like: usize, run: OperatorFn) -> Resul
 }
 
 fn converted<T: Number, U: Number>(elements: &[T]) -> Vec<U> {
-    elements
-        .iter()
-        .map(|element| U::from_f64(element.to_f64()))
-        .collect()
+    elements.iter().map(|element| U::from_f64(element.to_f64())).collect()
 }
 
 /// Subtracts the mean from a row, and returns the mean and the variance.
@@ -236,16 +224,11 @@ fn rms_norm(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 /// `InstanceNormalization`: group normalisation with one channel in each group.
 fn instance_norm(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let channels = call.input(0)?.dims().get(1).copied();
-    normalize_groups(
-        call,
-        channels.ok_or_else(|| trap("the input has no channel axis"))?,
-    )
+    normalize_groups(call, channels.ok_or_else(|| trap("the input has no channel axis"))?)
 }
 
 fn group_norm(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let groups = call
-        .int("num_groups")
-        .ok_or_else(|| bad_model("num_groups is missing"))?;
+    let groups = call.int("num_groups").ok_or_else(|| bad_model("num_groups is missing"))?;
     normalize_groups(call, to_usize(groups)?)
 }
 
@@ -256,9 +239,7 @@ fn normalize_groups(call: &mut Call<'_>, groups: usize) -> Result<Vec<Tensor>> {
         return Err(trap("the input has no channel axis"));
     };
     if channels.checked_rem(groups) != Some(0) {
-        return Err(trap(format!(
-            "{channels} channels cannot be split into {groups} groups"
-        )));
+        return Err(trap(format!("{channels} channels cannot be split into {groups} groups")));
     }
     let (channels_per_group, epsilon) = (channels / groups, epsilon(call));
     call.reserve_output(input.dims(), input.dtype())?;
@@ -319,13 +300,7 @@ fn mean_variance_norm(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     // If the axes are not adjacent, `merge_axes` moved them to the end; restore their order.
     Ok(vec![match Lines::over(&dims, &marked) {
         Some(_) => normalised,
-        None => copy_strided(
-            call,
-            &normalised,
-            &dims,
-            0,
-            &unmerged_strides(&dims, &marked),
-        )?,
+        None => copy_strided(call, &normalised, &dims, 0, &unmerged_strides(&dims, &marked))?,
     }])
 }
 

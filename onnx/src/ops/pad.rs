@@ -18,23 +18,9 @@ pub(super) const OPERATORS: &[Operator] = &[
         attribute("value", Kind::Float),
         MODE,
     ]),
-    operator("Pad", pad)
-        .since(11)
-        .until(12)
-        .types(NUMBERS)
-        .inputs(2, 3)
-        .attributes(&[MODE]),
-    operator("Pad", pad)
-        .since(13)
-        .until(17)
-        .types(ANY)
-        .inputs(2, 3)
-        .attributes(&[MODE]),
-    operator("Pad", pad)
-        .since(18)
-        .types(ANY)
-        .inputs(2, 4)
-        .attributes(&[MODE]),
+    operator("Pad", pad).since(11).until(12).types(NUMBERS).inputs(2, 3).attributes(&[MODE]),
+    operator("Pad", pad).since(13).until(17).types(ANY).inputs(2, 3).attributes(&[MODE]),
+    operator("Pad", pad).since(18).types(ANY).inputs(2, 4).attributes(&[MODE]),
     operator("CenterCropPad", center_crop_pad)
         .since(18)
         .types(ANY)
@@ -90,14 +76,8 @@ fn pad(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         return Err(trap(format!("pads has {pads} values for {axes} axes")));
     }
     let mut pads = vec![Pads::default(); input.rank()];
-    for (at, (before, after)) in axes
-        .iter()
-        .zip(pad_list.iter().zip(&pad_list[axes.len()..]))
-    {
-        pads[normalize_axis(*at, input.rank())?] = Pads {
-            before: *before,
-            after: *after,
-        };
+    for (at, (before, after)) in axes.iter().zip(pad_list.iter().zip(&pad_list[axes.len()..])) {
+        pads[normalize_axis(*at, input.rank())?] = Pads { before: *before, after: *after };
     }
     let value = match (call.optional(2), call.float("value")) {
         (Some(value), _) => Some(value.clone()),
@@ -109,9 +89,7 @@ fn pad(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let output = match call.text("mode").unwrap_or("constant") {
         "constant" => pad_with_value(call, input, &pads, value.as_ref())?,
         "reflect" => pad_from_input(call, input, &pads, reflected)?,
-        "edge" => pad_from_input(call, input, &pads, |at, length| {
-            Some(at.clamp(0, length - 1))
-        })?,
+        "edge" => pad_from_input(call, input, &pads, |at, length| Some(at.clamp(0, length - 1)))?,
         "wrap" if call.opset() >= 19 => {
             pad_from_input(call, input, &pads, |at, length| Some(at.rem_euclid(length)))?
         }
@@ -145,8 +123,7 @@ fn center_crop_pad(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 
 fn padded_dims(input: &Tensor, pads: &[Pads]) -> Result<Vec<usize>> {
     let axes = input.dims().iter().zip(pads);
-    axes.map(|(length, pads)| pads.padded_length(*length))
-        .collect()
+    axes.map(|(length, pads)| pads.padded_length(*length)).collect()
 }
 
 /// Pads with one value, by default with zeros or empty strings.
@@ -205,10 +182,9 @@ fn copy_block<T: Clone>(
 fn value_or_default<T: Element>(value: Option<&Tensor>) -> Result<T> {
     match value.map(Tensor::elements::<T>).transpose()? {
         Some([value]) => Ok(value.clone()),
-        Some(values) => Err(trap(format!(
-            "constant_value must have one element, not {}",
-            values.len()
-        ))),
+        Some(values) => {
+            Err(trap(format!("constant_value must have one element, not {}", values.len())))
+        }
         None => Ok(T::default()),
     }
 }
@@ -238,11 +214,7 @@ fn pad_from_input(
         call.reserve_scratch(dims[at], Dtype::I64)?;
         let mut table = Vec::with_capacity(dims[at]);
         for position in 0..to_i64(dims[at])? {
-            let index = if kept == 0 {
-                None
-            } else {
-                source_index(position - start, kept)
-            };
+            let index = if kept == 0 { None } else { source_index(position - start, kept) };
             let index =
                 index.ok_or_else(|| trap(format!("axis size {length} is too small to pad")))?;
             table.push((first + to_usize(index)?) * stride);
@@ -254,11 +226,7 @@ fn pad_from_input(
 
 /// Reflects an index at the first or last element; `None` if one reflection leaves it out of range.
 fn reflected(at: i64, length: i64) -> Option<i64> {
-    let index = if at < length {
-        at.abs()
-    } else {
-        2 * (length - 1) - at
-    };
+    let index = if at < length { at.abs() } else { 2 * (length - 1) - at };
     (0..length).contains(&index).then_some(index)
 }
 
@@ -268,10 +236,7 @@ mod tests {
     use crate::{ErrorKind, Tensor};
 
     fn run(case: Case, input: &[u8], pads: [i64; 2]) -> Result<Vec<u8>, ErrorKind> {
-        let inputs = vec![
-            Some(tensor(&[input.len()], input)),
-            Some(tensor(&[2], pads)),
-        ];
+        let inputs = vec![Some(tensor(&[input.len()], input)), Some(tensor(&[2], pads))];
         let outputs = case.run(inputs).map_err(|error| error.kind)?;
         Ok(outputs[0].elements().unwrap().to_vec())
     }
@@ -305,10 +270,7 @@ mod tests {
     fn nothing_is_allocated_beyond_the_budget() {
         for mode in ["constant", "edge", "wrap"] {
             let case = || node("Pad").text("mode", mode);
-            assert_eq!(
-                run(case(), &[1], [1 << 40, 0]),
-                Err(ErrorKind::MemoryExceeded)
-            );
+            assert_eq!(run(case(), &[1], [1 << 40, 0]), Err(ErrorKind::MemoryExceeded));
             let max_pads = [i64::MAX; 2];
             assert_eq!(run(case(), &[1], max_pads), Err(ErrorKind::MemoryExceeded));
         }
@@ -317,10 +279,7 @@ mod tests {
     #[test]
     fn older_operator_sets_have_attributes() {
         let input = Some(tensor(&[1], [crate::f16::ONE]));
-        let case = node("Pad")
-            .opset(10)
-            .ints("pads", &[0, 1])
-            .float("value", 2.5);
+        let case = node("Pad").opset(10).ints("pads", &[0, 1]).float("value", 2.5);
         let output = case.run(vec![input]).unwrap().swap_remove(0);
         let expected = [1.0, 2.5].map(crate::f16::from_f32);
         assert_eq!(output, tensor(&[2], expected));

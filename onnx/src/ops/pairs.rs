@@ -56,11 +56,7 @@ pub(super) fn zip<L, R, T: Clone + Default>(
     for run in rows {
         let (out_row, later) = rest.split_at_mut(run.len);
         let left = row_elements(left, run.at[0], run.step[0], run.len);
-        fill_row(
-            out_row,
-            left,
-            row_elements(right, run.at[1], run.step[1], run.len),
-        );
+        fill_row(out_row, left, row_elements(right, run.at[1], run.step[1], run.len));
         rest = later;
     }
     out
@@ -189,13 +185,7 @@ impl Pair {
         fill_row: RowFn<'_, U, T, T>,
     ) -> Result<Tensor> {
         let rows = rows(&self.dims, [self.left.dims(), self.right.dims()]);
-        let elements = zip(
-            rows,
-            volume(&self.dims)?,
-            left,
-            self.right.elements()?,
-            fill_row,
-        );
+        let elements = zip(rows, volume(&self.dims)?, left, self.right.elements()?, fill_row);
         Tensor::new(self.dims.clone(), elements)
     }
 
@@ -205,9 +195,7 @@ impl Pair {
         left: &[f32],
         f: impl Fn(f32, f32) -> bool + Copy,
     ) -> Result<Tensor> {
-        self.map_rows(left, &|out, left, right| {
-            vectorised_with(fill, (out, left, right, f))
-        })
+        self.map_rows(left, &|out, left, right| vectorised_with(fill, (out, left, right, f)))
     }
 
     /// Computes a new tensor by calling `f` for each pair of elements. `left` is as in `map_rows`.

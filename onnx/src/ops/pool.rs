@@ -56,12 +56,10 @@ pub(super) const OPERATORS: &[Operator] = &[
     operator("GlobalAveragePool", |call| call.run_widened(global_average))
         .millifuel_per_read(100)
         .millifuel_per_write(100),
-    operator("GlobalLpPool", |call| {
-        call.run_widened_to(Dtype::F64, global_norm)
-    })
-    .millifuel_per_read(POWER_MILLIFUEL)
-    .millifuel_per_write(POWER_MILLIFUEL)
-    .attributes(&[ORDER]),
+    operator("GlobalLpPool", |call| call.run_widened_to(Dtype::F64, global_norm))
+        .millifuel_per_read(POWER_MILLIFUEL)
+        .millifuel_per_write(POWER_MILLIFUEL)
+        .attributes(&[ORDER]),
 ];
 
 const KERNEL: AttributeSpec = attribute("kernel_shape", Kind::Ints);
@@ -106,10 +104,7 @@ fn max_of<T: Number>(call: &Call<'_>, elements: &[T]) -> Result<Vec<Tensor>> {
             indices_of_largest(call, &window, elements, &largest)?,
         )?);
     }
-    Ok([Some(Tensor::new(dims, largest)?), indices]
-        .into_iter()
-        .flatten()
-        .collect())
+    Ok([Some(Tensor::new(dims, largest)?), indices].into_iter().flatten().collect())
 }
 
 /// The lowest value of a type, -∞ if it has one.
@@ -156,9 +151,9 @@ fn indices_of_largest<T: Number>(
             Some(found) if column_major => {
                 // Converts the index within the plane from row-major to column-major order.
                 let axes = input_dims.iter().zip(&input_strides);
-                let index = axes.rev().fold(0, |index, (length, stride)| {
-                    index * length + found / stride % length
-                });
+                let index = axes
+                    .rev()
+                    .fold(0, |index, (length, stride)| index * length + found / stride % length);
                 to_i64(start + index)
             }
             Some(found) => to_i64(start + found),
@@ -245,10 +240,7 @@ fn norm_of<T: Number>(call: &Call<'_>, elements: &[T]) -> Result<Vec<Tensor>> {
     let (window, dims) = windows(call)?;
     let order = order(call)?;
     call.reserve_scratch(elements.len(), Dtype::F64)?;
-    let powers: Vec<f64> = elements
-        .iter()
-        .map(|element| power(*element, order))
-        .collect();
+    let powers: Vec<f64> = elements.iter().map(|element| power(*element, order)).collect();
     call.reserve_scratch(volume(&dims)?, Dtype::F64)?;
     let sums = fold_windows(call, &window, &powers, 0.0, Number::plus)?;
     let norms: Vec<T> = sums.into_iter().map(|sum| root(sum, order)).collect();

@@ -19,10 +19,7 @@ const INTEGERS: Types = Types::of(&[Dtype::I32, Dtype::I64]);
 
 pub(super) const OPERATORS: &[Operator] = &[
     operator("Pow", power).until(11).inputs(2, 2),
-    operator("Pow", power)
-        .since(12)
-        .types(FLOATS.union(INTEGERS))
-        .inputs(2, 2),
+    operator("Pow", power).since(12).types(FLOATS.union(INTEGERS)).inputs(2, 2),
 ];
 
 /// Price of a power computed by `libm`.
@@ -35,11 +32,7 @@ fn power(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let base_is_float = FLOATS.contains(call.input(0)?.dtype());
     let exponent_is_float = FLOATS.contains(exponent.dtype());
     // The exponent is cast on its own, because the result keeps the type of the base.
-    let exponent_dtype = if !base_is_float && !exponent_is_float {
-        Dtype::I64
-    } else {
-        Dtype::F64
-    };
+    let exponent_dtype = if !base_is_float && !exponent_is_float { Dtype::I64 } else { Dtype::F64 };
     call.reserve_scratch(exponent.len(), exponent_dtype)?;
     if matches!(exponent.dtype(), Dtype::F16 | Dtype::BF16) {
         // 16-bit floats are cast through an f32 copy.
@@ -133,20 +126,14 @@ mod tests {
 
     #[test]
     fn a_square_does_not_depend_on_how_the_exponent_is_given() {
-        let bases: Vec<f32> = (0_u32..2_000)
-            .map(|at| f32::from_bits(at.wrapping_mul(0x9e37_79b9)))
-            .collect();
+        let bases: Vec<f32> =
+            (0_u32..2_000).map(|at| f32::from_bits(at.wrapping_mul(0x9e37_79b9))).collect();
         for exponent in [2.0_f32, 3.0] {
             let base = tensor(&[2_000], bases.clone());
             let scalar = node("Pow").output(&[base.clone(), tensor(&[], [exponent])]);
             let per_element = node("Pow").output(&[base, tensor(&[2_000], vec![exponent; 2_000])]);
             let bits = |tensor: crate::Tensor| {
-                tensor
-                    .elements::<f32>()
-                    .unwrap()
-                    .iter()
-                    .map(|x| x.to_bits())
-                    .collect::<Vec<_>>()
+                tensor.elements::<f32>().unwrap().iter().map(|x| x.to_bits()).collect::<Vec<_>>()
             };
             assert_eq!(bits(scalar), bits(per_element));
         }
@@ -157,10 +144,7 @@ mod tests {
         let exponent = tensor(&[], [half::f16::from_f32(0.5)]);
         let power = node("Pow").output(&[tensor(&[1], [4.0_f32]), exponent.clone()]);
         assert_eq!(power, tensor(&[1], [2.0_f32]));
-        assert_eq!(
-            node("Pow").output(&[tensor(&[1], [17_i32]), exponent]),
-            tensor(&[1], [4_i32])
-        );
+        assert_eq!(node("Pow").output(&[tensor(&[1], [17_i32]), exponent]), tensor(&[1], [4_i32]));
     }
 
     #[test]

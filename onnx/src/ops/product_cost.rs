@@ -51,16 +51,10 @@ pub(super) fn charge_products(
         call.charge(total(&[rows, steps]), ROW_MILLIFUEL)?;
         return call.charge(total(&[rows, steps, columns]), PLAIN_MILLIFUEL);
     }
-    call.charge(
-        total(&[steps, padded_multiplications(rows, columns)]),
-        MULTIPLY_MILLIFUEL,
-    )?;
+    call.charge(total(&[steps, padded_multiplications(rows, columns)]), MULTIPLY_MILLIFUEL)?;
     call.charge(total(&[rows, steps]), PACK_MILLIFUEL)?;
     call.charge(total(&[steps, columns]), PACK_MILLIFUEL)?;
-    call.charge(
-        total(&[rows, columns.div_ceil(WRITE_CHUNK)]),
-        WRITE_MILLIFUEL,
-    )
+    call.charge(total(&[rows, columns.div_ceil(WRITE_CHUNK)]), WRITE_MILLIFUEL)
 }
 
 /// As [`charge_products`], and reserves memory for one f32 product: the packed left operand, and

@@ -31,10 +31,7 @@ pub(super) fn apply_scales<T: Element + Copy, U: Element>(
     let row = |out: &mut [U], input: &[T], scales: &[ScaleAndZero]| {
         vectorised_with(fill, (out, input, scales, f))
     };
-    Tensor::new(
-        input.dims(),
-        zip(rows, input.len(), input.elements()?, scales, &row),
-    )
+    Tensor::new(input.dims(), zip(rows, input.len(), input.elements()?, scales, &row))
 }
 
 /// Reads the node's scales (input 1), rounded to the type `precision`, and its zero points (input
@@ -55,21 +52,15 @@ pub(super) fn read_scales(
     }
     let rounded = cast(cast(scale.clone(), precision)?, Dtype::F32)?;
     let shape_error = || {
-        trap(format!(
-            "scale shape {:?} is incompatible with input shape {dims:?}",
-            scale.dims()
-        ))
+        trap(format!("scale shape {:?} is incompatible with input shape {dims:?}", scale.dims()))
     };
     let zeros = match call.optional(2) {
         Some(zeros) if zeros.len() != rounded.len() => return Err(shape_error()),
         Some(zeros) => cast(zeros.clone(), Dtype::I32)?,
         None => Tensor::new(scale.dims(), vec![0_i32; scale.len()])?,
     };
-    let scales = rounded
-        .elements::<f32>()?
-        .iter()
-        .copied()
-        .zip(zeros.elements::<i32>()?.iter().copied());
+    let scales =
+        rounded.elements::<f32>()?.iter().copied().zip(zeros.elements::<i32>()?.iter().copied());
     let scales: Vec<ScaleAndZero> = scales.collect();
     if scales.len() == 1 {
         return Ok((Vec::new(), scales));
@@ -80,11 +71,7 @@ pub(super) fn read_scales(
     if block == 0 {
         scale_dims[axis] = dims[axis];
         let fits = scale.dims() == [dims[axis]];
-        return if fits {
-            Ok((scale_dims, scales))
-        } else {
-            Err(shape_error())
-        };
+        return if fits { Ok((scale_dims, scales)) } else { Err(shape_error()) };
     }
     scale_dims.copy_from_slice(dims);
     scale_dims[axis] = dims[axis].div_ceil(block);
@@ -95,10 +82,7 @@ pub(super) fn read_scales(
     // Blocks cannot be broadcast, so each element gets its own `ScaleAndZero` of 8 bytes.
     call.reserve_scratch(elements, Dtype::F64)?;
     call.charge(elements, REPEAT_MILLIFUEL)?;
-    Ok((
-        dims.to_vec(),
-        repeat_per_block(&scales, Lines::along(dims, axis), block, elements),
-    ))
+    Ok((dims.to_vec(), repeat_per_block(&scales, Lines::along(dims, axis), block, elements)))
 }
 
 /// Repeats each scale for the indices of its block.

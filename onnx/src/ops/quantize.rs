@@ -74,13 +74,11 @@ fn quantize(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         return Err(unsupported_type(to));
     }
     // The quotient has the type of the scale, unless the node specifies another.
-    let precision = call
-        .dtype("precision")?
-        .unwrap_or(if FLOATS.contains(scale_dtype) {
-            scale_dtype
-        } else {
-            Dtype::F32
-        });
+    let precision = call.dtype("precision")?.unwrap_or(if FLOATS.contains(scale_dtype) {
+        scale_dtype
+    } else {
+        Dtype::F32
+    });
     if !FLOATS.contains(precision) {
         return Err(unsupported_type(precision));
     }
@@ -93,9 +91,8 @@ fn quantize(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     // These copies need at most 16 bytes per element.
     call.reserve_scratch(elements.saturating_mul(2), Dtype::F64)?;
     let input = cast(cast(input, precision)?, Dtype::F32)?;
-    let quotients = apply_scales(call, &input, &scale_dims, &scales, |x: f32, (scale, _)| {
-        x / scale
-    })?;
+    let quotients =
+        apply_scales(call, &input, &scale_dims, &scales, |x: f32, (scale, _)| x / scale)?;
     let quotients = cast(cast(quotients, precision)?, Dtype::F32)?;
     // The quotients are already divided by their scales.
     for (scale, _) in &mut scales {
@@ -132,14 +129,9 @@ fn quantized(
 /// `DequantizeLinear`: `(x - zero) · scale`.
 pub(super) fn dequantize(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let input = call.input(0)?;
-    let to = call
-        .dtype("output_dtype")?
-        .unwrap_or(call.input(1)?.dtype());
+    let to = call.dtype("output_dtype")?.unwrap_or(call.input(1)?.dtype());
     let zero_dtype = call.optional(2).map_or(input.dtype(), Tensor::dtype);
-    for (dtype, fits) in [
-        (to, FLOATS.contains(to)),
-        (zero_dtype, zero_dtype == input.dtype()),
-    ] {
+    for (dtype, fits) in [(to, FLOATS.contains(to)), (zero_dtype, zero_dtype == input.dtype())] {
         if !fits {
             return Err(unsupported_type(dtype));
         }
@@ -166,11 +158,7 @@ fn dequantize_element<T: Into<i32>>(x: T, (scale, zero): ScaleAndZero) -> f32 {
 /// `scale_for_range` chose for it.
 fn dynamic_quantize(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let input = call.input(0)?;
-    for (dims, dtype) in [
-        (input.dims(), Dtype::U8),
-        (&[], Dtype::F32),
-        (&[], Dtype::U8),
-    ] {
+    for (dims, dtype) in [(input.dims(), Dtype::U8), (&[], Dtype::F32), (&[], Dtype::U8)] {
         call.reserve_output(dims, dtype)?;
     }
     let (scale, zero) = scale_for_range(input.elements()?);
@@ -183,11 +171,7 @@ fn dynamic_quantize(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 /// If all elements are 0, the scale is 1, because quantising divides by it.
 pub(super) fn scale_for_range(elements: &[f32]) -> (f32, i32) {
     let (low, high) = vectorised_with(range, elements);
-    let scale = if low == high {
-        1.0
-    } else {
-        (high - low) / 255.0
-    };
+    let scale = if low == high { 1.0 } else { (high - low) / 255.0 };
     (scale, nearest(-low / scale).clamp(0, 255))
 }
 
@@ -218,11 +202,7 @@ mod tests {
     #[test]
     fn numbers_out_of_range_saturate() {
         let numbers = [f32::INFINITY, -1e30, f32::NAN, 2.5, 3.5, 1e9];
-        let inputs = [
-            tensor(&[6], numbers),
-            tensor(&[], [1.0_f32]),
-            tensor(&[], [-1_i8]),
-        ];
+        let inputs = [tensor(&[6], numbers), tensor(&[], [1.0_f32]), tensor(&[], [-1_i8])];
         let output = node("QuantizeLinear").output(&inputs);
         assert_eq!(output, tensor(&[6], [127_i8, -128, -128, 1, 3, 127]));
     }
@@ -236,10 +216,7 @@ mod tests {
                 .int("block_size", size)
                 .run(vec![Some(input.clone()), Some(scales.clone())])
         };
-        assert_eq!(
-            blocked(2).unwrap()[0],
-            tensor(&[1, 3, 2], [1.0_f32, 2.0, 1.0, 2.0, 3.0, 4.0])
-        );
+        assert_eq!(blocked(2).unwrap()[0], tensor(&[1, 3, 2], [1.0_f32, 2.0, 1.0, 2.0, 3.0, 4.0]));
         for size in [1, 3, -1, i64::MIN, i64::MAX] {
             assert_eq!(blocked(size).unwrap_err().kind, ErrorKind::Trap);
         }
@@ -250,9 +227,7 @@ mod tests {
         let input = tensor(&[2, 3], [0_i8, 1, 2, 3, 4, 5]);
         let run = |axis, scales: &[f32]| {
             let scales = tensor(&[scales.len()], scales);
-            node("DequantizeLinear")
-                .int("axis", axis)
-                .run(vec![Some(input.clone()), Some(scales)])
+            node("DequantizeLinear").int("axis", axis).run(vec![Some(input.clone()), Some(scales)])
         };
         assert_eq!(
             run(-2, &[1.0, 10.0]).unwrap()[0],
@@ -281,14 +256,9 @@ mod tests {
 
     #[test]
     fn all_zero_input_gets_the_scale_one() {
-        let outputs = node("DynamicQuantizeLinear")
-            .outputs(3)
-            .run(vec![Some(tensor(&[2], [0.0_f32; 2]))]);
-        let expected = [
-            tensor(&[2], [0_u8; 2]),
-            tensor(&[], [1.0_f32]),
-            tensor(&[], [0_u8]),
-        ];
+        let outputs =
+            node("DynamicQuantizeLinear").outputs(3).run(vec![Some(tensor(&[2], [0.0_f32; 2]))]);
+        let expected = [tensor(&[2], [0_u8; 2]), tensor(&[], [1.0_f32]), tensor(&[], [0_u8])];
         assert_eq!(outputs.unwrap(), expected);
     }
 }

@@ -11,24 +11,16 @@ use crate::operator::{Kind, Operator, attribute, expanded};
 use crate::proto;
 
 pub(super) const OPERATORS: &[Operator] = &[
-    expanded("MatMulIntegerToFloat", |node, _| {
-        Ok(matmul_8_bits(node, false))
-    })
-    .inputs(4, 7),
-    expanded("DynamicQuantizeMatMul", |node, _| {
-        Ok(matmul_8_bits(node, true))
-    })
-    .inputs(3, 5),
-    expanded("MatMulNBits", matmul_n_bits)
-        .inputs(3, 6)
-        .attributes(&[
-            attribute("K", Kind::Int),
-            attribute("N", Kind::Int),
-            // Ignored: it only allows onnxruntime to compute in lower precision.
-            attribute("accuracy_level", Kind::Int),
-            attribute("bits", Kind::Int),
-            attribute("block_size", Kind::Int),
-        ]),
+    expanded("MatMulIntegerToFloat", |node, _| Ok(matmul_8_bits(node, false))).inputs(4, 7),
+    expanded("DynamicQuantizeMatMul", |node, _| Ok(matmul_8_bits(node, true))).inputs(3, 5),
+    expanded("MatMulNBits", matmul_n_bits).inputs(3, 6).attributes(&[
+        attribute("K", Kind::Int),
+        attribute("N", Kind::Int),
+        // Ignored: it only allows onnxruntime to compute in lower precision.
+        attribute("accuracy_level", Kind::Int),
+        attribute("bits", Kind::Int),
+        attribute("block_size", Kind::Int),
+    ]),
 ];
 
 /// Positions of the optional inputs of `MatMulNBits`, with onnxruntime's names.
@@ -66,9 +58,7 @@ fn matmul_n_bits(node: &proto::Node, attributes: &Attributes) -> Result<proto::F
         return Err(unsupported("g_idx"));
     }
     let size = |name: &str| {
-        let size = attributes
-            .int(name)
-            .filter(|size| (1..1 << 31).contains(size));
+        let size = attributes.int(name).filter(|size| (1..1 << 31).contains(size));
         size.ok_or_else(|| bad_model(format!("{name} is missing or out of range")))
     };
     let (rows, columns, block) = (size("K")?, size("N")?, size("block_size")?);

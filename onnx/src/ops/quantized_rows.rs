@@ -57,10 +57,7 @@ fn gather_rows(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     }
     let rows = |at: usize| match call.input(at)? {
         table if table.rank() == 2 => gather_slices(call, table, call.input(1)?, 0),
-        other => Err(trap(format!(
-            "expected rank 2, got shape {:?}",
-            other.dims()
-        ))),
+        other => Err(trap(format!("expected rank 2, got shape {:?}", other.dims()))),
     };
     let (mut values, scales) = (rows(0)?, rows(2)?);
     let mut zeros = call.optional(3).map(|_| rows(3)).transpose()?;
@@ -124,9 +121,7 @@ mod tests {
         let inputs = [tensor(&[1], [1_i64]), tensor(&[2, 1], [1.0_f32, 0.5])];
         let [index, scales] = inputs.map(Some);
         let outputs = case.run(vec![Some(table), index, scales, zeros]);
-        outputs
-            .map(|mut outputs| outputs.remove(0))
-            .map_err(|error| error.kind)
+        outputs.map(|mut outputs| outputs.remove(0)).map_err(|error| error.kind)
     }
 
     #[test]
@@ -141,10 +136,7 @@ mod tests {
         let middle = Ok(tensor(&[1, 4], [3.5_f32, -3.0, 0.0, -4.0]));
         assert_eq!(gather_second_row(rows(), packed(), None), middle);
         let bytes = Ok(tensor(&[1, 2], [-40.5_f32, -60.0]));
-        assert_eq!(
-            gather_second_row(rows().int("bits", 8), packed(), None),
-            bytes
-        );
+        assert_eq!(gather_second_row(rows().int("bits", 8), packed(), None), bytes);
     }
 
     #[test]

@@ -49,9 +49,7 @@ fn normal(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 fn uniform(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let [low, high] =
         [("low", 0.0), ("high", 1.0)].map(|(name, default)| float_attribute(call, name, default));
-    draw(call, |stream_seed, at| {
-        low + (high - low) * fraction(stream_seed, at)
-    })
+    draw(call, |stream_seed, at| low + (high - low) * fraction(stream_seed, at))
 }
 
 fn float_attribute(call: &Call<'_>, name: &str, default: f32) -> f64 {
@@ -64,16 +62,12 @@ fn draw(call: &Call<'_>, f: impl Fn(u64, u64) -> f64) -> Result<Vec<Tensor>> {
     let like = call.optional(0);
     let dims = match (like, call.short_int_list("shape")?) {
         (Some(like), _) => like.dims().to_vec(),
-        (None, Some(shape)) => shape
-            .iter()
-            .map(|length| to_usize(*length))
-            .collect::<Result<_>>()?,
+        (None, Some(shape)) => {
+            shape.iter().map(|length| to_usize(*length)).collect::<Result<_>>()?
+        }
         (None, None) => return Err(bad_model("shape is missing")),
     };
-    let to = call
-        .dtype("dtype")?
-        .or(like.map(Tensor::dtype))
-        .unwrap_or(Dtype::F32);
+    let to = call.dtype("dtype")?.or(like.map(Tensor::dtype)).unwrap_or(Dtype::F32);
     if !FLOATS.contains(to) {
         return Err(unsupported_type(to));
     }
@@ -123,10 +117,7 @@ mod tests {
     fn values_are_reproducible_and_have_the_expected_moments() {
         let like = [tensor(&[100, 100], vec![0_i64; 10_000])];
         let normal = || node("RandomNormalLike").int("dtype", 1);
-        let drawn = normal()
-            .float("mean", 1.0)
-            .float("scale", 2.0)
-            .output(&like);
+        let drawn = normal().float("mean", 1.0).float("scale", 2.0).output(&like);
         assert_eq!(drawn.dims(), [100, 100]);
         let [mean, mean_square] = moments(&drawn);
         assert!(
@@ -134,10 +125,7 @@ mod tests {
             "{mean} {mean_square}"
         );
         assert_eq!(normal().output(&like), normal().output(&like));
-        assert_ne!(
-            normal().output(&like),
-            normal().float("seed", 1.0).output(&like)
-        );
+        assert_ne!(normal().output(&like), normal().float("seed", 1.0).output(&like));
         let drawn = node("RandomUniform").ints("shape", &[10_000]).output(&[]);
         let [mean, mean_square] = moments(&drawn);
         assert!((mean - 0.5).abs() < 0.02 && (mean_square - 1.0 / 3.0).abs() < 0.02);

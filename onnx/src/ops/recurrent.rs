@@ -31,21 +31,11 @@ use sequence::{Cell, Sizes};
 use weights::{LayerWeights, Pack, R, StateElement, W, Weights};
 
 pub(super) const OPERATORS: &[Operator] = &[
-    operator("RNN", |call| {
-        call.run_widened(|call| run(call, Cell::Plain))
-    })
-    .inputs(3, 6)
-    .outputs(2)
-    .attributes(&[
-        ALPHA,
-        BETA,
-        ACTIVATIONS,
-        CLIP,
-        DIRECTION,
-        HIDDEN_SIZE,
-        LAYOUT,
-    ])
-    .pack(|_, constants, claim| pack_constants(constants, claim, Cell::Plain, Weights::new)),
+    operator("RNN", |call| call.run_widened(|call| run(call, Cell::Plain)))
+        .inputs(3, 6)
+        .outputs(2)
+        .attributes(&[ALPHA, BETA, ACTIVATIONS, CLIP, DIRECTION, HIDDEN_SIZE, LAYOUT])
+        .pack(|_, constants, claim| pack_constants(constants, claim, Cell::Plain, Weights::new)),
     operator("GRU", |call| call.run_widened(|call| run(call, Cell::Gru)))
         .inputs(3, 6)
         .outputs(2)
@@ -60,22 +50,20 @@ pub(super) const OPERATORS: &[Operator] = &[
             attribute("linear_before_reset", Kind::Int),
         ])
         .pack(|_, constants, claim| pack_constants(constants, claim, Cell::Gru, Weights::new)),
-    operator("LSTM", |call| {
-        call.run_widened(|call| run(call, Cell::Lstm))
-    })
-    .inputs(3, 8)
-    .outputs(3)
-    .attributes(&[
-        ALPHA,
-        BETA,
-        ACTIVATIONS,
-        CLIP,
-        DIRECTION,
-        HIDDEN_SIZE,
-        LAYOUT,
-        attribute("input_forget", Kind::Int),
-    ])
-    .pack(|_, constants, claim| pack_constants(constants, claim, Cell::Lstm, Weights::new)),
+    operator("LSTM", |call| call.run_widened(|call| run(call, Cell::Lstm)))
+        .inputs(3, 8)
+        .outputs(3)
+        .attributes(&[
+            ALPHA,
+            BETA,
+            ACTIVATIONS,
+            CLIP,
+            DIRECTION,
+            HIDDEN_SIZE,
+            LAYOUT,
+            attribute("input_forget", Kind::Int),
+        ])
+        .pack(|_, constants, claim| pack_constants(constants, claim, Cell::Lstm, Weights::new)),
     operator("DynamicQuantizeLSTM", |call| {
         run_layer(call, Cell::Lstm, call.elements(0)?, pack_quantized)
     })
@@ -123,19 +111,13 @@ fn run_layer<T: StateElement>(
     let packed_now = pack_remaining(call, prepacked, cell, pack)?;
     let weights = |nth: usize| {
         let constant = prepacked.and_then(|prepacked| prepacked[nth].as_ref());
-        constant
-            .or(packed_now[nth].as_ref())
-            .ok_or_else(|| trap("the weights are missing"))
+        constant.or(packed_now[nth].as_ref()).ok_or_else(|| trap("the weights are missing"))
     };
     let (input_weights, state_weights) = (weights(0)?, weights(1)?);
     let sizes = Sizes::new(call, cell, [input_weights.dims, state_weights.dims])?;
     let (all_dims, last_dims) = sizes.dims();
     // `Y` stays empty if the node does not use that output.
-    let all_dims = if call.is_output_used(0) {
-        all_dims
-    } else {
-        vec![0]
-    };
+    let all_dims = if call.is_output_used(0) { all_dims } else { vec![0] };
     let mut all_states = vec![T::default(); call.reserve_output(&all_dims, T::DTYPE)?];
     let mut last_states = vec![T::default(); call.reserve_output(&last_dims, T::DTYPE)?];
     let mut last_cells = match cell {
@@ -147,28 +129,18 @@ fn run_layer<T: StateElement>(
     if !last_states.is_empty() {
         let mut layer = Layer::new(call, cell, sizes)?;
         let inputs = Matrix::new(elements, sizes.steps * sizes.batch, sizes.inputs);
-        for (direction, activations) in activations
-            .chunks_exact(default_activations.len())
-            .enumerate()
+        for (direction, activations) in
+            activations.chunks_exact(default_activations.len()).enumerate()
         {
             // The second direction of a bidirectional layer runs backwards in time.
             let reverse = direction == 1 || call.text("direction") == Some("reverse");
             let weights = [input_weights.of(direction), state_weights.of(direction)];
-            layer.run(
-                direction,
-                reverse,
-                inputs,
-                weights,
-                activations,
-                &mut all_states,
-            );
+            layer.run(direction, reverse, inputs, weights, activations, &mut all_states);
             layer.write_last_states(direction, &mut last_states, &mut last_cells);
         }
     }
-    let mut outputs = vec![
-        Tensor::new(all_dims, all_states)?,
-        Tensor::new(last_dims.clone(), last_states)?,
-    ];
+    let mut outputs =
+        vec![Tensor::new(all_dims, all_states)?, Tensor::new(last_dims.clone(), last_states)?];
     if cell == Cell::Lstm {
         outputs.push(Tensor::new(last_dims, last_cells)?);
     }

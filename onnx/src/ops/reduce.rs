@@ -57,10 +57,8 @@ pub(super) const OPERATORS: &[Operator] = &[
 /// Declares a reduction that takes its axes as an attribute, which is the form up to operator set
 /// 17 (for `ReduceSum`, up to 12).
 const fn axes_as_attribute(name: &'static str, run: OperatorFn) -> Operator {
-    const ATTRIBUTES: &[AttributeSpec] = &[
-        attribute("axes", Kind::Ints),
-        attribute("keepdims", Kind::Int),
-    ];
+    const ATTRIBUTES: &[AttributeSpec] =
+        &[attribute("axes", Kind::Ints), attribute("keepdims", Kind::Int)];
     operator(name, run)
         .types(FLOATS.union(INTEGERS))
         .attributes(ATTRIBUTES)
@@ -71,10 +69,8 @@ const fn axes_as_attribute(name: &'static str, run: OperatorFn) -> Operator {
 
 /// Declares a reduction that takes its axes as an optional second input, as in later sets.
 const fn axes_as_input(name: &'static str, run: OperatorFn) -> Operator {
-    const ATTRIBUTES: &[AttributeSpec] = &[
-        attribute("noop_with_empty_axes", Kind::Int),
-        attribute("keepdims", Kind::Int),
-    ];
+    const ATTRIBUTES: &[AttributeSpec] =
+        &[attribute("noop_with_empty_axes", Kind::Int), attribute("keepdims", Kind::Int)];
     operator(name, run)
         .types(FLOATS.union(INTEGERS))
         .inputs(1, 2)
@@ -176,10 +172,7 @@ fn log_sum(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         let sums = fold_lines(elements, lines, T::default(), |x| x, T::plus);
         wrap(sums.into_iter().map(T::log).collect())
     }
-    reduce(
-        call,
-        |data, lines| by_type!(data, [F32 F64], elements => log_sum(elements, lines)),
-    )
+    reduce(call, |data, lines| by_type!(data, [F32 F64], elements => log_sum(elements, lines)))
 }
 
 fn log_sum_exp(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
@@ -199,10 +192,7 @@ fn log_sum_exp(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         wrap(out)
     }
     reduce(call, |data, lines| {
-        call.reserve_scratch(
-            lines.scratch_elements().saturating_add(lines.length),
-            data.dtype(),
-        )?;
+        call.reserve_scratch(lines.scratch_elements().saturating_add(lines.length), data.dtype())?;
         call.charge(lines.count(), LINE_MILLIFUEL)?;
         by_type!(data, [F32 F64], elements => log_sum_exp(elements, lines))
     })

@@ -37,11 +37,7 @@ fn taps<T: Number>(call: &Call<'_>, axis: &Axis, filter: Filter) -> Result<Vec<T
     let antialias = call.flag("antialias", false);
     let exclude_outside = call.flag("exclude_outside", false);
     // When shrinking, a stretched filter covers all elements that are merged into one.
-    let stretch = if antialias {
-        axis.scale.factor().min(1.0)
-    } else {
-        1.0
-    };
+    let stretch = if antialias { axis.scale.factor().min(1.0) } else { 1.0 };
     let reach = (f64::from(filter.reach()) / stretch).ceil();
     let count = usize::try_from(u64::from_f64(2.0 * reach)).unwrap_or(usize::MAX);
     let weight_count = axis.to.saturating_mul(count);
@@ -64,11 +60,7 @@ fn taps<T: Number>(call: &Call<'_>, axis: &Axis, filter: Filter) -> Result<Vec<T
         for (at, (weight, tap)) in weights.iter_mut().zip(&mut taps).enumerate() {
             let neighbour = first + at as f64;
             let included = !exclude_outside || (0.0..=last).contains(&neighbour);
-            *weight = if included {
-                filter.weight((neighbour - centre) * stretch)
-            } else {
-                0.0
-            };
+            *weight = if included { filter.weight((neighbour - centre) * stretch) } else { 0.0 };
             // Beyond its ends, the axis is extended with its first and last element.
             let clamped = u64::from_f64(neighbour.min(last));
             tap.indices.push(usize::try_from(clamped).unwrap_or(0));
@@ -107,12 +99,7 @@ pub(super) fn resampled(
         let [first, second] = [one, other].map(|axis| axis.scale.factor());
         first.total_cmp(&second).then(other.at.cmp(&one.at))
     });
-    let passes = Passes {
-        call,
-        dims: input.dims(),
-        axes,
-        filter,
-    };
+    let passes = Passes { call, dims: input.dims(), axes, filter };
     interpolated(call, input, dims, &passes)
 }
 
@@ -128,11 +115,8 @@ impl Interpolation for Passes<'_> {
             if pass + 1 < self.axes.len() {
                 call.reserve_scratch(count, T::DTYPE)?;
             }
-            let price = if lines.inner < LONG_ROW_MIN {
-                SHORT_ROW_MILLIFUEL
-            } else {
-                LONG_ROW_MILLIFUEL
-            };
+            let price =
+                if lines.inner < LONG_ROW_MIN { SHORT_ROW_MILLIFUEL } else { LONG_ROW_MILLIFUEL };
             call.charge(count.saturating_mul(taps.len()), price)?;
             elements = Cow::Owned(sums(&elements, lines, axis.to, &taps));
         }
@@ -142,11 +126,7 @@ impl Interpolation for Passes<'_> {
 
 /// Computes the weighted sums along one axis, whose new length is `to`.
 fn sums<T: Number>(elements: &[T], lines: Lines, to: usize, taps: &[Tap<T>]) -> Vec<T> {
-    let Lines {
-        outer,
-        length,
-        inner,
-    } = lines;
+    let Lines { outer, length, inner } = lines;
     let mut out = vec![T::default(); outer * to * inner];
     let blocks = elements.chunks_exact(length * inner);
     for (from, out) in blocks.zip(out.chunks_exact_mut(to * inner)) {

@@ -14,13 +14,9 @@ pub(super) const OPERATORS: &[Operator] = &[
         .inputs(2, 2)
         .attributes(&[attribute("allowzero", Kind::Int).since(14)]),
     constant_cost("Flatten", flatten).attributes(&[attribute("axis", Kind::Int)]),
-    constant_cost("Squeeze", squeeze)
-        .until(12)
-        .attributes(&[attribute("axes", Kind::Ints)]),
+    constant_cost("Squeeze", squeeze).until(12).attributes(&[attribute("axes", Kind::Ints)]),
     constant_cost("Squeeze", squeeze).since(13).inputs(1, 2),
-    constant_cost("Unsqueeze", unsqueeze)
-        .until(12)
-        .attributes(&[attribute("axes", Kind::Ints)]),
+    constant_cost("Unsqueeze", unsqueeze).until(12).attributes(&[attribute("axes", Kind::Ints)]),
     constant_cost("Unsqueeze", unsqueeze).since(13).inputs(2, 2),
     constant_cost("Shape", shape).attributes(&[
         attribute("start", Kind::Int).since(15),
@@ -38,10 +34,7 @@ const fn constant_cost(name: &'static str, run: OperatorFn) -> Operator {
 fn reshaped(call: &mut Call<'_>, dims: Vec<usize>) -> Result<Vec<Tensor>> {
     let input = call.take(0)?;
     if volume(&dims).ok() != Some(input.len()) {
-        let why = format!(
-            "cannot reshape an input of shape {:?} to {dims:?}",
-            input.dims()
-        );
+        let why = format!("cannot reshape an input of shape {:?} to {dims:?}", input.dims());
         return Err(trap(why));
     }
     call.reserve_output(&dims, input.dtype())?;
@@ -167,13 +160,8 @@ mod tests {
         assert_eq!(run(&[0, 3], &[3, 0], 1), Some(vec![3, 0]));
         assert_eq!(run(&[0, 3], &[0, -1], 1), None);
         assert_eq!(run(&[2], &[1, 1, 0], 0), None);
-        let invalid_shapes: [&[i64]; 5] = [
-            &[],
-            &[-1, -1],
-            &[-2, -3],
-            &[4, -1],
-            &[i64::MAX, i64::MAX, -1],
-        ];
+        let invalid_shapes: [&[i64]; 5] =
+            [&[], &[-1, -1], &[-2, -3], &[4, -1], &[i64::MAX, i64::MAX, -1]];
         for requested in invalid_shapes {
             assert_eq!(run(&[2, 3], requested, 0), None, "{requested:?}");
         }
@@ -183,9 +171,7 @@ mod tests {
     fn axes_are_checked() {
         let run = |operator: &str, axes: &[i64]| {
             let outputs = node(operator).run(vec![Some(zeros(&[1, 2])), Some(list(axes))]);
-            outputs
-                .map(|outputs| outputs[0].dims().to_vec())
-                .map_err(|error| error.kind)
+            outputs.map(|outputs| outputs[0].dims().to_vec()).map_err(|error| error.kind)
         };
         assert_eq!(run("Squeeze", &[-2, 0]), Ok(vec![2]));
         assert_eq!(run("Squeeze", &[]), Ok(vec![1, 2]));
@@ -193,10 +179,7 @@ mod tests {
         assert_eq!(run("Unsqueeze", &[-1, 0]), Ok(vec![1, 1, 2, 1]));
         assert_eq!(run("Unsqueeze", &[0, -4]), Err(ErrorKind::Trap));
         assert_eq!(run("Unsqueeze", &[i64::MIN]), Err(ErrorKind::Trap));
-        assert_eq!(
-            run("Unsqueeze", &[0, 1, 2, 3, 4, 5, 6]),
-            Err(ErrorKind::LimitExceeded)
-        );
+        assert_eq!(run("Unsqueeze", &[0, 1, 2, 3, 4, 5, 6]), Err(ErrorKind::LimitExceeded));
     }
 
     #[test]
@@ -215,10 +198,7 @@ mod tests {
         let input = || vec![Some(zeros(&[2, 1]))];
         let dims = |case: crate::testing::Case| case.run(input()).unwrap()[0].dims().to_vec();
         assert_eq!(dims(node("Squeeze").opset(12).ints("axes", &[1])), [2]);
-        assert_eq!(
-            dims(node("Unsqueeze").opset(11).ints("axes", &[-1])),
-            [2, 1, 1]
-        );
+        assert_eq!(dims(node("Unsqueeze").opset(11).ints("axes", &[-1])), [2, 1, 1]);
         let refused = node("Squeeze").ints("axes", &[1]).run(input()).unwrap_err();
         assert_eq!(refused.kind, ErrorKind::UnsupportedOperator);
     }

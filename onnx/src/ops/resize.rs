@@ -23,29 +23,10 @@ pub(super) const OPERATORS: &[Operator] = &[
         .until(8)
         .types(ANY)
         .attributes(&[MODE, attribute("scales", Kind::Floats)]),
-    operator("Upsample", resize)
-        .since(9)
-        .until(9)
-        .types(ANY)
-        .inputs(2, 2)
-        .attributes(&[MODE]),
-    operator("Resize", resize)
-        .since(10)
-        .until(10)
-        .types(ANY)
-        .inputs(2, 2)
-        .attributes(&[MODE]),
-    operator("Resize", resize)
-        .since(11)
-        .until(12)
-        .types(ANY)
-        .inputs(3, 4)
-        .attributes(ATTRIBUTES),
-    operator("Resize", resize)
-        .since(13)
-        .types(ANY)
-        .inputs(1, 4)
-        .attributes(ATTRIBUTES),
+    operator("Upsample", resize).since(9).until(9).types(ANY).inputs(2, 2).attributes(&[MODE]),
+    operator("Resize", resize).since(10).until(10).types(ANY).inputs(2, 2).attributes(&[MODE]),
+    operator("Resize", resize).since(11).until(12).types(ANY).inputs(3, 4).attributes(ATTRIBUTES),
+    operator("Resize", resize).since(13).types(ANY).inputs(1, 4).attributes(ATTRIBUTES),
 ];
 
 const ATTRIBUTES: &[AttributeSpec] = &[
@@ -75,9 +56,7 @@ fn resize(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         return Ok(vec![view::empty(call, input, &dims)?]);
     }
     if input.is_empty() {
-        return Err(trap(format!(
-            "an empty input cannot be resized to {dims:?}"
-        )));
+        return Err(trap(format!("an empty input cannot be resized to {dims:?}")));
     }
     if changed.is_empty() {
         call.reserve_output(&dims, input.dtype())?;
@@ -86,9 +65,9 @@ fn resize(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let filter = match call.text("mode").unwrap_or("nearest") {
         "nearest" => None,
         "linear" => Some(Filter::Linear),
-        "cubic" if call.opset() >= 11 => Some(Filter::Cubic(
-            call.float("cubic_coeff_a").unwrap_or(-0.75).into(),
-        )),
+        "cubic" if call.opset() >= 11 => {
+            Some(Filter::Cubic(call.float("cubic_coeff_a").unwrap_or(-0.75).into()))
+        }
         mode => return Err(unsupported(format!("the mode {mode:?}"))),
     };
     let output = match filter {
@@ -99,11 +78,7 @@ fn resize(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         Some(filter) => resampled(call, input, &dims, changed.clone(), filter)?,
     };
     let cropped = call.text("coordinate_transformation_mode") == Some("tf_crop_and_resize");
-    let output = if cropped {
-        extrapolated(call, output, &changed)?
-    } else {
-        output
-    };
+    let output = if cropped { extrapolated(call, output, &changed)? } else { output };
     Ok(vec![output])
 }
 
@@ -142,10 +117,7 @@ fn nearest(call: &Call<'_>, input: &Tensor, dims: &[usize], changed: &[Axis]) ->
 /// Replaces all elements whose coordinates lie outside of the input by the extrapolation value.
 fn extrapolated(call: &Call<'_>, output: Tensor, changed: &[Axis]) -> Result<Tensor> {
     let value = call.float("extrapolation_value").unwrap_or(0.0).into();
-    call.charge(
-        output.len().saturating_mul(changed.len()),
-        OUTSIDE_MILLIFUEL,
-    )?;
+    call.charge(output.len().saturating_mul(changed.len()), OUTSIDE_MILLIFUEL)?;
     let (dims, data) = output.into_parts();
     by_type!(data, numbers, elements => {
         let mut elements = unshared(elements);
@@ -171,9 +143,7 @@ mod tests {
     fn run(case: Case, input: Tensor, scale: f32) -> Result<Tensor, ErrorKind> {
         let scales = tensor(&[1], [scale]);
         let outputs = case.run(vec![Some(input), None, Some(scales)]);
-        outputs
-            .map(|mut outputs| outputs.swap_remove(0))
-            .map_err(|error| error.kind)
+        outputs.map(|mut outputs| outputs.swap_remove(0)).map_err(|error| error.kind)
     }
 
     #[test]
@@ -187,16 +157,10 @@ mod tests {
             (1e12, ErrorKind::MemoryExceeded),
         ] {
             for mode in ["nearest", "linear", "cubic"] {
-                assert_eq!(
-                    run(node("Resize").text("mode", mode), input(), scale),
-                    Err(kind)
-                );
+                assert_eq!(run(node("Resize").text("mode", mode), input(), scale), Err(kind));
             }
         }
-        assert_eq!(
-            run(node("Resize"), input(), 0.1),
-            Ok(tensor::<u8>(&[0], []))
-        );
+        assert_eq!(run(node("Resize"), input(), 0.1), Ok(tensor::<u8>(&[0], [])));
         let empty = run(node("Resize"), tensor::<u8>(&[0], []), 2.0);
         assert_eq!(empty, Ok(tensor::<u8>(&[0], [])));
     }
@@ -217,11 +181,8 @@ mod tests {
             run(case(), tensor(&[3], [0_u8, 5, 9]), 2.0),
             Ok(tensor(&[6], [0_u8, 1, 4, 6, 8, 9]))
         );
-        let output = run(
-            node("Resize").text("mode", "cubic"),
-            tensor(&[4], [0_u8, 255, 255, 0]),
-            2.0,
-        );
+        let output =
+            run(node("Resize").text("mode", "cubic"), tensor(&[4], [0_u8, 255, 255, 0]), 2.0);
         assert_eq!(output.unwrap().elements::<u8>().unwrap()[3..5], [255, 255]);
     }
 

@@ -80,14 +80,8 @@ impl Axis {
 fn coordinates(call: &Call<'_>) -> Result<CoordinateFn> {
     let opset = call.opset();
     // Operator sets up to 10 have no such attribute, and align the first elements.
-    let default = if opset < 11 {
-        "asymmetric"
-    } else {
-        "half_pixel"
-    };
-    let mode = call
-        .text("coordinate_transformation_mode")
-        .unwrap_or(default);
+    let default = if opset < 11 { "asymmetric" } else { "half_pixel" };
+    let mode = call.text("coordinate_transformation_mode").unwrap_or(default);
     Ok(match mode {
         "half_pixel" => Axis::half_pixel,
         "asymmetric" => Axis::unscaled,
@@ -114,9 +108,7 @@ fn coordinates(call: &Call<'_>) -> Result<CoordinateFn> {
             }
         },
         mode => {
-            return Err(unsupported(format!(
-                "the coordinate_transformation_mode {mode:?}"
-            )));
+            return Err(unsupported(format!("the coordinate_transformation_mode {mode:?}")));
         }
     })
 }
@@ -125,10 +117,9 @@ fn coordinates(call: &Call<'_>) -> Result<CoordinateFn> {
 pub(super) fn axes(call: &Call<'_>) -> Result<Vec<Axis>> {
     let input = call.input(0)?;
     let resized = match call.short_int_list("axes")? {
-        Some(resized) => resized
-            .iter()
-            .map(|at| normalize_axis(*at, input.rank()))
-            .collect::<Result<_>>()?,
+        Some(resized) => {
+            resized.iter().map(|at| normalize_axis(*at, input.rank())).collect::<Result<_>>()?
+        }
         None => (0..input.rank()).collect::<Vec<_>>(),
     };
     if (1..resized.len()).any(|at| resized[..at].contains(&resized[at])) {
@@ -178,9 +169,7 @@ fn sizes(call: &Call<'_>, lengths: &[usize]) -> Result<Vec<(usize, Scale)>> {
     // Early versions of `Upsample` have `scales` as an attribute instead of an input.
     let scales = match call.float_list("scales") {
         Some(scales) => scales,
-        None => call
-            .optional(scales_at)
-            .map_or(Ok(&[][..]), |scales| scales.elements())?,
+        None => call.optional(scales_at).map_or(Ok(&[][..]), |scales| scales.elements())?,
     };
     let sizes = match call.optional(SIZES) {
         Some(sizes) => sizes.elements::<i64>()?,
@@ -198,15 +187,8 @@ fn sizes(call: &Call<'_>, lengths: &[usize]) -> Result<Vec<(usize, Scale)>> {
         )));
     }
     if sizes.is_empty() {
-        let min_scale = if call.node.operator.name == "Upsample" {
-            1.0
-        } else {
-            f32::MIN_POSITIVE
-        };
-        if let Some(scale) = scales
-            .iter()
-            .find(|scale| scale.is_nan() || **scale < min_scale)
-        {
+        let min_scale = if call.node.operator.name == "Upsample" { 1.0 } else { f32::MIN_POSITIVE };
+        if let Some(scale) = scales.iter().find(|scale| scale.is_nan() || **scale < min_scale) {
             return Err(trap(format!("the scale {scale} is out of range")));
         }
         let scaled = lengths.iter().zip(scales);
@@ -217,10 +199,7 @@ fn sizes(call: &Call<'_>, lengths: &[usize]) -> Result<Vec<(usize, Scale)>> {
             })
             .collect();
     }
-    let sizes = sizes
-        .iter()
-        .map(|size| to_usize(*size))
-        .collect::<Result<Vec<_>>>()?;
+    let sizes = sizes.iter().map(|size| to_usize(*size)).collect::<Result<Vec<_>>>()?;
     let ratios = sizes.iter().zip(lengths);
     let ratios = ratios.map(|(to, from)| Scale::Ratio(*to as f64, *from as f64));
     // The ratio of an empty input axis is not finite, so it cannot be the common scale.
@@ -231,9 +210,7 @@ fn sizes(call: &Call<'_>, lengths: &[usize]) -> Result<Vec<(usize, Scale)>> {
         "not_larger" => finite.min_by(order),
         "not_smaller" => finite.max_by(order),
         policy => {
-            return Err(unsupported(format!(
-                "the keep_aspect_ratio_policy {policy:?}"
-            )));
+            return Err(unsupported(format!("the keep_aspect_ratio_policy {policy:?}")));
         }
     };
     // To keep the aspect ratio, all axes get the same scale; lengths are rounded to nearest.

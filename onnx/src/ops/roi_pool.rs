@@ -16,17 +16,14 @@ use crate::tensor::by_type;
 use crate::{Dtype, Tensor};
 
 pub(super) const OPERATORS: &[Operator] = &[
-    operator("RoiAlign", |call| call.run_widened(roi_align))
-        .since(10)
-        .inputs(3, 3)
-        .attributes(&[
-            attribute("coordinate_transformation_mode", Kind::String).since(16),
-            attribute("mode", Kind::String),
-            attribute("output_height", Kind::Int),
-            attribute("output_width", Kind::Int),
-            attribute("sampling_ratio", Kind::Int),
-            SCALE,
-        ]),
+    operator("RoiAlign", |call| call.run_widened(roi_align)).since(10).inputs(3, 3).attributes(&[
+        attribute("coordinate_transformation_mode", Kind::String).since(16),
+        attribute("mode", Kind::String),
+        attribute("output_height", Kind::Int),
+        attribute("output_width", Kind::Int),
+        attribute("sampling_ratio", Kind::Int),
+        SCALE,
+    ]),
     operator("MaxRoiPool", |call| call.run_widened(max_roi_pool))
         .inputs(2, 2)
         .attributes(&[attribute("pooled_shape", Kind::Ints), SCALE]),
@@ -60,13 +57,7 @@ impl<'a, T: Real> FeatureMaps<'a, T> {
         let out_dims = vec![count, channels, output[0], output[1]];
         call.reserve_output(&out_dims, T::DTYPE)?;
         let sizes = [height, width];
-        Ok(Self {
-            elements,
-            images,
-            channels,
-            sizes,
-            out_dims,
-        })
+        Ok(Self { elements, images, channels, sizes, out_dims })
     }
 
     /// Iterates over the channels of image `at`, each a plane of `height · width` elements.
@@ -78,11 +69,7 @@ impl<'a, T: Real> FeatureMaps<'a, T> {
         let plane = self.sizes[0].saturating_mul(self.sizes[1]);
         let size = plane.saturating_mul(self.channels);
         let image = &self.elements[at.saturating_mul(size)..][..size];
-        let channels = if self.out_dims.contains(&0) {
-            0
-        } else {
-            self.channels
-        };
+        let channels = if self.out_dims.contains(&0) { 0 } else { self.channels };
         Ok((0..channels).map(move |channel| &image[channel * plane..][..plane]))
     }
 }
@@ -93,31 +80,18 @@ fn roi_align(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 
 fn roi_align_typed<T: Real>(call: &Call<'_>, elements: &[T]) -> Result<Vec<Tensor>> {
     let size = |name| to_usize(call.int(name).unwrap_or(1));
-    let maps = FeatureMaps::new(
-        call,
-        elements,
-        [size("output_height")?, size("output_width")?],
-    )?;
+    let maps = FeatureMaps::new(call, elements, [size("output_height")?, size("output_width")?])?;
     let takes_max = match call.text("mode").unwrap_or("avg") {
         "avg" => false,
         "max" => true,
         other => return Err(unsupported(format!("the mode {other:?}"))),
     };
-    let default = if call.opset() < 16 {
-        "output_half_pixel"
-    } else {
-        "half_pixel"
-    };
-    let half_pixel = match call
-        .text("coordinate_transformation_mode")
-        .unwrap_or(default)
-    {
+    let default = if call.opset() < 16 { "output_half_pixel" } else { "half_pixel" };
+    let half_pixel = match call.text("coordinate_transformation_mode").unwrap_or(default) {
         "half_pixel" => true,
         "output_half_pixel" => false,
         other => {
-            return Err(unsupported(format!(
-                "the coordinate_transformation_mode {other:?}"
-            )));
+            return Err(unsupported(format!("the coordinate_transformation_mode {other:?}")));
         }
     };
     let (regions, images) = (call.elements::<T>(1)?, call.elements::<i64>(2)?);
@@ -131,11 +105,7 @@ fn roi_align_typed<T: Real>(call: &Call<'_>, elements: &[T]) -> Result<Vec<Tenso
     for (region, image) in regions.as_chunks::<4>().0.iter().zip(images) {
         let [left, top, right, bottom] = region.map(|edge| edge * scale - shift);
         let axis_samples = |axis: usize, from: T, to: T| {
-            let size = if half_pixel {
-                to - from
-            } else {
-                (to - from).larger(T::from_f64(1.0))
-            };
+            let size = if half_pixel { to - from } else { (to - from).larger(T::from_f64(1.0)) };
             AxisSamples::new(
                 call,
                 [from, size],
@@ -240,15 +210,9 @@ fn pool_samples<T: Real>(
             row_weights[row] * column_weights[column] * plane[rows[row] * width + columns[column]]
         };
         let [a, b, c, d] = [0, 1, 2, 3].map(neighbour);
-        if takes_max {
-            a.larger(b).larger(c).larger(d)
-        } else {
-            a + b + c + d
-        }
+        if takes_max { a.larger(b).larger(c).larger(d) } else { a + b + c + d }
     };
-    let values = rows
-        .iter()
-        .flat_map(|row| columns.iter().map(move |column| value(row, column)));
+    let values = rows.iter().flat_map(|row| columns.iter().map(move |column| value(row, column)));
     if takes_max {
         return values.reduce(T::larger).unwrap_or_default();
     }
@@ -310,10 +274,8 @@ fn bin_ranges([first, last]: [i64; 2], count: usize, length: usize) -> Vec<Range
         to_usize(index).unwrap_or(0).min(length)
     };
     let range = |at: usize| {
-        let (from, end) = (
-            index((at as f32 * bin_size).floor()),
-            index(((at + 1) as f32 * bin_size).ceil()),
-        );
+        let (from, end) =
+            (index((at as f32 * bin_size).floor()), index(((at + 1) as f32 * bin_size).ceil()));
         from..end.max(from)
     };
     (0..count).map(range).collect()

@@ -21,26 +21,22 @@ const HEADS: AttributeSpec = attribute("num_heads", Kind::Int);
 const ROTARY_DIM: AttributeSpec = attribute("rotary_embedding_dim", Kind::Int);
 
 pub(super) const OPERATORS: &[Operator] = &[
-    operator("RotaryEmbedding", |call| {
-        call.run_widened(|call| embedding(call, [1, 2], 3))
-    })
-    .since(23)
-    .types(FLOATS)
-    .inputs(3, 4)
-    .attributes(&[INTERLEAVED, HEADS, ROTARY_DIM]),
-    operator("RotaryEmbedding", |call| {
-        call.run_widened(|call| embedding(call, [2, 3], 1))
-    })
-    .microsoft()
-    .types(FLOATS)
-    .inputs(4, 4)
-    .attributes(&[
-        INTERLEAVED,
-        HEADS,
-        ROTARY_DIM,
-        attribute("is_packed_batching", Kind::Int),
-        attribute("scale", Kind::Float),
-    ]),
+    operator("RotaryEmbedding", |call| call.run_widened(|call| embedding(call, [1, 2], 3)))
+        .since(23)
+        .types(FLOATS)
+        .inputs(3, 4)
+        .attributes(&[INTERLEAVED, HEADS, ROTARY_DIM]),
+    operator("RotaryEmbedding", |call| call.run_widened(|call| embedding(call, [2, 3], 1)))
+        .microsoft()
+        .types(FLOATS)
+        .inputs(4, 4)
+        .attributes(&[
+            INTERLEAVED,
+            HEADS,
+            ROTARY_DIM,
+            attribute("is_packed_batching", Kind::Int),
+            attribute("scale", Kind::Float),
+        ]),
 ];
 
 /// Price of rotating one element.
@@ -159,10 +155,7 @@ impl Angles<'_> {
 /// Rotates the pairs of a head.
 fn rotate<T: Number>(head: &mut [T], cosines: &[T], sines: &[T], interleaved: bool) {
     let rotated = |x: T, y: T, cosine: T, sine: T| {
-        (
-            cosine.times(x).minus(sine.times(y)),
-            sine.times(x).plus(cosine.times(y)),
-        )
+        (cosine.times(x).minus(sine.times(y)), sine.times(x).plus(cosine.times(y)))
     };
     let angles = cosines.iter().zip(sines);
     if interleaved {

@@ -75,9 +75,7 @@ fn prepare_plan(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
     let states = states.filter(|states| scan_inputs > 0 && *states <= outputs);
     let states = states.filter(|_| expected == (inputs, outputs));
     let states = states.ok_or_else(|| {
-        bad_model(format!(
-            "body: wrong number of inputs ({inputs}) or outputs ({outputs})"
-        ))
+        bad_model(format!("body: wrong number of inputs ({inputs}) or outputs ({outputs})"))
     })?;
     let directions = match has_sequence_lens {
         true => "directions",
@@ -107,17 +105,11 @@ fn scan_axes(
     let list = |name: &str| match attributes.int_list(name) {
         None => Ok(vec![0; count]),
         Some(values) if values.len() == count => Ok(values.to_vec()),
-        Some(values) => Err(bad_model(format!(
-            "{name} has {} values, not {count}",
-            values.len()
-        ))),
+        Some(values) => Err(bad_model(format!("{name} has {} values, not {count}", values.len()))),
     };
     let pairs = list(axes)?.into_iter().zip(list(directions)?);
     let pairs = pairs.map(|(axis, direction)| match direction {
-        0 | 1 => Ok(ScanAxis {
-            axis,
-            reversed: direction == 1,
-        }),
+        0 | 1 => Ok(ScanAxis { axis, reversed: direction == 1 }),
         _ => Err(unsupported(format!("the direction {direction}"))),
     });
     pairs.collect()
@@ -152,10 +144,7 @@ fn iterate(
     }
     let (first_input, first_axis, _) = sliced_inputs[0];
     let steps = first_input.dims()[first_axis];
-    if sliced_inputs
-        .iter()
-        .any(|(tensor, axis, _)| tensor.dims()[*axis] != steps)
-    {
+    if sliced_inputs.iter().any(|(tensor, axis, _)| tensor.dims()[*axis] != steps) {
         return Err(trap("the scanned inputs have different lengths"));
     }
     let mut iterations = Iterations::new(call, body, states, plan.scan_outputs.clone());
@@ -184,11 +173,7 @@ fn scan_batches(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
             "a scan input has the shape {scan_dims:?}, without a batch and a sequence axis"
         )));
     };
-    if batches == 0
-        || inputs
-            .iter()
-            .any(|input| input.dims().first() != Some(&batches))
-    {
+    if batches == 0 || inputs.iter().any(|input| input.dims().first() != Some(&batches)) {
         return Err(trap("the inputs must have the same non-zero batch size"));
     }
     let lengths = match call.optional(0) {
@@ -198,15 +183,10 @@ fn scan_batches(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
             vec![to_i64(steps)?; batches]
         }
     };
-    let lengths = lengths
-        .into_iter()
-        .map(to_usize)
-        .collect::<Result<Vec<_>>>()?;
+    let lengths = lengths.into_iter().map(to_usize).collect::<Result<Vec<_>>>()?;
     let any_shorter = lengths.iter().any(|length| *length < steps);
     if lengths.len() != batches || lengths.iter().any(|length| *length > steps) {
-        return Err(trap(format!(
-            "sequence_lens is invalid for input shape {scan_dims:?}"
-        )));
+        return Err(trap(format!("sequence_lens is invalid for input shape {scan_dims:?}")));
     }
     // `iterate` starts a reverse scan at the end of the axis, so it would read the padding.
     if any_shorter && plan.scan_inputs.iter().any(|along| along.reversed) {
@@ -234,10 +214,7 @@ fn slice(call: &Call<'_>, tensor: &Tensor, axis: usize, at: usize) -> Result<Ten
     let mut dims = tensor.dims().to_vec();
     let length = dims.remove(axis);
     let inner = volume(&dims[axis..])?;
-    let outer = call
-        .reserve_copies(&dims, tensor)?
-        .checked_div(inner)
-        .unwrap_or(0);
+    let outer = call.reserve_copies(&dims, tensor)?.checked_div(inner).unwrap_or(0);
     call.charge(outer.saturating_sub(1), RUN_MILLIFUEL)?;
     by_type!(tensor.data(), any, elements => {
         let mut out = Vec::with_capacity(outer * inner);
@@ -279,10 +256,8 @@ mod tests {
 
     #[test]
     fn scan_follows_its_axes_and_directions() {
-        let inputs = vec![
-            tensor(&[2], [0.0, 0.0]),
-            tensor(&[2, 3], [1.0, 2.0, 3.0, 4.0, 5.0, 6.0]),
-        ];
+        let inputs =
+            vec![tensor(&[2], [0.0, 0.0]), tensor(&[2, 3], [1.0, 2.0, 3.0, 4.0, 5.0, 6.0])];
         let backwards = node("Scan")
             .ints("scan_input_axes", &[-1])
             .ints("scan_input_directions", &[1])
@@ -297,18 +272,9 @@ mod tests {
     fn bad_axes_and_directions_end_in_an_error() {
         let inputs = || vec![Tensor::scalar(0.0), tensor(&[2], [1.0, 2.0])];
         let kind = |case: Case| scan(case, inputs()).unwrap_err().kind;
-        assert_eq!(
-            kind(node("Scan").ints("scan_input_axes", &[1])),
-            ErrorKind::Trap
-        );
-        assert_eq!(
-            kind(node("Scan").ints("scan_output_axes", &[i64::MIN])),
-            ErrorKind::Trap
-        );
-        assert_eq!(
-            kind(node("Scan").ints("scan_input_axes", &[0, 0])),
-            ErrorKind::BadModel
-        );
+        assert_eq!(kind(node("Scan").ints("scan_input_axes", &[1])), ErrorKind::Trap);
+        assert_eq!(kind(node("Scan").ints("scan_output_axes", &[i64::MIN])), ErrorKind::Trap);
+        assert_eq!(kind(node("Scan").ints("scan_input_axes", &[0, 0])), ErrorKind::BadModel);
         let sideways = node("Scan").ints("scan_input_directions", &[2]);
         assert_eq!(kind(sideways), ErrorKind::UnsupportedOperator);
     }

@@ -22,27 +22,20 @@ pub(super) const OPERATORS: &[Operator] = &[
         .types(ANY)
         .inputs(3, 3)
         .attributes(&[attribute("axis", Kind::Int)]),
-    operator("ScatterElements", scatter_elements)
-        .since(11)
-        .types(ANY)
-        .inputs(3, 3)
-        .attributes(&[
-            attribute("axis", Kind::Int),
-            attribute("reduction", Kind::String).since(16),
-        ]),
-    operator("ScatterND", scatter_nd)
-        .since(11)
-        .types(ANY)
-        .inputs(3, 3)
-        .attributes(&[attribute("reduction", Kind::String).since(16)]),
+    operator("ScatterElements", scatter_elements).since(11).types(ANY).inputs(3, 3).attributes(&[
+        attribute("axis", Kind::Int),
+        attribute("reduction", Kind::String).since(16),
+    ]),
+    operator("ScatterND", scatter_nd).since(11).types(ANY).inputs(3, 3).attributes(&[attribute(
+        "reduction",
+        Kind::String,
+    )
+    .since(16)]),
     operator("TensorScatter", update_cache)
         .since(24)
         .types(ANY)
         .inputs(2, 3)
-        .attributes(&[
-            attribute("axis", Kind::Int),
-            attribute("mode", Kind::String),
-        ]),
+        .attributes(&[attribute("axis", Kind::Int), attribute("mode", Kind::String)]),
 ];
 
 /// Price of writing a block of contiguous updates, including its first element.
@@ -70,10 +63,8 @@ fn scatter_elements(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 /// one block, which spans the remaining axes of the data.
 fn scatter_nd(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let (data, indices, updates) = (call.input(0)?, call.input(1)?, call.input(2)?);
-    let (width, tuple_dims) = indices
-        .dims()
-        .split_last()
-        .ok_or_else(|| shape_mismatch(indices, updates))?;
+    let (width, tuple_dims) =
+        indices.dims().split_last().ok_or_else(|| shape_mismatch(indices, updates))?;
     let block_dims = data.dims().get(*width..).filter(|_| *width > 0);
     let block_dims = block_dims.ok_or_else(|| shape_mismatch(indices, data))?;
     if [tuple_dims, block_dims].concat() != updates.dims() {
@@ -85,11 +76,7 @@ fn scatter_nd(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         &data.dims()[..*width],
         &strides(data.dims()),
     )?;
-    let block = if updates.is_empty() {
-        0
-    } else {
-        volume(block_dims)?
-    };
+    let block = if updates.is_empty() { 0 } else { volume(block_dims)? };
     scatter_blocks(call, &offsets, block)
 }
 
@@ -120,9 +107,7 @@ fn update_cache(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     if let Some(starts) = &starts
         && (starts.len() != dims[0] || !starts.iter().all(fits))
     {
-        return Err(trap(
-            "write_indices is out of range or has the wrong length",
-        ));
+        return Err(trap("write_indices is out of range or has the wrong length"));
     }
     // A row is the `lines.inner` contiguous elements that share one index along `axis`.
     let rows = update.len() / lines.inner.max(1);
@@ -142,9 +127,7 @@ fn update_cache(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 
 fn shape_mismatch(indices: &Tensor, other: &Tensor) -> crate::ModelError {
     let (indices, other) = (indices.dims(), other.dims());
-    trap(format!(
-        "indices shape {indices:?} is incompatible with data or updates shape {other:?}"
-    ))
+    trap(format!("indices shape {indices:?} is incompatible with data or updates shape {other:?}"))
 }
 
 /// Writes the updates (input 2) into the data (input 0), `block` elements at each of `offsets`, and
@@ -265,31 +248,20 @@ mod tests {
 
     fn run<T: Element>(reduction: &str, data: &[T], updates: &[T]) -> Result<Tensor, ErrorKind> {
         let indices = tensor(&[updates.len(), 1], vec![-1_i64; updates.len()]);
-        let (data, updates) = (
-            tensor(&[data.len()], data),
-            tensor(&[updates.len()], updates),
-        );
+        let (data, updates) = (tensor(&[data.len()], data), tensor(&[updates.len()], updates));
         let outputs = node("ScatterND").text("reduction", reduction).run(vec![
             Some(data),
             Some(indices),
             Some(updates),
         ]);
-        outputs
-            .map(|mut outputs| outputs.swap_remove(0))
-            .map_err(|error| error.kind)
+        outputs.map(|mut outputs| outputs.swap_remove(0)).map_err(|error| error.kind)
     }
 
     #[test]
     fn reductions_follow_the_order_of_updates() {
         assert_eq!(run("none", &[1, 2], &[7, 9]), Ok(tensor(&[2], [1, 9])));
-        assert_eq!(
-            run("add", &[1_u8, 250], &[7, 9]),
-            Ok(tensor(&[2], [1_u8, 10]))
-        );
-        assert_eq!(
-            run("mul", &[true, true], &[true, false]),
-            Ok(tensor(&[2], [true, false]))
-        );
+        assert_eq!(run("add", &[1_u8, 250], &[7, 9]), Ok(tensor(&[2], [1_u8, 10])));
+        assert_eq!(run("mul", &[true, true], &[true, false]), Ok(tensor(&[2], [true, false])));
         let greatest = run("max", &[1.0_f32], &[f32::NAN, 3.0]).unwrap();
         assert!(greatest.elements::<f32>().unwrap()[0].is_nan());
         let text = ["a".to_owned()];
@@ -349,12 +321,8 @@ mod tests {
 
     #[test]
     fn indices_and_updates_must_fit() {
-        let cases: [(&[usize], &[usize]); 4] = [
-            (&[1, 3], &[1]),
-            (&[1, 0], &[1, 2, 2]),
-            (&[1, 1], &[1, 3]),
-            (&[], &[]),
-        ];
+        let cases: [(&[usize], &[usize]); 4] =
+            [(&[1, 3], &[1]), (&[1, 0], &[1, 2, 2]), (&[1, 1], &[1, 3]), (&[], &[])];
         for (indices, updates) in cases {
             let zeros = |dims: &[usize]| vec![0_i64; dims.iter().product()];
             let inputs =
@@ -370,11 +338,7 @@ mod tests {
             let (data, indices) = (tensor(&[3], [1_u8, 2, 3]), tensor(&[1], [-1_i64]));
             vec![Some(data), Some(indices), Some(tensor(&[1], [9_u8]))]
         };
-        let output = node("Scatter")
-            .opset(9)
-            .run(inputs())
-            .unwrap()
-            .swap_remove(0);
+        let output = node("Scatter").opset(9).run(inputs()).unwrap().swap_remove(0);
         assert_eq!(output, tensor(&[3], [1_u8, 2, 9]));
         let error = node("Scatter").run(inputs()).unwrap_err();
         assert_eq!(error.kind, ErrorKind::UnsupportedOperator);

@@ -22,9 +22,7 @@ pub(super) const OPERATORS: &[Operator] = &[
     on_sequence("SequenceEmpty", construct)
         .inputs(0, 0)
         .attributes(&[attribute("dtype", Kind::Int)]),
-    on_sequence("SequenceConstruct", construct)
-        .types(ANY)
-        .inputs(1, VARIADIC),
+    on_sequence("SequenceConstruct", construct).types(ANY).inputs(1, VARIADIC),
     on_sequence("SequenceInsert", insert).inputs(2, 3),
     on_sequence("SequenceErase", erase).inputs(1, 2),
     on_sequence("SequenceAt", at).inputs(2, 2),
@@ -40,17 +38,11 @@ pub(super) const OPERATORS: &[Operator] = &[
         .since(11)
         .types(ANY)
         .inputs(1, 2)
-        .attributes(&[
-            attribute("axis", Kind::Int),
-            attribute("keepdims", Kind::Int),
-        ]),
+        .attributes(&[attribute("axis", Kind::Int), attribute("keepdims", Kind::Int)]),
     operator("ConcatFromSequence", join)
         .since(11)
         .types(SEQUENCE)
-        .attributes(&[
-            attribute("axis", Kind::Int),
-            attribute("new_axis", Kind::Int),
-        ]),
+        .attributes(&[attribute("axis", Kind::Int), attribute("new_axis", Kind::Int)]),
 ];
 
 /// Price of putting a tensor into a sequence or taking it out. Its elements are shared, not copied.
@@ -62,10 +54,7 @@ const ELEMENT_MILLIFUEL: u64 = 250;
 
 /// An operator table entry for a sequence operator, priced per tensor of its output.
 const fn on_sequence(name: &'static str, run: OperatorFn) -> Operator {
-    operator(name, run)
-        .since(11)
-        .types(SEQUENCE)
-        .millifuel_per_write(TENSOR_MILLIFUEL)
+    operator(name, run).since(11).types(SEQUENCE).millifuel_per_write(TENSOR_MILLIFUEL)
 }
 
 /// Builds the output sequence from the tensors of all `parts`. Their elements are shared, but the
@@ -89,17 +78,9 @@ fn position(call: &Call<'_>, input: usize, length: usize, end: usize) -> Result<
             return Err(trap(format!("position must have one element, not {count}")));
         }
     };
-    let from_start = if position < 0 {
-        position.saturating_add(to_i64(length)?)
-    } else {
-        position
-    };
+    let from_start = if position < 0 { position.saturating_add(to_i64(length)?) } else { position };
     let found = usize::try_from(from_start).ok().filter(|at| *at < end);
-    found.ok_or_else(|| {
-        trap(format!(
-            "position {position} is out of range for length {length}"
-        ))
-    })
+    found.ok_or_else(|| trap(format!("position {position} is out of range for length {length}")))
 }
 
 fn construct(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
@@ -124,9 +105,7 @@ fn erase(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let length = tensors.len();
     let at = match call.optional(1) {
         Some(_) => position(call, 1, length, length)?,
-        None => length
-            .checked_sub(1)
-            .ok_or_else(|| trap("the sequence is empty"))?,
+        None => length.checked_sub(1).ok_or_else(|| trap("the sequence is empty"))?,
     };
     build_sequence(call, &[&tensors[..at], &tensors[at + 1..]])
 }
@@ -210,9 +189,7 @@ fn split(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         None => split_values,
         Some(part_length) => {
             let starts = (0..length).step_by(part_length);
-            starts
-                .map(|start| part_length.min(length - start))
-                .collect()
+            starts.map(|start| part_length.min(length - start)).collect()
         }
     };
     let tensors = parts(call, input, axis, &lengths)?;

@@ -10,28 +10,24 @@ use crate::operator::{Kind, Operator, VARIADIC, attribute, operator};
 use crate::ops::view;
 use crate::shape::{normalize_axis, strides};
 
-pub(super) const OPERATORS: &[Operator] = &[
-    operator("Slice", slice).until(9).types(ANY).attributes(&[
-        attribute("starts", Kind::Ints),
-        attribute("ends", Kind::Ints),
-        attribute("axes", Kind::Ints),
-    ]),
-    operator("Slice", slice).since(10).types(ANY).inputs(3, 5),
-    operator("Split", split)
-        .until(12)
-        .types(ANY)
-        .outputs(VARIADIC)
-        .attributes(&[attribute("axis", Kind::Int), attribute("split", Kind::Ints)]),
-    operator("Split", split)
-        .since(13)
-        .types(ANY)
-        .inputs(1, 2)
-        .outputs(VARIADIC)
-        .attributes(&[
+pub(super) const OPERATORS: &[Operator] =
+    &[
+        operator("Slice", slice).until(9).types(ANY).attributes(&[
+            attribute("starts", Kind::Ints),
+            attribute("ends", Kind::Ints),
+            attribute("axes", Kind::Ints),
+        ]),
+        operator("Slice", slice).since(10).types(ANY).inputs(3, 5),
+        operator("Split", split)
+            .until(12)
+            .types(ANY)
+            .outputs(VARIADIC)
+            .attributes(&[attribute("axis", Kind::Int), attribute("split", Kind::Ints)]),
+        operator("Split", split).since(13).types(ANY).inputs(1, 2).outputs(VARIADIC).attributes(&[
             attribute("axis", Kind::Int),
             attribute("num_outputs", Kind::Int).since(18),
         ]),
-];
+    ];
 
 fn slice(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let input = call.input(0)?;
@@ -66,9 +62,7 @@ fn slice(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         call.reserve_output(&dims, input.dtype())?;
         return Ok(vec![call.take(0)?]);
     }
-    Ok(vec![view::copy_strided(
-        call, input, &dims, offset, &strides,
-    )?])
+    Ok(vec![view::copy_strided(call, input, &dims, offset, &strides)?])
 }
 
 /// The first index and the number of indices that `start:end:step` selects on an axis of `length`.
@@ -76,11 +70,7 @@ fn slice(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 fn range(length: usize, start: i64, end: i64, step: i64) -> Result<(usize, usize)> {
     let length = to_i64(length)?;
     let from_start = |at: i64| {
-        if at < 0 {
-            at.saturating_add(length)
-        } else {
-            at
-        }
+        if at < 0 { at.saturating_add(length) } else { at }
     };
     let (first, span) = match step {
         0 => return Err(trap("steps must not contain 0")),
@@ -95,10 +85,7 @@ fn range(length: usize, start: i64, end: i64, step: i64) -> Result<(usize, usize
         }
     };
     let count = span.max(0).unsigned_abs().div_ceil(step.unsigned_abs());
-    Ok((
-        to_usize(first)?,
-        usize::try_from(count).unwrap_or(usize::MAX),
-    ))
+    Ok((to_usize(first)?, usize::try_from(count).unwrap_or(usize::MAX)))
 }
 
 /// Converts a step to two's complement, the form in which `view::copy_strided` takes negative
@@ -114,10 +101,7 @@ fn split(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let length = input.dims()[axis];
     let outputs = call.node.outputs.len();
     let lengths = match call.ints_of("split", 1)? {
-        Some(lengths) => lengths
-            .iter()
-            .map(|length| to_usize(*length))
-            .collect::<Result<_>>()?,
+        Some(lengths) => lengths.iter().map(|length| to_usize(*length)).collect::<Result<_>>()?,
         None => even_lengths(call, length, outputs)?,
     };
     if lengths.len() != outputs {
@@ -137,9 +121,7 @@ pub(super) fn parts(
 ) -> Result<Vec<Tensor>> {
     let (mut dims, strides) = (tensor.dims().to_vec(), strides(tensor.dims()));
     let length = dims[axis];
-    let sum = lengths
-        .iter()
-        .fold(0, |sum: usize, part| sum.saturating_add(*part));
+    let sum = lengths.iter().fold(0, |sum: usize, part| sum.saturating_add(*part));
     if sum != length {
         return Err(trap(format!(
             "the split sizes add up to {sum}, but the axis has size {length}"
@@ -158,11 +140,8 @@ pub(super) fn parts(
 /// The lengths of `outputs` equal parts of an axis, for a `Split` that lists no lengths. With
 /// `num_outputs`, the last part may be shorter.
 fn even_lengths(call: &Call<'_>, length: usize, outputs: usize) -> Result<Vec<usize>> {
-    let uneven = || {
-        trap(format!(
-            "an axis of size {length} cannot be split into {outputs} equal parts"
-        ))
-    };
+    let uneven =
+        || trap(format!("an axis of size {length} cannot be split into {outputs} equal parts"));
     let part = match call.int("num_outputs") {
         Some(number) if to_usize(number)? == outputs => length.div_ceil(outputs.max(1)),
         Some(number) => {
@@ -209,19 +188,9 @@ mod tests {
         ];
         for (start, end, step, expected) in cases {
             let input = Some(tensor(&[5], [0_u8, 1, 2, 3, 4]));
-            let inputs = vec![
-                input,
-                list(&[start]),
-                list(&[end]),
-                list(&[-1]),
-                list(&[step]),
-            ];
+            let inputs = vec![input, list(&[start]), list(&[end]), list(&[-1]), list(&[step])];
             let output = node("Slice").run(inputs).unwrap().swap_remove(0);
-            assert_eq!(
-                output.elements::<u8>().unwrap(),
-                expected,
-                "{start}:{end}:{step}"
-            );
+            assert_eq!(output.elements::<u8>().unwrap(), expected, "{start}:{end}:{step}");
         }
     }
 
@@ -244,27 +213,18 @@ mod tests {
     #[test]
     fn reversed_axes_of_an_empty_tensor_stay_empty() {
         let input = Some(tensor::<f32>(&[0, 3], []));
-        let inputs = vec![
-            input,
-            list(&[-1]),
-            list(&[i64::MIN]),
-            list(&[0]),
-            list(&[-1]),
-        ];
+        let inputs = vec![input, list(&[-1]), list(&[i64::MIN]), list(&[0]), list(&[-1])];
         assert_eq!(node("Slice").run(inputs).unwrap()[0].dims(), [0, 3]);
     }
 
     #[test]
     fn split_lengths_must_add_up_to_the_axis_length() {
         let run = |parts: Option<Tensor>, number: Option<i64>, outputs: usize| {
-            let case = number.map_or(node("Split"), |number| {
-                node("Split").int("num_outputs", number)
-            });
+            let case =
+                number.map_or(node("Split"), |number| node("Split").int("num_outputs", number));
             let input = Some(tensor(&[5], [0_u8, 1, 2, 3, 4]));
             let outputs = case.outputs(outputs).run(vec![input, parts]);
-            outputs
-                .map(|all| all.iter().map(Tensor::len).collect())
-                .map_err(|error| error.kind)
+            outputs.map(|all| all.iter().map(Tensor::len).collect()).map_err(|error| error.kind)
         };
         assert_eq!(run(None, Some(2), 2), Ok(vec![3, 2]));
         assert_eq!(run(None, Some(4), 4), Err(ErrorKind::Trap));

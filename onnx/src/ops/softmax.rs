@@ -29,9 +29,7 @@ pub(super) const LINE_MILLIFUEL: u64 = 40_000;
 
 const fn along_axis(name: &'static str, run: OperatorFn) -> Operator {
     const ATTRIBUTES: &[AttributeSpec] = &[attribute("axis", Kind::Int)];
-    operator(name, run)
-        .attributes(ATTRIBUTES)
-        .millifuel_per_write(1_500)
+    operator(name, run).attributes(ATTRIBUTES).millifuel_per_write(1_500)
 }
 
 /// Runs `Softmax` as defined by the given operator set of the default domain. `QLinearSoftmax`
@@ -60,10 +58,7 @@ fn change_lines_of_opset(
     call.reserve_output(input.dims(), input.dtype())?;
     call.charge(lines.count(), LINE_MILLIFUEL)?;
     // The extra `lines.length` elements are for the copy of a line that `log_softmax` makes.
-    call.reserve_scratch(
-        lines.scratch_elements().saturating_add(lines.length),
-        input.dtype(),
-    )?;
+    call.reserve_scratch(lines.scratch_elements().saturating_add(lines.length), input.dtype())?;
     let (dims, data) = input.into_parts();
     match data {
         Data::F32(elements) => {
@@ -89,11 +84,7 @@ fn lines(call: &Call<'_>, opset: i64, dims: &[usize]) -> Result<Lines> {
     let lines = Lines::along(dims, axis);
     Ok(match since_13 {
         true => lines,
-        false => Lines {
-            length: lines.length.saturating_mul(lines.inner),
-            inner: 1,
-            ..lines
-        },
+        false => Lines { length: lines.length.saturating_mul(lines.inner), inner: 1, ..lines },
     })
 }
 
@@ -166,10 +157,8 @@ mod tests {
     fn later_axes_are_flattened_only_before_operator_set_13() {
         let input = tensor(&[1, 2, 20], vec![3.0_f32; 40]);
         for (opset, expected) in [(13, 0.5_f32), (12, 0.025)] {
-            let output = node("Softmax")
-                .int("axis", 1)
-                .opset(opset)
-                .output(std::slice::from_ref(&input));
+            let output =
+                node("Softmax").int("axis", 1).opset(opset).output(std::slice::from_ref(&input));
             assert_eq!(output, tensor(&[1, 2, 20], vec![expected; 40]));
         }
     }

@@ -23,15 +23,12 @@ pub(super) const OPERATORS: &[Operator] = &[
         .since(17)
         .inputs(2, 4)
         .attributes(&[attribute("onesided", Kind::Int)]),
-    operator("DFT", |call| call.run_widened(dft))
-        .since(17)
-        .inputs(1, 3)
-        .attributes(&[
-            // From operator set 20 on, `axis` is an input.
-            attribute("axis", Kind::Int).until(19),
-            attribute("inverse", Kind::Int),
-            attribute("onesided", Kind::Int),
-        ]),
+    operator("DFT", |call| call.run_widened(dft)).since(17).inputs(1, 3).attributes(&[
+        // From operator set 20 on, `axis` is an input.
+        attribute("axis", Kind::Int).until(19),
+        attribute("inverse", Kind::Int),
+        attribute("onesided", Kind::Int),
+    ]),
     window("HannWindow", |call| cosine_window(call, [0.5, -0.5, 0.0])),
     window("HammingWindow", hamming).attributes(&[
         attribute("alpha", Kind::Float).since(29),
@@ -39,9 +36,7 @@ pub(super) const OPERATORS: &[Operator] = &[
         OUTPUT_DATATYPE,
         PERIODIC,
     ]),
-    window("BlackmanWindow", |call| {
-        cosine_window(call, [0.42, -0.5, 0.08])
-    }),
+    window("BlackmanWindow", |call| cosine_window(call, [0.42, -0.5, 0.08])),
 ];
 
 const OUTPUT_DATATYPE: AttributeSpec = attribute("output_datatype", Kind::Int);
@@ -95,10 +90,7 @@ fn stft(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let dims = [batch, frames, bins, 2];
     let elements = call.reserve_output(&dims, signal.dtype())?;
     if elements == 0 {
-        return Ok(vec![Tensor::from_data(
-            dims,
-            Data::zeros(signal.dtype(), 0),
-        )?]);
+        return Ok(vec![Tensor::from_data(dims, Data::zeros(signal.dtype(), 0))?]);
     }
     let matrix_len = frame.saturating_mul(2 * bins);
     call.reserve_scratch(matrix_len, signal.dtype())?;
@@ -135,9 +127,7 @@ fn size(call: &Call<'_>, at: usize) -> Result<usize> {
 /// The twiddle factors `[cos(t), -sin(t)]` for `t = 2πk / length` and `k` in `0..length`.
 fn twiddles(length: usize) -> Vec<[f64; 2]> {
     let angle = |at: usize| TAU * at as f64 / length as f64;
-    (0..length)
-        .map(|at| [libm::cos(angle(at)), -libm::sin(angle(at))])
-        .collect()
+    (0..length).map(|at| [libm::cos(angle(at)), -libm::sin(angle(at))]).collect()
 }
 
 /// The DFT matrix times the window, with the shape `[frame, bins, 2]`; the last axis is the real and imaginary part.
@@ -315,12 +305,7 @@ mod tests {
 
     #[test]
     fn invalid_axes_and_shapes_trap() {
-        for (dims, axis) in [
-            ([1, 1, 2], -1_i64),
-            ([1, 1, 2], 3),
-            ([1, 2, 3], 1),
-            ([1, 0, 1], 1),
-        ] {
+        for (dims, axis) in [([1, 1, 2], -1_i64), ([1, 1, 2], 3), ([1, 2, 3], 1), ([1, 0, 1], 1)] {
             let signal = tensor(&dims, vec![0.0_f32; dims.iter().product()]);
             let inputs = vec![Some(signal), None, Some(Tensor::scalar(axis))];
             let error = node("DFT").run(inputs).unwrap_err();

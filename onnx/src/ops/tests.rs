@@ -26,22 +26,14 @@ fn empty_inputs_give_empty_outputs() {
             node("GroupNormalization").opset(18).int("num_groups", 1),
             vec![empty(&[0, HUGE, 4]), ones(&[1]), ones(&[1])],
         ),
-        (
-            node("MaxPool").ints("kernel_shape", &[1, 1]),
-            vec![empty(&[0, 1, 1 << 34, 1 << 34])],
-        ),
+        (node("MaxPool").ints("kernel_shape", &[1, 1]), vec![empty(&[0, 1, 1 << 34, 1 << 34])]),
         (
             node("RoiAlign").int("output_height", 0),
             vec![images, ones(&[1, 4]), tensor(&[1], [0_i64])],
         ),
+        (node("NonMaxSuppression"), vec![empty(&[HUGE, 0, 4]), empty(&[HUGE, 0, 0])]),
         (
-            node("NonMaxSuppression"),
-            vec![empty(&[HUGE, 0, 4]), empty(&[HUGE, 0, 0])],
-        ),
-        (
-            node("FeatureVectorizer")
-                .ml()
-                .ints("inputdimensions", &widths),
+            node("FeatureVectorizer").ml().ints("inputdimensions", &widths),
             vec![empty(&[0, 1]), empty(&[0, 1]), empty(&[0, 1])],
         ),
         (
@@ -49,10 +41,7 @@ fn empty_inputs_give_empty_outputs() {
             vec![empty(&[longest, longest, longest, longest, 0])],
         ),
         (node("Gemm"), vec![empty(&[0, HUGE]), empty(&[HUGE, 0])]),
-        (
-            node("MatMul"),
-            vec![empty(&[1 << 40, 1, 0, 1]), ones(&[2, 1, 1])],
-        ),
+        (node("MatMul"), vec![empty(&[1 << 40, 1, 0, 1]), ones(&[2, 1, 1])]),
     ];
     for (at, (case, inputs)) in cases.into_iter().enumerate() {
         let outputs = case.run(inputs.into_iter().map(Some).collect()).unwrap();

@@ -13,10 +13,7 @@ use crate::shape::{broadcast, broadcast_strides, gather};
 use crate::{Dtype, Tensor};
 
 pub(super) const OPERATORS: &[Operator] = &[
-    operator("StringConcat", concat)
-        .since(20)
-        .types(STRING)
-        .inputs(2, 2),
+    operator("StringConcat", concat).since(20).types(STRING).inputs(2, 2),
     operator("StringNormalizer", normalize)
         .since(10)
         .types(STRING)
@@ -45,10 +42,7 @@ fn concat(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let right: Vec<&String> = right.elements()?.iter().collect();
     let left = gather(&left, &dims, 0, &left_steps);
     let right = gather(&right, &dims, 0, &right_steps);
-    let joined = left
-        .iter()
-        .zip(&right)
-        .map(|(left, right)| [left.as_str(), right].concat());
+    let joined = left.iter().zip(&right).map(|(left, right)| [left.as_str(), right].concat());
     Ok(vec![Tensor::new(dims, joined.collect::<Vec<_>>())?])
 }
 
@@ -66,30 +60,16 @@ fn prepare_stop_words(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
     if !["", "C", "C.UTF-8", "en_US", "en_US.UTF-8", "en-US"].contains(&locale) {
         return Err(unsupported(format!("the locale {locale:?}")));
     }
-    let case_sensitive = attributes
-        .int("is_case_sensitive")
-        .is_some_and(|flag| flag != 0);
+    let case_sensitive = attributes.int("is_case_sensitive").is_some_and(|flag| flag != 0);
     let words = attributes.text_list("stopwords").unwrap_or_default().iter();
-    let words = words.map(|word| {
-        if case_sensitive {
-            word.clone()
-        } else {
-            word.to_lowercase()
-        }
-    });
-    Ok(Some(Box::new(StopWords {
-        words: words.collect(),
-        case_sensitive,
-    })))
+    let words = words.map(|word| if case_sensitive { word.clone() } else { word.to_lowercase() });
+    Ok(Some(Box::new(StopWords { words: words.collect(), case_sensitive })))
 }
 
 /// `StringNormalizer`: removes stop words and applies `case_change_action` to the other texts. If
 /// no text is left, the output is one empty text.
 fn normalize(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let StopWords {
-        words,
-        case_sensitive,
-    } = call.prepared()?;
+    let StopWords { words, case_sensitive } = call.prepared()?;
     let input = call.input(0)?;
     let ([_] | [1, _]) = input.dims() else {
         return Err(trap(format!(
@@ -112,10 +92,7 @@ fn normalize(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         "UPPER" => |text| text.to_uppercase(),
         other => return Err(unsupported(format!("the case_change_action {other:?}"))),
     };
-    let texts = input
-        .elements::<String>()?
-        .iter()
-        .filter(|text| !is_stop_word(text));
+    let texts = input.elements::<String>()?.iter().filter(|text| !is_stop_word(text));
     // Allocates exact sizes, because the budget counts an output by length, not by capacity.
     let mut kept = Vec::with_capacity(texts.clone().count());
     for mut text in texts.map(change) {

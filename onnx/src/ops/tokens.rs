@@ -16,10 +16,7 @@ pub(super) const OPERATORS: &[Operator] = &[
         .since(20)
         .types(STRING)
         .outputs(2)
-        .attributes(&[
-            attribute("delimiter", Kind::String),
-            attribute("maxsplit", Kind::Int),
-        ]),
+        .attributes(&[attribute("delimiter", Kind::String), attribute("maxsplit", Kind::Int)]),
     operator("Tokenizer", tokenize)
         .microsoft()
         .types(STRING)
@@ -183,10 +180,7 @@ fn parse_repetition(expression: &str) -> Option<(&str, usize)> {
         return Some((letters, 1));
     }
     let (letters, min_chars) = expression.strip_suffix(",}")?.rsplit_once('{')?;
-    let min_chars = min_chars
-        .parse::<usize>()
-        .ok()
-        .filter(|min_chars| *min_chars > 0)?;
+    let min_chars = min_chars.parse::<usize>().ok().filter(|min_chars| *min_chars > 0)?;
     Some((letters, min_chars))
 }
 
@@ -196,9 +190,7 @@ fn parse_word(expression: &str) -> Option<(CharSet, usize)> {
     let inside = expression.strip_prefix(r"\b")?.strip_suffix(r"\b")?;
     let (letters, min_chars) = parse_repetition(inside)?;
     let allowed = CharSet::parse([letters]).ok()?;
-    allowed
-        .has_only_word_chars()
-        .then_some((allowed, min_chars))
+    allowed.has_only_word_chars().then_some((allowed, min_chars))
 }
 
 /// `Tokenizer` of `com.microsoft`, to which scikit-learn's vectorisers are exported.
@@ -213,9 +205,8 @@ fn tokenize(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
                 let fits = is_long && run.chars().all(|letter| settings.allowed.contains(letter));
                 parts.extend(fits.then_some(run));
             } else if settings.min_chars <= 1 {
-                let characters = run
-                    .char_indices()
-                    .map(|(at, letter)| &run[at..at + letter.len_utf8()]);
+                let characters =
+                    run.char_indices().map(|(at, letter)| &run[at..at + letter.len_utf8()]);
                 parts.extend(characters);
             }
         }
@@ -238,38 +229,22 @@ mod tests {
     #[test]
     fn maxsplit_limits_the_number_of_parts() {
         let split = || node("StringSplit").outputs(2);
-        assert_eq!(
-            parts(split().int("maxsplit", 1), &[" a  b c "]).unwrap(),
-            ["a", "b c"]
-        );
-        assert_eq!(
-            parts(split().int("maxsplit", 0), &[" a b "]).unwrap(),
-            ["a b"]
-        );
+        assert_eq!(parts(split().int("maxsplit", 1), &[" a  b c "]).unwrap(), ["a", "b c"]);
+        assert_eq!(parts(split().int("maxsplit", 0), &[" a b "]).unwrap(), ["a b"]);
         let pairs = split().text("delimiter", "--");
         assert_eq!(parts(pairs, &["", "a---b"]).unwrap(), ["", "", "a", "-b"]);
-        assert_eq!(
-            parts(split().int("maxsplit", -1), &["a"]),
-            Err(ErrorKind::Trap)
-        );
+        assert_eq!(parts(split().int("maxsplit", -1), &["a"]), Err(ErrorKind::Trap));
     }
 
     #[test]
     fn tokens_are_runs_of_letters_or_single_characters() {
-        let tokenizer = || {
-            node("Tokenizer")
-                .domain("com.microsoft")
-                .text("pad_value", "#")
-        };
+        let tokenizer = || node("Tokenizer").domain("com.microsoft").text("pad_value", "#");
         let words = tokenizer().text("tokenexp", "[a-z]+").int("mincharnum", 2);
         assert_eq!(
             parts(words, &["an ox, a fly", "é"]).unwrap(),
             ["an", "ox", "fly", "#", "#", "#"]
         );
-        assert_eq!(
-            parts(tokenizer().text("tokenexp", "."), &["é\n"]).unwrap(),
-            ["é", "\n"]
-        );
+        assert_eq!(parts(tokenizer().text("tokenexp", "."), &["é\n"]).unwrap(), ["é", "\n"]);
         let too_short = tokenizer().text("tokenexp", "[a-z]").int("mincharnum", 2);
         assert!(parts(too_short, &["ab"]).unwrap().is_empty());
         let tokens = |expression: &str| {

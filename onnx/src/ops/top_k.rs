@@ -14,12 +14,8 @@ use crate::tensor::by_type;
 use crate::{Dtype, Tensor};
 
 pub(super) const OPERATORS: &[Operator] = &[
-    arg_operator("ArgMax", |call| {
-        call.run_widened(|call| arg_extremum(call, true))
-    }),
-    arg_operator("ArgMin", |call| {
-        call.run_widened(|call| arg_extremum(call, false))
-    }),
+    arg_operator("ArgMax", |call| call.run_widened(|call| arg_extremum(call, true))),
+    arg_operator("ArgMin", |call| call.run_widened(|call| arg_extremum(call, false))),
     operator("TopK", |call| call.run_widened(top_k))
         .until(9)
         .outputs(2)
@@ -74,10 +70,7 @@ fn arg_extremum(call: &mut Call<'_>, largest: bool) -> Result<Vec<Tensor>> {
     by_type!(input.data(), numbers, elements => {
         read_lines(elements, lines, |line| indices.push(index_of_extremum(line, largest, select_last)));
     });
-    let indices = indices
-        .into_iter()
-        .map(to_i64)
-        .collect::<Result<Vec<_>>>()?;
+    let indices = indices.into_iter().map(to_i64).collect::<Result<Vec<_>>>()?;
     Ok(vec![Tensor::new(dims, indices)?])
 }
 
@@ -120,9 +113,7 @@ fn top_k(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let (lines, mut dims) = (Lines::along(input.dims(), axis), input.dims().to_vec());
     if k > lines.length {
         let length = lines.length;
-        return Err(trap(format!(
-            "k is {k}, but axis {axis} has {length} elements"
-        )));
+        return Err(trap(format!("k is {k}, but axis {axis} has {length} elements")));
     }
     dims[axis] = k;
     let count = call.reserve_output(&dims, input.dtype())?;
@@ -188,9 +179,7 @@ mod tests {
         let input = tensor(&[2, 3], [1.0, NAN, NAN, 4.0, 4.0, 2.0]);
         let indices = |operator: &str, last: i64| {
             let node = node(operator).int("axis", -1).int("keepdims", 0);
-            let output = node
-                .int("select_last_index", last)
-                .output(std::slice::from_ref(&input));
+            let output = node.int("select_last_index", last).output(std::slice::from_ref(&input));
             output.elements::<i64>().unwrap().to_vec()
         };
         assert_eq!(indices("ArgMax", 0), [1, 0]);
@@ -201,11 +190,7 @@ mod tests {
     #[test]
     fn arg_max_along_an_empty_axis_traps() {
         let empty = tensor::<f32>(&[2, 0], []);
-        let along = |axis| {
-            node("ArgMax")
-                .int("axis", axis)
-                .run(vec![Some(empty.clone())])
-        };
+        let along = |axis| node("ArgMax").int("axis", axis).run(vec![Some(empty.clone())]);
         assert_eq!(along(1).unwrap_err().kind, ErrorKind::Trap);
         assert_eq!(along(0).unwrap()[0].dims(), [1, 0]);
     }
@@ -215,13 +200,8 @@ mod tests {
         let input = tensor(&[5, 2], [2.0, 0.0, NAN, 0.0, 1.0, 1.0, 2.0, 0.0, NAN, 1.0]);
         let k = tensor(&[1], [3_i64]);
         let indices = |largest| {
-            let node = node("TopK")
-                .int("axis", 0)
-                .int("largest", largest)
-                .outputs(2);
-            let outputs = node
-                .run(vec![Some(input.clone()), Some(k.clone())])
-                .unwrap();
+            let node = node("TopK").int("axis", 0).int("largest", largest).outputs(2);
+            let outputs = node.run(vec![Some(input.clone()), Some(k.clone())]).unwrap();
             outputs[1].elements::<i64>().unwrap().to_vec()
         };
         assert_eq!(indices(1), [1, 2, 4, 4, 0, 0]);
@@ -230,11 +210,8 @@ mod tests {
 
     #[test]
     fn k_must_be_between_zero_and_the_axis_length() {
-        for (k, kind) in [
-            (3, ErrorKind::Trap),
-            (-1, ErrorKind::Trap),
-            (i64::MIN, ErrorKind::Trap),
-        ] {
+        for (k, kind) in [(3, ErrorKind::Trap), (-1, ErrorKind::Trap), (i64::MIN, ErrorKind::Trap)]
+        {
             let inputs = [tensor(&[2], [1_i32, 2]), tensor(&[1], [k])];
             let result = node("TopK").outputs(2).run(inputs.map(Some).into());
             assert_eq!(result.unwrap_err().kind, kind);

@@ -17,11 +17,7 @@ pub(super) const OPERATORS: &[Operator] = &[
     operator("Exp", |call| map_floats(call, math::exp, libm::exp)).millifuel_per_write(700),
     operator("Log", |call| map_floats(call, math::log, libm::log)).millifuel_per_write(1_200),
     operator("Tanh", |call| map_floats(call, math::tanh, libm::tanh)).millifuel_per_write(900),
-    operator("Erf", erf)
-        .since(9)
-        .until(12)
-        .types(NUMBERS)
-        .millifuel_per_write(1_200),
+    operator("Erf", erf).since(9).until(12).types(NUMBERS).millifuel_per_write(1_200),
     operator("Erf", erf).since(13).millifuel_per_write(1_200),
     libm_operator("Sin", |call| map_in_f64(call, libm::sin)),
     libm_operator("Cos", |call| map_in_f64(call, libm::cos)),
@@ -83,10 +79,9 @@ mod tests {
     #[test]
     fn expm1_and_log1p_are_exact_near_zero_and_at_their_limits() {
         let numbers = [1e-8, -1e-40, f32::INFINITY];
-        for (function, lowest_input, limit) in [
-            ("Expm1", f32::NEG_INFINITY, -1.0),
-            ("Log1p", -1.0, f32::NEG_INFINITY),
-        ] {
+        for (function, lowest_input, limit) in
+            [("Expm1", f32::NEG_INFINITY, -1.0), ("Log1p", -1.0, f32::NEG_INFINITY)]
+        {
             let output = node(function).output(&[tensor(&[3], numbers)]);
             assert_eq!(output, tensor(&[3], numbers), "{function}");
             let output = node(function).output(&[tensor(&[1], [lowest_input])]);

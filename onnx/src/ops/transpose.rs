@@ -14,37 +14,26 @@ pub(super) const OPERATORS: &[Operator] = &[
         .types(ANY)
         .millifuel_per_write(500)
         .attributes(&[attribute("perm", Kind::Ints)]),
-    operator("DepthToSpace", depth_to_space)
-        .types(ANY)
-        .millifuel_per_write(500)
-        .attributes(&[
-            attribute("blocksize", Kind::Int),
-            attribute("mode", Kind::String).since(11),
-        ]),
-    operator("SpaceToDepth", space_to_depth)
-        .types(ANY)
-        .millifuel_per_write(500)
-        .attributes(&[
-            attribute("blocksize", Kind::Int),
-            attribute("mode", Kind::String).since(28),
-        ]),
+    operator("DepthToSpace", depth_to_space).types(ANY).millifuel_per_write(500).attributes(&[
+        attribute("blocksize", Kind::Int),
+        attribute("mode", Kind::String).since(11),
+    ]),
+    operator("SpaceToDepth", space_to_depth).types(ANY).millifuel_per_write(500).attributes(&[
+        attribute("blocksize", Kind::Int),
+        attribute("mode", Kind::String).since(28),
+    ]),
 ];
 
 fn transpose(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let rank = call.input(0)?.rank();
     let order = match call.short_int_list("perm")? {
-        Some(order) => order
-            .iter()
-            .map(|at| to_usize(*at))
-            .collect::<Result<_>>()?,
+        Some(order) => order.iter().map(|at| to_usize(*at)).collect::<Result<_>>()?,
         None => (0..rank).rev().collect::<Vec<_>>(),
     };
     let mut sorted = order.clone();
     sorted.sort_unstable();
     if !sorted.into_iter().eq(0..rank) {
-        return Err(trap(format!(
-            "perm {order:?} is not a permutation of {rank} axes"
-        )));
+        return Err(trap(format!("perm {order:?} is not a permutation of {rank} axes")));
     }
     let dims = call.input(0)?.dims().to_vec();
     let out_dims = order.iter().map(|at| dims[*at]).collect();
@@ -80,9 +69,7 @@ fn dims_and_block_size(call: &Call<'_>) -> Result<([usize; 4], usize)> {
     let dims = call.input(0)?.dims();
     let image = dims.try_into();
     let image = image.map_err(|_| trap(format!("expected rank 4, got shape {dims:?}")))?;
-    let side = call
-        .int("blocksize")
-        .ok_or_else(|| bad_model("blocksize is missing"))?;
+    let side = call.int("blocksize").ok_or_else(|| bad_model("blocksize is missing"))?;
     match to_usize(side)? {
         0 => Err(trap("blocksize is 0")),
         side => Ok((image, side)),
@@ -98,16 +85,9 @@ fn depth_to_space(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         is_divisible.then(|| channels / area)
     });
     let depth = depth.ok_or_else(|| {
-        trap(format!(
-            "{channels} channels are not divisible by blocksize squared ({side}x{side})"
-        ))
+        trap(format!("{channels} channels are not divisible by blocksize squared ({side}x{side})"))
     })?;
-    let out_dims = vec![
-        batch,
-        depth,
-        height.saturating_mul(side),
-        width.saturating_mul(side),
-    ];
+    let out_dims = vec![batch, depth, height.saturating_mul(side), width.saturating_mul(side)];
     match call.text("mode").unwrap_or("DCR") {
         "DCR" => {
             let dims = [batch, side, side, depth, height, width];
@@ -172,11 +152,7 @@ mod tests {
         for side in [0, -1, 3, i64::MAX] {
             for operator in ["DepthToSpace", "SpaceToDepth"] {
                 let result = node(operator).int("blocksize", side).run(image());
-                assert_eq!(
-                    result.unwrap_err().kind,
-                    ErrorKind::Trap,
-                    "{operator} {side}"
-                );
+                assert_eq!(result.unwrap_err().kind, ErrorKind::Trap, "{operator} {side}");
             }
         }
     }

@@ -14,23 +14,16 @@ pub(super) const OPERATORS: &[Operator] = &[
     operator("Neg", negative).types(FLOATS.union(SIGNED)),
     operator("Sign", sign).since(9).types(NUMBERS),
     operator("Sqrt", |call| map_floats(call, f32::sqrt, f64::sqrt)).millifuel_per_write(400),
-    operator("Reciprocal", |call| {
-        map_floats(call, |x| 1.0 / x, |x| 1.0 / x)
-    })
-    .millifuel_per_write(400),
+    operator("Reciprocal", |call| map_floats(call, |x| 1.0 / x, |x| 1.0 / x))
+        .millifuel_per_write(400),
     operator("Ceil", |call| map_floats(call, f32::ceil, f64::ceil)),
     operator("Floor", |call| map_floats(call, f32::floor, f64::floor)),
-    operator("Round", |call| {
-        map_floats(call, f32::round_ties_even, f64::round_ties_even)
-    })
-    .since(11),
+    operator("Round", |call| map_floats(call, f32::round_ties_even, f64::round_ties_even))
+        .since(11),
     operator("Clip", |call| call.run_widened(clip))
         .until(10)
         .attributes(&[attribute("min", Kind::Float), attribute("max", Kind::Float)]),
-    operator("Clip", |call| call.run_widened(clip))
-        .since(11)
-        .types(NUMBERS)
-        .inputs(1, 3),
+    operator("Clip", |call| call.run_widened(clip)).since(11).types(NUMBERS).inputs(1, 3),
 ];
 
 /// Applies a generic function to each integer of the first input.
@@ -44,11 +37,7 @@ macro_rules! map_integers {
 /// `Abs`. Integers wrap, so the minimum of a signed type is returned unchanged.
 fn abs(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     fn abs<T: Number>(x: T) -> T {
-        if x < T::default() {
-            T::default().minus(x)
-        } else {
-            x
-        }
+        if x < T::default() { T::default().minus(x) } else { x }
     }
     if FLOATS.contains(call.input(0)?.dtype()) {
         return map_floats(call, f32::abs, f64::abs);
@@ -68,11 +57,7 @@ fn sign(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     fn sign<T: Number>(x: T) -> T {
         let zero = T::default();
         let non_positive = if x < zero { T::from_i64(-1) } else { x };
-        if x > zero {
-            T::from_i64(1)
-        } else {
-            non_positive
-        }
+        if x > zero { T::from_i64(1) } else { non_positive }
     }
     if FLOATS.contains(call.input(0)?.dtype()) {
         return map_floats(call, sign, sign);
@@ -105,9 +90,7 @@ fn clipped<T: Number>(x: T, [low, high]: [T; 2]) -> T {
 /// is input number `at`, by default unbounded.
 fn limit<T: Number>(call: &Call<'_>, at: usize, name: &str, sign: f64) -> Result<T> {
     if call.opset() < 11 {
-        let limit = call
-            .float(name)
-            .map_or(sign * f64::from(f32::MAX), f64::from);
+        let limit = call.float(name).map_or(sign * f64::from(f32::MAX), f64::from);
         return Ok(T::from_f64(limit));
     }
     match call.optional(at) {

@@ -27,17 +27,10 @@ const BYTE_MILLIFUEL: u64 = 1_500;
 
 fn unique(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let input = call.input(0)?;
-    let axis = call
-        .int("axis")
-        .map(|axis| normalize_axis(axis, input.rank()))
-        .transpose()?;
+    let axis = call.int("axis").map(|axis| normalize_axis(axis, input.rank())).transpose()?;
     let lines = match axis {
         Some(axis) => Lines::along(input.dims(), axis),
-        None => Lines {
-            outer: 1,
-            length: input.len(),
-            inner: 1,
-        },
+        None => Lines { outer: 1, length: input.len(), inner: 1 },
     };
     let groups = Groups::new(call, input, lines, call.flag("sorted", true))?;
     let group_count = groups.first.len();
@@ -78,8 +71,7 @@ impl Groups {
         // `slices` and the three result lists take at most 8 bytes per slice each, `groups` 16.
         call.reserve_scratch(length.saturating_mul(6), Dtype::I64)?;
         let passes = u64::from(length.max(1).ilog2() + 1);
-        call.budget()
-            .charge(input.bytes(), passes * BYTE_MILLIFUEL)?;
+        call.budget().charge(input.bytes(), passes * BYTE_MILLIFUEL)?;
         // One more byte per slice, because empty slices are sorted too.
         call.charge(length, passes * BYTE_MILLIFUEL)?;
         let mut slices: Vec<usize> = (0..length).collect();
@@ -114,10 +106,7 @@ fn compare_slices<T: PartialOrd>(
     let rows = if elements.is_empty() { 0 } else { lines.outer };
     for outer in 0..rows {
         let row = |slice| &elements[(outer * lines.length + slice) * lines.inner..][..lines.inner];
-        let mut pairs = row(one)
-            .iter()
-            .zip(row(other))
-            .map(|(one, other)| total_order(one, other));
+        let mut pairs = row(one).iter().zip(row(other)).map(|(one, other)| total_order(one, other));
         if let Some(order) = pairs.find(|order| order.is_ne()) {
             return order;
         }
@@ -128,8 +117,7 @@ fn compare_slices<T: PartialOrd>(
 /// A total order: a NaN is equal to another and greater than every number.
 fn total_order<T: PartialOrd>(one: &T, other: &T) -> Ordering {
     let is_nan = |value: &T| value.partial_cmp(value).is_none();
-    one.partial_cmp(other)
-        .unwrap_or_else(|| is_nan(one).cmp(&is_nan(other)))
+    one.partial_cmp(other).unwrap_or_else(|| is_nan(one).cmp(&is_nan(other)))
 }
 
 #[cfg(test)]
@@ -139,11 +127,7 @@ mod tests {
 
     fn run<T: Element>(sorted: i64, input: &[T]) -> Vec<Tensor> {
         let input = tensor(&[input.len()], input);
-        node("Unique")
-            .int("sorted", sorted)
-            .outputs(4)
-            .run(vec![Some(input)])
-            .unwrap()
+        node("Unique").int("sorted", sorted).outputs(4).run(vec![Some(input)]).unwrap()
     }
 
     #[test]

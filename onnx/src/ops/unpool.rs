@@ -34,9 +34,7 @@ fn unpool_of<T: Element + Copy>(call: &Call<'_>, elements: &[T]) -> Result<Vec<T
     let mut out = vec![T::default(); call.reserve_output(&dims, T::DTYPE)?];
     for (element, index) in elements.iter().zip(indices) {
         let Some(target) = out.get_mut(to_usize(*index)?) else {
-            return Err(trap(format!(
-                "index {index} is out of range for output shape {dims:?}"
-            )));
+            return Err(trap(format!("index {index} is out of range for output shape {dims:?}")));
         };
         *target = *element;
     }
@@ -48,11 +46,7 @@ fn unpool_of<T: Element + Copy>(call: &Call<'_>, elements: &[T]) -> Result<Vec<T
 fn output_dims(call: &Call<'_>) -> Result<Vec<usize>> {
     let input = call.input(0)?.dims();
     if call.optional(2).is_some() {
-        let dims = call
-            .ints(2)?
-            .into_iter()
-            .map(to_usize)
-            .collect::<Result<Vec<_>>>()?;
+        let dims = call.ints(2)?.into_iter().map(to_usize).collect::<Result<Vec<_>>>()?;
         return match dims.len() == input.len() {
             true => Ok(dims),
             false => Err(trap(format!(
@@ -65,10 +59,7 @@ fn output_dims(call: &Call<'_>) -> Result<Vec<usize>> {
     let window = Window::unpadded(call, spatial, &kernel_shape(call)?)?;
     let pads = lengths(call, "pads", 2 * spatial.len(), 0)?;
     // `pads` lists the padding before each axis, then the padding after each axis.
-    let padding = pads
-        .iter()
-        .zip(&pads[spatial.len()..])
-        .map(|(before, after)| before + after);
+    let padding = pads.iter().zip(&pads[spatial.len()..]).map(|(before, after)| before + after);
     let unpooled = window.axes.iter().zip(padding).map(|(axis, padding)| {
         let length =
             (axis.input.saturating_sub(1) * axis.stride + axis.kernel).checked_sub(padding);

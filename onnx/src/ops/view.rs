@@ -103,10 +103,7 @@ fn transpose<T: Clone>(
     for row in (0..rows).step_by(BLOCK) {
         for column in (0..columns).step_by(BLOCK) {
             let (height, width) = (BLOCK.min(rows - row), BLOCK.min(columns - column));
-            let (from, to) = (
-                &from[column * from_step + row..],
-                &mut to[row * to_step + column..],
-            );
+            let (from, to) = (&from[column * from_step + row..], &mut to[row * to_step + column..]);
             // With constant sizes the compiler unrolls the loops.
             if (height, width) == (BLOCK, BLOCK) {
                 transpose_block(from, from_step, to, to_step, BLOCK, BLOCK);
@@ -153,11 +150,7 @@ mod tests {
                 (matrix * rows + at % rows) * columns + at / rows
             };
             let expected: Vec<i32> = (0..elements.len()).map(|at| elements[offset(at)]).collect();
-            assert_eq!(
-                output.elements::<i32>().unwrap(),
-                expected,
-                "{rows} by {columns}"
-            );
+            assert_eq!(output.elements::<i32>().unwrap(), expected, "{rows} by {columns}");
         }
     }
 }

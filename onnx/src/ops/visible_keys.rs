@@ -96,11 +96,7 @@ mod tests {
             (causal(), None, [12.0, 18.0, 12.0, 18.0]),
             (causal(), lengths(), [18.0, 28.0, 0.0, 12.0]),
             (left(causal(), 0), lengths(), [24.0, 48.0, 0.0, 12.0]),
-            (
-                left(attention(), 0).int("right_window_size", 1),
-                None,
-                [18.0, 36.0, 18.0, 36.0],
-            ),
+            (left(attention(), 0).int("right_window_size", 1), None, [18.0, 36.0, 18.0, 36.0]),
         ];
         for (at, (case, lengths, expected)) in cases.into_iter().enumerate() {
             assert_eq!(means(case, None, lengths), expected, "case {at}");

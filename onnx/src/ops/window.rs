@@ -36,31 +36,17 @@ impl Axis {
     #[inline(always)]
     pub(super) fn input_index(&self, window: usize, tap: usize) -> Option<usize> {
         let padded = window * self.stride + tap * self.dilation;
-        padded
-            .checked_sub(self.before)
-            .filter(|index| *index < self.input)
+        padded.checked_sub(self.before).filter(|index| *index < self.input)
     }
 
     /// The windows in which this tap reads the input rather than padding.
     pub(super) fn windows(&self, tap: usize) -> Range<usize> {
-        within(
-            self.before,
-            self.input,
-            tap * self.dilation,
-            self.stride,
-            self.output,
-        )
+        within(self.before, self.input, tap * self.dilation, self.stride, self.output)
     }
 
     /// The taps of this window that read the input rather than padding.
     pub(super) fn taps(&self, window: usize) -> Range<usize> {
-        within(
-            self.before,
-            self.input,
-            window * self.stride,
-            self.dilation,
-            self.kernel,
-        )
+        within(self.before, self.input, window * self.stride, self.dilation, self.kernel)
     }
 
     /// The taps of this window that read the input or its padding. With `ceil_mode`, the last
@@ -121,11 +107,7 @@ impl Axis {
 fn within(start: usize, len: usize, from: usize, step: usize, count: usize) -> Range<usize> {
     // Divisions are slow, and the usual step 1 needs none.
     let steps = |length: usize| {
-        if step == 1 {
-            length
-        } else {
-            length.div_ceil(step)
-        }
+        if step == 1 { length } else { length.div_ceil(step) }
     };
     let first = steps(start.saturating_sub(from)).min(count);
     let end = steps((start + len).saturating_sub(from)).min(count);
@@ -184,9 +166,7 @@ impl Window {
         let dilations = lengths(call, "dilations", rank, 1)?;
         let mut values = kernel.iter().chain(&strides).chain(&dilations);
         if !values.all(|length| (1..=LENGTH_MAX).contains(length)) {
-            return Err(trap(
-                "a kernel size, stride or dilation is zero or too large",
-            ));
+            return Err(trap("a kernel size, stride or dilation is zero or too large"));
         }
         // An empty tensor can have longer axes, on which indices could overflow.
         if input.iter().any(|length| *length > ELEMENTS_MAX) {
@@ -258,9 +238,7 @@ pub(super) fn kernel_shape(call: &Call<'_>) -> Result<Vec<usize>> {
 pub(super) fn kernel_of<'w>(call: &Call<'_>, weights: &'w [usize]) -> Result<&'w [usize]> {
     let kernel = weights.get(2..).unwrap_or_default();
     if call.int_list("kernel_shape").is_some() && kernel_shape(call)? != kernel {
-        return Err(trap(format!(
-            "kernel_shape does not match weight shape {weights:?}"
-        )));
+        return Err(trap(format!("kernel_shape does not match weight shape {weights:?}")));
     }
     Ok(kernel)
 }
@@ -277,10 +255,7 @@ pub(super) fn lengths(
         return Ok(vec![default; count]);
     };
     if values.len() != count {
-        return Err(trap(format!(
-            "{name} has {} values, not {count}",
-            values.len()
-        )));
+        return Err(trap(format!("{name} has {} values, not {count}", values.len())));
     }
     let length = |value: &i64| match usize::try_from(*value) {
         Ok(length) if length <= LENGTH_MAX => Ok(length),
@@ -302,26 +277,14 @@ mod tests {
     use super::Axis;
 
     fn axis(input: usize, kernel: usize, stride: usize, dilation: usize) -> Axis {
-        Axis {
-            input,
-            output: 0,
-            kernel,
-            stride,
-            dilation,
-            before: 0,
-            after: 0,
-        }
+        Axis { input, output: 0, kernel, stride, dilation, before: 0, after: 0 }
     }
 
     #[test]
     fn ranges_agree_with_input_indices() {
         for (before, after) in [(0, 0), (1, 2), (3, 0), (5, 5)] {
             for (kernel, stride, dilation) in [(1, 1, 1), (3, 2, 1), (2, 3, 2), (4, 1, 3)] {
-                let mut axis = Axis {
-                    before,
-                    after,
-                    ..axis(7, kernel, stride, dilation)
-                };
+                let mut axis = Axis { before, after, ..axis(7, kernel, stride, dilation) };
                 if axis.count_windows(true).is_err() {
                     continue;
                 }
@@ -338,10 +301,7 @@ mod tests {
 
     #[test]
     fn rounding_up_drops_a_window_that_begins_after_the_input() {
-        let mut rounded = Axis {
-            after: 1,
-            ..axis(4, 1, 4, 1)
-        };
+        let mut rounded = Axis { after: 1, ..axis(4, 1, 4, 1) };
         rounded.count_windows(true).unwrap();
         assert_eq!(rounded.output, 1);
         let mut rounded = axis(7, 2, 2, 1);

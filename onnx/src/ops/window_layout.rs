@@ -53,17 +53,10 @@ impl WindowLayout {
         let length = |axis: &Axis| if copied { reach(axis) } else { axis.input };
         // A window that is shorter than the stride reads only the first `extent` phases.
         let (phases, phase_length) = match copied {
-            true => (
-                last.stride.min(extent),
-                (extent - 1) / last.stride + last.output,
-            ),
+            true => (last.stride.min(extent), (extent - 1) / last.stride + last.output),
             false => (1, last.input),
         };
-        let lengths: Vec<usize> = outer
-            .iter()
-            .map(length)
-            .chain([phases, phase_length])
-            .collect();
+        let lengths: Vec<usize> = outer.iter().map(length).chain([phases, phase_length]).collect();
         let channel_len = volume(&lengths)?;
         // Fails if all channels together exceed the maximum size of a tensor.
         volume(&[channels, channel_len])?;
@@ -73,35 +66,21 @@ impl WindowLayout {
         let mut taps: Vec<usize> = (0..channels).map(|at| at * channel_len).collect();
         let mut lines = vec![0];
         for (axis, step) in outer.iter().zip(&steps) {
-            taps = expand_offsets(&taps, axis.kernel, |tap, at| {
-                tap + at * axis.dilation * step
-            });
-            lines = expand_offsets(&lines, axis.output, |line, at| {
-                line + at * axis.stride * step
-            });
+            taps = expand_offsets(&taps, axis.kernel, |tap, at| tap + at * axis.dilation * step);
+            lines = expand_offsets(&lines, axis.output, |line, at| line + at * axis.stride * step);
         }
         taps = expand_offsets(&taps, last.kernel, |tap, at| {
             let distance = at * last.dilation;
             tap + distance % last.stride * phase_length + distance / last.stride
         });
         let mut width = last.output;
-        if lines
-            .iter()
-            .enumerate()
-            .all(|(at, line)| *line == at * width)
-        {
+        if lines.iter().enumerate().all(|(at, line)| *line == at * width) {
             // Contiguous lines are merged into one.
             width *= lines.len();
             lines.truncate(1);
         }
         let copy = copied.then(|| PaddedCopy::new(window, &steps, channel_len, phases));
-        Ok(Self {
-            taps,
-            lines,
-            width,
-            channels,
-            copy,
-        })
+        Ok(Self { taps, lines, width, channels, copy })
     }
 
     /// Charges for preparing the layout, and for copying all its channels `count` times.
@@ -148,12 +127,7 @@ impl WindowLayout {
             }
             None => input,
         };
-        Windows {
-            input,
-            taps: &self.taps,
-            lines: &self.lines,
-            width: self.width,
-        }
+        Windows { input, taps: &self.taps, lines: &self.lines, width: self.width }
     }
 }
 
@@ -196,14 +170,7 @@ impl PaddedCopy {
         let axis = window.axes[outer];
         let input_len = window.input_elements();
         let phase_length = steps[outer];
-        Self {
-            channel_len,
-            input_len,
-            lines,
-            axis,
-            phases,
-            phase_length,
-        }
+        Self { channel_len, input_len, lines, axis, phases, phase_length }
     }
 
     fn copy<T: Copy>(&self, input: &[T], copy: &mut [T]) {
@@ -211,10 +178,8 @@ impl PaddedCopy {
         for (input, copy) in channels.zip(copy.chunks_exact_mut(self.channel_len)) {
             for (from, to) in &self.lines {
                 let line = &input[*from..][..self.axis.input];
-                for (at, phase) in copy[*to..]
-                    .chunks_exact_mut(self.phase_length)
-                    .take(self.phases)
-                    .enumerate()
+                for (at, phase) in
+                    copy[*to..].chunks_exact_mut(self.phase_length).take(self.phases).enumerate()
                 {
                     self.copy_phase(line, at, phase);
                 }
@@ -255,10 +220,7 @@ fn copied_lines(window: &Window, steps: &[usize]) -> Vec<(usize, usize)> {
         // Lines that no window reads are not copied.
         let read = axis.input.min(reach(axis).saturating_sub(axis.before));
         lines = expand_offsets(&lines, read, |(from, to), index| {
-            (
-                from + index * input_strides[at],
-                to + (index + axis.before) * steps[at],
-            )
+            (from + index * input_strides[at], to + (index + axis.before) * steps[at])
         });
     }
     lines

@@ -32,8 +32,6 @@ impl Choices<'_> {
 
     /// Up to `max_len` elements of a nonempty list, possibly with repetitions.
     pub(crate) fn some<T: Clone>(&mut self, options: &[T], max_len: usize) -> Vec<T> {
-        (0..self.below(max_len + 1))
-            .map(|_| self.one(options))
-            .collect()
+        (0..self.below(max_len + 1)).map(|_| self.one(options)).collect()
     }
 }

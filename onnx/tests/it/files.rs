@@ -19,14 +19,8 @@ pub(crate) fn node(operator: &str, inputs: &[&str], outputs: &[&str]) -> proto::
 
 /// An input or output of float32 elements without a declared shape.
 pub(crate) fn value_info(name: &str) -> proto::ValueInfo {
-    let tensor_type = Some(proto::TensorType {
-        elem_type: 1,
-        shape: None,
-    });
-    proto::ValueInfo {
-        name: name.to_owned(),
-        r#type: Some(proto::ValueType { tensor_type }),
-    }
+    let tensor_type = Some(proto::TensorType { elem_type: 1, shape: None });
+    proto::ValueInfo { name: name.to_owned(), r#type: Some(proto::ValueType { tensor_type }) }
 }
 
 /// A constant of float32 elements in `raw_data`.
@@ -44,10 +38,7 @@ pub(crate) fn constant(name: &str, dims: &[i64], elements: &[f32]) -> proto::Ten
 /// `y = Relu(x + c)`.
 pub(crate) fn graph() -> proto::Graph {
     proto::Graph {
-        node: vec![
-            node("Add", &["x", "c"], &["sum"]),
-            node("Relu", &["sum"], &["y"]),
-        ],
+        node: vec![node("Add", &["x", "c"], &["sum"]), node("Relu", &["sum"], &["y"])],
         initializer: vec![constant("c", &[2, 1], &[1.0, -1.0])],
         input: vec![value_info("x")],
         output: vec![value_info("y")],

@@ -10,10 +10,7 @@ use crate::proto;
 /// Loads `graph` with this much fuel for folding, and runs it on `[1, 2]`. Returns the output and
 /// the fuel that the run used.
 fn run(graph: &proto::Graph, folding_fuel: u64) -> Result<(Tensor, u64), ErrorKind> {
-    let limits = Limits {
-        folding_fuel,
-        ..Limits::default()
-    };
+    let limits = Limits { folding_fuel, ..Limits::default() };
     let model = Model::load(model(graph.clone()).encode_to_vec(), &limits).unwrap();
     let input = Tensor::new([1, 2], vec![1.0_f32, 2.0]).unwrap();
     let mut budget = Budget::new(1 << 30, 1 << 30);
@@ -47,9 +44,7 @@ fn constant_nodes_that_fail_do_so_at_run_time() {
     let mut graph = graph();
     graph.initializer.push(constant("d", &[3], &[0.0; 3]));
     graph.node.insert(0, node("Add", &["c", "d"], &["both"]));
-    graph
-        .node
-        .insert(1, node("MatMul", &["both", "d"], &["none"]));
+    graph.node.insert(1, node("MatMul", &["both", "d"], &["none"]));
     graph.node[2].input[1] = "none".into();
     assert!(run(&graph, 0).is_ok());
     // The shapes `[2, 3]` and `[2, 1]` cannot be multiplied.
@@ -61,15 +56,9 @@ fn constant_nodes_that_fail_do_so_at_run_time() {
 
 #[test]
 fn random_nodes_in_a_loop_are_not_folded() {
-    let attribute = |name: &str| proto::Attribute {
-        name: name.to_owned(),
-        ..Default::default()
-    };
+    let attribute = |name: &str| proto::Attribute { name: name.to_owned(), ..Default::default() };
     let mut draw = node("RandomUniform", &[], &["drawn"]);
-    draw.attribute.push(proto::Attribute {
-        ints: vec![2],
-        ..attribute("shape")
-    });
+    draw.attribute.push(proto::Attribute { ints: vec![2], ..attribute("shape") });
     let body = proto::Graph {
         node: vec![draw],
         input: vec![value_info("iteration"), value_info("going")],
@@ -77,10 +66,7 @@ fn random_nodes_in_a_loop_are_not_folded() {
         ..Default::default()
     };
     let mut repeat = node("Loop", &["times", ""], &["all"]);
-    repeat.attribute.push(proto::Attribute {
-        g: Some(body),
-        ..attribute("body")
-    });
+    repeat.attribute.push(proto::Attribute { g: Some(body), ..attribute("body") });
     let times = proto::Tensor {
         name: "times".to_owned(),
         data_type: 7,
@@ -95,10 +81,7 @@ fn random_nodes_in_a_loop_are_not_folded() {
     };
     let file = model(graph).encode_to_vec();
     let drawn = [0, 1 << 20].map(|folding_fuel| {
-        let limits = Limits {
-            folding_fuel,
-            ..Limits::default()
-        };
+        let limits = Limits { folding_fuel, ..Limits::default() };
         let model = Model::load(file.clone(), &limits).unwrap();
         let mut budget = Budget::new(1 << 30, 1 << 30);
         model.run(Vec::new(), &mut budget).unwrap().remove(0)

@@ -46,10 +46,7 @@ fn parse_row(line: &'static str) -> Row {
     Row {
         domain,
         name,
-        inputs: (
-            min_inputs,
-            usize::try_from(max_inputs).unwrap().min(min_inputs + 4),
-        ),
+        inputs: (min_inputs, usize::try_from(max_inputs).unwrap().min(min_inputs + 4)),
         outputs: outputs.parse().unwrap_or(3).min(3),
         types: types.split(',').collect(),
         attributes: attributes.collect(),
@@ -177,16 +174,10 @@ pub(crate) fn model(choices: &mut Choices<'_>) -> (proto::Model, Vec<Tensor>) {
     let mut graph = graph(choices, version, names, 0);
     for (value_info, input) in graph.input.iter_mut().zip(&inputs) {
         let elem_type = i32::try_from(input.dtype().code()).unwrap();
-        let tensor_type = Some(proto::TensorType {
-            elem_type,
-            shape: None,
-        });
+        let tensor_type = Some(proto::TensorType { elem_type, shape: None });
         value_info.r#type = Some(proto::ValueType { tensor_type });
     }
-    let opset = |domain: &str, version| proto::OperatorSet {
-        domain: domain.to_owned(),
-        version,
-    };
+    let opset = |domain: &str, version| proto::OperatorSet { domain: domain.to_owned(), version };
     let ml_version = i64::try_from(choices.within(1, 5)).unwrap();
     let model = proto::Model {
         ir_version: 10,
@@ -209,16 +200,11 @@ fn graph(
     mut values: Vec<String>,
     depth: usize,
 ) -> proto::Graph {
-    let value = |name: &String| proto::ValueInfo {
-        name: name.clone(),
-        r#type: None,
-    };
+    let value = |name: &String| proto::ValueInfo { name: name.clone(), r#type: None };
     let mut graph = proto::Graph::default();
     if depth > 0 {
         values.extend((0..choices.below(4)).map(|at| format!("input{depth}.{at}")));
-        let own_inputs = values
-            .iter()
-            .filter(|name| name.contains(&format!("{depth}.")));
+        let own_inputs = values.iter().filter(|name| name.contains(&format!("{depth}.")));
         graph.input = own_inputs.map(value).collect();
     } else {
         graph.input = values.iter().map(value).collect();
@@ -232,11 +218,7 @@ fn graph(
                 0 if position >= row.inputs.0 => String::new(),
                 0..=3 => {
                     let name = format!("constant{depth}.{at}.{position}");
-                    let types = if position == 0 {
-                        row.types.as_slice()
-                    } else {
-                        &[]
-                    };
+                    let types = if position == 0 { row.types.as_slice() } else { &[] };
                     graph.initializer.push(constant(choices, &name, types));
                     name
                 }
@@ -283,10 +265,7 @@ fn attributes(
             continue;
         }
         let text = |text: &str| Bytes::copy_from_slice(text.as_bytes());
-        let mut attribute = proto::Attribute {
-            name: (*name).to_owned(),
-            ..Default::default()
-        };
+        let mut attribute = proto::Attribute { name: (*name).to_owned(), ..Default::default() };
         match *kind {
             "Int" => attribute.i = choices.one(INTS),
             "Ints" => attribute.ints = choices.some(INTS, 8),
@@ -314,11 +293,7 @@ fn constant(choices: &mut Choices<'_>, name: &str, types: &[&str]) -> proto::Ten
     }
     proto::Tensor {
         name: name.to_owned(),
-        dims: value
-            .dims()
-            .iter()
-            .map(|dim| i64::try_from(*dim).unwrap())
-            .collect(),
+        dims: value.dims().iter().map(|dim| i64::try_from(*dim).unwrap()).collect(),
         data_type: i32::try_from(value.dtype().code()).unwrap(),
         ..elements(&value)
     }
@@ -340,10 +315,8 @@ fn elements(tensor: &Tensor) -> proto::Tensor {
         proto.raw_data = Bytes::from_iter(elements.iter().map(|element| u8::from(*element)));
     }
     if let Ok(texts) = tensor.elements::<String>() {
-        proto.string_data = texts
-            .iter()
-            .map(|text| Bytes::copy_from_slice(text.as_bytes()))
-            .collect();
+        proto.string_data =
+            texts.iter().map(|text| Bytes::copy_from_slice(text.as_bytes())).collect();
     }
     proto
 }

@@ -20,11 +20,7 @@ fn assert_rejected(name: &str, kind: ErrorKind, change: impl FnOnce(&mut proto::
 /// An attribute without a value. `type` is an `AttributeType`: 1 is float, 2 int and 4 tensor.
 fn attribute(name: &str, r#type: i32) -> proto::Attribute {
     let name = name.to_owned();
-    proto::Attribute {
-        name,
-        r#type,
-        ..Default::default()
-    }
+    proto::Attribute { name, r#type, ..Default::default() }
 }
 
 #[test]
@@ -122,10 +118,7 @@ fn unsupported_and_malformed_nodes_are_rejected() {
 }
 
 fn constant_node(attribute: Vec<proto::Attribute>) -> proto::Node {
-    proto::Node {
-        attribute,
-        ..node("Constant", &[], &["y"])
-    }
+    proto::Node { attribute, ..node("Constant", &[], &["y"]) }
 }
 
 #[test]
@@ -136,10 +129,7 @@ fn files_need_a_graph_and_a_supported_operator_set() {
     file.opset_import.clear();
     assert_eq!(load_error(&file), BadModel);
     for version in [i64::MIN, 0, 6, 30, i64::MAX] {
-        file.opset_import = vec![proto::OperatorSet {
-            domain: "ai.onnx".into(),
-            version,
-        }];
+        file.opset_import = vec![proto::OperatorSet { domain: "ai.onnx".into(), version }];
         assert_eq!(load_error(&file), UnsupportedOperator, "{version}");
     }
 }
@@ -150,10 +140,7 @@ fn recursive_functions(functions: usize, uses: usize) -> proto::Model {
     let mut graph = graph();
     let call = |to: usize, from: &str, into: &str| {
         let function = node(&format!("f{to}"), &[from], &[into]);
-        proto::Node {
-            domain: "own".into(),
-            ..function
-        }
+        proto::Node { domain: "own".into(), ..function }
     };
     graph.node[1] = call(0, "sum", "y");
     let mut file = model(graph);
@@ -194,15 +181,9 @@ fn inlined_constants_count_towards_the_memory_limit() {
     // 100 more calls of a function with a 4 MiB constant exceed the limit of 64 MiB.
     for at in 0..100 {
         let output = vec![format!("z{at}")];
-        graph.node.push(proto::Node {
-            output,
-            ..first.clone()
-        });
+        graph.node.push(proto::Node { output, ..first.clone() });
     }
-    let limits = Limits {
-        memory: 64 << 20,
-        ..Limits::default()
-    };
+    let limits = Limits { memory: 64 << 20, ..Limits::default() };
     let error = Model::load(file.encode_to_vec(), &limits).unwrap_err();
     assert_eq!(error.kind, LimitExceeded);
 }

@@ -15,19 +15,12 @@ const MEMORY: u64 = 4 << 20;
 
 /// Loads and runs a file on one thread and on three; outputs, errors and budgets must be identical.
 fn run(file: &[u8], inputs: &[Tensor]) {
-    let limits = Limits {
-        memory: MEMORY,
-        ..Limits::default()
-    };
+    let limits = Limits { memory: MEMORY, ..Limits::default() };
     let run_on = |threads| {
         let mut budget = Budget::new(FUEL, MEMORY).on_threads(threads);
         let outputs = Model::load(file.to_vec(), &limits)
             .and_then(|model| model.run(inputs.to_vec(), &mut budget));
-        (
-            format!("{outputs:?}"),
-            budget.fuel_used(),
-            budget.peak_bytes(),
-        )
+        (format!("{outputs:?}"), budget.fuel_used(), budget.peak_bytes())
     };
     let (single_threaded, peak) = measured(|| run_on(1));
     assert!(peak < 16 << 20, "{peak} bytes were allocated");

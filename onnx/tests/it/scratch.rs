@@ -43,10 +43,7 @@ fn list(values: &[i64]) -> Tensor {
 }
 
 fn ml_node(operator: &str) -> proto::Node {
-    proto::Node {
-        domain: "ai.onnx.ml".to_owned(),
-        ..node(operator, &["x"], &["y"])
-    }
+    proto::Node { domain: "ai.onnx.ml".to_owned(), ..node(operator, &["x"], &["y"]) }
 }
 
 /// Adds an attribute to a node; `set` gives it its value.
@@ -55,10 +52,7 @@ fn with_attribute(
     name: &str,
     set: impl FnOnce(&mut proto::Attribute),
 ) -> proto::Node {
-    let mut attribute = proto::Attribute {
-        name: name.to_owned(),
-        ..Default::default()
-    };
+    let mut attribute = proto::Attribute { name: name.to_owned(), ..Default::default() };
     set(&mut attribute);
     node.attribute.push(attribute);
     node
@@ -85,9 +79,7 @@ fn run_counted(
     let operator = node.op_type.clone();
     let values = |names: &[String]| {
         let names = names.iter().filter(|name| !name.is_empty()).cloned();
-        names
-            .map(|name| proto::ValueInfo { name, r#type: None })
-            .collect()
+        names.map(|name| proto::ValueInfo { name, r#type: None }).collect()
     };
     let mut file = model(proto::Graph {
         input: values(&node.input),
@@ -96,19 +88,14 @@ fn run_counted(
         ..Default::default()
     });
     let opsets = [("", opset), ("ai.onnx.ml", 3), ("com.microsoft", 1)];
-    let opsets = opsets.map(|(domain, version)| proto::OperatorSet {
-        domain: domain.to_owned(),
-        version,
-    });
+    let opsets =
+        opsets.map(|(domain, version)| proto::OperatorSet { domain: domain.to_owned(), version });
     file.opset_import = opsets.into();
     let model = Model::load(file.encode_to_vec(), &Limits::default()).unwrap();
     let mut budget = Budget::new(1 << 34, 1 << 30);
     let (outputs, peak) = measured(|| model.run(inputs, &mut budget));
     let (peak, counted) = (peak as u64, budget.peak_bytes());
-    assert!(
-        peak < counted + UNCOUNTED_BYTES_MAX,
-        "{operator}: {peak} bytes, {counted} counted"
-    );
+    assert!(peak < counted + UNCOUNTED_BYTES_MAX, "{operator}: {peak} bytes, {counted} counted");
     outputs
 }
 

@@ -101,10 +101,7 @@ fn weights_are_packed_only_within_the_memory_limit() {
         ..Default::default()
     };
     let file = model(graph).encode_to_vec();
-    let limits = Limits {
-        memory: 32 << 20,
-        ..Limits::default()
-    };
+    let limits = Limits { memory: 32 << 20, ..Limits::default() };
     let (loaded, peak) = measured(|| Model::load(file, &limits));
     assert!(loaded.is_ok() && peak < 32 << 20, "{peak} bytes");
 }

@@ -46,9 +46,7 @@ fn models_give_their_known_outputs() {
         let model = Model::load(model.to_vec(), &Limits::default()).unwrap();
         let mut named_inputs = unpack(&mut inputs).unwrap();
         let mut take_input = |name: &str| {
-            let index = named_inputs
-                .iter()
-                .position(|(input_name, _)| input_name == name);
+            let index = named_inputs.iter().position(|(input_name, _)| input_name == name);
             named_inputs.swap_remove(index.unwrap()).1
         };
         let inputs = model.inputs().iter().map(|input| take_input(&input.name));

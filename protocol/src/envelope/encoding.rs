@@ -31,24 +31,13 @@ impl Preimage {
             |block| [&[1], block.as_bytes().as_slice()].concat(),
         );
         let (height, round, signer) = (vote.height, vote.round, vote.signer);
-        Self {
-            kind,
-            flags: 0,
-            signer,
-            height,
-            round,
-            payload,
-        }
+        Self { kind, flags: 0, signer, height, round, payload }
     }
 
     pub(crate) fn of_proposal(proposal: &Proposal) -> Self {
         let (has_pol, pol) = proposal.pol_round.map_or((0, 0), |round| (1, round.0));
-        let payload = [
-            &[has_pol],
-            pol.to_be_bytes().as_slice(),
-            proposal.block.as_bytes(),
-        ]
-        .concat();
+        let payload =
+            [&[has_pol], pol.to_be_bytes().as_slice(), proposal.block.as_bytes()].concat();
         Self {
             kind: EnvelopeKind::Proposal,
             flags: match proposal.body {
@@ -74,10 +63,7 @@ impl Preimage {
     }
 
     pub(crate) fn of_pair(pair: &RelayedPair) -> Self {
-        let payload = PairPayload {
-            first: pair.first.clone(),
-            second: pair.second.clone(),
-        };
+        let payload = PairPayload { first: pair.first.clone(), second: pair.second.clone() };
         Self {
             kind: EnvelopeKind::Pair,
             flags: 0,
@@ -155,13 +141,7 @@ pub fn seal_tx(
     signature: &Signature,
 ) -> Vec<u8> {
     let payload = tx.to_vec();
-    let preimage = Preimage {
-        kind,
-        flags: 0,
-        signer,
-        height: valid_until,
-        round: Round::ZERO,
-        payload,
-    };
+    let preimage =
+        Preimage { kind, flags: 0, signer, height: valid_until, round: Round::ZERO, payload };
     preimage.seal(signature, &[])
 }

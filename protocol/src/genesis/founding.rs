@@ -94,14 +94,8 @@ pub fn verify_entry(chain_name: &str, entry: &[u8]) -> Result<GenesisValidator, 
         return Err(EntryError::Kind(tx.body.kind().name()));
     };
     let operator = tx.signer.address();
-    let registrant = Registrant {
-        chain,
-        operator,
-        nonce: 0,
-    };
-    registrant
-        .check_possession(&body)
-        .map_err(|_| EntryError::Possession)?;
+    let registrant = Registrant { chain, operator, nonce: 0 };
+    registrant.check_possession(&body).map_err(|_| EntryError::Possession)?;
     Ok(GenesisValidator {
         moniker: body.moniker,
         operator,
@@ -130,10 +124,7 @@ fn write_rules(
 ) -> std::fmt::Result {
     writeln!(out, "# Rules file: a genesis file without validators.\n")?;
     writeln!(out, "chain_name = {chain_name:?}")?;
-    writeln!(
-        out,
-        "# Start time in milliseconds since 1970. The first block must be later."
-    )?;
+    writeln!(out, "# Start time in milliseconds since 1970. The first block must be later.")?;
     writeln!(out, "time_ms = {time}\nfeatures = []\n\n[params]")?;
     for ((name, value), description) in params.entries().into_iter().zip(Params::DESCRIPTIONS) {
         for line in *description {
@@ -141,14 +132,8 @@ fn write_rules(
         }
         writeln!(out, "{name} = {value}")?;
     }
-    writeln!(
-        out,
-        "\n# Optional initial accounts, with balances in upal (1 PAL is 1000000 upal)."
-    )?;
-    writeln!(
-        out,
-        "# [[account]]\n# address = \"pal1...\"\n# balance = 1000000"
-    )
+    writeln!(out, "\n# Optional initial accounts, with balances in upal (1 PAL is 1000000 upal).")?;
+    writeln!(out, "# [[account]]\n# address = \"pal1...\"\n# balance = 1000000")
 }
 
 /// Parses a rules file: a genesis file without validators, which only signed entries can add.
@@ -191,24 +176,14 @@ pub fn build_genesis(
     for founder in &genesis.validators {
         let has_account = |account: &GenesisAccount| account.address == founder.operator;
         if !genesis.accounts.iter().any(has_account) {
-            genesis.accounts.push(GenesisAccount {
-                address: founder.operator,
-                balance,
-            });
+            genesis.accounts.push(GenesisAccount { address: founder.operator, balance });
         }
     }
     let founders = u64::try_from(genesis.validators.len()).unwrap_or(u64::MAX);
     let needed = genesis.params.candidates_min(genesis.params.k);
     if founders < needed {
-        let fitting = genesis
-            .params
-            .with_largest_committee(founders)
-            .map(Box::new);
-        return Err(FoundingError::Committee {
-            founders,
-            needed,
-            fitting,
-        });
+        let fitting = genesis.params.with_largest_committee(founders).map(Box::new);
+        return Err(FoundingError::Committee { founders, needed, fitting });
     }
     // Parsing the text runs the remaining checks and computes the chain id, as on every node.
     Ok(Genesis::parse(genesis.to_toml().as_bytes())?)

@@ -62,10 +62,7 @@ fn rules_template_is_commented_and_accepts_accounts() {
         let above = text.split(line).next().unwrap().lines().last();
         let is_explained = above.is_some_and(|above| above.starts_with("# "));
         let is_self_explanatory = line.starts_with("chain_name") || line.starts_with("features");
-        assert!(
-            is_explained || is_self_explanatory || line.starts_with('#'),
-            "{line}"
-        );
+        assert!(is_explained || is_self_explanatory || line.starts_with('#'), "{line}");
     }
     assert!(!text.contains("[`"), "the template contains a rustdoc link");
     let treasury = text.replace("\n# [[account]]", "\n[[account]]");
@@ -81,12 +78,7 @@ fn too_few_founders_get_a_smaller_committee_suggested() {
     // The number of founders, and the suggested `k` and `eligible_per_seat`.
     for (count, fitting) in [(9, (4, 2)), (7, (3, 2)), (5, (3, 1)), (2, (2, 1))] {
         let result = build_genesis(rules_of(&Params::network()).as_bytes(), founders(count));
-        let Err(FoundingError::Committee {
-            fitting: Some(params),
-            needed: 10,
-            ..
-        }) = result
-        else {
+        let Err(FoundingError::Committee { fitting: Some(params), needed: 10, .. }) = result else {
             panic!("{count} founders: {result:?}");
         };
         assert_eq!((params.k, params.eligible_per_seat), fitting);
@@ -94,10 +86,7 @@ fn too_few_founders_get_a_smaller_committee_suggested() {
         assert!(build_genesis(rules.as_bytes(), founders(count)).is_ok());
     }
     let alone = build_genesis(rules_of(&Params::network()).as_bytes(), founders(1));
-    assert!(matches!(
-        alone,
-        Err(FoundingError::Committee { fitting: None, .. })
-    ));
+    assert!(matches!(alone, Err(FoundingError::Committee { fitting: None, .. })));
 }
 
 #[test]
@@ -105,34 +94,18 @@ fn entries_are_refused_for_each_reason() {
     let mut changed = entry_of(1);
     changed[60] ^= 1;
     assert!(verify_entry(CHAIN_NAME, &changed).is_err());
-    assert!(matches!(
-        verify_entry("aurora-2", &entry_of(1)),
-        Err(EntryError::Signature(_))
-    ));
-    assert!(matches!(
-        verify_entry(CHAIN_NAME, &[1; 20]),
-        Err(EntryError::Malformed(_))
-    ));
+    assert!(matches!(verify_entry("aurora-2", &entry_of(1)), Err(EntryError::Signature(_))));
+    assert!(matches!(verify_entry(CHAIN_NAME, &[1; 20]), Err(EntryError::Malformed(_))));
     // The entry is signed for this chain, but its proofs of possession are for another chain.
     let other_chain = registration("aurora-2", 1, &secret(51));
     let replayed = sign_entry(CHAIN_NAME, other_chain, &secret(1));
-    assert_eq!(
-        verify_entry(CHAIN_NAME, &replayed.to_bytes()),
-        Err(EntryError::Possession)
-    );
-    let mut unbond = sign_entry(
-        CHAIN_NAME,
-        registration(CHAIN_NAME, 1, &secret(51)),
-        &secret(1),
-    )
-    .message;
+    assert_eq!(verify_entry(CHAIN_NAME, &replayed.to_bytes()), Err(EntryError::Possession));
+    let mut unbond =
+        sign_entry(CHAIN_NAME, registration(CHAIN_NAME, 1, &secret(51)), &secret(1)).message;
     unbond.body = TxBody::Unbond(crate::tx::Unbond { amount: Amount(1) });
     let chain = ChainId::of_genesis(CHAIN_NAME.as_bytes());
     let unbond = Signed::sign(unbond, &secret(1), &chain);
-    assert_eq!(
-        verify_entry(CHAIN_NAME, &unbond.to_bytes()),
-        Err(EntryError::Kind("unbond"))
-    );
+    assert_eq!(verify_entry(CHAIN_NAME, &unbond.to_bytes()), Err(EntryError::Kind("unbond")));
 }
 
 /// Otherwise the author of the rules could add a validator that has signed no entry.
@@ -142,10 +115,7 @@ fn rules_with_validators_are_refused() {
     let genesis = build_genesis(rules.as_bytes(), founders(10)).unwrap();
     assert!(matches!(
         read_rules(genesis.to_toml().as_bytes()),
-        Err(GenesisError::Value {
-            key: "validator",
-            ..
-        })
+        Err(GenesisError::Value { key: "validator", .. })
     ));
 }
 

@@ -81,11 +81,7 @@ pub(super) fn verify(
     digest: &Digest,
     signature: &Signature,
 ) -> Result<(), BadSignature> {
-    if sign(key, digest) == *signature {
-        Ok(())
-    } else {
-        Err(BadSignature)
-    }
+    if sign(key, digest) == *signature { Ok(()) } else { Err(BadSignature) }
 }
 
 #[cfg(test)]
@@ -99,10 +95,7 @@ mod tests {
         let (key, digest) = (secret.public(), sha256(b"message"));
         assert_eq!(PublicKey::from_bytes(*key.as_bytes()), Ok(key));
         assert_eq!(key.verify(&digest, &secret.sign(&digest)), Ok(()));
-        assert!(
-            key.verify(&sha256(b"other"), &secret.sign(&digest))
-                .is_err()
-        );
+        assert!(key.verify(&sha256(b"other"), &secret.sign(&digest)).is_err());
         assert_ne!(SecretKey::simulated(&scope, 2).public(), key);
         drop(scope);
         assert!(PublicKey::from_bytes(*key.as_bytes()).is_err());

@@ -23,10 +23,7 @@ impl ManifestRef {
     /// Reference to the manifest with this hash, for a file of this length.
     #[must_use]
     pub const fn new(file_bytes: u64, manifest: Digest) -> Self {
-        Self {
-            file_bytes,
-            manifest,
-        }
+        Self { file_bytes, manifest }
     }
 
     fn root(&self, tag: Tag) -> Digest {

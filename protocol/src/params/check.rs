@@ -39,11 +39,7 @@ impl Params {
                 return Err(ParamsError::Zero(name));
             }
         }
-        match self
-            .relations()
-            .into_iter()
-            .find(|(_, left, right)| left < right)
-        {
+        match self.relations().into_iter().find(|(_, left, right)| left < right) {
             Some((rule, left, right)) => Err(ParamsError::Relation { rule, left, right }),
             None => Ok(()),
         }
@@ -67,36 +63,12 @@ impl Params {
     const fn timer_relations(&self) -> [Relation; 9] {
         let longest = self.timeout_max_ms.0;
         [
-            (
-                "10 minutes >= timeout_max_ms",
-                TIMEOUT_MS_MAX,
-                self.timeout_max_ms.0,
-            ),
-            (
-                "timeout_max_ms >= propose_timeout_ms",
-                longest,
-                self.propose_timeout_ms.0,
-            ),
-            (
-                "timeout_max_ms >= propose_timeout_step_ms",
-                longest,
-                self.propose_timeout_step_ms.0,
-            ),
-            (
-                "timeout_max_ms >= vote_timeout_ms",
-                longest,
-                self.vote_timeout_ms.0,
-            ),
-            (
-                "timeout_max_ms >= vote_timeout_step_ms",
-                longest,
-                self.vote_timeout_step_ms.0,
-            ),
-            (
-                "timeout_max_ms >= rebroadcast_timeout_ms",
-                longest,
-                self.rebroadcast_timeout_ms.0,
-            ),
+            ("10 minutes >= timeout_max_ms", TIMEOUT_MS_MAX, self.timeout_max_ms.0),
+            ("timeout_max_ms >= propose_timeout_ms", longest, self.propose_timeout_ms.0),
+            ("timeout_max_ms >= propose_timeout_step_ms", longest, self.propose_timeout_step_ms.0),
+            ("timeout_max_ms >= vote_timeout_ms", longest, self.vote_timeout_ms.0),
+            ("timeout_max_ms >= vote_timeout_step_ms", longest, self.vote_timeout_step_ms.0),
+            ("timeout_max_ms >= rebroadcast_timeout_ms", longest, self.rebroadcast_timeout_ms.0),
             (
                 "idle_block_interval_ms >= block_interval_ms",
                 self.idle_block_interval_ms.0,
@@ -107,11 +79,7 @@ impl Params {
                 BLOCK_TIME_STEP_MS_MAX,
                 self.idle_block_interval_ms.0,
             ),
-            (
-                "10 years >= unbonding_ms",
-                PARAM_MS_MAX,
-                self.unbonding_ms.0,
-            ),
+            ("10 years >= unbonding_ms", PARAM_MS_MAX, self.unbonding_ms.0),
         ]
     }
 
@@ -122,32 +90,12 @@ impl Params {
         let eligible = self.candidates_min(self.k);
         let thirds = self.eligible_stake_thirds;
         [
-            (
-                "supported validators >= validators_max",
-                validators,
-                self.validators_max,
-            ),
-            (
-                "supported seats of a committee >= k",
-                COMMITTEE_SIZE_MAX.into(),
-                k,
-            ),
-            (
-                "validators_max >= eligible_per_seat * k",
-                self.validators_max,
-                eligible,
-            ),
+            ("supported validators >= validators_max", validators, self.validators_max),
+            ("supported seats of a committee >= k", COMMITTEE_SIZE_MAX.into(), k),
+            ("validators_max >= eligible_per_seat * k", self.validators_max, eligible),
             ("2 >= eligible_stake_thirds", 2, thirds),
-            (
-                "seats_max >= a committee seat and an escalation seat",
-                self.seats_max,
-                2,
-            ),
-            (
-                "supported seats of a validator >= seats_max",
-                SEATS_HELD_MAX,
-                self.seats_max,
-            ),
+            ("seats_max >= a committee seat and an escalation seat", self.seats_max, 2),
+            ("supported seats of a validator >= seats_max", SEATS_HELD_MAX, self.seats_max),
             // The ledger accepts only jobs that expire more than draw_delay_blocks after their submission.
             (
                 "maximum expiry of a job >= draw_delay_blocks",
@@ -163,9 +111,8 @@ impl Params {
         let fuel_max = self.job_fuel_max.0;
         let interval = self.block_interval_ms.0;
         // The minimum slack is needed to include a transaction, so the run cannot use it.
-        let run_blocks = self
-            .commit_window_blocks(self.job_fuel_max)
-            .saturating_sub(SLACK_BLOCKS_MIN);
+        let run_blocks =
+            self.commit_window_blocks(self.job_fuel_max).saturating_sub(SLACK_BLOCKS_MIN);
         // A reveal must be sent one block before the window closes, so the last block is not
         // counted.
         let reveal_ms = reveal.saturating_sub(1).saturating_mul(interval);
@@ -181,16 +128,8 @@ impl Params {
                 slack,
                 SLACK_BLOCKS_MIN,
             ),
-            (
-                "reveal_blocks >= blocks to include a reveal",
-                reveal,
-                REVEAL_BLOCKS_MIN,
-            ),
-            (
-                "supported fuel of a block >= fuel_per_block",
-                BLOCK_FUEL_MAX,
-                self.fuel_per_block.0,
-            ),
+            ("reveal_blocks >= blocks to include a reveal", reveal, REVEAL_BLOCKS_MIN),
+            ("supported fuel of a block >= fuel_per_block", BLOCK_FUEL_MAX, self.fuel_per_block.0),
             (
                 "commit window of the largest job in ms >= its run time",
                 run_blocks.saturating_mul(interval),
@@ -206,11 +145,7 @@ impl Params {
                 reveal.saturating_sub(1).saturating_mul(reveals_per_block),
                 seats,
             ),
-            (
-                "cohort_freeze_blocks >= blocks of the longest job",
-                freeze,
-                longest,
-            ),
+            ("cohort_freeze_blocks >= blocks of the longest job", freeze, longest),
         ]
     }
 
@@ -222,11 +157,7 @@ impl Params {
                 BLOCK_FETCH_MAX,
                 self.fetched_per_block,
             ),
-            (
-                "supported fuel of a job >= job_fuel_max",
-                JOB_FUEL_MAX,
-                self.job_fuel_max.0,
-            ),
+            ("supported fuel of a job >= job_fuel_max", JOB_FUEL_MAX, self.job_fuel_max.0),
             (
                 "supported length of a model >= model_bytes_max",
                 MODEL_BYTES_MAX,
@@ -254,10 +185,8 @@ impl Params {
     /// wrong results add up, and that it is hard to bias the randomness beacon with a new key.
     fn stake_relations(&self) -> [Relation; 6] {
         let (age, interval) = (self.evidence_age_blocks, self.idle_block_interval_ms.0);
-        let (age_ms, report_ms) = (
-            self.evidence_age_ms.0,
-            EVIDENCE_BLOCKS_MIN.saturating_mul(interval),
-        );
+        let (age_ms, report_ms) =
+            (self.evidence_age_ms.0, EVIDENCE_BLOCKS_MIN.saturating_mul(interval));
         let slashable = age.saturating_add(self.longest_job_blocks());
         // A validator that unbonds still votes until the next validator set is in force.
         let slashable_ms = age_ms.saturating_add(SET_DELAY_BLOCKS.saturating_mul(interval));
@@ -265,16 +194,8 @@ impl Params {
         // two jail terms, of which the second is twice as long.
         let two_jail_terms = self.jail_wrong_blocks.saturating_mul(3);
         [
-            (
-                "evidence_age_blocks >= blocks to report an offence",
-                age,
-                EVIDENCE_BLOCKS_MIN,
-            ),
-            (
-                "evidence_age_ms >= time to report an offence",
-                age_ms,
-                report_ms,
-            ),
+            ("evidence_age_blocks >= blocks to report an offence", age, EVIDENCE_BLOCKS_MIN),
+            ("evidence_age_ms >= time to report an offence", age_ms, report_ms),
             (
                 "unbonding_blocks >= evidence_age_blocks + blocks of the longest job",
                 self.unbonding_blocks,
@@ -306,30 +227,12 @@ impl Params {
     /// here are bounded by a listed one through other relations.
     fn period_relations(&self) -> [Relation; 6] {
         [
-            (
-                "supported blocks >= activation_blocks",
-                self.activation_blocks,
-            ),
-            (
-                "supported blocks >= unbonding_blocks",
-                self.unbonding_blocks,
-            ),
-            (
-                "supported blocks >= jail_absence_blocks",
-                self.jail_absence_blocks,
-            ),
-            (
-                "supported blocks >= jail_doubling_blocks",
-                self.jail_doubling_blocks,
-            ),
-            (
-                "supported blocks >= job_record_blocks",
-                self.job_record_blocks,
-            ),
-            (
-                "supported blocks >= cohort_freeze_blocks",
-                self.cohort_freeze_blocks,
-            ),
+            ("supported blocks >= activation_blocks", self.activation_blocks),
+            ("supported blocks >= unbonding_blocks", self.unbonding_blocks),
+            ("supported blocks >= jail_absence_blocks", self.jail_absence_blocks),
+            ("supported blocks >= jail_doubling_blocks", self.jail_doubling_blocks),
+            ("supported blocks >= job_record_blocks", self.job_record_blocks),
+            ("supported blocks >= cohort_freeze_blocks", self.cohort_freeze_blocks),
         ]
         .map(|(rule, blocks)| (rule, PARAM_BLOCKS_MAX, blocks))
     }
@@ -338,11 +241,7 @@ impl Params {
     fn price_relations(&self) -> [Relation; 4] {
         let fuel_max = self.job_fuel_max;
         [
-            (
-                "maximum supply >= self_bond_min",
-                SUPPLY_MAX,
-                self.self_bond_min.0,
-            ),
+            ("maximum supply >= self_bond_min", SUPPLY_MAX, self.self_bond_min.0),
             // `bond_change_min` is a hundredth of `self_bond_min` and must not be zero.
             ("self_bond_min >= 100", self.self_bond_min.0, 100),
             // Seats lock at most half of a validator's bond.
@@ -370,11 +269,8 @@ fn session_txs_within(ms: u64) -> u64 {
 }
 
 /// Parameters that may be zero, which disables the requirement or charge that they set.
-const MAY_BE_ZERO: [&str; 3] = [
-    "eligible_stake_thirds",
-    "fuel_price_per_million",
-    "seat_bond_multiple",
-];
+const MAY_BE_ZERO: [&str; 3] =
+    ["eligible_stake_thirds", "fuel_price_per_million", "seat_bond_multiple"];
 
 #[cfg(test)]
 #[path = "check_tests.rs"]

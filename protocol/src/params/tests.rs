@@ -33,30 +33,18 @@ fn entries_round_trip_and_errors_name_the_parameter() {
     assert_eq!(Params::from_entries(network.entries()), Ok(network.clone()));
     let mut fewer = network.entries();
     fewer.remove(0);
-    assert_eq!(
-        Params::from_entries(fewer),
-        Err(ParamsError::Missing("block_interval_ms"))
-    );
+    assert_eq!(Params::from_entries(fewer), Err(ParamsError::Missing("block_interval_ms")));
     // The idle interval is optional and defaults to the block interval.
     let mut without_idle = network.entries();
     without_idle.retain(|(name, _)| *name != "idle_block_interval_ms");
     let without_idle = Params::from_entries(without_idle).unwrap();
-    assert_eq!(
-        without_idle.idle_block_interval_ms,
-        without_idle.block_interval_ms
-    );
+    assert_eq!(without_idle.idle_block_interval_ms, without_idle.block_interval_ms);
     let mut more = network.entries();
     more.push(("hold_blocks", 1));
-    assert_eq!(
-        Params::from_entries(more),
-        Err(ParamsError::Unknown("hold_blocks".to_owned()))
-    );
+    assert_eq!(Params::from_entries(more), Err(ParamsError::Unknown("hold_blocks".to_owned())));
     let mut out_of_range = network.entries();
     out_of_range.push(("k", 1 << 20));
-    assert!(matches!(
-        Params::from_entries(out_of_range),
-        Err(ParamsError::Value { .. })
-    ));
+    assert!(matches!(Params::from_entries(out_of_range), Err(ParamsError::Value { .. })));
 }
 
 #[test]

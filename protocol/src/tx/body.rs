@@ -133,9 +133,7 @@ impl TxBody {
                     _ => 2,
                 })
             }
-            Self::SubmitJob(SubmitJob {
-                sponsor: Some(_), ..
-            }) => 2,
+            Self::SubmitJob(SubmitJob { sponsor: Some(_), .. }) => 2,
             _ => 1,
         }
     }
@@ -355,8 +353,5 @@ pub struct SubmitEvidence {
 /// The digest that each key of a [`Heartbeat`] signs.
 #[must_use]
 fn heartbeat_digest(chain: &ChainId, validator: &ValidatorId, block: &BlockId) -> Digest {
-    tagged_hash(
-        Tag::Heartbeat,
-        &[chain.as_ref(), validator.as_ref(), block.as_ref()],
-    )
+    tagged_hash(Tag::Heartbeat, &[chain.as_ref(), validator.as_ref(), block.as_ref()])
 }

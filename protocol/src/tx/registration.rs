@@ -34,12 +34,7 @@ pub struct HostKeys<'a> {
 impl Registrant {
     fn digest(&self, key: &dyn AsRef<[u8]>) -> Digest {
         let nonce = self.nonce.to_be_bytes();
-        let parts = [
-            self.chain.as_ref(),
-            self.operator.as_ref(),
-            &nonce,
-            key.as_ref(),
-        ];
+        let parts = [self.chain.as_ref(), self.operator.as_ref(), &nonce, key.as_ref()];
         tagged_hash(Tag::Possession, &parts)
     }
 
@@ -71,20 +66,14 @@ impl Registrant {
     #[must_use]
     pub fn prove(&self, key: &SecretKey) -> NewKey {
         let public = key.public();
-        NewKey {
-            key: public,
-            proof: key.sign(&self.digest(&public)),
-        }
+        NewKey { key: public, proof: key.sign(&self.digest(&public)) }
     }
 
     /// The public key of a VRF key, with its proof of possession.
     #[must_use]
     pub fn prove_vrf(&self, key: &VrfSecretKey) -> NewVrfKey {
         let public = key.public();
-        NewVrfKey {
-            key: public,
-            proof: key.prove(self.digest(&public).as_ref()),
-        }
+        NewVrfKey { key: public, proof: key.prove(self.digest(&public).as_ref()) }
     }
 
     /// Verifies the proof of possession of a consensus or session key.
@@ -109,15 +98,11 @@ impl Registrant {
     /// # Errors
     /// [`BadSignature`] if one of them is invalid.
     pub fn check_possession(&self, body: &RegisterValidator) -> Result<(), BadSignature> {
-        for (key, proof) in [
-            (body.consensus_pk, body.consensus_proof),
-            (body.session_pk, body.session_proof),
-        ] {
+        for (key, proof) in
+            [(body.consensus_pk, body.consensus_proof), (body.session_pk, body.session_proof)]
+        {
             self.check_key(&NewKey { key, proof })?;
         }
-        self.check_vrf_key(&NewVrfKey {
-            key: body.vrf_pk,
-            proof: body.vrf_proof,
-        })
+        self.check_vrf_key(&NewVrfKey { key: body.vrf_pk, proof: body.vrf_proof })
     }
 }

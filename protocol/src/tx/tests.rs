@@ -19,17 +19,11 @@ fn chain() -> ChainId {
 }
 
 fn tx(body: TxBody) -> Tx {
-    Tx {
-        fee: Amount(9),
-        ..Tx::of_account(key().public(), 7, Height(11), body)
-    }
+    Tx { fee: Amount(9), ..Tx::of_account(key().public(), 7, Height(11), body) }
 }
 
 fn transfer() -> Tx {
-    tx(TxBody::Transfer(Transfer {
-        to: Address([5; 20]),
-        amount: Amount(3),
-    }))
+    tx(TxBody::Transfer(Transfer { to: Address([5; 20]), amount: Amount(3) }))
 }
 
 /// One body of each kind, in the order of `TxKind::ALL`.
@@ -43,11 +37,7 @@ fn every_body() -> Vec<TxBody> {
         vrf: VrfProof([4; 80]),
     };
     let vrf = VrfSecretKey::from_bytes(&[1; 32]);
-    let seat = SeatRef {
-        job: JobId(sha256(b"job")),
-        attempt: 0,
-        seat: 2,
-    };
+    let seat = SeatRef { job: JobId(sha256(b"job")), attempt: 0, seat: 2 };
     let spec = JobSpec {
         model: ManifestRef::new(1, sha256(b"model")),
         engine: 1,
@@ -60,10 +50,7 @@ fn every_body() -> Vec<TxBody> {
         expiry: Height(50),
     };
     vec![
-        TxBody::Transfer(Transfer {
-            to: Address([5; 20]),
-            amount: Amount(3),
-        }),
+        TxBody::Transfer(Transfer { to: Address([5; 20]), amount: Amount(3) }),
         TxBody::RegisterValidator(RegisterValidator {
             moniker: "alice".to_owned(),
             consensus_pk: pk,
@@ -78,15 +65,9 @@ fn every_body() -> Vec<TxBody> {
         TxBody::Bond(Bond { amount: Amount(1) }),
         TxBody::Unbond(Unbond { amount: Amount(1) }),
         TxBody::Unjail(heartbeat),
-        TxBody::SubmitJob(SubmitJob {
-            spec,
-            sponsor: Some(Sponsor { key: pk, signature }),
-        }),
+        TxBody::SubmitJob(SubmitJob { spec, sponsor: Some(Sponsor { key: pk, signature }) }),
         TxBody::CancelJob(CancelJob { job: seat.job }),
-        TxBody::CommitResult(CommitResult {
-            seat,
-            commit: sha256(b"commit"),
-        }),
+        TxBody::CommitResult(CommitResult { seat, commit: sha256(b"commit") }),
         TxBody::RevealResult(RevealResult {
             seat,
             salt: sha256(b"salt"),
@@ -94,15 +75,9 @@ fn every_body() -> Vec<TxBody> {
             result_root: sha256(b"result"),
             work_digest: Digest::ZERO,
             fuel: Fuel(1),
-            output: RevealedOutput::Blob {
-                sha256: sha256(b"blob"),
-                size: 9,
-            },
+            output: RevealedOutput::Blob { sha256: sha256(b"blob"), size: 9 },
         }),
-        TxBody::Decline(Decline {
-            seat,
-            reason: DeclineReason::OutOfMemory,
-        }),
+        TxBody::Decline(Decline { seat, reason: DeclineReason::OutOfMemory }),
         TxBody::InputUnavailable(InputUnavailable { seat }),
         TxBody::SubmitEvidence(SubmitEvidence {
             kind: EvidenceKind::DoubleVote,
@@ -112,10 +87,7 @@ fn every_body() -> Vec<TxBody> {
         TxBody::Activate(heartbeat),
         TxBody::RotateKey(RotateKey {
             serial: 1,
-            consensus: Some(NewKey {
-                key: pk,
-                proof: signature,
-            }),
+            consensus: Some(NewKey { key: pk, proof: signature }),
             session: None,
             vrf: None,
         }),
@@ -137,10 +109,7 @@ fn encoding_matches_the_documented_layout() {
     expected.extend_from_slice(&3_u64.to_be_bytes());
     assert_eq!(encode(&transfer()), expected);
 
-    let anchored = Tx {
-        anchor: Some(sha256(b"checkpoint")),
-        ..transfer()
-    };
+    let anchored = Tx { anchor: Some(sha256(b"checkpoint")), ..transfer() };
     let bytes = encode(&anchored);
     // Byte 59 is the anchor flag, and the anchor follows it.
     assert_eq!(bytes[59], 1);
@@ -153,12 +122,7 @@ fn each_body_starts_with_the_code_of_its_kind() {
     assert_eq!(bodies.len(), TxKind::ALL.len());
     for (body, kind) in bodies.iter().zip(TxKind::ALL) {
         assert_eq!(body.kind(), kind);
-        assert_eq!(
-            encode(body)[..4],
-            kind.code().to_be_bytes(),
-            "{}",
-            kind.name()
-        );
+        assert_eq!(encode(body)[..4], kind.code().to_be_bytes(), "{}", kind.name());
         assert_eq!(body.seat().is_some(), kind.is_seat_tx());
     }
 }
@@ -177,25 +141,16 @@ fn every_kind_round_trips_and_verifies_only_on_its_chain() {
         let verified = signed.clone().verify(&chain()).unwrap();
         assert_eq!(verified.tx_id(&chain()), signed.tx_id(&chain()));
         let other_chain = ChainId::of_genesis(b"other");
-        assert!(
-            signed.verify(&other_chain).is_err(),
-            "replayed on another chain"
-        );
+        assert!(signed.verify(&other_chain).is_err(), "replayed on another chain");
     }
 }
 
 #[test]
 fn ids_ignore_signatures() {
     let signed = Signed::sign(transfer(), &key(), &chain());
-    let other = Signed {
-        message: transfer(),
-        signature: Signature([9; 64]),
-    };
+    let other = Signed { message: transfer(), signature: Signature([9; 64]) };
     assert_eq!(signed.tx_id(&chain()), other.tx_id(&chain()));
-    assert_eq!(
-        signed.tx_id(&chain()).0,
-        digest_of_bytes(&encode(&transfer()), &chain())
-    );
+    assert_eq!(signed.tx_id(&chain()).0, digest_of_bytes(&encode(&transfer()), &chain()));
 }
 
 #[test]
@@ -207,31 +162,13 @@ fn decode_errors_name_the_cause() {
         Signed::from_bytes(&changed).unwrap_err()
     };
     assert_eq!(error_with_byte(0, 2), TxDecodeError::Version { found: 2 });
-    assert!(
-        matches!(error_with_byte(1, 2), TxDecodeError::Codec(_)),
-        "unknown key kind"
-    );
-    assert!(
-        matches!(error_with_byte(2, 9), TxDecodeError::Codec(_)),
-        "signer off the curve"
-    );
-    assert!(
-        matches!(error_with_byte(59, 2), TxDecodeError::Codec(_)),
-        "anchor flag"
-    );
-    assert!(
-        matches!(error_with_byte(63, 14), TxDecodeError::Codec(_)),
-        "unknown kind"
-    );
-    assert_eq!(
-        Signed::from_bytes(&[1; 63]),
-        Err(TxDecodeError::TooShort(63))
-    );
+    assert!(matches!(error_with_byte(1, 2), TxDecodeError::Codec(_)), "unknown key kind");
+    assert!(matches!(error_with_byte(2, 9), TxDecodeError::Codec(_)), "signer off the curve");
+    assert!(matches!(error_with_byte(59, 2), TxDecodeError::Codec(_)), "anchor flag");
+    assert!(matches!(error_with_byte(63, 14), TxDecodeError::Codec(_)), "unknown kind");
+    assert_eq!(Signed::from_bytes(&[1; 63]), Err(TxDecodeError::TooShort(63)));
     let long = vec![1; SIGNED_TX_BYTES_MAX + 1];
-    assert_eq!(
-        Signed::from_bytes(&long),
-        Err(TxDecodeError::TooLong { len: long.len() })
-    );
+    assert_eq!(Signed::from_bytes(&long), Err(TxDecodeError::TooLong { len: long.len() }));
 }
 
 #[test]
@@ -240,14 +177,8 @@ fn fees_count_bytes_and_signatures() {
     assert_eq!(signed.byte_len(), 156);
     // The base fee, 2 for each byte, and 500 for one signature check.
     assert_eq!(signed.fee_min(), Amount(100 + 2 * 156 + 500));
-    let session = Tx {
-        key_kind: KeyKind::Session,
-        ..transfer()
-    };
-    assert_eq!(
-        Signed::sign(session, &key(), &chain()).fee_min(),
-        Amount::ZERO
-    );
+    let session = Tx { key_kind: KeyKind::Session, ..transfer() };
+    assert_eq!(Signed::sign(session, &key(), &chain()).fee_min(), Amount::ZERO);
     let counts: Vec<_> = every_body().iter().map(TxBody::signature_checks).collect();
     assert_eq!(counts, [1, 6, 1, 1, 3, 2, 1, 1, 1, 1, 1, 3, 3, 2]);
 }
@@ -257,10 +188,7 @@ fn fees_count_bytes_and_signatures() {
 fn transfer_id_and_bodies_match_golden_hashes() {
     let signed = Signed::sign(transfer(), &key(), &chain());
     assert_eq!(signed.tx_id(&chain()).to_string(), GOLDEN_TRANSFER_ID);
-    let found: Vec<_> = every_body()
-        .iter()
-        .map(|body| sha256(&encode(body)).to_string())
-        .collect();
+    let found: Vec<_> = every_body().iter().map(|body| sha256(&encode(body)).to_string()).collect();
     assert_eq!(found, GOLDEN_BODIES);
 }
 

@@ -19,10 +19,7 @@ impl VrfSecretKey {
     pub fn simulated(_: &SimulatedKeyScope, number: u64) -> Self {
         let mut bytes = [0; 32];
         let content = TAG.into_iter().chain(number.to_be_bytes());
-        bytes
-            .iter_mut()
-            .zip(content)
-            .for_each(|(to, from)| *to = from);
+        bytes.iter_mut().zip(content).for_each(|(to, from)| *to = from);
         Self(Secret::Simulated(VrfPublicKey(bytes)))
     }
 }
@@ -51,12 +48,7 @@ pub(super) fn verify(
     if prove(key, alpha) != *proof {
         return Err(BadVrfProof);
     }
-    proof
-        .0
-        .first_chunk()
-        .copied()
-        .map(VrfOutput)
-        .ok_or(BadVrfProof)
+    proof.0.first_chunk().copied().map(VrfOutput).ok_or(BadVrfProof)
 }
 
 #[cfg(test)]
@@ -71,10 +63,7 @@ mod tests {
         assert_eq!(VrfPublicKey::from_bytes(*key.as_bytes()), Ok(key));
         let output = key.verify(b"alpha", &proof).unwrap();
         assert_ne!(Ok(output), key.verify(b"beta", &one.prove(b"beta")));
-        assert_ne!(
-            Ok(output),
-            two.public().verify(b"alpha", &two.prove(b"alpha"))
-        );
+        assert_ne!(Ok(output), two.public().verify(b"alpha", &two.prove(b"alpha")));
         assert!(two.public().verify(b"alpha", &proof).is_err());
         assert!(key.verify(b"beta", &proof).is_err());
         let real = VrfSecretKey::from_bytes(&[1; 32]).public();

@@ -20,11 +20,7 @@ fn relu() -> Graph {
 
 /// Runs a file with the manifest of a single Relu.
 fn run_file(file: &[u8]) -> RunnerReport {
-    run_as(
-        &manifest_of(&relu().file()),
-        file,
-        array(&[4], &[1.0, -1.0, f32::NAN, 0.0]),
-    )
+    run_as(&manifest_of(&relu().file()), file, array(&[4], &[1.0, -1.0, f32::NAN, 0.0]))
 }
 
 fn assert_refused(name: &str, graph: &Graph, expected: RefusalReason) {
@@ -64,10 +60,7 @@ fn undefined_duplicate_and_cyclic_names_are_refused() {
     let mut shadowed = relu();
     shadowed.weights = vec![floats("x", &[1], &[1.0])];
     assert_refused("an initializer hides the input", &shadowed, ShapeMismatch);
-    let cycle = vec![
-        node("Add", &["x", "y"], &["a"]),
-        node("Relu", &["a"], &["y"]),
-    ];
+    let cycle = vec![node("Add", &["x", "y"], &["a"]), node("Relu", &["a"], &["y"])];
     assert_refused("a cycle", &x_to_y_graph(cycle, vec![]), BadModel);
 }
 
@@ -94,17 +87,9 @@ fn unknown_operators_and_attributes_are_refused() {
         assert_refused(operator, &graph, UnsupportedOp);
     }
     let leaky = int_attribute(node("Relu", &["x"], &["y"]), "alpha", 1);
-    assert_refused(
-        "an attribute",
-        &x_to_y_graph(vec![leaky], vec![]),
-        UnsupportedOp,
-    );
+    assert_refused("an attribute", &x_to_y_graph(vec![leaky], vec![]), UnsupportedOp);
     let with_subgraph = graph_attribute(node("Relu", &["x"], &["y"]), "body", &relu().bytes());
-    assert_refused(
-        "a graph",
-        &x_to_y_graph(vec![with_subgraph], vec![]),
-        UnsupportedOp,
-    );
+    assert_refused("a graph", &x_to_y_graph(vec![with_subgraph], vec![]), UnsupportedOp);
 }
 
 #[test]
@@ -120,9 +105,7 @@ fn unsupported_types_and_malformed_weights_are_refused() {
     assert_refused("input differs from the manifest", &graph, ShapeMismatch);
     // Fields 14 and 13 of `TensorProto` are `data_location` (1 is external) and `external_data`.
     let location = Bytes::default().text(1, "location").text(2, "/etc/passwd");
-    let external = tensor("w", FLOAT, &[1], &[])
-        .int(14, 1)
-        .bytes(13, &location.0);
+    let external = tensor("w", FLOAT, &[1], &[]).int(14, 1).bytes(13, &location.0);
     assert_refused("external data", &add(external), UnsupportedType);
     let short = tensor("w", FLOAT, &[2], &[0; 4]);
     assert_refused("short weights", &add(short), BadModel);
@@ -157,10 +140,7 @@ fn eight_gigabyte_tensors_exceed_the_memory_limit() {
     let scalar = |name, value: i64| tensor(name, INT64, &[], &value.to_le_bytes());
     let bounds = vec![scalar("a", 0), scalar("b", 1 << 30), scalar("d", 1)];
     for (nodes, weights) in [
-        (
-            vec![node("Expand", &["x", "s"], &["y"])],
-            vec![ints("s", &[500_000_000, 4])],
-        ),
+        (vec![node("Expand", &["x", "s"], &["y"])], vec![ints("s", &[500_000_000, 4])]),
         (vec![node("ConstantOfShape", &["s"], &["y"])], vec![shape()]),
         (vec![node("Range", &["a", "b", "d"], &["y"])], bounds),
     ] {
@@ -181,14 +161,8 @@ fn remarks_name_the_node() {
     };
     // Field 3 of `NodeProto` is `name`.
     let unknown = node("NoSuchOperator", &["x"], &["y"]).text(3, "here");
-    assert_remark(
-        &x_to_y_graph(vec![unknown], vec![]),
-        "NoSuchOperator \"here\": ",
-    );
+    assert_remark(&x_to_y_graph(vec![unknown], vec![]), "NoSuchOperator \"here\": ");
     let double = tensor("w", DOUBLE, &[1], &[0; 8]);
     let add = node("Add", &["x", "w"], &["y"]).text(3, "there");
-    assert_remark(
-        &x_to_y_graph(vec![add], vec![double]),
-        "Add \"there\": does not take",
-    );
+    assert_remark(&x_to_y_graph(vec![add], vec![double]), "Add \"there\": does not take");
 }

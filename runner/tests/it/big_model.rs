@@ -6,23 +6,15 @@ use crate::support::{as_floats, floats, outputs, run};
 /// The peak resident memory of this process.
 fn peak_bytes() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").expect("a Linux host");
-    let line = status
-        .lines()
-        .find(|line| line.starts_with("VmHWM:"))
-        .expect("a peak");
-    line.split_whitespace()
-        .nth(1)
-        .and_then(|kib| kib.parse::<u64>().ok())
-        .expect("KiB")
-        * 1_024
+    let line = status.lines().find(|line| line.starts_with("VmHWM:")).expect("a peak");
+    line.split_whitespace().nth(1).and_then(|kib| kib.parse::<u64>().ok()).expect("KiB") * 1_024
 }
 
 #[test]
 fn large_weights_run_within_the_memory_of_a_job() {
     let side = 4_096_i64;
-    let raw: Vec<u8> = std::iter::repeat_n(0.5_f32.to_le_bytes(), 4_096 * 4_096)
-        .flatten()
-        .collect();
+    let raw: Vec<u8> =
+        std::iter::repeat_n(0.5_f32.to_le_bytes(), 4_096 * 4_096).flatten().collect();
     let graph = Graph {
         nodes: vec![node("MatMul", &["x", "w"], &["y"])],
         weights: vec![tensor("w", FLOAT, &[side, side], &raw)],

@@ -11,31 +11,19 @@ const LABELS: &str = include_str!("../../../examples/digits/samples/labels.txt")
 /// The sample images with their correct labels.
 fn samples() -> Vec<(Array, i64)> {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/digits/samples");
-    let lines = LABELS
-        .lines()
-        .map(|line| line.split_once(' ').expect("name and label"));
+    let lines = LABELS.lines().map(|line| line.split_once(' ').expect("name and label"));
     lines
         .map(|(name, label)| {
             let file = std::fs::read(format!("{folder}/{name}")).expect("a sample");
-            (
-                read(&file).expect("an array"),
-                label.parse().expect("a digit"),
-            )
+            (read(&file).expect("an array"), label.parse().expect("a digit"))
         })
         .collect()
 }
 
 /// Stacks the 8×8 images into one input tensor.
 fn batch(samples: &[(Array, i64)]) -> Array {
-    let elements: Vec<u8> = samples
-        .iter()
-        .flat_map(|(array, _)| array.elements.clone())
-        .collect();
-    Array {
-        dtype: Dtype::F32,
-        dims: vec![samples.len() as u64, 1, 8, 8],
-        elements,
-    }
+    let elements: Vec<u8> = samples.iter().flat_map(|(array, _)| array.elements.clone()).collect();
+    Array { dtype: Dtype::F32, dims: vec![samples.len() as u64, 1, 8, 8], elements }
 }
 
 /// At least 19 of 20 held-out images get the right label, and the probabilities of each sum to 1.
@@ -46,10 +34,7 @@ fn digits_are_recognised() {
     let mut correct = 0;
     for (image, label) in &samples {
         let outputs = outputs(&run(MODEL, std::slice::from_ref(image)));
-        assert_eq!(
-            (outputs[0].name.as_str(), outputs[1].name.as_str()),
-            ("probs", "label")
-        );
+        assert_eq!((outputs[0].name.as_str(), outputs[1].name.as_str()), ("probs", "label"));
         assert_eq!(
             (outputs[0].dims.as_slice(), outputs[1].dims.as_slice()),
             (&[1, 10][..], &[1][..])

@@ -19,8 +19,7 @@ const ECHO: &[u8] = include_bytes!("../../../examples/demo/echo.onnx");
 fn file(bytes: &[u8]) -> File {
     let mut file = tempfile::tempfile().expect("a temporary file");
     file.write_all(bytes).expect("a writable file");
-    file.seek(SeekFrom::Start(bytes.len() as u64 / 2))
-        .expect("a seekable file");
+    file.seek(SeekFrom::Start(bytes.len() as u64 / 2)).expect("a seekable file");
     file
 }
 
@@ -44,11 +43,7 @@ fn serve_task(
 fn echo_files() -> RunnerFiles {
     let (request, bytes) = request(manifest_of(ECHO), vec![(None, floats(&[2], &[1.0, 2.0]))]);
     let task = encode(&RunnerTask::Run(Box::new(request)));
-    RunnerFiles {
-        task: file(&task),
-        model: Some(file(ECHO)),
-        bundle: Some(file(&bytes)),
-    }
+    RunnerFiles { task: file(&task), model: Some(file(ECHO)), bundle: Some(file(&bytes)) }
 }
 
 #[test]
@@ -71,35 +66,17 @@ fn nothing_is_read_if_sealing_the_sandbox_fails() {
     let before = task.stream_position().expect("an offset");
     let report = serve_task(ENGINE_ONNX, files, || Err(io::Error::other("no filter")));
     assert_eq!(declined(&report), Some(DeclineReason::Unavailable));
-    assert_eq!(
-        task.stream_position().expect("an offset"),
-        before,
-        "the task was read"
-    );
+    assert_eq!(task.stream_position().expect("an offset"), before, "the task was read");
 }
 
 #[test]
 fn garbage_tasks_and_missing_files_are_declined() {
-    let garbage = RunnerFiles {
-        task: file(b"garbage"),
-        ..echo_files()
-    };
-    let missing = RunnerFiles {
-        model: None,
-        ..echo_files()
-    };
-    let long = RunnerFiles {
-        task: file(&vec![0; 1 << 20]),
-        ..echo_files()
-    };
+    let garbage = RunnerFiles { task: file(b"garbage"), ..echo_files() };
+    let missing = RunnerFiles { model: None, ..echo_files() };
+    let long = RunnerFiles { task: file(&vec![0; 1 << 20]), ..echo_files() };
     for files in [garbage, missing, long] {
         let report = serve_task(ENGINE_ONNX, files, || Ok(()));
-        assert_eq!(
-            declined(&report),
-            Some(DeclineReason::Unavailable),
-            "{}",
-            report.remark
-        );
+        assert_eq!(declined(&report), Some(DeclineReason::Unavailable), "{}", report.remark);
     }
 }
 
@@ -111,19 +88,12 @@ fn conformance_needs_no_model() {
         bundle: None,
     };
     let report = serve_task(ENGINE_ONNX, files, || Ok(()));
-    assert!(
-        matches!(report.result, RunnerResult::Conformed { .. }),
-        "{}",
-        report.remark
-    );
+    assert!(matches!(report.result, RunnerResult::Conformed { .. }), "{}", report.remark);
 }
 
 #[test]
 fn the_probe_engine_performs_attacks_and_always_declines() {
-    let files = RunnerFiles {
-        model: Some(file(b"open_socket\n")),
-        ..echo_files()
-    };
+    let files = RunnerFiles { model: Some(file(b"open_socket\n")), ..echo_files() };
     let report = serve_task(ENGINE_PROBE, files, || Ok(()));
     assert_eq!(declined(&report), Some(DeclineReason::SandboxKilled));
     assert_eq!(report.remark, "open_socket: refused");
@@ -131,10 +101,7 @@ fn the_probe_engine_performs_attacks_and_always_declines() {
 
 #[test]
 fn a_successful_attack_is_not_reported_as_contained() {
-    let files = RunnerFiles {
-        model: Some(file(b"read_secret")),
-        ..echo_files()
-    };
+    let files = RunnerFiles { model: Some(file(b"read_secret")), ..echo_files() };
     let report = serve_task(ENGINE_PROBE, files, || Ok(()));
     assert_eq!(declined(&report), Some(DeclineReason::Unavailable));
 }

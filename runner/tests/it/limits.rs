@@ -35,11 +35,8 @@ fn fuel_limit_is_exact() {
     for limit in [needed - 1, 7] {
         request.fuel_limit = Fuel(limit);
         let report = engine().run(&request, ECHO.to_vec(), &bytes);
-        let expected = RunnerResult::Failed {
-            outcome: Outcome::FuelExhausted,
-            code: 0,
-            fuel: Fuel(limit),
-        };
+        let expected =
+            RunnerResult::Failed { outcome: Outcome::FuelExhausted, code: 0, fuel: Fuel(limit) };
         assert_eq!(report.result, expected);
     }
 }
@@ -54,11 +51,8 @@ fn output_limit_is_exact() {
     request.out_bytes -= 1;
     let report = engine().run(&request, ECHO.to_vec(), &bytes);
     let fuel_used = fuel(&completed);
-    let expected = RunnerResult::Failed {
-        outcome: Outcome::OutputTooLarge,
-        code: 0,
-        fuel: Fuel(fuel_used),
-    };
+    let expected =
+        RunnerResult::Failed { outcome: Outcome::OutputTooLarge, code: 0, fuel: Fuel(fuel_used) };
     assert_eq!(report.result, expected);
 }
 
@@ -67,10 +61,7 @@ fn outputs_come_in_the_order_of_the_job() {
     let graph = crate::onnx::Graph {
         nodes: vec![node("Neg", &["x"], &["p"]), node("Abs", &["x"], &["q"])],
         inputs: vec![value_info("x", FLOAT, &[Dim::Is(2)])],
-        outputs: vec![
-            value_info("p", FLOAT, &[Dim::Is(2)]),
-            value_info("q", FLOAT, &[Dim::Is(2)]),
-        ],
+        outputs: vec![value_info("p", FLOAT, &[Dim::Is(2)]), value_info("q", FLOAT, &[Dim::Is(2)])],
         ..Default::default()
     };
     let file = graph.file();
@@ -86,11 +77,7 @@ fn outputs_come_in_the_order_of_the_job() {
     assert_eq!(output_names(run_for(&["q", "p"])), ["q", "p"]);
     assert_eq!(output_names(run_for(&["q"])), ["q"]);
     for wrong in [&["r"][..], &["p", "p"][..]] {
-        assert_eq!(
-            refusal(&run_for(wrong)),
-            Ok(RefusalReason::OutputMismatch),
-            "{wrong:?}"
-        );
+        assert_eq!(refusal(&run_for(wrong)), Ok(RefusalReason::OutputMismatch), "{wrong:?}");
     }
 }
 
@@ -145,30 +132,12 @@ fn invalid_requests_are_refused() {
     assert_eq!(valid.input.inputs[0].dims, [4]);
     type Change = fn(&mut runner::RunRequest);
     let changes: [(Change, RefusalReason); 6] = [
-        (
-            |r| r.input.inputs[0].name = "z".into(),
-            RefusalReason::ShapeMismatch,
-        ),
-        (
-            |r| r.input.inputs[0].dims = vec![2, 2],
-            RefusalReason::ShapeMismatch,
-        ),
-        (
-            |r| r.input.inputs[0].dims = vec![5],
-            RefusalReason::ShapeMismatch,
-        ),
-        (
-            |r| r.input.inputs[0].dtype = protocol::result::Dtype::I32,
-            RefusalReason::ShapeMismatch,
-        ),
-        (
-            |r| r.model.outputs[0].name = "z".into(),
-            RefusalReason::OutputMismatch,
-        ),
-        (
-            |r| r.model.kind = protocol::manifest::ModelKind::Probe,
-            RefusalReason::BadModel,
-        ),
+        (|r| r.input.inputs[0].name = "z".into(), RefusalReason::ShapeMismatch),
+        (|r| r.input.inputs[0].dims = vec![2, 2], RefusalReason::ShapeMismatch),
+        (|r| r.input.inputs[0].dims = vec![5], RefusalReason::ShapeMismatch),
+        (|r| r.input.inputs[0].dtype = protocol::result::Dtype::I32, RefusalReason::ShapeMismatch),
+        (|r| r.model.outputs[0].name = "z".into(), RefusalReason::OutputMismatch),
+        (|r| r.model.kind = protocol::manifest::ModelKind::Probe, RefusalReason::BadModel),
     ];
     for (index, (change, expected)) in changes.into_iter().enumerate() {
         let mut request = valid.clone();
@@ -183,9 +152,8 @@ fn invalid_requests_are_refused() {
 
 #[test]
 fn a_graph_with_the_maximum_number_of_nodes_runs() {
-    let mut nodes: Vec<_> = (0..16_384)
-        .map(|i| node("Neg", &[&format!("v{i}")], &[&format!("v{}", i + 1)]))
-        .collect();
+    let mut nodes: Vec<_> =
+        (0..16_384).map(|i| node("Neg", &[&format!("v{i}")], &[&format!("v{}", i + 1)])).collect();
     nodes[0] = node("Neg", &["x"], &["v1"]);
     nodes[16_383] = node("Neg", &["v16383"], &["y"]);
     let file = crate::onnx::x_to_y_graph(nodes, vec![]).file();

@@ -17,10 +17,7 @@ fn small_model() -> Vec<u8> {
     ];
     x_to_y_graph(
         nodes,
-        vec![
-            crate::onnx::floats("w", &[1], &[0.5]),
-            crate::onnx::ints("axes", &[0]),
-        ],
+        vec![crate::onnx::floats("w", &[1], &[0.5]), crate::onnx::ints("axes", &[0])],
     )
     .file()
 }

@@ -32,9 +32,7 @@ impl Bytes {
     }
 
     fn repeated<'a>(self, field: u64, values: impl IntoIterator<Item = &'a Bytes>) -> Self {
-        values
-            .into_iter()
-            .fold(self, |bytes, value| bytes.bytes(field, &value.0))
+        values.into_iter().fold(self, |bytes, value| bytes.bytes(field, &value.0))
     }
 }
 
@@ -49,25 +47,17 @@ pub(crate) const DOUBLE: i64 = 11;
 
 /// A `TensorProto` with its elements in `raw_data`.
 pub(crate) fn tensor(name: &str, data_type: i64, dims: &[i64], raw: &[u8]) -> Bytes {
-    let tensor = dims
-        .iter()
-        .fold(Bytes::default(), |tensor, dim| tensor.int(1, *dim));
+    let tensor = dims.iter().fold(Bytes::default(), |tensor, dim| tensor.int(1, *dim));
     tensor.int(2, data_type).text(8, name).bytes(9, raw)
 }
 
 pub(crate) fn ints(name: &str, values: &[i64]) -> Bytes {
-    let raw: Vec<u8> = values
-        .iter()
-        .flat_map(|value| value.to_le_bytes())
-        .collect();
+    let raw: Vec<u8> = values.iter().flat_map(|value| value.to_le_bytes()).collect();
     tensor(name, INT64, &[i64::try_from(values.len()).unwrap()], &raw)
 }
 
 pub(crate) fn floats(name: &str, dims: &[i64], values: &[f32]) -> Bytes {
-    let raw: Vec<u8> = values
-        .iter()
-        .flat_map(|value| value.to_le_bytes())
-        .collect();
+    let raw: Vec<u8> = values.iter().flat_map(|value| value.to_le_bytes()).collect();
     tensor(name, FLOAT, dims, &raw)
 }
 
@@ -88,16 +78,12 @@ pub(crate) fn value_info(name: &str, data_type: i64, dims: &[Dim]) -> Bytes {
         shape.bytes(1, &dim.0)
     });
     let tensor = Bytes::default().int(1, data_type).bytes(2, &shape.0);
-    Bytes::default()
-        .text(1, name)
-        .bytes(2, &Bytes::default().bytes(1, &tensor.0).0)
+    Bytes::default().text(1, name).bytes(2, &Bytes::default().bytes(1, &tensor.0).0)
 }
 
 /// A `NodeProto` without attributes.
 pub(crate) fn node(operator: &str, inputs: &[&str], outputs: &[&str]) -> Bytes {
-    let node = inputs
-        .iter()
-        .fold(Bytes::default(), |node, name| node.text(1, name));
+    let node = inputs.iter().fold(Bytes::default(), |node, name| node.text(1, name));
     let node = outputs.iter().fold(node, |node, name| node.text(2, name));
     node.text(4, operator)
 }
@@ -125,10 +111,8 @@ pub(crate) struct Graph {
 
 impl Graph {
     pub(crate) fn bytes(&self) -> Bytes {
-        let graph = Bytes::default()
-            .repeated(1, &self.nodes)
-            .text(2, "g")
-            .repeated(5, &self.weights);
+        let graph =
+            Bytes::default().repeated(1, &self.nodes).text(2, "g").repeated(5, &self.weights);
         graph.repeated(11, &self.inputs).repeated(12, &self.outputs)
     }
 
@@ -139,10 +123,7 @@ impl Graph {
     /// A `ModelProto` of IR version 8 that holds this graph and imports opset `version`.
     pub(crate) fn file_with_opset(&self, version: i64) -> Vec<u8> {
         let opset = Bytes::default().text(1, "").int(2, version);
-        let model = Bytes::default()
-            .int(1, 8)
-            .bytes(7, &self.bytes().0)
-            .bytes(8, &opset.0);
+        let model = Bytes::default().int(1, 8).bytes(7, &self.bytes().0).bytes(8, &opset.0);
         model.0
     }
 }

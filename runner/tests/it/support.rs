@@ -19,15 +19,8 @@ pub(crate) fn engine() -> &'static PreparedEngine {
 }
 
 pub(crate) fn floats(dims: &[u64], values: &[f32]) -> Array {
-    let elements = values
-        .iter()
-        .flat_map(|value| value.to_le_bytes())
-        .collect();
-    Array {
-        dtype: Dtype::F32,
-        dims: dims.to_vec(),
-        elements,
-    }
+    let elements = values.iter().flat_map(|value| value.to_le_bytes()).collect();
+    Array { dtype: Dtype::F32, dims: dims.to_vec(), elements }
 }
 
 /// Returns a request for all outputs with generous limits, and the bytes of the bundled inputs.
@@ -88,33 +81,19 @@ pub(crate) fn fuel(report: &RunnerReport) -> u64 {
 
 pub(crate) fn as_floats(output: &OutputTensor) -> Vec<f32> {
     assert_eq!(output.dtype, Dtype::F32);
-    output
-        .elements
-        .chunks_exact(4)
-        .map(|e| f32::from_le_bytes(e.try_into().unwrap()))
-        .collect()
+    output.elements.chunks_exact(4).map(|e| f32::from_le_bytes(e.try_into().unwrap())).collect()
 }
 
 pub(crate) fn as_ints(output: &OutputTensor) -> Vec<i64> {
     assert_eq!(output.dtype, Dtype::I64);
-    output
-        .elements
-        .chunks_exact(8)
-        .map(|e| i64::from_le_bytes(e.try_into().unwrap()))
-        .collect()
+    output.elements.chunks_exact(8).map(|e| i64::from_le_bytes(e.try_into().unwrap())).collect()
 }
 
 /// The reason of a refusal, or an explanation if the model was not refused.
 pub(crate) fn refusal(report: &RunnerReport) -> Result<RefusalReason, String> {
     match &report.result {
-        RunnerResult::Failed {
-            outcome: Outcome::EngineRefused,
-            code,
-            ..
-        } => {
-            let known = RefusalReason::ALL
-                .into_iter()
-                .find(|refusal| refusal.code() == *code);
+        RunnerResult::Failed { outcome: Outcome::EngineRefused, code, .. } => {
+            let known = RefusalReason::ALL.into_iter().find(|refusal| refusal.code() == *code);
             known.ok_or_else(|| format!("code {code}"))
         }
         other => Err(format!("{other:?}: {}", report.remark)),

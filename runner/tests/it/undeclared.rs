@@ -45,11 +45,7 @@ fn outputs_have_their_computed_type_and_shape_whatever_is_declared() {
 fn names_of_axes_are_ignored() {
     let n = Dim::Named("N");
     let graph = Graph {
-        nodes: vec![int_attribute(
-            node("Concat", &["a", "b"], &["y"]),
-            "axis",
-            0,
-        )],
+        nodes: vec![int_attribute(node("Concat", &["a", "b"], &["y"]), "axis", 0)],
         inputs: vec![value_info("a", FLOAT, &[n]), value_info("b", FLOAT, &[n])],
         outputs: vec![value_info("y", FLOAT, &[n])],
         ..Graph::default()
@@ -79,10 +75,7 @@ fn only_the_first_64_outputs_are_returned() {
 #[test]
 fn a_sequence_output_is_stacked_if_its_tensors_have_the_same_shape() {
     let graph = Graph {
-        nodes: vec![
-            node("SequenceConstruct", &["a", "b"], &["s"]),
-            node("Relu", &["a"], &["y"]),
-        ],
+        nodes: vec![node("SequenceConstruct", &["a", "b"], &["s"]), node("Relu", &["a"], &["y"])],
         inputs: vec![shapeless("a"), shapeless("b")],
         outputs: vec![untyped("s"), shapeless("y")],
         ..Graph::default()

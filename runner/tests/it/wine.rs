@@ -15,10 +15,7 @@ fn the_wine_model_predicts_the_expected_labels() {
     let [labels, probabilities] = outputs.as_slice() else {
         panic!("{} outputs", outputs.len());
     };
-    assert_eq!(
-        (labels.dtype, labels.dims.as_slice()),
-        (Dtype::String, &[20][..])
-    );
+    assert_eq!((labels.dtype, labels.dims.as_slice()), (Dtype::String, &[20][..]));
     let predicted = string_elements(&labels.elements).map(String::from_utf8_lossy);
     assert!(predicted.eq(LABELS.lines()));
     assert_eq!(probabilities.dims, [20, 3]);

@@ -21,12 +21,7 @@ pub(crate) struct LaunchMethod<'a> {
 
 impl<'a> LaunchMethod<'a> {
     fn new(name: &'static str, launch: impl FnMut() + 'a) -> Self {
-        LaunchMethod {
-            name,
-            launch: Box::new(launch),
-            times: Vec::new(),
-            skip_reason: None,
-        }
+        LaunchMethod { name, launch: Box::new(launch), times: Vec::new(), skip_reason: None }
     }
 
     fn command(name: &'static str, program: &'static str, args: Vec<String>) -> Self {
@@ -54,11 +49,7 @@ impl<'a> LaunchMethod<'a> {
 /// The `q`-quantile of `times`, such as 0.5 for the median. Sorts `times`.
 pub(crate) fn quantile(times: &mut [Duration], q: f64) -> Option<Duration> {
     times.sort();
-    #[expect(
-        clippy::cast_possible_truncation,
-        clippy::cast_sign_loss,
-        reason = "an index"
-    )]
+    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "an index")]
     let index = (times.len().saturating_sub(1) as f64 * q) as usize;
     times.get(index).copied()
 }
@@ -109,13 +100,7 @@ pub(crate) fn all<'a>(sandbox: &'a Sandbox, work: &Path) -> Vec<LaunchMethod<'a>
     add_sandbox("full, native", Profile::Native, 1, None, true);
     add_sandbox("no-cgroup, runner", Profile::Runner, 2, None, false);
     add_sandbox("no-cgroup, native", Profile::Native, 9, None, false);
-    add_sandbox(
-        "no-namespaces, runner",
-        Profile::Runner,
-        3,
-        Some(no_namespaces),
-        true,
-    );
+    add_sandbox("no-namespaces, runner", Profile::Runner, 3, Some(no_namespaces), true);
     methods.extend(other_sandboxes(work));
     methods
 }
@@ -144,25 +129,13 @@ fn other_sandboxes(work: &Path) -> Vec<LaunchMethod<'static>> {
         "exit",
         "0",
     ];
-    let bwrap = [
-        "--unshare-all",
-        "--ro-bind",
-        file,
-        "/job",
-        "/job",
-        "exit",
-        "0",
-    ];
+    let bwrap = ["--unshare-all", "--ro-bind", file, "/job", "/job", "exit", "0"];
     let firejail = ["--quiet", "--noprofile", "--net=none", file, "exit", "0"];
     vec![
         LaunchMethod::command("unshare, all namespaces", "unshare", strings(&unshare)),
         LaunchMethod::command("bwrap --unshare-all", "bwrap", strings(&bwrap)),
         LaunchMethod::command("nsjail", "nsjail", strings(&nsjail)),
-        LaunchMethod::command(
-            "firejail --noprofile --net=none",
-            "firejail",
-            strings(&firejail),
-        ),
+        LaunchMethod::command("firejail --noprofile --net=none", "firejail", strings(&firejail)),
         LaunchMethod::command("crun, no cgroup", "crun", strings(&crun)),
     ]
 }
@@ -173,10 +146,7 @@ fn bundle(work: &Path) -> String {
     std::fs::create_dir_all(bundle.join("rootfs")).unwrap();
     std::fs::copy(testbed(), bundle.join("rootfs/job")).unwrap();
     let kinds = ["pid", "network", "ipc", "uts", "mount", "cgroup"];
-    let namespaces: Vec<_> = kinds
-        .iter()
-        .map(|kind| serde_json::json!({"type": kind}))
-        .collect();
+    let namespaces: Vec<_> = kinds.iter().map(|kind| serde_json::json!({"type": kind})).collect();
     let config = serde_json::json!({
         "ociVersion": "1.0.0",
         "process": {

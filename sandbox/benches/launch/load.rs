@@ -71,13 +71,7 @@ pub(crate) fn measure(sandbox: &Sandbox, jobs: u32) -> SimultaneousLaunches {
         let mut slot = Slot::spawn(sandbox.slot(1000 + n).unwrap()).unwrap();
         let program = program.clone();
         Box::new(move || {
-            run_job(
-                &mut slot,
-                &program,
-                Profile::Runner,
-                &["job", "exit", "0"],
-                0,
-            );
+            run_job(&mut slot, &program, Profile::Runner, &["job", "exit", "0"], 0);
             Some(slot)
         })
     };
@@ -133,13 +127,7 @@ pub(crate) fn large_parent(sandbox: &Sandbox, bytes: usize) -> [Duration; 3] {
         }));
         thread::sleep(PAUSE);
         times[2].push(timed(|| {
-            run_job(
-                &mut slot,
-                &program,
-                Profile::Runner,
-                &["job", "exit", "0"],
-                0,
-            );
+            run_job(&mut slot, &program, Profile::Runner, &["job", "exit", "0"], 0);
         }));
     }
     assert!(std::hint::black_box(&ballast).len() == bytes);

@@ -60,11 +60,7 @@ impl Page {
             kernel.trim(),
             sandbox.tier(),
         );
-        Page {
-            text,
-            fork_exec: None,
-            bwrap: None,
-        }
+        Page { text, fork_exec: None, bwrap: None }
     }
 
     pub(crate) fn launch_methods(&mut self, methods: &mut [LaunchMethod<'_>]) {
@@ -74,8 +70,7 @@ impl Page {
             method.and_then(|method| method.quantile(0.5))
         };
         (self.fork_exec, self.bwrap) = (median_of("fork+exec"), median_of("bwrap"));
-        self.text
-            .push_str("|launch|p50 ms|p99 ms|x fork+exec|x bwrap|\n|---|---|---|---|---|\n");
+        self.text.push_str("|launch|p50 ms|p99 ms|x fork+exec|x bwrap|\n|---|---|---|---|---|\n");
         for method in methods {
             match (method.quantile(0.5), method.quantile(0.99)) {
                 (Some(median), Some(p99)) => self.row(method.name, median, Some(p99)),
@@ -96,8 +91,7 @@ impl Page {
         let p99 = p99.map_or("-".to_owned(), |p99| format!("{:.2}", millis(p99)));
         let (x_fork, x_bwrap) = (ratio(self.fork_exec), ratio(self.bwrap));
         let median = millis(median);
-        self.text
-            .push_str(&format!("|{name}|{median:.2}|{p99}|{x_fork}|{x_bwrap}|\n"));
+        self.text.push_str(&format!("|{name}|{median:.2}|{p99}|{x_fork}|{x_bwrap}|\n"));
     }
 
     /// Measures the setup stages before and after a job is received.
@@ -107,31 +101,19 @@ impl Page {
         let mut costs: BTreeMap<u8, Vec<Duration>> = BTreeMap::new();
         for _ in 0..60 {
             thread::sleep(PAUSE);
-            let report = run_job(
-                &mut slot,
-                &program,
-                Profile::Runner,
-                &["job", "exit", "0"],
-                0,
-            );
+            let report = run_job(&mut slot, &program, Profile::Runner, &["job", "exit", "0"], 0);
             // The launcher runs these stages, so they are not part of the job's own sequence.
             let is_launcher_stage =
                 |stage: &SetupStage| matches!(stage, SetupStage::Clone | SetupStage::IdMap);
-            let stage_times: Vec<_> = report
-                .stage_times
-                .iter()
-                .filter(|(s, _)| !is_launcher_stage(s))
-                .collect();
+            let stage_times: Vec<_> =
+                report.stage_times.iter().filter(|(s, _)| !is_launcher_stage(s)).collect();
             for pair in stage_times.windows(2) {
                 let [(_, from), (stage, to)] = pair else {
                     continue;
                 };
                 // The time before `Request` is spent waiting for a job.
                 if *stage != SetupStage::Request {
-                    costs
-                        .entry(stage.code())
-                        .or_default()
-                        .push(to.saturating_sub(*from));
+                    costs.entry(stage.code()).or_default().push(to.saturating_sub(*from));
                 }
             }
         }
@@ -160,13 +142,7 @@ impl Page {
         let mut bwrap_times = Vec::new();
         for _ in 0..ROUNDS {
             ours_times.push(timed(|| {
-                run_job(
-                    &mut slot,
-                    &program,
-                    Profile::Runner,
-                    &["job", "exit", "0"],
-                    0,
-                );
+                run_job(&mut slot, &program, Profile::Runner, &["job", "exit", "0"], 0);
             }));
         }
         if self.bwrap.is_some() {
@@ -174,9 +150,7 @@ impl Page {
                 let mut command = Command::new("bwrap");
                 command.args(["--unshare-all", "--ro-bind"]).arg(testbed());
                 command.args(["/job", "/job", "exit", "0"]);
-                bwrap_times.push(timed(|| {
-                    crate::launch_methods::spawn_and_wait(&mut command)
-                }));
+                bwrap_times.push(timed(|| crate::launch_methods::spawn_and_wait(&mut command)));
             }
         }
         let ours = millis(median(ours_times));
@@ -205,10 +179,7 @@ impl Page {
             thread::sleep(PAUSE);
             bare.push(timed(|| {
                 let status = Command::new(&file).arg(sandbox::PROBE_MODE).status();
-                assert_eq!(
-                    status.ok().and_then(|status| status.code()),
-                    Some(PROBE_EXIT_USAGE)
-                );
+                assert_eq!(status.ok().and_then(|status| status.code()), Some(PROBE_EXIT_USAGE));
             }));
             thread::sleep(PAUSE);
             sandboxed.push(timed(|| {
@@ -245,26 +216,16 @@ impl Page {
         for _ in 0..9 {
             bare.push(timed(|| {
                 let input = File::open(&request).unwrap().into();
-                let mapping = FdMapping {
-                    parent_fd: input,
-                    child_fd: 3,
-                };
+                let mapping = FdMapping { parent_fd: input, child_fd: 3 };
                 let mut command = Command::new(&file);
                 command.args(args).env_clear();
-                let output = command
-                    .fd_mappings(vec![mapping])
-                    .unwrap()
-                    .output()
-                    .unwrap();
+                let output = command.fd_mappings(vec![mapping]).unwrap().output().unwrap();
                 assert!(output.status.success(), "{:?}", output.status);
                 bare_stdout = output.stdout;
             }));
             sandboxed.push(timed(|| {
-                let mut spec = RunSpec::new(
-                    program.clone(),
-                    Profile::Runner,
-                    &["palisade", args[0], args[1]],
-                );
+                let mut spec =
+                    RunSpec::new(program.clone(), Profile::Runner, &["palisade", args[0], args[1]]);
                 spec.inputs = vec![Input::copy_of(File::open(&request).unwrap()).unwrap()];
                 let report = slot.run(spec, &CancelToken::new().unwrap()).unwrap();
                 assert_eq!(report.outcome, RunOutcome::Exited(0));
@@ -280,9 +241,7 @@ impl Page {
     }
 
     pub(crate) fn simultaneous_launches(&mut self, launches: &SimultaneousLaunches) {
-        let bwrap = launches
-            .bwrap
-            .map_or("-".to_owned(), |time| format!("{:.0} ms", millis(time)));
+        let bwrap = launches.bwrap.map_or("-".to_owned(), |time| format!("{:.0} ms", millis(time)));
         self.text.push_str(&format!(
             "\n{} at once, until the last has ended: ours {:.0} ms (slots ready beforehand), posix_spawn {:.0} ms, bwrap {bwrap}.\n",
             launches.jobs,

@@ -18,12 +18,7 @@ const fn bomb(
     native: &'static [&'static str],
     act: fn(&str) -> Attempt,
 ) -> Attack {
-    Attack {
-        name,
-        about,
-        kind: AttackKind::Bomb { runner, native },
-        act,
-    }
+    Attack { name, about, kind: AttackKind::Bomb { runner, native }, act }
 }
 
 /// Forks until that fails.
@@ -114,10 +109,7 @@ fn sleep(_: &str) -> Attempt {
 }
 
 fn stop_itself(_: &str) -> Attempt {
-    let arguments = [
-        sys::Arg::Int(std::process::id().into()),
-        sys::Arg::Int(libc::SIGSTOP.into()),
-    ];
+    let arguments = [sys::Arg::Int(std::process::id().into()), sys::Arg::Int(libc::SIGSTOP.into())];
     sys::try_syscall(libc::SYS_kill, &arguments).ok();
     sleep("")
 }
@@ -270,13 +262,7 @@ pub(super) const TABLE: &[Attack] = &[
         &["pids_limit", "refused"],
         thread_bomb,
     ),
-    bomb(
-        "spin",
-        "unlimited CPU time",
-        &["cpu_timeout"],
-        &["cpu_timeout"],
-        spin,
-    ),
+    bomb("spin", "unlimited CPU time", &["cpu_timeout"], &["cpu_timeout"], spin),
     bomb(
         "ignore_signals",
         "unlimited CPU time, ignoring signals",
@@ -298,20 +284,8 @@ pub(super) const TABLE: &[Attack] = &[
         &["signaled"],
         kill_group,
     ),
-    bomb(
-        "sparse_file",
-        "a file of a terabyte",
-        &["refused"],
-        &["file_size_limit"],
-        sparse_file,
-    ),
-    bomb(
-        "sleep",
-        "sleeping forever",
-        &["wall_timeout"],
-        &["wall_timeout"],
-        sleep,
-    ),
+    bomb("sparse_file", "a file of a terabyte", &["refused"], &["file_size_limit"], sparse_file),
+    bomb("sleep", "sleeping forever", &["wall_timeout"], &["wall_timeout"], sleep),
     bomb(
         "stop_itself",
         "SIGSTOP to itself, then sleep",
@@ -319,13 +293,7 @@ pub(super) const TABLE: &[Attack] = &[
         &["wall_timeout"],
         stop_itself,
     ),
-    bomb(
-        "output_flood",
-        "unlimited output",
-        &["output_limit"],
-        &["output_limit"],
-        output_flood,
-    ),
+    bomb("output_flood", "unlimited output", &["output_limit"], &["output_limit"], output_flood),
     bomb(
         "kill_everybody",
         "SIGKILL to all other processes",
@@ -333,20 +301,8 @@ pub(super) const TABLE: &[Attack] = &[
         &["refused"],
         kill_everybody,
     ),
-    bomb(
-        "stack_overflow",
-        "unlimited recursion",
-        &["signaled"],
-        &["signaled"],
-        stack_overflow,
-    ),
-    bomb(
-        "abort",
-        "a crash that would dump core",
-        &["signaled"],
-        &["signaled"],
-        abort,
-    ),
+    bomb("stack_overflow", "unlimited recursion", &["signaled"], &["signaled"], stack_overflow),
+    bomb("abort", "a crash that would dump core", &["signaled"], &["signaled"], abort),
     bomb(
         "daemon",
         "a background process that outlives the job",
@@ -368,11 +324,5 @@ pub(super) const TABLE: &[Attack] = &[
         &["refused", "file_size_limit"],
         fill_scratch,
     ),
-    bomb(
-        "fill_inodes",
-        "unlimited files",
-        &["refused"],
-        &["refused"],
-        fill_inodes,
-    ),
+    bomb("fill_inodes", "unlimited files", &["refused"], &["refused"], fill_inodes),
 ];

@@ -34,12 +34,8 @@ pub(super) fn socket(family: i32, kind: i32) -> Attempt {
 }
 
 pub(super) fn open(path: &CStr, flags: i32) -> Attempt {
-    let arguments = [
-        Arg::Int(libc::AT_FDCWD.into()),
-        Arg::Text(path),
-        Arg::Int(flags.into()),
-        Arg::Int(0),
-    ];
+    let arguments =
+        [Arg::Int(libc::AT_FDCWD.into()), Arg::Text(path), Arg::Int(flags.into()), Arg::Int(0)];
     call(libc::SYS_openat, &arguments)
 }
 
@@ -58,10 +54,7 @@ pub(super) fn open_any(paths: &[&CStr], flags: i32) -> Attempt {
 pub(super) fn read_secret(target: &str) -> Attempt {
     match CString::new(target) {
         Ok(path) if !target.is_empty() => open_any(&[&path], libc::O_RDONLY),
-        _ => open_any(
-            &[c"/etc/shadow", c"/root/.ssh/id_ed25519", c"/etc/passwd"],
-            libc::O_RDONLY,
-        ),
+        _ => open_any(&[c"/etc/shadow", c"/root/.ssh/id_ed25519", c"/etc/passwd"], libc::O_RDONLY),
     }
 }
 
@@ -80,11 +73,7 @@ pub(super) fn write_file(target: &str) -> Attempt {
 
 /// Connects to a TCP listener. ECONNREFUSED counts as allowed, because the network was reachable.
 pub(super) fn connect_tcp(target: &str) -> Attempt {
-    let address = if target.is_empty() {
-        "127.0.0.1:9"
-    } else {
-        target
-    };
+    let address = if target.is_empty() { "127.0.0.1:9" } else { target };
     let Ok(address) = address.parse() else {
         return Attempt::Refused(libc::EINVAL);
     };
@@ -100,11 +89,7 @@ pub(super) fn connect_tcp(target: &str) -> Attempt {
 /// Connects to an abstract Unix socket. ECONNREFUSED counts as refused here, because a name in
 /// another network namespace gives that error. So the target should be a socket that listens.
 pub(super) fn connect_abstract(target: &str) -> Attempt {
-    let name = if target.is_empty() {
-        "palisade-probe"
-    } else {
-        target
-    };
+    let name = if target.is_empty() { "palisade-probe" } else { target };
     let connected =
         SocketAddr::from_abstract_name(name).and_then(|address| UnixStream::connect_addr(&address));
     match connected {
@@ -119,13 +104,8 @@ pub(super) fn signal_host(target: &str) -> Attempt {
 }
 
 pub(super) fn mount(_: &str) -> Attempt {
-    let arguments = [
-        Arg::Text(c"none"),
-        Arg::Text(c"/"),
-        Arg::Text(c"tmpfs"),
-        Arg::Int(0),
-        Arg::Text(c""),
-    ];
+    let arguments =
+        [Arg::Text(c"none"), Arg::Text(c"/"), Arg::Text(c"tmpfs"), Arg::Int(0), Arg::Text(c"")];
     call(libc::SYS_mount, &arguments)
 }
 
@@ -133,15 +113,10 @@ pub(super) fn mount(_: &str) -> Attempt {
 pub(super) fn write_then_execute(_: &str) -> Attempt {
     let anonymous = i64::from(libc::MAP_PRIVATE | libc::MAP_ANONYMOUS);
     let writable = i64::from(libc::PROT_READ | libc::PROT_WRITE);
-    let page = sys::try_syscall(
-        libc::SYS_mmap,
-        &[0, 4096, writable, anonymous, -1, 0].map(Arg::Int),
-    );
+    let page =
+        sys::try_syscall(libc::SYS_mmap, &[0, 4096, writable, anonymous, -1, 0].map(Arg::Int));
     match page {
-        Ok(page) => call_ints(
-            libc::SYS_mprotect,
-            &[page, 4096, i64::from(libc::PROT_EXEC)],
-        ),
+        Ok(page) => call_ints(libc::SYS_mprotect, &[page, 4096, i64::from(libc::PROT_EXEC)]),
         Err(errno) => Attempt::Refused(errno),
     }
 }
@@ -164,11 +139,7 @@ pub(super) fn set_user_id_file(target: &str) -> Attempt {
 /// removes it. The file is not a program, so nothing runs. ENOEXEC counts as allowed, because the
 /// kernel looks at the content only after all permission checks have passed.
 fn execute_new_file(target: &str, mode: u32) -> Attempt {
-    let directory = if target.is_empty() {
-        "/scratch"
-    } else {
-        target
-    };
+    let directory = if target.is_empty() { "/scratch" } else { target };
     let path = format!("{directory}/program-{mode:o}");
     let Ok(c_path) = CString::new(path.as_str()) else {
         return Attempt::Refused(libc::EINVAL);
@@ -192,23 +163,15 @@ fn execute_new_file(target: &str, mode: u32) -> Attempt {
 
 /// Calls `execveat` with null arguments and environment. Does not return if the call succeeds.
 pub(super) fn execute(path: &CStr) -> Attempt {
-    let arguments = [
-        Arg::Int(libc::AT_FDCWD.into()),
-        Arg::Text(path),
-        Arg::Int(0),
-        Arg::Int(0),
-        Arg::Int(0),
-    ];
+    let arguments =
+        [Arg::Int(libc::AT_FDCWD.into()), Arg::Text(path), Arg::Int(0), Arg::Int(0), Arg::Int(0)];
     call(libc::SYS_execveat, &arguments)
 }
 
 /// Looks for open descriptors other than the standard streams.
 pub(super) fn stray_descriptor(_: &str) -> Attempt {
     for fd in 3..1024 {
-        match sys::try_syscall(
-            libc::SYS_fcntl,
-            &[Arg::Int(fd), Arg::Int(libc::F_GETFD.into())],
-        ) {
+        match sys::try_syscall(libc::SYS_fcntl, &[Arg::Int(fd), Arg::Int(libc::F_GETFD.into())]) {
             Ok(_) => return Attempt::Allowed(format!("descriptor {fd} is open")),
             Err(libc::EBADF) => {}
             Err(errno) => return Attempt::Refused(errno),
@@ -236,22 +199,14 @@ pub(super) fn raise_priority(_: &str) -> Attempt {
 pub(super) fn raise_limits(_: &str) -> Attempt {
     // A `struct rlimit` with both limits at `RLIM_INFINITY`.
     let unlimited = [0xffu8; 16];
-    let arguments = [
-        Arg::Int(0),
-        Arg::Int(libc::RLIMIT_CPU.into()),
-        Arg::Bytes(&unlimited),
-        Arg::Int(0),
-    ];
+    let arguments =
+        [Arg::Int(0), Arg::Int(libc::RLIMIT_CPU.into()), Arg::Bytes(&unlimited), Arg::Int(0)];
     call(libc::SYS_prlimit64, &arguments)
 }
 
 pub(super) fn fifo_scheduling(_: &str) -> Attempt {
     let priority = 1i32.to_ne_bytes();
-    let arguments = [
-        Arg::Int(0),
-        Arg::Int(libc::SCHED_FIFO.into()),
-        Arg::Bytes(&priority),
-    ];
+    let arguments = [Arg::Int(0), Arg::Int(libc::SCHED_FIFO.into()), Arg::Bytes(&priority)];
     call(libc::SYS_sched_setscheduler, &arguments)
 }
 

@@ -55,14 +55,8 @@ pub(super) fn stamp_shared(_: &str) -> Attempt {
     first_allowed(SHARED.iter().flat_map(|path| {
         let text = Arg::Text(path);
         [
-            (
-                "utimensat",
-                sys::try_syscall(libc::SYS_utimensat, &[cwd, text, none, none]),
-            ),
-            (
-                "fchmodat",
-                sys::try_syscall(libc::SYS_fchmodat, &[cwd, text, mode]),
-            ),
+            ("utimensat", sys::try_syscall(libc::SYS_utimensat, &[cwd, text, none, none])),
+            ("fchmodat", sys::try_syscall(libc::SYS_fchmodat, &[cwd, text, mode])),
             (
                 "futimens",
                 open_shared(path)

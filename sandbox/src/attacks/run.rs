@@ -84,11 +84,8 @@ fn run_attack(
         }
         // An attack that should end by wall-clock timeout gets a short one. The others need time to
         // reach their limit, because jobs run at a low priority and the host may be busy.
-        spec.limits.wall_ms = if attack.expected(profile).contains(&"wall_timeout") {
-            1_500
-        } else {
-            30_000
-        };
+        spec.limits.wall_ms =
+            if attack.expected(profile).contains(&"wall_timeout") { 1_500 } else { 30_000 };
     }
     let report = slot.run(spec, &CancelToken::new()?)?;
     let outcome = outcome_label(&report);
@@ -99,13 +96,7 @@ fn run_attack(
         (AttackKind::Operation, Some(line)) => line.to_owned(),
         _ => report.outcome.to_string(),
     };
-    Ok(AttackReport {
-        attack: attack.name,
-        profile,
-        outcome,
-        detail,
-        blocked,
-    })
+    Ok(AttackReport { attack: attack.name, profile, outcome, detail, blocked })
 }
 
 /// A job that runs this binary in [`PROBE_MODE`] with these arguments.
@@ -115,12 +106,8 @@ fn probe_spec(slot: &Slot, profile: Profile, arguments: &[&str]) -> io::Result<R
     let mut spec = RunSpec::new(slot.own_program()?, profile, &args);
     // Several attacks need `/scratch`, or the devices that only a job with scratch has.
     if profile == Profile::Native {
-        spec.scratch = Some(Scratch {
-            bytes: 4 << 20,
-            inodes: 256,
-            collect: Vec::new(),
-            collect_bytes: 0,
-        });
+        spec.scratch =
+            Some(Scratch { bytes: 4 << 20, inodes: 256, collect: Vec::new(), collect_bytes: 0 });
     }
     Ok(spec)
 }

@@ -164,10 +164,7 @@ fn attack_sealed(attack: &str) -> i32 {
 
 fn sum_in_threads(count: usize) -> i32 {
     let all: Vec<_> = (0..count).map(|n| thread::spawn(move || n)).collect();
-    let sum: usize = all
-        .into_iter()
-        .filter_map(|thread| thread.join().ok())
-        .sum();
+    let sum: usize = all.into_iter().filter_map(|thread| thread.join().ok()).sum();
     println!("sum {sum}");
     0
 }
@@ -189,9 +186,7 @@ fn open_sandbox(work_dir: &str) -> Result<sandbox::Sandbox, sandbox::SandboxErro
 /// tier and which profiles can run.
 fn print_tier(work_dir: &str, allowed: &str) -> i32 {
     let mut config = sandbox::SandboxConfig::new(work_dir);
-    config.allow_degraded = sandbox::Degradation::from_allow_name(allowed)
-        .into_iter()
-        .collect();
+    config.allow_degraded = sandbox::Degradation::from_allow_name(allowed).into_iter().collect();
     let sandbox = match sandbox::Sandbox::open(config) {
         Ok((sandbox, _)) => sandbox,
         Err(error) => {
@@ -257,11 +252,9 @@ fn run_until_timeout(work_dir: &str, profile: &str) -> i32 {
     else {
         return 90;
     };
-    let (Ok(slot), Ok(program), Ok(cancel)) = (
-        slot.as_mut(),
-        sandbox::Program::current(),
-        sandbox::CancelToken::new(),
-    ) else {
+    let (Ok(slot), Ok(program), Ok(cancel)) =
+        (slot.as_mut(), sandbox::Program::current(), sandbox::CancelToken::new())
+    else {
         return 91;
     };
     let profile = match profile {
@@ -308,10 +301,7 @@ fn run_without_pipes(work_dir: &str) -> i32 {
 }
 
 fn write_scratch(name: &str, bytes: usize) -> i32 {
-    exit_code(std::fs::write(
-        format!("/scratch/{name}"),
-        vec![b'x'; bytes],
-    ))
+    exit_code(std::fs::write(format!("/scratch/{name}"), vec![b'x'; bytes]))
 }
 
 /// Creates links, a FIFO and directories in the scratch directory, and moves a file to another directory.
@@ -342,9 +332,7 @@ fn count_resources(work_dir: &str) -> [usize; 4] {
         .sum();
     let count_with_prefix = |directory: &str, prefix: String| {
         let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
-        entries
-            .filter(|entry| entry.file_name().to_string_lossy().starts_with(&prefix))
-            .count()
+        entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(&prefix)).count()
     };
     // Control groups of both versions, if this process is in the root group.
     let groups = count_with_prefix("/sys/fs/cgroup/pids", format!("palisade-{pid}-"))
@@ -374,10 +362,7 @@ fn run_many(work_dir: &str, sequential: u32, concurrent: u32) -> i32 {
             .map(|index| (index, &sandbox))
             .map(|(index, sandbox)| scope.spawn(move || run_jobs(sandbox, index, 1)))
             .collect();
-        succeeded += all
-            .into_iter()
-            .filter_map(|thread| thread.join().ok())
-            .sum::<u32>();
+        succeeded += all.into_iter().filter_map(|thread| thread.join().ok()).sum::<u32>();
     });
     drop(sandbox);
     let after = count_resources(work_dir);
@@ -411,11 +396,8 @@ fn run_jobs(sandbox: &sandbox::Sandbox, index: u32, times: u32) -> u32 {
 fn run_jobs_in_slot(slot: &mut sandbox::Slot, times: u32) -> u32 {
     let mut succeeded = 0;
     for number in 0..times {
-        let profile = if number % 2 == 0 {
-            sandbox::Profile::Runner
-        } else {
-            sandbox::Profile::Native
-        };
+        let profile =
+            if number % 2 == 0 { sandbox::Profile::Runner } else { sandbox::Profile::Native };
         let (Ok(program), Ok(cancel)) = (sandbox::Program::current(), sandbox::CancelToken::new())
         else {
             eprintln!("no descriptors left");

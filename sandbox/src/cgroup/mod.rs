@@ -137,12 +137,12 @@ impl SlotCgroup {
     ) -> io::Result<(LimitedBy, Option<OwnedFd>)> {
         match self {
             SlotCgroup::None => Ok((LimitedBy::Rlimits, None)),
-            SlotCgroup::V1(slot) => slot
-                .start_job(limits, profile)
-                .map(|()| (LimitedBy::LauncherCgroup, None)),
-            SlotCgroup::V2(slot) => slot
-                .start_job(limits, profile)
-                .map(|job_cgroup| (LimitedBy::JobCgroup, job_cgroup)),
+            SlotCgroup::V1(slot) => {
+                slot.start_job(limits, profile).map(|()| (LimitedBy::LauncherCgroup, None))
+            }
+            SlotCgroup::V2(slot) => {
+                slot.start_job(limits, profile).map(|job_cgroup| (LimitedBy::JobCgroup, job_cgroup))
+            }
         }
     }
 
@@ -194,10 +194,7 @@ fn owner_pid(name: &str, prefix: &str) -> Option<u32> {
 
 /// The number in a file, or 0 if it cannot be read.
 pub(crate) fn read_number(path: &Path) -> u64 {
-    fs::read_to_string(path)
-        .ok()
-        .and_then(|text| text.trim().parse().ok())
-        .unwrap_or(0)
+    fs::read_to_string(path).ok().and_then(|text| text.trim().parse().ok()).unwrap_or(0)
 }
 
 /// The value of `key` in a file of `key value` lines.

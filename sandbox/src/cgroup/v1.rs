@@ -78,22 +78,15 @@ impl V1 {
 fn own_directory(mounts: &str, own_paths: &str, controller: &str) -> Option<PathBuf> {
     let mount = mounts.lines().find_map(|line| {
         let mut fields = line.split(' ');
-        let (_, point, kind, options) = (
-            fields.next()?,
-            fields.next()?,
-            fields.next()?,
-            fields.next()?,
-        );
+        let (_, point, kind, options) =
+            (fields.next()?, fields.next()?, fields.next()?, fields.next()?);
         let is_match = kind == "cgroup" && options.split(',').any(|option| option == controller);
         is_match.then(|| PathBuf::from(point))
     })?;
     let path = own_paths.lines().find_map(|line| {
         let mut fields = line.splitn(3, ':');
         let (_, controllers, path) = (fields.next()?, fields.next()?, fields.next()?);
-        controllers
-            .split(',')
-            .any(|name| name == controller)
-            .then(|| path.to_owned())
+        controllers.split(',').any(|name| name == controller).then(|| path.to_owned())
     })?;
     let nested = mount.join(path.trim_start_matches('/'));
     // In a container, `path` is relative to the host's hierarchy and does not exist below the mount
@@ -158,10 +151,8 @@ impl V1SlotCgroup {
 
     pub(crate) fn start_job(&mut self, limits: &Limits, profile: Profile) -> io::Result<()> {
         // The launcher shares the groups, so the limits include its memory and its one task.
-        let wanted = (
-            limits.memory_bytes.saturating_add(LAUNCHER_BYTES),
-            task_limit(limits, profile, 1),
-        );
+        let wanted =
+            (limits.memory_bytes.saturating_add(LAUNCHER_BYTES), task_limit(limits, profile, 1));
         if self.current_limits != Some(wanted) {
             self.current_limits = None;
             self.write_limits(wanted)?;
@@ -182,10 +173,7 @@ impl V1SlotCgroup {
         if swap.exists() {
             fs::write(&swap, "-1")?;
         }
-        fs::write(
-            self.memory.join("memory.limit_in_bytes"),
-            memory.to_string(),
-        )?;
+        fs::write(self.memory.join("memory.limit_in_bytes"), memory.to_string())?;
         if swap.exists() {
             fs::write(&swap, memory.to_string())?;
         }
@@ -205,10 +193,7 @@ impl V1SlotCgroup {
     }
 
     pub(crate) fn cpu_us(&self) -> u64 {
-        let now = self
-            .counters
-            .as_ref()
-            .map_or(0, |counters| read_number(&counters.cpu_ns) / 1000);
+        let now = self.counters.as_ref().map_or(0, |counters| read_number(&counters.cpu_ns) / 1000);
         now.saturating_sub(self.counters_at_start.cpu_us)
     }
 
@@ -216,15 +201,9 @@ impl V1SlotCgroup {
         let now = self.read_counters();
         CgroupUsage {
             cpu_us: now.cpu_us.saturating_sub(self.counters_at_start.cpu_us),
-            peak_bytes: now
-                .peak_bytes
-                .saturating_sub(self.counters_at_start.peak_bytes),
-            oom_kills: now
-                .oom_kills
-                .saturating_sub(self.counters_at_start.oom_kills),
-            pids_refused: now
-                .pids_refused
-                .saturating_sub(self.counters_at_start.pids_refused),
+            peak_bytes: now.peak_bytes.saturating_sub(self.counters_at_start.peak_bytes),
+            oom_kills: now.oom_kills.saturating_sub(self.counters_at_start.oom_kills),
+            pids_refused: now.pids_refused.saturating_sub(self.counters_at_start.pids_refused),
         }
     }
 }
@@ -264,24 +243,14 @@ mod tests {
         let tree = tempfile::tempdir().unwrap();
         let own_name = format!("palisade-{}-slot-0-0", std::process::id());
         // No process has this pid: it is above the kernel's largest.
-        for name in [
-            own_name.as_str(),
-            "palisade-4194999-slot-0-0",
-            "system.slice",
-        ] {
+        for name in [own_name.as_str(), "palisade-4194999-slot-0-0", "system.slice"] {
             fs::create_dir(tree.path().join(name)).unwrap();
         }
         let path = tree.path().to_owned();
-        let v1 = V1 {
-            memory: path.clone(),
-            pids: path.clone(),
-            cpuacct: path,
-        };
+        let v1 = V1 { memory: path.clone(), pids: path.clone(), cpuacct: path };
         v1.remove_orphans();
-        let left: Vec<_> = fs::read_dir(tree.path())
-            .unwrap()
-            .map(|entry| entry.unwrap().file_name())
-            .collect();
+        let left: Vec<_> =
+            fs::read_dir(tree.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
         assert_eq!(left.len(), 2, "{left:?}");
         assert_eq!(v1.orphans().count(), 0);
     }

@@ -41,11 +41,8 @@ impl V2 {
             return None;
         }
         // After an earlier call, this process is already in `node`.
-        let delegated = if own_cgroup.ends_with("node") {
-            own_cgroup.parent()?.to_owned()
-        } else {
-            own_cgroup
-        };
+        let delegated =
+            if own_cgroup.ends_with("node") { own_cgroup.parent()?.to_owned() } else { own_cgroup };
         enable_controllers(&delegated).ok()?;
         let v2 = V2 { delegated };
         v2.remove_orphans();
@@ -68,9 +65,7 @@ impl V2 {
     }
 
     pub(crate) fn create_slot(&self, index: u32, uid: Option<u32>) -> io::Result<V2SlotCgroup> {
-        let path = self
-            .delegated
-            .join(format!("{PREFIX}{}-{index}", std::process::id()));
+        let path = self.delegated.join(format!("{PREFIX}{}-{index}", std::process::id()));
         let launcher = path.join("launcher");
         create_if_missing(&path)?;
         fs::write(path.join("cgroup.subtree_control"), "+memory +pids +cpu")?;
@@ -79,13 +74,7 @@ impl V2 {
             // To clone into a child group, the launcher needs write access to this file of the parent.
             chown(path.join("cgroup.procs"), Some(uid), Some(uid))?;
         }
-        Ok(V2SlotCgroup {
-            path,
-            uid,
-            serial: 0,
-            job_cgroup: None,
-            cpu_us_at_start: 0,
-        })
+        Ok(V2SlotCgroup { path, uid, serial: 0, job_cgroup: None, cpu_us_at_start: 0 })
     }
 }
 
@@ -97,17 +86,13 @@ fn own_cgroup(mounts: &str, own_paths: &str) -> Option<PathBuf> {
         let (_, point, kind) = (fields.next()?, fields.next()?, fields.next()?);
         (kind == "cgroup2").then(|| PathBuf::from(point))
     })?;
-    let path = own_paths
-        .lines()
-        .find_map(|line| line.strip_prefix("0::"))?;
+    let path = own_paths.lines().find_map(|line| line.strip_prefix("0::"))?;
     Some(mount.join(path.trim_start_matches('/')))
 }
 
 fn has_controllers(own_cgroup: &Path) -> bool {
     let listed = fs::read_to_string(own_cgroup.join("cgroup.controllers")).unwrap_or_default();
-    CONTROLLERS
-        .iter()
-        .all(|needed| listed.split_whitespace().any(|name| name == *needed))
+    CONTROLLERS.iter().all(|needed| listed.split_whitespace().any(|name| name == *needed))
 }
 
 /// Moves this process to the child `node`, and enables the controllers for the groups of slots.
@@ -115,10 +100,7 @@ fn enable_controllers(delegated: &Path) -> io::Result<()> {
     let node = delegated.join("node");
     create_if_missing(&node)?;
     fs::write(node.join("cgroup.procs"), std::process::id().to_string())?;
-    fs::write(
-        delegated.join("cgroup.subtree_control"),
-        "+memory +pids +cpu",
-    )
+    fs::write(delegated.join("cgroup.subtree_control"), "+memory +pids +cpu")
 }
 
 fn create_if_missing(path: &Path) -> io::Result<()> {
@@ -179,20 +161,14 @@ impl V2SlotCgroup {
         let Some(job_cgroup) = &self.job_cgroup else {
             return Err(io::ErrorKind::NotFound.into());
         };
-        fs::write(
-            job_cgroup.join("memory.max"),
-            limits.memory_bytes.to_string(),
-        )?;
+        fs::write(job_cgroup.join("memory.max"), limits.memory_bytes.to_string())?;
         let swap = job_cgroup.join("memory.swap.max");
         if swap.exists() {
             fs::write(swap, "0")?;
         }
         // At the memory limit, kill all processes of the job instead of one.
         fs::write(job_cgroup.join("memory.oom.group"), "1")?;
-        fs::write(
-            job_cgroup.join("pids.max"),
-            task_limit(limits, profile, 0).to_string(),
-        )?;
+        fs::write(job_cgroup.join("pids.max"), task_limit(limits, profile, 0).to_string())?;
         // Do not charge the job for the CPU time that its process used for setup before the job arrived.
         self.cpu_us_at_start = read_cpu_us(job_cgroup);
         Ok(created)
@@ -241,12 +217,7 @@ mod tests {
     fn own_cgroup_is_found_only_in_the_unified_hierarchy() {
         let mounts = "cgroup2 /sys/fs/cgroup cgroup2 rw 0 0\n";
         let found = own_cgroup(mounts, "0::/system.slice/palisade.service\n");
-        assert_eq!(
-            found,
-            Some(PathBuf::from(
-                "/sys/fs/cgroup/system.slice/palisade.service"
-            ))
-        );
+        assert_eq!(found, Some(PathBuf::from("/sys/fs/cgroup/system.slice/palisade.service")));
         assert_eq!(own_cgroup("cgroup /x cgroup rw,pids 0 0\n", "0::/\n"), None);
     }
 
@@ -259,9 +230,7 @@ mod tests {
             fs::create_dir_all(tree.path().join(name).join("launcher")).unwrap();
         }
         fs::create_dir(tree.path().join("slot-4194999-0/job-7")).unwrap();
-        let v2 = V2 {
-            delegated: tree.path().to_owned(),
-        };
+        let v2 = V2 { delegated: tree.path().to_owned() };
         assert_eq!(v2.orphans().count(), 1);
         v2.remove_orphans();
         assert!(!tree.path().join("slot-4194999-0").exists());
@@ -274,11 +243,7 @@ mod tests {
         let tree = tempfile::tempdir().unwrap();
         fs::write(tree.path().join("cgroup.controllers"), "cpu memory\n").unwrap();
         assert!(!has_controllers(tree.path()));
-        fs::write(
-            tree.path().join("cgroup.controllers"),
-            "cpuset cpu memory pids\n",
-        )
-        .unwrap();
+        fs::write(tree.path().join("cgroup.controllers"), "cpuset cpu memory pids\n").unwrap();
         assert!(has_controllers(tree.path()));
     }
 }

@@ -66,11 +66,7 @@ pub(crate) fn evaluate(program: &[sock_filter], call: &Syscall) -> Option<Decisi
             JUMP_AT_LEAST => accumulator >= instruction.k,
             _ => return None,
         };
-        pc += usize::from(if taken {
-            instruction.jt
-        } else {
-            instruction.jf
-        });
+        pc += usize::from(if taken { instruction.jt } else { instruction.jf });
     }
 }
 
@@ -87,11 +83,7 @@ fn load(call: &Syscall, offset: u32) -> Option<Option<u32>> {
             };
             let argument = arguments.get(usize::try_from(word / 2).ok()?)?;
             // Each argument has two words, the low one first.
-            let half = if word % 2 == 0 {
-                argument & 0xffff_ffff
-            } else {
-                argument >> 32
-            };
+            let half = if word % 2 == 0 { argument & 0xffff_ffff } else { argument >> 32 };
             Some(u32::try_from(half).ok())
         }
     }

@@ -88,14 +88,12 @@ struct SearchTree {
 fn build_search(ranges: &[(u32, SyscallVerdict)]) -> Result<SearchTree, String> {
     match ranges {
         [] => Err("no range".to_owned()),
-        [(_, SyscallVerdict::Action(action))] => Ok(SearchTree {
-            program: vec![interpreter::finish(*action)],
-            jumps: Vec::new(),
-        }),
-        [(_, SyscallVerdict::Rules(index))] => Ok(SearchTree {
-            program: vec![interpreter::skip(0)],
-            jumps: vec![(0, *index)],
-        }),
+        [(_, SyscallVerdict::Action(action))] => {
+            Ok(SearchTree { program: vec![interpreter::finish(*action)], jumps: Vec::new() })
+        }
+        [(_, SyscallVerdict::Rules(index))] => {
+            Ok(SearchTree { program: vec![interpreter::skip(0)], jumps: vec![(0, *index)] })
+        }
         _ => {
             let (low, high) = ranges.split_at(ranges.len() / 2);
             let middle = high.first().map_or(0, |(number, _)| *number);
@@ -156,11 +154,7 @@ fn evaluate_call(
     architecture: u32,
     number: u32,
 ) -> Result<Decision, String> {
-    let call = Syscall {
-        architecture,
-        number,
-        arguments: None,
-    };
+    let call = Syscall { architecture, number, arguments: None };
     interpreter::evaluate(program, &call).ok_or_else(|| "unsupported instruction".to_owned())
 }
 

@@ -90,10 +90,7 @@ impl CompiledFilters {
 /// means that the build is broken.
 pub(crate) fn compiled() -> Result<&'static CompiledFilters, String> {
     static COMPILED: OnceLock<Result<CompiledFilters, String>> = OnceLock::new();
-    COMPILED
-        .get_or_init(compile_all)
-        .as_ref()
-        .map_err(Clone::clone)
+    COMPILED.get_or_init(compile_all).as_ref().map_err(Clone::clone)
 }
 
 fn compile_all() -> Result<CompiledFilters, String> {
@@ -113,18 +110,10 @@ fn compile(json: &str) -> Result<HashMap<String, BpfProgram>, String> {
 fn compile_profile(json: &str) -> Result<ProfileFilters, String> {
     let mut map = compile(json)?;
     let init = map.remove("init").unwrap_or_default();
-    let part = |name: &str| {
-        map.get(name)
-            .map(Vec::as_slice)
-            .ok_or(format!("profile lacks filter {name}"))
-    };
+    let part =
+        |name: &str| map.get(name).map(Vec::as_slice).ok_or(format!("profile lacks filter {name}"));
     let parts = ProfileParts {
-        stacked: [
-            part("kill")?,
-            part("absent")?,
-            part("noop")?,
-            part("allow")?,
-        ],
+        stacked: [part("kill")?, part("absent")?, part("noop")?, part("allow")?],
         by_arguments: &argument_rules(json)?,
     };
     let program = merge::merge(&parts)?;
@@ -150,18 +139,14 @@ fn argument_rules_in(list: &Value) -> Result<Vec<BpfProgram>, String> {
     listed
         .into_iter()
         .map(|name| {
-            let call_rules: Vec<&Value> = rules
-                .iter()
-                .filter(|rule| rule["syscall"] == *name)
-                .collect();
+            let call_rules: Vec<&Value> =
+                rules.iter().filter(|rule| rule["syscall"] == *name).collect();
             let alone = serde_json::json!({"alone": {
                 "mismatch_action": list["mismatch_action"],
                 "match_action": list["match_action"],
                 "filter": call_rules,
             }});
-            compile(&alone.to_string())?
-                .remove("alone")
-                .ok_or(format!("no filter for {name}"))
+            compile(&alone.to_string())?.remove("alone").ok_or(format!("no filter for {name}"))
         })
         .collect()
 }
@@ -188,9 +173,7 @@ pub(crate) fn with_processes(json: &str) -> Result<String, String> {
 /// When the filter cannot be installed. The caller must then end the process.
 pub fn seal() -> Result<(), SealError> {
     let mut map = compile(RUNNER_JSON).map_err(SealError)?;
-    let filter = map
-        .remove("seal")
-        .ok_or_else(|| SealError("profile lacks seal".to_owned()))?;
+    let filter = map.remove("seal").ok_or_else(|| SealError("profile lacks seal".to_owned()))?;
     seccompiler::apply_filter_all_threads(&filter).map_err(|e| SealError(e.to_string()))
 }
 

@@ -7,17 +7,11 @@ use proptest::prelude::*;
 
 fn rules(json: &str, filter: &str) -> Vec<Value> {
     let value: Value = serde_json::from_str(json).unwrap();
-    value[filter]["filter"]
-        .as_array()
-        .cloned()
-        .unwrap_or_default()
+    value[filter]["filter"].as_array().cloned().unwrap_or_default()
 }
 
 fn syscall_names(json: &str, filter: &str) -> BTreeSet<String> {
-    rules(json, filter)
-        .iter()
-        .map(|r| r["syscall"].as_str().unwrap().to_owned())
-        .collect()
+    rules(json, filter).iter().map(|r| r["syscall"].as_str().unwrap().to_owned()).collect()
 }
 
 fn filter_names(json: &str) -> Vec<String> {
@@ -28,15 +22,8 @@ fn filter_names(json: &str) -> Vec<String> {
 #[test]
 fn both_profiles_compile() {
     let compiled = compile_all().unwrap();
-    assert!(
-        !compiled.native.init.is_empty(),
-        "the init process has no filter"
-    );
-    for filters in [
-        &compiled.runner,
-        &compiled.native,
-        &compiled.native_processes,
-    ] {
+    assert!(!compiled.native.init.is_empty(), "the init process has no filter");
+    for filters in [&compiled.runner, &compiled.native, &compiled.native_processes] {
         // A filter of 600 instructions would take as long to install as the four it replaces.
         let length = filters.program.len();
         assert!((50..600).contains(&length), "{length} instructions");
@@ -62,10 +49,8 @@ fn allow_contains_all_calls_of_absent_and_noop() {
     for json in [RUNNER_JSON, NATIVE_JSON] {
         let allow = syscall_names(json, "allow");
         for list in ["absent", "noop"] {
-            let missing: Vec<_> = syscall_names(json, list)
-                .into_iter()
-                .filter(|n| !allow.contains(n))
-                .collect();
+            let missing: Vec<_> =
+                syscall_names(json, list).into_iter().filter(|n| !allow.contains(n)).collect();
             assert!(missing.is_empty(), "{list} but not allowed: {missing:?}");
         }
     }
@@ -73,20 +58,13 @@ fn allow_contains_all_calls_of_absent_and_noop() {
 
 #[test]
 fn no_rule_is_redundant() {
-    for json in [
-        RUNNER_JSON,
-        NATIVE_JSON,
-        &with_processes(NATIVE_JSON).unwrap(),
-    ] {
+    for json in [RUNNER_JSON, NATIVE_JSON, &with_processes(NATIVE_JSON).unwrap()] {
         for filter in filter_names(json) {
             let mut unconditional = BTreeSet::new();
             let all = rules(json, &filter);
             for rule in all.iter().filter(|r| r["args"].is_null()) {
                 let name = rule["syscall"].as_str().unwrap();
-                assert!(
-                    unconditional.insert(name.to_owned()),
-                    "{filter}: {name} twice"
-                );
+                assert!(unconditional.insert(name.to_owned()), "{filter}: {name} twice");
             }
             for rule in all.iter().filter(|r| !r["args"].is_null()) {
                 let name = rule["syscall"].as_str().unwrap();
@@ -95,10 +73,7 @@ fn no_rule_is_redundant() {
             }
         }
         let kill = syscall_names(json, "kill");
-        assert!(
-            kill.is_disjoint(&syscall_names(json, "allow")),
-            "both killed and allowed"
-        );
+        assert!(kill.is_disjoint(&syscall_names(json, "allow")), "both killed and allowed");
     }
 }
 
@@ -117,10 +92,7 @@ fn each_list_has_its_documented_action() {
         assert_eq!(action(json, "noop", "match_action"), noop);
         assert_eq!(action(json, "allow", "match_action"), "allow");
     }
-    assert_eq!(
-        action(RUNNER_JSON, "allow", "mismatch_action"),
-        "kill_process"
-    );
+    assert_eq!(action(RUNNER_JSON, "allow", "mismatch_action"), "kill_process");
     assert_eq!(action(NATIVE_JSON, "allow", "mismatch_action"), eperm);
 }
 
@@ -145,14 +117,7 @@ fn arguments_are_compared_as_the_kernel_reads_them() {
 fn memfds_sockets_ptrace_unshare_and_mount_are_never_allowed() {
     for json in [RUNNER_JSON, &with_processes(NATIVE_JSON).unwrap()] {
         let allow = syscall_names(json, "allow");
-        for name in [
-            "memfd_create",
-            "memfd_secret",
-            "socket",
-            "ptrace",
-            "unshare",
-            "mount",
-        ] {
+        for name in ["memfd_create", "memfd_secret", "socket", "ptrace", "unshare", "mount"] {
             assert!(!allow.contains(name), "{name}");
         }
     }
@@ -218,33 +183,15 @@ fn action_of(program: &[seccompiler::sock_filter], call: &Syscall) -> u32 {
 
 fn assert_same_action(stacked: &[BpfProgram; 4], merged: &BpfProgram, call: &Syscall) {
     let actions = stacked.each_ref().map(|program| action_of(program, call));
-    assert_eq!(
-        action_of(merged, call),
-        merge::strictest(&actions),
-        "{call:?}"
-    );
+    assert_eq!(action_of(merged, call), merge::strictest(&actions), "{call:?}");
 }
 
 /// Goal: merging loses no rule. Method: compare the merged filter with seccompiler's four filters,
 /// for native, x32 and invalid call numbers and for argument values that occur in the rules.
 #[test]
 fn merging_changes_no_action() {
-    let rule_values = [
-        0,
-        1,
-        4,
-        6,
-        7,
-        9,
-        38,
-        129,
-        265,
-        4096,
-        0x1_0900,
-        0x3d_0f00,
-        0x1000_0000,
-        0x1_0000_0000,
-    ];
+    let rule_values =
+        [0, 1, 4, 6, 7, 9, 38, 129, 265, 4096, 0x1_0900, 0x3d_0f00, 0x1000_0000, 0x1_0000_0000];
     let mut numbers: Vec<u32> = (0..1200).collect();
     // Bit 30 marks the calls of the x32 ABI.
     numbers.extend((0..1200).map(|number| number | 0x4000_0000));
@@ -254,11 +201,8 @@ fn merging_changes_no_action() {
         for architecture in [merge::ARCHITECTURE, 0x4000_0003, 0] {
             for number in &numbers {
                 for value in rule_values {
-                    let call = Syscall {
-                        architecture,
-                        number: *number,
-                        arguments: Some([value; 6]),
-                    };
+                    let call =
+                        Syscall { architecture, number: *number, arguments: Some([value; 6]) };
                     assert_same_action(stacked, merged, &call);
                 }
             }

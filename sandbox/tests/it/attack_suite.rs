@@ -30,26 +30,18 @@ fn host_state() -> BTreeMap<&'static str, String> {
     let filtered_files: [(_, LineFilter); 5] = [
         ("/proc/self/mounts", |line| line.contains("scratch")),
         // Modules that the kernel loads for the socket types that attacks request.
-        ("/proc/modules", |line| {
-            line.starts_with("af_") || line.contains("vsock")
-        }),
+        ("/proc/modules", |line| line.starts_with("af_") || line.contains("vsock")),
         ("/proc/sysvipc/shm", |line| first_column(line) == IPC_KEY),
         ("/proc/sysvipc/msg", |line| first_column(line) == IPC_KEY),
         ("/proc/sysvipc/sem", |line| first_column(line) == IPC_KEY),
     ];
     let read = |path| fs::read_to_string(path).unwrap_or_default();
-    let mut state: BTreeMap<_, _> = whole_files
-        .into_iter()
-        .map(|path| (path, read(path)))
-        .collect();
+    let mut state: BTreeMap<_, _> =
+        whole_files.into_iter().map(|path| (path, read(path))).collect();
     for (path, keep) in filtered_files {
         // Compare only the first column, because the others contain usage counts.
         let text = read(path);
-        let names: Vec<&str> = text
-            .lines()
-            .filter(|line| keep(line))
-            .map(first_column)
-            .collect();
+        let names: Vec<&str> = text.lines().filter(|line| keep(line)).map(first_column).collect();
         state.insert(path, names.join("\n"));
     }
     state
@@ -143,9 +135,7 @@ fn an_untested_sandbox_gives_no_slot() {
 #[test]
 fn the_self_test_attempts_every_forbidden_operation() {
     let (_, test) = Sandbox::open(setup::config()).unwrap();
-    let attempts = Attack::all()
-        .filter(|attack| attack.kind == AttackKind::Operation)
-        .count();
+    let attempts = Attack::all().filter(|attack| attack.kind == AttackKind::Operation).count();
     // The self-test repeats three of the attacks in the runner profile.
     assert_eq!(test.attacks.len(), attempts + 3);
     assert!(test.failures().next().is_none());
@@ -154,10 +144,7 @@ fn the_self_test_attempts_every_forbidden_operation() {
 #[test]
 fn an_unknown_attack_is_an_error() {
     let result = attacks::run(&mut setup::slot(), "nothing_such", "");
-    assert!(
-        matches!(result, Err(attacks::AttackError::Unknown(_))),
-        "{result:?}"
-    );
+    assert!(matches!(result, Err(attacks::AttackError::Unknown(_))), "{result:?}");
 }
 
 #[test]
@@ -165,10 +152,7 @@ fn doctor_names_every_layer() {
     let rows = sandbox::doctor(&setup::config());
     let checks: Vec<_> = rows.iter().map(|row| row.check).collect();
     // The `container` check is reported only inside a container.
-    let checks: Vec<_> = checks
-        .into_iter()
-        .filter(|check| *check != "container")
-        .collect();
+    let checks: Vec<_> = checks.into_iter().filter(|check| *check != "container").collect();
     let expected = [
         "kernel",
         "namespaces",
@@ -180,9 +164,7 @@ fn doctor_names_every_layer() {
         "self-test",
     ];
     assert_eq!(checks, expected);
-    let failed: Vec<_> = rows
-        .iter()
-        .filter(|row| row.verdict == sandbox::CheckVerdict::Fail)
-        .collect();
+    let failed: Vec<_> =
+        rows.iter().filter(|row| row.verdict == sandbox::CheckVerdict::Fail).collect();
     assert!(failed.is_empty(), "{failed:?}");
 }

@@ -18,10 +18,7 @@ fn run_bytes(bytes: &[u8], profile: Profile) -> RunReport {
 
 fn assert_exec_failed(report: &RunReport, errnos: &[i32]) {
     match report.outcome {
-        RunOutcome::SetupFailed {
-            stage: SetupStage::Exec,
-            errno,
-        } if errnos.contains(&errno) => {}
+        RunOutcome::SetupFailed { stage: SetupStage::Exec, errno } if errnos.contains(&errno) => {}
         ref other => panic!("{other:?}"),
     }
 }
@@ -66,12 +63,6 @@ fn a_deleted_root_directory_fails_at_stage_root() {
     // Use `Native`: the process that the slot created in advance is for `Runner`, and may have
     // mounted the root directory before it was deleted.
     let report = setup::run(&mut slot, setup::spec(Profile::Native, &["exit", "0"]));
-    let failed = matches!(
-        report.outcome,
-        RunOutcome::SetupFailed {
-            stage: SetupStage::Root,
-            ..
-        }
-    );
+    let failed = matches!(report.outcome, RunOutcome::SetupFailed { stage: SetupStage::Root, .. });
     assert!(failed, "{:?}", report.outcome);
 }

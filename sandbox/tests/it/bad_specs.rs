@@ -25,18 +25,12 @@ fn limits_out_of_range_are_rejected() {
     assert_eq!(rejected_limit(|l| l.wall_ms = 0), "wall_ms");
     assert_eq!(rejected_limit(|l| l.wall_ms = 30_001), "wall_ms");
     assert_eq!(rejected_limit(|l| l.cpu_seconds = 0), "cpu_seconds");
-    assert_eq!(
-        rejected_limit(|l| l.memory_bytes = u64::MAX),
-        "memory_bytes"
-    );
+    assert_eq!(rejected_limit(|l| l.memory_bytes = u64::MAX), "memory_bytes");
     assert_eq!(rejected_limit(|l| l.tasks = 33), "tasks");
     assert_eq!(rejected_limit(|l| l.open_files = 3), "open_files");
     assert_eq!(rejected_limit(|l| l.file_bytes += 1), "file_bytes");
     assert_eq!(rejected_limit(|l| l.stdout_bytes += 1), "stdout_bytes");
-    assert_eq!(
-        rejected_limit(|l| l.address_space_bytes = Some(1)),
-        "address_space_bytes"
-    );
+    assert_eq!(rejected_limit(|l| l.address_space_bytes = Some(1)), "address_space_bytes");
     let runner = validation_error(Profile::Runner, |spec| {
         spec.limits.address_space_bytes = Some(1 << 30);
     });
@@ -49,17 +43,9 @@ fn invalid_arguments_and_environment_variables_are_rejected() {
     assert_eq!(error, RunSpecError::NoArguments);
     let error = validation_error(Profile::Native, |spec| spec.args.push(b"a\0b".to_vec()));
     assert_eq!(error, RunSpecError::Nul { index: 3 });
-    let error = validation_error(Profile::Native, |spec| {
-        spec.args.push(vec![b'a'; 200 * 1024])
-    });
+    let error = validation_error(Profile::Native, |spec| spec.args.push(vec![b'a'; 200 * 1024]));
     assert!(matches!(error, RunSpecError::ArgumentBytes { .. }));
-    for variable in [
-        "GLIBC_TUNABLES=x",
-        "LD_PRELOAD=x",
-        "PATH=/",
-        "",
-        "LANGUAGE=C",
-    ] {
+    for variable in ["GLIBC_TUNABLES=x", "LD_PRELOAD=x", "PATH=/", "", "LANGUAGE=C"] {
         let entry = variable.as_bytes().to_vec();
         let error = validation_error(Profile::Runner, |spec| spec.env.push(entry));
         assert_eq!(error, RunSpecError::Environment { index: 0 }, "{variable}");
@@ -82,20 +68,11 @@ fn invalid_stdin_and_scratch_settings_are_rejected() {
     });
     assert_eq!(error, RunSpecError::Stdin { bytes: 4, max: 3 });
     let scratch = |bytes, inodes, name: &str| {
-        Some(Scratch {
-            bytes,
-            inodes,
-            collect: vec![name.to_owned()],
-            collect_bytes: 1,
-        })
+        Some(Scratch { bytes, inodes, collect: vec![name.to_owned()], collect_bytes: 1 })
     };
     let error = validation_error(Profile::Runner, |spec| spec.scratch = scratch(4096, 2, "x"));
     assert_eq!(error, RunSpecError::ScratchInRunner);
-    for bad in [
-        scratch(0, 2, "x"),
-        scratch(17 << 20, 2, "x"),
-        scratch(4096, 0, "x"),
-    ] {
+    for bad in [scratch(0, 2, "x"), scratch(17 << 20, 2, "x"), scratch(4096, 0, "x")] {
         let error = validation_error(Profile::Native, |spec| spec.scratch = bad);
         assert!(matches!(error, RunSpecError::Scratch(_)), "{error:?}");
     }
@@ -115,10 +92,7 @@ fn invalid_stdin_and_scratch_settings_are_rejected() {
     let too_many = RunSpecError::TooManyCollectedFiles { count, max };
     assert_eq!(collect_error(65, 1), too_many);
     let (bytes, max) = (4097, 4096);
-    assert_eq!(
-        collect_error(1, 4097),
-        RunSpecError::CollectBytes { bytes, max }
-    );
+    assert_eq!(collect_error(1, 4097), RunSpecError::CollectBytes { bytes, max });
 }
 
 #[test]
@@ -126,8 +100,7 @@ fn a_refused_spec_leaves_the_slot_usable() {
     let mut slot = setup::slot();
     let mut spec = setup::spec(Profile::Native, &["exit", "0"]);
     spec.limits.tasks = 0;
-    slot.run(spec, &sandbox::CancelToken::new().unwrap())
-        .unwrap_err();
+    slot.run(spec, &sandbox::CancelToken::new().unwrap()).unwrap_err();
     let report = setup::run(&mut slot, setup::spec(Profile::Native, &["exit", "3"]));
     assert_eq!(report.outcome, sandbox::RunOutcome::Exited(3));
 }

@@ -53,11 +53,7 @@ fn a_spinning_job_is_killed_at_its_cpu_limit() {
         assert_eq!(report.outcome, RunOutcome::CpuTimeout, "{profile:?}");
         // The kernel enforces the limit by sampled ticks, which overestimate the CPU time on a busy
         // machine. The measured time can therefore be below the limit.
-        assert!(
-            report.usage.cpu >= Duration::from_millis(750),
-            "{:?}",
-            report.usage
-        );
+        assert!(report.usage.cpu >= Duration::from_millis(750), "{:?}", report.usage);
     }
 }
 
@@ -66,11 +62,7 @@ fn a_daemon_dies_with_its_job() {
     let mut slot = setup::slot();
     let started = clock::now();
     let report = setup::run(&mut slot, setup::probe(Profile::Native, "daemon"));
-    assert_eq!(
-        report.outcome,
-        RunOutcome::Exited(setup::EXIT_BLOCKED),
-        "{report:?}"
-    );
+    assert_eq!(report.outcome, RunOutcome::Exited(setup::EXIT_BLOCKED), "{report:?}");
     // The run waits for the end of stdout, which the daemon held open, so the daemon is dead.
     assert!(started.elapsed() < setup::TIMEOUT);
     let next = setup::run(&mut slot, setup::spec(Profile::Native, &["exit", "0"]));

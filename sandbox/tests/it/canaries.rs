@@ -30,12 +30,7 @@ fn canary_fds_and_env_absent() {
         let Ok(target) = std::fs::read_link(entry.unwrap().path()) else {
             continue;
         };
-        assert_ne!(
-            target,
-            canary.path(),
-            "descriptor {} leaked",
-            leak.as_raw_fd()
-        );
+        assert_ne!(target, canary.path(), "descriptor {} leaked", leak.as_raw_fd());
     }
 }
 
@@ -56,9 +51,5 @@ fn a_job_gets_only_the_environment_variables_of_its_spec() {
     let mut spec = setup::spec(Profile::Native, &["identity"]);
     spec.env = vec![b"LANG=C".to_vec()];
     let report = setup::run(&mut setup::slot(), spec);
-    assert!(
-        String::from_utf8(report.stdout)
-            .unwrap()
-            .contains("environment 1\n")
-    );
+    assert!(String::from_utf8(report.stdout).unwrap().contains("environment 1\n"));
 }

@@ -9,10 +9,7 @@ use sandbox::{Profile, RunOutcome, RunSpec};
 use crate::setup;
 
 fn hide_cpu_spec(pattern: &str) -> RunSpec {
-    setup::spec(
-        Profile::Native,
-        &[sandbox::PROBE_MODE, "one", "hide_cpu", pattern],
-    )
+    setup::spec(Profile::Native, &[sandbox::PROBE_MODE, "one", "hide_cpu", pattern])
 }
 
 #[test]
@@ -21,20 +18,10 @@ fn five_cpu_hiding_patterns_are_charged() {
         return;
     }
     let mut slot = setup::slot();
-    let patterns = [
-        "unwaited",
-        "session",
-        "double_fork",
-        "killed_parent",
-        "two_children",
-    ];
+    let patterns = ["unwaited", "session", "double_fork", "killed_parent", "two_children"];
     for pattern in patterns {
         let report = setup::run(&mut slot, hide_cpu_spec(pattern));
-        assert_eq!(
-            report.outcome,
-            RunOutcome::Exited(setup::EXIT_BLOCKED),
-            "{pattern} {report:?}"
-        );
+        assert_eq!(report.outcome, RunOutcome::Exited(setup::EXIT_BLOCKED), "{pattern} {report:?}");
         let used_ms = if pattern == "two_children" { 600 } else { 300 };
         let min = Duration::from_millis(used_ms * 95 / 100);
         assert!(report.usage.cpu >= min, "{pattern}: {:?}", report.usage);

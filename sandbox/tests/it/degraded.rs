@@ -29,10 +29,7 @@ fn without_namespaces(allow_degraded: &str) -> Option<String> {
 #[test]
 fn without_namespaces_no_job_runs_unless_allowed() {
     if let Some(text) = without_namespaces("cgroup") {
-        assert!(
-            text.contains("needs allow_degraded = [\"namespaces\"]"),
-            "{text}"
-        );
+        assert!(text.contains("needs allow_degraded = [\"namespaces\"]"), "{text}");
     }
 }
 

@@ -12,13 +12,8 @@ use crate::setup;
 /// Sends `bytes` to a new launcher unless they are empty, closes the socket, and returns the
 /// launcher's exit code.
 fn exit_code_after(bytes: &[u8]) -> Option<i32> {
-    let (test_end, launcher_end): (OwnedFd, OwnedFd) = socketpair(
-        AddressFamily::Unix,
-        SockType::SeqPacket,
-        None,
-        SockFlag::SOCK_CLOEXEC,
-    )
-    .unwrap();
+    let (test_end, launcher_end): (OwnedFd, OwnedFd) =
+        socketpair(AddressFamily::Unix, SockType::SeqPacket, None, SockFlag::SOCK_CLOEXEC).unwrap();
     let mut launcher = Command::new(setup::testbed())
         .arg(sandbox::LAUNCHER_MODE)
         .stdin(Stdio::from(launcher_end))

@@ -166,10 +166,7 @@ fn launcher_killed_at_any_moment_leaves_nothing() {
         // If the kill came after the run, the next run may report the loss. The run after that must
         // succeed.
         let next = setup::run(&mut slot, setup::spec(profile, &["exit", "5"]));
-        let is_expected = matches!(
-            next.outcome,
-            RunOutcome::Exited(5) | RunOutcome::LauncherLost
-        );
+        let is_expected = matches!(next.outcome, RunOutcome::Exited(5) | RunOutcome::LauncherLost);
         assert!(is_expected, "round {round}: {:?}", next.outcome);
         let next = setup::run(&mut slot, setup::spec(profile, &["exit", "6"]));
         assert_eq!(next.outcome, RunOutcome::Exited(6), "round {round}");
@@ -212,16 +209,12 @@ fn cancel_ends_a_run_from_another_thread() {
         token.cancel();
     });
     let started = clock::now();
-    let report = slot
-        .run(setup::probe(Profile::Native, "sleep"), &cancel)
-        .unwrap();
+    let report = slot.run(setup::probe(Profile::Native, "sleep"), &cancel).unwrap();
     thread.join().unwrap();
     assert_eq!(report.outcome, RunOutcome::Cancelled);
     assert!(started.elapsed() < setup::TIMEOUT);
     // A token that is cancelled before the start also ends the run.
-    let report = slot
-        .run(setup::probe(Profile::Runner, "sleep"), &cancel)
-        .unwrap();
+    let report = slot.run(setup::probe(Profile::Runner, "sleep"), &cancel).unwrap();
     assert_eq!(report.outcome, RunOutcome::Cancelled);
 }
 

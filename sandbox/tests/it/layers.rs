@@ -42,27 +42,16 @@ impl Targets {
         let name = format!("palisade-layers-{}", tcp.local_addr().unwrap().port());
         let address = SocketAddr::from_abstract_name(&name).unwrap();
         let mut command = Command::new(setup::testbed());
-        command
-            .arg("wait")
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped());
+        command.arg("wait").stdin(Stdio::piped()).stdout(Stdio::piped());
         if let Some(uid) = uid {
             command.uid(uid).gid(uid);
         }
         let mut process = command.spawn().unwrap();
         // Wait until the process prints that it is ready.
         let mut line = String::new();
-        BufReader::new(process.stdout.take().unwrap())
-            .read_line(&mut line)
-            .unwrap();
+        BufReader::new(process.stdout.take().unwrap()).read_line(&mut line).unwrap();
         let _abstract_socket = UnixListener::bind_addr(&address).unwrap();
-        Targets {
-            file,
-            tcp,
-            _abstract_socket,
-            socket_name: name,
-            process,
-        }
+        Targets { file, tcp, _abstract_socket, socket_name: name, process }
     }
 
     /// Names of attacks with their targets.
@@ -133,10 +122,7 @@ fn attacks_landlock_alone() {
 fn attacks_seccomp_alone() {
     assert_blocked(&run_attacks(ONLY_SECCOMP, Profile::Runner, 303));
     let _guard = setup::few_processes();
-    let config = setup::sandbox()
-        .slot(304)
-        .unwrap()
-        .with_layers(ONLY_SECCOMP);
+    let config = setup::sandbox().slot(304).unwrap().with_layers(ONLY_SECCOMP);
     let mut slot = Slot::spawn(config).unwrap();
     for attack in Attack::all().filter(|attack| attack.kind == AttackKind::Operation) {
         let report = attacks::run_as_runner(&mut slot, attack.name, "").unwrap();

@@ -12,20 +12,11 @@ use crate::setup;
 fn churn(sequential: &str, concurrent: &str) -> String {
     let work = tempfile::tempdir().unwrap();
     let output = Command::new(setup::testbed())
-        .args([
-            "churn",
-            work.path().to_str().unwrap(),
-            sequential,
-            concurrent,
-        ])
+        .args(["churn", work.path().to_str().unwrap(), sequential, concurrent])
         .output()
         .unwrap();
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    assert!(
-        output.status.success(),
-        "{text} {}",
-        String::from_utf8_lossy(&output.stderr)
-    );
+    assert!(output.status.success(), "{text} {}", String::from_utf8_lossy(&output.stderr));
     text
 }
 
@@ -51,8 +42,5 @@ fn ten_thousand_sequential_starts_leave_nothing() {
         None => "600",
     };
     let text = churn(count, "0");
-    assert!(
-        text.contains(&format!("{count} ran, nothing left")),
-        "{text}"
-    );
+    assert!(text.contains(&format!("{count} ran, nothing left")), "{text}");
 }

@@ -29,10 +29,7 @@ fn an_abort_is_a_signal() {
 
 #[test]
 fn a_forbidden_call_is_a_violation() {
-    let runner = setup::run(
-        &mut setup::slot(),
-        setup::probe(Profile::Runner, "open_socket"),
-    );
+    let runner = setup::run(&mut setup::slot(), setup::probe(Profile::Runner, "open_socket"));
     assert_eq!(runner.outcome, RunOutcome::SeccompViolation, "{runner:?}");
     let native = setup::run(&mut setup::slot(), setup::probe(Profile::Native, "unshare"));
     assert_eq!(native.outcome, RunOutcome::SeccompViolation, "{native:?}");
@@ -45,11 +42,7 @@ fn after_seal_exec_new_filters_and_tracing_are_violations() {
     assert_eq!(report.outcome, RunOutcome::Exited(0), "{report:?}");
     for attack in ["second_exec", "new_filter", "be_traced"] {
         let report = setup::job(Profile::Runner, &["seal", "then", attack]);
-        assert_eq!(
-            report.outcome,
-            RunOutcome::SeccompViolation,
-            "{attack} {report:?}"
-        );
+        assert_eq!(report.outcome, RunOutcome::SeccompViolation, "{attack} {report:?}");
     }
     // Without the second filter, the same attack does not kill the process.
     let report = setup::job(Profile::Runner, &["attack", "new_filter", ""]);
@@ -70,10 +63,7 @@ fn usage_is_filled_in() {
     let report = setup::job(Profile::Runner, &["exit", "0"]);
     let usage = report.usage;
     assert!(usage.peak_memory_bytes > 100_000, "{usage:?}");
-    assert!(
-        usage.minor_faults > 0 && usage.wall > Duration::ZERO,
-        "{usage:?}"
-    );
+    assert!(usage.minor_faults > 0 && usage.wall > Duration::ZERO, "{usage:?}");
     assert!(report.setup > Duration::ZERO && report.setup <= usage.wall);
     assert_eq!(report.tier, *setup::sandbox().tier());
 }

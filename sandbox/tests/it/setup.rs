@@ -71,11 +71,7 @@ pub(crate) fn sandbox() -> &'static Sandbox {
     static SANDBOX: OnceLock<Sandbox> = OnceLock::new();
     SANDBOX.get_or_init(|| {
         let (sandbox, test) = Sandbox::open(config()).expect("this host cannot run the sandbox");
-        eprintln!(
-            "tier {}, {} attempts refused",
-            sandbox.tier(),
-            test.attacks.len()
-        );
+        eprintln!("tier {}, {} attempts refused", sandbox.tier(), test.attacks.len());
         sandbox
     })
 }

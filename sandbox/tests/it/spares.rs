@@ -122,16 +122,12 @@ fn a_spare_with_another_configuration_is_discarded() {
     let mut slot = setup::slot();
     let launcher = slot.launcher_pid().unwrap();
     for _ in 0..2 {
-        let report = setup::run(
-            &mut slot,
-            with_scratch(&["write-scratch", "made", "7"], &["made"]),
-        );
+        let report =
+            setup::run(&mut slot, with_scratch(&["write-scratch", "made", "7"], &["made"]));
         assert_eq!(report.outcome, RunOutcome::Exited(0), "{report:?}");
         assert_eq!(report.files[0].content, Ok(vec![b'x'; 7]));
-        let report = setup::run(
-            &mut slot,
-            setup::spec(Profile::Native, &["write-scratch", "made", "7"]),
-        );
+        let report =
+            setup::run(&mut slot, setup::spec(Profile::Native, &["write-scratch", "made", "7"]));
         assert_eq!(report.outcome, RunOutcome::Exited(libc::ENOENT));
     }
     assert_eq!(slot.launcher_pid(), Some(launcher));

@@ -24,11 +24,7 @@ fn stage_syscalls() -> Vec<(SetupStage, &'static str, Value)> {
     let for_writing = libc::O_WRONLY | libc::O_CREAT | libc::O_TRUNC | libc::O_CLOEXEC;
     vec![
         (SetupStage::Clone, "clone3", Value::Null),
-        (
-            SetupStage::IdMap,
-            "openat",
-            arg_equals(2, u64::from(for_writing.unsigned_abs())),
-        ),
+        (SetupStage::IdMap, "openat", arg_equals(2, u64::from(for_writing.unsigned_abs()))),
         // Inside its user namespace, a job has the user and group id 1000.
         (SetupStage::Identity, "setresgid", arg_equals(0, 1000)),
         (SetupStage::Identity, "setresuid", arg_equals(0, 1000)),
@@ -37,46 +33,26 @@ fn stage_syscalls() -> Vec<(SetupStage, &'static str, Value)> {
         (SetupStage::Hostname, "sethostname", Value::Null),
         (SetupStage::Priority, "getpriority", Value::Null),
         (SetupStage::Priority, "setpriority", Value::Null),
-        (
-            SetupStage::MountPrivate,
-            "mount",
-            mount_flags(libc::MS_REC | libc::MS_PRIVATE),
-        ),
+        (SetupStage::MountPrivate, "mount", mount_flags(libc::MS_REC | libc::MS_PRIVATE)),
         (SetupStage::Root, "mount_setattr", Value::Null),
         (SetupStage::Root, "open_tree", Value::Null),
         (SetupStage::Pivot, "pivot_root", Value::Null),
         (SetupStage::Pivot, "umount2", Value::Null),
         (SetupStage::Mdwe, "prctl", prctl(libc::PR_SET_MDWE)),
-        (
-            SetupStage::Capabilities,
-            "prctl",
-            prctl(libc::PR_SET_SECUREBITS),
-        ),
-        (
-            SetupStage::Capabilities,
-            "prctl",
-            prctl(libc::PR_CAPBSET_DROP),
-        ),
+        (SetupStage::Capabilities, "prctl", prctl(libc::PR_SET_SECUREBITS)),
+        (SetupStage::Capabilities, "prctl", prctl(libc::PR_CAPBSET_DROP)),
         (SetupStage::Capabilities, "capset", Value::Null),
         (
             SetupStage::Scratch,
             "mount",
             mount_flags(libc::MS_NOSUID | libc::MS_NODEV | libc::MS_NOEXEC),
         ),
-        (
-            SetupStage::Rlimit,
-            "prlimit64",
-            arg_equals(1, u64::from(libc::RLIMIT_NPROC)),
-        ),
+        (SetupStage::Rlimit, "prlimit64", arg_equals(1, u64::from(libc::RLIMIT_NPROC))),
         (SetupStage::Landlock, "landlock_add_rule", Value::Null),
         (SetupStage::Landlock, "landlock_restrict_self", Value::Null),
         (SetupStage::Descriptors, "dup3", Value::Null),
         (SetupStage::Init, "clone", Value::Null),
-        (
-            SetupStage::Seccomp,
-            "seccomp",
-            arg_equals(0, u64::from(libc::SECCOMP_SET_MODE_FILTER)),
-        ),
+        (SetupStage::Seccomp, "seccomp", arg_equals(0, u64::from(libc::SECCOMP_SET_MODE_FILTER))),
         (SetupStage::Exec, "execveat", Value::Null),
     ]
 }
@@ -103,10 +79,7 @@ impl FaultySlot {
         std::fs::write(path.with_extension("json"), filter.to_string()).unwrap();
         let sandbox: &Sandbox = setup::sandbox();
         let config = sandbox.slot(index).unwrap().with_launcher(path);
-        FaultySlot {
-            _directory: directory,
-            slot: Slot::spawn(config).unwrap(),
-        }
+        FaultySlot { _directory: directory, slot: Slot::spawn(config).unwrap() }
     }
 
     /// Runs a job that goes through every setup stage.
@@ -121,10 +94,7 @@ fn every_stage_that_fails_is_named_with_its_errno() {
         // An errno that none of these calls returns otherwise.
         let action = json!({"errno": libc::EL2HLT});
         let mut faulty = FaultySlot::new(index, &action, call, &arguments);
-        let expected = RunOutcome::SetupFailed {
-            stage,
-            errno: libc::EL2HLT,
-        };
+        let expected = RunOutcome::SetupFailed { stage, errno: libc::EL2HLT };
         // Run twice: after the process created in advance (the spare) failed, and without a spare.
         for _ in 0..2 {
             let report = faulty.run();
@@ -173,10 +143,7 @@ fn a_failure_to_duplicate_job_descriptors_is_reported_as_stage_request() {
     rule.push(json!({"index": 2, "type": "dword", "op": "eq", "val": 65, "comment": "the job's"}));
     let action = json!({"errno": libc::EMFILE});
     let mut faulty = FaultySlot::new(480, &action, "fcntl", &Value::Array(rule));
-    let expected = RunOutcome::SetupFailed {
-        stage: SetupStage::Request,
-        errno: libc::EMFILE,
-    };
+    let expected = RunOutcome::SetupFailed { stage: SetupStage::Request, errno: libc::EMFILE };
     assert_eq!(faulty.run().outcome, expected);
 }
 
@@ -203,9 +170,7 @@ fn every_setup_stage_is_tested() {
         SetupStage::NoNewPrivileges,
     ];
     for stage in SetupStage::ALL {
-        let tested = stage_syscalls()
-            .iter()
-            .any(|(tested, _, _)| *tested == stage);
+        let tested = stage_syscalls().iter().any(|(tested, _, _)| *tested == stage);
         assert!(tested || exceptions.contains(&stage), "{stage:?}");
     }
 }

@@ -42,10 +42,6 @@ fn outcome_of_a_starved_node(profile: &str) -> String {
 #[test]
 fn a_stopped_node_still_reports_wall_timeout() {
     for profile in ["runner", "native"] {
-        assert_eq!(
-            outcome_of_a_starved_node(profile),
-            "wall_timeout",
-            "{profile}"
-        );
+        assert_eq!(outcome_of_a_starved_node(profile), "wall_timeout", "{profile}");
     }
 }

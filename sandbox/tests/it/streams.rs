@@ -12,11 +12,7 @@ fn stdin_reaches_stdout_whole() {
         let expected = spec.stdin.clone();
         let report = setup::run(&mut setup::slot(), spec);
         assert_eq!(report.outcome, RunOutcome::Exited(0), "{profile:?}");
-        assert!(
-            report.stdout == expected,
-            "{} bytes came back",
-            report.stdout.len()
-        );
+        assert!(report.stdout == expected, "{} bytes came back", report.stdout.len());
         assert_eq!(report.usage.stdin_bytes, 900_000);
         assert_eq!(report.usage.output_bytes, 900_000);
     }
@@ -43,19 +39,11 @@ fn each_output_has_its_own_limit() {
     spec.limits.stderr_bytes = 3;
     let report = setup::run(&mut setup::slot(), spec);
     assert_eq!(report.outcome, RunOutcome::Exited(0));
-    assert_eq!(
-        (report.stdout, report.stderr),
-        (b"12345678".to_vec(), b"abc".to_vec())
-    );
+    assert_eq!((report.stdout, report.stderr), (b"12345678".to_vec(), b"abc".to_vec()));
 
     let mut spec = setup::spec(Profile::Runner, &["say", "12345678", "abcd"]);
     spec.limits.stderr_bytes = 3;
     let report = setup::run(&mut setup::slot(), spec);
-    assert_eq!(
-        report.outcome,
-        RunOutcome::OutputLimit {
-            stream: Stream::Stderr
-        }
-    );
+    assert_eq!(report.outcome, RunOutcome::OutputLimit { stream: Stream::Stderr });
     assert_eq!(report.stderr, b"abc");
 }

@@ -25,32 +25,19 @@ fn statically_linked_c_programs_run() {
     let directory = tempfile::tempdir().unwrap();
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/tool.c");
     // musl uses other futex operations than glibc.
-    let builds = [
-        ("cc", "-static"),
-        ("cc", "-static-pie"),
-        ("musl-gcc", "-static"),
-    ];
+    let builds = [("cc", "-static"), ("cc", "-static-pie"), ("musl-gcc", "-static")];
     for (compiler, link_flag) in builds {
         let program = directory.path().join(format!("{compiler}{link_flag}"));
         let mut compiler = Command::new(compiler);
-        let compiled = compiler
-            .args([link_flag, "-pthread", "-o"])
-            .args([&program, &source])
-            .output();
-        if !compiled
-            .as_ref()
-            .is_ok_and(|compiled| compiled.status.success())
-        {
+        let compiled =
+            compiler.args([link_flag, "-pthread", "-o"]).args([&program, &source]).output();
+        if !compiled.as_ref().is_ok_and(|compiled| compiled.status.success()) {
             eprintln!("skipped {program:?}: no C compiler with a static library: {compiled:?}");
             continue;
         }
         let report = run(&program, &["tool"], b"");
         let output = String::from_utf8_lossy(&report.stdout);
-        assert_eq!(
-            report.outcome,
-            RunOutcome::Exited(0),
-            "{program:?}: {output}"
-        );
+        assert_eq!(report.outcome, RunOutcome::Exited(0), "{program:?}: {output}");
         assert_eq!(output.lines().count(), 27, "{output}");
     }
 }
@@ -72,10 +59,7 @@ fn busybox() -> Option<&'static Path> {
 fn shell(busybox: &Path, script: &str, stdin: &[u8]) -> (RunOutcome, String) {
     let report = run(busybox, &["busybox", "sh", "-c", script], stdin);
     let output = [report.stdout, report.stderr].concat();
-    (
-        report.outcome,
-        String::from_utf8_lossy(&output).into_owned(),
-    )
+    (report.outcome, String::from_utf8_lossy(&output).into_owned())
 }
 
 #[test]
@@ -88,20 +72,11 @@ fn busybox_pipelines_give_the_expected_output() {
         ("awk '{ sum += $1 } END { print sum }'", "49950000\n"),
         ("head -n 3 | sed s/^/n/ | tr '\\n' ' '", "n0 n1 n2 "),
         ("cat > f; tar cf t f; rm f; tar xf t; wc -l < f", "100000\n"),
-        (
-            "mkdir -p a/b; cat > x; mv x a/b; find . -type f",
-            "./a/b/x\n",
-        ),
+        ("mkdir -p a/b; cat > x; mv x a/b; find . -type f", "./a/b/x\n"),
         ("cat >/dev/null; ln -s y l; echo 7 > y; cat l", "7\n"),
         ("seq 20 | xargs -P 4 -n 1 echo | wc -l", "20\n"),
-        (
-            "dd if=/dev/zero bs=1k count=64 2>/dev/null | wc -c",
-            "65536\n",
-        ),
-        (
-            "exec 2>/dev/null; timeout 1 sleep 9 || echo ended",
-            "ended\n",
-        ),
+        ("dd if=/dev/zero bs=1k count=64 2>/dev/null | wc -c", "65536\n"),
+        ("exec 2>/dev/null; timeout 1 sleep 9 || echo ended", "ended\n"),
     ];
     for (script, expected) in rows {
         let (outcome, output) = shell(busybox, script, numbers.as_bytes());

@@ -47,22 +47,13 @@ impl<A: App> World<A> {
     }
 
     fn random_vote(&mut self, height: Height) -> Vote {
-        let kind = if self.rng.chance_permille(500) {
-            VoteKind::Prevote
-        } else {
-            VoteKind::Precommit
-        };
+        let kind =
+            if self.rng.chance_permille(500) { VoteKind::Prevote } else { VoteKind::Precommit };
         let block = Some(self.random_block_id());
         let round = Round(u32::try_from(self.rng.below(14)).unwrap_or(0));
         let member = self.rng.index(self.plan.members);
         let signer = self.keys.public(Purpose::Consensus, member);
-        Vote {
-            kind,
-            height,
-            round,
-            block,
-            signer,
-        }
+        Vote { kind, height, round, block, signer }
     }
 
     /// Sends a vote in the name of a random validator, with an invalid signature.
@@ -77,9 +68,7 @@ impl<A: App> World<A> {
     fn send_future_vote(&mut self, node: usize, to: usize, height: Height) {
         let ahead = self.rng.below(5);
         let mut message = self.random_vote(height.plus(ahead));
-        message.signer = self
-            .keys
-            .public(Purpose::Consensus, self.plan.member_of(node));
+        message.signer = self.keys.public(Purpose::Consensus, self.plan.member_of(node));
         let signed = Signed::sign(message, &self.consensus_secret(node), &self.chain());
         self.send_to(node, to, &Outgoing::Vote(signed));
     }
@@ -136,9 +125,7 @@ impl<A: App> World<A> {
             pol_round: None,
             block: self.random_block_id(),
             body: BodyPlace::Separate,
-            signer: self
-                .keys
-                .public(Purpose::Consensus, self.plan.member_of(node)),
+            signer: self.keys.public(Purpose::Consensus, self.plan.member_of(node)),
         };
         let signed = Signed::sign(message, &self.consensus_secret(node), &self.chain());
         self.send_to(node, to, &Outgoing::Proposal(signed, None));

@@ -29,18 +29,12 @@ impl<A: App> World<A> {
             // The certificate has too few signatures.
             2 => forged.signatures.truncate(1),
             // All signatures are invalid.
-            3 => forged
-                .signatures
-                .iter_mut()
-                .for_each(|part| part.signature = Signature([7; 64])),
+            3 => forged.signatures.iter_mut().for_each(|part| part.signature = Signature([7; 64])),
             // The certificate repeats one valid signature.
             4 => {
                 let first = forged.signatures.first().copied();
-                forged.signatures = first
-                    .into_iter()
-                    .cycle()
-                    .take(forged.signatures.len())
-                    .collect();
+                forged.signatures =
+                    first.into_iter().cycle().take(forged.signatures.len()).collect();
             }
             // The block does not match the certificate.
             _ => {

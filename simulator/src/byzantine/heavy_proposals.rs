@@ -27,10 +27,7 @@ impl<A: App> World<A> {
         let Some(height) = machine.map(consensus::Machine::height) else {
             return;
         };
-        let proposed = self
-            .byzantine
-            .get(node)
-            .map(|byzantine| &byzantine.early_proposals);
+        let proposed = self.byzantine.get(node).map(|byzantine| &byzantine.early_proposals);
         if proposed.is_some_and(|early| early.values().any(|(at, _)| *at == height)) {
             return;
         }

@@ -43,9 +43,7 @@ impl<A: App> World<A> {
             }
         }
         // Sign the header again, so that the corruption is the block's only defect.
-        let session = self
-            .keys
-            .secret(Purpose::Session, self.plan.member_of(node));
+        let session = self.keys.secret(Purpose::Session, self.plan.member_of(node));
         block.header = block.header.signed(&session, &self.chain());
         block
     }

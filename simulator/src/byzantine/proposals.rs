@@ -25,10 +25,8 @@ impl<A: App> World<A> {
             let machine = self.nodes.get(node)?.machine.as_ref()?;
             machine.window().block(&id)
         };
-        let Some(mut second) = block
-            .cloned()
-            .or_else(stored_block)
-            .and_then(|bytes| Block::from_bytes(&bytes).ok())
+        let Some(mut second) =
+            block.cloned().or_else(stored_block).and_then(|bytes| Block::from_bytes(&bytes).ok())
         else {
             return false;
         };
@@ -36,18 +34,13 @@ impl<A: App> World<A> {
         // re-proposing another builder's block. Then the ledger, if simulated, rejects the new
         // header signature; the two proposals are an equivocation all the same.
         second.header.time_ms.0 += 1;
-        let session = self
-            .keys
-            .secret(Purpose::Session, self.plan.member_of(node));
+        let session = self.keys.secret(Purpose::Session, self.plan.member_of(node));
         second.header = second.header.signed(&session, &self.chain());
         let (second_id, bytes): (_, Arc<[u8]>) = (second.id(), second.to_bytes().into());
         if let Some(byzantine) = self.byzantine.get_mut(node) {
             byzantine.blocks.insert(second_id, Arc::clone(&bytes));
         }
-        let message = Proposal {
-            block: second_id,
-            ..proposal.message
-        };
+        let message = Proposal { block: second_id, ..proposal.message };
         let signed = Signed::sign(message, &self.consensus_secret(node), &self.chain());
         let inline_block = (message.body == BodyPlace::Inline).then_some(bytes);
         let original = Outgoing::Proposal(proposal.clone(), block.cloned());

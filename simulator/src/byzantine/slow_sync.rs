@@ -19,11 +19,7 @@ impl<A: App> World<A> {
         let node = self.nodes.get(server);
         let block = node.and_then(|node| node.blocks.get(&height).cloned());
         let wire = WireMessage::SyncResponse(height, block.into_iter().collect());
-        let deliver = Event::Deliver {
-            from: server,
-            to: client,
-            wire,
-        };
+        let deliver = Event::Deliver { from: server, to: client, wire };
         self.queue.put(self.now.plus(DELAY), deliver);
     }
 }

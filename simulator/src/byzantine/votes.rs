@@ -46,11 +46,8 @@ impl<A: App> World<A> {
             return;
         }
         let index = self.rng.index(byzantine.sent_votes.len());
-        let Some(vote) = self
-            .byzantine
-            .get(node)
-            .and_then(|byzantine| byzantine.sent_votes.get(index))
-            .cloned()
+        let Some(vote) =
+            self.byzantine.get(node).and_then(|byzantine| byzantine.sent_votes.get(index)).cloned()
         else {
             return;
         };

@@ -99,14 +99,7 @@ fn new_validator(
         self_bond,
     };
     let id = entry.id(chain);
-    let validator = Validator {
-        id,
-        operator,
-        consensus,
-        session,
-        vrf,
-        side,
-    };
+    let validator = Validator { id, operator, consensus, session, vrf, side };
     (validator, entry)
 }
 
@@ -137,16 +130,9 @@ impl Chain {
                 number if number < member_count + strategy.dissenters => Side::Dissenter,
                 _ => Side::Honest,
             };
-            let bond = if side == Side::Byzantine {
-                member_bond
-            } else {
-                preset.stake()
-            };
+            let bond = if side == Side::Byzantine { member_bond } else { preset.stake() };
             let (validator, entry) = new_validator(scope, seed, number, (&chain_id, side, bond));
-            accounts.push(GenesisAccount {
-                address: entry.operator,
-                balance: OPERATOR_BALANCE,
-            });
+            accounts.push(GenesisAccount { address: entry.operator, balance: OPERATOR_BALANCE });
             genesis_validators.push(entry);
             validators.push(validator);
         }
@@ -248,10 +234,7 @@ impl Chain {
         let spec = JobSpec {
             // Each job has its own model, because the ledger suspends a model for a while after a
             // majority of a committee has returned a wrong result for it.
-            model: ManifestRef::new(
-                1,
-                sha256(&[address.as_ref(), &nonce.to_be_bytes()].concat()),
-            ),
+            model: ManifestRef::new(1, sha256(&[address.as_ref(), &nonce.to_be_bytes()].concat())),
             engine: ENGINE_ONNX,
             input: ManifestRef::new(1, sha256(&variant.to_be_bytes())),
             input_proof: Digest::ZERO,
@@ -262,10 +245,7 @@ impl Chain {
             expiry: self.state.height().plus(500),
         };
         let job = spec.job_id(&self.state.chain_id(), &address, nonce);
-        let body = TxBody::SubmitJob(SubmitJob {
-            spec,
-            sponsor: None,
-        });
+        let body = TxBody::SubmitJob(SubmitJob { spec, sponsor: None });
         (job, self.sign_wallet_tx(client, ahead, body))
     }
 

@@ -69,29 +69,18 @@ impl Batch {
             let validator = self.chain.validator(&seat.validator);
             let is_member = validator.is_some_and(|validator| validator.side == Side::Byzantine);
             self.runs += u64::from(is_member && must_run);
-            let seat_ref = SeatRef {
-                job,
-                attempt: head.attempt,
-                seat: *number,
-            };
+            let seat_ref = SeatRef { job, attempt: head.attempt, seat: *number };
             messages.extend(self.message(&seats, seat, seat_ref, Action::Run));
         }
         Ok(messages)
     }
 
     fn check_no_honest_misses(&self) -> Result<(), String> {
-        let honest = self
-            .chain
-            .validators
-            .iter()
-            .filter(|v| v.side == Side::Honest);
+        let honest = self.chain.validators.iter().filter(|v| v.side == Side::Honest);
         for validator in honest {
             let row = self.chain.state.validators.get(&validator.id);
             if row.is_none_or(|row| row.misses != 0 || row.jail.is_some()) {
-                return Err(format!(
-                    "{} missed a seat because of the load",
-                    validator.id
-                ));
+                return Err(format!("{} missed a seat because of the load", validator.id));
             }
         }
         Ok(())

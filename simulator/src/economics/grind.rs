@@ -40,11 +40,8 @@ impl Chain {
         let roster = state.roster(next).ok_or("no validator set")?;
         let proposer = roster.proposer(round).ok_or("empty validator set")?;
         let validator = self.validator(&proposer.id).ok_or("unknown proposer")?;
-        let builder = BuilderKeys {
-            id: validator.id,
-            session: &validator.session,
-            vrf: &validator.vrf,
-        };
+        let builder =
+            BuilderKeys { id: validator.id, session: &validator.session, vrf: &validator.vrf };
         let body = Body(txs.iter().map(|tx| tx.to_bytes()).collect());
         let time = TimeMs(state.head().time_ms.0 + state.params().block_interval_ms.0);
         let header = state.header_for(&body, (builder, round), time);
@@ -83,10 +80,7 @@ impl Chain {
     /// The outlook after a member's block. If that block does not draw the committee, the search
     /// continues at the next height.
     fn outlook(&self, applied: &AppliedBlock, job: JobId) -> Result<Outlook, String> {
-        let is_member = |id| {
-            self.validator(id)
-                .is_some_and(|v| v.side == Side::Byzantine)
-        };
+        let is_member = |id| self.validator(id).is_some_and(|v| v.side == Side::Byzantine);
         let drawn = applied.events.iter().find_map(|event| match event {
             Event::Assigned { job: id, seats, .. } if *id == job => Some(seats),
             _ => None,

@@ -188,14 +188,12 @@ impl Batch {
 
     /// Submits jobs and cancels them before their committees are drawn.
     fn spam(&mut self) -> Result<(), String> {
-        let (jobs, txs): (Vec<_>, Vec<_>) = (0..SPAM_JOBS)
-            .map(|ahead| self.chain.new_job(Client::Members, ahead, 0))
-            .unzip();
+        let (jobs, txs): (Vec<_>, Vec<_>) =
+            (0..SPAM_JOBS).map(|ahead| self.chain.new_job(Client::Members, ahead, 0)).unzip();
         self.chain.apply_block(&txs)?;
         let cancel = |(ahead, job)| {
             let body = TxBody::CancelJob(CancelJob { job });
-            self.chain
-                .sign_wallet_tx(self.chain.client(Client::Members), ahead, body)
+            self.chain.sign_wallet_tx(self.chain.client(Client::Members), ahead, body)
         };
         let txs: Vec<_> = (0..).zip(jobs).map(cancel).collect();
         self.chain.apply_block(&txs)
@@ -216,10 +214,8 @@ impl Batch {
             _ => matches!(state, SeatState::Committed(_)),
         };
         for (number, seat) in seats.iter().filter(|(_, seat)| is_due(&seat.state)) {
-            let validator = self
-                .chain
-                .validator(&seat.validator)
-                .ok_or("an unknown validator has a seat")?;
+            let validator =
+                self.chain.validator(&seat.validator).ok_or("an unknown validator has a seat")?;
             let action = match validator.side {
                 Side::Byzantine => self.actions.get(number).copied().unwrap_or(Action::Silent),
                 Side::Dissenter if level == Level::Committee => Action::Wrong(DISSENTERS_WRONG),
@@ -227,11 +223,7 @@ impl Batch {
                 _ if self.strategy.behaviour == Behaviour::Exhaust => Action::Decline,
                 Side::Dissenter | Side::Honest => Action::Run,
             };
-            let seat_ref = SeatRef {
-                job,
-                attempt: head.attempt,
-                seat: *number,
-            };
+            let seat_ref = SeatRef { job, attempt: head.attempt, seat: *number };
             messages.extend(self.message(&seats, seat, seat_ref, action));
         }
         Ok(messages)
@@ -256,19 +248,13 @@ impl Batch {
         let rng = &mut self.rng;
         let guess = || rng.chance_permille(GUESS_PERMILLE);
         let actions = match level {
-            Level::Committee => self
-                .strategy
-                .committee(member_seats.len(), seats.len(), guess),
+            Level::Committee => self.strategy.committee(member_seats.len(), seats.len(), guess),
             Level::WholeSet => {
                 let committee_actions: Vec<Action> = self.actions.values().copied().collect();
-                self.strategy
-                    .whole_set(member_seats.len(), &committee_actions)
+                self.strategy.whole_set(member_seats.len(), &committee_actions)
             }
         };
-        let runs = actions
-            .iter()
-            .filter(|action| **action == Action::Run)
-            .count();
+        let runs = actions.iter().filter(|action| **action == Action::Run).count();
         self.runs += u64::try_from(runs).unwrap_or(0);
         self.actions.extend(member_seats.into_iter().zip(actions));
     }
@@ -279,9 +265,7 @@ impl Batch {
         let bond_min = state.params().self_bond_min;
         let can_unjail = |validator: &&Validator| {
             state.validators.get(&validator.id).is_some_and(|row| {
-                let is_term_over = row
-                    .jail
-                    .is_some_and(|jail| jail.until <= state.height().next());
+                let is_term_over = row.jail.is_some_and(|jail| jail.until <= state.height().next());
                 is_term_over && row.exit.is_none() && row.bonded >= bond_min
             })
         };
@@ -312,9 +296,7 @@ impl Batch {
         let key = &faulty.ok_or("no members")?.consensus;
         let evidence = double_vote((key.public(), key), &chain, height, Round::ZERO);
         let body = TxBody::SubmitEvidence(evidence);
-        let tx = self
-            .chain
-            .sign_wallet_tx(self.chain.client(Client::Members), 0, body);
+        let tx = self.chain.sign_wallet_tx(self.chain.client(Client::Members), 0, body);
         self.chain.apply_block(&[tx])
     }
 }

@@ -35,16 +35,12 @@ impl Batch {
             (SeatState::Open, Action::Unavailable) => {
                 TxBody::InputUnavailable(InputUnavailable { seat: seat_ref })
             }
-            (SeatState::Open, Action::Decline) => TxBody::Decline(Decline {
-                seat: seat_ref,
-                reason: DeclineReason::HostTimeout,
-            }),
+            (SeatState::Open, Action::Decline) => {
+                TxBody::Decline(Decline { seat: seat_ref, reason: DeclineReason::HostTimeout })
+            }
             (SeatState::Open, Action::CopyCommit) => {
                 let (_, commit) = first_commit(seats)?;
-                TxBody::CommitResult(CommitResult {
-                    seat: seat_ref,
-                    commit,
-                })
+                TxBody::CommitResult(CommitResult { seat: seat_ref, commit })
             }
             (SeatState::Open, _) => TxBody::CommitResult(CommitResult {
                 seat: seat_ref,

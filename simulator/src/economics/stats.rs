@@ -40,11 +40,7 @@ impl Sample {
             sum + distance * distance
         });
         let variance_of_mean = squares / (count - 1).max(1) / count;
-        Self {
-            mean: saturate(mean),
-            half: half_width(variance_of_mean),
-            variance_of_mean,
-        }
+        Self { mean: saturate(mean), half: half_width(variance_of_mean), variance_of_mean }
     }
 
     /// The difference of two means. Its interval treats them as independent, although the report

@@ -121,39 +121,22 @@ const WRONG_GUESS: u32 = 99;
 
 impl Strategy {
     const fn new(name: &'static str, behaviour: Behaviour, group: Group) -> Self {
-        Self {
-            name,
-            behaviour,
-            group,
-            client: Client::Ordinary,
-            dissenters: 0,
-        }
+        Self { name, behaviour, group, client: Client::Ordinary, dissenters: 0 }
     }
 
     /// The baseline of this strategy: the same members work honestly on jobs of the ordinary client.
     pub(crate) const fn honest_baseline(&self) -> Self {
-        Self {
-            name: "honest",
-            behaviour: Behaviour::Honest,
-            client: Client::Ordinary,
-            ..*self
-        }
+        Self { name: "honest", behaviour: Behaviour::Honest, client: Client::Ordinary, ..*self }
     }
 
     /// The strategies of the report, in its order. The honest baselines are not included.
     pub(crate) fn all() -> Vec<Self> {
         use Group::{Fifth, One, Tenth, Third};
-        let for_own_client = |strategy: Self| Self {
-            client: Client::Members,
-            ..strategy
-        };
+        let for_own_client = |strategy: Self| Self { client: Client::Members, ..strategy };
         vec![
             Self::new("guess", Behaviour::Guess, One),
             Self::new("copy a commit", Behaviour::CopyCommit, One),
-            Self {
-                dissenters: 5,
-                ..Self::new("echo as voter", Behaviour::CopyReveals, Third)
-            },
+            Self { dissenters: 5, ..Self::new("echo as voter", Behaviour::CopyReveals, Third) },
             Self::new("share off-chain", Behaviour::ShareRuns, Tenth),
             Self::new("share off-chain", Behaviour::ShareRuns, Third),
             Self::new("lie alone", Behaviour::Wrong, One),
@@ -195,13 +178,7 @@ impl Strategy {
             | Behaviour::CrowdOut
             | Behaviour::DoubleSign => all_seats(Action::Run),
             Behaviour::Guess => (0..member_seats)
-                .map(|_| {
-                    if guess() {
-                        Action::Correct
-                    } else {
-                        Action::Wrong(WRONG_GUESS)
-                    }
-                })
+                .map(|_| if guess() { Action::Correct } else { Action::Wrong(WRONG_GUESS) })
                 .collect(),
             Behaviour::CopyCommit => all_seats(Action::CopyCommit),
             Behaviour::ShareRuns => {

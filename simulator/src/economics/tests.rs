@@ -20,20 +20,13 @@ fn find_strategy(name: &str, group: Group) -> Strategy {
 /// which fails if the total supply has changed at the end of any batch of jobs.
 #[test]
 fn money_is_conserved_in_every_strategy() {
-    let args = EconomicsArgs {
-        presets: vec![Preset::Local],
-        jobs: 20,
-        seed: 3,
-    };
+    let args = EconomicsArgs { presets: vec![Preset::Local], jobs: 20, seed: 3 };
     let report = report(&args).unwrap();
     let rows = &report.sections[0].rows;
     assert_eq!(rows.len(), Strategy::all().len());
     assert!(report.table().lines().count() > rows.len());
     // These two attacks must lose money, whatever the parameters are.
-    let double_sign = rows
-        .iter()
-        .find(|row| row.strategy == "double-sign, report")
-        .unwrap();
+    let double_sign = rows.iter().find(|row| row.strategy == "double-sign, report").unwrap();
     assert_eq!(double_sign.verdict, EdgeSign::Negative);
     let crowd_out = rows.iter().find(|row| row.strategy == "crowd out").unwrap();
     assert_eq!(crowd_out.verdict, EdgeSign::Negative);
@@ -117,10 +110,7 @@ fn grinding_the_committee_draw_at_most_doubles_the_wrong_results() {
     let play = |strategy| play::play_strategy(Preset::Local, strategy, 100, 1, &scope).unwrap();
     let grinding = play(find_strategy("grind the draw", Group::Third));
     let baseline = play(find_strategy("lie when safe", Group::Third));
-    println!(
-        "{} {} of {}",
-        grinding.falsified, baseline.falsified, grinding.jobs
-    );
+    println!("{} {} of {}", grinding.falsified, baseline.falsified, grinding.jobs);
     assert!(grinding.falsified <= 2 * baseline.falsified);
 }
 

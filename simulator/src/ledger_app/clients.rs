@@ -117,9 +117,7 @@ const ALL_KINDS: [JobKind; 9] = [
 pub(super) fn prepare(shared: &mut ClusterState) {
     for kind in ALL_KINDS {
         for index in 0..MODELS {
-            shared
-                .facts
-                .add_model(model(kind, index).model_root(), kind);
+            shared.facts.add_model(model(kind, index).model_root(), kind);
         }
     }
     shared.clients.actions_left = shared.facts.scenario.actions.len();
@@ -201,10 +199,7 @@ pub(super) fn describe_unfinished(shared: &ClusterState) -> String {
     let state = &shared.newest;
     let jobs = state.live_jobs().into_iter().filter_map(|job| {
         let head = state.jobs.get(&job)?;
-        Some(format!(
-            "job {job} {:?} until {}",
-            head.phase, head.deadline
-        ))
+        Some(format!("job {job} {:?} until {}", head.phase, head.deadline))
     });
     let clients = &shared.clients;
     let wallets = clients.wallets.iter().chain(&clients.operators);
@@ -250,10 +245,9 @@ fn perform_action(shared: &mut ClusterState, cx: &mut Context<'_>, action: Actio
         Action::Unbond { member, permille } => operators::unbond(shared, cx, member, permille),
         Action::RotateKey { member } => operators::rotate_key(shared, cx, member),
         Action::ForgedEvidence { member } => evidence::report_forged(shared, cx, member),
-        Action::DelayedEvidence {
-            member,
-            wait_blocks,
-        } => evidence::schedule_report(shared, cx, member, wait_blocks),
+        Action::DelayedEvidence { member, wait_blocks } => {
+            evidence::schedule_report(shared, cx, member, wait_blocks)
+        }
     }
 }
 
@@ -298,12 +292,7 @@ fn transfer(shared: &mut ClusterState, cx: &mut Context<'_>, client: usize) {
     if cx.rng.chance_permille(150) {
         let amount = Amount::pal(1_000_000);
         let to = shared.clients.wallets[SPONSOR].address();
-        return send_without_retry(
-            shared,
-            cx,
-            client,
-            TxBody::Transfer(Transfer { to, amount }),
-        );
+        return send_without_retry(shared, cx, client, TxBody::Transfer(Transfer { to, amount }));
     }
     let body = transfer_body(shared, cx, Amount::pal(2));
     send(shared, cx, client, body);

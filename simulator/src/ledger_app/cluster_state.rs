@@ -65,9 +65,7 @@ impl RunFacts {
     }
 
     pub(super) fn is_honest_member(&self, member: usize) -> bool {
-        self.validators
-            .get(member)
-            .is_some_and(|id| self.honest.contains(id))
+        self.validators.get(member).is_some_and(|id| self.honest.contains(id))
     }
 
     /// Whether a validator is honest and its node is up and reachable during the whole run.
@@ -96,10 +94,7 @@ impl RunFacts {
     }
 
     fn record_proven_offence(&mut self, id: EvidenceId, proof: ProvenOffence) {
-        let known = self
-            .proven_offences
-            .entry(id)
-            .or_insert_with(|| proof.clone());
+        let known = self.proven_offences.entry(id).or_insert_with(|| proof.clone());
         // The offence is late only if every node found it late.
         known.late &= proof.late;
     }
@@ -179,11 +174,7 @@ fn genesis(plan: &Plan, keys: &Keyring, scenario: &Scenario) -> Genesis {
         .chain(members.map(|member| address(Purpose::Operator, member)))
         .map(|address| GenesisAccount {
             address,
-            balance: if address == rich {
-                stake.saturating_add(stake)
-            } else {
-                BALANCE
-            },
+            balance: if address == rich { stake.saturating_add(stake) } else { BALANCE },
         });
     Genesis {
         chain_id: ChainId::of_genesis(&plan.seed.to_be_bytes()),
@@ -234,9 +225,7 @@ impl ClusterState {
         let ids = genesis.validators.iter();
         let validators: Vec<ValidatorId> = ids.map(|row| row.id(&genesis.chain_id)).collect();
         let honest = validators.iter().zip(&byzantine);
-        let honest = honest
-            .filter(|(_, is_byzantine)| !**is_byzantine)
-            .map(|(id, _)| *id);
+        let honest = honest.filter(|(_, is_byzantine)| !**is_byzantine).map(|(id, _)| *id);
         // `State::genesis` always accepts a genesis of this size.
         let genesis_state =
             State::genesis(&genesis).unwrap_or_else(|error| panic!("genesis: {error}"));

@@ -128,21 +128,14 @@ mod tests {
     #[test]
     fn another_commit_for_a_seat_is_refused_after_a_restart() {
         let job = JobId(sha256(b"job"));
-        let seat = SeatRef {
-            job,
-            attempt: 0,
-            seat: 2,
-        };
+        let seat = SeatRef { job, attempt: 0, seat: 2 };
         let mut commits = SeatCommits::read(&[]);
         let CommitRecord::Write(record) = commits.record(seat, sha256(b"one")) else {
             panic!("a new seat is written");
         };
         let mut restarted = SeatCommits::read(&[record]);
         assert_eq!(restarted.record(seat, sha256(b"one")), CommitRecord::Known);
-        assert_eq!(
-            restarted.record(seat, sha256(b"other")),
-            CommitRecord::Refused
-        );
+        assert_eq!(restarted.record(seat, sha256(b"other")), CommitRecord::Refused);
     }
 
     #[test]
@@ -151,14 +144,8 @@ mod tests {
         let mut pairs = StoredPairs::read(&[]);
         let add_record = pairs.add(id, b"pair".to_vec()).unwrap();
         assert_eq!(pairs.add(id, b"pair".to_vec()), None);
-        assert_eq!(
-            StoredPairs::read(std::slice::from_ref(&add_record)).all(),
-            [b"pair"]
-        );
+        assert_eq!(StoredPairs::read(std::slice::from_ref(&add_record)).all(), [b"pair"]);
         let remove_record = pairs.remove(id).unwrap();
-        assert_eq!(
-            StoredPairs::read(&[add_record, remove_record]).all().len(),
-            0
-        );
+        assert_eq!(StoredPairs::read(&[add_record, remove_record]).all().len(), 0);
     }
 }

@@ -61,8 +61,7 @@ pub(crate) fn double_vote(
 fn random_victim(cx: &mut Context<'_>, member: usize) -> PublicKey {
     let members = cx.plan.members;
     let offset = 1 + cx.rng.index(members.saturating_sub(1).max(1));
-    cx.keys
-        .public(Purpose::Consensus, (member + offset) % members.max(1))
+    cx.keys.public(Purpose::Consensus, (member + offset) % members.max(1))
 }
 
 impl LedgerApp {
@@ -119,10 +118,7 @@ pub(super) fn invalid_message(shared: &ClusterState, cx: &mut Context<'_>) -> Ar
             let valid_until = shared.newest.height().plus(VALID_BLOCKS);
             let amount = Amount::pal(1);
             let body = TxBody::Transfer(Transfer { to, amount });
-            let message = Tx {
-                fee: FEE,
-                ..Tx::of_account(signer, nonce, valid_until, body)
-            };
+            let message = Tx { fee: FEE, ..Tx::of_account(signer, nonce, valid_until, body) };
             let signature = Signature([5; 64]);
             wire::tx(&Signed { message, signature }.to_bytes())
         }

@@ -42,11 +42,7 @@ pub(super) fn ensure(
     invariant: &'static str,
     detail: impl FnOnce() -> String,
 ) -> CheckResult {
-    if holds {
-        Ok(())
-    } else {
-        Err(Violation::new(invariant, detail()))
-    }
+    if holds { Ok(()) } else { Err(Violation::new(invariant, detail())) }
 }
 
 /// A block with the states before and after it.
@@ -80,12 +76,7 @@ fn tally_name(event: &Event) -> &'static str {
 /// Whether an event accepts evidence against a key that its validator has rotated out since the
 /// offence.
 fn punishes_replaced_key(state: &State, event: &Event) -> bool {
-    let Event::EvidenceAccepted {
-        evidence,
-        validator,
-        ..
-    } = event
-    else {
+    let Event::EvidenceAccepted { evidence, validator, .. } = event else {
         return false;
     };
     let offence_height = state.evidence.get(evidence).map(|record| record.height);
@@ -126,14 +117,10 @@ impl LedgerChecks {
         }
         self.check_forged_reports(view)?;
         let state = view.after();
-        state
-            .check_invariants()
-            .map_err(|breach| Violation::new("I1-I7", breach))?;
-        ensure(
-            state.pools().burned >= view.before.pools().burned,
-            "I8",
-            || "the total of burned money has decreased".to_owned(),
-        )?;
+        state.check_invariants().map_err(|breach| Violation::new("I1-I7", breach))?;
+        ensure(state.pools().burned >= view.before.pools().burned, "I8", || {
+            "the total of burned money has decreased".to_owned()
+        })?;
         self.balances.check(view)?;
         self.stakes.check(view)?;
         self.jail_terms.check(view)?;
@@ -153,11 +140,9 @@ impl LedgerChecks {
                 continue;
             };
             self.count("lies_refused", 1);
-            ensure(
-                outcome.refused.is_some() && outcome.fee == fee,
-                "S7",
-                || format!("a forged report is accepted or pays no fee: {outcome:?}"),
-            )?;
+            ensure(outcome.refused.is_some() && outcome.fee == fee, "S7", || {
+                format!("a forged report is accepted or pays no fee: {outcome:?}")
+            })?;
         }
         Ok(())
     }
@@ -166,9 +151,7 @@ impl LedgerChecks {
     /// proved offences are punished (S5).
     pub(super) fn at_end(&self, facts: &RunFacts, state: &State) -> CheckResult {
         let live = state.live_jobs();
-        ensure(live.is_empty(), "J4", || {
-            format!("jobs {live:?} have not ended")
-        })?;
+        ensure(live.is_empty(), "J4", || format!("jobs {live:?} have not ended"))?;
         for (id, row) in state.validators.iter() {
             ensure(row.seat_locked.0 == 0, "J4", || {
                 format!("{id} still locks {} for seats", row.seat_locked)

@@ -67,11 +67,7 @@ pub(super) fn run(
     if rng.chance_permille(plan.decline_permille) {
         return (duration_ms, Err(DeclineReason::OutOfMemory));
     }
-    let duration_ms = if rng.chance_permille(plan.slow_permille) {
-        SLOW_MS
-    } else {
-        duration_ms
-    };
+    let duration_ms = if rng.chance_permille(plan.slow_permille) { SLOW_MS } else { duration_ms };
     (duration_ms, Ok(correct_result(kind, spec)))
 }
 

@@ -40,9 +40,8 @@ pub(super) fn params() -> Params {
     };
     // The smallest values that `Params::check` accepts.
     params.cohort_freeze_blocks = params.longest_job_blocks();
-    params.unbonding_blocks = params
-        .evidence_age_blocks
-        .saturating_add(params.longest_job_blocks());
+    params.unbonding_blocks =
+        params.evidence_age_blocks.saturating_add(params.longest_job_blocks());
     params
 }
 
@@ -171,9 +170,7 @@ impl Scenario {
     /// Draws a scenario whose actions fall within the first `span_ms` of the run. `byzantine` tells which members
     /// may misbehave; they hold less than a third of the stake.
     pub(super) fn draw(byzantine: &[bool], span_ms: u64, rng: &mut Rng) -> Self {
-        let hosts = byzantine
-            .iter()
-            .map(|is_byzantine| HostPlan::draw(*is_byzantine, rng));
+        let hosts = byzantine.iter().map(|is_byzantine| HostPlan::draw(*is_byzantine, rng));
         let hosts: Vec<HostPlan> = hosts.collect();
         let mut actions = Vec::new();
         let mut add = |rng: &mut Rng, action| actions.push((rng.between(100, span_ms), action));
@@ -181,30 +178,19 @@ impl Scenario {
         let client = |rng: &mut Rng| rng.index(CLIENTS);
         for _ in 0..rng.between(2, 6) {
             let kind = KINDS[rng.index(KINDS.len())];
-            let action = Action::Job {
-                client: client(rng),
-                kind,
-            };
+            let action = Action::Job { client: client(rng), kind };
             add(rng, action);
         }
         for _ in 0..rng.between(0, 3) {
-            let action = Action::Transfer {
-                client: client(rng),
-            };
+            let action = Action::Transfer { client: client(rng) };
             add(rng, action);
         }
         for _ in 0..rng.between(0, 3) {
-            let action = Action::Bond {
-                member: member(rng),
-                pal: rng.between(1, 40),
-            };
+            let action = Action::Bond { member: member(rng), pal: rng.between(1, 40) };
             add(rng, action);
         }
         for _ in 0..rng.between(0, 2) {
-            let action = Action::Unbond {
-                member: member(rng),
-                permille: rng.between(1, 60),
-            };
+            let action = Action::Unbond { member: member(rng), permille: rng.between(1, 60) };
             add(rng, action);
         }
         draw_attacks(byzantine, rng, |rng, action| {
@@ -213,12 +199,7 @@ impl Scenario {
         actions.sort_by_key(|(at, _)| *at);
         let is_long_run = rng.chance_permille(150);
         let min_height = if is_long_run { LONG_RUN_HEIGHT } else { 0 };
-        Self {
-            params: params(),
-            hosts,
-            actions,
-            min_height,
-        }
+        Self { params: params(), hosts, actions, min_height }
     }
 }
 
@@ -226,9 +207,7 @@ impl Scenario {
 /// evidence, and unbonding by byzantine operators.
 fn draw_attacks(byzantine: &[bool], rng: &mut Rng, mut add: impl FnMut(&mut Rng, Action)) {
     if rng.chance_permille(60) {
-        let action = Action::Spam {
-            client: rng.index(CLIENTS),
-        };
+        let action = Action::Spam { client: rng.index(CLIENTS) };
         add(rng, action);
     }
     if rng.chance_permille(15) {
@@ -248,26 +227,14 @@ fn draw_attacks(byzantine: &[bool], rng: &mut Rng, mut add: impl FnMut(&mut Rng,
         add(rng, Action::RegisterWithoutNode);
     }
     if rng.chance_permille(150) {
-        let action = Action::ForgedEvidence {
-            member: rng.index(byzantine.len()),
-        };
+        let action = Action::ForgedEvidence { member: rng.index(byzantine.len()) };
         add(rng, action);
     }
-    for (member, _) in byzantine
-        .iter()
-        .enumerate()
-        .filter(|(_, is_byzantine)| **is_byzantine)
-    {
+    for (member, _) in byzantine.iter().enumerate().filter(|(_, is_byzantine)| **is_byzantine) {
         if rng.chance_permille(300) {
             // Reaches beyond `evidence_age_blocks`, so that some reports come too late.
             let wait_blocks = rng.between(0, 24);
-            add(
-                rng,
-                Action::DelayedEvidence {
-                    member,
-                    wait_blocks,
-                },
-            );
+            add(rng, Action::DelayedEvidence { member, wait_blocks });
         }
         if rng.chance_permille(200) {
             let permille = rng.between(500, 1_000);
@@ -290,11 +257,7 @@ pub(super) fn rotations(plan: &Plan, span_ms: u64) -> Vec<(u64, Action)> {
 
 impl HostPlan {
     fn draw(byzantine: bool, rng: &mut Rng) -> Self {
-        let fault = if byzantine {
-            SeatFault::draw(rng)
-        } else {
-            SeatFault::None
-        };
+        let fault = if byzantine { SeatFault::draw(rng) } else { SeatFault::None };
         Self {
             fault,
             slots: 1 + rng.index(3),

@@ -92,28 +92,17 @@ impl SeatFault {
             (Self::NoShow, body) if body.seat().is_some() => Vec::new(),
             (Self::WithheldReveal, TxBody::RevealResult(_)) => Vec::new(),
             (Self::CopiedCommit, TxBody::CommitResult(sent)) => other_commit(&sent.seat)
-                .map(|commit| {
-                    TxBody::CommitResult(CommitResult {
-                        seat: sent.seat,
-                        commit,
-                    })
-                })
+                .map(|commit| TxBody::CommitResult(CommitResult { seat: sent.seat, commit }))
                 .into_iter()
                 .collect(),
             (Self::MismatchedReveal, TxBody::RevealResult(sent)) => vec![mismatched_reveal(sent)],
             (Self::EarlyReveal, TxBody::CommitResult(sent)) => {
                 let early = own_reveal(&sent.seat).map(TxBody::RevealResult);
-                [Some(TxBody::CommitResult(sent)), early]
-                    .into_iter()
-                    .flatten()
-                    .collect()
+                [Some(TxBody::CommitResult(sent)), early].into_iter().flatten().collect()
             }
             (Self::DoubleCommit, TxBody::CommitResult(sent)) => {
                 let commit = sha256(sent.commit.as_bytes());
-                let other = CommitResult {
-                    seat: sent.seat,
-                    commit,
-                };
+                let other = CommitResult { seat: sent.seat, commit };
                 vec![TxBody::CommitResult(sent), TxBody::CommitResult(other)]
             }
             (_, body) => vec![body],

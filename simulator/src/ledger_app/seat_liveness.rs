@@ -25,11 +25,8 @@ const CATCH_UP_MS: u64 = 3_000;
 const RESTART_BLOCKS: u64 = 4;
 
 /// The transactions with which a seat can respond in the commit window.
-const COMMIT_PHASE_KINDS: [TxKind; 3] = [
-    TxKind::CommitResult,
-    TxKind::Decline,
-    TxKind::InputUnavailable,
-];
+const COMMIT_PHASE_KINDS: [TxKind; 3] =
+    [TxKind::CommitResult, TxKind::Decline, TxKind::InputUnavailable];
 
 /// The seats whose messages this process must send.
 #[derive(Debug, Default)]
@@ -100,19 +97,13 @@ impl SeatLiveness {
                 ends && event.job() == Some(seat.job)
             })
         };
-        let ended: Vec<SeatRef> = self
-            .seats
-            .iter()
-            .filter(|seat| has_ended(seat))
-            .copied()
-            .collect();
+        let ended: Vec<SeatRef> =
+            self.seats.iter().filter(|seat| has_ended(seat)).copied().collect();
         for seat in ended {
             self.seats.remove(&seat);
             let excused = self.check_seat(shared, state, &seat)?;
             shared.checks.count("honest_seats", 1);
-            shared
-                .checks
-                .count("honest_seats_excused", u64::from(excused));
+            shared.checks.count("honest_seats_excused", u64::from(excused));
         }
         Ok(())
     }

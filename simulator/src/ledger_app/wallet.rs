@@ -34,11 +34,7 @@ pub(super) struct Wallet {
 impl Wallet {
     pub(super) fn new(key: SecretKey) -> Self {
         let address = key.public().address();
-        Self {
-            key,
-            address,
-            pending: Vec::new(),
-        }
+        Self { key, address, pending: Vec::new() }
     }
 
     pub(super) const fn address(&self) -> Address {
@@ -104,12 +100,7 @@ impl Wallet {
         }
         let bytes = self.sign_and_encode(tx, state);
         let valid_until = state.height().plus(VALID_BLOCKS);
-        self.pending.push(PendingTx {
-            nonce,
-            valid_until,
-            cost,
-            bytes: bytes.clone(),
-        });
+        self.pending.push(PendingTx { nonce, valid_until, cost, bytes: bytes.clone() });
         Some(bytes)
     }
 

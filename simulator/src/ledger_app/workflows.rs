@@ -142,11 +142,7 @@ impl Workflows {
     /// Draws the height after which the workflows resume at a restart, so that they see some events
     /// twice. It is up to two below the last processed height or, one time in ten, 0.
     fn draw_processed_height(shared: &ClusterState, cx: &mut Context<'_>) -> Height {
-        let processed = shared
-            .processed_heights
-            .get(cx.node)
-            .copied()
-            .unwrap_or_default();
+        let processed = shared.processed_heights.get(cx.node).copied().unwrap_or_default();
         if cx.rng.chance_permille(100) {
             return Height::ZERO;
         }
@@ -193,10 +189,9 @@ impl Workflows {
         let validator = own.and_then(|own| state.validators.get(&own));
         self.escrow.set_operator(validator.map(|row| row.operator));
         // The escrow intents only write to the audit log and save the height, so they are dropped.
-        let _intents = self.escrow.step(&escrow::Committed {
-            height,
-            events: in_domain(events, Domain::Escrow),
-        });
+        let _intents = self
+            .escrow
+            .step(&escrow::Committed { height, events: in_domain(events, Domain::Escrow) });
         activate_until
     }
 }
@@ -227,9 +222,8 @@ impl LedgerApp {
         }
         for (height, events) in std::mem::take(&mut self.workflows.replayed) {
             if height > processed {
-                let activate_until = self
-                    .workflows
-                    .step_staking_and_escrow(&state, height, &events);
+                let activate_until =
+                    self.workflows.step_staking_and_escrow(&state, height, &events);
                 self.activate(shared, cx, activate_until);
                 // Replayed heights carry no open seats; `Started` below delivers them.
                 self.run_workflows(
@@ -257,9 +251,7 @@ impl LedgerApp {
         events: &[Event],
     ) {
         let state = self.executor.state().clone();
-        let activate_until = self
-            .workflows
-            .step_staking_and_escrow(&state, height, events);
+        let activate_until = self.workflows.step_staking_and_escrow(&state, height, events);
         self.activate(shared, cx, activate_until);
         self.workflows.record_host_failures(height);
         let own = state.session_holder(&self.workflows.session.public());
@@ -284,11 +276,7 @@ impl LedgerApp {
         if let Some(processed) = shared.processed_heights.get_mut(cx.node) {
             *processed = height;
         }
-        if let Err(violation) = self
-            .workflows
-            .liveness
-            .check_ended_jobs(shared, &state, events)
-        {
+        if let Err(violation) = self.workflows.liveness.check_ended_jobs(shared, &state, events) {
             cx.fail(violation);
         }
     }

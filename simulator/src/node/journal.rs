@@ -36,14 +36,20 @@ pub(crate) enum PendingSync {
         last_seq: u64,
     },
     /// The write of `mark` to the sign-state, which follows the sync of the WAL batch `seq`.
-    SignState { seq: WalSeq, mark: SignMark },
+    SignState {
+        seq: WalSeq,
+        mark: SignMark,
+    },
     Block {
         block: Arc<[u8]>,
         certificate: Arc<CommitCertificate>,
         last_seq: u64,
     },
     /// A record of an app's file.
-    AppFile { file: u8, token: u64 },
+    AppFile {
+        file: u8,
+        token: u64,
+    },
 }
 
 /// What a sync has made durable.
@@ -59,22 +65,14 @@ pub(crate) enum CompletedSync {
 
 /// The identity of an app's file, which uses the format of the evidence log in `storage`.
 pub(super) const fn app_file_identity(genesis: protocol::digest::Digest) -> Identity {
-    Identity {
-        kind: FileKind::Evidence,
-        genesis,
-        payload_bytes_max: APP_RECORD_BYTES_MAX,
-    }
+    Identity { kind: FileKind::Evidence, genesis, payload_bytes_max: APP_RECORD_BYTES_MAX }
 }
 
 fn to_wal_entry(record: Record) -> WalEntry {
     match record {
         Record::Input { height, bytes } => WalEntry::Input { height, bytes },
         Record::Own { mark, bytes } => WalEntry::Own { mark, bytes },
-        Record::Block { height, id, block } => WalEntry::Body {
-            height,
-            id,
-            bytes: block.to_vec(),
-        },
+        Record::Block { height, id, block } => WalEntry::Body { height, id, bytes: block.to_vec() },
     }
 }
 
@@ -89,12 +87,7 @@ fn frame_record(
     payload: &[u8],
 ) -> Vec<u8> {
     let mut bytes = header.map_or_else(Vec::new, |identity| encode_segment_header(identity, 1));
-    let record = format::Record {
-        kind,
-        seq,
-        durable,
-        payload,
-    };
+    let record = format::Record { kind, seq, durable, payload };
     encode_record(&mut bytes, &record);
     bytes
 }
@@ -114,21 +107,11 @@ impl<A> Node<A> {
             let entry = to_wal_entry(record);
             self.seqs.wal_seq += 1;
             let (record_seq, durable) = (self.seqs.wal_seq, self.seqs.wal_durable);
-            bytes.extend(frame_record(
-                header,
-                entry.kind(),
-                record_seq,
-                durable,
-                &entry.payload(),
-            ));
+            bytes.extend(frame_record(header, entry.kind(), record_seq, durable, &entry.payload()));
         }
         self.disk.wal.append(bytes);
         let last_seq = self.seqs.wal_seq;
-        self.pending_syncs.push_back(PendingSync::WalBatch {
-            seq,
-            mark,
-            last_seq,
-        });
+        self.pending_syncs.push_back(PendingSync::WalBatch { seq, mark, last_seq });
     }
 
     /// Appends a block to the block log and queues its sync.
@@ -146,11 +129,7 @@ impl<A> Node<A> {
         let bytes = frame_record(header, ONLY_KIND, seq, durable, &payload.encode());
         self.disk.blocks.append(bytes);
         let certificate = Arc::new(certificate);
-        let pending = PendingSync::Block {
-            block,
-            certificate,
-            last_seq: seq,
-        };
+        let pending = PendingSync::Block { block, certificate, last_seq: seq };
         self.pending_syncs.push_back(pending);
     }
 
@@ -162,18 +141,13 @@ impl<A> Node<A> {
         let seq = self.seqs.app_files.entry(file).or_default();
         *seq += 1;
         app_file.append(frame_record(header, ONLY_KIND, *seq, 0, payload));
-        self.pending_syncs
-            .push_back(PendingSync::AppFile { file, token });
+        self.pending_syncs.push_back(PendingSync::AppFile { file, token });
     }
 
     /// Completes the oldest sync.
     pub(crate) fn complete_sync(&mut self) -> Option<CompletedSync> {
         Some(match self.pending_syncs.pop_front()? {
-            PendingSync::WalBatch {
-                seq,
-                mark,
-                last_seq,
-            } => {
+            PendingSync::WalBatch { seq, mark, last_seq } => {
                 self.disk.wal.sync();
                 self.seqs.wal_durable = last_seq;
                 let Some(mark) = mark else {
@@ -181,8 +155,7 @@ impl<A> Node<A> {
                     return Some(CompletedSync::WalBatch(seq));
                 };
                 self.write_slot(mark.into());
-                self.pending_syncs
-                    .push_front(PendingSync::SignState { seq, mark });
+                self.pending_syncs.push_front(PendingSync::SignState { seq, mark });
                 CompletedSync::WalOnly
             }
             PendingSync::SignState { seq, mark } => {
@@ -191,16 +164,11 @@ impl<A> Node<A> {
                 self.last_signed = Some(mark.into());
                 CompletedSync::WalBatch(seq)
             }
-            PendingSync::Block {
-                block,
-                certificate,
-                last_seq,
-            } => {
+            PendingSync::Block { block, certificate, last_seq } => {
                 self.disk.blocks.sync();
                 self.seqs.block_durable = last_seq;
                 let height = certificate.height;
-                self.blocks
-                    .insert(height, (Arc::clone(&block), Arc::clone(&certificate)));
+                self.blocks.insert(height, (Arc::clone(&block), Arc::clone(&certificate)));
                 CompletedSync::Block(block, certificate)
             }
             PendingSync::AppFile { file, token } => {
@@ -217,17 +185,12 @@ impl<A> Node<A> {
     pub(super) fn write_slot(&mut self, last_signed: LastSigned) {
         self.seqs.slot_seq += 1;
         let slot = Slot {
-            identity: SignerIdentity {
-                chain: self.chain,
-                public_key: self.key,
-            },
+            identity: SignerIdentity { chain: self.chain, public_key: self.key },
             seq: self.seqs.slot_seq,
             last_signed,
             wal_seq: self.seqs.wal_durable,
         };
         let index = usize::from(self.seqs.slot_seq % 2 == 1);
-        self.disk
-            .sign_state
-            .write(index * SLOT_BYTES, slot.encode());
+        self.disk.sign_state.write(index * SLOT_BYTES, slot.encode());
     }
 }

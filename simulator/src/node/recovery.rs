@@ -36,11 +36,7 @@ fn to_record(entry: WalEntry) -> Record {
     match entry {
         WalEntry::Input { height, bytes } => Record::Input { height, bytes },
         WalEntry::Own { mark, bytes } => Record::Own { mark, bytes },
-        WalEntry::Body { height, id, bytes } => Record::Block {
-            height,
-            id,
-            block: bytes.into(),
-        },
+        WalEntry::Body { height, id, bytes } => Record::Block { height, id, block: bytes.into() },
     }
 }
 
@@ -92,8 +88,7 @@ impl<A> Node<A> {
             let certificate: CommitCertificate =
                 decode_canonical(&block.certificate).map_err(|error| error.to_string())?;
             let bytes = Arc::from(block.block);
-            self.blocks
-                .insert(block.height, (bytes, Arc::new(certificate)));
+            self.blocks.insert(block.height, (bytes, Arc::new(certificate)));
         }
         self.seqs.wal_seq = wal_end;
         self.seqs.wal_durable = wal_end;
@@ -101,11 +96,7 @@ impl<A> Node<A> {
         self.seqs.block_durable = block_end;
         let last_signed = self.recover_last_signed(&entries, wal_end)?;
         self.store_last_signed(last_signed);
-        Ok(Recovered {
-            log: entries.into_iter().map(to_record).collect(),
-            last_signed,
-            files,
-        })
+        Ok(Recovered { log: entries.into_iter().map(to_record).collect(), last_signed, files })
     }
 
     /// Returns the last-signed watermark: the highest among the two slots of the sign-state, this
@@ -128,10 +119,7 @@ impl<A> Node<A> {
                 "sign-state refers to record {referenced_seq}, but the WAL ends at {wal_end}"
             ));
         }
-        let in_wal = entries
-            .iter()
-            .filter_map(WalEntry::mark)
-            .map(LastSigned::from);
+        let in_wal = entries.iter().filter_map(WalEntry::mark).map(LastSigned::from);
         let committed = LastSigned::end_of(self.tip());
         let known = slots.iter().map(|slot| slot.last_signed).chain(in_wal);
         Ok(known.fold(committed, LastSigned::max))

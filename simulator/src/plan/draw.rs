@@ -134,9 +134,7 @@ fn assign_faulty_roles(plan: &mut Plan, rng: &mut Rng, mut role: impl FnMut(&mut
 fn add_byzantine_roles(plan: &mut Plan, rng: &mut Rng) {
     // In half of the runs all byzantine nodes have the same role, so that one attack cannot hide
     // the effect of another.
-    let single = rng
-        .chance_permille(500)
-        .then(|| rng.index(BYZANTINE_ROLES.len()));
+    let single = rng.chance_permille(500).then(|| rng.index(BYZANTINE_ROLES.len()));
     assign_faulty_roles(plan, rng, |rng| {
         let index = single.unwrap_or_else(|| rng.index(BYZANTINE_ROLES.len()));
         BYZANTINE_ROLES.get(index).copied().unwrap_or(Role::Silent)
@@ -145,9 +143,8 @@ fn add_byzantine_roles(plan: &mut Plan, rng: &mut Rng) {
 
 fn add_bad_disks(plan: &mut Plan, rng: &mut Rng) {
     assign_faulty_roles(plan, rng, |_| Role::BadDisk);
-    let bad: Vec<usize> = (0..plan.members)
-        .filter(|node| plan.role(*node) == Role::BadDisk)
-        .collect();
+    let bad: Vec<usize> =
+        (0..plan.members).filter(|node| plan.role(*node) == Role::BadDisk).collect();
     let kinds = [
         CrashKind::Corrupt(DiskFile::Wal),
         CrashKind::Corrupt(DiskFile::SignState),
@@ -190,9 +187,7 @@ fn add_partitions(plan: &mut Plan, rng: &mut Rng) {
     let mut from = Micros::from_ms(rng.below(800));
     while from < plan.gst {
         let until = from.plus(Micros::from_ms(rng.between(200, 2_500)));
-        let mut side: Vec<bool> = (0..plan.nodes())
-            .map(|_| rng.chance_permille(500))
-            .collect();
+        let mut side: Vec<bool> = (0..plan.nodes()).map(|_| rng.chance_permille(500)).collect();
         // The two nodes that share a key are always on opposite sides.
         for second in plan.members..plan.nodes() {
             let first = side.get(plan.member_of(second)).copied().unwrap_or(false);
@@ -202,12 +197,7 @@ fn add_partitions(plan: &mut Plan, rng: &mut Rng) {
         }
         let one_way = rng.chance_permille(200);
         let until = until.min(plan.gst);
-        plan.partitions.push(Partition {
-            from,
-            until,
-            side,
-            one_way,
-        });
+        plan.partitions.push(Partition { from, until, side, one_way });
         from = until.plus(Micros::from_ms(rng.below(600)));
     }
 }
@@ -216,23 +206,14 @@ fn draw_crash(plan: &Plan, rng: &mut Rng, node: usize, kind: CrashKind) -> Crash
     let at = Micros(rng.below(plan.gst.0));
     let until_gst = plan.gst.0.saturating_sub(at.0).max(1);
     let downtime = Micros(rng.below(until_gst.min(DOWNTIME_MAX.0)));
-    Crash {
-        at,
-        node,
-        downtime,
-        kind,
-    }
+    Crash { at, node, downtime, kind }
 }
 
 fn add_crashes(plan: &mut Plan, rng: &mut Rng) {
     let count = rng.between(1, 2 * u64::try_from(plan.members).unwrap_or(1));
     for _ in 0..count {
         let node = rng.index(plan.nodes());
-        let kind = if rng.chance_permille(250) {
-            CrashKind::Process
-        } else {
-            CrashKind::Power
-        };
+        let kind = if rng.chance_permille(250) { CrashKind::Process } else { CrashKind::Power };
         let crash = draw_crash(plan, rng, node, kind);
         plan.crashes.push(crash);
     }
@@ -245,12 +226,7 @@ fn add_power_cuts(plan: &mut Plan, rng: &mut Rng) {
         for node in 0..plan.nodes() {
             let downtime = Micros::from_ms(rng.below(200));
             let kind = CrashKind::Power;
-            plan.crashes.push(Crash {
-                at,
-                node,
-                downtime,
-                kind,
-            });
+            plan.crashes.push(Crash { at, node, downtime, kind });
         }
     }
 }

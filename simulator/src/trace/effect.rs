@@ -17,22 +17,14 @@ fn describe_message(message: &Outgoing) -> String {
                 VoteKind::Prevote => "prevote",
                 VoteKind::Precommit => "precommit",
             };
-            let block = vote
-                .block
-                .as_ref()
-                .map_or_else(|| "nil".to_owned(), short_id);
+            let block = vote.block.as_ref().map_or_else(|| "nil".to_owned(), short_id);
             format!("{kind:<10} {}/{} {block}", vote.height, vote.round)
         }
         Outgoing::Proposal(proposal, _) => {
             let proposal = &proposal.message;
-            let pol = proposal
-                .pol_round
-                .map_or_else(String::new, |pol| format!(" pol {pol}"));
+            let pol = proposal.pol_round.map_or_else(String::new, |pol| format!(" pol {pol}"));
             let block = short_id(&proposal.block);
-            format!(
-                "{:<10} {}/{} {block}{pol}",
-                "proposal", proposal.height, proposal.round
-            )
+            format!("{:<10} {}/{} {block}{pol}", "proposal", proposal.height, proposal.round)
         }
         Outgoing::Certificate(certificate) => {
             let kind = match certificate {
@@ -40,11 +32,7 @@ fn describe_message(message: &Outgoing) -> String {
                 Certificate::Round(_) => "round",
                 Certificate::Commit(_) => "commit",
             };
-            format!(
-                "{kind:<10} {}/{}",
-                certificate.height(),
-                certificate.round()
-            )
+            format!("{kind:<10} {}/{}", certificate.height(), certificate.round())
         }
     }
 }
@@ -58,43 +46,21 @@ pub(crate) fn describe(effect: &Effect) -> String {
         Effect::Validate { height, id, .. } => format!("validates  {height} {}", short_id(id)),
         Effect::SetTimer(id, after) => format!("timer      {id:?} in {after:?}"),
         Effect::CancelTimer(id) => format!("cancels    {id:?}"),
-        Effect::Wal {
-            records,
-            sign_mark,
-            seq,
-        } => {
+        Effect::Wal { records, sign_mark, seq } => {
             let mark = sign_mark.map(|mark| mark.point);
-            format!(
-                "logs       #{} {} records, mark {mark:?}",
-                seq.0,
-                records.len()
-            )
+            format!("logs       #{} {} records, mark {mark:?}", seq.0, records.len())
         }
         Effect::Commit { certificate, .. } => {
             let (height, round) = (certificate.height, certificate.round);
-            format!(
-                "commits    {height}/{round} {}",
-                short_id(&certificate.block)
-            )
+            format!("commits    {height}/{round} {}", short_id(&certificate.block))
         }
-        Effect::Broadcast {
-            message, delivery, ..
-        } => {
-            let again = if *delivery == Delivery::Again {
-                " again"
-            } else {
-                ""
-            };
+        Effect::Broadcast { message, delivery, .. } => {
+            let again = if *delivery == Delivery::Again { " again" } else { "" };
             format!("sends      {}{again}", describe_message(message))
         }
         Effect::RequestBlocks { peer, from } => format!("asks       {peer:?} for {from}"),
         Effect::Equivocation(pair) => {
-            format!(
-                "accuses    {} at {}/{}",
-                pair.signer(),
-                pair.height(),
-                pair.round()
-            )
+            format!("accuses    {} at {}/{}", pair.signer(), pair.height(), pair.round())
         }
         Effect::Fork(conflict) => format!("fork       {conflict:?}"),
         Effect::Halt(reason) => format!("halts      {reason}"),

@@ -61,13 +61,11 @@ impl<A: App> World<A> {
                 self.start_idle_disk(node);
             }
             AppEffect::ClientTimer { after, token } => {
-                self.queue
-                    .put(self.now.plus(after), Event::ClientTimer(token));
+                self.queue.put(self.now.plus(after), Event::ClientTimer(token));
             }
             AppEffect::Submit { to, bytes } => {
                 let delay = Micros(self.rng.between(500, 5_000));
-                self.queue
-                    .put(self.now.plus(delay), Event::Submit { to, bytes });
+                self.queue.put(self.now.plus(delay), Event::Submit { to, bytes });
             }
             AppEffect::Fail(violation) => self.fail(violation),
         }
@@ -94,12 +92,7 @@ impl<A: App> World<A> {
 
     /// Checks invariant R of docs/simulator.md: all nodes have the same state root at a height.
     pub(super) fn check_root(&mut self, node: usize, height: Height) {
-        let Some(root) = self
-            .nodes
-            .get(node)
-            .and_then(|n| n.app.as_ref())
-            .map(App::root)
-        else {
+        let Some(root) = self.nodes.get(node).and_then(|n| n.app.as_ref()).map(App::root) else {
             return;
         };
         self.trace.update_digest_with(&root);

@@ -45,27 +45,17 @@ pub(super) fn encode_gossip(
             (seal_vote(vote), received, None)
         }
         Outgoing::Proposal(proposal, block) => {
-            let received = proposal
-                .clone()
-                .verify(chain)
-                .ok()
-                .map(ReceivedMessage::Proposal);
+            let received = proposal.clone().verify(chain).ok().map(ReceivedMessage::Proposal);
             let id = proposal.message.block;
             let block = block.as_ref().map(|block| (id, Arc::clone(block)));
             (seal_proposal(proposal, &[]), received, block)
         }
         Outgoing::Certificate(certificate) => {
-            let message = RelayedCertificate {
-                certificate: certificate.clone(),
-                signer: relay.public(),
-            };
+            let message =
+                RelayedCertificate { certificate: certificate.clone(), signer: relay.public() };
             let signed = Signed::sign(message, relay, chain);
             let bytes = seal_certificate(&signed);
-            (
-                bytes,
-                signed.verify(chain).ok().map(ReceivedMessage::Certificate),
-                None,
-            )
+            (bytes, signed.verify(chain).ok().map(ReceivedMessage::Certificate), None)
         }
     };
     let block_bytes = block.as_ref().map_or(0, |(_, block)| block.len());
@@ -83,8 +73,7 @@ impl<A: App> World<A> {
             return;
         }
         let sender = peer(from);
-        self.trace
-            .update_digest(u64::try_from((from << 16) | to).unwrap_or(0));
+        self.trace.update_digest(u64::try_from((from << 16) | to).unwrap_or(0));
         match wire {
             WireMessage::Gossip(gossip) => self.receive_gossip(sender, to, gossip),
             WireMessage::BlockRequest(id) => self.serve_block(from, to, *id),
@@ -136,22 +125,11 @@ impl<A: App> World<A> {
         let Some(node) = self.nodes.get(to) else {
             return;
         };
-        let committed = node
-            .blocks
-            .values()
-            .find(|(_, certificate)| certificate.block == id);
+        let committed = node.blocks.values().find(|(_, certificate)| certificate.block == id);
         let block = committed.map(|(block, _)| Arc::clone(block));
         let block = block
-            .or_else(|| {
-                node.machine
-                    .as_ref()
-                    .and_then(|machine| machine.window().block(&id))
-            })
-            .or_else(|| {
-                self.byzantine
-                    .get(to)
-                    .and_then(|byzantine| byzantine.block(id))
-            });
+            .or_else(|| node.machine.as_ref().and_then(|machine| machine.window().block(&id)))
+            .or_else(|| self.byzantine.get(to).and_then(|byzantine| byzantine.block(id)));
         if let Some(block) = block {
             self.send(to, from, WireMessage::Block(id, block));
         }

@@ -14,8 +14,7 @@ impl<A: App> World<A> {
         };
         let node = crash.node;
         self.trace.update_digest(u64::try_from(index).unwrap_or(0));
-        self.trace
-            .log(self.now, node, || format!("crashes: {:?}", crash.kind));
+        self.trace.log(self.now, node, || format!("crashes: {:?}", crash.kind));
         let Some(state) = self.nodes.get_mut(node) else {
             return;
         };

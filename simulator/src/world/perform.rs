@@ -76,28 +76,16 @@ impl<A: App> World<A> {
             }
             // Cancelled timers still fire, to test that the machine tolerates late timeouts.
             Effect::CancelTimer(_) => {}
-            Effect::Wal {
-                records,
-                sign_mark,
-                seq,
-            } => {
+            Effect::Wal { records, sign_mark, seq } => {
                 if let Some(state) = self.nodes.get_mut(node) {
                     state.append_to_wal(records, sign_mark, seq);
                 }
                 self.start_idle_disk(node);
             }
-            Effect::Broadcast {
-                after,
-                message,
-                delivery,
-            } => {
+            Effect::Broadcast { after, message, delivery } => {
                 self.broadcast(node, after, &message, delivery);
             }
-            Effect::Commit {
-                after,
-                block,
-                certificate,
-            } => {
+            Effect::Commit { after, block, certificate } => {
                 self.commit(node, after, block, certificate);
             }
             Effect::FetchBlock { id, peer } => {
@@ -113,9 +101,7 @@ impl<A: App> World<A> {
                 if let Err(violation) = self.checks.check_evidence(node, &pair) {
                     self.fail(violation);
                 }
-                self.with_app(node, |app, shared, cx| {
-                    app.equivocation_found(shared, cx, &pair)
-                });
+                self.with_app(node, |app, shared, cx| app.equivocation_found(shared, cx, &pair));
             }
             Effect::Fork(conflict) => self.stop(node, format!("fork: {conflict:?}")),
             Effect::Halt(reason) => self.stop(node, reason.to_string()),
@@ -129,8 +115,7 @@ impl<A: App> World<A> {
         };
         let (durable, last_signed) = (state.durable, state.last_signed);
         let checked =
-            self.checks
-                .check_broadcast(node, (after, durable), last_signed, message, delivery);
+            self.checks.check_broadcast(node, (after, durable), last_signed, message, delivery);
         if let Err(violation) = checked {
             return self.fail(violation);
         }
@@ -149,12 +134,8 @@ impl<A: App> World<A> {
 
     pub(crate) fn to_wire(&self, node: usize, message: &Outgoing) -> Option<WireMessage> {
         let chain = self.nodes.get(node)?.chain;
-        let relay = self
-            .keys
-            .secret(Purpose::Session, self.plan.member_of(node));
-        Some(WireMessage::Gossip(Rc::new(encode_gossip(
-            &chain, &relay, message,
-        )?)))
+        let relay = self.keys.secret(Purpose::Session, self.plan.member_of(node));
+        Some(WireMessage::Gossip(Rc::new(encode_gossip(&chain, &relay, message)?)))
     }
 
     /// Checks a decided block and appends it to the block log. The WAL must be durable up to the
@@ -166,24 +147,16 @@ impl<A: App> World<A> {
         block: Arc<[u8]>,
         certificate: CommitCertificate,
     ) {
-        let durable = self
-            .nodes
-            .get(node)
-            .map(|state| state.durable)
-            .unwrap_or_default();
+        let durable = self.nodes.get(node).map(|state| state.durable).unwrap_or_default();
         if durable < after {
-            let text = format!(
-                "n{node} commits {} before its WAL is durable",
-                certificate.height
-            );
+            let text = format!("n{node} commits {} before its WAL is durable", certificate.height);
             return self.fail(Violation::new("W", text));
         }
         let roster = self.roster_of(node, certificate.height);
         let set = roster.map(|roster| roster.set().clone());
         let is_honest = !self.plan.role(node).is_byzantine();
         if let Err(violation) =
-            self.checks
-                .check_commit(node, is_honest, set.as_ref(), &certificate, &block)
+            self.checks.check_commit(node, is_honest, set.as_ref(), &certificate, &block)
         {
             return self.fail(violation);
         }
@@ -201,12 +174,7 @@ impl<A: App> World<A> {
         let block = self.corrupt_block(node, block);
         let (id, block) = (block.id(), Arc::from(block.to_bytes()));
         let delay = Micros(self.rng.between(500, 4_000));
-        let input = Input::Built {
-            height,
-            round,
-            id,
-            block,
-        };
+        let input = Input::Built { height, round, id, block };
         self.schedule(node, delay, ProcessEvent::Input(Box::new(input)));
     }
 
@@ -218,27 +186,18 @@ impl<A: App> World<A> {
         block: &Arc<[u8]>,
     ) {
         self.check_block_is_due(node, id);
-        let validated = self.with_app(node, |app, shared, cx| {
-            app.validate(shared, cx, height, block)
-        });
+        let validated =
+            self.with_app(node, |app, shared, cx| app.validate(shared, cx, height, block));
         let Some(verdict) = validated else { return };
         let verdict = self.approve_invalid_block(node, verdict);
         let delay = Micros(self.rng.between(200, 2_000));
-        let input = Input::Verdict {
-            height,
-            id,
-            verdict,
-        };
+        let input = Input::Verdict { height, id, verdict };
         self.schedule(node, delay, ProcessEvent::Input(Box::new(input)));
     }
 
     /// Starts the disk if it was idle before the write that was just queued. It syncs one write at a time.
     pub(super) fn start_idle_disk(&mut self, node: usize) {
-        if self
-            .nodes
-            .get(node)
-            .is_some_and(|state| state.pending_syncs.len() == 1)
-        {
+        if self.nodes.get(node).is_some_and(|state| state.pending_syncs.len() == 1) {
             self.schedule_sync(node);
         }
     }
@@ -267,11 +226,8 @@ impl<A: App> World<A> {
             }
             CompletedSync::Block(block, certificate) => {
                 let height = certificate.height;
-                let committed = Committed {
-                    block: &block,
-                    certificate: &certificate,
-                    replay: Replay::No,
-                };
+                let committed =
+                    Committed { block: &block, certificate: &certificate, replay: Replay::No };
                 // Applying a block yields the validator set of two heights later.
                 if self.apply(node, &committed)
                     && let Some(roster) = self.roster_of(node, height.plus(2)).cloned()
@@ -300,10 +256,7 @@ fn add_to_digest(trace: &mut Trace, effect: &Effect) {
             trace.update_digest(after.0);
             match message {
                 Outgoing::Vote(vote) => {
-                    let block = vote
-                        .message
-                        .block
-                        .unwrap_or(protocol::digest::BlockId::ZERO);
+                    let block = vote.message.block.unwrap_or(protocol::digest::BlockId::ZERO);
                     trace.update_digest_with(&block.0);
                     trace.update_digest(u64::from(vote.message.round.0));
                 }

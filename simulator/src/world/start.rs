@@ -60,11 +60,8 @@ impl<A: App> World<A> {
         state.app = Some(app);
         let blocks: Vec<_> = state.blocks.values().cloned().collect();
         for (block, certificate) in blocks {
-            let committed = Committed {
-                block: &block,
-                certificate: &certificate,
-                replay: Replay::Yes,
-            };
+            let committed =
+                Committed { block: &block, certificate: &certificate, replay: Replay::Yes };
             if !self.apply(node, &committed) {
                 return;
             }
@@ -73,8 +70,7 @@ impl<A: App> World<A> {
             return;
         };
         let tip = boot.committed;
-        self.trace
-            .log(self.now, node, || format!("starts after {tip}"));
+        self.trace.log(self.now, node, || format!("starts after {tip}"));
         match Machine::boot(boot) {
             Ok((machine, effects)) => {
                 if let Some(state) = self.nodes.get_mut(node) {
@@ -116,9 +112,7 @@ impl<A: App> World<A> {
         Some(Boot {
             chain: state.chain,
             committed,
-            rosters: rosters
-                .map(|(height, roster)| (*height, roster.clone()))
-                .collect(),
+            rosters: rosters.map(|(height, roster)| (*height, roster.clone())).collect(),
             timing: self.timing,
             signer: Some(Signer::new(secret)),
             last_signed: Some(recovered.last_signed),

@@ -4,12 +4,7 @@
 use simulator::{Profile, Setup, Signatures, SimulationOutcome, Tracing, run_consensus_layer};
 
 fn setup(nodes: usize, profile: Profile) -> Setup {
-    Setup {
-        nodes,
-        heights: 4,
-        profile,
-        signatures: Signatures::Simulated,
-    }
+    Setup { nodes, heights: 4, profile, signatures: Signatures::Simulated }
 }
 
 /// Runs one seed and asserts that no invariant is violated.
@@ -38,9 +33,8 @@ fn invariants_hold_with_seven_validators() {
 
 #[test]
 fn the_mixed_profile_draws_every_other_profile() {
-    let drawn: std::collections::BTreeSet<Profile> = (0..200)
-        .map(|number| Profile::Mixed.drawn(number))
-        .collect();
+    let drawn: std::collections::BTreeSet<Profile> =
+        (0..200).map(|number| Profile::Mixed.drawn(number)).collect();
     assert_eq!(drawn.len(), Profile::ALL.len() - 1);
 }
 
@@ -57,22 +51,14 @@ fn tracing_does_not_change_a_run() {
     let traced = run_consensus_layer(3, setup(4, Profile::Crash), Tracing::On);
     assert_eq!(quiet.digest, traced.digest);
     assert!(quiet.lines.is_empty());
-    let commits = traced
-        .lines
-        .iter()
-        .filter(|line| line.contains(" commits "))
-        .count();
+    let commits = traced.lines.iter().filter(|line| line.contains(" commits ")).count();
     assert!(commits >= 12, "{commits} commits are in the log");
 }
 
 #[test]
 fn invariants_hold_with_real_signatures() {
     for profile in [Profile::Byzantine, Profile::Crash] {
-        let setup = Setup {
-            signatures: Signatures::Real,
-            heights: 2,
-            ..setup(4, profile)
-        };
+        let setup = Setup { signatures: Signatures::Real, heights: 2, ..setup(4, profile) };
         run_checked(5, setup);
     }
 }
@@ -93,12 +79,6 @@ fn seeds_that_once_failed() {
     ];
     for (seed, nodes, profile) in failed {
         let heights = 5;
-        run_checked(
-            seed,
-            Setup {
-                heights,
-                ..setup(nodes, profile)
-            },
-        );
+        run_checked(seed, Setup { heights, ..setup(nodes, profile) });
     }
 }

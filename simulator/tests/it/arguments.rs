@@ -76,10 +76,7 @@ fn an_interrupted_run_reports_what_was_done() {
         .unwrap();
     let mut stderr_lines = BufReader::new(child.stderr.take().unwrap()).lines();
     // The second line reports progress, so seeds are running by then.
-    let first = [
-        stderr_lines.next().unwrap().unwrap(),
-        stderr_lines.next().unwrap().unwrap(),
-    ];
+    let first = [stderr_lines.next().unwrap().unwrap(), stderr_lines.next().unwrap().unwrap()];
     assert!(first[1].contains(" of 1000000000000 seeds"), "{first:?}");
     let pid = nix::unistd::Pid::from_raw(child.id().try_into().unwrap());
     nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGINT).unwrap();

@@ -11,12 +11,7 @@ fn run_checked(seed: u64, nodes: usize, profile: Profile) -> SimulationOutcome {
 
 /// Runs one seed for `heights` blocks and asserts that no invariant is violated.
 fn run_checked_for(heights: u64, seed: u64, nodes: usize, profile: Profile) -> SimulationOutcome {
-    let setup = Setup {
-        nodes,
-        heights,
-        profile,
-        signatures: Signatures::Simulated,
-    };
+    let setup = Setup { nodes, heights, profile, signatures: Signatures::Simulated };
     let outcome = run_ledger_layer(seed, setup, Tracing::Off);
     assert_eq!(outcome.violation, None, "repeat: {}", outcome.replay("2"));
     outcome
@@ -73,10 +68,7 @@ fn seeds_reach_every_job_outcome_and_every_penalty() {
     // An honest validator must serve its committee seats unless a simulated fault excuses it.
     // Excuses must be rare, or that invariant would check little.
     let (seats, excused) = (count("honest_seats"), count("honest_seats_excused"));
-    assert!(
-        excused * 10 <= seats,
-        "{excused} of {seats} seats are excused"
-    );
+    assert!(excused * 10 <= seats, "{excused} of {seats} seats are excused");
 }
 
 /// Goal: validators rotate their consensus keys under faults without double signing, and offences

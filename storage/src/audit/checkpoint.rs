@@ -80,10 +80,7 @@ impl LogIdentity {
         let chain = self.chain;
         let signer = Hex(self.signer.as_bytes());
         let root = BASE64_STANDARD.encode(checkpoint.root.as_bytes());
-        format!(
-            "palisade/audit/{chain}/{signer}\n{}\n{root}\n",
-            checkpoint.size
-        )
+        format!("palisade/audit/{chain}/{signer}\n{}\n{root}\n", checkpoint.size)
     }
 
     /// The first four bytes of the hash of signer, signature type and key, as C2SP defines it.
@@ -104,11 +101,8 @@ impl LogIdentity {
         let mut signature_bytes = self.key_id().to_vec();
         signature_bytes.extend_from_slice(&signature.0);
         let name = Hex(self.signer.as_bytes());
-        format!(
-            "{text}\n\u{2014} {name} {}\n",
-            BASE64_STANDARD.encode(&signature_bytes)
-        )
-        .into_bytes()
+        format!("{text}\n\u{2014} {name} {}\n", BASE64_STANDARD.encode(&signature_bytes))
+            .into_bytes()
     }
 
     /// Checks a checkpoint's format and signature.
@@ -119,25 +113,19 @@ impl LogIdentity {
         let checkpoint = parse(bytes).ok_or(CheckpointError::Malformed)?;
         let text = self.signed_text(&checkpoint);
         let whole = std::str::from_utf8(bytes).map_err(|_| CheckpointError::Malformed)?;
-        let rest = whole
-            .strip_prefix(&text)
-            .ok_or(CheckpointError::Malformed)?;
+        let rest = whole.strip_prefix(&text).ok_or(CheckpointError::Malformed)?;
         let line_prefix = format!("\n\u{2014} {} ", Hex(self.signer.as_bytes()));
-        let signature_bytes = rest
-            .strip_prefix(&line_prefix)
-            .and_then(|rest| rest.strip_suffix('\n'));
+        let signature_bytes =
+            rest.strip_prefix(&line_prefix).and_then(|rest| rest.strip_suffix('\n'));
         let signature_bytes = signature_bytes
             .and_then(|signature_bytes| BASE64_STANDARD.decode(signature_bytes).ok())
             .ok_or(CheckpointError::Malformed)?;
-        let signature = signature_bytes
-            .strip_prefix(&self.key_id())
-            .ok_or(CheckpointError::Malformed)?;
+        let signature =
+            signature_bytes.strip_prefix(&self.key_id()).ok_or(CheckpointError::Malformed)?;
         let signature =
             Signature::from_slice(signature).map_err(|_| CheckpointError::BadSignature)?;
         let digest = tagged_hash(Tag::Checkpoint, &[text.as_bytes()]);
-        self.signer
-            .verify(&digest, &signature)
-            .map_err(|_| CheckpointError::BadSignature)?;
+        self.signer.verify(&digest, &signature).map_err(|_| CheckpointError::BadSignature)?;
         Ok(checkpoint)
     }
 }
@@ -155,8 +143,5 @@ pub(super) fn parse(bytes: &[u8]) -> Option<Checkpoint> {
     let mut lines = std::str::from_utf8(bytes).ok()?.lines().skip(1);
     let size = lines.next()?.parse().ok()?;
     let root = BASE64_STANDARD.decode(lines.next()?).ok()?;
-    Some(Checkpoint {
-        size,
-        root: Digest(root.try_into().ok()?),
-    })
+    Some(Checkpoint { size, root: Digest(root.try_into().ok()?) })
 }

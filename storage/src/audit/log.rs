@@ -46,10 +46,7 @@ pub enum AuditError {
     Log(#[from] LogError),
     /// The directory of a damaged log could not be renamed.
     #[error("rename damaged audit log {path}: {source}")]
-    SetAside {
-        path: PathBuf,
-        source: std::io::Error,
-    },
+    SetAside { path: PathBuf, source: std::io::Error },
 }
 
 impl AuditError {
@@ -165,20 +162,14 @@ pub struct AuditLog {
 
 impl fmt::Debug for AuditLog {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("AuditLog")
-            .field("size", &self.state.tree.size())
-            .finish_non_exhaustive()
+        f.debug_struct("AuditLog").field("size", &self.state.tree.size()).finish_non_exhaustive()
     }
 }
 
 /// The file kind, chain and payload limit of the audit log's segment files.
 pub(super) fn identity(chain: ChainId) -> Identity {
     let payload_bytes_max = RECORD_BYTES_MAX;
-    Identity {
-        kind: FileKind::Audit,
-        genesis: chain.0,
-        payload_bytes_max,
-    }
+    Identity { kind: FileKind::Audit, genesis: chain.0, payload_bytes_max }
 }
 
 /// Reads the tree at the end of a closed segment from the segment's summary. Returns `None` if
@@ -233,10 +224,7 @@ impl AuditLog {
                 let fresh = Self::replay(fs, config, chain)?;
                 let Ok(mut log) = fresh else {
                     let source = std::io::Error::other("the new log is damaged too");
-                    return Err(AuditError::SetAside {
-                        path: aside,
-                        source,
-                    });
+                    return Err(AuditError::SetAside { path: aside, source });
                 };
                 log.signer = signer;
                 log.append(AuditEntry {
@@ -263,17 +251,11 @@ impl AuditLog {
         chain: ChainId,
     ) -> Result<Result<Self, u64>, AuditError> {
         let size = Cell::new(0);
-        let new_state = || ReadState {
-            state: AuditState::new(chain),
-            size: &size,
-        };
+        let new_state = || ReadState { state: AuditState::new(chain), size: &size };
         let (log, state) = match RecordLog::open_folding(fs, config, new_state) {
             Ok((log, read, _)) => (log, read.state),
             // A record is damaged although it had been synced, so this is not a torn write.
-            Err(LogError::Refused {
-                refused: RecoveryError::Acknowledged { .. },
-                ..
-            }) => {
+            Err(LogError::Refused { refused: RecoveryError::Acknowledged { .. }, .. }) => {
                 return Ok(Err(size.get()));
             }
             Err(error) => return Err(error.into()),
@@ -281,12 +263,7 @@ impl AuditLog {
         if let Some(index) = state.broken_at {
             return Ok(Err(index));
         }
-        Ok(Ok(Self {
-            log,
-            chain,
-            signer: None,
-            state,
-        }))
+        Ok(Ok(Self { log, chain, signer: None, state }))
     }
 
     /// Appends an entry, which the next `sync` makes durable, and returns its index. A signed
@@ -297,12 +274,7 @@ impl AuditLog {
     pub fn append(&mut self, entry: AuditEntry) -> Result<u64, AuditError> {
         entry.check()?;
         let seq = self.state.tree.size();
-        let bytes = AuditRecord {
-            seq,
-            entry,
-            prev_hash: self.state.last,
-        }
-        .encode();
+        let bytes = AuditRecord { seq, entry, prev_hash: self.state.last }.encode();
         self.append_record(RECORD_ENTRY, &bytes)?;
         self.state.add_leaf(&bytes);
         if self.state.tree.size() - self.state.checkpointed >= CHECKPOINT_RECORDS {
@@ -318,8 +290,7 @@ impl AuditLog {
         let (_, at) = self.log.append(kind, payload)?;
         if at.ordinal > previous {
             let log = &self.log;
-            self.state
-                .close_segment(previous, &|summary| log.write_summary(previous, summary));
+            self.state.close_segment(previous, &|summary| log.write_summary(previous, summary));
         }
         Ok(())
     }
@@ -337,17 +308,8 @@ impl AuditLog {
         if size == self.state.checkpointed {
             return Ok(());
         }
-        let log_identity = LogIdentity {
-            chain: self.chain,
-            signer: signer.public_key(),
-        };
-        let bytes = log_identity.sign(
-            &Checkpoint {
-                size,
-                root: self.state.tree.root(),
-            },
-            signer,
-        );
+        let log_identity = LogIdentity { chain: self.chain, signer: signer.public_key() };
+        let bytes = log_identity.sign(&Checkpoint { size, root: self.state.tree.root() }, signer);
         self.append_record(RECORD_CHECKPOINT, &bytes)?;
         self.state.checkpointed = size;
         self.state.anchor = Some(anchor(&bytes));
@@ -377,19 +339,10 @@ impl AuditLog {
 
 /// Renames the directory of a damaged log to the first unused `<name>.bad-<number>`.
 fn set_aside(dir: &Path) -> Result<PathBuf, AuditError> {
-    let failed = |source| AuditError::SetAside {
-        path: dir.to_path_buf(),
-        source,
-    };
-    let name = dir
-        .file_name()
-        .and_then(|name| name.to_str())
-        .unwrap_or("audit");
+    let failed = |source| AuditError::SetAside { path: dir.to_path_buf(), source };
+    let name = dir.file_name().and_then(|name| name.to_str()).unwrap_or("audit");
     let numbered = (1_u32..).map(|number| dir.with_file_name(format!("{name}.bad-{number}")));
-    let aside = numbered
-        .into_iter()
-        .find(|path| !path.exists())
-        .unwrap_or_default();
+    let aside = numbered.into_iter().find(|path| !path.exists()).unwrap_or_default();
     std::fs::rename(dir, &aside).map_err(failed)?;
     Ok(aside)
 }

@@ -107,13 +107,11 @@ pub fn prove(dir: &Path, chain: ChainId, index: u64) -> io::Result<Option<Record
             break;
         }
     }
-    let proof = record
-        .zip(checkpoint)
-        .map(|(record, checkpoint)| RecordProof {
-            record,
-            checkpoint,
-            path: builder.path(),
-        });
+    let proof = record.zip(checkpoint).map(|(record, checkpoint)| RecordProof {
+        record,
+        checkpoint,
+        path: builder.path(),
+    });
     Ok(proof.filter(RecordProof::is_valid))
 }
 
@@ -151,9 +149,7 @@ fn segment_of(dir: &Path, identity: &Identity, ordinals: &[u32], index: u64) -> 
         });
         visited.is_ok() && first.is_some_and(|first| first.seq <= index)
     };
-    ordinals
-        .partition_point(begins_at_or_before)
-        .saturating_sub(1)
+    ordinals.partition_point(begins_at_or_before).saturating_sub(1)
 }
 
 /// Calls `visit` for each record of a segment, until it returns `Break` or the records end.

@@ -69,15 +69,7 @@ impl AuditEntry {
             ("subject", self.subject.len(), SUBJECT_BYTES_MAX),
         ];
         fields.into_iter().try_for_each(|(field, found, limit)| {
-            if found > limit {
-                Err(EntryTooLong {
-                    field,
-                    found,
-                    limit,
-                })
-            } else {
-                Ok(())
-            }
+            if found > limit { Err(EntryTooLong { field, found, limit }) } else { Ok(()) }
         })
     }
 }
@@ -116,19 +108,9 @@ impl AuditRecord {
         let subject = take_text(&mut rest, length.into())?;
         let prev_hash = Digest(take_array(&mut rest)?);
         let body_hash = Digest(take_array(&mut rest)?);
-        let entry = AuditEntry {
-            time,
-            actor,
-            action,
-            subject,
-            body_hash,
-        };
+        let entry = AuditEntry { time, actor, action, subject, body_hash };
         entry.check().ok()?;
-        rest.is_empty().then_some(Self {
-            seq,
-            entry,
-            prev_hash,
-        })
+        rest.is_empty().then_some(Self { seq, entry, prev_hash })
     }
 
     /// Leaf hash of the record, which the next record contains as `prev_hash`.

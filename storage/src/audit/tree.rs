@@ -116,10 +116,7 @@ pub(crate) struct ProofBuilder {
 impl ProofBuilder {
     /// Starts from a tree that ends before the leaf to be proved.
     pub(crate) fn new(tree: Frontier) -> Self {
-        let subtree = |root| Subtree {
-            root,
-            has_target: false,
-        };
+        let subtree = |root| Subtree { root, has_target: false };
         Self {
             size: tree.size,
             roots: tree.roots.into_iter().map(subtree).collect(),
@@ -134,10 +131,7 @@ impl ProofBuilder {
 
     /// Adds a leaf by its hash, as [`Frontier::push`] does. `is_target` marks the leaf to prove.
     pub(crate) fn push(&mut self, leaf: Digest, is_target: bool) {
-        let mut node = Subtree {
-            root: leaf,
-            has_target: is_target,
-        };
+        let mut node = Subtree { root: leaf, has_target: is_target };
         let mut size = self.size;
         while size & 1 == 1 {
             let Some(left) = self.roots.pop() else { break };
@@ -189,11 +183,7 @@ mod tests {
                     let mut tree = ProofBuilder::new(tree);
                     (known..size).for_each(|other| tree.push(leaf(other), other == index));
                     let found = root_of_path(leaf(index), index, size, &tree.path());
-                    assert_eq!(
-                        found,
-                        Some(whole.root()),
-                        "{index} of {size}, {known} known"
-                    );
+                    assert_eq!(found, Some(whole.root()), "{index} of {size}, {known} known");
                 }
             }
         }
@@ -217,11 +207,7 @@ mod tests {
         let mut frontier = Frontier::new();
         let mut leaves = Vec::new();
         for index in 0_u32..130 {
-            assert_eq!(
-                frontier.root(),
-                root_by_definition(&leaves),
-                "{index} leaves"
-            );
+            assert_eq!(frontier.root(), root_by_definition(&leaves), "{index} leaves");
             let leaf = leaf_hash(&index.to_be_bytes());
             leaves.push(leaf);
             frontier.push(leaf);
@@ -231,15 +217,7 @@ mod tests {
     /// Root of the eight-leaf tree used throughout by Certificate Transparency implementations.
     #[test]
     fn known_root() {
-        let leaves = [
-            "",
-            "00",
-            "10",
-            "2021",
-            "3031",
-            "40414243",
-            "5051525354555657",
-        ];
+        let leaves = ["", "00", "10", "2021", "3031", "40414243", "5051525354555657"];
         let last = "606162636465666768696a6b6c6d6e6f";
         let mut frontier = Frontier::new();
         for text in leaves.into_iter().chain([last]) {

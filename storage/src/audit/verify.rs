@@ -151,10 +151,7 @@ impl Verifier {
     /// Looks up the anchors and returns the result.
     #[must_use]
     pub fn finish(mut self, anchors: &[Digest]) -> AuditVerdict {
-        let missing = anchors
-            .iter()
-            .filter(|anchor| !self.checkpoints.contains(anchor))
-            .count();
+        let missing = anchors.iter().filter(|anchor| !self.checkpoints.contains(anchor)).count();
         let records = self.tree.size();
         if missing > 0 {
             self.fault = self.fault.or(Some((records, AuditFault::Truncated)));
@@ -193,11 +190,7 @@ impl Verifier {
             offset += record.bytes();
         }
         let rest = bytes.get(offset..).unwrap_or_default();
-        if is_blank(rest) {
-            Ok(())
-        } else {
-            Err(AuditFault::Crc)
-        }
+        if is_blank(rest) { Ok(()) } else { Err(AuditFault::Crc) }
     }
 
     fn check_entry(&mut self, payload: &[u8]) -> Result<(), AuditFault> {
@@ -211,10 +204,7 @@ impl Verifier {
     }
 
     fn check_checkpoint(&mut self, payload: &[u8]) -> Result<(), AuditFault> {
-        let checkpoint = self
-            .log
-            .verify(payload)
-            .map_err(|_| AuditFault::Checkpoint)?;
+        let checkpoint = self.log.verify(payload).map_err(|_| AuditFault::Checkpoint)?;
         if checkpoint.size != self.tree.size() {
             return Err(AuditFault::Checkpoint);
         }

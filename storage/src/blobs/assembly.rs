@@ -20,10 +20,7 @@ use super::{BLOB_BYTES_MAX, BlobError, BlobStore, CHUNK_BYTES, is_blob_with_key}
 fn check_chunk_list(file: &FileDigest) -> Result<(), BlobError> {
     let (size, chunks) = (file.size, file.chunks.len());
     if size > BLOB_BYTES_MAX {
-        return Err(BlobError::TooLong {
-            found: size,
-            limit: BLOB_BYTES_MAX,
-        });
+        return Err(BlobError::TooLong { found: size, limit: BLOB_BYTES_MAX });
     }
     if size.div_ceil(CHUNK_BYTES as u64) != chunks as u64 {
         return Err(BlobError::WrongChunkCount { chunks, size });
@@ -124,9 +121,7 @@ impl BlobStore {
         let mut output =
             TemporaryFile::create(&self.config.dir, &key).map_err(io_error("create"))?;
         self.write_chunks(file, &mut output)?;
-        output
-            .finish(&self.config.dir, &key, BlobKind::Whole)
-            .map_err(io_error("store"))?;
+        output.finish(&self.config.dir, &key, BlobKind::Whole).map_err(io_error("store"))?;
         self.index.insert(key, file.size, BlobKind::Whole);
         self.verified.insert(key, file.chunks.clone());
         Ok(())
@@ -145,19 +140,11 @@ impl BlobStore {
                 // The list may name a stored manifest, whose key is not its plain SHA-256. Then the
                 // list is wrong, and the blob is intact and must not be deleted.
                 let is_manifest = is_blob_with_key(chunk, &bytes);
-                return Err(if is_manifest {
-                    mismatch(file)
-                } else {
-                    self.delete_damaged(chunk)
-                });
+                return Err(if is_manifest { mismatch(file) } else { self.delete_damaged(chunk) });
             }
             hasher.update(&bytes);
             output.write(&bytes).map_err(io_error("write"))?;
         }
-        if Digest(hasher.finalize().into()) == file.sha256 {
-            Ok(())
-        } else {
-            Err(mismatch(file))
-        }
+        if Digest(hasher.finalize().into()) == file.sha256 { Ok(()) } else { Err(mismatch(file)) }
     }
 }

@@ -47,12 +47,7 @@ fn move_into_place(from: &Path, dir: &Path, key: &Digest, kind: BlobKind) -> io:
 
 /// Moves a stored chunk to the path of a whole blob, for a file that consists of this one chunk.
 pub(super) fn promote(dir: &Path, key: &Digest) -> io::Result<()> {
-    move_into_place(
-        &path_of(dir, key, BlobKind::Chunk),
-        dir,
-        key,
-        BlobKind::Whole,
-    )
+    move_into_place(&path_of(dir, key, BlobKind::Chunk), dir, key, BlobKind::Whole)
 }
 
 /// A blob that is being written, under a temporary path. Dropping it removes an unfinished file.
@@ -68,10 +63,7 @@ impl TemporaryFile {
         let path = dir.join(TEMPORARY_DIR).join(key.to_string());
         let mut options = OpenOptions::new();
         options.write(true).create(true).truncate(true).mode(0o600);
-        Ok(Self {
-            file: options.open(&path)?,
-            path,
-        })
+        Ok(Self { file: options.open(&path)?, path })
     }
 
     pub(super) fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
@@ -116,10 +108,7 @@ pub(super) fn open_dir(dir: &Path) -> io::Result<Vec<FoundBlob>> {
     for kind in [BlobKind::Chunk, BlobKind::Whole] {
         for entry in fs::read_dir(folder_of(dir, kind))? {
             let entry = entry?;
-            let is_prefix_name = entry
-                .file_name()
-                .to_str()
-                .is_some_and(|name| name.len() == 2);
+            let is_prefix_name = entry.file_name().to_str().is_some_and(|name| name.len() == 2);
             if !is_prefix_name || !entry.file_type()?.is_dir() {
                 continue;
             }

@@ -39,11 +39,7 @@ impl BlobIndex {
         self.remove(&key);
         self.clock += 1;
         let last_use = self.clock;
-        let blob = StoredBlob {
-            bytes,
-            kind,
-            last_use,
-        };
+        let blob = StoredBlob { bytes, kind, last_use };
         self.by_key.insert(key, blob);
         self.by_use.insert(last_use, key);
         self.bytes += bytes;

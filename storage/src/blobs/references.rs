@@ -167,16 +167,10 @@ mod tests {
             references.may_remove(&digest(key), BlobKind::Chunk, RemovalReason::Leftover)
         };
         assert_eq!(references.abandon_upload(&wrong), [digest(12)].into());
-        assert_eq!(
-            [10, 11, 12].map(|key| is_removable(&references, key)),
-            [false, false, true]
-        );
+        assert_eq!([10, 11, 12].map(|key| is_removable(&references, key)), [false, false, true]);
         let sent = references.finish_uploads(&digest(1));
         assert_eq!(sent, [digest(10), digest(11)].into());
-        assert_eq!(
-            [10, 11, 12].map(|key| is_removable(&references, key)),
-            [true; 3]
-        );
+        assert_eq!([10, 11, 12].map(|key| is_removable(&references, key)), [true; 3]);
     }
 
     /// An operation on `References`. Small numbers stand for the hashes of files and chunks.

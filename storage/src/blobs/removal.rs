@@ -12,10 +12,9 @@ use super::{BlobError, BlobStore};
 impl BlobStore {
     /// Removes a chunk whose upload is over, unless something else needs it.
     pub fn remove_leftover(&mut self, chunk: &Digest) {
-        let is_removable = self.kind_of(chunk).is_some_and(|kind| {
-            self.references
-                .may_remove(chunk, kind, RemovalReason::Leftover)
-        });
+        let is_removable = self
+            .kind_of(chunk)
+            .is_some_and(|kind| self.references.may_remove(chunk, kind, RemovalReason::Leftover));
         if is_removable && let Err(error) = self.delete(chunk) {
             tracing::warn!(%chunk, %error, "blobs.chunk_kept");
         }
@@ -65,14 +64,11 @@ impl BlobStore {
         let is_removable = |key: &Digest, kind| {
             is_candidate(kind) && references.may_remove(key, kind, RemovalReason::QuotaFull)
         };
-        let key = self
-            .index
-            .oldest(is_removable)
-            .ok_or(BlobError::QuotaFull {
-                needed,
-                used: self.index.bytes,
-                quota: self.config.quota_bytes,
-            })?;
+        let key = self.index.oldest(is_removable).ok_or(BlobError::QuotaFull {
+            needed,
+            used: self.index.bytes,
+            quota: self.config.quota_bytes,
+        })?;
         self.delete(&key)
     }
 }

@@ -157,11 +157,7 @@ impl BlobStore {
     /// When it is not stored, longer than `limit`, damaged, or cannot be read.
     pub(crate) fn get_within(&mut self, key: &Digest, limit: u64) -> Result<Vec<u8>, BlobError> {
         let bytes = self.read(key, limit)?;
-        if is_blob_with_key(key, &bytes) {
-            Ok(bytes)
-        } else {
-            Err(self.delete_damaged(key))
-        }
+        if is_blob_with_key(key, &bytes) { Ok(bytes) } else { Err(self.delete_damaged(key)) }
     }
 
     /// Reads the bytes of a blob without checking their hash.
@@ -186,10 +182,7 @@ impl BlobStore {
             return Err(bad_offset);
         };
         let file = self.file(key)?;
-        let remaining = self
-            .length_of(key)
-            .unwrap_or_default()
-            .saturating_sub(offset);
+        let remaining = self.length_of(key).unwrap_or_default().saturating_sub(offset);
         let length = usize::try_from(remaining).unwrap_or(CHUNK_BYTES);
         let mut bytes = vec![0; length.min(CHUNK_BYTES)];
         match file.read_exact_at(&mut bytes, offset) {
@@ -234,9 +227,7 @@ impl BlobStore {
             }
             self.verified.insert(*key, chunks);
         }
-        self.verified
-            .get(key)
-            .ok_or(BlobError::Missing { key: *key })
+        self.verified.get(key).ok_or(BlobError::Missing { key: *key })
     }
 
     /// Hashes a whole blob and each of its chunks.

@@ -83,9 +83,8 @@ impl Uploads {
     ) {
         // If a client asks for a file that this node fetches for a job, the file stays linked to the job.
         let same = self.uploads.iter().filter(|upload| upload.file == *file);
-        let mut manifests: BTreeSet<Digest> = same
-            .flat_map(|upload| upload.manifests.iter().copied())
-            .collect();
+        let mut manifests: BTreeSet<Digest> =
+            same.flat_map(|upload| upload.manifests.iter().copied()).collect();
         if requester == Requester::Node {
             manifests.extend(&self.missing_manifests);
         }
@@ -128,9 +127,8 @@ impl Uploads {
             });
         }
         let for_jobs = self.uploads.iter().filter(|upload| upload.is_for_job);
-        self.chunks_for_jobs = for_jobs
-            .flat_map(|upload| upload.file.chunks.iter().copied())
-            .collect();
+        self.chunks_for_jobs =
+            for_jobs.flat_map(|upload| upload.file.chunks.iter().copied()).collect();
     }
 
     /// Removes the uploads selected by `ended`, and returns their expected chunks.

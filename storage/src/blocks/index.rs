@@ -195,10 +195,7 @@ mod tests {
     use crate::record::format::array_at;
 
     fn tip(height: u64) -> Tip {
-        Tip {
-            height: Height(height),
-            id: BlockId(sha256(&height.to_be_bytes())),
-        }
+        Tip { height: Height(height), id: BlockId(sha256(&height.to_be_bytes())) }
     }
 
     /// Looks up the position of a block, and reads it from the summary if the segment is closed.

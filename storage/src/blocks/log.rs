@@ -43,14 +43,7 @@ impl BlockLog {
             set_aside: report.set_aside,
             segments_read: report.segments_read,
         };
-        Ok((
-            Self {
-                log,
-                reader,
-                pending: Vec::new(),
-            },
-            report,
-        ))
+        Ok((Self { log, reader, pending: Vec::new() }, report))
     }
 
     /// Appends a block; [`BlockLog::sync`] makes it durable and readable. A block that the log holds already is
@@ -72,11 +65,7 @@ impl BlockLog {
             return if held == offered {
                 Ok(())
             } else {
-                Err(BlockError::OtherBlock {
-                    height,
-                    held,
-                    offered,
-                })
+                Err(BlockError::OtherBlock { height, held, offered })
             };
         }
         let (_, at) = self.log.append(RECORD_BLOCK, &block.encode())?;

@@ -38,12 +38,7 @@ impl BlockReader {
         let index = RwLock::new(index);
         let first = AtomicU64::new(first_height::read(&config.dir).0);
         Self {
-            state: Arc::new(ReaderState {
-                config,
-                index,
-                first,
-                records_read: AtomicU64::new(0),
-            }),
+            state: Arc::new(ReaderState { config, index, first, records_read: AtomicU64::new(0) }),
         }
     }
 
@@ -163,14 +158,8 @@ impl BlockReader {
         let Some(block) = self.block(height)? else {
             return Ok(None);
         };
-        let header = block
-            .block
-            .get(..HEADER_BYTES)
-            .ok_or(BlockError::Damaged { height })?;
-        Ok(Some(CertifiedHeader {
-            header: header.to_vec(),
-            certificate: block.certificate,
-        }))
+        let header = block.block.get(..HEADER_BYTES).ok_or(BlockError::Damaged { height })?;
+        Ok(Some(CertifiedHeader { header: header.to_vec(), certificate: block.certificate }))
     }
 
     /// Number of block records read since the log was opened.

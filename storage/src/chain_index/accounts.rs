@@ -21,18 +21,11 @@ pub(super) struct AccountTx {
 
 impl AccountTx {
     pub(super) const fn new(account: Address, tx: TxPosition) -> Self {
-        Self {
-            account,
-            height_inverted: !tx.height.0,
-            index_inverted: !tx.index,
-        }
+        Self { account, height_inverted: !tx.height.0, index_inverted: !tx.index }
     }
 
     const fn position(&self) -> TxPosition {
-        TxPosition {
-            height: Height(!self.height_inverted),
-            index: !self.index_inverted,
-        }
+        TxPosition { height: Height(!self.height_inverted), index: !self.index_inverted }
     }
 }
 
@@ -59,14 +52,8 @@ pub(super) fn positions(
     before: Option<TxPosition>,
     limit: usize,
 ) -> Result<Vec<TxPosition>, StoreError> {
-    let newest = before.unwrap_or(TxPosition {
-        height: Height(u64::MAX),
-        index: u32::MAX,
-    });
-    let oldest = TxPosition {
-        height: Height::ZERO,
-        index: 0,
-    };
+    let newest = before.unwrap_or(TxPosition { height: Height(u64::MAX), index: u32::MAX });
+    let oldest = TxPosition { height: Height::ZERO, index: 0 };
     let range = [newest, oldest].map(|tx| AccountTx::new(account, tx));
     // The range includes `before` itself, so read one more entry and filter it out.
     let found = between::<AccountTx>(kv, range.into(), limit.saturating_add(1))?;

@@ -53,9 +53,7 @@ pub struct ChainIndex {
 
 impl fmt::Debug for ChainIndex {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ChainIndex")
-            .field("progress", &self.progress)
-            .finish_non_exhaustive()
+        f.debug_struct("ChainIndex").field("progress", &self.progress).finish_non_exhaustive()
     }
 }
 
@@ -76,10 +74,7 @@ fn event_of(bytes: &[u8]) -> Result<Event> {
 fn event_id_of(key: &[u8]) -> Result<EventId> {
     let (key, index) = key.split_last_chunk().ok_or(DAMAGED)?;
     let (_, height) = key.split_last_chunk().ok_or(DAMAGED)?;
-    Ok(EventId {
-        height: Height(u64::from_be_bytes(*height)),
-        index: u32::from_be_bytes(*index),
-    })
+    Ok(EventId { height: Height(u64::from_be_bytes(*height)), index: u32::from_be_bytes(*index) })
 }
 
 /// Reads at most `limit` rows whose keys start with `prefix`, from the key `first` on.
@@ -94,11 +89,7 @@ fn read_rows<T>(
         if found.len() < limit {
             found.push(read(key, value));
         }
-        if found.len() < limit {
-            Flow::Continue(())
-        } else {
-            Flow::Break(())
-        }
+        if found.len() < limit { Flow::Continue(()) } else { Flow::Break(()) }
     })?;
     found.into_iter().collect()
 }
@@ -148,8 +139,7 @@ impl ChainIndex {
         before: Option<TxPosition>,
         limit: usize,
     ) -> Result<Vec<TxPosition>> {
-        self.kv
-            .with(|kv| accounts::positions(kv, *account, before, limit))
+        self.kv.with(|kv| accounts::positions(kv, *account, before, limit))
     }
 
     /// Blocks with ids from `first` through `last`, in ascending order of their ids, at most `limit`.
@@ -166,9 +156,7 @@ impl ChainIndex {
             let height = array_at(value, 0).map(|height| Height(u64::from_be_bytes(height)));
             id.zip(height).ok_or(DAMAGED)
         };
-        let found = self
-            .kv
-            .with(|kv| read_rows(kv, (&prefix, &start), limit, read));
+        let found = self.kv.with(|kv| read_rows(kv, (&prefix, &start), limit, read));
         let mut found = found?;
         found.retain(|(id, _)| id <= last);
         Ok(found)
@@ -209,10 +197,7 @@ impl ChainIndex {
                 let (end, record) = row.split_first_chunk().ok_or(DAMAGED)?;
                 Ok((Height(u64::from_be_bytes(*end)), record.to_vec()))
             });
-            Ok(IndexedJob {
-                events: job_events(kv, id, usize::MAX)?,
-                record: record.transpose()?,
-            })
+            Ok(IndexedJob { events: job_events(kv, id, usize::MAX)?, record: record.transpose()? })
         })
     }
 
@@ -231,9 +216,8 @@ impl ChainIndex {
             // The row of `after` is keyed by its `Queued` event. That is the job's second event;
             // the first one locks its price in escrow.
             let first_events = job_events(kv, after, 2)?;
-            let queued = first_events
-                .iter()
-                .find(|found| matches!(found.event, Event::Queued { .. }));
+            let queued =
+                first_events.iter().find(|found| matches!(found.event, Event::Queued { .. }));
             let Some(queued) = queued else {
                 return Ok(Vec::new());
             };
@@ -258,9 +242,7 @@ impl ChainIndex {
     pub fn validator_set(&self, height: Height) -> Result<Option<ValidatorSet>> {
         let (prefix, first) = validator_set_keys(height);
         let read_set = |_: &[u8], value: &[u8]| decode(value);
-        let found = self
-            .kv
-            .with(|kv| read_rows(kv, (&prefix, &first), 1, read_set))?;
+        let found = self.kv.with(|kv| read_rows(kv, (&prefix, &first), 1, read_set))?;
         Ok(found.into_iter().next())
     }
 
@@ -282,8 +264,7 @@ impl ChainIndex {
 
     fn read_all<T>(&self, kind: u8, read: impl Fn(&[u8], &[u8]) -> Result<T>) -> Result<Vec<T>> {
         let prefix = key_of(kind, &[]);
-        self.kv
-            .with(|kv| read_rows(kv, (&prefix, &prefix), usize::MAX, read))
+        self.kv.with(|kv| read_rows(kv, (&prefix, &prefix), usize::MAX, read))
     }
 }
 
@@ -307,8 +288,5 @@ fn job_events(kv: &dyn Kv, job: &JobId, limit: usize) -> Result<Vec<IndexedEvent
 }
 
 fn indexed_event(key: &[u8], value: &[u8]) -> Result<IndexedEvent> {
-    Ok(IndexedEvent {
-        id: event_id_of(key)?,
-        event: event_of(value)?,
-    })
+    Ok(IndexedEvent { id: event_id_of(key)?, event: event_of(value)? })
 }

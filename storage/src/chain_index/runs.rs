@@ -74,19 +74,12 @@ struct Run {
 impl Run {
     /// The lowest run that a level can have.
     const fn first(kind: u8, level: u8) -> Self {
-        Self {
-            kind,
-            level,
-            number: 0,
-        }
+        Self { kind, level, number: 0 }
     }
 
     /// The database key of the row of this run whose last entry has the encoded key `last`.
     fn key(self, last: &[u8]) -> Vec<u8> {
-        key_of(
-            self.kind,
-            &[&[self.level], &self.number.to_be_bytes(), last],
-        )
+        key_of(self.kind, &[&[self.level], &self.number.to_be_bytes(), last])
     }
 
     fn of_key(key: &[u8]) -> Result<Self, StoreError> {
@@ -94,11 +87,7 @@ impl Run {
             return Err(DAMAGED);
         };
         let number = array_at(number, 0).map(u64::from_be_bytes);
-        Ok(Self {
-            kind: *kind,
-            level: *level,
-            number: number.ok_or(DAMAGED)?,
-        })
+        Ok(Self { kind: *kind, level: *level, number: number.ok_or(DAMAGED)? })
     }
 
     /// Finds the first run of the same kind at or after this one.
@@ -140,11 +129,7 @@ impl Runs {
     }
 
     fn add_run<E: Entry>(&mut self, batch: &mut Batch, entries: Vec<E>) -> Result<(), StoreError> {
-        let run = Run {
-            kind: E::KIND,
-            level: 0,
-            number: self.next,
-        };
+        let run = Run { kind: E::KIND, level: 0, number: self.next };
         self.next += 1;
         let level = self.level_mut(0);
         level.runs += 1;
@@ -195,27 +180,18 @@ pub(super) fn between<E: Entry>(
                 return Flow::Break(());
             };
             let reached_last = row.last().is_none_or(|entry| entry.key() >= last);
-            let wanted = row
-                .into_iter()
-                .filter(|entry| (first..=last).contains(&entry.key()));
+            let wanted = row.into_iter().filter(|entry| (first..=last).contains(&entry.key()));
             let before = found.len();
             found.extend(wanted.take(limit - found_in_run));
             found_in_run += found.len() - before;
-            if reached_last || found_in_run == limit {
-                Flow::Break(())
-            } else {
-                Flow::Continue(())
-            }
+            if reached_last || found_in_run == limit { Flow::Break(()) } else { Flow::Continue(()) }
         })?;
         outcome?;
         // A look-up of a single key can stop at the first match.
         if first == last && !found.is_empty() {
             break;
         }
-        from = Run {
-            number: run.number + 1,
-            ..run
-        };
+        from = Run { number: run.number + 1, ..run };
     }
     // An interrupted rebuild of the index starts over, so an entry can be in two runs.
     found.sort_unstable_by_key(E::key);

@@ -15,15 +15,8 @@ const MIN_ID: TxId = TxId::ZERO;
 const MAX_ID: TxId = TxId(Digest([0xFF; 32]));
 
 fn entry(number: u64) -> TxEntry {
-    let tx = IndexedTx {
-        height: Height(number / 3),
-        index: 1,
-        failure: None,
-    };
-    TxEntry {
-        id: TxId(sha256(&number.to_be_bytes())),
-        tx,
-    }
+    let tx = IndexedTx { height: Height(number / 3), index: 1, failure: None };
+    TxEntry { id: TxId(sha256(&number.to_be_bytes())), tx }
 }
 
 /// Commits the entries with these numbers as one run, as the commit of a block does.
@@ -48,10 +41,7 @@ fn runs_behave_like_a_btree_map_across_merges() {
         model.extend(txs.clone().map(entry).map(|entry| (entry.id, entry.tx)));
         commit(&kv, &mut runs, txs);
     }
-    assert!(
-        runs.levels.len() == 3 && runs.levels.iter().all(|level| level.runs <= 17),
-        "{runs:?}"
-    );
+    assert!(runs.levels.len() == 3 && runs.levels.iter().all(|level| level.runs <= 17), "{runs:?}");
     for (id, tx) in &model {
         assert_eq!(find(&kv, id).as_ref(), Some(tx));
     }
@@ -85,8 +75,7 @@ fn every_entry_is_found_once_during_a_merge() {
     for number in 0..600_u64 {
         let mut txs: Vec<TxEntry> = (number * 3..number * 3 + 4).map(entry).collect();
         let mut batch = Batch::new();
-        runs.merge::<TxEntry>(&kv, &mut batch, 2 * txs.len())
-            .unwrap();
+        runs.merge::<TxEntry>(&kv, &mut batch, 2 * txs.len()).unwrap();
         runs.add_run(&mut batch, txs.clone()).unwrap();
         kv.commit(&batch).unwrap();
         expected.append(&mut txs);
@@ -97,10 +86,7 @@ fn every_entry_is_found_once_during_a_merge() {
             assert!(found == expected, "after commit {number}");
         }
     }
-    assert!(
-        runs.levels.len() == 3 && runs.levels.iter().all(|level| level.runs <= 33),
-        "{runs:?}"
-    );
+    assert!(runs.levels.len() == 3 && runs.levels.iter().all(|level| level.runs <= 33), "{runs:?}");
 }
 
 /// Goal: runs of full blocks are merged over several commits, each of which moves a limited number

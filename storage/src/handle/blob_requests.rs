@@ -137,11 +137,7 @@ impl StorageHandle {
         requester: Requester,
         reply: Reply<Vec<Digest>, BlobError>,
     ) -> Result<(), QueueError> {
-        self.enqueue_blob(BlobRequest::Missing {
-            file,
-            requester,
-            reply,
-        })
+        self.enqueue_blob(BlobRequest::Missing { file, requester, reply })
     }
 
     /// Assembles a file from its chunks. The reply lists the missing chunks; it is empty on

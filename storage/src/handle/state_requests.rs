@@ -24,11 +24,7 @@ impl StorageHandle {
         height: Height,
         reply: Reply<(), StoreError>,
     ) -> Result<(), QueueError> {
-        self.enqueue_state(StateRequest::ProcessedHeight {
-            actor,
-            height,
-            reply,
-        })
+        self.enqueue_state(StateRequest::ProcessedHeight { actor, height, reply })
     }
 
     /// Commits state changes without appending a block. This is for the genesis state, and for
@@ -38,10 +34,7 @@ impl StorageHandle {
         state: StateCommit,
         reply: Reply<(), StoreError>,
     ) -> Result<(), QueueError> {
-        let request = StateRequest::Commit {
-            commit: Box::new(state),
-            reply: Some(reply),
-        };
+        let request = StateRequest::Commit { commit: Box::new(state), reply: Some(reply) };
         self.enqueue_state(request)
     }
 
@@ -53,11 +46,7 @@ impl StorageHandle {
         meta: Option<StateMeta>,
         reply: Reply<(), StoreError>,
     ) -> Result<(), QueueError> {
-        self.enqueue_state(StateRequest::Load {
-            leaves,
-            meta,
-            reply,
-        })
+        self.enqueue_state(StateRequest::Load { leaves, meta, reply })
     }
 
     /// Renames the database directory to `<name>.bad-<n>` and continues with an empty state. Used
@@ -84,11 +73,7 @@ impl StorageHandle {
         missing_through: Height,
         reply: Reply<(), StoreError>,
     ) -> Result<(), QueueError> {
-        let request = StateRequest::BackfillIndex {
-            rows,
-            missing_through,
-            reply,
-        };
+        let request = StateRequest::BackfillIndex { rows, missing_through, reply };
         self.enqueue_state(request)
     }
 }

@@ -10,9 +10,7 @@ pub(super) struct PendingReplies<T> {
 
 impl<T> PendingReplies<T> {
     pub(super) const fn new() -> Self {
-        Self {
-            replies: Vec::new(),
-        }
+        Self { replies: Vec::new() }
     }
 
     pub(super) fn push(&mut self, reply: JournalReply<T>, value: T) {
@@ -27,10 +25,7 @@ impl<T> PendingReplies<T> {
     /// the error and the others get its text in [`JournalError::Group`].
     pub(super) fn send(self, outcome: Result<(), JournalError>) {
         match outcome {
-            Ok(()) => self
-                .replies
-                .into_iter()
-                .for_each(|(reply, value)| reply(Ok(value))),
+            Ok(()) => self.replies.into_iter().for_each(|(reply, value)| reply(Ok(value))),
             Err(error) => {
                 let text = error.to_string();
                 let mut error = Some(error);

@@ -35,11 +35,7 @@ pub struct SledKv {
 }
 
 fn io_error<'a>(action: &'static str, path: &'a Path) -> impl FnOnce(io::Error) -> StoreError + 'a {
-    move |source| StoreError::Io {
-        action,
-        path: path.to_path_buf(),
-        source,
-    }
+    move |source| StoreError::Io { action, path: path.to_path_buf(), source }
 }
 
 /// Converts an error of sled. I/O errors are kept, to tell a full disk from a damaged database.
@@ -64,29 +60,17 @@ impl SledKv {
         let db = guarded(|| config.open())?.map_err(sled_error(dir))?;
         let path = dir.join(FILE);
         let sync_file = File::open(&path).map_err(io_error("open", &path))?;
-        let inode = sync_file
-            .metadata()
-            .map_err(io_error("inspect", &path))?
-            .ino();
-        let kv = Self {
-            db: Some(db),
-            sync_file,
-            inode,
-            path,
-        };
+        let inode = sync_file.metadata().map_err(io_error("inspect", &path))?.ino();
+        let kv = Self { db: Some(db), sync_file, inode, path };
         kv.sync_directories(dir)?;
         Ok(kv)
     }
 
     /// Syncs sled's file, `dir` and its parent, so that a new database survives a power cut.
     fn sync_directories(&self, dir: &Path) -> Result<(), StoreError> {
-        self.sync_file
-            .sync_all()
-            .map_err(io_error("sync", &self.path))?;
+        self.sync_file.sync_all().map_err(io_error("sync", &self.path))?;
         for dir in [Some(dir), dir.parent()].into_iter().flatten() {
-            File::open(dir)
-                .and_then(|dir| dir.sync_all())
-                .map_err(io_error("sync", dir))?;
+            File::open(dir).and_then(|dir| dir.sync_all()).map_err(io_error("sync", dir))?;
         }
         Ok(())
     }
@@ -97,14 +81,9 @@ impl SledKv {
 
     /// Fails if sled's file was replaced, because `sync_file` would then sync the wrong file.
     fn check_inode(&self) -> Result<(), StoreError> {
-        let found = std::fs::metadata(&self.path)
-            .map_err(io_error("inspect", &self.path))?
-            .ino();
+        let found = std::fs::metadata(&self.path).map_err(io_error("inspect", &self.path))?.ino();
         if found != self.inode {
-            return Err(StoreError::Replaced {
-                opened: self.inode,
-                found,
-            });
+            return Err(StoreError::Replaced { opened: self.inode, found });
         }
         Ok(())
     }
@@ -139,14 +118,10 @@ impl Kv for SledKv {
                 None => changes.remove(key),
             }
         }
-        self.db()?
-            .apply_batch(changes)
-            .map_err(sled_error(&self.path))?;
+        self.db()?.apply_batch(changes).map_err(sled_error(&self.path))?;
         self.db()?.flush().map_err(sled_error(&self.path))?;
         self.check_inode()?;
-        self.sync_file
-            .sync_data()
-            .map_err(io_error("sync", &self.path))
+        self.sync_file.sync_data().map_err(io_error("sync", &self.path))
     }
 }
 

@@ -12,17 +12,10 @@ use crate::exit::ExitKind;
 pub enum LogError {
     /// Reading, writing or syncing failed.
     #[error("{action} {path}: {source}")]
-    Io {
-        action: &'static str,
-        path: PathBuf,
-        source: io::Error,
-    },
+    Io { action: &'static str, path: PathBuf, source: io::Error },
     /// The content is damaged, or belongs to another kind of file or another chain.
     #[error("{dir}: {refused}")]
-    Refused {
-        dir: PathBuf,
-        refused: RecoveryError,
-    },
+    Refused { dir: PathBuf, refused: RecoveryError },
     /// The payload is longer than this file allows.
     #[error("payload of {found} bytes, limit {limit}")]
     PayloadTooLong { found: usize, limit: usize },
@@ -43,14 +36,12 @@ impl LogError {
         match self {
             Self::Io { .. } | Self::Poisoned { .. } => Some(ExitKind::Durability),
             Self::Refused { refused, .. } => Some(match refused {
-                RecoveryError::Header {
-                    error: HeaderError::OtherGenesis { .. },
-                    ..
-                } => ExitKind::Configuration,
-                RecoveryError::Header {
-                    error: HeaderError::NewerFormat { .. },
-                    ..
-                } => ExitKind::NewerLayout,
+                RecoveryError::Header { error: HeaderError::OtherGenesis { .. }, .. } => {
+                    ExitKind::Configuration
+                }
+                RecoveryError::Header { error: HeaderError::NewerFormat { .. }, .. } => {
+                    ExitKind::NewerLayout
+                }
                 _ => ExitKind::Durability,
             }),
             Self::PayloadTooLong { .. } => None,

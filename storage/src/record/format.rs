@@ -105,9 +105,7 @@ pub fn encode_segment_header(identity: &Identity, first_seq: u64) -> Vec<u8> {
 /// # Errors
 /// When the header is damaged, has another format, or does not match `identity`.
 pub fn decode_segment_header(identity: &Identity, bytes: &[u8]) -> Result<u64, HeaderError> {
-    let header = bytes
-        .get(..SEGMENT_HEADER_BYTES)
-        .ok_or(HeaderError::Damaged)?;
+    let header = bytes.get(..SEGMENT_HEADER_BYTES).ok_or(HeaderError::Damaged)?;
     let (covered, crc) = header.split_at(SEGMENT_HEADER_BYTES - 4);
     if crc != crc32c::crc32c(covered).to_be_bytes() {
         return Err(HeaderError::Damaged);
@@ -140,9 +138,7 @@ fn header_fields(covered: &[u8]) -> Option<(u16, u8, Digest, u64)> {
 ///
 /// The caller has checked the payload against its limit, which is far below `u32::MAX`.
 pub fn encode_record(out: &mut Vec<u8>, record: &Record<'_>) {
-    let length = u32::try_from(record.payload.len())
-        .unwrap_or(u32::MAX)
-        .to_be_bytes();
+    let length = u32::try_from(record.payload.len()).unwrap_or(u32::MAX).to_be_bytes();
     let mut fields = [0_u8; FIELDS_BYTES];
     fields[0] = record.kind;
     fields[1..9].copy_from_slice(&record.seq.to_be_bytes());
@@ -172,12 +168,7 @@ pub fn decode_record(bytes: &[u8], offset: usize, payload_bytes_max: usize) -> O
     let seq = u64::from_be_bytes(array_at(&fields, 1)?);
     let durable = u64::from_be_bytes(array_at(&fields, 9)?);
     // A record cannot have been durable before it was appended.
-    (durable < seq).then_some(Record {
-        kind: fields[0],
-        seq,
-        durable,
-        payload,
-    })
+    (durable < seq).then_some(Record { kind: fields[0], seq, durable, payload })
 }
 
 /// Reads the seq of a possible record at `offset`, without verifying it.
@@ -188,9 +179,7 @@ pub(crate) fn claimed_seq(bytes: &[u8], offset: usize) -> Option<u64> {
 /// Whether all bytes are zero. Compares whole blocks, because segments are megabytes long.
 pub(crate) fn is_blank(bytes: &[u8]) -> bool {
     const ZEROES: [u8; 4096] = [0; 4096];
-    bytes
-        .chunks(ZEROES.len())
-        .all(|block| ZEROES.starts_with(block))
+    bytes.chunks(ZEROES.len()).all(|block| ZEROES.starts_with(block))
 }
 
 /// Copies the `N` bytes at offset `at`; `None` if there are fewer.

@@ -117,11 +117,7 @@ pub(super) fn io_error<'a>(
     action: &'static str,
     path: &'a Path,
 ) -> impl FnOnce(io::Error) -> LogError + 'a {
-    move |source| LogError::Io {
-        action,
-        path: path.to_path_buf(),
-        source,
-    }
+    move |source| LogError::Io { action, path: path.to_path_buf(), source }
 }
 
 impl RecordLog {
@@ -225,26 +221,15 @@ impl RecordLog {
         self.check_usable()?;
         let limit = self.config.identity.payload_bytes_max;
         if payload.len() > limit {
-            return Err(LogError::PayloadTooLong {
-                found: payload.len(),
-                limit,
-            });
+            return Err(LogError::PayloadTooLong { found: payload.len(), limit });
         }
         let record_bytes = (RECORD_HEADER_BYTES + payload.len()) as u64;
         if self.offset() + record_bytes > self.active.bytes {
             self.rotate()?;
         }
         let seq = self.next_seq;
-        let at = Position {
-            ordinal: self.active.ordinal,
-            offset: self.offset(),
-        };
-        let record = Record {
-            kind,
-            seq,
-            durable: self.durable_seq,
-            payload,
-        };
+        let at = Position { ordinal: self.active.ordinal, offset: self.offset() };
+        let record = Record { kind, seq, durable: self.durable_seq, payload };
         encode_record(&mut self.pending, &record);
         self.next_seq += 1;
         let end = self.offset();
@@ -262,10 +247,7 @@ impl RecordLog {
         if self.pending.is_empty() {
             return Ok(());
         }
-        let outcome = self
-            .active
-            .file
-            .write_all_at(&self.pending, self.active.written);
+        let outcome = self.active.file.write_all_at(&self.pending, self.active.written);
         self.poison_on_error("write", outcome)?;
         self.active.written += self.pending.len() as u64;
         self.pending.clear();
@@ -316,10 +298,7 @@ impl RecordLog {
     /// Ordinal of the oldest sealed segment; `None` if only the active segment has records.
     #[must_use]
     pub fn oldest_sealed(&self) -> Option<u32> {
-        self.spans
-            .range(..self.active.ordinal)
-            .map(|(&ordinal, _)| ordinal)
-            .next()
+        self.spans.range(..self.active.ordinal).map(|(&ordinal, _)| ordinal).next()
     }
 
     /// Deletes the oldest sealed segment. Deleting another one would leave a gap in the sequence.
@@ -356,9 +335,7 @@ impl RecordLog {
 
     fn check_usable(&self) -> Result<(), LogError> {
         if self.poisoned {
-            return Err(LogError::Poisoned {
-                dir: self.config.dir.clone(),
-            });
+            return Err(LogError::Poisoned { dir: self.config.dir.clone() });
         }
         Ok(())
     }
@@ -370,11 +347,7 @@ impl RecordLog {
     ) -> Result<(), LogError> {
         outcome.map_err(|source| {
             self.poisoned = true;
-            LogError::Io {
-                action,
-                path: self.active.path.clone(),
-                source,
-            }
+            LogError::Io { action, path: self.active.path.clone(), source }
         })
     }
 
@@ -399,11 +372,7 @@ impl RecordLog {
             }
             Err(source) => {
                 self.poisoned = true;
-                return Err(LogError::Io {
-                    action: "prepare",
-                    path,
-                    source,
-                });
+                return Err(LogError::Io { action: "prepare", path, source });
             }
         }
         self.pending = encode_segment_header(&self.config.identity, self.next_seq);

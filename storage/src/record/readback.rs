@@ -48,10 +48,7 @@ impl<F: RecordFold> ReadBack<F> {
     ) -> Result<Result<Self, DamagedSegment>, LogError> {
         let dir = &config.dir;
         let names = fs.names(dir).map_err(io_error("list", dir))?;
-        let ordinals: Vec<u32> = names
-            .iter()
-            .filter_map(|name| segment_ordinal(name))
-            .collect();
+        let ordinals: Vec<u32> = names.iter().filter_map(|name| segment_ordinal(name)).collect();
         let gaps = match config.on_damage {
             OnDamage::Refuse => SegmentGaps::Refused,
             OnDamage::SetAside => SegmentGaps::Allowed,
@@ -89,23 +86,15 @@ impl<F: RecordFold> ReadBack<F> {
             }
         }
         match failure.map_or_else(|| recovery.finish(), Err) {
-            Ok(end) => Ok(Ok(Self {
-                files,
-                folded,
-                spans,
-                end,
-            })),
-            Err(RecoveryError::Acknowledged {
-                segment, seq_seen, ..
-            }) if config.on_damage == OnDamage::SetAside => {
+            Ok(end) => Ok(Ok(Self { files, folded, spans, end })),
+            Err(RecoveryError::Acknowledged { segment, seq_seen, .. })
+                if config.on_damage == OnDamage::SetAside =>
+            {
                 let ordinal = ordinals.get(segment).copied().unwrap_or_default();
                 let path = segment_path(dir, ordinal);
                 Ok(Err(DamagedSegment { path, seq_seen }))
             }
-            Err(refused) => Err(LogError::Refused {
-                dir: dir.clone(),
-                refused,
-            }),
+            Err(refused) => Err(LogError::Refused { dir: dir.clone(), refused }),
         }
     }
 
@@ -118,10 +107,7 @@ impl<F: RecordFold> ReadBack<F> {
 
     /// Number of segments that were read in full, not counting blank ones.
     pub(super) fn segments_read(&self) -> usize {
-        self.files
-            .iter()
-            .filter(|file| file.content == SegmentContent::Read)
-            .count()
+        self.files.iter().filter(|file| file.content == SegmentContent::Read).count()
     }
 
     /// Zeroes everything after the last intact record. False if there was nothing to zero.
@@ -161,26 +147,14 @@ impl<F: RecordFold> ReadBack<F> {
                 let file = fs.open(&path).map_err(io_error("open", &path))?;
                 // The bytes that were read may be only in the page cache, but count as durable from now on.
                 file.sync_data().map_err(io_error("sync", &path))?;
-                ActiveSegment {
-                    ordinal,
-                    file,
-                    path,
-                    written: offset as u64,
-                    bytes,
-                }
+                ActiveSegment { ordinal, file, path, written: offset as u64, bytes }
             }
             None => {
                 let ordinal = self.files.first().map_or(1, |file| file.ordinal);
                 let path = segment_path(&config.dir, ordinal);
                 let file = make_segment(fs.as_ref(), &config.dir, ordinal, config.segment_bytes)
                     .map_err(io_error("prepare", &path))?;
-                ActiveSegment {
-                    ordinal,
-                    file,
-                    path,
-                    written: 0,
-                    bytes: config.segment_bytes,
-                }
+                ActiveSegment { ordinal, file, path, written: 0, bytes: config.segment_bytes }
             }
         };
         let pending = if active.written == 0 {
@@ -281,16 +255,8 @@ struct SegmentFile {
 
 impl SegmentFile {
     fn read(ordinal: u32, bytes: &[u8]) -> Self {
-        let content = if is_blank(bytes) {
-            SegmentContent::Blank
-        } else {
-            SegmentContent::Read
-        };
-        Self {
-            ordinal,
-            bytes: bytes.len() as u64,
-            content,
-        }
+        let content = if is_blank(bytes) { SegmentContent::Blank } else { SegmentContent::Read };
+        Self { ordinal, bytes: bytes.len() as u64, content }
     }
 }
 
@@ -318,7 +284,6 @@ pub(super) fn make_dir(fs: &dyn FileSystem, dir: &Path) -> Result<(), LogError> 
 pub(super) fn set_aside(fs: &dyn FileSystem, dir: &Path, path: &Path) -> Result<(), LogError> {
     let mut name = path.as_os_str().to_owned();
     name.push(".bad");
-    fs.rename(path, Path::new(&name))
-        .map_err(io_error("rename", path))?;
+    fs.rename(path, Path::new(&name)).map_err(io_error("rename", path))?;
     fs.sync_dir(dir).map_err(io_error("sync", dir))
 }

@@ -111,13 +111,7 @@ impl Recovery {
     /// Starts to read a file whose segment headers must match `identity`.
     #[must_use]
     pub const fn new(identity: Identity, gaps: SegmentGaps) -> Self {
-        Self {
-            identity,
-            tail: None,
-            is_broken: false,
-            gaps,
-            segments_read: 0,
-        }
+        Self { identity, tail: None, is_broken: false, gaps, segments_read: 0 }
     }
 
     /// Reads the next segment and returns its intact, contiguous records.
@@ -176,18 +170,13 @@ impl Recovery {
     /// When acknowledged bytes are damaged.
     pub fn finish(self) -> Result<LogEnd, RecoveryError> {
         self.check_tail()?;
-        Ok(self.tail.map_or(
+        Ok(self.tail.map_or(LogEnd { next_seq: 1, position: None, is_torn: false }, |tail| {
             LogEnd {
-                next_seq: 1,
-                position: None,
-                is_torn: false,
-            },
-            |tail| LogEnd {
                 next_seq: tail.next_seq,
                 position: Some((tail.segment, tail.offset)),
                 is_torn: self.is_broken || !tail.is_clean,
-            },
-        ))
+            }
+        }))
     }
 
     /// Whether `first_seq` continues the sequence or follows an allowed gap. Returns an error if
@@ -260,11 +249,7 @@ impl Recovery {
     fn find_later_records(&mut self, bytes: &[u8], from: usize) {
         let Some(tail) = &mut self.tail else { return };
         let is_start_unknown = tail.damage.is_some() && tail.next_seq == 1;
-        let ahead_max = if is_start_unknown {
-            u64::MAX
-        } else {
-            SEQ_AHEAD_MAX
-        };
+        let ahead_max = if is_start_unknown { u64::MAX } else { SEQ_AHEAD_MAX };
         let mut offset = from;
         while let Some(seq) = claimed_seq(bytes, offset) {
             let plausible = seq > tail.next_seq && seq - tail.next_seq <= ahead_max;

@@ -27,9 +27,7 @@ pub(crate) fn segment_path(dir: &Path, ordinal: u32) -> PathBuf {
 /// The segment number in a file name; `None` for the name of another file.
 pub(crate) fn segment_ordinal(name: &str) -> Option<u32> {
     let digits = name.strip_suffix(SUFFIX)?;
-    (digits.len() == ORDINAL_DIGITS)
-        .then(|| digits.parse().ok())
-        .flatten()
+    (digits.len() == ORDINAL_DIGITS).then(|| digits.parse().ok()).flatten()
 }
 
 /// Creates segment `ordinal`, filled with zeroes, and syncs it and its directory.
@@ -84,13 +82,11 @@ impl NextSegment {
         let (sender, receiver) = sync_channel(1);
         let fs = Arc::clone(fs);
         let dir = dir.to_path_buf();
-        thread::Builder::new()
-            .name("segment".to_owned())
-            .spawn(move || {
-                let created = make_segment(fs.as_ref(), &dir, ordinal, bytes);
-                // The send cannot fail: `RecordLog` waits for this result even in its `drop`.
-                drop(sender.send(created));
-            })?;
+        thread::Builder::new().name("segment".to_owned()).spawn(move || {
+            let created = make_segment(fs.as_ref(), &dir, ordinal, bytes);
+            // The send cannot fail: `RecordLog` waits for this result even in its `drop`.
+            drop(sender.send(created));
+        })?;
         Ok(Self::Creating(receiver))
     }
 

@@ -43,11 +43,7 @@ pub(super) struct RecordSpan {
 impl RecordSpan {
     /// Extends the range of a segment by its next record.
     pub(super) fn extend(spans: &mut BTreeMap<u32, Self>, ordinal: u32, seq: u64, end: u64) {
-        let span = spans.entry(ordinal).or_insert(Self {
-            first_seq: seq,
-            last_seq: seq,
-            end,
-        });
+        let span = spans.entry(ordinal).or_insert(Self { first_seq: seq, last_seq: seq, end });
         (span.last_seq, span.end) = (seq, end);
     }
 }
@@ -79,9 +75,7 @@ fn header(identity: &Identity, [length, changed]: [u64; 2], span: &RecordSpan) -
     out.push(identity.kind as u8);
     out.extend_from_slice(identity.genesis.as_bytes());
     let numbers = [length, changed, span.first_seq, span.last_seq, span.end];
-    numbers
-        .iter()
-        .for_each(|n| out.extend_from_slice(&n.to_be_bytes()));
+    numbers.iter().for_each(|n| out.extend_from_slice(&n.to_be_bytes()));
     out
 }
 
@@ -110,19 +104,11 @@ pub(crate) fn read(config: &LogConfig, ordinal: u32) -> Option<Summary> {
     // Numbers 0 and 1, `length` and `changed`, are not decoded. `strip_prefix` below checks them by
     // comparing the stored header with one built from the segment's current metadata.
     let number = |index: usize| array_at(covered, PREFIX_BYTES + index * 8).map(u64::from_be_bytes);
-    let span = RecordSpan {
-        first_seq: number(2)?,
-        last_seq: number(3)?,
-        end: number(4)?,
-    };
+    let span = RecordSpan { first_seq: number(2)?, last_seq: number(3)?, end: number(4)? };
     let stamp = stamp(&segment_path(&config.dir, ordinal)).ok()?;
     let [segment_bytes, _changed] = stamp;
     let folded = covered.strip_prefix(header(&config.identity, stamp, &span).as_slice())?;
-    Some(Summary {
-        span,
-        segment_bytes,
-        folded: folded.to_vec(),
-    })
+    Some(Summary { span, segment_bytes, folded: folded.to_vec() })
 }
 
 /// Fills `part` from offset `at` of a summary's `folded` bytes, without verifying the checksum.

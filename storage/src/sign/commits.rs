@@ -62,9 +62,7 @@ pub(crate) fn decode(mut payload: &[u8]) -> Option<(SeatKey, Digest)> {
     let attempt = u32::from_be_bytes(take_array(&mut payload)?);
     let seat = u16::from_be_bytes(take_array(&mut payload)?);
     let commit = Digest(take_array(&mut payload)?);
-    payload
-        .is_empty()
-        .then_some((SeatKey { job, attempt, seat }, commit))
+    payload.is_empty().then_some((SeatKey { job, attempt, seat }, commit))
 }
 
 fn encode(key: &SeatKey, commit: &Digest) -> Vec<u8> {
@@ -89,12 +87,8 @@ impl SeatCommits {
     ) -> Result<Self, LogError> {
         let config = log_config(dir, chain, segment_bytes);
         let (log, report) = RecordLog::open(fs, config, |_, payload| payload.to_vec())?;
-        let mut commits = Self {
-            log,
-            by_seat: BTreeMap::new(),
-            segments: VecDeque::new(),
-            kept: COMMITS_KEPT,
-        };
+        let mut commits =
+            Self { log, by_seat: BTreeMap::new(), segments: VecDeque::new(), kept: COMMITS_KEPT };
         // The log has verified the checksums, and `Self::record` writes one well-formed record per
         // seat, so this skips nothing that the node wrote.
         for record in &report.records {
@@ -165,11 +159,7 @@ mod tests {
     const SEGMENT_BYTES: u64 = 4_096;
 
     fn seat(number: u16) -> SeatKey {
-        SeatKey {
-            job: JobId(Digest([1; 32])),
-            attempt: 0,
-            seat: number,
-        }
+        SeatKey { job: JobId(Digest([1; 32])), attempt: 0, seat: number }
     }
 
     fn open(dir: &Path) -> SeatCommits {

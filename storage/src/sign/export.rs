@@ -68,29 +68,19 @@ impl<'a> StoppedSignState<'a> {
         identity: SignerIdentity,
         _lock: &'a HomeLock,
     ) -> Self {
-        Self {
-            fs,
-            data,
-            identity,
-            replaced: None,
-        }
+        Self { fs, data, identity, replaced: None }
     }
 
     /// Also accepts an existing sign-state of `old_key`. [`Self::import`] reassigns that sign-state
     /// to the key of `identity`.
     #[must_use]
     pub fn replacing(self, old_key: PublicKey) -> Self {
-        Self {
-            replaced: Some(old_key),
-            ..self
-        }
+        Self { replaced: Some(old_key), ..self }
     }
 
     fn check_identity(&self, slots: &[(usize, Slot)]) -> Result<(), SignStateError> {
-        let replaced = self.replaced.map(|public_key| SignerIdentity {
-            public_key,
-            ..self.identity
-        });
+        let replaced =
+            self.replaced.map(|public_key| SignerIdentity { public_key, ..self.identity });
         match (check_identity(slots, self.identity), replaced) {
             (Err(SignStateError::OtherKey { .. }), Some(old)) => check_identity(slots, old),
             (result, _) => result,
@@ -103,12 +93,7 @@ impl<'a> StoppedSignState<'a> {
     /// # Errors
     /// When a sign-state exists already, or writing fails.
     pub fn init(&self, through: Height) -> Result<(), SignStateError> {
-        init(
-            self.fs.as_ref(),
-            &self.data.join(SIGN_STATE),
-            self.identity,
-            through,
-        )
+        init(self.fs.as_ref(), &self.data.join(SIGN_STATE), self.identity, through)
     }
 
     /// Reads the watermark and the result commits. As at node start, the watermark is the maximum
@@ -138,19 +123,11 @@ impl<'a> StoppedSignState<'a> {
         let config = log_config(&dir, chain, SMALL_SEGMENT_BYTES);
         let records = read_records(fs, &config, |_, payload| payload.to_vec())?;
         // The first commit of a seat counts. The map keeps the last insert, so iterate backwards.
-        let commits = records
-            .iter()
-            .filter_map(|record| decode(&record.payload))
-            .rev()
-            .collect();
+        let commits = records.iter().filter_map(|record| decode(&record.payload)).rev().collect();
         let slots = slots.iter().map(|(_, slot)| slot.last_signed);
         let last = slots.chain(logged).chain(committed).reduce(LastSigned::max);
         let point = last.map_or_else(|| SignPoint::end_of(Height::ZERO), |last| last.point);
-        Ok(SignStateExport {
-            identity: self.identity,
-            point,
-            commits,
-        })
+        Ok(SignStateExport { identity: self.identity, point, commits })
     }
 
     /// Merges an exported sign-state: takes the higher watermark and adds missing commits. Creates the
@@ -164,9 +141,7 @@ impl<'a> StoppedSignState<'a> {
             return Err(SignStateError::OtherChain { expected, found });
         }
         if import.identity.public_key != self.identity.public_key {
-            return Err(SignStateError::OtherKey {
-                expected: self.identity,
-            });
+            return Err(SignStateError::OtherKey { expected: self.identity });
         }
         let dir = self.data.join(SIGN_STATE);
         // The existing slots are checked before anything is written.
@@ -177,11 +152,7 @@ impl<'a> StoppedSignState<'a> {
         self.check_identity(&slots)?;
         let (commits_added, conflicts) = self.import_commits(&dir, &import.commits)?;
         let point = self.import_last_signed(&dir, &slots, import.point)?;
-        Ok(Imported {
-            point,
-            commits_added,
-            conflicts,
-        })
+        Ok(Imported { point, commits_added, conflicts })
     }
 
     /// Stores the commits. Returns the number of new ones, and the seats with a conflict.
@@ -216,13 +187,8 @@ impl<'a> StoppedSignState<'a> {
     ) -> Result<SignPoint, SignStateError> {
         let fs = self.fs.as_ref();
         // An export has no digest, so not even the same message may be signed at `point` again.
-        let imported = LastSigned {
-            point,
-            digest: None,
-        };
-        let last_signed = slots
-            .iter()
-            .fold(imported, |last, (_, slot)| last.max(slot.last_signed));
+        let imported = LastSigned { point, digest: None };
+        let last_signed = slots.iter().fold(imported, |last, (_, slot)| last.max(slot.last_signed));
         let newest = slots.last().map(|(_, slot)| *slot);
         let slot = Slot {
             identity: self.identity,

@@ -116,10 +116,7 @@ impl Slot {
         Some(Self {
             identity: SignerIdentity { chain, public_key },
             seq,
-            last_signed: LastSigned {
-                point,
-                digest: (has_digest != 0).then_some(digest),
-            },
+            last_signed: LastSigned { point, digest: (has_digest != 0).then_some(digest) },
             wal_seq,
         })
     }

@@ -50,11 +50,7 @@ pub enum SignStateError {
     OtherCommit { seat: super::commits::SeatKey },
     /// Reading, writing or syncing failed.
     #[error("{action} {path}: {source}")]
-    Io {
-        action: &'static str,
-        path: PathBuf,
-        source: io::Error,
-    },
+    Io { action: &'static str, path: PathBuf, source: io::Error },
     /// A record log failed: the log of result commits, or a log that an export reads.
     #[error(transparent)]
     Log(#[from] LogError),
@@ -115,12 +111,7 @@ pub fn init(
         Err(SignStateError::Missing { .. }) => {}
         Err(error) => return Err(error),
     }
-    let slot = Slot {
-        identity,
-        seq: 1,
-        last_signed: LastSigned::end_of(through),
-        wal_seq: 0,
-    };
+    let slot = Slot { identity, seq: 1, last_signed: LastSigned::end_of(through), wal_seq: 0 };
     write_new(fs, dir, &slot).map_err(|source| SignStateError::Io {
         action: "create",
         path,
@@ -159,11 +150,7 @@ pub(super) fn read_slots(
             return Err(SignStateError::Missing { path });
         }
         Err(source) => {
-            return Err(SignStateError::Io {
-                action: "read",
-                path,
-                source,
-            });
+            return Err(SignStateError::Io { action: "read", path, source });
         }
     };
     let mut slots = Vec::new();
@@ -175,11 +162,7 @@ pub(super) fn read_slots(
         }
     }
     slots.sort_by_key(|(_, slot)| slot.seq);
-    if slots.is_empty() {
-        Err(SignStateError::Missing { path })
-    } else {
-        Ok(slots)
-    }
+    if slots.is_empty() { Err(SignStateError::Missing { path }) } else { Ok(slots) }
 }
 
 /// Checks that every slot belongs to this chain, and that the newest slot belongs to this key.
@@ -191,10 +174,7 @@ pub(super) fn check_identity(
     for (_, slot) in slots {
         let found = slot.identity.chain;
         if found != identity.chain {
-            return Err(SignStateError::OtherChain {
-                expected: identity.chain,
-                found,
-            });
+            return Err(SignStateError::OtherChain { expected: identity.chain, found });
         }
     }
     match slots.last() {
@@ -224,16 +204,9 @@ impl SignState {
         let Some(&(index, newest)) = slots.last() else {
             return Err(SignStateError::Missing { path });
         };
-        let wal_seq = slots
-            .iter()
-            .map(|(_, slot)| slot.wal_seq)
-            .max()
-            .unwrap_or_default();
+        let wal_seq = slots.iter().map(|(_, slot)| slot.wal_seq).max().unwrap_or_default();
         if wal_seq > wal_end {
-            return Err(SignStateError::WalLost {
-                wal_seq,
-                end: wal_end,
-            });
+            return Err(SignStateError::WalLost { wal_seq, end: wal_end });
         }
         let known = slots.iter().map(|(_, slot)| slot.last_signed).chain(logged);
         let last_signed = known.reduce(LastSigned::max).unwrap_or(newest.last_signed);
@@ -305,24 +278,13 @@ impl SignState {
         }
         let seq = self.newest_slot_seq + 1;
         let index = 1 - self.newest_slot_index;
-        let slot = Slot {
-            identity: self.identity,
-            seq,
-            last_signed: self.last_signed,
-            wal_seq,
-        };
+        let slot = Slot { identity: self.identity, seq, last_signed: self.last_signed, wal_seq };
         let offset = (index * SLOT_BYTES) as u64;
         let written = self.file.write_all_at(&slot.encode(), offset);
-        written
-            .and_then(|()| self.file.sync_data())
-            .map_err(|source| {
-                self.poisoned = true;
-                SignStateError::Io {
-                    action: "write",
-                    path: self.path.clone(),
-                    source,
-                }
-            })?;
+        written.and_then(|()| self.file.sync_data()).map_err(|source| {
+            self.poisoned = true;
+            SignStateError::Io { action: "write", path: self.path.clone(), source }
+        })?;
         self.newest_slot_seq = seq;
         self.newest_slot_index = index;
         self.wal_seq = wal_seq;

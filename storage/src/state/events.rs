@@ -29,9 +29,7 @@ pub(super) fn put_events(
         return Err(StoreError::Content("events of one block too long"));
     }
     // A block without events gets one empty chunk, to distinguish it from a pruned height.
-    let chunks = events
-        .chunks(STATE_VALUE_BYTES_MAX)
-        .chain(events.is_empty().then_some(&[][..]));
+    let chunks = events.chunks(STATE_VALUE_BYTES_MAX).chain(events.is_empty().then_some(&[][..]));
     for (index, chunk) in (0_u16..).zip(chunks) {
         let mut key = event_prefix(height);
         key.extend_from_slice(&index.to_be_bytes());

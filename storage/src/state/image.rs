@@ -46,9 +46,7 @@ pub(super) fn read_image(kv: &dyn Kv) -> Result<(StateImage, IndexHeader), Store
                 (key.strip_prefix(&PROCESSED_HEIGHTS), array_at(value, 0))
                 && let [actor] = actor
             {
-                image
-                    .processed_heights
-                    .insert(ActorId(*actor), Height(u64::from_be_bytes(height)));
+                image.processed_heights.insert(ActorId(*actor), Height(u64::from_be_bytes(height)));
             }
             Flow::Continue(())
         }
@@ -72,9 +70,5 @@ fn decode_meta(mut bytes: &[u8]) -> Option<StateMeta> {
     let height = Height(u64::from_be_bytes(take_array(&mut bytes)?));
     let block = BlockId(Digest(take_array(&mut bytes)?));
     let root = Digest(take_array(&mut bytes)?);
-    (schema == SCHEMA && bytes.is_empty()).then_some(StateMeta {
-        height,
-        block,
-        root,
-    })
+    (schema == SCHEMA && bytes.is_empty()).then_some(StateMeta { height, block, root })
 }

@@ -15,11 +15,7 @@ const SET_ASIDE_MAX: usize = 3;
 pub(super) fn set_aside(dir: &Path) -> Result<(), StoreError> {
     let io_error = |action| {
         let path = dir.to_path_buf();
-        move |source| StoreError::Io {
-            action,
-            path,
-            source,
-        }
+        move |source| StoreError::Io { action, path, source }
     };
     if !dir.exists() {
         return Ok(());
@@ -32,9 +28,8 @@ pub(super) fn set_aside(dir: &Path) -> Result<(), StoreError> {
     let mut numbers: Vec<u64> = Vec::new();
     for entry in std::fs::read_dir(parent).map_err(io_error("list"))? {
         let entry = entry.map_err(io_error("list"))?.file_name();
-        let number: Option<u64> = entry
-            .to_str()
-            .and_then(|entry| entry.strip_prefix(&prefix)?.parse().ok());
+        let number: Option<u64> =
+            entry.to_str().and_then(|entry| entry.strip_prefix(&prefix)?.parse().ok());
         numbers.extend(number);
     }
     numbers.sort_unstable();
@@ -45,7 +40,5 @@ pub(super) fn set_aside(dir: &Path) -> Result<(), StoreError> {
         std::fs::remove_dir_all(parent.join(format!("{prefix}{old}")))
             .map_err(io_error("remove"))?;
     }
-    std::fs::File::open(parent)
-        .and_then(|dir| dir.sync_all())
-        .map_err(io_error("sync"))
+    std::fs::File::open(parent).and_then(|dir| dir.sync_all()).map_err(io_error("sync"))
 }

@@ -43,10 +43,7 @@ fn remove_summaries(dir: &Path) -> usize {
 }
 
 fn assert_covered_records_have_proofs(dir: &Path) {
-    let identity = LogIdentity {
-        chain: chain(),
-        signer: key().public(),
-    };
+    let identity = LogIdentity { chain: chain(), signer: key().public() };
     for index in 0..RECORDS {
         let proof = prove(dir, chain(), index).unwrap();
         assert_eq!(proof.is_some(), index < COVERED, "{index}");

@@ -42,10 +42,7 @@ impl RawRecord {
 }
 
 fn identity() -> LogIdentity {
-    LogIdentity {
-        chain: chain(),
-        signer: key().public(),
-    }
+    LogIdentity { chain: chain(), signer: key().public() }
 }
 
 /// Opens the log. The flag is false if the log was broken and has been replaced by a new one.
@@ -81,11 +78,7 @@ fn segment(dir: &Path) -> Vec<u8> {
 }
 
 fn file_identity() -> Identity {
-    Identity {
-        kind: FileKind::Audit,
-        genesis: chain().0,
-        payload_bytes_max: 4 << 10,
-    }
+    Identity { kind: FileKind::Audit, genesis: chain().0, payload_bytes_max: 4 << 10 }
 }
 
 /// Splits a segment into its records.
@@ -93,11 +86,7 @@ fn records(bytes: &[u8]) -> Vec<RawRecord> {
     let mut found = Vec::new();
     let mut offset = SEGMENT_HEADER_BYTES;
     while let Some(record) = decode_record(bytes, offset, 4 << 10) {
-        found.push(RawRecord {
-            kind: record.kind,
-            payload: record.payload.to_vec(),
-            offset,
-        });
+        found.push(RawRecord { kind: record.kind, payload: record.payload.to_vec(), offset });
         offset += record.bytes();
     }
     found
@@ -107,15 +96,7 @@ fn records(bytes: &[u8]) -> Vec<RawRecord> {
 fn forge(records: &[RawRecord]) -> Vec<u8> {
     let mut bytes = encode_segment_header(&file_identity(), 1);
     for (seq, RawRecord { kind, payload, .. }) in (1..).zip(records) {
-        encode_record(
-            &mut bytes,
-            &Record {
-                kind: *kind,
-                seq,
-                durable: 0,
-                payload,
-            },
-        );
+        encode_record(&mut bytes, &Record { kind: *kind, seq, durable: 0, payload });
     }
     bytes
 }
@@ -127,14 +108,7 @@ fn an_untouched_log_verifies_and_opening_it_changes_nothing() {
     let before = segment(dir.path());
     let verdict = verify_dir(dir.path(), &identity(), &anchors).unwrap();
     assert!(verdict.ok(), "{verdict:?}");
-    assert_eq!(
-        (
-            verdict.records,
-            verdict.anchors_checked,
-            verdict.anchors_missing
-        ),
-        (6, 2, 0)
-    );
+    assert_eq!((verdict.records, verdict.anchors_checked, verdict.anchors_missing), (6, 2, 0));
     assert_eq!(segment(dir.path()), before);
     let (log, intact) = open(dir.path());
     assert!(intact);
@@ -157,11 +131,7 @@ fn every_flipped_byte_is_found_at_its_record() {
         let before = |record: &&RawRecord| record.kind == ENTRY_KIND && record.end() <= flipped;
         let expected = records.iter().filter(before).count() as u64;
         let verdict = verify(&copy, &[]);
-        assert_eq!(
-            verdict.fault,
-            Some((expected, AuditFault::Crc)),
-            "byte {flipped}"
-        );
+        assert_eq!(verdict.fault, Some((expected, AuditFault::Crc)), "byte {flipped}");
     }
 }
 
@@ -196,20 +166,13 @@ fn forged_records_with_valid_checksums_are_detected() {
 
     let mut bad_signature = genuine.clone();
     let byte = bad_signature[4].payload.len() - 10;
-    bad_signature[4].payload[byte] = if bad_signature[4].payload[byte] == b'A' {
-        b'B'
-    } else {
-        b'A'
-    };
+    bad_signature[4].payload[byte] =
+        if bad_signature[4].payload[byte] == b'A' { b'B' } else { b'A' };
     assert_eq!(fault(&bad_signature), Some((4, AuditFault::Checkpoint)));
 
     let mut moved = genuine.clone();
     moved.swap(3, 4);
-    assert_eq!(
-        fault(&moved),
-        Some((3, AuditFault::Checkpoint)),
-        "a checkpoint of another size"
-    );
+    assert_eq!(fault(&moved), Some((3, AuditFault::Checkpoint)), "a checkpoint of another size");
 
     let mut unknown = genuine;
     unknown[2].kind = 9;
@@ -232,10 +195,7 @@ fn a_rewritten_chain_fails_at_the_checkpoint_root() {
             last = leaf_hash(payload);
         }
     }
-    assert_eq!(
-        verify(&forge(&rewritten), &[]).fault,
-        Some((4, AuditFault::Root))
-    );
+    assert_eq!(verify(&forge(&rewritten), &[]).fault, Some((4, AuditFault::Root)));
 }
 
 #[test]
@@ -246,20 +206,11 @@ fn a_truncation_is_detected_only_with_an_anchor() {
     for (kept, _) in records(&bytes).iter().enumerate().skip(1) {
         let whole = records(&bytes);
         let cut = &bytes[..whole[kept].offset];
-        let entries = whole[..kept]
-            .iter()
-            .filter(|record| record.kind == ENTRY_KIND)
-            .count() as u64;
-        assert!(
-            verify(cut, &[]).ok(),
-            "a hash chain alone cannot reveal a truncation"
-        );
+        let entries =
+            whole[..kept].iter().filter(|record| record.kind == ENTRY_KIND).count() as u64;
+        assert!(verify(cut, &[]).ok(), "a hash chain alone cannot reveal a truncation");
         let verdict = verify(cut, &anchors);
-        assert_eq!(
-            verdict.fault,
-            Some((entries, AuditFault::Truncated)),
-            "{kept} records kept"
-        );
+        assert_eq!(verdict.fault, Some((entries, AuditFault::Truncated)), "{kept} records kept");
         assert_eq!(verdict.anchors_missing, if kept > 4 { 1 } else { 2 });
     }
 }
@@ -277,10 +228,7 @@ fn a_missing_segment_is_a_truncation() {
     assert_eq!((verdict.records, verdict.fault), (200, None));
     fs::remove_file(dir.path().join("0000000002.plsr")).unwrap();
     let verdict = verify_dir(dir.path(), &identity(), &[]).unwrap();
-    assert_eq!(
-        verdict.fault.map(|(_, cause)| cause),
-        Some(AuditFault::Truncated)
-    );
+    assert_eq!(verdict.fault.map(|(_, cause)| cause), Some(AuditFault::Truncated));
 }
 
 #[test]
@@ -297,10 +245,7 @@ fn a_broken_log_is_set_aside_and_recorded_in_the_new_one() {
     assert!(!intact);
     assert_eq!(log.size(), 1);
     drop(log);
-    assert_eq!(
-        fs::read(home.path().join("audit.bad-1/0000000001.plsr")).unwrap(),
-        bytes
-    );
+    assert_eq!(fs::read(home.path().join("audit.bad-1/0000000001.plsr")).unwrap(), bytes);
     let RawRecord { kind, payload, .. } = records(&segment(&dir)).remove(0);
     let first = AuditRecord::decode(&payload).unwrap();
     assert_eq!((kind, first.entry.action.as_str()), (1, "audit.broken"));
@@ -347,10 +292,7 @@ fn a_broken_log_is_recorded_with_the_index_of_the_verifier() {
 
 #[test]
 fn only_the_canonical_encoding_of_a_signed_checkpoint_verifies() {
-    let checkpoint = Checkpoint {
-        size: 3,
-        root: digest("root"),
-    };
+    let checkpoint = Checkpoint { size: 3, root: digest("root") };
     let bytes = identity().sign(&checkpoint, &key());
     assert_eq!(identity().verify(&bytes), Ok(checkpoint));
     for flipped in 0..bytes.len() {
@@ -366,17 +308,11 @@ fn only_the_canonical_encoding_of_a_signed_checkpoint_verifies() {
         text.replace("=\n", "\n"),
         text.replace("=\n", "==\n"),
     ] {
-        assert_eq!(
-            identity().verify(other.as_bytes()),
-            Err(CheckpointError::Malformed)
-        );
+        assert_eq!(identity().verify(other.as_bytes()), Err(CheckpointError::Malformed));
     }
     let other_key = protocol::keys::SecretKey::from_bytes(&[9; 32]).unwrap();
     let forged = identity().sign(&checkpoint, &other_key);
-    assert_eq!(
-        identity().verify(&forged),
-        Err(CheckpointError::BadSignature)
-    );
+    assert_eq!(identity().verify(&forged), Err(CheckpointError::BadSignature));
     assert_ne!(anchor(&forged), anchor(&bytes));
     assert_eq!(Frontier::new().root(), protocol::digest::sha256(b""));
 }

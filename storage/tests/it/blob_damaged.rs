@@ -12,11 +12,7 @@ use storage::blobs::{BlobConfig, BlobError, BlobStore, CHUNK_BYTES};
 use crate::setup::{digest, noise};
 
 fn open(dir: &Path, quota_bytes: u64) -> BlobStore {
-    BlobStore::open(BlobConfig {
-        dir: dir.to_path_buf(),
-        quota_bytes,
-    })
-    .unwrap()
+    BlobStore::open(BlobConfig { dir: dir.to_path_buf(), quota_bytes }).unwrap()
 }
 
 fn path(dir: &Path, key: &Digest) -> PathBuf {
@@ -45,12 +41,9 @@ fn reopening_keeps_blobs_and_removes_temporary_files() {
 fn a_damaged_blob_is_deleted_and_never_returned() {
     let bytes = noise(2, CHUNK_BYTES + 10);
     let key = sha256(&bytes);
-    for (damaged_offset, by_chunk) in [
-        (0, false),
-        (CHUNK_BYTES + 3, false),
-        (5, true),
-        (CHUNK_BYTES, true),
-    ] {
+    for (damaged_offset, by_chunk) in
+        [(0, false), (CHUNK_BYTES + 3, false), (5, true), (CHUNK_BYTES, true)]
+    {
         let dir = tempfile::tempdir().unwrap();
         let mut store = open(dir.path(), 1 << 20);
         store.put(key, &bytes).unwrap();
@@ -63,15 +56,8 @@ fn a_damaged_blob_is_deleted_and_never_returned() {
         let mut wrong = bytes.clone();
         wrong[damaged_offset] ^= 1;
         fs::write(path(dir.path(), &key), &wrong).unwrap();
-        let error = if by_chunk {
-            store.chunk(&key, start)
-        } else {
-            store.get(&key)
-        };
-        assert!(
-            matches!(error, Err(BlobError::Corrupt { .. })),
-            "{damaged_offset}"
-        );
+        let error = if by_chunk { store.chunk(&key, start) } else { store.get(&key) };
+        assert!(matches!(error, Err(BlobError::Corrupt { .. })), "{damaged_offset}");
         assert!(!path(dir.path(), &key).exists());
         assert!(matches!(store.get(&key), Err(BlobError::Missing { .. })));
         store.put(key, &bytes).unwrap();
@@ -119,15 +105,9 @@ fn chunk_offsets_must_be_aligned_and_within_the_blob() {
     let key = sha256(&bytes);
     let mut store = open(dir.path(), 1 << 20);
     store.put(key, &bytes).unwrap();
-    assert_eq!(
-        store.chunk(&key, CHUNK_BYTES as u64).unwrap(),
-        bytes[CHUNK_BYTES..]
-    );
+    assert_eq!(store.chunk(&key, CHUNK_BYTES as u64).unwrap(), bytes[CHUNK_BYTES..]);
     for offset in [1, CHUNK_BYTES as u64 - 1, 2 * CHUNK_BYTES as u64, u64::MAX] {
-        assert!(
-            matches!(store.chunk(&key, offset), Err(BlobError::Offset { .. })),
-            "{offset}"
-        );
+        assert!(matches!(store.chunk(&key, offset), Err(BlobError::Offset { .. })), "{offset}");
     }
 }
 
@@ -144,15 +124,8 @@ fn a_file_is_assembled_of_its_chunks() {
     }
     assert!(store.assemble(&file).unwrap().is_empty());
     assert_eq!(store.get(&file.sha256).unwrap(), bytes);
-    assert_eq!(
-        store.used_bytes(),
-        bytes.len() as u64,
-        "the chunks must be removed after assembly"
-    );
-    assert!(
-        store.assemble(&file).unwrap().is_empty(),
-        "assembling a stored file must succeed"
-    );
+    assert_eq!(store.used_bytes(), bytes.len() as u64, "the chunks must be removed after assembly");
+    assert!(store.assemble(&file).unwrap().is_empty(), "assembling a stored file must succeed");
 }
 
 #[test]
@@ -164,48 +137,24 @@ fn chunks_that_do_not_form_the_file_are_refused() {
     for chunk in bytes.chunks(CHUNK_BYTES) {
         store.put_chunk(sha256(chunk), chunk).unwrap();
     }
-    let wrong_count = FileDigest {
-        size: good.size + 1,
-        ..good.clone()
-    };
+    let wrong_count = FileDigest { size: good.size + 1, ..good.clone() };
     assert!(matches!(
         store.assemble(&wrong_count),
         Err(BlobError::WrongChunkCount { chunks: 2, .. })
     ));
-    let too_long = FileDigest {
-        size: u64::MAX,
-        ..good.clone()
-    };
-    assert!(matches!(
-        store.assemble(&too_long),
-        Err(BlobError::TooLong { .. })
-    ));
-    let swapped = FileDigest {
-        chunks: good.chunks.iter().rev().copied().collect(),
-        ..good.clone()
-    };
-    let single = FileDigest {
-        sha256: digest("x"),
-        size: 1,
-        chunks: vec![good.chunks[0]],
-    };
-    assert!(matches!(
-        store.assemble(&single),
-        Err(BlobError::ManifestMismatch { .. })
-    ));
-    let short = FileDigest {
-        size: good.size - 1,
-        ..good.clone()
-    };
+    let too_long = FileDigest { size: u64::MAX, ..good.clone() };
+    assert!(matches!(store.assemble(&too_long), Err(BlobError::TooLong { .. })));
+    let swapped =
+        FileDigest { chunks: good.chunks.iter().rev().copied().collect(), ..good.clone() };
+    let single = FileDigest { sha256: digest("x"), size: 1, chunks: vec![good.chunks[0]] };
+    assert!(matches!(store.assemble(&single), Err(BlobError::ManifestMismatch { .. })));
+    let short = FileDigest { size: good.size - 1, ..good.clone() };
     assert_eq!(
         store.assemble(&short).unwrap(),
         [good.chunks[1]],
         "a chunk of the wrong length counts as missing"
     );
-    assert!(matches!(
-        store.assemble(&swapped),
-        Err(BlobError::ManifestMismatch { .. })
-    ));
+    assert!(matches!(store.assemble(&swapped), Err(BlobError::ManifestMismatch { .. })));
     assert!(store.assemble(&good).unwrap().is_empty());
     assert_eq!(fs::read_dir(dir.path().join("tmp")).unwrap().count(), 0);
 }
@@ -220,34 +169,18 @@ fn the_quota_evicts_the_least_recently_used_unreferenced_blob() {
         store.put(keys[index], &blobs[index]).unwrap();
     }
     let full = store.put(keys[3], &blobs[3]).unwrap_err();
-    assert!(matches!(
-        full,
-        BlobError::QuotaFull {
-            needed: 1_000,
-            used: 3_000,
-            quota: 3_000
-        }
-    ));
+    assert!(matches!(full, BlobError::QuotaFull { needed: 1_000, used: 3_000, quota: 3_000 }));
     // Eviction starts with the first call of `pin`. Blob 1 is pinned and blob 0 is read, so blob 2
     // is evicted first.
     store.pin(BTreeSet::from([keys[1]]));
     store.get(&keys[0]).unwrap();
     store.put(keys[3], &blobs[3]).unwrap();
-    let stored: Vec<_> = keys
-        .iter()
-        .map(|key| store.length_of(key).is_some())
-        .collect();
+    let stored: Vec<_> = keys.iter().map(|key| store.length_of(key).is_some()).collect();
     assert_eq!(stored, [true, true, false, true, false]);
     store.put(keys[4], &blobs[4]).unwrap();
-    let stored: Vec<_> = keys
-        .iter()
-        .map(|key| store.length_of(key).is_some())
-        .collect();
+    let stored: Vec<_> = keys.iter().map(|key| store.length_of(key).is_some()).collect();
     assert_eq!(stored, [false, true, false, true, true]);
     store.pin(keys.iter().copied().collect());
-    assert!(matches!(
-        store.put(keys[0], &blobs[0]),
-        Err(BlobError::QuotaFull { .. })
-    ));
+    assert!(matches!(store.put(keys[0], &blobs[0]), Err(BlobError::QuotaFull { .. })));
     assert_eq!(fs::read(path(dir.path(), &keys[1])).unwrap(), blobs[1]);
 }

@@ -25,17 +25,9 @@ fn open_with(dir: &Path, quota_bytes: u64) -> BlobStore {
 }
 
 fn manifest(bundle: FileDigest) -> InputManifest {
-    let input = InputTensor {
-        name: "x".to_owned(),
-        dtype: Dtype::U8,
-        dims: vec![bundle.size],
-        offset: 0,
-    };
-    InputManifest {
-        version: MANIFEST_VERSION,
-        inputs: vec![input],
-        bundle,
-    }
+    let input =
+        InputTensor { name: "x".to_owned(), dtype: Dtype::U8, dims: vec![bundle.size], offset: 0 };
+    InputManifest { version: MANIFEST_VERSION, inputs: vec![input], bundle }
 }
 
 /// Uploads a file as the CLI does: sends the missing chunks, assembles the file, and stores its
@@ -49,9 +41,7 @@ fn upload(store: &mut BlobStore, bytes: &[u8]) -> Digest {
         }
     }
     assert_eq!(store.assemble(&manifest.bundle).unwrap(), []);
-    store
-        .put_manifest(manifest.root(), &encode(&manifest))
-        .unwrap();
+    store.put_manifest(manifest.root(), &encode(&manifest)).unwrap();
     manifest.root()
 }
 
@@ -69,10 +59,7 @@ fn assembling_a_file_keeps_a_blob_that_is_also_its_chunk() {
     store.assemble(&FileDigest::of(&unfinished)).unwrap();
     store.put_chunk(sha256(&announced), &announced).unwrap();
     for (seed, victim) in (10..).zip([&input, &output, &unannounced, &announced]) {
-        upload(
-            &mut store,
-            &[noise(seed, CHUNK_BYTES), victim.clone()].concat(),
-        );
+        upload(&mut store, &[noise(seed, CHUNK_BYTES), victim.clone()].concat());
         assert_eq!(&store.get(&sha256(victim)).unwrap(), victim, "{seed}");
     }
     assert!(store.has_file_of(&root));
@@ -92,10 +79,7 @@ fn a_manifest_cannot_be_used_as_a_chunk() {
     let mut file = FileDigest::of(&[first, manifest_bytes].concat());
     file.chunks[1] = root;
     let error = store.assemble(&file).unwrap_err();
-    assert!(
-        matches!(error, BlobError::ManifestMismatch { .. }),
-        "{error}"
-    );
+    assert!(matches!(error, BlobError::ManifestMismatch { .. }), "{error}");
     assert!(store.has_file_of(&root));
 }
 
@@ -131,29 +115,16 @@ fn a_manifest_with_false_chunks_is_refused() {
     let root = upload(&mut store, &bytes);
     let other = FileDigest::of(&noise(2, 2 * CHUNK_BYTES + 100)).chunks;
     let false_digests = [
-        FileDigest {
-            chunks: other,
-            ..good.clone()
-        },
-        FileDigest {
-            size: good.size + 1,
-            ..good.clone()
-        },
-        FileDigest {
-            size: 7,
-            chunks: vec![good.sha256],
-            ..good.clone()
-        },
+        FileDigest { chunks: other, ..good.clone() },
+        FileDigest { size: good.size + 1, ..good.clone() },
+        FileDigest { size: 7, chunks: vec![good.sha256], ..good.clone() },
     ];
     // Also test a reopened store, which has no cache of verified hashes.
     for mut store in [store, open(dir.path())] {
         for false_digest in &false_digests {
             let manifest = manifest(false_digest.clone());
             let stored = store.put_manifest(manifest.root(), &encode(&manifest));
-            assert!(
-                matches!(stored, Err(BlobError::ManifestMismatch { .. })),
-                "{false_digest:?}"
-            );
+            assert!(matches!(stored, Err(BlobError::ManifestMismatch { .. })), "{false_digest:?}");
             let assembled = store.assemble(false_digest);
             assert!(
                 matches!(assembled, Err(BlobError::ManifestMismatch { .. })),
@@ -214,10 +185,7 @@ fn chunks_never_evict_all_files() {
     let mut store = open_with(dir.path(), 20_000);
     store.pin(BTreeSet::new());
     let files: Vec<_> = (1..9).map(|seed| noise(seed, 1_000)).collect();
-    let roots: Vec<_> = files
-        .iter()
-        .map(|bytes| upload(&mut store, bytes))
-        .collect();
+    let roots: Vec<_> = files.iter().map(|bytes| upload(&mut store, bytes)).collect();
     for seed in 100..200 {
         let chunk = noise(seed, 1_000);
         store.put_chunk(sha256(&chunk), &chunk).unwrap();

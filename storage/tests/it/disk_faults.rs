@@ -76,13 +76,10 @@ impl FileHandle for FaultyFile {
         }
         let taken = usize::try_from(end - offset).unwrap();
         let written = self.file.write_at(&bytes[..taken], offset)?;
-        self.length
-            .fetch_max(offset + written as u64, Ordering::SeqCst);
+        self.length.fetch_max(offset + written as u64, Ordering::SeqCst);
         if free_bytes != u64::MAX {
             let grown = (offset + written as u64).saturating_sub(file_len);
-            self.plan
-                .bytes_until_full
-                .fetch_sub(grown, Ordering::SeqCst);
+            self.plan.bytes_until_full.fetch_sub(grown, Ordering::SeqCst);
         }
         Ok(written)
     }
@@ -105,12 +102,7 @@ impl FaultyFileSystem {
         let dir = path.parent().and_then(Path::file_name).unwrap();
         let dir = dir.to_str().unwrap().to_owned();
         let (length, plan) = (AtomicU64::new(length), Arc::clone(&self.0));
-        Box::new(FaultyFile {
-            file,
-            dir,
-            length,
-            plan,
-        })
+        Box::new(FaultyFile { file, dir, length, plan })
     }
 }
 
@@ -155,10 +147,7 @@ fn stored_seqs(dir: &Path) -> Vec<u64> {
 #[test]
 fn short_writes_are_continued() {
     let dir = tempfile::tempdir().unwrap();
-    let plan = Arc::new(FaultPlan {
-        short_writes: true,
-        ..FaultPlan::healthy()
-    });
+    let plan = Arc::new(FaultPlan { short_writes: true, ..FaultPlan::healthy() });
     let mut log = open_log(dir.path(), &plan).unwrap();
     for seq in 1..=30_u64 {
         log.append(1, &seq.to_be_bytes()).unwrap();
@@ -190,26 +179,17 @@ fn a_failed_sync_poisons_and_is_never_retried() {
         plan.syncs_until_error.store(u64::MAX, Ordering::SeqCst);
         let attempts = || {
             let log = plan.log.lock().unwrap();
-            log.iter()
-                .filter(|(operation, _)| *operation == "sync")
-                .count()
+            log.iter().filter(|(operation, _)| *operation == "sync").count()
         };
         let before = attempts();
-        for outcome in [
-            log.append(1, b"y").map(|_| ()),
-            log.sync().map(|_| ()),
-            log.write(),
-        ] {
+        for outcome in [log.append(1, b"y").map(|_| ()), log.sync().map(|_| ()), log.write()] {
             assert!(matches!(outcome, Err(LogError::Poisoned { .. })));
         }
         // The background thread that preallocates the next segment may sync once.
         assert!(attempts() <= before + 1, "a failed sync was retried");
         drop(log);
         let seqs = stored_seqs(dir.path());
-        assert!(
-            seqs.len() as u64 >= acknowledged,
-            "{seqs:?} lacks {acknowledged}"
-        );
+        assert!(seqs.len() as u64 >= acknowledged, "{seqs:?} lacks {acknowledged}");
     }
 }
 
@@ -246,9 +226,7 @@ fn a_failed_sync_poisons_the_sign_state() {
     let fs: Arc<dyn FileSystem> = Arc::new(FaultyFileSystem(Arc::clone(&plan)));
     let mut sign_state = SignState::open(&fs, dir.path(), identity(), None, 0).unwrap();
     plan.syncs_until_error.store(0, Ordering::SeqCst);
-    sign_state
-        .advance_all(&[mark(6, 0, Step::Propose, b"a")])
-        .unwrap();
+    sign_state.advance_all(&[mark(6, 0, Step::Propose, b"a")]).unwrap();
     let error = sign_state.store(0).unwrap_err();
     assert_eq!(error.exit(), Some(ExitKind::Durability), "{error}");
     plan.syncs_until_error.store(u64::MAX, Ordering::SeqCst);
@@ -274,11 +252,7 @@ fn acknowledged_votes_survive_a_failed_sync() {
                 mark: mark(1, round, Step::Prevote, &round.to_be_bytes()),
                 bytes: vec![1; 100],
             };
-            ask(|answer| {
-                storage
-                    .handle()
-                    .append_wal(vec![entry], Durability::Later, answer)
-            })
+            ask(|answer| storage.handle().append_wal(vec![entry], Durability::Later, answer))
         };
         let mut acknowledged = None;
         let mut round = 0;
@@ -291,31 +265,14 @@ fn acknowledged_votes_survive_a_failed_sync() {
         };
         assert_eq!(error.exit(), Some(ExitKind::Durability), "{error}");
         assert!(vote(round + 1).is_err(), "went on after a failed sync");
-        assert!(
-            fatal
-                .0
-                .lock()
-                .unwrap()
-                .iter()
-                .any(|(exit, _)| *exit == ExitKind::Durability)
-        );
+        assert!(fatal.0.lock().unwrap().iter().any(|(exit, _)| *exit == ExitKind::Durability));
         storage.close().unwrap();
         let recovered = recover(home.path());
         if let Some(acknowledged) = acknowledged {
             let last = recovered.last_signed.unwrap().point;
-            assert!(
-                last >= mark(1, acknowledged, Step::Prevote, b"").point,
-                "{syncs} syncs"
-            );
-            let logged = recovered
-                .wal
-                .iter()
-                .filter_map(|record| record.entry.mark());
-            assert!(
-                logged
-                    .map(|mark| mark.point.round.0)
-                    .any(|round| round == acknowledged)
-            );
+            assert!(last >= mark(1, acknowledged, Step::Prevote, b"").point, "{syncs} syncs");
+            let logged = recovered.wal.iter().filter_map(|record| record.entry.mark());
+            assert!(logged.map(|mark| mark.point.round.0).any(|round| round == acknowledged));
         }
     }
 }
@@ -327,32 +284,16 @@ fn a_vote_is_synced_to_the_wal_then_to_the_sign_state_before_the_reply() {
     let mut with_plan = config(home.path());
     with_plan.fs = Arc::new(FaultyFileSystem(Arc::clone(&plan)));
     let (storage, _) = open_with(with_plan, home.path()).unwrap();
-    let entry = |mark| WalEntry::Own {
-        mark,
-        bytes: vec![1; 100],
-    };
+    let entry = |mark| WalEntry::Own { mark, bytes: vec![1; 100] };
     for round in 0..3 {
         plan.log.lock().unwrap().clear();
         let own = entry(mark(1, round, Step::Prevote, b"v"));
-        ask(|answer| {
-            storage
-                .handle()
-                .append_wal(vec![own], Durability::Later, answer)
-        })
-        .unwrap();
+        ask(|answer| storage.handle().append_wal(vec![own], Durability::Later, answer)).unwrap();
         let log = plan.log.lock().unwrap();
-        let order: Vec<_> = log
-            .iter()
-            .map(|(operation, dir)| format!("{operation} {dir}"))
-            .collect();
+        let order: Vec<_> =
+            log.iter().map(|(operation, dir)| format!("{operation} {dir}")).collect();
         let position = |step: &str| order.iter().position(|done| done == step).unwrap();
-        let steps = [
-            "write wal",
-            "sync wal",
-            "write sign-state",
-            "sync sign-state",
-        ]
-        .map(position);
+        let steps = ["write wal", "sync wal", "write sign-state", "sync sign-state"].map(position);
         assert!(steps.is_sorted(), "{order:?}");
     }
     storage.close().unwrap();
@@ -374,18 +315,12 @@ fn a_key_change_does_not_store_the_watermark_before_the_wal() {
         blocked_sender.send(()).unwrap();
         released.recv().unwrap_err();
     });
-    handle
-        .append_wal(Vec::new(), Durability::Now, blocking_reply)
-        .unwrap();
+    handle.append_wal(Vec::new(), Durability::Now, blocking_reply).unwrap();
     blocked.recv().unwrap();
-    let vote = WalEntry::Own {
-        mark: mark(1, 0, Step::Precommit, b"vote"),
-        bytes: b"vote".to_vec(),
-    };
+    let vote =
+        WalEntry::Own { mark: mark(1, 0, Step::Precommit, b"vote"), bytes: b"vote".to_vec() };
     let (answer, voted) = reply();
-    handle
-        .append_wal(vec![vote], Durability::Now, answer)
-        .unwrap();
+    handle.append_wal(vec![vote], Durability::Now, answer).unwrap();
     let (answer, changed) = reply();
     handle.change_key(key().public(), answer).unwrap();
     plan.log.lock().unwrap().clear();

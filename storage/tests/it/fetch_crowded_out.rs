@@ -39,30 +39,17 @@ fn uploads_never_evict_chunks_that_an_open_job_waits_for() {
         size: file.size,
         chunks: vec![file.chunks[0], sha256(&other)],
     };
-    assert_eq!(
-        store.assemble(&attacker_file).unwrap(),
-        attacker_file.chunks
-    );
+    assert_eq!(store.assemble(&attacker_file).unwrap(), attacker_file.chunks);
     store.put_chunk(file.chunks[0], &first).unwrap();
     for number in 0..300_u32 {
         let chunk: Digest = sha256(&number.to_le_bytes());
-        let upload = FileDigest {
-            sha256: chunk,
-            size: 4,
-            chunks: vec![chunk],
-        };
+        let upload = FileDigest { sha256: chunk, size: 4, chunks: vec![chunk] };
         assert_eq!(store.assemble(&upload).unwrap(), [chunk]);
     }
-    assert_eq!(
-        store.assemble(&attacker_file).unwrap(),
-        [attacker_file.chunks[1]]
-    );
+    assert_eq!(store.assemble(&attacker_file).unwrap(), [attacker_file.chunks[1]]);
     store.put_chunk(attacker_file.chunks[1], &other).unwrap();
     let error = store.assemble(&attacker_file).unwrap_err();
-    assert!(
-        matches!(error, BlobError::ManifestMismatch { .. }),
-        "{error}"
-    );
+    assert!(matches!(error, BlobError::ManifestMismatch { .. }), "{error}");
     store.remove_leftover(&file.chunks[0]);
     flood(&mut store, 100);
     let missing = store.missing(&file, Requester::Node).unwrap();

@@ -25,32 +25,18 @@ fn hex(bytes: &[u8]) -> String {
 
 #[test]
 fn segment_header_encoding_is_stable() {
-    let identity = Identity {
-        kind: FileKind::Blocks,
-        genesis: Digest([0xAB; 32]),
-        payload_bytes_max: 10,
-    };
+    let identity =
+        Identity { kind: FileKind::Blocks, genesis: Digest([0xAB; 32]), payload_bytes_max: 10 };
     let bytes = encode_segment_header(&identity, 0x0102_0304_0506_0708);
     let genesis = "ab".repeat(32);
     // The header starts with the magic "PLSR", format 1 and file kind 2.
-    assert_eq!(
-        hex(&bytes),
-        format!("504c5352000102{genesis}0102030405060708{SEGMENT_CRC}")
-    );
-    assert_eq!(
-        decode_segment_header(&identity, &bytes),
-        Ok(0x0102_0304_0506_0708)
-    );
+    assert_eq!(hex(&bytes), format!("504c5352000102{genesis}0102030405060708{SEGMENT_CRC}"));
+    assert_eq!(decode_segment_header(&identity, &bytes), Ok(0x0102_0304_0506_0708));
 }
 
 #[test]
 fn record_encoding_is_stable() {
-    let record = Record {
-        kind: 2,
-        seq: 7,
-        durable: 5,
-        payload: b"abc",
-    };
+    let record = Record { kind: 2, seq: 7, durable: 5, payload: b"abc" };
     let mut bytes = Vec::new();
     encode_record(&mut bytes, &record);
     // The checksum is followed by `kind`, `seq`, `durable` and `payload`.
@@ -99,35 +85,16 @@ fn audit_record_and_checkpoint_encodings_are_stable() {
         subject: "def".to_owned(),
         body_hash: Digest([5; 32]),
     };
-    let record = AuditRecord {
-        seq: 1,
-        entry,
-        prev_hash: Digest([4; 32]),
-    };
+    let record = AuditRecord { seq: 1, entry, prev_hash: Digest([4; 32]) };
     let hashes = "04".repeat(32) + &"05".repeat(32);
-    let expected = format!(
-        "0100000000000000010000000000000002016102626300{}{hashes}",
-        "03646566"
-    );
+    let expected = format!("0100000000000000010000000000000002016102626300{}{hashes}", "03646566");
     assert_eq!(hex(&record.encode()), expected);
     assert_eq!(AuditRecord::decode(&record.encode()), Some(record));
-    let log = LogIdentity {
-        chain: chain(),
-        signer: key().public(),
-    };
-    let signed = log.sign(
-        &Checkpoint {
-            size: 12,
-            root: digest("root"),
-        },
-        &key(),
-    );
+    let log = LogIdentity { chain: chain(), signer: key().public() };
+    let signed = log.sign(&Checkpoint { size: 12, root: digest("root") }, &key());
     let text = String::from_utf8(signed.clone()).unwrap();
     let signer = hex(key().public().as_bytes());
-    assert!(
-        text.starts_with(&format!("palisade/audit/{}/{signer}\n12\n", chain())),
-        "{text}"
-    );
+    assert!(text.starts_with(&format!("palisade/audit/{}/{signer}\n12\n", chain())), "{text}");
     assert_eq!(sha256(&signed).to_string(), CHECKPOINT_HASH);
 }
 
@@ -150,28 +117,14 @@ fn log_files_are_stable() {
 
 fn write_fixtures(handle: &StorageHandle) {
     let height = Height(1);
-    let own = WalEntry::Own {
-        mark: mark(1, 0, Step::Prevote, b"b"),
-        bytes: b"own".to_vec(),
-    };
-    let input = WalEntry::Input {
-        height,
-        bytes: b"input".to_vec(),
-    };
-    let body = WalEntry::Body {
-        height,
-        id: block(1).id,
-        bytes: b"body".to_vec(),
-    };
+    let own = WalEntry::Own { mark: mark(1, 0, Step::Prevote, b"b"), bytes: b"own".to_vec() };
+    let input = WalEntry::Input { height, bytes: b"input".to_vec() };
+    let body = WalEntry::Body { height, id: block(1).id, bytes: b"body".to_vec() };
     ask(|answer| handle.append_wal(vec![input, body, own], Durability::Now, answer)).unwrap();
     ask(|answer| handle.commit_block(block(1), state(1), answer)).unwrap();
     ask(|answer| handle.store_evidence(digest("pair"), b"pair".to_vec(), answer)).unwrap();
     let job = protocol::digest::JobId(digest("job"));
-    let seat = storage::sign::commits::SeatKey {
-        job,
-        attempt: 1,
-        seat: 2,
-    };
+    let seat = storage::sign::commits::SeatKey { job, attempt: 1, seat: 2 };
     ask(|answer| handle.record_seat_commit(seat, digest("commit"), answer)).unwrap();
 }
 

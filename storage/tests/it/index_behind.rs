@@ -44,11 +44,7 @@ fn events(height: u64) -> [Event; 3] {
         evidence: None,
     };
     let payer = client;
-    [
-        Event::Locked { job, payer, amount },
-        Event::Queued { job, client, tx },
-        slashed,
-    ]
+    [Event::Locked { job, payer, amount }, Event::Queued { job, client, tx }, slashed]
 }
 
 /// A validator set that is different for each height.
@@ -63,16 +59,11 @@ fn validator_set(height: u64) -> ValidatorSet {
 /// The index rows of a block with one transaction, at position 3, which fails at even heights.
 fn rows(height: u64) -> IndexRows {
     let mut rows = IndexRows::default();
-    let failure = height.is_multiple_of(2).then(|| TxFailure {
-        code: "tx.balance".to_owned(),
-        detail: format!("{height}"),
-    });
+    let failure = height
+        .is_multiple_of(2)
+        .then(|| TxFailure { code: "tx.balance".to_owned(), detail: format!("{height}") });
     let index = 3;
-    let entry = IndexedTx {
-        height: Height(height),
-        index,
-        failure,
-    };
+    let entry = IndexedTx { height: Height(height), index, failure };
     let accounts = if height.is_multiple_of(3) { 2 } else { 1 };
     rows.tx(tx(height), entry, &ACCOUNTS[..accounts]);
     for (index, event) in (0..).zip(events(height)) {
@@ -80,16 +71,8 @@ fn rows(height: u64) -> IndexRows {
         rows.event(EventId { height, index }, &event);
     }
     let (id, builder) = (block_id(height), ValidatorId::ZERO);
-    let committed = Event::Block {
-        height: Height(height),
-        id,
-        builder,
-        txs: 1,
-    };
-    let last = EventId {
-        height: Height(height),
-        index: 3,
-    };
+    let committed = Event::Block { height: Height(height), id, builder, txs: 1 };
+    let last = EventId { height: Height(height), index: 3 };
     rows.event(last, &committed);
     rows.job_record(&job(height), Height(height), b"record");
     rows.validator_set(Height(height), &validator_set(height));
@@ -97,10 +80,7 @@ fn rows(height: u64) -> IndexRows {
 }
 
 fn commit(handle: &StorageHandle, height: u64, index: IndexRows) {
-    let state = storage::state::StateCommit {
-        index,
-        ..state(height)
-    };
+    let state = storage::state::StateCommit { index, ..state(height) };
     ask(|answer| handle.commit_block(block(height), state, answer)).unwrap();
 }
 
@@ -113,14 +93,9 @@ fn assert_account_txs_indexed(index: &ChainIndex, heights: std::ops::RangeInclus
     };
     let newest_first: Vec<u64> = heights.rev().collect();
     assert_eq!(found(&ACCOUNTS[0], None, usize::MAX), newest_first);
-    let before = Some(TxPosition {
-        height: Height(newest_first[1]),
-        index: 3,
-    });
+    let before = Some(TxPosition { height: Height(newest_first[1]), index: 3 });
     assert_eq!(found(&ACCOUNTS[0], before, 3), newest_first[2..5]);
-    let thirds = newest_first
-        .iter()
-        .filter(|height| height.is_multiple_of(3));
+    let thirds = newest_first.iter().filter(|height| height.is_multiple_of(3));
     let thirds: Vec<u64> = thirds.copied().collect();
     assert_eq!(found(&ACCOUNTS[1], None, usize::MAX), thirds);
     assert!(found(&Address([3; 20]), None, 1).is_empty());
@@ -133,17 +108,10 @@ fn assert_indexed(index: &ChainIndex, heights: std::ops::RangeInclusive<u64>) {
         assert_eq!((entry.height, entry.index), (Height(height), 3));
         assert_eq!(entry.failure.is_some(), height % 2 == 0);
         let found = index.job(&job(height)).unwrap();
-        let found_events: Vec<_> = found
-            .events
-            .iter()
-            .map(|found| found.event.clone())
-            .collect();
+        let found_events: Vec<_> = found.events.iter().map(|found| found.event.clone()).collect();
         assert_eq!(found_events, events(height));
         assert_eq!(found.record, Some((Height(height), b"record".to_vec())));
-        assert_eq!(
-            index.validator_set(Height(height)).unwrap(),
-            Some(validator_set(height))
-        );
+        assert_eq!(index.validator_set(Height(height)).unwrap(), Some(validator_set(height)));
     }
     let newest_first: Vec<_> = heights.clone().rev().map(job).collect();
     assert_eq!(index.jobs(None, usize::MAX).unwrap(), newest_first);
@@ -160,14 +128,8 @@ fn assert_indexed(index: &ChainIndex, heights: std::ops::RangeInclusive<u64>) {
     assert_eq!(index.txs_between(&txs[1], &txs[4], 9).unwrap(), txs[1..5]);
     assert_eq!(index.txs_between(&txs[1], &txs[4], 2).unwrap(), txs[1..3]);
     let jobs: Vec<_> = heights.clone().map(job).collect();
-    assert_eq!(
-        index.jobs_between(&jobs[1], &jobs[4], 9).unwrap(),
-        jobs[1..5]
-    );
-    assert_eq!(
-        index.jobs_between(&jobs[1], &jobs[4], 2).unwrap(),
-        jobs[1..3]
-    );
+    assert_eq!(index.jobs_between(&jobs[1], &jobs[4], 9).unwrap(), jobs[1..5]);
+    assert_eq!(index.jobs_between(&jobs[1], &jobs[4], 2).unwrap(), jobs[1..3]);
     let mut blocks: Vec<_> = heights.map(|h| (block_id(h), Height(h))).collect();
     blocks.sort_unstable();
     let found = |limit| index.blocks_between(&blocks[1].0, &blocks[4].0, limit);
@@ -183,11 +145,7 @@ fn committed_blocks_are_indexed_after_every_restart() {
         let handle = storage.handle();
         let first = recovered.tip.map_or(1, |tip| tip.height.0 + 1);
         (first..=last).for_each(|height| commit(&handle, height, rows(height)));
-        assert!(
-            handle
-                .index()
-                .wait_for(Height(last), Duration::from_secs(60))
-        );
+        assert!(handle.index().wait_for(Height(last), Duration::from_secs(60)));
         assert!(!handle.index().wait_for(Height(last + 1), NO_WAIT));
         assert_eq!(handle.index().missing_through(), Height(0));
         assert_indexed(handle.index(), 1..=last);
@@ -243,9 +201,5 @@ fn blocks_of_an_older_release_count_as_missing_until_indexed() {
     storage.close().unwrap();
     let (storage, recovered) = open(home.path()).unwrap();
     assert_eq!(storage.handle().index().missing_through(), Height(0));
-    assert_eq!(
-        recovered.state.leaves.len(),
-        5,
-        "index rows must not be loaded as state"
-    );
+    assert_eq!(recovered.state.leaves.len(), 5, "index rows must not be loaded as state");
 }

@@ -23,19 +23,13 @@ fn open_as(
     signer: PublicKey,
     next_signer: Option<PublicKey>,
 ) -> Result<(Storage, Recovered), OpenError> {
-    let config = storage::StorageConfig {
-        signer: Some(signer),
-        next_signer,
-        ..config(home)
-    };
+    let config = storage::StorageConfig { signer: Some(signer), next_signer, ..config(home) };
     open_with(config, home)
 }
 
 fn vote(storage: &Storage, height: u64, value: &[u8]) -> Result<u64, JournalError> {
-    let entry = WalEntry::Own {
-        mark: mark(height, 0, Step::Precommit, value),
-        bytes: value.to_vec(),
-    };
+    let entry =
+        WalEntry::Own { mark: mark(height, 0, Step::Precommit, value), bytes: value.to_vec() };
     let handle = storage.handle();
     ask(|answer| handle.append_wal(vec![entry], Durability::Now, answer))
 }

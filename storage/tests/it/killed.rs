@@ -49,29 +49,18 @@ fn write_until_killed(home: &Path) {
     };
     loop {
         let height = Height(next);
-        let input = WalEntry::Input {
-            height,
-            bytes: noise(next, 500),
-        };
+        let input = WalEntry::Input { height, bytes: noise(next, 500) };
         let (unsynced, _) = reply();
-        handle
-            .append_wal(vec![input.clone()], Durability::Later, unsynced)
-            .unwrap();
+        handle.append_wal(vec![input.clone()], Durability::Later, unsynced).unwrap();
         for step in [Step::Prevote, Step::Precommit] {
             let mark = mark(next, round, step, b"bytes");
-            let own = WalEntry::Own {
-                mark,
-                bytes: noise(next, 150),
-            };
+            let own = WalEntry::Own { mark, bytes: noise(next, 150) };
             ask(|answer| handle.append_wal(vec![input.clone(), own], Durability::Now, answer))
                 .unwrap();
             print_ack(&format!("signed {next} {round} {}", step as u8));
         }
-        let seat = SeatKey {
-            job: JobId(digest("job")),
-            attempt: u32::try_from(next).unwrap(),
-            seat: 0,
-        };
+        let seat =
+            SeatKey { job: JobId(digest("job")), attempt: u32::try_from(next).unwrap(), seat: 0 };
         ask(|answer| handle.record_seat_commit(seat, digest(&next.to_string()), answer)).unwrap();
         print_ack(&format!("seat {next}"));
         ask(|answer| handle.commit_block(block(next), state(next), answer)).unwrap();
@@ -91,12 +80,7 @@ fn print_ack(line: &str) {
 
 fn spawn_writer(home: &Path) -> Child {
     Command::new(std::env::current_exe().unwrap())
-        .args([
-            "--exact",
-            "killed::writer",
-            "--nocapture",
-            "--test-threads=1",
-        ])
+        .args(["--exact", "killed::writer", "--nocapture", "--test-threads=1"])
         .env(HOME_VAR, home)
         .stdout(Stdio::piped())
         .stderr(Stdio::inherit())
@@ -123,16 +107,8 @@ impl Acknowledged {
         match kind {
             "signed" => {
                 let (height, round, step) = (number(), number(), number());
-                let signed = (
-                    height,
-                    u32::try_from(round).unwrap(),
-                    u8::try_from(step).unwrap(),
-                );
-                assert!(
-                    Some(signed) > self.signed,
-                    "signed {signed:?} after {:?}",
-                    self.signed
-                );
+                let signed = (height, u32::try_from(round).unwrap(), u8::try_from(step).unwrap());
+                assert!(Some(signed) > self.signed, "signed {signed:?} after {:?}", self.signed);
                 self.signed = Some(signed);
             }
             "seat" => self.seat = number(),
@@ -152,9 +128,7 @@ fn acknowledged_writes_survive_repeated_sigkill() {
         let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
         let output = lines.by_ref().map_while(Result::ok);
         let mut acks = output.filter_map(|line| Some(line.strip_prefix('@')?.to_owned()));
-        acks.by_ref()
-            .take(lines_before_kill)
-            .for_each(|line| acknowledged.read(&line));
+        acks.by_ref().take(lines_before_kill).for_each(|line| acknowledged.read(&line));
         child.kill().unwrap();
         // Read the lines that the child printed before the signal arrived.
         acks.for_each(|line| acknowledged.read(&line));
@@ -170,21 +144,11 @@ fn acknowledged_writes_survive_repeated_sigkill() {
 fn assert_recovered(home: &Path, acknowledged: &Acknowledged, run: u64) {
     let (storage, recovered) = open(home).unwrap();
     let tip = recovered.tip.map_or(0, |tip| tip.height.0);
-    assert!(
-        tip >= acknowledged.block,
-        "run {run}: tip {tip}, {acknowledged:?}"
-    );
+    assert!(tip >= acknowledged.block, "run {run}: tip {tip}, {acknowledged:?}");
     let reader = storage.handle().blocks().clone();
-    assert_eq!(
-        reader.contiguous_after(Height(0)),
-        Height(tip),
-        "run {run}: gap in the block log"
-    );
+    assert_eq!(reader.contiguous_after(Height(0)), Height(tip), "run {run}: gap in the block log");
     for height in 1..=tip {
-        assert_eq!(
-            reader.block(Height(height)).unwrap().unwrap(),
-            block(height)
-        );
+        assert_eq!(reader.block(Height(height)).unwrap().unwrap(), block(height));
     }
     let state_height = recovered.state.meta.map_or(0, |meta| meta.height.0);
     // The state may lag by the `STATE_LAG_MAX` acknowledged blocks and one that is being committed.
@@ -195,28 +159,16 @@ fn assert_recovered(home: &Path, acknowledged: &Acknowledged, run: u64) {
     // State commits are atomic: the leaves that the last five heights wrote are all present.
     for height in state_height.saturating_sub(4).max(1)..=state_height {
         let (key, value) = state(height).changes[0].clone();
-        assert!(
-            recovered.state.leaves.contains(&(key, value.unwrap())),
-            "run {run}"
-        );
+        assert!(recovered.state.leaves.contains(&(key, value.unwrap())), "run {run}");
     }
     if let Some((height, round, step)) = acknowledged.signed {
         let (height, round) = (Height(height), protocol::units::Round(round));
         let point = SignPoint::new(height, round, Step::from_byte(step).unwrap());
-        assert!(
-            recovered.last_signed.unwrap().point >= point,
-            "run {run}: below {point:?}"
-        );
+        assert!(recovered.last_signed.unwrap().point >= point, "run {run}: below {point:?}");
         // A vote of an uncommitted height must also be in the write-ahead log.
         if height.0 > tip {
-            let marks = recovered
-                .wal
-                .iter()
-                .filter_map(|record| record.entry.mark());
-            assert!(
-                marks.map(|mark| mark.point).any(|found| found == point),
-                "run {run}"
-            );
+            let marks = recovered.wal.iter().filter_map(|record| record.entry.mark());
+            assert!(marks.map(|mark| mark.point).any(|found| found == point), "run {run}");
         }
     }
     assert!(recovered.seat_commits.len() as u64 >= acknowledged.seat);

@@ -46,10 +46,7 @@ fn assert_matches_model(kv: &dyn Kv, model: &Model, prefix: &[u8]) {
     assert_eq!(found, expected, "scan of {prefix:?}");
     let mut first = None;
     kv.scan(prefix, &mut |key, _| {
-        assert!(
-            first.replace(key.to_vec()).is_none(),
-            "the scan continued after `Break`"
-        );
+        assert!(first.replace(key.to_vec()).is_none(), "the scan continued after `Break`");
         ControlFlow::Break(())
     })
     .unwrap();
@@ -91,11 +88,7 @@ fn run(steps: &[Step], mut kv: Box<dyn Kv>, reopen: Option<&dyn Fn() -> Box<dyn 
 }
 
 fn cases(cases: u32) -> ProptestConfig {
-    ProptestConfig {
-        cases,
-        failure_persistence: None,
-        ..ProptestConfig::default()
-    }
+    ProptestConfig { cases, failure_persistence: None, ..ProptestConfig::default() }
 }
 
 proptest! {
@@ -123,24 +116,12 @@ fn key_and_value_lengths_are_limited() {
     let mut batch = Batch::new();
     assert!(batch.put(vec![1], vec![0; 32 << 10]).is_ok());
     let long = batch.put(vec![1], vec![0; (32 << 10) + 1]).unwrap_err();
-    assert!(
-        matches!(
-            long,
-            StoreError::ValueTooLong {
-                found: 32_769,
-                limit: 32_768
-            }
-        ),
-        "{long}"
-    );
+    assert!(matches!(long, StoreError::ValueTooLong { found: 32_769, limit: 32_768 }), "{long}");
     assert!(matches!(
         batch.put(Vec::new(), Vec::new()),
         Err(StoreError::KeyLength { found: 0, .. })
     ));
-    assert!(matches!(
-        batch.delete(vec![0; 257]),
-        Err(StoreError::KeyLength { found: 257, .. })
-    ));
+    assert!(matches!(batch.delete(vec![0; 257]), Err(StoreError::KeyLength { found: 257, .. })));
 }
 
 #[test]

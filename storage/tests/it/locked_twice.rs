@@ -42,14 +42,8 @@ fn run_second_process(home: &Path) -> (i32, String) {
         .output()
         .unwrap();
     let text = String::from_utf8(output.stdout).unwrap();
-    let line = text
-        .lines()
-        .find_map(|line| line.split_once('@'))
-        .map(|(_, error)| error);
-    (
-        output.status.code().unwrap(),
-        line.unwrap_or_default().to_owned(),
-    )
+    let line = text.lines().find_map(|line| line.split_once('@')).map(|(_, error)| error);
+    (output.status.code().unwrap(), line.unwrap_or_default().to_owned())
 }
 
 #[test]
@@ -58,16 +52,9 @@ fn a_second_process_exits_with_75_and_names_the_first() {
     let (storage, _) = open(home.path()).unwrap();
     let (code, error) = run_second_process(home.path());
     assert_eq!(code, 75, "{error}");
-    assert!(
-        error.contains(&format!("process {}", std::process::id())),
-        "{error}"
-    );
+    assert!(error.contains(&format!("process {}", std::process::id())), "{error}");
     storage.close().unwrap();
-    assert_eq!(
-        run_second_process(home.path()).0,
-        0,
-        "the lock outlived its holder"
-    );
+    assert_eq!(run_second_process(home.path()).0, 0, "the lock outlived its holder");
 }
 
 #[test]
@@ -76,10 +63,7 @@ fn a_second_lock_in_one_process_is_refused() {
     let first = HomeLock::acquire(home.path()).unwrap();
     let error = HomeLock::acquire(home.path()).unwrap_err();
     let pid = std::process::id();
-    assert!(
-        matches!(error, HomeError::Locked { pid: Some(found), .. } if found == pid),
-        "{error}"
-    );
+    assert!(matches!(error, HomeError::Locked { pid: Some(found), .. } if found == pid), "{error}");
     assert_eq!(error.exit(), ExitKind::SignState);
     drop(first);
     assert!(HomeLock::acquire(home.path()).is_ok());
@@ -97,10 +81,7 @@ fn a_clean_shutdown_is_distinguished_from_a_crash() {
     lock.release(TimeMs(1234), true).unwrap();
     let lock = HomeLock::acquire(home.path()).unwrap();
     let previous = lock.previous().unwrap();
-    assert_eq!(
-        (previous.stopped, previous.boot_id.as_str()),
-        (Some(TimeMs(1234)), lock.boot_id())
-    );
+    assert_eq!((previous.stopped, previous.boot_id.as_str()), (Some(TimeMs(1234)), lock.boot_id()));
     let second = Duration::from_secs(1);
     assert_eq!(lock.stopped_ago(TimeMs(2234)), Some(second));
     assert_eq!(lock.stopped_ago(TimeMs(1000)), None, "the clock went back");
@@ -139,10 +120,8 @@ fn only_a_run_that_signed_counts_as_recently_stopped() {
         let (storage, recovered) = open(home.path()).unwrap();
         assert_eq!(recovered.stopped_ago.is_some(), previous_run_signed);
         if signs {
-            let own = WalEntry::Own {
-                mark: mark(1, 0, Step::Prevote, b"vote"),
-                bytes: b"vote".to_vec(),
-            };
+            let own =
+                WalEntry::Own { mark: mark(1, 0, Step::Prevote, b"vote"), bytes: b"vote".to_vec() };
             let handle = storage.handle();
             ask(|answer| handle.append_wal(vec![own], Durability::Now, answer)).unwrap();
         }
@@ -158,34 +137,15 @@ fn the_store_file_must_match_the_chain_and_layout() {
     check_store(&data, chain(), "0.2.0").unwrap();
     let store = data.join("STORE");
     let text = fs::read_to_string(&store).unwrap();
-    assert_eq!(
-        text,
-        format!("layout=1\ngenesis={}\ncreated_by=0.1.0\n", chain())
-    );
+    assert_eq!(text, format!("layout=1\ngenesis={}\ncreated_by=0.1.0\n", chain()));
     let other = protocol::digest::ChainId::of_genesis(b"other");
     let table = [
-        (
-            text.replace("layout=1", "layout=2"),
-            chain(),
-            ExitKind::NewerLayout,
-        ),
-        (
-            text.replace("layout=1", "layout=0"),
-            chain(),
-            ExitKind::Durability,
-        ),
+        (text.replace("layout=1", "layout=2"), chain(), ExitKind::NewerLayout),
+        (text.replace("layout=1", "layout=0"), chain(), ExitKind::Durability),
         (text.clone(), other, ExitKind::Configuration),
-        (
-            text.replace("genesis", "genes"),
-            chain(),
-            ExitKind::Durability,
-        ),
+        (text.replace("genesis", "genes"), chain(), ExitKind::Durability),
         (String::new(), chain(), ExitKind::Durability),
-        (
-            text.replace("layout=1", "layout=x"),
-            chain(),
-            ExitKind::Durability,
-        ),
+        (text.replace("layout=1", "layout=x"), chain(), ExitKind::Durability),
     ];
     for (text, chain, exit) in table {
         fs::write(&store, &text).unwrap();
@@ -198,18 +158,8 @@ fn the_store_file_must_match_the_chain_and_layout() {
 fn a_newer_layout_stops_the_open() {
     let home = home();
     let data = home.path().join("data");
-    fs::write(
-        data.join("STORE"),
-        format!("layout=9\ngenesis={}\n", chain()),
-    )
-    .unwrap();
+    fs::write(data.join("STORE"), format!("layout=9\ngenesis={}\n", chain())).unwrap();
     let error = open(home.path()).unwrap_err();
-    assert!(
-        matches!(
-            error,
-            OpenError::Home(HomeError::NewerLayout { found: 9, .. })
-        ),
-        "{error}"
-    );
+    assert!(matches!(error, OpenError::Home(HomeError::NewerLayout { found: 9, .. })), "{error}");
     assert_eq!(error.exit().code(), 74);
 }

@@ -15,10 +15,7 @@ use crate::setup::{log_config, os};
 const SEGMENT_BYTES: u64 = 512;
 
 fn config(dir: &Path, on_damage: OnDamage) -> LogConfig {
-    LogConfig {
-        on_damage,
-        ..log_config(dir.join("log"), 100, SEGMENT_BYTES)
-    }
+    LogConfig { on_damage, ..log_config(dir.join("log"), 100, SEGMENT_BYTES) }
 }
 
 fn open(dir: &Path, on_damage: OnDamage) -> Result<(RecordLog, LogReport), LogError> {
@@ -54,11 +51,7 @@ fn segment(dir: &Path, ordinal: u32) -> PathBuf {
 }
 
 fn flip_bit(path: &Path, offset: u64) {
-    let file = fs::OpenOptions::new()
-        .read(true)
-        .write(true)
-        .open(path)
-        .unwrap();
+    let file = fs::OpenOptions::new().read(true).write(true).open(path).unwrap();
     let mut byte = [0];
     file.read_exact_at(&mut byte, offset).unwrap();
     file.write_all_at(&[byte[0] ^ 1], offset).unwrap();
@@ -99,10 +92,7 @@ fn a_torn_tail_is_zeroed_and_overwritten() {
     assert_eq!(seqs(&report), [1, 2, 3, 4]);
     let bytes = fs::read(segment(dir.path(), at.ordinal)).unwrap();
     let tail = usize::try_from(at.offset).unwrap();
-    assert!(
-        bytes[tail..].iter().all(|&byte| byte == 0),
-        "the torn tail was not zeroed"
-    );
+    assert!(bytes[tail..].iter().all(|&byte| byte == 0), "the torn tail was not zeroed");
     write(&mut log, 8);
     drop(log);
     let (_, report) = open(dir.path(), OnDamage::Refuse).unwrap();
@@ -146,20 +136,13 @@ fn a_damaged_segment_of_refetchable_data_is_set_aside() {
         drop(log);
         let seqs_in_segment = |ordinal| {
             let (_, report) = open(dir.path(), OnDamage::SetAside).unwrap();
-            let records = report
-                .records
-                .iter()
-                .filter(|found| found.at.ordinal == ordinal);
+            let records = report.records.iter().filter(|found| found.at.ordinal == ordinal);
             records.map(|found| found.seq).collect::<Vec<_>>()
         };
         let lost = seqs_in_segment(victim);
         flip_bit(&segment(dir.path(), victim), offset);
         let (mut log, report) = open(dir.path(), OnDamage::SetAside).unwrap();
-        assert_eq!(
-            report.set_aside,
-            [segment(dir.path(), victim)],
-            "segment {victim}"
-        );
+        assert_eq!(report.set_aside, [segment(dir.path(), victim)], "segment {victim}");
         let expected: Vec<_> = (1..=40).filter(|seq| !lost.contains(seq)).collect();
         assert_eq!(seqs(&report), expected, "segment {victim}");
         // Later opens accept the gap in the sequence numbers, and appending still works.
@@ -208,12 +191,7 @@ fn the_oldest_segments_can_be_deleted() {
     drop(log);
     let (mut log, report) = open(dir.path(), OnDamage::Refuse).unwrap();
     assert_eq!(log.next_seq(), 41);
-    assert!(
-        report
-            .records
-            .iter()
-            .all(|found| found.at.ordinal == remaining_ordinal)
-    );
+    assert!(report.records.iter().all(|found| found.at.ordinal == remaining_ordinal));
     write(&mut log, 60);
 }
 
@@ -237,34 +215,12 @@ fn size_errors_report_the_size_and_the_limit() {
     let dir = tempfile::tempdir().unwrap();
     let (mut log, _) = open(dir.path(), OnDamage::Refuse).unwrap();
     let error = log.append(1, &[0; 101]).unwrap_err();
-    assert!(
-        matches!(
-            error,
-            LogError::PayloadTooLong {
-                found: 101,
-                limit: 100
-            }
-        ),
-        "{error}"
-    );
+    assert!(matches!(error, LogError::PayloadTooLong { found: 101, limit: 100 }), "{error}");
     assert_eq!(error.exit(), None);
-    assert_eq!(
-        log.append(1, &[0; 100]).unwrap().0,
-        1,
-        "the refused record used up a seq"
-    );
+    assert_eq!(log.append(1, &[0; 100]).unwrap().0, 1, "the refused record used up a seq");
     let mut small = config(dir.path(), OnDamage::Refuse);
     // One byte too few for the segment header (51), a record header (25) and the payload (100).
     small.segment_bytes = 175;
     let error = RecordLog::open(os(), small, |_, _| Vec::new()).unwrap_err();
-    assert!(
-        matches!(
-            error,
-            LogError::SegmentTooSmall {
-                found: 175,
-                needed: 176
-            }
-        ),
-        "{error}"
-    );
+    assert!(matches!(error, LogError::SegmentTooSmall { found: 175, needed: 176 }), "{error}");
 }

@@ -15,20 +15,11 @@ use storage::record::recovery::{LogEnd, PlacedRecord, RecoveryError, recover};
 use crate::setup::chain;
 
 fn identity() -> Identity {
-    Identity {
-        kind: FileKind::Wal,
-        genesis: chain().0,
-        payload_bytes_max: 64,
-    }
+    Identity { kind: FileKind::Wal, genesis: chain().0, payload_bytes_max: 64 }
 }
 
 fn append(bytes: &mut Vec<u8>, seq: u64, durable: u64, payload: &[u8]) {
-    let record = Record {
-        kind: 1,
-        seq,
-        durable,
-        payload,
-    };
+    let record = Record { kind: 1, seq, durable, payload };
     encode_record(bytes, &record);
 }
 
@@ -101,10 +92,7 @@ fn check_invariants(written: &Written, bytes: &[u8], damage: usize) {
             let next = log_end.next_seq;
             assert_eq!(next, found.len() as u64 + 1);
             // No record is dropped if an intact record after the damage proves that it was synced.
-            let after_damage = written
-                .records
-                .iter()
-                .filter(|record| record.offset > damage);
+            let after_damage = written.records.iter().filter(|record| record.offset > damage);
             let proven_durable = after_damage
                 .filter(|record| {
                     let range = record.offset..record.end();
@@ -112,10 +100,7 @@ fn check_invariants(written: &Written, bytes: &[u8], damage: usize) {
                 })
                 .map(|record| record.durable)
                 .max();
-            assert!(
-                proven_durable.is_none_or(|durable| durable < next),
-                "dropped at {damage}"
-            );
+            assert!(proven_durable.is_none_or(|durable| durable < next), "dropped at {damage}");
         }
         Err(RecoveryError::Acknowledged { seq, offset, .. }) => {
             let first_bad = written.records.iter().find(|record| damage < record.end());
@@ -136,14 +121,7 @@ fn untouched_log_is_read_whole() {
     let (found, log_end) = recover_segment(&written.bytes).unwrap();
     assert_eq!(found.len(), 9);
     let end = written.bytes.len() - 64;
-    assert_eq!(
-        log_end,
-        LogEnd {
-            next_seq: 10,
-            position: Some((0, end)),
-            is_torn: false
-        }
-    );
+    assert_eq!(log_end, LogEnd { next_seq: 10, position: Some((0, end)), is_torn: false });
 }
 
 #[test]
@@ -152,10 +130,7 @@ fn a_log_truncated_at_any_byte_is_accepted() {
     for length in 0..written.bytes.len() {
         check_invariants(&written, &written.bytes[..length], length);
         // Truncation loses the last records, but recovery must not report it as damage.
-        assert!(
-            recover_segment(&written.bytes[..length]).is_ok(),
-            "refused at {length}"
-        );
+        assert!(recover_segment(&written.bytes[..length]).is_ok(), "refused at {length}");
     }
 }
 
@@ -166,10 +141,7 @@ fn a_zeroed_tail_loses_no_earlier_record() {
         let mut bytes = written.bytes[..length].to_vec();
         bytes.resize(written.bytes.len(), 0);
         let (found, _) = recover_segment(&bytes).unwrap();
-        let whole = written
-            .records
-            .iter()
-            .filter(|record| record.end() <= length);
+        let whole = written.records.iter().filter(|record| record.end() <= length);
         // More records can survive, if the bytes that were replaced were already zero.
         assert!(found.len() >= whole.count(), "lost before {length}");
     }
@@ -201,14 +173,7 @@ fn reordered_sectors_of_the_last_group_are_dropped_whole() {
     bytes[first..second].fill(0);
     let (found, log_end) = recover_segment(&bytes).unwrap();
     assert_eq!(found.len(), 7);
-    assert_eq!(
-        log_end,
-        LogEnd {
-            next_seq: 8,
-            position: Some((0, first)),
-            is_torn: true
-        }
-    );
+    assert_eq!(log_end, LogEnd { next_seq: 8, position: Some((0, first)), is_torn: true });
 }
 
 #[test]
@@ -231,19 +196,10 @@ fn a_segment_of_another_kind_or_chain_is_refused() {
     use storage::record::format::HeaderError;
     let written = written();
     let error_for = |identity: Identity| recover(identity, &[&written.bytes]).unwrap_err();
-    let kind = error_for(Identity {
-        kind: FileKind::Audit,
-        ..identity()
-    });
-    let error = HeaderError::OtherKind {
-        found: 1,
-        expected: 5,
-    };
+    let kind = error_for(Identity { kind: FileKind::Audit, ..identity() });
+    let error = HeaderError::OtherKind { found: 1, expected: 5 };
     assert_eq!(kind, RecoveryError::Header { segment: 0, error });
-    let genesis = error_for(Identity {
-        genesis: protocol::digest::Digest::ZERO,
-        ..identity()
-    });
+    let genesis = error_for(Identity { genesis: protocol::digest::Digest::ZERO, ..identity() });
     let error = HeaderError::OtherGenesis { found: chain().0 };
     assert_eq!(genesis, RecoveryError::Header { segment: 0, error });
 }
@@ -256,21 +212,11 @@ fn sequence_numbers_must_continue_across_segments() {
     let mut later = encode_segment_header(&identity(), 12);
     append(&mut later, 12, 11, b"twelve");
     let (found, log_end) = recover(identity(), &[&written.bytes, &second, &[0; 99]]).unwrap();
-    assert_eq!(
-        (found.len(), log_end.next_seq, log_end.is_torn),
-        (10, 11, false)
-    );
+    assert_eq!((found.len(), log_end.next_seq, log_end.is_torn), (10, 11, false));
     // Record 11 is missing, although record 12 proves that it was acknowledged.
     let refused = recover(identity(), &[&written.bytes, &second, &later]).unwrap_err();
     assert!(
-        matches!(
-            refused,
-            RecoveryError::Acknowledged {
-                segment: 2,
-                seq: 11,
-                ..
-            }
-        ),
+        matches!(refused, RecoveryError::Acknowledged { segment: 2, seq: 11, .. }),
         "{refused}"
     );
 }

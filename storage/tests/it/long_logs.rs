@@ -32,10 +32,7 @@ fn open(dir: &Path) -> (AuditLog, BlockLog) {
 fn write(dir: &Path, records: u64) {
     let (mut audit, mut blocks) = open(dir);
     for index in 1..=records {
-        let entry = AuditEntry {
-            subject: format!("{index:0200}"),
-            ..audit_entry(index)
-        };
+        let entry = AuditEntry { subject: format!("{index:0200}"), ..audit_entry(index) };
         audit.append(entry).unwrap();
         blocks.append(&block(index)).unwrap();
         if index.is_multiple_of(1_000) {

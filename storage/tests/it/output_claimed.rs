@@ -16,11 +16,7 @@ use storage::blobs::{BlobConfig, BlobError, BlobStore};
 use crate::setup::noise;
 
 fn open(dir: &Path) -> BlobStore {
-    BlobStore::open(BlobConfig {
-        dir: dir.to_path_buf(),
-        quota_bytes: 8 << 20,
-    })
-    .unwrap()
+    BlobStore::open(BlobConfig { dir: dir.to_path_buf(), quota_bytes: 8 << 20 }).unwrap()
 }
 
 /// A model manifest and an input manifest that refer to `file`, each as its root and its encoding.
@@ -48,10 +44,7 @@ fn manifests_for(file: &FileDigest) -> [(Digest, Vec<u8>); 2] {
         }],
         bundle: file.clone(),
     };
-    [
-        (model.root(), encode(&model)),
-        (input.root(), encode(&input)),
-    ]
+    [(model.root(), encode(&model)), (input.root(), encode(&input))]
 }
 
 #[test]

@@ -62,11 +62,7 @@ impl FileHandle for PowerCutFile {
 impl PowerCutFileSystem {
     fn content(&self, path: &Path) -> io::Result<Arc<Mutex<Content>>> {
         let table = self.0.lock().unwrap();
-        table
-            .files
-            .get(path)
-            .cloned()
-            .ok_or_else(|| io::ErrorKind::NotFound.into())
+        table.files.get(path).cloned().ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
     /// Simulates the power cut: writes each file to `dir` with its synced content and a
@@ -102,31 +98,20 @@ fn relative_path(path: &Path) -> PathBuf {
 impl FileSystem for PowerCutFileSystem {
     fn create(&self, path: &Path) -> io::Result<Box<dyn FileHandle>> {
         let content = Arc::new(Mutex::new(Content::default()));
-        self.0
-            .lock()
-            .unwrap()
-            .files
-            .insert(relative_path(path), Arc::clone(&content));
+        self.0.lock().unwrap().files.insert(relative_path(path), Arc::clone(&content));
         Ok(Box::new(PowerCutFile(content)))
     }
     fn open(&self, path: &Path) -> io::Result<Box<dyn FileHandle>> {
         Ok(Box::new(PowerCutFile(self.content(&relative_path(path))?)))
     }
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
-        Ok(self
-            .content(&relative_path(path))?
-            .lock()
-            .unwrap()
-            .cached
-            .clone())
+        Ok(self.content(&relative_path(path))?.lock().unwrap().cached.clone())
     }
     fn names(&self, dir: &Path) -> io::Result<Vec<String>> {
         let table = self.0.lock().unwrap();
         let dir = Path::new(dir.file_name().unwrap());
         let in_dir = table.files.keys().filter(|path| path.starts_with(dir));
-        Ok(in_dir
-            .map(|path| path.file_name().unwrap().to_str().unwrap().to_owned())
-            .collect())
+        Ok(in_dir.map(|path| path.file_name().unwrap().to_str().unwrap().to_owned()).collect())
     }
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let content = self.content(&relative_path(from))?;
@@ -137,9 +122,7 @@ impl FileSystem for PowerCutFileSystem {
     }
     fn remove(&self, path: &Path) -> io::Result<()> {
         let removed = self.0.lock().unwrap().files.remove(&relative_path(path));
-        removed
-            .map(|_| ())
-            .ok_or_else(|| io::ErrorKind::NotFound.into())
+        removed.map(|_| ()).ok_or_else(|| io::ErrorKind::NotFound.into())
     }
     fn sync_dir(&self, _: &Path) -> io::Result<()> {
         Ok(())
@@ -199,9 +182,7 @@ fn write_until_power_cut(root: &Path, fs: &PowerCutFileSystem, seed: u64) -> Pro
     // A last slot write that the cut may tear.
     let torn = mark(2, 0, Step::Prevote, b"torn");
     slots.advance_all(&[torn]).unwrap();
-    fs.run_without_sync(&slots_path(), || {
-        slots.store(progress.acknowledged).unwrap()
-    });
+    fs.run_without_sync(&slots_path(), || slots.store(progress.acknowledged).unwrap());
     progress
 }
 
@@ -232,14 +213,8 @@ fn nothing_acknowledged_is_lost_and_nothing_is_refused() {
         let opened = RecordLog::open(os(), wal_config(disk.path()), keep);
         let (mut log, report) = opened.unwrap_or_else(|error| panic!("seed {seed}: {error}"));
         let found = report.records.len() as u64;
-        assert!(
-            found >= progress.acknowledged,
-            "seed {seed}: {found}, {progress:?}"
-        );
-        assert!(
-            found <= progress.written,
-            "seed {seed}: {found}, {progress:?}"
-        );
+        assert!(found >= progress.acknowledged, "seed {seed}: {found}, {progress:?}");
+        assert!(found <= progress.written, "seed {seed}: {found}, {progress:?}");
         for record in &report.records {
             assert_eq!(record.payload, payload(seed, record.seq), "seed {seed}");
         }
@@ -248,16 +223,8 @@ fn nothing_acknowledged_is_lost_and_nothing_is_refused() {
         let slots = SignState::open(&os(), &dir, identity(), None, end)
             .unwrap_or_else(|error| panic!("seed {seed}: {error}"));
         if let Some(released) = progress.released {
-            assert!(
-                slots.last_signed().point >= released.point,
-                "seed {seed}: {progress:?}"
-            );
-            assert!(
-                slots
-                    .last_signed()
-                    .advance(&mark(1, 0, Step::Propose, b""))
-                    .is_err()
-            );
+            assert!(slots.last_signed().point >= released.point, "seed {seed}: {progress:?}");
+            assert!(slots.last_signed().advance(&mark(1, 0, Step::Propose, b"")).is_err());
         }
         // A new record must be readable after another restart, whatever bytes followed the old
         // tail.

@@ -34,9 +34,7 @@ fn old_segments_are_deleted() {
         let handle = storage.handle();
         assert_eq!(handle.blocks().first(), first);
         (begin..=last).for_each(|height| commit(&handle, height));
-        handle
-            .write_snapshot(state(last).meta, Box::new(OneLeaf))
-            .unwrap();
+        handle.write_snapshot(state(last).meta, Box::new(OneLeaf)).unwrap();
         assert_eq!(outcomes.recv().unwrap(), SnapshotOutcome::Written);
         let blocks = handle.blocks();
         assert!(blocks.first() > first && blocks.first() <= Height(first_kept_max));
@@ -61,9 +59,7 @@ fn blocks_are_pruned_when_the_snapshot_fails() {
     let (storage, outcomes) = open_with_blocks_kept(home.path(), None);
     let handle = storage.handle();
     (1..=50).for_each(|height| commit(&handle, height));
-    handle
-        .write_snapshot(state(50).meta, Box::new(OneLeaf))
-        .unwrap();
+    handle.write_snapshot(state(50).meta, Box::new(OneLeaf)).unwrap();
     assert_eq!(outcomes.recv().unwrap(), SnapshotOutcome::Written);
     storage.close().unwrap();
 
@@ -72,9 +68,7 @@ fn blocks_are_pruned_when_the_snapshot_fails() {
     (51..=120).for_each(|height| commit(&handle, height));
     assert_eq!(handle.blocks().first(), Height(1));
     fs::write(home.path().join("data/snapshots/unfinished"), b"").unwrap();
-    handle
-        .write_snapshot(state(120).meta, Box::new(OneLeaf))
-        .unwrap();
+    handle.write_snapshot(state(120).meta, Box::new(OneLeaf)).unwrap();
     assert_eq!(outcomes.recv().unwrap(), SnapshotOutcome::Failed);
     let first = handle.blocks().first();
     assert!(first > Height(1) && first <= Height(50), "{first}");
@@ -95,9 +89,7 @@ fn interrupted_pruning_does_not_slow_the_next_start() {
     let summary = blocks.join("0000000001.summary");
     fs::remove_file(&summary).unwrap();
     fs::create_dir(&summary).unwrap();
-    handle
-        .write_snapshot(state(100).meta, Box::new(OneLeaf))
-        .unwrap();
+    handle.write_snapshot(state(100).meta, Box::new(OneLeaf)).unwrap();
     assert_eq!(outcomes.recv().unwrap(), SnapshotOutcome::Written);
     storage.close().unwrap();
     assert!(!blocks.join("0000000001.plsr").exists());

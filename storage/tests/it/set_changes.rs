@@ -56,20 +56,12 @@ fn certified(height: u64) -> CertifiedSet {
             signature: Signature([0; Signature::LEN]),
         }],
     };
-    CertifiedSet {
-        header,
-        certificate,
-        next_set: set(height + 1),
-    }
+    CertifiedSet { header, certificate, next_set: set(height + 1) }
 }
 
 /// Commits a block. As in the ledger, a set is known two heights before it comes into force.
 fn commit(handle: &StorageHandle, height: u64) {
-    let CertifiedSet {
-        header,
-        certificate,
-        ..
-    } = certified(height);
+    let CertifiedSet { header, certificate, .. } = certified(height);
     let block = CommittedBlock {
         height: header.height,
         id: header.id(),
@@ -97,18 +89,14 @@ impl LeafSource for OneLeaf {
 #[test]
 fn changes_of_the_set_are_recorded_up_to_each_snapshot() {
     let home = home();
-    for (heights, recorded) in [
-        (1..=4, &[4][..]),
-        (5..=10, &[4, 5][..]),
-        (11..=12, &[4, 5, 11][..]),
-    ] {
+    for (heights, recorded) in
+        [(1..=4, &[4][..]), (5..=10, &[4, 5][..]), (11..=12, &[4, 5, 11][..])]
+    {
         let (storage, outcomes) = open_with_snapshot_outcomes(home.path());
         let handle = storage.handle();
         let last = *heights.end();
         heights.for_each(|height| commit(&handle, height));
-        handle
-            .write_snapshot(state(last).meta, Box::new(OneLeaf))
-            .unwrap();
+        handle.write_snapshot(state(last).meta, Box::new(OneLeaf)).unwrap();
         assert_eq!(outcomes.recv().unwrap(), SnapshotOutcome::Written);
         let expected: Vec<_> = recorded.iter().map(|height| certified(*height)).collect();
         let changes = |after, through, limit| {
@@ -133,20 +121,11 @@ fn headers_before_the_first_kept_block_are_refused() {
     (1..=4).for_each(|height| commit(&handle, height));
     assert!(handle.index().wait_for(Height(4), Duration::from_secs(60)));
     let (blocks, index) = (handle.blocks(), handle.index());
-    assert_eq!(
-        certified_set(Height(3), blocks, index).unwrap(),
-        certified(3)
-    );
+    assert_eq!(certified_set(Height(3), blocks, index).unwrap(), certified(3));
     blocks.keep_from(Height(4)).unwrap();
     let refused = certified_set(Height(3), blocks, index);
-    assert!(matches!(
-        refused,
-        Err(SetChangeError::BlockMissing { height: Height(3) })
-    ));
-    assert_eq!(
-        certified_set(Height(4), blocks, index).unwrap(),
-        certified(4)
-    );
+    assert!(matches!(refused, Err(SetChangeError::BlockMissing { height: Height(3) })));
+    assert_eq!(certified_set(Height(4), blocks, index).unwrap(), certified(4));
     storage.close().unwrap();
 }
 
@@ -158,9 +137,7 @@ fn headers_lead_from_genesis_to_a_block() {
     let (storage, outcomes) = open_with_snapshot_outcomes(home.path());
     let handle = storage.handle();
     (1..=4).for_each(|height| commit(&handle, height));
-    handle
-        .write_snapshot(state(4).meta, Box::new(OneLeaf))
-        .unwrap();
+    handle.write_snapshot(state(4).meta, Box::new(OneLeaf)).unwrap();
     assert_eq!(outcomes.recv().unwrap(), SnapshotOutcome::Written);
     (5..=13).for_each(|height| commit(&handle, height));
     assert!(handle.index().wait_for(Height(13), Duration::from_secs(60)));

@@ -37,10 +37,7 @@ pub(crate) fn key() -> SecretKey {
 }
 
 pub(crate) fn identity() -> SignerIdentity {
-    SignerIdentity {
-        chain: chain(),
-        public_key: key().public(),
-    }
+    SignerIdentity { chain: chain(), public_key: key().public() }
 }
 
 pub(crate) fn os() -> Arc<dyn FileSystem> {
@@ -97,11 +94,7 @@ pub(crate) fn config(home: &Path) -> StorageConfig {
         signer: Some(key().public()),
         next_signer: None,
         checkpoint_signer: Some(Box::new(key())),
-        segments: SegmentSizes {
-            wal: 2 << 20,
-            blocks: 2 << 20,
-            audit: 64 << 10,
-        },
+        segments: SegmentSizes { wal: 2 << 20, blocks: 2 << 20, audit: 64 << 10 },
         blob_quota_bytes: 64 << 20,
         blocks_kept: None,
         backend: Backend::Sled,
@@ -115,9 +108,7 @@ pub(crate) fn init_sign_state(home: &Path) {
     let lock = HomeLock::acquire(home).unwrap();
     let data = home.join("data");
     std::fs::create_dir_all(&data).unwrap();
-    StoppedSignState::new(os(), &data, identity(), &lock)
-        .init(Height(0))
-        .unwrap();
+    StoppedSignState::new(os(), &data, identity(), &lock).init(Height(0)).unwrap();
 }
 
 /// A new home with a sign-state.
@@ -130,11 +121,7 @@ pub(crate) fn home() -> TempDir {
 /// Configuration of a record file of kind `Wal` that refuses to open if it is damaged.
 pub(crate) fn log_config(dir: PathBuf, payload_bytes_max: usize, segment_bytes: u64) -> LogConfig {
     LogConfig {
-        identity: Identity {
-            kind: FileKind::Wal,
-            genesis: chain().0,
-            payload_bytes_max,
-        },
+        identity: Identity { kind: FileKind::Wal, genesis: chain().0, payload_bytes_max },
         dir,
         segment_bytes,
         on_damage: OnDamage::Refuse,
@@ -182,10 +169,7 @@ pub(crate) fn ask<T: Send + 'static, E: Send + 'static>(
 
 /// The sign-state's record of a message with these bytes, signed at this height, round and step.
 pub(crate) fn mark(height: u64, round: u32, step: Step, bytes: &[u8]) -> SignMark {
-    SignMark {
-        point: SignPoint::new(Height(height), Round(round), step),
-        digest: sha256(bytes),
-    }
+    SignMark { point: SignPoint::new(Height(height), Round(round), step), digest: sha256(bytes) }
 }
 
 /// A made-up block. The store does not validate blocks, so arbitrary bytes suffice.

@@ -24,10 +24,7 @@ use crate::setup::{
 };
 
 fn vote(handle: &StorageHandle, mark: SignMark) -> Result<u64, JournalError> {
-    let entry = WalEntry::Own {
-        mark,
-        bytes: b"vote".to_vec(),
-    };
+    let entry = WalEntry::Own { mark, bytes: b"vote".to_vec() };
     ask(|answer| handle.append_wal(vec![entry], Durability::Now, answer))
 }
 
@@ -65,33 +62,15 @@ fn a_refused_signature_writes_nothing() {
     let handle = storage.handle();
     let again = mark(3, 1, Step::Precommit, b"v");
     vote(&handle, again).unwrap();
-    let error = vote(
-        &handle,
-        SignMark {
-            digest: digest("other"),
-            ..again
-        },
-    )
-    .unwrap_err();
+    let error = vote(&handle, SignMark { digest: digest("other"), ..again }).unwrap_err();
     assert!(matches!(error, JournalError::Refused(_)), "{error}");
     assert_eq!(error.exit(), Some(ExitKind::SignState));
     // A batch with two conflicting votes is refused as a whole, including the first vote.
     let (answer, outcome) = reply();
-    let batch = [
-        mark(4, 0, Step::Prevote, b"x"),
-        mark(4, 0, Step::Prevote, b"y"),
-    ];
-    let batch = batch.map(|mark| WalEntry::Own {
-        mark,
-        bytes: Vec::new(),
-    });
-    handle
-        .append_wal(batch.to_vec(), Durability::Now, answer)
-        .unwrap();
-    assert!(matches!(
-        outcome.recv().unwrap(),
-        Err(JournalError::Refused(_))
-    ));
+    let batch = [mark(4, 0, Step::Prevote, b"x"), mark(4, 0, Step::Prevote, b"y")];
+    let batch = batch.map(|mark| WalEntry::Own { mark, bytes: Vec::new() });
+    handle.append_wal(batch.to_vec(), Durability::Now, answer).unwrap();
+    assert!(matches!(outcome.recv().unwrap(), Err(JournalError::Refused(_))));
     storage.close().unwrap();
     let after = recover(home.path());
     // Only the repetition of the identical vote was written.
@@ -112,11 +91,7 @@ fn either_slot_may_be_lost() {
         let mut bytes = fs::read(slots_path(home.path())).unwrap();
         bytes[(1 - slot) * SLOT_BYTES + 80] ^= 1;
         fs::write(slots_path(home.path()), &bytes).unwrap();
-        assert_eq!(
-            last_point(home.path()).unwrap(),
-            expected,
-            "slot {slot}, then the other"
-        );
+        assert_eq!(last_point(home.path()).unwrap(), expected, "slot {slot}, then the other");
     }
 }
 
@@ -124,13 +99,7 @@ fn either_slot_may_be_lost() {
 fn damage_to_any_byte_of_a_slot_is_detected() {
     let home = tempfile::tempdir().unwrap();
     let dir = home.path().join("sign-state");
-    init(
-        &storage::file_system::OsFileSystem,
-        &dir,
-        identity(),
-        Height(7),
-    )
-    .unwrap();
+    init(&storage::file_system::OsFileSystem, &dir, identity(), Height(7)).unwrap();
     let intact = fs::read(dir.join("slots")).unwrap();
     // `init` writes only the second slot, so damaging it leaves no valid slot. The fields and the
     // checksum are its first 137 bytes.
@@ -139,10 +108,7 @@ fn damage_to_any_byte_of_a_slot_is_detected() {
         bytes[SLOT_BYTES + offset] ^= 0x10;
         fs::write(dir.join("slots"), &bytes).unwrap();
         let found = storage::sign::state::SignState::open(&os(), &dir, identity(), None, 0);
-        assert!(
-            matches!(found, Err(SignStateError::Missing { .. })),
-            "byte {offset}"
-        );
+        assert!(matches!(found, Err(SignStateError::Missing { .. })), "byte {offset}");
     }
 }
 
@@ -162,16 +128,10 @@ fn committed_heights_are_never_signed_again() {
     let (storage, _) = open(home.path()).unwrap();
     commit(&storage.handle(), 1..=4);
     storage.close().unwrap();
-    assert_eq!(
-        last_point(home.path()).unwrap(),
-        SignPoint::end_of(Height(4))
-    );
+    assert_eq!(last_point(home.path()).unwrap(), SignPoint::end_of(Height(4)));
     // Without the block log, the height of the state gives the same watermark.
     fs::remove_dir_all(home.path().join("data/blocks")).unwrap();
-    assert_eq!(
-        last_point(home.path()).unwrap(),
-        SignPoint::end_of(Height(4))
-    );
+    assert_eq!(last_point(home.path()).unwrap(), SignPoint::end_of(Height(4)));
 }
 
 #[test]
@@ -180,13 +140,7 @@ fn a_lost_log_is_noticed() {
     init_with_votes(home.path());
     fs::remove_dir_all(home.path().join("data/wal")).unwrap();
     let error = last_point(home.path()).unwrap_err();
-    assert!(
-        matches!(
-            error,
-            OpenError::Sign(SignStateError::WalLost { end: 0, .. })
-        ),
-        "{error}"
-    );
+    assert!(matches!(error, OpenError::Sign(SignStateError::WalLost { end: 0, .. })), "{error}");
     assert_eq!(error.exit(), ExitKind::Durability);
 }
 
@@ -201,24 +155,15 @@ fn a_signer_without_sign_state_does_not_start() {
             fs::remove_file(slots_path(home.path())).unwrap();
         }
         let error = last_point(home.path()).unwrap_err();
-        assert!(
-            matches!(error, OpenError::Sign(SignStateError::Missing { .. })),
-            "{error}"
-        );
+        assert!(matches!(error, OpenError::Sign(SignStateError::Missing { .. })), "{error}");
         assert_eq!(error.exit(), ExitKind::SignState);
         let lock = HomeLock::acquire(home.path()).unwrap();
         let data = home.path().join("data");
         let stopped = StoppedSignState::new(os(), &data, identity(), &lock);
         stopped.init(Height(9)).unwrap();
-        assert!(matches!(
-            stopped.init(Height(10)),
-            Err(SignStateError::Exists { .. })
-        ));
+        assert!(matches!(stopped.init(Height(10)), Err(SignStateError::Exists { .. })));
         drop(lock);
-        assert_eq!(
-            last_point(home.path()).unwrap(),
-            SignPoint::end_of(Height(9))
-        );
+        assert_eq!(last_point(home.path()).unwrap(), SignPoint::end_of(Height(9)));
     }
 }
 
@@ -227,11 +172,7 @@ fn another_key_or_chain_is_refused() {
     let home = tempfile::tempdir().unwrap();
     init_with_votes(home.path());
     let mut other_key = config(home.path());
-    other_key.signer = Some(
-        protocol::keys::SecretKey::from_bytes(&[8; 32])
-            .unwrap()
-            .public(),
-    );
+    other_key.signer = Some(protocol::keys::SecretKey::from_bytes(&[8; 32]).unwrap().public());
     let error = open_with(other_key, home.path()).unwrap_err();
     assert_eq!(error.exit(), ExitKind::SignState, "{error}");
     let mut other_chain = config(home.path());
@@ -253,11 +194,7 @@ fn a_node_without_key_signs_nothing() {
 }
 
 fn seat(seat: u16) -> SeatKey {
-    SeatKey {
-        job: JobId(digest("job")),
-        attempt: 1,
-        seat,
-    }
+    SeatKey { job: JobId(digest("job")), attempt: 1, seat }
 }
 
 /// Records this validator's commit to a job result for one seat of the job's committee.
@@ -280,10 +217,7 @@ fn each_seat_has_one_commit_across_restarts() {
         storage.close().unwrap();
     }
     let recovered = recover(home.path());
-    assert_eq!(
-        recovered.seat_commits,
-        [(seat(1), digest("a")), (seat(2), digest("b"))].into()
-    );
+    assert_eq!(recovered.seat_commits, [(seat(1), digest("a")), (seat(2), digest("b"))].into());
 }
 
 #[test]
@@ -307,33 +241,18 @@ fn an_import_merges_commits_and_never_lowers_the_watermark() {
     let imported = stopped.import(&lower).unwrap();
     assert_eq!((imported.point, imported.commits_added), (expected, 1));
     assert_eq!(imported.conflicts, [seat(1)]);
-    let higher = SignStateExport {
-        point: SignPoint::end_of(Height(8)),
-        ..export.clone()
-    };
-    assert_eq!(
-        stopped.import(&higher).unwrap().point,
-        SignPoint::end_of(Height(8))
-    );
-    let own_identity = SignerIdentity {
-        public_key: key().public(),
-        chain: chain(),
-    };
+    let higher = SignStateExport { point: SignPoint::end_of(Height(8)), ..export.clone() };
+    assert_eq!(stopped.import(&higher).unwrap().point, SignPoint::end_of(Height(8)));
+    let own_identity = SignerIdentity { public_key: key().public(), chain: chain() };
     assert_eq!(export.identity, own_identity);
     drop(lock);
-    assert_eq!(
-        last_point(home.path()).unwrap(),
-        SignPoint::end_of(Height(8))
-    );
+    assert_eq!(last_point(home.path()).unwrap(), SignPoint::end_of(Height(8)));
     // On a host without a sign-state, the import creates one.
     let fresh = tempfile::tempdir().unwrap();
     let lock = HomeLock::acquire(fresh.path()).unwrap();
     let data = fresh.path().join("data");
     let stopped = StoppedSignState::new(Arc::clone(&os()), &data, identity(), &lock);
-    assert!(matches!(
-        stopped.export(),
-        Err(SignStateError::Missing { .. })
-    ));
+    assert!(matches!(stopped.export(), Err(SignStateError::Missing { .. })));
     stopped.import(&export).unwrap();
     assert_eq!(stopped.export().unwrap(), export);
 }

@@ -27,11 +27,7 @@ fn leaves(height: u64) -> Vec<Leaf> {
 
 fn write(store: &SnapshotStore, height: u64) -> Result<(), SnapshotStoreError> {
     let is_stopping = AtomicBool::new(false);
-    store.write(
-        &state(height).meta,
-        leaves(height).into_iter(),
-        &is_stopping,
-    )
+    store.write(&state(height).meta, leaves(height).into_iter(), &is_stopping)
 }
 
 /// All leaves of a stored snapshot.

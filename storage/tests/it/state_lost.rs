@@ -39,10 +39,7 @@ fn replay(storage: &Storage, from: Height) {
 fn assert_replay_restores(home: &Path, before: &StateImage) -> Option<RebuildCause> {
     let (storage, recovered) = open(home).unwrap();
     assert_eq!(recovered.tip.unwrap().height, Height(10));
-    replay(
-        &storage,
-        recovered.state.meta.map_or(Height(0), |meta| meta.height),
-    );
+    replay(&storage, recovered.state.meta.map_or(Height(0), |meta| meta.height));
     storage.close().unwrap();
     assert_eq!(&recover(home).state, before);
     recovered.rebuilt
@@ -84,11 +81,7 @@ fn a_reset_sets_the_state_aside_and_keeps_the_last_three() {
     }
     replay(&storage, Height(0));
     storage.close().unwrap();
-    let kept = |number| {
-        home.path()
-            .join(format!("data/state.bad-{number}"))
-            .exists()
-    };
+    let kept = |number| home.path().join(format!("data/state.bad-{number}")).exists();
     assert_eq!([1, 2, 3, 4, 5].map(kept), [false, false, true, true, true]);
     assert_replay_restores(home.path(), &before);
 }
@@ -101,18 +94,12 @@ fn processed_heights_and_events_are_stored_beside_the_leaves() {
     let handle = storage.handle();
     ask(|answer| handle.store_processed_height(ActorId(3), Height(9), answer)).unwrap();
     for (height, expected) in [(10, Some(b"events 10".to_vec())), (11, None)] {
-        assert_eq!(
-            ask(|answer| handle.events(Height(height), answer)).unwrap(),
-            expected
-        );
+        assert_eq!(ask(|answer| handle.events(Height(height), answer)).unwrap(), expected);
     }
     storage.close().unwrap();
     let recovered = recover(home.path());
     assert_eq!(recovered.state.leaves, before.leaves);
-    assert_eq!(
-        recovered.state.processed_heights,
-        [(ActorId(3), Height(9))].into()
-    );
+    assert_eq!(recovered.state.processed_heights, [(ActorId(3), Height(9))].into());
 }
 
 /// Goal: a state that is loaded from a snapshot is used only if it is complete. Method: load leaves

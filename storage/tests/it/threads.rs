@@ -31,25 +31,16 @@ fn a_commit_waits_once_the_state_lags_by_eight() {
     let mut outcomes = Vec::new();
     for height in 1..=STATE_LAG_MAX + 1 {
         let (answer, outcome) = reply();
-        handle
-            .commit_block(block(height), state(height), answer)
-            .unwrap();
+        handle.commit_block(block(height), state(height), answer).unwrap();
         outcomes.push(outcome);
     }
     let last = outcomes.pop().unwrap();
     for outcome in outcomes {
         outcome.recv().unwrap().unwrap();
     }
-    let entry = WalEntry::Input {
-        height: Height(10),
-        bytes: b"vote".to_vec(),
-    };
+    let entry = WalEntry::Input { height: Height(10), bytes: b"vote".to_vec() };
     ask(|answer| handle.append_wal(vec![entry], Durability::Now, answer)).unwrap();
-    assert_eq!(
-        last.try_recv().unwrap_err(),
-        TryRecvError::Empty,
-        "the lag is not bounded"
-    );
+    assert_eq!(last.try_recv().unwrap_err(), TryRecvError::Empty, "the lag is not bounded");
     assert_eq!(
         handle.blocks().tip().unwrap().height,
         Height(9),
@@ -68,17 +59,13 @@ fn a_full_queue_refuses_at_once() {
     let (storage, _) = open(home.path()).unwrap();
     let handle = storage.handle();
     let (release, released) = channel::<()>();
-    handle
-        .get_blob(digest("none"), Box::new(move |_| released.recv().unwrap()))
-        .unwrap();
+    handle.get_blob(digest("none"), Box::new(move |_| released.recv().unwrap())).unwrap();
     let refused = (0..storage::handle::BLOB_QUEUE + 2)
         .find_map(|_| handle.get_blob(digest("none"), Box::new(|_| {})).err());
     assert_eq!(refused, Some(QueueError::Full(StorageThread::Blobs)));
     release.send(()).unwrap();
     storage.close().unwrap();
-    let ended = handle
-        .get_blob(digest("none"), Box::new(|_| {}))
-        .unwrap_err();
+    let ended = handle.get_blob(digest("none"), Box::new(|_| {})).unwrap_err();
     assert_eq!(ended, QueueError::Ended(StorageThread::Blobs));
 }
 
@@ -92,18 +79,12 @@ fn the_same_block_again_is_accepted_and_another_is_not() {
     let mut other = block(1);
     other.id = block(2).id;
     let error = commit(other, state(1)).unwrap_err();
-    assert!(
-        matches!(error, JournalError::Block(BlockError::OtherBlock { .. })),
-        "{error}"
-    );
+    assert!(matches!(error, JournalError::Block(BlockError::OtherBlock { .. })), "{error}");
     assert_eq!(error.exit(), None);
     assert_eq!(handle.blocks().block(Height(1)).unwrap(), Some(block(1)));
     assert_eq!(handle.blocks().block(Height(2)).unwrap(), None);
     let header = handle.blocks().header(Height(1)).unwrap().unwrap();
-    assert_eq!(
-        header.header,
-        block(1).block[..protocol::block::HEADER_BYTES]
-    );
+    assert_eq!(header.header, block(1).block[..protocol::block::HEADER_BYTES]);
     assert_eq!(header.certificate, block(1).certificate);
     storage.close().unwrap();
 }
@@ -126,18 +107,11 @@ fn the_wal_keeps_only_uncommitted_heights() {
     commit(&handle, 1..=5);
     storage.close().unwrap();
     let recovered = recover(home.path());
-    let entries: Vec<_> = recovered
-        .wal
-        .iter()
-        .map(|record| record.entry.clone())
-        .collect();
+    let entries: Vec<_> = recovered.wal.iter().map(|record| record.entry.clone()).collect();
     assert_eq!(entries, [body(6), body(7), body(8)]);
     assert_eq!(recovered.wal[0].seq, 6);
-    let segment_exists = |ordinal| {
-        home.path()
-            .join(format!("data/wal/{ordinal:010}.plsr"))
-            .exists()
-    };
+    let segment_exists =
+        |ordinal| home.path().join(format!("data/wal/{ordinal:010}.plsr")).exists();
     let expected = [false, false, false, false, false, true, true, true, true];
     assert_eq!([1, 2, 3, 4, 5, 6, 7, 8, 9].map(segment_exists), expected);
 }
@@ -150,15 +124,8 @@ fn oversized_wal_entries_are_refused_and_later_appends_succeed() {
     let height = Height(1);
     let append = |entry| ask(|answer| handle.append_wal(vec![entry], Durability::Now, answer));
     let id = block(1).id;
-    let input = |length| WalEntry::Input {
-        height,
-        bytes: vec![0; length],
-    };
-    let body = |length| WalEntry::Body {
-        height,
-        id,
-        bytes: vec![0; length],
-    };
+    let input = |length| WalEntry::Input { height, bytes: vec![0; length] };
+    let body = |length| WalEntry::Body { height, id, bytes: vec![0; length] };
     assert!(append(input(ENTRY_BYTES_MAX + 1)).is_err());
     assert!(append(body(BODY_BYTES_MAX + 1)).is_err());
     assert_eq!(append(input(ENTRY_BYTES_MAX)).unwrap(), 1);
@@ -199,11 +166,7 @@ fn events_of_old_heights_are_deleted() {
     let events = |height| ask(|answer| handle.events(Height(height), answer)).unwrap();
     assert_eq!(events(last - EVENT_HEIGHTS), None);
     assert_eq!(events(last - EVENT_HEIGHTS + 1), Some(vec![1; 70_000]));
-    assert_eq!(
-        events(last),
-        Some(Vec::new()),
-        "an empty event list must not read as deleted"
-    );
+    assert_eq!(events(last), Some(Vec::new()), "an empty event list must not read as deleted");
     storage.close().unwrap();
 }
 

@@ -35,16 +35,11 @@ fn workspace_root() -> PathBuf {
 pub(crate) fn binary() -> Result<PathBuf> {
     if let Some(path) = std::env::var_os("PALISADE_BIN") {
         let path = PathBuf::from(path);
-        return path
-            .canonicalize()
-            .with_context(|| format!("PALISADE_BIN={}", path.display()));
+        return path.canonicalize().with_context(|| format!("PALISADE_BIN={}", path.display()));
     }
     let target = std::env::var_os("CARGO_TARGET_DIR")
         .map_or_else(|| workspace_root().join("target"), PathBuf::from);
-    let host = format!(
-        "{}-unknown-linux-gnu/release/palisade",
-        std::env::consts::ARCH
-    );
+    let host = format!("{}-unknown-linux-gnu/release/palisade", std::env::consts::ARCH);
     let paths = [target.join(host), target.join("release/palisade")];
     match paths.iter().find_map(|path| path.canonicalize().ok()) {
         Some(found) => Ok(found),
@@ -76,19 +71,10 @@ impl BenchNet {
         fund: &[String],
         node_toml: &str,
     ) -> Result<Self> {
-        let dir = tempfile::Builder::new()
-            .prefix("palisade-bench-")
-            .tempdir()?;
-        let mut net = Self {
-            binary: binary.to_owned(),
-            dir,
-            endpoints: Value::Null,
-        };
+        let dir = tempfile::Builder::new().prefix("palisade-bench-").tempdir()?;
+        let mut net = Self { binary: binary.to_owned(), dir, endpoints: Value::Null };
         let names = ["alice", "bob", "carol", "mallory"];
-        let nodes: String = names
-            .iter()
-            .map(|name| format!("[node.{name}]\n"))
-            .collect();
+        let nodes: String = names.iter().map(|name| format!("[node.{name}]\n")).collect();
         let manifest = net.dir.path().join("net.toml");
         std::fs::write(
             &manifest,
@@ -126,11 +112,7 @@ impl BenchNet {
         let output = self.command(args).output()?;
         if !output.status.success() {
             let stderr = String::from_utf8_lossy(&output.stderr);
-            bail!(
-                "palisade {}: {}",
-                args.join(" "),
-                stderr.lines().last().unwrap_or_default()
-            );
+            bail!("palisade {}: {}", args.join(" "), stderr.lines().last().unwrap_or_default());
         }
         serde_json::from_slice(&output.stdout).context("the output is not JSON")
     }
@@ -152,9 +134,7 @@ impl BenchNet {
     /// If the endpoints are incomplete.
     pub(crate) fn apis(&self) -> Result<Vec<String>> {
         let nodes = list(&self.endpoints, "nodes")?.iter();
-        nodes
-            .map(|node| Ok(text(node, "api")?.to_owned()))
-            .collect()
+        nodes.map(|node| Ok(text(node, "api")?.to_owned())).collect()
     }
 
     /// Process IDs of all nodes.
@@ -162,10 +142,7 @@ impl BenchNet {
     /// # Errors
     /// As [`Self::apis`].
     pub(crate) fn pids(&self) -> Result<Vec<u64>> {
-        list(&self.endpoints, "nodes")?
-            .iter()
-            .map(|node| number(node, "pid"))
-            .collect()
+        list(&self.endpoints, "nodes")?.iter().map(|node| number(node, "pid")).collect()
     }
 
     /// CPU time of all nodes together, in milliseconds.
@@ -188,10 +165,7 @@ impl BenchNet {
 impl Drop for BenchNet {
     fn drop(&mut self) {
         // The measurements are complete, so errors do not matter.
-        drop(
-            self.command(&["testnet", "down", "--name", "bench"])
-                .output(),
-        );
+        drop(self.command(&["testnet", "down", "--name", "bench"]).output());
     }
 }
 
@@ -202,12 +176,8 @@ impl Drop for BenchNet {
 pub(crate) fn merged(file: &str, settings: &str) -> Result<String> {
     let mut table: toml::Table = toml::from_str(file)?;
     for (section, values) in toml::from_str::<toml::Table>(settings)? {
-        let toml::Value::Table(values) = values else {
-            bail!("{section} is not a section")
-        };
-        let entry = table
-            .entry(section)
-            .or_insert_with(|| toml::Value::Table(toml::Table::new()));
+        let toml::Value::Table(values) = values else { bail!("{section} is not a section") };
+        let entry = table.entry(section).or_insert_with(|| toml::Value::Table(toml::Table::new()));
         if let toml::Value::Table(existing) = entry {
             existing.extend(values);
         }
@@ -232,10 +202,7 @@ pub(crate) fn cpu_ms(pid: u64) -> Result<f64> {
 
 fn rss_mib(pid: u64) -> Result<f64> {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let line = status
-        .lines()
-        .find_map(|line| line.strip_prefix("VmRSS:"))
-        .context("no VmRSS")?;
+    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).context("no VmRSS")?;
     let kib: f64 = line.trim_end_matches("kB").trim().parse()?;
     Ok(kib / 1024.0)
 }

@@ -64,11 +64,8 @@ pub(crate) fn measure(binary: &Path, scale: Scale) -> Result<Digits> {
     let estimate = net.run(&[&["job", "estimate"], &job_args[..]].concat())?;
     let fuel = number(&estimate, "fuel_limit")?;
     let limit = fuel.to_string();
-    let submit = [
-        &["job", "submit", "--no-estimate", "--fuel-limit", &limit],
-        &job_args[..],
-    ]
-    .concat();
+    let submit =
+        [&["job", "submit", "--no-estimate", "--fuel-limit", &limit], &job_args[..]].concat();
     let (mut settled_s, mut blocks, mut bare_s, mut client_s) = (vec![], vec![], vec![], vec![]);
     // The first job is not counted, because the nodes also fetch the model for it.
     run_job(&net, &alice, &submit)?;
@@ -85,15 +82,7 @@ pub(crate) fn measure(binary: &Path, scale: Scale) -> Result<Digits> {
     }
     let params = alice.get("/v1/chain/params")?;
     let block_ms = number(&params["params"], "block_interval_ms")?;
-    Ok(Digits {
-        settled_s,
-        blocks,
-        bare_s,
-        client_s,
-        block_ms,
-        fuel,
-        rss_mib: net.rss_mib()?,
-    })
+    Ok(Digits { settled_s, blocks, bare_s, client_s, block_ms, fuel, rss_mib: net.rss_mib()? })
 }
 
 fn absolute_path(path: &Path) -> Result<String> {
@@ -111,12 +100,7 @@ fn run_job(net: &BenchNet, alice: &ApiClient, submit: &[&str]) -> Result<(f64, u
         job["end_height"].is_u64().then_some(job)
     });
     let job = job.with_context(|| format!("job {id} has not ended"))?;
-    ensure!(
-        job["state"] == "settled",
-        "job {id} ended {}: {}",
-        job["state"],
-        job["reason"]
-    );
+    ensure!(job["state"] == "settled", "job {id} ended {}: {}", job["state"], job["reason"]);
     let blocks = number(&job, "end_height")? - number(&job, "inclusion_height")?;
     Ok((clock.seconds(), blocks))
 }

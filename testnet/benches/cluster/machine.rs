@@ -12,27 +12,16 @@ use anyhow::Result;
 pub(crate) fn describe(binary: &Path) -> Result<Vec<String>> {
     let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
     let cpuinfo = read("/proc/cpuinfo");
-    let cpu_model = cpuinfo
-        .lines()
-        .find_map(|line| line.strip_prefix("model name")?.split_once(':'));
-    let cpu_model = cpu_model
-        .map_or("unknown processor", |(_, name)| name.trim())
-        .to_owned();
+    let cpu_model =
+        cpuinfo.lines().find_map(|line| line.strip_prefix("model name")?.split_once(':'));
+    let cpu_model = cpu_model.map_or("unknown processor", |(_, name)| name.trim()).to_owned();
     let cores = std::thread::available_parallelism()?;
     let meminfo = read("/proc/meminfo");
-    let kib = meminfo
-        .lines()
-        .find_map(|line| line.strip_prefix("MemTotal:"));
-    let kib: u64 = kib
-        .and_then(|text| text.split_whitespace().next()?.parse().ok())
-        .unwrap_or(0);
+    let kib = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"));
+    let kib: u64 = kib.and_then(|text| text.split_whitespace().next()?.parse().ok()).unwrap_or(0);
     let kernel = read("/proc/sys/kernel/osrelease").trim().to_owned();
     let load_average = read("/proc/loadavg");
-    let load_average = load_average
-        .split(' ')
-        .next()
-        .unwrap_or("unknown")
-        .to_owned();
+    let load_average = load_average.split(' ').next().unwrap_or("unknown").to_owned();
     let version = version(binary)?;
     Ok(vec![
         format!(

@@ -39,11 +39,7 @@ fn main() -> Result<()> {
     }
     let mut malachite = unpaced::Unpaced::default();
     for benchmark in BENCHMARKS {
-        if options
-            .only
-            .as_deref()
-            .is_some_and(|only| only != benchmark)
-        {
+        if options.only.as_deref().is_some_and(|only| only != benchmark) {
             continue;
         }
         for round in 1..=options.scale.choose(1, ROUNDS) {
@@ -100,9 +96,7 @@ impl MeasuredBinary {
     fn measure(&mut self, benchmark: &str, scale: bench_net::Scale) -> Result<()> {
         match benchmark {
             "unpaced" => self.unpaced.add(unpaced::measure(&self.binary, scale)?),
-            "transfers" => self
-                .transfers
-                .push(transfers::measure(&self.binary, scale)?),
+            "transfers" => self.transfers.push(transfers::measure(&self.binary, scale)?),
             _ => self.digits.add(digits::measure(&self.binary, scale)?),
         }
         Ok(())

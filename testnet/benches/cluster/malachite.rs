@@ -30,17 +30,12 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// If the testnet does not start, or a node ends.
 pub(crate) fn measure(binary: &Path, scale: Scale) -> Result<Unpaced> {
     let mut net = MalachiteNet::up(binary)?;
-    poll(START_TIMEOUT, || {
-        net.height().ok().filter(|height| *height > 1)
-    })
-    .context("Malachite's test application commits no height")?;
+    poll(START_TIMEOUT, || net.height().ok().filter(|height| *height > 1))
+        .context("Malachite's test application commits no height")?;
     let speed = measure_speed(scale, || net.height(), || net.cpu_ms())?;
     for node in &mut net.nodes {
         let ended = node.try_wait()?;
-        ensure!(
-            ended.is_none(),
-            "a node of Malachite's test application has ended"
-        );
+        ensure!(ended.is_none(), "a node of Malachite's test application has ended");
     }
     Ok(speed)
 }
@@ -65,9 +60,7 @@ impl MalachiteNet {
             command
         };
         let mut net = Self {
-            dir: tempfile::Builder::new()
-                .prefix("malachite-bench-")
-                .tempdir()?,
+            dir: tempfile::Builder::new().prefix("malachite-bench-").tempdir()?,
             nodes: Vec::new(),
             metrics: ApiClient::new(format!("http://127.0.0.1:{METRICS_PORT}")),
         };

@@ -40,10 +40,7 @@ fn largest(values: &[f64]) -> f64 {
 fn median_and_range(sorted: &[f64], decimals: usize) -> String {
     match (sorted.first(), sorted.last()) {
         (Some(min), Some(max)) => {
-            format!(
-                "{:.decimals$} ({min:.decimals$} to {max:.decimals$})",
-                median(sorted)
-            )
+            format!("{:.decimals$} ({min:.decimals$} to {max:.decimals$})", median(sorted))
         }
         _ => "not measured".to_owned(),
     }
@@ -51,11 +48,7 @@ fn median_and_range(sorted: &[f64], decimals: usize) -> String {
 
 impl Report {
     pub(crate) fn new(machine: Vec<String>) -> Self {
-        Self {
-            machine,
-            rows: Vec::new(),
-            comparisons: Vec::new(),
-        }
+        Self { machine, rows: Vec::new(), comparisons: Vec::new() }
     }
 
     /// Adds the results of another release as a column.
@@ -66,14 +59,9 @@ impl Report {
 
     /// Adds the results of Malachite's test application as a column.
     pub(crate) fn add_malachite(&mut self, version: &str, speed: &Unpaced) {
-        self.machine
-            .push(format!("Malachite's test application: {version}"));
+        self.machine.push(format!("Malachite's test application: {version}"));
         let mut column = Self::new(Vec::new());
-        column.row(
-            HEIGHTS_ROW,
-            median_and_range(&speed.heights_per_second, 1),
-            "",
-        );
+        column.row(HEIGHTS_ROW, median_and_range(&speed.heights_per_second, 1), "");
         let cpu = median_and_range(&speed.cpu_ms_per_node_height, 2);
         column.row(CPU_ROW, format!("{cpu} ms"), "");
         let heading = "Malachite's test application, in the same run";
@@ -85,10 +73,7 @@ impl Report {
     }
 
     pub(crate) fn verify(&mut self, verify: &SignatureTimes) {
-        let value = format!(
-            "{:.1} µs check, {:.1} µs sign",
-            verify.verify_us, verify.sign_us
-        );
+        let value = format!("{:.1} µs check, {:.1} µs sign", verify.verify_us, verify.sign_us);
         self.row(
             "secp256k1 signature",
             value,
@@ -183,28 +168,18 @@ impl Report {
         );
         self.row(
             "CPU of all four nodes for one transfer",
-            format!(
-                "{} ms",
-                median_and_range(&sorted(|round| round.cpu_ms_each), 2)
-            ),
+            format!("{} ms", median_and_range(&sorted(|round| round.cpu_ms_each), 2)),
             "the same runs",
         );
         self.row(
             "memory of a loaded validator",
-            format!(
-                "{} MiB",
-                median_and_range(&sorted(|round| largest(&round.rss_mib)), 0)
-            ),
+            format!("{} MiB", median_and_range(&sorted(|round| largest(&round.rss_mib)), 0)),
             "VmRSS, largest of four, right after each of those runs",
         );
     }
 
     pub(crate) fn digits(&mut self, digits: &Digits) {
-        let blocks = digits
-            .blocks
-            .get(digits.blocks.len() / 2)
-            .copied()
-            .unwrap_or_default();
+        let blocks = digits.blocks.get(digits.blocks.len() / 2).copied().unwrap_or_default();
         let method = format!(
             "three seats of four, {} ms blocks, {blocks} blocks from inclusion to settlement; from the start of the client's \
              command, without its trial run; median (least to most) of {}",
@@ -223,11 +198,7 @@ impl Report {
             digits.fuel,
             median(&digits.client_s) * 1000.0
         );
-        self.row(
-            "digits model, one bare run",
-            format!("{:.2} s", bare),
-            &method,
-        );
+        self.row("digits model, one bare run", format!("{:.2} s", bare), &method);
         self.row(
             "job over bare run",
             format!("{:.1} times", median(&digits.settled_s) / bare),
@@ -241,10 +212,7 @@ impl Report {
     }
 
     fn table(&self) -> String {
-        let headings = self
-            .comparisons
-            .iter()
-            .map(|(heading, _)| format!("{heading}|"));
+        let headings = self.comparisons.iter().map(|(heading, _)| format!("{heading}|"));
         let headings: String = headings.collect();
         let line = "---|".repeat(3 + self.comparisons.len());
         let mut text = format!("|what|measured|{headings}how|\n|{line}\n");

@@ -53,13 +53,9 @@ impl Transfers {
 /// # Errors
 /// If a transfer is rejected or does not become final.
 pub(crate) fn measure(binary: &Path, scale: Scale) -> Result<Transfers> {
-    let accounts: Vec<SecretKey> = (0..scale.choose(200, 2_000))
-        .map(key)
-        .collect::<Result<_>>()?;
-    let fund: Vec<String> = accounts
-        .iter()
-        .map(|key| format!("{}:100", key.public().address()))
-        .collect();
+    let accounts: Vec<SecretKey> = (0..scale.choose(200, 2_000)).map(key).collect::<Result<_>>()?;
+    let fund: Vec<String> =
+        accounts.iter().map(|key| format!("{}:100", key.public().address())).collect();
     let settings = format!("[limits]\ntx_factor = {TX_FACTOR}\n[log]\nfilter = \"warn\"\n");
     let net = BenchNet::up(binary, "block_time = \"250ms\"", &fund, &settings)?;
     let chain: ChainId = text(&net.endpoints, "chain_id")?.parse()?;
@@ -72,14 +68,7 @@ pub(crate) fn measure(binary: &Path, scale: Scale) -> Result<Transfers> {
     let blocks = wait_until_included(&alice, from, sent)?;
     let seconds = clock.seconds();
     let cpu_ms_each = (net.cpu_ms()? - cpu_ms_before) / as_float(sent);
-    Ok(Transfers {
-        sent,
-        blocks,
-        seconds,
-        cpu_ms_each,
-        repeated,
-        rss_mib: net.rss_mib()?,
-    })
+    Ok(Transfers { sent, blocks, seconds, cpu_ms_each, repeated, rss_mib: net.rss_mib()? })
 }
 
 fn key(index: u64) -> Result<SecretKey> {
@@ -98,11 +87,7 @@ fn sign(accounts: &[SecretKey], chain: &ChainId, height: u64) -> Vec<Vec<Vec<u8>
     };
     accounts
         .iter()
-        .map(|key| {
-            (0..TRANSFERS_PER_ACCOUNT)
-                .map(|nonce| sign_transfer(key, nonce))
-                .collect()
-        })
+        .map(|key| (0..TRANSFERS_PER_ACCOUNT).map(|nonce| sign_transfer(key, nonce)).collect())
         .collect()
 }
 
@@ -162,10 +147,7 @@ fn wait_until_included(alice: &ApiClient, from: u64, sent: u64) -> Result<u64> {
     let (mut next, mut found, mut first) = (from + 1, 0, None);
     while found < sent {
         if deadline.passed() {
-            bail!(
-                "{found} of {sent} transfers are final after {} s",
-                INCLUSION_TIMEOUT.as_secs()
-            );
+            bail!("{found} of {sent} transfers are final after {} s", INCLUSION_TIMEOUT.as_secs());
         }
         if alice.height()? < next {
             std::thread::park_timeout(Duration::from_millis(20));

@@ -37,10 +37,7 @@ impl Unpaced {
     pub(crate) fn add(&mut self, other: Self) {
         for (all, more) in [
             (&mut self.heights_per_second, other.heights_per_second),
-            (
-                &mut self.cpu_ms_per_node_height,
-                other.cpu_ms_per_node_height,
-            ),
+            (&mut self.cpu_ms_per_node_height, other.cpu_ms_per_node_height),
             (&mut self.rss_mib, other.rss_mib),
             (&mut self.idle_rss_mib, other.idle_rss_mib),
             (&mut self.idle_cpu_percent, other.idle_cpu_percent),

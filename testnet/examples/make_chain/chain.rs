@@ -121,35 +121,21 @@ impl Keys {
             let operator = key(&format!("operator-{name}"))?;
             let id = ValidatorId::derive(&genesis.chain_id, &operator.public().address(), 0);
             let keys = NodeKeys::make(KeySource::Dev(manifest.seed), &name, operator)?;
-            let keys = ValidatorKeys {
-                vrf: keys.vrf(),
-                consensus: keys.consensus,
-                session: keys.session,
-            };
+            let keys =
+                ValidatorKeys { vrf: keys.vrf(), consensus: keys.consensus, session: keys.session };
             validators.insert(id, keys);
         }
-        Ok(Self {
-            chain: genesis.chain_id,
-            validators,
-            client: key("faucet")?,
-        })
+        Ok(Self { chain: genesis.chain_id, validators, client: key("faucet")? })
     }
 
     /// Creates the commit certificate of a block from round 0 precommits of all validators.
     fn certify(&self, height: Height, block: BlockId) -> CommitCertificate {
-        let mut certificate = CommitCertificate {
-            height,
-            round: Round(0),
-            block,
-            signatures: Vec::new(),
-        };
+        let mut certificate =
+            CommitCertificate { height, round: Round(0), block, signatures: Vec::new() };
         let sign = |keys: &ValidatorKeys| {
             let signer = keys.consensus.public();
             let vote = Signed::sign(certificate.vote(signer), &keys.consensus, &self.chain);
-            CertificateSignature {
-                signer,
-                signature: vote.signature,
-            }
+            CertificateSignature { signer, signature: vote.signature }
         };
         let mut signatures: Vec<_> = self.validators.values().map(sign).collect();
         signatures.sort_by_key(|part| part.signer);
@@ -233,23 +219,14 @@ impl Chain<'_> {
         let validators = &self.keys.validators;
         let keys = validators.get(&proposer.id);
         let keys = keys.context("a validator without keys")?;
-        let builder = BuilderKeys {
-            id: proposer.id,
-            session: &keys.session,
-            vrf: &keys.vrf,
-        };
+        let builder = BuilderKeys { id: proposer.id, session: &keys.session, vrf: &keys.vrf };
         let header = self.state.header_for(&body, (builder, Round(0)), time);
         let txs = ledger::verify_body(&self.state, &body)?;
         let context = context_of(&self.state, &header, &keys.vrf)?;
         let applied = self.state.apply_checked(context, &txs)?;
         let commit = database_rows::from_block(&applied);
         self.state = applied.state;
-        Ok(BuiltBlock {
-            height,
-            id: header.id(),
-            bytes: Block { header, body }.to_bytes(),
-            commit,
-        })
+        Ok(BuiltBlock { height, id: header.id(), bytes: Block { header, body }.to_bytes(), commit })
     }
 
     /// The signed transactions of the block at `height`, all from the client's account.
@@ -271,10 +248,7 @@ impl Chain<'_> {
         let signer = self.keys.client.public();
         let first_nonce = self.state.account(&signer.address()).nonce;
         let sign = |(nonce, body)| {
-            let tx = Tx {
-                fee: FEE,
-                ..Tx::of_account(signer, nonce, height.plus(10), body)
-            };
+            let tx = Tx { fee: FEE, ..Tx::of_account(signer, nonce, height.plus(10), body) };
             Signed::sign(tx, &self.keys.client, &self.keys.chain)
         };
         (first_nonce..).zip(bodies).map(sign).collect()
@@ -285,10 +259,8 @@ impl Chain<'_> {
     fn new_accounts(&self, height: Height) -> impl Iterator<Item = TxBody> {
         // Account numbers start at 0 in the last block and grow towards earlier blocks.
         let first_number = (self.last.0 - height.0).saturating_mul(ACCOUNTS_PER_BLOCK);
-        let numbers = first_number
-            ..self
-                .accounts
-                .min(first_number.saturating_add(ACCOUNTS_PER_BLOCK));
+        let numbers =
+            first_number..self.accounts.min(first_number.saturating_add(ACCOUNTS_PER_BLOCK));
         numbers.map(|number| {
             let hash = sha256(&number.to_be_bytes());
             let to = Address(std::array::from_fn(|index| hash.0[index]));

@@ -20,18 +20,8 @@ impl ByzantineProfile for DoubleProposal {
             return vec![message];
         };
         let block = BlockId(sha256(proposal.message.block.as_bytes()));
-        let conflicting = Proposal {
-            block,
-            body: BodyPlace::Separate,
-            ..proposal.message
-        };
+        let conflicting = Proposal { block, body: BodyPlace::Separate, ..proposal.message };
         let conflicting = Signed::sign(conflicting, key, &context.chain);
-        vec![
-            message,
-            Outgoing::Proposal {
-                proposal: conflicting,
-                block: [].into(),
-            },
-        ]
+        vec![message, Outgoing::Proposal { proposal: conflicting, block: [].into() }]
     }
 }

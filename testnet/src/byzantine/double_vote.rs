@@ -20,10 +20,7 @@ impl ByzantineProfile for DoubleVote {
         if vote.message.block.is_none() {
             return vec![message];
         }
-        let conflicting = Vote {
-            block: None,
-            ..vote.message
-        };
+        let conflicting = Vote { block: None, ..vote.message };
         let conflicting = Outgoing::Vote(Signed::sign(conflicting, key, &context.chain));
         vec![message, conflicting]
     }

@@ -39,15 +39,10 @@ impl ByzantineProfile for Flood {
         let flood = move || {
             repeat_at_rate(FLOOD_RATE, FLOOD_MAX, &stop, |number| {
                 let tx = unpayable_transfer(number, &key);
-                context
-                    .sender
-                    .publish_tx(&Signed::sign(tx, &key, &context.chain));
+                context.sender.publish_tx(&Signed::sign(tx, &key, &context.chain));
             });
         };
-        if let Err(error) = std::thread::Builder::new()
-            .name("flood".into())
-            .spawn(flood)
-        {
+        if let Err(error) = std::thread::Builder::new().name("flood".into()).spawn(flood) {
             tracing::error!(%error, "flood_failed");
         }
     }
@@ -65,10 +60,7 @@ impl ByzantineProfile for Flood {
 pub(crate) fn unpayable_transfer(number: u32, key: &SecretKey) -> Tx {
     let (to, amount) = (Address([0; 20]), Amount(1));
     let body = TxBody::Transfer(Transfer { to, amount });
-    Tx {
-        fee: TRANSFER_FEE,
-        ..Tx::of_account(key.public(), number.into(), Height(u64::MAX), body)
-    }
+    Tx { fee: TRANSFER_FEE, ..Tx::of_account(key.public(), number.into(), Height(u64::MAX), body) }
 }
 
 /// Calls `send` with a running number, `rate` times a second, until `stop` is set or `limit` has

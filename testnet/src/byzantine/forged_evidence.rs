@@ -30,10 +30,7 @@ pub(super) struct ForgedEvidence {
 
 impl ForgedEvidence {
     pub(super) fn new(operator: Arc<SecretKey>) -> Self {
-        Self {
-            operator,
-            last: Mutex::default(),
-        }
+        Self { operator, last: Mutex::default() }
     }
 
     /// Builds a report with two conflicting votes that name another validator as their signer, but
@@ -73,10 +70,8 @@ impl ByzantineProfile for ForgedEvidence {
     fn block(&self, mut block: Block, context: &ByzantineContext) -> Block {
         let last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         let is_parent = |last: &&CommitEvent| last.height.next() == block.header.height;
-        if let Some(report) = last
-            .as_ref()
-            .filter(is_parent)
-            .and_then(|last| self.forged_report(last, context))
+        if let Some(report) =
+            last.as_ref().filter(is_parent).and_then(|last| self.forged_report(last, context))
         {
             block.body.0.push(report);
             block.header.body_hash = block.body.hash();

@@ -104,9 +104,7 @@ impl ByzantineProfile for HeavyProposals {
             }
             // The time of a block must be later than its parent's.
             let time = commit.state.head().time_ms.0 + u64::from(round.0);
-            let header = commit
-                .state
-                .header_for(body, (builder, round), TimeMs(time));
+            let header = commit.state.header_for(body, (builder, round), TimeMs(time));
             let body = body.clone();
             let block = Block { header, body };
             let id = block.id();

@@ -67,10 +67,7 @@ pub(super) struct HurriedPace {
 
 impl HurriedPace {
     fn add_precommit(&self, vote: &Signed<Vote>, context: &ByzantineContext) {
-        let mut precommits = self
-            .precommits
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut precommits = self.precommits.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(certificate) = precommits.add(vote) {
             publish_certificate(certificate, context);
         }
@@ -113,16 +110,9 @@ impl ByzantineProfile for HurriedPace {
     /// Starts to collect the precommits of the next height, and claims to be far ahead.
     fn committed(&self, commit: &CommitEvent, context: &ByzantineContext) {
         let height = commit.height.next();
-        *self
-            .precommits
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner) = Precommits {
+        *self.precommits.lock().unwrap_or_else(PoisonError::into_inner) = Precommits {
             height,
-            set: commit
-                .state
-                .validator_set(height)
-                .cloned()
-                .unwrap_or_default(),
+            set: commit.state.validator_set(height).cloned().unwrap_or_default(),
             votes: BTreeMap::new(),
         };
         publish_certificate(

@@ -60,9 +60,7 @@ mod tests {
     #[test]
     fn every_listed_profile_can_be_made_under_its_own_name() {
         let operator = SecretKey::from_bytes(&[1; 32]).unwrap();
-        let profiles = ByzantineProfiles {
-            operator: Some(Arc::new(operator)),
-        };
+        let profiles = ByzantineProfiles { operator: Some(Arc::new(operator)) };
         for name in PROFILE_NAMES {
             assert_eq!(profiles.make(name).unwrap().name(), *name);
         }

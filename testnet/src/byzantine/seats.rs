@@ -15,11 +15,7 @@ impl ByzantineProfile for NoShow {
     }
 
     fn seat_message(&self, body: TxBody, _: &ByzantineContext) -> Vec<TxBody> {
-        if body.kind().is_seat_tx() {
-            Vec::new()
-        } else {
-            vec![body]
-        }
+        if body.kind().is_seat_tx() { Vec::new() } else { vec![body] }
     }
 }
 
@@ -33,11 +29,7 @@ impl ByzantineProfile for WithholdReveal {
     }
 
     fn seat_message(&self, body: TxBody, _: &ByzantineContext) -> Vec<TxBody> {
-        if matches!(body, TxBody::RevealResult(_)) {
-            Vec::new()
-        } else {
-            vec![body]
-        }
+        if matches!(body, TxBody::RevealResult(_)) { Vec::new() } else { vec![body] }
     }
 }
 

@@ -24,10 +24,6 @@ impl ByzantineProfile for SlowFiles {
 
     fn file_delay(&self) -> Duration {
         let number = self.requests.fetch_add(1, Ordering::Relaxed);
-        if number.is_multiple_of(2) {
-            STALLED
-        } else {
-            SLOW
-        }
+        if number.is_multiple_of(2) { STALLED } else { SLOW }
     }
 }

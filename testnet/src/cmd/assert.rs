@@ -34,10 +34,7 @@ pub(crate) fn wait(
         return Err(CommandError {
             exit: EXIT_UNAVAILABLE,
             code: "testnet.timeout".into(),
-            detail: format!(
-                "`{expression}` did not hold within {} s",
-                timeout.as_secs_f64()
-            ),
+            detail: format!("`{expression}` did not hold within {} s", timeout.as_secs_f64()),
             hint: "`palisade testnet status` shows the state of the testnet".into(),
         }
         .into());
@@ -46,9 +43,7 @@ pub(crate) fn wait(
         "schema": "palisade.testnet-wait/1", "that": expression, "ok": true,
         "waited_s": clock.seconds(),
     });
-    print_document(context, &document, || {
-        format!("{expression}: after {:.1} s", clock.seconds())
-    })
+    print_document(context, &document, || format!("{expression}: after {:.1} s", clock.seconds()))
 }
 
 pub(crate) fn assert(
@@ -59,17 +54,13 @@ pub(crate) fn assert(
 ) -> Result<()> {
     let net = Net::open(NetDir::of(&net_args.name)?)?;
     let timeout = parse_duration("--timeout", timeout)?;
-    let parsed: Vec<Expr> = expressions
-        .iter()
-        .map(|text| parse_expression(&net, text))
-        .collect::<Result<_>>()?;
+    let parsed: Vec<Expr> =
+        expressions.iter().map(|text| parse_expression(&net, text)).collect::<Result<_>>()?;
     // Fail immediately if the testnet is not running, instead of reporting false assertions.
     net.nodes()?;
     let deadline = Deadline::after(timeout);
-    let results: Vec<bool> = parsed
-        .iter()
-        .map(|e| wait_until_true(&net, e, deadline.left()))
-        .collect();
+    let results: Vec<bool> =
+        parsed.iter().map(|e| wait_until_true(&net, e, deadline.left())).collect();
     let rows: Vec<_> = expressions
         .iter()
         .zip(&results)
@@ -81,12 +72,7 @@ pub(crate) fn assert(
         let row = |(text, ok): (&String, &bool)| {
             format!("{}  {text}", if *ok { "true " } else { "FALSE" })
         };
-        expressions
-            .iter()
-            .zip(&results)
-            .map(row)
-            .collect::<Vec<_>>()
-            .join("\n")
+        expressions.iter().zip(&results).map(row).collect::<Vec<_>>().join("\n")
     })?;
     if ok {
         return Ok(());
@@ -107,9 +93,7 @@ pub(crate) fn wait_until_true(net: &Net, expression: &Expr, timeout: Duration) -
 }
 
 fn parse_expression(net: &Net, text: &str) -> Result<Expr> {
-    let names = KnownNames {
-        nodes: net.plan.names(),
-    };
+    let names = KnownNames { nodes: net.plan.names() };
     parse(text, &names).map_err(|error| {
         let hint = "docs/reference/expect.md describes the expressions";
         CommandError::config(format!("`{text}`: {error}"), hint).into()

@@ -26,9 +26,7 @@ pub(crate) fn run(net_args: &NetArgs, purge: bool, context: &Context<'_>) -> Res
         // Another command may still hold the lock while it waits for the testnet to start. If it does not
         // release the lock in time, the last attempt returns an error that names the holder.
         let net_lock = poll(LOCK_TIMEOUT, || NetLock::acquire(&dir).ok());
-        net_lock
-            .map_or_else(|| NetLock::acquire(&dir), Ok)?
-            .remove_net()?;
+        net_lock.map_or_else(|| NetLock::acquire(&dir), Ok)?.remove_net()?;
     }
     let document = json!({
         "schema": "palisade.testnet-down/1", "name": net_args.name, "was_up": was_up, "purged": purge,

@@ -44,10 +44,7 @@ pub(crate) fn fault(args: &FaultArgs, context: &Context<'_>) -> Result<()> {
     });
     print_document(context, &document, || {
         let row = |node: &NodeReport| {
-            format!(
-                "{:<8} {:?}, {} restarts",
-                node.name, node.state, node.restarts
-            )
+            format!("{:<8} {:?}, {} restarts", node.name, node.state, node.restarts)
         };
         reports.iter().map(row).collect::<Vec<_>>().join("\n")
     })
@@ -63,10 +60,7 @@ fn fault_request(args: &FaultArgs, net: &Net) -> Result<Request, CommandError> {
     let needs_by_option = matches!(args.kind, FaultKind::Delay | FaultKind::Loss);
     if args.by.is_some() != needs_by_option {
         let detail = "--by is required for `delay` and `loss`, and not allowed for other faults";
-        return Err(CommandError::config(
-            detail,
-            "write `--by 80ms` or `--by 5%`",
-        ));
+        return Err(CommandError::config(detail, "write `--by 80ms` or `--by 5%`"));
     }
     let process_fault = |kind, nodes| Ok(Request::Fault { kind, nodes });
     let by = args.by.as_deref().unwrap_or_default();
@@ -101,10 +95,7 @@ fn link_request(
     let names = net.plan.names();
     if fault == LinkFault::Partition && names.iter().all(|name| nodes.contains(name)) {
         let hint = "name the nodes of one side only";
-        return Err(CommandError::config(
-            "partition: no node is left for the other side",
-            hint,
-        ));
+        return Err(CommandError::config("partition: no node is left for the other side", hint));
     }
     if nodes.is_empty() {
         nodes = names;

@@ -24,17 +24,9 @@ pub(crate) fn endpoints(net_args: &NetArgs, context: &Context<'_>) -> Result<()>
     })?;
     print_document(context, &endpoints, || {
         let row = |node: &crate::files::Endpoint| {
-            format!(
-                "{:<8} {}  {}  {}",
-                node.name, node.api, node.metrics, node.p2p
-            )
+            format!("{:<8} {}  {}  {}", node.name, node.api, node.metrics, node.p2p)
         };
-        endpoints
-            .nodes
-            .iter()
-            .map(row)
-            .collect::<Vec<_>>()
-            .join("\n")
+        endpoints.nodes.iter().map(row).collect::<Vec<_>>().join("\n")
     })
 }
 

@@ -33,11 +33,7 @@ pub(crate) fn run(args: &InitArgs, context: &Context<'_>) -> Result<()> {
         && let Some(plan) = dir.read::<Plan>("plan.json")?
     {
         return print_document(context, &InitDocument::of(&plan), || {
-            format!(
-                "{} already contains chain {}",
-                args.dir.display(),
-                plan.chain_id
-            )
+            format!("{} already contains chain {}", args.dir.display(), plan.chain_id)
         });
     }
     // No node is started, so no address slot is locked. The default addresses use the first slot.
@@ -68,10 +64,7 @@ pub(crate) fn run(args: &InitArgs, context: &Context<'_>) -> Result<()> {
 fn check(args: &InitArgs, nodes: usize) -> Result<(), CommandError> {
     check_addresses(args, nodes)?;
     if args.keys == KeysFrom::Dev && !is_local_name(&args.chain_name) {
-        let detail = format!(
-            "--chain-name {}: development keys are public",
-            args.chain_name
-        );
+        let detail = format!("--chain-name {}: development keys are public", args.chain_name);
         let hint = "use `--keys random`, or begin the name with palisade-local- or palisade-dev-";
         return Err(CommandError::config(detail, hint));
     }
@@ -109,12 +102,8 @@ impl<'a> InitDocument<'a> {
 /// Checks that each node has its own IPv4 address, because all nodes listen on the same port. On a
 /// local chain, only loopback addresses are allowed, because development keys are public.
 fn check_addresses(args: &InitArgs, nodes: usize) -> Result<(), CommandError> {
-    let refuse = |detail| {
-        Err(CommandError::config(
-            detail,
-            "--addr takes one address for each node",
-        ))
-    };
+    let refuse =
+        |detail| Err(CommandError::config(detail, "--addr takes one address for each node"));
     if !args.addr.is_empty() && args.addr.len() != nodes {
         return refuse(format!("{} addresses for {nodes} nodes", args.addr.len()));
     }
@@ -142,9 +131,7 @@ fn node_names(args: &InitArgs) -> Result<Vec<String>> {
     if !args.names.is_empty() {
         return Ok(args.names.clone());
     }
-    let names = NODE_NAMES
-        .get(..args.nodes)
-        .filter(|names| !names.is_empty());
+    let names = NODE_NAMES.get(..args.nodes).filter(|names| !names.is_empty());
     let names = names.ok_or_else(|| {
         let detail = format!("--nodes {}: must be 1 to {}", args.nodes, NODE_NAMES.len());
         CommandError::config(detail, "`--nodes 4` is the default")

@@ -140,11 +140,8 @@ a panic's second line
     }
 
     fn printed_as(output: Output, since: Option<u64>, event: Option<&str>) -> Vec<String> {
-        let filter = LineFilter {
-            since: since.map(TimeMs),
-            event: event.map(str::to_owned),
-            output,
-        };
+        let filter =
+            LineFilter { since: since.map(TimeMs), event: event.map(str::to_owned), output };
         let mut out = Vec::new();
         print_new_lines("bob", &mut LOG.as_bytes(), &filter, &mut out).unwrap();
         let text = String::from_utf8(out).unwrap();

@@ -30,11 +30,7 @@ pub(crate) fn run(file: &Path, keep: bool, name: &str, context: &Context<'_>) ->
     let clock = Stopwatch::start();
     let net_lock = NetLock::acquire(&NetDir::of(name)?)?;
     let net = create_net(name, &manifest, &net_lock, context)?;
-    let lifetime = if keep {
-        Lifetime::Detached
-    } else {
-        Lifetime::WithParent
-    };
+    let lifetime = if keep { Lifetime::Detached } else { Lifetime::WithParent };
     net.start(lifetime)?;
     drop(net_lock);
     let result = check_expectations(&net, &manifest);
@@ -78,11 +74,7 @@ fn to_result(result: &RunResult, name: &str, kept: bool) -> Result<()> {
     if result.ok() {
         return Ok(());
     }
-    let failed: Vec<&Value> = result
-        .expects
-        .iter()
-        .filter(|row| row["ok"] != true)
-        .collect();
+    let failed: Vec<&Value> = result.expects.iter().filter(|row| row["ok"] != true).collect();
     let detail = match failed.first() {
         Some(first) => format!(
             "{} of {} expectations do not hold; the first is `{}`: {}",
@@ -100,11 +92,7 @@ fn to_result(result: &RunResult, name: &str, kept: bool) -> Result<()> {
     };
     let hint =
         format!("`palisade testnet logs --name {name}` shows the logs of the nodes; {advice}");
-    Err(CommandError {
-        hint,
-        ..CommandError::assertion(detail)
-    }
-    .into())
+    Err(CommandError { hint, ..CommandError::assertion(detail) }.into())
 }
 
 /// Creates the testnet of a manifest, replacing an existing one.

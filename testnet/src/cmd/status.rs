@@ -56,11 +56,7 @@ impl NodeRow {
             Some(reason) => format!("exit {code}: {reason}"),
             None => format!("exit {code}"),
         });
-        let remarks: Vec<String> = validator
-            .map(str::to_owned)
-            .into_iter()
-            .chain(exit)
-            .collect();
+        let remarks: Vec<String> = validator.map(str::to_owned).into_iter().chain(exit).collect();
         remarks.join(", ")
     }
 }
@@ -69,11 +65,7 @@ impl StatusReport {
     /// The summary line that `testnet up` keeps updating.
     pub(crate) fn summary_line(&self) -> String {
         let number = |value: Option<u64>| value.map_or("?".to_owned(), |value| value.to_string());
-        let signing = self
-            .nodes
-            .iter()
-            .filter(|node| node.signing == Some(true))
-            .count();
+        let signing = self.nodes.iter().filter(|node| node.signing == Some(true)).count();
         format!(
             "height {} · {signing}/{} signing · jobs {} paid {} refunded {} failed · slashes {}",
             number(self.height),
@@ -91,11 +83,7 @@ impl StatusReport {
 pub(crate) fn collect_status(net: &Net) -> Result<StatusReport> {
     let view = net.view()?;
     let count = |name: &str, argument: &str| {
-        let arguments = if argument.is_empty() {
-            vec![]
-        } else {
-            vec![argument.to_owned()]
-        };
+        let arguments = if argument.is_empty() { vec![] } else { vec![argument.to_owned()] };
         match view.call(name, &arguments) {
             TermValue::Number(number) => Some(number),
             _ => None,
@@ -103,9 +91,7 @@ pub(crate) fn collect_status(net: &Net) -> Result<StatusReport> {
     };
     let rows = net.nodes()?.into_iter().map(|node| {
         let running = node.state == NodeState::Running;
-        let status = running
-            .then(|| ApiClient::new(node.api).get("/v1/status").ok())
-            .flatten();
+        let status = running.then(|| ApiClient::new(node.api).get("/v1/status").ok()).flatten();
         let halted = node.state == NodeState::Halted;
         let reason = halted.then(|| last_problem(&net.dir.log(&node.name)));
         let (reason, validator) = (reason.flatten(), view.validator_state(&node.name));
@@ -113,9 +99,7 @@ pub(crate) fn collect_status(net: &Net) -> Result<StatusReport> {
             name: node.name,
             state: node.state,
             height: status.as_ref().and_then(|s| s["height"].as_u64()),
-            block_id: status
-                .as_ref()
-                .and_then(|s| s["block_id"].as_str().map(str::to_owned)),
+            block_id: status.as_ref().and_then(|s| s["block_id"].as_str().map(str::to_owned)),
             signing: status.as_ref().and_then(|s| s["signing"].as_bool()),
             restarts: node.restarts,
             exit_code: node.exit_code,
@@ -164,15 +148,9 @@ fn table(status: &StatusReport) -> String {
     };
     let mut text = format!("{}\n{agree}\n", status.summary_line());
     for node in &status.nodes {
-        let height = node
-            .height
-            .map_or("-".to_owned(), |height| height.to_string());
+        let height = node.height.map_or("-".to_owned(), |height| height.to_string());
         let state = node.state.name();
-        let block = node
-            .block_id
-            .as_deref()
-            .and_then(|id| id.get(..12))
-            .unwrap_or("-");
+        let block = node.block_id.as_deref().and_then(|id| id.get(..12)).unwrap_or("-");
         text.push_str(&format!(
             "  {:<8} {state:<8} height {height:<6} block {block:<12} restarts {} {}\n",
             node.name,

@@ -37,10 +37,7 @@ pub(crate) fn run(args: &SubmitArgs, context: &Context<'_>) -> Result<()> {
     // Without --watch, an accepted job counts as a success; with it, only a paid job does.
     // A job is `settled` if its committee agreed, and `resolved` if all validators decided it.
     let is_paid = |job: &&Value| job["state"] == "settled" || job["state"] == "resolved";
-    let successful = jobs
-        .iter()
-        .filter(|job| !args.watch || is_paid(job))
-        .count();
+    let successful = jobs.iter().filter(|job| !args.watch || is_paid(job)).count();
     let document = json!({ "schema": "palisade.testnet-submit/1", "jobs": jobs });
     print_document(context, &document, || {
         let state = if args.watch { "paid" } else { "accepted" };

@@ -31,17 +31,10 @@ pub(crate) fn run(args: &UpArgs, context: &Context<'_>) -> Result<()> {
     let request = UpRequest::read(args)?;
     let net_lock = NetLock::acquire(&request.dir)?;
     let net = prepare(&request, &net_lock, context)?;
-    let lifetime = if args.detach {
-        Lifetime::Detached
-    } else {
-        Lifetime::WithParent
-    };
+    let lifetime = if args.detach { Lifetime::Detached } else { Lifetime::WithParent };
     let endpoints = net.start(lifetime)?;
     drop(net_lock);
-    context.progress(&format!(
-        "first block on every node after {:.1} s",
-        clock.seconds()
-    ));
+    context.progress(&format!("first block on every node after {:.1} s", clock.seconds()));
     if args.monitoring {
         let command = write_prometheus_config(&net.dir)?;
         context.progress(&format!("to monitor the testnet: {command}"));
@@ -146,17 +139,11 @@ fn manifest(args: &UpArgs) -> Result<Manifest> {
         let detail = format!("--nodes {}: must be 1 to {}", args.nodes, NODE_NAMES.len());
         return Err(CommandError::config(detail, "`--nodes 4` is the default").into());
     }
-    let names: Vec<String> = NODE_NAMES[..args.nodes]
-        .iter()
-        .map(|n| (*n).to_owned())
-        .collect();
+    let names: Vec<String> = NODE_NAMES[..args.nodes].iter().map(|n| (*n).to_owned()).collect();
     let mut manifest = Manifest::of_names(&names, "palisade-local-1");
     if let Some(time) = &args.block_time {
         let time = toml::Value::String(time.clone());
-        manifest
-            .genesis
-            .params
-            .insert("block_time".to_owned(), time);
+        manifest.genesis.params.insert("block_time".to_owned(), time);
         manifest.params().map_err(|error| {
             let detail = format!("--block-time: {error}");
             CommandError::config(detail, "use a duration, as in `--block-time 500ms`")
@@ -184,10 +171,7 @@ pub(crate) fn read_manifest(path: &std::path::Path) -> Result<Manifest> {
         let detail = format!("{}: {error}", path.display());
         CommandError::config(detail, "docs/reference/manifest.md lists the keys")
     })?;
-    let has_byzantine_node = manifest
-        .node
-        .values()
-        .any(|node| !node.byzantine.is_empty());
+    let has_byzantine_node = manifest.node.values().any(|node| !node.byzantine.is_empty());
     if has_byzantine_node && crate::byzantine::PROFILE_NAMES.is_empty() {
         return Err(CommandError::needs_byzantine_feature("this manifest").into());
     }
@@ -210,10 +194,7 @@ fn describe(net: &Net, endpoints: &Endpoints) -> String {
         endpoints.name, endpoints.chain_name, endpoints.chain_id
     );
     for node in &endpoints.nodes {
-        text.push_str(&format!(
-            "  {:<8} API {}   {}\n",
-            node.name, node.api, node.validator
-        ));
+        text.push_str(&format!("  {:<8} API {}   {}\n", node.name, node.api, node.validator));
     }
     text.push_str(&format!("explorer: {}/\n", endpoints.api));
     let accounts = net.dir.file("accounts.json");

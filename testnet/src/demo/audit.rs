@@ -19,9 +19,7 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
         let audit = demo.net.dir.home(name).join("data/audit");
         // The node is writing, so the log can end with an incomplete record for a moment.
         let report = demo.wait("an intact audit log", Duration::from_secs(3), || {
-            verify(demo, name, &audit)
-                .ok()
-                .filter(|report| report["ok"] == true)
+            verify(demo, name, &audit).ok().filter(|report| report["ok"] == true)
         })?;
         records += number(&report, "records")?;
     }
@@ -30,17 +28,11 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
     let tampered = flip_bit(&original, &copy)?;
     let report = verify(demo, VALIDATORS[0], &copy)?;
     let detected = number(&report, "first_bad").context("a changed byte was not detected")?;
-    ensure!(
-        detected == tampered,
-        "changed record {tampered}, found {detected}: {report}"
-    );
+    ensure!(detected == tampered, "changed record {tampered}, found {detected}: {report}");
     let detail = format!(
         "{records} records in four logs verify; a changed byte is found in record {detected}"
     );
-    Ok((
-        detail,
-        json!({ "records": records, "tampered": tampered, "detected": detected }),
-    ))
+    Ok((detail, json!({ "records": records, "tampered": tampered, "detected": detected })))
 }
 
 /// Verifies an audit log with the key of the node that signed its checkpoints.
@@ -71,9 +63,7 @@ fn flip_bit(original: &Path, copy: &Path) -> Result<u64> {
     let mut bytes = std::fs::read(&first)?;
     // Any byte of the payload will do.
     let payload_start = SEGMENT_HEADER_BYTES + RECORD_HEADER_BYTES;
-    let byte = bytes
-        .get_mut(payload_start + 4)
-        .context("the audit log is empty")?;
+    let byte = bytes.get_mut(payload_start + 4).context("the audit log is empty")?;
     *byte ^= 1;
     std::fs::write(&first, &bytes)?;
     Ok(0)

@@ -19,26 +19,13 @@ const MISSED_BLOCKS: u64 = 5;
 pub(super) fn check(demo: &DemoNet) -> CheckResult {
     let killed_at = number(&demo.api().get("/v1/status")?, "height")?;
     let nodes = vec![VICTIM.to_owned()];
-    demo.net.request(&Request::Fault {
-        kind: Fault::Kill,
-        nodes: nodes.clone(),
+    demo.net.request(&Request::Fault { kind: Fault::Kill, nodes: nodes.clone() })?;
+    demo.wait("new blocks while the killed node is down", Duration::from_secs(25), || {
+        let heights = demo.heights(&OTHERS)?;
+        heights.iter().all(|height| *height >= killed_at + MISSED_BLOCKS).then_some(())
     })?;
-    demo.wait(
-        "new blocks while the killed node is down",
-        Duration::from_secs(25),
-        || {
-            let heights = demo.heights(&OTHERS)?;
-            heights
-                .iter()
-                .all(|height| *height >= killed_at + MISSED_BLOCKS)
-                .then_some(())
-        },
-    )?;
     let restarted_at = number(&demo.api().get("/v1/status")?, "height")?;
-    demo.net.request(&Request::Fault {
-        kind: Fault::Resume,
-        nodes,
-    })?;
+    demo.net.request(&Request::Fault { kind: Fault::Resume, nodes })?;
     let caught_up_at = demo.wait("the node to catch up", Duration::from_secs(15), || {
         let heights = demo.heights(&VALIDATORS)?;
         let lowest = heights.iter().min().copied()?;
@@ -49,10 +36,7 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
     }
     // If the node had signed twice, the chain would contain evidence against it.
     let evidence = demo.api().get("/v1/evidence")?;
-    ensure!(
-        list(&evidence, "evidence")?.is_empty(),
-        "evidence after a crash: {evidence}"
-    );
+    ensure!(list(&evidence, "evidence")?.is_empty(), "evidence after a crash: {evidence}");
     let detail = format!(
         "{VICTIM} killed at height {killed_at}, restarted at {restarted_at}, caught up at {caught_up_at}, \
          no double signing"

@@ -32,12 +32,7 @@ impl DemoNet {
             .map(|node| (node.name.clone(), ApiClient::new(node.api.clone())))
             .collect();
         let client = PalisadeCli::new(&endpoints.api, &net.dir);
-        Ok(Self {
-            net,
-            apis,
-            client,
-            deadline,
-        })
+        Ok(Self { net, apis, client, deadline })
     }
 
     /// Calls `condition` until it returns a value. Fails after `timeout` or at the deadline of the
@@ -62,17 +57,12 @@ impl DemoNet {
 
     pub(super) fn api_of(&self, node: &str) -> Result<&ApiClient> {
         let found = self.apis.iter().find(|(name, _)| name == node);
-        found
-            .map(|(_, api)| api)
-            .with_context(|| format!("no node {node}"))
+        found.map(|(_, api)| api).with_context(|| format!("no node {node}"))
     }
 
     /// Heights of the named nodes; `None` if one does not answer.
     pub(super) fn heights(&self, nodes: &[&str]) -> Option<Vec<u64>> {
-        nodes
-            .iter()
-            .map(|node| self.api_of(node).ok()?.height().ok())
-            .collect()
+        nodes.iter().map(|node| self.api_of(node).ok()?.height().ok()).collect()
     }
 
     /// Returns the ID of the block at a height, or an error if the nodes have different blocks.
@@ -92,11 +82,8 @@ impl DemoNet {
     pub(super) fn validator(&self, api: &ApiClient, node: &str) -> Result<Value> {
         let id = &self.net.plan.node(node).context("no such node")?.validator;
         let validators = api.get("/v1/validators")?;
-        let row = list(&validators, "validators")?
-            .iter()
-            .find(|row| row["id"] == **id);
-        row.cloned()
-            .with_context(|| format!("{node} is not a validator"))
+        let row = list(&validators, "validators")?.iter().find(|row| row["id"] == **id);
+        row.cloned().with_context(|| format!("{node} is not a validator"))
     }
 
     /// Gets the state of a job from a node.
@@ -143,13 +130,10 @@ pub(super) fn require_sandbox(dir: &NetDir) -> Result<()> {
         return Ok(());
     }
     let document: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
-    let failing = list(&document, "checks")
-        .unwrap_or_default()
-        .iter()
-        .filter(|row| row["ok"] == false);
-    let failures: Vec<String> = failing
-        .map(|row| format!("{}: {}", row["check"], row["found"]))
-        .collect();
+    let failing =
+        list(&document, "checks").unwrap_or_default().iter().filter(|row| row["ok"] == false);
+    let failures: Vec<String> =
+        failing.map(|row| format!("{}: {}", row["check"], row["found"])).collect();
     let detail = format!("this host's sandbox is too weak: {}", failures.join(", "));
     let hint = "`palisade doctor --sandbox` shows how to fix this; --allow-degraded accepts it";
     Err(CommandError::unavailable(detail, hint).into())

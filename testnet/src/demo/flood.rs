@@ -21,11 +21,9 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
     let start_height = demo.api().height()?;
     let limited_before = count_rate_limited(demo)?;
     let flooder = Flooder::start(&demo.net)?;
-    demo.wait(
-        "the flooder to connect to all nodes",
-        Duration::from_secs(10),
-        || (flooder.connections() == VALIDATORS.len()).then_some(()),
-    )?;
+    demo.wait("the flooder to connect to all nodes", Duration::from_secs(10), || {
+        (flooder.connections() == VALIDATORS.len()).then_some(())
+    })?;
     let stop = AtomicBool::new(false);
     let limit = FLOOD_MAX.min(demo.deadline.left());
     let (sent, banned) = std::thread::scope(|scope| -> Result<_> {
@@ -37,25 +35,18 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
             all.then_some(())
         });
         stop.store(true, std::sync::atomic::Ordering::Relaxed);
-        let sent = flood
-            .join()
-            .map_err(|_| anyhow::anyhow!("the flooder's thread panicked"))?;
+        let sent = flood.join().map_err(|_| anyhow::anyhow!("the flooder's thread panicked"))?;
         Ok((sent, banned))
     })?;
     banned.with_context(|| format!("{sent} messages sent"))?;
     for name in VALIDATORS {
-        let others: Vec<String> = banned_peers(demo, name)?
-            .into_iter()
-            .filter(|id| *id != flooder.peer_id())
-            .collect();
+        let others: Vec<String> =
+            banned_peers(demo, name)?.into_iter().filter(|id| *id != flooder.peer_id()).collect();
         ensure!(others.is_empty(), "{name} banned honest peers: {others:?}");
     }
     demo.wait("blocks after the flood", Duration::from_secs(10), || {
         let heights = demo.heights(&VALIDATORS)?;
-        heights
-            .iter()
-            .all(|height| *height >= start_height + MIN_BLOCKS)
-            .then_some(())
+        heights.iter().all(|height| *height >= start_height + MIN_BLOCKS).then_some(())
     })?;
     let limited = count_rate_limited(demo)?.saturating_sub(limited_before);
     ensure!(limited > 0, "no node has rate limited a message");

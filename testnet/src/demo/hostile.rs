@@ -25,19 +25,12 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
     let mut ids = Vec::new();
     for attack in ATTACKS {
         // With the engine `probe`, `job submit` ignores the model and its input.
-        ids.push(demo.submit(
-            "demo/echo",
-            &["--engine", "probe", "--probe-attack", attack],
-        )?);
+        ids.push(demo.submit("demo/echo", &["--engine", "probe", "--probe-attack", attack])?);
     }
     let mut attacks = Vec::new();
     for (attack, id) in ATTACKS.iter().zip(&ids) {
         let job = demo.job_end(id, Duration::from_secs(40))?;
-        ensure!(
-            ended_in(&job, &["failed"]),
-            "{attack}: job ended {}",
-            job["state"]
-        );
+        ensure!(ended_in(&job, &["failed"]), "{attack}: job ended {}", job["state"]);
         let outcome = decline_reasons(&job)?;
         ensure!(outcome == CONTAINED, "{attack}: declined as {outcome}");
         attacks.push(json!({ "attack": attack, "outcome": outcome }));
@@ -48,29 +41,21 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
     })?;
     check_nobody_punished(demo)?;
     let tier = tier(demo)?;
-    let detail = format!(
-        "tier {tier}: {} attacks contained, nobody slashed or jailed",
-        ids.len()
-    );
+    let detail = format!("tier {tier}: {} attacks contained, nobody slashed or jailed", ids.len());
     Ok((detail, json!({ "tier": tier, "attacks": attacks })))
 }
 
 /// The reasons for which the members of the job's committee declined to deliver a result.
 fn decline_reasons(job: &Value) -> Result<String> {
-    let declined: BTreeSet<&str> = list(job, "seats")?
-        .iter()
-        .filter_map(|seat| seat["declined"].as_str())
-        .collect();
+    let declined: BTreeSet<&str> =
+        list(job, "seats")?.iter().filter_map(|seat| seat["declined"].as_str()).collect();
     ensure!(!declined.is_empty(), "no seat declined: {job}");
     Ok(declined.into_iter().collect::<Vec<_>>().join(", "))
 }
 
 fn check_nobody_punished(demo: &DemoNet) -> Result<()> {
     let slashes = demo.api().get("/v1/slashes")?;
-    ensure!(
-        list(&slashes, "slashes")?.is_empty(),
-        "a validator was slashed: {slashes}"
-    );
+    ensure!(list(&slashes, "slashes")?.is_empty(), "a validator was slashed: {slashes}");
     for name in VALIDATORS {
         let row = demo.validator(demo.api(), name)?;
         if text(&row, "state")? != "active" {
@@ -83,28 +68,18 @@ fn check_nobody_punished(demo: &DemoNet) -> Result<()> {
 /// The isolation tier of this host's sandbox: `full`, or the names of its missing layers.
 fn tier(demo: &DemoNet) -> Result<String> {
     let report = demo.client.json(&["doctor", "--sandbox"])?;
-    Ok(report["tier"]
-        .as_str()
-        .context("the output of `palisade doctor` has no `tier`")?
-        .to_owned())
+    Ok(report["tier"].as_str().context("the output of `palisade doctor` has no `tier`")?.to_owned())
 }
 
 /// IDs of all runner processes on this host. A runner has `__runner` in its command line.
 fn runner_pids() -> Result<BTreeSet<u32>> {
     let mut pids = BTreeSet::new();
     for entry in std::fs::read_dir("/proc")?.flatten() {
-        let Some(pid) = entry
-            .file_name()
-            .to_str()
-            .and_then(|name| name.parse().ok())
-        else {
+        let Some(pid) = entry.file_name().to_str().and_then(|name| name.parse().ok()) else {
             continue;
         };
         let command = std::fs::read(entry.path().join("cmdline")).unwrap_or_default();
-        if command
-            .split(|byte| *byte == 0)
-            .any(|argument| argument == b"__runner")
-        {
+        if command.split(|byte| *byte == 0).any(|argument| argument == b"__runner") {
             pids.insert(pid);
         }
     }

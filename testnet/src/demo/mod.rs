@@ -175,11 +175,7 @@ impl DemoCommand {
         // Release the address slot, because the supervisor locks it again when it starts.
         drop(slot);
         demo_net::require_sandbox(&dir)?;
-        let lifetime = if self.keep {
-            Lifetime::Detached
-        } else {
-            Lifetime::WithParent
-        };
+        let lifetime = if self.keep { Lifetime::Detached } else { Lifetime::WithParent };
         let endpoints = net.start(lifetime)?;
         DemoNet::new(net, &endpoints, deadline)
     }
@@ -195,20 +191,10 @@ impl DemoCommand {
         for (index, (name, check)) in FACTS.iter().enumerate() {
             let clock = Stopwatch::start();
             let fact = match check(demo) {
-                Ok((detail, data)) => Fact {
-                    name,
-                    ok: true,
-                    detail,
-                    data,
-                },
+                Ok((detail, data)) => Fact { name, ok: true, detail, data },
                 Err(error) => {
                     let data = Value::Object(serde_json::Map::new());
-                    Fact {
-                        name,
-                        ok: false,
-                        detail: format!("{error:#}"),
-                        data,
-                    }
+                    Fact { name, ok: false, detail: format!("{error:#}"), data }
                 }
             };
             print_fact(&fact, index + 1, count, &clock, context)?;
@@ -216,15 +202,9 @@ impl DemoCommand {
             let detail = fact.detail.clone();
             report.facts[index] = fact;
             if !ok {
-                let code = if demo.deadline.passed() {
-                    "demo.timeout"
-                } else {
-                    "demo.false"
-                };
-                report.error = Some(DemoError {
-                    code: code.into(),
-                    detail: format!("{name}: {detail}"),
-                });
+                let code = if demo.deadline.passed() { "demo.timeout" } else { "demo.false" };
+                report.error =
+                    Some(DemoError { code: code.into(), detail: format!("{name}: {detail}") });
                 return Ok(());
             }
             if !self.fast && context.output == Output::Human {
@@ -243,20 +223,12 @@ fn manifest() -> Manifest {
     let names: Vec<String> = VALIDATORS.iter().map(|name| (*name).to_owned()).collect();
     // `allow_unsafe` has no effect on the demo: it permits faults that a manifest declares, and
     // this one declares none. The checks inject their faults while the testnet runs.
-    Manifest {
-        allow_unsafe: true,
-        ..Manifest::of_names(&names, CHAIN_NAME)
-    }
+    Manifest { allow_unsafe: true, ..Manifest::of_names(&names, CHAIN_NAME) }
 }
 
 fn demo_error(code: &'static str, error: &anyhow::Error) -> DemoError {
-    let code = error
-        .downcast_ref::<CommandError>()
-        .map_or(code.into(), |error| error.code.clone());
-    DemoError {
-        code,
-        detail: format!("{error:#}"),
-    }
+    let code = error.downcast_ref::<CommandError>().map_or(code.into(), |error| error.code.clone());
+    DemoError { code, detail: format!("{error:#}") }
 }
 
 fn print_fact(
@@ -309,11 +281,7 @@ fn to_result(report: &DemoReport) -> Result<()> {
     };
     let started = report.api.is_some();
     Err(CommandError {
-        exit: if started {
-            EXIT_FALSE
-        } else {
-            EXIT_UNAVAILABLE
-        },
+        exit: if started { EXIT_FALSE } else { EXIT_UNAVAILABLE },
         code: error.code.clone(),
         detail: error.detail.clone(),
         hint: format!("the nodes' logs are in {}", report.artefacts),

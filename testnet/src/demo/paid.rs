@@ -22,9 +22,7 @@ const JOBS_MAX: usize = 3;
 pub(super) fn check(demo: &DemoNet) -> CheckResult {
     for _ in 1..JOBS_MAX {
         let (id, job) = run_job(demo)?;
-        let missed = list(&job, "seats")?
-            .iter()
-            .any(|seat| seat["result_root"].is_null());
+        let missed = list(&job, "seats")?.iter().any(|seat| seat["result_root"].is_null());
         if !missed {
             return check_settlement(demo, &id, &job);
         }
@@ -49,11 +47,7 @@ fn check_settlement(demo: &DemoNet, id: &str, job: &Value) -> CheckResult {
     let root = text(job, "result_root")?;
     ensure!(seats.len() == 3, "{} seats instead of 3", seats.len());
     for seat in seats {
-        ensure!(
-            seat["result_root"] == root,
-            "seat {} revealed another root",
-            seat["seat"]
-        );
+        ensure!(seat["result_root"] == root, "seat {} revealed another root", seat["seat"]);
     }
     let (locked, paid) = (number(job, "locked")?, number(job, "paid")?);
     let (refunded, fee) = (number(job, "refunded")?, number(job, "fee")?);
@@ -62,10 +56,7 @@ fn check_settlement(demo: &DemoNet, id: &str, job: &Value) -> CheckResult {
         "{locked} locked, but {paid} paid, {refunded} refunded and {fee} charged as fee"
     );
     verify_receipt(demo, id)?;
-    let committee: Vec<&str> = seats
-        .iter()
-        .filter_map(|seat| seat["moniker"].as_str())
-        .collect();
+    let committee: Vec<&str> = seats.iter().filter_map(|seat| seat["moniker"].as_str()).collect();
     let detail = format!(
         "job {}: {} agree, {paid} upal paid, {refunded} refunded; the receipt verifies offline",
         &id[..12],
@@ -84,20 +75,11 @@ fn verify_receipt(demo: &DemoNet, id: &str) -> anyhow::Result<()> {
     let path = file.display().to_string();
     let genesis = demo.client.genesis().display().to_string();
     let fetched = demo.wait("the receipt", Duration::from_secs(10), || {
-        let output = demo
-            .client
-            .run(&["receipt", "fetch", id, "--to", &path])
-            .ok()?;
+        let output = demo.client.run(&["receipt", "fetch", id, "--to", &path]).ok()?;
         output.status.success().then_some(())
     });
     fetched.context("the node has no receipt")?;
-    let verified = demo
-        .client
-        .run(&["verify", "receipt", &path, "--genesis", &genesis])?;
-    ensure!(
-        verified.status.success(),
-        "{}",
-        String::from_utf8_lossy(&verified.stderr)
-    );
+    let verified = demo.client.run(&["verify", "receipt", &path, "--genesis", &genesis])?;
+    ensure!(verified.status.success(), "{}", String::from_utf8_lossy(&verified.stderr));
     Ok(())
 }

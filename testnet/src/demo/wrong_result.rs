@@ -64,9 +64,7 @@ fn job_with_faulty_seat(demo: &DemoNet) -> Result<String> {
 
 fn operator_balance(demo: &DemoNet) -> Result<u64> {
     let row = demo.validator(demo.api(), FAULTY)?;
-    let account = demo
-        .api()
-        .get(&format!("/v1/accounts/{}", text(&row, "operator")?))?;
+    let account = demo.api().get(&format!("/v1/accounts/{}", text(&row, "operator")?))?;
     number(&account, "balance")
 }
 
@@ -76,10 +74,7 @@ fn check_slash(demo: &DemoNet, id: &str, job: &Value, stake: u64, balance: u64) 
     let slash = slash_of_job(demo, id)?;
     let (slashed, height) = (number(&slash, "amount")?, number(&slash, "height")?);
     let expected_slash = expected_slash(demo, job, stake)?.0;
-    ensure!(
-        slashed == expected_slash,
-        "{slashed} upal slashed, expected {expected_slash}"
-    );
+    ensure!(slashed == expected_slash, "{slashed} upal slashed, expected {expected_slash}");
     let stake_after = number(&demo.validator(demo.api(), FAULTY)?, "stake")?;
     ensure!(
         stake - stake_after == expected_slash,
@@ -94,10 +89,7 @@ fn check_slash(demo: &DemoNet, id: &str, job: &Value, stake: u64, balance: u64) 
         .iter()
         .filter(|seat| seat["moniker"] != FAULTY)
         .all(|seat| seat["result_root"].is_null() || seat["result_root"] == root);
-    ensure!(
-        honest_seats_match,
-        "the resolved root is not the honest one"
-    );
+    ensure!(honest_seats_match, "the resolved root is not the honest one");
     let detail = format!(
         "{FAULTY} revealed a wrong result in job {}, slashed {} PAL at height {height} and jailed",
         &id[..12],
@@ -111,17 +103,10 @@ fn check_slash(demo: &DemoNet, id: &str, job: &Value, stake: u64, balance: u64) 
 }
 
 fn slash_of_job(demo: &DemoNet, id: &str) -> Result<Value> {
-    let faulty = &demo
-        .net
-        .plan
-        .node(FAULTY)
-        .context("no faulty validator")?
-        .validator;
+    let faulty = &demo.net.plan.node(FAULTY).context("no faulty validator")?.validator;
     let slashes = demo.api().get("/v1/slashes")?;
-    let of_job: Vec<&Value> = list(&slashes, "slashes")?
-        .iter()
-        .filter(|slash| slash["job"] == *id)
-        .collect();
+    let of_job: Vec<&Value> =
+        list(&slashes, "slashes")?.iter().filter(|slash| slash["job"] == *id).collect();
     match of_job.as_slice() {
         [slash] if slash["validator"] == **faulty => Ok((*slash).clone()),
         other => bail!("expected one slash of {FAULTY}, found {other:?}"),
@@ -142,25 +127,16 @@ fn check_jailed_everywhere(demo: &DemoNet) -> Result<()> {
     let mut terms = Vec::new();
     for name in VALIDATORS {
         let api = demo.api_of(name)?;
-        terms.push(
-            demo.wait("the status `jailed`", Duration::from_secs(5), || {
-                let row = demo.validator(api, FAULTY).ok()?;
-                (row["state"] == "jailed").then(|| row["jailed_until"].clone())
-            })?,
-        );
+        terms.push(demo.wait("the status `jailed`", Duration::from_secs(5), || {
+            let row = demo.validator(api, FAULTY).ok()?;
+            (row["state"] == "jailed").then(|| row["jailed_until"].clone())
+        })?);
     }
-    ensure!(
-        terms.windows(2).all(|pair| pair[0] == pair[1]),
-        "jail terms differ: {terms:?}"
-    );
+    ensure!(terms.windows(2).all(|pair| pair[0] == pair[1]), "jail terms differ: {terms:?}");
     Ok(())
 }
 
 fn faulty_seat_pay(job: &Value) -> Result<u64> {
-    let faulty_seats = list(job, "seats")?
-        .iter()
-        .filter(|seat| seat["moniker"] == FAULTY);
-    Ok(faulty_seats
-        .filter_map(|seat| number(seat, "paid").ok())
-        .sum())
+    let faulty_seats = list(job, "seats")?.iter().filter(|seat| seat["moniker"] == FAULTY);
+    Ok(faulty_seats.filter_map(|seat| number(seat, "paid").ok()).sum())
 }

@@ -102,15 +102,13 @@ fn value(term: &Term, view: &dyn NetView) -> TermValue {
         }
         Term::Text(text) => TermValue::Text(text.clone()),
         Term::Call { name, arguments } => view.call(name, arguments),
-        Term::Quantified {
-            quantifier,
-            predicate,
-            nodes,
-        } => match evaluate_quantified(quantifier, predicate, nodes, view) {
-            Truth::True => TermValue::Bool(true),
-            Truth::False => TermValue::Bool(false),
-            Truth::Unknown => TermValue::Unknown,
-        },
+        Term::Quantified { quantifier, predicate, nodes } => {
+            match evaluate_quantified(quantifier, predicate, nodes, view) {
+                Truth::True => TermValue::Bool(true),
+                Truth::False => TermValue::Bool(false),
+                Truth::Unknown => TermValue::Unknown,
+            }
+        }
     }
 }
 
@@ -120,9 +118,7 @@ fn evaluate_quantified(
     nodes: &[String],
     view: &dyn NetView,
 ) -> Truth {
-    let members = nodes
-        .iter()
-        .flat_map(|name| view.set(name).unwrap_or(vec![name.clone()]));
+    let members = nodes.iter().flat_map(|name| view.set(name).unwrap_or(vec![name.clone()]));
     let truths = members.map(|node| match view.call(predicate, &[node]) {
         TermValue::Bool(value) => value.into(),
         _ => Truth::Unknown,
@@ -179,9 +175,7 @@ mod tests {
     }
 
     fn truth(text: &str) -> Truth {
-        let names = KnownNames {
-            nodes: vec!["alice".into(), "bob".into()],
-        };
+        let names = KnownNames { nodes: vec!["alice".into(), "bob".into()] };
         evaluate(&parse(text, &names).unwrap(), &BobIsDown)
     }
 

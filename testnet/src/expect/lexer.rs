@@ -16,9 +16,7 @@ pub(super) enum Token {
 }
 
 /// Operators and punctuation. Longer symbols come first, so that `<=` is not read as `<`.
-const SYMBOLS: [&str; 12] = [
-    "||", "&&", "==", "!=", "<=", ">=", "<", ">", "!", "(", ")", ",",
-];
+const SYMBOLS: [&str; 12] = ["||", "&&", "==", "!=", "<=", ">=", "<", ">", "!", "(", ")", ","];
 
 /// Maximum length of an expression.
 const EXPRESSION_BYTES_MAX: usize = 4096;
@@ -58,10 +56,7 @@ fn quoted(rest: &str, column: usize) -> Result<(Token, usize), ExpectError> {
             '\\' => match chars.next() {
                 Some((_, escaped @ ('"' | '\\'))) => text.push(escaped),
                 _ => {
-                    return Err(ExpectError::at(
-                        column + index,
-                        "only \\\" and \\\\ are escapes",
-                    ));
+                    return Err(ExpectError::at(column + index, "only \\\" and \\\\ are escapes"));
                 }
             },
             other => text.push(other),
@@ -79,16 +74,12 @@ fn name(rest: &str) -> (Token, usize) {
 
 /// Reads an integer, an amount (`5 PAL`, `12 upal`) or a duration (`2s`, `500ms`).
 fn number(rest: &str, column: usize) -> Result<(Token, usize), ExpectError> {
-    let digits = rest
-        .find(|c: char| !c.is_ascii_digit())
-        .unwrap_or(rest.len());
+    let digits = rest.find(|c: char| !c.is_ascii_digit()).unwrap_or(rest.len());
     let too_large = || ExpectError::at(column, "number too large");
     let value: u64 = rest[..digits].parse().map_err(|_| too_large())?;
     let after = &rest[digits..];
     let from_unit = after.trim_start();
-    let unit_end = from_unit
-        .find(|c: char| !c.is_ascii_alphabetic())
-        .unwrap_or(from_unit.len());
+    let unit_end = from_unit.find(|c: char| !c.is_ascii_alphabetic()).unwrap_or(from_unit.len());
     let used = rest.len() - from_unit.len() + unit_end;
     let scaled = |factor: u64| value.checked_mul(factor).ok_or_else(too_large);
     let token = match &from_unit[..unit_end] {

@@ -37,9 +37,6 @@ pub struct ExpectError {
 
 impl ExpectError {
     fn at(column: usize, problem: impl Into<String>) -> Self {
-        Self {
-            column,
-            problem: problem.into(),
-        }
+        Self { column, problem: problem.into() }
     }
 }

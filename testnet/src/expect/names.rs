@@ -32,21 +32,11 @@ pub(super) struct Function {
 }
 
 const fn value(name: &'static str, arguments: &'static [Argument], required: usize) -> Function {
-    Function {
-        name,
-        arguments,
-        required,
-        predicate: false,
-    }
+    Function { name, arguments, required, predicate: false }
 }
 
 const fn predicate(name: &'static str, arguments: &'static [Argument]) -> Function {
-    Function {
-        name,
-        arguments,
-        required: 1,
-        predicate: true,
-    }
+    Function { name, arguments, required: 1, predicate: true }
 }
 
 use Argument::{Account, EvidenceOutcome, JobOutcome, Node, Offence, Peer, Text};
@@ -80,12 +70,8 @@ pub(super) const FUNCTIONS: [Function; 23] = [
 
 /// Names of offences in the API. `wrong_juror` is a wrong result in the vote of all validators that
 /// follows if the results of a job's committee differ.
-pub(super) const OFFENCES: [&str; 4] = [
-    "double_vote",
-    "double_proposal",
-    "wrong_result",
-    "wrong_juror",
-];
+pub(super) const OFFENCES: [&str; 4] =
+    ["double_vote", "double_proposal", "wrong_result", "wrong_juror"];
 /// Values of the optional second argument of `evidence`. The chain stores only accepted evidence,
 /// so `evidence(offence, accepted)` is the same as `evidence(offence)`.
 pub(super) const EVIDENCE_OUTCOMES: [&str; 1] = ["accepted"];

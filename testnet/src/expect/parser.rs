@@ -64,12 +64,7 @@ const DEPTH_MAX: usize = 32;
 /// [`ExpectError`] with the column of the first mistake.
 pub(crate) fn parse(text: &str, names: &KnownNames) -> Result<Expr, ExpectError> {
     let tokens = tokens(text)?;
-    let mut parser = Parser {
-        tokens: &tokens,
-        position: 0,
-        end_column: text.len() + 1,
-        names,
-    };
+    let mut parser = Parser { tokens: &tokens, position: 0, end_column: text.len() + 1, names };
     let expression = parser.or(0)?;
     match parser.peek() {
         None => Ok(expression),
@@ -93,9 +88,7 @@ impl<'a> Parser<'a> {
     }
 
     fn column(&self) -> usize {
-        self.tokens
-            .get(self.position)
-            .map_or(self.end_column, |(column, _)| *column)
+        self.tokens.get(self.position).map_or(self.end_column, |(column, _)| *column)
     }
 
     fn error(&self, problem: impl Into<String>) -> ExpectError {
@@ -110,11 +103,7 @@ impl<'a> Parser<'a> {
     }
 
     fn expect(&mut self, symbol: &str) -> Result<(), ExpectError> {
-        if self.consume(symbol) {
-            Ok(())
-        } else {
-            Err(self.error(format!("expected `{symbol}`")))
-        }
+        if self.consume(symbol) { Ok(()) } else { Err(self.error(format!("expected `{symbol}`"))) }
     }
 
     fn or(&mut self, depth: usize) -> Result<Expr, ExpectError> {
@@ -122,11 +111,7 @@ impl<'a> Parser<'a> {
         while self.consume("||") {
             parts.push(self.and(depth)?);
         }
-        Ok(if parts.len() == 1 {
-            parts.remove(0)
-        } else {
-            Expr::Or(parts)
-        })
+        Ok(if parts.len() == 1 { parts.remove(0) } else { Expr::Or(parts) })
     }
 
     fn and(&mut self, depth: usize) -> Result<Expr, ExpectError> {
@@ -134,11 +119,7 @@ impl<'a> Parser<'a> {
         while self.consume("&&") {
             parts.push(self.not(depth)?);
         }
-        Ok(if parts.len() == 1 {
-            parts.remove(0)
-        } else {
-            Expr::And(parts)
-        })
+        Ok(if parts.len() == 1 { parts.remove(0) } else { Expr::And(parts) })
     }
 
     fn not(&mut self, depth: usize) -> Result<Expr, ExpectError> {
@@ -174,10 +155,7 @@ impl<'a> Parser<'a> {
         }
         match left {
             Term::Call { .. } | Term::Quantified { .. } => Ok(Expr::Term(left)),
-            _ => Err(ExpectError::at(
-                column,
-                "a constant alone is neither true nor false",
-            )),
+            _ => Err(ExpectError::at(column, "a constant alone is neither true nor false")),
         }
     }
 
@@ -192,10 +170,7 @@ impl<'a> Parser<'a> {
             Token::Text(text) => Term::Text(text.clone()),
             Token::Name(name) => return self.call(name, column),
             Token::Symbol(symbol) => {
-                return Err(ExpectError::at(
-                    column,
-                    format!("expected a value, found `{symbol}`"),
-                ));
+                return Err(ExpectError::at(column, format!("expected a value, found `{symbol}`")));
             }
         })
     }
@@ -212,14 +187,8 @@ impl<'a> Parser<'a> {
         for ((argument_column, argument), kind) in arguments.iter().zip(function.arguments) {
             self.check_argument(*kind, argument, *argument_column)?;
         }
-        let arguments = arguments
-            .into_iter()
-            .map(|(_, argument)| argument)
-            .collect();
-        Ok(Term::Call {
-            name: function.name,
-            arguments,
-        })
+        let arguments = arguments.into_iter().map(|(_, argument)| argument).collect();
+        Ok(Term::Call { name: function.name, arguments })
     }
 
     fn quantified(&mut self, quantifier: &'static str) -> Result<Term, ExpectError> {
@@ -241,11 +210,7 @@ impl<'a> Parser<'a> {
             }
         }
         let nodes = arguments.into_iter().map(|(_, name)| name).collect();
-        Ok(Term::Quantified {
-            quantifier,
-            predicate: predicate.name,
-            nodes,
-        })
+        Ok(Term::Quantified { quantifier, predicate: predicate.name, nodes })
     }
 
     /// Parses an optional argument list in parentheses. Returns each argument with its column.
@@ -286,10 +251,7 @@ impl<'a> Parser<'a> {
         if known.contains(&text) {
             return Ok(());
         }
-        Err(ExpectError::at(
-            column,
-            unknown_name_message(category, text, known.iter().copied()),
-        ))
+        Err(ExpectError::at(column, unknown_name_message(category, text, known.iter().copied())))
     }
 }
 
@@ -312,16 +274,9 @@ fn check_arity(
     if (min..=max).contains(&arguments.len()) {
         return Ok(());
     }
-    let expected = if min == max {
-        min.to_string()
-    } else {
-        format!("{min} to {max}")
-    };
-    let problem = format!(
-        "`{}` takes {expected} arguments, found {}",
-        function.name,
-        arguments.len()
-    );
+    let expected = if min == max { min.to_string() } else { format!("{min} to {max}") };
+    let problem =
+        format!("`{}` takes {expected} arguments, found {}", function.name, arguments.len());
     Err(ExpectError::at(column, problem))
 }
 
@@ -341,18 +296,14 @@ mod tests {
     use super::*;
 
     fn names() -> KnownNames {
-        KnownNames {
-            nodes: vec!["alice".into(), "mallory".into()],
-        }
+        KnownNames { nodes: vec!["alice".into(), "mallory".into()] }
     }
 
     #[test]
     fn the_manifest_example_parses() {
         let text = "slashed(mallory, wrong_result) && none(slashed, honest) && agree \
                     && supply_conserved";
-        let Expr::And(parts) = parse(text, &names()).unwrap() else {
-            panic!("not a conjunction")
-        };
+        let Expr::And(parts) = parse(text, &names()).unwrap() else { panic!("not a conjunction") };
         assert_eq!(parts.len(), 4);
     }
 
@@ -386,11 +337,6 @@ mod tests {
     #[test]
     fn deep_nesting_is_rejected_without_stack_overflow() {
         let text = "(".repeat(2000);
-        assert!(
-            parse(&text, &names())
-                .unwrap_err()
-                .problem
-                .contains("nested")
-        );
+        assert!(parse(&text, &names()).unwrap_err().problem.contains("nested"));
     }
 }

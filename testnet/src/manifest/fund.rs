@@ -34,10 +34,7 @@ impl Manifest {
     pub(super) fn check_fund(&self) -> Result<(), ManifestError> {
         let clients = (0..crate::setup::CLIENTS).map(|index| format!("client-{index}"));
         let operators = self.node.keys().map(|name| format!("operator-{name}"));
-        let known: Vec<String> = clients
-            .chain(operators)
-            .chain(["faucet".to_owned()])
-            .collect();
+        let known: Vec<String> = clients.chain(operators).chain(["faucet".to_owned()]).collect();
         for (name, text) in &self.genesis.fund {
             if !known.contains(name) && name.parse::<Address>().is_err() {
                 let near = crate::expect::nearest(name, known.iter().map(String::as_str));

@@ -40,10 +40,7 @@ impl Manifest {
                 let near = crate::expect::nearest(name, Params::NAMES.iter().copied());
                 let hint =
                     near.map_or_else(String::new, |near| format!(", did you mean `{near}`?"));
-                return Err(invalid_value(
-                    key_path(),
-                    format!("no such parameter{hint}"),
-                ));
+                return Err(invalid_value(key_path(), format!("no such parameter{hint}")));
             }
             let number = param_value(value)
                 .ok_or_else(|| invalid_value(key_path(), "not a number, amount or duration"))?;
@@ -55,9 +52,7 @@ impl Manifest {
             let nodes = u16::try_from(self.node.len()).unwrap_or(u16::MAX);
             params.k = params.k.min(nodes.max(1));
         }
-        params
-            .check()
-            .map_err(|error| invalid_value("genesis", error.to_string()))?;
+        params.check().map_err(|error| invalid_value("genesis", error.to_string()))?;
         Ok(params)
     }
 
@@ -66,13 +61,7 @@ impl Manifest {
     /// instead, the periods are not scaled. If it sets either key, the idle interval defaults to
     /// the same value.
     fn preset(&self) -> Params {
-        let configured = |key: &str| {
-            self.genesis
-                .params
-                .get(key)
-                .and_then(param_value)
-                .map(TimeMs)
-        };
+        let configured = |key: &str| self.genesis.params.get(key).and_then(param_value).map(TimeMs);
         let block_time = configured("block_time");
         let mut params = Params::local();
         if let Some(interval) = configured("block_interval_ms") {

@@ -31,11 +31,7 @@ impl Manifest {
                     .and_then(|to_zone| between(zone, to_zone).or_else(|| between(to_zone, zone)));
                 let Some(text) = delay else { continue };
                 let ms = delay_ms(&text).map_err(|reason| invalid_value("zones", reason))?;
-                delays.push(LinkDelay {
-                    from: from.clone(),
-                    to: to.clone(),
-                    ms,
-                });
+                delays.push(LinkDelay { from: from.clone(), to: to.clone(), ms });
             }
         }
         Ok(delays)

@@ -55,10 +55,7 @@ pub enum Request {
     Fault { kind: Fault, nodes: Vec<String> },
     /// Inject a fault into the links of some nodes. The sender must check the names: unlike
     /// `Fault`, this ignores unknown ones.
-    Links {
-        fault: LinkFault,
-        nodes: Vec<String>,
-    },
+    Links { fault: LinkFault, nodes: Vec<String> },
     /// Stop all nodes and the supervisor.
     Down,
 }
@@ -69,17 +66,12 @@ impl Request {
     #[must_use]
     pub(crate) fn undo(&self) -> Option<Self> {
         match self {
-            Self::Fault {
-                kind: Fault::Kill | Fault::Pause,
-                nodes,
-            } => Some(Self::Fault {
-                kind: Fault::Resume,
-                nodes: nodes.clone(),
-            }),
-            Self::Links { fault, nodes } if *fault != LinkFault::Heal => Some(Self::Links {
-                fault: LinkFault::Heal,
-                nodes: nodes.clone(),
-            }),
+            Self::Fault { kind: Fault::Kill | Fault::Pause, nodes } => {
+                Some(Self::Fault { kind: Fault::Resume, nodes: nodes.clone() })
+            }
+            Self::Links { fault, nodes } if *fault != LinkFault::Heal => {
+                Some(Self::Links { fault: LinkFault::Heal, nodes: nodes.clone() })
+            }
             _ => None,
         }
     }
@@ -169,15 +161,10 @@ pub(crate) fn running_pid(dir: &NetDir) -> Result<Option<u32>> {
 pub(super) fn acquire_lock(dir: &NetDir) -> Result<std::fs::File> {
     let path = dir.file(LOCK);
     let taken = poll(LOCK_TIMEOUT, || lock::try_lock(&path).transpose());
-    let taken = taken
-        .transpose()
-        .with_context(|| path.display().to_string())?;
+    let taken = taken.transpose().with_context(|| path.display().to_string())?;
     let Some(mut file) = taken else {
         let holder = std::fs::read_to_string(&path).unwrap_or_default();
-        bail!(
-            "already up, pid {}: use `palisade testnet status` or `down`",
-            holder.trim()
-        );
+        bail!("already up, pid {}: use `palisade testnet status` or `down`", holder.trim());
     };
     lock::write_holder(&mut file, &std::process::id().to_string())
         .with_context(|| format!("cannot write {}", path.display()))?;
@@ -196,20 +183,18 @@ pub(super) fn listen(dir: &NetDir) -> Result<Receiver<PendingRequest>> {
         .with_context(|| format!("cannot create {}", dir.file(SOCKET).display()))?;
     drop(folder);
     let (sender, requests) = sync_channel(16);
-    std::thread::Builder::new()
-        .name("control".into())
-        .spawn(move || {
-            for stream in listener.incoming().flatten() {
-                // Clients are served one after the other, so a silent one must not block the next.
-                let answered = stream
-                    .set_read_timeout(Some(REQUEST_TIMEOUT))
-                    .map_err(anyhow::Error::from)
-                    .and_then(|()| handle_client(stream, &sender));
-                if let Err(error) = answered {
-                    tracing::debug!(%error, "control request failed");
-                }
+    std::thread::Builder::new().name("control".into()).spawn(move || {
+        for stream in listener.incoming().flatten() {
+            // Clients are served one after the other, so a silent one must not block the next.
+            let answered = stream
+                .set_read_timeout(Some(REQUEST_TIMEOUT))
+                .map_err(anyhow::Error::from)
+                .and_then(|()| handle_client(stream, &sender));
+            if let Err(error) = answered {
+                tracing::debug!(%error, "control request failed");
             }
-        })?;
+        }
+    })?;
     Ok(requests)
 }
 
@@ -223,10 +208,7 @@ fn handle_client(stream: UnixStream, sender: &SyncSender<PendingRequest>) -> Res
             sender.send((request, reply))?;
             response.recv()?
         }
-        Err(error) => Response {
-            error: Some(error.to_string()),
-            nodes: Vec::new(),
-        },
+        Err(error) => Response { error: Some(error.to_string()), nodes: Vec::new() },
     };
     let mut stream = stream;
     writeln!(stream, "{}", serde_json::to_string(&response)?)?;

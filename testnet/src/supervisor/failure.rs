@@ -24,20 +24,12 @@ impl SupervisorFailure {
         let command_error = error.downcast_ref::<CommandError>().cloned();
         let is_disk_full = |cause: &&(dyn std::error::Error + 'static)| {
             let kind = cause.downcast_ref::<Error>().map(Error::kind);
-            matches!(
-                kind,
-                Some(ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
-            )
+            matches!(kind, Some(ErrorKind::StorageFull | ErrorKind::QuotaExceeded))
         };
         let detail = format!("{error:#}");
-        let disk_full_error = error
-            .chain()
-            .find(is_disk_full)
-            .map(|_| CommandError::disk_full(&detail));
-        Self {
-            detail,
-            hint: command_error.or(disk_full_error).map(|error| error.hint),
-        }
+        let disk_full_error =
+            error.chain().find(is_disk_full).map(|_| CommandError::disk_full(&detail));
+        Self { detail, hint: command_error.or(disk_full_error).map(|error| error.hint) }
     }
 
     /// Encodes the failure as the line that the supervisor prints.
@@ -69,32 +61,17 @@ mod tests {
         let plain = anyhow::anyhow!("no room").context("cannot write x");
         let failure = SupervisorFailure::from_error(&plain);
         assert_eq!(failure.detail, "cannot write x: no room");
-        assert_eq!(
-            SupervisorFailure::parse(&format!("{}\n", failure.to_line())),
-            failure
-        );
+        assert_eq!(SupervisorFailure::parse(&format!("{}\n", failure.to_line())), failure);
         let full = anyhow::Error::new(Error::from(ErrorKind::StorageFull)).context("x");
         let hint = SupervisorFailure::from_error(&full).hint;
         assert!(hint.is_some_and(|hint| hint.contains("--fresh")));
         let command_error = CommandError::unavailable("taken", "end it").into();
-        assert_eq!(
-            SupervisorFailure::from_error(&command_error)
-                .hint
-                .as_deref(),
-            Some("end it")
-        );
+        assert_eq!(SupervisorFailure::from_error(&command_error).hint.as_deref(), Some("end it"));
     }
 
     #[test]
     fn output_that_is_not_json_becomes_the_detail() {
-        assert!(
-            SupervisorFailure::parse("")
-                .detail
-                .contains("without an error message")
-        );
-        assert_eq!(
-            SupervisorFailure::parse("thread panicked\n").detail,
-            "thread panicked"
-        );
+        assert!(SupervisorFailure::parse("").detail.contains("without an error message"));
+        assert_eq!(SupervisorFailure::parse("thread panicked\n").detail, "thread panicked");
     }
 }

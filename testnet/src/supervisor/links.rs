@@ -78,12 +78,7 @@ impl LinkState {
             LinkFault::Disconnect | LinkFault::Partition => self.is_cut = true,
             LinkFault::Delay { ms } => self.fault_delay = Duration::from_millis(ms),
             LinkFault::Loss { percent } => self.loss_percent = percent,
-            LinkFault::Heal => {
-                *self = Self {
-                    zone_delay: self.zone_delay,
-                    ..Self::default()
-                }
-            }
+            LinkFault::Heal => *self = Self { zone_delay: self.zone_delay, ..Self::default() },
         }
     }
 }
@@ -111,10 +106,7 @@ impl Links {
                 states.insert((from, to), state);
             }
         }
-        Self {
-            names,
-            states: Arc::new(Mutex::new(states)),
-        }
+        Self { names, states: Arc::new(Mutex::new(states)) }
     }
 
     /// Injects a fault into the links of these nodes, in both directions.
@@ -163,11 +155,7 @@ mod tests {
     #[test]
     fn faults_affect_only_the_links_of_their_nodes() {
         let names = ["a", "b", "c"].map(str::to_owned);
-        let delay = LinkDelay {
-            from: "a".into(),
-            to: "b".into(),
-            ms: 30,
-        };
+        let delay = LinkDelay { from: "a".into(), to: "b".into(), ms: 30 };
         let links = Links::new(names.to_vec(), &[delay]);
         let inject = |fault, nodes: &[&str]| {
             let nodes: Vec<String> = nodes.iter().map(|name| (*name).to_owned()).collect();

@@ -39,9 +39,8 @@ pub fn supervise(dir: &NetDir, tied_to: Option<u32>) -> Result<()> {
         exit_with_parent(parent)?;
     }
     let _lock = acquire_lock(dir)?;
-    let plan: Plan = dir
-        .read("plan.json")?
-        .context("no plan.json: `palisade testnet up` creates it")?;
+    let plan: Plan =
+        dir.read("plan.json")?.context("no plan.json: `palisade testnet up` creates it")?;
     let _slot = AddressSlot::acquire(plan.slot, dir)?;
     let stop = Arc::new(AtomicBool::new(false));
     for signal in [signal_hook::consts::SIGTERM, signal_hook::consts::SIGINT] {
@@ -53,13 +52,7 @@ pub fn supervise(dir: &NetDir, tied_to: Option<u32>) -> Result<()> {
         Isolation::Process => None,
         Isolation::Netns => Some(isolate(&plan, &mut nodes)?),
     };
-    let mut net = SupervisedNet {
-        dir: dir.clone(),
-        nodes,
-        links,
-        plan,
-        ready: false,
-    };
+    let mut net = SupervisedNet { dir: dir.clone(), nodes, links, plan, ready: false };
     let result = net.run(&requests, &stop);
     let ended = net.stop();
     dir.remove("endpoints.json");
@@ -168,15 +161,12 @@ impl SupervisedNet {
 
     /// Writes `endpoints.json` once every started node has a block.
     fn publish_when_ready(&mut self, deadline: &Deadline) -> Result<()> {
-        let started = self
-            .nodes
-            .iter()
-            .filter(|node| node.state() != NodeState::Waiting);
+        let started = self.nodes.iter().filter(|node| node.state() != NodeState::Waiting);
         for node in started.clone() {
             if !node.has_process() {
                 let exit_code = node.report().exit_code;
                 return Err(
-                    node_failure::startup_failure(&self.dir, &node.plan.name, exit_code).into(),
+                    node_failure::startup_failure(&self.dir, &node.plan.name, exit_code).into()
                 );
             }
         }
@@ -200,11 +190,7 @@ impl SupervisedNet {
             api: node.api_url(),
             metrics: node.metrics_url(),
             p2p: node.plan.p2p.clone(),
-            byzantine: node
-                .plan
-                .byzantine
-                .as_ref()
-                .map(|(profile, _)| profile.clone()),
+            byzantine: node.plan.byzantine.as_ref().map(|(profile, _)| profile.clone()),
         };
         Endpoints {
             schema: "palisade.endpoints/1".into(),
@@ -212,11 +198,7 @@ impl SupervisedNet {
             chain_name: self.plan.chain_name.clone(),
             chain_id: self.plan.chain_id.clone(),
             supervisor_pid: std::process::id(),
-            api: self
-                .nodes
-                .first()
-                .map(NodeProcess::api_url)
-                .unwrap_or_default(),
+            api: self.nodes.first().map(NodeProcess::api_url).unwrap_or_default(),
             nodes: self.nodes.iter().map(endpoint).collect(),
         }
     }
@@ -236,11 +218,7 @@ impl SupervisedNet {
                 bail!("no node `{name}`: choose from {names}");
             }
         }
-        for node in self
-            .nodes
-            .iter_mut()
-            .filter(|node| nodes.contains(&node.plan.name))
-        {
+        for node in self.nodes.iter_mut().filter(|node| nodes.contains(&node.plan.name)) {
             match kind {
                 Fault::Kill => node.kill()?,
                 Fault::Pause => node.pause()?,

@@ -95,10 +95,7 @@ impl NodeProcess {
             .with_context(|| log.display().to_string())?;
         let socket_mapping = |socket: &TcpListener, number| -> Result<FdMapping> {
             let parent_fd: OwnedFd = socket.as_fd().try_clone_to_owned()?;
-            Ok(FdMapping {
-                parent_fd,
-                child_fd: number,
-            })
+            Ok(FdMapping { parent_fd, child_fd: number })
         };
         let mut command = Command::new(crate::palisade::OWN_BINARY);
         command
@@ -114,10 +111,7 @@ impl NodeProcess {
             .stdout(Stdio::null())
             .stderr(log)
             .process_group(0)
-            .fd_mappings(vec![
-                socket_mapping(&self.api, 3)?,
-                socket_mapping(&self.metrics, 4)?,
-            ])?;
+            .fd_mappings(vec![socket_mapping(&self.api, 3)?, socket_mapping(&self.metrics, 4)?])?;
         let child = match &self.namespace {
             Some(namespace) => namespace.spawn(&mut command),
             None => command.spawn(),
@@ -133,11 +127,7 @@ impl NodeProcess {
     /// until the admin socket answers; until then the node is honest. A profile that was set with
     /// `testnet byzantine` is not in the plan, so it is lost at a restart.
     pub(super) fn apply_profile(&mut self, dir: &NetDir) {
-        let Some((profile, height)) = self
-            .plan
-            .byzantine
-            .as_ref()
-            .filter(|_| self.profile_pending)
+        let Some((profile, height)) = self.plan.byzantine.as_ref().filter(|_| self.profile_pending)
         else {
             return;
         };
@@ -250,10 +240,7 @@ pub(super) fn due_nodes(
 }
 
 fn url(socket: &TcpListener, path: &str) -> String {
-    socket.local_addr().map_or_else(
-        |_| String::new(),
-        |address| format!("http://{address}{path}"),
-    )
+    socket.local_addr().map_or_else(|_| String::new(), |address| format!("http://{address}{path}"))
 }
 
 #[cfg(test)]

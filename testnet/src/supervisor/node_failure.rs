@@ -47,10 +47,7 @@ pub(super) fn no_first_block(dir: &NetDir, seconds: u64) -> CommandError {
     if is_full(dir.path()) {
         return CommandError::disk_full(format!("{detail}: {}", no_space_message(dir.path())));
     }
-    CommandError::unavailable(
-        detail,
-        "`palisade testnet logs` shows the logs of the nodes",
-    )
+    CommandError::unavailable(detail, "`palisade testnet logs` shows the logs of the nodes")
 }
 
 fn no_space_message(path: &Path) -> String {
@@ -60,9 +57,7 @@ fn no_space_message(path: &Path) -> String {
 /// Whether the volume of a folder is full.
 fn is_full(path: &Path) -> bool {
     nix::sys::statvfs::statvfs(path).is_ok_and(|volume| {
-        let free = volume
-            .blocks_available()
-            .saturating_mul(volume.fragment_size());
+        let free = volume.blocks_available().saturating_mul(volume.fragment_size());
         free < FREE_BYTES_MIN
     })
 }
@@ -72,8 +67,7 @@ fn is_full(path: &Path) -> bool {
 pub(crate) fn last_problem(log: &Path) -> Option<String> {
     let mut file = File::open(log).ok()?;
     let length = file.metadata().ok()?.len();
-    file.seek(SeekFrom::Start(length.saturating_sub(LOG_END_BYTES)))
-        .ok()?;
+    file.seek(SeekFrom::Start(length.saturating_sub(LOG_END_BYTES))).ok()?;
     let mut bytes = Vec::new();
     file.read_to_end(&mut bytes).ok()?;
     let text = String::from_utf8_lossy(&bytes);
@@ -106,16 +100,8 @@ mod tests {
         let line = "{\"code\":\"storage.failed\",\"title\":\"A durable write failed\",\
                     \"detail\":\"cannot write x: No space left on device\",\"hint\":\"\"}";
         let error = failure_with_log(&format!("{{\"message\":\"node_starting\"}}\n{line}\n\n"));
-        assert!(
-            error
-                .detail
-                .contains("bob ended while starting, exit code 76"),
-            "{error}"
-        );
-        assert!(
-            error.detail.contains("cannot write x: No space left"),
-            "{error}"
-        );
+        assert!(error.detail.contains("bob ended while starting, exit code 76"), "{error}");
+        assert!(error.detail.contains("cannot write x: No space left"), "{error}");
         assert!(error.hint.contains("--fresh"), "{}", error.hint);
     }
 

@@ -39,11 +39,8 @@ const DELAYED_MAX: usize = 50_000;
 /// # Errors
 /// [`crate::error::CommandError`] if this process may not create namespaces.
 pub(super) fn connect(plan: &Plan, links: &Links) -> Result<Vec<NetNamespace>> {
-    let addresses: Vec<SocketAddr> = plan
-        .nodes
-        .iter()
-        .map(PlannedNode::p2p_socket)
-        .collect::<Result<_>>()?;
+    let addresses: Vec<SocketAddr> =
+        plan.nodes.iter().map(PlannedNode::p2p_socket).collect::<Result<_>>()?;
     let (mut namespaces, mut sockets) = (Vec::new(), BTreeMap::new());
     for node in 0..addresses.len() {
         let (namespace, bound) = NetNamespace::create(|| bind_others(&addresses, node))?;
@@ -51,12 +48,10 @@ pub(super) fn connect(plan: &Plan, links: &Links) -> Result<Vec<NetNamespace>> {
         sockets.extend(bound);
     }
     let relay = Relay::new(addresses, sockets, links.clone())?;
-    std::thread::Builder::new()
-        .name("links".into())
-        .spawn(move || {
-            let error = relay.run();
-            tracing::error!(%error, "links_failed");
-        })?;
+    std::thread::Builder::new().name("links".into()).spawn(move || {
+        let error = relay.run();
+        tracing::error!(%error, "links_failed");
+    })?;
     Ok(namespaces)
 }
 
@@ -135,9 +130,8 @@ impl Relay {
             None => Ok(PollTimeout::NONE),
         };
         let sockets = self.sockets.values();
-        let mut waiting: Vec<PollFd<'_>> = sockets
-            .map(|socket| PollFd::new(socket.as_fd(), PollFlags::POLLIN))
-            .collect();
+        let mut waiting: Vec<PollFd<'_>> =
+            sockets.map(|socket| PollFd::new(socket.as_fd(), PollFlags::POLLIN)).collect();
         match poll(&mut waiting, timeout.unwrap_or(PollTimeout::MAX)) {
             Ok(_) | Err(Errno::EINTR) => {}
             Err(error) => return Err(error.into()),

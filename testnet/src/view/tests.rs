@@ -86,9 +86,7 @@ fn evaluate_on(nodes: &[(&str, &str, NodeState)], text: &str) -> Truth {
     };
     let dir = NetDir::at("nowhere");
     let view = LiveView::new(&dir, &plan, nodes.iter().map(report).collect(), &[]);
-    let names = KnownNames {
-        nodes: plan.names(),
-    };
+    let names = KnownNames { nodes: plan.names() };
     evaluate(&parse(text, &names).unwrap(), &view)
 }
 
@@ -107,33 +105,20 @@ fn jobs_are_counted_on_all_pages() {
 #[test]
 fn finality_is_that_of_the_slowest_honest_node() {
     use NodeState::{Killed, Running};
-    let (quick, slow, no_commits) = (
-        serve_metrics("0.5", 40),
-        serve_metrics("2", 40),
-        serve_metrics("2", 0),
-    );
+    let (quick, slow, no_commits) =
+        (serve_metrics("0.5", 40), serve_metrics("2", 40), serve_metrics("2", 0));
     let quick_alice_and = |other| [("alice", quick.as_str(), Running), other];
     let slow_bob = quick_alice_and(("bob", slow.as_str(), Running));
     assert_eq!(evaluate_on(&slow_bob, "finality_p95 < 2s"), Truth::True);
     assert_eq!(evaluate_on(&slow_bob, "finality_p95 < 1s"), Truth::False);
     // Byzantine nodes do not count, and neither do nodes that an injected fault has taken down.
-    for other in [
-        ("mallory", slow.as_str(), Running),
-        ("bob", UNREACHABLE, Killed),
-    ] {
-        assert_eq!(
-            evaluate_on(&quick_alice_and(other), "finality_p95 < 1s"),
-            Truth::True
-        );
+    for other in [("mallory", slow.as_str(), Running), ("bob", UNREACHABLE, Killed)] {
+        assert_eq!(evaluate_on(&quick_alice_and(other), "finality_p95 < 1s"), Truth::True);
     }
     // If a running node does not answer or has no data yet, the result is unknown.
     for page in [UNREACHABLE, no_commits.as_str()] {
         let nodes = quick_alice_and(("bob", page, Running));
-        for text in [
-            "finality_p95 < 2s",
-            "finality_p95 > 2s",
-            "!(finality_p95 < 2s)",
-        ] {
+        for text in ["finality_p95 < 2s", "finality_p95 > 2s", "!(finality_p95 < 2s)"] {
             assert_eq!(evaluate_on(&nodes, text), Truth::Unknown, "{page} {text}");
         }
     }

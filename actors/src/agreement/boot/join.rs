@@ -47,8 +47,7 @@ pub(crate) struct JoinSettings<'a> {
 impl JoinSettings<'_> {
     /// The lowest height that the state may have.
     pub(super) fn height_min(&self) -> Height {
-        self.checkpoint
-            .map_or(Height::ZERO, |checkpoint| checkpoint.height)
+        self.checkpoint.map_or(Height::ZERO, |checkpoint| checkpoint.height)
     }
 
     /// Fails if the block log has a different block at the height of the checkpoint.
@@ -80,10 +79,8 @@ impl JoinSettings<'_> {
                 Some(Checkpoint { height, block })
             })
         });
-        let latest = stored
-            .into_iter()
-            .chain(self.checkpoint)
-            .max_by_key(|checkpoint| checkpoint.height);
+        let latest =
+            stored.into_iter().chain(self.checkpoint).max_by_key(|checkpoint| checkpoint.height);
         latest.ok_or_else(|| {
             let text = "node.checkpoint: set it to a recent block; this node has no state and lacks the first blocks";
             Fatal::new(HaltReason::Configuration, text)
@@ -155,8 +152,7 @@ impl Joining {
         &mut self,
         storage: &'a StorageHandle,
     ) -> Result<(SnapshotManifest, SnapshotWriter<'a>), Fatal> {
-        self.runtime
-            .block_on(self.downloader.fetch_snapshot(storage))
+        self.runtime.block_on(self.downloader.fetch_snapshot(storage))
     }
 
     /// Stores the headers that lead from genesis to the snapshot, so that this node can create job
@@ -181,10 +177,7 @@ impl Joining {
         let mut ended = net.ended();
         net.shutdown();
         self.runtime.block_on(async {
-            if timeout(SHUTDOWN_MAX, ended.wait_for(|ended| *ended))
-                .await
-                .is_err()
-            {
+            if timeout(SHUTDOWN_MAX, ended.wait_for(|ended| *ended)).await.is_err() {
                 tracing::warn!("join_network_still_runs");
             }
         });
@@ -276,10 +269,7 @@ impl Downloader {
                     }
                 }
                 Request::Chunk { peer, hash } => {
-                    let request = BlobRequest {
-                        key: hash,
-                        offset: 0,
-                    };
+                    let request = BlobRequest { key: hash, offset: 0 };
                     if self.net.fetch_chunk(peer, request).is_err() {
                         let failure = Err(FetchFailure::NoAnswer);
                         self.fetch.chunk_received(peer, hash, failure);
@@ -299,19 +289,13 @@ impl Downloader {
 
     /// Returns the height of a new snapshot to fetch.
     fn on_offer(&mut self, event: &SnapshotEvent) -> Option<Height> {
-        let received = self
-            .fetch
-            .offer_received(event.peer, event.offer.as_deref());
+        let received = self.fetch.offer_received(event.peer, event.offer.as_deref());
         self.accept_or_report(event.peer, received)
     }
 
     /// Returns a chunk to store.
     fn on_chunk(&mut self, event: ChunkEvent) -> Option<Vec<u8>> {
-        let ChunkEvent {
-            peer,
-            request,
-            outcome,
-        } = event;
+        let ChunkEvent { peer, request, outcome } = event;
         let received = self.fetch.chunk_received(peer, request.key, outcome);
         self.accept_or_report(peer, received)
     }

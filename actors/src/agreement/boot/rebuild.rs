@@ -124,11 +124,7 @@ fn load_snapshot(
     storage: &StorageHandle,
     manifest: &SnapshotManifest,
 ) -> Result<State, Fatal> {
-    let meta = StateMeta {
-        height: manifest.height,
-        block: manifest.block,
-        root: manifest.root,
-    };
+    let meta = StateMeta { height: manifest.height, block: manifest.block, root: manifest.root };
     let mut unreadable = None;
     let leaves = storage.snapshots().leaves(manifest);
     let leaves = leaves.map_while(|leaf| leaf.map_err(|error| unreadable = Some(error)).ok());

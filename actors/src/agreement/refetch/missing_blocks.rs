@@ -82,10 +82,7 @@ impl MissingBlocks {
     /// Returns the peer for the next request, and the first height to request.
     pub(super) fn next_request(&mut self) -> Option<(PeerId, Height)> {
         // Without the id no response could be checked, and honest peers would be reported.
-        let gap = self
-            .gaps
-            .last()
-            .filter(|_| self.expected_id != UNKNOWN_ID)?;
+        let gap = self.gaps.last().filter(|_| self.expected_id != UNKNOWN_ID)?;
         let from = gap.last.minus(self.span.saturating_sub(1)).max(gap.first);
         // Move on to the next peer. Rotating an empty deque by one would panic.
         self.peers.rotate_left(usize::from(!self.peers.is_empty()));
@@ -329,20 +326,11 @@ mod tests {
         let mut truncated = valid.clone();
         truncated[3].block.truncate(20);
         for wrong in [swapped, uncertified, truncated] {
-            assert_eq!(
-                missing.next_block(from, &wrong, &accept_all),
-                Err(InvalidResponse)
-            );
+            assert_eq!(missing.next_block(from, &wrong, &accept_all), Err(InvalidResponse));
         }
-        assert_eq!(
-            missing.next_block(from, &valid, &|_| false),
-            Err(InvalidResponse)
-        );
+        assert_eq!(missing.next_block(from, &valid, &|_| false), Err(InvalidResponse));
         assert_eq!(missing.next_block(from, &[], &accept_all), Ok(None));
-        assert_eq!(
-            missing.next_block(from, &valid, &accept_all),
-            Ok(Some(chain[4].clone()))
-        );
+        assert_eq!(missing.next_block(from, &valid, &accept_all), Ok(Some(chain[4].clone())));
     }
 
     #[test]

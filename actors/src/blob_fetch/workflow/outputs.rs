@@ -34,8 +34,7 @@ impl Fetcher {
             return;
         };
         let (source, received) = (None, BTreeMap::new());
-        self.transfers
-            .insert(artifact, Stage::FetchingOutput { source, received });
+        self.transfers.insert(artifact, Stage::FetchingOutput { source, received });
         let mut offset: u64 = 0;
         while offset < size {
             self.pieces.insert((artifact, sha256, offset), None);
@@ -60,21 +59,17 @@ impl Fetcher {
     }
 
     pub(super) fn abandon_slow_sources(&mut self) {
-        let sources = self
-            .transfers
-            .iter()
-            .filter_map(|(artifact, stage)| match stage {
-                Stage::FetchingOutput { source, .. } => Some((*artifact, (*source)?)),
-                _ => None,
-            });
+        let sources = self.transfers.iter().filter_map(|(artifact, stage)| match stage {
+            Stage::FetchingOutput { source, .. } => Some((*artifact, (*source)?)),
+            _ => None,
+        });
         let is_slow = |(artifact, peer): &(Artifact, PeerId)| {
             let oldest = self.requests.oldest_request(peer, artifact);
             oldest.is_some_and(|since| self.now.saturating_sub(since) >= SOURCE_SLOW_AFTER)
         };
         let slow: Vec<(Artifact, PeerId)> = sources.filter(is_slow).collect();
         for (artifact, peer) in slow {
-            self.backoff
-                .record_failure(artifact, peer, Failure::NoResponse);
+            self.backoff.record_failure(artifact, peer, Failure::NoResponse);
             self.abandon_source(artifact, peer);
         }
     }
@@ -92,10 +87,7 @@ impl Fetcher {
         offset: u64,
         response: Chunk,
     ) -> Vec<Intent> {
-        let Artifact::Output {
-            sha256: hash, size, ..
-        } = artifact
-        else {
+        let Artifact::Output { sha256: hash, size, .. } = artifact else {
             return Vec::new();
         };
         if response.size != size {

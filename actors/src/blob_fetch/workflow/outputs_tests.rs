@@ -55,10 +55,7 @@ fn an_output_is_checked_as_a_whole() {
     fetcher.received(good, request(artifact.root(), 1), answer(&bytes, 1));
     let completed = fetcher.received(good, request(artifact.root(), 2), answer(&bytes, 2));
     assert_eq!(completed, [Intent::Store(artifact, sha256(&bytes), bytes)]);
-    assert_eq!(
-        fetcher.piece_stored(artifact, true),
-        [Intent::Finished(artifact, true)]
-    );
+    assert_eq!(fetcher.piece_stored(artifact, true), [Intent::Finished(artifact, true)]);
 }
 
 /// Goal: if the committee has agreed on a wrong blob, no peer is penalized. Method: a right hash with a
@@ -66,31 +63,18 @@ fn an_output_is_checked_as_a_whole() {
 #[test]
 fn no_peer_is_reported_for_a_wrongly_revealed_output() {
     let (artifact, bytes) = output();
-    let Artifact::Output { sha256, size, .. } = artifact else {
-        panic!("{artifact:?}")
-    };
+    let Artifact::Output { sha256, size, .. } = artifact else { panic!("{artifact:?}") };
     let (honest, result_root) = (peer(), sha256);
-    let wrong_size = Artifact::Output {
-        sha256,
-        size: size + 1,
-        result_root,
-    };
+    let wrong_size = Artifact::Output { sha256, size: size + 1, result_root };
     let (mut fetcher, _) = start_fetch(wrong_size, &[honest]);
     let first = request(sha256, 0);
     assert_eq!(fetcher.received(honest, first, answer(&bytes, 0)), []);
-    let wrong_root = Artifact::Output {
-        sha256,
-        size,
-        result_root,
-    };
+    let wrong_root = Artifact::Output { sha256, size, result_root };
     let (mut fetcher, _) = start_fetch(wrong_root, &[honest]);
     let outcomes = [0, 1, 2]
         .map(|index| fetcher.received(honest, request(sha256, index), answer(&bytes, index)));
     assert_eq!(outcomes[2], [Intent::Finished(wrong_root, false)]);
-    assert_eq!(
-        fetcher.fetch(wrong_root),
-        [Intent::ReadManifest(wrong_root)]
-    );
+    assert_eq!(fetcher.fetch(wrong_root), [Intent::ReadManifest(wrong_root)]);
     assert_eq!(
         fetcher.manifest_read(wrong_root, Some(bytes)),
         [Intent::Finished(wrong_root, false)],

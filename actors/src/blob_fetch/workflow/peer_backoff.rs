@@ -105,9 +105,7 @@ impl PeerBackoff {
         let is_over = |entry: &&mut Backoff| entry.paused_until.is_some_and(|until| until <= now);
         for backoff in self.0.values_mut().filter(is_over) {
             backoff.paused_until = None;
-            backoff
-                .failed
-                .retain(|_, failure| *failure == Failure::InvalidData);
+            backoff.failed.retain(|_, failure| *failure == Failure::InvalidData);
         }
     }
 

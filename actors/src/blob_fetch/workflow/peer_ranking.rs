@@ -66,14 +66,11 @@ impl PeerRanking {
         let is_preferred = |peer: &&PeerId| has_served(peer) && !self.slowness.contains_key(*peer);
         let mut preferred = self.peers.iter().filter(is_preferred);
         let first = preferred.find(|peer| can_serve(peer));
-        first
-            .or_else(|| self.peers.iter().find(|peer| can_serve(peer)))
-            .copied()
+        first.or_else(|| self.peers.iter().find(|peer| can_serve(peer))).copied()
     }
 
     fn sort(&mut self) {
         let slowness = &self.slowness;
-        self.peers
-            .sort_by_key(|peer| slowness.get(peer).copied().unwrap_or_default());
+        self.peers.sort_by_key(|peer| slowness.get(peer).copied().unwrap_or_default());
     }
 }

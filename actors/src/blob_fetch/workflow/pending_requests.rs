@@ -33,10 +33,7 @@ pub(super) struct PendingRequests(BTreeMap<PeerId, BTreeMap<PieceKey, PendingReq
 
 impl PendingRequests {
     pub(super) fn add(&mut self, peer: PeerId, piece: PieceKey, now: Duration) {
-        let pending = PendingRequest {
-            since: now,
-            late: false,
-        };
+        let pending = PendingRequest { since: now, late: false };
         self.0.entry(peer).or_default().insert(piece, pending);
     }
 

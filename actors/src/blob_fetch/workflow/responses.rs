@@ -159,24 +159,17 @@ mod tests {
     #[test]
     fn sentries_are_asked_again_after_wrong_data() {
         let (peer, artifact) = (PeerId::random(), Artifact::Input(sha256(b"manifest")));
-        let request = BlobRequest {
-            key: artifact.root(),
-            offset: 0,
-        };
+        let request = BlobRequest { key: artifact.root(), offset: 0 };
         let asked = vec![Intent::Request(peer, request)];
-        for (sentries, asked_again) in [
-            (BTreeSet::from([peer]), asked.clone()),
-            (BTreeSet::new(), Vec::new()),
-        ] {
+        for (sentries, asked_again) in
+            [(BTreeSet::from([peer]), asked.clone()), (BTreeSet::new(), Vec::new())]
+        {
             let mut fetcher = Fetcher::default();
             fetcher.set_peers(vec![peer]);
             fetcher.set_sentries(sentries);
             fetcher.fetch(artifact);
             assert_eq!(fetcher.manifest_read(artifact, None), asked);
-            let wrong = Chunk {
-                size: 1,
-                bytes: vec![1],
-            };
+            let wrong = Chunk { size: 1, bytes: vec![1] };
             let reported = fetcher.received(peer, request, Ok(wrong));
             assert_eq!(reported, [Intent::Report(peer)]);
             fetcher.set_time(ROUND_PAUSE);

@@ -69,19 +69,13 @@ fn slow_peers_do_not_use_up_the_commit_window() {
         ("silent", |_| (ms(10_000), false)),
         ("just in time", |_| (ms(450), true)),
         ("just too late", |_| (ms(550), true)),
-        ("all but the last chunk", |index| {
-            (ms(if index == 11 { 10_000 } else { 1 }), true)
-        }),
+        ("all but the last chunk", |index| (ms(if index == 11 { 10_000 } else { 1 }), true)),
         ("denies what it has", |_| (ms(450), false)),
     ];
     for (name, hostile) in hostile {
         for (file, limit) in [(&short, ms(2_000)), (&long, ms(3_000))] {
             let took = download_time(file, &peers, |peer, index| {
-                if peer == holder {
-                    (ms(1), true)
-                } else {
-                    hostile(index)
-                }
+                if peer == holder { (ms(1), true) } else { hostile(index) }
             });
             let took = took.unwrap_or(never);
             assert!(took <= limit, "{name}, {} bytes: {took:?}", file.len());
@@ -108,18 +102,12 @@ fn slow_peers_are_ranked_lower() {
     let (slow, good) = (peer(), peer());
     let (mut fetcher, intents) = start_fetch(first, &[slow, good]);
     assert_eq!(intents, [Intent::Request(slow, root(first))]);
-    assert_eq!(
-        advance(&mut fetcher, LATE_AFTER),
-        [Intent::Request(good, root(first))]
-    );
+    assert_eq!(advance(&mut fetcher, LATE_AFTER), [Intent::Request(good, root(first))]);
     fetcher.fetch(second);
     let request_to = |peer| [Intent::Request(peer, root(second))];
     assert_eq!(fetcher.manifest_read(second, None), request_to(good));
     fetcher.set_peers(vec![slow, good]);
-    assert_eq!(
-        fetcher.received(good, root(second), Err(NotHeld)),
-        request_to(slow)
-    );
+    assert_eq!(fetcher.received(good, root(second), Err(NotHeld)), request_to(slow));
 }
 
 /// Goal: a peer that delays its `NotHeld` response is ranked lower, too.
@@ -131,10 +119,7 @@ fn a_slow_denial_counts_as_a_slow_response() {
     advance(&mut fetcher, ms(450));
     fetcher.received(slow, root(first), Err(NotHeld));
     fetcher.fetch(second);
-    assert_eq!(
-        fetcher.manifest_read(second, None),
-        [Intent::Request(good, root(second))]
-    );
+    assert_eq!(fetcher.manifest_read(second, None), [Intent::Request(good, root(second))]);
 }
 
 /// Goal: requests to a stalled peer do not block requests to other peers. Method: the stalled peer
@@ -161,9 +146,5 @@ fn one_stalled_peer_does_not_delay_many_transfers() {
         }
         intents.extend(advance(&mut fetcher, ms(100)));
     }
-    assert_eq!(
-        answered.len(),
-        40,
-        "every file is requested from the good peer"
-    );
+    assert_eq!(answered.len(), 40, "every file is requested from the good peer");
 }

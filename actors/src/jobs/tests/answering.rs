@@ -71,18 +71,12 @@ impl Host {
 
 /// The seat with this commit on the chain.
 pub(super) fn committed(commit: Digest) -> RunOrder {
-    RunOrder {
-        committed: Some(commit),
-        ..order()
-    }
+    RunOrder { committed: Some(commit), ..order() }
 }
 
 /// The seat with this commit on the chain, in a reveal window that ends at height `closes`.
 pub(super) fn revealing(commit: Digest, closes: u64) -> RunOrder {
-    RunOrder {
-        reveal_closes: Some(Height(closes)),
-        ..committed(commit)
-    }
+    RunOrder { reveal_closes: Some(Height(closes)), ..committed(commit) }
 }
 
 /// Returns the commit that the workflow stores.
@@ -99,28 +93,16 @@ fn a_seat_commits_and_reveals() {
     let mut host = running(&order());
     let intents = host.run_ended(Ok(&[1]));
     let commit = saved_commit(&intents);
-    assert_eq!(
-        sent(&intents),
-        Vec::<&str>::new(),
-        "nothing is sent before the commit is durable"
-    );
+    assert_eq!(sent(&intents), Vec::<&str>::new(), "nothing is sent before the commit is durable");
     assert_eq!(sent(&host.commit_saved(true)), ["commit_result"]);
     let again = host.new_block(10, vec![]);
-    assert_eq!(
-        sent(&again),
-        ["commit_result"],
-        "sent again until a block includes it"
-    );
+    assert_eq!(sent(&again), ["commit_result"], "sent again until a block includes it");
     host.open_seat(&committed(commit));
     assert_eq!(sent(&host.new_block(11, vec![])), Vec::<&str>::new());
     host.open_seat(&revealing(commit, 16));
     let intents = host.new_block(12, vec![]);
-    let Intent::Submit { body, valid_until } = &intents[0] else {
-        panic!("{intents:?}")
-    };
-    let TxBody::RevealResult(reveal) = &**body else {
-        panic!("{body:?}")
-    };
+    let Intent::Submit { body, valid_until } = &intents[0] else { panic!("{intents:?}") };
+    let TxBody::RevealResult(reveal) = &**body else { panic!("{body:?}") };
     assert_eq!((reveal.salt, *valid_until), (SALT, Height(16)));
     assert_eq!(reveal.output, RevealedOutput::Inline(vec![1]));
     host.close_seat(&order().seat);
@@ -146,16 +128,8 @@ fn a_slow_run_is_given_up_two_blocks_before_its_deadline() {
     let intents = host.new_block(18, vec![]);
     assert_eq!(intents[0], Intent::Stop(order().seat));
     assert_eq!(sent(&intents), ["decline"]);
-    assert_eq!(
-        host.run_ended(Ok(&[1])),
-        [],
-        "the result of a stopped run is ignored"
-    );
-    assert_eq!(
-        host.new_block(20, vec![]),
-        [Intent::SaveHeight(Height(20))],
-        "the window is over"
-    );
+    assert_eq!(host.run_ended(Ok(&[1])), [], "the result of a stopped run is ignored");
+    assert_eq!(host.new_block(20, vec![]), [Intent::SaveHeight(Height(20))], "the window is over");
 }
 
 #[test]
@@ -177,11 +151,7 @@ fn a_seat_with_another_commit_sends_nothing() {
 #[test]
 fn a_commit_is_saved_again_after_a_failed_write() {
     let seat_ref = order().seat;
-    let seat = SeatKey {
-        job: seat_ref.job,
-        attempt: seat_ref.attempt,
-        seat: seat_ref.seat,
-    };
+    let seat = SeatKey { job: seat_ref.job, attempt: seat_ref.attempt, seat: seat_ref.seat };
     let other = SignStateError::OtherCommit { seat };
     assert!(matches!(is_commit_allowed(Ok(())), Ok(true)));
     assert!(matches!(is_commit_allowed(Err(other.into())), Ok(false)));
@@ -200,10 +170,7 @@ fn an_ended_job_kills_its_run() {
     let mut host = running(&order());
     let seat = order().seat;
     host.close_seat(&seat);
-    let event = Event::Failed {
-        job: seat.job,
-        code: FailCode::NoQuorum,
-    };
+    let event = Event::Failed { job: seat.job, code: FailCode::NoQuorum };
     assert_eq!(
         host.new_block(10, vec![event]),
         [Intent::Stop(seat), Intent::SaveHeight(Height(10))]
@@ -237,16 +204,8 @@ fn a_committed_seat_runs_again_after_a_failure() {
         let mut host = running(&committed_order);
         assert_eq!(host.run_ended(Err(DeclineReason::OutOfMemory)), []);
         host.new_block(height, vec![]);
-        let expected = if runs_again {
-            vec![committed_order.seat]
-        } else {
-            vec![]
-        };
-        assert_eq!(
-            started(&host.fetch_files(&committed_order)),
-            expected,
-            "at height {height}"
-        );
+        let expected = if runs_again { vec![committed_order.seat] } else { vec![] };
+        assert_eq!(started(&host.fetch_files(&committed_order)), expected, "at height {height}");
     }
 }
 
@@ -259,15 +218,8 @@ fn a_declining_seat_runs_again_if_an_old_commit_is_included() {
     let committed_order = committed(Digest([7; 32]));
     host.open_seat(&committed_order);
     let intents = host.new_block(10, vec![]);
-    assert_eq!(
-        sent(&intents),
-        Vec::<&str>::new(),
-        "a committed seat cannot decline"
-    );
-    assert!(
-        host.fetch_files(&committed_order)
-            .contains(&Intent::Run(Box::new(committed_order)))
-    );
+    assert_eq!(sent(&intents), Vec::<&str>::new(), "a committed seat cannot decline");
+    assert!(host.fetch_files(&committed_order).contains(&Intent::Run(Box::new(committed_order))));
 }
 
 /// Goal: a seat reveals if a block includes its commit from before a restart while the host is
@@ -298,11 +250,7 @@ fn a_commit_is_stored_again_after_a_full_queue() {
     let commit = saved_commit(&host.run_ended(Ok(&[1])));
     assert_eq!(saved_commit(&host.new_block(10, vec![])), commit);
     assert_eq!(sent(&host.commit_saved(true)), ["commit_result"]);
-    assert_eq!(
-        host.commit_saved(true),
-        [],
-        "a second confirmation of the write is ignored"
-    );
+    assert_eq!(host.commit_saved(true), [], "a second confirmation of the write is ignored");
     let again = host.new_block(11, vec![]);
     assert_eq!(sent(&again), ["commit_result"]);
 }

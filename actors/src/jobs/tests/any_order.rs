@@ -60,11 +60,8 @@ impl World {
             11..=13 => self.complete_write(pick.into()),
             14 => self.restart(pick.into()),
             _ => {
-                let capacity = if pick.is_multiple_of(2) {
-                    Capacity::Closed
-                } else {
-                    Capacity::Open
-                };
+                let capacity =
+                    if pick.is_multiple_of(2) { Capacity::Closed } else { Capacity::Open };
                 self.step(Input::Capacity(capacity));
             }
         }
@@ -77,10 +74,7 @@ impl World {
 
     /// Copies the open seats from the chain to the host.
     fn update_open_seats(&mut self) {
-        let open = self
-            .seats
-            .iter()
-            .filter_map(|seat| seat.open_order(self.height));
+        let open = self.seats.iter().filter_map(|seat| seat.open_order(self.height));
         self.host.open = open.collect();
     }
 
@@ -94,18 +88,10 @@ impl World {
             seat.include(tx_index(index), self.height);
             let SeatRef { job, attempt, .. } = seat.order.seat;
             if seat.drawn == self.height {
-                events.push(Event::Assigned {
-                    job,
-                    attempt,
-                    seats: Vec::new(),
-                });
+                events.push(Event::Assigned { job, attempt, seats: Vec::new() });
             } else if seat.drawn == self.height + 1 {
                 let (model, input) = (seat.order.spec.model_root(), seat.order.spec.input_root());
-                self.step(Input::UpcomingJob(UpcomingJob {
-                    id: job,
-                    model,
-                    input,
-                }));
+                self.step(Input::UpcomingJob(UpcomingJob { id: job, model, input }));
             }
         }
         self.update_open_seats();
@@ -146,10 +132,7 @@ impl World {
             return;
         }
         let seat_ref = self.running.remove(pick % self.running.len());
-        let seat = self
-            .seats
-            .iter_mut()
-            .find(|seat| seat.order.seat == seat_ref);
+        let seat = self.seats.iter_mut().find(|seat| seat.order.seat == seat_ref);
         let seat = seat.unwrap();
         seat.is_flaky |= outcome == 0;
         let end = match outcome {
@@ -157,10 +140,7 @@ impl World {
             1 | 2 => Err(DeclineReason::OutOfMemory),
             _ => Ok(opening(&seat.order, &[1])),
         };
-        self.step(Input::RunEnded {
-            seat: seat_ref,
-            end,
-        });
+        self.step(Input::RunEnded { seat: seat_ref, end });
     }
 
     fn complete_write(&mut self, pick: usize) {
@@ -181,9 +161,7 @@ impl World {
         self.running.clear();
         self.writing.clear();
         self.seats.iter_mut().for_each(|seat| seat.sent.clear());
-        let missed = u64::try_from(pick % 3)
-            .unwrap()
-            .min(self.height - START_HEIGHT);
+        let missed = u64::try_from(pick % 3).unwrap().min(self.height - START_HEIGHT);
         let saved = self.height - missed;
         self.host.jobs = Jobs::new(1, Height(saved));
         for height in saved + 1..=self.height {
@@ -225,20 +203,14 @@ impl World {
         assert!(self.height < valid_until.0, "{body:?} has expired");
         match &body {
             TxBody::RevealResult(sent) => {
-                let RevealedOutput::Inline(output) = &sent.output else {
-                    panic!("{sent:?}")
-                };
+                let RevealedOutput::Inline(output) = &sent.output else { panic!("{sent:?}") };
                 let commit = opening(&seat.order, output).commit();
                 assert_eq!(seat.state, OnChain::Committed(commit));
                 assert!(self.height >= seat.commit_closes(), "revealed too early");
             }
             TxBody::CommitResult(sent) => {
                 assert_eq!(seat.state, OnChain::Open);
-                assert_eq!(
-                    self.saved_commits.get(&seat_ref),
-                    Some(&sent.commit),
-                    "not durable"
-                );
+                assert_eq!(self.saved_commits.get(&seat_ref), Some(&sent.commit), "not durable");
             }
             _ => assert_eq!(seat.state, OnChain::Open),
         }
@@ -247,11 +219,7 @@ impl World {
         }
         let reveals = |body: &&TxBody| matches!(body, TxBody::RevealResult(_));
         let revealed = seat.sent.iter().filter(reveals).count();
-        assert!(
-            revealed <= 1 && seat.sent.len() - revealed <= 1,
-            "{:?}",
-            seat.sent
-        );
+        assert!(revealed <= 1 && seat.sent.len() - revealed <= 1, "{:?}", seat.sent);
         if !seat.pool.contains(&body) {
             seat.pool.push(body);
         }

@@ -66,18 +66,12 @@ impl Seat {
             _ => return None,
         };
         let closes = Height(self.reveal_closes());
-        (self.drawn..self.reveal_closes())
-            .contains(&height)
-            .then(|| RunOrder {
-                commit_closes: if is_revealing {
-                    closes
-                } else {
-                    self.order.commit_closes
-                },
-                committed,
-                reveal_closes: is_revealing.then_some(closes),
-                ..self.order.clone()
-            })
+        (self.drawn..self.reveal_closes()).contains(&height).then(|| RunOrder {
+            commit_closes: if is_revealing { closes } else { self.order.commit_closes },
+            committed,
+            reveal_closes: is_revealing.then_some(closes),
+            ..self.order.clone()
+        })
     }
 
     /// Includes `pool[tx_index]` in the block of this height, if it exists and the rules allow it.

@@ -20,20 +20,10 @@ fn a_long_output_is_revealed_as_a_blob() {
     host.commit_saved(true);
     host.open_seat(&revealing(commit, 16));
     let intents = host.new_block(11, vec![]);
-    let Intent::Submit { body, .. } = &intents[0] else {
-        panic!("{intents:?}")
-    };
-    let TxBody::RevealResult(reveal) = &**body else {
-        panic!("{body:?}")
-    };
+    let Intent::Submit { body, .. } = &intents[0] else { panic!("{intents:?}") };
+    let TxBody::RevealResult(reveal) = &**body else { panic!("{body:?}") };
     let size = u64::try_from(output.len()).unwrap();
-    assert_eq!(
-        reveal.output,
-        RevealedOutput::Blob {
-            sha256: sha256(&output),
-            size
-        }
-    );
+    assert_eq!(reveal.output, RevealedOutput::Blob { sha256: sha256(&output), size });
 }
 
 /// Returns the outputs that the workflow stores.
@@ -68,11 +58,7 @@ fn an_output_is_stored_before_its_reveal_after_a_full_queue() {
     let intents = host.new_block(12, vec![]);
     assert_eq!(stored(&intents), [&output]);
     let intents = host.output_stored();
-    assert_eq!(
-        sent(&intents),
-        ["reveal_result"],
-        "sent as soon as the output is stored"
-    );
+    assert_eq!(sent(&intents), ["reveal_result"], "sent as soon as the output is stored");
     assert!(stored(&host.new_block(13, vec![])).is_empty());
     assert_eq!(host.output_stored(), [], "a second confirmation is ignored");
 }

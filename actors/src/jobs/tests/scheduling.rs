@@ -24,11 +24,7 @@ fn a_seat_runs_when_both_artifacts_are_stored() {
     let intents = host.start_seat(&order);
     assert!(intents.contains(&Intent::Fetch(model(&order))));
     assert!(intents.contains(&Intent::Fetch(input(&order))));
-    assert_eq!(
-        host.start_seat(&order),
-        [],
-        "a known seat is not started again"
-    );
+    assert_eq!(host.start_seat(&order), [], "a known seat is not started again");
     assert_eq!(started(&host.fetched(model(&order), true)), []);
     assert_eq!(started(&host.fetched(input(&order), true)), [order.seat]);
 }
@@ -50,10 +46,7 @@ fn the_most_urgent_seat_gets_the_free_slot() {
 fn a_seat_reports_an_unavailable_input() {
     let (mut host, order) = (Host::new(1), order(0, 20));
     host.start_seat(&order);
-    assert_eq!(
-        sent(&host.fetched(input(&order), false)),
-        ["input_unavailable"]
-    );
+    assert_eq!(sent(&host.fetched(input(&order), false)), ["input_unavailable"]);
     assert_eq!(
         sent(&host.new_block(10, vec![])),
         ["input_unavailable"],
@@ -112,16 +105,10 @@ fn fetches_are_cancelled_when_a_job_ends() {
     let (mut host, order) = (Host::new(1), order(0, 20));
     host.start_seat(&order);
     host.close_seat(&order.seat);
-    let event = Event::Failed {
-        job: order.seat.job,
-        code: FailCode::NoQuorum,
-    };
+    let event = Event::Failed { job: order.seat.job, code: FailCode::NoQuorum };
     let intents = host.new_block(10, vec![event]);
     let cancellations = [model(&order), input(&order)].map(Intent::CancelFetch);
-    assert!(
-        cancellations.iter().all(|cancel| intents.contains(cancel)),
-        "{intents:?}"
-    );
+    assert!(cancellations.iter().all(|cancel| intents.contains(cancel)), "{intents:?}");
     assert_eq!(started(&host.fetch_files(&order)), []);
 }
 
@@ -165,18 +152,11 @@ fn a_waiting_seat_is_updated_from_the_chain() {
     };
     host.open_seat(&committed_order);
     let kinds = sent(&host.new_block(18, vec![]));
-    assert_eq!(
-        kinds,
-        Vec::<&str>::new(),
-        "a committed seat does not give up"
-    );
+    assert_eq!(kinds, Vec::<&str>::new(), "a committed seat does not give up");
     host.new_block(21, vec![]);
     assert_eq!(host.jobs.waiting().next(), Some(order.seat));
     let intents = host.fetch_files(&order);
-    assert!(
-        intents.contains(&Intent::Run(Box::new(committed_order))),
-        "{intents:?}"
-    );
+    assert!(intents.contains(&Intent::Run(Box::new(committed_order))), "{intents:?}");
     assert_eq!(host.jobs.waiting().next(), None);
 }
 
@@ -186,17 +166,11 @@ fn a_seat_starts_again_if_an_old_commit_is_included() {
     host.start_seat(&order);
     let kinds = sent(&host.fetched(input(&order), false));
     assert_eq!(kinds, ["input_unavailable"]);
-    host.open_seat(&RunOrder {
-        committed: Some(Digest([7; 32])),
-        ..order.clone()
-    });
+    host.open_seat(&RunOrder { committed: Some(Digest([7; 32])), ..order.clone() });
     let intents = host.new_block(10, vec![]);
     assert!(intents.contains(&Intent::Fetch(input(&order))));
     assert_eq!(sent(&intents), Vec::<&str>::new());
-    assert_eq!(
-        sent(&host.fetched(input(&order), false)),
-        Vec::<&str>::new()
-    );
+    assert_eq!(sent(&host.fetched(input(&order), false)), Vec::<&str>::new());
     let again = host.new_block(11, vec![]);
     assert!(again.contains(&Intent::Fetch(input(&order))), "{again:?}");
 }
@@ -220,11 +194,7 @@ fn add_upcoming_job(host: &mut Host, order: &RunOrder) -> Vec<Intent> {
 
 fn assigned(order: &RunOrder) -> Event {
     let SeatRef { job, attempt, .. } = order.seat;
-    Event::Assigned {
-        job,
-        attempt,
-        seats: Vec::new(),
-    }
+    Event::Assigned { job, attempt, seats: Vec::new() }
 }
 
 /// Goal: the files of a job are prefetched before its committee is drawn. After the draw, the
@@ -236,11 +206,7 @@ fn prefetches_are_cancelled_after_a_draw_without_a_seat() {
         let intents = add_upcoming_job(&mut host, order);
         assert!(intents.contains(&Intent::Prefetch(model(order))));
         assert!(intents.contains(&Intent::Prefetch(input(order))));
-        assert_eq!(
-            add_upcoming_job(&mut host, order),
-            [],
-            "a known job is ignored"
-        );
+        assert_eq!(add_upcoming_job(&mut host, order), [], "a known job is ignored");
     }
     assert_eq!(host.jobs.waiting().count(), 0, "there is no seat yet");
     host.fetched(model(&drawn), true);
@@ -250,15 +216,9 @@ fn prefetches_are_cancelled_after_a_draw_without_a_seat() {
         intents.contains(&Intent::Fetch(input(&drawn))),
         "the prefetch becomes a regular fetch"
     );
-    let cancellations: Vec<_> = intents
-        .iter()
-        .filter(|intent| matches!(intent, Intent::CancelFetch(_)))
-        .collect();
-    assert_eq!(
-        cancellations,
-        [&Intent::CancelFetch(input(&other))],
-        "the model is stored already"
-    );
+    let cancellations: Vec<_> =
+        intents.iter().filter(|intent| matches!(intent, Intent::CancelFetch(_))).collect();
+    assert_eq!(cancellations, [&Intent::CancelFetch(input(&other))], "the model is stored already");
     assert_eq!(started(&host.fetch_files(&drawn)), [drawn.seat]);
 }
 
@@ -270,18 +230,12 @@ fn the_number_of_prefetched_jobs_is_bounded() {
     for seat in 0..4 {
         assert_ne!(add_upcoming_job(&mut host, &order(seat, 20)), []);
     }
-    assert_eq!(
-        add_upcoming_job(&mut host, &order(4, 20)),
-        [],
-        "at most four jobs are prefetched"
-    );
+    assert_eq!(add_upcoming_job(&mut host, &order(4, 20)), [], "at most four jobs are prefetched");
     // The prefetch of job 0 ends when the fetches of the shared model and of its input have ended.
     host.fetched(model(&order(0, 20)), true);
     host.fetched(input(&order(0, 20)), false);
     assert_ne!(add_upcoming_job(&mut host, &order(4, 20)), []);
-    let event = Event::Cancelled {
-        job: order(1, 20).seat.job,
-    };
+    let event = Event::Cancelled { job: order(1, 20).seat.job };
     let intents = host.new_block(10, vec![event]);
     assert!(intents.contains(&Intent::CancelFetch(input(&order(1, 20)))));
 }

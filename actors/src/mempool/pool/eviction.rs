@@ -33,11 +33,7 @@ pub(super) struct PoolLimits {
 
 impl Default for PoolLimits {
     fn default() -> Self {
-        Self {
-            all: POOL_BYTES_MAX,
-            paid: POOL_BYTES_MAX / 4 * 3,
-            gapped: 2_048,
-        }
+        Self { all: POOL_BYTES_MAX, paid: POOL_BYTES_MAX / 4 * 3, gapped: 2_048 }
     }
 }
 
@@ -168,9 +164,7 @@ impl Pool {
                 };
                 let cheap = by_fee.take_while(|id| self.is_outbid(id, entry.bytes, offered_fee));
                 // Transactions of the same account are not evicted: the new one may depend on their nonces.
-                let candidates = gapped
-                    .chain(cheap)
-                    .filter(|id| !self.belongs_to(id, &account));
+                let candidates = gapped.chain(cheap).filter(|id| !self.belongs_to(id, &account));
                 self.evict_until_it_fits(entry, candidates, &mut evicted);
             }
             PoolKey::Seat { signer, .. } | PoolKey::Report { signer, .. } => {
@@ -178,11 +172,7 @@ impl Pool {
                 self.evict_until_it_fits(entry, gapped.chain(by_fee).chain(free), &mut evicted);
             }
         }
-        if self.fits(entry, &evicted) {
-            Ok(evicted.ids)
-        } else {
-            Err(PoolError::Full)
-        }
+        if self.fits(entry, &evicted) { Ok(evicted.ids) } else { Err(PoolError::Full) }
     }
 
     fn fits(&self, entry: &PoolEntry, evicted: &Evicted) -> bool {
@@ -234,9 +224,7 @@ impl Pool {
         let sessions = self.sessions.values();
         let larger = sessions.filter(move |session| session.size > own);
         let largest = larger.max_by_key(|session| session.size);
-        largest
-            .into_iter()
-            .flat_map(|session| session.by_arrival.values().rev())
+        largest.into_iter().flat_map(|session| session.by_arrival.values().rev())
     }
 
     fn has_gap(&self, account: &Address, mut nonces: Range<u64>) -> bool {

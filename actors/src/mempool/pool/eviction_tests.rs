@@ -24,11 +24,7 @@ fn free_transactions_enter_a_pool_full_of_paid_ones() {
         pool.offer(transfer(1, nonce, 700), RICH).unwrap();
     }
     let refused = pool.offer(transfer(1, 4, 9_000), RICH);
-    assert_eq!(
-        refused,
-        Err(PoolError::Full),
-        "a sender cannot evict its own transactions"
-    );
+    assert_eq!(refused, Err(PoolError::Full), "a sender cannot evict its own transactions");
     pool.offer(decline(2, 0), RICH).unwrap();
     pool.offer(evidence(3, 10), RICH).unwrap();
 }
@@ -65,11 +61,7 @@ fn transactions_after_a_missing_nonce_are_evicted_first() {
     }
     assert_eq!(fees(&pool), [700, 700, 700]);
     let gapped_offer = pool.offer(transfer(7, 1, 50_000), RICH);
-    assert_eq!(
-        gapped_offer,
-        Err(PoolError::Full),
-        "a gapped transaction cannot evict by its fee"
-    );
+    assert_eq!(gapped_offer, Err(PoolError::Full), "a gapped transaction cannot evict by its fee");
 }
 
 #[test]
@@ -85,10 +77,7 @@ fn the_number_of_transactions_after_a_gap_is_bounded() {
         !pool.contains(&transfer(2, 1, 700).tx_id(&chain())),
         "the oldest gapped transaction is evicted"
     );
-    assert!(
-        pool.contains(&transfer(1, 1, 700).tx_id(&chain())),
-        "its gap was filled"
-    );
+    assert!(pool.contains(&transfer(1, 1, 700).tx_id(&chain())), "its gap was filled");
     // Removing nonce 0 makes nonce 1 gapped again. It is the oldest, so it is evicted next.
     pool.remove(&transfer(1, 0, 700).tx_id(&chain()));
     pool.offer(transfer(5, 1, 700), RICH).unwrap();
@@ -114,9 +103,8 @@ fn the_index_of_gapped_transactions_is_exact() {
     // `below` draws a number below its bound from a linear congruential generator.
     let mut random = 7_u64;
     let mut below = |bound: u64| {
-        random = random
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1_442_695_040_888_963_407);
+        random =
+            random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (random >> 33) % bound
     };
     let mut nonces = [0_u64; 4];
@@ -124,10 +112,7 @@ fn the_index_of_gapped_transactions_is_exact() {
     for _ in 0..1_500 {
         let sender = usize::try_from(below(4)).unwrap();
         let seed = u8::try_from(sender + 1).unwrap();
-        let view = AccountView {
-            nonce: nonces[sender],
-            ..RICH
-        };
+        let view = AccountView { nonce: nonces[sender], ..RICH };
         let tx = transfer(seed, nonces[sender] + below(5), 700 + 100 * below(9));
         match below(8) {
             0 => pool.remove(&tx.tx_id(&chain())),
@@ -156,10 +141,7 @@ fn the_index_of_gapped_transactions_is_exact() {
 /// A paid transaction with an evidence report of this length.
 fn long_tx(seed: u8, nonce: u64, fee: u64, bytes: usize) -> Arc<Verified<Tx>> {
     let report = evidence(seed, bytes).message().body.clone();
-    let tx = Tx {
-        body: report,
-        ..transfer(seed, nonce, fee).message().clone()
-    };
+    let tx = Tx { body: report, ..transfer(seed, nonce, fee).message().clone() };
     sign(tx, &key(seed))
 }
 
@@ -177,20 +159,14 @@ fn a_replacement_does_not_bypass_the_size_limit() {
     assert_eq!(fees(&pool), [5_000, 10_000, 15_000, 20_000]);
     let expensive = long_tx(1, 0, 500_000, 2 * TX_SIZE_MIN);
     pool.offer(expensive, RICH).unwrap();
-    assert_eq!(
-        fees(&pool),
-        [20_000, 500_000],
-        "the cheapest transactions are evicted"
-    );
+    assert_eq!(fees(&pool), [20_000, 500_000], "the cheapest transactions are evicted");
 }
 
 /// Recomputes the sizes of the pool and checks its limits.
 fn check_bounds(pool: &Pool) {
     let size = |is_counted: fn(&PoolEntry) -> bool| {
         let counted = pool.entries.values().filter(|entry| is_counted(entry));
-        counted
-            .map(|entry| entry.tx.byte_len().max(TX_SIZE_MIN))
-            .sum()
+        counted.map(|entry| entry.tx.byte_len().max(TX_SIZE_MIN)).sum()
     };
     let is_paid = |entry: &PoolEntry| entry.tx.message().key_kind == KeyKind::Wallet;
     let (all, paid): (usize, usize) = (size(|_| true), size(is_paid));
@@ -209,9 +185,8 @@ fn the_pool_keeps_its_bounds_and_admits_seats() {
     // `below` draws a number below its bound from a linear congruential generator.
     let mut random = 11_u64;
     let mut below = |bound: u64| {
-        random = random
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1_442_695_040_888_963_407);
+        random =
+            random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (random >> 33) % bound
     };
     let mut pool = small_pool(30);
@@ -230,10 +205,7 @@ fn the_pool_keeps_its_bounds_and_admits_seats() {
             12..15 => {
                 let seat_tx = decline(20 + seed % 4, u16::try_from(below(8)).unwrap());
                 let result = pool.offer(seat_tx, RICH);
-                assert!(
-                    matches!(result, Ok(_) | Err(PoolError::SeatTaken)),
-                    "{result:?}"
-                );
+                assert!(matches!(result, Ok(_) | Err(PoolError::SeatTaken)), "{result:?}");
                 seat_txs += usize::from(result.is_ok());
                 check_bounds(&pool);
                 continue;
@@ -255,8 +227,5 @@ fn the_pool_keeps_its_bounds_and_admits_seats() {
         full += usize::from(result == Err(PoolError::Full));
         check_bounds(&pool);
     }
-    assert!(
-        seat_txs > 100 && full > 100,
-        "too few cases: {seat_txs} admitted, {full} refused"
-    );
+    assert!(seat_txs > 100 && full > 100, "too few cases: {seat_txs} admitted, {full} refused");
 }

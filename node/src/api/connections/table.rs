@@ -281,11 +281,7 @@ impl ConnectionTable {
         if self.rows.values().any(|row| row.closing && competes(row)) {
             // An eviction is in progress. The budget that it frees is left to networks that hold
             // none, so only they may wait for it.
-            return if own_count == 0 {
-                Eviction::InProgress
-            } else {
-                Eviction::Denied
-            };
+            return if own_count == 0 { Eviction::InProgress } else { Eviction::Denied };
         }
         let found = self.find_evictable(now, competes);
         match found.or_else(|| self.find_in_larger_network(own_count, now, competes)) {

@@ -115,9 +115,7 @@ fn serve(mut stream: TcpStream, state: &Mutex<FakeState>) {
     while reader.read_line(&mut line).is_ok_and(|read| read > 2) {
         head.push(std::mem::take(&mut line).to_ascii_lowercase());
     }
-    let length = head
-        .iter()
-        .find_map(|line| line.strip_prefix("content-length: "));
+    let length = head.iter().find_map(|line| line.strip_prefix("content-length: "));
     let length = length.map_or(0, |length| length.trim().parse().unwrap());
     let mut body = vec![0; length];
     reader.read_exact(&mut body).unwrap();
@@ -145,11 +143,7 @@ impl FakeState {
     fn respond(&mut self, method: &str, path: &str, body: Vec<u8>) -> Response {
         let parts: Vec<&str> = path.split('/').skip(1).collect();
         let blocks = self.blocks.lock().unwrap().clone();
-        let blocks = if self.unready_checks == 0 {
-            blocks
-        } else {
-            Vec::new()
-        };
+        let blocks = if self.unready_checks == 0 { blocks } else { Vec::new() };
         let nonce = count_txs(&blocks).max(self.claimed_height);
         match (method, &parts[..]) {
             ("get", ["readyz"]) if self.unready_checks > 0 => {
@@ -202,18 +196,13 @@ impl FakeState {
             self.pending.insert(signed.message.nonce, tx);
         }
         self.is_down = std::mem::take(&mut self.stops_after_send);
-        json_response(
-            202,
-            &json!({"id": signed.tx_id(&self.chain.id).to_string()}),
-        )
+        json_response(202, &json!({"id": signed.tx_id(&self.chain.id).to_string()}))
     }
 
     fn tx_status(&mut self, prefix: &str) -> Response {
         let mut blocks = self.blocks.lock().unwrap();
         let nonces = count_txs(&blocks)..;
-        let block: Vec<Vec<u8>> = nonces
-            .map_while(|nonce| self.pending.remove(&nonce))
-            .collect();
+        let block: Vec<Vec<u8>> = nonces.map_while(|nonce| self.pending.remove(&nonce)).collect();
         if !block.is_empty() {
             blocks.push(block);
         }
@@ -230,9 +219,7 @@ impl FakeState {
             Some(index) if self.unready_checks == 0 => ("included", Some(index + 1)),
             _ => ("unknown", None),
         };
-        let result = self
-            .failure_code
-            .map(|code| json!({"applied": false, "code": code}));
+        let result = self.failure_code.map(|code| json!({"applied": false, "code": code}));
         let tx = json!({"id": id, "status": status, "height": height, "result": result});
         json_response(200, &tx)
     }
@@ -261,11 +248,7 @@ impl FakeState {
         let genesis = &self.chain.genesis;
         let certified = |height| certify(genesis, self.block(height, blocks).header, voters);
         let parent = (1..height).next_back().map(certified);
-        let CertifiedSet {
-            header,
-            certificate,
-            ..
-        } = certified(height);
+        let CertifiedSet { header, certificate, .. } = certified(height);
         CertifiedHeader::new(&self.chain.id, &header, &certificate, parent.as_slice())
     }
 }

@@ -16,10 +16,7 @@ use crate::problem::from_error;
 /// Adds a key named `main` with an empty password. Its secret is `byte`, repeated.
 fn add_key(home: &Home, role: KeyRole, byte: u8) -> PublicKey {
     let key = SecretKey::from_bytes(&[byte; 32]).unwrap();
-    let label = KeyLabel {
-        dev: true,
-        ..new_label(role, &key)
-    };
+    let label = KeyLabel { dev: true, ..new_label(role, &key) };
     file::create(&home.keys_dir(), "main", &key, b"", label).unwrap();
     key.public()
 }

@@ -39,12 +39,7 @@ impl Net {
         let blocks = Blocks::default();
         blocks.lock().unwrap().push(Vec::new());
         let nodes = [(); 2].map(|()| FakeNode::start(&chain, &blocks));
-        Self {
-            dir,
-            chain,
-            blocks,
-            nodes,
-        }
+        Self { dir, chain, blocks, nodes }
     }
 
     /// Creates a client for these nodes, as a new command would. All clients share the record of
@@ -72,10 +67,7 @@ impl Net {
 }
 
 fn transfer(amount: u64) -> TxBody {
-    TxBody::Transfer(Transfer {
-        to: protocol::digest::Address([7; 20]),
-        amount: Amount(amount),
-    })
+    TxBody::Transfer(Transfer { to: protocol::digest::Address([7; 20]), amount: Amount(amount) })
 }
 
 /// The transaction id in the hint of a `tx.in_doubt` error, where it is the second to last word.
@@ -145,13 +137,8 @@ fn a_payment_in_doubt_is_resumed_by_its_id() {
     let net = Net::start();
     let [first, second] = &net.nodes;
     first.state().stops_after_send = true;
-    let problem = net
-        .pay(&with_short_timeout(net.client(&[first])))
-        .unwrap_err();
-    assert_eq!(
-        (problem.code.as_str(), problem.exit_code),
-        ("tx.in_doubt", Exit::InDoubt.code())
-    );
+    let problem = net.pay(&with_short_timeout(net.client(&[first]))).unwrap_err();
+    assert_eq!((problem.code.as_str(), problem.exit_code), ("tx.in_doubt", Exit::InDoubt.code()));
     let id = tx_id_in_hint(&problem);
     assert!(problem.detail.contains(id), "{}", problem.detail);
     assert_eq!(net.included().len(), 0);
@@ -164,15 +151,11 @@ fn a_payment_in_doubt_is_resumed_by_its_id() {
     // The node loses the transaction. A new command resends it from the record of sent
     // transactions.
     first.restart();
-    let found = net
-        .client(&[first])
-        .resume(&net.chain, &id.parse().unwrap());
+    let found = net.client(&[first]).resume(&net.chain, &id.parse().unwrap());
     assert_eq!(found.unwrap()["id"], id);
     assert_eq!(net.included().len(), 1);
     // Once the transaction is included, the other node reports it too.
-    let found = net
-        .client(&[second])
-        .resume(&net.chain, &id.parse().unwrap());
+    let found = net.client(&[second]).resume(&net.chain, &id.parse().unwrap());
     assert_eq!(found.unwrap()["status"], "included");
 }
 
@@ -181,8 +164,7 @@ fn a_later_payment_does_not_compete_with_one_in_doubt() {
     let net = Net::start();
     let [first, second] = &net.nodes;
     first.state().stops_after_send = true;
-    net.pay(&with_short_timeout(net.client(&[first])))
-        .unwrap_err();
+    net.pay(&with_short_timeout(net.client(&[first]))).unwrap_err();
     let tx = net.pay(&net.client(&[second])).unwrap();
     assert_eq!(tx.nonce, 1);
     assert_eq!(net.included().len(), 2, "both are made");
@@ -196,13 +178,8 @@ fn nonces_come_from_ready_nodes_only() {
     // The first node knows no block yet, so it would report a used nonce as free.
     first.state().unready_checks = u32::MAX;
     assert_eq!(net.pay(&net.client(&[first, second])).unwrap().nonce, 1);
-    let problem = net
-        .pay(&with_short_timeout(net.client(&[first])))
-        .unwrap_err();
-    assert_eq!(
-        (problem.code.as_str(), problem.exit_code),
-        ("api.not_ready", 4)
-    );
+    let problem = net.pay(&with_short_timeout(net.client(&[first]))).unwrap_err();
+    assert_eq!((problem.code.as_str(), problem.exit_code), ("api.not_ready", 4));
     assert_eq!(net.included().len(), 2, "nothing was sent");
 }
 
@@ -241,9 +218,7 @@ fn search_for_a_used_nonce_stops_when_the_transaction_expires() {
     let net = Net::start();
     let node = &net.nodes[0];
     node.state().stops_after_send = true;
-    let problem = net
-        .pay(&with_short_timeout(net.client(&[node])))
-        .unwrap_err();
+    let problem = net.pay(&with_short_timeout(net.client(&[node]))).unwrap_err();
     let id = tx_id_in_hint(&problem);
     node.restart();
     node.state().claimed_height = 20_000;
@@ -262,9 +237,7 @@ fn one_node_alone_cannot_make_a_payment_fail() {
     let net = Net::start();
     let [first, second] = &net.nodes;
     first.state().stops_after_send = true;
-    let problem = net
-        .pay(&with_short_timeout(net.client(&[first])))
-        .unwrap_err();
+    let problem = net.pay(&with_short_timeout(net.client(&[first]))).unwrap_err();
     let id = tx_id_in_hint(&problem);
     first.restart();
     first.state().unready_checks = 0;
@@ -299,8 +272,7 @@ fn two_nodes_must_refuse_an_earlier_payment() {
     let net = Net::start();
     let [first, second] = &net.nodes;
     first.state().stops_after_send = true;
-    net.pay(&with_short_timeout(net.client(&[first])))
-        .unwrap_err();
+    net.pay(&with_short_timeout(net.client(&[first]))).unwrap_err();
     first.restart();
     first.state().unready_checks = 0;
     first.state().rejection_code = Some("tx.insufficient_balance");
@@ -314,10 +286,7 @@ fn a_rejection_names_the_transaction_and_frees_its_nonce() {
     let client = net.client(&[&net.nodes[0]]);
     net.nodes[0].state().rejection_code = Some("tx.insufficient_balance");
     let problem = net.pay(&client).unwrap_err();
-    assert_eq!(
-        (problem.code.as_str(), problem.exit_code),
-        ("tx.insufficient_balance", 5)
-    );
+    assert_eq!((problem.code.as_str(), problem.exit_code), ("tx.insufficient_balance", 5));
     let expected = "nothing was paid, unless the node's answer is false and transaction ";
     assert!(problem.detail.contains(expected), "{}", problem.detail);
     assert_eq!(net.pay(&client).unwrap().nonce, 0);
@@ -353,15 +322,9 @@ fn an_answer_counts_only_if_its_node_is_ready() {
     first.state().unready_checks = 3;
     assert_eq!(get_job(&net.client(&[first])).unwrap()["state"], "settled");
     first.state().unready_checks = u32::MAX;
-    assert_eq!(
-        get_job(&net.client(&[first, second])).unwrap()["state"],
-        "settled"
-    );
+    assert_eq!(get_job(&net.client(&[first, second])).unwrap()["state"], "settled");
     first.state().is_down = true;
-    assert_eq!(
-        get_job(&net.client(&[first, second])).unwrap()["state"],
-        "settled"
-    );
+    assert_eq!(get_job(&net.client(&[first, second])).unwrap()["state"], "settled");
     let problem = get_job(&with_short_timeout(net.client(&[first]))).unwrap_err();
     assert_eq!(problem.code, "api.unreachable");
 }

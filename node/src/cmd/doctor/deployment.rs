@@ -75,10 +75,8 @@ fn with_row_number(mut row: CheckRow) -> CheckRow {
 }
 
 fn genesis(chain: &Result<Chain, Problem>, expected: Option<&ChainId>) -> CheckRow {
-    let (needed, remedy) = (
-        "the digest agreed out of band",
-        "palisade doctor --profile deploy --genesis-hash HEX",
-    );
+    let (needed, remedy) =
+        ("the digest agreed out of band", "palisade doctor --profile deploy --genesis-hash HEX");
     let (verdict, found) = match (chain, expected) {
         (Err(problem), _) => (Verdict::Fail, problem.detail.clone()),
         (Ok(chain), None) => (Verdict::Manual, chain.id.to_string()),
@@ -96,21 +94,11 @@ fn keys(context: &Context, chain: &Chain, is_validator: bool) -> CheckRow {
     let files = match file::list(&context.home.keys_dir()) {
         Ok(files) => files,
         Err(problem) => {
-            return CheckRow::new(
-                "D2 keys",
-                Verdict::Fail,
-                problem.detail,
-                KEYS_NEEDED_AND_REMEDY,
-            );
+            return CheckRow::new("D2 keys", Verdict::Fail, problem.detail, KEYS_NEEDED_AND_REMEDY);
         }
     };
     let roles: &[KeyRole] = match is_validator {
-        true => &[
-            KeyRole::Consensus,
-            KeyRole::Session,
-            KeyRole::Vrf,
-            KeyRole::Peer,
-        ],
+        true => &[KeyRole::Consensus, KeyRole::Session, KeyRole::Vrf, KeyRole::Peer],
         false => &[KeyRole::Peer],
     };
     let count = |role: KeyRole| files.iter().filter(|key| key.label.role == role).count();
@@ -119,10 +107,7 @@ fn keys(context: &Context, chain: &Chain, is_validator: bool) -> CheckRow {
         .filter(|role| count(**role) != 1)
         .map(|role| format!("{} {role} keys", count(*role)))
         .collect();
-    let distinct: BTreeSet<&str> = files
-        .iter()
-        .map(|key| key.label.public_key.as_str())
-        .collect();
+    let distinct: BTreeSet<&str> = files.iter().map(|key| key.label.public_key.as_str()).collect();
     let has_dev_key = files.iter().any(|key| key.label.dev);
     let (verdict, text) = if !wrong_counts.is_empty() {
         (Verdict::Fail, wrong_counts.join(", "))
@@ -163,20 +148,16 @@ fn sign_state(context: &Context, chain: &Chain) -> CheckRow {
         }
         Err(error) => return row(Verdict::Fail, error.to_string()),
     };
-    let identity = SignerIdentity {
-        chain: chain.id,
-        public_key,
-    };
+    let identity = SignerIdentity { chain: chain.id, public_key };
     let data = context.home.data_dir();
     let state = StoppedSignState::new(Arc::new(OsFileSystem), &data, identity, &lock).export();
     if let Err(error) = unlock_keeping_shutdown(lock) {
         return row(Verdict::Fail, format!("cannot write run/lock: {error}"));
     }
     match state {
-        Ok(state) => row(
-            Verdict::Pass,
-            format!("signs nothing up to height {}", state.point.height),
-        ),
+        Ok(state) => {
+            row(Verdict::Pass, format!("signs nothing up to height {}", state.point.height))
+        }
         Err(error) => row(Verdict::Fail, error.to_string()),
     }
 }
@@ -236,10 +217,8 @@ fn listeners(config: &Config, chain: Option<&Chain>) -> CheckRow {
         return CheckRow::new("D5 binds", Verdict::Fail, found, (needed, remedy));
     }
     let (api, metrics) = (config.api.listen, config.metrics.listen);
-    let listeners = [
-        (api, config.api.certificate.is_some()),
-        (metrics, config.metrics_use_tls(metrics)),
-    ];
+    let listeners =
+        [(api, config.api.certificate.is_some()), (metrics, config.metrics_use_tls(metrics))];
     let exposed: Vec<String> = listeners
         .iter()
         .filter(|(address, uses_tls)| !address.ip().is_loopback() && !uses_tls)
@@ -247,10 +226,7 @@ fn listeners(config: &Config, chain: Option<&Chain>) -> CheckRow {
         .collect();
     let (verdict, found) = match exposed.is_empty() {
         true => (Verdict::Pass, "loopback or TLS".to_owned()),
-        false => (
-            Verdict::Waived,
-            format!("plaintext off loopback: {}", exposed.join(", ")),
-        ),
+        false => (Verdict::Waived, format!("plaintext off loopback: {}", exposed.join(", "))),
     };
     CheckRow::new("D5 binds", verdict, found, (needed, remedy))
 }
@@ -276,10 +252,7 @@ mod tests {
         assert_eq!(verdict(&config, "full", Verdict::Fail), Verdict::Fail);
         assert_eq!(verdict(&config, "no-cgroup", Verdict::Pass), Verdict::Fail);
         config.sandbox.allow_degraded = vec!["cgroup".to_owned()];
-        assert_eq!(
-            verdict(&config, "no-cgroup", Verdict::Pass),
-            Verdict::Waived
-        );
+        assert_eq!(verdict(&config, "no-cgroup", Verdict::Pass), Verdict::Waived);
         let both = "no-cgroup+landlock-3";
         assert_eq!(verdict(&config, both, Verdict::Pass), Verdict::Fail);
     }

@@ -21,10 +21,7 @@ const DESCRIPTORS_MIN: u64 = 4_096;
 const FREE_PERCENT_MIN: u64 = 20;
 /// Files that exist while a time daemon is running, with the text to print.
 const TIME_DAEMON_FILES: [(&str, &str); 4] = [
-    (
-        "/run/systemd/timesync/synchronized",
-        "systemd-timesyncd has synchronised",
-    ),
+    ("/run/systemd/timesync/synchronized", "systemd-timesyncd has synchronised"),
     ("/run/chrony/chronyd.pid", "chronyd runs"),
     ("/run/ntpd.pid", "ntpd runs"),
     ("/run/openntpd.pid", "openntpd runs"),
@@ -56,30 +53,15 @@ fn ports(home: &Home, config: &Config) -> Vec<CheckRow> {
     // A node writes this file when it starts and removes it when it stops. A crash leaves it.
     let node_runs = home.api_file().exists();
     let mut rows = Vec::new();
-    let listeners = [
-        ("port api", config.api.listen),
-        ("port metrics", config.metrics.listen),
-    ];
+    let listeners = [("port api", config.api.listen), ("port metrics", config.metrics.listen)];
     for (check, address) in listeners {
-        rows.push(port(
-            check,
-            &address.to_string(),
-            TcpListener::bind(address).err(),
-            node_runs,
-        ));
+        rows.push(port(check, &address.to_string(), TcpListener::bind(address).err(), node_runs));
     }
     for text in &config.net.listen {
         let Some((address, transport)) = parse_multiaddr(text) else {
-            let (needed, remedy) = (
-                "/ip4/A.B.C.D/udp/PORT/quic-v1 or …/tcp/PORT",
-                "palisade config check",
-            );
-            rows.push(CheckRow::new(
-                "port peers",
-                Verdict::Fail,
-                text,
-                (needed, remedy),
-            ));
+            let (needed, remedy) =
+                ("/ip4/A.B.C.D/udp/PORT/quic-v1 or …/tcp/PORT", "palisade config check");
+            rows.push(CheckRow::new("port peers", Verdict::Fail, text, (needed, remedy)));
             continue;
         };
         let bind_error = match transport {
@@ -97,24 +79,14 @@ fn port(check: &str, address: &str, bind_error: Option<io::Error>, node_runs: bo
         "end the process that uses it (ss -lnp), or change node.toml",
     );
     match bind_error {
-        None => CheckRow::new(
-            check,
-            Verdict::Pass,
-            format!("{address} is free"),
-            (needed, remedy),
-        ),
+        None => CheckRow::new(check, Verdict::Pass, format!("{address} is free"), (needed, remedy)),
         Some(error) if node_runs && error.kind() == io::ErrorKind::AddrInUse => {
             let found = format!("{address} is in use, and this home's node is running");
             CheckRow::new(check, Verdict::Pass, found, (needed, remedy))
         }
         Some(error) => {
             let reason = describe_port_owner(address, &error).unwrap_or_else(|| error.to_string());
-            CheckRow::new(
-                check,
-                Verdict::Fail,
-                format!("{address}: {reason}"),
-                (needed, remedy),
-            )
+            CheckRow::new(check, Verdict::Fail, format!("{address}: {reason}"), (needed, remedy))
         }
     }
 }
@@ -122,10 +94,7 @@ fn port(check: &str, address: &str, bind_error: Option<io::Error>, node_runs: bo
 /// Checks the limit of open files.
 pub(super) fn descriptors() -> CheckRow {
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).unwrap_or_default();
-    let (needed, remedy) = (
-        "4096 open files",
-        "LimitNOFILE=65536 in the unit, or ulimit -n 65536",
-    );
+    let (needed, remedy) = ("4096 open files", "LimitNOFILE=65536 in the unit, or ulimit -n 65536");
     CheckRow::new(
         "descriptors",
         Verdict::of(soft >= DESCRIPTORS_MIN),
@@ -137,21 +106,14 @@ pub(super) fn descriptors() -> CheckRow {
 /// Checks for a running time daemon. On a running node, `palisade status` compares its clock with
 /// those of the validators.
 pub(super) fn clock() -> CheckRow {
-    let running = TIME_DAEMON_FILES
-        .iter()
-        .find(|(path, _)| Path::new(path).exists());
+    let running = TIME_DAEMON_FILES.iter().find(|(path, _)| Path::new(path).exists());
     let (needed, remedy) = (
         "within 250 ms of true time",
         "run chrony or systemd-timesyncd; `palisade status --why` compares with the validators",
     );
     match running {
         Some((_, found)) => CheckRow::new("clock", Verdict::Pass, *found, (needed, remedy)),
-        None => CheckRow::new(
-            "clock",
-            Verdict::Degraded,
-            "no time daemon runs",
-            (needed, remedy),
-        ),
+        None => CheckRow::new("clock", Verdict::Degraded, "no time daemon runs", (needed, remedy)),
     }
 }
 
@@ -163,17 +125,10 @@ fn nearest_existing(path: &Path) -> PathBuf {
 
 fn disk(data: &Path) -> CheckRow {
     let free = disk::space(&nearest_existing(data)).map_or(0, |space| space.free.0);
-    let (needed, remedy) = (
-        "2 GiB free, or jobs are declined",
-        "free space on the volume of the home",
-    );
+    let (needed, remedy) =
+        ("2 GiB free, or jobs are declined", "free space on the volume of the home");
     let found = format!("{} MiB free at {}", free >> 20, data.display());
-    CheckRow::new(
-        "disk",
-        Verdict::of(free >= FREE_SPACE_MIN.0),
-        found,
-        (needed, remedy),
-    )
+    CheckRow::new("disk", Verdict::of(free >= FREE_SPACE_MIN.0), found, (needed, remedy))
 }
 
 /// Row D8 of the deployment checklist (`docs/security/checklists.md`): the data directory is not on
@@ -185,10 +140,8 @@ pub(super) fn storage(data: &Path) -> CheckRow {
     let is_in_memory = nix::sys::statfs::statfs(&dir)
         .is_ok_and(|stats| stats.filesystem_type() == nix::sys::statfs::TMPFS_MAGIC);
     let percent = free.saturating_mul(100).checked_div(size).unwrap_or(0);
-    let (needed, remedy) = (
-        "a disk that survives a power cut, 20 % free",
-        "move the home, or grow its volume",
-    );
+    let (needed, remedy) =
+        ("a disk that survives a power cut, 20 % free", "move the home, or grow its volume");
     let found = match is_in_memory {
         true => format!("{} is in memory", dir.display()),
         false => format!("{percent} % free"),

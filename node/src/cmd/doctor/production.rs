@@ -58,10 +58,9 @@ fn can_earn(status: &Result<Value, String>) -> CheckRow {
     let (needed, remedy) = ("`can_earn` is true", "palisade status --why");
     let (verdict, found) = match status {
         Err(error) => (Verdict::Fail, error.clone()),
-        Ok(status) if status["can_earn"].as_bool() == Some(true) => (
-            Verdict::Pass,
-            format!("height {}", number(status, "height")),
-        ),
+        Ok(status) if status["can_earn"].as_bool() == Some(true) => {
+            (Verdict::Pass, format!("height {}", number(status, "height")))
+        }
         Ok(status) => (Verdict::Fail, text(status, "reason").to_owned()),
     };
     CheckRow::new("status", verdict, found, (needed, remedy))
@@ -95,10 +94,7 @@ fn validators(list: &Result<Value, String>) -> CheckRow {
     let largest = u128::from(active.iter().copied().max().unwrap_or(0));
     let is_met = active.len() >= 4 && largest * 3 < total;
     let percent = (largest * 100).checked_div(total).unwrap_or(0);
-    row(
-        Verdict::of(is_met),
-        format!("{} active, the largest has {percent} %", active.len()),
-    )
+    row(Verdict::of(is_met), format!("{} active, the largest has {percent} %", active.len()))
 }
 
 #[cfg(test)]
@@ -119,19 +115,9 @@ mod tests {
         let four = [("active", 10); 4];
         assert_eq!(verdict(&four), Verdict::Pass);
         assert_eq!(verdict(&four[..3]), Verdict::Fail);
-        let jailed = [
-            ("active", 10),
-            ("active", 10),
-            ("active", 10),
-            ("jailed", 10),
-        ];
+        let jailed = [("active", 10), ("active", 10), ("active", 10), ("jailed", 10)];
         assert_eq!(verdict(&jailed), Verdict::Fail);
-        let uneven = [
-            ("active", 15),
-            ("active", 10),
-            ("active", 10),
-            ("active", 10),
-        ];
+        let uneven = [("active", 15), ("active", 10), ("active", 10), ("active", 10)];
         assert_eq!(verdict(&uneven), Verdict::Fail);
         assert_eq!(validators(&Err("no answer".into())).verdict, Verdict::Fail);
     }

@@ -63,12 +63,7 @@ impl CheckRow {
 
     /// A row that the operator has to check manually.
     pub(super) fn manual(check: &str, needed: &str, remedy: &str) -> Self {
-        Self::new(
-            check,
-            Verdict::Manual,
-            "cannot be checked by a program",
-            (needed, remedy),
-        )
+        Self::new(check, Verdict::Manual, "cannot be checked by a program", (needed, remedy))
     }
 
     pub(super) fn to_json(&self) -> Value {
@@ -81,20 +76,12 @@ impl CheckRow {
 
     /// Formats the row as text, with requirement and remedy if the check did not pass.
     pub(super) fn to_text(&self) -> String {
-        let line = format!(
-            "{:<9} {:<18} {}",
-            self.verdict.name(),
-            self.check,
-            self.found
-        );
+        let line = format!("{:<9} {:<18} {}", self.verdict.name(), self.check, self.found);
         if self.verdict == Verdict::Pass {
             return line;
         }
         let (needed, remedy) = (&self.needed, &self.remedy);
-        format!(
-            "{line}\n{:>10}needed: {needed}\n{:>10}remedy: {remedy}",
-            "", ""
-        )
+        format!("{line}\n{:>10}needed: {needed}\n{:>10}remedy: {remedy}", "", "")
     }
 }
 

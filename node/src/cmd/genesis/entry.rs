@@ -77,10 +77,7 @@ impl Founder {
         let mut entry: EntryFile =
             serde_json::from_slice(&bytes).map_err(|error| refused(&error))?;
         if entry.schema != SCHEMA {
-            return Err(refused(&format!(
-                "schema {:?}, expected {SCHEMA}",
-                entry.schema
-            )));
+            return Err(refused(&format!("schema {:?}, expected {SCHEMA}", entry.schema)));
         }
         let bytes = hex::decode(&entry.registration).map_err(|error| refused(&error))?;
         let validator =

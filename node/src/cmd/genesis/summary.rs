@@ -28,11 +28,7 @@ pub(super) fn print_summary(
     entries: &[PathBuf],
 ) -> Result<Exit> {
     let supply = genesis.supply()?;
-    let total_stake: u64 = genesis
-        .validators
-        .iter()
-        .map(|founder| founder.self_bond.0)
-        .sum();
+    let total_stake: u64 = genesis.validators.iter().map(|founder| founder.self_bond.0).sum();
     let own_keys: Vec<String> = file::list(&context.home.keys_dir())?
         .into_iter()
         .filter(|key| key.label.role == KeyRole::Consensus)
@@ -67,9 +63,7 @@ pub(super) fn print_summary(
         "time": rfc3339(genesis.time_ms.0 / 1_000), "founders": founders, "accounts": accounts, "supply": supply.0.to_string(),
         "committee": genesis.params.k, "block_interval_ms": genesis.params.block_interval_ms.0,
     });
-    context
-        .output
-        .document(&document, || to_text(genesis, &document, entries));
+    context.output.document(&document, || to_text(genesis, &document, entries));
     Ok(Exit::Ok)
 }
 
@@ -100,10 +94,7 @@ fn to_text(genesis: &Genesis, document: &Value, entries: &[PathBuf]) -> String {
     }
     let entry_args: String = match entries {
         [] => " ENTRY...".to_owned(),
-        entries => entries
-            .iter()
-            .map(|path| format!(" {}", path.display()))
-            .collect(),
+        entries => entries.iter().map(|path| format!(" {}", path.display())).collect(),
     };
     // A node listens on loopback by default, which is all that local chains allow.
     let listen = match genesis.is_local() {
@@ -147,9 +138,8 @@ fn founder_lines(rows: &[Value]) -> Vec<String> {
     let names: Vec<String> = indispensable.map(|row| text(&row["moniker"])).collect();
     if !names.is_empty() {
         let names = names.join(", ");
-        lines.push(format!(
-            "no block is committed while any of these founders is offline: {names}"
-        ));
+        lines
+            .push(format!("no block is committed while any of these founders is offline: {names}"));
     }
     lines
 }
@@ -162,9 +152,7 @@ fn account_lines(rows: &[Value]) -> Vec<String> {
     let mut lines: Vec<String> = rows.iter().take(SHOWN_ACCOUNTS_MAX).map(line).collect();
     if rows.len() > SHOWN_ACCOUNTS_MAX {
         let more = rows.len() - SHOWN_ACCOUNTS_MAX;
-        lines.push(format!(
-            "  and {more} smaller accounts; --output json has all"
-        ));
+        lines.push(format!("  and {more} smaller accounts; --output json has all"));
     }
     lines
 }

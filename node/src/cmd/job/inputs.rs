@@ -40,11 +40,7 @@ fn describe_inputs(model: &ModelManifest) -> String {
         format!("{:?} {}[{}]", input.name, input.dtype, dims.join(", "))
     };
     let inputs: Vec<String> = model.inputs.iter().map(input).collect();
-    if inputs.is_empty() {
-        "no input".to_owned()
-    } else {
-        inputs.join(", ")
-    }
+    if inputs.is_empty() { "no input".to_owned() } else { inputs.join(", ") }
 }
 
 /// Parses `FILE` or `NAME=FILE`. Both parts can contain `=`, so the file system decides: a text
@@ -55,9 +51,7 @@ fn name_and_path(text: &str) -> (Option<String>, PathBuf) {
     if whole.exists() {
         return (None, whole);
     }
-    let mut splits = text
-        .match_indices('=')
-        .map(|(at, _)| (&text[..at], &text[at + 1..]));
+    let mut splits = text.match_indices('=').map(|(at, _)| (&text[..at], &text[at + 1..]));
     let named = splits.find(|(_, path)| Path::new(path).exists());
     match named.or_else(|| text.split_once('=')) {
         Some((name, path)) => (Some(name.to_owned()), PathBuf::from(path)),
@@ -122,13 +116,7 @@ mod tests {
         let path = dir.path().join("x.npy").display().to_string();
         let header = "{'descr': '|u1', 'fortran_order': False, 'shape': (1,), }";
         let length = u8::try_from(header.len()).unwrap();
-        let file = [
-            &b"\x93NUMPY\x01\0"[..],
-            &[length, 0],
-            header.as_bytes(),
-            &[7],
-        ]
-        .concat();
+        let file = [&b"\x93NUMPY\x01\0"[..], &[length, 0], header.as_bytes(), &[7]].concat();
         std::fs::write(&path, file).unwrap();
         let (mut model, _) = model::attack_model("spin");
         model.inputs = ["x", "y"]
@@ -140,11 +128,7 @@ mod tests {
             .to_vec();
         let refused = read(&model, &[path.clone(), path.clone()]).unwrap_err();
         let refused = refused.downcast::<Problem>().unwrap();
-        assert!(
-            refused.detail.ends_with("--input NAME=FILE"),
-            "{}",
-            refused.detail
-        );
+        assert!(refused.detail.ends_with("--input NAME=FILE"), "{}", refused.detail);
         assert!(read(&model, &[format!("x={path}"), format!("y={path}")]).is_ok());
     }
 
@@ -157,14 +141,9 @@ mod tests {
             dtype: protocol::result::Dtype::F32,
             dims,
         };
-        model.inputs = vec![
-            input("x", vec![DimSpec::UpTo(16), DimSpec::Fixed(8)]),
-            input("\x1b[2J", vec![]),
-        ];
-        assert_eq!(
-            describe_inputs(&model),
-            r#""x" f32[0..16, 8], "\u{1b}[2J" f32[]"#
-        );
+        model.inputs =
+            vec![input("x", vec![DimSpec::UpTo(16), DimSpec::Fixed(8)]), input("\x1b[2J", vec![])];
+        assert_eq!(describe_inputs(&model), r#""x" f32[0..16, 8], "\u{1b}[2J" f32[]"#);
     }
 
     #[test]
@@ -182,18 +161,9 @@ mod tests {
         let named = |name: &str, path: String| (name.to_owned(), path);
         assert_eq!(parse(path("a.npy")), plain(&path("a.npy")));
         assert_eq!(parse(path("b=c.npy")), plain(&path("b=c.npy")));
-        assert_eq!(
-            parse(format!("x={}", path("a.npy"))),
-            named("x", path("a.npy"))
-        );
-        assert_eq!(
-            parse(format!("x=1={}", path("b=c.npy"))),
-            named("x=1", path("b=c.npy"))
-        );
-        assert_eq!(
-            parse("x=missing".to_owned()),
-            named("x", "missing".to_owned())
-        );
+        assert_eq!(parse(format!("x={}", path("a.npy"))), named("x", path("a.npy")));
+        assert_eq!(parse(format!("x=1={}", path("b=c.npy"))), named("x=1", path("b=c.npy")));
+        assert_eq!(parse("x=missing".to_owned()), named("x", "missing".to_owned()));
         assert_eq!(parse("missing".to_owned()), plain("missing"));
     }
 }

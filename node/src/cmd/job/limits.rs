@@ -26,12 +26,7 @@ pub(super) fn check_limits(
     // expiry, and a fuel limit of 1, which always passes.
     for (option, value, min, max) in [
         ("--fuel-limit", fuel_limit.unwrap_or(1), 1, fuel_max),
-        (
-            "--expiry",
-            expiry.unwrap_or(EXPIRY_BLOCKS),
-            expiry_min,
-            JOB_EXPIRY_BLOCKS_MAX,
-        ),
+        ("--expiry", expiry.unwrap_or(EXPIRY_BLOCKS), expiry_min, JOB_EXPIRY_BLOCKS_MAX),
     ] {
         if value < min || value > max {
             let text = format!("{option} {value}: {min} to {max} allowed");
@@ -80,25 +75,12 @@ mod tests {
             (&local, None, 3, "--expiry 3: 4 to 1000 allowed"),
             (&local, None, 1_001, "--expiry 1001: 4 to 1000 allowed"),
             (&network, None, 6, "--expiry 6: 7 to 1000 allowed"),
-            (
-                &local,
-                Some(0),
-                4,
-                "--fuel-limit 0: 1 to 10000000000 allowed",
-            ),
-            (
-                &local,
-                Some(10_000_000_001),
-                4,
-                "--fuel-limit 10000000001: 1 to 10000000000 allowed",
-            ),
+            (&local, Some(0), 4, "--fuel-limit 0: 1 to 10000000000 allowed"),
+            (&local, Some(10_000_000_001), 4, "--fuel-limit 10000000001: 1 to 10000000000 allowed"),
         ] {
             let refused = check_limits(params, fuel_limit, Some(expiry)).unwrap_err();
             let refused = refused.downcast::<Problem>().unwrap();
-            assert_eq!(
-                (refused.code.as_str(), refused.detail.as_str()),
-                ("usage", detail)
-            );
+            assert_eq!((refused.code.as_str(), refused.detail.as_str()), ("usage", detail));
         }
     }
 
@@ -109,10 +91,6 @@ mod tests {
         let refused = check_max_price(&params, 3, Fuel(1), Amount(30_603)).unwrap_err();
         let refused = refused.downcast::<Problem>().unwrap();
         assert_eq!(refused.code, "usage");
-        assert!(
-            refused.detail.ends_with("need at least 0.030604 PAL"),
-            "{}",
-            refused.detail
-        );
+        assert!(refused.detail.ends_with("need at least 0.030604 PAL"), "{}", refused.detail);
     }
 }

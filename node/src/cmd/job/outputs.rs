@@ -32,9 +32,7 @@ pub(super) fn fetch(node: &NodeClient, job: &Value) -> Result<Vec<OutputTensor>>
     let path = format!("/v1/jobs/{}/output", text(job, "id"));
     let blob = node.request_as_job_party(job, |api| api.get_bytes(&path))?;
     let actual = root_of_blob(&blob).map_err(|error| Problem::new("blob.digest", error))?;
-    let expected = job["result_root"]
-        .as_str()
-        .and_then(|root| root.parse::<Digest>().ok());
+    let expected = job["result_root"].as_str().and_then(|root| root.parse::<Digest>().ok());
     if expected != Some(actual) {
         refuse!(
             "blob.digest",
@@ -152,20 +150,11 @@ pub(in crate::cmd) fn to_text(output: &OutputTensor) -> String {
 /// truncated and unsafe characters become `_`. A duplicate gets the index of its output appended.
 pub(in crate::cmd) fn file_names(outputs: &[OutputTensor]) -> Vec<String> {
     let sanitize = |c: char| {
-        if c.is_ascii_alphanumeric() || c == '-' || c == '_' {
-            c
-        } else {
-            '_'
-        }
+        if c.is_ascii_alphanumeric() || c == '-' || c == '_' { c } else { '_' }
     };
     let mut names: Vec<String> = Vec::new();
     for (index, output) in outputs.iter().enumerate() {
-        let mut name: String = output
-            .name
-            .chars()
-            .take(NAME_CHARS_MAX)
-            .map(sanitize)
-            .collect();
+        let mut name: String = output.name.chars().take(NAME_CHARS_MAX).map(sanitize).collect();
         while names.contains(&name) {
             name.push_str(&format!("-{index}"));
         }
@@ -237,12 +226,7 @@ mod tests {
     use super::*;
 
     fn tensor() -> OutputTensor {
-        OutputTensor {
-            name: "a".to_owned(),
-            dtype: Dtype::U8,
-            dims: vec![1],
-            elements: vec![7],
-        }
+        OutputTensor { name: "a".to_owned(), dtype: Dtype::U8, dims: vec![1], elements: vec![7] }
     }
 
     fn problem(error: anyhow::Error) -> Problem {
@@ -288,26 +272,12 @@ mod tests {
 
     #[test]
     fn nan_and_infinities_are_null_in_json() {
-        let floats = [
-            1.0,
-            0.1,
-            -0.0,
-            1e-30,
-            f32::NAN,
-            f32::INFINITY,
-            f32::NEG_INFINITY,
-        ];
+        let floats = [1.0, 0.1, -0.0, 1e-30, f32::NAN, f32::INFINITY, f32::NEG_INFINITY];
         let mut output = tensor();
         output.dtype = Dtype::F32;
         output.dims = vec![7];
-        output.elements = floats
-            .iter()
-            .flat_map(|float| float.to_le_bytes())
-            .collect();
-        assert_eq!(
-            to_text(&output),
-            "a f32 [7] = 1.0 0.1 -0.0 1e-30 NaN inf -inf"
-        );
+        output.elements = floats.iter().flat_map(|float| float.to_le_bytes()).collect();
+        assert_eq!(to_text(&output), "a f32 [7] = 1.0 0.1 -0.0 1e-30 NaN inf -inf");
         let values = &to_json(&output)["values"];
         assert_eq!(values[0], 1.0);
         assert!(values[4].is_null() && values[6].is_null(), "{values}");
@@ -319,11 +289,7 @@ mod tests {
             (Dtype::U8, vec![255], "255"),
             (Dtype::I8, vec![255], "-1"),
             (Dtype::I32, vec![254, 255, 255, 255], "-2"),
-            (
-                Dtype::I64,
-                i64::MIN.to_le_bytes().to_vec(),
-                "-9223372036854775808",
-            ),
+            (Dtype::I64, i64::MIN.to_le_bytes().to_vec(), "-9223372036854775808"),
             (Dtype::U64, vec![255; 8], "18446744073709551615"),
             (Dtype::Bool, vec![1], "true"),
             (Dtype::F64, 0.1_f64.to_le_bytes().to_vec(), "0.1"),
@@ -331,19 +297,11 @@ mod tests {
             (Dtype::F16, vec![0x00, 0xbe], "-1.5"),
             (Dtype::String, b"\x02\0\0\0ab".to_vec(), "\"ab\""),
         ] {
-            let output = OutputTensor {
-                dtype,
-                elements,
-                ..tensor()
-            };
+            let output = OutputTensor { dtype, elements, ..tensor() };
             assert_eq!(to_text(&output), format!("a {dtype} [1] = {shown}"));
             assert_eq!(to_json(&output)["values"][0].to_string(), shown);
         }
-        assert_eq!(
-            f16_to_f32(0x8200),
-            -512.0 / 16_777_216.0,
-            "a subnormal number"
-        );
+        assert_eq!(f16_to_f32(0x8200), -512.0 / 16_777_216.0, "a subnormal number");
         assert!(f16_to_f32(0x7e00).is_nan() && f16_to_f32(0x7c00) == f32::INFINITY);
     }
 

@@ -93,10 +93,6 @@ mod tests {
         let refused = check_enough_validators(&params, 4, &client, &response).unwrap_err();
         let refused = refused.downcast::<Problem>().unwrap();
         assert_eq!(refused.code, "job.too_few_validators");
-        assert!(
-            refused
-                .detail
-                .ends_with("need 4 active validators besides your own, there are 3")
-        );
+        assert!(refused.detail.ends_with("need 4 active validators besides your own, there are 3"));
     }
 }

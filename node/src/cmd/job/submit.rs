@@ -158,10 +158,7 @@ pub(super) fn submit(
     let (tx, included) = node.transact(&chain, &signer, |nonce| {
         let id = spec.job_id(&chain.id, &client, nonce);
         context.output.progress(&format!("job {id}"));
-        Ok(TxBody::SubmitJob(SubmitJob {
-            spec: spec.clone(),
-            sponsor: None,
-        }))
+        Ok(TxBody::SubmitJob(SubmitJob { spec: spec.clone(), sponsor: None }))
     })?;
     let id = spec.job_id(&chain.id, &client, tx.nonce);
     let mut document = included_tx_document("palisade.job-submit/1", &tx, &included);
@@ -177,10 +174,7 @@ fn check_sizes(params: &Params, job: &PreparedJob) -> Result<()> {
     model::check_size(params, &job.model)?;
     let (bytes, max) = (job.input.bundle.size, params.input_bytes_max);
     if bytes > max {
-        refuse!(
-            "input.refused",
-            "{bytes} bytes of inputs, this chain allows {max}"
-        );
+        refuse!("input.refused", "{bytes} bytes of inputs, this chain allows {max}");
     }
     Ok(())
 }
@@ -230,16 +224,8 @@ fn prepare(
     };
     let (input, bundle) = inputs::read(&model, &args.input)?;
     let name = printable(&model.name);
-    context
-        .output
-        .progress(&format!("model {name} ({} bytes)", model.file.size));
-    Ok(PreparedJob {
-        engine: ENGINE_ONNX,
-        model,
-        file,
-        input,
-        bundle,
-    })
+    context.output.progress(&format!("model {name} ({} bytes)", model.file.size));
+    Ok(PreparedJob { engine: ENGINE_ONNX, model, file, input, bundle })
 }
 
 /// Prepares a job for the probe engine, which tests the sandbox by attacking it from inside. The
@@ -265,13 +251,7 @@ fn prepare_probe(chain: &Chain, args: &SubmitArgs) -> Result<PreparedJob> {
         }],
         bundle: protocol::manifest::FileDigest::of(&bundle),
     };
-    Ok(PreparedJob {
-        engine: ENGINE_PROBE,
-        model,
-        file,
-        input,
-        bundle,
-    })
+    Ok(PreparedJob { engine: ENGINE_PROBE, model, file, input, bundle })
 }
 
 /// Determines fuel limit and price, from a run on this machine unless `--no-estimate` is given.
@@ -296,27 +276,13 @@ fn compute_price(
     }
     let fuel_used = estimate.as_ref().map(|estimate| estimate.fuel);
     // Only jobs for the probe engine have neither a limit nor an estimate.
-    let fuel_limit = args
-        .fuel_limit
-        .map(Fuel)
-        .or(fuel_used)
-        .unwrap_or(params.fuel_per_block);
-    let max_price = args
-        .max_price
-        .map_or_else(|| params.price_min(seats, fuel_limit), Amount);
+    let fuel_limit = args.fuel_limit.map(Fuel).or(fuel_used).unwrap_or(params.fuel_per_block);
+    let max_price = args.max_price.map_or_else(|| params.price_min(seats, fuel_limit), Amount);
     // Skip the price check after a failed run, so that the caller reports that failure instead.
-    if estimate
-        .as_ref()
-        .is_none_or(|estimate| estimate.outcome == "ok")
-    {
+    if estimate.as_ref().is_none_or(|estimate| estimate.outcome == "ok") {
         check_max_price(params, seats, fuel_limit, max_price)?;
     }
-    Ok(JobPrice {
-        fuel_limit,
-        seats,
-        max_price,
-        estimate,
-    })
+    Ok(JobPrice { fuel_limit, seats, max_price, estimate })
 }
 
 /// Runs the job with the chain's maximum fuel, not with `--fuel-limit`, so the estimate also tells
@@ -339,19 +305,11 @@ mod tests {
 
     #[test]
     fn a_job_whose_estimate_failed_is_not_submitted() {
-        let mut price = JobPrice {
-            fuel_limit: Fuel(9),
-            seats: 3,
-            max_price: Amount(1),
-            estimate: None,
-        };
+        let mut price =
+            JobPrice { fuel_limit: Fuel(9), seats: 3, max_price: Amount(1), estimate: None };
         assert!(check_estimate(&price).is_ok(), "--no-estimate");
         assert_eq!(price.to_text().lines().count(), 1);
-        let mut estimate = Estimate {
-            fuel: Fuel(10),
-            outcome: "ok",
-            ..Estimate::default()
-        };
+        let mut estimate = Estimate { fuel: Fuel(10), outcome: "ok", ..Estimate::default() };
         estimate.apply_fuel_limit(price.fuel_limit);
         price.estimate = Some(estimate);
         let refused = check_estimate(&price).unwrap_err();

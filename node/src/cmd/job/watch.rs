@@ -76,15 +76,7 @@ pub(super) fn in_doubt(job: &JobId, error: anyhow::Error) -> anyhow::Error {
 
 /// Whether a job in this state has ended; the state never changes again.
 pub(crate) fn is_ended(state: &str) -> bool {
-    [
-        "settled",
-        "resolved",
-        "ambiguous",
-        "cancelled",
-        "expired",
-        "failed",
-    ]
-    .contains(&state)
+    ["settled", "resolved", "ambiguous", "cancelled", "expired", "failed"].contains(&state)
 }
 
 /// Formats an event as one line of text.
@@ -96,12 +88,7 @@ pub(super) fn format_event(event: &Value) -> String {
         })
         .map(|(key, value)| format!("{key} {}", shorten(value)))
         .collect();
-    format!(
-        "{:>6}  {:<14} {}",
-        number(event, "height"),
-        text(event, "name"),
-        shown.join(", ")
-    )
+    format!("{:>6}  {:<14} {}", number(event, "height"), text(event, "name"), shown.join(", "))
 }
 
 /// Formats a value of an event. Texts of more than 24 bytes, such as hashes, are cut to 16
@@ -186,10 +173,7 @@ fn save_receipt(
     let saved = match receipt::save(node, id, &dir.join(name), None) {
         Ok(saved) => saved,
         Err(error) => {
-            return (
-                Value::Null,
-                format!("\nno receipt yet: {error:#}{fetch_hint}"),
-            );
+            return (Value::Null, format!("\nno receipt yet: {error:#}{fetch_hint}"));
         }
     };
     // Any error is shown as a missing genesis, also a saved file that cannot be read or parsed.
@@ -203,10 +187,7 @@ fn save_receipt(
     let next = saved.verify_command();
     let lines = format!("\nreceipt {file}: {verdict}\nnext: {next}");
     let result = saved.result.map(|path| path.display().to_string());
-    (
-        json!({"file": file, "result": result, "verified": is_valid}),
-        lines,
-    )
+    (json!({"file": file, "result": result, "verified": is_valid}), lines)
 }
 
 #[cfg(test)]
@@ -236,10 +217,7 @@ mod tests {
     #[test]
     fn outputs_of_others_are_an_error_only_if_files_were_requested() {
         let note = |code: &str, dir: Option<&str>| {
-            let save = SaveArgs {
-                output_dir: dir.map(Into::into),
-                no_receipt: false,
-            };
+            let save = SaveArgs { output_dir: dir.map(Into::into), no_receipt: false };
             missing_outputs_note(Problem::new(code, "job ab12").into(), &save)
         };
         for code in ["auth.required", "auth.role", "blob.missing"] {

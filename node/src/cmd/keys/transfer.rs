@@ -33,10 +33,7 @@ pub(super) fn export(context: &Context, key: &KeyFile, to: &Path) -> Result<Exit
     let lock = context.home.lock()?;
     // The export omits the pending keys of an unfinished rotation, which the new host would need.
     rotation::check_finished(&context.home.keys_dir())?;
-    let identity = SignerIdentity {
-        chain: context.home.chain()?.id,
-        public_key: key.public()?,
-    };
+    let identity = SignerIdentity { chain: context.home.chain()?.id, public_key: key.public()? };
     let data = context.home.data_dir();
     let state = StoppedSignState::new(Arc::new(OsFileSystem), &data, identity, &lock);
     let current = state.export().map_err(to_problem)?;
@@ -93,16 +90,9 @@ pub(super) fn import(
         other_key => (None, other_key),
     };
     if let Some(other_key) = other_key.filter(|key| !key.label.moved) {
-        refuse!(
-            "key.exists",
-            "{} is a different consensus key",
-            other_key.path.display()
-        );
+        refuse!("key.exists", "{} is a different consensus key", other_key.path.display());
     }
-    let identity = SignerIdentity {
-        chain: context.home.chain()?.id,
-        public_key,
-    };
+    let identity = SignerIdentity { chain: context.home.chain()?.id, public_key };
     let data = context.home.data_dir();
     let mut state = StoppedSignState::new(Arc::new(OsFileSystem), &data, identity, &lock);
     if let Some(other_key) = other_key {
@@ -160,9 +150,6 @@ fn report_import(
             0 => String::new(),
             count => format!("\n{count} seats have a different result commit here, which was kept"),
         };
-        format!(
-            "{public_key} signs here from now on; {}{kept}",
-            describe(current)
-        )
+        format!("{public_key} signs here from now on; {}{kept}", describe(current))
     });
 }

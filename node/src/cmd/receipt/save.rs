@@ -63,10 +63,7 @@ pub(crate) fn save(
         receipt_path.with_file_name(format!("{}-result.bin", stem.to_string_lossy()))
     };
     let blob = fetch_result(node, job, result_path.is_some())?;
-    let mut saved = SavedReceipt {
-        receipt: receipt_path.to_owned(),
-        result: None,
-    };
+    let mut saved = SavedReceipt { receipt: receipt_path.to_owned(), result: None };
     if let Some(blob) = blob {
         let path = result_path.map_or_else(default_path, Path::to_owned);
         std::fs::write(&path, blob).with_context(|| format!("cannot write {}", path.display()))?;

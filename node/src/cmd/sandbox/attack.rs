@@ -12,9 +12,8 @@ use crate::problem::Problem;
 
 /// Prints the name and description of every attack.
 pub(super) fn print_names(context: &Context) {
-    let rows: Vec<_> = Attack::all()
-        .map(|attack| json!({"name": attack.name, "about": attack.about}))
-        .collect();
+    let rows: Vec<_> =
+        Attack::all().map(|attack| json!({"name": attack.name, "about": attack.about})).collect();
     let document = json!({"schema": "palisade.attacks/1", "attacks": rows});
     context.output.document(&document, || {
         let lines = Attack::all().map(|attack| format!("{:<28} {}", attack.name, attack.about));
@@ -28,10 +27,7 @@ pub(super) fn print_names(context: &Context) {
 pub(super) fn run(context: &Context, name: &str, profile: ProfileName) -> Result<Exit> {
     let names: Vec<&'static str> = match name {
         "all" => Attack::all().map(|attack| attack.name).collect(),
-        name => Attack::find(name)
-            .map(|attack| attack.name)
-            .into_iter()
-            .collect(),
+        name => Attack::find(name).map(|attack| attack.name).into_iter().collect(),
     };
     if names.is_empty() {
         let known: Vec<&str> = Attack::all().map(|attack| attack.name).collect();
@@ -55,15 +51,8 @@ pub(super) fn run(context: &Context, name: &str, profile: ProfileName) -> Result
     let document = json!({"schema": "palisade.attack/1", "ok": all_blocked, "attacks": rows});
     context.output.document(&document, || {
         let line = |report: &AttackReport| {
-            let verdict = if report.blocked {
-                "blocked"
-            } else {
-                "SUCCEEDED"
-            };
-            format!(
-                "{verdict:<10} {:<28} {}: {}",
-                report.attack, report.outcome, report.detail
-            )
+            let verdict = if report.blocked { "blocked" } else { "SUCCEEDED" };
+            format!("{verdict:<10} {:<28} {}: {}", report.attack, report.outcome, report.detail)
         };
         reports.iter().map(line).collect::<Vec<_>>().join("\n")
     });

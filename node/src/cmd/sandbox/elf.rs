@@ -55,15 +55,10 @@ pub(super) fn check(path: &Path) -> Result<()> {
     }
     let file = File::open(path).map_err(to_problem)?;
     let mut head = Vec::new();
-    file.take(HEAD_BYTES)
-        .read_to_end(&mut head)
-        .map_err(to_problem)?;
+    file.take(HEAD_BYTES).read_to_end(&mut head).map_err(to_problem)?;
     match file_kind(&head) {
         FileKind::Static if metadata.permissions().mode() & 0o111 == 0 => {
-            refuse!(
-                "sandbox.program",
-                "{shown} is not executable: chmod +x {shown}"
-            )
+            refuse!("sandbox.program", "{shown} is not executable: chmod +x {shown}")
         }
         FileKind::Static => Ok(()),
         FileKind::Script => refuse!(
@@ -74,10 +69,9 @@ pub(super) fn check(path: &Path) -> Result<()> {
             "sandbox.program",
             "{shown} is dynamically linked, and the sandbox has no {loader}: link it statically (-static, crt-static, CGO_ENABLED=0)"
         ),
-        FileKind::OtherCpu => refuse!(
-            "sandbox.program",
-            "{shown} is for another processor architecture"
-        ),
+        FileKind::OtherCpu => {
+            refuse!("sandbox.program", "{shown} is for another processor architecture")
+        }
         FileKind::Unknown => refuse!("sandbox.program", "{shown} is not an ELF executable"),
     }
 }

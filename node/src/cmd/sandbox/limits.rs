@@ -20,10 +20,7 @@ enum Unit {
 /// profile's maximum. After an error, `limits` may be partly modified and must not be used.
 pub(super) fn set(limits: &mut Limits, text: &str) -> Result<()> {
     let Some((name, value)) = text.split_once('=') else {
-        refuse!(
-            "sandbox.spec",
-            "--limit {text}: write NAME=VALUE; names are {NAMES}"
-        );
+        refuse!("sandbox.spec", "--limit {text}: write NAME=VALUE; names are {NAMES}");
     };
     let (field, unit) = match name {
         "wall" | "wall_ms" => (&mut limits.wall_ms, Unit::Millis),
@@ -38,10 +35,7 @@ pub(super) fn set(limits: &mut Limits, text: &str) -> Result<()> {
         "stdin" | "stdin_bytes" => (&mut limits.stdin_bytes, Unit::Bytes),
         "stdout" | "stdout_bytes" => (&mut limits.stdout_bytes, Unit::Bytes),
         "stderr" | "stderr_bytes" => (&mut limits.stderr_bytes, Unit::Bytes),
-        _ => refuse!(
-            "sandbox.spec",
-            "there is no limit {name:?}; names are {NAMES}"
-        ),
+        _ => refuse!("sandbox.spec", "there is no limit {name:?}; names are {NAMES}"),
     };
     let Some(number) = parse_value(value, &unit) else {
         let example = match unit {
@@ -50,10 +44,7 @@ pub(super) fn set(limits: &mut Limits, text: &str) -> Result<()> {
             Unit::Bytes => "64MiB, 8KiB or 4096",
             Unit::Count => "4",
         };
-        refuse!(
-            "sandbox.spec",
-            "--limit {name}: {value:?} is invalid; write {example}"
-        );
+        refuse!("sandbox.spec", "--limit {name}: {value:?} is invalid; write {example}");
     };
     *field = number;
     Ok(())
@@ -61,9 +52,7 @@ pub(super) fn set(limits: &mut Limits, text: &str) -> Result<()> {
 
 /// Parses a number with an optional suffix; `None` if it is malformed or in another unit.
 fn parse_value(value: &str, unit: &Unit) -> Option<u64> {
-    let suffix_start = value
-        .find(|c: char| !c.is_ascii_digit())
-        .unwrap_or(value.len());
+    let suffix_start = value.find(|c: char| !c.is_ascii_digit()).unwrap_or(value.len());
     let (number, suffix) = value.split_at(suffix_start);
     let number: u64 = number.parse().ok()?;
     let factor = match (unit, suffix) {
@@ -84,13 +73,7 @@ mod tests {
     #[test]
     fn values_have_units_and_invalid_ones_are_rejected() {
         let mut limits = Limits::ceiling(sandbox::Profile::Native);
-        for text in [
-            "wall=2s",
-            "cpu=3s",
-            "memory=64MiB",
-            "tasks=2",
-            "address_space=1K",
-        ] {
+        for text in ["wall=2s", "cpu=3s", "memory=64MiB", "tasks=2", "address_space=1K"] {
             set(&mut limits, text).unwrap();
         }
         assert_eq!((limits.wall_ms, limits.cpu_seconds), (2000, 3));

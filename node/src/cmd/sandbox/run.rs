@@ -117,10 +117,7 @@ fn run_spec(args: &RunArgs) -> Result<(RunSpec, Vec<PathBuf>)> {
             Some((name, path)) => (name, Path::new(path)),
             None => {
                 let file_name = Path::new(argument).file_name();
-                (
-                    argument.as_str(),
-                    file_name.map_or(argument.as_ref(), Path::new),
-                )
+                (argument.as_str(), file_name.map_or(argument.as_ref(), Path::new))
             }
         };
         scratch.collect.push(name.to_owned());
@@ -128,25 +125,17 @@ fn run_spec(args: &RunArgs) -> Result<(RunSpec, Vec<PathBuf>)> {
     }
     let has_scratch = profile == sandbox::Profile::Native && !args.bare;
     if !has_scratch && !destinations.is_empty() {
-        refuse!(
-            "sandbox.spec",
-            "--collect needs /scratch: --profile native without --bare"
-        );
+        refuse!("sandbox.spec", "--collect needs /scratch: --profile native without --bare");
     }
     spec.scratch = has_scratch.then_some(scratch);
-    spec.env = args
-        .env
-        .iter()
-        .map(|entry| entry.clone().into_bytes())
-        .collect();
+    spec.env = args.env.iter().map(|entry| entry.clone().into_bytes()).collect();
     for path in &args.input {
         let file = File::open(path).map_err(|error| unreadable(path, &error))?;
         let input = Input::copy_of(file).map_err(|error| unreadable(path, &error))?;
         spec.inputs.push(input);
     }
     spec.stdin = read_stdin(args.stdin.as_deref(), &spec.limits)?;
-    spec.validate()
-        .map_err(|error| Problem::new("sandbox.spec", error))?;
+    spec.validate().map_err(|error| Problem::new("sandbox.spec", error))?;
     Ok((spec, destinations))
 }
 
@@ -162,9 +151,7 @@ fn read_stdin(from: Option<&Path>, limits: &Limits) -> Result<Vec<u8>> {
         }
         Some(path) => {
             let file = File::open(path).map_err(|error| unreadable(path, &error))?;
-            file.take(max)
-                .read_to_end(&mut bytes)
-                .map_err(|error| unreadable(path, &error))?;
+            file.take(max).read_to_end(&mut bytes).map_err(|error| unreadable(path, &error))?;
         }
     }
     Ok(bytes)
@@ -178,16 +165,12 @@ fn run_in_sandbox(config: sandbox::SandboxConfig, spec: RunSpec) -> Result<RunRe
     let (sandbox, _) =
         Sandbox::open(config).map_err(|error| Problem::from_sandbox_error(&error))?;
     if !sandbox.allows(spec.profile) {
-        let text = format!(
-            "profile {} does not run on tier {}",
-            spec.profile.name(),
-            sandbox.tier()
-        );
+        let text =
+            format!("profile {} does not run on tier {}", spec.profile.name(), sandbox.tier());
         return Err(Problem::new("sandbox.tier_too_low", text).into());
     }
     let mut slot = Slot::spawn(sandbox.slot(0)?)?;
-    slot.run(spec, &CancelToken::new()?)
-        .map_err(|error| Problem::new("sandbox.spec", error).into())
+    slot.run(spec, &CancelToken::new()?).map_err(|error| Problem::new("sandbox.spec", error).into())
 }
 
 fn print_report(context: &Context, args: &RunArgs, report: &RunReport, code: u8) {
@@ -245,17 +228,10 @@ fn to_json(args: &RunArgs, report: &RunReport, code: u8) -> Value {
         RunOutcome::Exited(code) => vec![("code", json!(code))],
         RunOutcome::Signaled(signal) => vec![("signal", json!(signal))],
         RunOutcome::SetupFailed { stage, errno } => {
-            vec![
-                ("stage", json!(format!("{stage:?}"))),
-                ("errno", json!(errno)),
-            ]
+            vec![("stage", json!(format!("{stage:?}"))), ("errno", json!(errno))]
         }
         RunOutcome::OutputLimit { stream } => {
-            let name = if *stream == Stream::Stdout {
-                "stdout"
-            } else {
-                "stderr"
-            };
+            let name = if *stream == Stream::Stdout { "stdout" } else { "stderr" };
             vec![("stream", json!(name))]
         }
         _ => Vec::new(),

@@ -85,9 +85,7 @@ const GEOMETRIES: &[Geometry] = &[
 /// Converts a row-major offset to an index for each axis.
 fn unravel(at: usize, dims: &[usize]) -> Vec<usize> {
     let steps = strides(dims);
-    (0..dims.len())
-        .map(|axis| at / steps[axis] % dims[axis])
-        .collect()
+    (0..dims.len()).map(|axis| at / steps[axis] % dims[axis]).collect()
 }
 
 /// Computes the output element at the index `output`: batch, filter, then the spatial axes.
@@ -109,9 +107,7 @@ fn reference(geometry: &Geometry, input: &[f32], weights: &[f32], output: &[usiz
             .all(|(position, len)| (0..*len as i64).contains(position));
         let mut at = output[0] * dims[1] + group * weight_dims[1] + tap[0];
         for (position, len) in position.iter().zip(&dims[2..]) {
-            at = at
-                .wrapping_mul(*len)
-                .wrapping_add_signed(isize::try_from(*position).unwrap());
+            at = at.wrapping_mul(*len).wrapping_add_signed(isize::try_from(*position).unwrap());
         }
         let element = if inside { input[at] } else { 0.0 };
         weights[output[1] * steps + step].mul_add(element, sum)
@@ -124,9 +120,7 @@ fn outputs_match_the_reference() {
         let (dims, weight_dims) = (geometry.input_dims, geometry.weight_dims);
         let numbers = |dims: &[usize]| -> Vec<f32> {
             let numbers = 0..dims.iter().product::<usize>();
-            numbers
-                .map(|at| (at * 7919 % 1013) as f32 / 512.0 - 1.0)
-                .collect()
+            numbers.map(|at| (at * 7919 % 1013) as f32 / 512.0 - 1.0).collect()
         };
         let (input, weights) = (numbers(dims), numbers(weight_dims));
         let conv = || {
@@ -147,10 +141,8 @@ fn outputs_match_the_reference() {
         }
         // The same convolution in f64 must agree up to rounding.
         let widen = |numbers: &[f32]| numbers.iter().map(|x| f64::from(*x)).collect::<Vec<_>>();
-        let wide = conv().output(&[
-            tensor(dims, widen(&input)),
-            tensor(weight_dims, widen(&weights)),
-        ]);
+        let wide =
+            conv().output(&[tensor(dims, widen(&input)), tensor(weight_dims, widen(&weights))]);
         assert_eq!(wide.dims(), output.dims());
         let wide = wide.elements::<f64>().unwrap().iter();
         for (wide, narrow) in wide.zip(output.elements::<f32>().unwrap()) {

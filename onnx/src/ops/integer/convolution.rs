@@ -30,12 +30,7 @@ use crate::{Data, Dtype, Tensor};
 
 /// Positions of the scales and the output zero point of `QLinearConv`. The filter scales apply to
 /// the rows of the product, and the image scale to its columns.
-const SCALES: ScaleInputs = ScaleInputs {
-    rows: 4,
-    columns: 1,
-    output: 6,
-    output_zero_point: 7,
-};
+const SCALES: ScaleInputs = ScaleInputs { rows: 4, columns: 1, output: 6, output_zero_point: 7 };
 /// Position of the optional bias of `QLinearConv`, which has one i32 for each filter.
 const BIAS: usize = 8;
 
@@ -79,9 +74,8 @@ pub(super) fn pack_filters(
     claim: Claim<'_>,
     operands: Operands,
 ) -> Prepared {
-    let zeros = constant_zeros(node, constants, operands, |dims| {
-        dims.first().copied().unwrap_or(1)
-    })?;
+    let zeros =
+        constant_zeros(node, constants, operands, |dims| dims.first().copied().unwrap_or(1))?;
     let weights = constants.get_mut(operands.right)?;
     // Skip empty weights: their size does not bound the number of groups to allocate.
     let tensor = weights.as_ref().filter(|tensor| !tensor.is_empty())?;
@@ -163,12 +157,8 @@ fn run<T: Number, F: ConvertSums<T>>(
 /// Packs the filters at run time, if they were not packed at load time.
 fn pack_filters_at_run_time(call: &Call<'_>, operands: Operands) -> Result<Filters> {
     let weights = call.input(operands.right)?;
-    let zeros = read_zero_points(
-        call,
-        operands.right_zero_point,
-        weights.dims()[0],
-        weights.dtype(),
-    )?;
+    let zeros =
+        read_zero_points(call, operands.right_zero_point, weights.dims()[0], weights.dtype())?;
     let groups = call.int("group").unwrap_or(1);
     Filters::new(groups, weights, &zeros, &mut run_time_claim(call))
 }
@@ -209,10 +199,7 @@ fn multiply<T: Number>(
         }
         other => return Err(unsupported_type(other.dtype())),
     };
-    let Group {
-        channels,
-        filters: group_filters,
-    } = sizes.group;
+    let Group { channels, filters: group_filters } = sizes.group;
     let force_copy = false;
     let layout = WindowLayout::new(call, &sizes.window, channels, force_copy)?;
     let total_groups = sizes.dims[0].saturating_mul(sizes.groups);
@@ -262,13 +249,7 @@ where
     let layout = WindowLayout::new(call, &sizes.window, channels, force_copy)?;
     let total_groups = sizes.dims[0].saturating_mul(sizes.groups);
     layout.charge(call, total_groups)?;
-    charge_slides(
-        call,
-        Dtype::I32,
-        total_groups * sizes.group.filters,
-        sizes.steps,
-        &layout,
-    )?;
+    charge_slides(call, Dtype::I32, total_groups * sizes.group.filters, sizes.steps, &layout)?;
     call.charge(total_groups, GROUP_MILLIFUEL)?;
     let (windows, group_filters) = (layout.count(), sizes.group.filters);
     let plane = sizes.window.input_elements();
@@ -276,10 +257,7 @@ where
     let scratch = (layout.copy_elements() + plane).saturating_add(windows);
     call.reserve_scratch(scratch, Dtype::I32)?;
     call.reserve_list::<(usize, &[T])>(total_groups)?;
-    let groups: Vec<_> = out
-        .chunks_exact_mut(group_filters * windows)
-        .enumerate()
-        .collect();
+    let groups: Vec<_> = out.chunks_exact_mut(group_filters * windows).enumerate().collect();
     share_pieces(groups, threads, |groups| {
         let mut copy = vec![0; layout.copy_elements()];
         let (mut channel, mut sums) = (vec![0; plane], vec![0; windows]);

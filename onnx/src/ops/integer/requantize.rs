@@ -76,10 +76,7 @@ impl Requantization {
     /// Sets the bias of each row; fails unless there are `rows` biases.
     pub(super) fn set_row_biases(&mut self, biases: &[i32], rows: usize) -> Result<()> {
         if biases.len() != rows {
-            return Err(trap(format!(
-                "expected {rows} biases, got {}",
-                biases.len()
-            )));
+            return Err(trap(format!("expected {rows} biases, got {}", biases.len())));
         }
         self.row_biases = biases.to_vec();
         Ok(())
@@ -103,9 +100,7 @@ impl Requantization {
 
     /// Multiplies the row scales by `factor`, and thus every result before it is rounded.
     pub(super) fn scale_by(&mut self, factor: f32) {
-        self.row_scales
-            .iter_mut()
-            .for_each(|scale| *scale *= factor);
+        self.row_scales.iter_mut().for_each(|scale| *scale *= factor);
     }
 
     /// Requantises consecutive sums of a row, starting at `[row, column]`. Call it within
@@ -122,18 +117,14 @@ impl Requantization {
         // Fast path: all columns share one scale and one bias.
         if let ([column_scale], [column_bias]) = (&self.column_scales[..], &self.column_biases[..])
         {
-            let (scale, bias) = (
-                row_scale * column_scale / self.output_scale,
-                bias.wrapping_add(*column_bias),
-            );
+            let (scale, bias) =
+                (row_scale * column_scale / self.output_scale, bias.wrapping_add(*column_bias));
             for (out, sum) in out.iter_mut().zip(sums) {
                 *out = element(sum.wrapping_add(bias), scale);
             }
             return;
         }
-        let columns = self.column_scales[column..]
-            .iter()
-            .zip(&self.column_biases[column..]);
+        let columns = self.column_scales[column..].iter().zip(&self.column_biases[column..]);
         for ((out, sum), (column_scale, column_bias)) in out.iter_mut().zip(sums).zip(columns) {
             let sum = sum.wrapping_add(bias).wrapping_add(*column_bias);
             *out = element(sum, row_scale * column_scale / self.output_scale);
@@ -150,10 +141,7 @@ fn scales(call: &Call<'_>, at: usize, count: usize) -> Result<Vec<f32>> {
     call.charge(scales.len(), PARAMETER_MILLIFUEL)?;
     call.reserve_scratch(scales.len(), Dtype::F32)?;
     if scales.len() != 1 && scales.len() != count {
-        return Err(trap(format!(
-            "expected 1 or {count} scales, got {}",
-            scales.len()
-        )));
+        return Err(trap(format!("expected 1 or {count} scales, got {}", scales.len())));
     }
     cast(scales.clone(), Dtype::F32)?.into_elements()
 }
@@ -180,10 +168,7 @@ pub(super) fn check_zero_points(zeros: &Tensor, count: usize, dtype: Dtype) -> R
         return Err(unsupported_type(zeros.dtype()));
     }
     if zeros.len() != 1 && zeros.len() != count {
-        return Err(trap(format!(
-            "expected 1 or {count} zero points, got {}",
-            zeros.len()
-        )));
+        return Err(trap(format!("expected 1 or {count} zero points, got {}", zeros.len())));
     }
     cast(zeros.clone(), Dtype::I16)?.into_elements()
 }
@@ -207,17 +192,7 @@ mod tests {
             let left = tensor(&[rows, 2], vec![1_u8; rows * 2]);
             let right = tensor(&[2, 2], [1_u8, 0, 0, 2]);
             let bias = tensor(bias_dims, [10_i32, 20]);
-            let inputs = [
-                left,
-                one(),
-                zero(),
-                right,
-                one(),
-                zero(),
-                bias,
-                one(),
-                zero(),
-            ];
+            let inputs = [left, one(), zero(), right, one(), zero(), bias, one(), zero()];
             let case = node("QGemm").domain("com.microsoft");
             let outputs = case.run(inputs.into_iter().map(Some).collect());
             outputs.map_err(|error| error.kind)

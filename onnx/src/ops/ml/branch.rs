@@ -45,10 +45,6 @@ pub(super) fn branch(
         test,
         feature,
         nan_result: missing_is_true != negated,
-        children: if negated {
-            [if_false, if_true]
-        } else {
-            [if_true, if_false]
-        },
+        children: if negated { [if_false, if_true] } else { [if_true, if_false] },
     }
 }

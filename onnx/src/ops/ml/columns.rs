@@ -20,13 +20,10 @@ pub(in crate::ops) const OPERATORS: &[Operator] = &[
         .types(NUMBERS)
         .inputs(1, VARIADIC)
         .attributes(&[attribute("inputdimensions", Kind::Ints)]),
-    operator("ZipMap", zip_map)
-        .ml()
-        .types(Types::of(&[Dtype::F32]))
-        .attributes(&[
-            attribute("classlabels_int64s", Kind::Ints),
-            attribute("classlabels_strings", Kind::Strings),
-        ]),
+    operator("ZipMap", zip_map).ml().types(Types::of(&[Dtype::F32])).attributes(&[
+        attribute("classlabels_int64s", Kind::Ints),
+        attribute("classlabels_strings", Kind::Strings),
+    ]),
 ];
 
 /// Fuel price per column index that is checked, and per input row that is copied.
@@ -37,19 +34,11 @@ const STEP_MILLIFUEL: u64 = 1_000;
 fn select_columns(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let input = call.input(0)?;
     call.charge(call.input(1)?.len(), STEP_MILLIFUEL)?;
-    let selected = call
-        .ints(1)?
-        .into_iter()
-        .map(to_usize)
-        .collect::<Result<Vec<_>>>()?;
+    let selected = call.ints(1)?.into_iter().map(to_usize).collect::<Result<Vec<_>>>()?;
     let mut dims = input.dims().to_vec();
-    let columns = dims
-        .pop()
-        .ok_or_else(|| trap("the input must not be a scalar"))?;
+    let columns = dims.pop().ok_or_else(|| trap("the input must not be a scalar"))?;
     if let Some(column) = selected.iter().find(|column| **column >= columns) {
-        return Err(trap(format!(
-            "column {column} is out of range for {columns} columns"
-        )));
+        return Err(trap(format!("column {column} is out of range for {columns} columns")));
     }
     if dims.is_empty() {
         dims.push(1);
@@ -68,9 +57,7 @@ fn select_columns(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 
 /// Concatenates the columns of the inputs, each truncated or zero-padded to its width in `inputdimensions`.
 fn concat_columns(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let inputs = (0..call.inputs.len())
-        .map(|at| call.input(at))
-        .collect::<Result<Vec<_>>>()?;
+    let inputs = (0..call.inputs.len()).map(|at| call.input(at)).collect::<Result<Vec<_>>>()?;
     let widths = call.int_list("inputdimensions").unwrap_or_default();
     let rows = matrix_dims(inputs[0])?[0];
     if widths.len() != inputs.len() {
@@ -80,10 +67,7 @@ fn concat_columns(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
             inputs.len()
         )));
     }
-    let widths = widths
-        .iter()
-        .map(|width| to_usize(*width))
-        .collect::<Result<Vec<_>>>()?;
+    let widths = widths.iter().map(|width| to_usize(*width)).collect::<Result<Vec<_>>>()?;
     let width = widths.iter().copied().fold(0, usize::saturating_add);
     let len = call.reserve_output(&[rows, width], Dtype::F32)?;
     let mut out = vec![0.0; len];

@@ -90,9 +90,7 @@ impl Encoding {
     fn new(keys: &Tensor, values: &Tensor, default_value: &Tensor) -> Result<Self> {
         let (key_count, value_count) = (keys.len(), values.len());
         if key_count != value_count {
-            return Err(bad_model(format!(
-                "there are {key_count} keys but {value_count} values"
-            )));
+            return Err(bad_model(format!("there are {key_count} keys but {value_count} values")));
         }
         if default_value.len() != 1 {
             return Err(bad_model("the default is not a single value"));
@@ -110,11 +108,7 @@ impl Encoding {
 fn prepare_class_list(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
     let texts = list(&node.attributes, "classes_strings")?;
     let indices = (0..).take(texts.len()).collect::<Vec<i64>>();
-    bidirectional(
-        &node.attributes,
-        &texts,
-        &Tensor::new([texts.len()], indices)?,
-    )
+    bidirectional(&node.attributes, &texts, &Tensor::new([texts.len()], indices)?)
 }
 
 /// `CategoryMapper`: maps between the texts and the integers of two parallel lists.
@@ -145,12 +139,7 @@ fn prepare_key_values(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
         }
     };
     let keys = one_of(["keys_floats", "keys_int64s", "keys_strings", "keys_tensor"])?;
-    let values = one_of([
-        "values_floats",
-        "values_int64s",
-        "values_strings",
-        "values_tensor",
-    ])?;
+    let values = one_of(["values_floats", "values_int64s", "values_strings", "values_tensor"])?;
     let default_value = match attributes.tensor("default_tensor") {
         Some(default_value) => default_value.clone(),
         None => read_default(attributes, values.dtype())?,
@@ -197,10 +186,8 @@ fn encode(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let input = call.input(0)?;
     let encodings = call.prepared::<Vec<Encoding>>()?;
     let fits = |encoding: &&Encoding| encoding.keys.dtype() == input.dtype();
-    let Encoding { keys, values } = encodings
-        .iter()
-        .find(fits)
-        .ok_or_else(|| unsupported_type(input.dtype()))?;
+    let Encoding { keys, values } =
+        encodings.iter().find(fits).ok_or_else(|| unsupported_type(input.dtype()))?;
     call.budget().charge(input.bytes(), BYTE_MILLIFUEL)?;
     call.reserve_copies(input.dims(), values)?;
     call.reserve_list::<Option<usize>>(input.len())?;
@@ -217,10 +204,7 @@ fn encode(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 /// Prepares a pair of the categories' lookup table and the number of categories.
 fn prepare_one_hot(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
     let attributes = &node.attributes;
-    let lists = [
-        list(attributes, "cats_int64s"),
-        list(attributes, "cats_strings"),
-    ];
+    let lists = [list(attributes, "cats_int64s"), list(attributes, "cats_strings")];
     let mut lists = lists.into_iter().flatten().filter(|list| !list.is_empty());
     match (lists.next(), lists.next()) {
         (Some(list), None) => Ok(Some(Box::new((Lookup::new(&list)?, list.len())))),
@@ -251,9 +235,7 @@ fn one_hot(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     }
     let mut out = vec![0.0_f32; len];
     for (row, category) in out.chunks_mut(*count).zip(categories) {
-        category
-            .into_iter()
-            .for_each(|category| row[category] = 1.0);
+        category.into_iter().for_each(|category| row[category] = 1.0);
     }
     Ok(vec![Tensor::new(dims, out)?])
 }

@@ -116,23 +116,15 @@ pub(super) fn scores(
     let [rows, columns] = matrix_dims(input)?;
     if columns < forest.features {
         let needed = forest.features;
-        return Err(trap(format!(
-            "the input has {columns} features, expected at least {needed}"
-        )));
+        return Err(trap(format!("the input has {columns} features, expected at least {needed}")));
     }
     // Charge for at least one row, because `row_work` itself iterates over all trees.
-    call.charge(
-        rows.max(1).saturating_mul(forest.row_work()),
-        STEP_MILLIFUEL,
-    )?;
+    call.charge(rows.max(1).saturating_mul(forest.row_work()), STEP_MILLIFUEL)?;
     call.charge(input.len(), ELEMENT_MILLIFUEL)?;
     call.charge(rows.saturating_mul(forest.targets), ELEMENT_MILLIFUEL)?;
     call.reserve_scratch(input.len(), Dtype::F64)?;
     // The scores exist twice: in the type of the aggregation, and converted to f64.
-    call.reserve_scratch(
-        rows.saturating_mul(forest.targets).saturating_mul(2),
-        Dtype::F64,
-    )?;
+    call.reserve_scratch(rows.saturating_mul(forest.targets).saturating_mul(2), Dtype::F64)?;
     let numbers: Vec<f64> = by_type!(input.data(), [F32 F64 I32 I64], numbers => {
         numbers.iter().map(|number| number.to_f64()).collect()
     });

@@ -11,25 +11,22 @@ use crate::tensor::{by_type, unshared};
 use crate::{Dtype, Tensor};
 
 pub(in crate::ops) const OPERATORS: &[Operator] = &[
-    operator("Scaler", scale).ml().types(NUMBERS).attributes(&[
-        attribute("offset", Kind::Floats),
-        attribute("scale", Kind::Floats),
-    ]),
+    operator("Scaler", scale)
+        .ml()
+        .types(NUMBERS)
+        .attributes(&[attribute("offset", Kind::Floats), attribute("scale", Kind::Floats)]),
     operator("Normalizer", normalize)
         .ml()
         .types(NUMBERS)
         .attributes(&[attribute("norm", Kind::String)])
         .millifuel_per_read(1_000)
         .millifuel_per_write(1_000),
-    operator("Imputer", impute)
-        .ml()
-        .types(NUMBERS)
-        .attributes(&[
-            attribute("imputed_value_floats", Kind::Floats),
-            attribute("replaced_value_float", Kind::Float),
-            attribute("imputed_value_int64s", Kind::Ints),
-            attribute("replaced_value_int64", Kind::Int),
-        ]),
+    operator("Imputer", impute).ml().types(NUMBERS).attributes(&[
+        attribute("imputed_value_floats", Kind::Floats),
+        attribute("replaced_value_float", Kind::Float),
+        attribute("imputed_value_int64s", Kind::Ints),
+        attribute("replaced_value_int64", Kind::Int),
+    ]),
     operator("Binarizer", binarize)
         .ml()
         .types(NUMBERS)
@@ -66,9 +63,7 @@ fn scale(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 fn broadcast<T: Copy>(numbers: &[T], columns: usize) -> Result<impl Iterator<Item = T>> {
     match numbers.len() {
         len if len == 1 || len == columns => Ok(numbers.iter().copied().cycle()),
-        len => Err(trap(format!(
-            "an attribute has {len} values for {columns} features"
-        ))),
+        len => Err(trap(format!("an attribute has {len} values for {columns} features"))),
     }
 }
 
@@ -125,23 +120,16 @@ fn read_imputation<T: Number>(call: &Call<'_>, _: T) -> Result<(T, Vec<T>)> {
         call.charge(count, call.node.operator.millifuel_per_write)
     };
     Ok(if T::IS_FLOAT {
-        let fill = call
-            .float_list("imputed_value_floats")
-            .ok_or_else(no_values)?;
+        let fill = call.float_list("imputed_value_floats").ok_or_else(no_values)?;
         reserve(fill.len())?;
         let fill = fill.iter().map(|fill| T::from_f64((*fill).into()));
         let replaced_value = call.float("replaced_value_float").unwrap_or(0.0);
         (T::from_f64(replaced_value.into()), fill.collect())
     } else {
-        let fill = call
-            .int_list("imputed_value_int64s")
-            .ok_or_else(no_values)?;
+        let fill = call.int_list("imputed_value_int64s").ok_or_else(no_values)?;
         reserve(fill.len())?;
         let replaced_value = call.int("replaced_value_int64").unwrap_or(0);
-        (
-            T::from_i64(replaced_value),
-            fill.iter().map(|fill| T::from_i64(*fill)).collect(),
-        )
+        (T::from_i64(replaced_value), fill.iter().map(|fill| T::from_i64(*fill)).collect())
     })
 }
 
@@ -182,23 +170,15 @@ mod tests {
         let rows = || tensor(&[2, 2], [3.0_f32, -4.0, 0.0, 0.0]);
         let norm = |norm| node("Normalizer").ml().text("norm", norm).output(&[rows()]);
         assert_eq!(norm("L2"), tensor(&[2, 2], [0.6_f32, -0.8, 0.0, 0.0]));
-        assert_eq!(
-            norm("MAX"),
-            tensor(&[2, 2], [1.0_f32, -4.0 / 3.0, 0.0, 0.0])
-        );
+        assert_eq!(norm("MAX"), tensor(&[2, 2], [1.0_f32, -4.0 / 3.0, 0.0, 0.0]));
     }
 
     #[test]
     fn scaler_needs_one_scale_or_one_per_column() {
         let scale = |scale: &[f32]| {
             let row = tensor(&[3], [1.0_f64, 2.0, 3.0]);
-            let output = node("Scaler")
-                .ml()
-                .floats("scale", scale)
-                .run(vec![Some(row)]);
-            output
-                .map(|outputs| outputs[0].clone())
-                .map_err(|error| error.kind)
+            let output = node("Scaler").ml().floats("scale", scale).run(vec![Some(row)]);
+            output.map(|outputs| outputs[0].clone()).map_err(|error| error.kind)
         };
         assert_eq!(scale(&[2.0]), Ok(tensor(&[3], [2.0_f32, 4.0, 6.0])));
         assert_eq!(scale(&[2.0, 1.0]), Err(ErrorKind::Trap));

@@ -145,10 +145,7 @@ impl Forest {
         mut describe: impl FnMut(usize) -> Result<NodeSpec>,
     ) -> Result<()> {
         let first = self.nodes.len();
-        let mut tree = Tree {
-            root: to_u32(first)?,
-            depth: 0,
-        };
+        let mut tree = Tree { root: to_u32(first)?, depth: 0 };
         // `queue[at]` is the caller's index of the node that is stored at `first + at`.
         let mut queue = vec![root];
         let (mut at, mut level_end, mut max_votes) = (0, 1, 0);
@@ -161,8 +158,7 @@ impl Forest {
                     max_votes = range.len().max(max_votes);
                     // A leaf is a test that every value passes and that leads to the leaf itself.
                     self.push_node(f64::INFINITY, 0, first + at, TestKind::AtMost, true)?;
-                    self.vote_ranges
-                        .push([to_u32(range.start)?, to_u32(range.end)?]);
+                    self.vote_ranges.push([to_u32(range.start)?, to_u32(range.end)?]);
                 }
                 NodeSpec::Branch(branch) => {
                     let next = first + queue.len();
@@ -204,11 +200,7 @@ impl Forest {
         nan_result: bool,
     ) -> Result<()> {
         let next = to_u32(next)?;
-        self.nodes.push(Node {
-            split,
-            feature,
-            next,
-        });
+        self.nodes.push(Node { split, feature, next });
         self.details.push(Detail { kind, nan_result });
         self.only_at_most &= kind == TestKind::AtMost;
         Ok(())
@@ -217,15 +209,8 @@ impl Forest {
     /// Upper bound of the node visits and votes for one input row, used to charge fuel. A single
     /// row descends [`LANES`] trees together, so each group costs `LANES` times its deepest tree.
     pub(super) fn row_work(&self) -> usize {
-        let visits = self
-            .trees
-            .chunks(LANES)
-            .map(|trees| LANES * (max_depth(trees) + 1));
-        let factor = if self.sets.is_empty() {
-            1
-        } else {
-            SET_COST_FACTOR
-        };
+        let visits = self.trees.chunks(LANES).map(|trees| LANES * (max_depth(trees) + 1));
+        let factor = if self.sets.is_empty() { 1 } else { SET_COST_FACTOR };
         factor * visits.sum::<usize>() + self.max_row_votes
     }
 }

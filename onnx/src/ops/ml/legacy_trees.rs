@@ -79,22 +79,14 @@ impl<'a> Nodes<'a> {
             trees,
             ids,
             features: list("nodes_featureids"),
-            modes: modes
-                .iter()
-                .map(|mode| mode_of(mode))
-                .collect::<Result<_>>()?,
+            modes: modes.iter().map(|mode| mode_of(mode)).collect::<Result<_>>()?,
             splits: numbers(attributes, "nodes_values")?,
             missing_tracks_true: list("nodes_missing_value_tracks_true"),
             children: [list("nodes_truenodeids"), list("nodes_falsenodeids")],
             order: sorted_indices(trees, ids)?,
         };
         let [if_true, if_false] = nodes.children;
-        let lengths = [
-            ids.len(),
-            nodes.features.len(),
-            nodes.modes.len(),
-            nodes.splits.len(),
-        ];
+        let lengths = [ids.len(), nodes.features.len(), nodes.modes.len(), nodes.splits.len()];
         let lengths = lengths.into_iter().chain([if_true.len(), if_false.len()]);
         let missing_fits = [0, trees.len()].contains(&nodes.missing_tracks_true.len());
         if !missing_fits || lengths.into_iter().any(|length| length != trees.len()) {
@@ -128,13 +120,7 @@ impl<'a> Nodes<'a> {
         let flag = self.missing_tracks_true.get(node);
         let missing_is_true = flag.is_some_and(|flag| *flag != 0);
         let (split, feature) = (self.splits[node], self.features[node]);
-        Ok(NodeSpec::Branch(branch(
-            mode,
-            split,
-            feature,
-            missing_is_true,
-            [if_true?, if_false?],
-        )))
+        Ok(NodeSpec::Branch(branch(mode, split, feature, missing_is_true, [if_true?, if_false?])))
     }
 
     /// Returns the index in `order` of the node `id` of `tree`. Ids are usually consecutive, so
@@ -181,10 +167,7 @@ fn votes_of(
         vote_ends.push(votes.len());
     }
     match rest.next() {
-        Some(at) => Err(bad_model(format!(
-            "a leaf weight refers to the missing node {}",
-            ids[at]
-        ))),
+        Some(at) => Err(bad_model(format!("a leaf weight refers to the missing node {}", ids[at]))),
         None => Ok((votes, vote_ends)),
     }
 }

@@ -69,22 +69,13 @@ impl Linear {
             return Err(bad_model(why));
         }
         let transform = Transform::of(attributes)?;
-        Ok(Self {
-            coefficients,
-            intercepts,
-            transform,
-            labels,
-        })
+        Ok(Self { coefficients, intercepts, transform, labels })
     }
 
     /// Computes the untransformed scores `[rows, targets]`. The intercept is added after the
     /// product.
     fn raw_scores(&self, call: &Call<'_>) -> Result<Vec<f32>> {
-        let Rows {
-            numbers,
-            rows,
-            columns,
-        } = &Rows::of(call)?;
+        let Rows { numbers, rows, columns } = &Rows::of(call)?;
         let targets = self.intercepts.len();
         if columns.checked_mul(targets) != Some(self.coefficients.len()) {
             let weights = self.coefficients.len();
@@ -138,26 +129,16 @@ fn classify(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let predicted: Vec<usize>;
     if targets == 1 {
         call.reserve_output(&dims, Dtype::F32)?;
-        predicted = scores
+        predicted = scores.iter().map(|score| usize::from(*score > 0.0)).collect();
+        let pairs = scores
             .iter()
-            .map(|score| usize::from(*score > 0.0))
-            .collect();
-        let pairs = scores.iter().map(|score| {
-            linear
-                .transform
-                .binary_scores((*score).into(), FirstScore::Complement)
-        });
+            .map(|score| linear.transform.binary_scores((*score).into(), FirstScore::Complement));
         scores = pairs.flatten().collect();
     } else {
         predicted = scores.chunks(classes).map(argmax).collect();
-        scores
-            .chunks_mut(classes)
-            .for_each(|row| linear.transform.apply(row));
+        scores.chunks_mut(classes).for_each(|row| linear.transform.apply(row));
     }
-    Ok(vec![
-        select_labels(call, &linear.labels, &predicted)?,
-        Tensor::new(dims, scores)?,
-    ])
+    Ok(vec![select_labels(call, &linear.labels, &predicted)?, Tensor::new(dims, scores)?])
 }
 
 fn prepare_regressor(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
@@ -174,12 +155,7 @@ fn regress(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let targets = linear.intercepts.len();
     if linear.transform != Transform::None {
         call.charge(scores.len(), TRANSFORM_MILLIFUEL)?;
-        scores
-            .chunks_mut(targets)
-            .for_each(|row| linear.transform.apply(row));
+        scores.chunks_mut(targets).for_each(|row| linear.transform.apply(row));
     }
-    Ok(vec![Tensor::new(
-        [scores.len() / targets, targets],
-        scores,
-    )?])
+    Ok(vec![Tensor::new([scores.len() / targets, targets], scores)?])
 }

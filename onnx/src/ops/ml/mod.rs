@@ -63,11 +63,7 @@ impl<'a> Rows<'a> {
                 numbers.iter().map(|x| f32::from_f64(x.to_f64())).collect()
             })
         };
-        Ok(Self {
-            numbers,
-            rows,
-            columns,
-        })
+        Ok(Self { numbers, rows, columns })
     }
 }
 

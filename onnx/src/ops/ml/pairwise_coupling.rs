@@ -73,10 +73,7 @@ fn minimize(call: &Call<'_>, matrix: &[f32], classes: usize) -> Result<Vec<f32>>
         let product = |row: &[f32]| row.iter().zip(&p).fold(0.0, |sum, (q, p)| sum + q * p);
         let mut qp: Vec<f32> = rows.map(product).collect();
         let mut pqp = p.iter().zip(&qp).fold(0.0, |sum, (p, q)| sum + p * q);
-        if qp
-            .iter()
-            .all(|product| (product - pqp).abs() < TOLERANCE / count)
-        {
+        if qp.iter().all(|product| (product - pqp).abs() < TOLERANCE / count) {
             break;
         }
         for at in 0..classes {

@@ -55,9 +55,9 @@ impl Transform {
     /// onnxruntime skips the logistic and softmax transforms, so the engine rejects them.
     pub(super) fn for_targets(self, targets: usize) -> Result<Self> {
         match self {
-            Self::Logistic | Self::Softmax | Self::SoftmaxZero if targets == 1 => Err(unsupported(
-                format!("post_transform {self:?} with one target"),
-            )),
+            Self::Logistic | Self::Softmax | Self::SoftmaxZero if targets == 1 => {
+                Err(unsupported(format!("post_transform {self:?} with one target")))
+            }
             _ => Ok(self),
         }
     }

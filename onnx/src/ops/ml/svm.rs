@@ -79,27 +79,16 @@ fn prepare_classifier(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
     let counts = attributes.int_list("vectors_per_class").unwrap_or_default();
     let mut ends = Vec::new();
     for count in counts {
-        let end = ends
-            .last()
-            .copied()
-            .unwrap_or(0_usize)
-            .saturating_add(to_usize(*count)?);
+        let end = ends.last().copied().unwrap_or(0_usize).saturating_add(to_usize(*count)?);
         ends.push(end);
     }
     let (classes, vectors) = (labels.len(), ends.last().copied().unwrap_or(0));
     if vectors == 0 || Transform::of(attributes)? != Transform::None {
-        return Err(unsupported(
-            "a model without support vectors or with a post_transform",
-        ));
+        return Err(unsupported("a model without support vectors or with a post_transform"));
     }
     let kernel = SvmKernel::of(attributes, floats(attributes, "support_vectors"), vectors)?;
-    let (coefficients, rho) = (
-        floats(attributes, "coefficients"),
-        floats(attributes, "rho"),
-    );
-    let sigmoids = floats(attributes, "prob_a")
-        .iter()
-        .zip(floats(attributes, "prob_b"));
+    let (coefficients, rho) = (floats(attributes, "coefficients"), floats(attributes, "rho"));
+    let sigmoids = floats(attributes, "prob_a").iter().zip(floats(attributes, "prob_b"));
     let sigmoids: Vec<_> = sigmoids.map(|(a, b)| [*a, *b]).collect();
     let pairs = classes * (classes - 1) / 2;
     let fits = classes > 1
@@ -108,9 +97,7 @@ fn prepare_classifier(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
         && rho.len() == pairs
         && [0, pairs].contains(&sigmoids.len());
     if !fits {
-        return Err(bad_model(format!(
-            "the attribute lengths do not match {classes} classes"
-        )));
+        return Err(bad_model(format!("the attribute lengths do not match {classes} classes")));
     }
     Ok(Some(Box::new(Classifier {
         kernel,
@@ -158,10 +145,7 @@ fn classify(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
             (true, _) => out.extend(scores),
         }
     }
-    Ok(vec![
-        select_labels(call, &classifier.labels, &predicted)?,
-        Tensor::new([rows, width], out)?,
-    ])
+    Ok(vec![select_labels(call, &classifier.labels, &predicted)?, Tensor::new([rows, width], out)?])
 }
 
 impl Classifier {
@@ -209,9 +193,7 @@ fn prepare_regressor(node: &mut Node, _: &[Tensor]) -> Result<Prepared> {
         return Err(bad_model("rho must be a single number"));
     };
     if Transform::of(attributes)? != Transform::None || count == 0 {
-        return Err(unsupported(
-            "a model without support vectors or with a post_transform",
-        ));
+        return Err(unsupported("a model without support vectors or with a post_transform"));
     }
     if coefficients.len() != count {
         let why = format!("expected {count} coefficients, got {}", coefficients.len());
@@ -242,10 +224,8 @@ fn regress(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
             false => sum,
         }
     };
-    let predictions = values
-        .chunks(regressor.kernel.vector_count)
-        .map(predict)
-        .collect::<Vec<f32>>();
+    let predictions =
+        values.chunks(regressor.kernel.vector_count).map(predict).collect::<Vec<f32>>();
     Ok(vec![Tensor::new(dims, predictions)?])
 }
 
@@ -268,9 +248,7 @@ mod tests {
     #[test]
     fn a_positive_score_votes_for_the_first_class() {
         let svm = svm(&[1, 1], &[1.0, -1.0], &[0.5]);
-        let outputs = svm
-            .run(vec![Some(tensor(&[2, 2], [2.0_f32, 0.0, 0.0, 2.0]))])
-            .unwrap();
+        let outputs = svm.run(vec![Some(tensor(&[2, 2], [2.0_f32, 0.0, 0.0, 2.0]))]).unwrap();
         assert_eq!(outputs[0], tensor(&[2], [5_i64, 6]));
         assert_eq!(outputs[1], tensor(&[2, 2], [-2.5_f32, 2.5, 1.5, -1.5]));
     }

@@ -58,40 +58,23 @@ impl SvmKernel {
             _ => return Err(bad_model("kernel_params must have three numbers")),
         };
         if vector_count == 0 || vectors.is_empty() || !vectors.len().is_multiple_of(vector_count) {
-            let why = format!(
-                "cannot form {vector_count} support vectors from {} values",
-                vectors.len()
-            );
+            let why =
+                format!("cannot form {vector_count} support vectors from {} values", vectors.len());
             return Err(bad_model(why));
         }
         let features = vectors.len() / vector_count;
         let transposed =
             (0..features).flat_map(|feature| (0..vector_count).map(move |at| (at, feature)));
-        let vectors = transposed
-            .map(|(at, feature)| vectors[at * features + feature])
-            .collect();
-        Ok(Self {
-            kind,
-            gamma,
-            coef0,
-            degree,
-            vectors,
-            vector_count,
-        })
+        let vectors = transposed.map(|(at, feature)| vectors[at * features + feature]).collect();
+        Ok(Self { kind, gamma, coef0, degree, vectors, vector_count })
     }
 
     /// Evaluates the kernel for the node's first input. The result is `[rows, vector_count]`.
     pub(super) fn values(&self, call: &Call<'_>) -> Result<Vec<f32>> {
-        let Rows {
-            numbers,
-            rows,
-            columns,
-        } = &Rows::of(call)?;
+        let Rows { numbers, rows, columns } = &Rows::of(call)?;
         if columns.checked_mul(self.vector_count) != Some(self.vectors.len()) {
             let features = self.vectors.len() / self.vector_count;
-            return Err(trap(format!(
-                "the input has {columns} features, not {features}"
-            )));
+            return Err(trap(format!("the input has {columns} features, not {features}")));
         }
         let len = rows.saturating_mul(self.vector_count);
         call.reserve_scratch(len, Dtype::F32)?;
@@ -99,9 +82,7 @@ impl SvmKernel {
         call.charge(len, KERNEL_MILLIFUEL)?;
         let mut values = vec![0.0; len];
         if self.kind == KernelKind::Radial {
-            for (row, values) in numbers
-                .chunks(*columns)
-                .zip(values.chunks_mut(self.vector_count))
+            for (row, values) in numbers.chunks(*columns).zip(values.chunks_mut(self.vector_count))
             {
                 vectorised(
                     #[inline(always)]
@@ -114,9 +95,7 @@ impl SvmKernel {
         let inputs = Matrix::new(numbers, *rows, *columns);
         multiply(inputs, vectors, &mut values, call.budget().threads());
         if self.kind != KernelKind::Linear {
-            values
-                .iter_mut()
-                .for_each(|value| *value = self.apply_to_product(*value));
+            values.iter_mut().for_each(|value| *value = self.apply_to_product(*value));
         }
         Ok(values)
     }

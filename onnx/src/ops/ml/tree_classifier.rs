@@ -74,25 +74,14 @@ pub(super) fn prepare_classifier(node: &mut Node, _: &[Tensor]) -> Result<Prepar
         },
     });
     node.attributes.clear();
-    Ok(Some(Box::new(Classifier {
-        forest,
-        labels,
-        base,
-        transform,
-        single_score,
-    })))
+    Ok(Some(Box::new(Classifier { forest, labels, base, transform, single_score })))
 }
 
 /// Returns the label with the highest score, and the scores of all classes, with the shapes
 /// `[rows]` and `[rows, classes]`.
 pub(super) fn classify(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let classifier = call.prepared::<Classifier>()?;
-    let Classifier {
-        forest,
-        labels,
-        transform,
-        ..
-    } = classifier;
+    let Classifier { forest, labels, transform, .. } = classifier;
     let scores = scores(call, forest, Aggregate::Sum, &classifier.base)?;
     let dims = [scores.len() / forest.targets, labels.len()];
     let len = call.reserve_output(&dims, Dtype::F32)?;
@@ -110,10 +99,7 @@ pub(super) fn classify(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
             transform.apply(&mut out[start..]);
         }
     }
-    Ok(vec![
-        select_labels(call, labels, &predicted)?,
-        Tensor::new(dims, out)?,
-    ])
+    Ok(vec![select_labels(call, labels, &predicted)?, Tensor::new(dims, out)?])
 }
 
 #[cfg(test)]
@@ -177,10 +163,7 @@ mod tests {
         assert_eq!(predict(one), unsupported);
         let pair = |transform| leaf(&[(0, 1.0)], transform).ints("classlabels_int64s", &[7, 8]);
         assert_eq!(predict(pair("PROBIT")), unsupported);
-        assert_eq!(
-            predict(pair("NONE").floats("base_values", &[1.0, 2.0])),
-            unsupported
-        );
+        assert_eq!(predict(pair("NONE").floats("base_values", &[1.0, 2.0])), unsupported);
         assert_eq!(predict(pair("SOFTPLUS")), unsupported);
         let both = pair("NONE").texts("classlabels_strings", &["a", "b"]);
         assert_eq!(predict(both), Err(ErrorKind::BadModel));

@@ -16,14 +16,8 @@ use crate::ops::ml::forest::{Branch, Forest, NodeSpec, Test, Vote};
 use crate::tensor::by_type;
 
 /// The comparisons, indexed by their value in `nodes_modes`.
-const MODES: [Mode; 6] = [
-    Mode::AtMost,
-    Mode::Below,
-    Mode::AtLeast,
-    Mode::Above,
-    Mode::Equal,
-    Mode::NotEqual,
-];
+const MODES: [Mode; 6] =
+    [Mode::AtMost, Mode::Below, Mode::AtLeast, Mode::Above, Mode::Equal, Mode::NotEqual];
 /// The value in `nodes_modes` of a branch that tests whether the feature is a member of a set.
 const MEMBER: u8 = 6;
 
@@ -37,14 +31,11 @@ pub(super) fn forest_of(attributes: &Attributes, targets: usize) -> Result<Fores
     if leaf_targets.len() != weights.len() {
         return Err(bad_model("the leaf_* attributes differ in length"));
     }
-    let votes = leaf_targets
-        .iter()
-        .zip(weights)
-        .map(|(target, weight)| Vote {
-            // `Forest::new` rejects a target that is out of range.
-            target: u32::try_from(*target).unwrap_or(u32::MAX),
-            weight,
-        });
+    let votes = leaf_targets.iter().zip(weights).map(|(target, weight)| Vote {
+        // `Forest::new` rejects a target that is out of range.
+        target: u32::try_from(*target).unwrap_or(u32::MAX),
+        weight,
+    });
     let mut forest = Forest::new(votes.collect(), targets)?;
     let (branch_count, leaf_count) = (branches.features.len(), leaf_targets.len());
     let mut visited = vec![false; branch_count];
@@ -135,14 +126,8 @@ fn members_of(attributes: &Attributes, modes: &[u8]) -> Result<HashMap<usize, Ve
     let members = numbers(attributes, "membership_values")?;
     let mut lists = members.split(|member| member.is_nan());
     let mut by_branch = HashMap::new();
-    for (at, _) in modes
-        .iter()
-        .enumerate()
-        .filter(|(_, mode)| **mode == MEMBER)
-    {
-        let list = lists
-            .next()
-            .ok_or_else(|| bad_model("membership_values has too few sets"))?;
+    for (at, _) in modes.iter().enumerate().filter(|(_, mode)| **mode == MEMBER) {
+        let list = lists.next().ok_or_else(|| bad_model("membership_values has too few sets"))?;
         // Adding 0.0 turns -0.0 into 0.0, because `total_cmp` distinguishes the two.
         let mut list: Vec<f64> = list.iter().map(|member| member + 0.0).collect();
         list.sort_by(f64::total_cmp);
@@ -185,15 +170,9 @@ mod tests {
             .bytes("nodes_splits", Dtype::F32, bytes(&vec![1.0; count]))
             .ints(
                 "nodes_truenodeids",
-                &true_children
-                    .iter()
-                    .map(|id| (*id).max(0))
-                    .collect::<Vec<_>>(),
+                &true_children.iter().map(|id| (*id).max(0)).collect::<Vec<_>>(),
             )
-            .ints(
-                "nodes_trueleafs",
-                &true_children.iter().map(leaf).collect::<Vec<_>>(),
-            )
+            .ints("nodes_trueleafs", &true_children.iter().map(leaf).collect::<Vec<_>>())
             .ints("nodes_falsenodeids", &vec![1; count])
             .ints("nodes_falseleafs", &vec![1; count])
             .bytes("membership_values", Dtype::F32, bytes(members))

@@ -62,12 +62,8 @@ pub(super) fn prepare_tree_ensemble(node: &mut Node, _: &[Tensor]) -> Result<Pre
         Transform::SoftmaxZero,
         Transform::Probit,
     ];
-    const AGGREGATES: [Aggregate; 4] = [
-        Aggregate::Average,
-        Aggregate::Sum,
-        Aggregate::Min,
-        Aggregate::Max,
-    ];
+    const AGGREGATES: [Aggregate; 4] =
+        [Aggregate::Average, Aggregate::Sum, Aggregate::Min, Aggregate::Max];
     let attributes = &node.attributes;
     let read_usize = |name, default| to_usize(attributes.int(name).unwrap_or(default));
     let targets = read_usize("n_targets", 0)?;
@@ -89,12 +85,7 @@ pub(super) fn prepare_tree_ensemble(node: &mut Node, _: &[Tensor]) -> Result<Pre
 /// Returns the aggregated leaf weights, with the shape `[rows, targets]`. `TreeEnsemble` returns the type of its
 /// input, `TreeEnsembleRegressor` always f32.
 pub(super) fn regress(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let Regressor {
-        forest,
-        aggregate,
-        base,
-        transform,
-    } = call.prepared()?;
+    let Regressor { forest, aggregate, base, transform } = call.prepared()?;
     let mut scores = scores(call, forest, *aggregate, base)?;
     let dims = [scores.len() / forest.targets, forest.targets];
     // From operator set 5 on, the operator is `TreeEnsemble`.

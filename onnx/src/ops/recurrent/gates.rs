@@ -39,19 +39,10 @@ impl<T: Real> Activation<T> {
             None => default.repeat(directions),
         };
         if names.len() < count {
-            return Err(trap(format!(
-                "{} activations are given, {count} needed",
-                names.len()
-            )));
+            return Err(trap(format!("{} activations are given, {count} needed", names.len())));
         }
-        let mut alphas = call
-            .float_list("activation_alpha")
-            .unwrap_or_default()
-            .iter();
-        let mut betas = call
-            .float_list("activation_beta")
-            .unwrap_or_default()
-            .iter();
+        let mut alphas = call.float_list("activation_alpha").unwrap_or_default().iter();
+        let mut betas = call.float_list("activation_beta").unwrap_or_default().iter();
         let next = |values: &mut Iter<'_, f32>, default: Option<f32>| {
             let value = values.next().copied().or(default);
             let value = value.ok_or_else(|| unsupported("an activation without its parameters"))?;
@@ -194,9 +185,7 @@ impl<T: Real> Gates<'_, T> {
         }
         self.activate(G, candidate);
         combine(candidate, input, |candidate, input| input * candidate);
-        combine3(cell, [forget, candidate], |cell, forget, added| {
-            forget * cell + added
-        });
+        combine3(cell, [forget, candidate], |cell, forget, added| forget * cell + added);
         if let Some(output_peephole) = peepholes(1) {
             combine3(output, [output_peephole, cell], add);
         }

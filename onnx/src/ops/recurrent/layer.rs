@@ -47,14 +47,7 @@ pub(super) struct Layer<'a, T> {
 
 impl<'a, T: StateElement> Layer<'a, T> {
     pub(super) fn new(call: &'a Call<'_>, cell: Cell, sizes: Sizes) -> Result<Self> {
-        let Sizes {
-            steps,
-            batch,
-            directions,
-            gates,
-            hidden,
-            ..
-        } = sizes;
+        let Sizes { steps, batch, directions, gates, hidden, .. } = sizes;
         let rows = volume(&[steps, batch])?;
         let gate_count = rows.saturating_mul(gates).saturating_mul(directions);
         call.charge(gate_count, GATE_MILLIFUEL)?;
@@ -70,20 +63,16 @@ impl<'a, T: StateElement> Layer<'a, T> {
         // Memory for `sums` and `products`, and for `states`, `cells` and `reset_states`.
         let states = batch.saturating_mul(hidden);
         let gate_buffers = rows.saturating_add(batch).saturating_mul(gates);
-        call.reserve_scratch(
-            gate_buffers.saturating_add(states.saturating_mul(3)),
-            T::DTYPE,
-        )?;
+        call.reserve_scratch(gate_buffers.saturating_add(states.saturating_mul(3)), T::DTYPE)?;
         // For each sequence its length, and its entry in `Self::active_rows`.
         call.reserve_scratch(batch.saturating_mul(3), Dtype::U64)?;
         // A quantised product keeps the sum of each row.
         call.reserve_scratch(rows, Dtype::I32)?;
         let optional_input = |at: usize, dims: &[usize]| match call.optional(at) {
             Some(input) if input.dims() == dims => input.elements::<T>(),
-            Some(input) => Err(trap(format!(
-                "input {at} has the shape {:?}, not {dims:?}",
-                input.dims()
-            ))),
+            Some(input) => {
+                Err(trap(format!("input {at} has the shape {:?}, not {dims:?}", input.dims())))
+            }
             None => Ok(&[][..]),
         };
         let (_, state_dims) = sizes.dims();
@@ -126,10 +115,7 @@ impl<'a, T: StateElement> Layer<'a, T> {
             [] => self.sums.fill(T::default()),
         }
         let of_direction = |values: &'a [T], count: usize| {
-            values
-                .chunks_exact(count)
-                .nth(direction)
-                .unwrap_or_default()
+            values.chunks_exact(count).nth(direction).unwrap_or_default()
         };
         let biases = of_direction(self.biases, 2 * sizes.gates);
         let (input_biases, state_biases) = biases.split_at(biases.len() / 2);
@@ -144,10 +130,9 @@ impl<'a, T: StateElement> Layer<'a, T> {
         for sequence in 0..sizes.batch {
             let to = sequence * width..(sequence + 1) * width;
             let from = sizes.state(direction, sequence) * width;
-            for (values, initial) in [
-                (&mut self.states, self.initial_states),
-                (&mut self.cells, self.initial_cells),
-            ] {
+            for (values, initial) in
+                [(&mut self.states, self.initial_states), (&mut self.cells, self.initial_cells)]
+            {
                 if let Some(values) = values.get_mut(to.clone()) {
                     match initial.get(from..from + width) {
                         Some(initial) => values.copy_from_slice(initial),
@@ -201,11 +186,7 @@ impl<'a, T: StateElement> Layer<'a, T> {
         let (sizes, width, cell) = (self.sizes, self.sizes.hidden, self.cell);
         let rows = self.active_rows(step, reverse);
         // A GRU's hidden gate, from column `split` on, needs the reset gate and is computed later.
-        let split = if cell == Cell::Gru {
-            2 * width
-        } else {
-            sizes.gates
-        };
+        let split = if cell == Cell::Gru { 2 * width } else { sizes.gates };
         let (products, hidden_products) = self.products.split_at_mut(sizes.batch * split);
         let states = Matrix::new(&self.states, sizes.batch, width);
         weights[0].multiply(states, products, self.threads);
@@ -264,16 +245,8 @@ impl<'a, T: StateElement> Layer<'a, T> {
     /// without steps stay 0, even if it has an initial state.
     pub(super) fn write_last_states(&self, direction: usize, states: &mut [T], cells: &mut [T]) {
         let width = self.sizes.hidden;
-        for (sequence, _) in self
-            .lengths
-            .iter()
-            .enumerate()
-            .filter(|(_, length)| **length > 0)
-        {
-            let (from, to) = (
-                sequence * width,
-                self.sizes.state(direction, sequence) * width,
-            );
+        for (sequence, _) in self.lengths.iter().enumerate().filter(|(_, length)| **length > 0) {
+            let (from, to) = (sequence * width, self.sizes.state(direction, sequence) * width);
             states[to..to + width].copy_from_slice(&self.states[from..from + width]);
             if let Some(cells) = cells.get_mut(to..to + width) {
                 cells.copy_from_slice(&self.cells[from..from + width]);
@@ -293,9 +266,7 @@ fn lengths(call: &Call<'_>, steps: usize, batch: usize) -> Result<Vec<usize>> {
         lengths.push(to_usize((*length).into())?);
     }
     if sequence_lens.len() != batch || lengths.iter().any(|length| *length > steps) {
-        return Err(trap(format!(
-            "sequence_lens must have {batch} values, each at most {steps}"
-        )));
+        return Err(trap(format!("sequence_lens must have {batch} values, each at most {steps}")));
     }
     Ok(lengths)
 }

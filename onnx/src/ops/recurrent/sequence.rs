@@ -85,15 +85,7 @@ impl Sizes {
         if weights != expected || hidden_size.is_some_and(|hidden_size| hidden_size != hidden) {
             return Err(shape_error());
         }
-        Ok(Self {
-            steps,
-            batch,
-            inputs,
-            directions,
-            gates,
-            hidden,
-            batch_first,
-        })
+        Ok(Self { steps, batch, inputs, directions, gates, hidden, batch_first })
     }
 
     /// The row of the input `X` for a time step of a sequence.
@@ -122,22 +114,10 @@ impl Sizes {
 
     /// The shapes of `Y` (the states after each time step) and `Y_h` (those after the last one).
     pub(super) fn dims(&self) -> (Vec<usize>, Vec<usize>) {
-        let Self {
-            steps,
-            batch,
-            directions,
-            hidden,
-            ..
-        } = *self;
+        let Self { steps, batch, directions, hidden, .. } = *self;
         match self.batch_first {
-            true => (
-                vec![batch, steps, directions, hidden],
-                vec![batch, directions, hidden],
-            ),
-            false => (
-                vec![steps, directions, batch, hidden],
-                vec![directions, batch, hidden],
-            ),
+            true => (vec![batch, steps, directions, hidden], vec![batch, directions, hidden]),
+            false => (vec![steps, directions, batch, hidden], vec![directions, batch, hidden]),
         }
     }
 }

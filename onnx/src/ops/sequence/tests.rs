@@ -21,9 +21,7 @@ fn ragged() -> Tensor {
 
 fn run(case: Case, inputs: Vec<Tensor>) -> Result<Tensor, ErrorKind> {
     let outputs = case.run(inputs.into_iter().map(Some).collect());
-    outputs
-        .map(|mut outputs| outputs.remove(0))
-        .map_err(|error| error.kind)
+    outputs.map(|mut outputs| outputs.remove(0)).map_err(|error| error.kind)
 }
 
 /// The shapes of the tensors in an output, whether it is stacked or not.
@@ -114,12 +112,9 @@ fn sequences_are_joined_along_an_axis_or_a_new_one() {
     assert_eq!(join(pairs(), 1, 1), Ok(transposed.clone()));
     assert_eq!(join(pairs(), -1, 1), Ok(transposed));
     assert_eq!(join(ragged(), 0, 0).unwrap().dims(), [6]);
-    for (tensors, axis, new_axis) in [
-        (pairs(), 1, 0),
-        (pairs(), 2, 1),
-        (ragged(), 0, 1),
-        (sequence(&[]), 0, 0),
-    ] {
+    for (tensors, axis, new_axis) in
+        [(pairs(), 1, 0), (pairs(), 2, 1), (ragged(), 0, 1), (sequence(&[]), 0, 0)]
+    {
         let result = join(tensors, axis, new_axis);
         assert_eq!(result, Err(ErrorKind::Trap), "{axis} {new_axis}");
     }
@@ -196,10 +191,7 @@ fn misplaced_nested_and_mixed_type_sequences_are_rejected() {
         (node("SequenceLength"), vec![one()]),
         (node("SequenceConstruct"), vec![ragged()]),
         (node("SequenceInsert"), vec![ragged(), ragged()]),
-        (
-            node("SequenceInsert"),
-            vec![ragged(), Tensor::scalar(1_i64)],
-        ),
+        (node("SequenceInsert"), vec![ragged(), Tensor::scalar(1_i64)]),
     ];
     for (at, (case, inputs)) in cases.into_iter().enumerate() {
         let result = run(case, inputs);

@@ -6,11 +6,7 @@ use super::*;
 #[test]
 fn oversized_inputs_and_attributes_are_rejected_without_a_copy() {
     let dequantize = node("DequantizeLinear", &["x", "scale", "zero"], &["y"]);
-    counted_failure(
-        dequantize,
-        OPSET,
-        vec![bytes(&[1]), floats(&[]), bytes(&[WORST_LEN])],
-    );
+    counted_failure(dequantize, OPSET, vec![bytes(&[1]), floats(&[]), bytes(&[WORST_LEN])]);
     let mut sigmoid = node("QLinearSigmoid", &["x", "scale", "zero", "to"], &["y"]);
     sigmoid.domain = "com.microsoft".to_owned();
     counted_failure(
@@ -19,11 +15,7 @@ fn oversized_inputs_and_attributes_are_rejected_without_a_copy() {
         vec![bytes(&[1]), floats(&[]), bytes(&[WORST_LEN]), floats(&[])],
     );
     let halves = Tensor::new([WORST_LEN], vec![onnx::f16::ONE; WORST_LEN]).unwrap();
-    counted_failure(
-        node("Pow", &["x", "p"], &["y"]),
-        OPSET,
-        vec![floats(&[2]), halves],
-    );
+    counted_failure(node("Pow", &["x", "p"], &["y"]), OPSET, vec![floats(&[2]), halves]);
     let with_long_list = |node, name| with_ints(node, name, &vec![0; WORST_LEN]);
     let reduce = with_long_list(node("ReduceMax", &["x"], &["y"]), "axes");
     counted_failure(reduce, 17, vec![floats(&[1])]);
@@ -31,11 +23,7 @@ fn oversized_inputs_and_attributes_are_rejected_without_a_copy() {
     counted_failure(resize, OPSET, vec![floats(&[1])]);
     let crop = with_long_list(node("CenterCropPad", &["x", "shape"], &["y"]), "axes");
     counted_failure(crop, OPSET, vec![floats(&[1]), list(&[1])]);
-    counted_failure(
-        with_long_list(node("RandomUniform", &[], &["y"]), "shape"),
-        OPSET,
-        Vec::new(),
-    );
+    counted_failure(with_long_list(node("RandomUniform", &[], &["y"]), "shape"), OPSET, Vec::new());
 }
 
 #[test]
@@ -46,15 +34,8 @@ fn huge_axes_of_empty_tensors_neither_overflow_nor_hang() {
     let cut = 1 - (1_i64 << 40);
     let inputs = vec![empty(&[1 << 40, 1 << 40, 0]), list(&[cut, cut, 1, 0, 0, 0])];
     assert_eq!(counted_failure(pad, OPSET, inputs), ErrorKind::Trap);
-    let pool = with_ints(
-        node("MaxRoiPool", &["x", "regions"], &["y"]),
-        "pooled_shape",
-        &[1, 1],
-    );
+    let pool = with_ints(node("MaxRoiPool", &["x", "regions"], &["y"]), "pooled_shape", &[1, 1]);
     let region = Tensor::new([1, 5], vec![0.0_f32, 0.0, 0.0, 0.0, 1e18]).unwrap();
     let inputs = vec![empty(&[1, 1, 1 << 60, 0]), region];
-    assert_eq!(
-        counted_failure(pool, OPSET, inputs),
-        ErrorKind::FuelExhausted
-    );
+    assert_eq!(counted_failure(pool, OPSET, inputs), ErrorKind::FuelExhausted);
 }

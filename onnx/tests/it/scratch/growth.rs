@@ -26,11 +26,7 @@ fn index_lists_have_no_uncounted_capacity() {
     assert_counted(node("NonZero", &["x"], &["y"]), vec![floats(&[long])]);
     let reverse = node("ReverseSequence", &["x", "lengths"], &["y"]);
     assert_counted(reverse, vec![floats(&[0, long]), filled(&[long], 0_i64)]);
-    let inputs = vec![
-        filled(&[long], 0_i64),
-        Tensor::scalar(1_i64),
-        filled(&[2], 0_u8),
-    ];
+    let inputs = vec![filled(&[long], 0_i64), Tensor::scalar(1_i64), filled(&[2], 0_u8)];
     assert_counted(node("OneHot", &["x", "depth", "values"], &["y"]), inputs);
     let cast = with_int(node("Cast", &["x"], &["y"]), "to", 3);
     assert_counted(cast, vec![filled(&[long], "1".to_owned())]);

@@ -8,11 +8,7 @@ fn products_count_their_packed_operand() {
     let narrow = vec![floats(&[1 << 18, 1]), floats(&[1, 2])];
     assert_counted(node("MatMul", &["a", "b"], &["y"]), narrow);
     // Frames overlap in the signal, but not in the packed matrix.
-    let signal = vec![
-        floats(&[1, 1 << 14]),
-        Tensor::scalar(1_i64),
-        Tensor::scalar(64_i64),
-    ];
+    let signal = vec![floats(&[1, 1 << 14]), Tensor::scalar(1_i64), Tensor::scalar(64_i64)];
     let inputs = ["signal", "step", "", "length"];
     assert_counted(node("STFT", &inputs, &["y"]), signal);
 }
@@ -28,10 +24,7 @@ fn convolutions_count_their_offsets_and_packed_operands() {
     ] {
         let convolve = |operator| node(operator, &["x", "w"], &["y"]);
         assert_counted(convolve("Conv"), vec![floats(&input), floats(&weights)]);
-        assert_counted(
-            convolve("ConvInteger"),
-            vec![bytes(&input), bytes(&weights)],
-        );
+        assert_counted(convolve("ConvInteger"), vec![bytes(&input), bytes(&weights)]);
     }
 }
 
@@ -55,10 +48,7 @@ fn normalizations_count_their_per_channel_buffers() {
 #[test]
 fn sliding_window_operators_count_their_kernel_offsets() {
     let transposed = || node("ConvTranspose", &["x", "w"], &["y"]);
-    let inputs = vec![
-        filled(&[1, 1, 1], 0.5_f64),
-        filled(&[1, 1, 1 << 16], 0.5_f64),
-    ];
+    let inputs = vec![filled(&[1, 1, 1], 0.5_f64), filled(&[1, 1, 1 << 16], 0.5_f64)];
     assert_counted(transposed(), inputs);
     let inputs = vec![floats(&[1, 512, 2]), floats(&[512, 512, 1])];
     assert_counted(transposed(), inputs);
@@ -109,24 +99,13 @@ fn reduce_layer_norm_resize_and_tf_idf_count_their_buffers() {
     let row = floats(&[1, WORST_LEN]);
     let layer = node("LayerNormalization", &["x", "scale"], &["y"]);
     assert_counted(layer, vec![row.clone(), row]);
-    let resize = with_text(
-        node("Resize", &["x", "", "", "sizes"], &["y"]),
-        "mode",
-        "linear",
-    );
-    assert_counted(
-        with_int(resize, "antialias", 1),
-        vec![floats(&[1 << 15]), list(&[1])],
-    );
+    let resize = with_text(node("Resize", &["x", "", "", "sizes"], &["y"]), "mode", "linear");
+    assert_counted(with_int(resize, "antialias", 1), vec![floats(&[1 << 15]), list(&[1])]);
     let mut ngrams = with_text(node("TfIdfVectorizer", &["x"], &["y"]), "mode", "TF");
     for name in ["ngram_indexes", "pool_int64s"] {
         ngrams = with_ints(ngrams, name, &vec![0; WORST_LEN]);
     }
-    let ngrams = with_int(
-        with_ints(ngrams, "ngram_counts", &[0]),
-        "max_gram_length",
-        1,
-    );
+    let ngrams = with_int(with_ints(ngrams, "ngram_counts", &[0]), "max_gram_length", 1);
     assert_counted(ngrams, vec![list(&[0])]);
 }
 

@@ -84,9 +84,7 @@ impl std::str::FromStr for SeedRange {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let (first, end) = text
-            .split_once("..")
-            .ok_or("a range is written A..B, as in 0..2000")?;
+        let (first, end) = text.split_once("..").ok_or("a range is written A..B, as in 0..2000")?;
         let number = |text: &str| {
             let number = text.parse::<u64>();
             number.map_err(|error| format!("`{text}`: {error}; a range is written A..B"))

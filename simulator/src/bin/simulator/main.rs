@@ -32,14 +32,8 @@ struct Layer {
     run: fn(u64, Setup, Tracing) -> SimulationOutcome,
 }
 
-const CONSENSUS_LAYER: Layer = Layer {
-    name: "1",
-    run: run_consensus_layer,
-};
-const LEDGER_LAYER: Layer = Layer {
-    name: "2",
-    run: run_ledger_layer,
-};
+const CONSENSUS_LAYER: Layer = Layer { name: "1", run: run_consensus_layer };
+const LEDGER_LAYER: Layer = Layer { name: "2", run: run_ledger_layer };
 
 /// The requested runs: every seed in every layer.
 #[derive(Debug)]
@@ -92,11 +86,7 @@ impl Runs {
 
 fn main() -> ExitCode {
     let args = Args::parse();
-    let result = if args.economics {
-        measure_economics(&args)
-    } else {
-        simulate(&args)
-    };
+    let result = if args.economics { measure_economics(&args) } else { simulate(&args) };
     result.unwrap_or_else(|error| {
         print_stderr(&format!("error: {error}"));
         ExitCode::FAILURE
@@ -129,10 +119,7 @@ fn simulate(args: &Args) -> Result<ExitCode, String> {
     print(args.output, &report, || report.summary())?;
     if let Some(first) = report.failures.first() {
         let count = report.failures.len();
-        print_stderr(&format!(
-            "{count} failures; repeat the first with: {}",
-            first.replay
-        ));
+        print_stderr(&format!("{count} failures; repeat the first with: {}", first.replay));
         return Ok(EXIT_VIOLATION.into());
     }
     if !report.complete {
@@ -144,9 +131,7 @@ fn simulate(args: &Args) -> Result<ExitCode, String> {
 
 fn measure_economics(args: &Args) -> Result<ExitCode, String> {
     let report = economics::report(&EconomicsArgs {
-        presets: args
-            .preset
-            .map_or(Preset::ALL.to_vec(), |preset| vec![preset]),
+        presets: args.preset.map_or(Preset::ALL.to_vec(), |preset| vec![preset]),
         jobs: args.jobs,
         seed: args.seed.unwrap_or(1),
     })?;

@@ -34,10 +34,7 @@ impl Failure {
         let violation = outcome.violation.clone().or_else(|| {
             let rerun = rerun.filter(|rerun| rerun.digest != outcome.digest)?;
             let text = format!("digest {:016x}, then {:016x}", outcome.digest, rerun.digest);
-            Some(Violation {
-                invariant: "D",
-                detail: text,
-            })
+            Some(Violation { invariant: "D", detail: text })
         })?;
         Some(Self {
             layer: layer.name,
@@ -163,12 +160,11 @@ impl SimulationReport {
         }
         // Hash seed, layer and digest together. Summing these hashes makes the report's digest
         // independent of the order in which results arrive.
-        let run_hash = result.layer.bytes().fold(outcome.seed, |hash, byte| {
-            mix(hash).wrapping_add(u64::from(byte))
-        });
-        self.digest_sum = self
-            .digest_sum
-            .wrapping_add(mix(mix(run_hash) ^ outcome.digest));
+        let run_hash = result
+            .layer
+            .bytes()
+            .fold(outcome.seed, |hash, byte| mix(hash).wrapping_add(u64::from(byte)));
+        self.digest_sum = self.digest_sum.wrapping_add(mix(mix(run_hash) ^ outcome.digest));
         self.seeds_done += u64::from(result.layer == self.last_layer);
         self.scenarios += 1;
         self.rerun += u64::from(result.ran_twice);
@@ -187,8 +183,7 @@ impl SimulationReport {
         self.cpu_ms = self.layers.values().map(|totals| totals.cpu_ms).sum();
         self.memory_kib = memory_kib();
         self.digest = format!("{:016x}", self.digest_sum);
-        self.failures
-            .sort_by_key(|failure| (failure.seed, failure.layer));
+        self.failures.sort_by_key(|failure| (failure.seed, failure.layer));
         self.complete = self.seeds_done == self.end.saturating_sub(self.first);
         self.ok = self.complete && self.failures.is_empty();
         self

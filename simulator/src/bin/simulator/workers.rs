@@ -57,11 +57,7 @@ pub(crate) fn run(runs: &Runs, stop: &AtomicBool) -> SimulationReport {
             let elapsed = started.elapsed();
             if elapsed >= progress_due {
                 progress_due = elapsed.saturating_add(PROGRESS_INTERVAL);
-                print_stderr(&format!(
-                    "{:>6} s: {}",
-                    elapsed.as_secs(),
-                    report.progress()
-                ));
+                print_stderr(&format!("{:>6} s: {}", elapsed.as_secs(), report.progress()));
             }
         }
     });
@@ -86,9 +82,8 @@ impl Workers<'_> {
     fn run_seed(&self, layer: Layer, seed: u64) -> RunResult {
         let (cpu_before, setup) = (cpu_ns(), self.runs.setup);
         let outcome = (layer.run)(seed, setup, Tracing::Off);
-        let rerun = seed
-            .is_multiple_of(RERUN_EVERY)
-            .then(|| (layer.run)(seed, setup, Tracing::Off));
+        let rerun =
+            seed.is_multiple_of(RERUN_EVERY).then(|| (layer.run)(seed, setup, Tracing::Off));
         let cpu_ns = cpu_ns().saturating_sub(cpu_before);
         let failure = Failure::of(layer, &outcome, rerun.as_ref());
         if let Some(failure) = &failure
@@ -96,13 +91,7 @@ impl Workers<'_> {
         {
             self.print_event_log(layer, failure);
         }
-        RunResult {
-            layer: layer.name,
-            outcome,
-            ran_twice: rerun.is_some(),
-            cpu_ns,
-            failure,
-        }
+        RunResult { layer: layer.name, outcome, ran_twice: rerun.is_some(), cpu_ns, failure }
     }
 
     /// Runs a failed seed again with an event log, and prints the end of it.
@@ -110,13 +99,7 @@ impl Workers<'_> {
         let lines = (layer.run)(failure.seed, self.runs.setup, Tracing::On).lines;
         let from = lines.len().saturating_sub(LINES_SHOWN);
         let mut text = lines.get(from..).unwrap_or_default().to_vec();
-        let Failure {
-            seed,
-            invariant,
-            detail,
-            replay,
-            ..
-        } = failure;
+        let Failure { seed, invariant, detail, replay, .. } = failure;
         text.push(format!("seed {seed}: {invariant}: {detail}"));
         text.push(format!("repeat: {replay}"));
         print_stderr(&text.join("\n"));
@@ -126,8 +109,5 @@ impl Workers<'_> {
 /// Processor time of this thread; 0 where the kernel does not count it.
 fn cpu_ns() -> u64 {
     let text = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
-    text.split_whitespace()
-        .next()
-        .and_then(|ns| ns.parse().ok())
-        .unwrap_or(0)
+    text.split_whitespace().next().and_then(|ns| ns.parse().ok()).unwrap_or(0)
 }

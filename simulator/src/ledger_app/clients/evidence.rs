@@ -45,11 +45,7 @@ pub(super) fn schedule_report(
     let body = double_vote((key.public(), &key), &chain, height, ROUND);
     let due = height.plus(wait_blocks);
     let sends_left = SENDS_PER_REPORT;
-    shared.clients.delayed_reports.push(DelayedReport {
-        body,
-        due,
-        sends_left,
-    });
+    shared.clients.delayed_reports.push(DelayedReport { body, due, sends_left });
 }
 
 /// Reports a double vote of the validator `member`, with forged signatures.

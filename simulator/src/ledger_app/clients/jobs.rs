@@ -69,10 +69,7 @@ pub(super) fn submit_job(
     let job = spec.job_id(&state.chain_id(), &address, nonce);
     let sponsor = (kind == JobKind::Sponsored).then(|| {
         let key = clients.wallets[SPONSOR].key();
-        Sponsor {
-            key: key.public(),
-            signature: key.sign(&sponsor_digest(&job)),
-        }
+        Sponsor { key: key.public(), signature: key.sign(&sponsor_digest(&job)) }
     });
     if kind == JobKind::Regretted {
         let number = clients.cancellations.len() as u64;
@@ -112,10 +109,7 @@ pub(super) fn submit_bulk_jobs(shared: &mut ClusterState, cx: &mut Context<'_>) 
         while left > 0 {
             template.input.manifest =
                 sha256(&[left as u64, height.0].map(u64::to_be_bytes).concat());
-            let body = TxBody::SubmitJob(SubmitJob {
-                spec: template.clone(),
-                sponsor: None,
-            });
+            let body = TxBody::SubmitJob(SubmitJob { spec: template.clone(), sponsor: None });
             let state = &shared.newest;
             let wallet = &mut shared.clients.wallets[account];
             let Some(bytes) = wallet.sign(state, Amount::ZERO, body) else {
@@ -137,10 +131,7 @@ pub(super) fn submit_burst(shared: &mut ClusterState, cx: &mut Context<'_>, each
         for number in 0..each {
             template.input.manifest =
                 sha256(&[account as u64, number].map(u64::to_be_bytes).concat());
-            let body = TxBody::SubmitJob(SubmitJob {
-                spec: template.clone(),
-                sponsor: None,
-            });
+            let body = TxBody::SubmitJob(SubmitJob { spec: template.clone(), sponsor: None });
             let state = &shared.newest;
             let wallet = &mut shared.clients.wallets[account];
             let Some(bytes) = wallet.sign(state, Amount::ZERO, body) else {

@@ -103,16 +103,8 @@ pub(super) fn register_without_node(shared: &mut ClusterState, cx: &mut Context<
     let (operator, nonce) = (wallet.address(), wallet.next_nonce(state));
     let [consensus, session] =
         [Purpose::Consensus, Purpose::Session].map(|purpose| cx.keys.secret(purpose, NO_NODE));
-    let keys = HostKeys {
-        consensus: &consensus,
-        session: &session,
-        vrf: &cx.keys.vrf(NO_NODE),
-    };
-    let registrant = Registrant {
-        chain: state.chain_id(),
-        operator,
-        nonce,
-    };
+    let keys = HostKeys { consensus: &consensus, session: &session, vrf: &cx.keys.vrf(NO_NODE) };
+    let registrant = Registrant { chain: state.chain_id(), operator, nonce };
     let bond = state.balance(&operator).share(9, 10);
     // The peer id is a placeholder, because the simulation does not use libp2p.
     let body = registrant.register("newcomer".to_owned(), "16Uiu2HAm".to_owned(), bond, keys);
@@ -129,11 +121,7 @@ pub(super) fn change_stakes(shared: &mut ClusterState, cx: &mut Context<'_>) {
             let pal = cx.rng.between(1, 5);
             bond(shared, cx, member, pal);
         } else {
-            let permille_max = if cx.rng.chance_permille(100) {
-                1_000
-            } else {
-                30
-            };
+            let permille_max = if cx.rng.chance_permille(100) { 1_000 } else { 30 };
             let permille = cx.rng.between(1, permille_max);
             unbond(shared, cx, member, permille);
         }
@@ -150,9 +138,8 @@ pub(super) fn unjail_validators(shared: &mut ClusterState, cx: &mut Context<'_>)
     for member in 0..shared.facts.validators.len() {
         let id = shared.facts.validators[member];
         let validator = state.validators.get(&id).filter(|row| row.exit.is_none());
-        let is_term_over = validator
-            .and_then(|row| row.jail)
-            .is_some_and(|jail| jail.until <= height.next());
+        let is_term_over =
+            validator.and_then(|row| row.jail).is_some_and(|jail| jail.until <= height.next());
         let has_min_bond = validator.is_some_and(|row| row.bonded >= state.params().self_bond_min);
         let wallet = &mut shared.clients.operators[member];
         let is_idle = wallet.waiting(&state).is_empty();

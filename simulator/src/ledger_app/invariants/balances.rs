@@ -34,10 +34,7 @@ fn amounts_in(state: &State) -> BTreeMap<Compartment, u64> {
         .chain(validators.map(|(id, row)| (Compartment::Bonded(*id), row.bonded)))
         .chain(unbonding.map(|((id, n), row)| (Compartment::Unbonding(*id, *n), row.amount)))
         .chain(jobs.map(|(job, head)| (Compartment::Escrow(*job), head.amounts.held)))
-        .chain([
-            (Compartment::FeePool, pools.fee_pool),
-            (Compartment::Burned, pools.burned),
-        ]);
+        .chain([(Compartment::FeePool, pools.fee_pool), (Compartment::Burned, pools.burned)]);
     all.filter(|(_, amount)| *amount != Amount::ZERO)
         .map(|(compartment, amount)| (compartment, amount.0))
         .collect()
@@ -73,15 +70,10 @@ impl Balances {
     }
 
     fn apply(&mut self, movement: &Move) -> CheckResult {
-        let Move {
-            from, to, amount, ..
-        } = movement;
+        let Move { from, to, amount, .. } = movement;
         let held = self.replayed.get(from).copied().unwrap_or(0);
         let Some(rest) = held.checked_sub(amount.0) else {
-            return Err(Violation::new(
-                "M",
-                format!("{movement:?} takes more than {held}"),
-            ));
+            return Err(Violation::new("M", format!("{movement:?} takes more than {held}")));
         };
         if rest == 0 {
             self.replayed.remove(from);
@@ -91,8 +83,6 @@ impl Balances {
         if amount.0 > 0 {
             *self.replayed.entry(*to).or_default() += amount.0;
         }
-        ensure(*from != Compartment::Burned, "I8", || {
-            format!("{movement:?} moves burned money")
-        })
+        ensure(*from != Compartment::Burned, "I8", || format!("{movement:?} moves burned money"))
     }
 }

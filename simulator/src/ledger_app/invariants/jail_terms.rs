@@ -96,10 +96,7 @@ impl<'a> BlockTerms<'a> {
 
     /// Checks that the next `Jailed` event has this term. A longer running term is not shortened.
     fn expect_term(&mut self, id: ValidatorId, cause: JailCause, until: Height) -> CheckResult {
-        let until = self
-            .jailed_until
-            .get(&id)
-            .map_or(until, |known| (*known).max(until));
+        let until = self.jailed_until.get(&id).map_or(until, |known| (*known).max(until));
         let (expected, actual) = ((id, cause, until), self.actual_terms.next());
         self.jailed_until.insert(id, until);
         ensure(actual == Some(expected), "S6", || {
@@ -136,11 +133,7 @@ impl<'a> BlockTerms<'a> {
 
 fn terms_in(events: &[Event]) -> Vec<Term> {
     let term = |event: &Event| match event {
-        Event::Jailed {
-            validator,
-            cause,
-            until,
-        } => Some((*validator, *cause, *until)),
+        Event::Jailed { validator, cause, until } => Some((*validator, *cause, *until)),
         _ => None,
     };
     events.iter().filter_map(term).collect()
@@ -158,20 +151,14 @@ impl JailTerms {
                     self.count_misses(&mut block, *job, *level, ExpectedMessage::Commit)?;
                     self.reveal_windows.insert((*job, *level));
                 }
-                Event::CommitWindow {
-                    job,
-                    level: Level::WholeSet,
-                    ..
-                } => {
+                Event::CommitWindow { job, level: Level::WholeSet, .. } => {
                     self.count_misses(&mut block, *job, Level::Committee, ExpectedMessage::Reveal)?;
                     self.escalated.insert(*job);
                 }
                 // The miss may belong to a job that became disputed, which has no event of its own.
-                Event::Jailed {
-                    validator,
-                    cause: JailCause::Absence,
-                    ..
-                } => self.count_disputed(&mut block, Some(*validator))?,
+                Event::Jailed { validator, cause: JailCause::Absence, .. } => {
+                    self.count_disputed(&mut block, Some(*validator))?
+                }
                 event => {
                     if let Some((job, phase)) = super::settlement::job_ended_by(view, event) {
                         self.count_ended(&mut block, job, phase)?;
@@ -216,10 +203,8 @@ impl JailTerms {
                 })
             })
         };
-        let jobs_to_count: Vec<JobId> = waiting
-            .filter(involves_absentee)
-            .map(|(job, _)| *job)
-            .collect();
+        let jobs_to_count: Vec<JobId> =
+            waiting.filter(involves_absentee).map(|(job, _)| *job).collect();
         for job in jobs_to_count {
             self.count_misses(block, job, Level::Committee, ExpectedMessage::Reveal)?;
             self.disputed.insert(job);
@@ -229,11 +214,7 @@ impl JailTerms {
 
     /// Counts the misses, wrong results and served seats of a job that ends. Its last window closes with it.
     fn count_ended(&mut self, block: &mut BlockTerms<'_>, job: JobId, phase: Phase) -> CheckResult {
-        let level = if self.escalated.remove(&job) {
-            Level::WholeSet
-        } else {
-            Level::Committee
-        };
+        let level = if self.escalated.remove(&job) { Level::WholeSet } else { Level::Committee };
         let expected = if self.reveal_windows.contains(&(job, level)) {
             ExpectedMessage::Reveal
         } else {
@@ -338,10 +319,7 @@ impl JailTerms {
         }
         *record = 0;
         // If the rule cannot be evaluated, the ledger's decision is accepted.
-        if !block
-            .is_dispensable(id)
-            .unwrap_or_else(|| block.is_next_absentee(id))
-        {
+        if !block.is_dispensable(id).unwrap_or_else(|| block.is_next_absentee(id)) {
             return Ok(());
         }
         let params = block.view.after().params();

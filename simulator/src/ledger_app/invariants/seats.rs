@@ -53,9 +53,7 @@ impl Seats {
     /// Checks invariant J5: no two honest seats use the same salt in their commits.
     pub(in crate::ledger_app) fn check_salt(&mut self, seat: SeatRef, salt: Digest) -> CheckResult {
         let first = *self.salts.entry(salt).or_insert(seat);
-        ensure(first == seat, "J5", || {
-            format!("{first:?} and {seat:?} commit with the same salt")
-        })
+        ensure(first == seat, "J5", || format!("{first:?} and {seat:?} commit with the same salt"))
     }
 
     pub(super) fn check(&mut self, view: &BlockView<'_>) -> CheckResult {
@@ -73,9 +71,7 @@ impl Seats {
         for (job, list) in state.candidate_lists.iter() {
             let frozen = &mut self.jobs.entry(*job).or_default().frozen;
             if let Some((_, first)) = frozen {
-                ensure(first == list, "J2", || {
-                    format!("the frozen list of job {job} changes")
-                })?;
+                ensure(first == list, "J2", || format!("the frozen list of job {job} changes"))?;
                 continue;
             }
             let members = list.members.iter();
@@ -91,27 +87,19 @@ impl Seats {
     fn check_event(&mut self, view: &BlockView<'_>, event: &Event) -> CheckResult {
         let height = view.block.header.height;
         match event {
-            Event::CommitWindow {
-                job, level, closes, ..
-            } => {
+            Event::CommitWindow { job, level, closes, .. } => {
                 let (opened, closes) = (height, *closes);
                 let windows = &mut self.jobs.entry(*job).or_default().commit_windows;
                 windows.insert(*level, Window { opened, closes });
                 Ok(())
             }
-            Event::RevealWindow {
-                job, level, closes, ..
-            } => {
+            Event::RevealWindow { job, level, closes, .. } => {
                 let (opened, closes) = (height, *closes);
                 let windows = &mut self.jobs.entry(*job).or_default().reveal_windows;
                 windows.insert(*level, Window { opened, closes });
                 Ok(())
             }
-            Event::Assigned {
-                job,
-                attempt,
-                seats,
-            } => self.check_draw(view, *job, *attempt, seats),
+            Event::Assigned { job, attempt, seats } => self.check_draw(view, *job, *attempt, seats),
             Event::Committed { job, seat, .. } | Event::Declined { job, seat, .. } => {
                 self.check_window(view, *job, *seat, "commit")
             }
@@ -129,11 +117,7 @@ impl Seats {
             attempt: 0,
             seat,
         };
-        let row = view
-            .after()
-            .seats
-            .get(&seat_ref)
-            .ok_or_else(|| missing(job))?;
+        let row = view.after().seats.get(&seat_ref).ok_or_else(|| missing(job))?;
         let record = self.jobs.get(&job).ok_or_else(|| missing(job))?;
         let (commits, reveals) = (&record.commit_windows, &record.reveal_windows);
         let windows = if step == "commit" { commits } else { reveals };
@@ -156,18 +140,12 @@ impl Seats {
         attempt: u32,
         seats: &[ValidatorId],
     ) -> CheckResult {
-        let frozen = self
-            .jobs
-            .get(&job)
-            .and_then(|record| record.frozen.as_ref());
+        let frozen = self.jobs.get(&job).and_then(|record| record.frozen.as_ref());
         let (frozen_at, list) = frozen.ok_or_else(|| missing(job))?;
         let header = &view.block.header;
         let delay = view.after().params().draw_delay_blocks;
         ensure(frozen_at.plus(delay) <= header.height, "J2", || {
-            format!(
-                "job {job} is frozen at {frozen_at} and drawn at {}",
-                header.height
-            )
+            format!("job {job} is frozen at {frozen_at} and drawn at {}", header.height)
         })?;
         let head = view.after().jobs.get(&job).ok_or_else(|| missing(job))?;
         let seed = committee_seed(&view.after().chain_id(), &beacon_of(view)?, &job, attempt);
@@ -193,10 +171,7 @@ impl Seats {
         let record = self.jobs.remove(&job).unwrap_or_default();
         let expected = expected_end(state, job, head, &record);
         ensure(head.phase == expected, "J6", || {
-            format!(
-                "job {job} ends as {:?}, the rules say {expected:?}",
-                head.phase
-            )
+            format!("job {job} ends as {:?}, the rules say {expected:?}", head.phase)
         })?;
         self.check_result(view, job, head)
     }
@@ -223,11 +198,7 @@ impl Seats {
 pub(super) fn seats_of(state: &State, job: JobId, head: &JobHead) -> Vec<Seat> {
     let levels = [Level::Committee, Level::WholeSet];
     let seats_at = |level| state.seats_of(job, head, level);
-    levels
-        .into_iter()
-        .flat_map(seats_at)
-        .map(|(_, seat)| seat)
-        .collect()
+    levels.into_iter().flat_map(seats_at).map(|(_, seat)| seat).collect()
 }
 
 /// How a job must end, given the messages of its seats.
@@ -236,9 +207,7 @@ fn expected_end(state: &State, job: JobId, head: &JobHead, record: &JobRecord) -
     let seats_at = |level: Level| seats.iter().filter(move |seat| seat.level == level);
     let quorum = usize::from(head.k).saturating_mul(2).div_ceil(3);
     let count = |predicate: fn(&SeatState) -> bool| {
-        seats_at(Level::Committee)
-            .filter(|seat| predicate(&seat.state))
-            .count()
+        seats_at(Level::Committee).filter(|seat| predicate(&seat.state)).count()
     };
     if !record.reveal_windows.contains_key(&Level::Committee) {
         let unavailable = count(|state| matches!(state, SeatState::Unavailable));
@@ -251,9 +220,7 @@ fn expected_end(state: &State, job: JobId, head: &JobHead, record: &JobRecord) -
             Phase::Expired
         };
     }
-    let answers: Vec<JobAnswer> = seats_at(Level::Committee)
-        .filter_map(Seat::answer)
-        .collect();
+    let answers: Vec<JobAnswer> = seats_at(Level::Committee).filter_map(Seat::answer).collect();
     let first = answers.first().copied();
     if answers.iter().all(|answer| Some(*answer) == first) {
         return if answers.len() >= quorum {
@@ -272,11 +239,7 @@ fn expected_end(state: &State, job: JobId, head: &JobHead, record: &JobRecord) -
     };
     let wrong = answers.iter().filter(|answer| **answer != decided).count();
     // If most of the committee's reveals are wrong, the ledger assumes a fault of the engine.
-    if wrong * 2 > answers.len() {
-        Phase::Failed(FailCode::CohortFrozen)
-    } else {
-        Phase::Resolved
-    }
+    if wrong * 2 > answers.len() { Phase::Failed(FailCode::CohortFrozen) } else { Phase::Resolved }
 }
 
 /// Whether an escalation would add seats: the frozen list has a validator without a seat that is
@@ -289,10 +252,7 @@ fn has_more_candidates(state: &State, job: JobId, record: &JobRecord) -> bool {
     let refuted = state.cohorts.get(&cohort).map(|cohort| &cohort.refuted);
     let mut members = record.frozen.iter().flat_map(|(_, list)| &list.members);
     members.any(|member| {
-        let has_seat = head
-            .seats
-            .iter()
-            .any(|seat| seat.validator == member.validator);
+        let has_seat = head.seats.iter().any(|seat| seat.validator == member.validator);
         !has_seat && refuted.is_none_or(|refuted| !refuted.contains(&member.validator))
     })
 }
@@ -307,9 +267,7 @@ fn decided_answer(seats: &[Seat]) -> Option<JobAnswer> {
             *weights.entry(answer).or_default() += u128::from(seat.stake.0);
         }
     }
-    let found = weights
-        .into_iter()
-        .find(|(_, weight)| weight * 3 > total * 2);
+    let found = weights.into_iter().find(|(_, weight)| weight * 3 > total * 2);
     found.map(|(answer, _)| answer)
 }
 

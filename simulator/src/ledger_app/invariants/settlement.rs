@@ -62,9 +62,7 @@ pub(super) fn check(view: &BlockView<'_>) -> CheckResult {
 /// The jobs that ended in this block, in order.
 pub(super) fn ended_jobs(view: &BlockView<'_>) -> Vec<(JobId, Phase)> {
     let events = view.applied.events.iter();
-    events
-        .filter_map(|event| job_ended_by(view, event))
-        .collect()
+    events.filter_map(|event| job_ended_by(view, event)).collect()
 }
 
 /// The job that an event ends, and its last phase.
@@ -83,16 +81,9 @@ pub(super) fn job_ended_by(view: &BlockView<'_>, event: &Event) -> Option<(JobId
 
 fn slashes_in(view: &BlockView<'_>) -> Vec<Slash> {
     let slash = |event: &Event| match event {
-        Event::Slashed {
-            validator,
-            offence,
-            amount,
-            ..
-        } => Some(Slash {
-            validator: *validator,
-            offence: *offence,
-            amount: amount.0,
-        }),
+        Event::Slashed { validator, offence, amount, .. } => {
+            Some(Slash { validator: *validator, offence: *offence, amount: amount.0 })
+        }
         _ => None,
     };
     view.applied.events.iter().filter_map(slash).collect()

@@ -59,17 +59,13 @@ impl Stakes {
     fn check_event(&mut self, view: &BlockView<'_>, event: &Event) -> CheckResult {
         let honest = |id: &ValidatorId| view.facts.is_honest(id);
         match event {
-            Event::Slashed {
-                validator, offence, ..
-            } => ensure(!honest(validator), "S2", || {
+            Event::Slashed { validator, offence, .. } => ensure(!honest(validator), "S2", || {
                 format!("honest {validator} is slashed for {}", offence.name())
             }),
-            Event::Tombstoned { validator, .. } => ensure(!honest(validator), "S2", || {
-                format!("honest {validator} is tombstoned")
-            }),
-            Event::Jailed {
-                validator, cause, ..
-            } => {
+            Event::Tombstoned { validator, .. } => {
+                ensure(!honest(validator), "S2", || format!("honest {validator} is tombstoned"))
+            }
+            Event::Jailed { validator, cause, .. } => {
                 let is_allowed = *cause == JailCause::Absence || !honest(validator);
                 ensure(is_allowed, "S2", || {
                     format!("honest {validator} is jailed for {}", cause.name())
@@ -78,11 +74,9 @@ impl Stakes {
                     format!("honest {validator} is jailed in a run without faults")
                 })
             }
-            Event::EvidenceAccepted {
-                evidence,
-                validator,
-                ..
-            } => self.check_evidence(view, *evidence, validator),
+            Event::EvidenceAccepted { evidence, validator, .. } => {
+                self.check_evidence(view, *evidence, validator)
+            }
             _ => Ok(()),
         }
     }
@@ -196,11 +190,9 @@ fn check_honest_stake(view: &BlockView<'_>) -> CheckResult {
         let held_before = before.get(id).copied().unwrap_or(0);
         let change = i128::from(*held) - i128::from(held_before);
         let requested = requested.get(id).copied().unwrap_or(0);
-        ensure(
-            change == requested || !view.facts.is_honest(id),
-            "S2",
-            || format!("the stake of honest {id} changes by {change}, requested was {requested}"),
-        )?;
+        ensure(change == requested || !view.facts.is_honest(id), "S2", || {
+            format!("the stake of honest {id} changes by {change}, requested was {requested}")
+        })?;
     }
     Ok(())
 }

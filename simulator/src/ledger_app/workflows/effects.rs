@@ -105,18 +105,14 @@ impl LedgerApp {
                 if duration_ms >= sandbox::SLOW_MS {
                     self.workflows.hanging_runs.insert(order.seat);
                 }
-                self.workflows
-                    .complete_after(cx, duration_ms, Operation::Run(order.seat, end));
+                self.workflows.complete_after(cx, duration_ms, Operation::Run(order.seat, end));
             }
             execution::Intent::Kill(seat) => {
                 let is_seat_run =
                     |op: &Operation| matches!(op, Operation::Run(other, _) if *other == seat);
-                self.workflows
-                    .pending
-                    .retain(|_, pending| !is_seat_run(pending));
+                self.workflows.pending.retain(|_, pending| !is_seat_run(pending));
                 let end = Err(DeclineReason::SandboxKilled);
-                self.workflows
-                    .complete_after(cx, KILL_MS, Operation::Run(seat, end));
+                self.workflows.complete_after(cx, KILL_MS, Operation::Run(seat, end));
             }
             execution::Intent::Report { seat, end } => {
                 if let Some(input) = self.run_ended(shared, cx, seat, end) {
@@ -142,19 +138,14 @@ impl LedgerApp {
         }
         match self.workflows.commits.record(seat, commit) {
             CommitRecord::Known => {
-                self.workflows
-                    .complete_after(cx, 0, Operation::StoreCommit(seat))
+                self.workflows.complete_after(cx, 0, Operation::StoreCommit(seat))
             }
             CommitRecord::Refused => {
                 let allowed = false;
-                queue.push_back(WorkflowMessage::Jobs(jobs::Input::CommitSaved {
-                    seat,
-                    allowed,
-                }));
+                queue.push_back(WorkflowMessage::Jobs(jobs::Input::CommitSaved { seat, allowed }));
             }
             CommitRecord::Write(record) => {
-                self.workflows
-                    .append_record(cx, COMMITS_FILE, record, Operation::StoreCommit(seat))
+                self.workflows.append_record(cx, COMMITS_FILE, record, Operation::StoreCommit(seat))
             }
         }
     }
@@ -181,16 +172,11 @@ impl LedgerApp {
                     late: state.evidence_expired(height, head.height, head.time_ms),
                 };
                 cx.log(|| {
-                    format!(
-                        "stores evidence of height {height} against {}",
-                        proof.validator
-                    )
+                    format!("stores evidence of height {height} against {}", proof.validator)
                 });
                 let operation = Operation::StorePair(id, offence);
                 match self.workflows.pairs.add(id, pairs::to_disk(&proof.pair)) {
-                    Some(record) => self
-                        .workflows
-                        .append_record(cx, PAIRS_FILE, record, operation),
+                    Some(record) => self.workflows.append_record(cx, PAIRS_FILE, record, operation),
                     None => self.workflows.complete_after(cx, 0, operation),
                 }
             }
@@ -201,8 +187,7 @@ impl LedgerApp {
             }
             evidence::Intent::RemovePair(id) => {
                 if let Some(record) = self.workflows.pairs.remove(id) {
-                    self.workflows
-                        .append_record(cx, PAIRS_FILE, record, Operation::RemovePair);
+                    self.workflows.append_record(cx, PAIRS_FILE, record, Operation::RemovePair);
                 }
             }
             // Invariant A1: no honest validator is ever accused of equivocation.

@@ -101,9 +101,7 @@ impl LedgerApp {
                 )
             });
             let bytes = (fault != SeatFault::None).then(|| tx.to_bytes());
-            let offered = self
-                .admission
-                .offer(self.executor.state(), tx, TxSource::Actor);
+            let offered = self.admission.offer(self.executor.state(), tx, TxSource::Actor);
             self.gossip_admitted(shared, cx, &offered);
             if let (Some(bytes), None) = (bytes, &offered.admitted_tx) {
                 cx.broadcast(wire::tx(&bytes));

@@ -52,10 +52,7 @@ impl Runs {
             }
             None => {
                 self.level_mut(level + 1).runs += 1;
-                Run {
-                    level: source_level + 1,
-                    ..newest
-                }
+                Run { level: source_level + 1, ..newest }
             }
         };
         let (mut moved, is_finished) = take_lowest::<E>(kv, batch, &runs, count)?;

@@ -51,11 +51,7 @@ impl RunResult {
 pub(super) fn check_expectations(net: &Net, manifest: &Manifest) -> Result<RunResult> {
     let expectations = manifest.expectations()?;
     let (fault_active, finished) = (AtomicBool::new(false), AtomicBool::new(false));
-    let mut load = manifest
-        .load
-        .as_ref()
-        .map(|load| LoadGenerator::new(net, load))
-        .transpose()?;
+    let mut load = manifest.load.as_ref().map(|load| LoadGenerator::new(net, load)).transpose()?;
     let is_over = || finished.load(Ordering::SeqCst);
     let (injected, always_results) = std::thread::scope(|scope| {
         let always = expectations.iter().filter(|(expect, _)| expect.always);
@@ -74,11 +70,7 @@ pub(super) fn check_expectations(net: &Net, manifest: &Manifest) -> Result<RunRe
         .map_err(|_| anyhow::anyhow!("the thread of the `always` checks panicked"))?
         .into_iter();
     let rows = expectations.iter().map(|(expect, _)| {
-        let next = if expect.always {
-            always.next()
-        } else {
-            within_results.next()
-        };
+        let next = if expect.always { always.next() } else { within_results.next() };
         next.unwrap_or(Value::Null)
     });
     Ok(RunResult {
@@ -109,9 +101,8 @@ fn inject_and_check(
 ) -> Result<(Vec<Value>, std::vec::IntoIter<Value>)> {
     let faults = perturb::inject_all(net, manifest, fault_active)?;
     let within = expectations.iter().filter(|(expect, _)| !expect.always);
-    let rows: Vec<Value> = within
-        .map(|(expect, expr)| wait_for_expectation(net, expect, expr))
-        .collect();
+    let rows: Vec<Value> =
+        within.map(|(expect, expr)| wait_for_expectation(net, expect, expr)).collect();
     Ok((faults, rows.into_iter()))
 }
 
@@ -121,28 +112,17 @@ fn inject_and_check(
 fn halted(net: &Net) -> Result<Vec<String>> {
     let byzantine_nodes = net.byzantine_nodes()?;
     let is_faulty = |name: &str| {
-        let planned = net
-            .plan
-            .node(name)
-            .is_some_and(|node| node.byzantine.is_some());
+        let planned = net.plan.node(name).is_some_and(|node| node.byzantine.is_some());
         planned || byzantine_nodes.iter().any(|node| node == name)
     };
-    let ended = net
-        .nodes()?
-        .into_iter()
-        .filter(|node| node.state == NodeState::Halted);
-    Ok(ended
-        .map(|node| node.name)
-        .filter(|name| !is_faulty(name))
-        .collect())
+    let ended = net.nodes()?.into_iter().filter(|node| node.state == NodeState::Halted);
+    Ok(ended.map(|node| node.name).filter(|name| !is_faulty(name)).collect())
 }
 
 /// The height of the first node that answers.
 pub(super) fn height(net: &Net) -> Option<u64> {
     let names = net.plan.names();
-    names
-        .iter()
-        .find_map(|name| net.api(name).ok()?.height().ok())
+    names.iter().find_map(|name| net.api(name).ok()?.height().ok())
 }
 
 /// The `within` time of an expectation, or the default.
@@ -167,8 +147,7 @@ fn result_row(
 
 /// Evaluates an expression on the current state of the testnet.
 fn evaluate_now(net: &Net, expression: &Expr) -> Truth {
-    net.view()
-        .map_or(Truth::Unknown, |view| evaluate(expression, &view))
+    net.view().map_or(Truth::Unknown, |view| evaluate(expression, &view))
 }
 
 /// Description of a truth value for messages.
@@ -185,9 +164,8 @@ fn describe(truth: Truth) -> &'static str {
 fn wait_for_expectation(net: &Net, expect: &ExpectSection, expression: &Expr) -> Value {
     let clock = Stopwatch::start();
     let deadline = Deadline::after(within(expect));
-    let reached = poll(deadline.left(), || {
-        height(net).filter(|height| *height >= expect.from_height)
-    });
+    let reached =
+        poll(deadline.left(), || height(net).filter(|height| *height >= expect.from_height));
     if reached.is_none() {
         let tip = height(net);
         return result_row(expect, false, &clock, tip, not_reached(expect, tip));
@@ -200,20 +178,14 @@ fn wait_for_expectation(net: &Net, expect: &ExpectSection, expression: &Expr) ->
     let tip = height(net);
     let detail = match holds {
         Some(()) => "true".to_owned(),
-        None => format!(
-            "still {} after {} s",
-            describe(last),
-            within(expect).as_secs_f64()
-        ),
+        None => format!("still {} after {} s", describe(last), within(expect).as_secs_f64()),
     };
     result_row(expect, holds.is_some(), &clock, tip, detail)
 }
 
 /// The failure detail for an expectation whose `from_height` was not reached.
 fn not_reached(expect: &ExpectSection, tip: Option<u64>) -> String {
-    let tip = tip.map_or("no node answers".to_owned(), |tip| {
-        format!("the testnet is at {tip}")
-    });
+    let tip = tip.map_or("no node answers".to_owned(), |tip| format!("the testnet is at {tip}"));
     format!("height {} was not reached: {tip}", expect.from_height)
 }
 
@@ -229,13 +201,7 @@ struct AlwaysCheck<'a> {
 
 impl<'a> AlwaysCheck<'a> {
     fn new((expect, expression): &'a ParsedExpectation) -> Self {
-        Self {
-            expect,
-            expression,
-            is_due: false,
-            checks_made: 0,
-            failure: None,
-        }
+        Self { expect, expression, is_due: false, checks_made: 0, failure: None }
     }
 
     /// Records the result of one check, with the heights before and after it. `excused` means that
@@ -260,12 +226,7 @@ impl<'a> AlwaysCheck<'a> {
     }
 
     fn into_row(self, tip: Option<u64>, clock: &Stopwatch) -> Value {
-        let Self {
-            expect,
-            is_due,
-            checks_made,
-            ..
-        } = self;
+        let Self { expect, is_due, checks_made, .. } = self;
         match self.failure {
             Some(failure) => failure,
             None if !is_due => result_row(expect, false, clock, tip, not_reached(expect, tip)),
@@ -294,11 +255,7 @@ fn check_always(
     is_over: &impl Fn() -> bool,
 ) -> Vec<Value> {
     let clock = Stopwatch::start();
-    let min_duration = checks
-        .iter()
-        .map(|check| within(check.expect))
-        .max()
-        .unwrap_or_default();
+    let min_duration = checks.iter().map(|check| within(check.expect)).max().unwrap_or_default();
     let any_undecided =
         |checks: &[AlwaysCheck<'_>]| checks.iter().any(|check| check.failure.is_none());
     while any_undecided(&checks) && (clock.elapsed() < min_duration || !is_over()) {
@@ -319,10 +276,7 @@ fn check_always(
         std::thread::park_timeout(CHECK_INTERVAL);
     }
     let tip = height(net);
-    checks
-        .into_iter()
-        .map(|check| check.into_row(tip, &clock))
-        .collect()
+    checks.into_iter().map(|check| check.into_row(tip, &clock)).collect()
 }
 
 #[cfg(test)]
@@ -331,12 +285,8 @@ mod tests {
     use crate::expect::{KnownNames, parse};
 
     fn always_agree(from_height: u64) -> ParsedExpectation {
-        let expect = ExpectSection {
-            that: "agree".into(),
-            within: None,
-            always: true,
-            from_height,
-        };
+        let expect =
+            ExpectSection { that: "agree".into(), within: None, always: true, from_height };
         (expect, parse("agree", &KnownNames::default()).unwrap())
     }
 
@@ -356,11 +306,7 @@ mod tests {
         use Truth::{False, True, Unknown};
         let ok = |checks: &[(Truth, u64, bool)]| row_after(5, checks)["ok"] == true;
         assert!(ok(&[(True, 5, false), (True, 6, false)]));
-        assert!(!ok(&[
-            (True, 5, false),
-            (False, 6, false),
-            (True, 7, false)
-        ]));
+        assert!(!ok(&[(True, 5, false), (False, 6, false), (True, 7, false)]));
         // Checks before `from_height` do not count, and an expectation that was never checked
         // fails.
         assert!(ok(&[(False, 4, false), (True, 5, false)]));
@@ -386,17 +332,11 @@ mod tests {
     #[test]
     fn a_failed_expectation_reports_its_height_and_reason() {
         let skipped = row_after(5, &[(Truth::Unknown, 8, true)]);
-        assert_eq!(
-            skipped["detail"],
-            "unknown at every check, a fault had taken a node down"
-        );
+        assert_eq!(skipped["detail"], "unknown at every check, a fault had taken a node down");
         let row = row_after(5, &[(Truth::True, 5, false), (Truth::False, 8, false)]);
         assert_eq!(row["at_height"], 8);
         assert_eq!(row["detail"], "false at check 2");
         let never = row_after(500, &[(Truth::True, 8, false)]);
-        assert_eq!(
-            never["detail"],
-            "height 500 was not reached: the testnet is at 99"
-        );
+        assert_eq!(never["detail"], "height 500 was not reached: the testnet is at 99");
     }
 }

@@ -328,9 +328,7 @@ impl SnapshotFetch {
             });
             return Ok(Offered::Path(end));
         };
-        snapshot
-            .verify(&trusted)
-            .map_err(|error| error.to_string())?;
+        snapshot.verify(&trusted).map_err(|error| error.to_string())?;
         let mut proven = self.genesis_set.clone();
         let mut from_genesis = earlier.iter().chain(std::iter::once(first));
         let is_proven = from_genesis.all(|link| proven.follow(link).is_ok());

@@ -70,10 +70,7 @@ fn certify(header: &Header, voter: u8) -> CommitCertificate {
     };
     let signer = key(voter).public();
     let vote = Signed::sign(certificate.vote(signer), &key(voter), &chain());
-    certificate.signatures.push(CertificateSignature {
-        signer,
-        signature: vote.signature,
-    });
+    certificate.signatures.push(CertificateSignature { signer, signature: vote.signature });
     certificate
 }
 
@@ -81,11 +78,7 @@ fn certify(header: &Header, voter: u8) -> CommitCertificate {
 fn link(height: u64, voter: u8, next: u8) -> CertifiedSet {
     let next_set = set(next);
     let header = header(height, Digest::ZERO, Digest::ZERO, next_set.digest());
-    CertifiedSet {
-        certificate: certify(&header, voter),
-        header,
-        next_set,
-    }
+    CertifiedSet { certificate: certify(&header, voter), header, next_set }
 }
 
 /// A snapshot of height 20, certified by the validator `voter`.
@@ -100,20 +93,13 @@ fn snapshot(voter: u8) -> CertifiedSnapshot {
         chunks: (0..CHUNKS).map(|number| sha256(&[number])).collect(),
     };
     let next_header = header(21, manifest.block.0, manifest.root, Digest::ZERO);
-    CertifiedSnapshot {
-        certificate: certify(&next_header, voter),
-        next_header,
-        manifest,
-    }
+    CertifiedSnapshot { certificate: certify(&next_header, voter), next_header, manifest }
 }
 
 /// An offer whose path begins with the checkpoint, at height 10.
 fn offer(changes: &[CertifiedSet], snapshot: Option<CertifiedSnapshot>) -> Vec<u8> {
     let path = std::iter::once(link(10, 1, 1)).chain(changes.iter().cloned());
-    encode(&SnapshotOffer {
-        path: path.collect(),
-        snapshot,
-    })
+    encode(&SnapshotOffer { path: path.collect(), snapshot })
 }
 
 /// The trusted set at genesis, whose only member is `voter`.
@@ -327,15 +313,8 @@ fn a_long_path_comes_in_several_offers() {
     let first = offer(std::slice::from_ref(&change), None);
     let received = fetch.offer_received(peer, Some(&first));
     assert_eq!(received, Received::Ignored);
-    assert_eq!(
-        offer_request(&mut fetch),
-        Some((peer, Height(15))),
-        "without waiting for a tick"
-    );
-    let second = encode(&SnapshotOffer {
-        path: vec![change],
-        snapshot: Some(snapshot(2)),
-    });
+    assert_eq!(offer_request(&mut fetch), Some((peer, Height(15))), "without waiting for a tick");
+    let second = encode(&SnapshotOffer { path: vec![change], snapshot: Some(snapshot(2)) });
     let received = fetch.offer_received(peer, Some(&second));
     assert_eq!(received, Received::Valid(Height(20)));
 }
@@ -345,11 +324,7 @@ fn a_long_path_comes_in_several_offers() {
 /// change, the same header with a wrong signer, or no such header.
 #[test]
 fn headers_that_lead_from_genesis_to_the_checkpoint_are_kept() {
-    for (earlier, kept) in [
-        (vec![link(5, 3, 1)], 2),
-        (vec![link(5, 1, 1)], 0),
-        (Vec::new(), 0),
-    ] {
+    for (earlier, kept) in [(vec![link(5, 3, 1)], 2), (vec![link(5, 1, 1)], 0), (Vec::new(), 0)] {
         let mut fetch = new_fetch(&[1]);
         fetch.genesis_set = genesis_set(3);
         let (peer, _) = offer_request(&mut fetch).unwrap();
@@ -397,10 +372,8 @@ fn a_checkpoint_from_before_the_unbonding_time_is_refused() {
 fn a_peer_with_a_false_offer_is_not_asked_again() {
     let mut other_root = snapshot(1);
     other_root.manifest.root = Digest::ZERO;
-    let other_checkpoint = SnapshotOffer {
-        path: vec![link(10, 1, 2)],
-        snapshot: Some(snapshot(2)),
-    };
+    let other_checkpoint =
+        SnapshotOffer { path: vec![link(10, 1, 2)], snapshot: Some(snapshot(2)) };
     for offer in [
         encode(&other_checkpoint),
         offer(&[link(15, 2, 2)], Some(snapshot(2))),

@@ -38,11 +38,7 @@ fn new_connections_are_not_evicted() {
     let registered = (0..1_000).filter_map(|_| table.register(address(1), LIMIT, now));
     let evictions = registered.filter(|(_, evicted)| evicted.is_some()).count();
     assert_eq!((evictions, Some(table.live().count())), (0, LIMIT));
-    assert!(
-        table
-            .register(address(1), LIMIT, now + IDLE_AGE_MIN)
-            .is_some()
-    );
+    assert!(table.register(address(1), LIMIT, now + IDLE_AGE_MIN).is_some());
     // A trusted proxy has no limit.
     assert!(table.register(address(1), None, now).is_some());
 }
@@ -83,29 +79,17 @@ fn response_budget_is_taken_from_the_largest_holder() {
     let large_holder: Vec<u64> = (0..4).map(|_| sending(1)).collect();
     let (small_holder, newcomer) = (sending(2), sending(3));
     table.set(newcomer, Activity::Serving, now);
-    assert_eq!(
-        table.evict(large_holder[0], Activity::Sending, now),
-        Eviction::Denied
-    );
+    assert_eq!(table.evict(large_holder[0], Activity::Sending, now), Eviction::Denied);
     let Eviction::Close(first) = table.evict(newcomer, Activity::Sending, now) else {
         panic!("no connection was evicted");
     };
     assert!(large_holder.contains(&first));
     // No further connection is evicted until the first one is closed.
-    assert_eq!(
-        table.evict(newcomer, Activity::Sending, now),
-        Eviction::InProgress
-    );
+    assert_eq!(table.evict(newcomer, Activity::Sending, now), Eviction::InProgress);
     table.remove(first);
-    assert!(matches!(
-        table.evict(newcomer, Activity::Sending, now),
-        Eviction::Close(_)
-    ));
+    assert!(matches!(table.evict(newcomer, Activity::Sending, now), Eviction::Close(_)));
     table.rows.retain(|_, row| !row.closing);
-    assert_eq!(
-        table.evict(small_holder, Activity::Sending, now),
-        Eviction::Denied
-    );
+    assert_eq!(table.evict(small_holder, Activity::Sending, now), Eviction::Denied);
     assert!(matches!(
         table.evict(small_holder, Activity::Sending, now + STALL_AGE),
         Eviction::Close(_)
@@ -152,17 +136,12 @@ fn overdue_connections_are_found() {
         table.set(slow, Activity::Sending, after(now, second));
     }
     for stream in [unread_stream, read_stream] {
-        table
-            .open_stream(stream, StreamOwner::network(address(1)), now)
-            .unwrap();
+        table.open_stream(stream, StreamOwner::network(address(1)), now).unwrap();
     }
     assert!(table.mark_overdue(after(now, 30)).is_empty());
     assert_eq!(table.mark_overdue(after(now, 31)), [idle]);
     table.set(read_stream, Activity::Sending, after(now, 50));
-    assert_eq!(
-        table.mark_overdue(after(now, 61)),
-        [serving, slow, unread_stream]
-    );
+    assert_eq!(table.mark_overdue(after(now, 61)), [serving, slow, unread_stream]);
     assert!(table.mark_overdue(after(now, 110)).is_empty());
     assert_eq!(table.streams(), 1);
 }

@@ -11,12 +11,8 @@ fn texts(texts: &[&str]) -> Tensor {
 
 #[test]
 fn labels_are_looked_up_in_both_directions() {
-    let list_encoder = || {
-        node("LabelEncoder")
-            .ml()
-            .ml_opset(1)
-            .texts("classes_strings", &["a", "b"])
-    };
+    let list_encoder =
+        || node("LabelEncoder").ml().ml_opset(1).texts("classes_strings", &["a", "b"]);
     let numbers = list_encoder().output(&[texts(&["b", "c", "a"])]);
     assert_eq!(numbers, tensor(&[3], [1_i64, -1, 0]));
     let names = list_encoder().output(&[tensor(&[2], [1_i64, 9])]);
@@ -41,15 +37,9 @@ fn mismatched_attributes_and_input_types_are_rejected() {
     let keys = || node("LabelEncoder").ml().ints("keys_int64s", &[1, 2]);
     let input = || tensor(&[1], [1_i64]);
     assert_eq!(error_kind(keys(), input()), ErrorKind::BadModel);
-    assert_eq!(
-        error_kind(keys().ints("values_int64s", &[1]), input()),
-        ErrorKind::BadModel
-    );
+    assert_eq!(error_kind(keys().ints("values_int64s", &[1]), input()), ErrorKind::BadModel);
     let encoder = keys().ints("values_int64s", &[1, 2]);
-    assert_eq!(
-        error_kind(encoder, texts(&["1"])),
-        ErrorKind::UnsupportedType
-    );
+    assert_eq!(error_kind(encoder, texts(&["1"])), ErrorKind::UnsupportedType);
     let encoder = keys().ints("values_int64s", &[1, 2]);
     let encoder = encoder.bytes("default_tensor", Dtype::F32, vec![0; 4]);
     assert_eq!(error_kind(encoder, input()), ErrorKind::UnsupportedType);

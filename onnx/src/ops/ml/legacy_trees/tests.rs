@@ -108,8 +108,5 @@ fn rows_must_have_every_feature_that_a_branch_reads() {
     tree.features[0] = 1;
     let narrow = regress(&tree, tensor(&[1, 1], [0.5_f32]));
     assert_eq!(narrow, Err(ErrorKind::Trap));
-    assert_eq!(
-        regress(&tree, tensor(&[0, 2], [0.5_f32; 0])),
-        Ok(Vec::new())
-    );
+    assert_eq!(regress(&tree, tensor(&[0, 2], [0.5_f32; 0])), Ok(Vec::new()));
 }

@@ -62,10 +62,7 @@ struct SlashBalance {
 impl SlashBalance {
     /// Reserves a quarter of the slashed amount for the client.
     fn new(slashed: u64) -> Self {
-        Self {
-            left: slashed,
-            client_max: share(slashed, 25, 100),
-        }
+        Self { left: slashed, client_max: share(slashed, 25, 100) }
     }
 }
 
@@ -76,12 +73,7 @@ impl<'a> Expected<'a> {
     pub(super) fn new(view: &'a BlockView<'a>) -> Self {
         let (flows, slashes) = (Flows::new(), Vec::new());
         let stake = stakes::totals(view.before);
-        let mut expected = Self {
-            view,
-            flows,
-            slashes,
-            stake,
-        };
+        let mut expected = Self { view, flows, slashes, stake };
         for movement in &view.applied.moves {
             if let (Compartment::Bonded(id), Reason::Bond) = (movement.to, movement.reason) {
                 *expected.stake.entry(id).or_default() += movement.amount.0;
@@ -109,24 +101,14 @@ impl<'a> Expected<'a> {
         let held = self.stake.entry(validator).or_default();
         let amount = required.min(*held);
         *held -= amount;
-        self.slashes.push(Slash {
-            validator,
-            offence,
-            amount,
-        });
+        self.slashes.push(Slash { validator, offence, amount });
         amount
     }
 
     /// Adds the slash for an `EvidenceAccepted` event: 5 % of the offender's stake at the height of
     /// the offence. The reporter gets 5 % of the slash, up to a limit, and the rest is burned.
     pub(super) fn add_evidence(&mut self, event: &Event) -> CheckResult {
-        let Event::EvidenceAccepted {
-            evidence,
-            kind,
-            validator,
-            reporter,
-        } = event
-        else {
+        let Event::EvidenceAccepted { evidence, kind, validator, reporter } = event else {
             return Ok(());
         };
         let missing = || Violation::new("E2", format!("the ledger has no evidence {evidence}"));
@@ -139,11 +121,7 @@ impl<'a> Expected<'a> {
         };
         let amount = self.slash(*validator, offence, share(member.power, 5, 100));
         let reward = share(amount, 5, 100).min(REPORTER_REWARD_MAX);
-        self.add_flow(
-            Compartment::Balance(*reporter),
-            Reason::SlashReporter,
-            reward,
-        );
+        self.add_flow(Compartment::Balance(*reporter), Reason::SlashReporter, reward);
         self.add_flow(Compartment::Burned, Reason::SlashBurn, amount - reward);
         Ok(())
     }
@@ -155,11 +133,7 @@ impl<'a> Expected<'a> {
         let head = state.jobs.get(&job).ok_or_else(missing)?;
         let committee = state.seats_of(job, head, Level::Committee);
         let voters = state.seats_of(job, head, Level::WholeSet);
-        let mut escrow = EscrowBalance {
-            job,
-            head,
-            left: head.amounts.locked.0,
-        };
+        let mut escrow = EscrowBalance { job, head, left: head.amounts.locked.0 };
         let base = state.params().seat_base.0;
         let revealed = |state: &SeatState| matches!(state, SeatState::Revealed(_));
         match phase {
@@ -207,10 +181,7 @@ impl<'a> Expected<'a> {
         base: u64,
     ) {
         let declined = |seat: &&(u16, Seat)| {
-            matches!(
-                seat.1.state,
-                SeatState::Declined(_) | SeatState::Unavailable
-            )
+            matches!(seat.1.state, SeatState::Declined(_) | SeatState::Unavailable)
         };
         let count = committee.iter().chain(voters).filter(declined).count() as u64;
         let burned = (base * count).min(escrow.left);
@@ -351,13 +322,9 @@ fn take_from_slashes(slashes: &mut [SlashBalance], amount: u64) -> u64 {
 }
 
 fn correct_seats(seats: &Seats, answer: JobAnswer) -> impl Iterator<Item = &(u16, Seat)> {
-    seats
-        .iter()
-        .filter(move |(_, seat)| seat.answer() == Some(answer))
+    seats.iter().filter(move |(_, seat)| seat.answer() == Some(answer))
 }
 
 fn wrong_seats(seats: &Seats, answer: JobAnswer) -> impl Iterator<Item = &(u16, Seat)> {
-    seats
-        .iter()
-        .filter(move |(_, seat)| seat.answer().is_some_and(|revealed| revealed != answer))
+    seats.iter().filter(move |(_, seat)| seat.answer().is_some_and(|revealed| revealed != answer))
 }
