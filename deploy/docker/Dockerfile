@@ -27,7 +27,7 @@ FROM rust:1.95-bookworm AS build
 WORKDIR /src
 COPY . .
 # Operators' binaries have no byzantine profiles: the feature `byzantine` is off.
-RUN cargo build --release --locked --package node --no-default-features
+RUN cargo build --release --locked --package palisade-cli --no-default-features
 
 FROM base AS palisade
 COPY --from=build /src/target/x86_64-unknown-linux-gnu/release/palisade /usr/local/bin/palisade

@@ -68,7 +68,7 @@ for profile in runner native; do
 done
 
 step "the sandbox's own suite, sealed as composed"
-cargo test --quiet --package sandbox --no-run --message-format=json 2>/dev/null |
+cargo test --quiet --package palisade-sandbox --no-run --message-format=json 2>/dev/null |
     grep -o '"executable":"[^"]*"' | cut -d'"' -f4 | sort -u >"$context/built"
 suite=$(grep -E '/it-[0-9a-f]+$' "$context/built")
 testbed=$(grep '/sandbox-testbed$' "$context/built")

@@ -235,7 +235,7 @@ mod tests {
         }
     }
 
-    /// Checks a sample of the inputs. `EVERY=1 cargo test --release -p onnx errors_are` checks all 2³²,
+    /// Checks a sample of the inputs. `EVERY=1 cargo test --release -p palisade-onnx errors_are` checks all 2³²,
     /// which takes some minutes.
     #[test]
     fn errors_are_as_documented() {

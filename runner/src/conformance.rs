@@ -3,7 +3,7 @@
 //! directly or as the task `RunnerTask::CheckConformance`.
 //!
 //! The node does not request this task. A host that computes differently therefore still reveals
-//! its results, and can be slashed for them. `cargo test -p runner` checks a host beforehand.
+//! its results, and can be slashed for them. `cargo test -p palisade-runner` checks a host beforehand.
 //!
 //! There is one model for each family of operators. They run on constants, including NaN, infinities,
 //! zeros of both signs and subnormal numbers. One digest covers all outputs and the fuel used.

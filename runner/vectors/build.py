@@ -8,7 +8,7 @@ Writes `*.onnx` to the folder of this script. The files are deterministic. The m
 constants, including values for which hosts often compute different results: NaN, infinities, zeros of both
 signs, subnormal numbers, ties and the largest integers. The outputs of all nodes are outputs of the model.
 
-After a change here or in the engine, run `cargo run -p runner --example conformance > vectors/expected.txt`
+After a change here or in the engine, run `cargo run -p palisade-runner --example conformance > vectors/expected.txt`
 and replace the engine's digest in `protocol` with the one that it prints to stderr.
 """
 

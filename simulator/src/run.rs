@@ -46,7 +46,7 @@ impl SimulationOutcome {
         };
         let (seed, profile) = (self.seed, profile.name());
         format!(
-            "cargo run --release -p simulator -- --layer {layer} --seed {seed} --n {nodes} --heights {heights} --profile {profile}{real} --trace"
+            "cargo run --release -p palisade-simulator -- --layer {layer} --seed {seed} --n {nodes} --heights {heights} --profile {profile}{real} --trace"
         )
     }
 }

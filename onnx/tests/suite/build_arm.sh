@@ -27,5 +27,5 @@ libraries=$folder/usr/lib/x86_64-linux-gnu
 unset RUSTC_WORKSPACE_WRAPPER
 RUSTC=$folder/usr/bin/rustc LD_LIBRARY_PATH=$libraries \
     CARGO_TARGET_DIR=$folder/target CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER=$linker \
-    cargo build --quiet --release --package onnx --example run --target aarch64-unknown-linux-gnu >&2
+    cargo build --quiet --release --package palisade-onnx --example run --target aarch64-unknown-linux-gnu >&2
 echo "$folder/target/aarch64-unknown-linux-gnu/release/examples/run"

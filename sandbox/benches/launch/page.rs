@@ -52,7 +52,7 @@ impl Page {
         let cores = thread::available_parallelism().map_or(0, usize::from);
         let pause = PAUSE.as_millis();
         let text = format!(
-            "{HEADING}\n\nWritten by `cargo bench -p sandbox --bench launch -- --write`; not by hand. {cpu_model}, {cores} cores, \
+            "{HEADING}\n\nWritten by `cargo bench -p palisade-sandbox --bench launch -- --write`; not by hand. {cpu_model}, {cores} cores, \
              Linux {}, tier {}.\n\nOne tiny static program (`exit 0`), the same for every peer, from the request until its end is \
              known; all peers interleaved, {ROUNDS} rounds, with {pause} ms between two launches, in which ours makes the process \
              for the next job and the others' kernels clear away. Ours also collects output and counts CPU time and memory; \

@@ -34,7 +34,7 @@ fn two_hundred_concurrent_starts_leave_nothing() {
 }
 
 /// Finds rare leaks. It starts 600 jobs by default. With all 10,000 it takes a minute:
-/// `SANDBOX_LONG=1 cargo test -p sandbox --test it ten_thousand`.
+/// `SANDBOX_LONG=1 cargo test -p palisade-sandbox --test it ten_thousand`.
 #[test]
 fn ten_thousand_sequential_starts_leave_nothing() {
     let count = match std::env::var_os("SANDBOX_LONG") {

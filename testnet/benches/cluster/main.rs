@@ -1,4 +1,4 @@
-//! Benchmark of a testnet with four real processes: `cargo bench -p testnet`.
+//! Benchmark of a testnet with four real processes: `cargo bench -p palisade-testnet`.
 //!
 //! There are three benchmarks: `unpaced` (heights per second without a block interval), `transfers`
 //! (throughput) and `digits` (latency of a job). They use the public command line and API of the

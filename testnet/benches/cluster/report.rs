@@ -242,7 +242,7 @@ impl Report {
         let sandbox_section = old.find("## A sandbox launch").and_then(|at| old.get(at..));
         let text = format!(
             "# Benchmarks\n\n\
-             Written by `cargo bench -p testnet -- --write` after `cargo build --release`; not by hand.\n\n\
+             Written by `cargo bench -p palisade-testnet -- --write` after `cargo build --release`; not by hand.\n\n\
              {}\n\n\
              Four validators are four processes of the release binary on one machine, over libp2p on loopback, every write to \
              log and signing state synced to disk. Clients and the benchmark itself run on the same cores. Goals of this \

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! palisade testnet init -d net --nodes 1 --genesis-time-ms 1700000000000
-//! cargo run --release -p testnet --example make_chain -- --net net --node alice --blocks 100000
+//! cargo run --release -p palisade-testnet --example make_chain -- --net net --node alice --blocks 100000
 //! palisade --home net/nodes/alice node run
 //! ```
 //! The block times are spread evenly from the genesis time to now.
