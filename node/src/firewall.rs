@@ -11,22 +11,23 @@
 //! not affected. With `--lockdown`, all other inbound traffic is dropped, except for ICMP, `DHCPv6`
 //! and the ports named with `--keep`.
 
-pub(crate) mod bans;
+pub mod bans;
 mod rule;
 mod table;
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use testnet::port_holder::Transport;
+use api::{ErrorCode, Problem};
 
-pub(crate) use self::rule::ServicePort;
 use self::rule::{FAMILIES, Family, Part, Rate, Rule};
-pub(crate) use self::table::Firewall;
 use self::table::{AddressSet, Chain, Content, Hook};
 use crate::config::Config;
 use crate::config::values::parse_multiaddr;
-use crate::problem::Problem;
+use crate::port_holder::Transport;
+
+pub use self::rule::ServicePort;
+pub use self::table::Firewall;
 
 // The limits on peers are at or above the node's own (`net::IpGuardLimits`): the firewall only
 // makes it cheaper to refuse a flood.
@@ -48,7 +49,7 @@ impl Firewall {
     ///
     /// # Errors
     /// If a listener of the node has port 0.
-    pub(crate) fn new(config: &Config, kept_ports: Option<&Ports>) -> Result<Self, Problem> {
+    pub fn new(config: &Config, kept_ports: Option<&Ports>) -> Result<Self, Problem> {
         let (peer_ports, client_ports) = (peer_ports(config)?, client_ports(config)?);
         let input = input(config, &peer_ports, &client_ports, kept_ports)?;
         let mut chains = vec![banned(&peer_ports), input];
@@ -79,7 +80,7 @@ fn peer_ports(config: &Config) -> Result<Ports, Problem> {
 fn service_port(key: &str, protocol: &'static str, port: u16) -> Result<ServicePort, Problem> {
     if port == 0 {
         let text = format!("{key}: port 0 picks a random port; the firewall needs a fixed one");
-        return Err(Problem::new("config.invalid", text));
+        return Err(Problem::new(ErrorCode::ConfigInvalid, text));
     }
     Ok(ServicePort { protocol, port })
 }

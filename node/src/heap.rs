@@ -26,7 +26,7 @@ const RUNNER_UNUSED_TOP_BYTES_MAX: i32 = 64 << 20;
 /// are started.
 ///
 /// Returns whether the allocator accepted every option.
-pub(crate) fn keep_small() -> bool {
+pub fn keep_small() -> bool {
     set_options(&[
         (libc::M_ARENA_MAX, ARENAS),
         (libc::M_MMAP_THRESHOLD, MAPPED_BYTES_MIN),
@@ -38,7 +38,7 @@ pub(crate) fn keep_small() -> bool {
 /// has to zero each page again, which takes as long as a few thousand additions per page.
 ///
 /// Returns whether the allocator accepted every option.
-pub(crate) fn keep_for_tensors() -> bool {
+pub fn keep_for_tensors() -> bool {
     set_options(&[
         (libc::M_MMAP_THRESHOLD, RUNNER_MAPPED_BYTES_MIN),
         (libc::M_TRIM_THRESHOLD, RUNNER_UNUSED_TOP_BYTES_MAX),
@@ -56,7 +56,7 @@ fn set_options(options: &[(i32, i32)]) -> bool {
 /// some milliseconds per hundred MiB.
 ///
 /// Returns whether any page was returned.
-pub(crate) fn trim() -> bool {
+pub fn trim() -> bool {
     // SAFETY: malloc_trim(3) takes only an integer and holds the allocator's lock.
     unsafe { libc::malloc_trim(0) == 1 }
 }

@@ -5,41 +5,40 @@ mod foreign_files;
 
 use std::path::{Path, PathBuf};
 
+use api::{ErrorCode, Exit, Problem};
+use keystore::KeyRole;
+use keystore::file::{self, read_limited};
 use protocol::digest::ChainId;
 use protocol::genesis::Genesis;
 use protocol::limits::GENESIS_BYTES_MAX;
 use storage::home::{HomeError, HomeLock};
 
 use crate::config::load::{self, LoadedConfig};
-use crate::exit::Exit;
-use crate::keys::KeyRole;
-use crate::keys::file::{self, read_limited};
-use crate::problem::Problem;
 
 /// The home directory of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Home {
+pub struct Home {
     root: PathBuf,
 }
 
 /// A chain, defined by its genesis file.
 #[derive(Clone, Debug)]
-pub(crate) struct Chain {
+pub struct Chain {
     /// The exact bytes of the file.
-    pub(crate) bytes: Vec<u8>,
-    pub(crate) genesis: Genesis,
-    pub(crate) id: ChainId,
+    pub bytes: Vec<u8>,
+    pub genesis: Genesis,
+    pub id: ChainId,
 }
 
 impl Home {
     /// The home in this directory.
-    pub(crate) fn at(root: impl Into<PathBuf>) -> Self {
+    pub fn at(root: impl Into<PathBuf>) -> Self {
         Self { root: root.into() }
     }
 
     /// Finds the home: `--home`, else `$PALISADE_HOME`, systemd's `$STATE_DIRECTORY`, or `palisade`
     /// in XDG's data directory. The directory need not exist.
-    pub(crate) fn find(explicit: Option<&Path>) -> Self {
+    pub fn find(explicit: Option<&Path>) -> Self {
         if let Some(path) = explicit {
             return Self::at(path);
         }
@@ -54,48 +53,48 @@ impl Home {
         Self::at(base.unwrap_or_else(|| PathBuf::from(".")).join("palisade"))
     }
 
-    pub(crate) fn root(&self) -> &Path {
+    pub fn root(&self) -> &Path {
         &self.root
     }
 
     /// Locks the home, so that no other process uses it.
-    pub(crate) fn lock(&self) -> Result<HomeLock, Problem> {
+    pub fn lock(&self) -> Result<HomeLock, Problem> {
         HomeLock::acquire(&self.root).map_err(|error| {
             let problem = match &error {
-                HomeError::Locked { .. } => Problem::new("lock.held", &error),
+                HomeError::Locked { .. } => Problem::new(ErrorCode::LockHeld, &error),
                 _ => Problem::from_storage_error(&error),
             };
             problem.exit(Exit::of(error.exit().code()))
         })
     }
 
-    pub(crate) fn config_file(&self) -> PathBuf {
+    pub fn config_file(&self) -> PathBuf {
         self.root.join("node.toml")
     }
 
     /// Creates the directories of the home and its genesis file, all private to this user.
-    pub(crate) fn create(&self, genesis: &[u8]) -> Result<(), Problem> {
+    pub fn create(&self, genesis: &[u8]) -> Result<(), Problem> {
         for dir in [self.root.clone(), self.keys_dir(), self.run_dir(), self.data_dir()] {
             file::private_dir(&dir)?;
         }
         file::write_private(&self.genesis_file(), genesis)
     }
 
-    pub(crate) fn genesis_file(&self) -> PathBuf {
+    pub fn genesis_file(&self) -> PathBuf {
         self.root.join("genesis.toml")
     }
 
-    pub(crate) fn keys_dir(&self) -> PathBuf {
+    pub fn keys_dir(&self) -> PathBuf {
         self.root.join("keys")
     }
 
     /// Directory for the certificates that `palisade certs` creates.
-    pub(crate) fn tls_dir(&self) -> PathBuf {
+    pub fn tls_dir(&self) -> PathBuf {
         self.root.join("tls")
     }
 
     /// Certificate of the home's own certificate authority (CA), which TLS clients trust.
-    pub(crate) fn authority_file(&self) -> PathBuf {
+    pub fn authority_file(&self) -> PathBuf {
         self.tls_dir().join("ca.pem")
     }
 
@@ -104,28 +103,28 @@ impl Home {
         self.root.join("run")
     }
 
-    pub(crate) fn data_dir(&self) -> PathBuf {
+    pub fn data_dir(&self) -> PathBuf {
         self.root.join("data")
     }
 
-    pub(crate) fn admin_socket(&self) -> PathBuf {
+    pub fn admin_socket(&self) -> PathBuf {
         self.run_dir().join("admin.sock")
     }
 
     /// File with the URL of the running node's API, which can differ from the configuration if the
     /// node inherited its listening socket.
-    pub(crate) fn api_file(&self) -> PathBuf {
+    pub fn api_file(&self) -> PathBuf {
         self.run_dir().join("api")
     }
 
     /// File with the reason why the node halted.
-    pub(crate) fn halt_file(&self) -> PathBuf {
+    pub fn halt_file(&self) -> PathBuf {
         self.run_dir().join("halt.json")
     }
 
     /// Loads the configuration from the first of: the `explicit` file (`--config`), the home's
     /// `node.toml`, the one in systemd's `$CONFIGURATION_DIRECTORY`, and the defaults.
-    pub(crate) fn load_config(&self, explicit: Option<&Path>) -> Result<LoadedConfig, Problem> {
+    pub fn load_config(&self, explicit: Option<&Path>) -> Result<LoadedConfig, Problem> {
         let from_home = self.config_file();
         let from_service = std::env::var_os("CONFIGURATION_DIRECTORY")
             .map(|dir| PathBuf::from(dir).join("node.toml"));
@@ -139,7 +138,7 @@ impl Home {
     }
 
     /// The peer id of this home's node; `None` without a peer key.
-    pub(crate) fn peer_id(&self) -> Result<Option<String>, Problem> {
+    pub fn peer_id(&self) -> Result<Option<String>, Problem> {
         let keys = file::list(&self.keys_dir())?;
         let peer = keys.iter().find(|key| key.label.role == KeyRole::Peer);
         let key = peer.map(file::KeyFile::public).transpose()?;
@@ -147,7 +146,7 @@ impl Home {
     }
 
     /// Reads the genesis file of this home.
-    pub(crate) fn chain(&self) -> Result<Chain, Problem> {
+    pub fn chain(&self) -> Result<Chain, Problem> {
         Chain::read(&self.genesis_file())
     }
 }
@@ -155,34 +154,34 @@ impl Home {
 impl Chain {
     /// Reads a genesis file named on the command line. A missing file is reported as
     /// `file.unreadable`, whereas [`Self::read`] reports `home.missing`.
-    pub(crate) fn from_user_file(path: &Path) -> Result<Self, Problem> {
+    pub fn from_user_file(path: &Path) -> Result<Self, Problem> {
         if !path.exists() {
             let text = format!("{} does not exist", path.display());
-            return Err(Problem::new("file.unreadable", text));
+            return Err(Problem::new(ErrorCode::FileUnreadable, text));
         }
         Self::read(path)
     }
 
     /// Reads a genesis file.
-    pub(crate) fn read(path: &Path) -> Result<Self, Problem> {
+    pub fn read(path: &Path) -> Result<Self, Problem> {
         match path.try_exists() {
             Ok(true) => {}
             Ok(false) => {
                 let text = format!("{} does not exist", path.display());
-                return Err(Problem::new("home.missing", text));
+                return Err(Problem::new(ErrorCode::HomeMissing, text));
             }
             // An unreadable home must not look like a missing one: creating a second one could lead
             // to double signing.
             Err(error) => {
                 let text = format!("{}: {error}", path.display());
-                return Err(Problem::new("storage.denied", text));
+                return Err(Problem::new(ErrorCode::StorageDenied, text));
             }
         }
         let max = u64::try_from(GENESIS_BYTES_MAX).unwrap_or(u64::MAX);
         let bytes = read_limited(path, max)
-            .map_err(|problem| Problem::new("config.invalid", problem.detail))?;
+            .map_err(|problem| Problem::new(ErrorCode::ConfigInvalid, problem.detail))?;
         let genesis = Genesis::parse(&bytes).map_err(|error| {
-            Problem::new("config.invalid", format!("{}: {error}", path.display()))
+            Problem::new(ErrorCode::ConfigInvalid, format!("{}: {error}", path.display()))
         })?;
         Ok(Self { id: ChainId::of_genesis(&bytes), genesis, bytes })
     }

@@ -4,9 +4,8 @@
 use std::cell::Cell;
 use std::io::Write as _;
 
+use api::Exit;
 use storage::kv::guard::panic_is_guarded;
-
-use crate::exit::Exit;
 
 thread_local! {
     static CATCHES_PANICS: Cell<bool> = const { Cell::new(false) };
@@ -18,7 +17,7 @@ thread_local! {
 ///
 /// The hook prints nothing for a panic that unwinds. `storage` returns the message in its error.
 /// For an API handler, message and location are lost: the log has only the request's id and path.
-pub(crate) fn install() {
+pub fn install() {
     let default_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |info| {
         if catches_panics() || panic_is_guarded() {

@@ -4,6 +4,8 @@
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock};
 
+use api::{ErrorCode, Problem};
+use keystore::file::{check_mode, read_user_file};
 use nix::errno::Errno;
 use nix::unistd::{AccessFlags, access};
 use rustls::crypto::CryptoProvider;
@@ -16,24 +18,22 @@ use webpki::EndEntityCert;
 
 use crate::config::ApiSection;
 use crate::home::Home;
-use crate::keys::file::{check_mode, read_user_file};
-use crate::problem::Problem;
 
 /// Maximum size of a PEM file.
-pub(crate) const PEM_BYTES_MAX: u64 = 1 << 20;
+pub const PEM_BYTES_MAX: u64 = 1 << 20;
 
 /// Maximum size of a certificate chain. Clients abort handshakes above 64 KiB.
 const CHAIN_BYTES_MAX: usize = 32 << 10;
 
 /// The cryptography provider for TLS. It is passed explicitly, because two providers are linked and
 /// rustls then has no default.
-pub(crate) fn provider() -> Arc<CryptoProvider> {
+pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::aws_lc_rs::default_provider())
 }
 
 /// Role of a client of the admin listener. Its certificate contains the role as a URI.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub(crate) enum ClientRole {
+pub enum ClientRole {
     /// May only read.
     Auditor,
     /// May read, and make changes that are also signed by an operator's wallet.
@@ -41,7 +41,7 @@ pub(crate) enum ClientRole {
 }
 
 impl ClientRole {
-    pub(crate) const fn name(self) -> &'static str {
+    pub const fn name(self) -> &'static str {
         match self {
             Self::Auditor => "auditor",
             Self::Operator => "operator",
@@ -49,13 +49,13 @@ impl ClientRole {
     }
 
     /// The subject alternative name of certificates for this role.
-    pub(crate) fn uri(self) -> String {
+    pub fn uri(self) -> String {
         format!("palisade:role:{}", self.name())
     }
 
     /// The role that a certificate names; if it names both, the less privileged `Auditor`. The
     /// caller must have verified the certificate's issuer.
-    pub(crate) fn of(certificate: &CertificateDer<'_>) -> Option<Self> {
+    pub fn of(certificate: &CertificateDer<'_>) -> Option<Self> {
         let certificate = EndEntityCert::try_from(certificate).ok()?;
         let mut roles = [Self::Auditor, Self::Operator].into_iter();
         roles.find(|role| certificate.valid_uri_names().any(|name| name == role.uri()))
@@ -64,7 +64,7 @@ impl ClientRole {
 
 /// The certificate of the API, which can be reloaded from its files.
 #[derive(Debug)]
-pub(crate) struct Certificate {
+pub struct Certificate {
     chain: PathBuf,
     key: PathBuf,
     current: RwLock<Arc<CertifiedKey>>,
@@ -72,7 +72,7 @@ pub(crate) struct Certificate {
 
 impl Certificate {
     /// Loads the configured certificate; `None` if the API does not use TLS.
-    pub(crate) fn open(home: &Home, config: &ApiSection) -> Result<Option<Arc<Self>>, Problem> {
+    pub fn open(home: &Home, config: &ApiSection) -> Result<Option<Arc<Self>>, Problem> {
         let (Some(chain), Some(key)) = (&config.certificate, &config.private_key) else {
             return Ok(None);
         };
@@ -111,7 +111,7 @@ impl Certificate {
         authority: &Path,
     ) -> Result<ServerConfig, Problem> {
         let invalid = |error: &dyn std::fmt::Display| {
-            Problem::new("tls.certificate", format!("{}: {error}", authority.display()))
+            Problem::new(ErrorCode::TlsCertificate, format!("{}: {error}", authority.display()))
         };
         let mut roots = RootCertStore::empty();
         for certificate in CertificateDer::pem_slice_iter(&read(authority)?) {
@@ -146,16 +146,16 @@ fn check_access(home: &Home, paths: [&Path; 2]) -> Result<(), Problem> {
     };
     if let Some(path) = paths.into_iter().find(is_denied) {
         let text = format!("cannot read {}", path.display());
-        return Err(Problem::new("storage.denied", text));
+        return Err(Problem::new(ErrorCode::StorageDenied, text));
     }
     Ok(())
 }
 
 /// Reads a certificate with its key, and checks that they belong together. Rejects a key file whose
 /// mode grants access to the group or to others.
-pub(crate) fn load(chain: &Path, key: &Path) -> Result<Arc<CertifiedKey>, Problem> {
+pub fn load(chain: &Path, key: &Path) -> Result<Arc<CertifiedKey>, Problem> {
     let invalid = |path: &Path, error: &dyn std::fmt::Display| {
-        Problem::new("tls.certificate", format!("{}: {error}", path.display()))
+        Problem::new(ErrorCode::TlsCertificate, format!("{}: {error}", path.display()))
     };
     check_mode(key).map_err(|problem| invalid(key, &problem.detail))?;
     for path in [chain, key] {
@@ -182,14 +182,14 @@ pub(crate) fn load(chain: &Path, key: &Path) -> Result<Arc<CertifiedKey>, Proble
 }
 
 /// Reads a PEM file. Its bytes are zeroed when they are dropped.
-pub(crate) fn read(path: &Path) -> Result<zeroize::Zeroizing<Vec<u8>>, Problem> {
-    read_user_file(path, PEM_BYTES_MAX, "tls.certificate").map(zeroize::Zeroizing::new)
+pub fn read(path: &Path) -> Result<zeroize::Zeroizing<Vec<u8>>, Problem> {
+    read_user_file(path, PEM_BYTES_MAX, ErrorCode::TlsCertificate).map(zeroize::Zeroizing::new)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::keys::file::write_private;
+    use keystore::file::write_private;
 
     fn issue(dir: &Path) {
         let generated = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]).unwrap();

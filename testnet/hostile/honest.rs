@@ -12,7 +12,7 @@ use protocol::digest::ChainId;
 use protocol::keys::{PublicKey, SecretKey};
 use serde_json::Value;
 use testnet::clock::poll;
-use testnet::home::{KeySource, NodeKeys, random_key};
+use testnet::home::{KeySource, NodeKeys};
 
 use crate::cli::{arg, list, text};
 use crate::cluster::{Cluster, NAMES, STAKE, WAIT_TIMEOUT, alone};
@@ -141,7 +141,8 @@ impl HonestNet {
 
     /// The consensus key of the faulty validator.
     pub(crate) fn faulty_key() -> SecretKey {
-        let keys = NodeKeys::make(KeySource::Dev(SEED), FAULTY, random_key().unwrap());
+        let keys =
+            NodeKeys::make(KeySource::Dev(SEED), FAULTY, keystore::format::random_key().unwrap());
         keys.unwrap().consensus
     }
 

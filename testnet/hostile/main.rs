@@ -8,7 +8,7 @@
 //!
 //! The table lists the attacks on the peer-to-peer layer and their tests. A prefix such as `net:`
 //! names the crate of a test outside this suite. `clients` and `files` have the attacks on the HTTP
-//! API. Attacks by validators are tested in `node/tests/cluster/byzantine*.rs`.
+//! API. Attacks by validators are tested in `cli/tests/cluster/byzantine*.rs`.
 //!
 //! | # | attack | test |
 //! |---|---|---|
@@ -50,25 +50,25 @@ mod streams;
 mod witness;
 
 #[allow(dead_code, reason = "shared with the tests of whole nets")]
-#[path = "../../node/tests/cluster/cli.rs"]
+#[path = "../../cli/tests/cluster/cli.rs"]
 mod cli;
 #[allow(dead_code, reason = "shared with the tests of whole nets")]
-#[path = "../../node/tests/cluster/client.rs"]
+#[path = "../../cli/tests/cluster/client.rs"]
 mod client;
 #[allow(dead_code, reason = "shared with the tests of whole nets")]
-#[path = "../../node/tests/cluster/cluster.rs"]
+#[path = "../../cli/tests/cluster/cluster.rs"]
 mod cluster;
-#[path = "../../node/tests/shared/http.rs"]
+#[path = "../../cli/tests/shared/http.rs"]
 mod http;
 #[allow(dead_code, reason = "shared with the tests of single nodes")]
-#[path = "../../node/tests/shared/manifests.rs"]
+#[path = "../../cli/tests/shared/manifests.rs"]
 mod manifests;
-#[path = "../../node/tests/shared/metrics.rs"]
+#[path = "../../cli/tests/shared/metrics.rs"]
 mod metrics;
 #[allow(dead_code, reason = "shared with the tests of the network")]
 #[path = "../../net/tests/it/raw.rs"]
 mod raw;
-#[path = "../../node/tests/shared/signing.rs"]
+#[path = "../../cli/tests/shared/signing.rs"]
 mod signing;
 #[allow(dead_code, reason = "shared with the tests of the network")]
 #[path = "../../net/tests/it/support.rs"]

@@ -106,7 +106,7 @@ impl NodeKeys {
     pub fn make(source: KeySource, name: &str, operator: SecretKey) -> Result<Self> {
         let key = |role: &str| match source {
             KeySource::Dev(seed) => seeded_key(seed, name, role),
-            KeySource::Random => random_key(),
+            KeySource::Random => Ok(keystore::format::random_key()?),
         };
         Ok(Self {
             consensus: key("consensus")?,
@@ -129,21 +129,6 @@ fn seeded_key(seed: u64, name: &str, role: &str) -> Result<SecretKey> {
     let text = format!("{name}/{role}");
     let digest = tagged_hash(Tag::DevKey, &[&seed.to_be_bytes(), text.as_bytes()]);
     Ok(SecretKey::from_bytes(digest.as_bytes())?)
-}
-
-/// Generates a random key.
-///
-/// # Errors
-/// If the operating system returns no random bytes.
-pub fn random_key() -> Result<SecretKey> {
-    loop {
-        let mut bytes = [0; 32];
-        getrandom::fill(&mut bytes).map_err(|error| anyhow::anyhow!("no randomness: {error}"))?;
-        // Fails for about one in 2^128 draws: zero or not below the group order.
-        if let Ok(key) = SecretKey::from_bytes(&bytes) {
-            return Ok(key);
-        }
-    }
 }
 
 #[cfg(test)]

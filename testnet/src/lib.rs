@@ -46,7 +46,6 @@ mod net_lock;
 pub mod net_namespace;
 pub mod palisade;
 pub mod plan;
-pub mod port_holder;
 mod quantity;
 mod relocation;
 pub mod setup;

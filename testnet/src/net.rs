@@ -17,8 +17,7 @@ use crate::error::CommandError;
 use crate::files::{Endpoints, NetDir};
 use crate::plan::Plan;
 use crate::supervisor::{
-    NodeReport, NodeState, Request, SUPERVISOR_MODE, SupervisorFailure, running_pid,
-    send_to_supervisor,
+    NodeReport, NodeState, Request, SupervisorFailure, running_pid, send_to_supervisor,
 };
 use crate::view::LiveView;
 
@@ -110,7 +109,7 @@ impl Net {
         let log = self.dir.file("supervisor.log");
         let log = File::create(&log).with_context(|| format!("cannot write {}", log.display()))?;
         let mut command = Command::new(crate::palisade::OWN_BINARY);
-        command.arg0("palisade").arg(SUPERVISOR_MODE).arg(self.dir.path());
+        command.arg0("palisade").arg(node::modes::SUPERVISOR_MODE).arg(self.dir.path());
         if lifetime == Lifetime::WithParent {
             command.arg("--tied").arg(std::process::id().to_string());
         }

@@ -9,7 +9,7 @@ use protocol::units::{Amount, TimeMs};
 
 use crate::error::CommandError;
 use crate::files::{Account, Accounts, NetDir, write_atomically};
-use crate::home::{DevBranch, HomeSpec, KeySource, NodeKeys, NodeServices, random_key};
+use crate::home::{DevBranch, HomeSpec, KeySource, NodeKeys, NodeServices};
 use crate::manifest::Manifest;
 use crate::net_namespace::NetNamespace;
 use crate::plan::{Isolation, Plan, PlannedNode};
@@ -169,7 +169,7 @@ impl<'a> Setup<'a> {
                 KeySource::Dev(_) => {
                     services.dev_key(DevBranch::Operator, u32::try_from(index)?)?
                 }
-                KeySource::Random => random_key()?,
+                KeySource::Random => keystore::format::random_key()?,
             };
             let keys = NodeKeys::make(self.keys, &name, operator)?;
             let peer_id = services.peer_id(&keys.peer.public());
@@ -187,8 +187,8 @@ impl<'a> Setup<'a> {
     }
 
     fn client(&self) -> Result<Option<Client<'_>>> {
-        let with_random_key = |name| random_key().map(|key| Client { name, key });
-        self.client.map(with_random_key).transpose()
+        let with_random_key = |name| keystore::format::random_key().map(|key| Client { name, key });
+        self.client.map(with_random_key).transpose().map_err(|problem: api::Problem| problem.into())
     }
 
     /// Lists the accounts whose private keys are public. These are the clients and the faucet if

@@ -138,7 +138,7 @@ def test_results() -> None:
 
 
 def test_signed_requests() -> None:
-    texts = golden("node/src/auth/tests.rs", "auth_vector")
+    texts = golden("api/src/auth/tests.rs", "auth_vector")
     headers = signature_headers(
         KEY,
         CHAIN,

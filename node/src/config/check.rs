@@ -5,6 +5,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+use api::{ErrorCode, Problem};
 use net::{Multiaddr, NODE_ADDRESSES_MAX};
 use protocol::genesis::{is_local_name, moniker_is_valid};
 use protocol::limits::MONIKER_BYTES_MAX;
@@ -13,7 +14,6 @@ use tracing_subscriber::EnvFilter;
 use super::check_api::check_listener;
 use super::values::parse_multiaddr;
 use super::{ApiSection, Config, LimitsSection, MetricsSection};
-use crate::problem::Problem;
 
 /// Maximum of the factors in `[limits]`. Multiplied rates that exceed 32 bits saturate.
 const FACTOR_MAX: u32 = 1_000;
@@ -27,17 +27,17 @@ pub(super) type CheckResult = Result<(), InvalidValue>;
 
 /// An invalid value with its key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct InvalidValue {
-    pub(crate) code: &'static str,
+pub struct InvalidValue {
+    pub code: ErrorCode,
     /// `section.key`, or `section.key[2]` for the third item of a list.
-    pub(crate) key: String,
+    pub key: String,
     /// Description of the value and of what is allowed.
-    pub(crate) text: String,
+    pub text: String,
 }
 
 impl InvalidValue {
     pub(super) fn new(key: impl Into<String>, text: String) -> Self {
-        Self { code: "config.invalid", key: key.into(), text }
+        Self { code: ErrorCode::ConfigInvalid, key: key.into(), text }
     }
 }
 
@@ -50,7 +50,7 @@ impl From<InvalidValue> for Problem {
 impl Config {
     /// Checks the values and, if the name of the chain is known, whether they suit it. Values that
     /// depend on the role, such as `net.sentries`, are left to `check_role`.
-    pub(crate) fn check(&self, chain_name: Option<&str>) -> CheckResult {
+    pub fn check(&self, chain_name: Option<&str>) -> CheckResult {
         check_moniker(&self.node.moniker)
             .map_err(|text| InvalidValue::new("node.moniker", text))?;
         let checkpoint = self.node.parsed_checkpoint();
@@ -133,12 +133,12 @@ fn check_moniker(text: &str) -> Result<(), String> {
 }
 
 /// Parses the `--moniker` argument.
-pub(crate) fn parse_moniker(text: &str) -> Result<String, String> {
+pub fn parse_moniker(text: &str) -> Result<String, String> {
     check_moniker(text).map(|()| text.to_owned())
 }
 
 /// Parses the `--peer` argument.
-pub(crate) fn parse_peer(text: &str) -> Result<String, String> {
+pub fn parse_peer(text: &str) -> Result<String, String> {
     check_static_peer(text).map(|()| text.to_owned())
 }
 
@@ -148,7 +148,7 @@ fn check_listeners_on_loopback(listen: &[String]) -> CheckResult {
         let is_off_loopback = |address: SocketAddr| !address.ip().is_loopback();
         if listen_address(text).is_ok_and(is_off_loopback) {
             return Err(InvalidValue {
-                code: "config.chain",
+                code: ErrorCode::ConfigChain,
                 key: format!("net.listen[{index}]"),
                 text: format!("{text} is off loopback, which local chains do not allow"),
             });
@@ -288,10 +288,13 @@ mod tests {
     fn refuses_plain_off_loopback() {
         let mut config = Config::default();
         config.api.listen = "0.0.0.0:8645".parse().unwrap();
-        assert_eq!(config.check(None).unwrap_err().code, "config.plain");
+        assert_eq!(config.check(None).unwrap_err().code, ErrorCode::ConfigPlain);
         config.api.allow_plain = true;
         assert!(config.check(Some("palisade-1")).is_ok());
-        assert_eq!(config.check(Some("palisade-local-1")).unwrap_err().code, "config.chain");
+        assert_eq!(
+            config.check(Some("palisade-local-1")).unwrap_err().code,
+            ErrorCode::ConfigChain
+        );
         config = Config::default();
         config.metrics.listen = "[::]:9464".parse().unwrap();
         let problem = Problem::from(config.check(None).unwrap_err());
@@ -316,7 +319,10 @@ mod tests {
             assert_eq!(error_in(&text, not_local), None, "{address}");
             for chain in ["palisade-local-1", "palisade-dev-x"] {
                 let invalid = error_in(&text, Some(chain)).unwrap();
-                assert_eq!((invalid.code, invalid.key.as_str()), ("config.chain", "net.listen[1]"));
+                assert_eq!(
+                    (invalid.code, invalid.key.as_str()),
+                    (ErrorCode::ConfigChain, "net.listen[1]")
+                );
             }
         }
     }
@@ -352,7 +358,11 @@ mod tests {
         ];
         for (text, key) in rows {
             let invalid = error_in(text, None).unwrap_or_else(|| panic!("accepted: {text}"));
-            assert_eq!((invalid.code, invalid.key.as_str()), ("config.invalid", key), "{text}");
+            assert_eq!(
+                (invalid.code, invalid.key.as_str()),
+                (ErrorCode::ConfigInvalid, key),
+                "{text}"
+            );
         }
     }
 
@@ -372,7 +382,7 @@ mod tests {
         ] {
             let text = format!("[net]\n{list} = [\"{address}\"]");
             let invalid = error_in(&text, None).unwrap_or_else(|| panic!("accepted: {text}"));
-            let expected = ("config.invalid", format!("net.{list}[0]"));
+            let expected = (ErrorCode::ConfigInvalid, format!("net.{list}[0]"));
             assert_eq!((invalid.code, invalid.key), expected, "{text}");
         }
     }

@@ -4,6 +4,7 @@
 use std::net::SocketAddr;
 
 use actix_web::http::uri::Authority;
+use api::ErrorCode;
 use protocol::keys::PublicKey;
 
 use super::Config;
@@ -60,12 +61,12 @@ pub(super) fn check_listener(
     }
     if !may_leave_loopback {
         let text = format!("{listen} is off loopback and not encrypted");
-        return Err(invalid("config.plain", text));
+        return Err(invalid(ErrorCode::ConfigPlain, text));
     }
     match is_local_chain {
         true => {
             let text = format!("{listen} is off loopback, which local chains do not allow");
-            Err(invalid("config.chain", text))
+            Err(invalid(ErrorCode::ConfigChain, text))
         }
         false => Ok(()),
     }

@@ -4,38 +4,38 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use api::{ErrorCode, Problem};
 use toml::de::{DeTable, DeValue};
 use toml::{Spanned, Table, Value};
 
 use super::Config;
-use crate::problem::Problem;
 
 const CONFIG_BYTES_MAX: u64 = 1 << 20;
 const ENV_PREFIX: &str = "PALISADE__";
 
 /// The source of a value.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Origin {
+pub struct Origin {
     /// Section and key, such as `api.listen`.
-    pub(crate) key: String,
+    pub key: String,
     /// Name of the file or environment variable.
-    pub(crate) from: String,
+    pub from: String,
 }
 
 /// A configuration with the origin of its values.
 #[derive(Clone, Debug)]
-pub(crate) struct LoadedConfig {
-    pub(crate) config: Config,
+pub struct LoadedConfig {
+    pub config: Config,
     /// Origins of the values that the file or the environment sets.
-    pub(crate) origins: Vec<Origin>,
-    pub(crate) file: Option<PathBuf>,
+    pub origins: Vec<Origin>,
+    pub file: Option<PathBuf>,
     /// `file:line:column` of each value of the file, by key.
     positions: BTreeMap<String, String>,
 }
 
 impl LoadedConfig {
     /// Checks the values, also against the chain if it is known. Errors name the position.
-    pub(crate) fn check(&self, chain_name: Option<&str>) -> Result<(), Problem> {
+    pub fn check(&self, chain_name: Option<&str>) -> Result<(), Problem> {
         let checked = self.config.check(chain_name);
         let checked = checked.and_then(|()| self.config.check_role());
         checked.map_err(|invalid| {
@@ -63,7 +63,7 @@ impl LoadedConfig {
 }
 
 /// The environment variables that set configuration values, sorted by name.
-pub(crate) fn environment() -> Vec<(String, String)> {
+pub fn environment() -> Vec<(String, String)> {
     let mut variables: Vec<(String, String)> = std::env::vars_os()
         .filter_map(|(key, value)| Some((key.into_string().ok()?, value.into_string().ok()?)))
         .filter(|(key, _)| key.starts_with(ENV_PREFIX))
@@ -73,7 +73,7 @@ pub(crate) fn environment() -> Vec<(String, String)> {
 }
 
 /// Reads the file, if any, and overrides its values with those of the environment.
-pub(crate) fn load(
+pub fn load(
     file: Option<&Path>,
     environment: &[(String, String)],
 ) -> Result<LoadedConfig, Problem> {
@@ -120,15 +120,16 @@ fn position_at(text: &str, name: &str, start: usize) -> String {
 }
 
 fn read_text(path: &Path) -> Result<String, Problem> {
-    let invalid =
-        |text: String| Problem::new("config.invalid", format!("{}: {text}", path.display()));
-    let bytes = crate::keys::file::read_limited(path, CONFIG_BYTES_MAX)
+    let invalid = |text: String| {
+        Problem::new(ErrorCode::ConfigInvalid, format!("{}: {text}", path.display()))
+    };
+    let bytes = keystore::file::read_limited(path, CONFIG_BYTES_MAX)
         .map_err(|problem| invalid(problem.detail))?;
     String::from_utf8(bytes).map_err(|_| invalid("not UTF-8".to_owned()))
 }
 
 /// Merges the text of a configuration file, called `name` in errors, with environment variables.
-pub(crate) fn merge(
+pub fn merge(
     text: &str,
     name: &str,
     environment: &[(String, String)],
@@ -144,8 +145,9 @@ pub(crate) fn merge(
     }
     for (variable, value) in environment {
         let (section, key) = parse_variable_name(variable)?;
-        config = override_value(&mut table, (&section, &key), value)
-            .map_err(|text| Problem::new("config.invalid", format!("{variable}: {text}")))?;
+        config = override_value(&mut table, (&section, &key), value).map_err(|text| {
+            Problem::new(ErrorCode::ConfigInvalid, format!("{variable}: {text}"))
+        })?;
         let key = format!("{section}.{key}");
         origins.retain(|origin| origin.key != key);
         origins.push(Origin { key, from: variable.clone() });
@@ -161,7 +163,7 @@ fn parse_variable_name(variable: &str) -> Result<(String, String), Problem> {
         }
         _ => {
             let text = format!("{variable}: write {ENV_PREFIX}SECTION__KEY");
-            Err(Problem::new("config.invalid", text))
+            Err(Problem::new(ErrorCode::ConfigInvalid, text))
         }
     }
 }
@@ -199,11 +201,14 @@ fn toml_problem(text: &str, name: &str, error: &toml::de::Error) -> Problem {
         Some(span) => position_at(text, name, span.start),
         None => name.to_owned(),
     };
-    Problem::new("config.invalid", format!("{position}: {}", error.message().replace('\n', " ")))
+    Problem::new(
+        ErrorCode::ConfigInvalid,
+        format!("{position}: {}", error.message().replace('\n', " ")),
+    )
 }
 
 /// The commented file that `config default` prints. Parsing it gives the defaults.
-pub(crate) fn commented_default() -> String {
+pub fn commented_default() -> String {
     let values = toml::to_string(&Config::default()).unwrap_or_default();
     let mut text = String::from(
         "# Palisade's node.toml. Every value here is the default; delete what you do not change.\n\
@@ -336,7 +341,7 @@ mod tests {
             std::fs::write(&file, text).unwrap();
             let problem = load(Some(&file), &[]).unwrap().check(None).unwrap_err();
             assert!(problem.detail.contains(expected), "{}", problem.detail);
-            assert_eq!((problem.code.as_str(), problem.exit_code), ("config.invalid", 78));
+            assert_eq!((problem.code, problem.exit_code), (ErrorCode::ConfigInvalid, 78));
         }
         let variable = "PALISADE__SANDBOX__UID_BASE";
         let loaded = load(Some(&file), &env(&[(variable, "7")])).unwrap();

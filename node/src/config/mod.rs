@@ -4,11 +4,11 @@
 //! Precedence: defaults < file < `PALISADE__SECTION__KEY` variables < flags. Chain parameters are
 //! not part of it; they come from the genesis file.
 
-pub(crate) mod check;
+pub mod check;
 mod check_api;
-pub(crate) mod load;
+pub mod load;
 mod roles;
-pub(crate) mod values;
+pub mod values;
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
@@ -21,21 +21,21 @@ use values::{GIB, Size};
 /// All local settings of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(crate) struct Config {
-    pub(crate) node: NodeSection,
-    pub(crate) api: ApiSection,
-    pub(crate) metrics: MetricsSection,
-    pub(crate) net: NetSection,
-    pub(crate) limits: LimitsSection,
-    pub(crate) keys: KeysSection,
-    pub(crate) sandbox: SandboxSection,
-    pub(crate) storage: StorageSection,
-    pub(crate) log: LogSection,
+pub struct Config {
+    pub node: NodeSection,
+    pub api: ApiSection,
+    pub metrics: MetricsSection,
+    pub net: NetSection,
+    pub limits: LimitsSection,
+    pub keys: KeysSection,
+    pub sandbox: SandboxSection,
+    pub storage: StorageSection,
+    pub log: LogSection,
 }
 
 impl Config {
     /// Whether the metrics at this address are served over TLS, with the certificate of the API.
-    pub(crate) fn metrics_use_tls(&self, listening: SocketAddr) -> bool {
+    pub fn metrics_use_tls(&self, listening: SocketAddr) -> bool {
         let is_loopback = listening.ip().is_loopback();
         self.api.certificate.is_some() && !self.metrics.allow_plain && !is_loopback
     }
@@ -44,17 +44,17 @@ impl Config {
 /// Identity and role of this node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(crate) struct NodeSection {
+pub struct NodeSection {
     /// Display name in logs and in `status`.
-    pub(crate) moniker: String,
-    pub(crate) role: NodeRole,
+    pub moniker: String,
+    pub role: NodeRole,
     /// A recent block, as `HEIGHT:HASH`. A node whose state and stored blocks do not reach it
     /// fetches a snapshot from its peers instead of applying all blocks from genesis on.
-    pub(crate) checkpoint: Option<String>,
+    pub checkpoint: Option<String>,
 }
 
 impl NodeSection {
-    pub(crate) fn parsed_checkpoint(&self) -> Result<Option<Checkpoint>, BadCheckpoint> {
+    pub fn parsed_checkpoint(&self) -> Result<Option<Checkpoint>, BadCheckpoint> {
         self.checkpoint.as_deref().map(str::parse).transpose()
     }
 }
@@ -62,7 +62,7 @@ impl NodeSection {
 /// The role of a node in the network.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum NodeRole {
+pub enum NodeRole {
     #[default]
     Validator,
     /// Relays traffic for validators that are not publicly reachable.
@@ -77,97 +77,97 @@ pub(crate) enum NodeRole {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(crate) struct ApiSection {
-    pub(crate) listen: SocketAddr,
+pub struct ApiSection {
+    pub listen: SocketAddr,
     /// PEM file with the certificate chain, relative to the home. If it is set, the API speaks TLS.
-    pub(crate) certificate: Option<PathBuf>,
+    pub certificate: Option<PathBuf>,
     /// PEM file with the private key of the certificate, mode 0600.
-    pub(crate) private_key: Option<PathBuf>,
+    pub private_key: Option<PathBuf>,
     /// Permits plaintext off loopback, for use behind a TLS proxy.
-    pub(crate) allow_plain: bool,
+    pub allow_plain: bool,
     /// Additional accepted `Host` headers: `name`, or `name:port` unless the port is the default.
-    pub(crate) authorities: Vec<String>,
+    pub authorities: Vec<String>,
     /// Reverse proxies whose `X-Forwarded-For` header is trusted.
-    pub(crate) trusted_proxies: Vec<IpAddr>,
+    pub trusted_proxies: Vec<IpAddr>,
     /// Public keys of wallets that may read private data, such as the job outputs of all clients.
-    pub(crate) auditors: Vec<String>,
+    pub auditors: Vec<String>,
     /// Public keys (wallet or operator keys) that may sign write requests to `admin_listen`.
-    pub(crate) operators: Vec<String>,
+    pub operators: Vec<String>,
     /// Address for administration over TLS. Clients need a certificate issued by the home's CA.
-    pub(crate) admin_listen: Option<SocketAddr>,
+    pub admin_listen: Option<SocketAddr>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(crate) struct MetricsSection {
+pub struct MetricsSection {
     /// Off loopback, metrics are served over TLS with the certificate of the API.
-    pub(crate) listen: SocketAddr,
+    pub listen: SocketAddr,
     /// Serves plaintext off loopback instead, for use behind a TLS proxy.
-    pub(crate) allow_plain: bool,
+    pub allow_plain: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(crate) struct NetSection {
+pub struct NetSection {
     /// Multiaddresses to listen on.
-    pub(crate) listen: Vec<String>,
+    pub listen: Vec<String>,
     /// Peers to stay connected to, as `…/p2p/<peer id>`. One is enough to find the others.
-    pub(crate) persistent: Vec<String>,
+    pub persistent: Vec<String>,
     /// Addresses announced to peers, at most [`net::NODE_ADDRESSES_MAX`]. The default is the
     /// reachable addresses of `listen`. An empty list hides the node from peer discovery.
-    pub(crate) announce: Option<Vec<String>>,
+    pub announce: Option<Vec<String>>,
     /// Allows announcing and dialing private IP addresses, for chains in private networks. It is
     /// always allowed on local (development) chains.
-    pub(crate) allow_private: bool,
+    pub allow_private: bool,
     /// For a validator that is not publicly reachable: its sentries, written as `persistent` peers. If
     /// there are any, it connects only to them.
-    pub(crate) sentries: Vec<String>,
+    pub sentries: Vec<String>,
     /// For a sentry: peer ids of the validators behind it, which it does not announce to other peers.
-    pub(crate) private_peer_ids: Vec<String>,
+    pub private_peer_ids: Vec<String>,
     /// IP addresses of peers that are exempt from per-address connection limits and IP bans. The
     /// rate limits of the API still apply to them.
-    pub(crate) exempt: Vec<String>,
+    pub exempt: Vec<String>,
 }
 
 /// Rate limits for requests from clients and peers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(crate) struct LimitsSection {
+pub struct LimitsSection {
     /// Factor for the rate limits of transactions, from clients and peers, and of signature checks.
     /// Raise it on hosts with many cores and for benchmarks.
-    pub(crate) tx_factor: u32,
+    pub tx_factor: u32,
     /// Factor for the rate limits of consensus messages from peers, which the node already scales
     /// to the block interval. All validators of a chain need the same value. Signature checks use
     /// the larger of the two factors.
-    pub(crate) consensus_factor: u32,
+    pub consensus_factor: u32,
 }
 
 /// Source of the password for the node's keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(crate) struct KeysSection {
+pub struct KeysSection {
     /// Password file, relative to the home, mode 0600.
-    pub(crate) password_file: Option<PathBuf>,
+    pub password_file: Option<PathBuf>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(crate) struct SandboxSection {
+pub struct SandboxSection {
     /// Maximum number of concurrent jobs.
-    pub(crate) slots: u16,
+    pub slots: u16,
     /// Sandbox layers that may be missing: `cgroup`, `landlock-abi`, `namespaces`.
-    pub(crate) allow_degraded: Vec<String>,
+    pub allow_degraded: Vec<String>,
     /// First user id for jobs, used if the node runs as root.
-    pub(crate) uid_base: u32,
+    pub uid_base: u32,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(crate) struct StorageSection {
+pub struct StorageSection {
     /// Maximum size of all models, inputs and results together.
-    pub(crate) blobs: Size,
+    pub blobs: Size,
     /// Keeps all blocks, not only those of the last 36 days.
-    pub(crate) archive: bool,
+    pub archive: bool,
 }
 
 /// Time for which blocks are kept, in milliseconds: 36 days. The default evidence age (14 days)
@@ -177,7 +177,7 @@ const BLOCKS_KEPT_MS: u64 = 36 * 24 * 3_600 * 1_000;
 impl StorageSection {
     /// Minimum number of recent blocks to keep; `None` keeps all. The number covers 36 days, and at
     /// least the maximum age of evidence plus the unbonding period.
-    pub(crate) fn blocks_kept(&self, params: &Params) -> Option<u64> {
+    pub fn blocks_kept(&self, params: &Params) -> Option<u64> {
         let recent = BLOCKS_KEPT_MS / params.block_interval_ms.0.max(1);
         let needed = params.evidence_age_blocks.saturating_add(params.unbonding_blocks);
         (!self.archive).then_some(recent.max(needed))
@@ -186,16 +186,16 @@ impl StorageSection {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(crate) struct LogSection {
-    pub(crate) format: LogFormat,
+pub struct LogSection {
+    pub format: LogFormat,
     /// Log filter in the syntax of `tracing_subscriber::EnvFilter`, such as `info,net=debug`.
     /// It replaces the whole default, including the limits on [`NOISY_LIBRARIES`].
-    pub(crate) filter: String,
+    pub filter: String,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum LogFormat {
+pub enum LogFormat {
     /// Text on a terminal, JSON otherwise.
     #[default]
     Auto,
@@ -220,7 +220,7 @@ const NOISY_LIBRARIES: [&str; 10] = [
 ];
 
 /// Builds a log filter for `level` that limits [`NOISY_LIBRARIES`] to warnings.
-pub(crate) fn default_filter(level: &str) -> String {
+pub fn default_filter(level: &str) -> String {
     let directives: Vec<String> =
         NOISY_LIBRARIES.iter().map(|name| format!("{name}=warn")).collect();
     format!("{level},{}", directives.join(","))
@@ -239,7 +239,7 @@ const fn loopback(port: u16) -> SocketAddr {
 impl ApiSection {
     /// Returns the URL at which clients on this host reach the API. It has a loopback address if
     /// the API listens on all addresses.
-    pub(crate) fn url(&self, mut listening: SocketAddr) -> String {
+    pub fn url(&self, mut listening: SocketAddr) -> String {
         if listening.ip().is_unspecified() {
             listening.set_ip(match listening {
                 SocketAddr::V4(_) => Ipv4Addr::LOCALHOST.into(),

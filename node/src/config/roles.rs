@@ -38,7 +38,7 @@ impl Config {
 
     /// Returns warnings about valid but risky settings, each naming the key to change. The warning
     /// about an isolated node needs the `genesis`.
-    pub(crate) fn warnings(&self, genesis: Option<&Genesis>) -> Vec<&'static str> {
+    pub fn warnings(&self, genesis: Option<&Genesis>) -> Vec<&'static str> {
         let mut warnings = Vec::new();
         if cannot_reach_peers(&self.net) {
             warnings.push(
@@ -221,7 +221,7 @@ mod tests {
     #[test]
     fn nodes_without_peers_are_warned_if_their_chain_needs_some() {
         let genesis = |name: &str| {
-            let text = include_str!("../../tests/data/genesis.toml");
+            let text = include_str!("../../../cli/tests/data/genesis.toml");
             let text = text.replacen("palisade-local-demo", name, 1);
             Genesis::parse(text.as_bytes()).unwrap()
         };

@@ -6,11 +6,12 @@ use std::net::SocketAddr;
 use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use testnet::port_holder::Transport;
+
+use crate::port_holder::Transport;
 
 /// A size in bytes, written with its unit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Size(pub(crate) u64);
+pub struct Size(pub u64);
 
 pub(super) const GIB: u64 = 1 << 30;
 
@@ -62,7 +63,7 @@ impl Serialize for Size {
 
 /// Converts a multiaddress to a socket address and its transport. Anything after the port is
 /// ignored. Returns `None` if the address is malformed or has a DNS name.
-pub(crate) fn parse_multiaddr(text: &str) -> Option<(SocketAddr, Transport)> {
+pub fn parse_multiaddr(text: &str) -> Option<(SocketAddr, Transport)> {
     let mut segments = text.split('/').skip(1);
     let (family, ip) = (segments.next()?, segments.next()?);
     let (protocol, port) = (segments.next()?, segments.next()?);

@@ -9,7 +9,7 @@ use super::table::TABLE;
 
 /// Returns the commands as input for `nft -f`. `banned` maps each address to the end of its ban, as
 /// Unix time in milliseconds.
-pub(crate) fn to_text(banned: &BTreeMap<IpAddr, u64>, now_ms: u64) -> String {
+pub fn to_text(banned: &BTreeMap<IpAddr, u64>, now_ms: u64) -> String {
     let commands_for = |family: &Family| {
         let set = format!("inet {TABLE} {}", family.set("banned"));
         let rows = banned.iter().filter(|(ip, _)| family.contains(**ip));

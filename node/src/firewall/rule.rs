@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 /// A transport protocol with a port, written `tcp/22`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct ServicePort {
+pub struct ServicePort {
     pub(super) protocol: &'static str,
     pub(super) port: u16,
 }

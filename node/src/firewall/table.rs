@@ -15,7 +15,7 @@ const SET_SIZE: u32 = 1 << 16;
 
 /// All rules of a node.
 #[derive(Debug)]
-pub(crate) struct Firewall {
+pub struct Firewall {
     pub(super) sets: Vec<AddressSet>,
     pub(super) chains: Vec<Chain>,
 }
@@ -61,7 +61,7 @@ pub(super) struct Hook {
 
 impl Firewall {
     /// Renders the table as input for `nft -f`. Loading it atomically replaces an existing table.
-    pub(crate) fn to_text(&self) -> String {
+    pub fn to_text(&self) -> String {
         let mut lines = vec![
             "# Made by `palisade net firewall`: make and load it again after a change of node.toml."
                 .to_owned(),
@@ -89,7 +89,7 @@ impl Firewall {
     }
 
     /// Like [`Self::to_text`], but as JSON for `nft -j -f`.
-    pub(crate) fn to_json(&self) -> Value {
+    pub fn to_json(&self) -> Value {
         let table = json!({"table": {"family": "inet", "name": TABLE}});
         let mut commands =
             vec![json!({"add": table}), json!({"delete": table}), json!({"add": table})];

@@ -13,6 +13,7 @@ mod recent;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
+use api::{ErrorCode, Problem};
 use ledger::State;
 use protocol::block::Block;
 use protocol::codec::decode_canonical;
@@ -25,15 +26,13 @@ use protocol::signed::Signed;
 use protocol::tx::{SubmitEvidence, Tx, TxBody};
 use protocol::units::Height;
 use protocol::vote::CommitCertificate;
+use recent::{RecentBlocks, SIGNERS_KEPT};
 use storage::StorageHandle;
 use storage::chain_index::{ChainIndex, IndexedEvidence, IndexedJob, IndexedTx};
 use storage::kv::StoreError;
 use tokio::sync::watch;
 
 pub(crate) use follow::start;
-use recent::{RecentBlocks, SIGNERS_KEPT};
-
-use crate::problem::Problem;
 
 /// How long a request waits for the index to reach a height. Only an overloaded disk needs longer.
 const INDEX_WAIT_MAX: Duration = Duration::from_secs(2);
@@ -56,10 +55,9 @@ pub(crate) struct StoredBlock {
     pub(crate) certificate: CommitCertificate,
 }
 
-impl From<StoreError> for Problem {
-    fn from(error: StoreError) -> Self {
-        Self::new("internal", error)
-    }
+/// Converts a failed read of the chain index.
+pub(crate) fn index_problem(error: StoreError) -> Problem {
+    Problem::new(ErrorCode::Internal, error)
 }
 
 impl History {
@@ -146,10 +144,10 @@ impl History {
     pub(crate) fn no_block(&self, height: Height) -> Problem {
         let first = self.first_height();
         if height == Height::ZERO || height >= first {
-            return Problem::new("block.unknown", height);
+            return Problem::new(ErrorCode::BlockUnknown, height);
         }
         let text = format!("block {height}; the oldest stored block is {first}");
-        Problem::new("block.pruned", text)
+        Problem::new(ErrorCode::BlockPruned, text)
     }
 
     /// Waits until the index has reached this height, for up to [`INDEX_WAIT_MAX`].
@@ -169,7 +167,7 @@ impl History {
             return Ok(());
         }
         let text = format!("the chain index is being built up to height {missing_through}");
-        Err(Problem::new("check.sync", text))
+        Err(Problem::new(ErrorCode::CheckSync, text))
     }
 
     /// The bytes of an included transaction.
@@ -200,9 +198,9 @@ impl History {
 
     /// The indexed data of a job.
     pub(crate) fn job(&self, id: &JobId) -> Result<IndexedJob, Problem> {
-        let job = self.index().job(id)?;
+        let job = self.index().job(id).map_err(index_problem)?;
         if job.events.is_empty() {
-            return Err(Problem::new("job.unknown", id));
+            return Err(Problem::new(ErrorCode::JobUnknown, id));
         }
         Ok(job)
     }
@@ -216,7 +214,7 @@ impl History {
         let Some(state) = self.recent().indexed_state.clone() else {
             return Ok(None);
         };
-        let mut job = self.index().job(id)?;
+        let mut job = self.index().job(id).map_err(index_problem)?;
         job.events.retain(|event| event.id.height <= state.height());
         Ok((!job.events.is_empty()).then_some((state, job)))
     }

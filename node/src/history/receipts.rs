@@ -1,10 +1,12 @@
 //! Builds job receipts and certified headers for the API, from the chain index and the block log.
 //!
 //! Clients verify both offline against the genesis file. Both therefore contain a trust path: the
-//! headers that prove the changes of the validator set since genesis. See [`crate::receipt`].
+//! headers that prove the changes of the validator set since genesis. See [`api::receipt`].
 
+use api::receipt::{CertifiedHeader, ReceiptParts};
+use api::{ErrorCode, Problem};
 use ledger::receipt::ProvenRecord;
-use protocol::codec::decode_canonical;
+use protocol::codec::{decode_canonical, encode};
 use protocol::digest::{JobId, TxId};
 use protocol::events::Event;
 use protocol::light_client::TrustPath;
@@ -14,29 +16,28 @@ use storage::chain_index::IndexedJob;
 use storage::set_changes::{SetChangeError, certified_set, trust_path};
 
 use super::History;
-use crate::problem::Problem;
-use crate::receipt::{CertifiedHeader, ReceiptParts};
 
 impl History {
     /// Collects the parts of a job's receipt.
     pub(crate) fn receipt(&self, job: &JobId) -> Result<ReceiptParts, Problem> {
         let indexed = self.job(job)?;
-        let not_ended = || Problem::new("receipt.not_ended", job);
+        let not_ended = || Problem::new(ErrorCode::ReceiptNotEnded, job);
         let (end_height, record) = indexed.record.as_ref().ok_or_else(not_ended)?;
         let record = decode_canonical::<ProvenRecord>(record);
-        let record = record.map_err(|error| Problem::new("internal", error))?;
+        let record = record.map_err(|error| Problem::new(ErrorCode::Internal, error))?;
         // The receipt holds the job's transactions, so all blocks since its submission are needed.
         let mut events = indexed.events.iter();
         let queued = events.find(|entry| matches!(entry.event, Event::Queued { .. }));
         let first = self.first_height();
         if queued.is_none_or(|queued| queued.id.height < first) {
             let text = format!("job {job} is older than the oldest stored block, {first}");
-            return Err(Problem::new("block.pruned", text));
+            return Err(Problem::new(ErrorCode::BlockPruned, text));
         }
         // The state root after the job's last block is in the next header. Until that block is
         // committed, the job is reported as not ended.
         let stored = self.block(end_height.next()).ok_or_else(not_ended)?;
-        let missing = |part: &str| Problem::new("blob.missing", format!("{part} of job {job}"));
+        let missing =
+            |part: &str| Problem::new(ErrorCode::BlobMissing, format!("{part} of job {job}"));
         let mut commits = Vec::new();
         let mut reveals = Vec::new();
         for (commit, reveal) in commits_and_reveals(&indexed) {
@@ -56,7 +57,8 @@ impl History {
             spec: self.spec(&indexed).ok_or_else(|| missing("the request"))?,
             commits,
             reveals,
-            record,
+            proof: encode(&record.proof),
+            record: record.record,
             header: stored.block.header,
             certificate,
             trust_path: links,
@@ -106,7 +108,7 @@ impl History {
         found.ok_or_else(|| {
             let first = self.first_height();
             let text = format!("the node lacks validator set changes before block {first}");
-            Problem::new("receipt.no_path", text)
+            Problem::new(ErrorCode::ReceiptNoPath, text)
         })
     }
 
@@ -114,7 +116,7 @@ impl History {
     fn set_change_problem(&self, error: SetChangeError) -> Problem {
         match error {
             SetChangeError::BlockMissing { height } => self.no_block(height),
-            other => Problem::new("internal", other),
+            other => Problem::new(ErrorCode::Internal, other),
         }
     }
 }

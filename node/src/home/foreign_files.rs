@@ -8,16 +8,16 @@ use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use api::{ErrorCode, Problem};
 use nix::unistd::{Uid, geteuid};
 
 use super::Home;
-use crate::problem::Problem;
 
 impl Home {
     /// Extends a `storage.denied` error with the path and owner of a file that another user owns,
     /// and with a `chown` command as the hint. Other errors are returned unchanged.
-    pub(crate) fn explain_denial(&self, problem: Problem) -> Problem {
-        if problem.code != "storage.denied" {
+    pub fn explain_denial(&self, problem: Problem) -> Problem {
+        if problem.code != ErrorCode::StorageDenied {
             return problem;
         }
         explain(self.root(), geteuid(), problem)
@@ -61,7 +61,7 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         let run = home.path().join("run");
         fs::create_dir(&run).unwrap();
-        let denied = || Problem::new("storage.denied", "cannot open run/lock");
+        let denied = || Problem::new(ErrorCode::StorageDenied, "cannot open run/lock");
         let own = explain(home.path(), geteuid(), denied());
         assert_eq!(own, denied(), "no file belongs to somebody else");
 

@@ -20,18 +20,18 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use api::{ErrorCode, Problem};
+use keystore::KeyRole;
+use keystore::file::{self, KeyFile};
+use keystore::format::KeyLabel;
 use protocol::keys::SecretKey;
 use protocol::units::Height;
 use zeroize::Zeroizing;
 
-use super::KeyRole;
-use super::file::{self, KeyFile};
-use super::keystore::KeyLabel;
 use crate::clock;
-use crate::problem::Problem;
 
 /// The keys that a rotation can replace.
-pub(crate) const ROTATED_ROLES: [KeyRole; 3] = [KeyRole::Consensus, KeyRole::Session, KeyRole::Vrf];
+pub const ROTATED_ROLES: [KeyRole; 3] = [KeyRole::Consensus, KeyRole::Session, KeyRole::Vrf];
 
 fn next_dir(keys: &Path) -> PathBuf {
     keys.join("next")
@@ -49,7 +49,7 @@ fn included_until(keys: &Path) -> Result<Height, Problem> {
     let path = next_dir(keys).join("until");
     let problem = |error: &dyn fmt::Display| {
         let text = format!("cannot read {}: {error}", path.display());
-        Problem::new("storage.failed", text)
+        Problem::new(ErrorCode::StorageFailed, text)
     };
     match fs::read_to_string(&path) {
         Ok(text) => text.trim().parse().map(Height).map_err(|e| problem(&e)),
@@ -64,20 +64,20 @@ fn find(dir: &Path, role: KeyRole) -> Result<Option<KeyFile>, Problem> {
 }
 
 /// Returns the next key of a role, if a rotation has created one.
-pub(crate) fn find_next(keys: &Path, role: KeyRole) -> Result<Option<KeyFile>, Problem> {
+pub fn find_next(keys: &Path, role: KeyRole) -> Result<Option<KeyFile>, Problem> {
     find(&next_dir(keys), role)
 }
 
 /// Fails if a rotation is unfinished. Commands that work only on the current keys call this,
 /// because they would miss the next keys.
-pub(crate) fn check_finished(keys: &Path) -> Result<(), Problem> {
+pub fn check_finished(keys: &Path) -> Result<(), Problem> {
     for role in ROTATED_ROLES {
         if let Some(next) = find_next(keys, role)? {
             let (path, until) = (next.path.display(), included_until(keys)?);
             let text = format!(
                 "{path} is not in use yet; if the chain has refused it, the node archives it at height {until}"
             );
-            return Err(Problem::new("key.rotating", text));
+            return Err(Problem::new(ErrorCode::KeyRotating, text));
         }
     }
     Ok(())
@@ -90,7 +90,7 @@ pub(crate) fn is_unfinished(keys: &Path) -> bool {
 
 /// Archives the current key of a role and moves the next key into its place. Calling it again after
 /// an interruption completes the move.
-pub(crate) fn replace(keys: &Path, role: KeyRole) -> Result<(), Problem> {
+pub fn replace(keys: &Path, role: KeyRole) -> Result<(), Problem> {
     let _guard = lock_next_keys();
     let Some(next) = find_next(keys, role)? else {
         return Ok(());
@@ -119,7 +119,7 @@ pub(crate) fn give_up(keys: &Path, role: KeyRole, height: Height) -> Result<bool
 }
 
 /// Moves a key to `keys/retired`.
-pub(crate) fn archive(keys: &Path, key: &KeyFile) -> Result<(), Problem> {
+pub fn archive(keys: &Path, key: &KeyFile) -> Result<(), Problem> {
     let retired = keys.join("retired");
     file::private_dir(&retired)?;
     let name = format!("{}-{}.json", key.label.role, key.label.public_key);
@@ -137,7 +137,7 @@ fn remove_empty_next_dir(keys: &Path) -> Result<(), Problem> {
 
 /// Completes each [`replace`] that was interrupted after it had archived the current key. The node
 /// calls this at startup.
-pub(crate) fn resume(keys: &Path) -> Result<(), Problem> {
+pub fn resume(keys: &Path) -> Result<(), Problem> {
     for role in ROTATED_ROLES {
         if is_unfinished(keys) && find(keys, role)?.is_none() {
             replace(keys, role)?;
@@ -150,7 +150,7 @@ pub(crate) fn resume(keys: &Path) -> Result<(), Problem> {
 fn move_file(from: &Path, to: &Path) -> Result<(), Problem> {
     fs::rename(from, to).map_err(|error| {
         let text = format!("cannot move {} to {}: {error}", from.display(), to.display());
-        Problem::new("storage.failed", text)
+        Problem::new(ErrorCode::StorageFailed, text)
     })?;
     // Sync the destination first, so that a crash cannot lose the file from both folders.
     [to, from].iter().try_for_each(|path| sync_parent(path))
@@ -162,14 +162,14 @@ fn sync_parent(path: &Path) -> Result<(), Problem> {
     let synced = File::open(dir).and_then(|dir| dir.sync_all());
     synced.map_err(|error| {
         let text = format!("cannot sync {}: {error}", dir.display());
-        Problem::new("storage.failed", text)
+        Problem::new(ErrorCode::StorageFailed, text)
     })
 }
 
 /// The folder of a node's keys, with the password that opens them.
 pub(crate) struct KeyFolder {
-    pub(crate) path: PathBuf,
-    pub(crate) password: Zeroizing<Vec<u8>>,
+    pub path: PathBuf,
+    pub password: Zeroizing<Vec<u8>>,
 }
 
 impl fmt::Debug for KeyFolder {
@@ -203,7 +203,7 @@ impl KeyFolder {
     fn create_next_key(&self, role: KeyRole) -> Result<SecretKey, Problem> {
         let Some(current) = find(&self.path, role)? else {
             let text = format!("no {role} key in {}", self.path.display());
-            return Err(Problem::new("key.unknown", text));
+            return Err(Problem::new(ErrorCode::KeyUnknown, text));
         };
         // All keys must share one password for the next start. Check that the password in memory
         // still opens the current key, because the operator may have changed it since startup.
@@ -212,8 +212,7 @@ impl KeyFolder {
                 .hint("Start the node with its current password, then palisade validator rotate.")
         })?;
         // The helper is shared with testnets, but uses the operating system's randomness.
-        let key = testnet::home::random_key()
-            .map_err(|error| Problem::new("internal", format!("{error:#}")))?;
+        let key = keystore::format::random_key()?;
         // The successor of a development key is random, but keeps the label `dev` and with it the
         // empty password.
         let label = KeyLabel {
@@ -280,7 +279,7 @@ mod tests {
         let folder =
             KeyFolder { path: home.path().to_owned(), password: Zeroizing::new(b"old".to_vec()) };
         let refused = folder.next_key(ROLE, UNTIL).unwrap_err();
-        assert_eq!(refused.code, "key.password");
+        assert_eq!(refused.code, ErrorCode::KeyPassword);
         assert!(!is_unfinished(home.path()));
     }
 
@@ -327,7 +326,7 @@ mod tests {
         let next = folder.next_key(ROLE, UNTIL).unwrap().public();
         folder.next_key(ROLE, UNTIL.next()).unwrap();
         let refused = check_finished(keys).unwrap_err();
-        assert_eq!(refused.code, "key.rotating");
+        assert_eq!(refused.code, ErrorCode::KeyRotating);
         assert!(refused.detail.ends_with("height 10"), "{}", refused.detail);
         assert!(!give_up(keys, ROLE, UNTIL).unwrap());
         assert!(give_up(keys, ROLE, UNTIL.next()).unwrap());

@@ -8,6 +8,9 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use api::{ErrorCode, Problem};
+use keystore::file::{self, KeyFile};
+use keystore::format::{KeyLabel, Keystore};
 use protocol::digest::{ChainId, Digest, JobId};
 use protocol::keys::PublicKey;
 use protocol::signing::{SignPoint, Step};
@@ -18,10 +21,6 @@ use storage::sign::commits::SeatKey;
 use storage::sign::export::SignStateExport;
 use storage::sign::slot::SignerIdentity;
 
-use super::file::{self, KeyFile};
-use super::keystore::{KeyLabel, Keystore};
-use crate::problem::Problem;
-
 const SCHEMA: &str = "palisade.sign-state/1";
 /// Maximum size of a file: enough for a hundred thousand commits to job results.
 const FILE_BYTES_MAX: u64 = 32 << 20;
@@ -29,7 +28,7 @@ const FILE_BYTES_MAX: u64 = 32 << 20;
 /// The JSON form of a sign-state.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct SignStateFile {
+pub struct SignStateFile {
     schema: String,
     genesis_hash: String,
     public_key: String,
@@ -61,13 +60,13 @@ pub(crate) const fn step_name(step: Step) -> &'static str {
 }
 
 /// Encodes a seat as JSON.
-pub(crate) fn seat_json(key: &SeatKey) -> Value {
+pub fn seat_json(key: &SeatKey) -> Value {
     json!({"job": key.job.to_string(), "attempt": key.attempt, "seat": key.seat})
 }
 
 impl SignStateFile {
     /// Converts a sign-state to its JSON form.
-    pub(crate) fn of(export: &SignStateExport) -> Self {
+    pub fn of(export: &SignStateExport) -> Self {
         let commits = export.commits.iter().map(|(key, commit)| CommitEntry {
             job: key.job.to_string(),
             attempt: key.attempt,
@@ -131,15 +130,15 @@ fn field<T, E: std::fmt::Display>(name: &str, parsed: Result<T, E>) -> Result<T,
 
 /// A consensus key that was exported with its sign-state.
 #[derive(Debug)]
-pub(crate) struct ExportedKey {
+pub struct ExportedKey {
     /// The encrypted key.
-    pub(crate) store: Keystore,
-    pub(crate) sign_state: SignStateExport,
+    pub store: Keystore,
+    pub sign_state: SignStateExport,
 }
 
 /// Encodes a key and its sign-state as one line of JSON. The `moved` mark is cleared, so that the
 /// new host can use the key.
-pub(crate) fn exported_text(key: &KeyFile, export: &SignStateExport) -> String {
+pub fn exported_text(key: &KeyFile, export: &SignStateExport) -> String {
     let label = KeyLabel { moved: false, ..key.label.clone() };
     let mut value = json!(key.store.labelled(label));
     value["sign_state"] = json!(SignStateFile::of(export));
@@ -147,11 +146,11 @@ pub(crate) fn exported_text(key: &KeyFile, export: &SignStateExport) -> String {
 }
 
 /// Reads a consensus key that was exported; `None` if the file is a key without a sign-state.
-pub(crate) fn read(path: &Path) -> Result<Option<ExportedKey>, Problem> {
-    let bytes = file::read_user_file(path, FILE_BYTES_MAX, "sign_state.malformed")?;
+pub fn read(path: &Path) -> Result<Option<ExportedKey>, Problem> {
+    let bytes = file::read_user_file(path, FILE_BYTES_MAX, ErrorCode::SignStateMalformed)?;
     parse_exported(&bytes).map_err(|detail| {
         let text = format!("{}: {detail}", path.display());
-        Problem::new("sign_state.malformed", text)
+        Problem::new(ErrorCode::SignStateMalformed, text)
     })
 }
 

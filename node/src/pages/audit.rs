@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::markup::{Html, html};
 use super::table::{rows, table};
-use crate::client::number;
+use crate::pages::number;
 
 /// Renders one page of records, newest first, and reports whether their hashes link up. `document`
 /// lists the records in ascending order.

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::chart::signatures;
 use super::markup::{Html, html};
 use super::table::{fields, next_page_link, rows, table};
-use crate::client::number;
+use crate::pages::number;
 
 /// Renders one page of blocks, newest first.
 pub(crate) fn list(document: &Value) -> Html {

@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::markup::{Html, html};
 use super::table::{fields, rows, table};
-use crate::client::text;
+use crate::pages::text;
 
 /// Evidence and slashes of the whole chain, newest first.
 pub(crate) fn list(evidence: &Value, slashes: &Value) -> Html {

@@ -9,7 +9,7 @@ use super::chart::lane;
 use super::markup::{Html, html};
 use super::member::member;
 use super::table::{fields, paginated_table, rows, table, table_of};
-use crate::client::number;
+use crate::pages::number;
 
 /// Renders one page of the job list.
 pub(crate) fn list(document: &Value) -> Html {

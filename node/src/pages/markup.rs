@@ -4,9 +4,8 @@
 //! [`html!`] is a literal, and all values that fill it are escaped unless they are [`Html`], so
 //! untrusted text never becomes markup. Templates must put attribute values in double quotes.
 
+use api::printable;
 use serde_json::Value;
-
-use crate::printable::printable;
 
 /// A piece of HTML, made by [`html!`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -5,12 +5,12 @@
 //! which is either its name or `name=key`. For example, `job=id` shows the member `id` with the
 //! heading and format of `job`.
 
+use api::amount::format_pal;
 use serde_json::Value;
 
 use super::markup::{Html, html};
-use crate::amount::format_pal;
-use crate::client::number;
 use crate::clock::{rfc3339, unix_millis};
+use crate::pages::number;
 
 /// The form in which a member is shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -27,16 +27,15 @@ pub(crate) mod search;
 mod table;
 pub(crate) mod validators;
 
+use api::Problem;
+use assets::{SCRIPT, STYLE};
+use markup::html;
+use member::member;
 use serde_json::Value;
 
 pub(crate) use assets::Asset;
-use assets::{SCRIPT, STYLE};
 pub(crate) use markup::Html;
-use markup::html;
-use member::member;
 pub(crate) use overview::Overview;
-
-use crate::problem::Problem;
 
 /// Wraps `body` in a complete HTML page. `source` is the API path of the page's JSON document.
 /// `status` is the response of `/v1/status`, or null on error pages.
@@ -104,9 +103,23 @@ pub(crate) fn error(problem: &Problem, request_id: &str) -> String {
         "<p>{}</p><p>{}</p><p>Code <code>{}</code>, request <code>{}</code></p>",
         problem.detail,
         problem.hint,
-        problem.code,
+        problem.code.as_str(),
         request_id
     );
     // `kind` is the path `/v1/problems/{code}`, whose JSON document describes the error code.
     page(&problem.title, &problem.kind, &Value::Null, &body)
+}
+
+/// The string field `key` of a JSON object; empty if there is none.
+pub(crate) fn text<'a>(value: &'a serde_json::Value, key: &str) -> &'a str {
+    value.get(key).and_then(serde_json::Value::as_str).unwrap_or_default()
+}
+
+/// The field `key` of a JSON object, given as a number or a decimal string; 0 if there is none.
+pub(crate) fn number(value: &serde_json::Value, key: &str) -> u64 {
+    match value.get(key) {
+        Some(serde_json::Value::String(text)) => text.parse().unwrap_or_default(),
+        Some(other) => other.as_u64().unwrap_or_default(),
+        None => 0,
+    }
 }

@@ -8,7 +8,7 @@ use super::chart::bars;
 use super::markup::{Html, html};
 use super::member::{duration, member};
 use super::table::{fields, rows, table};
-use crate::client::{number, text};
+use crate::pages::{number, text};
 
 /// The JSON documents of the API that the page shows.
 #[derive(Debug)]

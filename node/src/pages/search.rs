@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::markup::{Html, html};
 use super::table::{rows, table_of};
-use crate::client::text;
+use crate::pages::text;
 
 /// Returns the explorer path for a search result, which is its API path without `/v1`.
 pub(crate) fn page_of(result: &Value) -> &str {

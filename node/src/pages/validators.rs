@@ -10,7 +10,7 @@ use super::evidence::{evidence_table, slash_table};
 use super::markup::{Html, html};
 use super::member::member;
 use super::table::{fields, rows, table};
-use crate::client::number;
+use crate::pages::number;
 
 /// Renders all validators, largest stake first. `misses` counts missed deadlines in recent jobs,
 /// not missed blocks.

@@ -10,13 +10,14 @@ use std::thread::Builder;
 
 use actors::node::NodeHandle;
 use anyhow::{Context as _, Result, anyhow};
+use keystore::KeyRole;
+use keystore::file::{self, KeyFile};
 use ledger::State;
 use protocol::keys::PublicKey;
 use protocol::vrf::VrfPublicKey;
 use storage::JournalError;
 
-use crate::keys::file::{self, KeyFile};
-use crate::keys::{KeyRole, rotation};
+use crate::keys::rotation;
 
 /// Starts the thread, which ends with the node.
 pub(super) fn start(keys_dir: PathBuf, node: NodeHandle) -> Result<()> {

@@ -4,13 +4,12 @@
 use std::time::Duration;
 
 use actors::supervisor::{Fatal, HaltReason};
+use api::{ErrorCode, Exit, Problem};
+use keystore::file::write_private;
 use serde_json::json;
 
 use crate::clock;
-use crate::exit::Exit;
 use crate::home::Home;
-use crate::keys::file::write_private;
-use crate::problem::Problem;
 
 /// How long a halted node keeps serving metrics: three scrapes at the 15 s interval of
 /// `deploy/prometheus/prometheus.yml`, so that the alert `PalisadeHalted` can fire.
@@ -38,8 +37,8 @@ pub(crate) fn write_file(home: &Home, fatal: &Fatal) {
 pub(crate) fn problem(fatal: &Fatal) -> Problem {
     let detail = format!("{}: {}", fatal.reason.name(), fatal.detail);
     let problem = match fatal.reason {
-        HaltReason::Durability => Problem::new("storage.failed", detail),
-        _ => Problem::new("internal", detail)
+        HaltReason::Durability => Problem::new(ErrorCode::StorageFailed, detail),
+        _ => Problem::new(ErrorCode::Internal, detail)
             .hint("palisade status shows run/halt.json; do not delete sign-state"),
     };
     problem.exit(Exit::of(fatal.reason.exit_code()))

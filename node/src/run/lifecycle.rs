@@ -2,70 +2,80 @@
 //! metrics of a halted node can still be scraped.
 
 use std::net::TcpListener;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use actors::agreement::snapshot_schedule::SNAPSHOT_INTERVAL;
-use actors::byzantine::{NoProfiles, Profiles};
+use actors::byzantine::Profiles;
 use actors::engine::Engine;
 use actors::node::{NodeHandle, NodeKeys, NodeParts, StartError};
 use actors::supervisor::{Fatal, HaltReason, Supervisor};
-use anyhow::Result;
+use anyhow::{Result, bail};
+use api::auth::UsedNonces;
+use api::{ErrorCode, Exit, Problem};
+use clap::ColorChoice;
+use keystore::file;
 use net::JsonPeerStore;
 use prometheus::Registry;
+use protocol::keys::PublicKey;
 use storage::Storage;
 use storage::open::Recovered;
 
-use super::finish_rotation;
-use super::halt;
 use super::log::{self, LogFilter};
 use super::network_settings::net_config;
-use super::notify;
 use super::open::{HotKeys, decrypt_keys, open_sandbox, open_store};
 use super::signals::Signals;
 use super::sockets::{self, InheritedSockets, Sockets};
-use crate::api::{self, ApiMetrics, ApiState, Budgets, HostInfo, Listeners, ModelList, RateLimits};
-use crate::auth::UsedNonces;
+use super::{finish_rotation, halt, notify};
 use crate::clock;
-use crate::cmd::Context;
-use crate::config::Config;
-use crate::exit::Exit;
+use crate::config::{Config, LogFormat};
 use crate::history::{self, History};
 use crate::home::{Chain, Home};
-use crate::keys::file;
 use crate::keys::rotation::KeyFolder;
 use crate::peer_id;
-use crate::problem::Problem;
+use crate::server::{
+    self, ApiMetrics, ApiState, Budgets, HostInfo, Listeners, ModelList, RateLimits,
+};
 use crate::tls::Certificate;
 
 /// Start options that are not part of the configuration.
 #[derive(Debug)]
-pub(crate) struct RunOptions {
+pub struct RunOptions {
+    /// Configuration file, instead of `node.toml` in the home.
+    pub config_file: Option<PathBuf>,
+    /// File with the password of the keys, instead of the configured one.
+    pub password_file: Option<PathBuf>,
+    /// Format of the log, instead of the configured one.
+    pub log_format: Option<LogFormat>,
+    pub color: ColorChoice,
+    /// 1 logs at debug level and 2 at trace level, instead of the configured filter.
+    pub verbose: u8,
     /// Listening sockets inherited from the service manager.
-    pub(crate) inherited_sockets: InheritedSockets,
+    pub inherited_sockets: InheritedSockets,
     /// Id of the parent process, if a testnet started this node. The node exits with its parent.
-    pub(crate) die_with: Option<u32>,
+    pub die_with: Option<u32>,
+    /// Returns the byzantine profiles that the node with this consensus key can be asked to play.
+    pub profiles: fn(&Chain, Option<PublicKey>) -> Arc<dyn Profiles>,
 }
 
 /// Runs a node until it is stopped by a signal or halts.
-pub(crate) fn run(context: &Context, options: RunOptions) -> Result<Exit> {
+pub fn run(home: &Home, options: RunOptions) -> Result<Exit> {
     if let Some(parent) = options.die_with {
-        testnet::supervisor::exit_with_parent(parent)?;
+        exit_with_parent(parent)?;
     }
     // Ignore SIGHUP until the node runs. Its default action would end the process.
     signal_hook::flag::register(signal_hook::consts::SIGHUP, Arc::default())?;
-    let home = &context.home;
-    let loaded = home.load_config(context.global.config.as_deref())?;
+    let loaded = home.load_config(options.config_file.as_deref())?;
     let config = &loaded.config;
-    let global = &context.global;
-    let format = global.log_format.unwrap_or(config.log.format);
-    let log_filter = log::install(format, global.color, &config.log.filter, global.verbose);
+    let format = options.log_format.unwrap_or(config.log.format);
+    let log_filter = log::install(format, options.color, &config.log.filter, options.verbose);
     let chain = home.chain()?;
     loaded.check(Some(&chain.genesis.chain_name))?;
     let config = loaded.config;
     if options.die_with.is_some() && config.api.certificate.is_some() {
         let text = "api.certificate: testnet commands support only plain HTTP";
-        let problem = Problem::new("config.invalid", text);
+        let problem = Problem::new(ErrorCode::ConfigInvalid, text);
         return Err(problem
             .hint("remove it from node.toml, or run this node alone with palisade node run")
             .into());
@@ -75,15 +85,23 @@ pub(crate) fn run(context: &Context, options: RunOptions) -> Result<Exit> {
     }
     let lock = home.lock()?;
     halt::remove_file(home);
-    let (keys, key_folder) = decrypt_keys(context, &config, &chain)?;
+    let (keys, key_folder) = decrypt_keys(home, options.password_file.as_deref(), &config, &chain)?;
     let sockets = Sockets::open(options.inherited_sockets, &config)?;
     let (engine, host) = open_sandbox(home, &config)?;
     let registry = Registry::new();
     let supervisor = Supervisor::new();
     let (storage, recovered) =
         open_store(home, &config, &chain, &keys, lock, &supervisor, &registry)?;
-    let started =
-        start(home, &config, &chain, keys, (storage, recovered), engine, (&registry, &supervisor));
+    let profiles = (options.profiles)(&chain, keys.consensus.as_ref().map(|key| key.public()));
+    let started = start(
+        home,
+        &config,
+        &chain,
+        keys,
+        (storage, recovered),
+        (engine, profiles),
+        (&registry, &supervisor),
+    );
     let (node, peer_id) = started.map_err(|error| start_problem(home, error))?;
     let parts = ApiParts {
         node: node.clone(),
@@ -101,13 +119,27 @@ pub(crate) fn run(context: &Context, options: RunOptions) -> Result<Exit> {
         .inspect_err(|_| shut_down(&node))
 }
 
+/// Lets the kernel kill this process when its parent process ends.
+///
+/// # Errors
+/// If the parent process has ended already.
+pub fn exit_with_parent(parent: u32) -> Result<()> {
+    nix::sys::prctl::set_pdeathsig(nix::sys::signal::Signal::SIGKILL)?;
+    // If the parent ended before the call above, no signal comes and the parent id has changed.
+    let current_parent = u32::try_from(nix::unistd::getppid().as_raw())?;
+    if current_parent == parent {
+        return Ok(());
+    }
+    bail!("the parent process {parent} is gone")
+}
+
 /// Converts a startup failure to the error that the user sees. Fatal errors other than an invalid
 /// configuration are also written to the halt file.
 fn start_problem(home: &Home, error: StartError) -> anyhow::Error {
     match error {
         // An invalid configuration is a user error and not a halt.
         StartError::Fatal(fatal) if fatal.reason == HaltReason::Configuration => {
-            Problem::new("config.invalid", fatal.detail).into()
+            Problem::new(ErrorCode::ConfigInvalid, fatal.detail).into()
         }
         StartError::Fatal(fatal) => {
             halt::write_file(home, &fatal);
@@ -120,30 +152,6 @@ fn start_problem(home: &Home, error: StartError) -> anyhow::Error {
     }
 }
 
-/// Returns no profiles: without the feature `byzantine`, a node cannot simulate faulty behaviour.
-#[cfg(not(feature = "byzantine"))]
-fn byzantine_profiles(_: &Chain, _: &HotKeys) -> Arc<dyn Profiles> {
-    // Compilation fails if another crate has enabled the feature in `testnet`.
-    const _: () = assert!(testnet::byzantine::PROFILE_NAMES.is_empty());
-    Arc::new(NoProfiles)
-}
-
-/// Returns the byzantine profiles, which make a validator misbehave on purpose for tests. They are
-/// available only on local chains, where the operator's key is a publicly known development key.
-#[cfg(feature = "byzantine")]
-fn byzantine_profiles(chain: &Chain, keys: &HotKeys) -> Arc<dyn Profiles> {
-    if !chain.genesis.is_local() {
-        return Arc::new(NoProfiles);
-    }
-    let own_key = keys.consensus.as_ref().map(|key| key.public());
-    let validators = &chain.genesis.validators;
-    let operator = validators
-        .iter()
-        .find(|validator| Some(validator.consensus_pk) == own_key)
-        .and_then(|validator| crate::keys::dev::operator(&validator.operator));
-    Arc::new(testnet::byzantine::ByzantineProfiles { operator: operator.map(Arc::new) })
-}
-
 /// Starts the actors and the peer-to-peer network. Returns the node's handle and its peer id.
 fn start(
     home: &Home,
@@ -151,11 +159,10 @@ fn start(
     chain: &Chain,
     keys: HotKeys,
     (storage, recovered): (Storage, Recovered),
-    engine: Arc<dyn Engine>,
+    (engine, profiles): (Arc<dyn Engine>, Arc<dyn Profiles>),
     (registry, supervisor): (&Registry, &Supervisor),
 ) -> Result<(NodeHandle, String), StartError> {
     let peer = peer_id::of(&keys.peer.public());
-    let profiles = byzantine_profiles(chain, &keys);
     let checkpoint = config.node.parsed_checkpoint().map_err(|error| {
         let detail = format!("node.checkpoint: {error}");
         Fatal::new(HaltReason::Configuration, detail)
@@ -197,7 +204,7 @@ fn listeners(
     Ok(Listeners {
         api: sockets.api,
         metrics: sockets.metrics,
-        admin: api::admin_socket(&home.run_dir())?,
+        admin: server::admin_socket(&home.run_dir())?,
         admin_tls: admin_tls.transpose()?,
         certificate,
     })
@@ -261,7 +268,7 @@ fn serve(home: &Home, shared: &Arc<ApiState>, sockets: Sockets) -> Result<Exit> 
     let admin_address = admin_address.transpose()?.map(tracing::field::display);
     let listeners = listeners(home, sockets, certificate.clone())?;
     let mut signals = Signals::register()?;
-    let servers = api::serve(shared.clone(), listeners)?;
+    let servers = server::serve(shared.clone(), listeners)?;
     let url = shared.config.api.url(api_address);
     file::write_private(&home.api_file(), url.as_bytes())?;
     tracing::info!(api = %api_address, metrics = %metrics_address, admin = admin_address, peer_id = %shared.peer_id, height = node.snapshot().height.0, blocks_read = node.storage().blocks().records_read(), "node_started");

@@ -21,6 +21,7 @@ mod open;
 mod signals;
 mod sockets;
 
-pub(crate) use lifecycle::{RunOptions, run};
+pub use lifecycle::{RunOptions, exit_with_parent, run};
 pub(crate) use log::LogFilter;
-pub(crate) use sockets::{InheritedSockets, describe_port_owner, inherited_sockets};
+pub use open::parse_degradations;
+pub use sockets::{InheritedSockets, describe_port_owner, inherited_sockets};

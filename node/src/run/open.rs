@@ -1,6 +1,7 @@
 //! Startup steps of a node that run before its actors start: decrypting the keys, and opening the
 //! sandbox and the storage. `lifecycle::run` calls them in this order.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use actors::engine::sandboxed::SandboxEngine;
@@ -8,10 +9,13 @@ use actors::engine::{ClosedEngine, Engine};
 use actors::observer::StorageObserver;
 use actors::supervisor::Supervisor;
 use anyhow::Result;
+use api::{ErrorCode, Exit, Problem, refuse};
+use keystore::file::KeyFile;
+use keystore::{KeyRole, file, password};
 use prometheus::Registry;
 use protocol::keys::SecretKey;
 use protocol::vrf::VrfSecretKey;
-use sandbox::{Program, Sandbox, SandboxConfig};
+use sandbox::{Degradation, Program, Sandbox, SandboxConfig};
 use storage::file_system::OsFileSystem;
 use storage::home::HomeLock;
 use storage::open::{Recovered, StorageConfig};
@@ -22,16 +26,11 @@ use storage::{OpenError, Storage};
 use zeroize::Zeroizing;
 
 use super::codec::CanonicalCodec;
-use crate::api::HostInfo;
-use crate::cmd::Context;
-use crate::cmd::sandbox::parse_degradations;
 use crate::config::{Config, NodeRole};
-use crate::exit::Exit;
 use crate::home::{Chain, Home};
-use crate::keys::file::KeyFile;
+use crate::keys::rotation;
 use crate::keys::rotation::KeyFolder;
-use crate::keys::{KeyRole, file, password, rotation};
-use crate::problem::{Problem, refuse};
+use crate::server::HostInfo;
 
 /// The decrypted keys that the running node signs with. Only a validator has keys other than
 /// `peer`.
@@ -50,11 +49,12 @@ pub(super) struct HotKeys {
 /// role of the node. Only local chains accept development keys. The returned `KeyFolder` keeps the
 /// password, so that the running node can create keys for a rotation.
 pub(super) fn decrypt_keys(
-    context: &Context,
+    home: &Home,
+    password_file: Option<&Path>,
     config: &Config,
     chain: &Chain,
 ) -> Result<(HotKeys, KeyFolder)> {
-    let path = context.home.keys_dir();
+    let path = home.keys_dir();
     rotation::resume(&path)?;
     let key_files = file::list(&path)?;
     let mut folder = KeyFolder { path, password: Zeroizing::default() };
@@ -65,13 +65,12 @@ pub(super) fn decrypt_keys(
         };
         if key.label.dev && !chain.genesis.is_local() {
             let name = &chain.genesis.chain_name;
-            refuse!("key.dev", "{} on chain {name}", key.path.display());
+            refuse!(ErrorCode::KeyDev, "{} on chain {name}", key.path.display());
         }
         // Ask for the password once, and only if a key needs it.
         if !key.label.dev && !has_password {
-            let configured =
-                config.keys.password_file.as_ref().map(|path| context.home.root().join(path));
-            let password_file = context.global.password_file.clone().or(configured);
+            let configured = config.keys.password_file.as_ref().map(|path| home.root().join(path));
+            let password_file = password_file.map(Path::to_path_buf).or(configured);
             folder.password = password::read(password_file.as_deref())?;
             has_password = true;
         }
@@ -79,8 +78,8 @@ pub(super) fn decrypt_keys(
     };
     let current = |role: KeyRole| key_files.iter().find(|key| key.label.role == role);
     let Some(peer) = decrypt(current(KeyRole::Peer))? else {
-        let keys = context.home.keys_dir();
-        refuse!("key.unknown", "no peer key in {}", keys.display());
+        let keys = home.keys_dir();
+        refuse!(ErrorCode::KeyUnknown, "no peer key in {}", keys.display());
     };
     let mut keys = HotKeys {
         consensus: None,
@@ -92,7 +91,7 @@ pub(super) fn decrypt_keys(
         peer,
     };
     if config.node.role == NodeRole::Validator {
-        let next = |role| rotation::find_next(&context.home.keys_dir(), role);
+        let next = |role| rotation::find_next(&home.keys_dir(), role);
         let vrf = |key: SecretKey| VrfSecretKey::from_bytes(&key.expose());
         keys.vrf = decrypt(current(KeyRole::Vrf))?.map(vrf);
         keys.consensus = decrypt(current(KeyRole::Consensus))?;
@@ -102,13 +101,24 @@ pub(super) fn decrypt_keys(
         keys.next_vrf = decrypt(next(KeyRole::Vrf)?.as_ref())?.map(vrf);
         if keys.consensus.is_none() || keys.session.is_none() || keys.vrf.is_none() {
             refuse!(
-                "key.unknown",
+                ErrorCode::KeyUnknown,
                 "a validator needs a consensus, a session and a vrf key in {}",
-                context.home.keys_dir().display()
+                home.keys_dir().display()
             );
         }
     }
     Ok((keys, folder))
+}
+
+/// Parses the setting `sandbox.allow_degraded`: names of sandbox layers that this host may lack.
+pub fn parse_degradations(names: &[String]) -> Result<Vec<Degradation>, Problem> {
+    let parse = |name: &String| {
+        Degradation::from_allow_name(name).ok_or_else(|| {
+            let text = format!("sandbox.allow_degraded: {name:?} is not a layer");
+            Problem::new(ErrorCode::ConfigInvalid, text)
+        })
+    };
+    names.iter().map(parse).collect()
 }
 
 /// Opens the sandbox. Returns the engine that runs jobs, and the facts about this host that the
@@ -177,12 +187,12 @@ fn store_problem(error: &OpenError) -> anyhow::Error {
     let exit = Exit::of(error.exit().code());
     let problem = match (error, exit) {
         (OpenError::Sign(SignStateError::Missing { .. }), _) => {
-            Problem::new("sign_state.missing", error)
+            Problem::new(ErrorCode::SignStateMissing, error)
         }
         (OpenError::Sign(SignStateError::OtherKey { .. }), _) => {
-            Problem::new("sign_state.other_key", error)
+            Problem::new(ErrorCode::SignStateOtherKey, error)
         }
-        (_, Exit::Config) => Problem::new("config.chain", error),
+        (_, Exit::Config) => Problem::new(ErrorCode::ConfigChain, error),
         _ => Problem::from_storage_error(error),
     };
     problem.exit(exit).into()

@@ -6,16 +6,16 @@ use std::net::{SocketAddr, TcpListener};
 use std::os::fd::{AsFd as _, OwnedFd};
 
 use anyhow::Result;
+use api::{ErrorCode, Problem};
 use nix::fcntl::{FcntlArg, FdFlag, fcntl};
-use testnet::port_holder::Transport;
 
 use crate::config::Config;
 use crate::config::values::parse_multiaddr;
-use crate::problem::Problem;
+use crate::port_holder::Transport;
 
 /// Sockets that systemd or the supervisor of a testnet has bound for this node.
 #[derive(Debug, Default)]
-pub(crate) struct InheritedSockets {
+pub struct InheritedSockets {
     api: Option<TcpListener>,
     metrics: Option<TcpListener>,
 }
@@ -23,7 +23,7 @@ pub(crate) struct InheritedSockets {
 /// Takes the sockets that `LISTEN_FDS` announces. `LISTEN_FDNAMES` names them `api` and `metrics`,
 /// which is also the default order. A socket with another name is closed. Must be called before
 /// this process opens any file.
-pub(crate) fn inherited_sockets() -> InheritedSockets {
+pub fn inherited_sockets() -> InheritedSockets {
     let count = std::env::var("LISTEN_FDS").ok().and_then(|text| text.parse::<usize>().ok());
     let for_other_process =
         std::env::var("LISTEN_PID").is_ok_and(|pid| pid != std::process::id().to_string());
@@ -58,10 +58,10 @@ fn inherited_listener(socket: OwnedFd) -> Option<TcpListener> {
 /// The open, non-blocking listeners of the node's HTTP servers.
 #[derive(Debug)]
 pub(crate) struct Sockets {
-    pub(crate) api: TcpListener,
-    pub(crate) metrics: TcpListener,
+    pub api: TcpListener,
+    pub metrics: TcpListener,
     /// The listener for administration over TLS, if it is configured.
-    pub(crate) admin: Option<TcpListener>,
+    pub admin: Option<TcpListener>,
 }
 
 impl Sockets {
@@ -101,8 +101,8 @@ fn bind(key: &str, address: SocketAddr) -> Result<TcpListener> {
 /// holds it where possible. `key` is the name of the setting that contains `address`.
 pub(super) fn bind_problem(key: &str, address: &str, error: &io::Error) -> Problem {
     let code = match error.kind() {
-        io::ErrorKind::AddrInUse => "port.taken",
-        _ => "config.invalid",
+        io::ErrorKind::AddrInUse => ErrorCode::PortTaken,
+        _ => ErrorCode::ConfigInvalid,
     };
     let text = describe_port_owner(address, error).unwrap_or_else(|| error.to_string());
     Problem::new(code, format!("{key} = {address}: {text}"))
@@ -110,7 +110,7 @@ pub(super) fn bind_problem(key: &str, address: &str, error: &io::Error) -> Probl
 
 /// Describes the process that holds the port of `address`, a socket address or a multiaddr.
 /// Returns `None` unless `error` is `AddrInUse`.
-pub(crate) fn describe_port_owner(address: &str, error: &io::Error) -> Option<String> {
+pub fn describe_port_owner(address: &str, error: &io::Error) -> Option<String> {
     if error.kind() != io::ErrorKind::AddrInUse {
         return None;
     }
@@ -118,7 +118,7 @@ pub(crate) fn describe_port_owner(address: &str, error: &io::Error) -> Option<St
         Ok(address) => (address, Transport::Tcp),
         Err(_) => parse_multiaddr(address)?,
     };
-    Some(testnet::port_holder::describe_taken(transport, address.port()))
+    Some(crate::port_holder::describe_taken(transport, address.port()))
 }
 
 #[cfg(test)]
@@ -130,7 +130,7 @@ mod tests {
         let taken = TcpListener::bind("127.0.0.1:0").unwrap();
         let error = bind("api.listen", taken.local_addr().unwrap()).unwrap_err();
         let problem = error.downcast_ref::<Problem>().unwrap();
-        assert_eq!((problem.code.as_str(), problem.exit_code), ("port.taken", 4));
+        assert_eq!((problem.code, problem.exit_code), (ErrorCode::PortTaken, 4));
         assert!(problem.detail.contains(&taken.local_addr().unwrap().to_string()));
     }
 }

@@ -7,6 +7,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use node::port_holder::Transport;
 
 use super::control::{Fault, PendingRequest, Request, Response, acquire_lock, listen};
 use super::links::Links;
@@ -18,7 +19,6 @@ use crate::clock::Deadline;
 use crate::error::CommandError;
 use crate::files::{Endpoint, Endpoints, NetDir};
 use crate::plan::{Isolation, Plan};
-use crate::port_holder::Transport;
 
 const API_PORT: u16 = 8645;
 const METRICS_PORT: u16 = 9464;
@@ -36,7 +36,7 @@ const READY_TIMEOUT: Duration = Duration::from_secs(60);
 /// If the testnet is running already, or cannot be started.
 pub fn supervise(dir: &NetDir, tied_to: Option<u32>) -> Result<()> {
     if let Some(parent) = tied_to {
-        exit_with_parent(parent)?;
+        node::run::exit_with_parent(parent)?;
     }
     let _lock = acquire_lock(dir)?;
     let plan: Plan =
@@ -69,20 +69,6 @@ fn isolate(plan: &Plan, nodes: &mut [NodeProcess]) -> Result<Links> {
         node.namespace = Some(namespace);
     }
     Ok(links)
-}
-
-/// Lets the kernel kill this process when its parent process ends.
-///
-/// # Errors
-/// If the parent process has ended already.
-pub fn exit_with_parent(parent: u32) -> Result<()> {
-    nix::sys::prctl::set_pdeathsig(nix::sys::signal::Signal::SIGKILL)?;
-    // If the parent ended before the call above, no signal comes and the parent id has changed.
-    let current_parent = u32::try_from(nix::unistd::getppid().as_raw())?;
-    if current_parent == parent {
-        return Ok(());
-    }
-    bail!("the parent process {parent} is gone")
 }
 
 struct SupervisedNet {
@@ -292,7 +278,7 @@ fn bind_preferred(flag: &str, requested: Option<u16>, default_port: u16) -> Resu
         Some(port) => bind(port).map_err(|error| {
             let detail = match error.kind() {
                 std::io::ErrorKind::AddrInUse => {
-                    crate::port_holder::describe_taken(Transport::Tcp, port)
+                    node::port_holder::describe_taken(Transport::Tcp, port)
                 }
                 _ => format!("port {port}: {error}"),
             };

@@ -28,10 +28,6 @@ pub(crate) use control::{running_pid, send_to_supervisor};
 pub use failure::SupervisorFailure;
 pub use links::LinkFault;
 pub(crate) use links::delay_ms;
-pub use main_loop::{exit_with_parent, supervise};
+pub use main_loop::supervise;
 pub use node::NodeState;
 pub(crate) use node_failure::last_problem;
-
-/// First argument of the `palisade` binary that runs it as a supervisor. The folder of the testnet
-/// follows.
-pub const SUPERVISOR_MODE: &str = "__supervise";

@@ -1,0 +1,373 @@
+//! Registry of all error codes, shared by the API, the command line and `palisade explain`.
+
+use std::fmt;
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use crate::exit::Exit;
+
+/// What an [`ErrorCode`] means.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ErrorInfo {
+    /// HTTP status of an API response with this error. The client takes 4xx, except 429, as proof
+    /// that the node has not accepted the request. Errors that only a command raises have a status
+    /// too, because every `Problem` carries one.
+    pub status: u16,
+    /// Exit code of a command that fails with this error.
+    pub exit: Exit,
+    pub title: &'static str,
+    /// What to do next, if possible with a command.
+    pub hint: &'static str,
+}
+
+/// Description of all [`ErrorCode::LEDGER_RULES`].
+const LEDGER_RULE: ErrorInfo = ErrorInfo {
+    status: 422,
+    exit: Exit::Rejected,
+    title: "The ledger refuses this transaction",
+    hint: "The detail names the violated rule and the values involved.",
+};
+
+/// Description of [`ErrorCode::Other`].
+const OTHER: ErrorInfo =
+    ErrorInfo { status: 422, exit: Exit::Rejected, title: "Refused", hint: "The detail says why." };
+
+macro_rules! registry {
+    (
+        described { $($name:ident $code:literal $status:literal $exit:ident $title:literal $hint:literal;)* }
+        ledger_rules { $($rule:ident $rule_code:literal;)* }
+    ) => {
+        /// Stable identifier of an error. Its text form is usually `area.cause`.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        #[non_exhaustive]
+        pub enum ErrorCode {
+            $(#[doc = concat!("`", $code, "`")] $name,)*
+            $(#[doc = concat!("`", $rule_code, "`, a rule of the ledger")] $rule,)*
+            /// A code that this release does not know, from a node of another release.
+            Other(UnknownCode),
+        }
+
+        impl ErrorCode {
+            /// The codes with a description of their own, in alphabetical order.
+            pub const DESCRIBED: &'static [Self] = &[$(Self::$name),*];
+            /// The codes of the ledger that share one description, in alphabetical order.
+            pub const LEDGER_RULES: &'static [Self] = &[$(Self::$rule),*];
+
+            /// Looks up the text form of a code; `None` if this release does not know it.
+            #[must_use]
+            pub fn find(code: &str) -> Option<Self> {
+                match code {
+                    $($code => Some(Self::$name),)*
+                    $($rule_code => Some(Self::$rule),)*
+                    _ => None,
+                }
+            }
+
+            /// The text form, such as `job.unknown`.
+            #[must_use]
+            pub fn as_str(&self) -> &str {
+                match self {
+                    $(Self::$name => $code,)*
+                    $(Self::$rule => $rule_code,)*
+                    Self::Other(code) => code.as_str(),
+                }
+            }
+
+            /// The HTTP status, exit code, title and hint of the code.
+            #[must_use]
+            pub const fn info(&self) -> ErrorInfo {
+                match self {
+                    $(Self::$name => {
+                        ErrorInfo { status: $status, exit: Exit::$exit, title: $title, hint: $hint }
+                    })*
+                    $(Self::$rule)|* => LEDGER_RULE,
+                    Self::Other(_) => OTHER,
+                }
+            }
+        }
+    };
+}
+
+registry! {
+    // Variant, code, HTTP status, exit code, title and hint.
+    described {
+        AccountMalformed "account.malformed" 400 Usage "Invalid account address" "An address begins with pal1. On local chains, the names of `palisade testnet accounts` work too.";
+        ApiAddress "api.address" 400 Usage "Invalid URL of a node" "Write it as palisade --api http://127.0.0.1:8645, or with https:// if the node has a certificate.";
+        ApiBadRequest "api.bad_request" 400 Usage "Malformed request" "The detail says what is wrong; `palisade COMMAND --help` describes the arguments.";
+        ApiBodyTooLarge "api.body_too_large" 413 Usage "The request body is too large" "Send less at once; blobs are sent in chunks of 256 KiB, as `palisade model put FILE` does.";
+        ApiContentType "api.content_type" 415 Usage "Unsupported content type" "Send Content-Type: application/json or application/octet-stream.";
+        ApiCrossSite "api.cross_site" 403 Refused "Cross-site request rejected" "Send it from a program or from a page that this node serves; a proxy must not change the Host header.";
+        ApiForbidden "api.forbidden" 403 Refused "Not allowed on this listener" "Administration needs the node's unix socket: on the node's host, run palisade --home HOME.";
+        ApiHeadTooLarge "api.head_too_large" 431 Usage "The request headers are too large" "Send at most 64 headers and 16 KiB in total.";
+        ApiHost "api.host" 421 Usage "Unknown name in the Host header" "Add the name to `api.authorities` in node.toml, then run palisade config check.";
+        ApiLengthRequired "api.length_required" 411 Usage "Missing Content-Length header" "Send the length of the body; chunked bodies are not supported.";
+        ApiMethod "api.method" 405 Usage "Method not allowed" "The Allow header lists the methods of this path.";
+        ApiNotFound "api.not_found" 404 NotFound "Unknown path" "This release may not have it; GET /v1/status exists on every node.";
+        ApiNotReady "api.not_ready" 503 Unavailable "The node is not in sync with the chain" "Wait, or use another node with palisade --api URL; palisade status --why shows what is missing.";
+        ApiOverloaded "api.overloaded" 503 Unavailable "The node is overloaded" "Try again in a moment; palisade status shows the state of the node.";
+        ApiRate "api.rate" 429 Unavailable "Too many requests" "Wait for the time in Retry-After, then send requests at a lower rate.";
+        ApiScheme "api.scheme" 502 Unavailable "Wrong scheme: the node uses http:// where the URL has https://, or the reverse" "Use the other scheme in palisade --api URL.";
+        ApiTimeout "api.timeout" 504 Unavailable "The node did not respond in time" "Try again; `palisade status` shows whether the node responds.";
+        ApiUnreachable "api.unreachable" 503 Unavailable "The node is unreachable" "Start one with `palisade testnet up --detach` or `palisade node run`, or select one with --api.";
+        ApiUntrusted "api.untrusted" 502 Unavailable "The node's certificate is not trusted" "Use palisade --ca FILE with a copy of the node's HOME/tls/ca.pem. The certificate must contain the host of the URL (palisade certs rotate --name HOST).";
+        AuditBroken "audit.broken" 500 CheckFailed "The audit log does not verify" "Copy the whole directory before anything else; then compare with palisade audit verify COPY.";
+        AuditMissing "audit.missing" 404 NotFound "No audit log found" "Give its directory: palisade audit verify HOME/data/audit.";
+        AuditUnknown "audit.unknown" 404 NotFound "The audit log has no such record, or no checkpoint covers it yet" "New records get a checkpoint within ten seconds; palisade audit verify counts the records of a log.";
+        AuthBadSignature "auth.bad_signature" 401 Refused "The request's signature does not verify" "Sign exactly the signature base of RFC 9421, with the key that keyid names.";
+        AuthExpired "auth.expired" 401 Refused "The request's signature is not valid at this time" "Compare your clock with the Date header, then sign again.";
+        AuthForm "auth.form" 401 Refused "Malformed signature headers" "The Accept-Signature header of the response shows the expected form.";
+        AuthReplay "auth.replay" 401 Refused "The nonce of the signature was used before" "Sign again with a new nonce.";
+        AuthRequired "auth.required" 401 Refused "A signed request is required" "Sign it with a wallet or session key; the Accept-Signature header shows the expected form.";
+        AuthRole "auth.role" 403 Refused "The key that signed has no access" "Sign with a wallet key that has an account, or with a validator's session key.";
+        BlobDigest "blob.digest" 422 Rejected "The content does not match its SHA-256 digest" "Hash what you send: PUT /v1/blobs/<sha256 of the body>, as palisade model put FILE does.";
+        BlobMissing "blob.missing" 404 NotFound "This node does not store the blob" "Ask another node, or upload it first with `palisade model put`.";
+        BlobNoRoom "blob.no_room" 507 Unavailable "The node has no space for the blob" "Use another node (palisade --api URL), or ask the operator to raise `storage.blobs` in node.toml.";
+        BlobQuota "blob.quota" 429 Unavailable "This account has uploaded too many bytes that no job uses" "Submit the jobs that need them with `palisade job submit`, or wait an hour.";
+        BlockPruned "block.pruned" 404 NotFound "The block was pruned on this node" "Ask a node that keeps older blocks: palisade --api URL.";
+        BlockUnknown "block.unknown" 404 NotFound "Unknown block" "palisade status shows the height of the node.";
+        ChainOther "chain.other" 409 Config "The node is on another chain" "Select the right node with palisade --api URL, or the right home with palisade --home HOME.";
+        CheckActive "check.active" 503 CheckFailed "The validator's stake is not active yet" "Keep the node running: it activates its stake by itself. palisade validator status shows when.";
+        CheckClock "check.clock" 503 CheckFailed "The clock is off" "Synchronise it (chrony, systemd-timesyncd), then palisade status --why.";
+        CheckCommitAge "check.commit_age" 503 CheckFailed "No block was committed for too long" "palisade net peers shows which nodes are connected; the operators of the missing nodes must start them.";
+        CheckDisk "check.disk" 503 CheckFailed "The disk is nearly full" "Free space on the volume of the home's data directory, then palisade doctor.";
+        CheckDoppelganger "check.doppelganger" 503 CheckFailed "Checking that no other host signs with this node's key" "Nothing to do: the check ends by itself. palisade status --watch.";
+        CheckJail "check.jail" 503 CheckFailed "The validator is jailed or tombstoned" "palisade validator status";
+        CheckKeys "check.keys" 503 CheckFailed "A key is missing" "palisade keys list";
+        CheckLeft "check.left" 503 CheckFailed "The validator has withdrawn its whole stake and left" "Its keys cannot register again. To return, create a home with new keys: palisade --home NEW init, palisade keys new, then palisade validator join.";
+        CheckModels "check.models" 503 CheckFailed "This processor cannot run models" "Use a processor with AVX2 and FMA (palisade doctor); the node still votes.";
+        CheckPeers "check.peers" 503 CheckFailed "Too few peers" "palisade net check examines net.listen and net.persistent of node.toml.";
+        CheckQuiesce "check.quiesce" 503 CheckFailed "The node is drained: it takes no new jobs" "palisade drain --off";
+        CheckRegistered "check.registered" 503 CheckFailed "No validator is registered with this node's keys" "palisade validator join";
+        CheckSandbox "check.sandbox" 503 CheckFailed "The sandbox is not available" "palisade doctor --sandbox";
+        CheckSeatBond "check.seat_bond" 503 CheckFailed "Too little free stake for another committee seat" "Seats can lock half of the stake. Wait for running jobs, or run palisade validator bond AMOUNT.";
+        CheckSigning "check.signing" 503 CheckFailed "None of the last 20 blocks has this validator's signature" "Fix the other failing checks of palisade status --why; if there are none, the node signs again within 20 blocks.";
+        CheckStake "check.stake" 503 CheckFailed "The validator has too little stake to vote" "palisade validator bond AMOUNT";
+        CheckStorage "check.storage" 503 CheckFailed "Storage does not respond" "See the log; free space; check the disk: palisade doctor.";
+        CheckSync "check.sync" 503 CheckFailed "The node is not in sync with the chain" "Wait; `palisade status --watch` shows the progress.";
+        CheckVersion "check.version" 503 CheckFailed "Most connected validators run a newer release" "Install it, then palisade node run.";
+        CodeUnknown "code.unknown" 404 NotFound "Unknown error code" "palisade explain all";
+        ConfigChain "config.chain" 422 Config "The configuration does not fit the chain" "The detail names the value. Development keys and chains work on loopback only. Then palisade config check.";
+        ConfigInvalid "config.invalid" 422 Config "The configuration is invalid" "Correct the value that the detail names, then palisade config check; palisade config default prints every key.";
+        ConfigPlain "config.plain" 422 Config "Unencrypted listeners are allowed on loopback only" "palisade certs init creates a certificate for API and metrics. Otherwise listen on 127.0.0.1, or set allow_plain = true behind a TLS proxy.";
+        DemoDown "demo.down" 503 Unavailable "The demo's testnet did not stop" "palisade testnet down --name demo.";
+        DemoFalse "demo.false" 422 CheckFailed "A check of the demo failed" "palisade testnet logs; the demo's files are kept.";
+        DemoStart "demo.start" 503 Unavailable "The demo could not start" "palisade doctor --sandbox.";
+        DemoTimeout "demo.timeout" 503 CheckFailed "The demo ran out of time" "Raise the timeout: palisade demo --timeout 5m; palisade demo --help.";
+        DoctorFailed "doctor.failed" 500 CheckFailed "A check failed" "Each failed row names its remedy; then run palisade doctor again.";
+        EvidenceRejected "evidence.rejected" 422 Rejected "The messages are not evidence of a violation" "One signer must have signed two different messages of the same kind, height and round. palisade evidence list.";
+        EvidenceUnknown "evidence.unknown" 404 NotFound "Unknown evidence" "palisade evidence list";
+        FaucetEmpty "faucet.empty" 503 Unavailable "The faucet is empty or not configured on this node" "Use another node of the testnet: palisade faucet --api URL.";
+        FaucetLocalOnly "faucet.local_only" 403 Refused "Only local chains have a faucet" "Ask another account for a transfer: palisade account transfer.";
+        FileExists "file.exists" 409 Rejected "The file already exists" "Give another name, or move the file away; nothing was changed.";
+        FileUnreadable "file.unreadable" 404 NotFound "A file cannot be read or written" "The detail names it: check the path and its permissions.";
+        GenesisEntry "genesis.entry" 422 Config "Invalid genesis entry for this chain" "Ask the founder who made it for a new entry: palisade genesis entry RULES --self-bond AMOUNT.";
+        GenesisFounders "genesis.founders" 422 Config "Too few founders to fill the committees of jobs" "Change the rules as the detail says, then palisade genesis build; the entries stay valid.";
+        HomeExists "home.exists" 409 Rejected "The home directory already exists" "Select another with palisade --home HOME; nothing was changed.";
+        HomeMissing "home.missing" 404 NotFound "The home directory does not exist" "palisade init --chain GENESIS --genesis-hash HEX --role validator, or --role client for a home that runs no node.";
+        IdAmbiguous "id.ambiguous" 409 NotFound "Several ids begin with these digits" "Give more digits: palisade job list.";
+        InputRefused "input.refused" 422 Rejected "The input does not fit the model" "`palisade model show MODEL` lists the names, types and shapes of its inputs; save arrays with numpy.save and give one --input [NAME=]FILE each.";
+        Internal "internal" 500 Unexpected "Unexpected error" "This is a bug: report it with the request id and the log.";
+        JobBlobMissing "job.blob_missing" 422 Rejected "The node does not store the job's model or input" "palisade model put FILE, then submit again.";
+        JobHopeless "job.hopeless" 422 JobFailed "The job would end without a result" "The detail gives the reason; docs/reference/models.md lists what is supported. `palisade job submit --no-estimate --fuel-limit N` submits it anyway.";
+        JobInDoubt "job.in_doubt" 503 InDoubt "The job was submitted, but this command did not get its result" "Do not submit it again: palisade job watch JOB.";
+        JobNotPaid "job.not_paid" 422 JobFailed "The job ended without a paid result" "palisade job show JOB";
+        JobNotQueued "job.not_queued" 422 Rejected "The job is no longer waiting for a committee" "Only waiting jobs can be cancelled: palisade job show JOB.";
+        JobNotYours "job.not_yours" 422 Rejected "The job belongs to another client" "palisade job show JOB shows its client; select that key with --key.";
+        JobTooFewValidators "job.too_few_validators" 422 Rejected "Too few active validators for this number of seats" "Use fewer --seats, or wait for validators: `palisade chain validators` lists them.";
+        JobUnknown "job.unknown" 404 NotFound "Unknown job" "palisade job list";
+        KeyAmbiguous "key.ambiguous" 409 Refused "Several keys match" "palisade keys list, then select one with --key NAME.";
+        KeyBomb "key.bomb" 422 Refused "The key file's key derivation needs too much work" "Do not use the file: no ordinary tool writes such parameters.";
+        KeyDev "key.dev" 422 Config "Development keys work on local chains only" "palisade keys new --role ROLE";
+        KeyExists "key.exists" 409 Refused "A key of this name already exists" "palisade keys list; choose another --name. Nothing was overwritten.";
+        KeyMalformed "key.malformed" 422 Refused "The key file is malformed" "Restore it from a backup, or repeat palisade keys import for a mnemonic.";
+        KeyMnemonic "key.mnemonic" 422 Refused "Invalid BIP-39 mnemonic" "Check the spelling and the order of the words, then palisade keys import again.";
+        KeyMode "key.mode" 403 Refused "Other users can read the key file" "Run chmod 600 FILE, and chmod 700 on its directory.";
+        KeyMoved "key.moved" 409 SignState "The key was exported and may be in use on another host" "To move the key back, export it on that host and import it here: palisade keys import --role consensus --keystore FILE.";
+        KeyPassword "key.password" 403 Refused "The password is wrong" "Try again; nothing was changed.";
+        KeyPasswordMissing "key.password_missing" 403 Refused "No password available" "Give --password-file FILE, set $CREDENTIALS_DIRECTORY, or run on a terminal.";
+        KeyRotating "key.rotating" 409 Refused "The last rotation of this key is not finished" "Keep the node running (palisade node run): it finishes the rotation, or gives it up if the chain has refused it. palisade validator status shows from which height the new key signs.";
+        KeyUnknown "key.unknown" 404 NotFound "Unknown key" "palisade keys list shows the keys of this home; palisade keys new or palisade keys import adds one.";
+        LockHeld "lock.held" 409 SignState "Another process uses this home" "Stop the process that the detail names, or query it with palisade status.";
+        MempoolFull "mempool.full" 503 Unavailable "The mempool is full" "Try again in a moment, or raise the fee.";
+        MempoolReplaceFee "mempool.replace_fee" 422 Rejected "Another pending transaction has this nonce" "Wait for it (palisade account show), or pay a fee that is at least a tenth higher.";
+        MempoolSeatTaken "mempool.seat_taken" 409 Rejected "This validator already has a pending transaction for the same purpose" "Nothing to do: one is enough for each committee seat, each piece of evidence and each activation of stake.";
+        MempoolSignerFull "mempool.signer_full" 429 Unavailable "Too many pending transactions of this sender" "Wait until some are included: palisade account show.";
+        ModelRefused "model.refused" 422 Rejected "The model cannot be run" "The detail names the graph node and the reason; docs/reference/models.md says what is supported and how to export it.";
+        ModelUnknown "model.unknown" 404 NotFound "Unknown model" "palisade model list";
+        NodeStopping "node.stopping" 503 Unavailable "The node is stopping" "Use another node: palisade --api URL.";
+        PortTaken "port.taken" 409 Unavailable "A port is already in use" "Stop the process that uses it, or choose another port in node.toml; palisade doctor shows all ports.";
+        ReceiptFalse "receipt.false" 422 CheckFailed "The receipt does not verify" "The detail names the failed check. Fetch it from another node: palisade receipt fetch JOB --api URL.";
+        ReceiptMalformed "receipt.malformed" 422 CheckFailed "Malformed receipt" "Fetch it again: palisade receipt fetch JOB.";
+        ReceiptNoPath "receipt.no_path" 404 NotFound "This node cannot prove the validator set from genesis" "Ask another node: palisade receipt fetch JOB --api URL.";
+        ReceiptNotEnded "receipt.not_ended" 409 Unavailable "The job has not ended yet" "palisade job watch JOB";
+        SandboxAttackSucceeded "sandbox.attack_succeeded" 500 CheckFailed "The sandbox did not stop an attack" "Do not run jobs on this host; palisade doctor --sandbox.";
+        SandboxFile "sandbox.file" 422 Usage "A file cannot be read or written" "The detail names it; palisade sandbox run --help.";
+        SandboxMissing "sandbox.missing" 404 NotFound "Program not found" "Give its path: palisade sandbox run ./PROGRAM.";
+        SandboxProgram "sandbox.program" 422 Usage "The program cannot run in the sandbox" "Use a static x86-64 executable, because the sandbox has no shared libraries. palisade sandbox run --help.";
+        SandboxSpec "sandbox.spec" 422 Usage "Invalid options for the sandbox" "palisade sandbox run --help; palisade sandbox profile native.";
+        SandboxTierTooLow "sandbox.tier_too_low" 503 CheckFailed "The sandbox lacks an isolation layer" "palisade doctor --sandbox";
+        SignStateExists "sign_state.exists" 409 SignState "The sign-state already exists" "It is never overwritten: palisade sign-state show.";
+        SignStateExported "sign_state.exported" 409 SignState "The export is not newer than this node's sign-state" "Export on the host that had the key last, then palisade keys import; add --unused only if no other host has used the key since it left this one.";
+        SignStateMalformed "sign_state.malformed" 422 Refused "Malformed export of a consensus key" "Export it again on its former host: palisade keys export NAME --role consensus --to FILE.";
+        SignStateMissing "sign_state.missing" 409 SignState "The consensus key has no sign-state" "palisade sign-state init --floor HEIGHT, if no copy of the key has ever signed above that height.";
+        SignStateOtherKey "sign_state.other_key" 409 SignState "The sign-state belongs to another consensus key" "palisade keys list and palisade sign-state show name the keys; nothing was changed.";
+        StakingAlreadyActive "staking.already_active" 422 Rejected "All stake is already active" "Nothing to do: the node activates new stake by itself. `palisade status --why` shows what it waits for.";
+        StakingAlreadyOperator "staking.already_operator" 422 Rejected "This account operates a validator already" "palisade validator bond AMOUNT adds to its stake.";
+        StakingGone "staking.gone" 422 Rejected "The validator has left" "Its keys cannot register again. To return, create a home with new keys: palisade --home NEW init, palisade keys new, then palisade validator join.";
+        StakingJailed "staking.jailed" 422 Rejected "The jail term has not ended" "palisade validator status shows when it ends.";
+        StakingKeySerial "staking.key_serial" 422 Rejected "The validator's keys have changed" "Another host has rotated them: palisade validator status shows the current keys.";
+        StakingKeyTaken "staking.key_taken" 422 Rejected "One of these keys was registered before" "A key can be registered only once. Create a home with new keys: palisade --home NEW init, palisade keys new, then palisade validator join; the operator's key can be the same.";
+        StakingNotJailed "staking.not_jailed" 422 Rejected "The validator is not jailed" "Nothing to do: palisade validator status shows its state.";
+        StakingRotationPending "staking.rotation_pending" 422 Rejected "The last rotation of keys has not taken effect" "Wait for the height in the detail; palisade status shows the current height.";
+        StakingTombstoned "staking.tombstoned" 422 Rejected "The validator is tombstoned for double signing" "It cannot return. palisade validator status; its remaining stake is paid out after the unbonding period.";
+        StakingTooManyRotations "staking.too_many_rotations" 422 Rejected "Too many rotations of keys within an unbonding period" "Wait for the height in the detail; palisade status shows the current height.";
+        StorageDenied "storage.denied" 500 Storage "Missing permission for files in the home" "If the node was ever started as root, its files belong to root: run chown -R USER HOME as root, then palisade node run.";
+        StorageFailed "storage.failed" 500 Storage "A durable write failed" "Free space, check the disk (palisade doctor), then palisade node run.";
+        TestnetConfig "testnet.config" 422 Config "Invalid manifest or option" "See the detail; palisade testnet COMMAND --help.";
+        TestnetFalse "testnet.false" 422 CheckFailed "The assertion is false" "palisade testnet status and palisade testnet logs show the testnet.";
+        TestnetLeftOut "testnet.left_out" 422 Usage "This build has no byzantine profiles" "Build with the feature `byzantine`, on by default in the repository.";
+        TestnetNotFound "testnet.not_found" 404 NotFound "Not found in this testnet" "palisade testnet status";
+        TestnetTimeout "testnet.timeout" 503 Unavailable "The condition did not become true in time" "palisade testnet status.";
+        TestnetUnavailable "testnet.unavailable" 503 Unavailable "The testnet is unreachable or did not start" "palisade testnet logs";
+        TlsCertificate "tls.certificate" 422 Config "The certificate cannot be used" "palisade certs rotate creates a new one. A certificate from a public CA needs its full chain, and its key file must have mode 0600.";
+        TxBadSignature "tx.bad_signature" 422 Rejected "The signature does not verify on this chain" "It may have been signed for another chain: palisade chain params shows the chain of the node.";
+        TxExpired "tx.expired" 422 Rejected "The transaction has expired" "Sign it again; palisade status shows the current height.";
+        TxFeeTooLow "tx.fee_too_low" 422 Rejected "The fee is too low" "The detail names the minimum; palisade account transfer and other commands compute it.";
+        TxInDoubt "tx.in_doubt" 503 InDoubt "A transaction was sent, but it is unknown whether a block includes it" "Do not pay again before checking it: palisade tx show ID --wait.";
+        TxInapplicable "tx.inapplicable" 422 Rejected "The ledger rejects this transaction in its current state" "The detail names the rule; palisade tx simulate tries it without sending.";
+        TxInsufficientBalance "tx.insufficient_balance" 422 Rejected "The balance is too low" "palisade account show; on local chains palisade faucet.";
+        TxMalformed "tx.malformed" 400 Rejected "Malformed transaction" "Send the canonical encoding of a signed transaction; palisade tx simulate FILE checks it.";
+        TxNonceGap "tx.nonce_gap" 422 Rejected "The nonce is too far ahead" "palisade account show prints the next nonce.";
+        TxStaleNonce "tx.stale_nonce" 422 Rejected "The nonce was used before" "palisade account show prints the next nonce.";
+        TxTooLong "tx.too_long" 422 Rejected "The transaction is too long" "The detail names the limit.";
+        TxUnknown "tx.unknown" 404 NotFound "Unknown transaction" "It may have expired: palisade account show prints its sender's next nonce.";
+        TxValidUntil "tx.valid_until" 422 Rejected "The transaction would be valid for too long" "Sign it again with a lower `valid_until`; palisade account transfer and other commands compute it.";
+        Usage "usage" 400 Usage "Invalid command line" "palisade --help";
+        ValidatorUnknown "validator.unknown" 404 NotFound "Unknown validator" "palisade chain validators";
+    }
+    ledger_rules {
+        EvidenceExpired "evidence.expired";
+        EvidenceFuture "evidence.future";
+        EvidenceKnown "evidence.known";
+        EvidenceNotContradicting "evidence.not_contradicting";
+        EvidenceNotMember "evidence.not_member";
+        EvidenceOffenderOut "evidence.offender_out";
+        JobBadExpiry "job.bad_expiry";
+        JobBadK "job.bad_k";
+        JobBadParams "job.bad_params";
+        JobBadSponsor "job.bad_sponsor";
+        JobCohortFrozen "job.cohort_frozen";
+        JobFuelLimit "job.fuel_limit";
+        JobPriceTooLow "job.price_too_low";
+        JobTooMany "job.too_many";
+        JobUnknownEngine "job.unknown_engine";
+        LedgerBreach "ledger.breach";
+        SeatAlreadyRevealed "seat.already_revealed";
+        SeatAlreadySpoken "seat.already_spoken";
+        SeatBadOutput "seat.bad_output";
+        SeatCommitMismatch "seat.commit_mismatch";
+        SeatNotCommitted "seat.not_committed";
+        SeatNotYours "seat.not_yours";
+        SeatOtherKey "seat.other_key";
+        SeatUnknown "seat.unknown";
+        SeatWrongPhase "seat.wrong_phase";
+        StakingBadHeartbeat "staking.bad_heartbeat";
+        StakingBadMoniker "staking.bad_moniker";
+        StakingBadPeerId "staking.bad_peer_id";
+        StakingBadPossession "staking.bad_possession";
+        StakingBelowMinBond "staking.below_min_bond";
+        StakingChangeTooSmall "staking.change_too_small";
+        StakingNoNewKey "staking.no_new_key";
+        StakingNotBonded "staking.not_bonded";
+        StakingNotOperator "staking.not_operator";
+        StakingSeatBondsLocked "staking.seat_bonds_locked";
+        StakingStaleHeartbeat "staking.stale_heartbeat";
+        StakingTooManyUnbonding "staking.too_many_unbonding";
+        TxOverflow "tx.overflow";
+        TxSessionFee "tx.session_fee";
+        TxSessionNonce "tx.session_nonce";
+        TxUnknownSession "tx.unknown_session";
+        TxVersion "tx.version";
+        TxWrongKey "tx.wrong_key";
+        TxZeroAmount "tx.zero_amount";
+    }
+}
+
+impl ErrorCode {
+    /// Converts a code that arrives as text: from a response, or from an error of the crates below
+    /// this one. An unknown code is kept as [`Self::Other`].
+    #[must_use]
+    pub fn parse(code: &str) -> Self {
+        Self::find(code).unwrap_or_else(|| Self::Other(UnknownCode::new(code)))
+    }
+}
+
+/// The text of a code that this release does not know. It is safe to print: it has at most 31
+/// characters, and `?` in place of any that is not printable ASCII.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct UnknownCode([u8; 31]);
+
+impl UnknownCode {
+    fn new(code: &str) -> Self {
+        let mut padded = [b' '; 31];
+        for (slot, byte) in padded.iter_mut().zip(code.bytes()) {
+            *slot = if byte.is_ascii_graphic() { byte } else { b'?' };
+        }
+        Self(padded)
+    }
+
+    fn as_str(&self) -> &str {
+        str::from_utf8(self.0.trim_ascii_end()).unwrap_or_default()
+    }
+}
+
+impl fmt::Debug for UnknownCode {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(self.as_str(), f)
+    }
+}
+
+impl fmt::Display for ErrorCode {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.as_str())
+    }
+}
+
+impl Serialize for ErrorCode {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.as_str())
+    }
+}
+
+impl<'de> Deserialize<'de> for ErrorCode {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Ok(Self::parse(&String::deserialize(deserializer)?))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn registry_is_ordered_and_complete() {
+        for codes in [ErrorCode::DESCRIBED, ErrorCode::LEDGER_RULES] {
+            assert!(codes.windows(2).all(|pair| pair[0].as_str() < pair[1].as_str()));
+            for code in codes {
+                let info = code.info();
+                assert!((400..600).contains(&info.status), "{code}");
+                assert_ne!(info.exit, Exit::Ok, "{code}");
+                assert!(!info.title.is_empty() && !info.hint.is_empty());
+                assert!(code.as_str().chars().all(|c| c.is_ascii_lowercase() || "._".contains(c)));
+                assert_eq!(ErrorCode::parse(code.as_str()), *code);
+            }
+        }
+    }
+
+    #[test]
+    fn unknown_codes_are_kept_and_safe_to_print() {
+        assert_eq!(ErrorCode::find("no.such_code"), None);
+        assert_eq!(ErrorCode::parse("new\x1b.rule").as_str(), "new?.rule");
+        assert_eq!(ErrorCode::parse(&"x".repeat(1000)).as_str(), "x".repeat(31));
+    }
+}

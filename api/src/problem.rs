@@ -1,0 +1,124 @@
+//! The error type of the API and the command line: an RFC 9457 "problem details" object with the
+//! additional members `code`, `hint` and `exit_code`. [`ErrorCode`] lists the codes.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::error_code::ErrorCode;
+use crate::exit::Exit;
+use crate::printable::printable;
+
+/// An error with a stable code and a hint.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Problem {
+    /// URI that identifies the code (the member `type` of RFC 9457).
+    #[serde(rename = "type")]
+    pub kind: String,
+    /// Short description of the code.
+    pub title: String,
+    /// HTTP status of an API response with this error.
+    pub status: u16,
+    pub code: ErrorCode,
+    /// Description of this occurrence, with the values that caused it.
+    pub detail: String,
+    /// What to do next.
+    pub hint: String,
+    /// Exit code of a command that fails with this error.
+    #[serde(default)]
+    pub exit_code: u8,
+}
+
+impl Problem {
+    /// Creates a problem with the title, status, hint and exit code of `code`.
+    pub fn new(code: ErrorCode, detail: impl fmt::Display) -> Self {
+        // The detail can quote untrusted files or responses.
+        let lines: Vec<String> = detail.to_string().lines().map(printable).collect();
+        let info = code.info();
+        Self {
+            kind: format!("/v1/problems/{code}"),
+            title: info.title.to_owned(),
+            status: info.status,
+            code,
+            detail: lines.join("\n"),
+            hint: info.hint.to_owned(),
+            exit_code: info.exit.code(),
+        }
+    }
+
+    /// Converts a storage error. The code is `storage.denied` if the cause is a missing permission,
+    /// and `storage.failed` otherwise.
+    pub fn from_storage_error(error: &(dyn std::error::Error + 'static)) -> Self {
+        let mut causes = std::iter::successors(Some(error), |error| error.source());
+        let is_denied = |error: &(dyn std::error::Error + 'static)| {
+            let io = error.downcast_ref::<std::io::Error>();
+            io.is_some_and(|io| io.kind() == std::io::ErrorKind::PermissionDenied)
+        };
+        match causes.any(is_denied) {
+            true => Self::new(ErrorCode::StorageDenied, error),
+            false => Self::new(ErrorCode::StorageFailed, error),
+        }
+    }
+
+    /// Replaces the default hint from the registry.
+    pub fn hint(mut self, hint: impl Into<String>) -> Self {
+        self.hint = hint.into();
+        self
+    }
+
+    /// Replaces the exit code.
+    pub fn exit(mut self, exit: Exit) -> Self {
+        self.exit_code = exit.code();
+        self
+    }
+
+    /// Formats the JSON line that a failed command prints last on stderr.
+    pub fn to_json_line(&self) -> String {
+        serde_json::to_string(self).unwrap_or_else(|_| self.code.to_string())
+    }
+}
+
+impl fmt::Display for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.title, self.detail)
+    }
+}
+
+impl std::error::Error for Problem {}
+
+/// Returns early with a [`Problem`], like `anyhow::bail!`. The arguments are the error code and a
+/// format string for the detail.
+#[macro_export]
+macro_rules! refuse {
+    ($code:expr, $($detail:tt)+) => {
+        return Err($crate::Problem::new($code, format!($($detail)+)).into())
+    };
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn json_line_has_all_members() {
+        let line = Problem::new(ErrorCode::JobUnknown, "ab12").to_json_line();
+        let value: serde_json::Value = serde_json::from_str(&line).unwrap();
+        let members: Vec<&str> = value.as_object().unwrap().keys().map(String::as_str).collect();
+        let mut expected = vec!["type", "title", "status", "code", "detail", "hint", "exit_code"];
+        expected.sort_unstable();
+        assert_eq!(members, expected);
+        assert_eq!(value["exit_code"], 3);
+    }
+
+    #[test]
+    fn control_characters_in_details_are_escaped() {
+        let problem = Problem::new(ErrorCode::ConfigInvalid, "field `\u{1b}[2J`\nline 2");
+        assert_eq!(problem.detail, "field `\\u{1b}[2J`\nline 2");
+    }
+
+    #[test]
+    fn unknown_codes_are_treated_as_ledger_rejections() {
+        let problem = Problem::new(ErrorCode::parse("ledger.new_rule"), "x");
+        assert_eq!((problem.status, problem.exit_code), (422, 5));
+    }
+}

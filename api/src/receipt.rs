@@ -1,0 +1,126 @@
+//! Receipts: self-contained proofs of a job's result and price, which can be verified offline.
+//!
+//! ```text
+//! genesis -> trust path -> certificate -> header -> state root -> Merkle proof
+//!         -> record of the job -> session keys of its seats -> signed commits and reveals
+//! ```
+//! Each item authenticates the next one. The trust path is a list of headers that leads from the
+//! validator set of genesis to a later set, as in a light client. A seat is a validator's place in
+//! the job's committee; it commits to a hash of its result and then reveals the result. Both
+//! messages are transactions, signed with the validator's session key.
+//!
+//! The file is one line of JSON with a fixed order of keys; binary data is the hex of its canonical
+//! encoding. Any other form is malformed, so that each receipt has exactly one encoding.
+
+mod certified_header;
+
+use protocol::block::Header;
+use protocol::codec::{Canonical, encode};
+use protocol::digest::{ChainId, JobId};
+use protocol::light_client::CertifiedSet;
+use protocol::vote::CommitCertificate;
+use serde::{Deserialize, Serialize};
+
+use crate::error_code::ErrorCode;
+use crate::problem::Problem;
+
+pub use certified_header::{
+    CertifiedHeader, TrustLink, decode_hex, follow_trust_path, verify_certificate,
+};
+
+const SCHEMA: &str = "palisade.receipt/1";
+/// Maximum size of a receipt: 256 seats with two messages each, and a trust path.
+pub const RECEIPT_BYTES_MAX: u64 = 32 << 20;
+
+/// A receipt file. Binary data is encoded as hexadecimal strings.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Receipt {
+    schema: String,
+    pub chain_id: String,
+    pub job_id: String,
+    /// Canonical encoding of the job's `JobSpec`.
+    pub spec: String,
+    /// `Signed<Tx>` of each commit, by seat.
+    pub commits: Vec<String>,
+    /// `Signed<Tx>` of each reveal, by seat.
+    pub reveals: Vec<String>,
+    /// The job's record in the state tree.
+    pub record: String,
+    /// Merkle proof of the record against the header's state root.
+    pub proof: String,
+    /// Header of the block after the job's end. A header holds the state root of its parent block.
+    pub header: String,
+    pub certificate: String,
+    /// Leads from the validators of genesis to those that signed the certificate.
+    pub trust_path: Vec<TrustLink>,
+}
+
+/// The decoded parts of a receipt.
+#[derive(Clone, Debug)]
+pub struct ReceiptParts {
+    pub chain: ChainId,
+    pub job: JobId,
+    /// Canonical encoding of the job's `JobSpec`.
+    pub spec: Vec<u8>,
+    /// `Signed<Tx>` of each commit, by seat.
+    pub commits: Vec<Vec<u8>>,
+    /// `Signed<Tx>` of each reveal, by seat.
+    pub reveals: Vec<Vec<u8>>,
+    /// The job's record in the state tree.
+    pub record: Vec<u8>,
+    /// Canonical encoding of the record's Merkle proof.
+    pub proof: Vec<u8>,
+    /// Header of the block after the job's end.
+    pub header: Header,
+    pub certificate: CommitCertificate,
+    /// Leads from the validators of genesis to those that signed the certificate.
+    pub trust_path: Vec<CertifiedSet>,
+}
+
+/// Returns the canonical encoding of a value in hexadecimal.
+fn encode_hex<T: Canonical>(value: &T) -> String {
+    hex::encode(encode(value))
+}
+
+impl Receipt {
+    /// Encodes the parts of a receipt.
+    pub fn of(parts: &ReceiptParts) -> Self {
+        let hexes = |list: &[Vec<u8>]| list.iter().map(hex::encode).collect();
+        Self {
+            schema: SCHEMA.to_owned(),
+            chain_id: parts.chain.to_string(),
+            job_id: parts.job.to_string(),
+            spec: hex::encode(&parts.spec),
+            commits: hexes(&parts.commits),
+            reveals: hexes(&parts.reveals),
+            record: hex::encode(&parts.record),
+            proof: hex::encode(&parts.proof),
+            header: encode_hex(&parts.header),
+            certificate: encode_hex(&parts.certificate),
+            trust_path: parts.trust_path.iter().map(TrustLink::of).collect(),
+        }
+    }
+
+    /// Encodes the receipt file.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        let mut bytes = serde_json::to_vec(self).unwrap_or_default();
+        bytes.push(b'\n');
+        bytes
+    }
+
+    /// Parses a receipt file. Only the exact bytes that [`Self::to_bytes`] writes are accepted.
+    pub fn parse(bytes: &[u8]) -> Result<Self, Problem> {
+        let malformed = |why: String| Problem::new(ErrorCode::ReceiptMalformed, why);
+        let receipt: Self =
+            serde_json::from_slice(bytes).map_err(|error| malformed(error.to_string()))?;
+        if receipt.schema != SCHEMA {
+            return Err(malformed(format!("schema {:?}, expected {SCHEMA}", receipt.schema)));
+        }
+        // Receipts contain no upper-case letters, but the hex decoder would accept them.
+        if receipt.to_bytes() != bytes || bytes.iter().any(u8::is_ascii_uppercase) {
+            return Err(malformed("not the canonical encoding".to_owned()));
+        }
+        Ok(receipt)
+    }
+}

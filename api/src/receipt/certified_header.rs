@@ -1,0 +1,142 @@
+//! Proof that the validators of a chain have committed a block header.
+//!
+//! ```text
+//! genesis -> trust path -> certificate -> header
+//! ```
+//! Each header commits to the validator set of the next height. The trust path is a list of headers
+//! with these sets, in which each header is signed by the preceding set, starting with the set of
+//! genesis. The last set verifies the certificate; see [`protocol::light_client`]. Job receipts use
+//! the same checks, except that their path need not end at the header's parent: they rely only on
+//! the header's state root. That is the state after the previous block, so it is correct even if
+//! another block of the header's height was committed.
+
+use protocol::block::Header;
+use protocol::codec::{Canonical, decode_canonical};
+use protocol::digest::ChainId;
+use protocol::genesis::Genesis;
+use protocol::light_client::{CertifiedSet, TrustedSet};
+use protocol::vote::CommitCertificate;
+use serde::{Deserialize, Serialize};
+
+use super::encode_hex;
+
+const SCHEMA: &str = "palisade.certified-header/1";
+
+/// One step of a trust path: a [`CertifiedSet`] with its parts in hexadecimal.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct TrustLink {
+    /// The header that commits to the set.
+    pub header: String,
+    /// Commit certificate of the header, signed by more than two thirds of the voting power of the
+    /// previous set in the path.
+    pub certificate: String,
+    /// The validator set of the height after the header's.
+    pub set: String,
+}
+
+impl TrustLink {
+    pub(super) fn of(link: &CertifiedSet) -> Self {
+        Self {
+            header: encode_hex(&link.header),
+            certificate: encode_hex(&link.certificate),
+            set: encode_hex(&link.next_set),
+        }
+    }
+
+    fn decode(&self) -> Result<CertifiedSet, String> {
+        Ok(CertifiedSet {
+            header: decode_hex(&self.header, "header of the path")?,
+            certificate: decode_hex(&self.certificate, "certificate of the path")?,
+            next_set: decode_hex(&self.set, "set of the path")?,
+        })
+    }
+}
+
+/// A header with its proof, as returned by `GET /v1/blocks/{height}/proof`. Binary data is in
+/// hexadecimal.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CertifiedHeader {
+    schema: String,
+    chain_id: String,
+    header: String,
+    certificate: String,
+    /// Leads from genesis to the parent of `header`. The parent commits to the validator set that
+    /// must have signed `certificate`.
+    trust_path: Vec<TrustLink>,
+}
+
+impl CertifiedHeader {
+    pub fn new(
+        chain: &ChainId,
+        header: &Header,
+        certificate: &CommitCertificate,
+        trust_path: &[CertifiedSet],
+    ) -> Self {
+        Self {
+            schema: SCHEMA.to_owned(),
+            chain_id: chain.to_string(),
+            header: encode_hex(header),
+            certificate: encode_hex(certificate),
+            trust_path: trust_path.iter().map(TrustLink::of).collect(),
+        }
+    }
+
+    /// Verifies the proof against a genesis, and returns the header.
+    pub fn verify(&self, genesis: &Genesis) -> Result<Header, String> {
+        let trusted = follow_trust_path(&self.chain_id, &self.trust_path, &self.header, genesis)?;
+        let header = decode_hex::<Header>(&self.header, "header")?;
+        // Only the validator set of the header's own height decides which block is committed. The
+        // parent header commits to that set, so the path must end at the parent.
+        if trusted.height().next() != header.height {
+            let (end, height) = (trusted.height(), header.height);
+            return Err(format!(
+                "the path ends at height {end}, not at the parent of height {height}"
+            ));
+        }
+        verify_certificate(&header, &self.certificate, &trusted)?;
+        Ok(header)
+    }
+}
+
+/// Decodes a canonically encoded value from hexadecimal. Errors are prefixed with `name`.
+pub fn decode_hex<T: Canonical>(text: &str, name: &str) -> Result<T, String> {
+    let bytes = hex::decode(text).map_err(|error| format!("{name}: {error}"))?;
+    decode_canonical(&bytes).map_err(|error| format!("{name}: {error}"))
+}
+
+/// Follows the trust path from the genesis set to the set that certifies `header`.
+pub fn follow_trust_path(
+    chain: &str,
+    trust_path: &[TrustLink],
+    header: &str,
+    genesis: &Genesis,
+) -> Result<TrustedSet, String> {
+    if chain != genesis.chain_id.to_string() {
+        return Err(format!(
+            "the receipt is for chain {chain}, the genesis for {}",
+            genesis.chain_id
+        ));
+    }
+    let mut trusted = TrustedSet::of_genesis(genesis);
+    for link in trust_path {
+        let link = link.decode()?;
+        trusted.follow(&link).map_err(|error| error.to_string())?;
+    }
+    let height = decode_hex::<Header>(header, "header")?.height;
+    if height <= trusted.height() {
+        let end = trusted.height();
+        return Err(format!("the path ends at {end}, the header is at {height}"));
+    }
+    Ok(trusted)
+}
+
+/// Verifies that the hexadecimal `certificate` is for `header` and has a quorum of `trusted`.
+pub fn verify_certificate(
+    header: &Header,
+    certificate: &str,
+    trusted: &TrustedSet,
+) -> Result<(), String> {
+    let certificate = decode_hex::<CommitCertificate>(certificate, "certificate")?;
+    trusted.verify(header, &certificate).map_err(|error| error.to_string())
+}

@@ -1,0 +1,182 @@
+//! The command line of `palisade`. The commands are implemented in `cmd/`, except for `testnet` and
+//! `demo`, which the `testnet` crate provides.
+
+use std::ffi::OsString;
+
+use clap::{Parser, Subcommand};
+
+use crate::cmd;
+use crate::global_options::Global;
+use crate::output::{Format, Output};
+
+/// Run ONNX models on a network of staked validators that verify each other.
+#[derive(Parser, Debug)]
+#[command(name = "palisade", version, disable_help_subcommand = true)]
+pub(crate) struct Cli {
+    #[command(flatten)]
+    pub(crate) global: Global,
+    #[command(subcommand)]
+    pub(crate) command: Command,
+}
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum Command {
+    /// Create the home directory of a node.
+    Init(cmd::init::InitArgs),
+    /// Create the genesis of a new chain: new, entry, build, check, hash.
+    #[command(subcommand)]
+    Genesis(cmd::genesis::GenesisCommand),
+    /// Run a node in the foreground.
+    #[command(subcommand)]
+    Node(cmd::node::NodeCommand),
+    /// Show sync, validator and sandbox status.
+    Status(cmd::status::StatusArgs),
+    /// Check liveness or readiness and report it as an exit code.
+    Health(cmd::status::HealthArgs),
+    /// Check whether this host can run a validator.
+    Doctor(cmd::doctor::DoctorArgs),
+    /// Configuration: default, check, show.
+    #[command(subcommand)]
+    Config(cmd::config::ConfigCommand),
+    /// Keys: new, import, list, show, passwd, export.
+    #[command(subcommand)]
+    Keys(cmd::keys::KeysCommand),
+    /// Double-signing protection of the consensus key: show, init.
+    #[command(subcommand)]
+    SignState(cmd::sign_state::SignStateCommand),
+    /// This node's validator: join, status, bond, unbond, unjail, rotate.
+    #[command(subcommand)]
+    Validator(cmd::validator::ValidatorCommand),
+    /// Jobs: estimate, submit, watch, show, list, explain, cancel.
+    #[command(subcommand)]
+    Job(cmd::job::JobCommand),
+    /// Models: run, put, list, show.
+    #[command(subcommand)]
+    Model(cmd::model::ModelCommand),
+    /// Accounts, their balances and transactions: show, txs, transfer.
+    #[command(subcommand)]
+    Account(cmd::account::AccountCommand),
+    /// Request funds from the faucet of a local chain.
+    Faucet(cmd::account::FaucetArgs),
+    /// Transactions: show, simulate, send.
+    #[command(subcommand)]
+    Tx(cmd::tx::TxCommand),
+    /// Evidence: list, show, submit.
+    #[command(subcommand)]
+    Evidence(cmd::evidence::EvidenceCommand),
+    /// List the slashes on the chain.
+    #[command(subcommand)]
+    Slash(cmd::evidence::SlashCommand),
+    /// Download the receipt of a job.
+    #[command(subcommand)]
+    Receipt(cmd::receipt::ReceiptCommand),
+    /// Verify a receipt offline.
+    #[command(subcommand)]
+    Verify(cmd::receipt::VerifyCommand),
+    /// Check that the audit log was not changed.
+    #[command(subcommand)]
+    Audit(cmd::audit::AuditCommand),
+    /// Chain data: show, params, block, validators.
+    #[command(subcommand)]
+    Chain(cmd::chain::ChainCommand),
+    /// Peer-to-peer network: peers, bans, check, firewall.
+    #[command(subcommand)]
+    Net(cmd::net::NetCommand),
+    /// TLS certificates of the node's API and its administrators: init, rotate, client.
+    #[command(subcommand)]
+    Certs(cmd::certs::CertsCommand),
+    /// Sandbox: run, attack, profile, container-profile.
+    #[command(subcommand)]
+    Sandbox(cmd::sandbox::SandboxCommand),
+    /// Take no new jobs, but keep voting and serving requests.
+    #[command(alias = "quiesce")]
+    Drain(cmd::net::DrainArgs),
+    /// Explain an error code and what to do about it.
+    Explain(cmd::explain::ExplainArgs),
+    /// Print a completion script for a shell.
+    Completions(cmd::completions::CompletionsArgs),
+    /// Write a manual page for every command.
+    Man(cmd::man::ManArgs),
+    /// Run local clusters of real node processes.
+    #[command(subcommand)]
+    Testnet(testnet::cli::TestnetCommand),
+    /// Start a testnet and check eight properties of it, in about a minute.
+    Demo(testnet::cli::DemoCommand),
+}
+
+/// Whether the arguments ask for `--version` as JSON. clap reports `--version` as an error without
+/// returning the other options, so `--output` is searched in the raw arguments.
+pub(crate) fn asks_for_json_version(error: &clap::Error, args: &[OsString]) -> bool {
+    let json = |pair: &[OsString]| pair[0] == "--output" && pair[1] == "json";
+    let wants_json = args.windows(2).any(json) || args.iter().any(|arg| arg == "--output=json");
+    error.kind() == clap::error::ErrorKind::DisplayVersion && wants_json
+}
+
+/// Prints the version and the enabled cargo features as JSON.
+pub(crate) fn print_version() {
+    let version = env!("CARGO_PKG_VERSION");
+    let features: &[&str] = if cfg!(feature = "byzantine") { &["byzantine"] } else { &[] };
+    let document = serde_json::json!({
+        "schema": "palisade.version/1", "version": version, "features": features,
+    });
+    let output = Output { format: Format::Json, quiet: false };
+    output.document(&document, || version.to_owned());
+}
+
+#[cfg(test)]
+mod tests {
+    /// Codes whose remedy is not a `palisade` command.
+    const NO_COMMAND: [&str; 25] = [
+        "api.content_type",
+        "api.cross_site",
+        "api.head_too_large",
+        "api.length_required",
+        "api.method",
+        "api.not_found",
+        "api.rate",
+        "auth.bad_signature",
+        "auth.expired",
+        "auth.form",
+        "auth.replay",
+        "auth.required",
+        "auth.role",
+        "file.exists",
+        "file.unreadable",
+        "internal",
+        "key.bomb",
+        "key.mode",
+        "key.password",
+        "key.password_missing",
+        "mempool.full",
+        "mempool.seat_taken",
+        "model.refused",
+        "testnet.left_out",
+        "tx.too_long",
+    ];
+
+    /// Goal: hints contain commands that exist.
+    #[test]
+    fn hints_name_existing_commands() {
+        use clap::CommandFactory as _;
+        let mut root = super::Cli::command();
+        root.build();
+        for code in api::ErrorCode::DESCRIBED {
+            let named: Vec<&str> = code.info().hint.split("palisade ").skip(1).collect();
+            assert_eq!(named.is_empty(), NO_COMMAND.contains(&code.as_str()), "{code}");
+            for text in named {
+                let plain = |word: &'static str| word.trim_matches(|c| ".,;:`)".contains(c));
+                let mut words = text.split(' ').map(plain);
+                let mut command = &root;
+                // Follow subcommands until an argument, an option or the last command.
+                while command.has_subcommands() {
+                    let word = words.next().unwrap_or_default();
+                    if word.starts_with("--") || word == "COMMAND" {
+                        break;
+                    }
+                    let found = command.find_subcommand(word);
+                    command = found.unwrap_or_else(|| panic!("{code}: palisade {text}"));
+                }
+            }
+        }
+    }
+}

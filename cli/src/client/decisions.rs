@@ -1,0 +1,228 @@
+//! The decisions of `transact`, without I/O: which nonce a transaction gets, what to do if a node
+//! does not know a sent transaction, and which errors are final. A sent transaction moves through
+//! these states:
+//!
+//! ```text
+//! sent    -> pending     in the mempool of a node
+//! pending -> included    a block contains it
+//! pending -> unknown     the node has lost it, or a block used its nonce
+//! unknown -> sent        its nonce is free: the same bytes are sent again
+//! unknown -> replaced    a committed block has another transaction with its nonce: sign again
+//! unknown -> expired     no block up to its `valid_until` height contains it
+//! ```
+
+use api::{ErrorCode, Exit, Problem};
+use protocol::limits::NONCE_AHEAD_MAX;
+use protocol::units::Height;
+
+use super::signed_tx::SignedTx;
+
+/// State of an account according to a node that is in sync.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct AccountView {
+    /// Height of the node, read before the nonces.
+    pub(super) height: Height,
+    /// First nonce that no block has used.
+    pub(super) nonce: u64,
+    /// First nonce that is used neither in blocks nor in the node's mempool.
+    pub(super) next_nonce: u64,
+}
+
+/// Number of already used nonces for which the client keeps its sent transactions. Even a node that
+/// reports being in sync may lack the last blocks, and then offers nonces that those blocks used.
+const NONCES_KEPT: u64 = 2 * NONCE_AHEAD_MAX;
+
+impl AccountView {
+    /// Whether a sent transaction has to be kept, because a node may lose it or report its nonce as
+    /// free.
+    pub(super) fn must_keep(&self, tx: &SignedTx) -> bool {
+        tx.nonce.saturating_add(NONCES_KEPT) >= self.nonce && tx.valid_until > self.height
+    }
+}
+
+/// How to get the nonce of the next transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum NonceStep<'a> {
+    Use(u64),
+    /// The node lacks this transaction, and a new one would get the same nonce.
+    SendAgain(&'a SignedTx),
+    /// The account has at least [`NONCE_AHEAD_MAX`] transactions in the mempool.
+    Wait,
+}
+
+/// Chooses the nonce of an account's next transaction. `sent` are the account's earlier
+/// transactions that were kept ([`AccountView::must_keep`]).
+pub(super) fn next_nonce<'a>(view: &AccountView, sent: &'a [SignedTx]) -> NonceStep<'a> {
+    if let Some(lost) = sent.iter().find(|tx| tx.nonce == view.next_nonce) {
+        return NonceStep::SendAgain(lost);
+    }
+    if view.next_nonce.saturating_sub(view.nonce) >= NONCE_AHEAD_MAX {
+        return NonceStep::Wait;
+    }
+    NonceStep::Use(view.next_nonce)
+}
+
+/// What to do about a sent transaction that is neither in the blocks nor in the mempool of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum SentStep {
+    /// Blocks may still include it.
+    SendAgain,
+    /// Its nonce is used: search the committed blocks for the transaction that used the nonce.
+    FindSpender,
+    /// No later block may include it.
+    Expired,
+}
+
+/// Decides what to do about a transaction that a node does not know. `view` must be read before the
+/// node reports the transaction as unknown; otherwise a block in between could have included it.
+pub(super) fn after_unknown(tx: &SignedTx, view: &AccountView) -> SentStep {
+    if view.nonce > tx.nonce {
+        SentStep::FindSpender
+    } else if view.height >= tx.valid_until {
+        SentStep::Expired
+    } else {
+        SentStep::SendAgain
+    }
+}
+
+/// Classification of an error from sending a transaction, by whether it can still be included.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum SendError {
+    /// The node rejected the transaction. Unless the node is faulty, nothing is paid.
+    Refused,
+    /// The node may have accepted the transaction, or another transaction may have its nonce.
+    InDoubt,
+}
+
+/// Whether a node has rejected the request: any 4xx status except 429 (rate limit). After any other
+/// error, the node may have accepted the request, or may accept it later.
+pub(super) fn is_refusal(problem: &Problem) -> bool {
+    (400..500).contains(&problem.status) && problem.status != 429
+}
+
+/// Classifies an error from sending a transaction. A nonce conflict is not a final rejection,
+/// because the transaction that holds the nonce has to be identified first.
+pub(super) fn after_send_error(problem: &Problem) -> SendError {
+    let is_conflict =
+        [ErrorCode::TxStaleNonce, ErrorCode::MempoolReplaceFee].contains(&problem.code);
+    if is_refusal(problem) && !is_conflict { SendError::Refused } else { SendError::InDoubt }
+}
+
+/// Whether the same request may succeed later, or at another node. `is_ready` says whether the node
+/// is in sync. If it is not, "not found" is retried too, because the node lacks the newest blocks.
+pub(super) fn is_retryable(problem: &Problem, is_ready: bool) -> bool {
+    let is_misconfigured = [ErrorCode::ApiScheme, ErrorCode::ApiUntrusted].contains(&problem.code);
+    let is_behind = problem.code == ErrorCode::CheckSync;
+    let is_unavailable = problem.exit_code == Exit::Unavailable.code() && !is_misconfigured;
+    is_unavailable || is_behind || (!is_ready && problem.exit_code == Exit::NotFound.code())
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::digest::ChainId;
+    use protocol::keys::SecretKey;
+    use protocol::tx::{Transfer, TxBody};
+    use protocol::units::Amount;
+
+    use super::*;
+
+    /// A transfer that is valid up to height 207.
+    fn payment(nonce: u64) -> SignedTx {
+        let key = SecretKey::from_bytes(&[1; 32]).unwrap();
+        let body = TxBody::Transfer(Transfer { to: key.public().address(), amount: Amount(1) });
+        SignedTx::sign(&ChainId::of_genesis(b"one"), &key, nonce, Height(7), body)
+    }
+
+    fn view(height: u64, nonce: u64, next_nonce: u64) -> AccountView {
+        AccountView { height: Height(height), nonce, next_nonce }
+    }
+
+    #[test]
+    fn a_nonce_is_used_once() {
+        let sent = [5, 6, 8].map(payment);
+        for (nonce, next, expected) in [
+            (5, 9, NonceStep::Use(9)),
+            // Another host with the same key has sent a transaction.
+            (5, 10, NonceStep::Use(10)),
+            (5, 5, NonceStep::SendAgain(&sent[0])),
+            (5, 6, NonceStep::SendAgain(&sent[1])),
+            // Neither the node nor `sent` has a transaction with nonce 7.
+            (5, 7, NonceStep::Use(7)),
+            (5, 21, NonceStep::Wait),
+        ] {
+            let step = next_nonce(&view(9, nonce, next), &sent);
+            assert_eq!(step, expected, "{nonce} {next}");
+        }
+        assert_eq!(next_nonce(&view(9, 0, 0), &[]), NonceStep::Use(0));
+        assert_eq!(next_nonce(&view(9, 0, 15), &[]), NonceStep::Use(15));
+        assert_eq!(next_nonce(&view(9, 0, 16), &[]), NonceStep::Wait);
+    }
+
+    #[test]
+    fn transactions_are_kept_while_a_node_may_offer_their_nonce() {
+        let tx = payment(5);
+        assert_eq!((tx.valid_from(), tx.valid_until), (Height(8), Height(207)));
+        for (height, nonce, expected) in [
+            (9, 0, true),
+            (9, 5, true),
+            (9, 37, true),
+            (9, 38, false),
+            (206, 5, true),
+            (207, 5, false),
+        ] {
+            let is_kept = view(height, nonce, nonce).must_keep(&tx);
+            assert_eq!(is_kept, expected, "{height} {nonce}");
+        }
+    }
+
+    #[test]
+    fn an_unknown_transaction_is_sent_again_until_it_expires_or_is_replaced() {
+        let tx = payment(5);
+        for (height, nonce, expected) in [
+            (9, 5, SentStep::SendAgain),
+            (9, 3, SentStep::SendAgain),
+            (206, 5, SentStep::SendAgain),
+            (207, 5, SentStep::Expired),
+            (9, 6, SentStep::FindSpender),
+            (300, 6, SentStep::FindSpender),
+        ] {
+            let step = after_unknown(&tx, &view(height, nonce, nonce));
+            assert_eq!(step, expected, "{height} {nonce}");
+        }
+    }
+
+    #[test]
+    fn only_a_rejection_by_the_node_means_that_nothing_was_paid() {
+        for (code, expected) in [
+            (ErrorCode::TxInsufficientBalance, SendError::Refused),
+            (ErrorCode::JobBlobMissing, SendError::Refused),
+            (ErrorCode::TxStaleNonce, SendError::InDoubt),
+            (ErrorCode::MempoolReplaceFee, SendError::InDoubt),
+            (ErrorCode::ApiRate, SendError::InDoubt),
+            (ErrorCode::ApiUnreachable, SendError::InDoubt),
+            (ErrorCode::MempoolFull, SendError::InDoubt),
+            (ErrorCode::Internal, SendError::InDoubt),
+        ] {
+            let problem = Problem::new(code, "");
+            assert_eq!(after_send_error(&problem), expected, "{code}");
+        }
+    }
+
+    #[test]
+    fn not_found_is_final_only_if_the_node_is_in_sync() {
+        for (code, if_ready, if_behind) in [
+            (ErrorCode::JobUnknown, false, true),
+            (ErrorCode::TxUnknown, false, true),
+            (ErrorCode::ApiUnreachable, true, true),
+            (ErrorCode::ApiTimeout, true, true),
+            (ErrorCode::CheckSync, true, true),
+            (ErrorCode::ApiUntrusted, false, false),
+            (ErrorCode::AuthRole, false, false),
+            (ErrorCode::Usage, false, false),
+        ] {
+            let problem = Problem::new(code, "");
+            let found = (is_retryable(&problem, true), is_retryable(&problem, false));
+            assert_eq!(found, (if_ready, if_behind), "{code}");
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! Reads and parses the responses of nodes for `ApiClient`. A node is not trusted, so bodies have a
+//! size limit and error texts are escaped. A malformed response has no error code of its own, and
+//! is reported as `api.bad_request`.
+
+use std::io::Read as _;
+
+use anyhow::Result;
+use api::{ErrorCode, Problem, printable, refuse};
+use protocol::limits::OUTPUT_BYTES_MAX;
+use serde_json::Value;
+use ureq::{Body, http};
+
+use crate::receipt::RECEIPT_BYTES_MAX;
+
+/// Maximum size of a response. Receipts are the largest, because they grow with the chain.
+const RESPONSE_BYTES_MAX: u64 = RECEIPT_BYTES_MAX;
+const _: () = assert!(OUTPUT_BYTES_MAX < RESPONSE_BYTES_MAX);
+
+pub(super) type Response = http::Response<Body>;
+
+pub(super) fn read_body(response: Response) -> Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    let mut reader = response.into_body().into_reader().take(RESPONSE_BYTES_MAX + 1);
+    reader.read_to_end(&mut bytes).map_err(|error| {
+        Problem::new(ErrorCode::ApiUnreachable, format!("response cut off: {error}"))
+    })?;
+    if u64::try_from(bytes.len()).unwrap_or(u64::MAX) > RESPONSE_BYTES_MAX {
+        refuse!(ErrorCode::ApiBadRequest, "the response has more than {RESPONSE_BYTES_MAX} bytes");
+    }
+    Ok(bytes)
+}
+
+pub(super) fn parse_json(bytes: &[u8]) -> Result<Value> {
+    serde_json::from_slice(bytes).map_err(|error| {
+        Problem::new(ErrorCode::ApiBadRequest, format!("response is not JSON: {error}")).into()
+    })
+}
+
+/// Parses the problem in a response with an error status. Control characters in its texts are
+/// escaped. The exit code is looked up locally by the error code, because a node of another release
+/// may not send one.
+pub(super) fn parse_problem(status: u16, bytes: &[u8], node: &str) -> Problem {
+    if let Ok(problem) = serde_json::from_slice::<Problem>(bytes) {
+        return Problem {
+            status: problem.status,
+            title: printable(&problem.title),
+            hint: printable(&problem.hint),
+            ..Problem::new(problem.code, &problem.detail)
+        };
+    }
+    // The body is not a problem document, so it comes from a proxy. After 429 or 5xx, the node may
+    // still have received the request. `api.unreachable` makes callers treat a transaction as
+    // possibly accepted, whereas `api.bad_request` is a final rejection.
+    let code = match status {
+        429 | 500.. => ErrorCode::ApiUnreachable,
+        _ => ErrorCode::ApiBadRequest,
+    };
+    Problem::new(code, format!("{node} responded with status {status}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Goal: a node cannot overwrite what a terminal shows, such as a warning of ours.
+    #[test]
+    fn problems_of_nodes_are_safe_to_print() {
+        let sent = Problem {
+            title: "\x1b[2J".to_owned(),
+            detail: "\x1b[1A".to_owned(),
+            hint: "\u{9b}2K".to_owned(),
+            ..Problem::new(ErrorCode::JobUnknown, "")
+        };
+        let found = parse_problem(404, sent.to_json_line().as_bytes(), "a");
+        let texts = [found.title, found.detail, found.hint];
+        assert_eq!(texts, ["\\u{1b}[2J", "\\u{1b}[1A", "\\u{9b}2K"]);
+        assert_eq!((found.code, found.status, found.exit_code), (sent.code, 404, 3));
+    }
+}

@@ -1,0 +1,28 @@
+//! `palisade completions`: prints a shell completion script.
+
+use anyhow::Result;
+use api::Exit;
+use clap::CommandFactory as _;
+use clap_complete::Shell;
+use serde_json::json;
+
+use super::Context;
+use crate::cli::Cli;
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct CompletionsArgs {
+    /// Shell to generate the script for.
+    #[arg(value_enum)]
+    shell: Shell,
+}
+
+pub(crate) fn run(context: &Context, args: &CompletionsArgs) -> Result<Exit> {
+    let mut script = Vec::new();
+    clap_complete::generate(args.shell, &mut Cli::command(), "palisade", &mut script);
+    let script = String::from_utf8(script)?;
+    let document = json!({
+        "schema": "palisade.completions/1", "shell": args.shell.to_string(), "script": script,
+    });
+    context.output.document(&document, || script);
+    Ok(Exit::Ok)
+}

@@ -1,0 +1,82 @@
+//! `palisade doctor`: checks whether a host and its configuration are fit to run a node.
+//!
+//! Each check yields a [`CheckRow`]. The sandbox checks run first, then those in `host`, and
+//! depending on the profile those in `deployment` and `production`. One failed row fails the
+//! command.
+
+mod deployment;
+mod host;
+mod production;
+mod row;
+
+use anyhow::Result;
+use api::{ErrorCode, Exit, Problem};
+use clap::ValueEnum;
+use row::{CheckRow, Verdict};
+use serde_json::json;
+
+use super::Context;
+use super::sandbox::sandbox_config;
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct DoctorArgs {
+    /// Check only the sandbox.
+    #[arg(long, conflicts_with_all = ["profile", "genesis_hash"])]
+    sandbox: bool,
+    /// Set of checks to run.
+    #[arg(long, value_enum, default_value_t = CheckProfile::Local)]
+    profile: CheckProfile,
+    /// Agreed hash of the genesis file, for the profiles `deploy` and `production`.
+    #[arg(long, value_name = "HEX")]
+    genesis_hash: Option<protocol::digest::ChainId>,
+}
+
+/// Sets of checks; each includes the one before.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub(crate) enum CheckProfile {
+    /// Check this machine: sandbox, processor, ports, descriptors, clock, disk.
+    Local,
+    /// Also go through the checklist for a deployment.
+    Deploy,
+    /// Also go through the checklist for a running validator.
+    Production,
+}
+
+/// Runs the checks of the chosen profile on this host and home.
+pub(crate) fn run(context: &Context, args: &DoctorArgs) -> Result<Exit> {
+    let (sandbox_config, _dir) = sandbox_config(context)?;
+    let sandbox_rows: Vec<CheckRow> =
+        sandbox::doctor(&sandbox_config).into_iter().map(CheckRow::from).collect();
+    // The tier is `full`, or names the isolation layers that the sandbox lacks on this host.
+    let tier = sandbox_rows.iter().find(|row| row.check == "tier");
+    let tier = tier.map_or_else(String::new, |row| row.found.clone());
+    let mut rows = sandbox_rows.clone();
+    if !args.sandbox {
+        let config = context.home.load_config(context.global.config.as_deref())?.config;
+        rows.extend(host::rows(&context.home, &config));
+        if args.profile >= CheckProfile::Deploy {
+            let expected = args.genesis_hash.as_ref();
+            rows.extend(deployment::rows(context, &config, expected, &sandbox_rows));
+        }
+        if args.profile == CheckProfile::Production {
+            rows.extend(production::rows(&context.node_client()));
+        }
+    }
+    let failed: Vec<&str> = rows
+        .iter()
+        .filter(|row| row.verdict == Verdict::Fail)
+        .map(|row| row.check.as_str())
+        .collect();
+    let checks: Vec<_> = rows.iter().map(CheckRow::to_json).collect();
+    let document = json!({
+        "schema": "palisade.doctor/1", "ok": failed.is_empty(), "tier": tier, "checks": checks,
+    });
+    context
+        .output
+        .document(&document, || rows.iter().map(CheckRow::to_text).collect::<Vec<_>>().join("\n"));
+    if failed.is_empty() {
+        return Ok(Exit::Ok);
+    }
+    let problem = Problem::new(ErrorCode::DoctorFailed, failed.join(", "));
+    Ok(context.output.problem(&problem))
+}

@@ -1,0 +1,273 @@
+//! Checks of `palisade doctor --profile deploy`: rows D1 to D11 of docs/security/checklists.md.
+//! Items that a program cannot check are listed as manual.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use api::Problem;
+use keystore::{KeyRole, file};
+use node::clock;
+use node::config::{Config, NodeRole};
+use node::home::Chain;
+use protocol::digest::ChainId;
+use protocol::units::TimeMs;
+use storage::file_system::OsFileSystem;
+use storage::home::{HomeError, HomeLock};
+use storage::sign::export::StoppedSignState;
+use storage::sign::slot::SignerIdentity;
+
+use super::host;
+use super::row::{CheckRow, Verdict};
+use crate::cmd::Context;
+
+/// All rows of the checklist. `expected_chain` comes from `--genesis-hash`, and `sandbox` holds the
+/// results of the sandbox checks.
+pub(super) fn rows(
+    context: &Context,
+    config: &Config,
+    expected_chain: Option<&ChainId>,
+    sandbox: &[CheckRow],
+) -> Vec<CheckRow> {
+    let chain = context.home.chain();
+    let is_validator = config.node.role == NodeRole::Validator;
+    let mut rows = vec![genesis(&chain, expected_chain)];
+    match &chain {
+        Ok(chain) => rows.push(keys(context, chain, is_validator)),
+        Err(_) => rows.push(CheckRow::new(
+            "D2 keys",
+            Verdict::Fail,
+            "cannot be checked without a genesis file",
+            KEYS_NEEDED_AND_REMEDY,
+        )),
+    }
+    if let (Ok(chain), true) = (&chain, is_validator) {
+        rows.push(sign_state(context, chain));
+    }
+    rows.push(tier(config, sandbox));
+    rows.push(listeners(config, chain.as_ref().ok()));
+    rows.extend([host::descriptors(), host::clock()].map(with_row_number));
+    rows.push(host::storage(&context.home.data_dir()));
+    rows.extend([
+        CheckRow::manual(
+            "D9 alerts",
+            "every alert rule that pages (INC-1, INC-2) was fired as a test",
+            "deploy/prometheus/alerts.yml, docs/operations/runbooks.md",
+        ),
+        CheckRow::manual(
+            "D10 supply chain",
+            "the binary's hash equals the one you trust; cargo deny check was clean",
+            "sha256sum the binary; build it from the tag yourself",
+        ),
+        CheckRow::manual(
+            "D11 rehearsal",
+            "`palisade demo` of a default build of the same commit exits 0",
+            "cargo run --release -- demo, on this kind of host",
+        ),
+    ]);
+    rows
+}
+
+/// Prefixes the host check `descriptors` or `clock` with its number in this checklist.
+fn with_row_number(mut row: CheckRow) -> CheckRow {
+    let number = if row.check == "clock" { "D7" } else { "D6" };
+    row.check = format!("{number} {}", row.check);
+    row
+}
+
+fn genesis(chain: &Result<Chain, Problem>, expected: Option<&ChainId>) -> CheckRow {
+    let (needed, remedy) =
+        ("the digest agreed out of band", "palisade doctor --profile deploy --genesis-hash HEX");
+    let (verdict, found) = match (chain, expected) {
+        (Err(problem), _) => (Verdict::Fail, problem.detail.clone()),
+        (Ok(chain), None) => (Verdict::Manual, chain.id.to_string()),
+        (Ok(chain), Some(expected)) => (Verdict::of(chain.id == *expected), chain.id.to_string()),
+    };
+    CheckRow::new("D1 genesis", verdict, found, (needed, remedy))
+}
+
+const KEYS_NEEDED_AND_REMEDY: (&str, &str) = (
+    "one key for each role, all different, files 0600, no development key; the operator's key elsewhere",
+    "palisade keys list; palisade keys new --role ROLE; chmod 600",
+);
+
+fn keys(context: &Context, chain: &Chain, is_validator: bool) -> CheckRow {
+    let files = match file::list(&context.home.keys_dir()) {
+        Ok(files) => files,
+        Err(problem) => {
+            return CheckRow::new("D2 keys", Verdict::Fail, problem.detail, KEYS_NEEDED_AND_REMEDY);
+        }
+    };
+    let roles: &[KeyRole] = match is_validator {
+        true => &[KeyRole::Consensus, KeyRole::Session, KeyRole::Vrf, KeyRole::Peer],
+        false => &[KeyRole::Peer],
+    };
+    let count = |role: KeyRole| files.iter().filter(|key| key.label.role == role).count();
+    let wrong_counts: Vec<String> = roles
+        .iter()
+        .filter(|role| count(**role) != 1)
+        .map(|role| format!("{} {role} keys", count(*role)))
+        .collect();
+    let distinct: BTreeSet<&str> = files.iter().map(|key| key.label.public_key.as_str()).collect();
+    let has_dev_key = files.iter().any(|key| key.label.dev);
+    let (verdict, text) = if !wrong_counts.is_empty() {
+        (Verdict::Fail, wrong_counts.join(", "))
+    } else if distinct.len() != files.len() {
+        (Verdict::Fail, "one key has two roles".to_owned())
+    } else if has_dev_key && !chain.genesis.is_local() {
+        (Verdict::Fail, "a development key".to_owned())
+    } else if count(KeyRole::Operator) > 0 {
+        let text = "the operator's key is on this host".to_owned();
+        (Verdict::Degraded, text)
+    } else {
+        let text = format!("{} keys, all different", files.len());
+        (Verdict::Pass, text)
+    };
+    CheckRow::new("D2 keys", verdict, text, KEYS_NEEDED_AND_REMEDY)
+}
+
+/// Checks that the sign-state exists: the record of the last signed message, which prevents double
+/// signing.
+fn sign_state(context: &Context, chain: &Chain) -> CheckRow {
+    let (needed, remedy) = (
+        "present, and locked by the node that signs",
+        "palisade sign-state init --floor HEIGHT, where no copy of the key signed above HEIGHT",
+    );
+    let row =
+        |verdict, found: String| CheckRow::new("D3 sign-state", verdict, found, (needed, remedy));
+    let keys = file::list(&context.home.keys_dir()).unwrap_or_default();
+    let key = keys.iter().find(|key| key.label.role == KeyRole::Consensus);
+    let Some(Ok(public_key)) = key.map(file::KeyFile::public) else {
+        return row(Verdict::Fail, "no consensus key".to_owned());
+    };
+    let lock = match HomeLock::acquire(context.home.root()) {
+        Ok(lock) => lock,
+        // A running node holds the lock, as `needed` demands. The sign-state cannot be read
+        // now, so the row passes without it.
+        Err(error @ HomeError::Locked { .. }) => {
+            return row(Verdict::Pass, error.to_string());
+        }
+        Err(error) => return row(Verdict::Fail, error.to_string()),
+    };
+    let identity = SignerIdentity { chain: chain.id, public_key };
+    let data = context.home.data_dir();
+    let state = StoppedSignState::new(Arc::new(OsFileSystem), &data, identity, &lock).export();
+    if let Err(error) = unlock_keeping_shutdown(lock) {
+        return row(Verdict::Fail, format!("cannot write run/lock: {error}"));
+    }
+    match state {
+        Ok(state) => {
+            row(Verdict::Pass, format!("signs nothing up to height {}", state.point.height))
+        }
+        Err(error) => row(Verdict::Fail, error.to_string()),
+    }
+}
+
+/// Unlocks the home and restores the record of the last clean shutdown, which locking has erased.
+/// A record from another boot or from a copied home is not restored: written here, it would let the
+/// node skip the doppelganger check.
+fn unlock_keeping_shutdown(lock: HomeLock) -> std::io::Result<()> {
+    let is_valid = lock.stopped_ago(TimeMs(clock::unix_millis())).is_some();
+    let previous = lock.previous().filter(|_| is_valid);
+    match previous.and_then(|run| Some((run.stopped?, run.signed))) {
+        Some((stopped, signed)) => lock.release(stopped, signed),
+        None => Ok(()),
+    }
+}
+
+/// Checks the sandbox. Its tier is `full`, which passes, or the missing isolation layers joined by
+/// `+`. Missing layers are waived if `sandbox.allow_degraded` lists all of them. This is stricter
+/// than the node, which runs ONNX jobs without a control group even if `cgroup` is not listed.
+fn tier(config: &Config, sandbox: &[CheckRow]) -> CheckRow {
+    let (needed, remedy) = (
+        "every attack is blocked, tier full",
+        "palisade doctor --sandbox; or name the missing layer in sandbox.allow_degraded",
+    );
+    let failing = sandbox.iter().find(|row| row.verdict == Verdict::Fail);
+    let tier = sandbox.iter().find(|row| row.check == "tier");
+    let tier = tier.map_or("unknown", |row| row.found.as_str());
+    let is_allowed = |tier_name: &str| {
+        let allowed = &config.sandbox.allow_degraded;
+        let mut degradations = sandbox::Degradation::ALL.into_iter();
+        let missing = degradations.find(|missing| missing.tier_name() == tier_name);
+        missing.is_some_and(|missing| allowed.iter().any(|name| name == missing.allow_name()))
+    };
+    let verdict = match (failing, tier) {
+        (Some(_), _) => Verdict::Fail,
+        (None, "full") => Verdict::Pass,
+        (None, tier) if tier.split('+').all(is_allowed) => Verdict::Waived,
+        (None, _) => Verdict::Fail,
+    };
+    let found = failing.map_or_else(
+        || format!("tier {tier}"),
+        |row| format!("tier {tier}; {}: {}", row.check, row.found),
+    );
+    CheckRow::new("D4 sandbox", verdict, found, (needed, remedy))
+}
+
+/// Checks that API and metrics listen on loopback or use TLS. Other listeners pass `Config::check`
+/// only if the configuration allows plaintext, so they are reported as waived. Any error of
+/// `Config::check` fails this row, even one that is not about listeners.
+fn listeners(config: &Config, chain: Option<&Chain>) -> CheckRow {
+    let (needed, remedy) = (
+        "API and metrics on loopback, with a certificate, or behind a proxy that terminates TLS",
+        "palisade config check; api.listen, metrics.listen",
+    );
+    if let Err(invalid) = config.check(chain.map(|chain| chain.genesis.chain_name.as_str())) {
+        let found = format!("{}: {}", invalid.key, invalid.text);
+        return CheckRow::new("D5 binds", Verdict::Fail, found, (needed, remedy));
+    }
+    let (api, metrics) = (config.api.listen, config.metrics.listen);
+    let listeners =
+        [(api, config.api.certificate.is_some()), (metrics, config.metrics_use_tls(metrics))];
+    let exposed: Vec<String> = listeners
+        .iter()
+        .filter(|(address, uses_tls)| !address.ip().is_loopback() && !uses_tls)
+        .map(|(address, _)| address.to_string())
+        .collect();
+    let (verdict, found) = match exposed.is_empty() {
+        true => (Verdict::Pass, "loopback or TLS".to_owned()),
+        false => (Verdict::Waived, format!("plaintext off loopback: {}", exposed.join(", "))),
+    };
+    CheckRow::new("D5 binds", verdict, found, (needed, remedy))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn sandbox_rows(tier: &str, test: Verdict) -> Vec<CheckRow> {
+        vec![
+            CheckRow::new("tier", Verdict::Degraded, tier, ("", "")),
+            CheckRow::new("self-test", test, "3 attempts", ("", "")),
+        ]
+    }
+
+    #[test]
+    fn missing_sandbox_layers_are_waived_by_name_only() {
+        let mut config = Config::default();
+        let verdict = |config: &Config, tier_name: &str, test| {
+            tier(config, &sandbox_rows(tier_name, test)).verdict
+        };
+        assert_eq!(verdict(&config, "full", Verdict::Pass), Verdict::Pass);
+        assert_eq!(verdict(&config, "full", Verdict::Fail), Verdict::Fail);
+        assert_eq!(verdict(&config, "no-cgroup", Verdict::Pass), Verdict::Fail);
+        config.sandbox.allow_degraded = vec!["cgroup".to_owned()];
+        assert_eq!(verdict(&config, "no-cgroup", Verdict::Pass), Verdict::Waived);
+        let both = "no-cgroup+landlock-3";
+        assert_eq!(verdict(&config, both, Verdict::Pass), Verdict::Fail);
+    }
+
+    #[test]
+    fn plain_listeners_are_waived_or_fail() {
+        let mut config = Config::default();
+        assert_eq!(listeners(&config, None).verdict, Verdict::Pass);
+        config.api.listen = "0.0.0.0:8645".parse().unwrap();
+        assert_eq!(listeners(&config, None).verdict, Verdict::Fail);
+        config.api.allow_plain = true;
+        assert_eq!(listeners(&config, None).verdict, Verdict::Waived);
+        config.api.certificate = Some("chain".into());
+        config.api.private_key = Some("key".into());
+        config.metrics.listen = "0.0.0.0:9464".parse().unwrap();
+        assert_eq!(listeners(&config, None).verdict, Verdict::Pass);
+    }
+}

@@ -1,0 +1,176 @@
+//! Host checks of `palisade doctor`: processor, ports, file descriptors, clock and disk. They also
+//! work before the node's home directory exists.
+
+use std::io;
+use std::net::{TcpListener, UdpSocket};
+use std::path::{Path, PathBuf};
+
+use nix::sys::resource::{Resource, getrlimit};
+use node::config::Config;
+use node::config::values::parse_multiaddr;
+use node::home::Home;
+use node::port_holder::Transport;
+use node::run::describe_port_owner;
+use storage::disk::{self, FREE_SPACE_MIN};
+
+use super::row::{CheckRow, Verdict};
+
+/// Minimum limit of open files. With fewer, a node may have to reject peers.
+const DESCRIPTORS_MIN: u64 = 4_096;
+/// Minimum share of the data volume that must be free for a deployment.
+const FREE_PERCENT_MIN: u64 = 20;
+/// Files that exist while a time daemon is running, with the text to print.
+const TIME_DAEMON_FILES: [(&str, &str); 4] = [
+    ("/run/systemd/timesync/synchronized", "systemd-timesyncd has synchronised"),
+    ("/run/chrony/chronyd.pid", "chronyd runs"),
+    ("/run/ntpd.pid", "ntpd runs"),
+    ("/run/openntpd.pid", "openntpd runs"),
+];
+
+/// All rows about this machine.
+pub(super) fn rows(home: &Home, config: &Config) -> Vec<CheckRow> {
+    let mut rows = vec![processor()];
+    rows.extend(ports(home, config));
+    rows.extend([descriptors(), clock(), disk(&home.data_dir())]);
+    rows
+}
+
+fn processor() -> CheckRow {
+    let supported = runner::check_cpu_features();
+    let verdict = Verdict::of(supported.is_ok());
+    let found = supported.map_or_else(|error| error.to_string(), |()| "can run models".to_owned());
+    let (needed, remedy) = (
+        "x86-64 with AVX2 and FMA",
+        "use another processor; on this one, the node can vote but not run jobs",
+    );
+    CheckRow::new("processor", verdict, found, (needed, remedy))
+}
+
+/// Checks the ports of API, metrics and peers. Two conflicts go unnoticed until the node fails to
+/// bind the port: one on `api.admin_listen`, which is not checked, and one while this home's node
+/// seems to run, because a used port is then assumed to be the node's.
+fn ports(home: &Home, config: &Config) -> Vec<CheckRow> {
+    // A node writes this file when it starts and removes it when it stops. A crash leaves it.
+    let node_runs = home.api_file().exists();
+    let mut rows = Vec::new();
+    let listeners = [("port api", config.api.listen), ("port metrics", config.metrics.listen)];
+    for (check, address) in listeners {
+        rows.push(port(check, &address.to_string(), TcpListener::bind(address).err(), node_runs));
+    }
+    for text in &config.net.listen {
+        let Some((address, transport)) = parse_multiaddr(text) else {
+            let (needed, remedy) =
+                ("/ip4/A.B.C.D/udp/PORT/quic-v1 or …/tcp/PORT", "palisade config check");
+            rows.push(CheckRow::new("port peers", Verdict::Fail, text, (needed, remedy)));
+            continue;
+        };
+        let bind_error = match transport {
+            Transport::Udp => UdpSocket::bind(address).err(),
+            Transport::Tcp => TcpListener::bind(address).err(),
+        };
+        rows.push(port("port peers", text, bind_error, node_runs));
+    }
+    rows
+}
+
+fn port(check: &str, address: &str, bind_error: Option<io::Error>, node_runs: bool) -> CheckRow {
+    let (needed, remedy) = (
+        "an address of this host with a free port",
+        "end the process that uses it (ss -lnp), or change node.toml",
+    );
+    match bind_error {
+        None => CheckRow::new(check, Verdict::Pass, format!("{address} is free"), (needed, remedy)),
+        Some(error) if node_runs && error.kind() == io::ErrorKind::AddrInUse => {
+            let found = format!("{address} is in use, and this home's node is running");
+            CheckRow::new(check, Verdict::Pass, found, (needed, remedy))
+        }
+        Some(error) => {
+            let reason = describe_port_owner(address, &error).unwrap_or_else(|| error.to_string());
+            CheckRow::new(check, Verdict::Fail, format!("{address}: {reason}"), (needed, remedy))
+        }
+    }
+}
+
+/// Checks the limit of open files.
+pub(super) fn descriptors() -> CheckRow {
+    let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).unwrap_or_default();
+    let (needed, remedy) = ("4096 open files", "LimitNOFILE=65536 in the unit, or ulimit -n 65536");
+    CheckRow::new(
+        "descriptors",
+        Verdict::of(soft >= DESCRIPTORS_MIN),
+        format!("{soft} of {hard}"),
+        (needed, remedy),
+    )
+}
+
+/// Checks for a running time daemon. On a running node, `palisade status` compares its clock with
+/// those of the validators.
+pub(super) fn clock() -> CheckRow {
+    let running = TIME_DAEMON_FILES.iter().find(|(path, _)| Path::new(path).exists());
+    let (needed, remedy) = (
+        "within 250 ms of true time",
+        "run chrony or systemd-timesyncd; `palisade status --why` compares with the validators",
+    );
+    match running {
+        Some((_, found)) => CheckRow::new("clock", Verdict::Pass, *found, (needed, remedy)),
+        None => CheckRow::new("clock", Verdict::Degraded, "no time daemon runs", (needed, remedy)),
+    }
+}
+
+/// The directory, or its nearest ancestor that exists.
+fn nearest_existing(path: &Path) -> PathBuf {
+    let found = path.ancestors().find(|ancestor| ancestor.exists());
+    found.unwrap_or(Path::new("/")).to_owned()
+}
+
+fn disk(data: &Path) -> CheckRow {
+    let free = disk::space(&nearest_existing(data)).map_or(0, |space| space.free.0);
+    let (needed, remedy) =
+        ("2 GiB free, or jobs are declined", "free space on the volume of the home");
+    let found = format!("{} MiB free at {}", free >> 20, data.display());
+    CheckRow::new("disk", Verdict::of(free >= FREE_SPACE_MIN.0), found, (needed, remedy))
+}
+
+/// Row D8 of the deployment checklist (`docs/security/checklists.md`): the data directory is not on
+/// a tmpfs, and enough of its volume is free.
+pub(super) fn storage(data: &Path) -> CheckRow {
+    let dir = nearest_existing(data);
+    let space = disk::space(&dir);
+    let (free, size) = space.map_or((0, 0), |space| (space.free.0, space.size.0));
+    let is_in_memory = nix::sys::statfs::statfs(&dir)
+        .is_ok_and(|stats| stats.filesystem_type() == nix::sys::statfs::TMPFS_MAGIC);
+    let percent = free.saturating_mul(100).checked_div(size).unwrap_or(0);
+    let (needed, remedy) =
+        ("a disk that survives a power cut, 20 % free", "move the home, or grow its volume");
+    let found = match is_in_memory {
+        true => format!("{} is in memory", dir.display()),
+        false => format!("{percent} % free"),
+    };
+    CheckRow::new(
+        "D8 storage",
+        Verdict::of(!is_in_memory && percent >= FREE_PERCENT_MIN),
+        found,
+        (needed, remedy),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_used_port_fails_unless_this_homes_node_runs() {
+        let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+        let error = || TcpListener::bind(taken.local_addr().unwrap()).err();
+        assert_eq!(port("port api", "x", error(), false).verdict, Verdict::Fail);
+        assert_eq!(port("port api", "x", error(), true).verdict, Verdict::Pass);
+        assert_eq!(port("port api", "x", None, false).verdict, Verdict::Pass);
+    }
+
+    #[test]
+    fn a_data_directory_in_memory_fails() {
+        let row = storage(Path::new("/dev/shm/palisade/data"));
+        assert_eq!(row.verdict, Verdict::Fail);
+        assert!(row.found.contains("memory"), "{}", row.found);
+    }
+}

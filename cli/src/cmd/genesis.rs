@@ -1,0 +1,189 @@
+//! `palisade genesis …`: lets the founders (the first validators) of a chain create its genesis.
+//!
+//! 1. `new` writes a rules file with the chain's name, start time and parameters.
+//! 2. Each founder runs `entry` to sign its registration, and sends the entry file to the others.
+//! 3. Each founder runs `build` on the rules and all entries, and gets the same genesis file.
+//! 4. The founders compare the results with `check` and `hash`. The hash is the chain id.
+
+mod entry;
+mod summary;
+
+use std::fs::OpenOptions;
+use std::io::{ErrorKind, Write as _};
+use std::path::{Path, PathBuf};
+
+use anyhow::Result;
+use api::{ErrorCode, Exit, Problem, refuse};
+use clap::{Subcommand, ValueEnum};
+use keystore::file::read_user_file;
+use node::clock::unix_millis;
+use node::home::Chain;
+use protocol::genesis::GenesisValidator;
+use protocol::genesis::founding::{self, FoundingError};
+use protocol::limits::GENESIS_BYTES_MAX;
+use protocol::params::Params;
+use protocol::units::TimeMs;
+use serde_json::json;
+
+use self::summary::print_summary;
+use super::Context;
+
+pub(crate) use self::entry::Founder;
+
+/// Parameters that a new rules file starts with.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(crate) enum Preset {
+    /// Parameters for organisations that do not trust each other.
+    Network,
+    /// Short times and small bonds, for tests on one machine.
+    Local,
+}
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum GenesisCommand {
+    /// Write a commented file of rules on which the founders have to agree.
+    New {
+        /// Name of the chain: a-z, 0-9 and -.
+        #[arg(long)]
+        name: String,
+        /// Parameters to start from.
+        #[arg(long, value_enum, default_value = "network")]
+        preset: Preset,
+        /// File to write the rules to.
+        #[arg(long, value_name = "FILE", default_value = "rules.toml")]
+        to: PathBuf,
+    },
+    /// Write a signed entry that makes this home's validator a founder of the chain.
+    Entry(entry::EntryArgs),
+    /// Combine rules and entries into a genesis file. Every founder gets the same file.
+    Build {
+        /// File with the rules, from `palisade genesis new`.
+        rules: PathBuf,
+        /// Entry files of all founders, from `palisade genesis entry`.
+        #[arg(required = true, value_name = "ENTRY")]
+        entries: Vec<PathBuf>,
+        /// File to write the genesis to.
+        #[arg(long, value_name = "FILE", default_value = "genesis.toml")]
+        to: PathBuf,
+    },
+    /// Summarise a genesis, and show whether this home's validator is one of its founders.
+    Check {
+        /// Genesis file to check.
+        file: PathBuf,
+    },
+    /// Print the hash of a genesis file, which must be the same for all founders.
+    Hash {
+        /// Genesis file to hash.
+        file: PathBuf,
+    },
+}
+
+pub(crate) fn run(context: &Context, command: &GenesisCommand) -> Result<Exit> {
+    match command {
+        GenesisCommand::New { name, preset, to } => write_rules(context, name, *preset, to),
+        GenesisCommand::Entry(args) => entry::run(context, args),
+        GenesisCommand::Build { rules, entries, to } => build(context, rules, entries, to),
+        GenesisCommand::Check { file } => {
+            let chain = Chain::from_user_file(file)?;
+            print_summary(context, &chain.genesis, file, &[])
+        }
+        GenesisCommand::Hash { file } => {
+            let id = Chain::from_user_file(file)?.id;
+            let document = json!({"schema": "palisade.genesis-hash/1", "chain_id": id.to_string()});
+            context.output.document(&document, || id.to_string());
+            Ok(Exit::Ok)
+        }
+    }
+}
+
+fn write_rules(context: &Context, name: &str, preset: Preset, to: &Path) -> Result<Exit> {
+    let params = match preset {
+        Preset::Network => Params::network(),
+        Preset::Local => Params::local(),
+    };
+    let text = founding::rules_template(name, TimeMs(unix_millis()), &params);
+    // Parsing the template validates the chain name before anything is written.
+    founding::read_rules(text.as_bytes()).map_err(|error| invalid_rules(to, &error))?;
+    write_new(to, text.as_bytes())?;
+    let to = to.display().to_string();
+    // `params.k` is the size of the committee of validators that runs a job.
+    let founders_min = params.candidates_min(params.k);
+    let document = json!({
+        "schema": "palisade.genesis-rules/1", "file": to, "chain_name": name, "founders_min": founders_min,
+    });
+    context.output.document(&document, || {
+        format!(
+            "{to} holds the rules of {name}: edit them as the founders agree, and send the file to all of them\n\
+             committees of {} need at least {founders_min} founders; with fewer, lower k and eligible_per_seat\n\
+             next: each founder runs palisade genesis entry {to} --self-bond AMOUNT",
+            params.k
+        )
+    });
+    Ok(Exit::Ok)
+}
+
+fn build(context: &Context, rules: &Path, entries: &[PathBuf], to: &Path) -> Result<Exit> {
+    let text = read_rules_file(rules)?;
+    let name =
+        founding::read_rules(&text).map_err(|error| invalid_rules(rules, &error))?.chain_name;
+    let mut founders: Vec<GenesisValidator> = Vec::new();
+    for path in entries {
+        let founder = Founder::read(path, &name)?.validator;
+        let duplicate = founders.iter().position(|other| other.operator == founder.operator);
+        if let Some(index) = duplicate {
+            refuse!(
+                ErrorCode::GenesisEntry,
+                "{} and {} are both from {}: leave one out",
+                entries[index].display(),
+                path.display(),
+                founder.moniker
+            );
+        }
+        founders.push(founder);
+    }
+    let genesis = founding::build_genesis(&text, founders).map_err(|error| match &error {
+        FoundingError::Committee { fitting, .. } => {
+            let remedy = match fitting {
+                Some(params) => format!(
+                    "in {} set k = {} and eligible_per_seat = {}, and give all founders the changed file",
+                    rules.display(),
+                    params.k,
+                    params.eligible_per_seat
+                ),
+                None => "at least two founders are needed to verify each other".to_owned(),
+            };
+            Problem::new(ErrorCode::GenesisFounders, format!("{error}; {remedy}"))
+        }
+        FoundingError::Genesis(error) => invalid_rules(rules, error),
+        _ => invalid_rules(rules, &error),
+    })?;
+    write_new(to, genesis.to_toml().as_bytes())?;
+    print_summary(context, &genesis, to, entries)
+}
+
+fn invalid_rules(path: &Path, error: &dyn std::fmt::Display) -> Problem {
+    Problem::new(ErrorCode::ConfigInvalid, format!("{}: {error}", path.display()))
+        .hint("correct it, then palisade genesis build; palisade genesis new writes valid rules")
+}
+
+fn read_rules_file(path: &Path) -> Result<Vec<u8>, Problem> {
+    read_user_file(
+        path,
+        u64::try_from(GENESIS_BYTES_MAX).unwrap_or(u64::MAX),
+        ErrorCode::ConfigInvalid,
+    )
+}
+
+/// Creates a file with default permissions. Fails if the file exists.
+fn write_new(path: &Path, bytes: &[u8]) -> Result<()> {
+    let file = OpenOptions::new().write(true).create_new(true).open(path);
+    match file.and_then(|mut file| file.write_all(bytes)) {
+        Ok(()) => Ok(()),
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => {
+            refuse!(ErrorCode::FileExists, "{}", path.display())
+        }
+        Err(error) => {
+            refuse!(ErrorCode::FileUnreadable, "cannot write {}: {error}", path.display())
+        }
+    }
+}

@@ -1,0 +1,151 @@
+//! `palisade genesis entry` and the entry file that it writes.
+//!
+//! An entry holds the signed registration of a founder (a genesis validator) and the addresses of
+//! its node. `palisade genesis build` reads the registration, and `palisade init` the addresses.
+//! The signature covers the chain's name, but not the rest of the rules file (start time and
+//! parameters), so an entry stays valid if those change. A founder approves them by comparing the
+//! hash of the genesis.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::Result;
+use api::amount::{format_pal, parse_amount};
+use api::{ErrorCode, Exit, Problem, refuse};
+use keystore::KeyRole;
+use keystore::file::read_user_file;
+use node::config::check::{parse_moniker, parse_peer};
+use node::config::values::parse_multiaddr;
+use protocol::genesis::{GenesisValidator, founding};
+use protocol::limits::SIGNED_TX_BYTES_MAX;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::{Context, invalid_rules, read_rules_file, write_new};
+use crate::cmd::registration::{ValidatorKeys, check_self_bond, open_key};
+
+const SCHEMA: &str = "palisade.genesis-entry/1";
+/// Maximum size of an entry file: a transaction in hexadecimal digits and some addresses.
+const ENTRY_BYTES_MAX: u64 = 2 * SIGNED_TX_BYTES_MAX as u64 + 4_096;
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct EntryArgs {
+    /// File with the rules, from `palisade genesis new`.
+    rules: PathBuf,
+    /// Initial stake of this validator, such as 1000PAL.
+    #[arg(long, value_parser = parse_amount)]
+    self_bond: u64,
+    /// Display name of this validator.
+    #[arg(long, default_value = "palisade", value_parser = parse_moniker)]
+    moniker: String,
+    /// Public address of this validator's node, such as /ip4/203.0.113.7/udp/8640/quic-v1.
+    #[arg(long, value_name = "MULTIADDR")]
+    address: Vec<String>,
+    /// File to write the entry to.
+    #[arg(long, value_name = "FILE", default_value = "entry.json")]
+    to: PathBuf,
+}
+
+/// The JSON of an entry file.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct EntryFile {
+    schema: String,
+    /// Signed registration in hexadecimal digits. Only this field goes into the genesis.
+    registration: String,
+    /// Addresses ending in the peer id from the registration. They need no signature, because the
+    /// handshake fails if the node at an address has a different peer id.
+    peers: Vec<String>,
+}
+
+/// An entry file whose signature was verified.
+#[derive(Debug)]
+pub(crate) struct Founder {
+    pub(crate) validator: GenesisValidator,
+    /// Addresses of its node, each ending in `/p2p/<peer id>`.
+    pub(crate) peers: Vec<String>,
+}
+
+impl Founder {
+    /// Reads an entry file and verifies that it was signed for the chain `chain_name`.
+    pub(crate) fn read(path: &Path, chain_name: &str) -> Result<Self, Problem> {
+        let refused = |error: &dyn std::fmt::Display| {
+            Problem::new(ErrorCode::GenesisEntry, format!("{}: {error}", path.display()))
+        };
+        let bytes = read_user_file(path, ENTRY_BYTES_MAX, ErrorCode::GenesisEntry)?;
+        let mut entry: EntryFile =
+            serde_json::from_slice(&bytes).map_err(|error| refused(&error))?;
+        if entry.schema != SCHEMA {
+            return Err(refused(&format!("schema {:?}, expected {SCHEMA}", entry.schema)));
+        }
+        let bytes = hex::decode(&entry.registration).map_err(|error| refused(&error))?;
+        let validator =
+            founding::verify_entry(chain_name, &bytes).map_err(|error| refused(&error))?;
+        let id_suffix = format!("/p2p/{}", validator.peer_id);
+        for peer in &entry.peers {
+            parse_peer(peer).map_err(|error| refused(&error))?;
+            if !peer.ends_with(&id_suffix) {
+                return Err(refused(&format!("{peer} does not end in {id_suffix}")));
+            }
+        }
+        entry.peers.sort_unstable();
+        entry.peers.dedup();
+        let peers = entry.peers;
+        Ok(Self { validator, peers })
+    }
+}
+
+/// Creates and writes the entry of this home's validator.
+pub(super) fn run(context: &Context, args: &EntryArgs) -> Result<Exit> {
+    let rules = read_rules_file(&args.rules)?;
+    let rules = founding::read_rules(&rules).map_err(|error| invalid_rules(&args.rules, &error))?;
+    let name = &rules.chain_name;
+    let command = format!("palisade genesis entry {}", args.rules.display());
+    check_self_bond(args.self_bond, &rules.params, &command)?;
+    let operator = open_key(context, KeyRole::Operator)?;
+    let keys = ValidatorKeys::open(context)?;
+    let mut peers = Vec::new();
+    for address in &args.address {
+        let peer = format!("{address}/p2p/{}", keys.peer_id);
+        let socket = parse_multiaddr(address).map(|(socket, _)| socket);
+        match parse_peer(&peer) {
+            Ok(_) if socket.is_some_and(|socket| socket.ip().is_unspecified()) => {
+                refuse!(
+                    ErrorCode::ApiBadRequest,
+                    "--address {address}: peers cannot connect to an unspecified address"
+                )
+            }
+            Ok(peer) => peers.push(peer),
+            Err(error) => refuse!(ErrorCode::ApiBadRequest, "--address {error}"),
+        }
+    }
+    let registrant = founding::registrant(name, &operator);
+    let body = keys.register(&registrant, &args.moniker, args.self_bond);
+    let entry = EntryFile {
+        schema: SCHEMA.to_owned(),
+        registration: hex::encode(founding::sign_entry(name, body, &operator).to_bytes()),
+        peers,
+    };
+    let text = serde_json::to_string_pretty(&entry)? + "\n";
+    write_new(&args.to, text.as_bytes())?;
+    let to = args.to.display().to_string();
+    let document = json!({
+        "schema": SCHEMA, "file": to, "chain_name": name, "moniker": args.moniker,
+        "operator": registrant.operator.to_string(), "self_bond": args.self_bond.to_string(),
+        "peers": entry.peers,
+    });
+    let warning = match entry.peers.is_empty() {
+        true => {
+            "\nthe entry has no address of the node: add --address, unless it only connects to others"
+        }
+        false => "",
+    };
+    context.output.document(&document, || {
+        format!(
+            "{to} registers {} for {name} with {}{warning}\nnext: send it to all founders; once they have all entries, \
+             each runs palisade genesis build",
+            args.moniker,
+            format_pal(args.self_bond)
+        )
+    });
+    Ok(Exit::Ok)
+}

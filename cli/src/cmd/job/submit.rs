@@ -1,0 +1,321 @@
+//! `palisade job estimate` and `palisade job submit`.
+//!
+//! Both read the model and its input, and run the job once on this machine to measure its fuel
+//! (metered computation). The fuel and the number of seats (committee members) determine the price.
+//! `submit` then uploads model and input to a node and sends the `SubmitJob` transaction.
+
+use std::path::Path;
+
+use anyhow::Result;
+use api::amount::{format_pal, parse_amount};
+use api::{ErrorCode, Exit, Problem, printable, refuse};
+use node::home::Chain;
+use protocol::digest::JobId;
+use protocol::engine::{ENGINE_ONNX, ENGINE_PROBE};
+use protocol::job::{JobParams, JobSpec, input_proof};
+use protocol::manifest::{InputManifest, ModelManifest};
+use protocol::params::Params;
+use protocol::tx::{SubmitJob, TxBody};
+use protocol::units::{Amount, Fuel};
+use serde_json::{Value, json};
+
+use super::super::account::included_tx_document;
+use super::super::{Context, model};
+use super::expiry::default_expiry;
+use super::limits::{HELP, check_limits, check_max_price};
+use super::{inputs, seats};
+use crate::client::node_client::NodeClient;
+use crate::estimate::{self, Estimate, TrialRun};
+
+/// Arguments of `job estimate` and `job submit`.
+#[derive(clap::Args, Debug)]
+pub(crate) struct SubmitArgs {
+    /// Root or name of an uploaded model, or an .onnx file, which `submit` uploads and publishes.
+    #[arg(long, required_unless_present = "probe_attack")]
+    model: Option<String>,
+    /// Input as a .npy file, FILE or NAME=FILE; repeat for each input of the model.
+    #[arg(long, value_name = "[NAME=]FILE")]
+    input: Vec<String>,
+    /// Maximum fuel that the job may use; by default the fuel of a trial run on this machine.
+    #[arg(long)]
+    fuel_limit: Option<u64>,
+    /// Amount to lock for the job, such as 1.5PAL or 300000upal; the minimum by default.
+    #[arg(long, value_name = "AMOUNT", value_parser = parse_amount)]
+    max_price: Option<u64>,
+    /// Number of seats in the committee; the chain's minimum by default.
+    #[arg(long)]
+    seats: Option<u16>,
+    /// Number of blocks after which a job without a committee expires; by default 500 plus the
+    /// estimated wait for queued jobs.
+    #[arg(long)]
+    expiry: Option<u64>,
+    /// Do not run the job on this machine first; needs --fuel-limit.
+    #[arg(long, requires = "fuel_limit")]
+    no_estimate: bool,
+    /// Engine to use; `probe` simulates a compromised runner, on local chains only.
+    #[arg(long, hide = true, default_value = "onnx")]
+    engine: String,
+    /// Name of the attack that the compromised runner tries.
+    #[arg(long, hide = true)]
+    probe_attack: Option<String>,
+}
+
+/// A job whose model and input are known, but not its price.
+struct PreparedJob {
+    engine: u16,
+    model: ModelManifest,
+    /// The ONNX file of the model.
+    file: Vec<u8>,
+    input: InputManifest,
+    /// The encoded input tensors.
+    bundle: Vec<u8>,
+}
+
+/// The price of a job, with the limits that determine it.
+struct JobPrice {
+    fuel_limit: Fuel,
+    seats: u16,
+    max_price: Amount,
+    /// Result of the run on this machine; `None` with `--no-estimate` and for the probe engine.
+    estimate: Option<Estimate>,
+}
+
+impl JobPrice {
+    /// Formats the price as text, with the reason if the job would fail.
+    fn to_text(&self) -> String {
+        let estimate = self.estimate.as_ref();
+        let line = format!(
+            "outcome {}, fuel {}, {} seats, locks {}",
+            estimate.map_or("not run", |estimate| estimate.outcome),
+            self.fuel_limit,
+            self.seats,
+            format_pal(self.max_price.0)
+        );
+        match estimate {
+            Some(estimate) if estimate.outcome != "ok" => {
+                format!("{line}\nwhy: {}", estimate.remark)
+            }
+            _ => line,
+        }
+    }
+}
+
+/// Runs `job estimate`: prices a job without submitting it.
+pub(super) fn estimate(context: &Context, node: &NodeClient, args: &SubmitArgs) -> Result<Exit> {
+    let chain = node.chain()?;
+    check_limits(&chain.genesis.params, args.fuel_limit, args.expiry)?;
+    let job = prepare(context, node, &chain, args)?;
+    check_sizes(&chain.genesis.params, &job)?;
+    let seats = seats::seat_count(&chain.genesis.params, args.seats)?;
+    let price = compute_price(context, &chain, &job, args, seats)?;
+    let document = estimate_document(&job, &price);
+    context.output.document(&document, || price.to_text());
+    Ok(Exit::Ok)
+}
+
+/// Runs `job submit`; returns the job's id and the document to print.
+pub(super) fn submit(
+    context: &Context,
+    node: &NodeClient,
+    args: &SubmitArgs,
+) -> Result<(JobId, Value)> {
+    let chain = node.chain()?;
+    check_limits(&chain.genesis.params, args.fuel_limit, args.expiry)?;
+    let job = prepare(context, node, &chain, args)?;
+    check_sizes(&chain.genesis.params, &job)?;
+    let signer = node.wallet(&chain)?;
+    let client = signer.key.public().address();
+    // Select a ready node now, so that the uploads and the transaction go to the same node.
+    node.wait_until_ready()?;
+    let seats = seats::seat_count(&chain.genesis.params, args.seats)?;
+    let validators = node.api.get("/v1/validators")?;
+    seats::check_enough_validators(&chain.genesis.params, seats, &client, &validators)?;
+    let price = compute_price(context, &chain, &job, args, seats)?;
+    check_estimate(&price)?;
+    model::upload_model(context, node, &job.model, &job.file)?;
+    model::upload_input(context, node, &job.input, &job.bundle)?;
+    let file_bytes = job.model.file.size.saturating_add(job.input.bundle.size);
+    let expiry = match args.expiry {
+        Some(expiry) => expiry,
+        None => default_expiry(node, price.fuel_limit, seats, file_bytes)?,
+    };
+    let expiry = node.height(&chain)?.plus(expiry);
+    let spec = JobSpec {
+        model: job.model.reference(),
+        engine: job.engine,
+        input: job.input.reference(),
+        input_proof: input_proof(&client, &job.bundle),
+        params: JobParams::of(&chain.genesis.params),
+        fuel_limit: price.fuel_limit,
+        k: price.seats,
+        max_price: price.max_price,
+        expiry,
+    };
+    let (tx, included) = node.transact(&chain, &signer, |nonce| {
+        let id = spec.job_id(&chain.id, &client, nonce);
+        context.output.progress(&format!("job {id}"));
+        Ok(TxBody::SubmitJob(SubmitJob { spec: spec.clone(), sponsor: None }))
+    })?;
+    let id = spec.job_id(&chain.id, &client, tx.nonce);
+    let mut document = included_tx_document("palisade.job-submit/1", &tx, &included);
+    // The id appears under two keys, because scripts may read either.
+    document["job"] = json!(id.to_string());
+    document["job_id"] = document["job"].clone();
+    document["plan"] = estimate_document(&job, &price);
+    Ok((id, document))
+}
+
+/// Checks size limits that the ledger would enforce, before anything is run or sent.
+fn check_sizes(params: &Params, job: &PreparedJob) -> Result<()> {
+    model::check_size(params, &job.model)?;
+    let (bytes, max) = (job.input.bundle.size, params.input_bytes_max);
+    if bytes > max {
+        refuse!(ErrorCode::InputRefused, "{bytes} bytes of inputs, this chain allows {max}");
+    }
+    Ok(())
+}
+
+/// Rejects a job whose local run failed. Runs are deterministic, so the client would pay the
+/// committee for the same failure.
+fn check_estimate(price: &JobPrice) -> Result<()> {
+    match &price.estimate {
+        Some(estimate) if estimate.outcome != "ok" => {
+            refuse!(ErrorCode::JobHopeless, "{}: {}", estimate.outcome, estimate.remark)
+        }
+        _ => Ok(()),
+    }
+}
+
+fn estimate_document(job: &PreparedJob, price: &JobPrice) -> Value {
+    json!({
+        "schema": "palisade.job-estimate/1", "model": job.model.root().to_string(),
+        "input": job.input.root().to_string(), "engine": job.engine,
+        "fuel_limit": price.fuel_limit.0, "seats": price.seats, "max_price": price.max_price.to_string(),
+        "outcome": price.estimate.as_ref().map(|estimate| estimate.outcome),
+        "remark": price.estimate.as_ref().map(|estimate| estimate.remark.as_str()),
+    })
+}
+
+/// Reads the input and reads or downloads the model that the arguments name.
+fn prepare(
+    context: &Context,
+    node: &NodeClient,
+    chain: &Chain,
+    args: &SubmitArgs,
+) -> Result<PreparedJob> {
+    if args.engine == "probe" || args.probe_attack.is_some() {
+        return prepare_probe(chain, args);
+    }
+    if args.engine != "onnx" {
+        let text = format!("--engine {}: this release has only onnx", args.engine);
+        return Err(Problem::new(ErrorCode::Usage, text).hint(HELP).into());
+    }
+    let name_or_file = args.model.as_deref().unwrap_or_default();
+    let (model, file) = if name_or_file.ends_with(".onnx") {
+        model::read_model(Path::new(name_or_file), None, model::LICENCE_UNKNOWN)?
+    } else {
+        let manifest = model::fetch_manifest(node, &model::find_root(node, name_or_file)?)?;
+        let file = model::fetch_file(node, &manifest.file)?;
+        (manifest, file)
+    };
+    let (input, bundle) = inputs::read(&model, &args.input)?;
+    let name = printable(&model.name);
+    context.output.progress(&format!("model {name} ({} bytes)", model.file.size));
+    Ok(PreparedJob { engine: ENGINE_ONNX, model, file, input, bundle })
+}
+
+/// Prepares a job for the probe engine, which tests the sandbox by attacking it from inside. The
+/// model file of such a job contains only the name of the attack.
+fn prepare_probe(chain: &Chain, args: &SubmitArgs) -> Result<PreparedJob> {
+    if !chain.genesis.is_local() {
+        refuse!(ErrorCode::ConfigChain, "the probe engine is for local chains");
+    }
+    let Some(attack) = &args.probe_attack else {
+        let text = "the probe engine needs --probe-attack";
+        return Err(Problem::new(ErrorCode::Usage, text).hint(HELP).into());
+    };
+    let (model, file) = model::attack_model(attack);
+    // Every job has an input; the probe reads none.
+    let bundle = vec![0];
+    let input = InputManifest {
+        version: protocol::manifest::MANIFEST_VERSION,
+        inputs: vec![protocol::manifest::InputTensor {
+            name: "none".to_owned(),
+            dtype: protocol::result::Dtype::U8,
+            dims: vec![1],
+            offset: 0,
+        }],
+        bundle: protocol::manifest::FileDigest::of(&bundle),
+    };
+    Ok(PreparedJob { engine: ENGINE_PROBE, model, file, input, bundle })
+}
+
+/// Determines fuel limit and price, from a run on this machine unless `--no-estimate` is given.
+fn compute_price(
+    context: &Context,
+    chain: &Chain,
+    job: &PreparedJob,
+    args: &SubmitArgs,
+    seats: u16,
+) -> Result<JobPrice> {
+    let params = &chain.genesis.params;
+    // If both are given, a price that is too low can be rejected without waiting for the run.
+    if let (Some(fuel_limit), Some(max_price)) = (args.fuel_limit, args.max_price) {
+        check_max_price(params, seats, Fuel(fuel_limit), Amount(max_price))?;
+    }
+    let mut estimate = match job.engine {
+        ENGINE_ONNX if !args.no_estimate => Some(run_estimate(context, job, params)?),
+        _ => None,
+    };
+    if let (Some(estimate), Some(limit)) = (&mut estimate, args.fuel_limit) {
+        estimate.apply_fuel_limit(Fuel(limit));
+    }
+    let fuel_used = estimate.as_ref().map(|estimate| estimate.fuel);
+    // Only jobs for the probe engine have neither a limit nor an estimate.
+    let fuel_limit = args.fuel_limit.map(Fuel).or(fuel_used).unwrap_or(params.fuel_per_block);
+    let max_price = args.max_price.map_or_else(|| params.price_min(seats, fuel_limit), Amount);
+    // Skip the price check after a failed run, so that the caller reports that failure instead.
+    if estimate.as_ref().is_none_or(|estimate| estimate.outcome == "ok") {
+        check_max_price(params, seats, fuel_limit, max_price)?;
+    }
+    Ok(JobPrice { fuel_limit, seats, max_price, estimate })
+}
+
+/// Runs the job with the chain's maximum fuel, not with `--fuel-limit`, so the estimate also tells
+/// how much fuel a job needs that exceeds its limit.
+fn run_estimate(context: &Context, job: &PreparedJob, params: &Params) -> Result<Estimate> {
+    let trial = TrialRun {
+        model: job.model.clone(),
+        file: job.file.clone(),
+        input: job.input.clone(),
+        bundle: job.bundle.clone(),
+        params: JobParams::of(params),
+        fuel_limit: params.job_fuel_max,
+    };
+    estimate::run(context, &trial)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_job_whose_estimate_failed_is_not_submitted() {
+        let mut price =
+            JobPrice { fuel_limit: Fuel(9), seats: 3, max_price: Amount(1), estimate: None };
+        assert!(check_estimate(&price).is_ok(), "--no-estimate");
+        assert_eq!(price.to_text().lines().count(), 1);
+        let mut estimate = Estimate { fuel: Fuel(10), outcome: "ok", ..Estimate::default() };
+        estimate.apply_fuel_limit(price.fuel_limit);
+        price.estimate = Some(estimate);
+        let refused = check_estimate(&price).unwrap_err();
+        let refused = refused.downcast::<Problem>().unwrap();
+        assert_eq!(refused.code, ErrorCode::JobHopeless);
+        let why = "it takes 10 fuel, its limit is 9";
+        assert!(refused.detail.contains(why), "{}", refused.detail);
+        assert_eq!(
+            price.to_text(),
+            format!("outcome fuel_exhausted, fuel 9, 3 seats, locks 0.000001 PAL\nwhy: {why}")
+        );
+    }
+}

@@ -1,0 +1,57 @@
+//! `palisade man`: writes manual pages, generated from the command line parser.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::Result;
+use api::{ErrorCode, Exit, Problem};
+use clap::{Command, CommandFactory as _};
+use serde_json::json;
+
+use super::Context;
+use crate::cli::Cli;
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct ManArgs {
+    /// Directory for the pages; created if it does not exist.
+    dir: PathBuf,
+}
+
+/// Writes a page for each command, such as `palisade-job-submit.1`.
+pub(crate) fn run(context: &Context, args: &ManArgs) -> Result<Exit> {
+    let dir = &args.dir;
+    std::fs::create_dir_all(dir).map_err(|error| write_problem(dir, &error))?;
+    let mut command = Cli::command();
+    command.build();
+    let mut pages = Vec::new();
+    write_pages(dir, command, &mut pages)?;
+    let document = json!({
+        "schema": "palisade.man/1", "dir": dir.display().to_string(), "pages": pages,
+    });
+    context.output.document(&document, || {
+        format!(
+            "{} pages in {}\nnext: man {}/palisade.1",
+            pages.len(),
+            dir.display(),
+            dir.display()
+        )
+    });
+    Ok(Exit::Ok)
+}
+
+fn write_problem(dir: &Path, error: &std::io::Error) -> Problem {
+    let text = format!("cannot write to {}: {error}", dir.display());
+    Problem::new(ErrorCode::StorageFailed, text)
+        .hint("name a directory that you can write to, on a disk with free space")
+}
+
+/// Writes the page of a command and those of its subcommands, and adds their file names to `pages`.
+/// `clap_mangen::generate_to` is not used, because it does not return the file names.
+fn write_pages(dir: &Path, command: Command, pages: &mut Vec<String>) -> Result<()> {
+    let subcommands: Vec<Command> =
+        command.get_subcommands().filter(|sub| !sub.is_hide_set()).cloned().collect();
+    let page = clap_mangen::Man::new(command);
+    let path = page.generate_to(dir).map_err(|error| write_problem(dir, &error))?;
+    let name = path.file_name().unwrap_or_default();
+    pages.push(name.to_string_lossy().into_owned());
+    subcommands.into_iter().try_for_each(|sub| write_pages(dir, sub, pages))
+}

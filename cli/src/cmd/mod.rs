@@ -1,0 +1,103 @@
+//! The subcommands of `palisade`. Each module implements one command or a few related ones, and
+//! [`run`] dispatches to them. A command prints through its [`Context`] and returns the exit code.
+
+pub(crate) mod account;
+pub(crate) mod audit;
+pub(crate) mod certs;
+pub(crate) mod chain;
+pub(crate) mod completions;
+pub(crate) mod config;
+pub(crate) mod doctor;
+pub(crate) mod evidence;
+pub(crate) mod explain;
+pub(crate) mod genesis;
+pub(crate) mod init;
+pub(crate) mod job;
+pub(crate) mod keys;
+pub(crate) mod man;
+pub(crate) mod model;
+pub(crate) mod net;
+pub(crate) mod node;
+pub(crate) mod receipt;
+mod registration;
+pub(crate) mod sandbox;
+pub(crate) mod sign_state;
+pub(crate) mod status;
+pub(crate) mod testnet;
+pub(crate) mod tx;
+pub(crate) mod validator;
+
+use ::node::config::load::LoadedConfig;
+use ::node::home::Home;
+use anyhow::Result;
+use api::Exit;
+
+use crate::cli::Command;
+use crate::client::node_client::NodeClient;
+use crate::global_options::Global;
+use crate::output::Output;
+
+/// Global options, home directory and output format of a command.
+#[derive(Clone, Debug)]
+pub(crate) struct Context {
+    pub(crate) global: Global,
+    pub(crate) home: Home,
+    pub(crate) output: Output,
+}
+
+impl Context {
+    pub(crate) fn new(global: Global) -> Self {
+        let output = Output { format: global.output, quiet: global.quiet };
+        Self { home: Home::find(global.home.as_deref()), output, global }
+    }
+
+    /// Loads the configuration and checks it, also against the home's chain if there is one.
+    pub(crate) fn checked_config(&self) -> Result<LoadedConfig> {
+        let loaded = self.home.load_config(self.global.config.as_deref())?;
+        let has_chain = self.home.genesis_file().exists();
+        let chain = has_chain.then(|| self.home.chain()).transpose()?;
+        loaded.check(chain.as_ref().map(|chain| &*chain.genesis.chain_name))?;
+        Ok(loaded)
+    }
+
+    /// Creates a client for the node that the options or the home select.
+    pub(crate) fn node_client(&self) -> Result<NodeClient> {
+        NodeClient::new(&self.global, &self.home)
+    }
+}
+
+/// Runs a command and returns its exit code.
+pub(crate) fn run(command: Command, context: &Context) -> Result<Exit> {
+    match command {
+        Command::Init(args) => init::run(context, &args),
+        Command::Genesis(command) => genesis::run(context, &command),
+        Command::Node(command) => node::run(context, &command),
+        Command::Status(args) => status::run(context, &args),
+        Command::Health(args) => status::health(context, &args),
+        Command::Doctor(args) => doctor::run(context, &args),
+        Command::Config(command) => config::run(context, &command),
+        Command::Keys(command) => keys::run(context, &command),
+        Command::SignState(command) => sign_state::run(context, &command),
+        Command::Validator(command) => validator::run(context, &command),
+        Command::Job(command) => job::run(context, &command),
+        Command::Model(command) => model::run(context, &command),
+        Command::Account(command) => account::run(context, &command),
+        Command::Faucet(args) => account::faucet(context, &args),
+        Command::Tx(command) => tx::run(context, &command),
+        Command::Evidence(command) => evidence::run(context, &command),
+        Command::Slash(command) => evidence::slashes(context, &command),
+        Command::Receipt(command) => receipt::run(context, &command),
+        Command::Verify(command) => receipt::verify(context, &command),
+        Command::Audit(command) => audit::run(context, &command),
+        Command::Chain(command) => chain::run(context, &command),
+        Command::Net(command) => net::run(context, &command),
+        Command::Certs(command) => certs::run(context, &command),
+        Command::Sandbox(command) => sandbox::run(context, &command),
+        Command::Drain(args) => net::drain(context, &args),
+        Command::Explain(args) => explain::run(context, &args),
+        Command::Completions(args) => completions::run(context, &args),
+        Command::Man(args) => man::run(context, &args),
+        Command::Testnet(command) => testnet::run(context, command),
+        Command::Demo(command) => testnet::demo(context, command),
+    }
+}

@@ -1,0 +1,96 @@
+//! `palisade model run`: runs a model on this machine, in the sandbox and engine that validators
+//! use.
+
+use std::path::PathBuf;
+
+use anyhow::Result;
+use api::amount::format_pal;
+use api::{ErrorCode, Exit, Problem, refuse};
+use protocol::job::JobParams;
+use protocol::params::Params;
+use protocol::result::{OutputTensor, decode_blob, root_of_blob};
+use serde_json::{Value, json};
+
+use super::super::Context;
+use super::super::job::{inputs, outputs};
+use super::{LICENCE_UNKNOWN, read_model};
+use crate::estimate::{self, Estimate, TrialRun};
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct RunArgs {
+    /// ONNX file to run. Its external data is read from the same folder.
+    file: PathBuf,
+    /// Input as a .npy file, FILE or NAME=FILE; repeat for each input of the model.
+    #[arg(long, value_name = "[NAME=]FILE")]
+    input: Vec<String>,
+    /// Directory for the outputs as .npy files.
+    #[arg(long, value_name = "DIR")]
+    output_dir: Option<PathBuf>,
+}
+
+/// Runs the model once and prints its outputs, resource usage and price. No chain is involved, so
+/// limits, prices and the committee size `k` are those of the preset `Params::network`.
+pub(super) fn run(context: &Context, args: &RunArgs) -> Result<Exit> {
+    let dir = args.output_dir.as_deref();
+    dir.map(outputs::create_writable_dir).transpose()?;
+    let (model, file) = read_model(&args.file, None, LICENCE_UNKNOWN)?;
+    let (input, bundle) = inputs::read(&model, &args.input)?;
+    let (root, params) = (model.root(), Params::network());
+    let trial = TrialRun {
+        model,
+        file,
+        input,
+        bundle,
+        params: JobParams::of(&params),
+        fuel_limit: params.job_fuel_max,
+    };
+    let estimate = estimate::run(context, &trial)?;
+    let Some(blob) = &estimate.blob else {
+        refuse!(ErrorCode::ModelRefused, "{}: {}", estimate.outcome, estimate.remark)
+    };
+    let invalid = |error| Problem::new(ErrorCode::Internal, error);
+    let result_root = root_of_blob(blob).map_err(invalid)?;
+    let tensors = decode_blob(blob).map_err(invalid)?;
+    let mut files = Vec::new();
+    if let Some(dir) = dir {
+        for (output, name) in tensors.iter().zip(outputs::file_names(&tensors)) {
+            files.push(outputs::write(dir, &name, output, None)?);
+        }
+    }
+    // Like `job submit` by default, this takes the lowest allowed price as the job's `max_price`,
+    // the amount locked in escrow.
+    let price = params.price_min(params.k, estimate.fuel);
+    let document = json!({
+        "schema": "palisade.model-run/1", "model": root.to_string(),
+        "outputs": tensors.iter().map(outputs::to_json).collect::<Vec<Value>>(), "files": files,
+        "result_root": result_root.to_string(), "fuel": estimate.fuel.0,
+        "cpu_ms": estimate.cpu.as_millis(), "memory_bytes": estimate.memory_bytes,
+        "seats": params.k, "max_price": price.to_string(),
+    });
+    context.output.document(&document, || {
+        let usage = format_usage(&estimate);
+        let price = format_pal(price.0);
+        let outputs = format_outputs(&tensors, &files);
+        format!(
+            "{outputs}result {result_root}\n{usage}\na job of {} seats locks {price} at a network's default prices",
+            params.k
+        )
+    });
+    Ok(Exit::Ok)
+}
+
+/// Formats the outputs as text, with the file that each was written to.
+fn format_outputs(tensors: &[OutputTensor], files: &[String]) -> String {
+    let mut files = files.iter();
+    let line = |output| match files.next() {
+        Some(path) => format!("{}\n  written to {path}\n", outputs::to_text(output)),
+        None => format!("{}\n", outputs::to_text(output)),
+    };
+    tensors.iter().map(line).collect()
+}
+
+fn format_usage(estimate: &Estimate) -> String {
+    let (fuel, cpu) = (estimate.fuel, estimate.cpu.as_millis());
+    let memory = estimate.memory_bytes >> 20;
+    format!("{fuel} fuel, {cpu} ms of one core, {memory} MiB of memory")
+}

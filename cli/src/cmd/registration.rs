@@ -1,0 +1,121 @@
+//! Creates the registration of a validator: its peer id, and its consensus, session and VRF public
+//! keys with proofs of possession. `palisade validator join` sends it to a running chain;
+//! `palisade genesis` puts it into an entry for a new genesis file.
+
+use anyhow::Result;
+use api::amount::format_pal;
+use api::{ErrorCode, Problem, refuse};
+use keystore::{KeyRole, file};
+use protocol::codec::decode_canonical;
+use protocol::keys::SecretKey;
+use protocol::params::Params;
+use protocol::tx::{HostKeys, RegisterValidator, Registrant};
+use protocol::units::Amount;
+use protocol::vrf::VrfSecretKey;
+use serde_json::json;
+
+use super::Context;
+use crate::admin;
+use crate::client::node_client::{Signer, decrypt};
+use crate::client::text;
+
+/// The decrypted hot keys of a validator, which are stored on the host of its node. Of the peer
+/// key, only the peer id is kept.
+pub(super) struct ValidatorKeys {
+    consensus: SecretKey,
+    session: SecretKey,
+    vrf: VrfSecretKey,
+    pub(super) peer_id: String,
+}
+
+impl ValidatorKeys {
+    /// Decrypts the four hot keys of the home.
+    pub(super) fn open(context: &Context) -> Result<Self> {
+        let open = |role| open_key(context, role);
+        Ok(Self {
+            consensus: open(KeyRole::Consensus)?,
+            session: open(KeyRole::Session)?,
+            vrf: VrfSecretKey::from_bytes(&open(KeyRole::Vrf)?.expose()),
+            peer_id: node::peer_id::of(&open(KeyRole::Peer)?.public()),
+        })
+    }
+
+    /// Like [`Self::open`], but returns `None` if the home has no consensus key. That is the case
+    /// when the operator runs the command on a different host from the node.
+    pub(super) fn find(context: &Context) -> Result<Option<Self>> {
+        let keys = file::list(&context.home.keys_dir())?;
+        let has_keys = keys.iter().any(|key| key.label.role == KeyRole::Consensus);
+        has_keys.then(|| Self::open(context)).transpose()
+    }
+
+    pub(super) fn register(
+        &self,
+        registrant: &Registrant,
+        moniker: &str,
+        self_bond: u64,
+    ) -> RegisterValidator {
+        let keys = HostKeys { consensus: &self.consensus, session: &self.session, vrf: &self.vrf };
+        let peer_id = self.peer_id.clone();
+        registrant.register(moniker.to_owned(), peer_id, Amount(self_bond), keys)
+    }
+}
+
+/// Fetches the registration from the admin API of the running node, if the hot keys are on another
+/// host. The caller sets `self_bond`.
+pub(super) fn fetch(
+    context: &Context,
+    operator: &Signer,
+    registrant: &Registrant,
+) -> Result<RegisterValidator> {
+    let path = "/v1/admin/registration";
+    let request = json!({"operator": registrant.operator.to_string(), "nonce": registrant.nonce});
+    let response = admin::post(context, Some(operator), path, &request)?;
+    let bytes = hex::decode(text(&response, "registration"))?;
+    Ok(decode_canonical(&bytes)?)
+}
+
+/// Rejects an initial stake below the minimum of the chain. The hint suggests running `command`
+/// with the minimum stake.
+pub(super) fn check_self_bond(
+    self_bond: u64,
+    params: &Params,
+    command: &str,
+) -> Result<(), Problem> {
+    let min = params.self_bond_min.0;
+    if self_bond >= min {
+        return Ok(());
+    }
+    let (bond, min) = (format_pal(self_bond), format_pal(min));
+    let text = format!("{bond} is below the minimum bond of {min}");
+    let hint = format!("{command} --self-bond {}", min.replace(' ', ""));
+    Err(Problem::new(ErrorCode::TxInapplicable, text).hint(hint))
+}
+
+/// Decrypts the home's key of a role. `--key` selects among several operator keys; of several hot
+/// keys, the first by file name is used, as in the running node. Only `genesis entry` opens the
+/// operator key this way, so the hint for a missing one speaks of the entry.
+pub(super) fn open_key(context: &Context, role: KeyRole) -> Result<SecretKey> {
+    let name = context.global.key.as_deref();
+    let name = name.filter(|_| role == KeyRole::Operator);
+    let keys = file::list(&context.home.keys_dir())?;
+    let mut matches = keys
+        .iter()
+        .filter(|key| key.label.role == role && name.is_none_or(|name| key.name == name));
+    let Some(key) = matches.next() else {
+        let text = format!("no {role} key in {}", context.home.keys_dir().display());
+        let new_key = format!("palisade keys new --role {role}");
+        let hint = match role {
+            // The operator key may already exist on another host, so suggest importing it first.
+            KeyRole::Operator => format!(
+                "palisade keys import --role operator --keystore FILE, and delete it here once the entry is signed; \
+                 if you have no operator key yet, {new_key}"
+            ),
+            _ => new_key,
+        };
+        return Err(Problem::new(ErrorCode::KeyUnknown, text).hint(hint).into());
+    };
+    if role == KeyRole::Operator && matches.next().is_some() {
+        refuse!(ErrorCode::KeyAmbiguous, "several operator keys here: add --key NAME");
+    }
+    decrypt(key, &context.global, &context.home)
+}

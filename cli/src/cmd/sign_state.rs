@@ -1,0 +1,92 @@
+//! `palisade sign-state …`: shows or creates the sign-state, the record that protects the consensus
+//! key against double signing (see [`storage::sign`]). The node must be stopped.
+//!
+//! The sign-state holds the last-signed watermark, which is the height, round and step of the last
+//! signed message, and the validator's commits to job results.
+//!
+//! To move the sign-state to another host together with the key, use `palisade keys export`.
+
+use std::sync::Arc;
+
+use anyhow::Result;
+use api::{ErrorCode, Exit, Problem, refuse};
+use clap::Subcommand;
+use keystore::{KeyRole, file};
+use node::keys::sign_state_file::SignStateFile;
+use protocol::signing::SignPoint;
+use protocol::units::Height;
+use serde_json::json;
+use storage::file_system::OsFileSystem;
+use storage::sign::export::{SignStateExport, StoppedSignState};
+use storage::sign::slot::SignerIdentity;
+use storage::sign::state::SignStateError;
+
+use super::Context;
+
+/// Highest height accepted as the last-signed watermark. The limit catches typing errors, which
+/// matter because the watermark can never be lowered. One block a second reaches it in 34,000
+/// years.
+pub(super) const HEIGHT_MAX: u64 = 1 << 40;
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum SignStateCommand {
+    /// Show the last-signed watermark and the number of stored result commits.
+    Show,
+    /// Create a sign-state that forbids signing up to a given height.
+    Init {
+        /// Height above which no copy of this key has ever signed.
+        #[arg(long, value_parser = clap::value_parser!(u64).range(..=HEIGHT_MAX))]
+        floor: u64,
+    },
+}
+
+pub(crate) fn run(context: &Context, command: &SignStateCommand) -> Result<Exit> {
+    let chain = context.home.chain()?;
+    let keys = file::list(&context.home.keys_dir())?;
+    let Some(key) = keys.iter().find(|key| key.label.role == KeyRole::Consensus) else {
+        refuse!(ErrorCode::KeyUnknown, "no consensus key in {}", context.home.keys_dir().display());
+    };
+    let lock = context.home.lock()?;
+    let identity = SignerIdentity { chain: chain.id, public_key: key.public()? };
+    let data = context.home.data_dir();
+    let state = StoppedSignState::new(Arc::new(OsFileSystem), &data, identity, &lock);
+    if let SignStateCommand::Init { floor } = command {
+        state.init(Height(*floor)).map_err(to_problem)?;
+    }
+    let export = state.export().map_err(to_problem)?;
+    context.output.document(&json!(SignStateFile::of(&export)), || describe(&export));
+    Ok(Exit::Ok)
+}
+
+/// Describes the last-signed watermark, including the round if the height is not finished.
+pub(super) fn describe(export: &SignStateExport) -> String {
+    let point = export.point;
+    let round = match point == SignPoint::end_of(point.height) {
+        true => String::new(),
+        false => format!(" round {}", point.round),
+    };
+    format!(
+        "nothing up to height {}{round} may be signed; {} result commits",
+        point.height,
+        export.commits.len()
+    )
+}
+
+/// Converts a sign-state error to a [`Problem`]. A sign-state without any valid slot counts as
+/// missing, so its hint suggests `sign-state init`. Errors without a code of their own, such as a
+/// damaged log or a newer file format, become `storage.failed` but keep their exit code.
+pub(super) fn to_problem(error: SignStateError) -> Problem {
+    let exit = error.exit().and_then(|exit| Exit::from_code(exit.code()));
+    let code = match (&error, exit) {
+        (SignStateError::Exists { .. }, _) => ErrorCode::SignStateExists,
+        (SignStateError::OtherKey { .. }, _) => ErrorCode::SignStateOtherKey,
+        (_, Some(Exit::Config)) => ErrorCode::ConfigChain,
+        (_, Some(Exit::SignState)) => ErrorCode::SignStateMissing,
+        _ => ErrorCode::StorageFailed,
+    };
+    let problem = Problem::new(code, error);
+    match exit {
+        Some(exit) => problem.exit(exit),
+        None => problem,
+    }
+}

@@ -1,0 +1,56 @@
+//! The binary `palisade`: the node, the command line client and the internal helper processes.
+//!
+//! ```text
+//! main -> modes (launcher, runner, probe, supervisor)     helper processes, matched first
+//!      -> cli -> cmd/<verb> -> SDK, node or testnet       parse, call a library, print
+//! ```
+//! Invariants: the helper `modes` run before anything else is set up. Stdout carries data only. A
+//! secret never appears in an argument, the environment or a log.
+#![forbid(unsafe_code)]
+
+mod admin;
+mod cli;
+mod client;
+mod cmd;
+mod estimate;
+mod global_options;
+mod modes;
+mod output;
+mod receipt;
+mod usage;
+
+use std::ffi::OsString;
+use std::process::ExitCode;
+
+use clap::Parser as _;
+
+use crate::cli::Cli;
+use crate::cmd::Context;
+
+fn main() -> ExitCode {
+    let args: Vec<OsString> = std::env::args_os().collect();
+    if let Some(code) = modes::run(&args) {
+        return code;
+    }
+    // Inherited sockets are found by their descriptors, so take them before any file is opened.
+    cmd::node::take_sockets();
+    modes::set_process_name(&args);
+    node::panic::install();
+    let cli = match Cli::try_parse_from(&args) {
+        Ok(cli) => cli,
+        Err(error) if cli::asks_for_json_version(&error, &args) => {
+            cli::print_version();
+            return ExitCode::SUCCESS;
+        }
+        Err(error) => return usage::report(&error, &args),
+    };
+    let context = Context::new(cli.global);
+    let exit = match cmd::run(cli.command, &context) {
+        Ok(exit) => exit,
+        Err(error) => {
+            let problem = context.home.explain_denial(node::problem::from_error(&error));
+            context.output.problem(&problem)
+        }
+    };
+    ExitCode::from(exit.code())
+}

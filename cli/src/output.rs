@@ -1,0 +1,88 @@
+//! Output of commands: data on stdout, everything else on stderr.
+
+use std::io::{self, Write as _};
+
+use api::{ErrorCode, Exit, Problem};
+use serde::Serialize;
+use serde_json::Value;
+
+/// Output format of a command.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, clap::ValueEnum)]
+pub(crate) enum Format {
+    #[default]
+    Human,
+    Json,
+    /// One JSON object per line, one line per event.
+    Jsonl,
+}
+
+/// Prints the data of a command on stdout and messages on stderr.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Output {
+    pub(crate) format: Format,
+    pub(crate) quiet: bool,
+}
+
+impl Output {
+    /// Prints the result of a command, as JSON or as text for people.
+    pub(crate) fn document(&self, value: &impl Serialize, human: impl FnOnce() -> String) {
+        match self.format {
+            Format::Human => self.print_line(&human()),
+            Format::Json | Format::Jsonl => match serde_json::to_string(value) {
+                Ok(text) => self.print_line(&text),
+                Err(error) => self.progress(&format!("cannot print: {error}")),
+            },
+        }
+    }
+
+    /// Prints one event of a stream. With `--output json` it is a progress message on stderr,
+    /// because stdout gets a single document at the end.
+    pub(crate) fn event(&self, value: &Value, human: &str) {
+        match self.format {
+            Format::Human => self.print_line(human),
+            Format::Jsonl => self.print_line(&value.to_string()),
+            Format::Json => self.progress(human),
+        }
+    }
+
+    /// Prints a progress message on stderr, unless `--quiet` was given.
+    pub(crate) fn progress(&self, text: &str) {
+        if !self.quiet {
+            print_stderr(text);
+        }
+    }
+
+    /// Prints the problem of a failed command on stderr and returns its exit code. In every format,
+    /// the last line is the problem as JSON, for scripts.
+    pub(crate) fn problem(&self, problem: &Problem) -> Exit {
+        if self.format == Format::Human {
+            print_stderr(&format!("error: {}: {}", problem.title, problem.detail));
+            print_stderr(&format!("next:  {}", problem.hint));
+        }
+        print_stderr(&problem.to_json_line());
+        Exit::of(problem.exit_code)
+    }
+
+    fn print_line(&self, text: &str) {
+        let text = text.trim_end_matches('\n');
+        if let Err(error) = writeln!(std::io::stdout().lock(), "{text}") {
+            self.exit_on_write_error(&error);
+        }
+    }
+
+    /// Ends the process with an error if stdout cannot be written, unless the reader closed the
+    /// pipe.
+    pub(crate) fn exit_on_write_error(&self, error: &io::Error) {
+        if error.kind() == io::ErrorKind::BrokenPipe {
+            return;
+        }
+        let text = format!("cannot write to stdout: {error}");
+        let problem = Problem::new(ErrorCode::StorageFailed, text)
+            .hint("free up disk space for stdout and run the command again; the changes it has made are kept");
+        std::process::exit(i32::from(self.problem(&problem).code()));
+    }
+}
+
+fn print_stderr(text: &str) {
+    drop(writeln!(std::io::stderr().lock(), "{text}"));
+}

@@ -1,0 +1,117 @@
+//! Reports command lines that clap rejects. `main` calls [`report`], which prints clap's message
+//! and the JSON error line that every failed command ends with.
+
+use std::ffi::OsString;
+use std::process::ExitCode;
+
+use api::{ErrorCode, Problem};
+use clap::{Command, CommandFactory as _};
+
+use crate::cli::Cli;
+use crate::output::{Format, Output};
+
+/// Prints `--help` and `--version` text on stdout. Prints errors on stderr, followed by a
+/// [`Problem`] as one JSON line, whose hint names the `--help` of the subcommand.
+pub(crate) fn report(error: &clap::Error, args: &[OsString]) -> ExitCode {
+    // clap prints the human-readable message, so only the JSON line is left to print.
+    let output = Output { format: Format::Jsonl, quiet: false };
+    let printed = error.print();
+    if !error.use_stderr() {
+        if let Err(error) = printed {
+            output.exit_on_write_error(&error);
+        }
+        return ExitCode::SUCCESS;
+    }
+    let problem = Problem::new(ErrorCode::Usage, one_line(&error.render().to_string()))
+        .hint(format!("{} --help", command_of(args)));
+    ExitCode::from(output.problem(&problem).code())
+}
+
+/// The error message in one line, including indented lines such as the list of missing arguments.
+fn one_line(text: &str) -> String {
+    let mut lines = text.lines().skip_while(|line| !line.starts_with("error: "));
+    // If a subcommand is missing, clap prints the help text, which has no `error: ` line.
+    let Some(first) = lines.next().and_then(|line| line.strip_prefix("error: ")) else {
+        return "a subcommand is missing".to_owned();
+    };
+    let rest = lines.take_while(|line| line.starts_with(' '));
+    let words: Vec<&str> = std::iter::once(first).chain(rest.map(str::trim)).collect();
+    words.join(" ")
+}
+
+/// The command that the arguments name, such as `palisade job submit`.
+fn command_of(args: &[OsString]) -> String {
+    let mut root = Cli::command();
+    root.build();
+    let mut command = &root;
+    let mut names = vec![root.get_name().to_owned()];
+    let mut words = args.iter().skip(1).filter_map(|arg| arg.to_str());
+    while let Some(word) = words.next() {
+        if word == "--" {
+            break;
+        }
+        if word.starts_with('-') {
+            if takes_value(command, word) {
+                words.next();
+            }
+            continue;
+        }
+        // This word is a positional argument or a misspelt subcommand. In both cases, the hint
+        // names the command found so far.
+        let Some(found) = command.find_subcommand(word) else {
+            break;
+        };
+        names.push(found.get_name().to_owned());
+        command = found;
+    }
+    names.join(" ")
+}
+
+/// Whether an option takes the next argument as its value.
+fn takes_value(command: &Command, option: &str) -> bool {
+    let long = option.strip_prefix("--");
+    let found = command.get_arguments().find(|arg| match long {
+        Some(name) => arg.get_long() == Some(name),
+        None => arg.get_short() == option.chars().nth(1) && option.chars().count() == 2,
+    });
+    found.is_some_and(|arg| arg.get_action().takes_values())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn missing_arguments_are_listed() {
+        let text = "error: the following arguments were not provided:\n  --model <MODEL>\n  <X>\n\n\
+                    Usage: palisade\n";
+        assert_eq!(
+            one_line(text),
+            "the following arguments were not provided: --model <MODEL> <X>"
+        );
+        assert_eq!(one_line("error: unknown `x`\n\n  tip: y\n"), "unknown `x`");
+        assert_eq!(one_line("Jobs\n\nUsage: palisade job\n"), "a subcommand is missing");
+    }
+
+    #[test]
+    fn hint_names_the_used_command() {
+        for (line, expected) in [
+            ("palisade", "palisade"),
+            ("palisade fly", "palisade"),
+            ("/usr/bin/palisade job", "palisade job"),
+            ("palisade job submit --modle x", "palisade job submit"),
+            ("palisade job fly submit", "palisade job"),
+            ("palisade --output json job list", "palisade job list"),
+            ("palisade --output=json -v job list", "palisade job list"),
+            ("palisade --home job status --x", "palisade status"),
+            ("palisade job --home x cancel", "palisade job cancel"),
+            ("palisade testnet fault murder bob", "palisade testnet fault"),
+            ("palisade account transfer job list", "palisade account transfer"),
+            ("palisade testnet wait --timeout", "palisade testnet wait"),
+            ("palisade -- job", "palisade"),
+        ] {
+            let args: Vec<OsString> = line.split(' ').map(OsString::from).collect();
+            assert_eq!(command_of(&args), expected, "{line}");
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! Checks the lint settings of the pure crates, and where `unsafe` code is used.
+
+use crate::tree::{Tree, Violation, is_comment, lines, violation};
+
+/// Lints that the `lib.rs` of each pure crate must deny.
+const DENIED_LINTS: [&str; 7] = [
+    "clippy::arithmetic_side_effects",
+    "clippy::indexing_slicing",
+    "clippy::unwrap_used",
+    "clippy::expect_used",
+    "clippy::panic",
+    "clippy::float_arithmetic",
+    "clippy::as_conversions",
+];
+/// Crates that must be deterministic: they use no clock, I/O or randomness.
+const PURE_CRATES: [&str; 3] = ["protocol", "ledger", "consensus"];
+/// The only files that may contain unsafe code. All other crates must forbid it.
+const UNSAFE_FILES: [&str; 8] = [
+    "node/src/heap.rs",
+    "onnx/src/kernels/instructions.rs",
+    "onnx/tests/it/allocation.rs",
+    "sandbox/src/child.rs",
+    "sandbox/src/init.rs",
+    "sandbox/src/privilege.rs",
+    "sandbox/src/root.rs",
+    "sandbox/src/sys.rs",
+];
+
+pub(crate) fn pure_crates_deny_lints(tree: &Tree) -> Vec<Violation> {
+    let roots = PURE_CRATES.map(|name| format!("{name}/src/lib.rs"));
+    let mut found = Vec::new();
+    for root in roots {
+        let Some(text) = tree.text(&root) else {
+            continue;
+        };
+        for lint in DENIED_LINTS.iter().filter(|lint| !text.contains(**lint)) {
+            found.push(violation(&root, 1, format!("a pure crate must deny {lint}")));
+        }
+    }
+    found
+}
+
+/// All pure crates have the same `clippy.toml`.
+pub(crate) fn clippy_files_match(tree: &Tree) -> Vec<Violation> {
+    let text = |name: &str| tree.text(&format!("{name}/clippy.toml"));
+    let first = text(PURE_CRATES[0]);
+    let differing = PURE_CRATES.iter().filter(|name| text(name).is_none() || text(name) != first);
+    differing
+        .map(|name| {
+            let reason = "the pure crates must have identical clippy.toml files";
+            violation(&format!("{name}/clippy.toml"), 1, reason)
+        })
+        .collect()
+}
+
+/// Crates forbid unsafe code, except for documented blocks in [`UNSAFE_FILES`].
+pub(crate) fn unsafe_code(tree: &Tree) -> Vec<Violation> {
+    let mut found = Vec::new();
+    for (path, text) in tree.rust() {
+        let is_crate_root = path.ends_with("/src/lib.rs") || path.ends_with("/src/main.rs");
+        let package = path.split('/').next();
+        let may_use_unsafe = UNSAFE_FILES.iter().any(|file| file.split('/').next() == package);
+        if is_crate_root && !may_use_unsafe && !text.contains("#![forbid(unsafe_code)]") {
+            found.push(violation(
+                path,
+                1,
+                "every crate but node, onnx and sandbox forbids unsafe code",
+            ));
+        }
+        // The rules themselves contain the patterns that they search for.
+        if path.starts_with("cli/tests/tidy/") {
+            continue;
+        }
+        found.extend(unsafe_block_violations(path, text));
+    }
+    found
+}
+
+/// Reports unsafe blocks that are outside of [`UNSAFE_FILES`], or have no `SAFETY:` comment within
+/// the last eight lines.
+fn unsafe_block_violations(path: &str, text: &str) -> Vec<Violation> {
+    let all_lines: Vec<&str> = text.lines().collect();
+    let mut found = Vec::new();
+    for (number, line) in lines(text) {
+        let code = line.split("//").next().unwrap_or_default();
+        let is_unsafe = code.contains("unsafe {") || code.contains("unsafe impl");
+        if is_comment(line) || !is_unsafe {
+            continue;
+        }
+        if !UNSAFE_FILES.contains(&path) {
+            found.push(violation(path, number, "unsafe code is allowed only in `UNSAFE_FILES`"));
+        }
+        let above = &all_lines[number.saturating_sub(8)..number];
+        if !above.iter().any(|line| line.contains("SAFETY:")) {
+            found.push(violation(path, number, "an unsafe block needs a SAFETY comment"));
+        }
+    }
+    found
+}

@@ -1,0 +1,4 @@
+//! Client of a Palisade network.
+#![forbid(unsafe_code)]
+
+pub use {api, keystore, protocol};

@@ -1,0 +1,367 @@
+//! Reads and writes key files and other files with secrets. Loading a key checks the file's
+//! permissions, and writes are atomic. A key is stored as `ROLE-NAME.json` in the format of
+//! [`Keystore`].
+//!
+//! When root creates a file in a directory of another user, it makes that user the file's owner, so
+//! that a node running as that user can read the file.
+
+use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::io::{self, Read as _, Write as _};
+use std::os::unix::fs::{
+    DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown,
+};
+use std::path::{Path, PathBuf};
+
+use api::{ErrorCode, Problem};
+use nix::unistd::geteuid;
+use protocol::keys::{PublicKey, SecretKey};
+
+use super::KeyRole;
+use crate::format::{KEY_FILE_BYTES_MAX, KeyLabel, Keystore};
+
+/// A key file that was read but not decrypted.
+#[derive(Clone, Debug)]
+pub struct KeyFile {
+    /// Name of the key within its role.
+    pub name: String,
+    pub path: PathBuf,
+    pub store: Keystore,
+    pub label: KeyLabel,
+}
+
+/// Creates a directory and its parents with mode 0700. An existing directory keeps its mode.
+pub fn private_dir(path: &Path) -> Result<(), Problem> {
+    let is_new = !path.exists();
+    DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(path)
+        .map_err(|error| io_problem("create", path, &error))?;
+    if let Some((user, group)) = foreign_owner(parent_dir(path)).filter(|_| is_new) {
+        // The parent's owner may have replaced the new directory with a symlink in the meantime.
+        let opened = open(path, libc::O_DIRECTORY | libc::O_NOFOLLOW);
+        drop(opened.and_then(|dir| fchown(dir, Some(user), Some(group))));
+    }
+    Ok(())
+}
+
+/// Returns the directory that contains `path`, or `.` for a bare file name. `Path::parent` returns
+/// an empty path in that case, which cannot be opened.
+fn parent_dir(path: &Path) -> &Path {
+    let named = path.parent().filter(|dir| !dir.as_os_str().is_empty());
+    named.unwrap_or(Path::new("."))
+}
+
+/// Opens a file or directory for reading, with additional flags of `open(2)`.
+fn open(path: &Path, flags: i32) -> io::Result<File> {
+    let mut options = OpenOptions::new();
+    options.read(true).custom_flags(flags).open(path)
+}
+
+/// Returns the user and group of `dir` if this process runs as root and another user owns `dir`.
+/// Callers `chown` new files to that user. They ignore failures, because root may lack `CAP_CHOWN`.
+fn foreign_owner(dir: &Path) -> Option<(u32, u32)> {
+    let meta = fs::metadata(dir).ok()?;
+    let is_foreign = geteuid().is_root() && meta.uid() != 0;
+    is_foreign.then(|| (meta.uid(), meta.gid()))
+}
+
+/// The problem for a failed file operation; `verb` names the operation.
+fn io_problem(verb: &str, path: &Path, error: &io::Error) -> Problem {
+    let code = match error.kind() {
+        io::ErrorKind::NotFound => ErrorCode::KeyUnknown,
+        io::ErrorKind::PermissionDenied => ErrorCode::StorageDenied,
+        // `O_NOFOLLOW` fails with `ELOOP` if the path is a symlink.
+        _ if error.raw_os_error() == Some(libc::ELOOP) => ErrorCode::FileUnreadable,
+        _ => ErrorCode::StorageFailed,
+    };
+    Problem::new(code, format!("cannot {verb} {}: {error}", path.display()))
+}
+
+/// Changes the error code `key.unknown` to `file.unreadable`, for files that are not keys.
+pub fn as_file_problem(problem: Problem) -> Problem {
+    match problem.code {
+        ErrorCode::KeyUnknown => Problem::new(ErrorCode::FileUnreadable, problem.detail),
+        _ => problem,
+    }
+}
+
+/// Adds the path to the error about a malformed key file.
+fn with_path(path: &Path, mut problem: Problem) -> Problem {
+    if problem.code == ErrorCode::KeyMalformed {
+        problem.detail = format!("{}: {}", path.display(), problem.detail);
+    }
+    problem
+}
+
+/// Rejects a regular file whose mode grants any access to the group or to others.
+pub fn check_mode(path: &Path) -> Result<(), Problem> {
+    let meta = fs::metadata(path).map_err(|error| io_problem("read", path, &error))?;
+    let mode = meta.permissions().mode() & 0o777;
+    if meta.is_file() && mode & 0o077 != 0 {
+        return Err(Problem::new(
+            ErrorCode::KeyMode,
+            format!("{} has mode {mode:03o}", path.display()),
+        ));
+    }
+    Ok(())
+}
+
+/// Reads a file of at most `max` bytes. A longer file fails with `key.malformed`.
+pub fn read_limited(path: &Path, max: u64) -> Result<Vec<u8>, Problem> {
+    read_opened(File::open(path), path, max)
+}
+
+/// Like [`read_limited`], for files that this process may write back. Root does not follow symlinks
+/// in another user's directory, because writing the file back would give that user a copy of the
+/// link's target.
+pub fn read_private(path: &Path, max: u64) -> Result<Vec<u8>, Problem> {
+    let flags = match foreign_owner(parent_dir(path)) {
+        Some(_) => libc::O_NOFOLLOW,
+        None => 0,
+    };
+    read_opened(open(path, flags), path, max)
+}
+
+fn read_opened(opened: io::Result<File>, path: &Path, max: u64) -> Result<Vec<u8>, Problem> {
+    let mut bytes = Vec::new();
+    let read = opened.and_then(|file| file.take(max.saturating_add(1)).read_to_end(&mut bytes));
+    read.map_err(|error| io_problem("read", path, &error))?;
+    if u64::try_from(bytes.len()).unwrap_or(u64::MAX) > max {
+        let text = format!("{} is longer than {max} bytes", path.display());
+        return Err(Problem::new(ErrorCode::KeyMalformed, text));
+    }
+    Ok(bytes)
+}
+
+/// Reads a file that the user named in an argument or setting; `code` is the error code if it is too
+/// long.
+pub fn read_user_file(path: &Path, max: u64, code: ErrorCode) -> Result<Vec<u8>, Problem> {
+    read_limited(path, max).map_err(|problem| match problem.code {
+        ErrorCode::KeyMalformed => Problem::new(code, problem.detail),
+        _ => Problem::new(ErrorCode::FileUnreadable, problem.detail),
+    })
+}
+
+/// Writes a file with mode 0600 durably and atomically.
+pub fn write_private(path: &Path, bytes: &[u8]) -> Result<(), Problem> {
+    let dir = parent_dir(path);
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let temp = dir.join(format!(".{name}.tmp-{}", std::process::id()));
+    // The temporary path may hold a file of an interrupted process, or a symlink that another user
+    // created and that root must not follow.
+    drop(fs::remove_file(&temp));
+    let write = || -> io::Result<()> {
+        let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temp)?;
+        if let Some((user, group)) = foreign_owner(dir) {
+            drop(fchown(&file, Some(user), Some(group)));
+        }
+        file.write_all(bytes)?;
+        file.sync_all()?;
+        fs::rename(&temp, path)?;
+        File::open(dir)?.sync_all()
+    };
+    write().map_err(|error| {
+        drop(fs::remove_file(&temp));
+        io_problem("write", path, &error)
+    })
+}
+
+/// Checks the name of a key, which becomes part of a file name.
+pub fn check_name(name: &str) -> Result<(), Problem> {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
+    if name.is_empty() || name.len() > 64 || !name.chars().all(is_allowed) {
+        let text = format!("{name:?}: a name has 1 to 64 letters, digits, - or _");
+        return Err(
+            Problem::new(ErrorCode::Usage, text).hint("palisade keys new --role ROLE --name NAME")
+        );
+    }
+    Ok(())
+}
+
+/// Returns the path for a new key in the directory `keys`. Fails if that file already exists.
+fn new_key_path(keys: &Path, role: KeyRole, name: &str) -> Result<PathBuf, Problem> {
+    check_name(name)?;
+    private_dir(keys)?;
+    let path = keys.join(format!("{role}-{name}.json"));
+    match path.exists() {
+        true => Err(Problem::new(ErrorCode::KeyExists, format!("{} exists", path.display()))),
+        false => Ok(path),
+    }
+}
+
+/// Encrypts and writes a new key.
+pub fn create(
+    keys: &Path,
+    name: &str,
+    key: &SecretKey,
+    password: &[u8],
+    label: KeyLabel,
+) -> Result<PathBuf, Problem> {
+    let path = new_key_path(keys, label.role, name)?;
+    let store = Keystore::encrypt(key, password, label)?;
+    write_private(&path, store.to_text().as_bytes())?;
+    Ok(path)
+}
+
+/// Writes a key that is encrypted already.
+pub fn add(keys: &Path, name: &str, role: KeyRole, store: &Keystore) -> Result<(), Problem> {
+    let path = new_key_path(keys, role, name)?;
+    write_private(&path, store.to_text().as_bytes())
+}
+
+/// Reads a key file without decrypting it. The file may come from another tool and have no label.
+pub fn read_keystore(path: &Path) -> Result<Keystore, Problem> {
+    let bytes = read_private(path, KEY_FILE_BYTES_MAX)?;
+    Keystore::parse(&bytes).map_err(|problem| with_path(path, problem))
+}
+
+/// Reads one of Palisade's own key files without decrypting it. The file must have a label and be
+/// accessible to its owner only.
+pub fn load(path: &Path) -> Result<KeyFile, Problem> {
+    check_mode(path)?;
+    let store = read_keystore(path)?;
+    let Some(label) = store.palisade.clone() else {
+        let text = format!("{} has no label; use `palisade keys import`", path.display());
+        return Err(Problem::new(ErrorCode::KeyMalformed, text));
+    };
+    let stem = path.file_stem().unwrap_or_default().to_string_lossy();
+    let prefix = format!("{}-", label.role);
+    let name = stem.strip_prefix(&prefix).unwrap_or(&stem).to_owned();
+    Ok(KeyFile { name, path: path.to_owned(), store, label })
+}
+
+/// Loads all key files of a directory, sorted by file name. Fails if [`load`] rejects any of its
+/// `.json` files.
+pub fn list(keys: &Path) -> Result<Vec<KeyFile>, Problem> {
+    let entries = match fs::read_dir(keys) {
+        Ok(entries) => entries,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        Err(error) => return Err(io_problem("list", keys, &error)),
+    };
+    let mut paths: Vec<PathBuf> = entries
+        .filter_map(|entry| entry.ok().map(|entry| entry.path()))
+        .filter(|path| path.extension().is_some_and(|ext| ext == "json"))
+        .collect();
+    paths.sort();
+    paths.iter().map(|path| load(path)).collect()
+}
+
+impl KeyFile {
+    /// Decrypts the key, unless it is marked as moved to another host.
+    pub fn decrypt(&self, password: &[u8]) -> Result<SecretKey, Problem> {
+        if self.label.moved {
+            return Err(Problem::new(ErrorCode::KeyMoved, self.path.display()));
+        }
+        let decrypted = self.store.decrypt(password);
+        decrypted.map_err(|problem| with_path(&self.path, problem))
+    }
+
+    /// Marks the key as moved to another host, or removes the mark.
+    pub fn set_moved(&self, moved: bool) -> Result<(), Problem> {
+        let mut label = self.label.clone();
+        label.moved = moved;
+        write_private(&self.path, self.store.labelled(label).to_text().as_bytes())
+    }
+
+    /// The public key from the unencrypted label. Not for VRF keys, which have another type.
+    pub fn public(&self) -> Result<PublicKey, Problem> {
+        self.label.public_key.parse().map_err(|_| {
+            let text = "the label's public key is malformed";
+            with_path(&self.path, Problem::new(ErrorCode::KeyMalformed, text))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn label(key: &SecretKey) -> KeyLabel {
+        KeyLabel {
+            role: KeyRole::Wallet,
+            public_key: key.public().to_string(),
+            created: "2026-01-01T00:00:00Z".into(),
+            dev: true,
+            moved: false,
+        }
+    }
+
+    #[test]
+    fn keystore_modes_are_private_and_checked() {
+        let home = tempfile::tempdir().unwrap();
+        let keys = home.path().join("keys");
+        let key = SecretKey::from_bytes(&[3; 32]).unwrap();
+        let path = create(&keys, "mine", &key, b"", label(&key)).unwrap();
+        let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
+        assert_eq!((mode(&keys), mode(&path)), (0o700, 0o600));
+        assert_eq!(list(&keys).unwrap()[0].name, "mine");
+
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o640)).unwrap();
+        assert_eq!(load(&path).unwrap_err().code, ErrorCode::KeyMode);
+    }
+
+    /// Goal: the error about a malformed key file names the file.
+    #[test]
+    fn malformed_key_file_is_named() {
+        let home = tempfile::tempdir().unwrap();
+        let key = SecretKey::from_bytes(&[3; 32]).unwrap();
+        let path = create(home.path(), "a", &key, b"", label(&key)).unwrap();
+        let valid = fs::read_to_string(&path).unwrap();
+        let assert_malformed = |text: &str| {
+            fs::write(&path, text).unwrap();
+            let problem = load(&path)
+                .and_then(|file| file.public().and_then(|_| file.decrypt(b"")))
+                .unwrap_err();
+            assert_eq!(problem.code, ErrorCode::KeyMalformed);
+            assert!(problem.detail.contains("wallet-a.json"), "{}", problem.detail);
+        };
+        assert_malformed("{");
+        assert_malformed(&valid.replace("\"version\": 3", "\"version\": 4"));
+        assert_malformed(&valid.replace(&key.public().to_string(), "02ab"));
+        assert_malformed(&valid.replace("\"iv\": \"", "\"iv\": \"0"));
+    }
+
+    #[test]
+    fn links_are_not_followed() {
+        let dir = tempfile::tempdir().unwrap();
+        let [other, path] = ["other", "key"].map(|name| dir.path().join(name));
+        fs::write(&other, "other").unwrap();
+        let temp = format!(".key.tmp-{}", std::process::id());
+        std::os::unix::fs::symlink(&other, dir.path().join(temp)).unwrap();
+        write_private(&path, b"key").unwrap();
+        let [other, key] = [other, path].map(|path| fs::read_to_string(path).unwrap());
+        assert_eq!((other.as_str(), key.as_str()), ("other", "key"));
+    }
+
+    /// Goal: a user cannot make root copy a key by placing a symlink to it in their own home.
+    #[test]
+    fn root_follows_no_links_of_other_users() {
+        let [home, other] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let key = SecretKey::from_bytes(&[3; 32]).unwrap();
+        let path = create(other.path(), "a", &key, b"", label(&key)).unwrap();
+        let link = home.path().join("wallet-a.json");
+        std::os::unix::fs::symlink(&path, &link).unwrap();
+        load(&link).unwrap();
+        if std::os::unix::fs::chown(home.path(), Some(12_345), None).is_err() {
+            eprintln!("skipped: this user may not give files to others");
+            return;
+        }
+        assert_eq!(load(&link).unwrap_err().code, ErrorCode::FileUnreadable);
+    }
+
+    #[test]
+    fn existing_keys_are_not_overwritten() {
+        let home = tempfile::tempdir().unwrap();
+        let key = SecretKey::from_bytes(&[3; 32]).unwrap();
+        let path = create(home.path(), "a", &key, b"", label(&key)).unwrap();
+        let before = fs::read(&path).unwrap();
+        let again = create(home.path(), "a", &key, b"", label(&key)).unwrap_err();
+        assert_eq!(again.code, ErrorCode::KeyExists);
+        assert_eq!(fs::read(&path).unwrap(), before);
+        for name in ["", "a/b", "..", "a b", &"x".repeat(65)] {
+            let refused = create(home.path(), name, &key, b"", label(&key)).unwrap_err();
+            assert_eq!((refused.code, refused.exit_code), (ErrorCode::Usage, 2), "{name}");
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! Conversions of the errors of the node's libraries to a [`Problem`].
+
+use api::{ErrorCode, Problem};
+use sandbox::SandboxError;
+
+/// Extracts the [`Problem`] from an error. Any other error type gets the code `internal`.
+pub fn from_error(error: &anyhow::Error) -> Problem {
+    match error.downcast_ref::<Problem>() {
+        Some(problem) => problem.clone(),
+        None => Problem::new(ErrorCode::Internal, format!("{error:#}")),
+    }
+}
+
+/// Converts an error from opening the sandbox. The code is `sandbox.tier_too_low` if the host lacks
+/// an isolation layer, such as namespaces.
+pub fn from_sandbox_error(error: &SandboxError) -> Problem {
+    match error {
+        SandboxError::Tier { .. } => Problem::new(ErrorCode::SandboxTierTooLow, error),
+        _ => Problem::new(ErrorCode::CheckSandbox, error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_code_of_the_ledger_is_known() {
+        for code in ledger::TxError::CODES {
+            assert!(ErrorCode::find(code).is_some(), "{code}");
+        }
+        for rule in ErrorCode::LEDGER_RULES {
+            assert!(ledger::TxError::CODES.contains(&rule.as_str()), "{rule}");
+        }
+    }
+
+    #[test]
+    fn a_missing_permission_is_not_a_failed_write() {
+        let failed = |kind: std::io::ErrorKind| {
+            let error = storage::home::HomeError::Io {
+                action: "open",
+                path: "run/lock".into(),
+                source: kind.into(),
+            };
+            Problem::from_storage_error(&error).code
+        };
+        assert_eq!(failed(std::io::ErrorKind::PermissionDenied), ErrorCode::StorageDenied);
+        assert_eq!(failed(std::io::ErrorKind::StorageFull), ErrorCode::StorageFailed);
+    }
+
+    #[test]
+    fn missing_isolation_layer_has_its_own_code() {
+        let code = |error| from_sandbox_error(&error).code;
+        let missing =
+            SandboxError::Tier { tier: "no-namespaces".to_owned(), missing: vec!["namespaces"] };
+        assert_eq!(code(missing), ErrorCode::SandboxTierTooLow);
+        assert_eq!(code(SandboxError::Untested), ErrorCode::CheckSandbox);
+    }
+}

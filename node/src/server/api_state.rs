@@ -1,0 +1,97 @@
+//! [`ApiState`], the state that all route handlers of the HTTP API share.
+
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex};
+
+use actors::node::NodeHandle;
+use actors::snapshot::ChainSnapshot;
+use api::auth::UsedNonces;
+use prometheus::Registry;
+use protocol::digest::ValidatorId;
+use protocol::params::Params;
+
+use super::body::BodyBudget;
+use super::checks::HostInfo;
+use super::concurrency_limits::ConcurrencyLimits;
+use super::connections::Connections;
+use super::metrics::ApiMetrics;
+use super::models::ModelList;
+use super::rate_limits::RateLimits;
+use super::response_budget::ResponseBudget;
+use super::upload_quotas::UploadQuotas;
+use crate::config::Config;
+use crate::history::History;
+use crate::home::{Chain, Home};
+use crate::keys::rotation::KeyFolder;
+use crate::run::LogFilter;
+use crate::tls::Certificate;
+
+/// Everything that route handlers read or change.
+#[derive(Debug)]
+pub(crate) struct ApiState {
+    pub(crate) node: NodeHandle,
+    pub(crate) chain: Chain,
+    pub(crate) config: Config,
+    pub(crate) home: Home,
+    /// The certificate of the API; `None` if it speaks plain HTTP.
+    pub(crate) certificate: Option<Arc<Certificate>>,
+    pub(crate) log_filter: LogFilter,
+    pub(crate) peer_id: String,
+    /// Stored blocks, and the index of their transactions, jobs and events.
+    pub(crate) history: History,
+    pub(crate) model_list: ModelList,
+    pub(crate) host: HostInfo,
+    /// The metrics of the whole node, which `GET /metrics` exports.
+    pub(crate) registry: Registry,
+    pub(crate) metrics: ApiMetrics,
+    /// Nonces of recent signed requests, kept to reject replays.
+    pub(crate) nonces: Mutex<UsedNonces>,
+    pub(crate) rate_limits: RateLimits,
+    pub(crate) budgets: Budgets,
+    /// The directory in which `POST /v1/admin/rotation` creates new validator keys.
+    pub(crate) key_folder: KeyFolder,
+    /// Whether the node declines new committee seats, at the request of its operator.
+    pub(crate) draining: AtomicBool,
+    /// Whether other hosts can connect to a listener without TLS.
+    pub(crate) plaintext_exposed: bool,
+    /// Set when the node has halted. The HTTP servers run a little longer, so that Prometheus can
+    /// scrape the reason.
+    pub(crate) halted: AtomicBool,
+}
+
+/// Limits on connections, requests, memory and storage that all clients share.
+#[derive(Debug)]
+pub(crate) struct Budgets {
+    /// Connections of the public listener.
+    pub(crate) connections: Connections,
+    pub(crate) handlers: ConcurrencyLimits,
+    pub(crate) bodies: BodyBudget,
+    pub(crate) responses: ResponseBudget,
+    pub(crate) uploads: Mutex<UploadQuotas>,
+}
+
+impl Budgets {
+    /// Creates the budgets. The upload quotas depend on the size limits in `params`.
+    pub(crate) fn new(params: &Params) -> Self {
+        Self {
+            connections: Connections::default(),
+            handlers: ConcurrencyLimits::default(),
+            bodies: BodyBudget::default(),
+            responses: ResponseBudget::default(),
+            uploads: Mutex::new(UploadQuotas::new(params)),
+        }
+    }
+}
+
+impl ApiState {
+    /// An immutable view of the ledger after the newest committed block.
+    pub(crate) fn snapshot(&self) -> Arc<ChainSnapshot> {
+        self.node.snapshot()
+    }
+
+    /// The validator that this node runs, if any. It is identified by the session key, with which
+    /// the node signs its transactions.
+    pub(crate) fn validator(&self, snapshot: &ChainSnapshot) -> Option<ValidatorId> {
+        snapshot.session_holder(&self.node.session_key()?)
+    }
+}

@@ -1,0 +1,199 @@
+//! Tests of the eviction policy of [`ConnectionTable`]: a client cannot take the connections,
+//! response budget or event streams of other clients, however many connections it opens.
+
+use api::ErrorCode;
+
+use super::*;
+use crate::clock;
+
+/// Maximum number of connections of one client address.
+const LIMIT: Option<usize> = Some(128);
+
+/// The IP address of test client `number`, in 10.0.0.0/8.
+fn address(number: u32) -> IpAddr {
+    IpAddr::V4(std::net::Ipv4Addr::from(0x0a00_0000 + number))
+}
+
+fn after(now: Instant, seconds: u64) -> Instant {
+    now + Duration::from_secs(seconds)
+}
+
+/// Goal: idle connections of one address evict each other, but no connection of another address.
+#[test]
+fn idle_connections_of_an_address_replace_each_other() {
+    let (mut table, now) = (ConnectionTable::default(), clock::instant());
+    let (other, _) = table.register(address(2), LIMIT, now).unwrap();
+    for number in 0..1_000 {
+        let now = after(now, number);
+        let (_, evicted) = table.register(address(1), LIMIT, now).unwrap();
+        assert_ne!(evicted, Some(other));
+    }
+    assert_eq!(table.count(address(1)), CONNECTIONS_PER_NETWORK);
+    assert_eq!(table.count(address(2)), 1);
+}
+
+/// Goal: connections opened at the same moment do not evict each other, but their number is
+/// limited.
+#[test]
+fn new_connections_are_not_evicted() {
+    let (mut table, now) = (ConnectionTable::default(), clock::instant());
+    let registered = (0..1_000).filter_map(|_| table.register(address(1), LIMIT, now));
+    let evictions = registered.filter(|(_, evicted)| evicted.is_some()).count();
+    assert_eq!((evictions, Some(table.live().count())), (0, LIMIT));
+    assert!(table.register(address(1), LIMIT, now + IDLE_AGE_MIN).is_some());
+    // A trusted proxy has no limit.
+    assert!(table.register(address(1), None, now).is_some());
+}
+
+/// Goal: a new connection can evict a stalled response of its address, but not a request that is
+/// being served.
+#[test]
+fn stalled_connections_are_evicted_but_not_busy_ones() {
+    let (mut table, now) = (ConnectionTable::default(), clock::instant());
+    let register = |table: &mut ConnectionTable, activity, now| {
+        let (id, evicted) = table.register(address(1), Some(20), now)?;
+        table.set(id, activity, now);
+        Some((id, evicted))
+    };
+    for _ in 0..20 {
+        let registered = register(&mut table, Activity::Serving, now);
+        assert!(registered.is_some_and(|(_, evicted)| evicted.is_none()));
+    }
+    assert!(register(&mut table, Activity::Serving, now).is_none());
+    let stalled_id = 7;
+    table.set(stalled_id, Activity::Sending, now);
+    assert!(register(&mut table, Activity::Serving, now).is_none());
+    let later = now + STALL_AGE;
+    let (_, evicted) = register(&mut table, Activity::Serving, later).unwrap();
+    assert_eq!(evicted, Some(stalled_id));
+}
+
+/// Goal: when the memory budget for responses is used up, an address with few responses in progress
+/// evicts a response of an address with many.
+#[test]
+fn response_budget_is_taken_from_the_largest_holder() {
+    let (mut table, now) = (ConnectionTable::default(), clock::instant());
+    let mut sending = |client: u32| {
+        let (id, _) = table.register(address(client), LIMIT, now).unwrap();
+        table.set(id, Activity::Sending, now);
+        id
+    };
+    let large_holder: Vec<u64> = (0..4).map(|_| sending(1)).collect();
+    let (small_holder, newcomer) = (sending(2), sending(3));
+    table.set(newcomer, Activity::Serving, now);
+    assert_eq!(table.evict(large_holder[0], Activity::Sending, now), Eviction::Denied);
+    let Eviction::Close(first) = table.evict(newcomer, Activity::Sending, now) else {
+        panic!("no connection was evicted");
+    };
+    assert!(large_holder.contains(&first));
+    // No further connection is evicted until the first one is closed.
+    assert_eq!(table.evict(newcomer, Activity::Sending, now), Eviction::InProgress);
+    table.remove(first);
+    assert!(matches!(table.evict(newcomer, Activity::Sending, now), Eviction::Close(_)));
+    table.rows.retain(|_, row| !row.closing);
+    assert_eq!(table.evict(small_holder, Activity::Sending, now), Eviction::Denied);
+    assert!(matches!(
+        table.evict(small_holder, Activity::Sending, now + STALL_AGE),
+        Eviction::Close(_)
+    ));
+}
+
+/// Goal: a full table admits a new address by evicting a connection of the address that has the
+/// most.
+#[test]
+fn full_table_evicts_from_the_largest_holder() {
+    let (mut table, now) = (ConnectionTable::default(), clock::instant());
+    let single = table.register(address(0), LIMIT, now).unwrap().0;
+    for number in 1..u32::try_from(CONNECTIONS_MAX).unwrap() {
+        table.register(address(1 + number / 8), LIMIT, now).unwrap();
+    }
+    assert_eq!(table.live().count(), CONNECTIONS_MAX);
+    // This holds both while the other connections are new and once they count as idle.
+    for now in [now, now + IDLE_AGE_MIN] {
+        let (_, evicted) = table.register(address(99_999), LIMIT, now).unwrap();
+        assert!(evicted.is_some_and(|other| other != single));
+    }
+}
+
+#[test]
+fn ipv6_addresses_are_counted_by_network() {
+    let (mut table, now) = (ConnectionTable::default(), clock::instant());
+    for number in 0..100_u16 {
+        let peer: IpAddr = format!("2001:db8::{number:x}").parse().unwrap();
+        table.register(peer, Some(CONNECTIONS_PER_NETWORK), now);
+    }
+    assert_eq!(table.live().count(), CONNECTIONS_PER_NETWORK);
+}
+
+/// Goal: every activity has a timeout, and a client that reads steadily keeps its stream.
+#[test]
+fn overdue_connections_are_found() {
+    let (mut table, now) = (ConnectionTable::default(), clock::instant());
+    let mut ids = (0..5).map(|_| table.register(address(1), LIMIT, now).unwrap().0);
+    let [idle, serving, slow, unread_stream, read_stream] =
+        std::array::from_fn(|_| ids.next().unwrap());
+    table.set(serving, Activity::Serving, now);
+    // The client reads a piece now and then, but never the whole response.
+    for second in (0..70).step_by(10) {
+        table.set(slow, Activity::Sending, after(now, second));
+    }
+    for stream in [unread_stream, read_stream] {
+        table.open_stream(stream, StreamOwner::network(address(1)), now).unwrap();
+    }
+    assert!(table.mark_overdue(after(now, 30)).is_empty());
+    assert_eq!(table.mark_overdue(after(now, 31)), [idle]);
+    table.set(read_stream, Activity::Sending, after(now, 50));
+    assert_eq!(table.mark_overdue(after(now, 61)), [serving, slow, unread_stream]);
+    assert!(table.mark_overdue(after(now, 110)).is_empty());
+    assert_eq!(table.streams(), 1);
+}
+
+/// Goal: a new address gets an event stream even when all streams are in use.
+#[test]
+fn event_streams_are_shared_fairly() {
+    let (mut table, now) = (ConnectionTable::default(), clock::instant());
+    let mut open = |client: u32| {
+        let (id, _) = table.register(address(client), LIMIT, now).unwrap();
+        let opened = table.open_stream(id, StreamOwner::network(address(client)), now);
+        (id, opened)
+    };
+    for client in 0..16 {
+        for _ in 0..STREAMS_PER_NETWORK {
+            assert_eq!(open(client).1.unwrap(), None);
+        }
+        assert_eq!(open(client).1.unwrap_err().code, ErrorCode::ApiRate);
+    }
+    let (newcomer, first) = open(100);
+    assert!(first.unwrap().is_some());
+    let (_, second) = open(101);
+    assert!(second.unwrap().is_some_and(|other| other != newcomer));
+    assert_eq!(table.streams(), STREAMS_MAX);
+    let owner = StreamOwner::Account(Address::default());
+    for number in 0..=STREAMS_PER_ACCOUNT {
+        let (id, _) = table.register(address(200), LIMIT, now).unwrap();
+        let opened = table.open_stream(id, owner, now);
+        let error_code = opened.err().map(|problem| problem.code);
+        // All streams are in use. The account evicts one only if its owner has more than the
+        // account will have. Addresses have at most four streams, so the account gets three.
+        assert_eq!(error_code.is_some(), number > 2, "{number}: {error_code:?}");
+    }
+}
+
+/// Goal: an address with many connections cannot evict the only connection of another address, even
+/// if it looks idle. On a busy machine, a connection looks idle until its request is read.
+#[test]
+fn large_holders_do_not_evict_the_only_connection_of_others() {
+    let (mut table, now) = (ConnectionTable::default(), clock::instant());
+    let single = table.register(address(0), LIMIT, now).unwrap().0;
+    let later = now + IDLE_AGE_MIN;
+    for number in 1..u32::try_from(CONNECTIONS_MAX).unwrap() {
+        let client = address(1 + number % 20);
+        let (id, _) = table.register(client, LIMIT, later).unwrap();
+        table.set(id, Activity::Sending, later);
+    }
+    for client in 1..=20 {
+        let evicted = table.register(address(client), LIMIT, later);
+        assert!(evicted.is_none_or(|(_, other)| other != Some(single)));
+    }
+    assert!(table.register(address(21), LIMIT, later).is_some());
+}

@@ -1,0 +1,123 @@
+//! The route that lists the upcoming work of a validator: the heights it will propose, and its
+//! seats. A seat is a place in the committee that runs a job. Its holder first commits to a hash of
+//! its result and then reveals the result, each before a deadline.
+
+use std::sync::Arc;
+
+use api::{ErrorCode, Problem};
+use ledger::State;
+use ledger::execution::{Seat, SeatState};
+use ledger::jobs::Phase;
+use protocol::digest::ValidatorId;
+use protocol::job::SeatRef;
+use protocol::limits::SET_DELAY_BLOCKS;
+use protocol::units::Round;
+use serde_json::{Value, json};
+
+use super::api_state::ApiState;
+use super::request::ApiRequest;
+use super::response::{ApiResponse, ApiResult};
+use super::validators::{api_state_name, validator_id};
+
+/// `GET /v1/validators/{id}/duties`: voting power, next heights to propose, and open seats.
+pub(crate) fn duties(shared: &Arc<ApiState>, request: &ApiRequest) -> ApiResult {
+    let id = validator_id(request)?;
+    let snapshot = shared.snapshot();
+    let state = &snapshot.state;
+    let row = state.validators.get(&id);
+    let row =
+        row.ok_or_else(|| Problem::new(ErrorCode::ValidatorUnknown, request.path_param(0)))?;
+    let set = state.validator_set(state.height().next());
+    let power = set.and_then(|set| set.get(&id)).map(|member| member.power);
+    Ok(ApiResponse::Json(json!({
+        "schema": "palisade.duties/1",
+        "validator": id.to_text(),
+        "height": state.height().0,
+        "state": api_state_name(row, state),
+        "votes": power.is_some(),
+        "power": power.unwrap_or(0).to_string(),
+        "total_power": set.map_or(0, |set| set.total_power()).to_string(),
+        "proposes": proposals(&id, state),
+        "seats": seats(&id, state),
+    })))
+}
+
+/// The upcoming heights at which this validator proposes in round 0. Validator sets are known only
+/// for the next [`SET_DELAY_BLOCKS`] heights.
+fn proposals(id: &ValidatorId, state: &State) -> Vec<u64> {
+    let heights = (1..=SET_DELAY_BLOCKS).map(|ahead| state.height().plus(ahead));
+    let is_proposer = |height: &protocol::units::Height| {
+        let roster = state.roster(*height);
+        roster.is_some_and(|roster| roster.proposer(Round::ZERO).is_some_and(|m| m.id == *id))
+    };
+    heights.filter(is_proposer).map(|height| height.0).collect()
+}
+
+/// The seats that a validator holds in jobs that have not ended, ordered by job.
+fn seats(id: &ValidatorId, state: &State) -> Vec<Value> {
+    let held = state.seats.iter().filter(|(_, seat)| seat.validator == *id);
+    held.filter_map(|(seat_ref, seat)| {
+        let job = state.jobs.get(&seat_ref.job)?;
+        (!job.phase.is_end()).then(|| seat_json(seat_ref, seat, job.phase, job.deadline.0))
+    })
+    .collect()
+}
+
+fn seat_json(seat_ref: &SeatRef, seat: &Seat, phase: Phase, deadline: u64) -> Value {
+    let due = due_message(phase, seat);
+    json!({
+        "job": seat_ref.job.to_string(), "attempt": seat_ref.attempt, "seat": seat_ref.seat,
+        "level": seat.level.name(), "phase": phase.name(), "bond": seat.bond.to_string(),
+        "due": due, "by_height": due.map(|_| deadline),
+    })
+}
+
+/// The message that a seat still has to send in this phase. A seat that declined sends nothing
+/// more, and a seat without a commit cannot reveal. A phase concerns only the seats of its level:
+/// the job's committee, or the whole validator set if the committee has disagreed.
+fn due_message(phase: Phase, seat: &Seat) -> Option<&'static str> {
+    match (phase, &seat.state) {
+        (Phase::Commit(level), SeatState::Open) if level == seat.level => Some("commit"),
+        (Phase::Reveal(level), SeatState::Committed(_)) if level == seat.level => Some("reveal"),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ledger::execution::Commit;
+    use protocol::digest::{Digest, TxId};
+    use protocol::events::Level;
+    use protocol::units::{Amount, Height};
+
+    use super::*;
+
+    #[test]
+    fn seats_owe_one_message_per_phase() {
+        let committed = SeatState::Committed(Commit {
+            hash: Digest([1; 32]),
+            tx: TxId(Digest([2; 32])),
+            at: Height(3),
+        });
+        let seat = |state: &SeatState| Seat {
+            version: 1,
+            validator: ValidatorId(Digest([3; 32])),
+            level: Level::Committee,
+            stake: Amount(5),
+            bond: Amount(1),
+            state: *state,
+        };
+        for (phase, state, expected) in [
+            (Phase::Commit(Level::Committee), SeatState::Open, Some("commit")),
+            (Phase::Commit(Level::Committee), committed, None),
+            (Phase::Reveal(Level::Committee), committed, Some("reveal")),
+            (Phase::Reveal(Level::Committee), SeatState::Open, None),
+            (Phase::Reveal(Level::Committee), SeatState::Unavailable, None),
+            (Phase::Commit(Level::WholeSet), SeatState::Open, None),
+            (Phase::Reveal(Level::WholeSet), committed, None),
+            (Phase::Settled, committed, None),
+        ] {
+            assert_eq!(due_message(phase, &seat(&state)), expected, "{phase:?} {state:?}");
+        }
+    }
+}

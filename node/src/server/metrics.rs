@@ -1,0 +1,318 @@
+//! Prometheus metrics of the API, of the health checks, and of stake and escrow in the ledger.
+//!
+//! Counters are incremented as requests are handled. Gauges are computed from a snapshot of the
+//! chain just before each scrape ([`ApiMetrics::update`]).
+
+use std::time::Duration;
+
+use actors::snapshot::ChainSnapshot;
+use actors::supervisor::HaltReason;
+use api::ErrorCode;
+use prometheus::{
+    Gauge, GaugeVec, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec,
+    Opts, Registry,
+};
+use protocol::keys::PublicKey;
+use storage::disk;
+
+use super::api_state::ApiState;
+use super::checks::HealthReport;
+use super::roles::Role;
+use super::routes::ROUTES;
+
+#[derive(Clone, Debug)]
+pub(crate) struct ApiMetrics {
+    requests: IntCounterVec,
+    request_seconds: HistogramVec,
+    streams: IntGauge,
+    pub(crate) throttled: IntCounterVec,
+    pub(crate) panics: IntCounter,
+    auth_requests: IntCounterVec,
+    signature_failures: IntCounterVec,
+    checks: IntGaugeVec,
+    sync: IntGaugeVec,
+    lag: IntGauge,
+    halted: IntGaugeVec,
+    chain: IntGaugeVec,
+    block_time: Gauge,
+    validators: IntGaugeVec,
+    stake: GaugeVec,
+    escrow: Gauge,
+    supply_ok: IntGauge,
+    disk_free: Gauge,
+    disk_size: Gauge,
+    missed_blocks: IntGauge,
+}
+
+/// Reasons for rejecting a signature: error codes without `auth.`.
+const SIGNATURE_FAILURES: [&str; 4] = ["bad_signature", "expired", "form", "replay"];
+const SYNC_STATES: [&str; 3] = ["synced", "syncing", "stalled"];
+/// The values of `Validator::state_name`.
+const VALIDATOR_STATES: [&str; 6] =
+    ["active", "jailed", "tombstoned", "gone", "activating", "below_min_bond"];
+
+fn gauge_vec(
+    registry: &Registry,
+    name: &str,
+    help: &str,
+    labels: &[&str],
+) -> prometheus::Result<IntGaugeVec> {
+    let metric = IntGaugeVec::new(Opts::new(name, help), labels)?;
+    registry.register(Box::new(metric.clone()))?;
+    Ok(metric)
+}
+
+fn gauge(registry: &Registry, name: &str, help: &str) -> prometheus::Result<Gauge> {
+    let metric = Gauge::new(name, help)?;
+    registry.register(Box::new(metric.clone()))?;
+    Ok(metric)
+}
+
+fn int_gauge(registry: &Registry, name: &str, help: &str) -> prometheus::Result<IntGauge> {
+    let metric = IntGauge::new(name, help)?;
+    registry.register(Box::new(metric.clone()))?;
+    Ok(metric)
+}
+
+fn counter_vec(
+    registry: &Registry,
+    name: &str,
+    help: &str,
+    labels: &[&str],
+) -> prometheus::Result<IntCounterVec> {
+    let metric = IntCounterVec::new(Opts::new(name, help), labels)?;
+    registry.register(Box::new(metric.clone()))?;
+    Ok(metric)
+}
+
+impl ApiMetrics {
+    /// Registers the metrics. The series of known routes and reasons start at zero, because
+    /// Prometheus computes no increase for the first sample of a series.
+    pub(crate) fn new(registry: &Registry) -> prometheus::Result<Self> {
+        let request_seconds = HistogramVec::new(
+            HistogramOpts::new("palisade_http_request_seconds", "Time to answer a request"),
+            &["route"],
+        )?;
+        registry.register(Box::new(request_seconds.clone()))?;
+        let panics = IntCounter::new("palisade_http_panics_total", "Handlers that panicked")?;
+        registry.register(Box::new(panics.clone()))?;
+        let build = gauge_vec(registry, "palisade_build_info", "Build info", &["version"])?;
+        build.with_label_values(&[env!("CARGO_PKG_VERSION")]).set(1);
+        let metrics = Self {
+            requests: counter_vec(
+                registry,
+                "palisade_http_requests_total",
+                "Requests answered",
+                &["method", "route", "status_class"],
+            )?,
+            request_seconds,
+            streams: int_gauge(registry, "palisade_http_sse_clients", "Event streams open")?,
+            throttled: counter_vec(
+                registry,
+                "palisade_http_throttled_total",
+                "Requests rejected by the rate limit of their IP address",
+                &["route"],
+            )?,
+            panics,
+            auth_requests: counter_vec(
+                registry,
+                "palisade_auth_requests_total",
+                "Requests by the highest role of the caller",
+                &["role", "outcome"],
+            )?,
+            signature_failures: counter_vec(
+                registry,
+                "palisade_auth_signature_failures_total",
+                "Requests whose signature was rejected",
+                &["reason"],
+            )?,
+            checks: gauge_vec(
+                registry,
+                "palisade_check_ok",
+                "1 if this check of `palisade status` passes",
+                &["scope", "check"],
+            )?,
+            sync: gauge_vec(
+                registry,
+                "palisade_sync_state",
+                "1 for the current sync state of this node",
+                &["state"],
+            )?,
+            lag: int_gauge(registry, "palisade_consensus_height_lag", "Blocks behind the peers")?,
+            halted: gauge_vec(
+                registry,
+                "palisade_halted",
+                "1 for the reason this node halted",
+                &["reason"],
+            )?,
+            chain: gauge_vec(
+                registry,
+                "palisade_chain_info",
+                "Always 1; the labels name the chain and this node's role",
+                &["chain_name", "chain_id", "role"],
+            )?,
+            block_time: gauge(
+                registry,
+                "palisade_chain_block_time_seconds",
+                "Block interval of the chain while it is idle",
+            )?,
+            validators: gauge_vec(
+                registry,
+                "palisade_staking_validators",
+                "Validators by state",
+                &["state"],
+            )?,
+            stake: GaugeVec::new(
+                Opts::new("palisade_staking_stake_upal", "Bonded stake by state"),
+                &["state"],
+            )?,
+            escrow: gauge(registry, "palisade_escrow_locked_upal", "Money held in escrow")?,
+            supply_ok: int_gauge(
+                registry,
+                "palisade_economy_supply_invariant_ok",
+                "1 if all money is accounted for",
+            )?,
+            disk_free: gauge(
+                registry,
+                "palisade_storage_disk_free_bytes",
+                "Free space of the data volume",
+            )?,
+            disk_size: gauge(
+                registry,
+                "palisade_storage_disk_size_bytes",
+                "Size of the data volume",
+            )?,
+            missed_blocks: int_gauge(
+                registry,
+                "palisade_validator_missed_recent",
+                "Recent blocks without this node's signature",
+            )?,
+        };
+        registry.register(Box::new(metrics.stake.clone()))?;
+        for reason in HaltReason::ALL {
+            metrics.halted.with_label_values(&[reason.name()]);
+        }
+        for reason in SIGNATURE_FAILURES {
+            metrics.signature_failures.with_label_values(&[reason]);
+        }
+        for route in ROUTES {
+            metrics.throttled.with_label_values(&[route.path]);
+            for class in ["2xx", "5xx"] {
+                let labels = [route.method.as_str(), route.path, class];
+                metrics.requests.with_label_values(&labels);
+            }
+        }
+        Ok(metrics)
+    }
+
+    /// Counts an answered request. Unknown methods share one label, which bounds the cardinality.
+    pub(crate) fn count_request(&self, method: &str, route: &str, status: u16, duration: Duration) {
+        const METHODS: [&str; 4] = ["GET", "POST", "PUT", "DELETE"];
+        let method = METHODS.into_iter().find(|known| *known == method).unwrap_or("other");
+        let class = match status {
+            200..300 => "2xx",
+            300..400 => "3xx",
+            400..500 => "4xx",
+            _ => "5xx",
+        };
+        self.requests.with_label_values(&[method, route, class]).inc();
+        self.request_seconds.with_label_values(&[route]).observe(duration.as_secs_f64());
+    }
+
+    /// Counts an authorization decision, by the highest role of the caller.
+    pub(crate) fn count_caller(&self, role: Role, is_allowed: bool) {
+        let outcome = if is_allowed { "allowed" } else { "forbidden" };
+        self.auth_requests.with_label_values(&[role.name(), outcome]).inc();
+    }
+
+    /// Counts an error code that reports a rejected signature, and ignores all other codes.
+    pub(crate) fn count_signature_failure(&self, code: ErrorCode) {
+        let reason = code.as_str().strip_prefix("auth.").unwrap_or_default();
+        if SIGNATURE_FAILURES.contains(&reason) {
+            self.signature_failures.with_label_values(&[reason]).inc();
+        }
+    }
+
+    /// Records why the node has halted, so that Prometheus can scrape it before the process exits.
+    pub(crate) fn set_halted(&self, reason: &str) {
+        self.halted.with_label_values(&[reason]).set(1);
+    }
+
+    /// Recomputes the gauges before a scrape.
+    pub(crate) fn update(
+        &self,
+        shared: &ApiState,
+        snapshot: &ChainSnapshot,
+        report: &HealthReport,
+    ) {
+        for (scope, check, ok) in report.results() {
+            self.checks.with_label_values(&[scope, check]).set(i64::from(ok));
+        }
+        let sync = report.sync.to_json();
+        for state in SYNC_STATES {
+            self.sync.with_label_values(&[state]).set(i64::from(sync["state"] == state));
+        }
+        self.lag.set(sync["lag"].as_i64().unwrap_or(i64::MAX));
+        let role = format!("{:?}", shared.config.node.role).to_lowercase();
+        let id = shared.chain.id.to_string();
+        self.chain
+            .with_label_values(&[shared.chain.genesis.chain_name.as_str(), &id, &role])
+            .set(1);
+        self.block_time
+            .set(to_float(shared.chain.genesis.params.idle_block_interval_ms.0) / 1000.0);
+        self.streams.set(i64::try_from(shared.budgets.connections.streams()).unwrap_or(i64::MAX));
+        self.update_ledger_gauges(snapshot);
+        if let Ok(space) = disk::space(&shared.host.data) {
+            self.disk_free.set(to_float(space.free.0));
+            self.disk_size.set(to_float(space.size.0));
+        }
+        if shared.node.consensus_key().is_some() {
+            let own = shared.validator(snapshot);
+            let is_own = |key: &PublicKey| own.is_some() && snapshot.state.key_holder(key) == own;
+            let missed = shared.history.missed_recently(is_own);
+            self.missed_blocks.set(i64::try_from(missed).unwrap_or(i64::MAX));
+        }
+    }
+
+    fn update_ledger_gauges(&self, snapshot: &ChainSnapshot) {
+        let state = &snapshot.state;
+        let min = state.params().self_bond_min;
+        for name in VALIDATOR_STATES {
+            let rows = state.validators.iter();
+            let rows = rows.filter(|(_, row)| row.state_name(min) == name);
+            let (count, stake) = rows.fold((0, 0_u64), |(count, stake), (_, row)| {
+                (count + 1, stake.saturating_add(row.bonded.0))
+            });
+            self.validators.with_label_values(&[name]).set(count);
+            self.stake.with_label_values(&[name]).set(to_float(stake));
+        }
+        let held =
+            state.jobs.iter().fold(0_u64, |sum, (_, job)| sum.saturating_add(job.amounts.held.0));
+        self.escrow.set(to_float(held));
+        let is_conserved = state.total_money().is_ok_and(|total| total == state.pools().supply);
+        self.supply_ok.set(i64::from(is_conserved));
+    }
+}
+
+/// Converts a number to the float that a gauge needs. Numbers from 2^53 on are rounded.
+#[expect(clippy::cast_precision_loss, reason = "metrics are floats")]
+fn to_float(number: u64) -> f64 {
+    number as f64
+}
+
+#[cfg(test)]
+mod tests {
+    use prometheus::TextEncoder;
+
+    use super::*;
+
+    /// Goal: an alert sees the first 5xx response, which needs a series that starts at zero.
+    #[test]
+    fn server_errors_are_counted_from_zero() {
+        let registry = Registry::new();
+        assert!(ApiMetrics::new(&registry).is_ok());
+        let families = registry.gather();
+        let page = TextEncoder::new().encode_to_string(&families).unwrap();
+        assert!(page.contains("status_class=\"5xx\"} 0"), "{page}");
+    }
+}

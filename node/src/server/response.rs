@@ -1,0 +1,143 @@
+//! Responses of the HTTP API, and their common headers.
+
+use actix_web::HttpResponse;
+use actix_web::http::StatusCode;
+use actix_web::http::header::{
+    CACHE_CONTROL, CONTENT_SECURITY_POLICY, HeaderName, HeaderValue, LOCATION, RETRY_AFTER,
+    WWW_AUTHENTICATE,
+};
+use api::Problem;
+use serde_json::Value;
+
+use crate::pages::{self, Asset};
+
+/// Content security policy of the explorer's pages: they may load styles, scripts, images and API
+/// responses only from their own origin.
+const PAGE_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
+    connect-src 'self'; img-src 'self' data:; frame-ancestors 'none'; base-uri 'none'; \
+    form-action 'self'";
+
+/// Result of a route handler.
+pub(crate) type ApiResult = Result<ApiResponse, Problem>;
+
+/// Response of a route handler.
+#[derive(Debug)]
+pub(crate) enum ApiResponse {
+    /// Status 200 with a JSON document.
+    Json(Value),
+    /// Status 202 with a JSON document, for work that has been accepted but not finished.
+    Accepted(Value),
+    /// Status 201 without a body.
+    Created,
+    /// Status 200 with binary data (`application/octet-stream`).
+    Bytes(Vec<u8>),
+    /// Status 200 with a text of this content type.
+    Text(&'static str, String),
+    /// Status 200 with an HTML page.
+    Page(String),
+    /// Status 200 with a style sheet or script. Browsers may cache it for a year, because its file
+    /// name contains a hash of its content.
+    Asset(&'static Asset),
+    /// Status 303, a redirect to this path.
+    SeeOther(String),
+    /// The given status with a JSON document.
+    Status(u16, Value),
+    /// A response that the handler has built itself, for a stream of server-sent events.
+    Stream(HttpResponse),
+}
+
+impl ApiResponse {
+    /// Converts to an HTTP response with the headers that every response has.
+    pub(crate) fn into_http(self) -> HttpResponse {
+        let mut response = match self {
+            Self::Json(value) => json(StatusCode::OK, &value),
+            Self::Accepted(value) => json(StatusCode::ACCEPTED, &value),
+            Self::Status(status, value) => {
+                json(StatusCode::from_u16(status).unwrap_or(StatusCode::OK), &value)
+            }
+            Self::Created => HttpResponse::Created().finish(),
+            Self::Bytes(bytes) => {
+                HttpResponse::Ok().content_type("application/octet-stream").body(bytes)
+            }
+            Self::Text(content_type, text) => {
+                HttpResponse::Ok().content_type(content_type).body(text)
+            }
+            Self::Page(html) => page(StatusCode::OK, html),
+            Self::Asset(asset) => HttpResponse::Ok()
+                .content_type(asset.content_type)
+                .insert_header((CACHE_CONTROL, "public, max-age=31536000, immutable"))
+                .body(asset.text),
+            Self::SeeOther(path) => {
+                HttpResponse::SeeOther().insert_header((LOCATION, path)).finish()
+            }
+            Self::Stream(response) => response,
+        };
+        add_common_headers(&mut response);
+        response
+    }
+}
+
+fn json(status: StatusCode, value: &Value) -> HttpResponse {
+    HttpResponse::build(status).content_type("application/json").body(value.to_string())
+}
+
+fn page(status: StatusCode, html: String) -> HttpResponse {
+    HttpResponse::build(status)
+        .content_type("text/html; charset=utf-8")
+        .insert_header((CONTENT_SECURITY_POLICY, PAGE_POLICY))
+        .body(html)
+}
+
+/// The format of an error response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ErrorFormat {
+    /// A problem document (RFC 9457).
+    Json,
+    /// An HTML page of the explorer.
+    Page,
+}
+
+/// The response to a request that failed. `retry_after` is in seconds.
+pub(crate) fn error(
+    problem: &Problem,
+    request_id: &str,
+    retry_after: Option<u64>,
+    format: ErrorFormat,
+) -> HttpResponse {
+    let status = StatusCode::from_u16(problem.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    let mut response = match format {
+        ErrorFormat::Page => page(status, pages::error(problem, request_id)),
+        ErrorFormat::Json => {
+            let mut body = serde_json::to_value(problem).unwrap_or_default();
+            body["request_id"] = request_id.into();
+            HttpResponse::build(status)
+                .content_type("application/problem+json")
+                .body(body.to_string())
+        }
+    };
+    let headers = response.headers_mut();
+    if let Some(seconds) = retry_after {
+        headers.insert(RETRY_AFTER, HeaderValue::from(seconds));
+    }
+    if problem.status == 401 {
+        let headers = response.headers_mut();
+        let accept = HeaderName::from_static("accept-signature");
+        headers.insert(accept, HeaderValue::from_static(api::auth::ACCEPT_SIGNATURE));
+        headers.insert(WWW_AUTHENTICATE, HeaderValue::from_static("Signature"));
+    }
+    add_common_headers(&mut response);
+    response
+}
+
+fn add_common_headers(response: &mut HttpResponse) {
+    let headers = response.headers_mut();
+    let mut set = |name: &'static str, value: &'static str| {
+        let name = HeaderName::from_static(name);
+        headers.insert(name, HeaderValue::from_static(value));
+    };
+    set("x-content-type-options", "nosniff");
+    set("referrer-policy", "no-referrer");
+    if !response.headers().contains_key(CACHE_CONTROL) {
+        response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    }
+}

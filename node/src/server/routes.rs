@@ -1,0 +1,335 @@
+//! Route table of the HTTP API, in which `dispatch` looks up each request. A path that matches no
+//! row gets 404, and a known path with the wrong method gets 405.
+
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::Arc;
+
+use protocol::limits::SIGNED_TX_BYTES_MAX;
+use protocol::manifest::{CHUNK_BYTES, MANIFEST_BYTES_MAX};
+
+use super::api_state::ApiState;
+use super::rate_limits::CostClass;
+use super::request::ApiRequest;
+use super::response::ApiResult;
+use super::roles::{Role, Scope};
+use super::{
+    accounts, admin, audit, blobs, blocks, chain, duties, events, evidence, faucet, health,
+    job_output, job_price, jobs, models, network, pages, sandbox, search, txs, validators,
+};
+
+/// A handler's future. It is not `Send`, because it stays on the thread of its connection.
+pub(crate) type HandlerFuture = Pin<Box<dyn Future<Output = ApiResult>>>;
+pub(crate) type Handler = fn(Arc<ApiState>, ApiRequest) -> HandlerFuture;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ListenerKind {
+    /// The HTTP API, open to everybody who can connect.
+    Public,
+    /// The metrics port, scraped by Prometheus.
+    Metrics,
+    /// Administration. The node's own user connects to a unix socket in the home directory; clients
+    /// with a certificate connect to `api.admin_listen`.
+    Admin,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(clippy::upper_case_acronyms, reason = "as HTTP writes them")]
+pub(crate) enum Method {
+    GET,
+    POST,
+    PUT,
+    DELETE,
+}
+
+impl Method {
+    pub(crate) const fn as_str(self) -> &'static str {
+        match self {
+            Self::GET => "GET",
+            Self::POST => "POST",
+            Self::PUT => "PUT",
+            Self::DELETE => "DELETE",
+        }
+    }
+}
+
+pub(crate) struct Route {
+    pub(crate) method: Method,
+    /// Path pattern; `{}` matches one segment.
+    pub(crate) path: &'static str,
+    pub(crate) listener: ListenerKind,
+    /// A caller needs one of these roles. [`authorization`](super::authorization) checks that.
+    pub(crate) roles: &'static [Role],
+    pub(crate) scope: Scope,
+    /// Selects the rate and concurrency limits. Admin routes have no class of their own: those
+    /// that change state use `Read`, too.
+    pub(crate) class: CostClass,
+    /// Maximum size of the body in bytes. With 0, no body is allowed.
+    pub(crate) body_max: usize,
+    /// Whether the route is a page of the explorer. Such a route returns errors as HTML, and is not
+    /// in the OpenAPI document.
+    pub(crate) is_page: bool,
+    pub(crate) handler: Handler,
+}
+
+impl std::fmt::Debug for Route {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} {}", self.method.as_str(), self.path)
+    }
+}
+
+const KIB: usize = 1 << 10;
+/// Body limit of transactions. The margin lets the handler read a slightly too long transaction and
+/// report that specific error.
+const TX_BODY_MAX: usize = SIGNED_TX_BYTES_MAX + KIB;
+
+// Builds `ROUTES`. A row has the fields of `Route`: method, path, listener, [roles], scope, cost
+// class and maximum body size, then the kind of the handler and the handler. The kind is `sync`
+// (a plain function), `async`, or `page` (an async handler of the explorer).
+// `cli/tests/it/route_table.rs` parses the rows as text, so each must stay on one line.
+macro_rules! routes {
+    ($($method:ident $path:literal $listener:ident [$($role:ident)+] $scope:ident $class:ident $body:expr => $kind:ident $handler:path;)*) => {
+        pub(crate) const ROUTES: &[Route] = &[$(Route {
+            method: Method::$method, path: $path, listener: ListenerKind::$listener,
+            roles: &[$(Role::$role),+], scope: Scope::$scope, class: CostClass::$class,
+            body_max: $body, is_page: routes!(@is_page $kind), handler: routes!(@ $kind $handler),
+        }),*];
+    };
+    (@ sync $handler:path) => { |shared, request| Box::pin(std::future::ready($handler(&shared, &request))) };
+    (@ page $handler:path) => { routes!(@ async $handler) };
+    (@is_page page) => { true };
+    (@is_page $other:ident) => { false };
+    (@ async $handler:path) => { |shared, request| Box::pin($handler(shared, request)) };
+}
+
+routes! {
+    GET "/v1/status" Public [Anyone] All Read 0 => sync chain::status;
+    GET "/v1/chain" Public [Anyone] All Heavy 0 => sync chain::chain;
+    GET "/v1/chain/params" Public [Anyone] All Read 0 => sync chain::params;
+    GET "/v1/genesis" Public [Anyone] All Read 0 => sync chain::genesis;
+    GET "/v1/problems/{}" Public [Anyone] All Read 0 => sync chain::problem;
+    GET "/v1/search" Public [Anyone] All Heavy 0 => async search::search;
+    GET "/v1/blocks" Public [Anyone] All Heavy 0 => async blocks::list;
+    GET "/v1/blocks/{}" Public [Anyone] All Read 0 => async blocks::show;
+    GET "/v1/blocks/{}/certificate" Public [Anyone] All Read 0 => async blocks::certificate;
+    GET "/v1/blocks/{}/proof" Public [Anyone] All Heavy 0 => async blocks::proof;
+    GET "/v1/validators" Public [Anyone] All Heavy 0 => sync validators::list;
+    GET "/v1/validators/{}" Public [Anyone] All Read 0 => sync validators::show;
+    GET "/v1/validators/{}/duties" Public [Anyone] All Heavy 0 => sync duties::duties;
+    GET "/v1/accounts/{}" Public [Anyone] All Read 0 => async accounts::account;
+    GET "/v1/accounts/{}/txs" Public [Anyone] All Heavy 0 => async accounts::txs;
+    POST "/v1/tx" Public [Anyone] All Tx TX_BODY_MAX => async txs::submit;
+    POST "/v1/tx/simulate" Public [Anyone] All Heavy TX_BODY_MAX => async txs::simulate;
+    GET "/v1/tx/{}" Public [Anyone] All Read 0 => async txs::show;
+    GET "/v1/jobs" Public [Anyone] All Heavy 0 => sync jobs::list;
+    POST "/v1/jobs/estimate" Public [Anyone] All Heavy 64 * KIB => sync job_price::estimate;
+    GET "/v1/jobs/{}" Public [Anyone] All Read 0 => sync jobs::show;
+    GET "/v1/jobs/{}/events" Public [Anyone] All Read 0 => sync jobs::events;
+    GET "/v1/jobs/{}/receipt" Public [Anyone] All Heavy 0 => async jobs::receipt;
+    GET "/v1/jobs/{}/output" Public [Anyone] Own Blob 0 => async job_output::output;
+    PUT "/v1/blobs/{}" Public [Client Validator] All Blob CHUNK_BYTES => async blobs::put;
+    GET "/v1/blobs/{}" Public [Anyone] Own Blob 0 => async blobs::get;
+    POST "/v1/blobs/manifests" Public [Client Validator] All Blob MANIFEST_BYTES_MAX => async blobs::manifest;
+    GET "/v1/models" Public [Anyone] All Heavy 0 => async models::list;
+    GET "/v1/models/{}" Public [Anyone] All Read 0 => async models::show;
+    GET "/v1/evidence" Public [Anyone] All Heavy 0 => sync evidence::list;
+    GET "/v1/evidence/{}" Public [Anyone] All Read 0 => sync evidence::show;
+    GET "/v1/evidence/{}/raw" Public [Anyone] All Read 0 => async evidence::raw;
+    GET "/v1/slashes" Public [Anyone] All Heavy 0 => sync evidence::slashes;
+    GET "/v1/network" Public [Anyone] All Read 0 => sync network::network;
+    GET "/v1/sandbox" Public [Anyone] All Heavy 0 => sync sandbox::sandbox;
+    GET "/v1/peers" Public [Anyone] All Read 0 => sync network::peers;
+    GET "/v1/audit/checkpoint" Public [Anyone] All Read 0 => sync audit::checkpoint;
+    GET "/v1/audit/anchors" Public [Anyone] All Heavy 0 => sync audit::anchors;
+    GET "/v1/audit/records" Public [Anyone] All Heavy 0 => async audit::records;
+    GET "/v1/audit/proof" Public [Anyone] All Heavy 0 => async audit::proof;
+    GET "/v1/events" Public [Anyone] All Sse 0 => sync events::stream;
+    POST "/v1/faucet" Public [Anyone] Local Tx 4 * KIB => async faucet::pay;
+    GET "/openapi.json" Public [Anyone] All Read 0 => sync pages::openapi;
+    GET "/" Public [Anyone] All Heavy 0 => page pages::overview;
+    GET "/validators" Public [Anyone] All Heavy 0 => page pages::validator_list;
+    GET "/validators/{}" Public [Anyone] All Heavy 0 => page pages::validator;
+    GET "/blocks" Public [Anyone] All Heavy 0 => page pages::block_list;
+    GET "/blocks/{}" Public [Anyone] All Heavy 0 => page pages::block;
+    GET "/jobs" Public [Anyone] All Heavy 0 => page pages::job_list;
+    GET "/jobs/{}" Public [Anyone] All Heavy 0 => page pages::job;
+    GET "/evidence" Public [Anyone] All Heavy 0 => page pages::evidence_list;
+    GET "/evidence/{}" Public [Anyone] All Heavy 0 => page pages::evidence_item;
+    GET "/network" Public [Anyone] All Heavy 0 => page pages::peers;
+    GET "/peers" Public [Anyone] All Heavy 0 => page pages::peers;
+    GET "/sandbox" Public [Anyone] All Heavy 0 => page pages::sandbox_runs;
+    GET "/audit" Public [Anyone] All Heavy 0 => page pages::audit_log;
+    GET "/models" Public [Anyone] All Heavy 0 => page pages::model_list;
+    GET "/models/{}" Public [Anyone] All Heavy 0 => page pages::model;
+    GET "/accounts/{}" Public [Anyone] All Heavy 0 => page pages::account;
+    GET "/tx/{}" Public [Anyone] All Heavy 0 => page pages::transaction;
+    GET "/search" Public [Anyone] All Heavy 0 => page pages::search_results;
+    GET "/docs" Public [Anyone] All Heavy 0 => page pages::docs;
+    GET "/assets/{}" Public [Anyone] All Read 0 => page pages::asset;
+    GET "/livez" Public [Anyone] All Health 0 => async health::live;
+    GET "/healthz" Public [Anyone] All Health 0 => async health::live;
+    GET "/readyz" Public [Anyone] All Health 0 => sync health::ready;
+    GET "/metrics" Metrics [Anyone] All Health 0 => sync health::metrics;
+    GET "/livez" Metrics [Anyone] All Health 0 => async health::live;
+    GET "/healthz" Metrics [Anyone] All Health 0 => async health::live;
+    GET "/readyz" Metrics [Anyone] All Health 0 => sync health::ready;
+    GET "/v1/peers" Admin [Auditor Operator] All Read 0 => sync network::peers;
+    GET "/v1/jobs/{}/output" Admin [Auditor Operator] All Blob 0 => async job_output::output;
+    GET "/v1/blobs/{}" Admin [Auditor Operator] All Blob 0 => async blobs::get;
+    GET "/v1/admin/bans" Admin [Auditor Operator] All Read 0 => sync admin::bans;
+    GET "/v1/admin/config" Admin [Auditor Operator] All Read 0 => sync admin::config;
+    GET "/v1/admin/keys" Admin [Auditor Operator] All Read 0 => async admin::keys;
+    POST "/v1/admin/bans" Admin [Operator] All Read 4 * KIB => sync admin::ban;
+    DELETE "/v1/admin/bans/{}" Admin [Operator] All Read 0 => sync admin::unban;
+    POST "/v1/admin/log-level" Admin [Operator] All Read 4 * KIB => sync admin::log_level;
+    POST "/v1/admin/reload" Admin [Operator] All Read 4 * KIB => async admin::reload;
+    POST "/v1/admin/quiesce" Admin [Operator] All Read 4 * KIB => sync admin::drain;
+    POST "/v1/admin/heartbeat" Admin [Operator] All Read 4 * KIB => sync admin::heartbeat;
+    POST "/v1/admin/registration" Admin [Operator] All Read 4 * KIB => sync admin::registration;
+    POST "/v1/admin/rotation" Admin [Operator] All Read 4 * KIB => async admin::rotation;
+    POST "/v1/admin/byzantine" Admin [Operator] Local Read 4 * KIB => sync admin::byzantine;
+}
+
+#[derive(Debug)]
+pub(crate) enum RouteMatch {
+    /// The route, and the values of the `{}` segments of its path.
+    Route(&'static Route, Vec<String>),
+    /// The path exists, but only with these methods.
+    OtherMethod(Vec<&'static str>),
+    NotFound,
+}
+
+/// Looks up the route for a method and a path. At most one route matches, because no two patterns
+/// of a method overlap. As in OpenAPI, a literal path such as `/v1/jobs/estimate` takes precedence
+/// over a pattern such as `/v1/jobs/{}`, even if only the pattern has the method.
+pub(crate) fn find_route(listener: ListenerKind, method: &str, path: &str) -> RouteMatch {
+    let routes = ROUTES.iter().filter(|route| route.listener == listener);
+    let has_literal_route = routes.clone().any(|route| route.path == path);
+    let mut methods = Vec::new();
+    for route in routes.filter(|route| !has_literal_route || route.path == path) {
+        let Some(path_params) = match_path(route.path, path) else {
+            continue;
+        };
+        if route.method.as_str() == method {
+            return RouteMatch::Route(route, path_params);
+        }
+        methods.push(route.method.as_str());
+    }
+    match methods.is_empty() {
+        true => RouteMatch::NotFound,
+        false => RouteMatch::OtherMethod(methods),
+    }
+}
+
+/// The values of the `{}` segments, if the path fits the pattern.
+fn match_path(pattern: &str, path: &str) -> Option<Vec<String>> {
+    let (mut pattern, mut path) = (pattern.split('/'), path.split('/'));
+    let mut path_params = Vec::new();
+    loop {
+        match (pattern.next(), path.next()) {
+            (None, None) => return Some(path_params),
+            (Some("{}"), Some(value)) if !value.is_empty() => path_params.push(value.to_owned()),
+            (Some(literal), Some(value)) if literal == value => {}
+            _ => return None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `POST` routes that need no request signature: a transaction has its own signature, and the
+    /// other two routes change nothing.
+    const UNSIGNED_POSTS: [&str; 3] = ["/v1/tx", "/v1/tx/simulate", "/v1/jobs/estimate"];
+
+    /// Goal: each row follows the access rules of its listener, so a row with wrong roles fails.
+    #[test]
+    fn roles_of_routes_fit_their_listener() {
+        for route in ROUTES {
+            let is_read = route.method == Method::GET;
+            let is_open = route.roles.contains(&Role::Anyone);
+            let is_administration = route.path.starts_with("/v1/admin/");
+            match route.listener {
+                ListenerKind::Admin => {
+                    // This listener also serves some public paths, for which it returns private
+                    // data as well.
+                    let is_public = |other: &Route| {
+                        other.listener == ListenerKind::Public && other.path == route.path
+                    };
+                    let shows_more = is_read && ROUTES.iter().any(is_public);
+                    assert!(is_administration || shows_more, "{route:?}");
+                    let expected: &[Role] = match is_read {
+                        true => &[Role::Auditor, Role::Operator],
+                        false => &[Role::Operator],
+                    };
+                    assert_eq!(route.roles, expected, "{route:?}");
+                }
+                ListenerKind::Metrics => assert!(is_read && is_open, "{route:?}"),
+                ListenerKind::Public => {
+                    // A public route lists either `Anyone` alone, or several other roles.
+                    assert!(!is_administration && is_open == (route.roles.len() == 1));
+                    let is_restricted = !is_open || route.scope == Scope::Local;
+                    let is_harmless = is_read || UNSIGNED_POSTS.contains(&route.path);
+                    assert!(is_restricted || is_harmless, "{route:?}");
+                }
+            }
+            let takes_body = matches!(route.method, Method::POST | Method::PUT);
+            assert_eq!(takes_body, route.body_max > 0, "{route:?}");
+        }
+    }
+
+    /// Goal: the order of the table does not matter.
+    #[test]
+    fn route_patterns_do_not_overlap() {
+        let overlap = |a: &Route, b: &Route| {
+            let a: Vec<&str> = a.path.split('/').collect();
+            let b: Vec<&str> = b.path.split('/').collect();
+            let mut segments = a.iter().zip(&b);
+            a.len() == b.len() && segments.all(|(a, b)| a == b || *a == "{}" || *b == "{}")
+        };
+        for (index, route) in ROUTES.iter().enumerate() {
+            for other in &ROUTES[index + 1..] {
+                let is_same_method =
+                    (route.listener, route.method) == (other.listener, other.method);
+                assert!(!is_same_method || !overlap(route, other), "{route:?}, {other:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn every_route_is_found() {
+        for route in ROUTES {
+            let path = route.path.replace("{}", "x1");
+            match find_route(route.listener, route.method.as_str(), &path) {
+                RouteMatch::Route(found, _) => assert_eq!(found.path, route.path),
+                other => panic!("{route:?}: {other:?}"),
+            }
+        }
+        for path in
+            ["", "//", "/v1", "/v1/status/", "/v1/jobs//events", "/v2/status", "/v1/jobs/a/b"]
+        {
+            assert!(
+                matches!(find_route(ListenerKind::Public, "GET", path), RouteMatch::NotFound),
+                "{path}"
+            );
+        }
+        assert!(matches!(
+            find_route(ListenerKind::Public, "GET", "/metrics"),
+            RouteMatch::NotFound
+        ));
+        assert!(matches!(
+            find_route(ListenerKind::Public, "POST", "/v1/admin/bans"),
+            RouteMatch::NotFound
+        ));
+        // The patterns of blobs and jobs match the last two paths as well, with other methods.
+        for (path, allowed) in
+            [("/v1/status", "GET"), ("/v1/blobs/manifests", "POST"), ("/v1/jobs/estimate", "POST")]
+        {
+            match find_route(ListenerKind::Public, "DELETE", path) {
+                RouteMatch::OtherMethod(methods) => assert_eq!(methods, [allowed]),
+                other => panic!("{path}: {other:?}"),
+            }
+        }
+    }
+}
