@@ -4,7 +4,7 @@
 //! By default, glibc gives each busy thread its own arena. It also raises its mmap threshold when a
 //! large buffer is freed, so later buffers of that size come from an arena, which seldom shrinks.
 //! With these defaults, a node holds twice the memory it uses after a burst of full blocks. See
-//! `docs/adr/0017-one-heap-that-shrinks.md`.
+//! ADR 17.
 //!
 //! This module needs `unsafe` because neither std nor nix wraps `mallopt` and `malloc_trim`.
 #![allow(unsafe_code)]

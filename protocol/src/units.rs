@@ -79,7 +79,7 @@ quantity! {
 }
 quantity! {
     /// Computational cost of running a model, like gas. One unit is about a nanosecond on the
-    /// reference host (`docs/adr/0047-fuel-counts-nanoseconds.md`).
+    /// reference host (ADR 47).
     Fuel(u64)
 }
 quantity! {
