@@ -5,7 +5,7 @@
 #   docker compose down -v       ends the net and forgets it, keys included
 #
 # Without a Rust toolchain, PALISADE_TARGET=palisade builds the binary in a container, too
-# (deploy/README.md). Host ports: PALISADE_API_PORT, 8645 by default, on loopback only.
+# (docs/operations/containers.md). Host ports: PALISADE_API_PORT, 8645 by default, on loopback only.
 # For test networks: all keys are made on this machine by `setup`.
 
 x-sealed: &sealed

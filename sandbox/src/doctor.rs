@@ -66,7 +66,7 @@ pub fn doctor(config: &SandboxConfig) -> Vec<HostCheck> {
     rows
 }
 
-/// Engine options that let jobs run inside a container, as in deploy/README.md.
+/// Engine options that let jobs run inside a container, as in docs/operations/containers.md.
 const CONTAINER_OPTIONS: &str = "docker run --security-opt seccomp=deploy/seccomp-palisade.json --security-opt \
                      apparmor=unconfined --security-opt no-new-privileges --cap-drop ALL, as \
                      docker-compose.yml does; `palisade sandbox container-profile` prints that \

@@ -182,7 +182,7 @@ impl Report {
         let blocks = digits.blocks.get(digits.blocks.len() / 2).copied().unwrap_or_default();
         let method = format!(
             "three seats of four, {} ms blocks, {blocks} blocks from inclusion to settlement; from the start of the client's \
-             command, without its trial run; median (least to most) of {}",
+             command, without its trial run and without the receipt; median (least to most) of {}",
             digits.block_ms,
             digits.settled_s.len()
         );
