@@ -8,11 +8,11 @@
 /// Defines [`Exit`] from rows of the form `Name = code, Restart;`. Only tests read the last column,
 /// to check the systemd unit against it.
 macro_rules! exits {
-    ($($(#[$doc:meta])* $name:ident = $code:literal, $restart:ident;)*) => {
+    ($($(#[doc = $doc:literal])* $name:ident = $code:literal, $restart:ident;)*) => {
         /// Exit code of a command or a node.
         #[derive(Clone, Copy, PartialEq, Eq, Debug)]
         pub enum Exit {
-            $($(#[$doc])* $name = $code,)*
+            $($(#[doc = $doc])* $name = $code,)*
         }
 
         impl Exit {
@@ -23,6 +23,13 @@ macro_rules! exits {
             pub const fn code(self) -> u8 {
                 match self {
                     $(Self::$name => $code,)*
+                }
+            }
+
+            /// What the code means, as in the doc comment of its variant.
+            pub const fn meaning(self) -> &'static str {
+                match self {
+                    $(Self::$name => concat!($($doc),*).trim_ascii(),)*
                 }
             }
 

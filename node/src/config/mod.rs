@@ -3,9 +3,11 @@
 //!
 //! Precedence: defaults < file < `PALISADE__SECTION__KEY` variables < flags. Chain parameters are
 //! not part of it; they come from the genesis file.
+//!
+//! The doc comments of the fields are the text of `docs/reference/configuration.md`.
 
 pub mod check;
-mod check_api;
+
 pub mod load;
 mod roles;
 pub mod values;
@@ -22,14 +24,23 @@ use values::{GIB, Size};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
+    /// Identity and role of this node.
     pub node: NodeSection,
+    /// The HTTP API with the explorer, and the listener for administration.
     pub api: ApiSection,
+    /// The listener for Prometheus.
     pub metrics: MetricsSection,
+    /// Connections to other nodes.
     pub net: NetSection,
+    /// Rate limits for requests from clients and peers.
     pub limits: LimitsSection,
+    /// Source of the password for the node's keys.
     pub keys: KeysSection,
+    /// The sandbox in which jobs run.
     pub sandbox: SandboxSection,
+    /// Use of the disk.
     pub storage: StorageSection,
+    /// The log, which a node writes to stderr.
     pub log: LogSection,
 }
 
@@ -41,12 +52,12 @@ impl Config {
     }
 }
 
-/// Identity and role of this node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct NodeSection {
     /// Display name in logs and in `status`.
     pub moniker: String,
+    /// `validator`, `sentry`, `full`, `client` or `seed`.
     pub role: NodeRole,
     /// A recent block, as `HEIGHT:HASH`. A node whose state and stored blocks do not reach it
     /// fetches a snapshot from its peers instead of applying all blocks from genesis on.
@@ -78,6 +89,7 @@ pub enum NodeRole {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ApiSection {
+    /// Address of the API. Off loopback it needs `certificate` or `allow_plain`.
     pub listen: SocketAddr,
     /// PEM file with the certificate chain, relative to the home. If it is set, the API speaks TLS.
     pub certificate: Option<PathBuf>,
@@ -100,7 +112,7 @@ pub struct ApiSection {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct MetricsSection {
-    /// Off loopback, metrics are served over TLS with the certificate of the API.
+    /// Address of `/metrics`. Off loopback, it is served over TLS with the certificate of the API.
     pub listen: SocketAddr,
     /// Serves plaintext off loopback instead, for use behind a TLS proxy.
     pub allow_plain: bool,
@@ -113,8 +125,8 @@ pub struct NetSection {
     pub listen: Vec<String>,
     /// Peers to stay connected to, as `…/p2p/<peer id>`. One is enough to find the others.
     pub persistent: Vec<String>,
-    /// Addresses announced to peers, at most [`net::NODE_ADDRESSES_MAX`]. The default is the
-    /// reachable addresses of `listen`. An empty list hides the node from peer discovery.
+    /// Addresses announced to peers, if they differ from the reachable
+    /// addresses of `listen`. An empty list hides the node from peer discovery.
     pub announce: Option<Vec<String>>,
     /// Allows announcing and dialing private IP addresses, for chains in private networks. It is
     /// always allowed on local (development) chains.
@@ -129,7 +141,6 @@ pub struct NetSection {
     pub exempt: Vec<String>,
 }
 
-/// Rate limits for requests from clients and peers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct LimitsSection {
@@ -142,7 +153,6 @@ pub struct LimitsSection {
     pub consensus_factor: u32,
 }
 
-/// Source of the password for the node's keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct KeysSection {
@@ -153,7 +163,7 @@ pub struct KeysSection {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct SandboxSection {
-    /// Maximum number of concurrent jobs.
+    /// Maximum number of concurrent jobs, 1 to 16.
     pub slots: u16,
     /// Sandbox layers that may be missing: `cgroup`, `landlock-abi`, `namespaces`.
     pub allow_degraded: Vec<String>,
@@ -187,9 +197,11 @@ impl StorageSection {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct LogSection {
+    /// `text`, `json`, or `auto`: text on a terminal and JSON otherwise.
     pub format: LogFormat,
     /// Log filter in the syntax of `tracing_subscriber::EnvFilter`, such as `info,net=debug`.
-    /// It replaces the whole default, including the limits on [`NOISY_LIBRARIES`].
+    /// It replaces the whole default, including the limits on libraries. The variable
+    /// `PALISADE_LOG` overrides it.
     pub filter: String,
 }
 
