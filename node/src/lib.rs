@@ -12,6 +12,7 @@
 //! It is not a program: `cli` parses the command line. The crate `ledger` has the rules of the
 //! chain, `consensus` the BFT agreement, and `actors` the work of a running validator.
 
+pub mod certificates;
 pub mod clock;
 pub mod config;
 pub mod firewall;
