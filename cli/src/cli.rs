@@ -4,6 +4,7 @@
 use std::ffi::OsString;
 
 use clap::{Parser, Subcommand};
+use serde::Serialize;
 
 use crate::cmd;
 use crate::global_options::Global;
@@ -112,13 +113,18 @@ pub(crate) fn asks_for_json_version(error: &clap::Error, args: &[OsString]) -> b
     error.kind() == clap::error::ErrorKind::DisplayVersion && wants_json
 }
 
+#[derive(Serialize)]
+struct Version {
+    schema: &'static str,
+    version: &'static str,
+    features: &'static [&'static str],
+}
+
 /// Prints the version and the enabled cargo features as JSON.
 pub(crate) fn print_version() {
     let version = env!("CARGO_PKG_VERSION");
     let features: &[&str] = if cfg!(feature = "byzantine") { &["byzantine"] } else { &[] };
-    let document = serde_json::json!({
-        "schema": "palisade.version/1", "version": version, "features": features,
-    });
+    let document = Version { schema: "palisade.version/1", version, features };
     let output = Output { format: Format::Json, quiet: false };
     output.document(&document, || version.to_owned());
 }

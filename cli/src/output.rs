@@ -1,10 +1,10 @@
 //! Output of commands: data on stdout, everything else on stderr.
 
+use std::fmt::Display;
 use std::io::{self, Write as _};
 
 use api::{ErrorCode, Exit, Problem};
-use serde::Serialize;
-use serde_json::Value;
+use serde::{Serialize, Serializer};
 
 /// Output format of a command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, clap::ValueEnum)]
@@ -28,19 +28,16 @@ impl Output {
     pub(crate) fn document(&self, value: &impl Serialize, human: impl FnOnce() -> String) {
         match self.format {
             Format::Human => self.print_line(&human()),
-            Format::Json | Format::Jsonl => match serde_json::to_string(value) {
-                Ok(text) => self.print_line(&text),
-                Err(error) => self.progress(&format!("cannot print: {error}")),
-            },
+            Format::Json | Format::Jsonl => self.print_json(value),
         }
     }
 
     /// Prints one event of a stream. With `--output json` it is a progress message on stderr,
     /// because stdout gets a single document at the end.
-    pub(crate) fn event(&self, value: &Value, human: &str) {
+    pub(crate) fn event(&self, value: &impl Serialize, human: &str) {
         match self.format {
             Format::Human => self.print_line(human),
-            Format::Jsonl => self.print_line(&value.to_string()),
+            Format::Jsonl => self.print_json(value),
             Format::Json => self.progress(human),
         }
     }
@@ -63,6 +60,18 @@ impl Output {
         Exit::of(problem.exit_code)
     }
 
+    /// Prints a line of JSON. The conversion to a `Value` puts the members in alphabetical order.
+    fn print_json(&self, value: &impl Serialize) {
+        match serde_json::to_value(value) {
+            Ok(value) => self.print_line(&value.to_string()),
+            Err(error) => self.exit_with(&Problem::new(ErrorCode::Internal, error)),
+        }
+    }
+
+    fn exit_with(&self, problem: &Problem) -> ! {
+        std::process::exit(i32::from(self.problem(problem).code()))
+    }
+
     fn print_line(&self, text: &str) {
         let text = text.trim_end_matches('\n');
         if let Err(error) = writeln!(std::io::stdout().lock(), "{text}") {
@@ -79,8 +88,13 @@ impl Output {
         let text = format!("cannot write to stdout: {error}");
         let problem = Problem::new(ErrorCode::StorageFailed, text)
             .hint("free up disk space for stdout and run the command again; the changes it has made are kept");
-        std::process::exit(i32::from(self.problem(&problem).code()));
+        self.exit_with(&problem);
     }
+}
+
+/// Serializes a member of a document as a string, for `#[serde(serialize_with = "as_text")]`.
+pub(crate) fn as_text<S: Serializer>(value: &impl Display, to: S) -> Result<S::Ok, S::Error> {
+    to.collect_str(value)
 }
 
 fn print_stderr(text: &str) {

@@ -1,7 +1,8 @@
 //! Conversions of the errors of the node's libraries to a [`Problem`].
 
-use api::{ErrorCode, Problem};
+use api::{ErrorCode, Exit, Problem};
 use sandbox::SandboxError;
+use storage::sign::state::SignStateError;
 
 /// Extracts the [`Problem`] from an error. Any other error type gets the code `internal`.
 pub fn from_error(error: &anyhow::Error) -> Problem {
@@ -17,6 +18,25 @@ pub fn from_sandbox_error(error: &SandboxError) -> Problem {
     match error {
         SandboxError::Tier { .. } => Problem::new(ErrorCode::SandboxTierTooLow, error),
         _ => Problem::new(ErrorCode::CheckSandbox, error),
+    }
+}
+
+/// Converts a sign-state error to a [`Problem`]. A sign-state without any valid slot counts as
+/// missing, so its hint suggests `sign-state init`. Errors without a code of their own, such as a
+/// damaged log or a newer file format, become `storage.failed` but keep their exit code.
+pub fn from_sign_state_error(error: SignStateError) -> Problem {
+    let exit = error.exit().and_then(|exit| Exit::from_code(exit.code()));
+    let code = match (&error, exit) {
+        (SignStateError::Exists { .. }, _) => ErrorCode::SignStateExists,
+        (SignStateError::OtherKey { .. }, _) => ErrorCode::SignStateOtherKey,
+        (_, Some(Exit::Config)) => ErrorCode::ConfigChain,
+        (_, Some(Exit::SignState)) => ErrorCode::SignStateMissing,
+        _ => ErrorCode::StorageFailed,
+    };
+    let problem = Problem::new(code, error);
+    match exit {
+        Some(exit) => problem.exit(exit),
+        None => problem,
     }
 }
 

@@ -11,7 +11,7 @@ use clap::Subcommand;
 use keystore::{KeyRole, file};
 use protocol::digest::ChainId;
 use protocol::keys::PublicKey;
-use serde_json::json;
+use serde::Serialize;
 use storage::audit::checkpoint::LogIdentity;
 use storage::audit::verify::{AuditVerdict, verify_dir};
 
@@ -44,6 +44,24 @@ struct ExpectedSigner {
     from: &'static str,
 }
 
+#[derive(Serialize)]
+struct Verification {
+    schema: &'static str,
+    ok: bool,
+    records: u64,
+    first_bad: Option<u64>,
+    cause: Option<&'static str>,
+    signer: String,
+    signer_from: &'static str,
+    anchors: Anchors,
+}
+
+#[derive(Serialize)]
+struct Anchors {
+    checked: usize,
+    missing: usize,
+}
+
 pub(crate) fn run(context: &Context, command: &AuditCommand) -> Result<Exit> {
     let AuditCommand::Verify { dir, signer } = command;
     let chain = crate::client::discovery::local_chain(&context.global, &context.home)?;
@@ -55,12 +73,16 @@ pub(crate) fn run(context: &Context, command: &AuditCommand) -> Result<Exit> {
         Some((index, cause)) => (Some(index), Some(cause.name())),
         None => (None, None),
     };
-    let document = json!({
-        "schema": "palisade.audit-verify/1", "ok": verdict.ok(), "records": verdict.records,
-        "first_bad": first_bad, "cause": cause, "signer": signer.key.to_string(),
-        "signer_from": signer.from,
-        "anchors": {"checked": verdict.anchors_checked, "missing": verdict.anchors_missing},
-    });
+    let document = Verification {
+        schema: "palisade.audit-verify/1",
+        ok: verdict.ok(),
+        records: verdict.records,
+        first_bad,
+        cause,
+        signer: signer.key.to_string(),
+        signer_from: signer.from,
+        anchors: Anchors { checked: verdict.anchors_checked, missing: verdict.anchors_missing },
+    };
     context.output.document(&document, || match (first_bad, cause) {
         (Some(index), Some(cause)) => format!("BROKEN at record {index}: {cause}"),
         _ => format!(

@@ -4,7 +4,7 @@ use anyhow::Result;
 use api::Exit;
 use clap::CommandFactory as _;
 use clap_complete::Shell;
-use serde_json::json;
+use serde::Serialize;
 
 use super::Context;
 use crate::cli::Cli;
@@ -16,13 +16,22 @@ pub(crate) struct CompletionsArgs {
     shell: Shell,
 }
 
+#[derive(Serialize)]
+struct Completions<'a> {
+    schema: &'static str,
+    shell: String,
+    script: &'a str,
+}
+
 pub(crate) fn run(context: &Context, args: &CompletionsArgs) -> Result<Exit> {
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut Cli::command(), "palisade", &mut script);
     let script = String::from_utf8(script)?;
-    let document = json!({
-        "schema": "palisade.completions/1", "shell": args.shell.to_string(), "script": script,
-    });
-    context.output.document(&document, || script);
+    let document = Completions {
+        schema: "palisade.completions/1",
+        shell: args.shell.to_string(),
+        script: &script,
+    };
+    context.output.document(&document, || script.clone());
     Ok(Exit::Ok)
 }

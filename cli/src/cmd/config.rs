@@ -3,9 +3,10 @@
 use anyhow::Result;
 use api::{ErrorCode, Exit, refuse};
 use clap::Subcommand;
-use node::config::load::{LoadedConfig, commented_default};
+use node::config::Config;
+use node::config::load::{LoadedConfig, Origin, commented_default};
 use node::tls::Certificate;
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use super::Context;
 
@@ -23,11 +24,28 @@ pub(crate) enum ConfigCommand {
     },
 }
 
+const SCHEMA: &str = "palisade.config/1";
+
+#[derive(Serialize)]
+struct Defaults<'a> {
+    schema: &'static str,
+    toml: &'a str,
+}
+
+#[derive(Serialize)]
+struct Settings<'a> {
+    schema: &'static str,
+    ok: bool,
+    file: Option<String>,
+    config: &'a Config,
+    origins: &'a [Origin],
+}
+
 pub(crate) fn run(context: &Context, command: &ConfigCommand) -> Result<Exit> {
-    let (document, text) = match command {
+    match command {
         ConfigCommand::Default => {
-            let text = commented_default();
-            (json!({"schema": "palisade.config/1", "toml": text}), text)
+            let toml = commented_default();
+            context.output.document(&Defaults { schema: SCHEMA, toml: &toml }, || toml.clone());
         }
         ConfigCommand::Check => check(context)?,
         ConfigCommand::Show { origins } => {
@@ -38,15 +56,14 @@ pub(crate) fn run(context: &Context, command: &ConfigCommand) -> Result<Exit> {
                     text.push_str(&format!("# {} from {}\n", origin.key, origin.from));
                 }
             }
-            (to_json(&loaded), text)
+            context.output.document(&settings(&loaded), || text);
         }
-    };
-    context.output.document(&document, || text);
+    }
     Ok(Exit::Ok)
 }
 
-/// Checks the configuration and the TLS certificate that it names. Returns JSON and text output.
-fn check(context: &Context) -> Result<(Value, String)> {
+/// Checks the configuration and the TLS certificate that it names.
+fn check(context: &Context) -> Result<()> {
     let loaded = context.checked_config()?;
     let root = context.home.root();
     // Without this test, a mistyped home would pass, because the defaults are valid.
@@ -54,22 +71,19 @@ fn check(context: &Context) -> Result<(Value, String)> {
         refuse!(ErrorCode::HomeMissing, "{}: no configuration", root.display());
     }
     Certificate::open(&context.home, &loaded.config.api)?;
-    let text = match &loaded.file {
+    context.output.document(&settings(&loaded), || match &loaded.file {
         Some(file) => format!("ok: {}", file.display()),
         None => "ok: no file, all defaults".to_owned(),
-    };
-    Ok((to_json(&loaded), text))
+    });
+    Ok(())
 }
 
-fn to_json(loaded: &LoadedConfig) -> Value {
-    let file = loaded.file.as_ref().map(|path| path.display().to_string());
-    let origins: Vec<_> = loaded
-        .origins
-        .iter()
-        .map(|origin| json!({"key": origin.key, "from": origin.from}))
-        .collect();
-    json!({
-        "schema": "palisade.config/1", "ok": true, "file": file,
-        "config": loaded.config, "origins": origins,
-    })
+fn settings(loaded: &LoadedConfig) -> Settings<'_> {
+    Settings {
+        schema: SCHEMA,
+        ok: true,
+        file: loaded.file.as_ref().map(|path| path.display().to_string()),
+        config: &loaded.config,
+        origins: &loaded.origins,
+    }
 }

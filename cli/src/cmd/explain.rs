@@ -2,8 +2,8 @@
 //! one of its seats (a validator's place in the job's committee) ended.
 
 use anyhow::Result;
-use api::{ErrorCode, Exit, refuse};
-use serde_json::json;
+use api::{ErrorCode, ErrorInfo, Exit, refuse};
+use serde::Serialize;
 
 use super::Context;
 
@@ -109,6 +109,22 @@ const JOB_ENDS: &[(&str, &str, &str)] = &[
     ),
 ];
 
+#[derive(Serialize)]
+struct Explanations<'a> {
+    schema: &'static str,
+    codes: Vec<Entry<'a>>,
+}
+
+/// An error code, or one of [`JOB_ENDS`], which have neither HTTP status nor exit code.
+#[derive(Serialize)]
+struct Entry<'a> {
+    code: &'a str,
+    title: &'a str,
+    hint: &'a str,
+    status: Option<u16>,
+    exit_code: Option<u8>,
+}
+
 /// Looks the code up in [`ErrorCode`] and in [`JOB_ENDS`], and prints its entry.
 pub(crate) fn run(context: &Context, args: &ExplainArgs) -> Result<Exit> {
     let wanted_exit = args.code.parse::<u8>().ok().and_then(Exit::from_code);
@@ -119,43 +135,35 @@ pub(crate) fn run(context: &Context, args: &ExplainArgs) -> Result<Exit> {
         }
         (code, None) => ErrorCode::find(code).into_iter().collect(),
     };
-    let job_ends: Vec<_> =
-        JOB_ENDS.iter().filter(|(name, ..)| args.code == "all" || args.code == *name).collect();
-    if errors.is_empty() && job_ends.is_empty() && wanted_exit.is_none() {
+    let errors = errors.iter().map(|code| {
+        let ErrorInfo { status, exit, title, hint } = code.info();
+        Entry {
+            code: code.as_str(),
+            title,
+            hint,
+            status: Some(status),
+            exit_code: Some(exit.code()),
+        }
+    });
+    let job_ends = JOB_ENDS
+        .iter()
+        .filter(|(name, ..)| args.code == "all" || args.code == *name)
+        .map(|(code, title, hint)| Entry { code, title, hint, status: None, exit_code: None });
+    let document =
+        Explanations { schema: "palisade.explain/1", codes: errors.chain(job_ends).collect() };
+    if document.codes.is_empty() && wanted_exit.is_none() {
         refuse!(ErrorCode::CodeUnknown, "{}", args.code);
     }
-    let mut codes: Vec<_> = errors
-        .iter()
-        .map(|code| {
-            let entry = code.info();
-            json!({
-                "code": code, "title": entry.title, "hint": entry.hint,
-                "status": entry.status, "exit_code": entry.exit.code(),
-            })
-        })
-        .collect();
-    codes.extend(job_ends.iter().map(|(name, title, hint)| {
-        json!({"code": name, "title": title, "hint": hint, "status": null, "exit_code": null})
-    }));
-    let document = json!({"schema": "palisade.explain/1", "codes": codes});
     context.output.document(&document, || {
         let mut text = String::new();
         if let Some(exit) = wanted_exit {
             text.push_str(&format!("exit {}: {exit:?}\n", exit.code()));
         }
-        for code in errors {
-            let entry = code.info();
-            text.push_str(&format!(
-                "{}\n  {}.\n  next: {}\n  HTTP {}, exit {}\n",
-                code,
-                entry.title,
-                entry.hint,
-                entry.status,
-                entry.exit.code()
-            ));
-        }
-        for (name, title, hint) in job_ends {
-            text.push_str(&format!("{name}\n  {title}.\n  next: {hint}\n"));
+        for Entry { code, title, hint, status, exit_code } in &document.codes {
+            text.push_str(&format!("{code}\n  {title}.\n  next: {hint}\n"));
+            if let (Some(status), Some(exit)) = (status, exit_code) {
+                text.push_str(&format!("  HTTP {status}, exit {exit}\n"));
+            }
         }
         text
     });

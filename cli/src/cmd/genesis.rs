@@ -23,7 +23,7 @@ use protocol::genesis::founding::{self, FoundingError};
 use protocol::limits::GENESIS_BYTES_MAX;
 use protocol::params::Params;
 use protocol::units::TimeMs;
-use serde_json::json;
+use serde::Serialize;
 
 use self::summary::print_summary;
 use super::Context;
@@ -78,6 +78,20 @@ pub(crate) enum GenesisCommand {
     },
 }
 
+#[derive(Serialize)]
+struct GenesisHash {
+    schema: &'static str,
+    chain_id: String,
+}
+
+#[derive(Serialize)]
+struct RulesWritten<'a> {
+    schema: &'static str,
+    file: &'a str,
+    chain_name: &'a str,
+    founders_min: u64,
+}
+
 pub(crate) fn run(context: &Context, command: &GenesisCommand) -> Result<Exit> {
     match command {
         GenesisCommand::New { name, preset, to } => write_rules(context, name, *preset, to),
@@ -89,7 +103,8 @@ pub(crate) fn run(context: &Context, command: &GenesisCommand) -> Result<Exit> {
         }
         GenesisCommand::Hash { file } => {
             let id = Chain::from_user_file(file)?.id;
-            let document = json!({"schema": "palisade.genesis-hash/1", "chain_id": id.to_string()});
+            let document =
+                GenesisHash { schema: "palisade.genesis-hash/1", chain_id: id.to_string() };
             context.output.document(&document, || id.to_string());
             Ok(Exit::Ok)
         }
@@ -108,9 +123,12 @@ fn write_rules(context: &Context, name: &str, preset: Preset, to: &Path) -> Resu
     let to = to.display().to_string();
     // `params.k` is the size of the committee of validators that runs a job.
     let founders_min = params.candidates_min(params.k);
-    let document = json!({
-        "schema": "palisade.genesis-rules/1", "file": to, "chain_name": name, "founders_min": founders_min,
-    });
+    let document = RulesWritten {
+        schema: "palisade.genesis-rules/1",
+        file: &to,
+        chain_name: name,
+        founders_min,
+    };
     context.output.document(&document, || {
         format!(
             "{to} holds the rules of {name}: edit them as the founders agree, and send the file to all of them\n\

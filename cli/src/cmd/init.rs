@@ -10,7 +10,7 @@ use node::config::{Config, NodeRole};
 use node::home::Chain;
 use protocol::digest::ChainId;
 use protocol::light_client::Checkpoint;
-use serde_json::json;
+use serde::Serialize;
 
 use super::Context;
 use super::genesis::Founder;
@@ -44,15 +44,24 @@ pub(crate) struct InitArgs {
     entries: Vec<PathBuf>,
 }
 
+#[derive(Serialize)]
+struct NewHome<'a> {
+    schema: &'static str,
+    home: String,
+    chain_id: String,
+    chain_name: &'a str,
+}
+
 /// Checks the genesis hash and writes `genesis.toml` and `node.toml`. Fails if either file exists.
 pub(crate) fn run(context: &Context, args: &InitArgs) -> Result<Exit> {
     let chain = Chain::from_user_file(&args.chain)?;
     if chain.id != args.genesis_hash {
-        return Err(Problem::new(
+        refuse!(
             ErrorCode::ConfigChain,
-            format!("--genesis-hash {} but the file has {}", args.genesis_hash, chain.id),
-        )
-        .into());
+            "--genesis-hash {} but the file has {}",
+            args.genesis_hash,
+            chain.id
+        );
     }
     let home = &context.home;
     if home.genesis_file().exists() || home.config_file().exists() {
@@ -66,8 +75,7 @@ pub(crate) fn run(context: &Context, args: &InitArgs) -> Result<Exit> {
     if !args.listen.is_empty() {
         config.net.listen.clone_from(&args.listen);
     }
-    let checked = config.check(Some(&chain.genesis.chain_name));
-    checked.map_err(Problem::from)?;
+    config.check(Some(&chain.genesis.chain_name)).map_err(Problem::from)?;
     for warning in config.warnings(Some(&chain.genesis)) {
         context.output.progress(&format!("warning: {warning}"));
     }
@@ -75,10 +83,12 @@ pub(crate) fn run(context: &Context, args: &InitArgs) -> Result<Exit> {
     file::write_private(&home.config_file(), toml::to_string(&config)?.as_bytes())?;
     // A founder of the chain has created the node's keys earlier, for `palisade genesis entry`.
     let has_peer_key = context.home.peer_id()?.is_some();
-    let document = json!({
-        "schema": "palisade.init/1", "home": home.root().display().to_string(),
-        "chain_id": chain.id.to_string(), "chain_name": chain.genesis.chain_name,
-    });
+    let document = NewHome {
+        schema: "palisade.init/1",
+        home: home.root().display().to_string(),
+        chain_id: chain.id.to_string(),
+        chain_name: &chain.genesis.chain_name,
+    };
     context.output.document(&document, || {
         let next = match args.role {
             NodeRole::Validator if has_peer_key => {

@@ -4,7 +4,6 @@
 //! random and have no backup. Wallet and operator keys are derived from a mnemonic.
 
 mod import;
-mod transfer;
 
 use std::path::{Path, PathBuf};
 
@@ -15,12 +14,15 @@ use keystore::file::{self, KeyFile};
 use keystore::format::{KeyLabel, Keystore};
 use keystore::{KeyRole, dev, mnemonic, password};
 use node::clock;
-use node::keys::{rotation, sign_state_file};
+use node::keys::sign_state_file::{self, SeatEntry, SignStateFile};
+use node::keys::transfer::ImportedKey;
+use node::keys::{rotation, transfer};
 use protocol::keys::SecretKey;
-use serde_json::{Value, json};
+use serde::Serialize;
 use zeroize::Zeroizing;
 
 use super::Context;
+use super::sign_state::describe;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum KeysCommand {
@@ -97,6 +99,43 @@ pub(crate) enum KeysCommand {
     },
 }
 
+#[derive(Serialize)]
+struct KeyRow<'a> {
+    name: &'a str,
+    role: KeyRole,
+    public_key: &'a str,
+    address: Option<String>,
+    peer_id: Option<String>,
+    created: &'a str,
+    dev: bool,
+    moved: bool,
+    file: String,
+}
+
+#[derive(Serialize)]
+struct KeyDocument<'a> {
+    schema: &'static str,
+    #[serde(flatten)]
+    key: KeyRow<'a>,
+    /// The words and the derivation path of a key that was just generated.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    mnemonic: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    path: Option<String>,
+}
+
+#[derive(Serialize)]
+struct KeyList<'a> {
+    schema: &'static str,
+    keys: Vec<KeyRow<'a>>,
+}
+
+#[derive(Serialize)]
+struct FileWritten {
+    schema: &'static str,
+    file: String,
+}
+
 pub(crate) fn run(context: &Context, command: &KeysCommand) -> Result<Exit> {
     match command {
         KeysCommand::New { role, name } => new(context, *role, name),
@@ -115,7 +154,9 @@ pub(crate) fn run(context: &Context, command: &KeysCommand) -> Result<Exit> {
                 && let Some(path) = keystore
                 && let Some(exported) = sign_state_file::read(path)?
             {
-                return transfer::import(context, name, path, &exported, *unused);
+                let imported = transfer::import(&context.home, name, path, &exported, *unused)?;
+                print_imported(context, &imported);
+                return Ok(Exit::Ok);
             }
             let key = match (mnemonic_file, keystore, private_key_file) {
                 (Some(path), _, _) => import::from_mnemonic(path, *role, *index)?,
@@ -131,7 +172,7 @@ pub(crate) fn run(context: &Context, command: &KeysCommand) -> Result<Exit> {
         KeysCommand::List => list(context),
         KeysCommand::Show { name, role } => {
             let key_file = find(context, name, *role)?;
-            let document = with_schema(to_json(&key_file)?, "palisade.key/1");
+            let document = key_document(&key_file, None)?;
             let line = to_line(&key_file)?;
             context.output.document(&document, || line);
             Ok(Exit::Ok)
@@ -167,16 +208,12 @@ fn save_key(
     let password = password::read_new(password_file)?;
     let path = file::create(&context.home.keys_dir(), name, key, &password, new_label(role, key))?;
     let key_file = file::load(&path)?;
-    let mut document = with_schema(to_json(&key_file)?, "palisade.key/1");
-    if let Some(words) = &words {
-        document["mnemonic"] = json!(words.as_str());
-        document["path"] = json!(mnemonic::derivation_path(role, 0));
-    }
+    let words = words.as_deref().map(String::as_str);
+    let document = key_document(&key_file, words)?;
     let line = to_line(&key_file)?;
     context.output.document(&document, || match words {
         Some(words) => format!(
-            "{line}\n\nWrite these words down. They are shown once and are the only backup:\n\n  {}\n",
-            words.as_str()
+            "{line}\n\nWrite these words down. They are shown once and are the only backup:\n\n  {words}\n"
         ),
         None if role.is_hot() => {
             format!("{line}\nThis key stays on this host and has no backup by design.")
@@ -212,23 +249,26 @@ fn find(context: &Context, name: &str, role: Option<KeyRole>) -> Result<KeyFile>
     }
 }
 
-fn to_json(key_file: &KeyFile) -> Result<Value> {
+fn key_row(key_file: &KeyFile) -> Result<KeyRow<'_>> {
     let role = key_file.label.role;
     // A VRF key has its own public key format, and no account address.
     let public = (role != KeyRole::Vrf).then(|| key_file.public()).transpose()?;
-    let peer = public.filter(|_| role == KeyRole::Peer);
-    let peer = peer.map(|public| node::peer_id::of(&public));
-    Ok(json!({
-        "name": key_file.name, "role": key_file.label.role, "public_key": key_file.label.public_key,
-        "address": public.map(|key| key.address().to_string()), "peer_id": peer,
-        "created": key_file.label.created, "dev": key_file.label.dev, "moved": key_file.label.moved,
-        "file": key_file.path.display().to_string(),
-    }))
+    Ok(KeyRow {
+        name: &key_file.name,
+        role,
+        public_key: &key_file.label.public_key,
+        address: public.map(|key| key.address().to_string()),
+        peer_id: public.filter(|_| role == KeyRole::Peer).map(|key| node::peer_id::of(&key)),
+        created: &key_file.label.created,
+        dev: key_file.label.dev,
+        moved: key_file.label.moved,
+        file: key_file.path.display().to_string(),
+    })
 }
 
-fn with_schema(mut value: Value, schema: &str) -> Value {
-    value["schema"] = json!(schema);
-    value
+fn key_document<'a>(key_file: &'a KeyFile, words: Option<&'a str>) -> Result<KeyDocument<'a>> {
+    let path = words.and_then(|_| mnemonic::derivation_path(key_file.label.role, 0));
+    Ok(KeyDocument { schema: "palisade.key/1", key: key_row(key_file)?, mnemonic: words, path })
 }
 
 /// Formats a key as a line of text, with the id by which it is known on the network.
@@ -244,9 +284,9 @@ fn to_line(key_file: &KeyFile) -> Result<String> {
 
 fn list(context: &Context) -> Result<Exit> {
     let files = file::list(&context.home.keys_dir())?;
-    let keys = files.iter().map(to_json).collect::<Result<Vec<_>>>()?;
+    let keys = files.iter().map(key_row).collect::<Result<Vec<_>>>()?;
     let lines = files.iter().map(to_line).collect::<Result<Vec<_>>>()?;
-    let document = json!({"schema": "palisade.keys/1", "keys": keys});
+    let document = KeyList { schema: "palisade.keys/1", keys };
     context.output.document(&document, || match lines.is_empty() {
         true => format!("no keys in {}", context.home.keys_dir().display()),
         false => lines.join("\n"),
@@ -281,16 +321,16 @@ fn change_password(
     let store = Keystore::encrypt(&key, &password, key_file.label.clone())?;
     file::write_private(&key_file.path, store.to_text().as_bytes())?;
     let document =
-        json!({"schema": "palisade.key-passwd/1", "file": key_file.path.display().to_string()});
+        FileWritten { schema: "palisade.key-passwd/1", file: key_file.path.display().to_string() };
     context.output.document(&document, || "password changed".to_owned());
     Ok(Exit::Ok)
 }
 
 fn export(context: &Context, name: &str, role: KeyRole, to: &Path) -> Result<Exit> {
-    if role == KeyRole::Consensus {
-        return transfer::export(context, &find(context, name, Some(role))?, to);
-    }
     let key_file = find(context, name, Some(role))?;
+    if role == KeyRole::Consensus {
+        return export_consensus_key(context, &key_file, to);
+    }
     if role.is_hot() {
         let text =
             format!("{role} keys are not exported, because their files can be copied as they are");
@@ -304,7 +344,61 @@ fn export(context: &Context, name: &str, role: KeyRole, to: &Path) -> Result<Exi
         refuse!(ErrorCode::KeyExists, "{} exists", to.display());
     }
     file::write_private(to, key_file.store.to_text().as_bytes())?;
-    let document = json!({"schema": "palisade.key-export/1", "file": to.display().to_string()});
+    let document = FileWritten { schema: "palisade.key-export/1", file: to.display().to_string() };
     context.output.document(&document, || format!("written to {}", to.display()));
     Ok(Exit::Ok)
+}
+
+#[derive(Serialize)]
+struct ConsensusKeyExport {
+    schema: &'static str,
+    file: String,
+    sign_state: SignStateFile,
+}
+
+fn export_consensus_key(context: &Context, key: &KeyFile, to: &Path) -> Result<Exit> {
+    let sign_state = transfer::export(&context.home, key, to)?;
+    let file = to.display();
+    let document = ConsensusKeyExport {
+        schema: "palisade.key-export/1",
+        file: file.to_string(),
+        sign_state: SignStateFile::of(&sign_state),
+    };
+    context.output.document(&document, || {
+        format!(
+            "written to {file}; the key signs nothing here any more\n{}\nnext, on the new host: \
+             palisade keys import --role consensus --keystore {file}",
+            describe(&sign_state)
+        )
+    });
+    Ok(Exit::Ok)
+}
+
+#[derive(Serialize)]
+struct ConsensusKeyImport {
+    schema: &'static str,
+    public_key: String,
+    raised: bool,
+    commits_added: usize,
+    conflicts: Vec<SeatEntry>,
+    sign_state: SignStateFile,
+}
+
+fn print_imported(context: &Context, ImportedKey { merged, raised, sign_state }: &ImportedKey) {
+    let public_key = sign_state.identity.public_key;
+    let document = ConsensusKeyImport {
+        schema: "palisade.key-import/1",
+        public_key: public_key.to_string(),
+        raised: *raised,
+        commits_added: merged.commits_added,
+        conflicts: merged.conflicts.iter().map(SeatEntry::from).collect(),
+        sign_state: SignStateFile::of(sign_state),
+    };
+    context.output.document(&document, || {
+        let kept = match merged.conflicts.len() {
+            0 => String::new(),
+            count => format!("\n{count} seats have a different result commit here, which was kept"),
+        };
+        format!("{public_key} signs here from now on; {}{kept}", describe(sign_state))
+    });
 }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use api::{ErrorCode, Exit, Problem};
 use clap::{Command, CommandFactory as _};
-use serde_json::json;
+use serde::Serialize;
 
 use super::Context;
 use crate::cli::Cli;
@@ -16,6 +16,13 @@ pub(crate) struct ManArgs {
     dir: PathBuf,
 }
 
+#[derive(Serialize)]
+struct ManPages<'a> {
+    schema: &'static str,
+    dir: String,
+    pages: &'a [String],
+}
+
 /// Writes a page for each command, such as `palisade-job-submit.1`.
 pub(crate) fn run(context: &Context, args: &ManArgs) -> Result<Exit> {
     let dir = &args.dir;
@@ -24,9 +31,8 @@ pub(crate) fn run(context: &Context, args: &ManArgs) -> Result<Exit> {
     command.build();
     let mut pages = Vec::new();
     write_pages(dir, command, &mut pages)?;
-    let document = json!({
-        "schema": "palisade.man/1", "dir": dir.display().to_string(), "pages": pages,
-    });
+    let document =
+        ManPages { schema: "palisade.man/1", dir: dir.display().to_string(), pages: &pages };
     context.output.document(&document, || {
         format!(
             "{} pages in {}\nnext: man {}/palisade.1",

@@ -10,6 +10,7 @@ use anyhow::Result;
 use api::Exit;
 use clap::{Subcommand, ValueEnum};
 use sandbox::SandboxConfig;
+use serde::Deserialize;
 
 use super::Context;
 
@@ -85,7 +86,8 @@ pub(crate) fn run(context: &Context, command: &SandboxCommand) -> Result<Exit> {
             let source = sandbox::profile_source(profile.profile());
             let value: serde_json::Value = serde_json::from_str(source)?;
             let limits = sandbox::Limits::ceiling(profile.profile());
-            context.output.document(&value, || format_profile(&value, &limits));
+            let text = format_profile(&value, &limits)?;
+            context.output.document(&value, || text);
             Ok(Exit::Ok)
         }
         SandboxCommand::ContainerProfile => {
@@ -101,8 +103,27 @@ pub(crate) fn run(context: &Context, command: &SandboxCommand) -> Result<Exit> {
     }
 }
 
+/// The parts of a list of system calls in a profile that are printed.
+#[derive(Deserialize)]
+struct SyscallList {
+    filter: Vec<SyscallRule>,
+}
+
+#[derive(Deserialize)]
+struct SyscallRule {
+    syscall: String,
+    comment: String,
+    #[serde(default)]
+    args: Vec<ArgumentCondition>,
+}
+
+#[derive(Deserialize)]
+struct ArgumentCondition {
+    comment: String,
+}
+
 /// Formats a profile as text: every system call with its action and reason.
-fn format_profile(profile: &serde_json::Value, limits: &sandbox::Limits) -> String {
+fn format_profile(profile: &serde_json::Value, limits: &sandbox::Limits) -> Result<String> {
     // The key of each list of system calls in the profile, and the heading printed for it.
     let lists = [
         ("allow", "allowed; calls in no list are refused (native) or end the job (runner)"),
@@ -115,25 +136,19 @@ fn format_profile(profile: &serde_json::Value, limits: &sandbox::Limits) -> Stri
     ];
     let mut lines = vec![format!("maximum limits: {limits:?}")];
     for (name, meaning) in lists {
-        let Some(rules) = profile[name]["filter"].as_array() else {
+        let Some(list) = profile.get(name) else {
             continue;
         };
         lines.push(format!("\n{name}: {meaning}"));
-        for rule in rules {
-            let text = |value: &serde_json::Value| value.as_str().unwrap_or_default().to_owned();
-            let conditions = rule["args"].as_array().into_iter().flatten();
-            let conditions: Vec<String> = conditions.map(|arg| text(&arg["comment"])).collect();
+        for SyscallRule { syscall, comment, args } in SyscallList::deserialize(list)?.filter {
+            let conditions: Vec<String> = args.into_iter().map(|arg| arg.comment).collect();
             let restriction = if conditions.is_empty() {
                 String::new()
             } else {
                 format!(" (only {})", conditions.join(", "))
             };
-            lines.push(format!(
-                "  {:<22} {}{restriction}",
-                text(&rule["syscall"]),
-                text(&rule["comment"])
-            ));
+            lines.push(format!("  {syscall:<22} {comment}{restriction}"));
         }
     }
-    lines.join("\n")
+    Ok(lines.join("\n"))
 }

@@ -9,24 +9,20 @@
 use std::sync::Arc;
 
 use anyhow::Result;
-use api::{ErrorCode, Exit, Problem, refuse};
+use api::{ErrorCode, Exit, refuse};
 use clap::Subcommand;
 use keystore::{KeyRole, file};
 use node::keys::sign_state_file::SignStateFile;
+use node::keys::transfer::HEIGHT_MAX;
+use node::problem::from_sign_state_error;
 use protocol::signing::SignPoint;
 use protocol::units::Height;
-use serde_json::json;
+
 use storage::file_system::OsFileSystem;
 use storage::sign::export::{SignStateExport, StoppedSignState};
 use storage::sign::slot::SignerIdentity;
-use storage::sign::state::SignStateError;
 
 use super::Context;
-
-/// Highest height accepted as the last-signed watermark. The limit catches typing errors, which
-/// matter because the watermark can never be lowered. One block a second reaches it in 34,000
-/// years.
-pub(super) const HEIGHT_MAX: u64 = 1 << 40;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum SignStateCommand {
@@ -51,10 +47,10 @@ pub(crate) fn run(context: &Context, command: &SignStateCommand) -> Result<Exit>
     let data = context.home.data_dir();
     let state = StoppedSignState::new(Arc::new(OsFileSystem), &data, identity, &lock);
     if let SignStateCommand::Init { floor } = command {
-        state.init(Height(*floor)).map_err(to_problem)?;
+        state.init(Height(*floor)).map_err(from_sign_state_error)?;
     }
-    let export = state.export().map_err(to_problem)?;
-    context.output.document(&json!(SignStateFile::of(&export)), || describe(&export));
+    let export = state.export().map_err(from_sign_state_error)?;
+    context.output.document(&SignStateFile::of(&export), || describe(&export));
     Ok(Exit::Ok)
 }
 
@@ -70,23 +66,4 @@ pub(super) fn describe(export: &SignStateExport) -> String {
         point.height,
         export.commits.len()
     )
-}
-
-/// Converts a sign-state error to a [`Problem`]. A sign-state without any valid slot counts as
-/// missing, so its hint suggests `sign-state init`. Errors without a code of their own, such as a
-/// damaged log or a newer file format, become `storage.failed` but keep their exit code.
-pub(super) fn to_problem(error: SignStateError) -> Problem {
-    let exit = error.exit().and_then(|exit| Exit::from_code(exit.code()));
-    let code = match (&error, exit) {
-        (SignStateError::Exists { .. }, _) => ErrorCode::SignStateExists,
-        (SignStateError::OtherKey { .. }, _) => ErrorCode::SignStateOtherKey,
-        (_, Some(Exit::Config)) => ErrorCode::ConfigChain,
-        (_, Some(Exit::SignState)) => ErrorCode::SignStateMissing,
-        _ => ErrorCode::StorageFailed,
-    };
-    let problem = Problem::new(code, error);
-    match exit {
-        Some(exit) => problem.exit(exit),
-        None => problem,
-    }
 }

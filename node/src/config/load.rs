@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use api::{ErrorCode, Problem};
+use serde::Serialize;
 use toml::de::{DeTable, DeValue};
 use toml::{Spanned, Table, Value};
 
@@ -14,7 +15,7 @@ const CONFIG_BYTES_MAX: u64 = 1 << 20;
 const ENV_PREFIX: &str = "PALISADE__";
 
 /// The source of a value.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Origin {
     /// Section and key, such as `api.listen`.
     pub key: String,
@@ -36,9 +37,7 @@ pub struct LoadedConfig {
 impl LoadedConfig {
     /// Checks the values, also against the chain if it is known. Errors name the position.
     pub fn check(&self, chain_name: Option<&str>) -> Result<(), Problem> {
-        let checked = self.config.check(chain_name);
-        let checked = checked.and_then(|()| self.config.check_role());
-        checked.map_err(|invalid| {
+        self.config.check(chain_name).and_then(|()| self.config.check_role()).map_err(|invalid| {
             let position = self.position(&invalid.key).map(str::to_owned);
             let mut problem = Problem::from(invalid);
             if let Some(position) = position {
@@ -56,9 +55,7 @@ impl LoadedConfig {
         if origin.from.starts_with(ENV_PREFIX) {
             return Some(&origin.from);
         }
-        let position = self.positions.get(key);
-        let position = position.or_else(|| self.positions.get(list_key));
-        position.map(String::as_str)
+        self.positions.get(key).or_else(|| self.positions.get(list_key)).map(String::as_str)
     }
 }
 

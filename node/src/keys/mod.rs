@@ -3,3 +3,4 @@
 
 pub mod rotation;
 pub mod sign_state_file;
+pub mod transfer;

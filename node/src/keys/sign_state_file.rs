@@ -16,7 +16,7 @@ use protocol::keys::PublicKey;
 use protocol::signing::{SignPoint, Step};
 use protocol::units::{Height, Round};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::Value;
 use storage::sign::commits::SeatKey;
 use storage::sign::export::SignStateExport;
 use storage::sign::slot::SignerIdentity;
@@ -59,9 +59,18 @@ pub(crate) const fn step_name(step: Step) -> &'static str {
     }
 }
 
-/// Encodes a seat as JSON.
-pub fn seat_json(key: &SeatKey) -> Value {
-    json!({"job": key.job.to_string(), "attempt": key.attempt, "seat": key.seat})
+/// The JSON form of a seat.
+#[derive(Serialize, Debug)]
+pub struct SeatEntry {
+    attempt: u32,
+    job: String,
+    seat: u16,
+}
+
+impl From<&SeatKey> for SeatEntry {
+    fn from(key: &SeatKey) -> Self {
+        Self { attempt: key.attempt, job: key.job.to_string(), seat: key.seat }
+    }
 }
 
 impl SignStateFile {
@@ -107,7 +116,7 @@ impl SignStateFile {
             let commit = field("commit", row.commit.parse::<Digest>())?;
             // With two commits for one seat, it would be unknown which of them was sent.
             if commits.insert(key, commit).is_some() {
-                return Err(format!("two commits for {}", seat_json(&key)));
+                return Err(format!("two commits for seat {} of job {}", key.seat, key.job));
             }
         }
         Ok(SignStateExport {
@@ -138,11 +147,16 @@ pub struct ExportedKey {
 
 /// Encodes a key and its sign-state as one line of JSON. The `moved` mark is cleared, so that the
 /// new host can use the key.
-pub fn exported_text(key: &KeyFile, export: &SignStateExport) -> String {
-    let label = KeyLabel { moved: false, ..key.label.clone() };
-    let mut value = json!(key.store.labelled(label));
-    value["sign_state"] = json!(SignStateFile::of(export));
-    format!("{value}\n")
+pub fn exported_text(key: &KeyFile, export: &SignStateExport) -> serde_json::Result<String> {
+    #[derive(Serialize)]
+    struct ExportFile {
+        #[serde(flatten)]
+        store: Keystore,
+        sign_state: SignStateFile,
+    }
+    let store = key.store.labelled(KeyLabel { moved: false, ..key.label.clone() });
+    let value = serde_json::to_value(ExportFile { store, sign_state: SignStateFile::of(export) })?;
+    Ok(format!("{value}\n"))
 }
 
 /// Reads a consensus key that was exported; `None` if the file is a key without a sign-state.
@@ -156,8 +170,8 @@ pub fn read(path: &Path) -> Result<Option<ExportedKey>, Problem> {
 
 fn parse_exported(bytes: &[u8]) -> Result<Option<ExportedKey>, String> {
     let mut value: Value = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
-    let members = value.as_object_mut();
-    let Some(sign_state) = members.and_then(|members| members.remove("sign_state")) else {
+    let Some(sign_state) = value.as_object_mut().and_then(|members| members.remove("sign_state"))
+    else {
         return Ok(None);
     };
     let sign_state = SignStateFile::parse(sign_state)?;
@@ -174,6 +188,7 @@ fn parse_exported(bytes: &[u8]) -> Result<Option<ExportedKey>, String> {
 mod tests {
     use protocol::digest::sha256;
     use protocol::keys::SecretKey;
+    use serde_json::json;
 
     use super::*;
 

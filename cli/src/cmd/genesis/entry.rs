@@ -18,7 +18,6 @@ use node::config::values::parse_multiaddr;
 use protocol::genesis::{GenesisValidator, founding};
 use protocol::limits::SIGNED_TX_BYTES_MAX;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 use super::{Context, invalid_rules, read_rules_file, write_new};
 use crate::cmd::registration::{ValidatorKeys, check_self_bond, open_key};
@@ -89,15 +88,25 @@ impl Founder {
         }
         entry.peers.sort_unstable();
         entry.peers.dedup();
-        let peers = entry.peers;
-        Ok(Self { validator, peers })
+        Ok(Self { validator, peers: entry.peers })
     }
+}
+
+#[derive(Serialize)]
+struct EntryWritten<'a> {
+    schema: &'static str,
+    file: &'a str,
+    chain_name: &'a str,
+    moniker: &'a str,
+    operator: String,
+    self_bond: String,
+    peers: &'a [String],
 }
 
 /// Creates and writes the entry of this home's validator.
 pub(super) fn run(context: &Context, args: &EntryArgs) -> Result<Exit> {
-    let rules = read_rules_file(&args.rules)?;
-    let rules = founding::read_rules(&rules).map_err(|error| invalid_rules(&args.rules, &error))?;
+    let rules = founding::read_rules(&read_rules_file(&args.rules)?)
+        .map_err(|error| invalid_rules(&args.rules, &error))?;
     let name = &rules.chain_name;
     let command = format!("palisade genesis entry {}", args.rules.display());
     check_self_bond(args.self_bond, &rules.params, &command)?;
@@ -128,11 +137,15 @@ pub(super) fn run(context: &Context, args: &EntryArgs) -> Result<Exit> {
     let text = serde_json::to_string_pretty(&entry)? + "\n";
     write_new(&args.to, text.as_bytes())?;
     let to = args.to.display().to_string();
-    let document = json!({
-        "schema": SCHEMA, "file": to, "chain_name": name, "moniker": args.moniker,
-        "operator": registrant.operator.to_string(), "self_bond": args.self_bond.to_string(),
-        "peers": entry.peers,
-    });
+    let document = EntryWritten {
+        schema: SCHEMA,
+        file: &to,
+        chain_name: name,
+        moniker: &args.moniker,
+        operator: registrant.operator.to_string(),
+        self_bond: args.self_bond.to_string(),
+        peers: &entry.peers,
+    };
     let warning = match entry.peers.is_empty() {
         true => {
             "\nthe entry has no address of the node: add --address, unless it only connects to others"

@@ -5,15 +5,42 @@ use anyhow::Result;
 use api::{ErrorCode, Exit, Problem};
 use sandbox::attacks::{self, Attack, AttackReport};
 use sandbox::{Sandbox, SandboxConfig, Slot};
-use serde_json::json;
+use serde::Serialize;
 
 use super::{Context, ProfileName, sandbox_config};
 
+#[derive(Serialize)]
+struct AttackList {
+    schema: &'static str,
+    attacks: Vec<AttackName>,
+}
+
+#[derive(Serialize)]
+struct AttackName {
+    name: &'static str,
+    about: &'static str,
+}
+
+#[derive(Serialize)]
+struct AttackResults<'a> {
+    schema: &'static str,
+    ok: bool,
+    attacks: Vec<AttackResult<'a>>,
+}
+
+#[derive(Serialize)]
+struct AttackResult<'a> {
+    attack: &'a str,
+    profile: &'a str,
+    outcome: &'a str,
+    detail: &'a str,
+    blocked: bool,
+}
+
 /// Prints the name and description of every attack.
 pub(super) fn print_names(context: &Context) {
-    let rows: Vec<_> =
-        Attack::all().map(|attack| json!({"name": attack.name, "about": attack.about})).collect();
-    let document = json!({"schema": "palisade.attacks/1", "attacks": rows});
+    let attacks = Attack::all().map(|attack| AttackName { name: attack.name, about: attack.about });
+    let document = AttackList { schema: "palisade.attacks/1", attacks: attacks.collect() };
     context.output.document(&document, || {
         let lines = Attack::all().map(|attack| format!("{:<28} {}", attack.name, attack.about));
         lines.collect::<Vec<_>>().join("\n")
@@ -37,17 +64,15 @@ pub(super) fn run(context: &Context, name: &str, profile: ProfileName) -> Result
     let (config, _dir) = sandbox_config(context)?;
     let reports = attack_in_sandbox(config, names, profile)?;
     let all_blocked = reports.iter().all(|report| report.blocked);
-    let rows: Vec<_> = reports
-        .iter()
-        .map(|report| {
-            json!({
-                "attack": report.attack, "profile": report.profile.name(),
-                "outcome": report.outcome,
-                "detail": report.detail, "blocked": report.blocked,
-            })
-        })
-        .collect();
-    let document = json!({"schema": "palisade.attack/1", "ok": all_blocked, "attacks": rows});
+    let attacks = reports.iter().map(|report| AttackResult {
+        attack: report.attack,
+        profile: report.profile.name(),
+        outcome: &report.outcome,
+        detail: &report.detail,
+        blocked: report.blocked,
+    });
+    let document =
+        AttackResults { schema: "palisade.attack/1", ok: all_blocked, attacks: attacks.collect() };
     context.output.document(&document, || {
         let line = |report: &AttackReport| {
             let verdict = if report.blocked { "blocked" } else { "SUCCEEDED" };

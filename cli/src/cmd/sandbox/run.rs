@@ -10,7 +10,7 @@ use sandbox::{
     CancelToken, Input, Limits, Program, RunOutcome, RunReport, RunSpec, Sandbox, Scratch, Slot,
     Stream,
 };
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use super::{Context, ProfileName, elf, limits, sandbox_config};
 
@@ -179,7 +179,7 @@ fn run_in_sandbox(config: sandbox::SandboxConfig, spec: RunSpec) -> Result<RunRe
 
 fn print_report(context: &Context, args: &RunArgs, report: &RunReport, code: u8) {
     if context.output.format != crate::output::Format::Human {
-        let document = to_json(args, report, code);
+        let document = run_document(args, report, code);
         context.output.document(&document, String::new);
         return;
     }
@@ -207,57 +207,109 @@ fn hint(outcome: &RunOutcome) -> &'static str {
     }
 }
 
-fn to_json(args: &RunArgs, report: &RunReport, code: u8) -> Value {
-    let usage = &report.usage;
-    let mut document = json!({
-        "schema": "palisade.run/1",
-        "ok": report.outcome == RunOutcome::Exited(0),
-        "outcome": report.outcome.label(),
-        "exit_code": code,
-        "profile": args.profile.profile().name(),
-        "tier": report.tier.to_string(),
-        "usage": {
-            "wall_us": micros(usage.wall), "cpu_us": micros(usage.cpu),
-            "user_us": micros(usage.user), "system_us": micros(usage.system),
-            "peak_memory_bytes": usage.peak_memory_bytes,
-            "minor_faults": usage.minor_faults, "major_faults": usage.major_faults,
-            "voluntary_switches": usage.voluntary_switches,
-            "involuntary_switches": usage.involuntary_switches,
-            "stdin_bytes": usage.stdin_bytes, "output_bytes": usage.output_bytes,
-        },
-        "setup_us": micros(report.setup),
-        "files": collected_files(report),
-    });
-    let fields: &[(&str, Value)] = &match &report.outcome {
-        RunOutcome::Exited(code) => vec![("code", json!(code))],
-        RunOutcome::Signaled(signal) => vec![("signal", json!(signal))],
-        RunOutcome::SetupFailed { stage, errno } => {
-            vec![("stage", json!(format!("{stage:?}"))), ("errno", json!(errno))]
-        }
-        RunOutcome::OutputLimit { stream } => {
-            let name = if *stream == Stream::Stdout { "stdout" } else { "stderr" };
-            vec![("stream", json!(name))]
-        }
-        _ => Vec::new(),
-    };
-    for (name, value) in fields {
-        document[*name] = value.clone();
-    }
-    for (name, bytes) in [("stdout", &report.stdout), ("stderr", &report.stderr)] {
-        match std::str::from_utf8(bytes) {
-            Ok(text) => document[name] = json!(text),
-            Err(_) => document[format!("{name}_hex")] = json!(hex::encode(bytes)),
-        }
-    }
-    document
+#[derive(Serialize)]
+struct RunDocument<'a> {
+    schema: &'static str,
+    ok: bool,
+    outcome: &'static str,
+    #[serde(flatten)]
+    details: Option<OutcomeDetails>,
+    exit_code: u8,
+    profile: &'static str,
+    tier: String,
+    usage: Usage,
+    setup_us: u64,
+    files: Vec<CollectedFile<'a>>,
+    /// The program's output is either text or, if it is not UTF-8, hexadecimal.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    stdout: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    stdout_hex: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    stderr: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    stderr_hex: Option<String>,
 }
 
-fn collected_files(report: &RunReport) -> Vec<Value> {
-    let row = |file: &sandbox::CollectedFile| match &file.content {
-        Ok(bytes) => json!({"name": file.name, "bytes": bytes.len()}),
-        Err(errno) => json!({"name": file.name, "errno": errno}),
+#[derive(Serialize)]
+#[serde(untagged)]
+enum OutcomeDetails {
+    Exited { code: i32 },
+    Signaled { signal: i32 },
+    SetupFailed { stage: String, errno: i32 },
+    OutputLimit { stream: &'static str },
+}
+
+#[derive(Serialize)]
+struct Usage {
+    wall_us: u64,
+    cpu_us: u64,
+    user_us: u64,
+    system_us: u64,
+    peak_memory_bytes: u64,
+    minor_faults: u64,
+    major_faults: u64,
+    voluntary_switches: u64,
+    involuntary_switches: u64,
+    stdin_bytes: u64,
+    output_bytes: u64,
+}
+
+#[derive(Serialize)]
+#[serde(untagged)]
+enum CollectedFile<'a> {
+    Read { name: &'a str, bytes: usize },
+    Unreadable { name: &'a str, errno: i32 },
+}
+
+fn run_document<'a>(args: &RunArgs, report: &'a RunReport, exit_code: u8) -> RunDocument<'a> {
+    let details = match &report.outcome {
+        RunOutcome::Exited(code) => Some(OutcomeDetails::Exited { code: *code }),
+        RunOutcome::Signaled(signal) => Some(OutcomeDetails::Signaled { signal: *signal }),
+        RunOutcome::SetupFailed { stage, errno } => {
+            Some(OutcomeDetails::SetupFailed { stage: format!("{stage:?}"), errno: *errno })
+        }
+        RunOutcome::OutputLimit { stream } => {
+            let stream = if *stream == Stream::Stdout { "stdout" } else { "stderr" };
+            Some(OutcomeDetails::OutputLimit { stream })
+        }
+        _ => None,
     };
-    report.files.iter().map(row).collect()
+    let files = report.files.iter().map(|file| match &file.content {
+        Ok(bytes) => CollectedFile::Read { name: &file.name, bytes: bytes.len() },
+        Err(errno) => CollectedFile::Unreadable { name: &file.name, errno: *errno },
+    });
+    let stdout = std::str::from_utf8(&report.stdout).ok();
+    let stderr = std::str::from_utf8(&report.stderr).ok();
+    let usage = &report.usage;
+    RunDocument {
+        schema: "palisade.run/1",
+        ok: report.outcome == RunOutcome::Exited(0),
+        outcome: report.outcome.label(),
+        details,
+        exit_code,
+        profile: args.profile.profile().name(),
+        tier: report.tier.to_string(),
+        usage: Usage {
+            wall_us: micros(usage.wall),
+            cpu_us: micros(usage.cpu),
+            user_us: micros(usage.user),
+            system_us: micros(usage.system),
+            peak_memory_bytes: usage.peak_memory_bytes,
+            minor_faults: usage.minor_faults,
+            major_faults: usage.major_faults,
+            voluntary_switches: usage.voluntary_switches,
+            involuntary_switches: usage.involuntary_switches,
+            stdin_bytes: usage.stdin_bytes,
+            output_bytes: usage.output_bytes,
+        },
+        setup_us: micros(report.setup),
+        files: files.collect(),
+        stdout,
+        stdout_hex: stdout.is_none().then(|| hex::encode(&report.stdout)),
+        stderr,
+        stderr_hex: stderr.is_none().then(|| hex::encode(&report.stderr)),
+    }
 }
 
 fn micros(time: std::time::Duration) -> u64 {

@@ -9,55 +9,58 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::Result;
-use api::{ErrorCode, Exit, refuse};
+use api::{ErrorCode, refuse};
 use keystore::KeyRole;
 use keystore::file::{self, KeyFile};
-use node::keys::rotation;
-use node::keys::sign_state_file::{self, ExportedKey, SignStateFile};
 use protocol::signing::SignPoint;
-use serde_json::json;
 use storage::file_system::OsFileSystem;
 use storage::sign::export::{Imported, SignStateExport, StoppedSignState};
 use storage::sign::slot::SignerIdentity;
 use storage::sign::state::SignStateError;
 
-use crate::cmd::Context;
-use crate::cmd::sign_state::{HEIGHT_MAX, describe, to_problem};
+use super::rotation;
+use super::sign_state_file::{self, ExportedKey};
+use crate::home::Home;
+use crate::problem::from_sign_state_error;
+
+/// Highest height accepted as the last-signed watermark. The limit catches typing errors, which
+/// matter because the watermark can never be lowered. One block a second reaches it in 34,000
+/// years.
+pub const HEIGHT_MAX: u64 = 1 << 40;
+
+/// The result of [`import`].
+#[derive(Debug)]
+pub struct ImportedKey {
+    /// The commits that were added, and those that conflict with this home's.
+    pub merged: Imported,
+    /// Whether the watermark is higher than before, or new.
+    pub raised: bool,
+    /// The sign-state after the import.
+    pub sign_state: SignStateExport,
+}
 
 /// Writes the consensus key and its sign-state to the file `to`. The key is marked as moved first,
 /// so after an interruption no host signs with it, and the export can be repeated.
-pub(super) fn export(context: &Context, key: &KeyFile, to: &Path) -> Result<Exit> {
+pub fn export(home: &Home, key: &KeyFile, to: &Path) -> Result<SignStateExport> {
     if to.exists() {
         refuse!(ErrorCode::FileExists, "{}", to.display());
     }
-    let lock = context.home.lock()?;
+    let lock = home.lock()?;
     // The export omits the pending keys of an unfinished rotation, which the new host would need.
-    rotation::check_finished(&context.home.keys_dir())?;
-    let identity = SignerIdentity { chain: context.home.chain()?.id, public_key: key.public()? };
-    let data = context.home.data_dir();
+    rotation::check_finished(&home.keys_dir())?;
+    let identity = SignerIdentity { chain: home.chain()?.id, public_key: key.public()? };
+    let data = home.data_dir();
     let state = StoppedSignState::new(Arc::new(OsFileSystem), &data, identity, &lock);
-    let current = state.export().map_err(to_problem)?;
+    let current = state.export().map_err(from_sign_state_error)?;
+    let text = sign_state_file::exported_text(key, &current)?;
     key.set_moved(true)?;
-    let text = sign_state_file::exported_text(key, &current);
     let written = file::write_private(to, text.as_bytes());
     if written.is_err() {
         // Nothing was exported, so restore the previous mark.
         key.set_moved(key.label.moved)?;
     }
     written.map_err(file::as_file_problem)?;
-    let document = json!({
-        "schema": "palisade.key-export/1", "file": to.display().to_string(),
-        "sign_state": SignStateFile::of(&current),
-    });
-    context.output.document(&document, || {
-        let file = to.display();
-        format!(
-            "written to {file}; the key signs nothing here any more\n{}\nnext, on the new host: palisade keys \
-             import --role consensus --keystore {file}",
-            describe(&current)
-        )
-    });
-    Ok(Exit::Ok)
+    Ok(current)
 }
 
 /// Imports a file written by [`export`] and enables the key on this host. The sign-state is written
@@ -66,13 +69,13 @@ pub(super) fn export(context: &Context, key: &KeyFile, to: &Path) -> Result<Exit
 /// If the home already has this key, the higher watermark is kept. If it has a different key that
 /// was exported (and then rotated on the other host), the imported key replaces that key.
 /// `confirmed_unused` is the operator's statement that no other host has signed since the export.
-pub(super) fn import(
-    context: &Context,
+pub fn import(
+    home: &Home,
     name: &str,
     path: &Path,
     ExportedKey { store, sign_state }: &ExportedKey,
     confirmed_unused: bool,
-) -> Result<Exit> {
+) -> Result<ImportedKey> {
     if sign_state.point.height.0 > HEIGHT_MAX {
         refuse!(
             ErrorCode::SignStateMalformed,
@@ -81,8 +84,8 @@ pub(super) fn import(
         );
     }
     let public_key = sign_state.identity.public_key;
-    let lock = context.home.lock()?;
-    let folder = context.home.keys_dir();
+    let lock = home.lock()?;
+    let folder = home.keys_dir();
     let keys = file::list(&folder)?;
     let present = keys.iter().find(|key| key.label.role == KeyRole::Consensus);
     let (same_key, other_key) = match present {
@@ -92,8 +95,8 @@ pub(super) fn import(
     if let Some(other_key) = other_key.filter(|key| !key.label.moved) {
         refuse!(ErrorCode::KeyExists, "{} is a different consensus key", other_key.path.display());
     }
-    let identity = SignerIdentity { chain: context.home.chain()?.id, public_key };
-    let data = context.home.data_dir();
+    let identity = SignerIdentity { chain: home.chain()?.id, public_key };
+    let data = home.data_dir();
     let mut state = StoppedSignState::new(Arc::new(OsFileSystem), &data, identity, &lock);
     if let Some(other_key) = other_key {
         state = state.replacing(other_key.public()?);
@@ -101,7 +104,7 @@ pub(super) fn import(
     let before = match state.export() {
         Ok(current) => Some(current.point),
         Err(SignStateError::Missing { .. }) => None,
-        Err(error) => return Err(to_problem(error).into()),
+        Err(error) => return Err(from_sign_state_error(error).into()),
     };
     let is_moved = present.is_some_and(|key| key.label.moved);
     // If the watermark has not risen, the file may be this host's own, now outdated export. A
@@ -117,7 +120,7 @@ pub(super) fn import(
             path.display()
         );
     }
-    let imported = state.import(sign_state).map_err(to_problem)?;
+    let merged = state.import(sign_state).map_err(from_sign_state_error)?;
     if let Some(other_key) = other_key {
         rotation::archive(&folder, other_key)?;
     }
@@ -125,31 +128,7 @@ pub(super) fn import(
         Some(key) => key.set_moved(false)?,
         None => file::add(&folder, name, KeyRole::Consensus, store)?,
     }
-    let current = state.export().map_err(to_problem)?;
-    report_import(context, &imported, before, &current);
-    Ok(Exit::Ok)
-}
-
-/// Prints the result of an import. `before` is the old watermark, and `current` the new sign-state.
-fn report_import(
-    context: &Context,
-    imported: &Imported,
-    before: Option<SignPoint>,
-    current: &SignStateExport,
-) {
-    let public_key = current.identity.public_key;
-    let conflicts = imported.conflicts.iter().map(sign_state_file::seat_json);
-    let document = json!({
-        "schema": "palisade.key-import/1", "public_key": public_key.to_string(),
-        "raised": before.is_none_or(|before| before < current.point),
-        "commits_added": imported.commits_added, "conflicts": conflicts.collect::<Vec<_>>(),
-        "sign_state": SignStateFile::of(current),
-    });
-    context.output.document(&document, || {
-        let kept = match imported.conflicts.len() {
-            0 => String::new(),
-            count => format!("\n{count} seats have a different result commit here, which was kept"),
-        };
-        format!("{public_key} signs here from now on; {}{kept}", describe(current))
-    });
+    let current = state.export().map_err(from_sign_state_error)?;
+    let raised = before.is_none_or(|before| before < current.point);
+    Ok(ImportedKey { merged, raised, sign_state: current })
 }
