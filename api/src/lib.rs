@@ -6,14 +6,31 @@
 //! It is not a client or a server: it does no I/O.
 #![forbid(unsafe_code)]
 
+pub mod accounts;
+pub mod admin;
 pub mod amount;
+pub mod audit;
 pub mod auth;
+pub mod blocks;
+pub mod chain;
 mod error_code;
+pub mod events;
+pub mod evidence;
 mod exit;
 pub mod id_prefix;
+pub mod jobs;
+pub mod models;
+mod named;
+pub mod network;
 mod printable;
 mod problem;
 pub mod receipt;
+pub mod sandbox;
+pub mod search;
+pub mod status;
+pub mod txs;
+pub mod validators;
+mod wire;
 
 pub use error_code::{ErrorCode, ErrorInfo, UnknownCode};
 pub use exit::Exit;

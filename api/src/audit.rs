@@ -1,0 +1,109 @@
+//! A node's audit log: its records, its checkpoints, and proofs of inclusion.
+
+use protocol::digest::{Digest, ValidatorId};
+use protocol::units::{Height, TimeMs};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::wire::{self, schema_tag};
+
+schema_tag!(AuditCheckpointSchema = "palisade.audit-checkpoint/1");
+schema_tag!(AuditAnchorsSchema = "palisade.audit-anchors/1");
+schema_tag!(AuditRecordsSchema = "palisade.audit-records/1");
+schema_tag!(AuditProofSchema = "palisade.audit-proof/1");
+
+/// The newest checkpoint of a node's audit log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AuditCheckpoint {
+    #[schema(inline)]
+    pub schema: AuditCheckpointSchema,
+    /// Hash of the checkpoint.
+    #[serde(with = "wire")]
+    #[schema(required, value_type = Option<wire::Hash>)]
+    pub anchor: Option<Digest>,
+}
+
+/// The newest checkpoints of all validators that the chain has.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AuditAnchors {
+    #[schema(inline)]
+    pub schema: AuditAnchorsSchema,
+    #[serde(with = "wire")]
+    #[schema(value_type = u64)]
+    pub height: Height,
+    pub anchors: Vec<AuditAnchor>,
+}
+
+/// The newest checkpoint that a validator has published on the chain.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AuditAnchor {
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::ValidatorId)]
+    pub validator: ValidatorId,
+    /// Peer id of the key that signs the checkpoints.
+    pub peer_id: String,
+    /// SHA-256 of the checkpoint.
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::Hash)]
+    pub anchor: Digest,
+}
+
+/// A record of the audit log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AuditRecord {
+    /// Number of the record in the log, from 0.
+    pub index: u64,
+    /// Unix time in milliseconds.
+    #[serde(with = "wire")]
+    #[schema(value_type = u64)]
+    pub time_ms: TimeMs,
+    /// The part of the node that acted, or the account of an operator.
+    pub actor: String,
+    pub action: String,
+    pub subject: String,
+    /// SHA-256 of the details, which are not in the log; zeroes if there are none.
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::Hash)]
+    pub body_hash: Digest,
+    /// `hash` of the record before; of the first one the chain id.
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::Hash)]
+    pub prev_hash: Digest,
+    /// Hash of the record as a leaf of the log's Merkle tree (RFC 6962).
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::Hash)]
+    pub hash: Digest,
+}
+
+/// One page of the audit log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AuditRecords {
+    #[schema(inline)]
+    pub schema: AuditRecordsSchema,
+    /// Oldest first.
+    pub records: Vec<AuditRecord>,
+    /// The value of `after` for the next page.
+    #[serde(deserialize_with = "Option::deserialize")]
+    #[schema(required)]
+    pub after: Option<u64>,
+}
+
+/// Proof that the audit log has a record.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AuditProof {
+    #[schema(inline)]
+    pub schema: AuditProofSchema,
+    pub record: AuditRecord,
+    /// The record as it is in the log. SHA-256 of a zero byte and these bytes is its `hash`.
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::Hex)]
+    pub leaf: Vec<u8>,
+    /// Siblings on the way to the root, the lowest first (RFC 9162, section 2.1.3.2).
+    #[serde(with = "wire")]
+    #[schema(value_type = Vec<wire::Hash>)]
+    pub path: Vec<Digest>,
+    /// The first checkpoint that covers the record, in the format C2SP tlog-checkpoint: its second
+    /// line is the size of the tree, its third the root in base64, and it is signed with the node's
+    /// peer key.
+    pub checkpoint: String,
+}

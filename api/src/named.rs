@@ -1,0 +1,48 @@
+//! The JSON form of the enums of `protocol` that list their variants and names themselves.
+//!
+//! Like the schemas in [`wire`], the types here only name a schema in the OpenAPI document.
+
+use utoipa::openapi::{RefOr, Schema};
+use utoipa::{PartialSchema, ToSchema};
+
+use crate::wire::{self, Wire};
+
+macro_rules! by_name {
+    ($(#[doc = $doc:literal] $schema:ident = $type:ty;)*) => {$(
+        impl Wire for $type {
+            type Json = String;
+
+            fn to_json(&self) -> String {
+                self.name().to_owned()
+            }
+
+            fn from_json(name: String) -> Result<Self, String> {
+                let found = Self::ALL.iter().find(|value| value.name() == name);
+                found.copied().ok_or_else(|| format!("unknown {} {name:?}", stringify!($schema)))
+            }
+        }
+
+        #[doc = $doc]
+        pub(crate) enum $schema {}
+
+        impl PartialSchema for $schema {
+            fn schema() -> RefOr<Schema> {
+                let names: Vec<_> = <$type>::ALL.iter().map(|value| value.name()).collect();
+                wire::one_of(&names, $doc)
+            }
+        }
+
+        impl ToSchema for $schema {}
+    )*};
+}
+
+by_name! {
+    /// How the run ended, on all hosts alike.
+    Outcome = protocol::job::Outcome;
+    /// Why a host declined its seat.
+    DeclineReason = protocol::job::DeclineReason;
+    /// Type of the elements of a tensor.
+    ElementType = protocol::result::Dtype;
+    /// The part of the system that an event belongs to.
+    Domain = protocol::events::Domain;
+}

@@ -1,0 +1,199 @@
+//! The status of a node, its health checks, and the responses of its probes.
+
+use protocol::digest::{BlockId, ChainId, Digest, ValidatorId};
+use protocol::units::{Amount, Height};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::ErrorCode;
+use crate::validators::ValidatorState;
+use crate::wire::{self, names, schema_tag};
+
+schema_tag!(StatusSchema = "palisade.status/1");
+
+/// The newest block of a node, its validator, and whether it can earn money.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Status {
+    #[schema(inline)]
+    pub schema: StatusSchema,
+    /// Height of the newest block.
+    #[serde(with = "wire")]
+    #[schema(value_type = u64)]
+    pub height: Height,
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::Hash)]
+    pub block_id: BlockId,
+    /// Root of the state after that block. The next header has it.
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::Hash)]
+    pub state_root: Digest,
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::Hash)]
+    pub chain_id: ChainId,
+    pub chain_name: String,
+    /// Name of the node in its configuration.
+    pub moniker: String,
+    /// The validator that has this node's session key.
+    #[serde(with = "wire")]
+    #[schema(required, value_type = Option<wire::ValidatorId>)]
+    pub validator: Option<ValidatorId>,
+    /// State of that validator.
+    #[serde(deserialize_with = "Option::deserialize")]
+    #[schema(required)]
+    pub standing: Option<Standing>,
+    /// libp2p peer id.
+    pub peer_id: String,
+    /// Whether one of the last 20 blocks has this node's signature.
+    pub signing: bool,
+    pub sync: SyncStatus,
+    /// Whether all checks pass.
+    pub can_earn: bool,
+    /// Whether all checks for voting pass.
+    pub votes: bool,
+    /// Whether all checks for seats in committees pass.
+    pub seats: bool,
+    /// Error code of the first check that fails.
+    #[serde(deserialize_with = "Option::deserialize")]
+    #[schema(required, value_type = Option<String>)]
+    pub reason: Option<ErrorCode>,
+    pub checks: Vec<Check>,
+    pub sandbox: SandboxStatus,
+    /// Byzantine profile that is switched on, on local chains.
+    #[serde(deserialize_with = "Option::deserialize")]
+    #[schema(required)]
+    pub byzantine: Option<String>,
+    /// Whether the operator drains the node, so that it takes no new jobs.
+    pub quiet: bool,
+    /// Whether other hosts can connect without TLS.
+    pub plain_off_loopback: bool,
+    /// Release of the node.
+    pub version: String,
+}
+
+/// State and stake of a node's validator.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Standing {
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::ValidatorId)]
+    pub id: ValidatorId,
+    pub state: ValidatorState,
+    #[serde(with = "wire")]
+    #[schema(value_type = wire::Amount)]
+    pub stake: Amount,
+}
+
+/// Whether a node has the newest block. `lag` is the number of blocks that it is behind its peers.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(tag = "state", rename_all = "snake_case")]
+pub enum SyncStatus {
+    /// The node is at the tip of the chain.
+    #[schema(title = "Synced")]
+    Synced {
+        /// Height of the node.
+        #[serde(with = "wire")]
+        #[schema(value_type = u64)]
+        height: Height,
+        lag: u64,
+    },
+    /// The node is behind its peers, or does not know the height of the chain.
+    #[schema(title = "Syncing")]
+    Syncing {
+        /// Height of the node.
+        #[serde(with = "wire")]
+        #[schema(value_type = u64)]
+        from: Height,
+        /// Height of the peers.
+        #[serde(with = "wire")]
+        #[schema(value_type = u64)]
+        to: Height,
+        lag: u64,
+    },
+    /// The chain produces no blocks.
+    #[schema(title = "Stalled")]
+    Stalled {
+        /// For how long and why.
+        reason: String,
+        lag: u64,
+    },
+}
+
+impl SyncStatus {
+    /// The member `state` in JSON.
+    #[must_use]
+    pub const fn name(&self) -> &'static str {
+        match self {
+            Self::Synced { .. } => "synced",
+            Self::Syncing { .. } => "syncing",
+            Self::Stalled { .. } => "stalled",
+        }
+    }
+
+    /// Number of blocks that the node is behind its peers.
+    #[must_use]
+    pub const fn lag(&self) -> u64 {
+        match self {
+            Self::Synced { lag, .. } | Self::Syncing { lag, .. } | Self::Stalled { lag, .. } => {
+                *lag
+            }
+        }
+    }
+}
+
+/// The isolation that a host gives to jobs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SandboxStatus {
+    /// `full`, or the layers that this host lacks.
+    pub tier: String,
+    /// Whether the sandbox can run jobs.
+    pub open: bool,
+}
+
+/// The result of one health check.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Check {
+    /// Name of the check.
+    pub check: String,
+    pub scope: CheckScope,
+    pub ok: bool,
+    /// Error code, if the check fails.
+    #[serde(deserialize_with = "Option::deserialize")]
+    #[schema(required, value_type = Option<String>)]
+    pub code: Option<ErrorCode>,
+    pub detail: String,
+    /// What to do, if the check fails.
+    #[serde(deserialize_with = "Option::deserialize")]
+    #[schema(required)]
+    pub fix: Option<String>,
+}
+
+names! {
+    /// What the node cannot do while a check fails.
+    pub enum CheckScope {
+        Votes = "votes",
+        Seats = "seats",
+    }
+}
+
+schema_tag!(LivenessSchema = "palisade.live/1");
+
+/// Whether a node is running and its actors respond.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Liveness {
+    #[schema(inline)]
+    pub schema: LivenessSchema,
+    pub ok: bool,
+    /// Names of the checks that fail.
+    pub failing: Vec<String>,
+}
+
+schema_tag!(ReadinessSchema = "palisade.ready/1");
+
+/// Whether a node is in sync, and has a recent block and peers.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Readiness {
+    #[schema(inline)]
+    pub schema: ReadinessSchema,
+    pub ok: bool,
+    /// Names of the checks that fail.
+    pub failing: Vec<String>,
+}
