@@ -21,9 +21,10 @@ pub struct Block {
     #[serde(with = "wire")]
     #[schema(value_type = wire::Hash)]
     pub id: BlockId,
+    /// Id of the previous block; the chain id at height 1.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Hash)]
-    pub parent: BlockId,
+    pub parent: Digest,
     /// Root of the state after the previous block.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Hash)]

@@ -3,6 +3,10 @@
 //! The server, the explorer, the SDK and the testnet all use these types, so that they cannot
 //! disagree about a field.
 //!
+//! [`endpoints`] lists the public routes with their response types, from which [`openapi`] is
+//! generated. The types have a module for each subject. Reading one fails if a member is missing or
+//! an id is malformed; members that this release does not know are ignored in responses.
+//!
 //! It is not a client or a server: it does no I/O.
 #![forbid(unsafe_code)]
 
@@ -13,6 +17,7 @@ pub mod audit;
 pub mod auth;
 pub mod blocks;
 pub mod chain;
+pub mod endpoints;
 mod error_code;
 pub mod events;
 pub mod evidence;
@@ -22,6 +27,7 @@ pub mod jobs;
 pub mod models;
 mod named;
 pub mod network;
+pub mod openapi;
 mod printable;
 mod problem;
 pub mod receipt;
@@ -35,4 +41,4 @@ mod wire;
 pub use error_code::{ErrorCode, ErrorInfo, UnknownCode};
 pub use exit::Exit;
 pub use printable::printable;
-pub use problem::Problem;
+pub use problem::{Problem, ProblemResponse};

@@ -4,13 +4,14 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use crate::error_code::ErrorCode;
 use crate::exit::Exit;
 use crate::printable::printable;
 
 /// An error with a stable code and a hint.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Problem {
     /// URI that identifies the code (the member `type` of RFC 9457).
     #[serde(rename = "type")]
@@ -19,6 +20,8 @@ pub struct Problem {
     pub title: String,
     /// HTTP status of an API response with this error.
     pub status: u16,
+    /// Stable name of the error, such as `tx.stale_nonce`. Later releases can add codes.
+    #[schema(value_type = String)]
     pub code: ErrorCode,
     /// Description of this occurrence, with the values that caused it.
     pub detail: String,
@@ -26,7 +29,20 @@ pub struct Problem {
     pub hint: String,
     /// Exit code of a command that fails with this error.
     #[serde(default)]
+    #[schema(required)]
     pub exit_code: u8,
+}
+
+/// The body of a response with an error, as RFC 9457 describes it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ProblemResponse {
+    #[serde(flatten)]
+    pub problem: Problem,
+    /// The `x-request-id` of the response, which the node's log has as well. Missing if there are
+    /// too many connections: then no request was read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub request_id: Option<String>,
 }
 
 impl Problem {

@@ -20,9 +20,12 @@ use protocol::digest::{ChainId, JobId};
 use protocol::light_client::CertifiedSet;
 use protocol::vote::CommitCertificate;
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+use utoipa::openapi::{RefOr, Schema};
 
 use crate::error_code::ErrorCode;
 use crate::problem::Problem;
+use crate::wire;
 
 pub use certified_header::{
     CertifiedHeader, TrustLink, decode_hex, follow_trust_path, verify_certificate,
@@ -33,24 +36,34 @@ const SCHEMA: &str = "palisade.receipt/1";
 pub const RECEIPT_BYTES_MAX: u64 = 32 << 20;
 
 /// A receipt file. Binary data is encoded as hexadecimal strings.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Receipt {
+    #[schema(schema_with = schema_member)]
     schema: String,
+    #[schema(value_type = wire::Hash)]
     pub chain_id: String,
+    #[schema(value_type = wire::Hash)]
     pub job_id: String,
     /// Canonical encoding of the job's `JobSpec`.
+    #[schema(value_type = wire::Hex)]
     pub spec: String,
     /// `Signed<Tx>` of each commit, by seat.
+    #[schema(value_type = Vec<wire::Hex>)]
     pub commits: Vec<String>,
     /// `Signed<Tx>` of each reveal, by seat.
+    #[schema(value_type = Vec<wire::Hex>)]
     pub reveals: Vec<String>,
     /// The job's record in the state tree.
+    #[schema(value_type = wire::Hex)]
     pub record: String,
     /// Merkle proof of the record against the header's state root.
+    #[schema(value_type = wire::Hex)]
     pub proof: String,
     /// Header of the block after the job's end. A header holds the state root of its parent block.
+    #[schema(value_type = wire::Hex)]
     pub header: String,
+    #[schema(value_type = wire::Hex)]
     pub certificate: String,
     /// Leads from the validators of genesis to those that signed the certificate.
     pub trust_path: Vec<TrustLink>,
@@ -81,6 +94,10 @@ pub struct ReceiptParts {
 /// Returns the canonical encoding of a value in hexadecimal.
 fn encode_hex<T: Canonical>(value: &T) -> String {
     hex::encode(encode(value))
+}
+
+fn schema_member() -> RefOr<Schema> {
+    wire::one_of(&[SCHEMA], "")
 }
 
 impl Receipt {

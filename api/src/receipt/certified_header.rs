@@ -17,21 +17,27 @@ use protocol::genesis::Genesis;
 use protocol::light_client::{CertifiedSet, TrustedSet};
 use protocol::vote::CommitCertificate;
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+use utoipa::openapi::{RefOr, Schema};
 
 use super::encode_hex;
+use crate::wire;
 
 const SCHEMA: &str = "palisade.certified-header/1";
 
 /// One step of a trust path: a [`CertifiedSet`] with its parts in hexadecimal.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TrustLink {
     /// The header that commits to the set.
+    #[schema(value_type = wire::Hex)]
     pub header: String,
     /// Commit certificate of the header, signed by more than two thirds of the voting power of the
     /// previous set in the path.
+    #[schema(value_type = wire::Hex)]
     pub certificate: String,
     /// The validator set of the height after the header's.
+    #[schema(value_type = wire::Hex)]
     pub set: String,
 }
 
@@ -55,15 +61,23 @@ impl TrustLink {
 
 /// A header with its proof, as returned by `GET /v1/blocks/{height}/proof`. Binary data is in
 /// hexadecimal.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CertifiedHeader {
+    #[schema(schema_with = schema_member)]
     schema: String,
+    #[schema(value_type = wire::Hash)]
     chain_id: String,
+    #[schema(value_type = wire::Hex)]
     header: String,
+    #[schema(value_type = wire::Hex)]
     certificate: String,
     /// Leads from genesis to the parent of `header`. The parent commits to the validator set that
     /// must have signed `certificate`.
     trust_path: Vec<TrustLink>,
+}
+
+fn schema_member() -> RefOr<Schema> {
+    wire::one_of(&[SCHEMA], "")
 }
 
 impl CertifiedHeader {

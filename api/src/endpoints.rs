@@ -1,0 +1,442 @@
+//! The routes of the public listener, each declared once: method, path, response type, and what
+//! else the OpenAPI document says about it.
+//!
+//! The server's route table compiles only if each handler returns the [`Endpoint::Response`] of its
+//! route, and [`openapi`](crate::openapi) describes the same type.
+
+use crate::accounts::{Account, AccountTransactionList, FaucetRequest, Payment};
+use crate::audit::{AuditAnchors, AuditCheckpoint, AuditProof, AuditRecords};
+use crate::blocks::{Block, BlockList, Certificate};
+use crate::chain::{Chain, ChainParams, Explanation};
+use crate::error_code::ErrorCode::{self, *};
+use crate::evidence::{EvidenceItem, EvidenceList, EvidenceMessages, SlashList};
+use crate::jobs::{Job, JobEvents, JobList, JobPrice, PriceRequest};
+use crate::models::{ManifestResult, ModelDetails, ModelList};
+use crate::network::{Network, PeerList};
+use crate::openapi::operation::{Operation, Tag};
+use crate::openapi::parameters::*;
+use crate::receipt::{CertifiedHeader, Receipt};
+use crate::sandbox::Sandbox;
+use crate::search::SearchResults;
+use crate::status::{Liveness, Readiness, Status};
+use crate::txs::{Simulation, Transaction, TransactionId};
+use crate::validators::{Duties, ValidatorDetails, ValidatorList};
+use crate::wire;
+
+/// An HTTP method that the API uses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Method {
+    GET,
+    POST,
+    PUT,
+    DELETE,
+}
+
+impl Method {
+    /// The name in a request line.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::GET => "GET",
+            Self::POST => "POST",
+            Self::PUT => "PUT",
+            Self::DELETE => "DELETE",
+        }
+    }
+}
+
+/// A route of the public listener.
+pub trait Endpoint {
+    const METHOD: Method;
+    /// The path, with `{name}` for each parameter.
+    const PATH: &'static str;
+    /// The JSON document of a successful response.
+    type Response;
+}
+
+/// The [`Endpoint::Response`] of a route that returns bytes, a stream or nothing.
+#[derive(Debug)]
+pub enum NoDocument {}
+
+/// Defines a type for each route, and `operations`. The first paragraph of a route's comment is its
+/// summary in the OpenAPI document, and the calls are methods of [`Operation`].
+macro_rules! endpoints {
+    ($(
+        $(#[doc = $doc:literal])+
+        $name:ident = $method:ident $path:literal $(-> $response:ident)? in $tag:ident
+        $(.$call:ident $(::<$type:ty>)? ($($argument:expr),*))*;
+    )*) => {
+        $(
+            $(#[doc = $doc])+
+            #[derive(Debug)]
+            pub enum $name {}
+
+            impl Endpoint for $name {
+                const METHOD: Method = Method::$method;
+                const PATH: &'static str = $path;
+                type Response = endpoints!(@response $($response)?);
+            }
+        )*
+
+        pub(crate) fn operations() -> Vec<Operation> {
+            vec![$(
+                Operation::of::<$name>(stringify!($name), Tag::$tag, &[$($doc),+])
+                    $(.json::<$response>())?
+                    $(.$call $(::<$type>)? ($($argument),*))*
+            ),*]
+        }
+    };
+    (@response) => { NoDocument };
+    (@response $response:ident) => { $response };
+}
+
+/// The reasons for which a request signature is missing or not accepted.
+pub(crate) const UNAUTHORIZED: &[ErrorCode] =
+    &[AuthRequired, AuthForm, AuthExpired, AuthReplay, AuthBadSignature];
+
+/// The rules that a wallet's transaction can break.
+const TX_REFUSED: &[ErrorCode] = &[
+    TxBadSignature,
+    TxTooLong,
+    TxVersion,
+    TxStaleNonce,
+    TxNonceGap,
+    TxExpired,
+    TxValidUntil,
+    TxFeeTooLow,
+    TxInsufficientBalance,
+    TxWrongKey,
+    TxZeroAmount,
+    TxOverflow,
+    MempoolReplaceFee,
+    JobBlobMissing,
+    JobUnknownEngine,
+    JobBadParams,
+    JobBadK,
+    JobFuelLimit,
+    JobPriceTooLow,
+    JobBadExpiry,
+    JobTooMany,
+    JobCohortFrozen,
+    JobBadSponsor,
+    JobNotYours,
+    JobNotQueued,
+];
+
+endpoints! {
+    /// State of this node, and what keeps it from earning.
+    GetStatus = GET "/v1/status" -> Status in Node;
+
+    /// Newest block and distribution of the money supply.
+    GetChain = GET "/v1/chain" -> Chain in Chain;
+
+    /// Parameters of the chain.
+    GetChainParams = GET "/v1/chain/params" -> ChainParams in Chain;
+
+    /// The genesis file, byte for byte.
+    ///
+    /// Its hash is the chain id. Take it from a source that you trust, not from the node whose
+    /// receipts you verify.
+    GetGenesis = GET "/v1/genesis" in Chain
+        .bytes();
+
+    /// This document.
+    GetOpenApi = GET "/openapi.json" in Node
+        .any_json();
+
+    /// Description of an error code.
+    GetErrorCode = GET "/v1/problems/{code}" -> Explanation in Node
+        .parameter(error_code())
+        .errors(&[CodeUnknown]);
+
+    /// Whatever a text names.
+    ///
+    /// Finds blocks by height, accounts by address, validators by their whole id, their peer id or
+    /// a part of their moniker, and everything else with an id by at least its first 8 digits.
+    /// There are at most 5 results of each kind.
+    Search = GET "/v1/search" -> SearchResults in Chain
+        .parameter(search_text())
+        .errors(&[ApiBadRequest, Internal]);
+
+    /// Blocks, newest first.
+    ///
+    /// A page of large blocks can be shorter than the limit. The next page follows the height of
+    /// its last block.
+    ListBlocks = GET "/v1/blocks" -> BlockList in Chain
+        .parameter(limit())
+        .parameter(number("after", "Only blocks below this height. 0 begins with the newest."))
+        .errors(&[ApiBadRequest]);
+
+    /// A block.
+    ///
+    /// With the header `Accept: application/octet-stream`, and nothing else in it, the response is
+    /// the canonical encoding.
+    GetBlock = GET "/v1/blocks/{block}" -> Block in Chain
+        .parameter(block())
+        .bytes()
+        .errors(&[BlockUnknown, BlockPruned, ReceiptNoPath, IdAmbiguous, Internal]);
+
+    /// The signatures that committed a block.
+    ///
+    /// With the header `Accept: application/octet-stream`, and nothing else in it, the response is
+    /// the canonical encoding.
+    GetCertificate = GET "/v1/blocks/{block}/certificate" -> Certificate in Chain
+        .parameter(block())
+        .bytes()
+        .errors(&[BlockUnknown, BlockPruned, ReceiptNoPath, IdAmbiguous, Internal]);
+
+    /// The header of a block, with the proof that the validators have committed it.
+    ///
+    /// Verified like a receipt, beginning with the validators of the genesis, but the path must end
+    /// at the height before. The header names the hash of the block's transactions.
+    GetCertifiedHeader = GET "/v1/blocks/{height}/proof" -> CertifiedHeader in Chain
+        .parameter(height())
+        .errors(&[BlockUnknown, BlockPruned, ReceiptNoPath, CheckSync]);
+
+    /// All validators.
+    ListValidators = GET "/v1/validators" -> ValidatorList in Validators;
+
+    /// A validator, with its stake that is unbonding.
+    GetValidator = GET "/v1/validators/{id}" -> ValidatorDetails in Validators
+        .parameter(validator_id())
+        .errors(&[ValidatorUnknown]);
+
+    /// Voting power, next proposals and open seats of a validator.
+    GetDuties = GET "/v1/validators/{id}/duties" -> Duties in Validators
+        .parameter(validator_id())
+        .errors(&[ValidatorUnknown]);
+
+    /// Balance and nonces of an account.
+    ///
+    /// An address without an account has balance 0.
+    GetAccount = GET "/v1/accounts/{address}" -> Account in Transactions
+        .parameter(in_path::<wire::Address>("address"))
+        .errors(&[AccountMalformed]);
+
+    /// Transactions of an account, newest first.
+    ///
+    /// Included transactions that its wallet has signed, or that changed its balance other than by
+    /// a fee. Those whose blocks the node has deleted are missing. While others cannot be listed,
+    /// the request fails. A page can be shorter than the limit. The last one has `after` null.
+    ListAccountTransactions = GET "/v1/accounts/{address}/txs"
+        -> AccountTransactionList in Transactions
+        .parameter(in_path::<wire::Address>("address"))
+        .parameter(limit())
+        .parameter(after("Only transactions before this one"))
+        .errors(&[AccountMalformed, ApiBadRequest, TxUnknown, Internal, CheckSync]);
+
+    /// Submit a signed transaction.
+    ///
+    /// Sending the same bytes again changes nothing, so do that if there was no response. The model
+    /// and the input of a job must be uploaded before. Transactions of validators have further
+    /// error codes, which begin with staking, seat or evidence.
+    SubmitTransaction = POST "/v1/tx" -> TransactionId in Transactions
+        .see("transactions.md", "Encoding of transactions")
+        .bytes_body("A signed transaction, at most 32 KiB.")
+        .status(200, "The node knows it already: it is pending or included.")
+        .status(202, "It waits for a block. Only `GET /v1/tx/{id}` says whether it is included.")
+        .errors(TX_REFUSED)
+        .errors(&[TxMalformed, JobUnknown, BlockPruned, MempoolSeatTaken, MempoolSignerFull])
+        .errors(&[Internal, MempoolFull, NodeStopping]);
+
+    /// The events that a signed transaction would cause now.
+    ///
+    /// It is refused with the same errors as when it is submitted.
+    SimulateTransaction = POST "/v1/tx/simulate" -> Simulation in Transactions
+        .bytes_body("A signed transaction, at most 32 KiB.")
+        .errors(TX_REFUSED)
+        .errors(&[TxMalformed, JobUnknown, BlockPruned]);
+
+    /// Status of a transaction.
+    ///
+    /// A whole id that the node does not know gives 200 with the status `unknown`. A prefix finds
+    /// only included transactions.
+    GetTransaction = GET "/v1/tx/{id}" -> Transaction in Transactions
+        .parameter(id_prefix())
+        .errors(&[TxUnknown, IdAmbiguous, Internal]);
+
+    /// Jobs, newest first.
+    ///
+    /// A page can be shorter than the limit. The last one has `after` null.
+    ListJobs = GET "/v1/jobs" -> JobList in Jobs
+        .parameter(limit())
+        .parameter(after("Only jobs before this one"))
+        .errors(&[ApiBadRequest, Internal]);
+
+    /// Price of a job with a given fuel limit.
+    ///
+    /// Nothing is run.
+    EstimateJobPrice = POST "/v1/jobs/estimate" -> JobPrice in Jobs
+        .json_body::<PriceRequest>()
+        .errors(&[ApiBadRequest, JobTooFewValidators]);
+
+    /// A job with its seats and payments.
+    ///
+    /// 404 until a block includes the job, and again when its record is deleted:
+    /// `job_record_blocks` after its end, or 100 blocks if it never had a committee.
+    GetJob = GET "/v1/jobs/{id}" -> Job in Jobs
+        .parameter(id_prefix())
+        .errors(&[JobUnknown, BlockPruned, IdAmbiguous, Internal, CheckSync]);
+
+    /// All events of a job so far.
+    ListJobEvents = GET "/v1/jobs/{id}/events" -> JobEvents in Jobs
+        .parameter(id_prefix())
+        .errors(&[JobUnknown, BlockPruned, IdAmbiguous, Internal]);
+
+    /// The receipt of an ended job.
+    ///
+    /// Save the body as it is: `palisade verify receipt` accepts only these bytes, not the same
+    /// JSON in another form. The receipt exists once the block after the end of the job is
+    /// committed.
+    GetReceipt = GET "/v1/jobs/{id}/receipt" -> Receipt in Jobs
+        .see("transactions.md#receipt", "How to verify a receipt")
+        .parameter(id_prefix())
+        .errors(&[JobUnknown, BlobMissing, BlockPruned, ReceiptNoPath, ReceiptNotEnded])
+        .errors(&[IdAmbiguous, Internal, CheckSync]);
+
+    /// The output of a job.
+    ///
+    /// For the client and the payer of the job, for the validators with a seat in it, and for
+    /// auditors of the node. After an escalation it is public.
+    GetOutput = GET "/v1/jobs/{id}/output" in Jobs
+        .see("transactions.md#result", "Encoding of outputs")
+        .may_be_signed()
+        .parameter(id_prefix())
+        .bytes()
+        .errors(UNAUTHORIZED)
+        .errors(&[AuthRole, JobUnknown, BlobMissing, BlockPruned, ReceiptNoPath, IdAmbiguous])
+        .errors(&[Internal]);
+
+    /// Upload a chunk of a model or input.
+    PutChunk = PUT "/v1/blobs/{sha256}" in Files
+        .must_be_signed()
+        .parameter(in_path::<wire::Hash>("sha256"))
+        .bytes_body("256 KiB of a file, or less at its end.")
+        .status(201, "Stored.")
+        .errors(UNAUTHORIZED)
+        .errors(&[ApiBadRequest, AuthRole, BlobDigest, BlobQuota, StorageFailed, Internal])
+        .errors(&[BlobNoRoom]);
+
+    /// Download a chunk of a file.
+    ///
+    /// Models and the inputs of disputed jobs are public. `GET /v1/models/{root}` has the size and
+    /// SHA-256 of a model; after a restart of the node, it also makes the file readable again.
+    /// Other files are only for the accounts that have uploaded them, in signed requests and for
+    /// about an hour.
+    GetChunk = GET "/v1/blobs/{sha256}" in Files
+        .may_be_signed()
+        .parameter(in_path::<wire::Hash>("sha256"))
+        .parameter(chunk_offset())
+        .bytes()
+        .status(200, "At most 256 KiB.")
+        .errors(UNAUTHORIZED)
+        .errors(&[ApiBadRequest, AuthRole, BlobMissing]);
+
+    /// Upload a manifest, and assemble its file from the uploaded chunks.
+    ///
+    /// Send the manifest, upload the chunks that are missing, and send the manifest again.
+    PutManifest = POST "/v1/blobs/manifests" -> ManifestResult in Files
+        .see("transactions.md#manifests", "Encoding of manifests")
+        .must_be_signed()
+        .bytes_body("The manifest of a model or an input, at most 96 KiB.")
+        .errors(UNAUTHORIZED)
+        .errors(&[AuthRole, BlobMissing, ApiBodyTooLarge, ModelRefused, BlobQuota, StorageFailed])
+        .errors(&[Internal, BlobNoRoom]);
+
+    /// Models that this node stores.
+    ListModels = GET "/v1/models" -> ModelList in Files
+        .parameter(limit())
+        .parameter(after("Only models after this root"))
+        .errors(&[ApiBadRequest]);
+
+    /// A model with its inputs and outputs.
+    GetModel = GET "/v1/models/{root}" -> ModelDetails in Files
+        .parameter(in_path::<wire::Hash>("root"))
+        .link("file", "getChunk", "sha256")
+        .errors(&[ModelUnknown]);
+
+    /// All accepted evidence of double signing.
+    ListEvidence = GET "/v1/evidence" -> EvidenceList in Validators
+        .errors(&[Internal]);
+
+    /// A piece of evidence.
+    GetEvidence = GET "/v1/evidence/{id}" -> EvidenceItem in Validators
+        .parameter(id_prefix())
+        .errors(&[EvidenceUnknown, IdAmbiguous, Internal]);
+
+    /// The two messages that contradict each other.
+    GetEvidenceMessages = GET "/v1/evidence/{id}/raw" -> EvidenceMessages in Validators
+        .parameter(id_prefix())
+        .errors(&[EvidenceUnknown, BlobMissing, IdAmbiguous, Internal]);
+
+    /// All slashes.
+    ListSlashes = GET "/v1/slashes" -> SlashList in Validators
+        .errors(&[Internal]);
+
+    /// Peers and validators in reach of this node.
+    GetNetwork = GET "/v1/network" -> Network in Node;
+
+    /// Isolation of jobs on this node, and how runs ended.
+    GetSandbox = GET "/v1/sandbox" -> Sandbox in Node;
+
+    /// Connected and banned peers.
+    ///
+    /// Only requests that are signed by one of the node's `api.auditors` get addresses.
+    ListPeers = GET "/v1/peers" -> PeerList in Node
+        .may_be_signed();
+
+    /// Newest checkpoint of the audit log.
+    GetAuditCheckpoint = GET "/v1/audit/checkpoint" -> AuditCheckpoint in Node;
+
+    /// Newest checkpoints of all validators that the chain has.
+    ///
+    /// A log without the checkpoint that the chain has of it was cut or rewritten.
+    ListAuditAnchors = GET "/v1/audit/anchors" -> AuditAnchors in Node;
+
+    /// Records of this node's audit log, oldest first.
+    ListAuditRecords = GET "/v1/audit/records" -> AuditRecords in Node
+        .parameter(limit())
+        .parameter(number("after", "Only records after this index: `after` of the previous page."))
+        .errors(&[ApiBadRequest, Internal]);
+
+    /// Proof that the audit log has a record.
+    GetAuditProof = GET "/v1/audit/proof" -> AuditProof in Node
+        .parameter(required(number("record", "Index of the record.")))
+        .errors(&[ApiBadRequest, AuditUnknown, Internal]);
+
+    /// Stream of the chain's events.
+    ///
+    /// A signed request counts for its account, which may have more open streams than an address.
+    StreamEvents = GET "/v1/events" in Events
+        .see("events.md", "All events, and limits of the stream")
+        .may_be_signed()
+        .parameter(topics())
+        .parameter(last_event_id())
+        .event_stream()
+        .errors(UNAUTHORIZED)
+        .errors(&[ApiBadRequest, AuthRole, Internal]);
+
+    /// Get 10 PAL on a local chain.
+    RequestFaucet = POST "/v1/faucet" -> Payment in Transactions
+        .link("transaction", "getTransaction", "id")
+        .json_body::<FaucetRequest>()
+        .status(202, "The payment waits for a block.")
+        .errors(TX_REFUSED)
+        .errors(&[ApiBadRequest, FaucetLocalOnly, Internal, MempoolFull, NodeStopping])
+        .errors(&[FaucetEmpty]);
+
+    /// Liveness: whether all parts of the node respond.
+    GetLiveness = GET "/livez" -> Liveness in Health
+        .status(200, "OK")
+        .status(503, "A check fails.");
+
+    /// The same as `/livez`.
+    GetHealth = GET "/healthz" -> Liveness in Health
+        .status(200, "OK")
+        .status(503, "A check fails.");
+
+    /// Readiness: whether the node is in sync.
+    GetReadiness = GET "/readyz" -> Readiness in Health
+        .status(200, "OK")
+        .status(503, "A check fails.");
+}
