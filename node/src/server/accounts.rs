@@ -2,30 +2,38 @@
 
 use std::sync::Arc;
 
+use api::accounts::{
+    Account, AccountSchema, AccountTransaction, AccountTransactionList,
+    AccountTransactionListSchema,
+};
 use api::{ErrorCode, Problem};
 use protocol::digest::{Address, TxId};
 use protocol::tx::{KeyKind, TxBody};
-use serde_json::{Value, json};
 use storage::chain_index::TxPosition;
 
 use super::api_state::ApiState;
 use super::blocks::LISTED_BYTES_MAX;
 use super::request::ApiRequest;
-use super::response::{ApiResponse, ApiResult};
 use super::txs::decode_tx;
 use crate::history::index_problem;
 use crate::panic::run_blocking;
 
 /// `GET /v1/accounts/{address}`: balance, `nonce` on the chain, and `next_nonce`, which also counts
 /// pending transactions of this node.
-pub(crate) async fn account(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+pub(crate) async fn account(
+    shared: Arc<ApiState>,
+    request: ApiRequest,
+) -> Result<Account, Problem> {
     let address: Address = request.parse_param(0, ErrorCode::AccountMalformed)?;
     let account = shared.snapshot().state.account(&address);
     let next = next_nonce(&shared, address).await.unwrap_or(account.nonce);
-    Ok(ApiResponse::Json(json!({
-        "schema": "palisade.account/1", "address": address.to_string(),
-        "balance": account.balance.to_string(), "nonce": account.nonce, "next_nonce": next,
-    })))
+    Ok(Account {
+        schema: AccountSchema,
+        address,
+        balance: account.balance,
+        nonce: account.nonce,
+        next_nonce: next,
+    })
 }
 
 /// The nonce that the account's next transaction needs, as the mempool sees it; `None` if the
@@ -37,15 +45,17 @@ pub(crate) async fn next_nonce(shared: &ApiState, account: Address) -> Option<u6
 /// `GET /v1/accounts/{address}/txs`: the transactions that involve an account, newest first, except
 /// those in pruned blocks. The route fails rather than return a list with gaps, because a client
 /// that does not see its payment might send it again.
-pub(crate) async fn txs(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+pub(crate) async fn txs(
+    shared: Arc<ApiState>,
+    request: ApiRequest,
+) -> Result<AccountTransactionList, Problem> {
     let account: Address = request.parse_param(0, ErrorCode::AccountMalformed)?;
     let after = request.query.get("after").map(|text| text.parse());
     let after = after
         .transpose()
         .map_err(|_| Problem::new(ErrorCode::ApiBadRequest, "?after is not a transaction id"))?;
     let limit = request.page_limit()?;
-    let listed = run_blocking(move || list_txs(&shared, &account, after, limit)).await;
-    listed.map(ApiResponse::Json)
+    run_blocking(move || list_txs(&shared, &account, after, limit)).await
 }
 
 /// Builds one page of the list. `after` is the last transaction of the previous page; the list is
@@ -55,7 +65,7 @@ fn list_txs(
     account: &Address,
     after: Option<TxId>,
     limit: usize,
-) -> Result<Value, Problem> {
+) -> Result<AccountTransactionList, Problem> {
     let (history, index) = (&shared.history, shared.history.index());
     history.check_indexed()?;
     let before = match after {
@@ -84,7 +94,7 @@ fn list_txs(
         bytes_read += txs.iter().map(Vec::len).sum::<usize>();
         for tx in in_block {
             let bytes = usize::try_from(tx.index).ok().and_then(|at| txs.get(at));
-            let row = bytes.map(|bytes| tx_json(shared, *tx, bytes));
+            let row = bytes.map(|bytes| describe(shared, *tx, bytes));
             rows.extend(row.transpose()?);
         }
     }
@@ -92,32 +102,39 @@ fn list_txs(
         let text = "the block of the next transaction is unavailable until a peer sends it again";
         return Err(Problem::new(ErrorCode::CheckSync, text));
     }
-    let last = rows.last().filter(|_| has_more);
-    let next = last.map(|row| row["id"].clone());
-    Ok(json!({
-        "schema": "palisade.account-txs/1", "address": account.to_string(),
-        "txs": rows, "after": next,
-    }))
+    let after = rows.last().filter(|_| has_more).map(|row| row.id);
+    Ok(AccountTransactionList {
+        schema: AccountTransactionListSchema,
+        address: *account,
+        txs: rows,
+        after,
+    })
 }
 
 /// One row of the list. `from` is set only if a wallet signed, `to` and `amount` only for
 /// transfers. `error` is the error code of a transaction that was included but failed.
-fn tx_json(shared: &ApiState, position: TxPosition, bytes: &[u8]) -> Result<Value, Problem> {
+fn describe(
+    shared: &ApiState,
+    position: TxPosition,
+    bytes: &[u8],
+) -> Result<AccountTransaction, Problem> {
     let signed = decode_tx(bytes)?;
     let (id, tx) = (signed.tx_id(&shared.chain.id), &signed.message);
     let included = shared.history.index().tx(&id).map_err(index_problem)?;
-    let error = included.and_then(|tx| tx.failure).map(|failure| failure.code);
+    let error = included.and_then(|tx| tx.failure).map(|failure| ErrorCode::parse(&failure.code));
     let is_wallet = tx.key_kind == KeyKind::Wallet;
     let transfer = match &tx.body {
         TxBody::Transfer(transfer) => Some(transfer),
         _ => None,
     };
-    Ok(json!({
-        "id": id.to_string(), "height": position.height.0, "index": position.index,
-        "kind": tx.body.kind().name(),
-        "from": is_wallet.then(|| tx.signer.address().to_string()),
-        "to": transfer.map(|transfer| transfer.to.to_string()),
-        "amount": transfer.map(|transfer| transfer.amount.to_string()),
-        "error": error,
-    }))
+    Ok(AccountTransaction {
+        id,
+        height: position.height,
+        index: position.index,
+        kind: tx.body.kind(),
+        from: is_wallet.then(|| tx.signer.address()),
+        to: transfer.map(|transfer| transfer.to),
+        amount: transfer.map(|transfer| transfer.amount),
+        error,
+    })
 }

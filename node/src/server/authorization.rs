@@ -4,6 +4,7 @@
 //! from the key that signed the request. It needs one of the roles that the route allows.
 
 use actix_web::HttpRequest;
+use api::endpoints::Method;
 use api::{ErrorCode, Problem};
 use protocol::digest::sha256;
 use protocol::keys::PublicKey;
@@ -11,7 +12,7 @@ use protocol::keys::PublicKey;
 use super::api_state::ApiState;
 use super::metrics::ApiMetrics;
 use super::roles::{Caller, Role, Scope};
-use super::routes::{ListenerKind, Method, Route};
+use super::routes::{ListenerKind, Route};
 
 const ROOT_UID: u32 = 0;
 /// Maximum length of a path in the audit log. Longer ones are truncated.

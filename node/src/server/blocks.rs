@@ -2,17 +2,22 @@
 
 use std::sync::Arc;
 
+use api::blocks::{
+    Block, BlockList, BlockListSchema, BlockSchema, Certificate, CertificateSchema,
+    CertificateSignature,
+};
 use api::id_prefix::{IdRange, LISTED_MAX, unique_match};
+use api::receipt::CertifiedHeader;
 use api::{ErrorCode, Problem};
-use protocol::block::Block;
-use protocol::digest::BlockId;
+use protocol::digest::{BlockId, ValidatorId};
+use protocol::signed::Signed;
+use protocol::tx::Tx;
 use protocol::units::Height;
 use protocol::vote::CommitCertificate;
-use serde_json::{Value, json};
 
 use super::api_state::ApiState;
 use super::request::ApiRequest;
-use super::response::{ApiResponse, ApiResult};
+use super::response::Reply;
 use crate::history::StoredBlock;
 use crate::history::index_problem;
 use crate::panic::run_blocking;
@@ -31,7 +36,7 @@ pub(super) const LISTED_BYTES_MAX: usize = 4 << 20;
 /// `GET /v1/blocks`: blocks, newest first. `?after` is the last height of the previous page, so
 /// this page starts below it; if it is absent, 0 or above the tip, the page starts at the tip. The
 /// page ends without an error at the first block that is pruned or unreadable.
-pub(crate) async fn list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+pub(crate) async fn list(shared: Arc<ApiState>, request: ApiRequest) -> Result<BlockList, Problem> {
     let tip = shared.snapshot().height;
     let before = match request.query_number("after", 0)? {
         after if (1..=tip.0).contains(&after) => after,
@@ -45,13 +50,13 @@ pub(crate) async fn list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResul
         let Ok(stored) = read_block(&shared, Height(height)).await else {
             break;
         };
-        rows.push(block_json(&shared, &stored));
+        rows.push(describe(&shared, &stored));
         bytes_read += stored.block.body.0.iter().map(Vec::len).sum::<usize>();
         if bytes_read > LISTED_BYTES_MAX {
             break;
         }
     }
-    Ok(ApiResponse::Json(json!({"schema": "palisade.blocks/1", "blocks": rows})))
+    Ok(BlockList { schema: BlockListSchema, blocks: rows })
 }
 
 /// Resolves the path parameter to a height. It can be a height, a block id or a unique id prefix.
@@ -73,90 +78,77 @@ fn find_height(shared: &ApiState, request: &ApiRequest) -> Result<Height, Proble
 }
 
 /// `GET /v1/blocks/{height or id}`: one block, as JSON or in its canonical encoding.
-pub(crate) async fn show(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+pub(crate) async fn show(
+    shared: Arc<ApiState>,
+    request: ApiRequest,
+) -> Result<Reply<Block>, Problem> {
     let height = find_height(&shared, &request)?;
     let stored = read_block(&shared, height).await?;
     if request.wants_bytes {
-        return Ok(ApiResponse::Bytes(stored.block.to_bytes()));
+        return Ok(Reply::Bytes(stored.block.to_bytes()));
     }
-    Ok(ApiResponse::Json(block_json(&shared, &stored)))
+    Ok(Reply::Ok(describe(&shared, &stored)))
 }
 
 /// `GET /v1/blocks/{height or id}/certificate`: the precommit signatures that committed a block.
-pub(crate) async fn certificate(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+pub(crate) async fn certificate(
+    shared: Arc<ApiState>,
+    request: ApiRequest,
+) -> Result<Reply<Certificate>, Problem> {
     let height = find_height(&shared, &request)?;
     let stored = read_block(&shared, height).await?;
     if request.wants_bytes {
-        return Ok(ApiResponse::Bytes(protocol::codec::encode(&stored.certificate)));
+        return Ok(Reply::Bytes(protocol::codec::encode(&stored.certificate)));
     }
-    let signatures: Vec<Value> = stored
-        .certificate
-        .signatures
+    let CommitCertificate { height, round, block, signatures } = stored.certificate;
+    let signatures = signatures
         .iter()
-        .map(|entry| {
-            let signature = hex::encode(entry.signature.0);
-            json!({"signer": entry.signer.to_string(), "signature": signature})
-        })
+        .map(|entry| CertificateSignature { signer: entry.signer, signature: entry.signature })
         .collect();
-    Ok(ApiResponse::Json(json!({
-        "schema": "palisade.certificate/1", "height": stored.certificate.height.0,
-        "round": stored.certificate.round.0, "block": stored.certificate.block.to_string(),
-        "signatures": signatures,
-    })))
+    Ok(Reply::Ok(Certificate { schema: CertificateSchema, height, round, block, signatures }))
 }
 
 /// `GET /v1/blocks/{height or id}/proof`: the header of a block, with a light-client proof that
 /// the validators of this chain have committed it.
-pub(crate) async fn proof(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+pub(crate) async fn proof(
+    shared: Arc<ApiState>,
+    request: ApiRequest,
+) -> Result<CertifiedHeader, Problem> {
     let height = find_height(&shared, &request)?;
     // The index lags slightly behind the chain, so wait for it, but only up to the newest block.
     let committed = height.min(shared.snapshot().height);
     shared.history.wait_until_indexed(committed).await;
     let history = shared.history.clone();
-    let proof = run_blocking(move || history.certified_header(height)).await?;
-    Ok(ApiResponse::Json(json!(proof)))
+    run_blocking(move || history.certified_header(height)).await
 }
 
-fn block_json(shared: &ApiState, stored: &StoredBlock) -> Value {
+fn describe(shared: &ApiState, stored: &StoredBlock) -> Block {
     let StoredBlock { block, certificate } = stored;
-    let Block { header, body } = block;
-    let txs: Vec<String> = body
-        .0
-        .iter()
-        .filter_map(|bytes| {
-            let signed = protocol::signed::Signed::<protocol::tx::Tx>::from_bytes(bytes).ok()?;
-            Some(signed.tx_id(&shared.chain.id).to_string())
-        })
-        .collect();
-    json!({
-        "schema": "palisade.block/1",
-        "height": header.height.0,
-        "id": header.id().to_string(),
-        "parent": header.parent.to_string(),
-        // The state before this block. `/v1/status` reports the state after the newest block.
-        "state_root": header.state_root.to_string(),
-        "time_ms": header.time_ms.0,
-        "builder": header.builder.to_text(),
-        "round": certificate.round.0,
-        "txs": txs,
-        "signers": signers(shared, header.height, certificate),
-    })
+    let header = &block.header;
+    let txs = block.body.0.iter().filter_map(|bytes| Signed::<Tx>::from_bytes(bytes).ok());
+    Block {
+        schema: BlockSchema,
+        height: header.height,
+        id: header.id(),
+        parent: header.parent,
+        state_root: header.state_root,
+        time_ms: header.time_ms,
+        builder: header.builder,
+        round: certificate.round,
+        txs: txs.map(|signed| signed.tx_id(&shared.chain.id)).collect(),
+        signers: signers(shared, header.height, certificate),
+    }
 }
 
 /// The ids of the validators that signed a certificate. A key is looked up in the index's validator
 /// set of that height, which may be missing, and then in the current state. Keys that are in
 /// neither are left out.
-fn signers(shared: &ApiState, height: Height, certificate: &CommitCertificate) -> Vec<String> {
+fn signers(shared: &ApiState, height: Height, certificate: &CommitCertificate) -> Vec<ValidatorId> {
     let snapshot = shared.snapshot();
     let set = shared.history.index().validator_set(height).ok().flatten();
     let id_of = |key: &protocol::keys::PublicKey| {
         let in_set = set.as_ref().and_then(|set| set.get_by_key(key).map(|member| member.id));
         in_set.or_else(|| snapshot.state.key_holder(key))
     };
-    certificate
-        .signatures
-        .iter()
-        .filter_map(|entry| id_of(&entry.signer))
-        .map(|id| id.to_text())
-        .collect()
+    certificate.signatures.iter().filter_map(|entry| id_of(&entry.signer)).collect()
 }

@@ -8,9 +8,10 @@
 //! `Sec-Fetch-Site` header indicates another site. Only browsers send these two headers.
 
 use actix_web::http::header::{CONTENT_TYPE, HeaderMap, HeaderName, ORIGIN};
+use api::endpoints::Method;
 use api::{ErrorCode, Problem};
 
-use super::routes::{Method, Route};
+use super::routes::Route;
 
 const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 /// Content types that a browser sends across sites only after a preflight request.

@@ -2,102 +2,93 @@
 
 use std::sync::Arc;
 
+use api::chain::{
+    Chain, ChainParams, ChainParamsSchema, ChainSchema, Compartments, Explanation,
+    ExplanationSchema,
+};
+use api::status::{SandboxStatus, Standing, Status, StatusSchema};
 use api::{ErrorCode, Problem};
 use protocol::units::Amount;
-use serde_json::{Map, Value, json};
 
 use super::api_state::ApiState;
 use super::checks;
 use super::request::ApiRequest;
 use super::response::{ApiResponse, ApiResult};
-use super::validators::api_state_name;
+use super::validators::state_detail;
 
 /// `GET /v1/status`: the sync state, last block, validator and health checks of this node.
-pub(crate) fn status(shared: &Arc<ApiState>, _: &ApiRequest) -> ApiResult {
+pub(crate) fn status(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<Status, Problem> {
     let snapshot = shared.snapshot();
     let report = checks::run_checks(shared, &snapshot);
-    let validator = shared.validator(&snapshot).map(|id| {
-        let row = snapshot.state.validators.get(&id);
-        json!({
-            "id": id.to_text(),
-            "state": row.map(|row| api_state_name(row, &snapshot.state)),
-            "stake": row.map(|row| row.bonded.to_string()),
-        })
+    let validator = shared.validator(&snapshot);
+    let standing = validator.and_then(|id| {
+        let row = snapshot.state.validators.get(&id)?;
+        Some(Standing { id, state: state_detail(row, &snapshot.state).into(), stake: row.bonded })
     });
-    Ok(ApiResponse::Json(json!({
-        "schema": "palisade.status/1",
-        "height": snapshot.height.0,
-        "block_id": snapshot.block.to_string(),
-        "state_root": snapshot.state.root().to_string(),
-        "chain_id": shared.chain.id.to_string(),
-        "chain_name": shared.chain.genesis.chain_name,
-        "moniker": shared.config.node.moniker,
-        "validator": validator.as_ref().map(|validator| validator["id"].clone()),
-        "standing": validator,
-        "peer_id": shared.peer_id,
-        "signing": report.signing,
-        "sync": report.sync.to_json(),
-        "can_earn": report.can_earn(),
-        // Whether the node can vote in consensus, and serve on the committees of jobs.
-        "votes": report.can_vote(),
-        "seats": report.can_take_seats(),
-        "reason": report.first_failure(),
-        "checks": report.checks_json(),
-        "sandbox": {"tier": shared.host.tier, "open": shared.host.sandbox_error.is_none()},
-        "byzantine": shared.node.byzantine_profile(),
-        // Whether the node is draining, see `POST /v1/admin/quiesce`.
-        "quiet": shared.draining.load(std::sync::atomic::Ordering::SeqCst),
-        "plain_off_loopback": shared.plaintext_exposed,
-        "version": env!("CARGO_PKG_VERSION"),
-    })))
+    Ok(Status {
+        schema: StatusSchema,
+        height: snapshot.height,
+        block_id: snapshot.block,
+        state_root: snapshot.state.root(),
+        chain_id: shared.chain.id,
+        chain_name: shared.chain.genesis.chain_name.clone(),
+        moniker: shared.config.node.moniker.clone(),
+        validator,
+        standing,
+        peer_id: shared.peer_id.clone(),
+        signing: report.signing,
+        sync: report.sync.status(),
+        can_earn: report.can_earn(),
+        votes: report.can_vote(),
+        seats: report.can_take_seats(),
+        reason: report.first_failure(),
+        checks: report.rows(),
+        sandbox: SandboxStatus {
+            tier: shared.host.tier.clone(),
+            open: shared.host.sandbox_error.is_none(),
+        },
+        byzantine: shared.node.byzantine_profile().map(str::to_owned),
+        quiet: shared.draining.load(std::sync::atomic::Ordering::SeqCst),
+        plain_off_loopback: shared.plaintext_exposed,
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+    })
 }
 
 /// `GET /v1/chain`: the newest height, the state root, and the distribution of the money supply.
 /// Each unit of money is in exactly one compartment, so `total` must equal `genesis_supply`.
-pub(crate) fn chain(shared: &Arc<ApiState>, _: &ApiRequest) -> ApiResult {
+pub(crate) fn chain(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<Chain, Problem> {
     let snapshot = shared.snapshot();
     let state = &snapshot.state;
     let pools = state.pools();
     let sum = |amounts: &mut dyn Iterator<Item = Amount>| {
         amounts.fold(Amount::ZERO, Amount::saturating_add)
     };
-    let compartments_by_name = [
-        ("balance", sum(&mut state.accounts.iter().map(|(_, row)| row.balance))),
-        ("bonded", sum(&mut state.validators.iter().map(|(_, row)| row.bonded))),
-        ("unbonding", sum(&mut state.unbonding.iter().map(|(_, row)| row.amount))),
-        ("escrow", sum(&mut state.jobs.iter().map(|(_, row)| row.amounts.held))),
-        ("fee_pool", pools.fee_pool),
-        ("burned", pools.burned),
-    ];
-    let total = sum(&mut compartments_by_name.iter().map(|(_, amount)| *amount));
-    let compartments: Map<String, Value> = compartments_by_name
-        .iter()
-        .map(|(name, amount)| ((*name).to_owned(), json!(amount.to_string())))
-        .collect();
-    Ok(ApiResponse::Json(json!({
-        "schema": "palisade.chain/1",
-        "chain_id": shared.chain.id.to_string(),
-        "chain_name": shared.chain.genesis.chain_name,
-        "height": snapshot.height.0,
-        "block_id": snapshot.block.to_string(),
-        "state_root": state.root().to_string(),
-        "genesis_supply": pools.supply.to_string(),
-        "compartments": compartments,
-        "total": total.to_string(),
-    })))
+    let compartments = Compartments {
+        balance: sum(&mut state.accounts.iter().map(|(_, row)| row.balance)),
+        bonded: sum(&mut state.validators.iter().map(|(_, row)| row.bonded)),
+        unbonding: sum(&mut state.unbonding.iter().map(|(_, row)| row.amount)),
+        escrow: sum(&mut state.jobs.iter().map(|(_, row)| row.amounts.held)),
+        fee_pool: pools.fee_pool,
+        burned: pools.burned,
+    };
+    Ok(Chain {
+        schema: ChainSchema,
+        chain_id: shared.chain.id,
+        chain_name: shared.chain.genesis.chain_name.clone(),
+        height: snapshot.height,
+        block_id: snapshot.block,
+        state_root: state.root(),
+        genesis_supply: pools.supply,
+        total: sum(&mut compartments.entries().into_iter().map(|(_, amount)| amount)),
+        compartments,
+    })
 }
 
 /// `GET /v1/chain/params`: the consensus parameters from genesis, by name.
-pub(crate) fn params(shared: &Arc<ApiState>, _: &ApiRequest) -> ApiResult {
-    let params: Map<String, Value> = shared
-        .chain
-        .genesis
-        .params
-        .entries()
-        .into_iter()
-        .map(|(name, value)| (name.to_owned(), json!(value)))
-        .collect();
-    Ok(ApiResponse::Json(json!({"schema": "palisade.params/1", "params": params})))
+pub(crate) fn params(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<ChainParams, Problem> {
+    let entries = shared.chain.genesis.params.entries();
+    let params = entries.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
+    Ok(ChainParams { schema: ChainParamsSchema, params })
 }
 
 /// `GET /v1/genesis`: the genesis file, byte for byte.
@@ -106,12 +97,16 @@ pub(crate) fn genesis(shared: &Arc<ApiState>, _: &ApiRequest) -> ApiResult {
 }
 
 /// `GET /v1/problems/{code}`: title, hint, HTTP status and exit code of an error code.
-pub(crate) fn problem(_: &Arc<ApiState>, request: &ApiRequest) -> ApiResult {
+pub(crate) fn problem(_: &Arc<ApiState>, request: &ApiRequest) -> Result<Explanation, Problem> {
     let code = request.path_param(0);
     let code = ErrorCode::find(code).ok_or_else(|| Problem::new(ErrorCode::CodeUnknown, code))?;
     let entry = code.info();
-    Ok(ApiResponse::Json(json!({
-        "schema": "palisade.explain/1", "code": code, "title": entry.title,
-        "hint": entry.hint, "status": entry.status, "exit_code": entry.exit.code(),
-    })))
+    Ok(Explanation {
+        schema: ExplanationSchema,
+        code,
+        title: entry.title.to_owned(),
+        hint: entry.hint.to_owned(),
+        status: entry.status,
+        exit_code: entry.exit.code(),
+    })
 }

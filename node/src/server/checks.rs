@@ -17,10 +17,10 @@ use std::sync::atomic::Ordering;
 use actors::snapshot::ChainSnapshot;
 use api::ErrorCode;
 use api::amount::format_pal;
+use api::status::{self, CheckScope};
 use ledger::staking::Validator;
 use protocol::keys::PublicKey;
 use protocol::units::Height;
-use serde_json::{Value, json};
 use storage::disk;
 
 use super::api_state::ApiState;
@@ -41,22 +41,6 @@ pub(crate) struct HostInfo {
     pub(crate) cpu_error: Option<String>,
     /// The data directory, whose free space is checked.
     pub(crate) data: PathBuf,
-}
-
-/// The activity that a check concerns.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum CheckScope {
-    Votes,
-    Seats,
-}
-
-impl CheckScope {
-    const fn name(self) -> &'static str {
-        match self {
-            Self::Votes => "votes",
-            Self::Seats => "seats",
-        }
-    }
 }
 
 /// The result of one check.
@@ -232,14 +216,15 @@ impl HealthReport {
         self.checks.iter().find(|check| !check.ok).map(|check| check.code)
     }
 
-    /// All checks as JSON rows.
-    pub(crate) fn checks_json(&self) -> Vec<Value> {
-        let row = |check: &Check| {
-            json!({
-                "check": check.name, "scope": check.scope.name(), "ok": check.ok,
-                "code": (!check.ok).then_some(check.code), "detail": check.detail,
-                "fix": (!check.ok).then(|| check.code.info().hint),
-            })
+    /// All checks as `/v1/status` lists them.
+    pub(crate) fn rows(&self) -> Vec<status::Check> {
+        let row = |check: &Check| status::Check {
+            check: check.name.to_owned(),
+            scope: check.scope,
+            ok: check.ok,
+            code: (!check.ok).then_some(check.code),
+            detail: check.detail.clone(),
+            fix: (!check.ok).then(|| check.code.info().hint.to_owned()),
         };
         self.checks.iter().map(row).collect()
     }
@@ -250,13 +235,13 @@ impl HealthReport {
     }
 
     /// Names of the checks that keep `/readyz` from returning 200.
-    pub(crate) fn failed_readiness_checks(&self) -> Vec<&'static str> {
+    pub(crate) fn failed_readiness_checks(&self) -> Vec<String> {
         let all = [
             ("sync", self.sync.is_synced()),
             ("commit_age", self.sync.is_commit_fresh()),
             ("peers", self.peers_ok),
         ];
-        all.into_iter().filter(|(_, ok)| !ok).map(|(name, _)| name).collect()
+        all.into_iter().filter(|(_, ok)| !ok).map(|(name, _)| name.to_owned()).collect()
     }
 }
 

@@ -17,6 +17,7 @@ use std::time::Duration;
 use actix_web::http::Uri;
 use actix_web::http::header::{ACCEPT, ALLOW, CONTENT_LENGTH, HOST, HeaderMap, HeaderName};
 use actix_web::{HttpRequest, HttpResponse, web};
+use api::endpoints::Method;
 use api::{ErrorCode, Problem};
 use futures::FutureExt as _;
 
@@ -26,7 +27,7 @@ use super::connections::{Connection, ConnectionHandle};
 use super::request::{ApiRequest, parse_query};
 use super::response::ErrorFormat;
 use super::roles::Caller;
-use super::routes::{ListenerKind, Method, Route, RouteMatch, find_route};
+use super::routes::{ListenerKind, Route, RouteMatch, find_route};
 use super::signature::{self, RequestSignature, header};
 use super::{body, browser, client_address, response};
 use crate::clock;

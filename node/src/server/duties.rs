@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use api::validators::{Duties, DutiesSchema, OpenSeat, SeatMessage};
 use api::{ErrorCode, Problem};
 use ledger::State;
 use ledger::execution::{Seat, SeatState};
@@ -11,16 +12,14 @@ use ledger::jobs::Phase;
 use protocol::digest::ValidatorId;
 use protocol::job::SeatRef;
 use protocol::limits::SET_DELAY_BLOCKS;
-use protocol::units::Round;
-use serde_json::{Value, json};
+use protocol::units::{Amount, Height, Round};
 
 use super::api_state::ApiState;
 use super::request::ApiRequest;
-use super::response::{ApiResponse, ApiResult};
-use super::validators::{api_state_name, validator_id};
+use super::validators::{state_detail, validator_id};
 
 /// `GET /v1/validators/{id}/duties`: voting power, next heights to propose, and open seats.
-pub(crate) fn duties(shared: &Arc<ApiState>, request: &ApiRequest) -> ApiResult {
+pub(crate) fn duties(shared: &Arc<ApiState>, request: &ApiRequest) -> Result<Duties, Problem> {
     let id = validator_id(request)?;
     let snapshot = shared.snapshot();
     let state = &snapshot.state;
@@ -29,56 +28,63 @@ pub(crate) fn duties(shared: &Arc<ApiState>, request: &ApiRequest) -> ApiResult 
         row.ok_or_else(|| Problem::new(ErrorCode::ValidatorUnknown, request.path_param(0)))?;
     let set = state.validator_set(state.height().next());
     let power = set.and_then(|set| set.get(&id)).map(|member| member.power);
-    Ok(ApiResponse::Json(json!({
-        "schema": "palisade.duties/1",
-        "validator": id.to_text(),
-        "height": state.height().0,
-        "state": api_state_name(row, state),
-        "votes": power.is_some(),
-        "power": power.unwrap_or(0).to_string(),
-        "total_power": set.map_or(0, |set| set.total_power()).to_string(),
-        "proposes": proposals(&id, state),
-        "seats": seats(&id, state),
-    })))
+    Ok(Duties {
+        schema: DutiesSchema,
+        validator: id,
+        height: state.height(),
+        state: state_detail(row, state).into(),
+        votes: power.is_some(),
+        power: Amount(power.unwrap_or(0)),
+        total_power: Amount(set.map_or(0, |set| set.total_power())),
+        proposes: proposals(&id, state),
+        seats: seats(&id, state),
+    })
 }
 
 /// The upcoming heights at which this validator proposes in round 0. Validator sets are known only
 /// for the next [`SET_DELAY_BLOCKS`] heights.
-fn proposals(id: &ValidatorId, state: &State) -> Vec<u64> {
+fn proposals(id: &ValidatorId, state: &State) -> Vec<Height> {
     let heights = (1..=SET_DELAY_BLOCKS).map(|ahead| state.height().plus(ahead));
-    let is_proposer = |height: &protocol::units::Height| {
+    let is_proposer = |height: &Height| {
         let roster = state.roster(*height);
         roster.is_some_and(|roster| roster.proposer(Round::ZERO).is_some_and(|m| m.id == *id))
     };
-    heights.filter(is_proposer).map(|height| height.0).collect()
+    heights.filter(is_proposer).collect()
 }
 
 /// The seats that a validator holds in jobs that have not ended, ordered by job.
-fn seats(id: &ValidatorId, state: &State) -> Vec<Value> {
+fn seats(id: &ValidatorId, state: &State) -> Vec<OpenSeat> {
     let held = state.seats.iter().filter(|(_, seat)| seat.validator == *id);
     held.filter_map(|(seat_ref, seat)| {
         let job = state.jobs.get(&seat_ref.job)?;
-        (!job.phase.is_end()).then(|| seat_json(seat_ref, seat, job.phase, job.deadline.0))
+        (!job.phase.is_end()).then(|| open_seat(seat_ref, seat, job.phase, job.deadline))
     })
     .collect()
 }
 
-fn seat_json(seat_ref: &SeatRef, seat: &Seat, phase: Phase, deadline: u64) -> Value {
+fn open_seat(seat_ref: &SeatRef, seat: &Seat, phase: Phase, deadline: Height) -> OpenSeat {
     let due = due_message(phase, seat);
-    json!({
-        "job": seat_ref.job.to_string(), "attempt": seat_ref.attempt, "seat": seat_ref.seat,
-        "level": seat.level.name(), "phase": phase.name(), "bond": seat.bond.to_string(),
-        "due": due, "by_height": due.map(|_| deadline),
-    })
+    OpenSeat {
+        job: seat_ref.job,
+        attempt: seat_ref.attempt,
+        seat: seat_ref.seat,
+        level: seat.level.into(),
+        phase: api::jobs::JobState::from_name(phase.name()).expect("each phase has a state"),
+        bond: seat.bond,
+        due,
+        by_height: due.map(|_| deadline),
+    }
 }
 
 /// The message that a seat still has to send in this phase. A seat that declined sends nothing
 /// more, and a seat without a commit cannot reveal. A phase concerns only the seats of its level:
 /// the job's committee, or the whole validator set if the committee has disagreed.
-fn due_message(phase: Phase, seat: &Seat) -> Option<&'static str> {
+fn due_message(phase: Phase, seat: &Seat) -> Option<SeatMessage> {
     match (phase, &seat.state) {
-        (Phase::Commit(level), SeatState::Open) if level == seat.level => Some("commit"),
-        (Phase::Reveal(level), SeatState::Committed(_)) if level == seat.level => Some("reveal"),
+        (Phase::Commit(level), SeatState::Open) if level == seat.level => Some(SeatMessage::Commit),
+        (Phase::Reveal(level), SeatState::Committed(_)) if level == seat.level => {
+            Some(SeatMessage::Reveal)
+        }
         _ => None,
     }
 }
@@ -88,7 +94,6 @@ mod tests {
     use ledger::execution::Commit;
     use protocol::digest::{Digest, TxId};
     use protocol::events::Level;
-    use protocol::units::{Amount, Height};
 
     use super::*;
 
@@ -108,9 +113,9 @@ mod tests {
             state: *state,
         };
         for (phase, state, expected) in [
-            (Phase::Commit(Level::Committee), SeatState::Open, Some("commit")),
+            (Phase::Commit(Level::Committee), SeatState::Open, Some(SeatMessage::Commit)),
             (Phase::Commit(Level::Committee), committed, None),
-            (Phase::Reveal(Level::Committee), committed, Some("reveal")),
+            (Phase::Reveal(Level::Committee), committed, Some(SeatMessage::Reveal)),
             (Phase::Reveal(Level::Committee), SeatState::Open, None),
             (Phase::Reveal(Level::Committee), SeatState::Unavailable, None),
             (Phase::Commit(Level::WholeSet), SeatState::Open, None),

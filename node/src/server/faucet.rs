@@ -3,33 +3,29 @@
 
 use std::sync::Arc;
 
+use api::accounts::{FaucetRequest, Payment, PaymentSchema};
 use api::{ErrorCode, Problem};
 use keystore::dev;
 use protocol::digest::Address;
 use protocol::signed::Signed;
 use protocol::tx::{KeyKind, TX_VERSION, Transfer, Tx, TxBody};
 use protocol::units::Amount;
-use serde::Deserialize;
-use serde_json::json;
 
 use super::accounts::next_nonce;
 use super::api_state::ApiState;
 use super::request::ApiRequest;
-use super::response::{ApiResponse, ApiResult};
+use super::response::Reply;
 use super::txs;
 
 const AMOUNT: Amount = Amount::pal(10);
 /// Number of blocks after which the faucet's transaction expires.
 const VALID_BLOCKS: u64 = 100;
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct FaucetRequest {
-    address: String,
-}
-
 /// `POST /v1/faucet`: transfers a fixed amount to an address. Local chains only.
-pub(crate) async fn pay(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+pub(crate) async fn pay(
+    shared: Arc<ApiState>,
+    request: ApiRequest,
+) -> Result<Reply<Payment>, Problem> {
     let body: FaucetRequest = request.json()?;
     let to: Address = body
         .address
@@ -59,8 +55,5 @@ pub(crate) async fn pay(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult
         ErrorCode::TxInsufficientBalance => Problem::new(ErrorCode::FaucetEmpty, problem.detail),
         _ => problem,
     })?;
-    Ok(ApiResponse::Accepted(json!({
-        "schema": "palisade.faucet/1", "id": id.to_string(), "amount": AMOUNT.to_string(),
-        "to": to.to_string(),
-    })))
+    Ok(Reply::Accepted(Payment { schema: PaymentSchema, id, amount: AMOUNT, to }))
 }

@@ -4,48 +4,40 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use api::status::{Liveness, LivenessSchema, Readiness, ReadinessSchema};
 use api::{ErrorCode, Problem};
 use prometheus::{Encoder as _, TextEncoder};
-use serde_json::json;
 
 use super::api_state::ApiState;
 use super::checks;
 use super::request::ApiRequest;
-use super::response::{ApiResponse, ApiResult};
+use super::response::{ApiResponse, ApiResult, Reply};
 
 /// Actors that have not answered a ping within this time count as stuck.
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// `GET /livez`: status 200 if the node has not halted and every actor answers a ping, else 503.
-pub(crate) async fn live(shared: Arc<ApiState>, _: ApiRequest) -> ApiResult {
-    if shared.halted.load(Ordering::SeqCst) {
-        return Ok(ApiResponse::Status(
-            503,
-            json!({"schema": "palisade.live/1", "ok": false, "failing": ["halted"]}),
-        ));
-    }
-    let failing: &[&str] = match tokio::time::timeout(PING_TIMEOUT, shared.node.ping()).await {
-        Ok(Ok(())) => &[],
-        Ok(Err(_)) | Err(_) => &["actors"],
+pub(crate) async fn live(shared: Arc<ApiState>, _: ApiRequest) -> Result<Reply<Liveness>, Problem> {
+    let failing = if shared.halted.load(Ordering::SeqCst) {
+        vec!["halted".to_owned()]
+    } else {
+        match tokio::time::timeout(PING_TIMEOUT, shared.node.ping()).await {
+            Ok(Ok(())) => Vec::new(),
+            Ok(Err(_)) | Err(_) => vec!["actors".to_owned()],
+        }
     };
-    let status = if failing.is_empty() { 200 } else { 503 };
-    Ok(ApiResponse::Status(
-        status,
-        json!({"schema": "palisade.live/1", "ok": failing.is_empty(), "failing": failing}),
-    ))
+    let live = Liveness { schema: LivenessSchema, ok: failing.is_empty(), failing };
+    Ok(if live.ok { Reply::Ok(live) } else { Reply::Unavailable(live) })
 }
 
 /// `GET /readyz`: status 200 if the node is in sync and has a recent block and peers, else 503 with
 /// the failing checks.
-pub(crate) fn ready(shared: &Arc<ApiState>, _: &ApiRequest) -> ApiResult {
+pub(crate) fn ready(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<Reply<Readiness>, Problem> {
     let snapshot = shared.snapshot();
     let report = checks::run_checks(shared, &snapshot);
     let failing = report.failed_readiness_checks();
-    let status = if failing.is_empty() { 200 } else { 503 };
-    Ok(ApiResponse::Status(
-        status,
-        json!({"schema": "palisade.ready/1", "ok": failing.is_empty(), "failing": failing}),
-    ))
+    let ready = Readiness { schema: ReadinessSchema, ok: failing.is_empty(), failing };
+    Ok(if ready.ok { Reply::Ok(ready) } else { Reply::Unavailable(ready) })
 }
 
 /// `GET /metrics`: all metrics in the Prometheus text format. The gauges are refreshed first,

@@ -248,11 +248,11 @@ impl ApiMetrics {
         for (scope, check, ok) in report.results() {
             self.checks.with_label_values(&[scope, check]).set(i64::from(ok));
         }
-        let sync = report.sync.to_json();
+        let sync = report.sync.status();
         for state in SYNC_STATES {
-            self.sync.with_label_values(&[state]).set(i64::from(sync["state"] == state));
+            self.sync.with_label_values(&[state]).set(i64::from(sync.name() == state));
         }
-        self.lag.set(sync["lag"].as_i64().unwrap_or(i64::MAX));
+        self.lag.set(i64::try_from(sync.lag()).unwrap_or(i64::MAX));
         let role = format!("{:?}", shared.config.node.role).to_lowercase();
         let id = shared.chain.id.to_string();
         self.chain

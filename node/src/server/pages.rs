@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::api_state::ApiState;
 use super::request::{ApiRequest, parse_query};
-use super::response::{ApiResponse, ApiResult};
+use super::response::{ApiResponse, ApiResult, IntoResponse};
 use super::{
     accounts, audit, blocks, chain, evidence, jobs, models, network, sandbox, search, txs,
     validators,
@@ -21,9 +21,9 @@ use crate::history::index_problem;
 use crate::pages::{self, Asset, Html, Overview, number};
 
 /// Extracts the JSON document from the result of an API handler.
-fn document(response: ApiResult) -> Result<Value, Problem> {
-    match response? {
-        ApiResponse::Json(document) => Ok(document),
+fn document(response: Result<impl IntoResponse, Problem>) -> Result<Value, Problem> {
+    match response?.into_response()? {
+        ApiResponse::Json(document) | ApiResponse::Status(_, document) => Ok(document),
         other => Err(Problem::new(ErrorCode::Internal, format!("no document: {other:?}"))),
     }
 }

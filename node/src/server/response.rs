@@ -6,7 +6,9 @@ use actix_web::http::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, HeaderName, HeaderValue, LOCATION, RETRY_AFTER,
     WWW_AUTHENTICATE,
 };
-use api::Problem;
+use api::endpoints::NoDocument;
+use api::{ErrorCode, Problem, ProblemResponse};
+use serde::Serialize;
 use serde_json::Value;
 
 use crate::pages::{self, Asset};
@@ -19,6 +21,73 @@ const PAGE_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'sel
 
 /// Result of a route handler.
 pub(crate) type ApiResult = Result<ApiResponse, Problem>;
+
+/// A document with another status than 200, or its binary encoding. A handler that always returns a
+/// document with status 200 returns the document itself.
+#[derive(Debug)]
+pub(crate) enum Reply<T> {
+    /// Status 200.
+    Ok(T),
+    /// Status 202, for work that has been accepted but not finished.
+    Accepted(T),
+    /// Status 503, for a probe that fails.
+    Unavailable(T),
+    /// Status 200 with the canonical encoding instead of the document.
+    Bytes(Vec<u8>),
+}
+
+impl<T> Reply<T> {
+    /// The document; `None` if the request has asked for bytes.
+    pub(crate) fn document(self) -> Option<T> {
+        match self {
+            Self::Ok(document) | Self::Accepted(document) | Self::Unavailable(document) => {
+                Some(document)
+            }
+            Self::Bytes(_) => None,
+        }
+    }
+}
+
+/// What a handler can return.
+pub(crate) trait IntoResponse {
+    /// The type of the JSON that the client gets.
+    type Document;
+
+    fn into_response(self) -> ApiResult;
+}
+
+impl<T: Serialize> IntoResponse for T {
+    type Document = T;
+
+    fn into_response(self) -> ApiResult {
+        Reply::Ok(self).into_response()
+    }
+}
+
+impl<T: Serialize> IntoResponse for Reply<T> {
+    type Document = T;
+
+    fn into_response(self) -> ApiResult {
+        let (status, document) = match self {
+            Self::Ok(document) => (200, document),
+            Self::Accepted(document) => (202, document),
+            Self::Unavailable(document) => (503, document),
+            Self::Bytes(bytes) => return Ok(ApiResponse::Bytes(bytes)),
+        };
+        // A `Value` has the members of its objects in alphabetical order.
+        let value = serde_json::to_value(document)
+            .map_err(|error| Problem::new(ErrorCode::Internal, error))?;
+        Ok(ApiResponse::Status(status, value))
+    }
+}
+
+impl IntoResponse for ApiResponse {
+    type Document = NoDocument;
+
+    fn into_response(self) -> ApiResult {
+        Ok(self)
+    }
+}
 
 /// Response of a route handler.
 #[derive(Debug)]
@@ -108,8 +177,9 @@ pub(crate) fn error(
     let mut response = match format {
         ErrorFormat::Page => page(status, pages::error(problem, request_id)),
         ErrorFormat::Json => {
-            let mut body = serde_json::to_value(problem).unwrap_or_default();
-            body["request_id"] = request_id.into();
+            let request_id = Some(request_id.to_owned());
+            let body = ProblemResponse { problem: problem.clone(), request_id };
+            let body = serde_json::to_value(body).unwrap_or_default();
             HttpResponse::build(status)
                 .content_type("application/problem+json")
                 .body(body.to_string())

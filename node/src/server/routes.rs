@@ -5,13 +5,14 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 
+use api::endpoints::Method;
 use protocol::limits::SIGNED_TX_BYTES_MAX;
 use protocol::manifest::{CHUNK_BYTES, MANIFEST_BYTES_MAX};
 
 use super::api_state::ApiState;
 use super::rate_limits::CostClass;
 use super::request::ApiRequest;
-use super::response::ApiResult;
+use super::response::{ApiResult, IntoResponse};
 use super::roles::{Role, Scope};
 use super::{
     accounts, admin, audit, blobs, blocks, chain, duties, events, evidence, faucet, health,
@@ -31,26 +32,6 @@ pub(crate) enum ListenerKind {
     /// Administration. The node's own user connects to a unix socket in the home directory; clients
     /// with a certificate connect to `api.admin_listen`.
     Admin,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(clippy::upper_case_acronyms, reason = "as HTTP writes them")]
-pub(crate) enum Method {
-    GET,
-    POST,
-    PUT,
-    DELETE,
-}
-
-impl Method {
-    pub(crate) const fn as_str(self) -> &'static str {
-        match self {
-            Self::GET => "GET",
-            Self::POST => "POST",
-            Self::PUT => "PUT",
-            Self::DELETE => "DELETE",
-        }
-    }
 }
 
 pub(crate) struct Route {
@@ -95,11 +76,11 @@ macro_rules! routes {
             body_max: $body, is_page: routes!(@is_page $kind), handler: routes!(@ $kind $handler),
         }),*];
     };
-    (@ sync $handler:path) => { |shared, request| Box::pin(std::future::ready($handler(&shared, &request))) };
+    (@ sync $handler:path) => { |shared, request| Box::pin(std::future::ready($handler(&shared, &request).and_then(IntoResponse::into_response))) };
     (@ page $handler:path) => { routes!(@ async $handler) };
     (@is_page page) => { true };
     (@is_page $other:ident) => { false };
-    (@ async $handler:path) => { |shared, request| Box::pin($handler(shared, request)) };
+    (@ async $handler:path) => { |shared, request| Box::pin(async { $handler(shared, request).await?.into_response() }) };
 }
 
 routes! {

@@ -4,23 +4,22 @@
 use std::sync::Arc;
 
 use api::id_prefix::{IdRange, LISTED_MAX};
+use api::search::{SearchKind, SearchResult, SearchResults, SearchResultsSchema};
 use api::{ErrorCode, Problem};
 use protocol::digest::{Address, BlockId, JobId, TxId};
-use serde_json::{Value, json};
 
 use super::api_state::ApiState;
 use super::request::ApiRequest;
-use super::response::{ApiResponse, ApiResult};
 use crate::history::index_problem;
 use crate::panic::run_blocking;
-
-/// A search result: its kind, its id, and the collection in its path `/v1/<collection>/<id>`.
-type Match = (&'static str, String, &'static str);
 
 /// `GET /v1/search?q=TEXT`: finds blocks by height; blocks, transactions, jobs, evidence and models
 /// by id or id prefix; accounts by address; validators by id, peer id or a part of their moniker.
 /// Returns at most [`LISTED_MAX`] matches of each kind, and does not say whether there are more.
-pub(crate) async fn search(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+pub(crate) async fn search(
+    shared: Arc<ApiState>,
+    request: ApiRequest,
+) -> Result<SearchResults, Problem> {
     let text = request.query.get("q").map_or("", |text| text.trim());
     if text.is_empty() {
         return Err(Problem::new(ErrorCode::ApiBadRequest, "?q=TEXT is missing"));
@@ -33,24 +32,19 @@ pub(crate) async fn search(shared: Arc<ApiState>, request: ApiRequest) -> ApiRes
         }
         Ok(found)
     });
-    let row = |(kind, id, collection): Match| {
-        let path = format!("/v1/{collection}/{id}");
-        json!({"kind": kind, "id": id, "path": path})
-    };
-    let rows: Vec<Value> = found.await?.into_iter().map(row).collect();
-    Ok(ApiResponse::Json(json!({"schema": "palisade.search/1", "results": rows})))
+    Ok(SearchResults { schema: SearchResultsSchema, results: found.await? })
 }
 
 /// Finds a block by height, an account by address, and validators by id, peer id or moniker.
-fn find_by_name(shared: &ApiState, text: &str) -> Vec<Match> {
+fn find_by_name(shared: &ApiState, text: &str) -> Vec<SearchResult> {
     let snapshot = shared.snapshot();
-    let mut found: Vec<Match> = Vec::new();
+    let mut found: Vec<SearchResult> = Vec::new();
     let height = text.parse().ok();
     let height = height.filter(|height: &u64| (1..=snapshot.height.0).contains(height));
-    found.extend(height.map(|height| ("block", height.to_string(), "blocks")));
+    found.extend(height.map(|height| SearchResult::new(SearchKind::Block, height)));
     let account = text.parse::<Address>().ok();
     let account = account.filter(|address| snapshot.state.accounts.contains(address));
-    found.extend(account.map(|address| ("account", address.to_string(), "accounts")));
+    found.extend(account.map(|address| SearchResult::new(SearchKind::Account, address)));
     let lowercase = text.to_lowercase();
     // A validator id may be written as `palval1…` (`to_text`) or in hexadecimal (`to_string`).
     let validators = snapshot.state.validators.iter().filter(|(id, row)| {
@@ -59,32 +53,29 @@ fn find_by_name(shared: &ApiState, text: &str) -> Vec<Match> {
             || row.peer_id == text
             || row.moniker.to_lowercase().contains(&lowercase)
     });
-    let validators = validators.map(|(id, _)| ("validator", id.to_text(), "validators"));
+    let validators =
+        validators.map(|(id, _)| SearchResult::new(SearchKind::Validator, id.to_text()));
     found.extend(validators.take(LISTED_MAX));
     found
 }
 
 /// Finds objects whose id is in `range`, that is, starts with the searched digits.
-fn find_by_id(shared: &ApiState, range: &IdRange) -> Result<Vec<Match>, Problem> {
+fn find_by_id(shared: &ApiState, range: &IdRange) -> Result<Vec<SearchResult>, Problem> {
     let (first, last, index) = (range.first, range.last, shared.history.index());
-    let mut found: Vec<Match> = Vec::new();
+    let mut found: Vec<SearchResult> = Vec::new();
     let blocks =
         index.blocks_between(&BlockId(first), &BlockId(last), LISTED_MAX).map_err(index_problem)?;
-    let blocks = blocks.iter().map(|(id, _)| id.to_string());
-    found.extend(blocks.map(|id| ("block", id, "blocks")));
+    found.extend(blocks.iter().map(|(id, _)| SearchResult::new(SearchKind::Block, id)));
     let txs = index.txs_between(&TxId(first), &TxId(last), LISTED_MAX).map_err(index_problem)?;
-    let txs = txs.iter().map(ToString::to_string);
-    found.extend(txs.map(|id| ("transaction", id, "tx")));
+    found.extend(txs.iter().map(|id| SearchResult::new(SearchKind::Transaction, id)));
     let jobs =
         index.jobs_between(&JobId(first), &JobId(last), LISTED_MAX).map_err(index_problem)?;
-    let jobs = jobs.iter().map(ToString::to_string);
-    found.extend(jobs.map(|id| ("job", id, "jobs")));
+    found.extend(jobs.iter().map(|id| SearchResult::new(SearchKind::Job, id)));
     let evidence = index.evidence().map_err(index_problem)?;
     let evidence = evidence.iter().filter(|row| range.contains(&row.id.0));
-    let evidence = evidence.map(|row| ("evidence", row.id.to_string(), "evidence"));
+    let evidence = evidence.map(|row| SearchResult::new(SearchKind::Evidence, row.id));
     found.extend(evidence.take(LISTED_MAX));
     let models = shared.model_list.stored_in(range, shared.node.storage());
-    let models = models.iter().map(ToString::to_string);
-    found.extend(models.map(|root| ("model", root, "models")));
+    found.extend(models.iter().map(|root| SearchResult::new(SearchKind::Model, root)));
     Ok(found)
 }

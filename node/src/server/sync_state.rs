@@ -5,8 +5,8 @@
 
 use actors::snapshot::ChainSnapshot;
 use api::ErrorCode;
+use api::status::SyncStatus;
 use protocol::units::Height;
-use serde_json::{Value, json};
 
 use super::api_state::ApiState;
 use super::peer_heights;
@@ -101,13 +101,13 @@ impl SyncReport {
     }
 
     /// The field `sync` of `/v1/status`.
-    pub(super) fn to_json(&self) -> Value {
-        let (height, highest, lag) = (self.height.0, self.highest.0, self.lag());
+    pub(super) fn status(&self) -> SyncStatus {
+        let (height, lag) = (self.height, self.lag());
         match &self.state {
-            SyncState::Synced => json!({"state": "synced", "height": height, "lag": lag}),
-            SyncState::Stalled(reason) => json!({"state": "stalled", "reason": reason, "lag": lag}),
+            SyncState::Synced => SyncStatus::Synced { height, lag },
+            SyncState::Stalled(reason) => SyncStatus::Stalled { reason: reason.clone(), lag },
             SyncState::Behind | SyncState::Unknown => {
-                json!({"state": "syncing", "from": height, "to": highest, "lag": lag})
+                SyncStatus::Syncing { from: height, to: self.highest, lag }
             }
         }
     }

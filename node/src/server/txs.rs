@@ -3,18 +3,22 @@
 use std::sync::Arc;
 
 use actors::mempool::AdmissionResult;
+use api::events::EventFields;
 use api::id_prefix::{IdRange, LISTED_MAX, unique_match};
+use api::txs::{
+    Simulation, SimulationSchema, Transaction, TransactionId, TransactionIdSchema,
+    TransactionResult, TransactionSchema, TransactionStatus,
+};
 use api::{ErrorCode, Problem};
 use protocol::digest::{ChainId, Digest, JobId, TxId};
 use protocol::signed::{Signed, Verified};
 use protocol::tx::{Tx, TxBody};
-use serde_json::{Value, json};
 use storage::chain_index::IndexedTx;
 
 use super::api_state::ApiState;
 use super::blobs;
 use super::request::ApiRequest;
-use super::response::{ApiResponse, ApiResult};
+use super::response::Reply;
 use crate::history::index_problem;
 use crate::panic::run_blocking;
 
@@ -32,7 +36,10 @@ async fn verify_tx(shared: &Arc<ApiState>, signed: Signed<Tx>) -> Result<Verifie
 
 /// `POST /v1/tx`: hands a signed transaction to the mempool. If it submits a job, the model and the
 /// input must be stored on this node already.
-pub(crate) async fn submit(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+pub(crate) async fn submit(
+    shared: Arc<ApiState>,
+    request: ApiRequest,
+) -> Result<Reply<TransactionId>, Problem> {
     let signed = decode_tx(&request.body)?;
     // The files are not checked if the transaction is already in the mempool. A client that got no
     // response may resend it to this node, which has it from gossip but lacks the files.
@@ -69,17 +76,20 @@ async fn check_files_stored(shared: &Arc<ApiState>, roots: [Digest; 2]) -> Resul
 
 /// Hands a transaction to the mempool. A transaction that is already pending or included counts as
 /// accepted, so that a client can retry after a lost response.
-pub(crate) async fn submit_to_mempool(shared: &ApiState, signed: Signed<Tx>) -> ApiResult {
-    let document = |id: TxId| json!({"schema": "palisade.tx-submit/1", "id": id.to_string()});
+pub(crate) async fn submit_to_mempool(
+    shared: &ApiState,
+    signed: Signed<Tx>,
+) -> Result<Reply<TransactionId>, Problem> {
+    let document = |id| TransactionId { schema: TransactionIdSchema, id };
     let id = signed.tx_id(&shared.chain.id);
     match shared.node.submit(signed).await {
-        Ok(AdmissionResult::Admitted(id)) => Ok(ApiResponse::Accepted(document(id))),
-        Ok(AdmissionResult::Known(id)) => Ok(ApiResponse::Json(document(id))),
+        Ok(AdmissionResult::Admitted(id)) => Ok(Reply::Accepted(document(id))),
+        Ok(AdmissionResult::Known(id)) => Ok(Reply::Ok(document(id))),
         Ok(AdmissionResult::Refused { code, .. })
             if ErrorCode::parse(code) == ErrorCode::TxStaleNonce
                 && find_included(shared, &id).await?.is_some() =>
         {
-            Ok(ApiResponse::Json(document(id)))
+            Ok(Reply::Ok(document(id)))
         }
         Ok(AdmissionResult::Refused { code, detail }) => {
             Err(Problem::new(ErrorCode::parse(code), detail))
@@ -89,17 +99,18 @@ pub(crate) async fn submit_to_mempool(shared: &ApiState, signed: Signed<Tx>) -> 
 }
 
 /// `POST /v1/tx/simulate`: the events that a transaction would cause now, without submitting it.
-pub(crate) async fn simulate(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+pub(crate) async fn simulate(
+    shared: Arc<ApiState>,
+    request: ApiRequest,
+) -> Result<Simulation, Problem> {
     let tx = verify_tx(&shared, decode_tx(&request.body)?).await?;
     let state = shared.snapshot().state.clone();
     let id = tx.tx_id(&shared.chain.id);
     let events = run_blocking(move || state.simulate(&tx))
         .await
         .map_err(|error| Problem::new(ErrorCode::parse(error.code()), &error))?;
-    let events: Vec<Value> = events.iter().map(super::events::event_fields).collect();
-    Ok(ApiResponse::Json(
-        json!({"schema": "palisade.tx-simulate/1", "id": id.to_string(), "events": events}),
-    ))
+    let events = events.iter().map(EventFields::from).collect();
+    Ok(Simulation { schema: SimulationSchema, id, events })
 }
 
 /// Parses a full transaction id, or finds the only included transaction with this id prefix.
@@ -121,37 +132,44 @@ fn find_tx_id(shared: &ApiState, text: &str) -> Result<TxId, Problem> {
 
 /// `GET /v1/tx/{id}`: status of a transaction, by its id or, once it is included, a prefix of it.
 /// An unknown full id gets 200 with the status `unknown`; a prefix without a match gets 404.
-pub(crate) async fn show(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
+pub(crate) async fn show(
+    shared: Arc<ApiState>,
+    request: ApiRequest,
+) -> Result<Transaction, Problem> {
     let id = find_tx_id(&shared, request.path_param(0))?;
     let mut included = shared.history.index().tx(&id).map_err(index_problem)?;
     if included.is_none() {
         if let Ok(Some(tx)) = shared.node.pending_tx(id).await {
             let job = submitted_job(&shared.chain.id, tx.message());
-            return Ok(status_response(id, "pending", None, job));
+            return Ok(describe(id, TransactionStatus::Pending, None, job));
         }
         included = find_included(&shared, &id).await?;
     }
     let Some(tx) = included else {
-        return Ok(status_response(id, "unknown", None, None));
+        return Ok(describe(id, TransactionStatus::Unknown, None, None));
     };
     let job = match tx.failure {
         Some(_) => None,
         None => included_job(&shared, id).await,
     };
-    Ok(status_response(id, "included", Some(&tx), job))
+    Ok(describe(id, TransactionStatus::Included, Some(&tx), job))
 }
 
-fn status_response(
+fn describe(
     id: TxId,
-    status: &str,
+    status: TransactionStatus,
     tx: Option<&IndexedTx>,
     job: Option<JobId>,
-) -> ApiResponse {
-    ApiResponse::Json(json!({
-        "schema": "palisade.tx/1", "id": id.to_string(), "status": status,
-        "height": tx.map(|tx| tx.height.0), "index": tx.map(|tx| tx.index),
-        "result": tx.map(result_json), "job": job.map(|job| job.to_string()),
-    }))
+) -> Transaction {
+    Transaction {
+        schema: TransactionSchema,
+        id,
+        status,
+        height: tx.map(|tx| tx.height),
+        index: tx.map(|tx| tx.index),
+        result: tx.map(result_of),
+        job,
+    }
 }
 
 /// The id of the job that an included transaction has submitted, if any.
@@ -179,11 +197,12 @@ async fn find_included(shared: &ApiState, id: &TxId) -> Result<Option<IndexedTx>
 }
 
 /// The result of an included transaction.
-fn result_json(tx: &IndexedTx) -> Value {
+fn result_of(tx: &IndexedTx) -> TransactionResult {
     match &tx.failure {
-        None => json!({"applied": true}),
-        Some(failure) => {
-            json!({"applied": false, "code": failure.code, "detail": failure.detail})
-        }
+        None => TransactionResult::Applied,
+        Some(failure) => TransactionResult::Failed {
+            code: ErrorCode::parse(&failure.code),
+            detail: failure.detail.clone(),
+        },
     }
 }
