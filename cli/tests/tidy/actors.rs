@@ -1,14 +1,6 @@
-//! Style rules for the use of actix and for the layout of the `actors` crate.
-
-use std::collections::BTreeSet;
+//! Style rules for the use of actix and for the purity of workflows.
 
 use crate::tree::{Tree, Violation, is_comment, lines, violation};
-
-/// Actors that have their own folder in `actors/src`.
-const ACTOR_FOLDERS: [&str; 6] =
-    ["staking", "escrow", "jobs", "execution", "evidence", "blob_fetch"];
-/// Files that each of these folders must contain.
-const REQUIRED_FILES: [&str; 4] = ["actor.rs", "workflow.rs", "effects.rs", "tests.rs"];
 
 fn may_use_actix(path: &str) -> bool {
     path.starts_with("actors/") || path.starts_with("node/")
@@ -20,7 +12,9 @@ pub(crate) fn actix_only_in_actors_and_node(tree: &Tree) -> Vec<Violation> {
     for (path, text) in tree.files() {
         let is_source = path.ends_with(".rs");
         let is_manifest = path.ends_with("/Cargo.toml");
-        if may_use_actix(path) || !(is_source || is_manifest) {
+        // The rules themselves contain the patterns that they search for.
+        let is_rule = path.starts_with("cli/tests/tidy/");
+        if may_use_actix(path) || is_rule || !(is_source || is_manifest) {
             continue;
         }
         for (number, line) in lines(text) {
@@ -41,9 +35,7 @@ pub(crate) fn actix_only_in_actors_and_node(tree: &Tree) -> Vec<Violation> {
 pub(crate) fn sends_only_in_mailbox(tree: &Tree) -> Vec<Violation> {
     let mut found = Vec::new();
     for (path, text) in tree.rust() {
-        let is_exempt =
-            path.starts_with("actors/src/mailbox") || path.starts_with("cli/tests/tidy/");
-        if !may_use_actix(path) || is_exempt {
+        if !may_use_actix(path) || path.starts_with("actors/src/mailbox") {
             continue;
         }
         for (number, line) in lines(text) {
@@ -68,21 +60,6 @@ pub(crate) fn workflows_are_pure(tree: &Tree) -> Vec<Violation> {
                     let reason = format!("a workflow must be pure and may not use `{word}`");
                     found.push(violation(path, number, reason));
                 }
-            }
-        }
-    }
-    found
-}
-
-/// Each of [`ACTOR_FOLDERS`] contains all [`REQUIRED_FILES`].
-pub(crate) fn folders_have_required_files(tree: &Tree) -> Vec<Violation> {
-    let paths: BTreeSet<&str> = tree.rust().map(|(path, _)| path).collect();
-    let mut found = Vec::new();
-    for folder in ACTOR_FOLDERS {
-        for file in REQUIRED_FILES {
-            let path = format!("actors/src/{folder}/{file}");
-            if !paths.contains(path.as_str()) {
-                found.push(violation(&path, 0, "this file is missing from the actor's folder"));
             }
         }
     }

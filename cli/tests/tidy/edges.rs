@@ -1,93 +1,100 @@
-//! Checks the dependencies between the workspace's crates against an allowlist, and that `node` is
-//! built without the simulator's features.
+//! Checks the dependencies between the workspace's crates against an allowlist, that the SDK stays
+//! light, and that the binary is built without the simulator's features.
+//!
+//! Crates are named without the prefix `palisade-`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 
-use crate::tree::{Violation, root, violation};
+use crate::tree::{Violation, folder, root, violation};
+
+const PREFIX: &str = "palisade-";
 
 /// Each crate, and the workspace crates that it may depend on.
-const ALLOWED: [(&str, &[&str]); 12] = [
-    ("protocol", &[]),
-    ("ledger", &["protocol"]),
-    ("consensus", &["protocol"]),
-    ("net", &["protocol"]),
-    ("storage", &["protocol"]),
-    ("sandbox", &[]),
-    ("onnx", &[]),
-    ("runner", &["protocol", "onnx"]),
-    ("actors", &["protocol", "ledger", "consensus", "net", "storage", "sandbox"]),
-    ("testnet", &["protocol", "net", "storage", "actors"]),
-    ("simulator", &["protocol", "ledger", "consensus", "storage", "actors"]),
-    (
-        "node",
-        &[
-            "protocol",
-            "ledger",
-            "consensus",
-            "net",
-            "storage",
-            "sandbox",
-            "runner",
-            "actors",
-            "testnet",
-        ],
-    ),
+const ALLOWED: [(&str, &str); 17] = [
+    ("protocol", ""),
+    ("sandbox", ""),
+    ("onnx", ""),
+    ("metrics", ""),
+    ("ledger", "protocol"),
+    ("consensus", "protocol"),
+    ("net", "protocol metrics"),
+    ("storage", "protocol"),
+    ("runner", "protocol onnx"),
+    ("actors", "protocol ledger consensus net storage sandbox metrics"),
+    ("api", "protocol"),
+    ("keystore", "protocol api"),
+    ("sdk", "protocol ledger api keystore"),
+    ("node", "protocol ledger consensus net storage sandbox runner actors metrics api keystore"),
+    ("testnet", "protocol net storage actors metrics api keystore sdk node"),
+    ("cli", "protocol ledger net storage sandbox runner actors api keystore sdk node testnet"),
+    ("simulator", "protocol ledger consensus storage actors"),
 ];
+
+/// What a client must not have to compile: packages whose names start with one of these.
+const NODE_ONLY: [&str; 3] = ["libp2p", "actix", "sled"];
 
 /// Features of `protocol` that accept forged signatures or break rules on request.
 const SIMULATOR_ONLY: [&str; 2] = ["simulated", "fault_injection"];
 
 pub(crate) fn check() -> Vec<Violation> {
     let mut found = forbidden_edges(&edges());
-    found.extend(simulator_features("node"));
+    found.extend(node_only_dependencies("sdk"));
+    found.extend(simulator_features("cli"));
     found
 }
 
-/// Reports each [`SIMULATOR_ONLY`] feature that is enabled when `package` is built on its own.
-fn simulator_features(package: &str) -> Vec<Violation> {
-    let output = Command::new(env!("CARGO"))
-        .args(["tree", "--offline", "--all-features", "--package", package])
-        .args(["--edges", "normal,build", "--prefix", "none"])
-        .args(["--format", "{lib} {f}"])
-        .current_dir(root())
-        .output()
-        .expect("cargo runs");
-    let tree = String::from_utf8_lossy(&output.stdout);
-    let line = tree.lines().find_map(|line| line.strip_prefix("protocol "));
-    let features = line.unwrap_or_else(|| {
-        let error = String::from_utf8_lossy(&output.stderr);
-        panic!("{package} does not depend on protocol: {error}")
-    });
-    let enabled = SIMULATOR_ONLY
+fn manifest_violation(name: &str, reason: String) -> Violation {
+    violation(&format!("{}/Cargo.toml", folder(name)), 1, reason)
+}
+
+fn cargo(args: &str) -> String {
+    let mut command = Command::new(env!("CARGO"));
+    let output = command.args(args.split(' ')).arg("--offline").current_dir(root()).output();
+    let output = output.expect("cargo runs");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).expect("UTF-8")
+}
+
+/// A line for each package that is compiled when the crate `name` is built on its own. It starts
+/// with the package's name, and has its features after a `|`.
+fn dependency_tree(name: &str) -> String {
+    let options = "--all-features --edges normal,build --prefix none --format {p}|{f}";
+    cargo(&format!("tree --package {PREFIX}{name} {options}"))
+}
+
+/// Reports each of [`NODE_ONLY`] that the crate `name` depends on, directly or not.
+fn node_only_dependencies(name: &str) -> Vec<Violation> {
+    let tree = dependency_tree(name);
+    let found = NODE_ONLY.iter().filter(|start| tree.lines().any(|line| line.starts_with(*start)));
+    found.map(|other| manifest_violation(name, format!("{name} depends on {other}"))).collect()
+}
+
+/// Reports each [`SIMULATOR_ONLY`] feature that is enabled when the crate `name` is built on its own.
+fn simulator_features(name: &str) -> Vec<Violation> {
+    let tree = dependency_tree(name);
+    let line = tree.lines().find(|line| line.starts_with("palisade-protocol "));
+    let (_, features) = line.and_then(|line| line.rsplit_once('|')).expect("protocol is there");
+    SIMULATOR_ONLY
         .into_iter()
-        .filter(|name| features.split([',', ' ']).any(|feature| feature == *name));
-    enabled
-        .map(|name| {
-            let reason = format!("{package} is built with protocol/{name}");
-            violation(&format!("{package}/Cargo.toml"), 1, reason)
-        })
+        .filter(|feature| features.split([',', ' ']).any(|enabled| enabled == *feature))
+        .map(|feature| manifest_violation(name, format!("{name} is built with protocol/{feature}")))
         .collect()
 }
 
 /// Dependencies between workspace members, without dev and build dependencies.
 fn edges() -> BTreeMap<String, BTreeSet<String>> {
-    let output = Command::new(env!("CARGO"))
-        .args(["metadata", "--format-version", "1", "--no-deps", "--offline"])
-        .current_dir(root())
-        .output()
-        .expect("cargo runs");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let metadata: serde_json::Value = serde_json::from_slice(&output.stdout).expect("JSON");
-    let packages = metadata["packages"].as_array().expect("packages");
-    let members: BTreeSet<&str> = packages.iter().filter_map(|p| p["name"].as_str()).collect();
+    let metadata = cargo("metadata --format-version 1 --no-deps");
+    let metadata: serde_json::Value = serde_json::from_str(&metadata).expect("JSON");
+    let short_name = |package: &serde_json::Value| {
+        Some(package["name"].as_str().expect("a name").strip_prefix(PREFIX)?.to_owned())
+    };
     let mut edges = BTreeMap::new();
-    for package in packages {
-        let name = package["name"].as_str().expect("a name").to_owned();
+    for package in metadata["packages"].as_array().expect("packages") {
+        let name = short_name(package).expect("all package names have the prefix");
         let dependencies = package["dependencies"].as_array().expect("dependencies");
-        let normal = dependencies.iter().filter(|d| d["kind"].is_null());
-        let names = normal.filter_map(|d| d["name"].as_str());
-        edges.insert(name, names.filter(|n| members.contains(n)).map(str::to_owned).collect());
+        let normal = dependencies.iter().filter(|dependency| dependency["kind"].is_null());
+        edges.insert(name, normal.filter_map(short_name).collect());
     }
     edges
 }
@@ -95,25 +102,47 @@ fn edges() -> BTreeMap<String, BTreeSet<String>> {
 fn forbidden_edges(edges: &BTreeMap<String, BTreeSet<String>>) -> Vec<Violation> {
     let mut found = Vec::new();
     for (from, targets) in edges {
-        let path = format!("{from}/Cargo.toml");
         let Some((_, allowed)) = ALLOWED.iter().find(|(name, _)| name == from) else {
-            found.push(violation(&path, 1, "this crate is missing from `ALLOWED`"));
+            found.push(manifest_violation(from, "this crate is missing from `ALLOWED`".into()));
             continue;
         };
-        for to in targets.iter().filter(|to| !allowed.contains(&to.as_str())) {
+        for to in targets.iter().filter(|to| !allowed.split(' ').any(|name| name == *to)) {
             let reason = format!("{from} -> {to} is forbidden by the architecture");
-            found.push(violation(&path, 1, reason));
+            found.push(manifest_violation(from, reason));
         }
     }
     found
 }
 
+/// The edges that the architecture forbids by name cannot enter [`ALLOWED`] unnoticed.
 #[test]
-fn forbidden_dependency_is_reported() {
-    let mut edges = edges();
-    edges.entry("consensus".into()).or_default().insert("ledger".into());
-    let found = forbidden_edges(&edges);
-    assert!(found.iter().any(|v| v.reason.contains("consensus -> ledger")), "{found:?}");
+fn forbidden_dependencies_are_reported() {
+    let all = ALLOWED.map(|(name, _)| name).join(" ");
+    let forbidden = [
+        ("node", "testnet"),
+        ("sdk", "node actors net storage"),
+        ("consensus", "ledger"),
+        ("net", "storage"),
+        ("runner", "sandbox"),
+        ("sandbox", all.as_str()),
+        ("onnx", all.as_str()),
+    ];
+    let real = edges();
+    for (from, targets) in forbidden {
+        for to in targets.split(' ') {
+            let mut edges = real.clone();
+            edges.get_mut(from).expect("a crate").insert(to.into());
+            let found = forbidden_edges(&edges);
+            let edge = format!("{from} -> {to} ");
+            assert!(found.iter().any(|v| v.reason.starts_with(&edge)), "{edge}: {found:?}");
+        }
+    }
+}
+
+#[test]
+fn node_only_dependencies_are_reported() {
+    let found = node_only_dependencies("node");
+    assert_eq!(found.len(), NODE_ONLY.len(), "{found:?}");
 }
 
 #[test]

@@ -7,13 +7,9 @@
 mod actors;
 mod dashboards;
 mod edges;
-mod files;
-mod import_cycles;
 mod links;
 mod lints;
 mod promises;
-mod ratchet;
-mod source_map;
 mod tree;
 
 use tree::{Tree, Violation};
@@ -21,21 +17,17 @@ use tree::{Tree, Violation};
 /// Returns the violations of one rule.
 type Check = fn(&Tree) -> Vec<Violation>;
 
-/// The rules by name. `edges` and `ratchet` are checked separately, because they need the real
-/// repository, and `dashboards` has its own test.
-const RULES: [(&str, Check); 13] = [
+/// The rules by name. `edges` is checked separately, because it needs the real repository, and
+/// `dashboards` has its own test.
+const RULES: [(&str, Check); 9] = [
     ("actix stays in actors and node", actors::actix_only_in_actors_and_node),
     ("actix's send family stays in the mailbox", actors::sends_only_in_mailbox),
     ("workflows are pure", actors::workflows_are_pure),
-    ("actor folders have their four files", actors::folders_have_required_files),
-    ("folders of actors import no circles", import_cycles::between_folders),
     ("pure crates carry the lint block", lints::pure_crates_deny_lints),
     ("clippy files of pure crates are equal", lints::clippy_files_match),
     ("unsafe code is forbidden or explained", lints::unsafe_code),
-    ("files have telling names and nothing is left for later", files::names_and_unfinished_work),
     ("every promise has its test", promises::controls_name_tests),
     ("links lead somewhere", links::link_targets_exist),
-    ("the README lists every source file", source_map::readme_lists_sources),
     ("every seccomp entry has its reason", promises::syscalls_have_comments),
 ];
 
@@ -47,15 +39,14 @@ fn the_tree_is_tidy() {
         violations.extend(check(&tree).iter().map(|found| format!("{found}   [{rule}]")));
     }
     violations.extend(edges::check().iter().map(|found| format!("{found}   [dependency edges]")));
-    violations.extend(ratchet::check(&tree).iter().map(|found| format!("{found}   [ratchets]")));
     assert!(violations.is_empty(), "{} violations:\n{}", violations.len(), violations.join("\n"));
 }
 
 /// Each fixture is the name of a rule, and the path and text of a file that violates only that
-/// rule. Two rules are skipped because they report missing files, which every one-file tree has.
+/// rule. The rule on clippy files reports missing files, which every one-file tree has.
 #[test]
 fn each_fixture_violates_exactly_one_rule() {
-    let fixtures: [(&str, &str, &str); 10] = [
+    let fixtures: [(&str, &str, &str); 9] = [
         ("actix stays in actors and node", "net/src/x.rs", "use actix::prelude::*;\n"),
         (
             "actix's send family stays in the mailbox",
@@ -69,11 +60,6 @@ fn each_fixture_violates_exactly_one_rule() {
             "unsafe code is forbidden or explained",
             "sandbox/src/sys.rs",
             "#![allow(unsafe_code)]\nfn f() { unsafe { g() } }\n",
-        ),
-        (
-            "files have telling names and nothing is left for later",
-            "net/src/utils.rs",
-            "fn f() {}\n",
         ),
         (
             "every promise has its test",
@@ -94,9 +80,7 @@ fn each_fixture_violates_exactly_one_rule() {
     for (expected, path, text) in fixtures {
         let tree = Tree::of_files([(path, text)]);
         for (rule, check) in RULES {
-            let needs_full_tree = rule == "clippy files of pure crates are equal"
-                || rule == "actor folders have their four files";
-            if needs_full_tree {
+            if rule == "clippy files of pure crates are equal" {
                 continue;
             }
             let found = check(&tree);

@@ -3,11 +3,11 @@
 
 use serde_json::Value;
 
-use crate::tree::{Tree, Violation, lines, violation};
+use crate::tree::{Tree, Violation, folder, lines, violation};
 
 const CONTROLS: &str = "docs/security/controls.md";
 
-/// Each `crate::function` in the table must be defined in that crate or in `testnet`.
+/// Each `crate::function` in the table must be defined in that crate.
 pub(crate) fn controls_name_tests(tree: &Tree) -> Vec<Violation> {
     let Some(text) = tree.text(CONTROLS) else {
         return Vec::new();
@@ -17,11 +17,9 @@ pub(crate) fn controls_name_tests(tree: &Tree) -> Vec<Violation> {
         // Every second piece between backticks is a code span.
         for name in line.split('`').skip(1).step_by(2).filter(|name| name.contains("::")) {
             let (crate_name, test) = name.rsplit_once("::").unwrap_or_default();
-            let crate_name = crate_name.split("::").next().unwrap_or_default();
+            let folder = format!("{}/", folder(crate_name.split("::").next().unwrap_or_default()));
             let defined = tree.rust().any(|(path, text)| {
-                let in_crate =
-                    path.starts_with(&format!("{crate_name}/")) || path.starts_with("testnet/");
-                in_crate && text.contains(&format!("fn {test}("))
+                path.starts_with(&folder) && text.contains(&format!("fn {test}("))
             });
             if !defined {
                 found.push(violation(CONTROLS, number, format!("no test `{name}`")));

@@ -69,6 +69,11 @@ pub(crate) fn is_comment(line: &str) -> bool {
     line.trim_start().starts_with("//")
 }
 
+/// The folder of the package `palisade-{name}`, relative to the repository root.
+pub(crate) fn folder(name: &str) -> &str {
+    if name == "sdk" { "clients/rust" } else { name }
+}
+
 /// The root folder of the repository.
 pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("a workspace").to_path_buf()
