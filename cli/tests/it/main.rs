@@ -30,7 +30,6 @@ mod manifests;
 mod many_models;
 mod model_run;
 mod node;
-mod operator_build;
 mod output_directory;
 mod pages;
 mod private_objects;

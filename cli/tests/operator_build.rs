@@ -1,17 +1,23 @@
 //! Goal: the build for operators (`--no-default-features`) contains no byzantine profiles, the
 //! modes in which a test validator misbehaves on purpose, and `--version` shows whether a build has
 //! them. Method: `.ci/run` runs these tests with and without the feature `byzantine`. They search
-//! the binary for names that only the profiles contain.
+//! the binary for names that only the profiles contain. They are a program of their own, so that
+//! the second run compiles no other tests.
 
 use std::fs::File;
 use std::io::Read as _;
+use std::process::{Command, Output};
 
 use serde_json::Value;
 
-use crate::{assert_fails, run, stdout};
-
 const HAS_BYZANTINE_FEATURE: bool = cfg!(feature = "byzantine");
 const PROFILE_NAMES: [&str; 3] = ["forged-evidence", "withhold-reveal", "wrong-juror"];
+
+fn run(args: &[&str]) -> Output {
+    let dir = tempfile::tempdir().unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_palisade"));
+    command.current_dir(dir.path()).env_remove("PALISADE_HOME").args(args).output().unwrap()
+}
 
 #[test]
 fn only_the_byzantine_feature_includes_profiles() {
@@ -37,21 +43,23 @@ fn only_the_byzantine_feature_includes_profiles() {
 
 #[test]
 fn version_lists_the_byzantine_feature() {
-    let dir = tempfile::tempdir().unwrap();
-    let output = run(dir.path(), &["--version", "--output", "json"]);
-    let document: Value = serde_json::from_str(&stdout(&output)).unwrap();
+    let output = run(&["--version", "--output", "json"]);
+    let document: Value = serde_json::from_slice(&output.stdout).unwrap();
     let features = document["features"].as_array().unwrap();
     assert_eq!(features.iter().any(|name| name == "byzantine"), HAS_BYZANTINE_FEATURE);
 }
 
 #[test]
+#[cfg(not(feature = "byzantine"))]
 fn operator_build_rejects_byzantine_commands() {
-    if HAS_BYZANTINE_FEATURE {
-        return;
-    }
-    let dir = tempfile::tempdir().unwrap();
     let byzantine_command = ["testnet", "byzantine", "mallory", "no-show"];
     for args in [&["demo"], byzantine_command.as_slice()] {
-        assert_fails(&run(dir.path(), args), "testnet.left_out", 2);
+        let output = run(args);
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        let problem: Value = serde_json::from_str(stderr.lines().last().unwrap()).unwrap();
+        assert_eq!(problem["code"], "testnet.left_out", "{problem}");
+        assert_eq!(problem["exit_code"], 2, "{problem}");
+        assert_eq!(output.status.code(), Some(2));
+        assert!(output.stdout.is_empty());
     }
 }
